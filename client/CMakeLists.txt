@@ -43,7 +43,8 @@ add_library(holdfast_client STATIC
   mirror/mirror_set.cc mirror/operators_layer.cc mirror/probation.cc mirror/published.cc
   mirror/uplink.cc mirror/denials.cc mirror/mirror_auth.cc mirror/excuses.cc
   mirror/mirror_guarded.cc mirror/mirror_report.cc mirror/mirror_closed.cc mirror/mirror_moves.cc
-  mirror/mirror_check_in.cc mirror/mirror_trial.cc mirror/rollout_part.cc
+  mirror/mirror_check_in.cc mirror/mirror_trial.cc mirror/rollout_part.cc mirror/quarantine.cc
+  disk/orderly_exit.cc
   versions/store_records.cc
   versions/key_tree.cc versions/pins.cc versions/shard_table.cc versions/snapshot.cc
   versions/version_store.cc mirror/mirror_adopted.cc c/c_bridge.cc c/c_txn.cc c/c_watch.cc

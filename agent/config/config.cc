@@ -198,7 +198,8 @@ PrefixTerms ParseTerms(ConfigFields& fields, const PrefixOptions& prefix,
     if (other.files.has_value()) directories.push_back(other.files->directory);
   }
   terms.files = ParseFileTerms(fields, prefix, directories);
-  RefuseField(fields, "probation", "does not apply to the agent: data cannot crash it");
+  for (const char* const field : {"probation", "quarantine_at_once"})
+    RefuseField(fields, field, "does not apply to the agent: data cannot crash it");
   RefuseField(fields, "startup_wait",
               "does not apply to the agent: it starts without waiting for the store");
   if (prefix.policy.rule() == Policy::Rule::kNeverStale) {

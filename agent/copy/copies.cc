@@ -70,6 +70,11 @@ Validator ValidatorOf(const Copy* copy) {
   };
 }
 
+bool IsOverfull(const internal::MirrorImpl& mirror) {
+  const std::optional<internal::Hold> hold = mirror.hold();
+  return hold.has_value() && hold->reason == internal::Hold::Reason::kSize;
+}
+
 }  // namespace
 
 Copy::Copy(base::Runtime* runtime, const PrefixOptions& options, const PrefixTerms& terms,
@@ -99,7 +104,26 @@ void Copy::Attach(internal::MirrorImpl* mirror) {
 bool Copy::Shields() const {
   if (terms_.validates()) return true;
   const MirrorStatus status = mirror_->status();
-  return status.refused_revision != 0 || status.fresh.superseded() || status.overridden;
+  if (status.overridden) return true;
+  // The size of the data is no reason to keep it from a caller.
+  return (status.refused_revision != 0 || status.fresh.superseded()) && !IsOverfull(*mirror_);
+}
+
+bool Copy::HoldsBackDeletionIn(const KeySpan& keys) const {
+  // A full sync that was too large may have deleted any key.
+  if (IsOverfull(*mirror_) && Shields()) return true;
+  const std::optional<internal::RefusedSet> held = mirror_->HeldBack();
+  const Result<MirrorSnapshot> served = mirror_->SnapshotFor(keys.begin, keys.end);
+  if (!held.has_value() || !served.ok()) return false;
+  bool is_deleted = false;
+  served->value.ScanFrom(keys.begin, [&](const EntryView& entry) {
+    if (!keys.end.empty() && entry.key >= keys.end) return false;
+    if (held->accident != nullptr && held->accident->contains(entry.key)) return true;
+    const std::optional<EntryView> newest = held->records.Find(entry.key);
+    is_deleted = !newest.has_value() || newest->create_revision != entry.create_revision;
+    return !is_deleted;
+  });
+  return is_deleted;
 }
 
 // The prefix itself is a key that the agent may read, and that costs a member one lookup.

@@ -51,6 +51,8 @@ class Copy final : public internal::MirrorTap {
 
   // Agent R6: the store may have what nobody on this machine is to get.
   bool Shields() const;
+  // Agent R10: one of these keys is served although the store has deleted it.
+  bool HoldsBackDeletionIn(const KeySpan& keys) const;
 
   // For a client that pages: it will ask for this revision again.
   void Keep(const Read<MirrorSnapshot>& version);

@@ -177,6 +177,15 @@ void Reading::Begin() {
     return version ? Answer(*version, now->fresh, /*confirmed=*/false)
                    : AskMember(/*or_copy=*/false);
   }
+  if (now.ok() && now->fresh.superseded()) {
+    if (call_->context().Metadata(kWorkersKvKey).has_value() && copy_->HoldsBackDeletionIn(keys_)) {
+      if (!copy_->terms().validates()) return AskMember(/*or_copy=*/false);
+      return call_->Refuse(absl::UnavailableError(fmt::format(
+          "holdfast: a deletion is waiting behind an update of {} that this agent has rejected",
+          base::Legible(copy_->prefix()))));
+    }
+    if (!copy_->Shields()) return AskMember(/*or_copy=*/!strict());
+  }
   if (absl::IsDataLoss(now.status()) && !copy_->Shields()) return AskMember(/*or_copy=*/true);
   if (plan_.serializable && now.ok() && CheckTerms(now->fresh).ok()) {
     return Answer(*now, now->fresh, /*confirmed=*/false);
@@ -389,7 +398,7 @@ std::optional<Reply> GetAtOnce(const Parts& parts, const grpc::ByteBuffer& bytes
   Copy* const copy = parts.copies.Holding(key);
   if (copy == nullptr) return std::nullopt;
   const Result<MirrorSnapshot> now = copy->mirror().SnapshotFor(key.begin, key.end);
-  if (!now.ok()) return std::nullopt;
+  if (!now.ok() || now->fresh.superseded()) return std::nullopt;
   LocalRead read(now->value, static_cast<int64_t>(now->fresh.revision()));
   RangeResponse response;
   if (!read.Answer(request, &response).ok() || !read.leased_key().empty()) return std::nullopt;

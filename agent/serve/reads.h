@@ -11,6 +11,9 @@
 
 namespace holdfast::agent {
 
+// The request metadata that marks a read of Workers KV, for which a deletion is a revocation.
+inline constexpr char kWorkersKvKey[] = "holdfast-workers-kv";
+
 void ServeRange(const Parts& parts, const std::shared_ptr<Call>& call,
                 const grpc::ByteBuffer& bytes);
 void ServeRangeStream(const Parts& parts, const std::shared_ptr<Call>& call,

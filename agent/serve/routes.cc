@@ -78,8 +78,10 @@ std::string Warnings(const Parts& parts) {
     if (const std::string problem = ProblemOfFiles(*copy); !problem.empty()) {
       text += fmt::format("warning: the files of {}: {}\n", prefix, problem);
     }
-    if (const uint64_t refused = mirror.status().refused_revision; refused != 0) {
-      text += fmt::format("warning: revision {} of {} is rejected\n", refused, prefix);
+    if (const std::optional<internal::Hold> hold = mirror.hold()) {
+      text += fmt::format("warning: revision {} of {} is rejected ({}) {}\n",
+                          mirror.status().refused_revision, prefix, hold->ReasonName(),
+                          hold->DescribeEnd({}));
     }
     if (copy->position().revision == 0 || !mirror.expired().has_value()) continue;
     const Proof proof = mirror.RecordsFreshness().proof();

@@ -27,7 +27,10 @@ workers_kv::Backend WorkersKvBackend(const Parts& parts, const ListenerConfig& l
           std::optional<Reply> reply = GetAtOnce(parts, call.request);
           if (reply.has_value()) return done(ToBackendReply(*std::move(reply)));
         }
-        if (call.method != workers_kv::kTimeMethod) return inner(std::move(call), std::move(done));
+        if (call.method != workers_kv::kTimeMethod) {
+          call.terms.metadata.emplace_back(kWorkersKvKey, "true");
+          return inner(std::move(call), std::move(done));
+        }
         // The agent asks as itself, because a reader may have no credentials.
         MemberCall::Start(&parts.members,
                           {.path = std::string(call.method),

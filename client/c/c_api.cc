@@ -16,6 +16,7 @@
 #include "client/c/c_bridge.h"
 #include "client/common/closing_after_error.h"
 #include "client/config/config_json.h"
+#include "client/disk/orderly_exit.h"
 #include "holdfast/client.h"
 #include "holdfast/holdfast.h"
 
@@ -310,6 +311,8 @@ void hf_close_after_error(hf_client* client) {
   const hf::internal::ClosingAfterError failed;
   delete client;
 }
+
+void hf_prepare_exit(void) { hf::internal::PrepareOrderlyExit(); }
 
 hf_link hf_state(const hf_client* client, hf_bytes key_or_prefix) {
   return static_cast<hf_link>(client->client->state(View(key_or_prefix)));

@@ -88,6 +88,7 @@ void ParseModifiers(Fields& fields, Policy& policy) {
   if (fields.Bool("ignore_accept", &flag) && flag) policy.IgnoreAccept();
   if (fields.Bool("trials", &flag) && !flag) policy.NoTrials();
   if (fields.Duration("probation", &duration)) policy.Probation(duration);
+  if (fields.Bool("quarantine_at_once", &flag) && flag) policy.QuarantineAtOnce();
   if (fields.Duration("startup_wait", &duration)) policy.StartupWait(duration);
   if (fields.Duration("forget_when_denied", &duration)) policy.ForgetWhenDenied(duration);
   if (fields.Text("class", &text)) policy.Class(text);

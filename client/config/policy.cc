@@ -82,6 +82,11 @@ Policy& Policy::NoTrials() {
   return *this;
 }
 
+Policy& Policy::QuarantineAtOnce() {
+  quarantine_at_once_ = true;
+  return *this;
+}
+
 Policy& Policy::Probation(absl::Duration duration) {
   probation_ = duration;
   return *this;

@@ -179,21 +179,17 @@ int CountCrashes(const std::vector<DeadTrial>& dead, const GenerationContent& co
 }
 
 // All that dead processes had on trial, without what is in `content`: that is served after all.
-void AddSuspects(const std::vector<DeadTrial>& dead, const GenerationContent& content,
-                 Loaded& loaded) {
+std::vector<Crash> CrashesOf(const std::vector<DeadTrial>& dead, const GenerationContent& content,
+                             absl::Time now) {
+  std::vector<Crash> crashes;
   for (const DeadTrial& one : dead) {
-    for (const Suspect& suspect : one.trial.changes) {
-      const auto& known = loaded.suspects;
-      if (Holds(content, suspect)) continue;
-      if (std::find(known.begin(), known.end(), suspect) == known.end()) {
-        loaded.suspects.push_back(suspect);
-      }
-    }
-    if (!loaded.suspect_set.has_value() && one.trial.set.has_value() &&
-        *one.trial.set != content.content) {
-      loaded.suspect_set = one.trial.set;
-    }
+    Blame blame = {one.trial.changes, one.trial.set};
+    std::erase_if(blame.changes, [&](const Suspect& suspect) { return Holds(content, suspect); });
+    if (blame.set == content.content) blame.set.reset();
+    if (blame.changes.empty() && !blame.set.has_value()) continue;
+    crashes.push_back({std::move(blame), now - one.noted_at.value_or(now)});
   }
+  return crashes;
 }
 
 class LastGoodImpl : public LastGood {
@@ -380,7 +376,7 @@ Loaded LastGoodImpl::Describe(const View& view, const GenerationName& name,
   loaded.generation = name.number;
   loaded.good = name.good;
   loaded.crashes = crashes;
-  AddSuspects(view.dead, content, loaded);
+  loaded.past_crashes = CrashesOf(view.dead, content, options_.surroundings.wall().now);
   loaded.entries = std::move(content.entries);
   return loaded;
 }
@@ -721,7 +717,7 @@ absl::Status LastGoodImpl::EnsureTrialFile() {
 absl::Status LastGoodImpl::SetTrial(Trial trial) {
   if (trial == trial_) return absl::OkStatus();
   absl::Status status = EnsureTrialFile();
-  if (status.ok()) status = trial_file_->Note(trial);
+  if (status.ok()) status = trial_file_->Note(trial, options_.surroundings.wall().now);
   if (status.ok()) trial_ = std::move(trial);
   return status;
 }

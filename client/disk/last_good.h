@@ -76,6 +76,18 @@ struct Suspect {
   friend bool operator==(const Suspect&, const Suspect&) = default;
 };
 
+// What was in probation: its changes, or the content of the whole set if there were too many.
+struct Blame {
+  std::vector<Suspect> changes = {};
+  std::optional<protocol::RecordDigest> set = {};
+};
+
+struct Crash {
+  Blame blame;
+  // Of the process's record, by the wall clock. Zero if an older library wrote it.
+  absl::Duration age = {};
+};
+
 // A proposed change that a mirror had when its process ended (Rollout G2).
 struct RolloutMark {
   int64_t rollout = 0;  // 0: none
@@ -97,11 +109,8 @@ struct Loaded {
   // Processes that ended while this, or something in it, was on trial. Above 0 only if there is no
   // generation without: it is this or nothing. `rejected` may prefer nothing.
   int crashes = 0;
-  // Not to be served again. None of them is in `entries`.
-  std::vector<Suspect> suspects;
-  // Too many changes to name each: this content of the whole set (of the newest crash that had
-  // one).
-  std::optional<protocol::RecordDigest> suspect_set;
+  // The newest first. They blame nothing that is in `entries`.
+  std::vector<Crash> past_crashes;
   // What is wrong with the files that were passed over, for people.
   std::vector<std::string> passed_over;
   // The journal's changes are in `entries` and `info`, so no generation holds this set.

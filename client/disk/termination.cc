@@ -44,12 +44,8 @@ void AwaitTerminationDelays(pid_t self) {
 // Only what is safe in a signal handler: atomics, getpid, poll, unlink, sigaction, raise.
 void OnTermination(int signal) {
   const int saved = errno;
-  const pid_t self = getpid();
-  AwaitTerminationDelays(self);
-  Slot* const slots = Slots();
-  for (int i = 0; i < RemovedAtTermination::kSlots; ++i) {
-    if (slots[i].owner.load(std::memory_order_acquire) == self) unlink(slots[i].path);
-  }
+  AwaitTerminationDelays(getpid());
+  RemovedAtTermination::RemoveAll();
   struct sigaction action = {};
   action.sa_handler = SIG_DFL;
   sigaction(signal, &action, nullptr);
@@ -76,6 +72,14 @@ RemovedAtTermination::~RemovedAtTermination() {
   if (slot_ < 0) return;
   Slots()[slot_].owner.store(0, std::memory_order_release);
   Slots()[slot_].taken.store(false);
+}
+
+void RemovedAtTermination::RemoveAll() {
+  const pid_t self = getpid();
+  Slot* const slots = Slots();
+  for (int i = 0; i < kSlots; ++i) {
+    if (slots[i].owner.load(std::memory_order_acquire) == self) unlink(slots[i].path);
+  }
 }
 
 TerminationDelay::TerminationDelay() {

@@ -2,8 +2,8 @@
 //
 // Most services leave SIGTERM to the kernel: they end at once, no destructor runs, and their trial
 // records (client/disk/trial_file.h) would stay behind as those of a crash do: a rollout within a
-// minute of a change of configuration would hold that change back for an hour. So where, and only
-// where, SIGTERM, SIGINT or SIGHUP has its default action, a handler removes this process's trial
+// minute of a change of configuration would hold that change back. So where, and only where,
+// SIGTERM, SIGINT or SIGHUP has its default action, a handler removes this process's trial
 // records, and then lets the kernel do what it would have done.
 //
 // During a staged rollout, the handler first waits for the mirrors to say farewell to the cluster.
@@ -26,6 +26,9 @@ class RemovedAtTermination {
   ~RemovedAtTermination();
   RemovedAtTermination(const RemovedAtTermination&) = delete;
   RemovedAtTermination& operator=(const RemovedAtTermination&) = delete;
+
+  // Removes those of this process now. Safe in a signal handler.
+  static void RemoveAll();
 
  private:
   int slot_ = -1;

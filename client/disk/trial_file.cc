@@ -26,7 +26,7 @@ constexpr size_t kSlotBytes = kTrialBytesMax + kSlotHeadBytes;
 constexpr size_t kReservedBytes = 4096;
 constexpr int kCreateTries = 3;
 
-std::string EncodeTrial(const Trial& trial) {
+std::string EncodeTrial(const Trial& trial, absl::Time now) {
   ByteEncoder out;
   out.U8(kTrialFormat);
   out.U32(static_cast<uint32_t>(trial.changes.size()));
@@ -40,16 +40,15 @@ std::string EncodeTrial(const Trial& trial) {
   out.U8(trial.generation.has_value() ? 1 : 0);
   out.U64(generation.number);
   out.Digest(generation.digest);
-  // At the end, where older libraries ignore it.
-  if (trial.rollout.rollout != 0) {
-    out.U64(static_cast<uint64_t>(trial.rollout.rollout));
-    out.U64(trial.rollout.mirror);
-  }
+  // At the end, where older libraries ignore them.
+  out.U64(static_cast<uint64_t>(trial.rollout.rollout));
+  out.U64(trial.rollout.mirror);
+  out.U64(static_cast<uint64_t>(absl::ToUnixMillis(now)));
   return out.Take();
 }
 
 // nullopt: of a later version.
-std::optional<Trial> DecodeTrial(std::string_view bytes) {
+std::optional<Trial> DecodeTrial(std::string_view bytes, std::optional<absl::Time>* noted_at) {
   ByteDecoder in(bytes);
   Trial trial;
   if (in.U8() != kTrialFormat) return std::nullopt;
@@ -68,6 +67,7 @@ std::optional<Trial> DecodeTrial(std::string_view bytes) {
   generation.digest = in.Digest();
   if (has_generation) trial.generation = generation;
   if (!in.at_end()) trial.rollout = {.rollout = in.I64(), .mirror = in.U64()};
+  if (!in.at_end()) *noted_at = absl::FromUnixMillis(in.I64());
   return in.ok() ? trial : Trial{};
 }
 
@@ -126,8 +126,9 @@ TrialFile::~TrialFile() {
   if (OfThisProcess()) unlink(path_.c_str());
 }
 
-absl::Status TrialFile::Note(const Trial& trial) {
-  absl::Status status = WriteSlot(fd_.get(), path_, kSlotBytes, sequence_ + 1, EncodeTrial(trial));
+absl::Status TrialFile::Note(const Trial& trial, absl::Time now) {
+  absl::Status status =
+      WriteSlot(fd_.get(), path_, kSlotBytes, sequence_ + 1, EncodeTrial(trial, now));
   if (status.ok()) ++sequence_;
   return status;
 }
@@ -145,7 +146,7 @@ std::vector<DeadTrial> ReadDeadTrials(const std::string& dir, std::string_view s
     if (fstat(fd->get(), &info) != 0) continue;
     dead.modified_ns = int64_t{info.st_mtim.tv_sec} * 1'000'000'000 + info.st_mtim.tv_nsec;
     if (const auto record = ReadSlots(fd->get(), kSlotBytes)) {
-      auto trial = DecodeTrial(record->bytes);
+      auto trial = DecodeTrial(record->bytes, &dead.noted_at);
       if (!trial.has_value()) continue;
       dead.trial = *std::move(trial);
     }

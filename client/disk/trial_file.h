@@ -58,7 +58,7 @@ class TrialFile {
   TrialFile& operator=(const TrialFile&) = delete;
 
   // A few microseconds: a write to the kernel's cache. InvalidArgument: larger than kTrialBytesMax.
-  absl::Status Note(const Trial& trial);
+  absl::Status Note(const Trial& trial, absl::Time now);
   // False in a child that fork() made: it needs one of its own.
   bool OfThisProcess() const { return getpid() == owner_; }
 
@@ -75,7 +75,8 @@ class TrialFile {
 struct DeadTrial {
   std::string path;
   int64_t modified_ns = 0;
-  Trial trial = {};  // not empty
+  Trial trial = {};                         // not empty
+  std::optional<absl::Time> noted_at = {};  // Absent in the files of older libraries.
 };
 
 // Of processes that ended, newest first, at most kDeadTrialsMax. `tidy`: files that say nothing (or

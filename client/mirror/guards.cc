@@ -40,6 +40,10 @@ size_t KeysGone(const MirrorSnapshot& before, const MirrorSnapshot& after,
 
 }  // namespace
 
+double DeletedShareMax(const Policy& policy) {
+  return (policy.hold_if_deletes() < 1 ? policy : Policy::FailStatic()).hold_if_deletes();
+}
+
 absl::Status CheckSize(const Policy& policy, const MirrorSnapshot& after) {
   if (after.bytes() <= policy.max_bytes()) return absl::OkStatus();
   return absl::ResourceExhaustedError(fmt::format("{} records with {} bytes exceed max_bytes ({})",
@@ -49,7 +53,8 @@ absl::Status CheckSize(const Policy& policy, const MirrorSnapshot& after) {
 absl::Status CheckChange(const Policy& policy, const MirrorSnapshot& before,
                          const MirrorSnapshot& after,
                          const std::set<std::string, std::less<>>& ignored, const HeldBefore& held,
-                         absl::Duration now, const Excused& excused, bool other_history) {
+                         absl::Duration now, const Excused& excused, bool other_history,
+                         bool store_is_empty) {
   const size_t bytes_served = BytesWithout(before, ignored);
   if (before.size() == 0 || bytes_served == 0) return absl::OkStatus();
   const size_t bytes_before = BytesWithout(before, ignored, excused);
@@ -61,10 +66,12 @@ absl::Status CheckChange(const Policy& policy, const MirrorSnapshot& before,
         fmt::format("it grows the data from {} to {} bytes (limit {} times)", bytes_before,
                     bytes_after, policy.hold_if_grows()));
   }
-  if (policy.hold_if_deletes() >= 1) return absl::OkStatus();
-  if (!other_history && !policy.always_guards_deletes()) return absl::OkStatus();
+  const bool guards_deletes = policy.hold_if_deletes() < 1 && policy.always_guards_deletes();
+  if (!guards_deletes && !other_history) return absl::OkStatus();
+  const double share_max = DeletedShareMax(policy);
   // An auth prefix of a few users must be able to lose its last one at once.
-  const bool emptied = after.size() == 0 && policy.rule() == Policy::Rule::kFailStatic;
+  const bool emptied =
+      (after.size() == 0 || store_is_empty) && policy.rule() == Policy::Rule::kFailStatic;
   const size_t keys_before = KeysWith(before, excused);
   const bool few = keys_before < Policy::kDeleteGuardFloor && !emptied;
   if (few && !other_history) return absl::OkStatus();
@@ -74,11 +81,9 @@ absl::Status CheckChange(const Policy& policy, const MirrorSnapshot& before,
       ignored, [&](const auto& key) { return before.Find(key).has_value(); }));
   if (few && gone + overridden < keys_before) return absl::OkStatus();
   const auto counted = static_cast<double>(few ? gone : keys_before);
-  if (static_cast<double>(gone) > policy.hold_if_deletes() * counted &&
-      !held.HadKeysOf(now, after, ignored)) {
-    return absl::FailedPreconditionError(fmt::format("it deletes {} of {} keys (limit {:g} %)",
-                                                     gone, keys_before,
-                                                     100 * policy.hold_if_deletes()));
+  if (static_cast<double>(gone) > share_max * counted && !held.HadKeysOf(now, after, ignored)) {
+    return absl::FailedPreconditionError(
+        fmt::format("it deletes {} of {} keys (limit {:g} %)", gone, keys_before, 100 * share_max));
   }
   return absl::OkStatus();
 }

@@ -20,11 +20,13 @@ absl::Status CheckSize(const Policy& policy, const MirrorSnapshot& after);
 // Until somebody has looked: `before` counts with `excused` laid over it. What happens to the keys
 // in `ignored` counts for nothing: an operator's own changes. What leads back to a set that was
 // served lately, as of `now`, is a repair, and is let through. `other_history`: the store was
-// replaced or rolled back in between.
+// replaced or rolled back in between. `store_is_empty`: `after` has nothing but an override.
 absl::Status CheckChange(const Policy& policy, const MirrorSnapshot& before,
                          const MirrorSnapshot& after,
                          const std::set<std::string, std::less<>>& ignored, const HeldBefore& held,
                          absl::Duration now, const Excused& excused = {},
-                         bool other_history = false);
+                         bool other_history = false, bool store_is_empty = false);
+// Policy::HoldIfDeletes cannot turn off the guard against a replaced store, which has this limit.
+double DeletedShareMax(const Policy& policy);
 
 }  // namespace holdfast::internal

@@ -13,7 +13,7 @@ void MirrorImpl::Adopt(Guard guard) {
       options_.scheduler->Post([self = shared_from_this(), guard = std::move(guard), done] {
         self->adopters_guard_ = guard;
         self->adopted_ = true;
-        if (self->probation_.ForgetSuspects() && self->keeper_ != nullptr) {
+        if (self->quarantine_.Clear() && self->keeper_ != nullptr) {
           self->keeper_->ForgetSuspects(self->slot_);
         }
         // The adopter decides for itself what counts of a refused set.
@@ -28,12 +28,23 @@ void MirrorImpl::Adopt(Guard guard) {
 }
 
 void MirrorImpl::TellHeldBack() {
-  if (adopters_guard_ == nullptr) return;
-  RefusedSet next;
-  if (refused_revision_ != 0) next = {head_.records, told_held_back_.meant};
   const MirrorSnapshot& last = told_held_back_.records;
-  if (refused_revision_ != 0 && last.revision() != 0 &&
-      adopters_guard_(last, next.records, {}).ok()) {
+  const bool is_adopted = adopters_guard_ != nullptr;
+  const bool holds = refused_revision_ != 0 &&
+                     (is_adopted || (options_.tap != nullptr && head_.SameHistory(accepted_)));
+  if (!holds && last.revision() == 0) return;
+  RefusedSet next;
+  if (holds) next = {head_.records, told_held_back_.meant, told_held_back_.accident};
+  if (holds && !is_adopted && last.revision() == 0 &&
+      head_.change_before_last <= accepted_.revision) {
+    auto deleted = std::make_shared<std::set<std::string, std::less<>>>();
+    VersionStore::Diff(accepted_.records, head_.records, SIZE_MAX,
+                       [&](std::string_view key, const EntryView*, const EntryView* is) {
+                         if (is == nullptr) deleted->emplace(key);
+                       });
+    if (deleted->size() > 1) next.accident = std::move(deleted);
+  }
+  if (holds && is_adopted && last.revision() != 0 && adopters_guard_(last, next.records, {}).ok()) {
     auto meant = std::make_shared<std::set<std::string>>();
     if (next.meant != nullptr) *meant = *next.meant;
     VersionStore::Diff(last, next.records, SIZE_MAX,

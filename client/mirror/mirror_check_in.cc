@@ -97,6 +97,21 @@ void MirrorSet::WatchForTermination() {
   });
 }
 
+// The wait has a limit, because the engine may be blocked in a callback, or be the one that exits.
+void MirrorSet::LeaveAtExit() {
+  const auto heard = std::make_shared<std::promise<void>>();
+  const std::future<void> farewell_heard = heard->get_future();
+  const auto leave = [self = shared_from_this(), heard] {
+    self->SayFarewell([heard] { heard->set_value(); });
+  };
+  if (scheduler_->OnThread()) {
+    leave();
+  } else if (!scheduler_->Post(leave)) {
+    return;
+  }
+  farewell_heard.wait_for(absl::ToChronoMilliseconds(kFarewellWaitMax));
+}
+
 void MirrorSet::LeaveRollouts() {
   const auto ended = std::make_shared<absl::Notification>();
   const auto heard = std::make_shared<std::promise<void>>();

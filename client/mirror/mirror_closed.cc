@@ -68,11 +68,28 @@ void MirrorImpl::Withdraw(const Version& refused, const absl::Status& why) {
     if (held != refused_keys_.end() && held->second == written_at) return;
     if (withdrawn_ == nullptr || !withdrawn_->contains(key)) change.withdrawn.emplace_back(key);
   });
+  AddWithdrawal(change);
+}
+
+// For a full sync that was too large to be examined.
+void MirrorImpl::WithdrawAll(uint64_t revision) {
+  if (!fails_closed() || adopters_guard_ != nullptr || !usable_) return;
+  const JournalPosition at = JournalPositionOf(accepted_);
+  JournalChange change = {.before = at.digest, .after = at, .refused_revision = revision};
+  accepted_.of_store().ScanFrom("", [&](const EntryView& entry) {
+    if (withdrawn_ == nullptr || !withdrawn_->contains(entry.key))
+      change.withdrawn.emplace_back(entry.key);
+    return true;
+  });
+  AddWithdrawal(change);
+}
+
+void MirrorImpl::AddWithdrawal(const JournalChange& change) {
   if (change.withdrawn.empty()) return;
   auto keys = std::make_shared<WithdrawnKeys>(change.withdrawn.begin(), change.withdrawn.end());
   if (withdrawn_ != nullptr) keys->insert(withdrawn_->begin(), withdrawn_->end());
   withdrawn_ = std::move(keys);
-  withdrawn_until_ = refused.revision;
+  withdrawn_until_ = change.refused_revision;
   AppendToJournal(change);
 }
 

@@ -110,6 +110,7 @@ absl::Status MirrorImpl::LoadFromDisk(std::unique_ptr<LastGood> files) {
   usable_ = true;
   held_before_.Restore(now, loaded->info.held_before);
   probation_.Begin(*loaded, bare, now);
+  for (const Crash& crash : loaded->past_crashes) quarantine_.AddCrash(crash, now);
   Publish();
   if (loaded->passed_over.empty()) return absl::OkStatus();
   return absl::DataLossError(base::ToAbsl(
@@ -144,14 +145,16 @@ void MirrorImpl::OnGood(uint64_t revision) {
   NoteTrial();
   if (keeper_ == nullptr) return;
   keeper_->MarkGood(slot_, revision);
-  // What they were suspected of has been replaced, and what replaced it has proven good.
-  if (refused_revision_ == 0 && probation_.ForgetSuspects()) keeper_->ForgetSuspects(slot_);
+  // The quarantined changes, or what has replaced them, have proven good.
+  const bool is_settled =
+      refused_revision_ == 0 && revision >= last_refused_revision_ && !accepted_.from_disk;
+  if (is_settled && quarantine_.Clear()) keeper_->ForgetSuspects(slot_);
 }
 
 void MirrorImpl::EndProbation() {
   // As Probation::Advance.
   if (!usable_ || accepted_.layer != nullptr || accepted_.trial != nullptr) return;
-  probation_.Pass(accepted_);
+  probation_.Pass(accepted_, options_.scheduler->Now());
   OnGood(accepted_.revision);
 }
 

@@ -47,7 +47,7 @@ absl::Status MirrorImpl::AskGuards(const Excused& excused) const {
   if (adopters_guard_ == nullptr) {
     return CheckChange(options_.policy, accepted_.records, head_.records, overlay_.keys(),
                        held_before_, options_.scheduler->Now(), excused,
-                       !head_.SameHistory(accepted_));
+                       !head_.SameHistory(accepted_), head_.of_store().IsEmpty());
   }
   // The operator's file alone has changed: those are his own changes.
   if (head_.layer != accepted_.layer && head_.revision == accepted_.revision &&
@@ -100,7 +100,7 @@ void MirrorImpl::TakeAcceptances(const v1::ReportResponse& response) {
   if (!news) return;
   Build();
   excuses_.Settle(accepted_.records, head_);
-  if (held_by_guard_ && !candidate_.has_value()) judged_build_ = 0;
+  if (hold_.EndsByApproval() && !candidate_.has_value()) judged_build_ = 0;
   Consider();
 }
 

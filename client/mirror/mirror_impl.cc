@@ -86,6 +86,7 @@ bool MirrorImpl::TakeOrigin(const v1::LoadHead& head) {
     rollouts_.ForgetRevisions();
     claim_of_good_.reset();
     guards_waived_to_ = 0;  // it was of other revisions
+    last_refused_revision_ = 0;
     excuses_ = Excuses();
     excuses_.OnLoaded(head.revision());
   }
@@ -104,10 +105,12 @@ void MirrorImpl::NoteResumed(const v1::LoadHead& head) {
   if (!head.unchecked()) head_.epoch = head.epoch();
 }
 
-void MirrorImpl::TakeTooLarge(uint64_t revision, size_t bytes) {
-  Refuse(revision, absl::ResourceExhaustedError(
-                       fmt::format("received more than {} bytes, which exceeds max_bytes ({})",
-                                   bytes, options_.policy.max_bytes())));
+void MirrorImpl::TakeTooLarge(const v1::LoadHead& head, size_t bytes) {
+  if (StoreOf(head) == accepted_.store && !head.forked()) WithdrawAll(head.revision());
+  Refuse(head.revision(),
+         {Hold::Reason::kSize, absl::ResourceExhaustedError(fmt::format(
+                                   "received more than {} bytes, which exceeds max_bytes ({})",
+                                   bytes, options_.policy.max_bytes()))});
 }
 
 void MirrorImpl::TakeUnchanged(const v1::LoadHead& head) {
@@ -189,9 +192,15 @@ bool MirrorImpl::Better(const Claim& claim) const {
 
 // --- judging ---
 
-absl::Status MirrorImpl::CheckHead(bool looked_at) const {
-  if (absl::Status status = CheckSize(options_.policy, head_.records); !status.ok()) return status;
-  return looked_at ? absl::OkStatus() : probation_.CheckSuspects(head_, accepted_);
+std::optional<Hold> MirrorImpl::CheckHead(bool looked_at) const {
+  if (absl::Status status = CheckSize(options_.policy, head_.records); !status.ok())
+    return Hold{Hold::Reason::kSize, std::move(status)};
+  if (looked_at) return std::nullopt;
+  if (auto hold = quarantine_.Check(head_, accepted_, options_.scheduler->Now())) return hold;
+  absl::Status status = CheckGuards();
+  if (status.ok()) return std::nullopt;
+  return Hold{head_.SameHistory(accepted_) ? Hold::Reason::kGuard : Hold::Reason::kReplacedStore,
+              std::move(status)};
 }
 
 void MirrorImpl::Consider() {
@@ -209,22 +218,16 @@ void MirrorImpl::Consider() {
   // Not head_.revision, to which a bookmark may have added.
   const uint64_t built_at = head_.records.revision();
   const bool looked_at = same || (built_at != 0 && built_at <= guards_waived_to_);
-  absl::Status status = CheckHead(looked_at);
-  const bool asks_guards = status.ok() && !looked_at;
-  if (asks_guards) status = CheckGuards();
-  if (!status.ok()) {
-    if (RejectsTrial(head_, status)) return Consider();
-    Refuse(head_, status);
-    held_by_guard_ = asks_guards;
-    return;
+  if (const std::optional<Hold> hold = CheckHead(looked_at)) {
+    return RejectsTrial(head_, hold->why) ? Consider() : Refuse(head_, *hold);
   }
   const bool validate = !same && !options_.policy.validators().empty();
   candidate_claim_ = head_claim_;
   if (!validate && !lives_.ChangedIn(head_.records)) return Accept(head_, {});
+  auto validators = validate ? ValidatorsOfHead() : std::vector<Policy::ValidatorTerms>();
   candidate_ = head_;
-  judge_->Start(head_.build,
-                validate ? options_.policy.validators() : std::vector<Policy::ValidatorTerms>(),
-                lives_.ToParse(), usable_ ? accepted_.records : MirrorSnapshot(), head_.shown(),
+  judge_->Start(head_.build, std::move(validators), lives_.ToParse(),
+                usable_ ? accepted_.records : MirrorSnapshot(), head_.shown(),
                 [weak = weak_from_this()](const Verdict& verdict) {
                   if (const auto self = weak.lock()) self->OnVerdict(verdict);
                 });
@@ -238,26 +241,27 @@ void MirrorImpl::OnVerdict(const Verdict& verdict) {
   } else if (verdict.status.ok()) {
     Accept(candidate, verdict.parsed);
   } else if (!RejectsTrial(candidate, verdict.status)) {
-    Refuse(candidate, verdict.status);
+    Hold hold = {Hold::Reason::kValidator, verdict.status};
     if (absl::IsDeadlineExceeded(verdict.status)) {
-      ask_again_at_ = options_.scheduler->Now() + ask_again_wait_;
+      hold = {Hold::Reason::kSlowValidator, verdict.status,
+              options_.scheduler->Now() + ask_again_wait_};
       ask_again_wait_ = std::min(2 * ask_again_wait_, kAskAgainMax);
     }
+    Refuse(candidate, hold);
   }
   Consider();
 }
 
-void MirrorImpl::Refuse(const Version& version, const absl::Status& why) {
-  Withdraw(version, why);
-  Refuse(version.records.revision(), why);
+void MirrorImpl::Refuse(const Version& version, const Hold& hold) {
+  Withdraw(version, hold.why);
+  Refuse(version.records.revision(), hold);
 }
 
-void MirrorImpl::Refuse(uint64_t revision, const absl::Status& why) {
+void MirrorImpl::Refuse(uint64_t revision, const Hold& hold) {
   const bool again = refused_revision_ == revision;
   if (refused_revision_ == 0) refusing_since_ = revision;
-  refused_revision_ = revision;
-  held_by_guard_ = false;
-  ask_again_at_.reset();
+  refused_revision_ = last_refused_revision_ = revision;
+  hold_ = hold;
   if (!again) {
     ++rejections_;
     ++refusals_seen_;
@@ -267,23 +271,22 @@ void MirrorImpl::Refuse(uint64_t revision, const absl::Status& why) {
     // After the data says that it is superseded: who sees the one sees the other.
     std::lock_guard lock(told_mutex_);
     told_refused_revision_ = revision;
-    told_refused_why_ = why;
+    told_hold_ = hold;
   }
   if (!again && options_.observer != nullptr) {
-    options_.observer->OnRejected({options_.prefix, revision, why});
+    options_.observer->OnRejected({options_.prefix, revision, hold.why});
   }
 }
 
 void MirrorImpl::EndRefusal() {
-  held_by_guard_ = false;
-  ask_again_at_.reset();
+  hold_ = {};
   ask_again_wait_ = kAskAgainFirst;
   if (refused_revision_ != 0) {
     refused_revision_ = 0;
     ++refusals_seen_;
     std::lock_guard lock(told_mutex_);
     told_refused_revision_ = 0;
-    told_refused_why_ = absl::OkStatus();
+    told_hold_ = {};
   }
 }
 
@@ -332,6 +335,8 @@ void MirrorImpl::Accept(const Version& version, const std::vector<Verdict::Parse
     if (adopters_guard_ != nullptr || without_probation()) EndProbation();
     NoteTrial();
   }
+  if (probation_.Distrusts(options_.scheduler->Now()) && !probation_.IsBest(accepted_.records))
+    EndProbation();
   const auto parsed_anew = lives_.Take(parsed, accepted_.records);
   Publish();
   NoteTrialServed();
@@ -412,7 +417,7 @@ void MirrorImpl::MarkAccepted(uint64_t revision) {
   options_.scheduler->Post([self = shared_from_this(), revision] {
     self->guards_waived_to_ = std::max(self->guards_waived_to_, revision);
     if (self->refused_revision_ == 0 || self->refused_revision_ > revision) return;
-    self->probation_.ForgetSuspects();
+    self->quarantine_.Clear();
     if (!self->candidate_.has_value()) self->judged_build_ = 0;
     self->Consider();
   });
@@ -463,6 +468,7 @@ void MirrorImpl::DropRecords() {
   head_claim_.reset();
   held_before_.Restore(options_.scheduler->Now(), {});
   probation_.Clear();
+  quarantine_.Clear();
   if (files_ != nullptr) files_->NoteTrial({}, std::nullopt).IgnoreError();  // its file goes next
   EndRefusal();
   const auto fallen_back = lives_.Forget(accepted_.records);
@@ -476,14 +482,7 @@ void MirrorImpl::DropRecords() {
 
 void MirrorImpl::Tick() {
   const absl::Duration now = options_.scheduler->Now();
-  if (probation_.ExpireSuspects(now) && !candidate_.has_value() && refused_revision_ != 0) {
-    judged_build_ = 0;
-  }
-  if (ask_again_at_.has_value() && now >= *ask_again_at_ && !candidate_.has_value() &&
-      !judge_->busy()) {
-    ask_again_at_.reset();
-    judged_build_ = 0;
-  }
+  if (now >= hold_.until && !candidate_.has_value() && !judge_->busy()) judged_build_ = 0;
   Consider();
   EstimateAge();
   if (usable_) {
@@ -507,8 +506,13 @@ void MirrorImpl::FillReport(v1::PrefixReport* report) const {
   const bool foreign = awaits_acceptance() && !accepted_.SameHistory(head_);
   report->set_revision(foreign ? 0 : now.fresh.revision());
   report->set_refused_revision(now.refused_revision);
-  if (now.refused_revision != 0)
-    report->set_refused_why(std::string(base::Message(now.refused_why)));
+  if (now.refused_revision != 0) {
+    // In front, because a member keeps only the beginning. The other reasons say what ends them.
+    const std::string end = hold_.until == absl::InfiniteDuration()
+                                ? ""
+                                : hold_.DescribeEnd(options_.scheduler->Now()) + ": ";
+    report->set_refused_why(end + std::string(base::Message(now.refused_why)));
+  }
   report->set_source(std::string(ToString(now.fresh.source())));
   report->set_records(now.records);
   report->set_bytes(now.bytes);

@@ -30,11 +30,14 @@
 #include "client/disk/last_good.h"
 #include "client/disk/scheduler.h"
 #include "client/mirror/excuses.h"
+#include "client/mirror/guards.h"
 #include "client/mirror/held_before.h"
+#include "client/mirror/hold.h"
 #include "client/mirror/judge.h"
 #include "client/mirror/live_keys.h"
 #include "client/mirror/mirror_tap.h"
 #include "client/mirror/probation.h"
+#include "client/mirror/quarantine.h"
 #include "client/mirror/refused_set.h"
 #include "client/mirror/rollout_part.h"
 #include "client/mirror/version.h"
@@ -117,6 +120,8 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   // The last attempt to write the copy to disk has failed.
   bool disk_failing() const { return disk_failing_; }
   MirrorStatus status() const;
+  // Why it rejects an update, and `until` as the time that is left.
+  std::optional<Hold> hold() const;
   Freshness fresh() const;
   // Of the store's records, even while the defaults are served.
   Freshness RecordsFreshness() const { return FreshnessOf(Info()); }
@@ -139,7 +144,8 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   // The reader survives any data, and going back would bring back rights: so from now on nothing is
   // on trial. `guard` runs on the engine's thread, in place of the guards of deletion and growth.
   void Adopt(Guard guard);
-  // Of an adopted mirror: the newest set, for at least as long as what is served is superseded.
+  // Of an adopted mirror, or one with a tap: the newest set, for at least as long as what is served
+  // is superseded.
   std::optional<RefusedSet> HeldBack() const;
   // An adopted mirror's reads do not fail for withdrawn keys, so its reader must look. May be null.
   std::shared_ptr<const WithdrawnKeys> Withdrawn() const { return Info().withdrawn; }
@@ -171,7 +177,7 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   void TakeSnapshot(const v1::LoadHead& head, std::vector<v1::LoadResponse> parts);
   // The data is unchanged up to this revision.
   void TakeUnchanged(const v1::LoadHead& head);
-  void TakeTooLarge(uint64_t revision, size_t bytes);
+  void TakeTooLarge(const v1::LoadHead& head, size_t bytes);
   void NoteResumed(const v1::LoadHead& head);
   // Events of whole revisions; Flush makes a head of all that came since the last one.
   void Apply(const etcdserverpb::WatchResponse& response);
@@ -195,7 +201,7 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   void ReleaseDisk() { files_.reset(); }
   void FillReport(v1::PrefixReport* report) const;
   // Changes K1: a guard holds the head, and the answer to a report may let it through.
-  bool awaits_acceptance() const { return held_by_guard_ && heeds_accept(); }
+  bool awaits_acceptance() const { return hold_.EndsByApproval() && heeds_accept(); }
   void TakeAcceptances(const v1::ReportResponse& response);
   // Changes with every refusal and its end: a reason to report soon.
   uint64_t refusals_seen() const { return refusals_seen_; }
@@ -245,7 +251,8 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   bool TakeOrigin(const v1::LoadHead& head);
   void Build();
   void Consider();
-  absl::Status CheckHead(bool looked_at) const;  // all that is no guard, and needs no judge
+  std::optional<Hold> CheckHead(bool looked_at) const;  // all that needs no judge
+  std::vector<Policy::ValidatorTerms> ValidatorsOfHead();
   absl::Status CheckGuards() const;
   absl::Status AskGuards(const Excused& excused) const;
   // An etcd has no incarnation, and accepts nothing.
@@ -255,8 +262,8 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   void OnVerdict(const Verdict& verdict);
   void Accept(const Version& version, const std::vector<Verdict::Parsed>& parsed);
   bool Register(const std::shared_ptr<LiveSlot>& live);
-  void Refuse(const Version& version, const absl::Status& why);
-  void Refuse(uint64_t revision, const absl::Status& why);
+  void Refuse(const Version& version, const Hold& hold);
+  void Refuse(uint64_t revision, const Hold& hold);
   void EndRefusal();
   void DropRecords();
   void Publish();
@@ -273,6 +280,8 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   // Before `next` is served. False: it needs no entry.
   bool JournalChangeTo(const Version& next);
   void Withdraw(const Version& refused, const absl::Status& why);
+  void WithdrawAll(uint64_t revision);
+  void AddWithdrawal(const JournalChange& change);
   void EndWithdrawalAt(const Version& served);  // Before that becomes accepted_.
   std::shared_ptr<const WithdrawnKeys> AllWithdrawn() const;
   // Takes it in, and lays nothing over the head yet.
@@ -324,7 +333,7 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   std::atomic<uint64_t> updates_{0}, rejections_{0}, loads_{0}, resumes_{0};
   mutable std::mutex told_mutex_;  // of the refusal, for status()
   uint64_t told_refused_revision_ = 0;
-  absl::Status told_refused_why_;
+  Hold told_hold_;
   absl::Status told_denied_;   // the engine, which alone writes it, reads it without the lock
   RefusedSet told_held_back_;  // and so this
   const uint64_t process_ = ProcessGeneration();
@@ -353,15 +362,14 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   bool usable_ = false;
   bool news_ = false;  // for the observer, whether or not the link changes
   uint64_t refused_revision_ = 0;
-  uint64_t refusing_since_ = 0;  // the first of the revisions that were refused in a row
-  bool held_by_guard_ = false;   // that refusal is a guard's
-  // The last refusal was for time: asked again, ever more seldom.
-  std::optional<absl::Duration> ask_again_at_;
+  uint64_t refusing_since_ = 0;         // the first of the revisions that were refused in a row
+  Hold hold_;                           // of that refusal
+  uint64_t last_refused_revision_ = 0;  // It stays when the refusal ends.
   absl::Duration ask_again_wait_ = kAskAgainFirst;
   uint64_t refusals_seen_ = 0;
   uint64_t guards_waived_to_ = 0;  // a revision: somebody has looked
   Excuses excuses_;                // of the head's history
-  HeldBefore held_before_{options_.policy.hold_if_grows(), options_.policy.hold_if_deletes()};
+  HeldBefore held_before_{options_.policy.hold_if_grows(), DeletedShareMax(options_.policy)};
 
   // The keys of a revision that was refused by itself, each with its mod_revision (0: deleted).
   std::map<std::string, uint64_t, std::less<>> refused_keys_;
@@ -380,6 +388,7 @@ class MirrorImpl : public std::enable_shared_from_this<MirrorImpl> {
   LiveKeys lives_;
 
   Probation probation_{options_.policy.probation()};
+  Quarantine quarantine_{options_.policy.quarantine_at_once()};
   absl::Duration take_from_ = -absl::InfiniteDuration();  // see kLiveGrace
 
   // Also true of the last good set. nullopt: that is of another history, or there is none.

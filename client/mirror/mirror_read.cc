@@ -346,7 +346,7 @@ MirrorStatus MirrorImpl::status() const {
   {
     std::lock_guard lock(told_mutex_);
     status.refused_revision = told_refused_revision_;
-    status.refused_why = told_refused_why_;
+    status.refused_why = told_hold_.why;
     status.denied = told_denied_;
   }
   status.forgotten = forgotten_;
@@ -357,6 +357,14 @@ MirrorStatus MirrorImpl::status() const {
   status.resumes = resumes_;
   status.overridden = info.layer != nullptr;
   return status;
+}
+
+std::optional<Hold> MirrorImpl::hold() const {
+  const std::lock_guard lock(told_mutex_);
+  if (told_refused_revision_ == 0) return std::nullopt;
+  Hold hold = told_hold_;
+  hold.until = std::max(hold.until - options_.scheduler->Now(), absl::ZeroDuration());
+  return hold;
 }
 
 std::optional<absl::Status> MirrorImpl::expired() const {
@@ -379,6 +387,7 @@ std::string MirrorImpl::Dump() const {
     text += fmt::format("  rejected: revision {}: {}\n", now.refused_revision,
                         base::Message(now.refused_why));
   }
+  if (const auto held = hold()) text += fmt::format("  held back {}\n", held->DescribeEnd({}));
   if (now.trial != 0) text += fmt::format("  on trial: the change of rollout {}\n", now.trial);
   if (disk_failing()) text += "  the disk cache cannot be written\n";
   if (!now.denied.ok()) {

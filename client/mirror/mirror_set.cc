@@ -126,6 +126,9 @@ absl::Status MirrorSet::Open() {
       options_.observer->OnDiskProblem(feed.mirror->prefix(), status);
     }
   }
+  at_exit_.emplace([weak = weak_from_this()] {
+    if (const auto self = weak.lock()) self->LeaveAtExit();
+  });
   if (any_disk) disk_->Start();
   if (any_disk && options_.handle_termination) HandleTermination();
   scheduler_->Post([self = shared_from_this()] {
@@ -177,6 +180,7 @@ absl::Status MirrorSet::AwaitFirstData() {
 }
 
 void MirrorSet::Close() {
+  at_exit_.reset();
   LeaveRollouts();
   const auto done = std::make_shared<absl::Notification>();
   scheduler_->Post([self = shared_from_this(), done] {
@@ -263,9 +267,9 @@ EndpointTurns::End MirrorSet::HowItEnded(const absl::Status& why, absl::Duration
   const absl::Duration lasted = now - connected_at_;
   if (!uplink_->answered()) {
     // A fleet whose certificates ended together must not keep the servers busy with handshakes.
-    if (IsFailedHandshake(base::Message(why))) return EndpointTurns::End::kTrouble;
-    return lasted < options_.timing.refused_within ? EndpointTurns::End::kNobody
-                                                   : EndpointTurns::End::kTrouble;
+    // Silence needs no back-off, because each attempt has waited for its whole time limit.
+    return IsFailedHandshake(base::Message(why)) ? EndpointTurns::End::kTrouble
+                                                 : EndpointTurns::End::kNobody;
   }
   if (absl::IsFailedPrecondition(why)) return EndpointTurns::End::kBehind;
   if (WordOf(why) == AuthWord::kOldRights) return EndpointTurns::End::kBehind;
@@ -452,7 +456,7 @@ void MirrorSet::FinishLoad(Feed& feed, std::optional<absl::Duration> age) {
       if (feed.bytes > feed.mirror->policy().max_bytes()) {
         feed.phase = Feed::Phase::kIdle;
         feed.load_after = scheduler_->Now() + kTooLargeRetry;
-        feed.mirror->TakeTooLarge(head.revision(), feed.bytes);
+        feed.mirror->TakeTooLarge(head, feed.bytes);
         return;
       }
       if (StoreOf(head) == position.store && !head.forked() &&
@@ -850,6 +854,24 @@ std::string MirrorSet::Metrics() const {
   metric("mirror_superseded", "gauge",
          "1 if the mirror has rejected or not yet accepted a newer revision.",
          [](const MirrorImpl& m) { return m.fresh().superseded() ? 1 : 0; });
+  metric("mirror_retry_seconds", "gauge",
+         "Time until a rejected update is tried again; -1: there is none, or somebody has to act.",
+         [](const MirrorImpl& m) {
+           const absl::Duration left = m.hold().value_or(Hold()).until;
+           return left == absl::InfiniteDuration() ? -1.0 : absl::ToDoubleSeconds(left);
+         });
+  text +=
+      "# HELP holdfast_client_mirror_held 1 for the reason why the mirror rejects an update.\n"
+      "# TYPE holdfast_client_mirror_held gauge\n";
+  for (const auto& [prefix, mirror] : by_prefix_) {
+    if (mirror == nullptr) continue;
+    const std::optional<Hold> hold = mirror->hold();
+    for (const std::string_view reason : Hold::kReasonNames) {
+      text += fmt::format("holdfast_client_mirror_held{{prefix=\"{}\",reason=\"{}\"}} {}\n",
+                          base::Printable(prefix), reason,
+                          hold.has_value() && hold->ReasonName() == reason ? 1 : 0);
+    }
+  }
   metric("mirror_trial", "gauge", "The rollout whose change the mirror is trying; 0: none.",
          [](const MirrorImpl& m) { return m.trial_id(); });
   metric("mirror_denied", "gauge", "1 if the store denies this client access to the prefix.",

@@ -30,6 +30,7 @@
 #include "client/call/outcome.h"
 #include "client/config/endpoint.h"
 #include "client/disk/disk_keeper.h"
+#include "client/disk/orderly_exit.h"
 #include "client/disk/scheduler.h"
 #include "client/disk/termination.h"
 #include "client/mirror/denials.h"
@@ -53,8 +54,6 @@ struct MirrorTiming {
   absl::Duration lost_after = absl::Seconds(10);
   absl::Duration tick = absl::Milliseconds(250);
   EndpointTurns::Timing turns = {};
-  // An attempt that failed sooner, with no word from the other side, found nobody there.
-  absl::Duration refused_within = absl::Milliseconds(500);
   absl::Duration load_retry_first = absl::Milliseconds(250);
   absl::Duration load_retry_max = absl::Seconds(10);
   absl::Duration healthy_after = absl::Seconds(60);
@@ -229,6 +228,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   // `heard` runs once the farewell has a response, or at once if there is none to send.
   void SayFarewell(const std::function<void()>& heard);
   void WatchForTermination();
+  void LeaveAtExit();
 
   // --- logins and rights: mirror_auth.cc ---
   static AuthWord WordOf(const absl::Status& status);
@@ -291,6 +291,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   absl::Duration repeat_report_from_;
   absl::Duration next_check_in_ = -absl::InfiniteDuration();
   uint64_t checking_in_on_ = 0;  // the connection on which a check-in awaits its response
+  std::optional<AtOrderlyExit> at_exit_;
   bool left_rollouts_ = false;
   std::optional<TerminationDelay> termination_delay_;  // while a farewell would be needed
   bool flush_posted_ = false;

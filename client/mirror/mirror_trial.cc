@@ -38,12 +38,12 @@ void MirrorImpl::FillCheckIn(v1::MirrorCheckIn* out) const {
   out->set_revision(static_cast<int64_t>(accepted_.revision));
   out->set_unable(WhyNoTrial());
   // A validator that has run out of time is asked again.
-  if (refused_revision_ == 0 || absl::IsDeadlineExceeded(told_refused_why_)) return;
+  if (refused_revision_ == 0 || hold_.reason == Hold::Reason::kSlowValidator) return;
   Kind* const rejection = out->mutable_rejection();
   rejection->set_first_revision(static_cast<int64_t>(refusing_since_));
-  rejection->set_why(base::Legible(base::Message(told_refused_why_), RolloutPart::kReasonBytesMax));
+  rejection->set_why(base::Legible(base::Message(hold_.why), RolloutPart::kReasonBytesMax));
   if (awaits_acceptance()) rejection->set_kind(Kind::GUARD);
-  if (!probation_.CheckSuspects(head_, accepted_).ok()) rejection->set_kind(Kind::QUARANTINE);
+  if (hold_.reason == Hold::Reason::kQuarantine) rejection->set_kind(Kind::QUARANTINE);
 }
 
 void MirrorImpl::TakeCheckIn(const v1::CheckInResponse& response, absl::Duration sent_at) {
@@ -92,6 +92,27 @@ void MirrorImpl::LayTrial(std::shared_ptr<const ProposedChange> change) {
   head_.trial = std::move(change);
   head_changed_ = true;
   Build();
+}
+
+// When a trial ends, the mirror serves the store's records without asking a validator. So an update
+// during a trial has to pass without the proposed change too.
+std::vector<Policy::ValidatorTerms> MirrorImpl::ValidatorsOfHead() {
+  std::vector<Policy::ValidatorTerms> validators = options_.policy.validators();
+  if (head_.trial == nullptr || head_.of_store().Digest() == accepted_.of_store().Digest())
+    return validators;
+  overlay_.LayProposed({}, head_.records);
+  const MirrorSnapshot committed = store_.Build(head_.records.revision());
+  overlay_.LayProposed(head_.trial->keys, committed);
+  head_.records = store_.Build(committed.revision());
+  head_.hidden = overlay_.hidden();
+  for (const auto& [validator, budget] : options_.policy.validators()) {
+    const auto without_trial = [check = validator, committed](const MirrorSnapshot& before,
+                                                              const MirrorSnapshot&) {
+      return check(before, committed);
+    };
+    validators.push_back({without_trial, budget});
+  }
+  return validators;
 }
 
 void MirrorImpl::NoteRollout(const RolloutMark& mark) {
@@ -207,6 +228,7 @@ void MirrorImpl::ServeInstead(const StoreRecords& older) {
   head_.records = build_like(head);
   candidate_is_void_ |= candidate_.has_value();
   probation_.Change(options_.scheduler->Now());
+  probation_.NoteWithdrawal(options_.scheduler->Now());
   NoteTrial();
   const auto parsed = ParseServed();
   Publish();
@@ -263,12 +285,20 @@ void MirrorImpl::GoBackToGood(std::string_view why) {
   // The clients of an agent must never see a revision fall. Older credentials could bring back a
   // right, and an operator has looked at an override.
   if (options_.tap != nullptr || keeps_revocations() || head_.layer != nullptr ||
-      accepted_.layer != nullptr || !claim_of_good_.has_value()) {
+      accepted_.layer != nullptr) {
     return;
   }
+  const absl::Duration now = options_.scheduler->Now();
+  Blame blame;
   const std::optional<MirrorSnapshot> good =
-      probation_.Quarantine(accepted_, why, options_.scheduler->Now());
-  if (!good.has_value()) return;
+      claim_of_good_.has_value() ? probation_.GoBack(accepted_, now, &blame) : std::nullopt;
+  if (!good.has_value()) {
+    if (probation_.Distrust(now) && quarantine_.NarrowMarks() && !candidate_.has_value())
+      judged_build_ = 0;
+    return;
+  }
+  quarantine_.AddMark(blame, accepted_.records, why, now);
+  ignore_bad_until_ = now + kMarkBadEcho;
   LiftTrial(absl::OkStatus());
   claim_ = *claim_of_good_;
   accepted_.revision = std::min(accepted_.revision, good->revision());

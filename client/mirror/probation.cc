@@ -3,9 +3,6 @@
 #include <string>
 #include <utility>
 
-#include <fmt/format.h>
-
-#include "base/strings.h"
 #include "client/versions/version_store.h"
 
 namespace holdfast::internal {
@@ -14,17 +11,14 @@ namespace {
 // A probation during which much changes is watched at so many points.
 constexpr int kCheckpoints = 10;
 
-absl::Status MarkedBad(std::string_view why) {
-  return absl::FailedPreconditionError(
-      fmt::format("the service has marked this data as bad, so it is quarantined: {}", why));
-}
+// For so long, a service may still be counting the errors of data that it no longer has.
+constexpr absl::Duration kErrorsLast = absl::Minutes(1);
+constexpr absl::Duration kDistrustedFor = absl::Hours(1);
 
 }  // namespace
 
 void Probation::Begin(const Loaded& copy, const Version& version, absl::Duration now) {
-  begun_at_ = changed_at_ = now;
-  suspects_ = copy.suspects;
-  suspect_set_ = copy.suspect_set;
+  changed_at_ = now;
   good_ = version.records;
   // An unproven copy is on trial by itself; what comes on top of it is another trial.
   good_on_trial_ = noted_ = !copy.good;
@@ -32,50 +26,21 @@ void Probation::Begin(const Loaded& copy, const Version& version, absl::Duration
   checkpoint_build_ = version.build;
 }
 
-absl::Status Probation::CheckSuspects(const Version& head, const Version& served) const {
-  for (const Suspect& suspect : suspects_) {
-    // Somebody has looked at what the operator's file names.
-    if (head.file() != nullptr && head.file()->Names(suspect.key)) continue;
-    if (ContentOf(head.records, suspect.key) != suspect.content) continue;
-    // A deletion is no suspect while the data served does not have the key either.
-    if (suspect.content == protocol::RecordDigest() && !served.records.Find(suspect.key)) continue;
-    if (marked_bad_.has_value()) return MarkedBad(*marked_bad_);
-    return absl::FailedPreconditionError(base::ToAbsl(
-        fmt::format("\"{}\": a process crashed while this value was in probation, so the value is "
-                    "quarantined: change it, or have the service mark the revision as accepted",
-                    base::Printable(suspect.key))));
-  }
-  if (suspect_set_.has_value() && VersionStore::ContentDigest(head.records) == *suspect_set_) {
-    if (marked_bad_.has_value()) return MarkedBad(*marked_bad_);
-    return absl::FailedPreconditionError(
-        "a process crashed while this data was in probation, so the data is quarantined: change "
-        "it, or have the service mark the revision as accepted");
-  }
-  return absl::OkStatus();
-}
-
-std::optional<MirrorSnapshot> Probation::Quarantine(const Version& served, std::string_view why,
-                                                    absl::Duration now) {
-  if (!good_.has_value() || IsBest(served.records)) return std::nullopt;
-  const Trial trial = NextTrial(served).value_or(Trial());
-  suspects_.insert(suspects_.end(), trial.changes.begin(), trial.changes.end());
-  if (trial.set.has_value()) suspect_set_ = trial.set;
-  marked_bad_ = why;
-  begun_at_ = now;
+std::optional<MirrorSnapshot> Probation::GoBack(const Version& served, absl::Duration now,
+                                                Blame* blame) {
+  if (!good_.has_value() || IsBest(served.records) || Distrusts(now)) return std::nullopt;
+  Trial trial = NextTrial(served).value_or(Trial());
+  *blame = {std::move(trial.changes), trial.set};
   StartOver();
   return good_;
 }
 
-bool Probation::ForgetSuspects() {
-  marked_bad_.reset();
-  const bool any = !suspects_.empty() || suspect_set_.has_value();
-  suspects_.clear();
-  suspect_set_.reset();
-  return any;
-}
-
-bool Probation::ExpireSuspects(absl::Duration now) {
-  return now - begun_at_ > kSuspectsHeldFor && ForgetSuspects();
+bool Probation::Distrust(absl::Duration now) {
+  if (now < withdrawn_at_ + kErrorsLast) return false;
+  // Such a mark may be about the data before, so it counts only while the marks go on.
+  const bool is_doubtful = now < distrust_ended_at_ + kErrorsLast;
+  distrusted_until_ = now + (is_doubtful ? kErrorsLast : kDistrustedFor);
+  return true;
 }
 
 std::optional<Trial> Probation::NextTrial(const Version& served) {
@@ -127,7 +92,9 @@ std::optional<uint64_t> Probation::Advance(const Version& served, absl::Duration
   return passed;
 }
 
-void Probation::Pass(const Version& served) {
+void Probation::Pass(const Version& served, absl::Duration now) {
+  if (Distrusts(now)) distrust_ended_at_ = now;
+  distrusted_until_ = -absl::InfiniteDuration();
   on_trial_.clear();
   checkpoint_build_ = served.build;
   good_ = served.records;
@@ -141,7 +108,6 @@ void Probation::StartOver() {
 
 void Probation::Clear() {
   StartOver();
-  ForgetSuspects();
   good_.reset();
   good_on_trial_ = noted_ = false;
 }

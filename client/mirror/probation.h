@@ -2,7 +2,7 @@
 // process ends first, the next one knows what it may have died of, and holds that back.
 //
 //   served ──► on trial ──Policy::Probation──► good: what the next trial is measured against
-//                 └─ the process ends ──► suspects of its successors, for kSuspectsHeldFor
+//                 └─ the process ends ──► its successors quarantine it (quarantine.h)
 //
 // What is returned is to be put on disk (client/disk/last_good.h). Threads: one at a time.
 #pragma once
@@ -10,19 +10,13 @@
 #include <cstdint>
 #include <deque>
 #include <optional>
-#include <string>
-#include <string_view>
-#include <vector>
 
-#include "absl/status/status.h"
 #include "absl/time/time.h"
 #include "client/disk/trial_file.h"
 #include "client/mirror/version.h"
 
 namespace holdfast::internal {
 
-// How long what crashed a process is held back from its successors, if nobody looks at it.
-inline constexpr absl::Duration kSuspectsHeldFor = absl::Hours(1);
 // More changed keys than this are remembered as one set.
 inline constexpr size_t kSuspectKeysMax = 64;
 
@@ -33,16 +27,17 @@ class Probation {
   // This process begins with `copy`; `version` is what it holds.
   void Begin(const Loaded& copy, const Version& version, absl::Duration now);
 
-  // --- what processes before this one may have died of ---
-  // OK: nothing of it is in `head` that `served` has not.
-  absl::Status CheckSuspects(const Version& head, const Version& served) const;
-  // Makes suspects of all that `served` has changed since the last good set, and returns that set.
+  // --- MarkBad ---
+  // Gives up `served`, and returns the last good set. `blame` gets what has changed since that.
   // nullopt: there is nothing better than `served`.
-  std::optional<MirrorSnapshot> Quarantine(const Version& served, std::string_view why,
-                                           absl::Duration now);
-  bool ForgetSuspects();  // false: there were none
-  // They have been held back for long enough; false: not yet, or there were none.
-  bool ExpireSuspects(absl::Duration now);
+  std::optional<MirrorSnapshot> GoBack(const Version& served, absl::Duration now, Blame* blame);
+  // The mirror has gone back, or has withdrawn a proposed change.
+  void NoteWithdrawal(absl::Duration now) { withdrawn_at_ = now; }
+  // The service has marked the best set bad, so it is no fallback. Returns false if the mark is
+  // taken to be about data that has just been withdrawn.
+  bool Distrust(absl::Duration now);
+  // Then other data has to pass at once, so that neither a crash nor MarkBad leads back.
+  bool Distrusts(absl::Duration now) const { return now < distrusted_until_; }
 
   // --- what this process serves ---
   // Other keys or values, from now on.
@@ -53,10 +48,10 @@ class Probation {
   // Up to the revision returned, data is good from now on; nullopt: none has passed.
   std::optional<uint64_t> Advance(const Version& served, absl::Duration now);
   // Somebody says that it is good.
-  void Pass(const Version& served);
+  void Pass(const Version& served, absl::Duration now = {});
   // What was on trial says nothing any more; what is served stays so since it changed.
   void StartOver();
-  // Lets go of every set, the good one too, and of the suspects.
+  // Lets go of every set, the good one too.
   void Clear();
 
   bool IsGood(const MirrorSnapshot& set) const { return IsBest(set) && !good_on_trial_; }
@@ -73,10 +68,9 @@ class Probation {
   };
 
   const absl::Duration length_;
-  absl::Duration begun_at_;
-  std::vector<Suspect> suspects_;
-  std::optional<protocol::RecordDigest> suspect_set_;
-  std::optional<std::string> marked_bad_;  // the reason, if the newest suspects are not of a crash
+  absl::Duration withdrawn_at_ = -absl::InfiniteDuration();
+  absl::Duration distrusted_until_ = -absl::InfiniteDuration();
+  absl::Duration distrust_ended_at_ = -absl::InfiniteDuration();
 
   std::optional<MirrorSnapshot> good_;  // the newest that is past its probation
   bool good_on_trial_ = false;          // a copy on disk that was not: there is nothing better

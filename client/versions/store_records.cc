@@ -43,6 +43,13 @@ void StoreRecords::ScanFrom(std::string_view from,
   while (more && next != hidden->end()) visit_next();
 }
 
+bool StoreRecords::IsEmpty() const {
+  if (hidden == nullptr) return shown.size() == 0;
+  bool is_empty = true;
+  ScanFrom("", [&is_empty](const EntryView&) { return is_empty = false; });
+  return is_empty;
+}
+
 protocol::RecordDigest StoreRecords::Digest() const {
   protocol::RecordDigest digest = VersionStore::RecordsDigest(shown);
   if (hidden == nullptr) return digest;

@@ -26,6 +26,7 @@ struct StoreRecords {
   std::optional<EntryView> Find(std::string_view key) const;
   // In key order, until `visit` returns false.
   void ScanFrom(std::string_view from, absl::FunctionRef<bool(const EntryView&)> visit) const;
+  bool IsEmpty() const;
   // As VersionStore::RecordsDigest.
   protocol::RecordDigest Digest() const;
   // Visits each key whose record differs in `newer`, a later version of the same chain.

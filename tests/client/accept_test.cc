@@ -251,7 +251,7 @@ TEST_F(AcceptTest, ASuspectIsNotWaived) {
   store_["/a/file"] = File(100'000);
   Accept();
   Begin();
-  scheduler_->Advance(absl::Minutes(1));
+  scheduler_->Advance(absl::Seconds(46));
   EXPECT_THAT(Why(), HasSubstr("a process crashed"));
   EXPECT_EQ(Value("/a/k"), "none");
   Commit({{"/a/k", "mended"}}, absl::ZeroDuration());

@@ -119,6 +119,36 @@ TEST_F(FailClosedTest, AnEmptyStoreWipesNoCopyHoweverSmall) {
   EXPECT_TRUE(Taken()) << "a restored store may lack some of few keys";
 }
 
+TEST_F(FailClosedTest, TheGuardAgainstAReplacedStoreCannotBeTurnedOff) {
+  Start(Policy::FailStatic().HoldIfDeletes(1));
+  Commit(Keys(0, 20, "x"));
+  Commit(Keys(0, 10, ""));
+  EXPECT_TRUE(Taken());
+  ReplaceStore({{"/a/ann", "ok"}});
+  EXPECT_EQ(Values(), "ok ok ok");
+  EXPECT_EQ(mirror().hold()->ReasonName(), "replaced_store");
+}
+
+TEST_F(FailClosedTest, AnOverrideDoesNotHideThatAllKeysAreDeleted) {
+  std::ofstream(internal::OverridePath(dir_, "/a/")) << R"({"put": {"/a/ann": "mine"}})";
+  Start(Policy::FailStatic());
+  Commit({{"/a/ann", ""}, {"/a/bob", ""}, {"/a/eve", ""}});
+  EXPECT_EQ(Values(), "mine ok ok");
+}
+
+TEST_F(FailClosedTest, AFullSyncThatIsTooLargeWithdrawsAllKeys) {
+  Start(Closed().MaxBytes(1000));
+  store_ = {{"/a/ann", "revoked"}, {"/a/large", File(2000)}};
+  ++revision_;
+  Fail(line(), absl::UnavailableError("gone"));
+  scheduler_->Advance(absl::Seconds(5));
+  EXPECT_EQ(Values(), "error error error");
+  store_.erase("/a/large");
+  ++revision_;
+  scheduler_->Advance(absl::Seconds(65));
+  EXPECT_EQ(Values(), "revoked none none");
+}
+
 TEST_F(FailClosedTest, WhatChangesBeneathAnOverrideReachesTheDisk) {
   Start();
   const std::string path = internal::OverridePath(dir_, "/a/");

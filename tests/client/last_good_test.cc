@@ -764,6 +764,16 @@ TEST_F(LastGoodTest, ADamagedClaimMakesTheAgeLargerNeverSmaller) {
 
 // ----------------------------------------------------------------------------- trials and suspects
 
+std::vector<Suspect> SuspectsOf(const Loaded& loaded) {
+  std::vector<Suspect> suspects;
+  for (const Crash& crash : loaded.past_crashes) {
+    for (const Suspect& suspect : crash.blame.changes) {
+      if (std::ranges::count(suspects, suspect) == 0) suspects.push_back(suspect);
+    }
+  }
+  return suspects;
+}
+
 class TrialTest : public LastGoodTest {
  protected:
   // A process that loads, does something, and dies of it.
@@ -788,11 +798,11 @@ TEST_F(TrialTest, ACrashOnTrialMakesItsChangesSuspect) {
     const auto loaded = Load();
     ASSERT_TRUE(loaded.ok());
     EXPECT_EQ(RecordsOf(*loaded), kNew) << "which was good, and is without them";
-    EXPECT_THAT(loaded->suspects, ElementsAre(Put("/config/a", "3"), Suspect{"/config/c", {}}));
+    EXPECT_THAT(SuspectsOf(*loaded), ElementsAre(Put("/config/a", "3"), Suspect{"/config/c", {}}));
     EXPECT_EQ(loaded->crashes, 0);
   }
   ASSERT_TRUE(Open()->ForgetSuspects().ok());
-  EXPECT_THAT(Load()->suspects, IsEmpty());
+  EXPECT_THAT(SuspectsOf(*Load()), IsEmpty());
 }
 
 TEST_F(TrialTest, TheLastTrialReplacesTheOneBefore) {
@@ -805,14 +815,14 @@ TEST_F(TrialTest, TheLastTrialReplacesTheOneBefore) {
       it.NoteTrial({Put("/config/a", std::to_string(i))}, {}).IgnoreError();
   });
   ASSERT_TRUE(Write(*Open(), kOld, InfoAt(10)).ok());
-  EXPECT_THAT(Load()->suspects, ElementsAre(Put("/config/a", "4")));
+  EXPECT_THAT(SuspectsOf(*Load()), ElementsAre(Put("/config/a", "4")));
 }
 
 TEST_F(TrialTest, TooManyChangesAreNamedByTheirSet) {
   WriteTwo();
   const protocol::RecordDigest set{.low = 4, .high = 5};
   Crash([&](LastGood& it) { it.NoteTrial({}, set).IgnoreError(); });
-  EXPECT_EQ(Load()->suspect_set, set);
+  EXPECT_EQ(Load()->past_crashes.at(0).blame.set, set);
   std::vector<Suspect> many(60'000, Put("/config/a", "3"));
   EXPECT_TRUE(absl::IsInvalidArgument(Open()->NoteTrial(many, {})));
 }
@@ -828,7 +838,7 @@ TEST_F(TrialTest, AGenerationOnTrialIsPassedOverAfterACrash) {
   ASSERT_TRUE(loaded.ok());
   EXPECT_EQ(RecordsOf(*loaded), kNew);
   EXPECT_THAT(loaded->passed_over, ElementsAre(HasSubstr("crashed while it was in probation")));
-  EXPECT_THAT(loaded->suspects, ElementsAre(Put("/config/a", "bad")));
+  EXPECT_THAT(SuspectsOf(*loaded), ElementsAre(Put("/config/a", "bad")));
   // A second crash, with nothing on trial, does not go back further.
   Crash([](LastGood&) {});
   EXPECT_EQ(RecordsOf(*Load()), kNew);
@@ -879,7 +889,7 @@ TEST_F(TrialTest, AnOrderlyEndIsNoCrash) {
   const auto loaded = Load();
   EXPECT_EQ(loaded->info.revision, 30U);
   EXPECT_FALSE(loaded->good);
-  EXPECT_THAT(loaded->suspects, IsEmpty());
+  EXPECT_THAT(SuspectsOf(*loaded), IsEmpty());
   EXPECT_THAT(FilesWith(dir_.path(), ".trial"), IsEmpty());
 }
 
@@ -890,7 +900,7 @@ TEST_F(TrialTest, WhatIsOnTrialInALivingProcessIsNotSuspect) {
   ASSERT_TRUE(Write(*alive, kOld, InfoAt(30), true).ok());
   auto loaded = Load();
   EXPECT_EQ(loaded->info.revision, 30U);
-  EXPECT_THAT(loaded->suspects, IsEmpty());
+  EXPECT_THAT(SuspectsOf(*loaded), IsEmpty());
   // The other process loads what is unproven, and dies: that is its own trial.
   Crash([](LastGood&) {});
   EXPECT_EQ(Load()->info.revision, 20U);
@@ -939,7 +949,7 @@ TEST_F(TrialTest, TheOnlyCopyIsOfferedAfterACrashWithAWarning) {
   ASSERT_TRUE(loaded.ok());
   EXPECT_EQ(RecordsOf(*loaded), bad);
   EXPECT_EQ(loaded->crashes, 1);
-  EXPECT_THAT(loaded->suspects, ElementsAre(Put("/config/b", "worse"))) << "what is not in it";
+  EXPECT_THAT(SuspectsOf(*loaded), ElementsAre(Put("/config/b", "worse"))) << "what is not in it";
   // It did no harm this time.
   ASSERT_TRUE(last_good->MarkGood(30).ok());
   last_good.reset();
@@ -1024,9 +1034,9 @@ TEST_F(TrialTest, ADamagedTrialIsTheOneBeforeOrNone) {
     WriteFile(path, flipped);
     const auto loaded = Load();
     ASSERT_TRUE(loaded.ok());
-    ASSERT_THAT(loaded->suspects, SizeIs(1));
-    ASSERT_TRUE(loaded->suspects[0] == Put("/config/a", "3") ||
-                loaded->suspects[0] == Put("/config/a", "4"));
+    ASSERT_THAT(SuspectsOf(*loaded), SizeIs(1));
+    ASSERT_TRUE(SuspectsOf(*loaded)[0] == Put("/config/a", "3") ||
+                SuspectsOf(*loaded)[0] == Put("/config/a", "4"));
   }
 }
 
@@ -1044,7 +1054,7 @@ TEST_F(TrialTest, ATrialIsNotedInAChildOfItsOwn) {
   EXPECT_TRUE(parent->writes());
   const auto loaded = Load();
   EXPECT_EQ(loaded->info.revision, 30U);
-  EXPECT_THAT(loaded->suspects, ElementsAre(Put("/config/a", "child")));
+  EXPECT_THAT(SuspectsOf(*loaded), ElementsAre(Put("/config/a", "child")));
 }
 
 // ------------------------------------------------------------------------------ pruning and

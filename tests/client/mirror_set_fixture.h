@@ -70,10 +70,14 @@ class MirrorSetTest : public testing::Test {
     options.observer = observer_;
     options.disk_dir = dir_;
     options.stores = &stores_;
-    options.surroundings = {.clock = clock_,
-                            .wall = [] { return internal::WallReading{}; },
-                            .boot_id = "boot",
-                            .time_namespace = ""};
+    options.surroundings = {
+        .clock = clock_,
+        .wall =
+            [clock = clock_] {
+              return internal::WallReading{.now = absl::FromUnixNanos(clock->Sample().boot_ns)};
+            },
+        .boot_id = "boot",
+        .time_namespace = ""};
     set_ = std::make_shared<internal::MirrorSet>(std::move(options), scheduler_, uplinks_);
   }
   void Close() {

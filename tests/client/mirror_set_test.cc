@@ -136,6 +136,20 @@ TEST_F(MirrorSetTest, ALongOutageCostsFewConnectsAndIsOverAtOnce) {
   EXPECT_EQ(mirror().link(), Link::kLive);
 }
 
+TEST_F(MirrorSetTest, MembersThatWereSilentForLongAreTriedAgainSoon) {
+  Serve();
+  Open({{"/a/", Policy::FailStatic()}});
+  uplinks_->on_request = nullptr;
+  uplinks_->on_load = nullptr;
+  Fail(line(), absl::UnavailableError("gone"));
+  for (int attempt = 0; attempt < 30; ++attempt) {
+    scheduler_->Advance(absl::Milliseconds(2300));
+    ASSERT_TRUE(line().open) << attempt;
+    scheduler_->Advance(absl::Seconds(8));
+    line().sink.lock()->OnLoadEnd(line().number, 0, {absl::CancelledError("silent")});
+  }
+}
+
 TEST_F(MirrorSetTest, AHandshakeThatFailsIsTriedSeldom) {
   Serve();
   Open({{"/a/", Policy::FailStatic()}});

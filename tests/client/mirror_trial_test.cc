@@ -300,6 +300,20 @@ TEST_F(MirrorTrial, ACleanStopIsAFarewellAndNoCrash) {
   EXPECT_EQ(said_.mirrors(0).trials_size(), 0);
 }
 
+TEST_F(MirrorTrial, AnUpdateThatIsValidOnlyWithTheTrialIsRejected) {
+  Begin(Policy::FailStatic().Validate([](const MirrorSnapshot&, const MirrorSnapshot& after) {
+    const bool fits = after.Find("/a/other")->value != "new" || after.Find("/a/k")->value == "new";
+    return fits ? absl::OkStatus() : absl::InvalidArgumentError("it needs the new k");
+  }));
+  Offer({{"/a/k", "new"}});
+  Commit({{"/a/other", "harmless"}});
+  EXPECT_EQ(Value("/a/k") + " " + Value("/a/other"), "new harmless");
+  Commit({{"/a/other", "new"}});
+  EndRollout();
+  EXPECT_EQ(Value("/a/k") + " " + Value("/a/other"), "old harmless");
+  EXPECT_THAT(seen_, ElementsAre("old", "new", "old"));
+}
+
 TEST_F(MirrorTrial, MarkBadDropsTheTrial) {
   Begin();
   Offer({{"/a/k", "new"}});

@@ -51,6 +51,7 @@ int Service(int argc, char** argv) {
   }
   std::cout << value() << std::endl;
   if (end == "crash") abort();
+  if (end == "exit0" || end == "exit1") exit(end.back() - '0');
   if (end == "terminated") raise(SIGTERM);
   if (end == "refused") {
     while (mirror.status().refused_revision == 0 && absl::Now() < deadline) {
@@ -117,6 +118,15 @@ TEST_F(ProbationTest, AnOrderlyEndIsNoCrash) {
   store_.Put("/c/k", "new");
   EXPECT_EQ(Run("1h", "new", "clean"), Lines{"new"});
   EXPECT_EQ(Run("1h", "new", "clean"), Lines{"new"});
+}
+
+TEST_F(ProbationTest, AnExitWithAnOpenClientIsACrashUnlessItsCodeIsZero) {
+  store_.Put("/c/k", "good");
+  EXPECT_EQ(Run("0s", "good", "clean"), Lines{"good"});
+  store_.Put("/c/k", "new");
+  EXPECT_EQ(Run("1h", "new", "exit0"), Lines{"new"});
+  EXPECT_EQ(Run("1h", "new", "exit1"), Lines{"new"});
+  EXPECT_EQ(Run("1h", "good", "refused"), (Lines{"good", "superseded good"}));
 }
 
 // A rollout: the process is told to end, and has no handler of its own for that.

@@ -113,6 +113,28 @@ client.mirror("/c/").wait_for(client.put("/c/a", "1").token, {PATIENCE})"""
         subprocess.run([sys.executable, "-B", "-c", program], cwd=self.folder, check=True)
         self.assertEqual([one.name for one in (self.folder / "own").rglob("*") if "trial" in one.name], [])
 
+    def test_only_a_failed_exit_with_an_open_client_is_a_crash(self):
+        service = f"""import atexit, multiprocessing, os, signal, sys, threading, time
+atexit.register(lambda: "again" in sys.argv and os.kill(os.getpid(), signal.SIGKILL))
+import holdfast
+def serve():
+    global client
+    client = holdfast.Client(endpoints=["{self.member.client}"], disk_dir=sys.argv[1], prefixes=[{{"prefix": "/c/"}}])
+    threading.Thread(target=lambda kept=client: threading.Event().wait(), daemon=True).start()
+"""
+        in_worker = "worker = multiprocessing.get_context('fork').Process(target={}); worker.start(); worker.join()"
+        for name, ending, crashes in [("thread", "serve()", 0), ("again", "serve()", 0),
+                                      ("immediate", "serve(); os._exit(0)", 0),
+                                      ("worker", in_worker.format("serve"), 0),
+                                      ("exception", "serve(); 1 / 0", 1),
+                                      ("failed", "serve(); os._exit(1)", 1),
+                                      ("failed-worker", in_worker.format("lambda: (serve(), 1 / 0)"), 1)]:
+            with self.subTest(name):
+                subprocess.run([sys.executable, "-B", "-c", service + ending, name], cwd=self.folder,
+                               capture_output=True, check=False)
+                self.assertTrue((self.folder / name).is_dir())
+                self.assertEqual(len(list((self.folder / name).glob("*.trial-*"))), crashes)
+
     def test_a_watch_ends_in_a_forked_child_and_goes_on_in_the_parent(self):
         watch = self.client.watch("/c/")
         watch.next(PATIENCE)

@@ -51,7 +51,7 @@ void ReadBusily(World& world, Dice dice) {
     Reading& reading = Record(world, read->value, read->fresh.revision());
     if (read->fresh.proof() == Proof::kProven) reading.age = read->fresh.MaxAge();
     if (reading.age > 2 * kFreshWithin && world.IsHealthy(Now() - kHealingTime, Now()) &&
-        Now() > kHealingTime) {
+        Now() > kHealingTime && world.cluster.stores().size() == 1) {
       Violate("G13/mirror-falls-behind", "{} had data that was {} old at {}", reading.path,
               SecondsText(reading.age), SecondsText(Now()));
     }

@@ -131,9 +131,11 @@ std::optional<Reading::Demand> UnmetDemand(const Reading& reading, const Store& 
                  {.violation = "G4/age-is-too-small", .time = reading.ended - reading.age});
   if (reading.linearizable)
     demands.insert(demands.begin(), {.violation = "G3/read-is-stale", .time = reading.began});
-  const Version* const missed =
-      revision == 0 ? nullptr : store.timeline.NextChange(reading.range, revision);
   for (const Reading::Demand& demand : demands) {
+    const Version* missed =
+        revision == 0 ? nullptr : store.timeline.NextChange(reading.range, revision);
+    while (demand.only_deletions && missed != nullptr && missed->value.has_value())
+      missed = store.timeline.NextChange(reading.range, missed->revision);
     if (demand.time > store.given_up_at) return demand;
     if (missed != nullptr && (missed->seen_at < demand.time || missed->revision <= demand.revision))
       return demand;

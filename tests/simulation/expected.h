@@ -10,8 +10,6 @@ namespace holdfast::simulation {
 
 inline constexpr auto kExpectedViolations = std::to_array<std::string_view>({
     "G3/trial-ends-unrelated-watch",
-    "G5/mirror-returns-to-bad-data",
-    "G6/guard-delays-logout",
     "G6/revert-undoes-revocation",
     "G7/wrong-clock-revives-key",
     "G9/failed-content-is-tried-again",
@@ -19,10 +17,7 @@ inline constexpr auto kExpectedViolations = std::to_array<std::string_view>({
     "G9/other-reader-passes-change",
     "G9/other-reader-replaces-crashed-one",
     "G10/earlier-harm-stops-change",
-    "G10/exit-counts-as-crash",
     "G10/failing-job-stops-change",
-    "G10/harm-quarantines-harmless-data",
-    "G10/one-accident-quarantines-for-long",
     "G10/one-accident-stops-change",
     "G10/repair-cannot-roll-out",
     "G10/restarts-stop-change",

@@ -38,6 +38,8 @@ struct Reading {
     std::string_view violation;
     Moment time = -absl::InfiniteDuration();
     int64_t revision = 0;
+    // A guard may hold back the other changes.
+    bool only_deletions = false;
   };
   std::vector<Demand> demands = {};
 };

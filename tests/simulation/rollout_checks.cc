@@ -201,8 +201,6 @@ class RolloutChecker {
       return "G10/failing-job-stops-change";
     if (CountIncidents(rollout, Incident::Kind::kAccident) > 0)
       return "G10/one-accident-stops-change";
-    if (CountIncidents(rollout, Incident::Kind::kExitWithoutClose) > 0)
-      return "G10/exit-counts-as-crash";
     const bool met_restart =
         std::ranges::any_of(world_.seen.incidents, [&](const Incident& incident) {
           return incident.at >= rollout.proposed_at && incident.at <= rollout.ended_at;

@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "base/strings.h"
+#include "client/disk/orderly_exit.h"
 #include "holdfast/client.h"
 #include "tests/simulation/steps.h"
 #include "tests/simulation/values.h"
@@ -27,6 +28,9 @@ constexpr absl::Duration kGatewayAgeMax = absl::Seconds(15);
 // The library waits this long for its farewell to leave, but not while another client is open.
 constexpr absl::Duration kFarewellTime = absl::Milliseconds(250);
 constexpr int kCacheFiles = 3;
+// A quarantined value is tried again after a minute, and when a change that came with it has gone.
+constexpr absl::Duration kRetryAfter = absl::Seconds(55);
+constexpr int kRetriesMax = 3;
 constexpr int kCrashed = 134;
 constexpr char kOverriddenKey[] = "/config/free/k0";
 
@@ -51,7 +55,11 @@ class ServiceProcess {
     for (; service_.order == Service::Order::kNone && Now() < job_ends; Sleep(kRequestInterval)) {
       service_.kind == Service::Kind::kGateway ? CheckCredential() : ReadConfiguration();
     }
-    if (service_.order == Service::Order::kExitWithoutClose) _exit(0);
+    if (service_.order == Service::Order::kExitWithoutClose) {
+      // What exit(0) does. The real one would end all simulated processes.
+      internal::PrepareOrderlyExit();
+      _exit(0);
+    }
     if (Now() >= job_ends && dice_.OneIn(2)) {
       Tell("fails for its own reasons");
       world_.seen.incidents.push_back({Incident::Kind::kFailedJob, name_, Now()});
@@ -237,8 +245,13 @@ class ServiceProcess {
     const std::string& value = reading.values.at(key);
     const Version* const version = world_.cluster.store().timeline.Find(key, reading.revision);
     if (version == nullptr || version->value != value) return;
-    if (++service_.crashes[version->revision] <= (service_.has_good_data ? 1 : kCacheFiles + 1) ||
-        !service_.has_data || world_.cluster.stores().size() > 1)
+    std::vector<Moment>& crashes = service_.crashes[version->revision];
+    crashes.push_back(Now());
+    const auto recent =
+        std::ranges::count_if(crashes, [](Moment at) { return Now() - at < kRetryAfter; });
+    const int at_once = service_.has_good_data ? 1 : kCacheFiles + 1;
+    if ((recent <= at_once && std::ssize(crashes) <= at_once + kRetriesMax) || !service_.has_data ||
+        world_.cluster.stores().size() > 1)
       return;
     Violate("G9/service-crashes-again", "{} crashed on {} again at {}", name_, value,
             SecondsText(Now()));
@@ -332,7 +345,10 @@ std::string_view ViolationIfBehind(const World& world, const Service& service) {
     });
   };
   if (service.kind == Service::Kind::kGateway) return "G13/mirror-stays-behind";
-  if (count(Incident::Kind::kAccident) > 1) return "";
+  if (count(Incident::Kind::kAccident) + (service.was_harmed ? 1 : 0) > 1) return "";
+  // Its mirror has gone on, and has taken the repair for the cause when the process was killed.
+  if (service.was_harmed && world.settings.poison == Poison::kHang)
+    return "G9/hanging-service-passes";
   if (count(Incident::Kind::kAccident) == 1) return "G10/one-accident-quarantines-for-long";
   if (count(Incident::Kind::kExitWithoutClose) > 0) return "G10/exit-counts-as-crash";
   return service.was_harmed ? "G10/harm-quarantines-harmless-data" : "G13/mirror-stays-behind";

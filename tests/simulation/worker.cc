@@ -83,17 +83,6 @@ class Worker {
     if (status == 200) writing.outcome = Writing::Outcome::kDone;
   }
 
-  // The deletion guard rejects the deletion of the last key.
-  bool WasEmptied() const {
-    const Timeline& timeline = world_.cluster.store().timeline;
-    for (const Version* change = timeline.NextChange(kSessions, 0); change != nullptr;
-         change = timeline.NextChange(kSessions, change->revision)) {
-      if (!change->value.has_value() && timeline.ValuesAt(kSessions, change->revision).empty())
-        return true;
-    }
-    return false;
-  }
-
   void Read(const std::string& key) {
     const bool through_agent = !dice_.OneIn(3);
     const Moment began = Now();
@@ -128,11 +117,9 @@ class Worker {
     if (is_fresh) reading.age = kFreshWithin + (Now() - began);
     if (answer.status == 200 && world_.IsHealthy(began - kRevocationTime, Now()) &&
         world_.cluster.stores().size() == 1) {
-      const bool is_guarded =
-          through_agent && !world_.agent.guards_off && (wrote_large_ || WasEmptied());
-      reading.demands.push_back(
-          {.violation = is_guarded ? "G6/guard-delays-logout" : "G6/logout-is-delayed",
-           .time = began - kRevocationTime});
+      reading.demands.push_back({.violation = "G6/logout-is-delayed",
+                                 .time = began - kRevocationTime,
+                                 .only_deletions = through_agent});
     }
   }
 

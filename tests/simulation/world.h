@@ -88,9 +88,10 @@ struct Service {
   bool lifts_quarantine = false;
   Moment overridden_since = kNever;
   bool was_harmed = false;
-  bool has_data = false;           // On its disk, and without a harmful value.
-  bool has_good_data = false;      // The same, past its probation.
-  std::map<int64_t, int> crashes;  // By the revision of the value that has caused them.
+  bool has_data = false;       // On its disk, and without a harmful value.
+  bool has_good_data = false;  // The same, past its probation.
+  std::map<int64_t, std::vector<Moment>>
+      crashes;  // By the revision of the value that has caused them.
   // What its mirror has served last, in this process or an earlier one.
   const Reading* last_reading = nullptr;
   // Of a gateway: the newest revision that any of its processes has served.

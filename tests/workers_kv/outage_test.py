@@ -53,6 +53,37 @@ class Outages(KvTest):
         self.revive_store()
         eventually(lambda: kv.get("session").status == 200 and kv.get("k").cache == "HIT")
 
+    def test_a_logout_arrives_while_a_guard_holds_an_update_back(self):
+        self.found_store()
+        direct = self.namespace()
+        for name in ("ann", "bob", "eve"):
+            direct.put(name, "in")
+        agent = self.agent(prefix("/kv/"))
+        kv = direct.at(agent.address)
+        direct.put("page", "x" * 5000)
+        for name in ("ann", "eve"):
+            self.assertEqual(direct.binding("DELETE", name).status, 200)
+        direct.put("eve", "another login")
+        eventually(lambda: kv.get("eve").body == b"another login")
+        self.assertEqual((kv.get("ann").status, kv.get("bob").cache), (404, "STALE"))
+        self.assertNotIn("ann", kv.names())
+        self.assertIn("of /kv/ is rejected (guard) until it is approved or reverted",
+                      fetch(agent.address, "/readyz").text)
+        self.kill_store()
+        self.assertEqual((kv.get("ann").status, kv.get("bob").status), (503, 200))
+
+    def test_a_mirror_over_its_size_limit_forwards_reads_while_the_cluster_is_up(self):
+        self.found_store()
+        direct = self.namespace()
+        direct.put("k", "old")
+        kv = direct.at(self.agent(prefix("/kv/", max_bytes=10_000)).address)
+        direct.put("large", "x" * 20_000)
+        direct.put("k", "new")
+        eventually(lambda: kv.get("k").body == b"new")
+        self.assertEqual(len(kv.get("large").body), 20_000)
+        self.kill_store()
+        self.assertEqual((kv.get("k").body, kv.get("k").cache), (b"old", "STALE"))
+
     def test_a_policy_limits_the_age(self):
         self.found_store()
         kv = self.namespace()

@@ -227,6 +227,9 @@ HF_API hf_code hf_open(const char* config_json, const hf_open_options* options, 
 HF_API void hf_close(hf_client* client);
 /* The same, for a program that ends because it has failed: a rollout counts that like a crash. */
 HF_API void hf_close_after_error(hf_client* client);
+/* Call this before _exit(0) or exec(), which would count as a crash of the clients that are still
+ * open. exit(0) needs no such call. It may wait up to 1 s for each client during a rollout. */
+HF_API void hf_prepare_exit(void);
 
 /* Of the mirrored prefix that the key lies in. */
 HF_API hf_link hf_state(const hf_client* client, hf_bytes key_or_prefix);

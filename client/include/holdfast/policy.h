@@ -62,7 +62,8 @@ class Policy {
   // Refuses a set in which more than this share of the keys served now is gone (default 0.3; of at
   // least kDeleteGuardFloor keys; for FailStatic, also if all are gone), until it is accepted. 1:
   // never. What leads back to keys that were served lately is a repair, and passes.
-  // Keys with a lease may go in any number, unless the store was replaced.
+  // Keys with a lease may go in any number. If the store was replaced they count too, and 1 means
+  // the default.
   Policy& HoldIfDeletes(double fraction);
   // Refuses a set more than so many times as large as any that was served lately (default 2; sets
   // above kGrowthGuardFloor bytes), until it is accepted. Infinity: never.
@@ -77,6 +78,9 @@ class Policy {
   // by MarkGood. If the process ends before, the next start begins with what was good before it.
   // It has no effect on FailClosedAfter.
   Policy& Probation(absl::Duration duration);
+  // After one crash in probation, the changes are held back for a minute, and for an hour only if
+  // a process crashes on them again. With this, each later process holds them back for an hour.
+  Policy& QuarantineAtOnce();
   // How long Client::Open waits for the store if there is nothing usable on disk (default 5 s).
   Policy& StartupWait(absl::Duration wait);
   // What is served as long as there is neither data of the store that was accepted nor a copy on
@@ -115,6 +119,7 @@ class Policy {
   bool ignore_accept() const { return ignore_accept_; }
   bool no_trials() const { return no_trials_; }
   absl::Duration probation() const { return probation_; }
+  bool quarantine_at_once() const { return quarantine_at_once_; }
   absl::Duration startup_wait() const { return startup_wait_; }
   const std::vector<Entry>& defaults() const { return defaults_; }
   const std::string& class_name() const { return class_name_; }
@@ -134,6 +139,7 @@ class Policy {
   bool ignore_accept_ = false;
   bool no_trials_ = false;
   bool always_guards_deletes_ = true;
+  bool quarantine_at_once_ = false;
   std::vector<ValidatorTerms> validators_;
   double hold_if_deletes_ = 0.3;
   double hold_if_grows_ = 2.0;

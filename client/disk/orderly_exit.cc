@@ -1,0 +1,68 @@
+#include "client/disk/orderly_exit.h"
+
+#include <unistd.h>
+
+#include <cstdlib>
+#include <map>
+#include <mutex>
+#include <utility>
+#include <vector>
+
+#include "absl/time/clock.h"
+#include "client/disk/termination.h"
+
+namespace holdfast::internal {
+namespace {
+
+constexpr int kExitLockTries = 100;
+
+struct ExitActions {
+  std::mutex mutex;
+  std::map<const AtOrderlyExit*, std::pair<pid_t, std::function<void()>>> by_owner;
+};
+
+// Never destroyed, because it is used while the process exits.
+ExitActions& AllExitActions() {
+  static ExitActions* const actions = new ExitActions;
+  return *actions;
+}
+
+std::vector<std::function<void()>> TakeExitActions() {
+  ExitActions& all = AllExitActions();
+  // In a forked child, the lock may belong to a thread that is not there.
+  for (int tries = 0; !all.mutex.try_lock(); absl::SleepFor(absl::Milliseconds(1))) {
+    if (++tries == kExitLockTries) return {};
+  }
+  const std::lock_guard lock(all.mutex, std::adopt_lock);
+  std::vector<std::function<void()>> own;
+  for (auto& [owner, entry] : all.by_owner) {
+    auto& [process, action] = entry;
+    if (process == getpid() && action != nullptr) own.push_back(std::exchange(action, nullptr));
+  }
+  return own;
+}
+
+void OnExit(int code, void* /*argument*/) {
+  if (code == 0) PrepareOrderlyExit();
+}
+
+}  // namespace
+
+AtOrderlyExit::AtOrderlyExit(std::function<void()> action) {
+  [[maybe_unused]] static const int registered = on_exit(OnExit, nullptr);
+  const std::lock_guard lock(AllExitActions().mutex);
+  AllExitActions().by_owner[this] = {getpid(), std::move(action)};
+}
+
+AtOrderlyExit::~AtOrderlyExit() {
+  const std::lock_guard lock(AllExitActions().mutex);
+  AllExitActions().by_owner.erase(this);
+}
+
+void PrepareOrderlyExit() {
+  // The files first, because a signal may end the process while an action waits.
+  RemovedAtTermination::RemoveAll();
+  for (const std::function<void()>& action : TakeExitActions()) action();
+}
+
+}  // namespace holdfast::internal

@@ -1,0 +1,43 @@
+// Why a mirror holds an update back, and until when.
+#pragma once
+
+#include <algorithm>
+#include <array>
+#include <string>
+#include <string_view>
+
+#include <fmt/format.h>
+
+#include "absl/status/status.h"
+#include "absl/time/time.h"
+
+namespace holdfast::internal {
+
+struct Hold {
+  enum class Reason { kSize, kQuarantine, kGuard, kReplacedStore, kValidator, kSlowValidator };
+  // The values of the metric's label `reason`.
+  static constexpr std::array<std::string_view, 6> kReasonNames = {
+      "size", "quarantine", "guard", "replaced_store", "validator", "slow_validator"};
+
+  Reason reason = Reason::kValidator;
+  absl::Status why = {};
+  // When the same update is checked again, by the scheduler's clock. Infinite: somebody has to act.
+  absl::Duration until = absl::InfiniteDuration();
+
+  std::string_view ReasonName() const { return kReasonNames.at(static_cast<size_t>(reason)); }
+  bool EndsByApproval() const {
+    return reason == Reason::kGuard || reason == Reason::kReplacedStore;
+  }
+  // Continues a sentence such as "It is rejected". Unlike `why`, it quotes no key or value.
+  std::string DescribeEnd(absl::Duration now) const {
+    if (until != absl::InfiniteDuration()) {
+      const absl::Duration left = std::max(until - now, absl::ZeroDuration());
+      return fmt::format("until it is tried again in {}",
+                         absl::FormatDuration(absl::Ceil(left, absl::Seconds(1))));
+    }
+    if (reason == Reason::kSize) return "until the data fits into max_bytes";
+    return EndsByApproval() ? "until it is approved or reverted" : "until the data is corrected";
+  }
+};
+
+}  // namespace holdfast::internal

@@ -1,0 +1,131 @@
+#include "client/mirror/quarantine.h"
+
+#include <algorithm>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "base/strings.h"
+#include "client/versions/version_store.h"
+
+namespace holdfast::internal {
+namespace {
+
+constexpr size_t kIncidentsMax = 32;
+// Processes that were killed together are one accident. A repeat follows a whole quarantine.
+constexpr absl::Duration kRepeatAfter = absl::Seconds(55);
+// A crash follows its record within the probation, which is this long by default.
+constexpr absl::Duration kCrashDelayMax = absl::Minutes(1);
+constexpr absl::Duration kNotHeld = -absl::InfiniteDuration();
+
+struct Match {
+  bool any = false;
+  bool all = false;
+  std::optional<std::string> key = {};
+};
+
+Match MatchOf(const Blame& blame, const Version& head, const Version& served) {
+  if (blame.set.has_value()) {
+    const bool is_same = VersionStore::ContentDigest(head.records) == *blame.set;
+    return {.any = is_same, .all = is_same};
+  }
+  Match match = {.all = true};
+  for (const Suspect& suspect : blame.changes) {
+    // Somebody has looked at what an override names.
+    const bool is_overridden = head.file() != nullptr && head.file()->Names(suspect.key);
+    if (is_overridden || ContentOf(head.records, suspect.key) != suspect.content) {
+      match.all = false;
+    } else if (suspect.content != protocol::RecordDigest() || served.records.Find(suspect.key)) {
+      // A deletion counts only while the served data has the key.
+      match.any = true;
+      if (!match.key.has_value()) match.key = suspect.key;
+    }
+  }
+  match.all = match.all && match.any;
+  return match;
+}
+
+Blame CommonTo(const Blame& a, const Blame& b) {
+  Blame common = {.set = a.set == b.set ? a.set : std::nullopt};
+  for (const Suspect& suspect : a.changes) {
+    if (std::ranges::count(b.changes, suspect) > 0) common.changes.push_back(suspect);
+  }
+  return common;
+}
+
+}  // namespace
+
+void Quarantine::Add(Incident incident) {
+  if (incidents_.size() == kIncidentsMax) incidents_.pop_front();
+  incidents_.push_back(std::move(incident));
+}
+
+// The time runs from the crash where the wall clock tells it, so that a service whose processes are
+// short gets the change too. A wrong clock cannot make it longer than from now.
+void Quarantine::AddCrash(const Crash& crash, absl::Duration now) {
+  const absl::Duration noted_at = now - crash.age;
+  Add({.blame = crash.blame,
+       .noted_at = noted_at,
+       .held_from = at_once_ ? now : std::min(noted_at + kCrashDelayMax, now)});
+}
+
+void Quarantine::AddMark(const Blame& blame, const MirrorSnapshot& served, std::string_view why,
+                         absl::Duration now) {
+  Add({.blame = blame,
+       .noted_at = now,
+       .held_from = now,
+       .marked_why = std::string(why),
+       .marked_set = VersionStore::ContentDigest(served)});
+}
+
+bool Quarantine::NarrowMarks() {
+  bool narrows = false;
+  for (Incident& incident : incidents_) {
+    if (!incident.marked_why.has_value() || incident.blame.set.has_value()) continue;
+    incident.blame = {.set = incident.marked_set};
+    narrows = true;
+  }
+  return narrows;
+}
+
+bool Quarantine::Clear() { return !std::exchange(incidents_, {}).empty(); }
+
+absl::Duration Quarantine::HeldUntil(const Incident& incident, const Version& head,
+                                     const Version& served, std::optional<std::string>* key) const {
+  const Match match = MatchOf(incident.blame, head, served);
+  if (!match.any) return kNotHeld;
+  *key = match.key;
+  if (at_once_ || (match.all && incident.marked_why.has_value()))
+    return incident.held_from + kLongQuarantine;
+  for (const Incident& earlier : incidents_) {
+    if (earlier.noted_at > incident.noted_at - kRepeatAfter) continue;
+    const Match repeat = MatchOf(CommonTo(earlier.blame, incident.blame), head, served);
+    if (!repeat.all) continue;
+    *key = repeat.key;
+    return incident.held_from + kLongQuarantine;
+  }
+  return incident.held_from + kFirstQuarantine;
+}
+
+std::optional<Hold> Quarantine::Check(const Version& head, const Version& served,
+                                      absl::Duration now) const {
+  std::optional<Hold> longest;
+  for (const Incident& incident : incidents_) {
+    std::optional<std::string> key;
+    const absl::Duration until = HeldUntil(incident, head, served, &key);
+    if (until <= (longest.has_value() ? longest->until : now)) continue;
+    const std::string why =
+        incident.marked_why.has_value()
+            ? "the service has marked this data as bad, so it is quarantined: " +
+                  *incident.marked_why
+            : fmt::format(
+                  "{0}a process crashed while this {1} was in probation, so the {1} is "
+                  "quarantined: change it, or have the service mark the revision as accepted",
+                  key.has_value() ? fmt::format("\"{}\": ", base::Printable(*key)) : "",
+                  key.has_value() ? "value" : "data");
+    longest = {Hold::Reason::kQuarantine, absl::FailedPreconditionError(why), until};
+  }
+  return longest;
+}
+
+}  // namespace holdfast::internal

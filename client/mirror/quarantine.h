@@ -1,0 +1,64 @@
+// What a mirror holds back because it may have crashed an earlier process, or because the service
+// has marked it bad. An incident names all changes that were in probation, and most of them may be
+// harmless. So a wrong guess has to be cheap:
+//
+// - For a minute after an incident, each of its changes is held back.
+// - For an hour after MarkBad, data that has all of its changes is held back.
+// - For an hour after a repeat, data that has all changes common to both incidents is held back.
+//
+// It has no clock, thread or file.
+#pragma once
+
+#include <deque>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "absl/time/time.h"
+#include "client/disk/last_good.h"
+#include "client/mirror/hold.h"
+#include "client/mirror/version.h"
+
+namespace holdfast::internal {
+
+inline constexpr absl::Duration kFirstQuarantine = absl::Minutes(1);
+inline constexpr absl::Duration kLongQuarantine = absl::Hours(1);
+
+class Quarantine {
+ public:
+  // With `at_once`, each change of an incident is held back for an hour from when it is added.
+  explicit Quarantine(bool at_once) : at_once_(at_once) {}
+
+  void AddCrash(const Crash& crash, absl::Duration now);
+  // `served` is the data that the service has marked, and `blame` how it differs from the good
+  // data.
+  void AddMark(const Blame& blame, const MirrorSnapshot& served, std::string_view why,
+               absl::Duration now);
+  // Going back has not helped. From now on, a mark holds back only the very data that was marked.
+  // Returns false if that changes nothing.
+  bool NarrowMarks();
+  // Returns false if it was empty.
+  bool Clear();
+
+  std::optional<Hold> Check(const Version& head, const Version& served, absl::Duration now) const;
+
+ private:
+  struct Incident {
+    Blame blame;
+    absl::Duration noted_at;  // When the process recorded the changes, some time before it.
+    absl::Duration held_from;
+    std::optional<std::string> marked_why = {};  // Absent for a crash.
+    protocol::RecordDigest marked_set = {};
+  };
+
+  void Add(Incident incident);
+  // The end of the hold that this incident causes, which may be past. `key` gets a key to blame.
+  absl::Duration HeldUntil(const Incident& incident, const Version& head, const Version& served,
+                           std::optional<std::string>* key) const;
+
+  const bool at_once_;
+  std::deque<Incident> incidents_;
+};
+
+}  // namespace holdfast::internal

@@ -1,0 +1,162 @@
+// What a mirror holds back after crashes and after MarkBad, and for how long.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <filesystem>
+#include <future>
+
+#include "tests/client/guarded_fixture.h"
+
+namespace holdfast::test {
+namespace {
+
+class QuarantineTest : public GuardedTest {
+ protected:
+  QuarantineTest() {
+    KeepOnDisk();
+    store_ = {{"/a/k", "good"}, {"/a/other", "1"}};
+  }
+
+  void Start(const Policy& policy = Policy::FailStatic()) {
+    policy_ = policy;
+    Begin(policy);
+    Pass(kProven);
+  }
+  void Pass(absl::Duration time) {
+    WriteCopies();
+    scheduler_->Advance(time);
+    WriteCopies();
+  }
+  void WriteCopies() {
+    auto written = std::async(std::launch::async, [this] { set_->WriteCopies(); });
+    while (written.wait_for(std::chrono::seconds(0)) != std::future_status::ready)
+      scheduler_->Drain();
+    scheduler_->Drain();
+  }
+  // So many processes die at once. The next one has run for 12 s when this returns.
+  void Crash(int processes = 1) {
+    namespace fs = std::filesystem;
+    WriteCopies();
+    const std::string left = dir_ + ".left";
+    fs::copy(dir_, left);
+    Close();
+    for (const fs::directory_entry& file : fs::directory_iterator(left)) {
+      if (file.path().extension().string().starts_with(".trial")) {
+        for (int i = 1; i < processes; ++i)
+          fs::copy(file, dir_ / file.path().filename() += std::to_string(i));
+      }
+    }
+    fs::copy(left, dir_, fs::copy_options::overwrite_existing | fs::copy_options::recursive);
+    fs::remove_all(left);
+    Begin(policy_);
+  }
+  void MarkBadFor(absl::Duration time) {
+    for (; time > absl::ZeroDuration(); time -= absl::Seconds(1)) {
+      mirror().MarkBad("errors rose");
+      scheduler_->Advance(absl::Seconds(1));
+    }
+  }
+
+  Policy policy_ = Policy::FailStatic();
+};
+
+TEST_F(QuarantineTest, OneAccidentHoldsAChangeBackForAMinute) {
+  Start();
+  Commit({{"/a/k", "new"}});
+  Crash(/*processes=*/3);
+  EXPECT_EQ(Value("/a/k"), "good");
+  EXPECT_EQ(mirror().hold()->DescribeEnd({}), "until it is tried again in 48s");
+  EXPECT_THAT(set_->Metrics(), ::testing::HasSubstr(R"(held{prefix="/a/",reason="quarantine"} 1)"));
+  Pass(absl::Seconds(47));
+  EXPECT_EQ(Value("/a/k"), "good");
+  Pass(absl::Seconds(2));
+  EXPECT_TRUE(Taken());
+  // Once the change has passed its probation, the accident is forgotten.
+  Pass(kProven);
+  uplinks_->on_load = nullptr;
+  Restart();
+  EXPECT_EQ(Value("/a/k"), "new");
+}
+
+TEST_F(QuarantineTest, ShortProcessesGetTheChangeToo) {
+  Start();
+  Commit({{"/a/k", "new"}});
+  Crash();
+  Restart();
+  EXPECT_FALSE(Taken());
+  for (int i = 0; i < 9; ++i) Restart();
+  EXPECT_TRUE(Taken());
+}
+
+TEST_F(QuarantineTest, ASecondCrashHoldsBackForAnHourWhatBothHaveInCommon) {
+  Start();
+  Commit({{"/a/k", "bad"}, {"/a/other", "2"}});
+  Crash();
+  Commit({{"/a/other", "3"}}, absl::Seconds(50));
+  ASSERT_TRUE(Taken());
+  Crash();
+  Commit({{"/a/other", "4"}}, absl::Minutes(59));
+  EXPECT_EQ(Value("/a/k"), "good");
+  Pass(absl::Minutes(1));
+  EXPECT_TRUE(Taken());
+}
+
+TEST_F(QuarantineTest, ARepairBringsTheHarmlessChangesAlong) {
+  Start();
+  Commit({{"/a/k", "bad"}, {"/a/other", "2"}});
+  Crash();
+  Pass(absl::Seconds(50));
+  Crash();
+  Pass(absl::Minutes(2));
+  EXPECT_FALSE(Taken());
+  Commit({{"/a/k", "repaired"}});
+  EXPECT_TRUE(Taken());
+}
+
+TEST_F(QuarantineTest, AnOptionMakesTheFirstQuarantineLastAnHour) {
+  Start(Policy::FailStatic().QuarantineAtOnce());
+  Commit({{"/a/k", "new"}});
+  Crash();
+  Pass(absl::Minutes(59));
+  EXPECT_EQ(Value("/a/k"), "good");
+  Pass(absl::Minutes(1));
+  EXPECT_TRUE(Taken());
+}
+
+TEST_F(QuarantineTest, NeitherMarkBadNorACrashLeadsBackToDataThatWasMarkedBad) {
+  Start();
+  Commit({{"/a/k", "bad"}});
+  Pass(kProven);
+  MarkBadFor(absl::Seconds(3));
+  Commit({{"/a/k", "good"}});
+  MarkBadFor(absl::Seconds(30));
+  EXPECT_TRUE(Taken());
+  Crash();
+  EXPECT_TRUE(Taken());
+}
+
+TEST_F(QuarantineTest, LateErrorsDoNotCostTheFallback) {
+  Start();
+  Commit({{"/a/k", "bad"}});
+  MarkBadFor(absl::Seconds(30));
+  Commit({{"/a/other", "2"}}, absl::Minutes(5));
+  EXPECT_EQ(Value("/a/k"), "good");
+  Commit({{"/a/k", "worse"}});
+  EXPECT_TRUE(Taken());
+  MarkBadFor(absl::Seconds(1));
+  EXPECT_EQ(Value("/a/k"), "good");
+}
+
+TEST_F(QuarantineTest, ChangesThatWereBlamedInVainDoNotHoldTheRepairBack) {
+  Start();
+  Commit({{"/a/k", "bad"}});
+  Pass(kProven);
+  Commit({{"/a/other", "2"}});
+  MarkBadFor(absl::Seconds(65));
+  EXPECT_EQ(Value("/a/other"), "1");
+  Commit({{"/a/k", "good"}});
+  EXPECT_TRUE(Taken());
+}
+
+}  // namespace
+}  // namespace holdfast::test
