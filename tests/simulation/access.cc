@@ -133,7 +133,7 @@ void RevokeGuestInOutage(World& world, Dice dice) {
   Sleep(dice.Seconds(0, 3));
   Isolate(world,
           dice.OneIn(2) ? world.cluster.Members() : std::vector{dice.Pick(world.cluster.Members())},
-          dice.Seconds(15, 30));
+          dice.Seconds(15, 80));
   // The time of the outage does not count as denied.
   Sleep(kForgetTime / 2);
   if (was_allowed && world.guest.forgot_at > began &&
@@ -174,7 +174,7 @@ void RevokeGuest(World& world, Dice dice) {
     for (size_t i = 0; i < 2 && command[0] == "role" && command[1] == "delete"; ++i)
       ChangeAccess(world, GrantCommands()[i]);
   }
-  Sleep(dice.Seconds(2, 30));
+  Sleep(dice.Seconds(2, dice.OneIn(4) ? 90 : 30));
   GrantGuest(world);
 }
 

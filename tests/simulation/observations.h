@@ -135,8 +135,8 @@ struct Observations {
   std::deque<Command> commands;
   std::vector<Harm> harms;
   std::vector<Incident> incidents;
-  // The keys and values that were found in the disk caches of /config/.
-  std::set<std::pair<std::string, std::string>> cached;
+  // When each key and value was first found in a disk cache of /config/.
+  std::map<std::pair<std::string, std::string>, Moment> cached;
   // When a service first served the trial of each rollout.
   std::map<uint64_t, Moment> trials;
   // The revisions of /config/app/ that a fail-closed mirror has served.

@@ -155,7 +155,7 @@ class Planner {
     if (dice_.OneIn(2)) Add(STEP(ChangeMind), Count(1, 3));
     if (settings_.staged && dice_.OneIn(4)) Add(STEP(HaltRollout), Count(2, 5));
     if (settings_.staged && dice_.OneIn(5)) Add(STEP(HurryRollout), Count(1, 3));
-    if (dice_.OneIn(6)) Add(STEP(OverrideValue));
+    if (dice_.OneIn(settings_.staged ? 6 : 3)) Add(STEP(OverrideValue));
     if (dice_.OneIn(5)) Add(STEP(DeleteEverything));
     if (dice_.OneIn(4))
       Add(settings_.staged && !dice_.OneIn(3) ? STEP(ProposeGrowth) : STEP(GrowAndApprove));
@@ -204,7 +204,7 @@ class Planner {
     for (int count = Count(1, 4); count > 0; --count) {
       Add(dice_.Pick({STEP(RevokeGuest), STEP(RevokeGuest), STEP(RevokeGuest), STEP(EndTokens),
                       STEP(ChangeAccessBehindMember), STEP(RevokeGuestInOutage),
-                      STEP(RecoverRootPassword)}));
+                      STEP(RevokeGuestInOutage), STEP(EndTokens), STEP(RecoverRootPassword)}));
     }
   }
 

@@ -65,7 +65,7 @@ void InspectCaches(World& world, Dice dice) {
       std::string value;
       absl::Base64Unescape(record.at("key").get<std::string>(), &key);
       absl::Base64Unescape(record.at("value").get<std::string>(), &value);
-      world.seen.cached.emplace(key, Brief(value));
+      world.seen.cached.try_emplace({key, Brief(value)}, Now());
     }
   }
 }
@@ -73,9 +73,12 @@ void InspectCaches(World& world, Dice dice) {
 void CheckCaches(const World& world) {
   const Timeline& timeline = world.cluster.stores().front().timeline;
   if (world.cluster.stores().size() > 1 || timeline.HasGaps() || !world.history_is_complete) return;
-  for (const auto& [key, value] : world.seen.cached) {
-    if (std::ranges::count(timeline.VersionsOf(key), value, &Version::value) == 0)
-      Violate("G5/cache-holds-uncommitted-value", "{} in {}", value, key);
+  for (const auto& [entry, found_at] : world.seen.cached) {
+    const std::vector<Version>& versions = timeline.VersionsOf(entry.first);
+    const auto stored = std::ranges::find(versions, entry.second, &Version::value);
+    if (stored == versions.end() || (stored->seen_at > found_at + absl::Seconds(1) &&
+                                     world.IsHealthy(found_at, stored->seen_at)))
+      Violate("G5/cache-holds-uncommitted-value", "{} at {}", entry.second, SecondsText(found_at));
   }
 }
 

@@ -266,7 +266,8 @@ class ServiceProcess {
     const std::string key = fmt::format("{}k{}", kCredentials, dice_.Below(kCredentialKeys));
     const Result<std::optional<Entry>> read = client_->mirror(kCredentials)->Get(key);
     if (!read.ok()) return kGatewayFailsClosed.Reach();
-    if (read->fresh.proof() > least_proof_) {
+    if (read->fresh.proof() > least_proof_ ||
+        read->fresh.MaxAge() > kGatewayAgeMax + kRequestInterval) {
       Violate("G6/fail-closed-mirror-lacks-proof", "{} served {} at {}", name_, key,
               SecondsText(Now()));
     }
