@@ -94,6 +94,7 @@ class Reading : public std::enable_shared_from_this<Reading> {
     return copy_->mirror().SnapshotFor(keys_.begin, keys_.end);
   }
   bool strict() const { return copy_->terms().strict && !plan_.serializable; }
+  bool is_of_workers_kv() const { return call_->context().Metadata(kWorkersKvKey).has_value(); }
   // Finite: that is for a strict prefix.
   absl::Duration Patience() const {
     return std::min(call_->context().TimeLeft() / 2, absl::Hours(1));
@@ -177,17 +178,19 @@ void Reading::Begin() {
     return version ? Answer(*version, now->fresh, /*confirmed=*/false)
                    : AskMember(/*or_copy=*/false);
   }
-  if (now.ok() && now->fresh.superseded()) {
-    if (call_->context().Metadata(kWorkersKvKey).has_value() && copy_->HoldsBackDeletionIn(keys_)) {
+  const bool is_held =
+      now.ok() && now->fresh.superseded() && now->fresh.source() != Source::kOverride;
+  if (is_held) {
+    if (is_of_workers_kv() && copy_->HoldsBackDeletionIn(keys_)) {
       if (!copy_->terms().validates()) return AskMember(/*or_copy=*/false);
       return call_->Refuse(absl::UnavailableError(fmt::format(
           "holdfast: a deletion is waiting behind an update of {} that this agent has rejected",
           base::Legible(copy_->prefix()))));
     }
-    if (!copy_->Shields()) return AskMember(/*or_copy=*/!strict());
   }
   if (absl::IsDataLoss(now.status()) && !copy_->Shields()) return AskMember(/*or_copy=*/true);
-  if (plan_.serializable && now.ok() && CheckTerms(now->fresh).ok()) {
+  if (plan_.serializable && now.ok() && CheckTerms(now->fresh).ok() &&
+      (!is_held || copy_->Shields())) {
     return Answer(*now, now->fresh, /*confirmed=*/false);
   }
   // A serializable one too, if only a word from the store can make the copy good enough for it.
@@ -202,7 +205,9 @@ void Reading::OnVerdict(Verdict verdict) {
     if (server::WantsLeader(call_->context())) return call_->Refuse(server::ErrNoLeader());
     return WithoutStore(server::ErrNoLeader());
   }
-  if (!copy_->Shields()) return AskMember(/*or_copy=*/!strict());
+  // The store is up, and may have a logout that an overfull mirror lacks.
+  const bool needs_store = is_of_workers_kv() && copy_->mirror().fresh().superseded();
+  if (!copy_->Shields()) return AskMember(/*or_copy=*/!strict() && !needs_store);
   const absl::Status held_back = absl::UnavailableError(
       fmt::format("holdfast: the store has newer data for {}, which this agent has not accepted",
                   base::Legible(copy_->prefix())));

@@ -31,6 +31,8 @@ constexpr absl::Duration kClaimEvery = absl::Seconds(1);
 constexpr absl::Duration kWriterIdle = absl::Seconds(10);
 constexpr size_t kClaimSlotBytes = 1024;
 constexpr uint8_t kClaimFormat = 1;
+// Longer than the long quarantine, so that a crash right after that is a repeat.
+constexpr absl::Duration kCrashRememberedFor = absl::Hours(2);
 // A generation may be removed by the writer between listing and reading.
 constexpr int kListTries = 64;
 // While something is on trial: the newest, the one whose probation ends next, the newest good one.
@@ -178,6 +180,20 @@ int CountCrashes(const std::vector<DeadTrial>& dead, const GenerationContent& co
       dead.begin(), dead.end(), [&](const DeadTrial& one) { return Blames(one, content, good); }));
 }
 
+// Whether all that blames this generation is one accident, which was recorded before `time`.
+bool IsPastAccident(const std::vector<DeadTrial>& dead, const GenerationContent& content, bool good,
+                    absl::Time time) {
+  absl::Time first = absl::InfiniteFuture();
+  absl::Time last = absl::InfinitePast();
+  for (const DeadTrial& one : dead) {
+    if (!Blames(one, content, good)) continue;
+    if (!one.noted_at.has_value()) return false;
+    first = std::min(first, *one.noted_at);
+    last = std::max(last, *one.noted_at);
+  }
+  return last < time && last - first < kRepeatAfter;
+}
+
 // All that dead processes had on trial, without what is in `content`: that is served after all.
 std::vector<Crash> CrashesOf(const std::vector<DeadTrial>& dead, const GenerationContent& content,
                              absl::Time now) {
@@ -271,6 +287,7 @@ class LastGoodImpl : public LastGood {
     std::vector<DeadTrial> dead;
     std::optional<SideRecord> side;
     absl::Time latest_wall;
+    absl::Time accidents_count_from;
   };
   absl::StatusOr<View> Look() const;
   // Of the prefix, whole, and sound. NotFound: it is gone.
@@ -337,6 +354,13 @@ absl::StatusOr<LastGoodImpl::View> LastGoodImpl::Look() const {
   View view;
   view.generations = std::move(files->generations);
   view.dead = ReadDeadTrials(place_.dir, place_.stem, /*tidy=*/true);
+  view.accidents_count_from = options_.surroundings.wall().now - options_.accident_blames_for;
+  std::erase_if(view.dead, [&view](const DeadTrial& dead) {
+    const bool is_old = dead.noted_at.has_value() &&
+                        *dead.noted_at < view.accidents_count_from - kCrashRememberedFor;
+    if (is_old) unlink(dead.path.c_str());
+    return is_old;
+  });
   view.side = ReadSide(place_.dir, place_.stem);
   view.latest_wall = LatestWall(place_, view.generations, view.side);
   if (options_.newest_only) {
@@ -433,7 +457,9 @@ std::optional<Loaded> LastGoodImpl::LoadOnce(const View& view, const Rejected& r
         pass_over(name, base::Message(content.status()));
         continue;
       }
-      const int crashes = CountCrashes(view.dead, *content, name.good);
+      const int crashes = IsPastAccident(view.dead, *content, name.good, view.accidents_count_from)
+                              ? 0
+                              : CountCrashes(view.dead, *content, name.good);
       if (crashes > 0 && !last_resort) {
         blamed.emplace(crashes, name);
         pass_over(name, fmt::format("{} process(es) crashed while it was in probation", crashes));

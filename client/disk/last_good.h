@@ -82,6 +82,11 @@ struct Blame {
   std::optional<protocol::RecordDigest> set = {};
 };
 
+// After one crash, its changes are held back for this long.
+inline constexpr absl::Duration kFirstQuarantine = absl::Minutes(1);
+// Processes that were killed together are one accident. A repeat follows a whole quarantine.
+inline constexpr absl::Duration kRepeatAfter = absl::Seconds(55);
+
 struct Crash {
   Blame blame;
   // Of the process's record, by the wall clock. Zero if an older library wrote it.
@@ -133,6 +138,9 @@ class LastGood {
     DiskStep before_step = {};  // for tests: client/disk/disk_file.h
     // Load takes the newest generation or none, whatever was on trial.
     bool newest_only = false;
+    // For so long after its record, one accident keeps a generation from being loaded. Unless this
+    // is infinite, a record is removed two hours after that.
+    absl::Duration accident_blames_for = absl::InfiniteDuration();
   };
 
   // Never fails for what lies in the directory. Not OK: it cannot be made or read at all; the

@@ -160,8 +160,15 @@ std::vector<DeadTrial> ReadDeadTrials(const std::string& dir, std::string_view s
     return std::tie(b.modified_ns, b.path) < std::tie(a.modified_ns, a.path);
   });
   while (all.size() > kDeadTrialsMax) {
-    if (tidy) unlink(all.back().path.c_str());
-    all.pop_back();
+    // The workers of one accident must not push out the accident before it.
+    auto spare = std::adjacent_find(
+        all.rbegin(), all.rend(), [](const DeadTrial& older, const DeadTrial& newer) {
+          return older.noted_at.has_value() && newer.noted_at.has_value() &&
+                 *newer.noted_at - *older.noted_at < kRepeatAfter;
+        });
+    if (spare == all.rend()) spare = all.rbegin();
+    if (tidy) unlink(spare->path.c_str());
+    all.erase(std::next(spare).base());
   }
   return all;
 }

@@ -31,7 +31,7 @@ namespace holdfast::internal {
 
 // Of one record; a larger trial is to be named by the digest of the set.
 inline constexpr size_t kTrialBytesMax = size_t{1} << 20;
-// Records of dead processes that are kept; the oldest go first.
+// Records of dead processes that are kept. The oldest go first, but one of each accident stays.
 inline constexpr size_t kDeadTrialsMax = 16;
 
 struct TrialGeneration {

@@ -42,7 +42,23 @@ void MirrorImpl::TellHeldBack() {
                        [&](std::string_view key, const EntryView*, const EntryView* is) {
                          if (is == nullptr) deleted->emplace(key);
                        });
-    if (deleted->size() > 1) next.accident = std::move(deleted);
+    // The keys with the byte 0xFF are the parts of one large value in Workers KV.
+    const auto is_whole = [](const std::string& key) {
+      return key.find('\xff') == std::string::npos;
+    };
+    if (std::ranges::count_if(*deleted, is_whole) > 1) next.accident = std::move(deleted);
+  } else if (next.accident != nullptr) {
+    // A key that has been written again is no longer part of the accident.
+    std::shared_ptr<std::set<std::string, std::less<>>> left;
+    VersionStore::Diff(last, head_.records, SIZE_MAX,
+                       [&](std::string_view key, const EntryView*, const EntryView*) {
+                         if (!next.accident->contains(key)) return;
+                         if (left == nullptr)
+                           left =
+                               std::make_shared<std::set<std::string, std::less<>>>(*next.accident);
+                         left->erase(std::string(key));
+                       });
+    if (left != nullptr) next.accident = std::move(left);
   }
   if (holds && is_adopted && last.revision() != 0 && adopters_guard_(last, next.records, {}).ok()) {
     auto meant = std::make_shared<std::set<std::string>>();

@@ -71,11 +71,17 @@ void MirrorImpl::Withdraw(const Version& refused, const absl::Status& why) {
   AddWithdrawal(change);
 }
 
-// For a full sync that was too large to be examined.
+// For a full sync that was too large to be examined. The empty key stands for all keys, also new
+// ones. The others are for older libraries, behind an agent or in the same directory.
 void MirrorImpl::WithdrawAll(uint64_t revision) {
   if (!fails_closed() || adopters_guard_ != nullptr || !usable_) return;
   const JournalPosition at = JournalPositionOf(accepted_);
   JournalChange change = {.before = at.digest, .after = at, .refused_revision = revision};
+  if (withdrawn_ != nullptr && withdrawn_->contains("")) {
+    withdrawn_until_ = revision;
+    return;
+  }
+  change.withdrawn.emplace_back();
   accepted_.of_store().ScanFrom("", [&](const EntryView& entry) {
     if (withdrawn_ == nullptr || !withdrawn_->contains(entry.key))
       change.withdrawn.emplace_back(entry.key);
@@ -111,16 +117,22 @@ std::shared_ptr<const WithdrawnKeys> MirrorImpl::AllWithdrawn() const {
 absl::Status MirrorImpl::CheckWithdrawn(std::string_view begin, std::string_view end,
                                         const VersionInfo& info) const {
   if (info.withdrawn == nullptr || adopted_) return absl::OkStatus();
+  const auto refuse = [&](std::string_view key, std::string_view state) {
+    absl::Status status = absl::FailedPreconditionError(
+        fmt::format("\"{}\" {} in the store, but the update is blocked by an earlier "
+                    "change that was rejected. A fail-closed prefix does not serve the old value. "
+                    "`holdfastctl clients` shows the rejected revision",
+                    base::Printable(key), state));
+    SetBestAvailable(status, FreshnessOf(info));
+    return status;
+  };
+  const bool is_override =
+      info.layer != nullptr && info.layer->file.Names(begin) && end == std::string(begin) + '\0';
+  if (info.withdrawn->contains("") && !is_override) return refuse(begin, "may have changed");
   for (auto key = info.withdrawn->lower_bound(begin);
        key != info.withdrawn->end() && (end.empty() || *key < end); ++key) {
     if (info.layer != nullptr && info.layer->file.Names(*key)) continue;
-    absl::Status status = absl::FailedPreconditionError(
-        fmt::format("\"{}\" has changed in the store, but the update is blocked by an earlier "
-                    "change that was rejected. A fail-closed prefix does not serve the old value. "
-                    "`holdfastctl clients` shows the rejected revision",
-                    base::Printable(*key)));
-    SetBestAvailable(status, FreshnessOf(info));
-    return status;
+    return refuse(*key, "has changed");
   }
   return absl::OkStatus();
 }

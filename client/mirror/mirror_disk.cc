@@ -110,7 +110,8 @@ absl::Status MirrorImpl::LoadFromDisk(std::unique_ptr<LastGood> files) {
   usable_ = true;
   held_before_.Restore(now, loaded->info.held_before);
   probation_.Begin(*loaded, bare, now);
-  for (const Crash& crash : loaded->past_crashes) quarantine_.AddCrash(crash, now);
+  for (const Crash& crash : loaded->past_crashes)
+    quarantine_.AddCrash(crash, options_.policy.probation(), now);
   Publish();
   if (loaded->passed_over.empty()) return absl::OkStatus();
   return absl::DataLossError(base::ToAbsl(
@@ -154,7 +155,7 @@ void MirrorImpl::OnGood(uint64_t revision) {
 void MirrorImpl::EndProbation() {
   // As Probation::Advance.
   if (!usable_ || accepted_.layer != nullptr || accepted_.trial != nullptr) return;
-  probation_.Pass(accepted_, options_.scheduler->Now());
+  probation_.Pass(accepted_);
   OnGood(accepted_.revision);
 }
 
@@ -233,7 +234,7 @@ void MirrorImpl::ReadOverrideOfAgent(const v1::LoadHead::Override& told) {
   agents_file_id_ = told.id();
   auto withdrawn = std::make_shared<WithdrawnKeys>();
   for (const std::string& key : told.withdrawn()) {
-    if (key.starts_with(prefix())) withdrawn->insert(key);
+    if (key.empty() || key.starts_with(prefix())) withdrawn->insert(key);
   }
   agents_withdrawn_ = withdrawn->empty() ? nullptr : std::move(withdrawn);
   Override file = {.present = false, .put = {}, .deleted = {}, .note = told.note()};

@@ -335,8 +335,6 @@ void MirrorImpl::Accept(const Version& version, const std::vector<Verdict::Parse
     if (adopters_guard_ != nullptr || without_probation()) EndProbation();
     NoteTrial();
   }
-  if (probation_.Distrusts(options_.scheduler->Now()) && !probation_.IsBest(accepted_.records))
-    EndProbation();
   const auto parsed_anew = lives_.Take(parsed, accepted_.records);
   Publish();
   NoteTrialServed();

@@ -105,12 +105,16 @@ absl::Status MirrorSet::Open() {
     const std::string dir = policy.disk_dir().value_or(options_.disk_dir);
     if (policy.memory_only() || dir.empty()) continue;
     absl::Status status;
-    auto files = LastGood::Open({.dir = dir,
-                                 .prefix = feed.mirror->prefix(),
-                                 .keep_generations = policy.keep_generations(),
-                                 .max_clock_slow = options_.max_clock_slow,
-                                 .surroundings = options_.surroundings,
-                                 .newest_only = policy.rule() == Policy::Rule::kFailClosed});
+    auto files =
+        LastGood::Open({.dir = dir,
+                        .prefix = feed.mirror->prefix(),
+                        .keep_generations = policy.keep_generations(),
+                        .max_clock_slow = options_.max_clock_slow,
+                        .surroundings = options_.surroundings,
+                        .newest_only = policy.rule() == Policy::Rule::kFailClosed,
+                        .accident_blames_for = policy.quarantine_at_once()
+                                                   ? absl::InfiniteDuration()
+                                                   : policy.probation() + kFirstQuarantine});
     if (files.ok()) {
       status = feed.mirror->LoadFromDisk(*std::move(files));
       stores_.Recall(feed.mirror->store());

@@ -28,7 +28,7 @@ void Probation::Begin(const Loaded& copy, const Version& version, absl::Duration
 
 std::optional<MirrorSnapshot> Probation::GoBack(const Version& served, absl::Duration now,
                                                 Blame* blame) {
-  if (!good_.has_value() || IsBest(served.records) || Distrusts(now)) return std::nullopt;
+  if (!good_.has_value() || IsBest(served.records) || now < distrusted_until_) return std::nullopt;
   Trial trial = NextTrial(served).value_or(Trial());
   *blame = {std::move(trial.changes), trial.set};
   StartOver();
@@ -38,7 +38,8 @@ std::optional<MirrorSnapshot> Probation::GoBack(const Version& served, absl::Dur
 bool Probation::Distrust(absl::Duration now) {
   if (now < withdrawn_at_ + kErrorsLast) return false;
   // Such a mark may be about the data before, so it counts only while the marks go on.
-  const bool is_doubtful = now < distrust_ended_at_ + kErrorsLast;
+  const bool is_doubtful = now < distrusted_replaced_at_ + kErrorsLast;
+  marked_at_ = now;
   distrusted_until_ = now + (is_doubtful ? kErrorsLast : kDistrustedFor);
   return true;
 }
@@ -84,6 +85,10 @@ std::optional<uint64_t> Probation::Advance(const Version& served, absl::Duration
   }
   std::optional<uint64_t> passed;
   while (!on_trial_.empty() && now - on_trial_.front().at >= length_) {
+    if (now < distrusted_until_ && !IsBest(on_trial_.front().records)) {
+      distrusted_until_ = marked_at_ + kErrorsLast;
+      distrusted_replaced_at_ = now;
+    }
     good_ = std::move(on_trial_.front().records);
     good_on_trial_ = false;
     passed = on_trial_.front().revision;
@@ -92,8 +97,7 @@ std::optional<uint64_t> Probation::Advance(const Version& served, absl::Duration
   return passed;
 }
 
-void Probation::Pass(const Version& served, absl::Duration now) {
-  if (Distrusts(now)) distrust_ended_at_ = now;
+void Probation::Pass(const Version& served) {
   distrusted_until_ = -absl::InfiniteDuration();
   on_trial_.clear();
   checkpoint_build_ = served.build;

@@ -33,11 +33,9 @@ class Probation {
   std::optional<MirrorSnapshot> GoBack(const Version& served, absl::Duration now, Blame* blame);
   // The mirror has gone back, or has withdrawn a proposed change.
   void NoteWithdrawal(absl::Duration now) { withdrawn_at_ = now; }
-  // The service has marked the best set bad, so it is no fallback. Returns false if the mark is
-  // taken to be about data that has just been withdrawn.
+  // The service has marked the best set bad, so GoBack does not return to it. Returns false if the
+  // mark is taken to be about data that has just been withdrawn.
   bool Distrust(absl::Duration now);
-  // Then other data has to pass at once, so that neither a crash nor MarkBad leads back.
-  bool Distrusts(absl::Duration now) const { return now < distrusted_until_; }
 
   // --- what this process serves ---
   // Other keys or values, from now on.
@@ -48,7 +46,7 @@ class Probation {
   // Up to the revision returned, data is good from now on; nullopt: none has passed.
   std::optional<uint64_t> Advance(const Version& served, absl::Duration now);
   // Somebody says that it is good.
-  void Pass(const Version& served, absl::Duration now = {});
+  void Pass(const Version& served);
   // What was on trial says nothing any more; what is served stays so since it changed.
   void StartOver();
   // Lets go of every set, the good one too.
@@ -70,7 +68,8 @@ class Probation {
   const absl::Duration length_;
   absl::Duration withdrawn_at_ = -absl::InfiniteDuration();
   absl::Duration distrusted_until_ = -absl::InfiniteDuration();
-  absl::Duration distrust_ended_at_ = -absl::InfiniteDuration();
+  absl::Duration marked_at_ = -absl::InfiniteDuration();
+  absl::Duration distrusted_replaced_at_ = -absl::InfiniteDuration();
 
   std::optional<MirrorSnapshot> good_;  // the newest that is past its probation
   bool good_on_trial_ = false;          // a copy on disk that was not: there is nothing better

@@ -12,10 +12,6 @@ namespace holdfast::internal {
 namespace {
 
 constexpr size_t kIncidentsMax = 32;
-// Processes that were killed together are one accident. A repeat follows a whole quarantine.
-constexpr absl::Duration kRepeatAfter = absl::Seconds(55);
-// A crash follows its record within the probation, which is this long by default.
-constexpr absl::Duration kCrashDelayMax = absl::Minutes(1);
 constexpr absl::Duration kNotHeld = -absl::InfiniteDuration();
 
 struct Match {
@@ -62,11 +58,11 @@ void Quarantine::Add(Incident incident) {
 
 // The time runs from the crash where the wall clock tells it, so that a service whose processes are
 // short gets the change too. A wrong clock cannot make it longer than from now.
-void Quarantine::AddCrash(const Crash& crash, absl::Duration now) {
+void Quarantine::AddCrash(const Crash& crash, absl::Duration probation, absl::Duration now) {
   const absl::Duration noted_at = now - crash.age;
   Add({.blame = crash.blame,
        .noted_at = noted_at,
-       .held_from = at_once_ ? now : std::min(noted_at + kCrashDelayMax, now)});
+       .held_from = at_once_ ? now : std::min(noted_at + probation, now)});
 }
 
 void Quarantine::AddMark(const Blame& blame, const MirrorSnapshot& served, std::string_view why,

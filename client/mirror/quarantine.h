@@ -22,7 +22,6 @@
 
 namespace holdfast::internal {
 
-inline constexpr absl::Duration kFirstQuarantine = absl::Minutes(1);
 inline constexpr absl::Duration kLongQuarantine = absl::Hours(1);
 
 class Quarantine {
@@ -30,7 +29,8 @@ class Quarantine {
   // With `at_once`, each change of an incident is held back for an hour from when it is added.
   explicit Quarantine(bool at_once) : at_once_(at_once) {}
 
-  void AddCrash(const Crash& crash, absl::Duration now);
+  // The crash has followed its record within the `probation`.
+  void AddCrash(const Crash& crash, absl::Duration probation, absl::Duration now);
   // `served` is the data that the service has marked, and `blame` how it differs from the good
   // data.
   void AddMark(const Blame& blame, const MirrorSnapshot& served, std::string_view why,

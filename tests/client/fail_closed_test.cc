@@ -142,7 +142,7 @@ TEST_F(FailClosedTest, AFullSyncThatIsTooLargeWithdrawsAllKeys) {
   ++revision_;
   Fail(line(), absl::UnavailableError("gone"));
   scheduler_->Advance(absl::Seconds(5));
-  EXPECT_EQ(Values(), "error error error");
+  EXPECT_EQ(Values() + " " + Value("/a/large"), "error error error error");
   store_.erase("/a/large");
   ++revision_;
   scheduler_->Advance(absl::Seconds(65));

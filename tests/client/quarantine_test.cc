@@ -41,7 +41,8 @@ class QuarantineTest : public GuardedTest {
     fs::copy(dir_, left);
     Close();
     for (const fs::directory_entry& file : fs::directory_iterator(left)) {
-      if (file.path().extension().string().starts_with(".trial")) {
+      if (file.path().extension().string().starts_with(".trial") &&
+          !fs::exists(dir_ / file.path().filename())) {
         for (int i = 1; i < processes; ++i)
           fs::copy(file, dir_ / file.path().filename() += std::to_string(i));
       }
@@ -86,15 +87,25 @@ TEST_F(QuarantineTest, ShortProcessesGetTheChangeToo) {
   EXPECT_FALSE(Taken());
   for (int i = 0; i < 9; ++i) Restart();
   EXPECT_TRUE(Taken());
+  const auto serve = std::exchange(uplinks_->on_load, nullptr);
+  Restart();
+  EXPECT_EQ(Value("/a/k"), "new") << "from the disk";
+  uplinks_->on_load = serve;
+  Close();
+  scheduler_->Advance(absl::Hours(3));
+  Begin();
+  Crash();
+  Pass(absl::Seconds(50));
+  EXPECT_TRUE(Taken()) << "so much later, another accident is no repeat";
 }
 
 TEST_F(QuarantineTest, ASecondCrashHoldsBackForAnHourWhatBothHaveInCommon) {
   Start();
   Commit({{"/a/k", "bad"}, {"/a/other", "2"}});
-  Crash();
+  Crash(/*processes=*/20);
   Commit({{"/a/other", "3"}}, absl::Seconds(50));
   ASSERT_TRUE(Taken());
-  Crash();
+  Crash(/*processes=*/20);
   Commit({{"/a/other", "4"}}, absl::Minutes(59));
   EXPECT_EQ(Value("/a/k"), "good");
   Pass(absl::Minutes(1));
@@ -123,7 +134,7 @@ TEST_F(QuarantineTest, AnOptionMakesTheFirstQuarantineLastAnHour) {
   EXPECT_TRUE(Taken());
 }
 
-TEST_F(QuarantineTest, NeitherMarkBadNorACrashLeadsBackToDataThatWasMarkedBad) {
+TEST_F(QuarantineTest, MarkBadDoesNotLeadBackToDataThatWasMarkedBad) {
   Start();
   Commit({{"/a/k", "bad"}});
   Pass(kProven);
@@ -131,8 +142,19 @@ TEST_F(QuarantineTest, NeitherMarkBadNorACrashLeadsBackToDataThatWasMarkedBad) {
   Commit({{"/a/k", "good"}});
   MarkBadFor(absl::Seconds(30));
   EXPECT_TRUE(Taken());
+  // The repair becomes the fallback.
+  Pass(kProven);
+  Commit({{"/a/k", "bad again"}});
+  MarkBadFor(absl::Seconds(1));
+  EXPECT_EQ(Value("/a/k"), "good");
+}
+
+TEST_F(QuarantineTest, AMarkByMistakeDoesNotCostTheProtectionAgainstCrashes) {
+  Start();
+  MarkBadFor(absl::Seconds(1));
+  Commit({{"/a/k", "deadly"}});
   Crash();
-  EXPECT_TRUE(Taken());
+  EXPECT_EQ(Value("/a/k"), "good");
 }
 
 TEST_F(QuarantineTest, LateErrorsDoNotCostTheFallback) {

@@ -72,6 +72,19 @@ class Outages(KvTest):
         self.kill_store()
         self.assertEqual((kv.get("ann").status, kv.get("bob").status), (503, 200))
 
+    def test_a_guard_keeps_the_keys_of_a_mass_deletion_until_they_are_written_again(self):
+        self.found_store()
+        direct = self.namespace()
+        names = [f"k{i}" for i in range(12)]
+        for name in names:
+            direct.put(name, "in")
+        kv = direct.at(self.agent(prefix("/kv/")).address)
+        self.assertEqual(direct.rest("POST", "/bulk/delete", names[:10]).status, 200)
+        eventually(lambda: kv.get("k0").cache == "STALE")
+        direct.put("k1", "another login")
+        eventually(lambda: kv.get("k1").body == b"another login")
+        self.assertEqual(kv.get("k0").body, b"in")
+
     def test_a_mirror_over_its_size_limit_forwards_reads_while_the_cluster_is_up(self):
         self.found_store()
         direct = self.namespace()

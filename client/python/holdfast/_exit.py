@@ -29,4 +29,5 @@ def _watch_immediate_exits() -> None:
         finally:
             original(status)
 
+    _exit.__module__ = "os"  # This is where pickle looks for it.
     os._exit = _exit
