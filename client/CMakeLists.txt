@@ -42,12 +42,15 @@ add_library(holdfast_client STATIC
   mirror/mirror_disk.cc mirror/mirror_impl.cc mirror/mirror_live.cc mirror/mirror_read.cc
   mirror/mirror_set.cc mirror/operators_layer.cc mirror/probation.cc mirror/published.cc
   mirror/uplink.cc mirror/denials.cc mirror/mirror_auth.cc mirror/excuses.cc
-  mirror/mirror_guarded.cc mirror/mirror_report.cc mirror/mirror_closed.cc mirror/mirror_moves.cc
-  mirror/mirror_check_in.cc mirror/mirror_trial.cc mirror/rollout_part.cc mirror/quarantine.cc
+  mirror/mirror_callbacks.cc mirror/mirror_report.cc mirror/mirror_start.cc mirror/mirror_moves.cc
+  mirror/mirror_check_in.cc mirror/rollout_part.cc mirror/quarantine.cc
+  mirror/core/change_guards.cc mirror/core/core_cache.cc mirror/core/core_trials.cc
+  mirror/core/held_back.cc mirror/core/mirror_core.cc mirror/core/overrides.cc
+  mirror/core/versions.cc mirror/core/withdrawal.cc
   disk/orderly_exit.cc
   versions/store_records.cc
   versions/key_tree.cc versions/pins.cc versions/shard_table.cc versions/snapshot.cc
-  versions/version_store.cc mirror/mirror_adopted.cc c/c_bridge.cc c/c_txn.cc c/c_watch.cc
+  versions/version_store.cc c/c_bridge.cc c/c_txn.cc c/c_watch.cc
   ${holdfast_inner_objects})
 add_library(holdfast::holdfast ALIAS holdfast_client)
 set_target_properties(holdfast_client PROPERTIES OUTPUT_NAME holdfast EXPORT_NAME holdfast)

@@ -122,14 +122,10 @@ absl::StatusOr<std::shared_ptr<LiveCore>> MirrorImpl::OpenLive(std::string_view 
 }
 
 bool MirrorImpl::Register(const std::shared_ptr<LiveSlot>& live) {
-  const bool judging = candidate_.has_value();
-  if (!lives_.Add(live, accepted_.records, judging)) return false;  // it changed meanwhile
-  Publish();
-  if (!live->of_store && usable_) {
-    // Its default was read because the data was too old; what there is must be parsed as well.
-    if (!judging) judged_build_ = 0;
-    Consider();
-  }
+  if (!callbacks_.Register(live, published_, is_stepping_)) return false;  // It changed meanwhile.
+  Publish(published_, store_.info());
+  // If its default was read because the data is too old, the data must be parsed as well.
+  if (!live->of_store) Step([this] { core_.OnNewParser(); });
   return true;
 }
 

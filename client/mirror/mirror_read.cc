@@ -1,4 +1,5 @@
-// The readers' side of MirrorImpl: what may be served of the published data, and how old it is.
+#include "client/mirror/mirror_reader.h"
+
 #include <chrono>
 #include <utility>
 
@@ -7,7 +8,10 @@
 #include "base/prefix_end.h"
 #include "base/strings.h"
 #include "client/common/claim.h"
+#include "client/mirror/core/claims.h"
 #include "client/mirror/mirror_impl.h"
+#include "client/mirror/operators_layer.h"
+#include "client/mirror/rollout_part.h"
 
 namespace holdfast::internal {
 namespace {
@@ -21,22 +25,26 @@ std::string AgeText(absl::Duration age) {
 
 }  // namespace
 
-const MirrorSnapshot& MirrorImpl::DefaultsOf(const VersionInfo& info) const {
+MirrorReader::MirrorReader(Options options)
+    : options_(std::move(options)),
+      defaults_(Overlay(&store_, &options_.policy.defaults()).DefaultsUnder({})) {}
+
+const MirrorSnapshot& MirrorReader::DefaultsOf(const VersionInfo& info) const {
   return info.layer != nullptr ? info.layer->defaults : defaults_;
 }
 
-VersionInfo MirrorImpl::Info() const {
+VersionInfo MirrorReader::Info() const {
   VersionInfo now;
   store_.Visit("", [&now](const EntryView*, const VersionInfo& info) { now = info; });
   return now;
 }
 
-absl::Duration MirrorImpl::AgeOf(const Claim& claim) const {
+absl::Duration MirrorReader::AgeOf(const Claim& claim) const {
   if (claim.extra == absl::InfiniteDuration()) return claim.extra;
   return claim.extra + base::Elapsed(claim.at, options_.clock->Sample(), options_.max_clock_slow);
 }
 
-absl::StatusOr<bool> MirrorImpl::MayServe(const VersionInfo& info) const {
+absl::StatusOr<bool> MirrorReader::MayServe(const VersionInfo& info) const {
   const Policy& policy = options_.policy;
   if (!info.usable) {
     if (!policy.defaults().empty()) return false;
@@ -56,7 +64,7 @@ absl::StatusOr<bool> MirrorImpl::MayServe(const VersionInfo& info) const {
     return true;
   }
   const absl::Duration age = AgeOf(info.claim);
-  if (info.claim.proof <= policy.at_least() && age <= policy.max_age()) return true;
+  if (IsYoungEnough(policy, info.claim.proof, age)) return true;
   if (policy.rule() == Policy::Rule::kFailOpen) return false;
   absl::Status status = absl::FailedPreconditionError(base::ToAbsl(
       fmt::format("\"{}\": the data is {} ({}), and the policy serves it only up to {} ({}): reads "
@@ -70,7 +78,7 @@ absl::StatusOr<bool> MirrorImpl::MayServe(const VersionInfo& info) const {
 // Freshness W5. An expiry is a write: while the link lives, the deletion comes like any other. But
 // it needs a quorum, so that in an outage a copy, and the store itself, would show the dead for
 // ever.
-absl::Status MirrorImpl::CheckLeased(const EntryView& entry, const VersionInfo& info) const {
+absl::Status MirrorReader::CheckLeased(const EntryView& entry, const VersionInfo& info) const {
   if (info.claim.proof == Proof::kProven && AgeOf(info.claim) <= kFreshWithin) {
     return absl::OkStatus();
   }
@@ -82,7 +90,30 @@ absl::Status MirrorImpl::CheckLeased(const EntryView& entry, const VersionInfo& 
   return status;
 }
 
-Freshness MirrorImpl::FreshnessOf(const VersionInfo& info, bool trial) const {
+absl::Status MirrorReader::CheckWithdrawn(std::string_view begin, std::string_view end,
+                                        const VersionInfo& info) const {
+  if (info.withdrawn == nullptr || adopted_) return absl::OkStatus();
+  const auto refuse = [&](std::string_view key, std::string_view state) {
+    absl::Status status = absl::FailedPreconditionError(
+        fmt::format("\"{}\" {} in the store, but the update is blocked by an earlier "
+                    "change that was rejected. A fail-closed prefix does not serve the old value. "
+                    "`holdfastctl clients` shows the rejected revision",
+                    base::Printable(key), state));
+    SetBestAvailable(status, FreshnessOf(info));
+    return status;
+  };
+  const bool is_override =
+      info.layer != nullptr && info.layer->file.Names(begin) && end == std::string(begin) + '\0';
+  if (info.withdrawn->contains("") && !is_override) return refuse(begin, "may have changed");
+  for (auto key = info.withdrawn->lower_bound(begin);
+       key != info.withdrawn->end() && (end.empty() || *key < end); ++key) {
+    if (info.layer != nullptr && info.layer->file.Names(*key)) continue;
+    return refuse(*key, "has changed");
+  }
+  return absl::OkStatus();
+}
+
+Freshness MirrorReader::FreshnessOf(const VersionInfo& info, bool trial) const {
   Claim claim = info.claim;
   claim.trial = trial;
   claim.revision = info.revision;
@@ -91,7 +122,7 @@ Freshness MirrorImpl::FreshnessOf(const VersionInfo& info, bool trial) const {
   return FreshnessAccess::Make(claim, options_.clock, options_.max_clock_slow);
 }
 
-Freshness MirrorImpl::Ageless(Source source, const VersionInfo* info) const {
+Freshness MirrorReader::Ageless(Source source, const VersionInfo* info) const {
   Claim claim;
   claim.source = source;
   if (info != nullptr) {
@@ -102,13 +133,13 @@ Freshness MirrorImpl::Ageless(Source source, const VersionInfo* info) const {
   return FreshnessAccess::Make(claim, options_.clock, options_.max_clock_slow);
 }
 
-absl::StatusOr<Freshness> MirrorImpl::Visit(std::string_view key,
+absl::StatusOr<Freshness> MirrorReader::Visit(std::string_view key,
                                             absl::FunctionRef<void(const EntryView*)> visit) const {
   return VisitWith(key,
                    [visit](const EntryView* entry, const VersionInfo* /*info*/) { visit(entry); });
 }
 
-absl::StatusOr<Freshness> MirrorImpl::VisitWith(std::string_view key, Look look) const {
+absl::StatusOr<Freshness> MirrorReader::VisitWith(std::string_view key, Look look) const {
   if (!key.starts_with(options_.prefix)) {
     return absl::InvalidArgumentError(
         base::ToAbsl(fmt::format("\"{}\" is not under the mirrored prefix \"{}\"",
@@ -146,7 +177,7 @@ absl::StatusOr<Freshness> MirrorImpl::VisitWith(std::string_view key, Look look)
   return fresh;
 }
 
-Result<std::optional<Entry>> MirrorImpl::Get(std::string_view key) const {
+Result<std::optional<Entry>> MirrorReader::Get(std::string_view key) const {
   Read<std::optional<Entry>> read;
   absl::StatusOr<Freshness> fresh =
       VisitWith(key, [&read](const EntryView* entry, const VersionInfo* info) {
@@ -158,7 +189,7 @@ Result<std::optional<Entry>> MirrorImpl::Get(std::string_view key) const {
   return read;
 }
 
-Freshness MirrorImpl::FreshnessIn(std::string_view prefix, const VersionInfo& info,
+Freshness MirrorReader::FreshnessIn(std::string_view prefix, const VersionInfo& info,
                                   bool defaults) const {
   // One value without an age, and the whole has none.
   if (info.layer != nullptr && info.layer->file.NamesAnyIn(prefix)) {
@@ -168,9 +199,9 @@ Freshness MirrorImpl::FreshnessIn(std::string_view prefix, const VersionInfo& in
   return FreshnessOf(info, info.trial != nullptr && info.trial->keys.NamesAnyIn(prefix));
 }
 
-Result<MirrorSnapshot> MirrorImpl::Snapshot() const { return SnapshotFor("", ""); }
+Result<MirrorSnapshot> MirrorReader::Snapshot() const { return SnapshotFor("", ""); }
 
-Result<MirrorSnapshot> MirrorImpl::SnapshotFor(std::string_view begin, std::string_view end) const {
+Result<MirrorSnapshot> MirrorReader::SnapshotFor(std::string_view begin, std::string_view end) const {
   const bool one_key = end.size() == begin.size() + 1 && end.starts_with(begin) && end.back() == 0;
   absl::Status status;
   std::optional<MirrorSnapshot> defaults;
@@ -195,7 +226,7 @@ Result<MirrorSnapshot> MirrorImpl::SnapshotFor(std::string_view begin, std::stri
   return read;
 }
 
-absl::StatusOr<MirrorImpl::Export> MirrorImpl::ExportRecords() const {
+absl::StatusOr<MirrorReader::Export> MirrorReader::ExportRecords() const {
   Export all;
   all.records.shown = store_.Current(&all.info);
   all.records.hidden = all.info.hidden;
@@ -206,7 +237,7 @@ absl::StatusOr<MirrorImpl::Export> MirrorImpl::ExportRecords() const {
   return all;
 }
 
-Result<std::vector<Entry>> MirrorImpl::Scan(std::string_view prefix) const {
+Result<std::vector<Entry>> MirrorReader::Scan(std::string_view prefix) const {
   if (!prefix.starts_with(options_.prefix)) {
     return absl::InvalidArgumentError(
         base::ToAbsl(fmt::format("\"{}\" is not under the mirrored prefix \"{}\"",
@@ -234,35 +265,35 @@ Result<std::vector<Entry>> MirrorImpl::Scan(std::string_view prefix) const {
   return read;
 }
 
-absl::Status MirrorImpl::CheckMayWait(absl::Duration timeout) const {
+absl::Status MirrorReader::CheckMayWait(absl::Duration timeout) const {
   if (timeout <= absl::ZeroDuration() || !options_.scheduler->OnThread()) return absl::OkStatus();
   return absl::FailedPreconditionError(
       "cannot wait in a mirror's callback: it would block the thread that it waits for");
 }
 
 template <class Ready>
-absl::Status MirrorImpl::WaitUntil(Ready ready, absl::Duration timeout, const char* what) const {
+absl::Status MirrorReader::WaitUntil(Ready ready, absl::Duration timeout, const char* what) const {
   const auto deadline = std::chrono::steady_clock::now() +
                         absl::ToChronoNanoseconds(std::min(timeout, absl::Hours(24 * 365)));
-  std::unique_lock lock(wait_mutex_);
-  ++waiters_;
+  std::unique_lock lock(waiters_.mutex);
+  ++waiters_.count;
   std::optional<absl::Status> result;
   for (;;) {
     result = ready();
     if (result.has_value()) break;
-    if (wait_changed_.wait_until(lock, deadline) == std::cv_status::timeout) {
+    if (waiters_.changed.wait_until(lock, deadline) == std::cv_status::timeout) {
       result = ready();
       break;
     }
   }
-  --waiters_;
+  --waiters_.count;
   if (result.has_value()) return *result;
   return absl::DeadlineExceededError(base::ToAbsl(fmt::format(
       "\"{}\": {} did not arrive within {}; the link is {}", base::Printable(options_.prefix), what,
       absl::FormatDuration(timeout), ToString(link_.load()))));
 }
 
-absl::Status MirrorImpl::WaitFresh(absl::Duration max_age, absl::Duration timeout) const {
+absl::Status MirrorReader::WaitFresh(absl::Duration max_age, absl::Duration timeout) const {
   if (absl::Status status = CheckMayWait(timeout); !status.ok()) return status;
   return WaitUntil(
       [&]() -> std::optional<absl::Status> {
@@ -273,12 +304,12 @@ absl::Status MirrorImpl::WaitFresh(absl::Duration max_age, absl::Duration timeou
       timeout, "fresh data");
 }
 
-void MirrorImpl::Hurry(uint64_t revision) const {
+void MirrorReader::Hurry(uint64_t revision) const {
   // A forked child has no engine.
-  if (hurry_ != nullptr && process_ == ProcessGeneration()) hurry_(revision);
+  if (hurry_ != nullptr && !IsInForkedChild()) hurry_(revision);
 }
 
-absl::Status MirrorImpl::WaitFor(const Token& token, absl::Duration timeout) const {
+absl::Status MirrorReader::WaitFor(const Token& token, absl::Duration timeout) const {
   if (absl::Status status = CheckMayWait(timeout); !status.ok()) return status;
   if (timeout > absl::ZeroDuration() && Info().revision < token.revision) Hurry(token.revision);
   const auto other = [](uint64_t a, uint64_t b) { return a != 0 && b != 0 && a != b; };
@@ -298,7 +329,7 @@ absl::Status MirrorImpl::WaitFor(const Token& token, absl::Duration timeout) con
       timeout, "the token's revision");
 }
 
-bool MirrorImpl::WaitServing(absl::Duration timeout) const {
+bool MirrorReader::WaitServing(absl::Duration timeout) const {
   return WaitUntil(
              [&]() -> std::optional<absl::Status> {
                const VersionInfo info = Info();
@@ -312,7 +343,7 @@ bool MirrorImpl::WaitServing(absl::Duration timeout) const {
       .ok();
 }
 
-void MirrorImpl::WaitProven(absl::Duration timeout) const {
+void MirrorReader::WaitProven(absl::Duration timeout) const {
   WaitUntil(
       [&]() -> std::optional<absl::Status> {
         const VersionInfo info = Info();
@@ -324,18 +355,18 @@ void MirrorImpl::WaitProven(absl::Duration timeout) const {
       .IgnoreError();
 }
 
-bool MirrorImpl::has_data() const {
+bool MirrorReader::has_data() const {
   const VersionInfo info = Info();
   return info.usable || info.layer != nullptr || !options_.policy.defaults().empty();
 }
 
-Freshness MirrorImpl::fresh() const {
+Freshness MirrorReader::fresh() const {
   const VersionInfo info = Info();
   const absl::StatusOr<bool> may = MayServe(info);
   return may.ok() && !*may ? Ageless(Source::kDefault) : FreshnessOf(info);
 }
 
-MirrorStatus MirrorImpl::status() const {
+MirrorStatus MirrorReader::status() const {
   VersionInfo info;
   const MirrorSnapshot snapshot = store_.Current(&info);
   MirrorStatus status;
@@ -344,37 +375,51 @@ MirrorStatus MirrorImpl::status() const {
   status.records = snapshot.size();
   status.bytes = snapshot.bytes();
   {
-    std::lock_guard lock(told_mutex_);
-    status.refused_revision = told_refused_revision_;
-    status.refused_why = told_hold_.why;
-    status.denied = told_denied_;
+    std::lock_guard lock(told_.mutex);
+    status.refused_revision = told_.refused_revision;
+    status.refused_why = told_.hold.why;
+    status.denied = told_.denied;
   }
   status.forgotten = forgotten_;
-  status.trial = trial_id_;
-  status.updates = updates_;
-  status.rejections = rejections_;
-  status.loads = loads_;
-  status.resumes = resumes_;
+  status.trial = gauges_.trial;
+  status.updates = gauges_.updates;
+  status.rejections = gauges_.rejections;
+  status.loads = gauges_.loads;
+  status.resumes = gauges_.resumes;
   status.overridden = info.layer != nullptr;
   return status;
 }
 
-std::optional<Hold> MirrorImpl::hold() const {
-  const std::lock_guard lock(told_mutex_);
-  if (told_refused_revision_ == 0) return std::nullopt;
-  Hold hold = told_hold_;
+std::optional<Hold> MirrorReader::hold() const {
+  const std::lock_guard lock(told_.mutex);
+  if (told_.refused_revision == 0) return std::nullopt;
+  Hold hold = told_.hold;
   hold.until = std::max(hold.until - options_.scheduler->Now(), absl::ZeroDuration());
   return hold;
 }
 
-std::optional<absl::Status> MirrorImpl::expired() const {
+std::optional<RefusedSet> MirrorReader::HeldBack() const {
+  std::unique_lock lock(told_.mutex, std::defer_lock);
+  // In a forked child nobody writes, and the lock may be held by a thread that is not there.
+  if (!IsInForkedChild()) lock.lock();
+  if (told_.held_back.records.revision() == 0) return std::nullopt;
+  return told_.held_back;
+}
+
+void MirrorReader::WakeWaiters() const {
+  if (waiters_.count == 0) return;
+  std::lock_guard lock(waiters_.mutex);
+  waiters_.changed.notify_all();
+}
+
+std::optional<absl::Status> MirrorReader::expired() const {
   const absl::StatusOr<bool> may = MayServe(Info());
   if (may.ok() && *may) return std::nullopt;
   return may.ok() ? absl::FailedPreconditionError("the policy's defaults are served")
                   : may.status();
 }
 
-std::string MirrorImpl::Dump() const {
+std::string MirrorReader::Dump() const {
   const MirrorStatus now = status();
   std::string text = fmt::format(
       "prefix {}: {}, {} records, {} bytes, revision {}, {}, {}, source {}\n"
@@ -394,8 +439,8 @@ std::string MirrorImpl::Dump() const {
     text += fmt::format("  denied{}: {}\n", now.forgotten ? ", and data deleted" : "",
                         base::Message(now.denied));
   }
-  text += fmt::format("  memory: {} bytes, {} of them for old versions\n", memory_total_.load(),
-                      memory_retired_.load());
+  text += fmt::format("  memory: {} bytes, {} of them for old versions\n", gauges_.memory_total.load(),
+                      gauges_.memory_retired.load());
   return text;
 }
 

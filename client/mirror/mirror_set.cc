@@ -118,8 +118,7 @@ absl::Status MirrorSet::Open() {
     if (files.ok()) {
       status = feed.mirror->LoadFromDisk(*std::move(files));
       stores_.Recall(feed.mirror->store());
-      feed.mirror->AttachDisk(disk_.get(),
-                              disk_->Add(feed.mirror->files(), feed.mirror->DiskEvents()));
+      feed.mirror->AttachDisk(disk_.get());
       any_disk = true;
     } else {
       status = files.status();

@@ -13,6 +13,7 @@ constexpr int kCheckpoints = 10;
 
 // For so long, a service may still be counting the errors of data that it no longer has.
 constexpr absl::Duration kErrorsLast = absl::Minutes(1);
+constexpr absl::Duration kEchoLasts = absl::Seconds(10);
 constexpr absl::Duration kDistrustedFor = absl::Hours(1);
 
 }  // namespace
@@ -33,6 +34,11 @@ std::optional<MirrorSnapshot> Probation::GoBack(const Version& served, absl::Dur
   *blame = {std::move(trial.changes), trial.set};
   StartOver();
   return good_;
+}
+
+void Probation::NoteWithdrawal(absl::Duration now) {
+  changed_at_ = withdrawn_at_ = now;
+  echo_until_ = now + kEchoLasts;
 }
 
 bool Probation::Distrust(absl::Duration now) {

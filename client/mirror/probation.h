@@ -32,7 +32,10 @@ class Probation {
   // nullopt: there is nothing better than `served`.
   std::optional<MirrorSnapshot> GoBack(const Version& served, absl::Duration now, Blame* blame);
   // The mirror has gone back, or has withdrawn a proposed change.
-  void NoteWithdrawal(absl::Duration now) { withdrawn_at_ = now; }
+  void NoteWithdrawal(absl::Duration now);
+  // Whether a mark is about that withdrawn data, because requests that used it are still failing.
+  bool IsEcho(absl::Duration now) const { return now < echo_until_; }
+  void EndEcho() { echo_until_ = -absl::InfiniteDuration(); }
   // The service has marked the best set bad, so GoBack does not return to it. Returns false if the
   // mark is taken to be about data that has just been withdrawn.
   bool Distrust(absl::Duration now);
@@ -67,6 +70,7 @@ class Probation {
 
   const absl::Duration length_;
   absl::Duration withdrawn_at_ = -absl::InfiniteDuration();
+  absl::Duration echo_until_ = -absl::InfiniteDuration();
   absl::Duration distrusted_until_ = -absl::InfiniteDuration();
   absl::Duration marked_at_ = -absl::InfiniteDuration();
   absl::Duration distrusted_replaced_at_ = -absl::InfiniteDuration();

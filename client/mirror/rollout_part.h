@@ -60,6 +60,12 @@ class RolloutPart {
   void Begin(CurrentTrial trial);
   void NoteServing(absl::Duration now);
   void End();
+  // After a commit, the change may be served as a trial for a moment longer.
+  void LingerUntil(absl::Duration until) { linger_until_ = until; }
+  bool MayLinger(absl::Duration now) const { return now < linger_until_; }
+  // The mirror takes part in no further trial.
+  void Leave() { has_left_ = true; }
+  bool has_left() const { return has_left_; }
 
   // REQUIRES: there is a trial.
   void NoteFailure(Report::State state, std::string_view why);
@@ -81,6 +87,8 @@ class RolloutPart {
 
   const uint64_t id_;
   std::optional<CurrentTrial> trial_;
+  absl::Duration linger_until_;
+  bool has_left_ = false;
   std::deque<Report> failures_;  // the newest first
   uint64_t bad_revision_ = 0;
   std::string bad_why_;

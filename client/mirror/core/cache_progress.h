@@ -1,0 +1,59 @@
+// Which version of a mirror its disk cache holds, and whether a write is wanted.
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+#include <utility>
+
+#include "absl/time/time.h"
+#include "client/disk/last_good.h"
+#include "client/mirror/version.h"
+
+namespace holdfast::internal {
+
+class CacheProgress {
+ public:
+  // A write that has failed, or that another process was responsible for, is tried this often.
+  static constexpr absl::Duration kRetryEvery = absl::Seconds(30);
+
+  bool Holds(const Version& version) const { return build_ == version.build; }
+  // The revision of the newest file.
+  uint64_t revision() const { return revision_; }
+  // Whether the files hold it already, with times from which its age may still be estimated.
+  bool WasLoaded(const Version& version) const {
+    return version.from_disk && version.revision == loaded_revision_;
+  }
+
+  void NoteLoaded(const Loaded& copy, const Version& served) {
+    if (!copy.has_journal) build_ = served.build;
+    loaded_revision_ = served.revision;
+    revision_ = copy.info.revision;
+  }
+  void NoteWritten(uint64_t build, uint64_t revision) {
+    build_ = std::max(build_, build);
+    revision_ = revision;
+  }
+  // The new version has the same records of the store as the old one.
+  void Renumber(uint64_t old_build, uint64_t new_build) {
+    if (build_ == old_build) build_ = new_build;
+  }
+  void NoteOutdated() { build_ = 0; }
+
+  void WantWrite() { wants_write_ = true; }
+  bool TakeWish() { return std::exchange(wants_write_, false); }
+  void NoteAttempt(absl::Duration now) { retry_at_ = now + kRetryEvery; }
+  bool MayRetry(absl::Duration now) const { return now >= retry_at_; }
+
+  void NoteFailedRemoval() { removal_failed_ = true; }
+  bool TakeFailedRemoval() { return std::exchange(removal_failed_, false); }
+
+ private:
+  uint64_t build_ = 0;
+  uint64_t revision_ = 0;
+  uint64_t loaded_revision_ = 0;
+  bool wants_write_ = false;
+  absl::Duration retry_at_;
+  bool removal_failed_ = false;
+};
+
+}  // namespace holdfast::internal

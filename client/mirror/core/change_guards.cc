@@ -1,0 +1,128 @@
+#include "client/mirror/core/change_guards.h"
+
+#include <string>
+
+#include <fmt/format.h>
+
+#include "absl/strings/ascii.h"
+#include "base/strings.h"
+#include "client/mirror/guards.h"
+#include "client/mirror/rollout_part.h"
+
+namespace holdfast::internal {
+namespace {
+
+// A member keeps 256 bytes of a rejection, and a prefix that was cut short names more keys.
+constexpr size_t kReportedBytesMax = 256;
+constexpr size_t kPrefixInCommandMax = 64;
+constexpr std::string_view kPrefixPlaceholder = "PREFIX";
+
+// The prefix in a form that can be pasted into a shell.
+std::string_view PrefixInCommand(std::string_view prefix) {
+  const bool plain = prefix.size() <= kPrefixInCommandMax && !prefix.starts_with('-') &&
+                     std::ranges::all_of(prefix, [](char c) {
+                       return absl::ascii_isalnum(static_cast<unsigned char>(c)) ||
+                              std::string_view("/_.:-").find(c) != std::string_view::npos;
+                     });
+  return plain ? prefix : kPrefixPlaceholder;
+}
+
+// The safe action for a rejected `head`, as a sentence to append. Empty if there is none.
+std::string RevertAdvice(const Version& served, const Version& head, std::string_view prefix) {
+  if (!head.SameHistory(served)) return ". Check that it is the right store";
+  // An etcd has no incarnation, and no rollback.
+  if (head.store.incarnation == 0 || served.revision == 0 ||
+      head.last_change <= served.revision) {
+    return "";
+  }
+  // An undo reverts one revision, so it is enough only if no other was rejected.
+  if (head.change_before_last <= served.revision) {
+    return fmt::format(". To revert: `holdfastctl undo {} {}`", head.last_change, prefix);
+  }
+  return fmt::format(". To revert: `holdfastctl rollback {} --to {}`", prefix, served.revision);
+}
+
+}  // namespace
+
+ChangeGuards::ChangeGuards(std::string_view prefix, const Policy* policy, const Versions* versions)
+    : prefix_(prefix),
+      policy_(policy),
+      versions_(versions),
+      held_before_(policy->hold_if_grows(), DeletedShareMax(*policy)) {}
+
+absl::Status ChangeGuards::Ask(const Excused& excused, absl::Duration now) const {
+  const Version& head = versions_->head();
+  const Version& served = versions_->served();
+  if (!is_adopted()) {
+    return CheckChange(*policy_, served.records, head.records, versions_->overridden_keys(),
+                       held_before_, now, excused, !head.SameHistory(served),
+                       head.of_store().IsEmpty());
+  }
+  // Only the override has changed, and an operator has looked at that.
+  if (head.layer != served.layer && head.revision == served.revision && head.SameHistory(served))
+    return absl::OkStatus();
+  return adopted_rule_(served.records, head.records, excused);
+}
+
+absl::Status ChangeGuards::Check(absl::Duration now) const {
+  const Version& head = versions_->head();
+  const Version& served = versions_->served();
+  // An approval never holds back what would pass without it.
+  absl::Status status = Ask({}, now);
+  if (!status.ok() && head.trial != nullptr && head.trial != served.trial) {
+    if (!HeedsApprovals()) return status;
+    if (head.trial->accept) return absl::OkStatus();
+    return {status.code(),
+            fmt::format("{}. If intended, propose it again with --accept", base::Message(status))};
+  }
+  if (!status.ok() && !excuses_.excused().empty()) status = Ask(excuses_.excused(), now);
+  if (status.ok()) return status;
+  std::string why = head.SameHistory(served) ? "" : "the store was replaced or rolled back: ";
+  why += base::Message(status);
+  const auto advice = [&](std::string_view word) -> std::string {
+    if (is_adopted()) {  // Its own message has offered the safe action.
+      return HeedsApprovals() ? fmt::format(". Or accept it: `holdfastctl accept {}`", word) : "";
+    }
+    const std::string revert = RevertAdvice(served, head, word);
+    if (HeedsApprovals())
+      return fmt::format("{}. If intended: `holdfastctl accept {}`", revert, word);
+    return revert +
+           ". If intended: raise hold_if_deletes or hold_if_grows, or have the service mark the "
+           "revision as accepted";
+  };
+  const std::string with_prefix = advice(PrefixInCommand(prefix_));
+  why += why.size() + with_prefix.size() <= kReportedBytesMax ? with_prefix
+                                                              : advice(kPrefixPlaceholder);
+  return {status.code(), why};
+}
+
+bool ChangeGuards::TakeApprovals(const v1::ReportResponse& response) {
+  if (!HeedsApprovals()) return false;
+  bool has_news = false;
+  for (const v1::Acceptance& one : response.accepted()) {
+    if (one.incarnation() != versions_->head().store.incarnation) continue;
+    if (!one.prefix().starts_with(prefix_) && !prefix_.starts_with(one.prefix())) continue;
+    has_news |= excuses_.Add(
+        {.last = one.last_revision(), .first = one.first_revision(), .prefix = one.prefix()});
+  }
+  return has_news;
+}
+
+void ChangeGuards::OnEvent(const mvccpb::Event& event, const std::optional<EntryView>& entry) {
+  if (!HeedsApprovals()) return;
+  excuses_.OnEvent(versions_->head(), static_cast<uint64_t>(event.kv().mod_revision()),
+                   event.kv().key(), BytesOf(entry));
+}
+
+void ChangeGuards::OnServed() {
+  const Version& served = versions_->served();
+  if (served.SameHistory(versions_->head())) excuses_.OnServed(served.revision);
+}
+
+void ChangeGuards::ForgetHistory(uint64_t revision) {
+  waived_to_ = 0;
+  ForgetApprovals();
+  OnLoaded(revision);
+}
+
+}  // namespace holdfast::internal

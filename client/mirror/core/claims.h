@@ -1,0 +1,91 @@
+// The claims about the age of a mirror's versions (Freshness 1 and W4). A claim stays true while
+// the data moves forward in its history, and says nothing about older data or another history.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <utility>
+
+#include "absl/time/time.h"
+#include "base/clock.h"
+#include "client/common/claim.h"
+#include "holdfast/policy.h"
+
+namespace holdfast::internal {
+
+// Whether the policy serves data with this proof and this age.
+inline bool IsYoungEnough(const Policy& policy, Proof proof, absl::Duration age) {
+  const bool has_limit =
+      policy.rule() == Policy::Rule::kFailClosed || policy.rule() == Policy::Rule::kFailOpen;
+  return !has_limit || (proof <= policy.at_least() && age <= policy.max_age());
+}
+
+class Claims {
+ public:
+  explicit Claims(double max_clock_slow) : max_clock_slow_(max_clock_slow) {}
+
+  const Claim& served() const { return served_; }
+  absl::Duration AgeOf(const Claim& claim, const base::ClockSample& now) const {
+    if (claim.extra == absl::InfiniteDuration()) return claim.extra;
+    return claim.extra + base::Elapsed(claim.at, now, max_clock_slow_);
+  }
+
+  void TakeForHead(const Claim& claim, uint64_t head_build) {
+    head_ = claim;
+    head_build_ = head_build;
+  }
+  // The head is being validated. Newer heads may arrive, with their own claims, before the verdict.
+  void KeepForCandidate() { candidate_ = head_; }
+  // The newest claim that is true of the candidate with this build number.
+  const std::optional<Claim>& OfCandidate(uint64_t build) const {
+    return head_.has_value() && head_build_ <= build ? head_ : candidate_;
+  }
+  void RenumberHead(uint64_t old_build, uint64_t new_build) {
+    if (head_build_ == old_build) head_build_ = new_build;
+  }
+  // The head is now of another history.
+  void ForgetHead() {
+    head_.reset();
+    good_.reset();
+  }
+
+  // Keeps the better claim. For example, a member that has just started reports no age.
+  void ImproveServed(const Claim& claim, const base::ClockSample& now) {
+    const bool is_better = claim.proof != served_.proof ? claim.proof < served_.proof
+                                                        : AgeOf(claim, now) <= AgeOf(served_, now);
+    if (is_better) served_ = claim;
+  }
+  // The served version is now of another history.
+  void ForgetServed() {
+    served_ = Claim();
+    is_from_disk_ = false;
+  }
+  void TakeFromDisk(const Claim& claim) {
+    served_ = claim;
+    is_from_disk_ = true;
+  }
+  // After a reboot, the wall clock may be synchronized only after the process has started.
+  bool AwaitsEstimate() const { return is_from_disk_ && served_.proof == Proof::kUnknown; }
+
+  // Claims about the last good version, to which MarkBad returns. It needs one of this history.
+  bool CanGoBack() const { return good_.has_value(); }
+  void KeepForGood() { good_ = served_; }
+  void NoteGoodVersion() {
+    if (!good_.has_value()) good_ = Claim();
+  }
+  void GoBack() {
+    served_ = good_.value_or(Claim());
+    is_from_disk_ = false;
+  }
+
+ private:
+  const double max_clock_slow_;
+  Claim served_;
+  bool is_from_disk_ = false;
+  std::optional<Claim> head_;
+  uint64_t head_build_ = 0;  // The head that `head_` arrived for.
+  std::optional<Claim> candidate_;
+  std::optional<Claim> good_;
+};
+
+}  // namespace holdfast::internal

@@ -1,0 +1,138 @@
+// The core's decisions about probation and the disk cache (docs/internals/disk-cache.md).
+#include <utility>
+
+#include "base/check.h"
+#include "client/mirror/core/mirror_core.h"
+
+namespace holdfast::internal {
+
+void MirrorCore::UseCache(Override own_file, const v1::LoadHead::Override& of_agent) {
+  has_cache_ = true;
+  overrides_.TakeOwn(std::move(own_file));
+  overrides_.TakeFromAgent(of_agent, options_.prefix);
+}
+
+void MirrorCore::TryCopy(const Loaded& copy) {
+  versions_.BeginWith(copy);
+  guards_.ForgetApprovals();
+  ServeHead();
+}
+
+bool MirrorCore::TryOverride() {
+  const Override file = overrides_.Combined();
+  if (file.present) LayOverride(file);
+  return file.present;
+}
+
+void MirrorCore::ServeHead() {
+  CHECK(validation_.is_idle());
+  versions_.Serve(head());
+  validation_.NoteExamined(head());
+}
+
+void MirrorCore::StartWithCopy(const Loaded& copy, const Version& bare) {
+  CHECK(state_ == State::kEmpty);
+  state_ = State::kServing;
+  cache_.NoteLoaded(copy, served());
+  claims_.TakeFromDisk(copy.info.claim);
+  if (FailsClosed()) withdrawal_.Restore(copy);
+  guards_.earlier_data().Restore(moment_.now, copy.info.held_before);
+  probation_.Begin(copy, bare, moment_.now);
+  for (const Crash& crash : copy.past_crashes)
+    quarantine_.AddCrash(crash, policy().probation(), moment_.now);
+  Publish();
+}
+
+void MirrorCore::TakeEstimatedAge(const Claim& claim) {
+  if (!claims_.AwaitsEstimate() || claim.proof == Proof::kUnknown) return;
+  claims_.TakeFromDisk(claim);
+  Publish();
+}
+
+void MirrorCore::RecordProbation() {
+  if (!has_cache_ || SkipsProbation()) return;
+  if (std::optional<Trial> trial = probation_.NextTrial(served()))
+    Emit(effect::RecordProbation{*std::move(trial)});
+}
+
+void MirrorCore::OnGood(uint64_t revision) {
+  if (served().SameHistory(head())) claims_.NoteGoodVersion();
+  RecordProbation();
+  if (has_cache_) Emit(effect::MarkCacheGood{revision});
+  // The quarantined changes, or those that have replaced them, have proven good.
+  const bool is_settled = rejection_.IsOverAt(revision) && !served().from_disk;
+  if (is_settled && quarantine_.Clear()) Emit(effect::ForgetCrashes{});
+}
+
+// The values of an override or a trial prove nothing about those of the store.
+void MirrorCore::EndProbation() {
+  if (!has_records() || served().layer != nullptr || served().trial != nullptr) return;
+  probation_.Pass(served());
+  OnGood(served().revision);
+}
+
+void MirrorCore::MarkGood(uint64_t revision) {
+  if (served().revision >= revision) EndProbation();
+}
+
+// Returns false if there is no change.
+bool MirrorCore::Journal(std::optional<JournalChange> change) {
+  if (!change.has_value()) return false;
+  Emit(effect::AppendToJournal{*std::move(change)});
+  return true;
+}
+
+bool MirrorCore::JournalChangeTo(const Version& next) {
+  return has_cache_ && has_records() && KeepsRevocations() &&
+         Journal(JournalChangeBetween(served(), next));
+}
+
+// An override is never written. The records beneath it have not been tried, so they are written
+// only where an older copy could undo a revocation.
+bool MirrorCore::MayCacheServed() const {
+  return has_cache_ && has_records() && (served().layer == nullptr || KeepsRevocations());
+}
+
+GenerationInfo MirrorCore::DescribeServed() const {
+  return {.store = served().store, .revision = served().revision, .claim = claims_.served()};
+}
+
+std::optional<MirrorCore::CacheFile> MirrorCore::TakeCacheFile() {
+  CHECK(effects_.empty());
+  if (!cache_.TakeWish() || !MayCacheServed() || withdrawal_.ForbidsCacheFile() ||
+      cache_.Holds(served()) || cache_.WasLoaded(served())) {
+    return std::nullopt;
+  }
+  cache_.NoteAttempt(moment_.now);
+  GenerationInfo info = DescribeServed();
+  info.held_before = guards_.earlier_data().Sets(moment_.now);
+  // A trial holds up probation, but must not begin one where there is none.
+  const bool is_good =
+      probation_.IsGood(served().records) || (served().trial != nullptr && SkipsProbation());
+  return CacheFile{served().build, served().of_store(), std::move(info),
+                   !KeepsRevocations() && !is_good};
+}
+
+// The newest claim also describes the cache file, if that has the served records.
+void MirrorCore::RecordClaim() {
+  if (!MayCacheServed() || !cache_.Holds(served()) || claims_.served().proof == Proof::kUnknown)
+    return;
+  GenerationInfo info = DescribeServed();
+  info.claim.revision = info.revision;
+  info.revision = cache_.revision();
+  Emit(effect::RecordClaim{std::move(info)});
+}
+
+void MirrorCore::OnWritten(uint64_t build, uint64_t revision) {
+  cache_.NoteWritten(build, revision);
+  if (!cache_.Holds(served())) return;
+  RecordClaim();
+  // Its content may have passed probation while it was being written.
+  if (probation_.IsGood(served().records)) Emit(effect::MarkCacheGood{revision});
+}
+
+void MirrorCore::OnWriteFailed() {
+  if (state_ == State::kForgotten) cache_.NoteFailedRemoval();
+}
+
+}  // namespace holdfast::internal

@@ -1,0 +1,205 @@
+// The core's decisions about rollouts and MarkBad (Rollout S6, S7 and S9). A proposed change lies
+// over the store's records and is validated like any update. Going back from it depends on no guard
+// and no validator.
+#include <algorithm>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "client/mirror/core/mirror_core.h"
+
+namespace holdfast::internal {
+namespace {
+
+// How long a trial that is over may go on while the mirror catches up with the commit, or validates
+// what came with it.
+constexpr absl::Duration kTrialGrace = absl::Seconds(2);
+
+}  // namespace
+
+std::string MirrorCore::WhyNoTrial() const {
+  if (policy().no_trials() || rollouts_.has_left()) return "its settings turn trials off";
+  if (KeepsRevocations()) return "it holds credentials, which are never staged";
+  if (!has_records()) return "it has no data";
+  if (HasOverride()) return "an override is in force";
+  if (rejection_.is_active()) return fmt::format("it rejects revision {}", rejection_.revision());
+  return "";
+}
+
+void MirrorCore::FillCheckIn(absl::Duration now, v1::MirrorCheckIn* out) const {
+  using Kind = v1::MirrorCheckIn::Rejection;
+  rollouts_.Fill(now, out);
+  out->set_prefix(std::string(options_.prefix));
+  out->set_revision(static_cast<int64_t>(served().revision));
+  out->set_unable(WhyNoTrial());
+  const Hold& hold = rejection_.hold();
+  // A validator that has run out of time is asked again.
+  if (!rejection_.is_active() || hold.reason == Hold::Reason::kSlowValidator) return;
+  Kind* const rejection = out->mutable_rejection();
+  rejection->set_first_revision(static_cast<int64_t>(rejection_.first_revision()));
+  rejection->set_why(base::Legible(base::Message(hold.why), RolloutPart::kReasonBytesMax));
+  if (AwaitsApproval()) rejection->set_kind(Kind::GUARD);
+  if (hold.reason == Hold::Reason::kQuarantine) rejection->set_kind(Kind::QUARANTINE);
+}
+
+void MirrorCore::TakeCheckIn(const v1::CheckInResponse& response, absl::Duration sent_at) {
+  if (response.valid_ms() == 0 || response.incarnation() != head().store.incarnation ||
+      !rollouts_.TakeRevision(response.revision())) {
+    return;
+  }
+  // The member sets the time, but never a longer one than the manual promises.
+  const absl::Duration until =
+      sent_at + std::min(absl::Milliseconds(response.valid_ms()), kTrialLeaseMax);
+  const auto offer =
+      std::ranges::find(response.offers(), rollouts_.id(), &v1::CheckInResponse::Offer::mirror);
+  const bool is_offered = offer != response.offers().end();
+  CurrentTrial* const trial = rollouts_.trial();
+  if (trial == nullptr) {
+    if (is_offered) BeginTrial(*offer, until);
+  } else if (is_offered && offer->rollout() == trial->change->rollout) {
+    trial->until = until;
+  } else if (trial->over_at == 0) {
+    trial->over_at = std::max<uint64_t>(static_cast<uint64_t>(response.revision()), 1);
+    trial->until = std::min(trial->until, moment_.now + kTrialGrace);
+    Emit(effect::Hurry{trial->over_at});
+  }
+  Review();
+}
+
+void MirrorCore::BeginTrial(const v1::CheckInResponse::Offer& offer, absl::Duration until) {
+  if (!WhyNoTrial().empty() || served().trial != nullptr || rollouts_.HasFailed(offer.rollout()))
+    return;
+  Build();
+  const std::shared_ptr<const ProposedChange> change = ChangeOf(offer, options_.prefix, head());
+  if (change == nullptr) return;
+  Emit(effect::BeginTrial{change, rollouts_.id()});
+  LayTrial(change);
+  Version origin = head();
+  origin.records = {};  // They would keep all later versions in memory.
+  rollouts_.Begin({.change = change, .origin = std::move(origin), .until = until});
+}
+
+void MirrorCore::LayTrial(std::shared_ptr<const ProposedChange> change) {
+  Build();
+  versions_.LayTrial(std::move(change));
+  Build();
+}
+
+void MirrorCore::NoteTrialServed() {
+  const CurrentTrial* const trial = rollouts_.trial();
+  if (trial == nullptr || trial->change != served().trial || trial->serving_since.has_value())
+    return;
+  rollouts_.NoteServing(moment_.now);
+  probation_.EndEcho();
+  Emit(effect::ShowTrial{static_cast<uint64_t>(trial->change->rollout)});
+}
+
+void MirrorCore::ReviewTrial() {
+  CurrentTrial* const trial = rollouts_.trial();
+  if (trial == nullptr) {
+    // A committed change is served as a trial until the commit has been accepted.
+    if (served().trial != nullptr && (!rollouts_.MayLinger(moment_.now) || rejection_.is_active()))
+      EndTrial();
+    return;
+  }
+  const auto fate =
+      std::exchange(trial->touched, false) ? trial->FateIn(head()) : CurrentTrial::Fate::kOpen;
+  const bool is_over =
+      moment_.now >= trial->until || (trial->over_at != 0 && head().revision >= trial->over_at);
+  if (fate == CurrentTrial::Fate::kCommitted) {
+    // Readers must not see the old values again for a moment.
+    rollouts_.LingerUntil(moment_.now + kTrialGrace);
+    LiftTrial(absl::OkStatus());
+  } else if (fate == CurrentTrial::Fate::kOvertaken || is_over || KeepsRevocations()) {
+    EndTrial();
+  }
+}
+
+void MirrorCore::LiftTrial(const absl::Status& why) {
+  if (head().trial == nullptr) return;
+  Emit(effect::EndTrial{static_cast<uint64_t>(head().trial->rollout), why});
+  rollouts_.End();
+  LayTrial(nullptr);
+  const Version* const candidate = validation_.candidate();
+  if (candidate != nullptr && candidate->trial != nullptr) validation_.Discard();
+}
+
+void MirrorCore::EndTrial(const absl::Status& why) {
+  LiftTrial(why);
+  if (served().trial == nullptr) return;
+  Build();
+  const Version before = served();
+  versions_.WithdrawTrial();
+  cache_.Renumber(before.build, served().build);
+  PublishOlder(before.records);
+}
+
+bool MirrorCore::BlameTrial(const Version& version, const absl::Status& why) {
+  if (head().trial == nullptr) return false;
+  if (head().trial == served().trial) {
+    // The store's update is validated alone, and then the change again on top of it.
+    EndTrial();
+    return true;
+  }
+  if (version.trial == nullptr) {
+    // The store's own update is at fault, and the trial must not bring it in.
+    EndTrial();
+    return false;
+  }
+  rollouts_.NoteFailure(RolloutPart::Report::REJECTED, base::Message(why));
+  EndTrial(why);
+  return true;
+}
+
+// The served version has gone back from `before`.
+void MirrorCore::PublishOlder(const MirrorSnapshot& before) {
+  validation_.Discard();
+  probation_.NoteWithdrawal(moment_.now);
+  RecordProbation();
+  Publish(effect::LiveSource::kParseAgain);
+  const bool changes_content = !SameContent(before, served().records);
+  if (changes_content) ++counts_.updates;
+  Emit(effect::Notify{changes_content, before, served().records});
+}
+
+void MirrorCore::EndTrialsForGood() {
+  rollouts_.Leave();
+  EndTrial();
+  Review();
+}
+
+void MirrorCore::MarkBad(std::string_view why) {
+  if (served().trial != nullptr && served().trial == head().trial) {
+    rollouts_.NoteFailure(RolloutPart::Report::BAD, why);
+    EndTrial(absl::FailedPreconditionError(fmt::format("marked as bad: {}", why)));
+  } else if (has_records() && !probation_.IsEcho(moment_.now)) {
+    rollouts_.NoteBad(served().revision, why);
+    GoBackToGood(why);
+  }
+  Review();
+}
+
+void MirrorCore::GoBackToGood(std::string_view why) {
+  // The clients of an agent must never see a revision fall. Older credentials could restore a
+  // right, and an operator has looked at an override.
+  if (options_.serves_other_programs || KeepsRevocations() || HasOverride()) return;
+  Blame blame;
+  const std::optional<MirrorSnapshot> good =
+      claims_.CanGoBack() ? probation_.GoBack(served(), moment_.now, &blame) : std::nullopt;
+  if (!good.has_value()) {
+    if (probation_.Distrust(moment_.now) && quarantine_.NarrowMarks()) validation_.ExamineAgain();
+    return;
+  }
+  const MirrorSnapshot before = served().records;
+  quarantine_.AddMark(blame, before, why, moment_.now);
+  LiftTrial(absl::OkStatus());
+  Build();
+  claims_.GoBack();
+  versions_.GoBackTo(*good);
+  PublishOlder(before);
+  cache_.WantWrite();
+}
+
+}  // namespace holdfast::internal

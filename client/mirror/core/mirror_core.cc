@@ -1,0 +1,417 @@
+// How an update gets from the store to a mirror's readers, or is rejected.
+#include "client/mirror/core/mirror_core.h"
+
+#include <algorithm>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "base/check.h"
+#include "client/mirror/core/held_back.h"
+#include "client/mirror/guards.h"
+
+namespace holdfast::internal {
+
+MirrorCore::MirrorCore(const Options& options)
+    : options_(options),
+      versions_(options.store, &options.policy->defaults()),
+      claims_(options.max_clock_slow),
+      guards_(options.prefix, options.policy, &versions_),
+      probation_(options.policy->probation()),
+      quarantine_(options.policy->quarantine_at_once()),
+      rollouts_(options.id) {}
+
+std::optional<Effect> MirrorCore::TakeEffect() {
+  if (effects_.empty()) return std::nullopt;
+  std::optional<Effect> effect = std::move(effects_.front());
+  effects_.pop_front();
+  return effect;
+}
+
+void MirrorCore::CheckInvariants() const {
+  const Version* const candidate = validation_.candidate();
+  // Mirror I1.
+  CHECK(served().build <= head().build);
+  CHECK(candidate == nullptr ||
+        (served().build <= candidate->build && candidate->build <= head().build));
+  // Mirror I2.
+  const CurrentTrial* const trial = rollouts_.trial();
+  CHECK(head().trial == (trial != nullptr ? trial->change : nullptr));
+  CHECK(head().trial == nullptr || (has_records() && head().layer == nullptr));
+  CHECK(served().trial == nullptr || served().layer == nullptr);
+  // Mirror I3.
+  CHECK(!KeepsRevocations() || head().trial == nullptr);
+  CHECK(withdrawal_.keys() == nullptr || WithdrawsKeys());
+}
+
+void MirrorCore::Begin() {
+  if (served().from_disk) validation_.BeginGrace();
+}
+
+void MirrorCore::TakeSnapshot(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts) {
+  Build();
+  guards_.Settle();  // Up to the last bookmark.
+  guards_.OnLoaded(load.revision());
+  versions_.ReplaceRecords(load, std::move(parts));
+  TakeOrigin(load);
+  ++counts_.loads;
+  Review();
+}
+
+// Returns true if the head is now of another history.
+bool MirrorCore::TakeOrigin(const v1::LoadHead& load) {
+  if (CurrentTrial* const trial = rollouts_.trial()) trial->touched = true;
+  if (!versions_.TakeOrigin(load)) return false;
+  claims_.ForgetHead();
+  rollouts_.ForgetRevisions();
+  guards_.ForgetHistory(load.revision());
+  rejection_.ForgetHistory();
+  return true;
+}
+
+void MirrorCore::NoteResumed(const v1::LoadHead& load) {
+  ++counts_.resumes;
+  if (!load.unchecked()) versions_.SetEpoch(load.epoch());
+}
+
+void MirrorCore::TakeTooLarge(const v1::LoadHead& load, size_t bytes) {
+  if (WithdrawsKeys() && StoreOf(load) == served().store && !load.forked())
+    Journal(withdrawal_.WithdrawAll(served(), load.revision()));
+  Reject(load.revision(),
+         {Hold::Reason::kSize, absl::ResourceExhaustedError(fmt::format(
+                                   "received more than {} bytes, which exceeds max_bytes ({})",
+                                   bytes, policy().max_bytes()))});
+}
+
+void MirrorCore::TakeUnchanged(const v1::LoadHead& load) {
+  const bool is_another_history = TakeOrigin(load);
+  ++counts_.resumes;
+  if (!versions_.ServesHead() || !has_records()) return;
+  if (is_another_history) {
+    claims_.ForgetServed();
+    cache_.NoteOutdated();
+  }
+  JournalChangeTo(head());
+  ConfirmServed();
+}
+
+// The served records are the head's, so they take over its revision and history.
+void MirrorCore::ConfirmServed() {
+  withdrawal_.EndAt(served(), head());
+  versions_.Serve(head());
+  Publish();
+}
+
+void MirrorCore::Apply(const etcdserverpb::WatchResponse& response) {
+  CurrentTrial* const trial = rollouts_.trial();
+  for (const mvccpb::Event& event : response.events()) {
+    guards_.OnEvent(event, versions_.Apply(event));
+    if (trial != nullptr && trial->change->keys.Names(event.kv().key())) trial->touched = true;
+  }
+}
+
+void MirrorCore::Build() {
+  if (versions_.Build()) guards_.Settle();
+}
+
+void MirrorCore::TakeClaim(uint64_t revision, uint64_t epoch, Claim claim) {
+  Build();
+  versions_.Advance(revision, epoch);
+  Review();  // A trial may have waited for this revision.
+  claim.revision = revision;
+  claims_.TakeForHead(claim, head().build);
+  const Version* const candidate = validation_.candidate();
+  if (candidate != nullptr && candidate->build == head().build) claims_.KeepForCandidate();
+  // Freshness W4: the claim is not about the served version if a newer one is held back.
+  if (!versions_.ServesHead() || !has_records()) return;
+  versions_.Confirm();
+  claims_.ImproveServed(claim, moment_.clock);
+  ConfirmServed();
+  RecordClaim();
+}
+
+void MirrorCore::Review() {
+  Build();
+  ReviewTrial();
+  if (validation_.HasExamined(head()) || MustWait()) return;
+  validation_.NoteExamined(head());
+  const bool is_same = has_records() && SameContent(head().records, served().records);
+  // The revision of the records, because a bookmark may have raised that of the head.
+  const std::optional<Hold> hold =
+      CheckHead(is_same || guards_.IsWaived(head().records.revision()));
+  if (!hold.has_value()) return BeginValidation(!is_same && !policy().validators().empty());
+  if (BlameTrial(head(), hold->why)) return Review();
+  Reject(head(), *hold);
+}
+
+bool MirrorCore::MustWait() const {
+  if (!validation_.is_idle() || moment_.validator_is_busy) return true;
+  if (!has_records()) return false;
+  // After a visit to another store, the right one may respond through a member that lags.
+  if (head().SameHistory(served()) && head().revision < served().revision) return true;
+  // The grace gains nothing if the served records are too old to be read.
+  const Claim& claim = claims_.served();
+  return validation_.IsInGrace(moment_.now) &&
+         IsYoungEnough(policy(), claim.proof, claims_.AgeOf(claim, moment_.clock));
+}
+
+// The checks that need no code of the service.
+std::optional<Hold> MirrorCore::CheckHead(bool is_approved) const {
+  if (absl::Status status = CheckSize(policy(), head().records); !status.ok())
+    return Hold{Hold::Reason::kSize, std::move(status)};
+  if (is_approved) return std::nullopt;
+  if (auto hold = quarantine_.Check(head(), served(), moment_.now)) return hold;
+  absl::Status status = has_records() ? guards_.Check(moment_.now) : absl::OkStatus();
+  if (status.ok()) return std::nullopt;
+  return Hold{head().SameHistory(served()) ? Hold::Reason::kGuard : Hold::Reason::kReplacedStore,
+              std::move(status)};
+}
+
+void MirrorCore::BeginValidation(bool runs_validators) {
+  std::optional<MirrorSnapshot> without_trial;
+  // When a trial ends, the store's records are served without asking a validator. An update during
+  // a trial therefore has to pass without the proposed change too.
+  if (runs_validators && head().trial != nullptr &&
+      head().of_store().Digest() != served().of_store().Digest()) {
+    without_trial = versions_.BuildWithoutTrial();
+  }
+  validation_.Begin(head());
+  claims_.KeepForCandidate();
+  Emit(effect::Validate{.before = has_records() ? served().records : MirrorSnapshot(),
+                        .records = head().records,
+                        .shown = head().shown(),
+                        .runs_validators = runs_validators,
+                        .without_trial = std::move(without_trial)});
+}
+
+void MirrorCore::OnVerdict(const absl::Status& status) {
+  const std::optional<Version> candidate = validation_.Finish();
+  if (candidate.has_value() && status.ok()) {
+    Accept(*candidate);
+  } else if (candidate.has_value() && !BlameTrial(*candidate, status)) {
+    Hold hold = {Hold::Reason::kValidator, status};
+    if (absl::IsDeadlineExceeded(status))
+      hold = {Hold::Reason::kSlowValidator, status, moment_.now + validation_.NextRetryPause()};
+    Reject(*candidate, hold);
+  }
+  Review();
+}
+
+void MirrorCore::OnNewParser() {
+  validation_.Discard();
+  if (has_records()) validation_.ExamineAgain();
+  Review();
+}
+
+void MirrorCore::Reject(const Version& version, const Hold& hold) {
+  if (WithdrawsKeys() && version.SameHistory(served())) {
+    const bool is_the_cause = !rejection_.is_active() && version.layer == served().layer &&
+                              version.change_before_last <= served().revision &&
+                              !absl::IsDeadlineExceeded(hold.why);
+    Journal(withdrawal_.WithdrawChanges(served(), version, is_the_cause));
+  }
+  Reject(version.records.revision(), hold);
+}
+
+void MirrorCore::Reject(uint64_t revision, const Hold& hold) {
+  const bool is_new = rejection_.Reject(revision, hold);
+  if (is_new) ++counts_.rejections;
+  // Whoever sees the rejection also sees that the served records are superseded.
+  if (has_records()) Publish();
+  Emit(effect::ShowRejection{revision, hold, is_new});
+}
+
+void MirrorCore::EndRejection() {
+  validation_.ResetRetryPause();
+  if (rejection_.End()) Emit(effect::ShowRejection{});
+}
+
+void MirrorCore::Accept(const Version& version) {
+  MirrorSnapshot before = has_records() ? served().records : MirrorSnapshot();
+  const bool changes_content = !has_records() || !SameContent(before, version.records);
+  const bool is_another_history = !version.SameHistory(served());
+  const bool ends_trial = served().trial != nullptr && version.trial == nullptr;
+  if (changes_content) RememberReplaced(version);
+  const bool is_journaled = JournalChangeTo(version);
+  // A trial comes and goes without a new cache file.
+  if (!is_another_history && (!changes_content || version.trial != nullptr) &&
+      served().layer == nullptr && version.layer == nullptr &&
+      served().of_store().Digest() == version.of_store().Digest()) {
+    cache_.Renumber(served().build, version.build);
+  }
+  withdrawal_.EndAt(served(), version);
+  versions_.Serve(version);
+  if (is_another_history) {
+    claims_.ForgetServed();
+    probation_.StartOver();
+  }
+  if (const std::optional<Claim>& claim = claims_.OfCandidate(version.build)) {
+    claims_.ImproveServed(*claim, moment_.clock);
+    versions_.ExtendServed(claim->revision);
+  }
+  if (version.revision > 0) state_ = State::kServing;
+  EndRejection();
+  if (changes_content) {
+    ++counts_.updates;
+    probation_.Change(moment_.now);
+    if (guards_.is_adopted() || SkipsProbation()) EndProbation();
+    RecordProbation();
+  }
+  Publish(effect::LiveSource::kVerdict);
+  NoteTrialServed();
+  Emit(effect::Notify{changes_content, std::move(before), served().records});
+  if (changes_content || is_journaled || ends_trial) cache_.WantWrite();
+}
+
+// A revert or MarkBad may lead back to the version that `next` replaces.
+void MirrorCore::RememberReplaced(const Version& next) {
+  if (!has_records() || served().layer != nullptr || served().trial != nullptr) return;
+  const MirrorSnapshot& records = served().records;
+  if (next.SameHistory(served()) && probation_.IsBest(records)) claims_.KeepForGood();
+  const bool has_stood = probation_.IsGood(records) || guards_.IsWaived(records.revision());
+  guards_.earlier_data().Remember(moment_.now, records, has_stood);
+}
+
+// The held-back records are shown for at least as long as the served ones are superseded.
+void MirrorCore::Publish(effect::LiveSource lives) {
+  guards_.OnServed();
+  if (rejection_.is_active()) ShowHeldBack();
+  const Version& version = served();
+  Claim claim = claims_.served();
+  claim.source = version.from_disk ? Source::kDisk : Source::kMirror;
+  const auto withdrawn = withdrawal_.KeysWith(overrides_.withdrawn_by_agent());
+  Emit(effect::Publish{.records = version.records,
+                       .info = {.revision = version.revision,
+                                .store = version.store,
+                                .epoch = version.epoch,
+                                .forks = version.forks,
+                                .claim = claim,
+                                .superseded = rejection_.is_active() || withdrawn != nullptr,
+                                .usable = has_records(),
+                                .layer = version.layer,
+                                .hidden = version.hidden,
+                                .withdrawn = withdrawn,
+                                .trial = version.trial},
+                       .lives = lives});
+  if (!rejection_.is_active()) ShowHeldBack();
+}
+
+void MirrorCore::ShowHeldBack() {
+  if (rejection_.is_active() && guards_.is_adopted()) {
+    held_back_ = HeldBackForAdopter(held_back_, head(), guards_.adopted_rule());
+  } else if (rejection_.is_active() && options_.serves_other_programs &&
+             head().SameHistory(served())) {
+    held_back_ = HeldBackForAgent(held_back_, head(), served());
+  } else if (held_back_.records.revision() != 0) {
+    held_back_ = {};
+  } else {
+    return;
+  }
+  Emit(effect::ShowHeldBack{held_back_});
+}
+
+void MirrorCore::TakeApprovals(const v1::ReportResponse& response) {
+  if (!guards_.TakeApprovals(response)) return;
+  Build();
+  guards_.Settle();
+  if (rejection_.hold().EndsByApproval()) validation_.ExamineAgain();
+  Review();
+}
+
+void MirrorCore::MarkAccepted(uint64_t revision) {
+  guards_.WaiveUpTo(revision);
+  if (!rejection_.is_active() || rejection_.revision() > revision) return;
+  quarantine_.Clear();
+  validation_.ExamineAgain();
+  Review();
+}
+
+void MirrorCore::Adopt(Guard rule) {
+  guards_.Adopt(std::move(rule));
+  if (quarantine_.Clear()) Emit(effect::ForgetCrashes{});
+  if (withdrawal_.Clear()) Publish();
+  EndProbation();
+  if (rejection_.is_active()) validation_.ExamineAgain();
+  validation_.EndGrace();
+  Review();
+}
+
+void MirrorCore::TakeOwnOverride(Override file) {
+  overrides_.TakeOwn(std::move(file));
+  LayOverride(overrides_.Combined());
+  Review();
+}
+
+void MirrorCore::TakeOverrideOfAgent(const v1::LoadHead::Override& told) {
+  if (overrides_.TakeFromAgent(told, options_.prefix)) LayOverride(overrides_.Combined());
+  // Keys that are no longer withdrawn are served again only with the records of this load.
+  if (overrides_.withdrawn_by_agent() != nullptr && has_records()) Publish();
+}
+
+void MirrorCore::LayOverride(const Override& file) {
+  EndTrial();
+  Build();
+  versions_.LayOverride(file);
+  Build();
+}
+
+void MirrorCore::Forget() {
+  if (!validation_.is_idle()) return;
+  // Records that have arrived since the last call may have been rejected, and be only in the head.
+  const bool has_any = state_ != State::kForgotten || head().revision != 0;
+  if (has_any) DropRecords();
+  if (cache_.TakeFailedRemoval() || has_any) Emit(effect::RemoveCache{});
+}
+
+void MirrorCore::DropRecords() {
+  EndTrial();
+  Build();
+  const Version before = served();
+  const std::shared_ptr<const OperatorsLayer> newest = head().layer;
+  // An override is not the store's data. The one in force stays, and a newer one is still examined.
+  TryCopy(Loaded());
+  if (before.layer != nullptr) LayOverride(before.layer->file);
+  ServeHead();
+  if (newest != before.layer) LayOverride(newest != nullptr ? newest->file : Override());
+  const bool had_records = std::exchange(state_, State::kForgotten) == State::kServing;
+  claims_.ForgetHead();
+  claims_.ForgetServed();
+  withdrawal_.Clear();
+  guards_.earlier_data().Restore(moment_.now, {});
+  probation_.Clear();
+  quarantine_.Clear();
+  Emit(effect::RecordProbation{});
+  EndRejection();
+  Publish(effect::LiveSource::kDefaults);
+  Emit(effect::ShowForgotten{});
+  Emit(effect::Notify{had_records, before.records, served().records});
+}
+
+void MirrorCore::Tick() {
+  if (moment_.now >= rejection_.hold().until && !moment_.validator_is_busy)
+    validation_.ExamineAgain();
+  Review();
+  if (has_records()) {
+    if (const auto good = probation_.Advance(served(), moment_.now)) OnGood(*good);
+  }
+  if (rejection_.is_active() &&
+      versions_.memory().retired > std::max(kRetiredBytesMax, served().records.bytes())) {
+    FreeOldVersions();
+  }
+  if (cache_.MayRetry(moment_.now)) cache_.WantWrite();
+}
+
+void MirrorCore::FreeOldVersions() {
+  if (!validation_.is_idle() || !probation_.IsBest(served().records)) return;
+  const uint64_t head_build = head().build;
+  const uint64_t served_build = served().build;
+  const bool was_examined = validation_.HasExamined(head());
+  versions_.Compact();
+  claims_.RenumberHead(head_build, head().build);
+  cache_.Renumber(served_build, served().build);
+  if (was_examined) validation_.NoteExamined(head());
+  probation_.Reroot(served().records);
+  Publish();
+}
+
+}  // namespace holdfast::internal

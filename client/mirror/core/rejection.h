@@ -1,0 +1,50 @@
+// Whether a mirror is rejecting an update. A rejection lasts until a head is accepted, and may
+// cover several revisions in a row.
+#pragma once
+
+#include <cstdint>
+
+#include "client/mirror/hold.h"
+
+namespace holdfast::internal {
+
+class Rejection {
+ public:
+  bool is_active() const { return revision_ != 0; }
+  // The newest and the first rejected revision, and the reason for the newest.
+  uint64_t revision() const { return revision_; }
+  uint64_t first_revision() const { return first_revision_; }
+  const Hold& hold() const { return hold_; }
+  // Counts the rejected revisions and the ends of rejections, which the cluster should hear of.
+  uint64_t news() const { return news_; }
+  // Whether nothing after this revision has been rejected, now or earlier.
+  bool IsOverAt(uint64_t revision) const { return !is_active() && revision >= newest_ever_; }
+
+  // Returns false if this revision was the rejected one already.
+  bool Reject(uint64_t revision, const Hold& hold) {
+    const bool is_new = revision_ != revision;
+    if (!is_active()) first_revision_ = revision;
+    revision_ = newest_ever_ = revision;
+    hold_ = hold;
+    if (is_new) ++news_;
+    return is_new;
+  }
+  // Returns false if there was none.
+  bool End() {
+    hold_ = {};
+    if (!is_active()) return false;
+    revision_ = 0;
+    ++news_;
+    return true;
+  }
+  void ForgetHistory() { newest_ever_ = 0; }
+
+ private:
+  uint64_t revision_ = 0;
+  uint64_t first_revision_ = 0;
+  uint64_t newest_ever_ = 0;
+  Hold hold_;
+  uint64_t news_ = 0;
+};
+
+}  // namespace holdfast::internal

@@ -1,0 +1,76 @@
+// Which head a mirror has examined, and which one the service's code is validating.
+//
+//   idle ──Begin──► running ──Finish──► idle
+//                      └──Discard──► discarded ──Finish──► idle, and the head is examined again
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+#include <optional>
+#include <utility>
+
+#include "absl/time/time.h"
+#include "base/check.h"
+#include "client/mirror/version.h"
+
+namespace holdfast::internal {
+
+// A mirror that starts from its disk cache accepts nothing new for this long after Client::Open.
+// Services register their live values then, and the parsers must see the first update.
+inline constexpr absl::Duration kLiveGrace = absl::Seconds(1);
+// An update whose validation has timed out is validated again after a pause, which doubles.
+inline constexpr absl::Duration kRetryPauseFirst = absl::Seconds(1);
+inline constexpr absl::Duration kRetryPauseMax = absl::Seconds(60);
+
+class Validation {
+ public:
+  bool is_idle() const { return state_ == State::kIdle; }
+  // Null unless a verdict is awaited and will count.
+  const Version* candidate() const { return state_ == State::kRunning ? &candidate_ : nullptr; }
+
+  bool HasExamined(const Version& head) const { return examined_build_ == head.build; }
+  void NoteExamined(const Version& head) { examined_build_ = head.build; }
+  // The reason for rejecting the head may be gone. A running validation already decides that.
+  void ExamineAgain() {
+    if (is_idle()) examined_build_ = 0;
+  }
+
+  void Begin(const Version& head) {
+    CHECK(is_idle() && HasExamined(head));
+    state_ = State::kRunning;
+    candidate_ = head;
+  }
+  void Discard() {
+    if (!is_idle()) state_ = State::kDiscarded;
+  }
+  // Returns the version that the verdict is about, unless it was discarded.
+  std::optional<Version> Finish() {
+    CHECK(!is_idle());
+    Version candidate = std::exchange(candidate_, {});
+    if (std::exchange(state_, State::kIdle) == State::kRunning) return candidate;
+    ExamineAgain();
+    return std::nullopt;
+  }
+
+  absl::Duration NextRetryPause() {
+    return std::exchange(retry_pause_, std::min(2 * retry_pause_, kRetryPauseMax));
+  }
+  void ResetRetryPause() { retry_pause_ = kRetryPauseFirst; }
+
+  // The grace for live values begins without an end, which it gets when Client::Open returns.
+  void BeginGrace() { grace_until_ = absl::InfiniteDuration(); }
+  void NoteOpened(absl::Duration now) { grace_until_ = std::min(grace_until_, now + kLiveGrace); }
+  void EndGrace() { grace_until_ = -absl::InfiniteDuration(); }
+  bool IsInGrace(absl::Duration now) const { return now < grace_until_; }
+
+ private:
+  enum class State { kIdle, kRunning, kDiscarded };
+
+  State state_ = State::kIdle;
+  Version candidate_;
+  uint64_t examined_build_ = 0;
+  absl::Duration retry_pause_ = kRetryPauseFirst;
+  absl::Duration grace_until_ = -absl::InfiniteDuration();
+};
+
+}  // namespace holdfast::internal

@@ -1,0 +1,169 @@
+#include "client/mirror/core/versions.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/check.h"
+#include "client/mirror/rollout_part.h"
+
+namespace holdfast::internal {
+namespace {
+
+EntryView ToView(const mvccpb::KeyValue& kv) {
+  return {kv.key(),
+          kv.value(),
+          static_cast<uint64_t>(kv.create_revision()),
+          static_cast<uint64_t>(kv.mod_revision()),
+          static_cast<uint64_t>(kv.version()),
+          kv.lease(),
+          kv.holdfast_expires(),
+          kv.holdfast_metadata()};
+}
+
+}  // namespace
+
+Versions::Versions(VersionStore* store, const std::vector<Entry>* defaults)
+    : store_(store), overlay_(store, defaults) {
+  head_.records = store_->head();
+  served_.records = head_.records;
+}
+
+void Versions::BeginWith(const Loaded& copy) {
+  overlay_.Lay({}, head_.records);
+  overlay_.Clear();
+  for (const Entry& entry : copy.entries) overlay_.Put(ToView(entry));
+  head_ = {.records = store_->Build(copy.info.revision),
+           .build = head_.build + 1,
+           .revision = std::max(copy.info.revision, copy.info.claim.revision),
+           .store = copy.info.store,
+           .from_disk = copy.generation > 0};
+}
+
+void Versions::ReplaceRecords(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts) {
+  overlay_.Clear();
+  for (const v1::LoadResponse& part : parts) {
+    for (const mvccpb::KeyValue& kv : part.records()) overlay_.Put(ToView(kv));
+  }
+  parts.clear();
+  has_unbuilt_changes_ = true;
+  head_.from_disk = false;
+  head_.last_change = head_.change_before_last = load.revision();
+}
+
+bool Versions::TakeOrigin(const v1::LoadHead& load) {
+  const bool is_another = StoreOf(load) != head_.store || load.forked();
+  head_.revision = load.revision();
+  head_.store = StoreOf(load);
+  head_.epoch = load.epoch();
+  if (load.forked()) ++forks_;
+  head_.forks = forks_;
+  return is_another;
+}
+
+std::optional<EntryView> Versions::Apply(const mvccpb::Event& event) {
+  const auto revision = static_cast<uint64_t>(event.kv().mod_revision());
+  head_.revision = std::max(head_.revision, revision);
+  if (revision != head_.last_change) {
+    head_.change_before_last = std::exchange(head_.last_change, revision);
+  }
+  has_unbuilt_changes_ = true;
+  if (event.type() == mvccpb::Event::DELETE) {
+    overlay_.Delete(event.kv().key());
+    return std::nullopt;
+  }
+  const EntryView entry = ToView(event.kv());
+  overlay_.Put(entry);
+  return entry;
+}
+
+void Versions::Advance(uint64_t revision, uint64_t epoch) {
+  if (revision > head_.revision || (revision == head_.revision && epoch != 0)) head_.epoch = epoch;
+  head_.revision = std::max(head_.revision, revision);
+}
+
+void Versions::LayOverride(const Override& file) {
+  CHECK(!has_unbuilt_changes_ && head_.trial == nullptr);
+  head_.layer = overlay_.Lay(file, head_.records);
+  has_unbuilt_changes_ = true;
+}
+
+void Versions::LayTrial(std::shared_ptr<const ProposedChange> change) {
+  CHECK(!has_unbuilt_changes_ && head_.layer == nullptr);
+  overlay_.LayProposed(change != nullptr ? change->keys : Override(), head_.records);
+  head_.trial = std::move(change);
+  has_unbuilt_changes_ = true;
+}
+
+bool Versions::Build() {
+  if (!std::exchange(has_unbuilt_changes_, false)) return false;
+  head_.records = store_->Build(head_.revision);
+  head_.hidden = overlay_.hidden();
+  ++head_.build;
+  return true;
+}
+
+MirrorSnapshot Versions::BuildWithoutTrial() {
+  CHECK(!has_unbuilt_changes_ && head_.trial != nullptr);
+  overlay_.LayProposed({}, head_.records);
+  MirrorSnapshot committed = store_->Build(head_.records.revision());
+  overlay_.LayProposed(head_.trial->keys, committed);
+  head_.records = store_->Build(committed.revision());
+  head_.hidden = overlay_.hidden();
+  return committed;
+}
+
+void Versions::ExtendServed(uint64_t revision) {
+  served_.revision = std::max(served_.revision, revision);
+}
+
+void Versions::GoBackTo(const MirrorSnapshot& older) {
+  served_.revision = std::min(served_.revision, older.revision());
+  served_.epoch = 0;
+  ServeInstead({older});
+}
+
+// Versions are published in the order of their chain, so both `older` and the head are built again
+// at its end. The cost depends on how much they differ.
+void Versions::ServeInstead(const StoreRecords& older) {
+  CHECK(!has_unbuilt_changes_);
+  const StoreRecords head = {head_.records};
+  std::set<std::string> keys;
+  VersionStore::Diff(
+      older.shown, head.shown, SIZE_MAX,
+      [&keys](std::string_view key, const EntryView*, const EntryView*) { keys.emplace(key); });
+  if (older.hidden != nullptr) {
+    for (const auto& [key, entry] : *older.hidden) keys.insert(key);
+  }
+  const auto build_like = [&](const StoreRecords& model) {
+    for (const std::string& key : keys) {
+      const std::optional<EntryView> entry = model.Find(key);
+      entry.has_value() ? store_->Put(*entry) : store_->Delete(key);
+    }
+    ++head_.build;
+    return store_->Build(model.shown.revision());
+  };
+  served_.records = build_like(older);
+  served_.build = head_.build;
+  served_.hidden = nullptr;
+  served_.trial = nullptr;
+  head_.records = build_like(head);
+}
+
+// Versions are freed in the order of their chain, so the served one keeps all later ones.
+void Versions::Compact() {
+  CHECK(!has_unbuilt_changes_);
+  const auto copy = [this](const MirrorSnapshot& from) {
+    store_->Clear();
+    from.Scan("", [this](const EntryView& entry) {
+      store_->Put(entry);
+      return true;
+    });
+    ++head_.build;
+    return store_->Build(from.revision());
+  };
+  served_.records = copy(served_.records);
+  served_.build = head_.build;
+  head_.records = copy(head_.records);
+}
+
+}  // namespace holdfast::internal

@@ -1,0 +1,100 @@
+#include "client/mirror/core/withdrawal.h"
+
+#include <utility>
+
+namespace holdfast::internal {
+namespace {
+
+JournalPosition JournalPositionOf(const Version& version) {
+  return {version.of_store().Digest(), version.store, version.revision};
+}
+
+JournalChange RejectionAt(const Version& served, uint64_t revision) {
+  const JournalPosition at = JournalPositionOf(served);
+  return {.before = at.digest, .after = at, .refused_revision = revision};
+}
+
+}  // namespace
+
+std::optional<JournalChange> JournalChangeBetween(const Version& served, const Version& next) {
+  const StoreRecords before = served.of_store();
+  const StoreRecords after = next.of_store();
+  JournalChange change = {.before = before.Digest(),
+                          .after = JournalPositionOf(next),
+                          .other_history = !next.SameHistory(served)};
+  if (change.before == change.after.digest && !change.other_history) return std::nullopt;
+  before.ForEachChangedKey(after, [&](std::string_view key) {
+    if (const std::optional<EntryView> entry = after.Find(key)) {
+      change.put.push_back(entry->ToEntry());
+    } else {
+      change.deleted.emplace_back(key);
+    }
+  });
+  return change;
+}
+
+std::optional<JournalChange> Withdrawal::WithdrawChanges(const Version& served,
+                                                         const Version& rejected,
+                                                         bool is_the_cause) {
+  const StoreRecords newer = rejected.of_store();
+  JournalChange change = RejectionAt(served, rejected.revision);
+  served.of_store().ForEachChangedKey(newer, [&](std::string_view key) {
+    const uint64_t written_at = newer.Find(key).value_or(EntryView()).mod_revision;
+    if (is_the_cause) cause_.emplace(key, written_at);
+    const auto held = cause_.find(key);
+    if (held != cause_.end() && held->second == written_at) return;
+    if (!Contains(key)) change.withdrawn.emplace_back(key);
+  });
+  return Add(std::move(change));
+}
+
+// The empty key stands for all keys, also new ones. The others are listed for older libraries,
+// behind an agent or in the same directory.
+std::optional<JournalChange> Withdrawal::WithdrawAll(const Version& served, uint64_t revision) {
+  if (Contains("")) {
+    until_revision_ = revision;
+    return std::nullopt;
+  }
+  JournalChange change = RejectionAt(served, revision);
+  change.withdrawn.emplace_back();
+  served.of_store().ScanFrom("", [&](const EntryView& entry) {
+    if (!Contains(entry.key)) change.withdrawn.emplace_back(entry.key);
+    return true;
+  });
+  return Add(std::move(change));
+}
+
+std::optional<JournalChange> Withdrawal::Add(JournalChange change) {
+  if (change.withdrawn.empty()) return std::nullopt;
+  keys_ =
+      KeysWith(std::make_shared<WithdrawnKeys>(change.withdrawn.begin(), change.withdrawn.end()));
+  until_revision_ = change.refused_revision;
+  return change;
+}
+
+void Withdrawal::Restore(const Loaded& copy) {
+  if (copy.withdrawn.empty()) return;
+  keys_ = std::make_shared<WithdrawnKeys>(copy.withdrawn.begin(), copy.withdrawn.end());
+  until_revision_ = copy.withdrawn_until;
+}
+
+void Withdrawal::EndAt(const Version& served, const Version& next) {
+  cause_.clear();
+  if (next.revision >= until_revision_ || !next.SameHistory(served)) Clear();
+}
+
+bool Withdrawal::Clear() {
+  is_unrecorded_ = false;
+  return std::exchange(keys_, nullptr) != nullptr;
+}
+
+std::shared_ptr<const WithdrawnKeys> Withdrawal::KeysWith(
+    const std::shared_ptr<const WithdrawnKeys>& others) const {
+  if (keys_ == nullptr) return others;
+  if (others == nullptr) return keys_;
+  auto both = std::make_shared<WithdrawnKeys>(*keys_);
+  both->insert(others->begin(), others->end());
+  return both;
+}
+
+}  // namespace holdfast::internal

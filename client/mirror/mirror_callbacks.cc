@@ -1,0 +1,96 @@
+#include "client/mirror/mirror_callbacks.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "client/mirror/rollout_part.h"
+
+namespace holdfast::internal {
+
+MirrorCallbacks::MirrorCallbacks(const Policy* policy, std::shared_ptr<Scheduler> scheduler)
+    : policy_(policy), judge_(std::move(scheduler)) {}
+
+bool MirrorCallbacks::IsNeededFor(const effect::Validate& request) const {
+  return request.runs_validators || lives_.ChangedIn(request.records);
+}
+
+void MirrorCallbacks::StartValidation(const effect::Validate& request, Judge::Done done) {
+  std::vector<Policy::ValidatorTerms> validators;
+  if (request.runs_validators) validators = policy_->validators();
+  if (request.without_trial.has_value()) {
+    for (const auto& [validator, budget] : policy_->validators()) {
+      const auto without_trial = [check = validator, committed = *request.without_trial](
+                                     const MirrorSnapshot& before, const MirrorSnapshot&) {
+        return check(before, committed);
+      };
+      validators.push_back({without_trial, budget});
+    }
+  }
+  is_validating_ = true;
+  judge_.Start(0, validators, lives_.ToParse(), request.before, request.shown, std::move(done));
+}
+
+bool MirrorCallbacks::FinishValidation(std::vector<Verdict::Parsed> parsed) {
+  is_validating_ = false;
+  parsed_ = std::move(parsed);
+  return !lives_.CameSince();
+}
+
+void MirrorCallbacks::UpdateLiveValues(effect::LiveSource source, const MirrorSnapshot& records) {
+  switch (source) {
+    case effect::LiveSource::kUnchanged:
+      break;
+    case effect::LiveSource::kVerdict:
+      to_notify_ = lives_.Take(std::exchange(parsed_, {}), records);
+      break;
+    case effect::LiveSource::kParseAgain:
+      to_notify_ = lives_.Take(ParseAgain(records), records);
+      break;
+    case effect::LiveSource::kDefaults:
+      to_notify_ = lives_.Forget(records);
+      break;
+  }
+}
+
+// This runs on the scheduler's thread, because these values have been parsed before.
+std::vector<Verdict::Parsed> MirrorCallbacks::ParseAgain(const MirrorSnapshot& records) {
+  std::vector<Verdict::Parsed> parsed = lives_.BeforeTrial(records);
+  const bool differs = lives_.ChangedIn(records);
+  // Parsers are promised one call at a time.
+  may_lag_ = differs && IsBusy();
+  if (!differs || may_lag_) return parsed;
+  // Each runs by itself, so that one that fails does not keep the others at their trial values.
+  for (const ParsedKey& key : lives_.ToParse()) {
+    if (std::ranges::count(parsed, key.id, &Verdict::Parsed::id) > 0) continue;
+    const Verdict verdict = Judge::Run(0, {}, {key}, {}, records);
+    parsed.insert(parsed.end(), verdict.parsed.begin(), verdict.parsed.end());
+  }
+  return parsed;
+}
+
+bool MirrorCallbacks::CanCatchUp(const MirrorSnapshot& records) {
+  if (!may_lag_ || is_validating_ || IsBusy()) return false;
+  may_lag_ = lives_.ChangedIn(records);
+  return may_lag_;
+}
+
+void MirrorCallbacks::RememberBeforeTrial(const ProposedChange& change) {
+  lives_.RememberBeforeTrial([&change](std::string_view key) { return change.keys.Names(key); });
+}
+
+bool MirrorCallbacks::Register(const std::shared_ptr<LiveSlot>& live,
+                               const MirrorSnapshot& published, bool from_callback) {
+  if (!lives_.Add(live, published, is_validating_ || from_callback)) return false;
+  may_lag_ |= from_callback && live->of_store;
+  return true;
+}
+
+void MirrorCallbacks::Notify(const effect::Notify& change) {
+  for (const auto& live : std::exchange(to_notify_, {})) {
+    for (auto& tell : live->changed) tell(live->latest);
+  }
+  if (!change.content_changed) return;
+  for (Mirror::Changed& tell : changed_) tell(change.before, change.after);
+}
+
+}  // namespace holdfast::internal

@@ -1,0 +1,158 @@
+// The readers' side of a mirror: what may be served of the published records, and how old they are.
+// The public methods are for any thread, and reads never wait. MirrorImpl publishes.
+#pragma once
+
+#include <atomic>
+#include <condition_variable>
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/clock.h"
+#include "client/common/process.h"
+#include "client/disk/scheduler.h"
+#include "client/mirror/hold.h"
+#include "client/mirror/mirror_tap.h"
+#include "client/mirror/refused_set.h"
+#include "client/versions/version_store.h"
+#include "holdfast/mirror.h"
+#include "holdfast/observer.h"
+#include "holdfast/policy.h"
+
+namespace holdfast::internal {
+
+class MirrorReader {
+ public:
+  struct Options {
+    std::string prefix;
+    Policy policy = Policy::FailStatic();
+    std::shared_ptr<const base::Clock> clock;  // For ages.
+    double max_clock_slow = base::kDefaultMaxClockSlow;
+    std::shared_ptr<Observer> observer;  // May be null.
+    std::shared_ptr<Scheduler> scheduler;
+    MirrorTap* tap = nullptr;  // May be null.
+  };
+
+  const std::string& prefix() const { return options_.prefix; }
+  const Policy& policy() const { return options_.policy; }
+  const std::shared_ptr<const base::Clock>& clock() const { return options_.clock; }
+
+  absl::StatusOr<Freshness> Visit(std::string_view key,
+                                  absl::FunctionRef<void(const EntryView*)> visit) const;
+  Result<std::optional<Entry>> Get(std::string_view key) const;
+  Result<std::vector<Entry>> Scan(std::string_view prefix) const;
+  Result<MirrorSnapshot> Snapshot() const;
+  // For a read of only the keys in [begin, end), where an empty end means no limit. An override of
+  // other keys does not affect its age. One overridden key is served whatever the policy says.
+  Result<MirrorSnapshot> SnapshotFor(std::string_view begin, std::string_view end) const;
+  // For a mirror that is fed by this one: the store's records and their age, with the override and
+  // the withdrawn keys apart from them. Defaults count as DATA_LOSS.
+  struct Export {
+    StoreRecords records;
+    VersionInfo info;
+    Freshness fresh;
+  };
+  absl::StatusOr<Export> ExportRecords() const;
+
+  absl::Status WaitFresh(absl::Duration max_age, absl::Duration timeout) const;
+  absl::Status WaitFor(const Token& token, absl::Duration timeout) const;
+  // Waits until the policy allows the data to be served. Returns false after `timeout`.
+  bool WaitServing(absl::Duration timeout) const;
+  // If data has come from the store in this process, waits until it has an age.
+  void WaitProven(absl::Duration timeout) const;
+  // Asks for bookmarks at once, until the head is at `revision`, because a write to other keys
+  // causes no event. Zero asks for one bookmark.
+  void Hurry(uint64_t revision) const;
+
+  MirrorStatus status() const;
+  std::string Dump() const;
+  Freshness fresh() const;
+  // The age of the store's records, even while the defaults are served.
+  Freshness RecordsFreshness() const { return FreshnessOf(Info()); }
+  bool has_data() const;                        // Data of any age, or defaults.
+  std::optional<absl::Status> expired() const;  // Why reads are refused now.
+  Link link() const { return link_.load(std::memory_order_relaxed); }
+  bool forgotten() const { return forgotten_; }
+  // Whether the last attempt to write the disk cache has failed.
+  bool disk_failing() const { return disk_failing_; }
+  uint64_t trial_id() const { return gauges_.trial; }  // As MirrorStatus::trial.
+  // Why it rejects an update. `until` is the time that is left.
+  std::optional<Hold> hold() const;
+  // For an adopted mirror, or one with a tap: the newest records, for at least as long as the
+  // served ones are superseded.
+  std::optional<RefusedSet> HeldBack() const;
+  // An adopted mirror's reads do not fail for withdrawn keys, so its reader must look. May be null.
+  std::shared_ptr<const WithdrawnKeys> Withdrawn() const { return Info().withdrawn; }
+
+ private:
+  friend class MirrorImpl;
+
+  struct Gauges {
+    std::atomic<uint64_t> updates = 0, rejections = 0, loads = 0, resumes = 0, trial = 0;
+    std::atomic<size_t> memory_total = 0, memory_retired = 0;  // As of the last tick.
+  };
+  // Only the scheduler's thread writes these, so it may read them without the lock.
+  struct Told {
+    std::mutex mutex;
+    uint64_t refused_revision = 0;
+    Hold hold;
+    absl::Status denied;
+    RefusedSet held_back;
+  };
+  struct Waiters {
+    std::mutex mutex;
+    std::condition_variable changed;
+    std::atomic<int> count = 0;
+  };
+
+  explicit MirrorReader(Options options);
+  ~MirrorReader() = default;
+
+  VersionInfo Info() const;
+  absl::Duration AgeOf(const Claim& claim) const;
+  // `info` describes the version that the record is part of. It is null for a default.
+  using Look = absl::FunctionRef<void(const EntryView* entry, const VersionInfo* info)>;
+  absl::StatusOr<Freshness> VisitWith(std::string_view key, Look look) const;
+  // True if the records may be served, and false if the defaults are served in their place.
+  absl::StatusOr<bool> MayServe(const VersionInfo& info) const;
+  absl::Status CheckLeased(const EntryView& entry, const VersionInfo& info) const;
+  // For the keys in [begin, end), where an empty end means no limit.
+  absl::Status CheckWithdrawn(std::string_view begin, std::string_view end,
+                              const VersionInfo& info) const;
+  // `trial` says whether the keys that are read include a proposed change.
+  Freshness FreshnessOf(const VersionInfo& info, bool trial) const;
+  Freshness FreshnessOf(const VersionInfo& info) const {
+    return FreshnessOf(info, info.trial != nullptr);
+  }
+  // For a value that is not in the store's newest revision, and so has no age (Freshness W6).
+  Freshness Ageless(Source source, const VersionInfo* info = nullptr) const;
+  // For all keys that begin with `prefix`. `defaults` says whether those are being served.
+  Freshness FreshnessIn(std::string_view prefix, const VersionInfo& info, bool defaults) const;
+  const MirrorSnapshot& DefaultsOf(const VersionInfo& info) const;
+  absl::Status CheckMayWait(absl::Duration timeout) const;
+  template <class Ready>
+  absl::Status WaitUntil(Ready ready, absl::Duration timeout, const char* what) const;
+  void WakeWaiters() const;
+  // There, no thread feeds the mirror.
+  bool IsInForkedChild() const { return process_ != ProcessGeneration(); }
+
+  const Options options_;
+  std::function<void(uint64_t revision)> hurry_;  // Constant after the start. May be null.
+  VersionStore store_;
+  const MirrorSnapshot defaults_;
+  const uint64_t process_ = ProcessGeneration();
+  std::atomic<Link> link_ = Link::kConnecting;
+  std::atomic<bool> forgotten_ = false;
+  std::atomic<bool> adopted_ = false;
+  std::atomic<bool> disk_failing_ = false;
+  Gauges gauges_;
+  mutable Told told_;
+  mutable Waiters waiters_;
+};
+
+}  // namespace holdfast::internal

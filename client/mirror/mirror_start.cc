@@ -1,0 +1,78 @@
+// How a mirror starts from its disk cache. This runs on the thread that opens the client, and the
+// validators have no time limit.
+#include <utility>
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include "client/mirror/guards.h"
+#include "client/mirror/mirror_impl.h"
+
+namespace holdfast::internal {
+namespace {
+
+// A copy on which this many processes have crashed is served only if there is nothing else at all.
+constexpr int kCrashesMax = 2;
+
+}  // namespace
+
+absl::Status MirrorImpl::LoadFromDisk(std::unique_ptr<LastGood> files) {
+  files_ = std::move(files);
+  for (const RolloutMark& crash : files_->CrashedRollouts()) {
+    core_.NoteCrashedRollout(crash);
+    follows_crashed_trial_ = true;
+  }
+  ReadOverrides();
+  Version bare;
+  const absl::StatusOr<Loaded> loaded =
+      files_->Load([&](const Loaded& copy) { return TryCopy(copy, &bare); });
+  if (!loaded.ok()) {
+    core_.TryCopy(Loaded());
+    if (core_.TryOverride()) {
+      if (ValidateHead(MirrorSnapshot()).ok()) core_.ServeHead();
+      Step([this] { core_.StartWithOverride(); });
+    }
+    return absl::IsNotFound(loaded.status()) ? absl::OkStatus() : loaded.status();
+  }
+  if (loaded->info.claim.proof == Proof::kUnknown) estimate_age_ = loaded->claim_now;
+  Step([&] { core_.StartWithCopy(*loaded, bare); });
+  if (loaded->passed_over.empty()) return absl::OkStatus();
+  return absl::DataLossError(
+      fmt::format("serving an older cache file: {}", fmt::join(loaded->passed_over, "; ")));
+}
+
+void MirrorImpl::ReadOverrides() {
+  const absl::StatusOr<std::optional<Override>> own = files_->PollOverride();
+  TellDiskProblem(own.status());
+  const absl::StatusOr<std::string> bytes = files_->ReadOverrideOfAgent();
+  TellDiskProblem(bytes.status());
+  v1::LoadHead::Override of_agent;
+  if (bytes.ok() && !of_agent.ParseFromString(*bytes)) of_agent.Clear();
+  core_.UseCache(own.value_or(std::nullopt).value_or(Override()), of_agent);
+}
+
+// A copy is validated as it would be served, so an override can correct it. If only the override is
+// invalid, the copy is served without it, and the first review reports why. `bare` gets the copy
+// without the override.
+absl::Status MirrorImpl::TryCopy(const Loaded& copy, Version* bare) {
+  if (copy.crashes >= kCrashesMax && !policy().defaults().empty()) {
+    return absl::FailedPreconditionError(
+        fmt::format("{} processes crashed while it was in probation, so the defaults are preferred",
+                    copy.crashes));
+  }
+  core_.TryCopy(copy);
+  *bare = core_.head();
+  absl::Status status = ValidateHead(MirrorSnapshot());
+  if (!core_.TryOverride()) return status;
+  if (!ValidateHead(status.ok() ? bare->records : MirrorSnapshot()).ok()) return status;
+  core_.ServeHead();
+  return absl::OkStatus();
+}
+
+absl::Status MirrorImpl::ValidateHead(const MirrorSnapshot& before) const {
+  const Version& head = core_.head();
+  if (absl::Status status = CheckSize(policy(), head.records); !status.ok()) return status;
+  return Judge::Run(0, policy().validators(), {}, before, head.shown()).status;
+}
+
+}  // namespace holdfast::internal
