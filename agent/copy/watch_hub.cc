@@ -317,6 +317,7 @@ void WatchHub::Stream::QueueEvents(Watch& watch) {
     if (!watch.Wants(*event) || !watch.span.Contains(event->kv().key())) continue;
     mvccpb::Event* const told = events.Add();
     told->set_type(event->type());
+    told->set_holdfast_decision(event->holdfast_decision());
     *told->mutable_kv() = event->kv();
     if (watch.prev_kv && event->has_prev_kv()) *told->mutable_prev_kv() = event->prev_kv();
     bytes += told->ByteSizeLong();

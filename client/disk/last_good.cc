@@ -230,7 +230,12 @@ class LastGoodImpl : public LastGood {
   bool writes() const override { return writes_; }
   absl::Status NoteClaim(const GenerationInfo& info) override;
   absl::Status NoteTrial(const std::vector<Suspect>& changes,
-                         const std::optional<protocol::RecordDigest>& set) override;
+                         const std::optional<protocol::RecordDigest>& set) override {
+    return NoteChanges({.changes = changes, .set = set});
+  }
+  absl::Status NoteDecision(const Blame& changes) override {
+    return NoteChanges({.changes = changes.changes, .set = changes.set, .is_decision = true});
+  }
   absl::Status NoteRollout(const RolloutMark& mark) override {
     absl::MutexLock lock(&trial_mutex_);
     Trial trial = trial_;
@@ -288,6 +293,7 @@ class LastGoodImpl : public LastGood {
     std::optional<SideRecord> side;
     absl::Time latest_wall;
     absl::Time accidents_count_from;
+    bool has_spared_crash = false;
   };
   absl::StatusOr<View> Look() const;
   // Of the prefix, whole, and sound. NotFound: it is gone.
@@ -316,6 +322,7 @@ class LastGoodImpl : public LastGood {
 
   absl::Status EnsureTrialFile() ABSL_EXCLUSIVE_LOCKS_REQUIRED(trial_mutex_);
   absl::Status SetTrial(Trial trial) ABSL_EXCLUSIVE_LOCKS_REQUIRED(trial_mutex_);
+  absl::Status NoteChanges(Trial trial);
   absl::Status PutOnTrial(const std::optional<TrialGeneration>& generation);
 
   const Options options_;
@@ -361,6 +368,10 @@ absl::StatusOr<LastGoodImpl::View> LastGoodImpl::Look() const {
     if (is_old) unlink(dead.path.c_str());
     return is_old;
   });
+  const auto counted = std::ranges::find_if_not(
+      view.dead, [](const DeadTrial& dead) { return dead.trial.is_decision; });
+  view.has_spared_crash = counted != view.dead.begin();
+  view.dead.erase(view.dead.begin(), counted);
   view.side = ReadSide(place_.dir, place_.stem);
   view.latest_wall = LatestWall(place_, view.generations, view.side);
   if (options_.newest_only) {
@@ -400,6 +411,7 @@ Loaded LastGoodImpl::Describe(const View& view, const GenerationName& name,
   loaded.generation = name.number;
   loaded.good = name.good;
   loaded.crashes = crashes;
+  loaded.follows_spared_crash = view.has_spared_crash;
   loaded.past_crashes = CrashesOf(view.dead, content, options_.surroundings.wall().now);
   loaded.entries = std::move(content.entries);
   return loaded;
@@ -756,10 +768,8 @@ absl::Status LastGoodImpl::PutOnTrial(const std::optional<TrialGeneration>& gene
   return SetTrial(std::move(trial));
 }
 
-absl::Status LastGoodImpl::NoteTrial(const std::vector<Suspect>& changes,
-                                     const std::optional<protocol::RecordDigest>& set) {
+absl::Status LastGoodImpl::NoteChanges(Trial trial) {
   absl::MutexLock lock(&trial_mutex_);
-  Trial trial{.changes = changes, .set = set};
   if (!trial.empty()) trial.generation = trial_.generation;
   trial.rollout = trial_.rollout;
   return SetTrial(std::move(trial));

@@ -116,6 +116,9 @@ struct Loaded {
   int crashes = 0;
   // The newest first. They blame nothing that is in `entries`.
   std::vector<Crash> past_crashes;
+  // The last crash was during the probation of a decision, so it has not been counted. It counts
+  // once a process crashes whose record is not that of a decision.
+  bool follows_spared_crash = false;
   // What is wrong with the files that were passed over, for people.
   std::vector<std::string> passed_over;
   // The journal's changes are in `entries` and `info`, so no generation holds this set.
@@ -178,6 +181,8 @@ class LastGood {
   // InvalidArgument: too many changes; name the set.
   virtual absl::Status NoteTrial(const std::vector<Suspect>& changes,
                                  const std::optional<protocol::RecordDigest>& set) = 0;
+  // The same for changes that end with a decision: see Loaded::follows_spared_crash.
+  virtual absl::Status NoteDecision(const Blame& changes) = 0;
   // This process is about to validate the change of a rollout; an empty mark: it no longer has one.
   // Threads and cost: as NoteTrial.
   virtual absl::Status NoteRollout(const RolloutMark& mark) = 0;

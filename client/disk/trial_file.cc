@@ -44,6 +44,7 @@ std::string EncodeTrial(const Trial& trial, absl::Time now) {
   out.U64(static_cast<uint64_t>(trial.rollout.rollout));
   out.U64(trial.rollout.mirror);
   out.U64(static_cast<uint64_t>(absl::ToUnixMillis(now)));
+  out.U8(trial.is_decision ? 1 : 0);
   return out.Take();
 }
 
@@ -68,6 +69,7 @@ std::optional<Trial> DecodeTrial(std::string_view bytes, std::optional<absl::Tim
   if (has_generation) trial.generation = generation;
   if (!in.at_end()) trial.rollout = {.rollout = in.I64(), .mirror = in.U64()};
   if (!in.at_end()) *noted_at = absl::FromUnixMillis(in.I64());
+  if (!in.at_end()) trial.is_decision = in.U8() != 0;
   return in.ok() ? trial : Trial{};
 }
 

@@ -45,6 +45,7 @@ struct Trial {
   std::optional<protocol::RecordDigest> set = {};
   std::optional<TrialGeneration> generation = {};  // that is served whole
   RolloutMark rollout = {};
+  bool is_decision = false;  // The changes end with a push, a revert, a rollback or an undo.
   bool empty() const { return changes.empty() && !set && !generation && rollout.rollout == 0; }
   friend bool operator==(const Trial&, const Trial&) = default;
 };

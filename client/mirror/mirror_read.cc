@@ -91,7 +91,7 @@ absl::Status MirrorReader::CheckLeased(const EntryView& entry, const VersionInfo
 }
 
 absl::Status MirrorReader::CheckWithdrawn(std::string_view begin, std::string_view end,
-                                        const VersionInfo& info) const {
+                                          const VersionInfo& info) const {
   if (info.withdrawn == nullptr || adopted_) return absl::OkStatus();
   const auto refuse = [&](std::string_view key, std::string_view state) {
     absl::Status status = absl::FailedPreconditionError(
@@ -133,8 +133,8 @@ Freshness MirrorReader::Ageless(Source source, const VersionInfo* info) const {
   return FreshnessAccess::Make(claim, options_.clock, options_.max_clock_slow);
 }
 
-absl::StatusOr<Freshness> MirrorReader::Visit(std::string_view key,
-                                            absl::FunctionRef<void(const EntryView*)> visit) const {
+absl::StatusOr<Freshness> MirrorReader::Visit(
+    std::string_view key, absl::FunctionRef<void(const EntryView*)> visit) const {
   return VisitWith(key,
                    [visit](const EntryView* entry, const VersionInfo* /*info*/) { visit(entry); });
 }
@@ -190,7 +190,7 @@ Result<std::optional<Entry>> MirrorReader::Get(std::string_view key) const {
 }
 
 Freshness MirrorReader::FreshnessIn(std::string_view prefix, const VersionInfo& info,
-                                  bool defaults) const {
+                                    bool defaults) const {
   // One value without an age, and the whole has none.
   if (info.layer != nullptr && info.layer->file.NamesAnyIn(prefix)) {
     return Ageless(Source::kOverride, &info);
@@ -201,7 +201,8 @@ Freshness MirrorReader::FreshnessIn(std::string_view prefix, const VersionInfo& 
 
 Result<MirrorSnapshot> MirrorReader::Snapshot() const { return SnapshotFor("", ""); }
 
-Result<MirrorSnapshot> MirrorReader::SnapshotFor(std::string_view begin, std::string_view end) const {
+Result<MirrorSnapshot> MirrorReader::SnapshotFor(std::string_view begin,
+                                                 std::string_view end) const {
   const bool one_key = end.size() == begin.size() + 1 && end.starts_with(begin) && end.back() == 0;
   absl::Status status;
   std::optional<MirrorSnapshot> defaults;
@@ -439,8 +440,8 @@ std::string MirrorReader::Dump() const {
     text += fmt::format("  denied{}: {}\n", now.forgotten ? ", and data deleted" : "",
                         base::Message(now.denied));
   }
-  text += fmt::format("  memory: {} bytes, {} of them for old versions\n", gauges_.memory_total.load(),
-                      gauges_.memory_retired.load());
+  text += fmt::format("  memory: {} bytes, {} of them for old versions\n",
+                      gauges_.memory_total.load(), gauges_.memory_retired.load());
   return text;
 }
 

@@ -509,6 +509,7 @@ void MirrorSet::StartWatch(Feed& feed) {
   feed.opening.Clear();
   create->set_start_revision(static_cast<int64_t>(feed.told_through) + (opens ? 0 : 1));
   create->set_watch_id(static_cast<int64_t>(IndexOf(feed)) + 1);
+  create->set_holdfast_decisions(true);
   uplink_->Watch(request);
   SendMark(feed);
 }

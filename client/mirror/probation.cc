@@ -16,6 +16,26 @@ constexpr absl::Duration kErrorsLast = absl::Minutes(1);
 constexpr absl::Duration kEchoLasts = absl::Seconds(10);
 constexpr absl::Duration kDistrustedFor = absl::Hours(1);
 
+Trial ChangesSince(const MirrorSnapshot& base, const Version& served) {
+  // An operator's values are not blamed: a successor that held them back would serve what they
+  // hide.
+  const Override* file = served.file();
+  const size_t overridden = file == nullptr ? 0 : file->put.size() + file->deleted.size();
+  Trial trial;
+  const bool all = VersionStore::Diff(
+      base, served.records, kSuspectKeysMax + overridden,
+      [&](std::string_view key, const EntryView* before, const EntryView* after) {
+        if (file != nullptr && file->Names(key)) return;
+        // To blame a value that was only written again would quarantine the good file too.
+        if (before != nullptr && after != nullptr && before->value == after->value) return;
+        trial.changes.push_back(
+            {std::string(key), after == nullptr ? protocol::RecordDigest()
+                                                : protocol::DigestOfContent(key, after->value)});
+      });
+  if (all && trial.changes.size() <= kSuspectKeysMax) return trial;
+  return {.set = VersionStore::ContentDigest(served.records)};
+}
+
 }  // namespace
 
 void Probation::Begin(const Loaded& copy, const Version& version, absl::Duration now) {
@@ -29,11 +49,14 @@ void Probation::Begin(const Loaded& copy, const Version& version, absl::Duration
 
 std::optional<MirrorSnapshot> Probation::GoBack(const Version& served, absl::Duration now,
                                                 Blame* blame) {
-  if (!good_.has_value() || IsBest(served.records) || now < distrusted_until_) return std::nullopt;
-  Trial trial = NextTrial(served).value_or(Trial());
+  if (!good_.has_value() || now < distrusted_until_ || served.last_decision != seen_decision_)
+    return std::nullopt;
+  MirrorSnapshot target = decided_.value_or(*good_);
+  if (SameContent(target, served.records)) return std::nullopt;
+  Trial trial = ChangesSince(target, served);
   *blame = {std::move(trial.changes), trial.set};
   StartOver();
-  return good_;
+  return target;
 }
 
 void Probation::NoteWithdrawal(absl::Duration now) {
@@ -42,12 +65,21 @@ void Probation::NoteWithdrawal(absl::Duration now) {
 }
 
 bool Probation::Distrust(absl::Duration now) {
-  if (now < withdrawn_at_ + kErrorsLast) return false;
+  const bool follows_withdrawal = now < withdrawn_at_ + kErrorsLast;
+  if (follows_withdrawal && changed_at_ == withdrawn_at_) return false;
   // Such a mark may be about the data before, so it counts only while the marks go on.
-  const bool is_doubtful = now < distrusted_replaced_at_ + kErrorsLast;
+  const bool is_doubtful = follows_withdrawal || now < distrusted_replaced_at_ + kErrorsLast ||
+                           (decided_.has_value() && now < changed_at_ + kErrorsLast);
   marked_at_ = now;
   distrusted_until_ = now + (is_doubtful ? kErrorsLast : kDistrustedFor);
-  return true;
+  return !follows_withdrawal;
+}
+
+void Probation::NoteServed(const Version& served) {
+  // Values of an override or a trial must not be returned to, so the decision waits for their end.
+  if (served.layer != nullptr || served.trial != nullptr) return;
+  if (std::exchange(seen_decision_, served.last_decision) == served.last_decision) return;
+  decided_ = served.last_decision != 0 ? std::optional(served.records) : std::nullopt;
 }
 
 std::optional<Trial> Probation::NextTrial(const Version& served) {
@@ -55,27 +87,19 @@ std::optional<Trial> Probation::NextTrial(const Version& served) {
   if (!good_.has_value()) return std::nullopt;
   const bool same = IsBest(served.records);
   if (same && !noted_) return std::nullopt;
+  const bool is_decision = served.last_decision != seen_decision_ ||
+                           (decided_.has_value() && SameContent(*decided_, served.records));
   Trial trial;
-  if (!same) {
-    // An operator's values are his own: a successor that held them back would serve what they hide.
-    const Override* file = served.file();
-    const size_t his = file == nullptr ? 0 : file->put.size() + file->deleted.size();
-    const bool all = VersionStore::Diff(
-        *good_, served.records, kSuspectKeysMax + his,
-        [&](std::string_view key, const EntryView* before, const EntryView* after) {
-          if (file != nullptr && file->Names(key)) return;
-          // To blame a value that was only written again would quarantine the good file too.
-          if (before != nullptr && after != nullptr && before->value == after->value) return;
-          trial.changes.push_back(
-              {std::string(key), after == nullptr ? protocol::RecordDigest()
-                                                  : protocol::DigestOfContent(key, after->value)});
-        });
-    if (!all || trial.changes.size() > kSuspectKeysMax) {
-      trial = {.set = VersionStore::ContentDigest(served.records)};
-    }
-  }
+  if (!same) trial = ChangesSince(is_decision ? *good_ : decided_.value_or(*good_), served);
   noted_ = !trial.empty();
+  trial.is_decision = is_decision && noted_;
   return trial;
+}
+
+void Probation::SetGood(MirrorSnapshot good) {
+  if (decided_.has_value() && decided_->revision() <= good.revision()) decided_.reset();
+  good_ = std::move(good);
+  good_on_trial_ = false;
 }
 
 std::optional<uint64_t> Probation::Advance(const Version& served, absl::Duration now) {
@@ -95,8 +119,7 @@ std::optional<uint64_t> Probation::Advance(const Version& served, absl::Duration
       distrusted_until_ = marked_at_ + kErrorsLast;
       distrusted_replaced_at_ = now;
     }
-    good_ = std::move(on_trial_.front().records);
-    good_on_trial_ = false;
+    SetGood(std::move(on_trial_.front().records));
     passed = on_trial_.front().revision;
     on_trial_.pop_front();
   }
@@ -107,8 +130,7 @@ void Probation::Pass(const Version& served) {
   distrusted_until_ = -absl::InfiniteDuration();
   on_trial_.clear();
   checkpoint_build_ = served.build;
-  good_ = served.records;
-  good_on_trial_ = false;
+  SetGood(served.records);
 }
 
 void Probation::StartOver() {
@@ -119,6 +141,7 @@ void Probation::StartOver() {
 void Probation::Clear() {
   StartOver();
   good_.reset();
+  decided_.reset();
   good_on_trial_ = noted_ = false;
 }
 
@@ -128,6 +151,7 @@ bool Probation::IsBest(const MirrorSnapshot& set) const {
 
 void Probation::Reroot(const MirrorSnapshot& copy) {
   good_ = copy;
+  decided_.reset();
   StartOver();
 }
 

@@ -4,6 +4,9 @@
 //   served ──► on trial ──Policy::Probation──► good: what the next trial is measured against
 //                 └─ the process ends ──► its successors quarantine it (quarantine.h)
 //
+// A decision (a push, a revert, a rollback or an undo) is in probation too, but the mirror does not
+// go back past it. While it is the newest change, it is recorded so that one crash is not counted.
+//
 // What is returned is to be put on disk (client/disk/last_good.h). Threads: one at a time.
 #pragma once
 
@@ -28,8 +31,8 @@ class Probation {
   void Begin(const Loaded& copy, const Version& version, absl::Duration now);
 
   // --- MarkBad ---
-  // Gives up `served`, and returns the last good set. `blame` gets what has changed since that.
-  // nullopt: there is nothing better than `served`.
+  // Gives up `served`, and returns the last good set, or the last decision if that is newer.
+  // `blame` gets what has changed since that. nullopt: there is nothing better than `served`.
   std::optional<MirrorSnapshot> GoBack(const Version& served, absl::Duration now, Blame* blame);
   // The mirror has gone back, or has withdrawn a proposed change.
   void NoteWithdrawal(absl::Duration now);
@@ -43,6 +46,8 @@ class Probation {
   // --- what this process serves ---
   // Other keys or values, from now on.
   void Change(absl::Duration now) { changed_at_ = now; }
+  // To be called for each new version, before NextTrial.
+  void NoteServed(const Version& served);
   // To be on disk before `served` is served: whatever it does to this process, the next one knows
   // what it was. nullopt: as before.
   std::optional<Trial> NextTrial(const Version& served);
@@ -68,6 +73,8 @@ class Probation {
     absl::Duration at;
   };
 
+  void SetGood(MirrorSnapshot good);
+
   const absl::Duration length_;
   absl::Duration withdrawn_at_ = -absl::InfiniteDuration();
   absl::Duration echo_until_ = -absl::InfiniteDuration();
@@ -75,9 +82,11 @@ class Probation {
   absl::Duration marked_at_ = -absl::InfiniteDuration();
   absl::Duration distrusted_replaced_at_ = -absl::InfiniteDuration();
 
-  std::optional<MirrorSnapshot> good_;  // the newest that is past its probation
-  bool good_on_trial_ = false;          // a copy on disk that was not: there is nothing better
-  bool noted_ = false;                  // there is a trial on disk
+  std::optional<MirrorSnapshot> good_;     // the newest that is past its probation
+  std::optional<MirrorSnapshot> decided_;  // The last decision, while it is newer than `good_`.
+  uint64_t seen_decision_ = 0;
+  bool good_on_trial_ = false;  // a copy on disk that was not: there is nothing better
+  bool noted_ = false;          // there is a trial on disk
   absl::Duration changed_at_;
   std::deque<Checkpoint> on_trial_;  // oldest first; at most kCheckpoints
   uint64_t checkpoint_build_ = 0;    // the newest that was among them

@@ -62,7 +62,8 @@ void Quarantine::AddCrash(const Crash& crash, absl::Duration probation, absl::Du
   const absl::Duration noted_at = now - crash.age;
   Add({.blame = crash.blame,
        .noted_at = noted_at,
-       .held_from = at_once_ ? now : std::min(noted_at + probation, now)});
+       .held_from = at_once_ ? now : std::min(noted_at + probation, now),
+       .before = now});
 }
 
 void Quarantine::AddMark(const Blame& blame, const MirrorSnapshot& served, std::string_view why,
@@ -84,7 +85,19 @@ bool Quarantine::NarrowMarks() {
   return narrows;
 }
 
-bool Quarantine::Clear() { return !std::exchange(incidents_, {}).empty(); }
+bool Quarantine::Pardon(std::string_view key) {
+  const size_t ended = std::erase_if(incidents_, [&](const Incident& incident) {
+    return incident.before <= complete_at_ &&
+           (incident.blame.set.has_value() ||
+            std::ranges::count(incident.blame.changes, key, &Suspect::key) > 0);
+  });
+  return ended > 0 && incidents_.empty();
+}
+
+bool Quarantine::Clear() {
+  const bool was_spared = std::exchange(follows_spared_crash_, false);
+  return !std::exchange(incidents_, {}).empty() || was_spared;
+}
 
 absl::Duration Quarantine::HeldUntil(const Incident& incident, const Version& head,
                                      const Version& served, std::optional<std::string>* key) const {

@@ -5,10 +5,12 @@
 // - For a minute after an incident, each of its changes is held back.
 // - For an hour after MarkBad, data that has all of its changes is held back.
 // - For an hour after a repeat, data that has all changes common to both incidents is held back.
+// - A later decision (a push, a revert, a rollback or an undo) about one of its keys ends all this.
 //
 // It has no clock, thread or file.
 #pragma once
 
+#include <algorithm>
 #include <deque>
 #include <optional>
 #include <string>
@@ -38,6 +40,13 @@ class Quarantine {
   // Going back has not helped. From now on, a mark holds back only the very data that was marked.
   // Returns false if that changes nothing.
   bool NarrowMarks();
+  // An earlier process has crashed on a decision. That was not counted, but the next crash will be.
+  void NoteSparedCrash() { follows_spared_crash_ = true; }
+  bool follows_spared_crash() const { return follows_spared_crash_; }
+  // The head has every change from before this time.
+  void NoteCompleteAt(absl::Duration time) { complete_at_ = std::max(complete_at_, time); }
+  // A decision has changed this key. Returns true if that has ended the last incident.
+  bool Pardon(std::string_view key);
   // Returns false if it was empty.
   bool Clear();
 
@@ -48,6 +57,8 @@ class Quarantine {
     Blame blame;
     absl::Duration noted_at;  // When the process recorded the changes, some time before it.
     absl::Duration held_from;
+    // A decision that arrives before the head is complete at this time may be the crash's cause.
+    absl::Duration before = -absl::InfiniteDuration();
     std::optional<std::string> marked_why = {};  // Absent for a crash.
     protocol::RecordDigest marked_set = {};
   };
@@ -59,6 +70,8 @@ class Quarantine {
 
   const bool at_once_;
   std::deque<Incident> incidents_;
+  bool follows_spared_crash_ = false;
+  absl::Duration complete_at_ = -absl::InfiniteDuration();
 };
 
 }  // namespace holdfast::internal

@@ -33,6 +33,8 @@ struct Version {
   // The revisions of the last two changes. After a whole copy both are its revision.
   uint64_t last_change = 0;
   uint64_t change_before_last = 0;
+  // The revision of the last push, revert, rollback or undo that it is known to include, or 0.
+  uint64_t last_decision = 0;
 
   StoreRecords of_store() const { return {records, hidden}; }
   // Whether their revisions can be compared.

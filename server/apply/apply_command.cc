@@ -18,6 +18,7 @@
 #include "server/apply/kv_codec.h"
 #include "server/apply/kv_validate.h"
 #include "server/apply/lease_record.h"
+#include "server/apply/revision_notes.h"
 #include "server/apply/txn_execution.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -263,15 +264,24 @@ absl::StatusOr<ApplyResult> WithRulesRead(absl::StatusOr<ApplyResult> result,
   return result;
 }
 
+void TellIfDecision(const std::string& encoded_note, const ApplyContext& context) {
+  if (context.is_decision == nullptr || encoded_note.empty()) return;
+  command::v1::Note note;
+  if (note.ParseFromString(encoded_note) && IsDecision(note)) *context.is_decision = true;
+}
+
 absl::StatusOr<ApplyResult> ApplyWrite(const Command& command, const Rights& rights,
                                        bool want_answer, const ApplyContext& context,
                                        MvccStore::Writer& writer, std::string* more_note) {
+  // The notes of other writes are not parsed, because none of them has such a kind.
+  if (command.with_marks()) TellIfDecision(command.note(), context);
   if (context.rules == nullptr || rights.tables().state.level() < kStagedRollouts.level) {
     return ExecuteWrite(command, want_answer, writer);
   }
   absl::StatusOr<StagingVerdict> verdict = JudgeStaging(command, rights, *context.rules);
   if (!verdict.ok()) return Refused(verdict.status());
   *more_note = std::move(verdict->note);
+  TellIfDecision(*more_note, context);
   context.effects->staging_changed |= verdict->changes_records;
   if (verdict->proposal_under != nullptr) {
     return ApplyProposal(command, rights, *verdict->proposal_under, writer);

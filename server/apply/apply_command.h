@@ -66,6 +66,8 @@ struct ApplyContext {
   AuthTables* auth = nullptr;    // as `alarms`; null: there are no users, and no command makes one
   NewestEpoch* epoch = nullptr;  // as `alarms`; null: revisions get no epoch
   RuleTable* rules = nullptr;    // as `alarms`; null: no prefix is staged
+  // Gets whether the command is a decision, before its first event. May be null.
+  bool* is_decision = nullptr;
 };
 
 // Not OK: the disk failed, or the command is none that this program knows (written by a newer one);

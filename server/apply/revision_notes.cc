@@ -23,6 +23,20 @@ absl::StatusOr<std::optional<Note>> NoteAt(const MvccStore::View& view, int64_t 
   return note;
 }
 
+bool IsDecision(const Note& note) {
+  return note.kind() == Note::PUSH || note.kind() == Note::ROLLOUT_REVERT ||
+         note.kind() == Note::ROLLBACK || note.kind() == Note::UNDO;
+}
+
+bool DecisionReader::IsAt(int64_t revision) {
+  if (revision == revision_) return is_decision_;
+  const auto note = NoteAt(*view_, revision);
+  status_.Update(note.status());
+  revision_ = revision;
+  is_decision_ = note.ok() && note->has_value() && IsDecision(**note);
+  return is_decision_;
+}
+
 std::string DescribeRevision(const MvccStore::View& view, int64_t revision) {
   std::string text = fmt::format("at revision {}", revision);
   const auto found = NoteAt(view, revision);

@@ -299,6 +299,7 @@ class KvStateMachineImpl : public KvStateMachine {
   AuthTables tables_;                   // the same
   NewestEpoch epoch_;                   // the same
   RuleTable rules_;                     // the same
+  bool is_decision_ = false;            // The command that is being applied is one.
   std::vector<ApplyListener*> listeners_;
   // Apply thread: who gets the events of the batch under way, in the order of listeners_.
   std::vector<ApplyListener*> event_listeners_;
@@ -385,8 +386,10 @@ absl::Status KvStateMachineImpl::ApplyEntry(const storage::Entry& entry,
                                 .effects = effects,
                                 .auth = &tables_,
                                 .epoch = &epoch_,
-                                .rules = &rules_};
+                                .rules = &rules_,
+                                .is_decision = &is_decision_};
   absl::StatusOr<ApplyResult> result = ApplyCommand(command_, own, context, *writer_);
+  is_decision_ = false;
   if (!result.ok()) {
     return storage::Annotate(result.status(),
                              fmt::format("cannot apply entry {}", entry.index.value));
@@ -410,7 +413,8 @@ bool KvStateMachineImpl::ChooseEventListeners() {
     if (event_listeners_.empty()) {
       writer_->SetEventSink(nullptr);
     } else {
-      writer_->SetEventSink([this](const storage::EventView& event) {
+      writer_->SetEventSink([this](storage::EventView event) {
+        event.is_decision = is_decision_;
         for (ApplyListener* listener : event_listeners_) listener->OnEvent(event);
       });
     }

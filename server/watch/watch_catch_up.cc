@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "base/strings.h"
+#include "server/apply/revision_notes.h"
 #include "server/watch/watch_hub_impl.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -145,7 +146,12 @@ void WatchHubImpl::ReadHistory(Pass& pass) const {
   const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
   const std::unique_ptr<storage::MvccStore::View> view = store->NewView();
   bool any_previous = false;
-  for (const auto& item : pass.items) any_previous |= item->terms.prev_kv;
+  bool any_decisions = false;
+  for (const auto& item : pass.items) {
+    any_previous |= item->terms.prev_kv;
+    any_decisions |= item->terms.decisions;
+  }
+  DecisionReader decisions(view.get());
   std::vector<WatchIndex::Entry*> found;
   size_t events = 0, bytes = 0;
   bool cut = false;
@@ -155,7 +161,7 @@ void WatchHubImpl::ReadHistory(Pass& pass) const {
     if (any_previous) pass.index.Find(key, &found);
     return !found.empty();
   };
-  const auto visit = [&](const storage::EventView& event) {
+  const auto visit = [&](storage::EventView event) {
     const bool full = events >= limits().pass_events || bytes >= limits().pass_bytes;
     if (full && event.revision != pass.through) {
       cut = true;
@@ -165,10 +171,13 @@ void WatchHubImpl::ReadHistory(Pass& pass) const {
     ++events;
     found.clear();
     pass.index.Find(event.kv.key, &found);
-    if (!found.empty()) bytes += Give(EncodedEvent(event, any_previous), found);
+    if (found.empty()) return true;
+    event.is_decision = any_decisions && decisions.IsAt(event.revision);
+    bytes += Give(EncodedEvent(event, any_previous), found);
     return true;
   };
-  const absl::Status status = view->ScanHistory(pass.from, with_previous, visit);
+  absl::Status status = view->ScanHistory(pass.from, with_previous, visit);
+  status.Update(decisions.status());
   if (absl::IsOutOfRange(status)) {
     // Behind the compact revision only dropped values are missing, and a compaction is on its way.
     const storage::AppliedState& state = view->applied();

@@ -75,13 +75,15 @@ EncodedEvent::EncodedEvent(const storage::EventView& event, bool with_previous)
   size_t key_end = 0;
   const std::string kv = EncodeKeyValue(event.kv, &key_end);
   const size_t type_bytes = is_delete_ ? 2 : 0;
-  const size_t inner_bytes = type_bytes + 1 + VarintBytes(kv.size()) + kv.size();
+  const size_t decision_bytes = event.is_decision ? 3 : 0;
+  const size_t inner_bytes = type_bytes + decision_bytes + 1 + VarintBytes(kv.size()) + kv.size();
   std::string out;
   out.reserve(inner_bytes + 1 + kVarintBytesMax);
   AppendTag(out, WatchResponse::kEventsFieldNumber, base::WireType::kBytes);
   AppendVarint(out, inner_bytes);
   inner_begin_ = out.size();
   if (is_delete_) AppendNumber(out, Event::kTypeFieldNumber, Event::DELETE);
+  if (event.is_decision) AppendNumber(out, Event::kHoldfastDecisionFieldNumber, 1);
   AppendBytes(out, Event::kKvFieldNumber, kv);
   CHECK(out.size() == inner_begin_ + inner_bytes);
   key_bytes_ = event.kv.key.size();

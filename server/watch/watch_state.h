@@ -38,6 +38,7 @@ struct WatchTerms {
   bool prev_kv = false;
   bool fragment = false;
   bool progress_notify = false;
+  bool decisions = false;  // It costs a lookup for each revision that is read from the history.
 
   bool Wants(bool is_delete) const { return is_delete ? !no_delete : !no_put; }
 };

@@ -155,7 +155,8 @@ void WatchHubImpl::Create(StreamState& stream, const WatchCreateRequest& request
   WatchRange range = WatchRange::Of(request.key(), request.range_end());
   WatchTerms terms = {.prev_kv = request.prev_kv(),
                       .fragment = request.fragment(),
-                      .progress_notify = request.progress_notify()};
+                      .progress_notify = request.progress_notify(),
+                      .decisions = request.holdfast_decisions()};
   for (const int filter : request.filters()) {
     terms.no_put |= filter == WatchCreateRequest::NOPUT;
     terms.no_delete |= filter == WatchCreateRequest::NODELETE;

@@ -34,8 +34,10 @@ holdfast_test(mirror_test client PROGRAM mirror_tests
   DETERMINISTIC endpoint_turns_test.cc mirror_age_test.cc mirror_model_test.cc
     mirror_override_test.cc mirror_probation_test.cc mirror_set_test.cc repairs_test.cc
     accept_test.cc excuses_test.cc fail_closed_test.cc mirror_trial_test.cc quarantine_test.cc
+    mirror_core_test.cc
   REAL_TIME mirror_client_test.cc
   LIBS holdfast_testing holdfast_client holdfast_base holdfast_api holdfast_warnings)
+holdfast_python_test(mirror_pure_core_test client DETERMINISTIC pure_core_test.py)
 
 # Other languages: the shared library, through Python's ctypes and from C99.
 holdfast_python_test(bindings_test client REAL_TIME bindings_test.py ${CMAKE_BINARY_DIR}

@@ -43,6 +43,7 @@ class GuardedTest : public MirrorSetTest {
     response.set_watch_id(1);
     for (const auto& [key, value] : changes) {
       mvccpb::Event* event = response.add_events();
+      event->set_holdfast_decision(is_decision_);
       event->mutable_kv()->set_key(key);
       event->mutable_kv()->set_mod_revision(static_cast<int64_t>(revision_));
       if (value.empty()) {
@@ -55,6 +56,12 @@ class GuardedTest : public MirrorSetTest {
     }
     line().sink.lock()->OnWatch(line().number, response);
     scheduler_->Advance(then);
+  }
+  // The same as a push, a revert, a rollback or an undo.
+  void Decide(const Records& changes) {
+    is_decision_ = true;
+    Commit(changes);
+    is_decision_ = false;
   }
   static Records Keys(int from, int to, const std::string& value) {
     Records records;
@@ -73,6 +80,7 @@ class GuardedTest : public MirrorSetTest {
   }
 
   std::map<std::string, std::string> store_;
+  bool is_decision_ = false;
 };
 
 }  // namespace holdfast::test

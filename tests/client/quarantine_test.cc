@@ -180,5 +180,78 @@ TEST_F(QuarantineTest, ChangesThatWereBlamedInVainDoNotHoldTheRepairBack) {
   EXPECT_TRUE(Taken());
 }
 
+TEST_F(QuarantineTest, MarksOfNewerDataCountInTheMinuteAfterGoingBack) {
+  Start(Policy::FailStatic().Probation(absl::Seconds(5)));
+  Commit({{"/a/k", "bad"}});
+  MarkBadFor(absl::Seconds(1));
+  Commit({{"/a/k", "also bad"}});
+  MarkBadFor(absl::Seconds(20));
+  ASSERT_TRUE(Taken()) << "the first marks were taken to be about the earlier value";
+  Commit({{"/a/k", "repaired"}});
+  MarkBadFor(absl::Seconds(2));
+  EXPECT_TRUE(Taken());
+}
+
+TEST_F(QuarantineTest, MarkBadGoesBackToADecisionAndNoFurther) {
+  Start();
+  Decide({{"/a/k", "pushed"}});
+  Commit({{"/a/other", "bad"}});
+  MarkBadFor(absl::Seconds(30));
+  EXPECT_EQ(Value("/a/k"), "pushed");
+  EXPECT_EQ(Value("/a/other"), "1");
+  Decide({{"/a/other", "2"}});
+  MarkBadFor(absl::Seconds(30));
+  EXPECT_TRUE(Taken());
+}
+
+TEST_F(QuarantineTest, AnAccidentDoesNotUndoADecision) {
+  Start();
+  for (const char* value : {"pushed", "pushed later"}) {
+    Decide({{"/a/k", value}});
+    const auto serve = std::exchange(uplinks_->on_load, nullptr);
+    Crash(/*processes=*/3);
+    EXPECT_EQ(Value("/a/k"), value) << "from the disk";
+    uplinks_->on_load = serve;
+    Restart();
+    Commit({{"/a/other", value}}, kProven);
+    ASSERT_TRUE(Taken());
+  }
+}
+
+TEST_F(QuarantineTest, ADecisionThatCrashesEveryProcessIsQuarantinedAfterTheSecond) {
+  Start();
+  Decide({{"/a/k", "deadly"}});
+  Crash();
+  ASSERT_EQ(Value("/a/k"), "deadly");
+  Crash();
+  EXPECT_EQ(Value("/a/k"), "good");
+}
+
+TEST_F(QuarantineTest, ACrashOnALaterChangeGoesBackToTheDecision) {
+  Start();
+  Decide({{"/a/k", "pushed"}});
+  Pass(absl::Seconds(1));
+  Commit({{"/a/other", "deadly"}});
+  Crash();
+  EXPECT_EQ(Value("/a/k"), "pushed");
+  EXPECT_EQ(Value("/a/other"), "1");
+}
+
+TEST_F(QuarantineTest, ADecisionAboutAQuarantinedKeyEndsItsQuarantine) {
+  Start(Policy::FailStatic().QuarantineAtOnce());
+  Commit({{"/a/k", "new"}});
+  MarkBadFor(absl::Seconds(1));
+  Decide({{"/a/other", "2"}});
+  EXPECT_EQ(Value("/a/k"), "good");
+  Decide({{"/a/k", "new"}});
+  EXPECT_TRUE(Taken());
+  Pass(kProven);
+  Commit({{"/a/k", "newer"}});
+  Crash();
+  ASSERT_EQ(Value("/a/k"), "new");
+  Decide({{"/a/k", "newer"}});
+  EXPECT_TRUE(Taken());
+}
+
 }  // namespace
 }  // namespace holdfast::test

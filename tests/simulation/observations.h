@@ -107,6 +107,8 @@ struct Command {
   int exit_code = -1;
   int64_t rollout = 0;  // That its output names.
   int64_t meant_rollout = 0;
+
+  bool IsPush() const { return text.find("--push") != std::string::npos; }
 };
 
 // A harmful value has reached a process that it harms.

@@ -130,6 +130,10 @@ class ServiceProcess {
     if (service_.lifts_quarantine) mirror.MarkAccepted(mirror.status().refused_revision);
     const Result<MirrorSnapshot> read = mirror.Snapshot();
     if (!read.ok()) return;
+    if (first_read_at_ == kNever) {
+      first_read_at_ = Now();
+      loads_at_first_read_ = mirror.status().loads;
+    }
     Reading reading = ReadingOf(kConfig, kConfig, read->fresh);
     for (const Entry& entry : read->value.Entries()) reading.values[entry.key] = Brief(entry.value);
     trial_since_ = read->fresh.trial() ? std::min(trial_since_, Now()) : kNever;
@@ -202,12 +206,30 @@ class ServiceProcess {
                      previous_->revision, reading.revision, SecondsText(Now()));
     }
     kGoesBack.Reach();
+    CheckPushesStay(reading);
     for (const auto& [key, value] : reading.values) {
       if (!marked_bad_.contains(value) ||
           (previous_->values.contains(key) && previous_->values.at(key) == value))
         continue;
       Violate("G5/mirror-returns-to-bad-data", "{} went back to {} at {}, which it had marked bad",
               name_, value, SecondsText(Now()));
+    }
+  }
+
+  // A mirror that had to sync in full does not know which of the changes were pushed.
+  void CheckPushesStay(const Reading& reading) const {
+    if (client_->mirror(kConfig)->status().loads > loads_at_first_read_) return;
+    for (const Command& command : world_.seen.commands) {
+      if (command.began < first_read_at_ || !command.IsPush()) continue;
+      for (const auto& [key, wish] : command.wishes) {
+        const Version* const version =
+            world_.cluster.store().timeline.Find(key, previous_->revision);
+        if (version != nullptr && version->value == wish && version->seen_at >= command.began &&
+            version->seen_at <= command.ended && version->revision > reading.revision) {
+          Violate("G5/mirror-goes-back-past-push", "{} dropped revision {} at {}", name_,
+                  version->revision, SecondsText(Now()));
+        }
+      }
     }
   }
 
@@ -249,7 +271,11 @@ class ServiceProcess {
     crashes.push_back(Now());
     const auto recent =
         std::ranges::count_if(crashes, [](Moment at) { return Now() - at < kRetryAfter; });
-    const int at_once = service_.has_good_data ? 1 : kCacheFiles + 1;
+    // The first crash on a decision does not count.
+    const bool may_be_decided = std::ranges::any_of(world_.seen.commands, [](const Command& one) {
+      return one.IsPush() || one.kind == Command::Kind::kRollback;
+    });
+    const int at_once = (service_.has_good_data ? 1 : kCacheFiles + 1) + (may_be_decided ? 1 : 0);
     if ((recent <= at_once && std::ssize(crashes) <= at_once + kRetriesMax) || !service_.has_data ||
         world_.cluster.stores().size() > 1)
       return;
@@ -295,6 +321,8 @@ class ServiceProcess {
   const Reading* previous_ = nullptr;
   std::set<std::string> harmed_by_;
   std::set<std::string> marked_bad_;
+  Moment first_read_at_ = kNever;
+  uint64_t loads_at_first_read_ = 0;
   Moment errors_until_;
   Moment trial_since_ = kNever;
   std::unique_ptr<Client> client_;

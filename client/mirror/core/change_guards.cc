@@ -31,8 +31,7 @@ std::string_view PrefixInCommand(std::string_view prefix) {
 std::string RevertAdvice(const Version& served, const Version& head, std::string_view prefix) {
   if (!head.SameHistory(served)) return ". Check that it is the right store";
   // An etcd has no incarnation, and no rollback.
-  if (head.store.incarnation == 0 || served.revision == 0 ||
-      head.last_change <= served.revision) {
+  if (head.store.incarnation == 0 || served.revision == 0 || head.last_change <= served.revision) {
     return "";
   }
   // An undo reverts one revision, so it is enough only if no other was rejected.

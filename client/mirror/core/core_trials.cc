@@ -157,6 +157,7 @@ bool MirrorCore::BlameTrial(const Version& version, const absl::Status& why) {
 void MirrorCore::PublishOlder(const MirrorSnapshot& before) {
   validation_.Discard();
   probation_.NoteWithdrawal(moment_.now);
+  probation_.NoteServed(served());
   RecordProbation();
   Publish(effect::LiveSource::kParseAgain);
   const bool changes_content = !SameContent(before, served().records);

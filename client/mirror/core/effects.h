@@ -97,10 +97,11 @@ struct RemoveCache {};
 
 }  // namespace effect
 
-using Effect = std::variant<effect::Validate, effect::Publish, effect::Notify,
-                            effect::ShowRejection, effect::ShowHeldBack, effect::ShowForgotten,
-                            effect::ShowTrial, effect::Hurry, effect::RecordProbation,
-                            effect::BeginTrial, effect::EndTrial, effect::AppendToJournal, effect::RecordClaim,
-                            effect::MarkCacheGood, effect::ForgetCrashes, effect::RemoveCache>;
+using Effect =
+    std::variant<effect::Validate, effect::Publish, effect::Notify, effect::ShowRejection,
+                 effect::ShowHeldBack, effect::ShowForgotten, effect::ShowTrial, effect::Hurry,
+                 effect::RecordProbation, effect::BeginTrial, effect::EndTrial,
+                 effect::AppendToJournal, effect::RecordClaim, effect::MarkCacheGood,
+                 effect::ForgetCrashes, effect::RemoveCache>;
 
 }  // namespace holdfast::internal

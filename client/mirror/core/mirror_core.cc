@@ -106,6 +106,8 @@ void MirrorCore::Apply(const etcdserverpb::WatchResponse& response) {
   CurrentTrial* const trial = rollouts_.trial();
   for (const mvccpb::Event& event : response.events()) {
     guards_.OnEvent(event, versions_.Apply(event));
+    if (event.holdfast_decision() && quarantine_.Pardon(event.kv().key()))
+      Emit(effect::ForgetCrashes{});
     if (trial != nullptr && trial->change->keys.Names(event.kv().key())) trial->touched = true;
   }
 }
@@ -120,6 +122,7 @@ void MirrorCore::TakeClaim(uint64_t revision, uint64_t epoch, Claim claim) {
   Review();  // A trial may have waited for this revision.
   claim.revision = revision;
   claims_.TakeForHead(claim, head().build);
+  quarantine_.NoteCompleteAt(moment_.now - claims_.AgeOf(claim, moment_.clock));
   const Version* const candidate = validation_.candidate();
   if (candidate != nullptr && candidate->build == head().build) claims_.KeepForCandidate();
   // Freshness W4: the claim is not about the served version if a newer one is held back.
@@ -139,7 +142,7 @@ void MirrorCore::Review() {
   // The revision of the records, because a bookmark may have raised that of the head.
   const std::optional<Hold> hold =
       CheckHead(is_same || guards_.IsWaived(head().records.revision()));
-  if (!hold.has_value()) return BeginValidation(!is_same && !policy().validators().empty());
+  if (!hold.has_value()) return BeginValidation(is_same);
   if (BlameTrial(head(), hold->why)) return Review();
   Reject(head(), *hold);
 }
@@ -167,14 +170,16 @@ std::optional<Hold> MirrorCore::CheckHead(bool is_approved) const {
               std::move(status)};
 }
 
-void MirrorCore::BeginValidation(bool runs_validators) {
-  std::optional<MirrorSnapshot> without_trial;
+// `is_same` says that the head has the content of the served version.
+void MirrorCore::BeginValidation(bool is_same) {
   // When a trial ends, the store's records are served without asking a validator. An update during
-  // a trial therefore has to pass without the proposed change too.
-  if (runs_validators && head().trial != nullptr &&
-      head().of_store().Digest() != served().of_store().Digest()) {
-    without_trial = versions_.BuildWithoutTrial();
-  }
+  // a trial therefore has to pass without the proposed change too, even if the change hides it.
+  const bool changes_beneath_trial =
+      head().trial != nullptr && head().of_store().Digest() != served().of_store().Digest();
+  const bool runs_validators =
+      !policy().validators().empty() && (!is_same || changes_beneath_trial);
+  std::optional<MirrorSnapshot> without_trial;
+  if (runs_validators && changes_beneath_trial) without_trial = versions_.BuildWithoutTrial();
   validation_.Begin(head());
   claims_.KeepForCandidate();
   Emit(effect::Validate{.before = has_records() ? served().records : MirrorSnapshot(),
@@ -230,6 +235,7 @@ void MirrorCore::Accept(const Version& version) {
   MirrorSnapshot before = has_records() ? served().records : MirrorSnapshot();
   const bool changes_content = !has_records() || !SameContent(before, version.records);
   const bool is_another_history = !version.SameHistory(served());
+  const bool is_new_decision = version.last_decision != served().last_decision;
   const bool ends_trial = served().trial != nullptr && version.trial == nullptr;
   if (changes_content) RememberReplaced(version);
   const bool is_journaled = JournalChangeTo(version);
@@ -251,12 +257,13 @@ void MirrorCore::Accept(const Version& version) {
   }
   if (version.revision > 0) state_ = State::kServing;
   EndRejection();
+  probation_.NoteServed(served());
   if (changes_content) {
     ++counts_.updates;
     probation_.Change(moment_.now);
     if (guards_.is_adopted() || SkipsProbation()) EndProbation();
-    RecordProbation();
   }
+  if (changes_content || is_new_decision) RecordProbation();
   Publish(effect::LiveSource::kVerdict);
   NoteTrialServed();
   Emit(effect::Notify{changes_content, std::move(before), served().records});

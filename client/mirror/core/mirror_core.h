@@ -114,7 +114,7 @@ class MirrorCore {
   void TakeUnchanged(const v1::LoadHead& load);
   void TakeTooLarge(const v1::LoadHead& load, size_t bytes);
   void NoteResumed(const v1::LoadHead& load);
-  // Events of whole revisions. They have no effect before the next Review.
+  // Events of whole revisions. Review has to follow.
   void Apply(const etcdserverpb::WatchResponse& response);
   // Makes head() show everything that was applied. It has no effect.
   void Build();
@@ -190,7 +190,7 @@ class MirrorCore {
   void ConfirmServed();
   bool MustWait() const;
   std::optional<Hold> CheckHead(bool is_approved) const;
-  void BeginValidation(bool runs_validators);
+  void BeginValidation(bool is_same);
   void Accept(const Version& version);
   void RememberReplaced(const Version& next);
   void Reject(const Version& version, const Hold& hold);

@@ -55,6 +55,7 @@ bool Versions::TakeOrigin(const v1::LoadHead& load) {
   head_.revision = load.revision();
   head_.store = StoreOf(load);
   head_.epoch = load.epoch();
+  if (is_another) head_.last_decision = 0;
   if (load.forked()) ++forks_;
   head_.forks = forks_;
   return is_another;
@@ -66,6 +67,7 @@ std::optional<EntryView> Versions::Apply(const mvccpb::Event& event) {
   if (revision != head_.last_change) {
     head_.change_before_last = std::exchange(head_.last_change, revision);
   }
+  if (event.holdfast_decision()) head_.last_decision = revision;
   has_unbuilt_changes_ = true;
   if (event.type() == mvccpb::Event::DELETE) {
     overlay_.Delete(event.kv().key());
