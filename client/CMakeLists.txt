@@ -47,7 +47,7 @@ add_library(holdfast_client STATIC
   mirror/core/change_guards.cc mirror/core/core_cache.cc mirror/core/core_trials.cc
   mirror/core/held_back.cc mirror/core/mirror_core.cc mirror/core/overrides.cc
   mirror/core/versions.cc mirror/core/withdrawal.cc
-  disk/orderly_exit.cc
+  disk/decision_file.cc disk/orderly_exit.cc
   versions/store_records.cc
   versions/key_tree.cc versions/pins.cc versions/shard_table.cc versions/snapshot.cc
   versions/version_store.cc c/c_bridge.cc c/c_txn.cc c/c_watch.cc

@@ -71,6 +71,8 @@ add_library(holdfast_server STATIC
   changes/change_plan.cc changes/changed_keys.cc changes/changes_service.cc changes/differences.cc
   changes/history_list.cc changes/moments.cc
   apply/apply_proposal.cc apply/apply_staging.cc apply/mark_writes.cc apply/revision_notes.cc
+  apply/revocations.cc rollouts/failed_changes.cc rollouts/roll_call.cc rollouts/steering.cc
+  rollouts/trial_verdict.cc
   apply/staging_records.cc
   rollouts/board.cc rollouts/census_rounds.cc rollouts/check_ins.cc rollouts/controller.cc
   rollouts/driver.cc rollouts/past_rollouts.cc rollouts/plans.cc rollouts/rollout_log.cc

@@ -92,8 +92,9 @@ Copy::Copy(base::Runtime* runtime, const PrefixOptions& options, const PrefixTer
                  .follow_time_max = CatchUp::kFollowTimeMax +
                                     (terms.validates() ? kCheckTimeMax : absl::ZeroDuration())}) {
   if (!terms.files.has_value()) return;
-  files_ = std::make_unique<FileKeeper>(runtime, options.prefix, *terms.files,
-                                        [this](const std::string& why) { MarkBad(why); });
+  files_ = std::make_unique<FileKeeper>(
+      runtime, options.prefix, *terms.files,
+      [this](const absl::Status& health) { mirror_->ReportHealth(health); });
 }
 
 void Copy::Attach(internal::MirrorImpl* mirror) {

@@ -108,11 +108,8 @@ Ring::Change Ring::OnPublished(const MirrorSnapshot& records, const internal::Ve
   const bool commits = info.trial == nullptr && internal::SameContent(records_, records);
   const bool distrusted = usable_ && now.revision > last_ && distrusted_revisions_ > 0;
   if (distrusted) --distrusted_revisions_;
-  // A client may have read the trial's values at this revision, and watch from the next one.
-  if (trial_ != nullptr && info.trial != trial_ && !commits && now.revision <= last_) {
-    distrusted_revisions_ = std::max(distrusted_revisions_, 1);
-  }
-  const bool other_file = info.layer != layer_ || (info.trial != trial_ && !commits) || distrusted;
+  const bool voids_trial_keys = NoteVoids(info, commits, now.revision);
+  const bool other_file = info.layer != layer_ || distrusted;
   const bool anew = other_file || (usable_ && other_history);
   if (usable_ && !info.usable) OnLoaded(now);  // forgotten
 
@@ -128,7 +125,10 @@ Ring::Change Ring::OnPublished(const MirrorSnapshot& records, const internal::Ve
   if (gap || !batch.empty()) changed_at_ = gap ? now.revision : RevisionOf(batch.back());
   gap = gap || other_file;
   const bool unfit = !gap && !Complete(batch, {records_, beneath_trial_});
-  if (other_history) withheld_through_ = 0;
+  if (other_history) {
+    withheld_through_ = 0;
+    voids_.clear();
+  }
   if (unfit || other_file || (gap && held_)) withheld_through_ = now.revision;
 
   usable_ = info.usable;
@@ -142,11 +142,44 @@ Ring::Change Ring::OnPublished(const MirrorSnapshot& records, const internal::Ve
   beneath_trial_ = info.trial != nullptr ? info.hidden : nullptr;
   if (gap || unfit) {
     BeginAnew(now.revision);
-    return {anew ? Change::kAnew : Change::kGap};
+    return {anew ? Change::kAnew : Change::kGap, 0, voids_trial_keys};
   }
   last_ = std::max(last_, now.revision);
   for (mvccpb::Event& event : batch) bytes_ += BytesOf(events_.emplace_back(std::move(event)));
-  return {Change::kEvents, batch.size()};
+  return {Change::kEvents, batch.size(), voids_trial_keys};
+}
+
+bool Ring::NoteVoids(const internal::VersionInfo& info, bool commits, int64_t revision) {
+  const size_t before = voids_.size();
+  if (revision > last_) {
+    for (auto& keys : std::exchange(void_again_, {})) voids_.push_back({std::move(keys), revision});
+  }
+  if (info.trial == trial_ || commits) return voids_.size() > before;
+  for (const auto& trial : {trial_, info.trial}) {
+    if (trial == nullptr) continue;
+    auto keys = std::make_shared<std::vector<std::string>>(trial->keys.deleted);
+    for (const Entry& entry : trial->keys.put) keys->push_back(entry.key);
+    std::ranges::sort(*keys);
+    // A client may have read the trial's values at this revision, and watch from the next one.
+    if (trial == trial_ && revision <= last_ && void_again_.size() < kVoidsMax)
+      void_again_.push_back(keys);
+    voids_.push_back({std::move(keys), revision});
+  }
+  return true;
+}
+
+int64_t Ring::VoidThrough(const KeySpan& keys) const {
+  for (auto one = voids_.rbegin(); one != voids_.rend(); ++one) {
+    const auto first = std::ranges::lower_bound(*one->keys, keys.begin);
+    if (first != one->keys->end() && keys.Contains(*first)) return one->through;
+  }
+  return 0;
+}
+
+void Ring::DropThrough(int64_t revision) {
+  first_ = std::max(first_, revision + 1);
+  for (; !events_.empty() && RevisionOf(events_.front()) < first_; events_.pop_front())
+    bytes_ -= BytesOf(events_.front());
 }
 
 void Ring::BeginAnew(int64_t revision) {
@@ -158,10 +191,11 @@ void Ring::BeginAnew(int64_t revision) {
 
 void Ring::Trim() {
   while (bytes_ > bytes_max_ && RevisionOf(events_.front()) < RevisionOf(events_.back())) {
-    first_ = RevisionOf(events_.front()) + 1;
-    for (; RevisionOf(events_.front()) < first_; events_.pop_front()) {
-      bytes_ -= BytesOf(events_.front());
-    }
+    DropThrough(RevisionOf(events_.front()));
+  }
+  for (; voids_.size() > kVoidsMax; voids_.pop_front()) {
+    withheld_through_ = std::max(withheld_through_, voids_.front().through);
+    DropThrough(voids_.front().through);
   }
 }
 
@@ -172,14 +206,17 @@ Ring::Events::const_iterator Ring::From(int64_t revision) const {
 void Ring::Bequeath(v1::AgentEstate::Ring* out) const {
   out->set_cluster_id(origin_.store.cluster_id);
   out->set_incarnation(origin_.store.incarnation);
-  out->set_first(first_);
+  // The successor does not learn which keys the trials had.
+  const int64_t void_through = voids_.empty() ? 0 : voids_.back().through;
+  const int64_t first = std::max(first_, void_through + 1);
+  out->set_first(first);
   out->set_last(last_);
-  out->set_withheld_through(withheld_through_);
+  out->set_withheld_through(std::max(withheld_through_, void_through));
   out->set_changed_at(changed_at_);
-  if (opening() != nullptr) {
+  if (opening() != nullptr && first == first_) {
     out->mutable_opening()->mutable_events()->Add(opening_.begin(), opening_.end());
   }
-  out->mutable_events()->Add(events_.begin(), events_.end());
+  out->mutable_events()->Add(From(first), events_.end());
 }
 
 void Ring::Inherit(const v1::AgentEstate::Ring& old) {

@@ -13,6 +13,7 @@
 #include <optional>
 
 #include "agent/copy/position.h"
+#include "agent/key_span.h"
 #include "client/versions/version_store.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/agent.pb.h"
@@ -53,6 +54,8 @@ class Ring {
     };
     Kind kind = kEvents;
     size_t added = 0;
+    // What a client has read of a trial's keys is void: see VoidThrough.
+    bool voids_trial_keys = false;
   };
   Change OnPublished(const MirrorSnapshot& records, const internal::VersionInfo& info);
   // Drops the oldest revisions beyond the limit. Apart, so that all that was added can be seen.
@@ -74,6 +77,10 @@ class Ring {
   const Events& events() const { return events_; }
   Events::const_iterator From(int64_t revision) const;
 
+  // A trial cannot be told as events. A watch of these keys has to start after the revision that is
+  // returned, or 0 if no trial has concerned them.
+  int64_t VoidThrough(const KeySpan& keys) const;
+
   // Clients may hold values that an earlier process had on trial. So the next two revisions that
   // are published void what they have read: the first may be the very one that they have read at.
   void DistrustReads() { distrusted_revisions_ = 2; }
@@ -83,6 +90,15 @@ class Ring {
   void Inherit(const v1::AgentEstate::Ring& old);
 
  private:
+  static constexpr size_t kVoidsMax = 64;
+  struct Void {
+    std::shared_ptr<const std::vector<std::string>> keys;  // Sorted.
+    int64_t through = 0;
+  };
+
+  // Returns false if no trial begins, ends without a commit, or has just ended.
+  bool NoteVoids(const internal::VersionInfo& info, bool commits, int64_t revision);
+  void DropThrough(int64_t revision);
   Events TakePending(int64_t through);
   // Gives each its prev_kv. False: one of them may not be heard.
   bool Complete(Events& batch, const internal::StoreRecords& before) const;
@@ -116,6 +132,9 @@ class Ring {
   std::shared_ptr<const internal::HiddenRecords> beneath_trial_;
   uint64_t override_id_ = 0;
   int distrusted_revisions_ = 0;
+  std::deque<Void> voids_;  // By revision.
+  // The keys of trials that have ended at the newest revision.
+  std::vector<std::shared_ptr<const std::vector<std::string>>> void_again_;
 };
 
 }  // namespace holdfast::agent

@@ -80,12 +80,14 @@ void WatchHub::OnPublished(Topic* topic, const MirrorSnapshot& records,
   const auto cut_off = [&](const auto& index) {
     for (const auto& [keys, watches] : index) {
       for (Watch* const watch : watches) {
-        watch->lost |= change.kind == Ring::Change::kAnew || watch->next <= ring.last();
+        watch->lost |= change.kind == Ring::Change::kAnew ||
+                       (change.kind == Ring::Change::kGap && watch->next <= ring.last()) ||
+                       (change.voids_trial_keys && ring.VoidThrough(watch->span) >= ring.last());
         if (watch->lost) alert(watch);
       }
     }
   };
-  if (change.kind != Ring::Change::kEvents) {
+  if (change.kind != Ring::Change::kEvents || change.voids_trial_keys) {
     cut_off(topic->by_key_);
     cut_off(topic->by_span_);
   }
@@ -194,7 +196,8 @@ absl::Status WatchHub::Stream::Create(Topic* topic, int64_t id, const WatchCreat
   watch->next = request.start_revision() == 0 ? now + 1 : request.start_revision();
   // Node's client resumes behind this revision. After a crash the copy may be older than that.
   if (!moved) Queue(*watch, std::max(now, watch->next - 1)).set_created(true);
-  if (watch->next == topic->ring_.first() - 1) QueueOpening(*watch);
+  watch->lost = watch->next <= topic->ring_.VoidThrough(span);
+  if (!watch->lost && watch->next == topic->ring_.first() - 1) QueueOpening(*watch);
   watch->behind = watch->next <= now;
   if (watch->behind) MakeReady(*watch);
   watches_[id] = std::move(watch);
@@ -277,7 +280,7 @@ void WatchHub::Stream::ServeNext() {
   if (watch.lost || (watch.behind && watch.next < ring.first())) {
     WatchResponse& end = Queue(watch, ring.last());
     end.set_canceled(true);
-    end.set_compact_revision(ring.first());
+    end.set_compact_revision(std::max(ring.first(), ring.VoidThrough(watch.span) + 1));
     end.set_cancel_reason(std::string(base::Message(server::ErrCompacted())));
     return Remove(watch);
   }

@@ -26,11 +26,11 @@ FileDirectory::Files FilesOf(const MirrorSnapshot& records) {
 }  // namespace
 
 FileKeeper::FileKeeper(base::Runtime* runtime, const std::string& prefix, const FileTerms& terms,
-                       std::function<void(const std::string& why)> trial_failed)
+                       std::function<void(const absl::Status&)> report)
     : prefix_(prefix),
       terms_(terms),
       directory_(terms.directory, prefix, terms.mode),
-      trial_failed_(std::move(trial_failed)) {
+      report_(std::move(report)) {
   thread_.Start(runtime, "hf-files", [this] { Run(); });
 }
 
@@ -136,7 +136,8 @@ absl::Status FileKeeper::Update(const Wanted& wanted) {
     const absl::Status status = directory_.Replace(files);
     replace_failed_ = !status.ok();
     if (!status.ok()) {
-      BlameTrial(wanted, status);  // It must not pass as if it had been tried.
+      // A trial must not pass as if it had been tried, but a full disk reverts no commit.
+      if (wanted.trial) Report(status);
       return status;
     }
     LOG_INFO("files of {}: {} now has revision {}{}", base::Legible(prefix_),
@@ -147,27 +148,25 @@ absl::Status FileKeeper::Update(const Wanted& wanted) {
                base::Legible(prefix_));
     }
   }
-  return directory_.IsReloadDue() ? Reload(wanted, replaces) : absl::OkStatus();
+  absl::Status status = directory_.IsReloadDue() ? Reload() : absl::OkStatus();
+  Report(status);
+  return status;
 }
 
-void FileKeeper::BlameTrial(const Wanted& tried, const absl::Status& why) {
+// Agent F4.
+void FileKeeper::Report(const absl::Status& health) {
   {
     const std::lock_guard lock(mutex_);
-    // The mirror may be trying the next change by now.
-    if (!tried.trial || is_new_) return;
+    if (is_new_ && !health.ok()) return;  // The mirror would blame the data that it has by now.
   }
-  trial_failed_(std::string(base::Message(why)));
+  report_(health);
 }
 
-absl::Status FileKeeper::Reload(const Wanted& wanted, bool replaced) {
+absl::Status FileKeeper::Reload() {
   absl::Status status;
   if (!terms_.reload.empty()) {
     status = key_files::RunOnFiles(
         {"the reload command", terms_.reload, terms_.directory, prefix_, kReloadTimeMax});
-  }
-  // Agent F4: a program that was not running before says nothing about the change.
-  if (std::exchange(reload_works_, status.ok()) && !status.ok() && replaced) {
-    BlameTrial(wanted, status);
   }
   if (status.ok()) directory_.NoteReloaded();
   return status;

@@ -26,10 +26,10 @@ class FileKeeper {
   static constexpr absl::Duration kRetryPauseMin = absl::Seconds(1);
   static constexpr absl::Duration kRetryPauseMax = absl::Seconds(30);
 
-  // `terms` outlives this. `trial_failed` is told why a change on trial could not be put to use.
-  // It writes nothing before Resume.
+  // `terms` outlives this. `report` is told whether the files could be put to use, as in
+  // Mirror::ReportHealth. It writes nothing before Resume.
   FileKeeper(base::Runtime* runtime, const std::string& prefix, const FileTerms& terms,
-             std::function<void(const std::string& why)> trial_failed);
+             std::function<void(const absl::Status&)> report);
   ~FileKeeper();
   FileKeeper(const FileKeeper&) = delete;
   FileKeeper& operator=(const FileKeeper&) = delete;
@@ -53,15 +53,14 @@ class FileKeeper {
   };
   void Run();
   absl::Status Update(const Wanted& wanted);
-  absl::Status Reload(const Wanted& wanted, bool replaced);
-  void BlameTrial(const Wanted& tried, const absl::Status& why);
+  absl::Status Reload();
+  void Report(const absl::Status& health);
 
   const std::string prefix_;
   const FileTerms& terms_;
   const FileDirectory directory_;
-  const std::function<void(const std::string& why)> trial_failed_;
+  const std::function<void(const absl::Status&)> report_;
   bool has_served_keys_ = false;  // its thread's
-  bool reload_works_ = true;      // the same
   bool replace_failed_ = false;   // the same
 
   mutable std::mutex mutex_;

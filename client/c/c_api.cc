@@ -402,11 +402,18 @@ hf_code hf_put_with(hf_client* client, hf_bytes key, hf_bytes value, const hf_pu
 
 hf_code hf_propose(hf_client* client, const hf_change* changes, size_t size, const char* why,
                    int accept, uint64_t deadline_ms, uint64_t* rollout, hf_error** error) {
+  return hf_propose_with(client, changes, size, why, accept != 0 ? HF_PROPOSE_ACCEPT : 0,
+                         deadline_ms, rollout, error);
+}
+
+hf_code hf_propose_with(hf_client* client, const hf_change* changes, size_t size, const char* why,
+                        unsigned flags, uint64_t deadline_ms, uint64_t* rollout, hf_error** error) {
   const auto ops = OpsOf(changes, size);
   if (!ops.ok()) return Fail(ops.status(), error);
   const auto id = client->client->Propose(*ops, {.deadline = WriteOptionsOf(deadline_ms).deadline,
                                                  .why = why != nullptr ? why : "",
-                                                 .accept = accept != 0});
+                                                 .accept = (flags & HF_PROPOSE_ACCEPT) != 0,
+                                                 .retry = (flags & HF_PROPOSE_RETRY) != 0});
   if (id.ok() && rollout != nullptr) *rollout = *id;
   return Finish(id.status(), error);
 }
@@ -520,6 +527,13 @@ void hf_mirror_mark_accepted(const hf_mirror* mirror, uint64_t revision) {
 
 void hf_mirror_mark_bad(const hf_mirror* mirror, const char* why) {
   ToCpp(mirror)->MarkBad(why != nullptr ? why : "");
+}
+void hf_mirror_report_health(const hf_mirror* mirror, const char* failure) {
+  ToCpp(mirror)->ReportHealth(failure != nullptr ? absl::UnknownError(failure) : absl::OkStatus());
+}
+void hf_mirror_heartbeat(const hf_mirror* mirror, uint64_t next_within_ms) {
+  const auto ms = static_cast<int64_t>(std::min<uint64_t>(next_within_ms, INT64_MAX));
+  ToCpp(mirror)->Heartbeat(ms != 0 ? absl::Milliseconds(ms) : absl::InfiniteDuration());
 }
 uint64_t hf_mirror_trial(const hf_mirror* mirror) { return ToCpp(mirror)->status().trial; }
 

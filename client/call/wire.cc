@@ -332,6 +332,7 @@ absl::StatusOr<v1::ProposeRequest> ToProposal(const std::vector<Op>& changes,
   v1::ProposeRequest request;
   request.set_why(options.why);
   request.set_accept(options.accept);
+  request.set_retry(options.retry);
   for (const Op& op : changes) {
     if (absl::Status status = CheckKey(op.query().key); !status.ok()) return status;
     if (op.kind() == Op::Kind::kGet || !op.attributes().empty()) {

@@ -114,6 +114,11 @@ WriteOptions WriteOptionsOf(const Common& common) {
   return {.deadline = common.timeout, .why = common.why.empty() ? push : common.why, .push = push};
 }
 
+// Rollout S14: a push also speaks for the keys that it did not have to change.
+ExitCode AfterWrite(const Common& common, const std::vector<Op>& writes, uint64_t revision, Io io) {
+  return common.staging.push.empty() ? kOk : OverruleRollouts(common, writes, revision, io);
+}
+
 void TellOfProposal(const Common& common, uint64_t rollout, Io io) {
   if (rollout == 0) return;
   io.err << fmt::format(
@@ -272,7 +277,7 @@ ExitCode Put(const Common& common, const std::string& key, std::optional<std::st
   if (!result.ok()) return Fail(result.status(), io);
   TellOfProposal(common, result->rollout, io);
   io.out << (common.json ? PutJson(*result) : "OK\n") << std::flush;
-  return kOk;
+  return AfterWrite(common, {Op::Put(key, "")}, result->token.revision, io);
 }
 
 ExitCode Delete(const Common& common, const std::string& key, bool prefix, Io io) {
@@ -291,7 +296,8 @@ ExitCode Delete(const Common& common, const std::string& key, bool prefix, Io io
   TellOfProposal(common, result->rollout, io);
   io.out << (common.json ? DeleteJson(*result) : fmt::format("{}\n", result->deleted))
          << std::flush;
-  return kOk;
+  return AfterWrite(common, {prefix ? Op::DeletePrefix(key) : Op::Delete(key)},
+                    result->token.revision, io);
 }
 
 ExitCode RunTxn(const Common& common, Io io) {
@@ -315,7 +321,9 @@ ExitCode RunTxn(const Common& common, Io io) {
   if (!result.ok()) return Fail(result.status(), io);
   TellOfProposal(common, result->rollout, io);
   io.out << (common.json ? TxnJson(*txn, *result) : TxnText(*txn, *result)) << std::flush;
-  return result->succeeded ? kOk : kNotFound;
+  const ExitCode code = AfterWrite(common, result->succeeded ? txn->then_ops() : txn->else_ops(),
+                                   result->token.revision, io);
+  return code == kOk && !result->succeeded ? kNotFound : code;
 }
 
 ExitCode Status(const Common& common, Io io) {

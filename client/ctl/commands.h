@@ -41,6 +41,7 @@ struct Common {
     std::string push = {};  // the reason to write at once
     bool propose = false;
     bool accept = false;
+    bool retry = false;
     bool no_wait = false;
   };
   Staging staging = {};

@@ -203,7 +203,8 @@ std::vector<Crash> CrashesOf(const std::vector<DeadTrial>& dead, const Generatio
     std::erase_if(blame.changes, [&](const Suspect& suspect) { return Holds(content, suspect); });
     if (blame.set == content.content) blame.set.reset();
     if (blame.changes.empty() && !blame.set.has_value()) continue;
-    crashes.push_back({std::move(blame), now - one.noted_at.value_or(now)});
+    crashes.push_back({std::move(blame), now - one.noted_at.value_or(now),
+                       protocol::DigestOfContent(one.path, "").low | 1});
   }
   return crashes;
 }
@@ -230,12 +231,8 @@ class LastGoodImpl : public LastGood {
   bool writes() const override { return writes_; }
   absl::Status NoteClaim(const GenerationInfo& info) override;
   absl::Status NoteTrial(const std::vector<Suspect>& changes,
-                         const std::optional<protocol::RecordDigest>& set) override {
-    return NoteChanges({.changes = changes, .set = set});
-  }
-  absl::Status NoteDecision(const Blame& changes) override {
-    return NoteChanges({.changes = changes.changes, .set = changes.set, .is_decision = true});
-  }
+                         const std::optional<protocol::RecordDigest>& set) override;
+  absl::Status NoteDecision(const Decision& decision) override;
   absl::Status NoteRollout(const RolloutMark& mark) override {
     absl::MutexLock lock(&trial_mutex_);
     Trial trial = trial_;
@@ -293,7 +290,7 @@ class LastGoodImpl : public LastGood {
     std::optional<SideRecord> side;
     absl::Time latest_wall;
     absl::Time accidents_count_from;
-    bool has_spared_crash = false;
+    std::set<uint64_t> crashed_decisions;
   };
   absl::StatusOr<View> Look() const;
   // Of the prefix, whole, and sound. NotFound: it is gone.
@@ -322,7 +319,7 @@ class LastGoodImpl : public LastGood {
 
   absl::Status EnsureTrialFile() ABSL_EXCLUSIVE_LOCKS_REQUIRED(trial_mutex_);
   absl::Status SetTrial(Trial trial) ABSL_EXCLUSIVE_LOCKS_REQUIRED(trial_mutex_);
-  absl::Status NoteChanges(Trial trial);
+  void EndDecision(uint64_t good_revision);
   absl::Status PutOnTrial(const std::optional<TrialGeneration>& generation);
 
   const Options options_;
@@ -351,6 +348,9 @@ class LastGoodImpl : public LastGood {
   absl::Mutex trial_mutex_;  // held for a few microseconds, but for Begin()
   std::unique_ptr<TrialFile> trial_file_ ABSL_GUARDED_BY(trial_mutex_);
   Trial trial_ ABSL_GUARDED_BY(trial_mutex_);
+  const DecisionFile decision_file_{place_.dir, place_.stem};
+  Decision decision_ ABSL_GUARDED_BY(trial_mutex_);  // In probation in this process.
+  std::set<uint64_t> crashed_decisions_ ABSL_GUARDED_BY(trial_mutex_);
 };
 
 // ------------------------------------------------------------------------------------ reading
@@ -368,10 +368,15 @@ absl::StatusOr<LastGoodImpl::View> LastGoodImpl::Look() const {
     if (is_old) unlink(dead.path.c_str());
     return is_old;
   });
-  const auto counted = std::ranges::find_if_not(
-      view.dead, [](const DeadTrial& dead) { return dead.trial.is_decision; });
-  view.has_spared_crash = counted != view.dead.begin();
-  view.dead.erase(view.dead.begin(), counted);
+  std::optional<absl::Time> last_counted;
+  for (const DeadTrial& dead : view.dead) {
+    view.crashed_decisions.insert(dead.trial.decision);
+    if (dead.trial.decision == 0) last_counted = std::max(last_counted, dead.noted_at);
+  }
+  // The first crash on a decision counts only once there is a later one.
+  std::erase_if(view.dead, [&](const DeadTrial& dead) {
+    return dead.trial.decision != 0 && dead.noted_at > last_counted;
+  });
   view.side = ReadSide(place_.dir, place_.stem);
   view.latest_wall = LatestWall(place_, view.generations, view.side);
   if (options_.newest_only) {
@@ -411,7 +416,6 @@ Loaded LastGoodImpl::Describe(const View& view, const GenerationName& name,
   loaded.generation = name.number;
   loaded.good = name.good;
   loaded.crashes = crashes;
-  loaded.follows_spared_crash = view.has_spared_crash;
   loaded.past_crashes = CrashesOf(view.dead, content, options_.surroundings.wall().now);
   loaded.entries = std::move(content.entries);
   return loaded;
@@ -440,6 +444,15 @@ absl::Status LastGoodImpl::Take(const View& view, const GenerationName& name,
   store_ = loaded->info.store;
   health_[name.number] = Health::kSound;
   held_against_ = std::move(held_against);
+  {
+    const Decision decision = decision_file_.Read();
+    absl::MutexLock lock(&trial_mutex_);
+    crashed_decisions_ = view.crashed_decisions;
+    if (!name.good && decision.incarnation == store_.incarnation &&
+        decision.revision <= loaded->info.revision) {
+      decision_ = decision;
+    }
+  }
   if (!name.good || crashes > 0) {
     std::erase_if(unproven_, [&](const Mine& mine) { return mine.id == id; });
     unproven_.push_back(*in_hand_);
@@ -753,6 +766,8 @@ absl::Status LastGoodImpl::EnsureTrialFile() {
 }
 
 absl::Status LastGoodImpl::SetTrial(Trial trial) {
+  const bool is_spared = !trial.empty() && !crashed_decisions_.contains(decision_.revision);
+  trial.decision = is_spared ? decision_.revision : 0;
   if (trial == trial_) return absl::OkStatus();
   absl::Status status = EnsureTrialFile();
   if (status.ok()) status = trial_file_->Note(trial, options_.surroundings.wall().now);
@@ -768,8 +783,39 @@ absl::Status LastGoodImpl::PutOnTrial(const std::optional<TrialGeneration>& gene
   return SetTrial(std::move(trial));
 }
 
-absl::Status LastGoodImpl::NoteChanges(Trial trial) {
+absl::Status LastGoodImpl::NoteDecision(const Decision& decision) {
   absl::MutexLock lock(&trial_mutex_);
+  decision_ = decision;
+  // A process that catches up must not replace a later decision of another one.
+  const Decision known = decision_file_.Read();
+  const bool is_new =
+      known.incarnation != decision.incarnation || known.revision < decision.revision;
+  absl::Status status = is_new ? decision_file_.Write(decision) : absl::OkStatus();
+  status.Update(SetTrial(trial_));
+  return status;
+}
+
+// The crashes that were not counted must not count against a later change either.
+void LastGoodImpl::EndDecision(uint64_t good_revision) {
+  const auto is_good = [&](const Decision& one) {
+    return one.revision != 0 && one.revision <= good_revision;
+  };
+  {
+    absl::MutexLock lock(&trial_mutex_);
+    if (!is_good(decision_)) return;
+    decision_ = {};
+    if (is_good(decision_file_.Read())) decision_file_.Remove();
+    SetTrial(trial_).IgnoreError();
+  }
+  for (const DeadTrial& dead : ReadDeadTrials(place_.dir, place_.stem, /*tidy=*/false)) {
+    if (dead.trial.decision != 0 && dead.trial.decision <= good_revision) unlink(dead.path.c_str());
+  }
+}
+
+absl::Status LastGoodImpl::NoteTrial(const std::vector<Suspect>& changes,
+                                     const std::optional<protocol::RecordDigest>& set) {
+  absl::MutexLock lock(&trial_mutex_);
+  Trial trial{.changes = changes, .set = set};
   if (!trial.empty()) trial.generation = trial_.generation;
   trial.rollout = trial_.rollout;
   return SetTrial(std::move(trial));
@@ -785,6 +831,7 @@ absl::Status LastGoodImpl::Rename(const Mine& mine) const {
 }
 
 absl::Status LastGoodImpl::MarkGood(uint64_t revision) {
+  EndDecision(revision);
   std::vector<TrialGeneration> good;
   for (const Mine& mine : unproven_) {
     if (mine.store != store_ || mine.revision > revision) continue;
@@ -846,6 +893,7 @@ absl::Status LastGoodImpl::RemoveAll() {
   if (absl::MutexLock lock(&trial_mutex_); trial_.empty()) trial_file_.reset();  // it names keys
   absl::Status status = ForgetSuspects();
   status.Update(RemoveGenerations(place_.dir, place_.stem));
+  decision_file_.Remove();
   status.Update(journal_.Remove());
   return status;
 }

@@ -34,6 +34,7 @@
 #include "absl/time/time.h"
 #include "base/clock.h"
 #include "client/common/claim.h"
+#include "client/disk/decision_file.h"
 #include "client/disk/disk_file.h"
 #include "client/disk/held_set.h"
 #include "client/disk/journal.h"
@@ -91,6 +92,7 @@ struct Crash {
   Blame blame;
   // Of the process's record, by the wall clock. Zero if an older library wrote it.
   absl::Duration age = {};
+  uint64_t id = 0;  // The same in all processes that find the record.
 };
 
 // A proposed change that a mirror had when its process ended (Rollout G2).
@@ -116,9 +118,6 @@ struct Loaded {
   int crashes = 0;
   // The newest first. They blame nothing that is in `entries`.
   std::vector<Crash> past_crashes;
-  // The last crash was during the probation of a decision, so it has not been counted. It counts
-  // once a process crashes whose record is not that of a decision.
-  bool follows_spared_crash = false;
   // What is wrong with the files that were passed over, for people.
   std::vector<std::string> passed_over;
   // The journal's changes are in `entries` and `info`, so no generation holds this set.
@@ -181,8 +180,9 @@ class LastGood {
   // InvalidArgument: too many changes; name the set.
   virtual absl::Status NoteTrial(const std::vector<Suspect>& changes,
                                  const std::optional<protocol::RecordDigest>& set) = 0;
-  // The same for changes that end with a decision: see Loaded::follows_spared_crash.
-  virtual absl::Status NoteDecision(const Blame& changes) = 0;
+  // This decision is about to be served. Until MarkGood reaches it, the first crash of a process is
+  // not counted. Threads and cost: as NoteTrial.
+  virtual absl::Status NoteDecision(const Decision& decision) = 0;
   // This process is about to validate the change of a rollout; an empty mark: it no longer has one.
   // Threads and cost: as NoteTrial.
   virtual absl::Status NoteRollout(const RolloutMark& mark) = 0;

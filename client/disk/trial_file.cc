@@ -44,7 +44,7 @@ std::string EncodeTrial(const Trial& trial, absl::Time now) {
   out.U64(static_cast<uint64_t>(trial.rollout.rollout));
   out.U64(trial.rollout.mirror);
   out.U64(static_cast<uint64_t>(absl::ToUnixMillis(now)));
-  out.U8(trial.is_decision ? 1 : 0);
+  out.U64(trial.decision);
   return out.Take();
 }
 
@@ -69,7 +69,7 @@ std::optional<Trial> DecodeTrial(std::string_view bytes, std::optional<absl::Tim
   if (has_generation) trial.generation = generation;
   if (!in.at_end()) trial.rollout = {.rollout = in.I64(), .mirror = in.U64()};
   if (!in.at_end()) *noted_at = absl::FromUnixMillis(in.I64());
-  if (!in.at_end()) trial.is_decision = in.U8() != 0;
+  if (!in.at_end()) trial.decision = in.U64();
   return in.ok() ? trial : Trial{};
 }
 
@@ -159,7 +159,8 @@ std::vector<DeadTrial> ReadDeadTrials(const std::string& dir, std::string_view s
     }
   }
   std::sort(all.begin(), all.end(), [](const DeadTrial& a, const DeadTrial& b) {
-    return std::tie(b.modified_ns, b.path) < std::tie(a.modified_ns, a.path);
+    return std::tie(b.noted_at, b.modified_ns, b.path) <
+           std::tie(a.noted_at, a.modified_ns, a.path);
   });
   while (all.size() > kDeadTrialsMax) {
     // The workers of one accident must not push out the accident before it.

@@ -45,7 +45,8 @@ struct Trial {
   std::optional<protocol::RecordDigest> set = {};
   std::optional<TrialGeneration> generation = {};  // that is served whole
   RolloutMark rollout = {};
-  bool is_decision = false;  // The changes end with a push, a revert, a rollback or an undo.
+  // The revision of a decision among the changes, on which no process has crashed yet, or 0.
+  uint64_t decision = 0;
   bool empty() const { return changes.empty() && !set && !generation && rollout.rollout == 0; }
   friend bool operator==(const Trial&, const Trial&) = default;
 };

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <array>
+#include <cstdint>
 #include <string>
 #include <string_view>
 
@@ -23,6 +24,9 @@ struct Hold {
   absl::Status why = {};
   // When the same update is checked again, by the scheduler's clock. Infinite: somebody has to act.
   absl::Duration until = absl::InfiniteDuration();
+  // Of a quarantine: a key that it is about, if any, and the crash that has caused it, or 0.
+  std::string key = {};
+  uint64_t crash = 0;
 
   std::string_view ReasonName() const { return kReasonNames.at(static_cast<size_t>(reason)); }
   bool EndsByApproval() const {

@@ -54,6 +54,10 @@ class LiveKeys {
  public:
   // `records` have other content of one of them than is parsed.
   bool ChangedIn(const MirrorSnapshot& records) const;
+  bool empty() const { return slots_.empty(); }
+  void ForEachKey(absl::FunctionRef<void(std::string_view key)> visit) const {
+    for (const auto& live : slots_) visit(live->key);
+  }
   // For the judge, which knows them by their place: none may go until its verdict is there.
   std::vector<ParsedKey> ToParse();
   bool CameSince() const { return slots_.size() != judged_; }  // after ToParse

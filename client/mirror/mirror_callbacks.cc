@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "client/mirror/rollout_part.h"
+#include "client/mirror/trial_use.h"
 
 namespace holdfast::internal {
 
@@ -83,6 +84,11 @@ bool MirrorCallbacks::Register(const std::shared_ptr<LiveSlot>& live,
   if (!lives_.Add(live, published, is_validating_ || from_callback)) return false;
   may_lag_ |= from_callback && live->of_store;
   return true;
+}
+
+void MirrorCallbacks::NoteUse(TrialUse* use) const {
+  if (SeesAllKeys()) return use->NoteRange("", "");
+  lives_.ForEachKey([use](std::string_view key) { use->NoteKey(key); });
 }
 
 void MirrorCallbacks::Notify(const effect::Notify& change) {

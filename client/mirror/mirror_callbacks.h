@@ -40,10 +40,16 @@ class MirrorCallbacks {
   bool Register(const std::shared_ptr<LiveSlot>& live, const MirrorSnapshot& published,
                 bool from_callback);
 
+  // Whether the service gets changes without reading them.
+  bool IsListening() const { return SeesAllKeys() || !lives_.empty(); }
+  // Notes the keys that its validators, parsers and callbacks get.
+  void NoteUse(TrialUse* use) const;
+
   void Add(Mirror::Changed changed) { changed_.push_back(std::move(changed)); }
   void Notify(const effect::Notify& change);
 
  private:
+  bool SeesAllKeys() const { return !policy_->validators().empty() || !changed_.empty(); }
   std::vector<Verdict::Parsed> ParseAgain(const MirrorSnapshot& records);
 
   const Policy* const policy_;

@@ -32,7 +32,7 @@ void MirrorSet::NoteRollouts(Feed& feed, int64_t announced) {
 v1::CheckInRequest MirrorSet::MakeCheckIn(bool leaving) {
   v1::CheckInRequest request;
   for (Feed& feed : feeds_) {
-    feed.in_check_in = feed.TakesPart() && (feed.live || leaving);
+    feed.in_check_in = feed.ChecksIn() && (feed.live || leaving);
     if (!feed.in_check_in) continue;
     feed.mirror->FillCheckIn(request.add_mirrors());
     feed.news_checked_in = feed.mirror->rollout_news();
@@ -47,7 +47,7 @@ void MirrorSet::CheckInIfDue() {
   if (uplink_ == nullptr || left_rollouts_ || checking_in_on_ == connection_) return;
   const absl::Duration now = scheduler_->Now();
   const auto is_due = [&](const Feed& feed) {
-    return feed.live && feed.TakesPart() &&
+    return feed.live && feed.ChecksIn() &&
            (now >= next_check_in_ || feed.news_checked_in != feed.mirror->rollout_news());
   };
   if (std::ranges::none_of(feeds_, is_due)) return;

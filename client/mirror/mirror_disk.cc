@@ -29,10 +29,11 @@ void MirrorImpl::TellDiskProblem(const absl::Status& status) {
 }
 
 void MirrorImpl::Run(const effect::RecordProbation& record) {
-  if (files_ == nullptr) return;
-  const Trial& trial = record.trial;
-  TellDiskProblem(trial.is_decision ? files_->NoteDecision({trial.changes, trial.set})
-                                    : files_->NoteTrial(trial.changes, trial.set));
+  if (files_ != nullptr) TellDiskProblem(files_->NoteTrial(record.trial.changes, record.trial.set));
+}
+
+void MirrorImpl::Run(const effect::RecordDecision& record) {
+  if (files_ != nullptr) TellDiskProblem(files_->NoteDecision(record.decision));
 }
 
 void MirrorImpl::RecordRollout(const RolloutMark& mark) {

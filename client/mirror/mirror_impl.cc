@@ -7,8 +7,15 @@
 #include "base/rng.h"
 #include "base/strings.h"
 #include "base/user_text.h"
+#include "client/mirror/trial_use.h"
 
 namespace holdfast::internal {
+namespace {
+
+// A mirror that nobody has read for this long is chosen last for a trial.
+constexpr absl::Duration kIdleAfter = absl::Minutes(1);
+
+}  // namespace
 
 MirrorImpl::MirrorImpl(Options options)
     : MirrorReader(std::move(options)),
@@ -24,7 +31,8 @@ MirrorImpl::MirrorImpl(Options options)
 MirrorImpl::~MirrorImpl() = default;
 
 void MirrorImpl::Step(absl::FunctionRef<void()> event) {
-  core_.SetMoment({options_.scheduler->Now(), options_.clock->Sample(), callbacks_.IsBusy()});
+  core_.SetMoment({options_.scheduler->Now(), options_.clock->Sample(), callbacks_.IsBusy(),
+                   absl::Nanoseconds(pulse_.heartbeat.load())});
   event();
   core_.CheckInvariants();
   ShowCounts();
@@ -58,6 +66,16 @@ void MirrorImpl::ShowCounts() {
   show(gauges_.trial, trial != nullptr ? static_cast<uint64_t>(trial->rollout) : 0);
 }
 
+void MirrorImpl::NoteUse() {
+  if (pulse_.was_read && pulse_.was_read.exchange(false)) read_at_ = options_.scheduler->Now();
+  if (core_.head().trial == nullptr) {
+    if (core_.served().trial == nullptr) trial_use_ = nullptr;
+    return;
+  }
+  callbacks_.NoteUse(trial_use_.get());
+  core_.NoteTrialUse(trial_use_->unused());
+}
+
 // --- effects ---
 
 void MirrorImpl::Run(const effect::Validate& request) {
@@ -85,6 +103,7 @@ void MirrorImpl::Run(effect::Publish& publish) {
 
 void MirrorImpl::Publish(const MirrorSnapshot& records, VersionInfo info) {
   info.lives = callbacks_.live_values();
+  if (info.trial != nullptr) info.trial_use = trial_use_;
   store_.Publish(records, info);
   if (options_.tap != nullptr) options_.tap->OnPublished(records, info);
   WakeWaiters();
@@ -120,6 +139,7 @@ void MirrorImpl::Run(const effect::ShowForgotten&) {
 void MirrorImpl::Run(const effect::BeginTrial& trial) {
   RecordRollout({.rollout = trial.change->rollout, .mirror = trial.mirror_id});
   callbacks_.RememberBeforeTrial(*trial.change);
+  trial_use_ = std::make_shared<TrialUse>(trial.change->keys);
 }
 
 void MirrorImpl::Run(const effect::ShowTrial& trial) {
@@ -203,6 +223,7 @@ void MirrorImpl::Tick() {
   Step([this] {
     if (core_.AwaitsEstimatedAge() && estimate_age_ != nullptr)
       core_.TakeEstimatedAge(estimate_age_());
+    NoteUse();
     core_.Tick();
   });
   const VersionStore::Memory memory = store_.memory();
@@ -227,8 +248,12 @@ void MirrorImpl::SetDenied(const absl::Status& why) {
   told_.denied = why;
 }
 
-void MirrorImpl::FillCheckIn(v1::MirrorCheckIn* out) const {
-  core_.FillCheckIn(options_.scheduler->Now(), out);
+void MirrorImpl::FillCheckIn(v1::MirrorCheckIn* out) {
+  Step([this] { NoteUse(); });
+  core_.FillCheckIn(out);
+  const absl::Duration now = options_.scheduler->Now();
+  out->set_up_ms(static_cast<uint64_t>(absl::ToInt64Milliseconds(now - started_at_)));
+  out->set_is_idle(!callbacks_.IsListening() && now - read_at_ > kIdleAfter);
 }
 
 void MirrorImpl::FillReport(v1::PrefixReport* report) const {
@@ -274,6 +299,10 @@ void MirrorImpl::MarkBad(std::string_view why) {
   PostStep([why = base::Legible(why, RolloutPart::kReasonBytesMax)](MirrorCore& core) {
     core.MarkBad(why);
   });
+}
+
+void MirrorImpl::ReportHealth(const absl::Status& health) {
+  PostStep([health](MirrorCore& core) { core.ReportHealth(health); });
 }
 
 void MirrorImpl::Adopt(Guard guard) {

@@ -50,6 +50,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void MarkGood(uint64_t revision);
   void MarkAccepted(uint64_t revision);
   void MarkBad(std::string_view why);
+  void ReportHealth(const absl::Status& health);
   void Adopt(Guard guard);
   // Whether an earlier process has crashed during a trial.
   bool follows_crashed_trial() const { return follows_crashed_trial_; }
@@ -67,12 +68,13 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   MirrorTap* tap() const { return options_.tap; }
   uint64_t override_of_agent() const { return core_.override_of_agent(); }
   bool validating() const { return core_.is_validating(); }
+  bool keeps_revocations() const { return core_.KeepsRevocations(); }
   bool awaits_acceptance() const { return core_.AwaitsApproval(); }
   // These change when there is a reason to report, or to check in, at once.
   uint64_t refusals_seen() const { return core_.rejection().news(); }
   uint64_t rollout_news() const { return core_.rollout_news(); }
   void FillReport(v1::PrefixReport* report) const;
-  void FillCheckIn(v1::MirrorCheckIn* out) const;
+  void FillCheckIn(v1::MirrorCheckIn* out);
 
   void Begin();
   void Opened();
@@ -113,6 +115,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void Step(absl::FunctionRef<void()> event);
   void PostStep(absl::AnyInvocable<void(MirrorCore&)> event);
   void ShowCounts();
+  void NoteUse();
 
   void Run(const effect::Validate& request);
   void Run(effect::Publish& publish);
@@ -130,6 +133,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
 
   // The disk: mirror_disk.cc.
   void Run(const effect::RecordProbation& record);
+  void Run(const effect::RecordDecision& record);
   void Run(const effect::AppendToJournal& append);
   void Run(effect::RecordClaim& record);
   void Run(const effect::MarkCacheGood& good);
@@ -149,6 +153,9 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   MirrorCore core_;
   MirrorCallbacks callbacks_;
   MirrorSnapshot published_;
+  std::shared_ptr<TrialUse> trial_use_;  // Of the newest trial, until it is over.
+  const absl::Duration started_at_ = options_.scheduler->Now();
+  absl::Duration read_at_ = -absl::InfiniteDuration();
   bool is_stepping_ = false;
   bool has_news_ = false;
 

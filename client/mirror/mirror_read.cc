@@ -12,6 +12,7 @@
 #include "client/mirror/mirror_impl.h"
 #include "client/mirror/operators_layer.h"
 #include "client/mirror/rollout_part.h"
+#include "client/mirror/trial_use.h"
 
 namespace holdfast::internal {
 namespace {
@@ -148,7 +149,9 @@ absl::StatusOr<Freshness> MirrorReader::VisitWith(std::string_view key, Look loo
   absl::Status status;
   Freshness fresh;
   bool defaults = false;
+  NoteRead();
   store_.Visit(key, [&](const EntryView* entry, const VersionInfo& info) {
+    if (info.trial != nullptr) info.trial_use->NoteKey(key);
     if (info.layer != nullptr && info.layer->file.Names(key)) {
       fresh = Ageless(Source::kOverride, &info);
       return look(entry, &info);
@@ -207,7 +210,9 @@ Result<MirrorSnapshot> MirrorReader::SnapshotFor(std::string_view begin,
   absl::Status status;
   std::optional<MirrorSnapshot> defaults;
   Read<MirrorSnapshot> read;
+  NoteRead();
   read.value = store_.Current([&](const VersionInfo& info) {
+    if (info.trial != nullptr) info.trial_use->NoteRange(begin, end);
     const bool overridden = info.layer != nullptr && info.layer->file.NamesAnyBetween(begin, end);
     const absl::StatusOr<bool> may = overridden && one_key ? true : MayServe(info);
     status = may.ok() ? CheckWithdrawn(begin, end, info) : may.status();
@@ -252,9 +257,12 @@ Result<std::vector<Entry>> MirrorReader::Scan(std::string_view prefix) const {
   if (!*may) return Read<std::vector<Entry>>{DefaultsOf(info).Entries(prefix), fresh};
   Read<std::vector<Entry>> read{{}, fresh, info.store.incarnation};
   absl::Status status;
-  if (info.withdrawn != nullptr) {
-    const std::string end = base::PrefixEnd(prefix);
-    status = CheckWithdrawn(prefix, end > prefix ? end : "", info);
+  NoteRead();
+  if (info.withdrawn != nullptr || info.trial != nullptr) {
+    std::string end = base::PrefixEnd(prefix);
+    if (end <= prefix || prefix.empty()) end.clear();
+    if (info.trial != nullptr) info.trial_use->NoteRange(prefix, end);
+    status = CheckWithdrawn(prefix, end, info);
   }
   if (!status.ok()) return status;
   snapshot.Scan(prefix, [&](const EntryView& entry) {
@@ -407,6 +415,17 @@ std::optional<RefusedSet> MirrorReader::HeldBack() const {
   return told_.held_back;
 }
 
+void MirrorReader::Heartbeat(absl::Duration next_within) {
+  const absl::Duration now = options_.scheduler->Now();
+  const bool goes_on = next_within != absl::InfiniteDuration();
+  pulse_.heartbeat = goes_on ? absl::ToInt64Nanoseconds(now) : INT64_MAX;
+  pulse_.heartbeat_due = absl::ToInt64Nanoseconds(now + next_within);
+}
+
+bool MirrorReader::MissesHeartbeat() const {
+  return absl::ToInt64Nanoseconds(options_.scheduler->Now()) > pulse_.heartbeat_due;
+}
+
 void MirrorReader::WakeWaiters() const {
   if (waiters_.count == 0) return;
   std::lock_guard lock(waiters_.mutex);
@@ -468,6 +487,8 @@ void Mirror::OnChange(Changed changed) { impl_->OnChange(std::move(changed)); }
 void Mirror::MarkGood(uint64_t revision) { impl_->MarkGood(revision); }
 void Mirror::MarkAccepted(uint64_t revision) { impl_->MarkAccepted(revision); }
 void Mirror::MarkBad(std::string_view why) { impl_->MarkBad(why); }
+void Mirror::ReportHealth(const absl::Status& health) { impl_->ReportHealth(health); }
+void Mirror::Heartbeat(absl::Duration next_within) { impl_->Heartbeat(next_within); }
 const std::string& Mirror::prefix() const { return impl_->prefix(); }
 MirrorStatus Mirror::status() const { return impl_->status(); }
 

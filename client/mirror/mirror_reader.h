@@ -69,6 +69,10 @@ class MirrorReader {
   // causes no event. Zero asks for one bookmark.
   void Hurry(uint64_t revision) const;
 
+  // As Mirror::Heartbeat.
+  void Heartbeat(absl::Duration next_within);
+  bool MissesHeartbeat() const;
+
   MirrorStatus status() const;
   std::string Dump() const;
   Freshness fresh() const;
@@ -104,6 +108,11 @@ class MirrorReader {
     absl::Status denied;
     RefusedSet held_back;
   };
+  // Signs that the service is alive. The times are the scheduler's, in nanoseconds.
+  struct Pulse {
+    std::atomic<bool> was_read = false;  // Since the last tick.
+    std::atomic<int64_t> heartbeat = INT64_MAX, heartbeat_due = INT64_MAX;
+  };
   struct Waiters {
     std::mutex mutex;
     std::condition_variable changed;
@@ -138,6 +147,9 @@ class MirrorReader {
   template <class Ready>
   absl::Status WaitUntil(Ready ready, absl::Duration timeout, const char* what) const;
   void WakeWaiters() const;
+  void NoteRead() const {
+    if (!pulse_.was_read.load(std::memory_order_relaxed)) pulse_.was_read = true;
+  }
   // There, no thread feeds the mirror.
   bool IsInForkedChild() const { return process_ != ProcessGeneration(); }
 
@@ -151,6 +163,7 @@ class MirrorReader {
   std::atomic<bool> adopted_ = false;
   std::atomic<bool> disk_failing_ = false;
   Gauges gauges_;
+  mutable Pulse pulse_;
   mutable Told told_;
   mutable Waiters waiters_;
 };

@@ -14,6 +14,9 @@ void MirrorSet::ReportIfDue(absl::Duration now) {
   bool refusals = false;
   for (const Feed& feed : feeds_) {
     refusals = refusals || feed.refusals_reported != feed.mirror->refusals_seen();
+    // Rollout S12: members must soon know that these keys cannot be staged.
+    refusals =
+        refusals || (feed.live && feed.mirror->keeps_revocations() && !feed.revocations_reported);
     // Only a member that feeds it is asked: an outage adds no calls.
     if (feed.live && feed.mirror->awaits_acceptance())
       next_report_ = std::min(next_report_, next_ask_);
@@ -35,6 +38,7 @@ void MirrorSet::Report() {
   for (Feed& feed : feeds_) {
     feed.mirror->FillReport(report.add_prefixes());
     feed.refusals_reported = feed.mirror->refusals_seen();
+    feed.revocations_reported = feed.live && feed.mirror->keeps_revocations();
   }
   report_pass_ = TakePass().number;
   uplink_->Report(report);

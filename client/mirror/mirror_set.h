@@ -167,6 +167,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     bool live = false;     // one has come
     std::optional<absl::Duration> old_since;
     uint64_t refusals_reported = 0;
+    bool revocations_reported = false;
     uint64_t turned_away_on = 0;     // the connection whose last word on it was about rights
     std::optional<Denials> denials;  // with Policy::ForgetWhenDenied
     int64_t rollouts = 0;            // as the last bookmark has announced them
@@ -174,6 +175,8 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     bool in_check_in = false;  // The last check-in has named this mirror.
 
     bool TakesPart() const { return rollouts != 0 || mirror->trial_id() != 0; }
+    // A service that hangs is silent, and does not even say farewell.
+    bool ChecksIn() const { return TakesPart() && !mirror->MissesHeartbeat(); }
     void Idle();  // nothing of it is under way any more
   };
 

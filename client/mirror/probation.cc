@@ -3,6 +3,7 @@
 #include <string>
 #include <utility>
 
+#include "client/mirror/rollout_part.h"
 #include "client/versions/version_store.h"
 
 namespace holdfast::internal {
@@ -20,12 +21,16 @@ Trial ChangesSince(const MirrorSnapshot& base, const Version& served) {
   // An operator's values are not blamed: a successor that held them back would serve what they
   // hide.
   const Override* file = served.file();
-  const size_t overridden = file == nullptr ? 0 : file->put.size() + file->deleted.size();
+  // A crash on a proposed change is reported to its rollout, which decides what it means.
+  const Override* proposed = served.trial != nullptr ? &served.trial->keys : nullptr;
+  const Override* laid = file != nullptr ? file : proposed;
+  const size_t overridden = laid == nullptr ? 0 : laid->put.size() + laid->deleted.size();
   Trial trial;
   const bool all = VersionStore::Diff(
       base, served.records, kSuspectKeysMax + overridden,
       [&](std::string_view key, const EntryView* before, const EntryView* after) {
         if (file != nullptr && file->Names(key)) return;
+        if (proposed != nullptr && proposed->Names(key)) return;
         // To blame a value that was only written again would quarantine the good file too.
         if (before != nullptr && after != nullptr && before->value == after->value) return;
         trial.changes.push_back(
@@ -87,12 +92,8 @@ std::optional<Trial> Probation::NextTrial(const Version& served) {
   if (!good_.has_value()) return std::nullopt;
   const bool same = IsBest(served.records);
   if (same && !noted_) return std::nullopt;
-  const bool is_decision = served.last_decision != seen_decision_ ||
-                           (decided_.has_value() && SameContent(*decided_, served.records));
-  Trial trial;
-  if (!same) trial = ChangesSince(is_decision ? *good_ : decided_.value_or(*good_), served);
+  Trial trial = same ? Trial() : ChangesSince(*good_, served);
   noted_ = !trial.empty();
-  trial.is_decision = is_decision && noted_;
   return trial;
 }
 

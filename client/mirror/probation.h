@@ -4,8 +4,8 @@
 //   served ──► on trial ──Policy::Probation──► good: what the next trial is measured against
 //                 └─ the process ends ──► its successors quarantine it (quarantine.h)
 //
-// A decision (a push, a revert, a rollback or an undo) is in probation too, but the mirror does not
-// go back past it. While it is the newest change, it is recorded so that one crash is not counted.
+// A decision (a push, a revert, a rollback or an undo) is in probation too, but MarkBad does not go
+// back past it.
 //
 // What is returned is to be put on disk (client/disk/last_good.h). Threads: one at a time.
 #pragma once

@@ -63,7 +63,8 @@ void Quarantine::AddCrash(const Crash& crash, absl::Duration probation, absl::Du
   Add({.blame = crash.blame,
        .noted_at = noted_at,
        .held_from = at_once_ ? now : std::min(noted_at + probation, now),
-       .before = now});
+       .before = now,
+       .crash = crash.id});
 }
 
 void Quarantine::AddMark(const Blame& blame, const MirrorSnapshot& served, std::string_view why,
@@ -85,18 +86,18 @@ bool Quarantine::NarrowMarks() {
   return narrows;
 }
 
-bool Quarantine::Pardon(std::string_view key) {
+void Quarantine::Pardon(std::string_view key) {
   const size_t ended = std::erase_if(incidents_, [&](const Incident& incident) {
     return incident.before <= complete_at_ &&
            (incident.blame.set.has_value() ||
             std::ranges::count(incident.blame.changes, key, &Suspect::key) > 0);
   });
-  return ended > 0 && incidents_.empty();
+  has_pardoned_ |= ended > 0;
 }
 
 bool Quarantine::Clear() {
-  const bool was_spared = std::exchange(follows_spared_crash_, false);
-  return !std::exchange(incidents_, {}).empty() || was_spared;
+  const bool has_pardoned = std::exchange(has_pardoned_, false);
+  return !std::exchange(incidents_, {}).empty() || has_pardoned;
 }
 
 absl::Duration Quarantine::HeldUntil(const Incident& incident, const Version& head,
@@ -132,7 +133,8 @@ std::optional<Hold> Quarantine::Check(const Version& head, const Version& served
                   "quarantined: change it, or have the service mark the revision as accepted",
                   key.has_value() ? fmt::format("\"{}\": ", base::Printable(*key)) : "",
                   key.has_value() ? "value" : "data");
-    longest = {Hold::Reason::kQuarantine, absl::FailedPreconditionError(why), until};
+    longest = {Hold::Reason::kQuarantine, absl::FailedPreconditionError(why), until,
+               key.value_or(""), incident.crash};
   }
   return longest;
 }

@@ -40,14 +40,11 @@ class Quarantine {
   // Going back has not helped. From now on, a mark holds back only the very data that was marked.
   // Returns false if that changes nothing.
   bool NarrowMarks();
-  // An earlier process has crashed on a decision. That was not counted, but the next crash will be.
-  void NoteSparedCrash() { follows_spared_crash_ = true; }
-  bool follows_spared_crash() const { return follows_spared_crash_; }
   // The head has every change from before this time.
   void NoteCompleteAt(absl::Duration time) { complete_at_ = std::max(complete_at_, time); }
-  // A decision has changed this key. Returns true if that has ended the last incident.
-  bool Pardon(std::string_view key);
-  // Returns false if it was empty.
+  // A decision has changed this key.
+  void Pardon(std::string_view key);
+  // Returns false if there has been no incident since the last call.
   bool Clear();
 
   std::optional<Hold> Check(const Version& head, const Version& served, absl::Duration now) const;
@@ -59,6 +56,7 @@ class Quarantine {
     absl::Duration held_from;
     // A decision that arrives before the head is complete at this time may be the crash's cause.
     absl::Duration before = -absl::InfiniteDuration();
+    uint64_t crash = 0;
     std::optional<std::string> marked_why = {};  // Absent for a crash.
     protocol::RecordDigest marked_set = {};
   };
@@ -70,7 +68,7 @@ class Quarantine {
 
   const bool at_once_;
   std::deque<Incident> incidents_;
-  bool follows_spared_crash_ = false;
+  bool has_pardoned_ = false;
   absl::Duration complete_at_ = -absl::InfiniteDuration();
 };
 

@@ -79,6 +79,7 @@ void RolloutPart::NoteFailure(Report::State state, std::string_view why) {
   Report failure;
   failure.set_rollout(trial()->change->rollout);
   failure.set_state(state);
+  failure.set_was_broken(trial()->WasBroken());
   failure.set_why(base::Legible(why, kReasonBytesMax));
   AddFailure(std::move(failure));
 }
@@ -92,7 +93,11 @@ void RolloutPart::NoteCrash(const RolloutMark& mark) {
 }
 
 bool RolloutPart::HasFailed(int64_t rollout) const {
-  return std::ranges::count(failures_, rollout, &Report::rollout) > 0;
+  int weight = 0;
+  for (const Report& failure : failures_) {
+    if (failure.rollout() == rollout) weight += failure.state() == Report::CRASHED ? 1 : 2;
+  }
+  return weight > 1;
 }
 
 void RolloutPart::NoteBad(uint64_t revision, std::string_view why) {
@@ -114,15 +119,24 @@ void RolloutPart::ForgetRevisions() {
   bad_revision_ = 0;
 }
 
-void RolloutPart::Fill(absl::Duration now, v1::MirrorCheckIn* out) const {
+void RolloutPart::Fill(absl::Duration alive_at, v1::MirrorCheckIn* out) const {
+  const auto ms_since = [alive_at](absl::Duration then) {
+    return static_cast<uint64_t>(
+        absl::ToInt64Milliseconds(std::max(alive_at - then, absl::ZeroDuration())));
+  };
   out->set_id(id_);
   if (trial_.has_value()) {
     Report* const current = out->add_trials();
     current->set_rollout(trial_->change->rollout);
     current->set_state(trial_->serving_since.has_value() ? Report::SERVING : Report::VALIDATING);
-    current->set_served_ms(absl::ToInt64Milliseconds(now - trial_->serving_since.value_or(now)));
+    current->set_served_ms(ms_since(trial_->serving_since.value_or(alive_at)));
+    current->set_unused_keys(static_cast<uint32_t>(trial_->unused_keys));
+    if (trial_->used_since.has_value()) current->set_used_ms(ms_since(*trial_->used_since));
   }
-  out->mutable_trials()->Add(failures_.begin(), failures_.end());
+  for (const Report& failure : failures_) {
+    *out->add_trials() = failure;
+    out->mutable_trials()->rbegin()->set_may_try_again(!HasFailed(failure.rollout()));
+  }
   out->set_bad_revision(static_cast<int64_t>(bad_revision_));
   if (bad_revision_ != 0) out->set_bad_why(bad_why_);
 }

@@ -36,6 +36,14 @@ struct CurrentTrial {
   // commit may be on its way.
   uint64_t over_at = 0;
   bool touched = false;  // The store may have changed one of its keys.
+  // The mirror rejects the store's data. It only validates whether the change repairs that.
+  bool is_repair = false;
+  // Not infinite: the service was failing before the trial, and has until then to recover.
+  absl::Duration recover_by = absl::InfiniteDuration();
+  size_t unused_keys = 0;
+  std::optional<absl::Duration> used_since = std::nullopt;
+
+  bool WasBroken() const { return is_repair || recover_by != absl::InfiniteDuration(); }
 
   enum class Fate { kOpen, kCommitted, kOvertaken };
   Fate FateIn(const Version& head) const;
@@ -70,6 +78,7 @@ class RolloutPart {
   // REQUIRES: there is a trial.
   void NoteFailure(Report::State state, std::string_view why);
   void NoteCrash(const RolloutMark& mark);
+  // One crash may have been an accident, so it does not count.
   bool HasFailed(int64_t rollout) const;
   // Outside of a trial.
   void NoteBad(uint64_t revision, std::string_view why);
@@ -80,7 +89,8 @@ class RolloutPart {
 
   // Changes whenever there is something new to check in with.
   uint64_t news() const { return news_; }
-  void Fill(absl::Duration now, v1::MirrorCheckIn* out) const;
+  // The service is known to have been alive until `alive_at`.
+  void Fill(absl::Duration alive_at, v1::MirrorCheckIn* out) const;
 
  private:
   void AddFailure(Report failure);

@@ -41,6 +41,7 @@ namespace holdfast::internal {
 struct OperatorsLayer;
 struct LiveValues;
 struct ProposedChange;
+class TrialUse;
 using WithdrawnKeys = std::set<std::string, std::less<>>;
 
 // What is published together with the records, and may change without them.
@@ -61,6 +62,7 @@ struct VersionInfo {
   std::shared_ptr<const WithdrawnKeys> withdrawn = nullptr;
   // The change of a rollout that is part of the records; null: none is.
   std::shared_ptr<const ProposedChange> trial = nullptr;
+  std::shared_ptr<TrialUse> trial_use = nullptr;  // Not null if `trial` is not.
 };
 
 class VersionStore {

@@ -14,22 +14,6 @@ namespace {
 using command::v1::Command;
 using command::v1::Note;
 
-void ForEachWrite(const Command& command, absl::FunctionRef<void(const storage::KeySpan&)> visit) {
-  const auto writes = [visit](const KeyAccess& access) {
-    if (access.use == Use::kWrite) visit(access.keys);
-    return true;
-  };
-  if (command.has_put()) VisitAccesses(command.put(), writes);
-  if (command.has_delete_range()) VisitAccesses(command.delete_range(), writes);
-  if (command.has_txn()) VisitAccesses(command.txn(), writes);
-}
-
-const std::string& PushReason(const Command& command) {
-  if (command.has_put()) return command.put().holdfast_push();
-  if (command.has_delete_range()) return command.delete_range().holdfast_push();
-  return command.txn().holdfast_push();
-}
-
 bool IsPlainPut(const etcdserverpb::PutRequest& put) {
   return put.lease() == 0 && !put.ignore_value() && !put.ignore_lease() &&
          !protocol::HasAttributes(put);
@@ -93,6 +77,22 @@ absl::StatusOr<StagingVerdict> AsProposal(const Command& command, const v1::Rule
 }
 
 }  // namespace
+
+void ForEachWrite(const Command& command, absl::FunctionRef<void(const storage::KeySpan&)> visit) {
+  const auto writes = [visit](const KeyAccess& access) {
+    if (access.use == Use::kWrite) visit(access.keys);
+    return true;
+  };
+  if (command.has_put()) VisitAccesses(command.put(), writes);
+  if (command.has_delete_range()) VisitAccesses(command.delete_range(), writes);
+  if (command.has_txn()) VisitAccesses(command.txn(), writes);
+}
+
+const std::string& PushReason(const Command& command) {
+  if (command.has_put()) return command.put().holdfast_push();
+  if (command.has_delete_range()) return command.delete_range().holdfast_push();
+  return command.txn().holdfast_push();
+}
 
 absl::Status MayPush(const Rights& rights) {
   absl::Status verdict = rights.OverKeys(Use::kWrite, storage::KeySpan::Of(kPushPermissionKey, ""));

@@ -23,6 +23,12 @@ struct StagingVerdict {
 absl::StatusOr<StagingVerdict> JudgeStaging(const command::v1::Command& command,
                                             const Rights& rights, const RuleTable& rules);
 
+// The keys that a put, a delete or any branch of a transaction could write.
+void ForEachWrite(const command::v1::Command& command,
+                  absl::FunctionRef<void(const storage::KeySpan&)> visit);
+// Empty unless the command is a push.
+const std::string& PushReason(const command::v1::Command& command);
+
 // OK, or PermissionDenied with what to grant.
 absl::Status MayPush(const Rights& rights);
 

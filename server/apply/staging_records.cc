@@ -37,7 +37,8 @@ std::optional<v1::Rollout> DecodeRollout(std::string_view value, int64_t mod_rev
       rollout.committed_revision() == 0) {
     rollout.set_committed_revision(mod_revision);
   }
-  if (state == v1::Rollout::REVERTED) rollout.set_reverted_revision(mod_revision);
+  if (state == v1::Rollout::REVERTED && rollout.reverted_revision() == 0)
+    rollout.set_reverted_revision(mod_revision);
   return rollout;
 }
 

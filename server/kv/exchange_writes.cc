@@ -132,8 +132,9 @@ void ExchangeStream::ProposeNow(const BatchPtr& batch, const Slots& asked, const
   for (const uint32_t slot : asked) {
     const bool attributed = gate != nullptr && IsAttributed(batch->request(slot));
     command::v1::Command* const command = ToCommand(batch->mutable_request(slot), &batch->arena);
-    if (absl::Status status = attributed ? gate->Resolve(command) : absl::OkStatus();
-        !status.ok()) {
+    absl::Status status = host_->admission->CheckRevocations(*command);
+    if (status.ok() && attributed) status = gate->Resolve(command);
+    if (!status.ok()) {
       AnswerError(batch, slot, status);
       continue;
     }

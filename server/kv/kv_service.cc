@@ -312,6 +312,8 @@ UnaryReactor* KvServiceImpl::ProposeWrite(CallContext* context, Command command,
       !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }
+  if (absl::Status status = member_.admission->CheckRevocations(command); !status.ok())
+    return FinishWith(context, ToGrpc(status));
   auto stamp = SessionStampOf(*context);
   if (!stamp.ok()) return FinishWith(context, ToGrpc(stamp.status()));
   if (stamp->has_value()) *command.mutable_session() = **std::move(stamp);

@@ -133,18 +133,16 @@ void ClientTable::Visit(const Visitor& visit) {
   }
 }
 
-std::string ClientTable::FindRevocations(std::string_view prefix) {
-  const auto holds_some = [prefix](const v1::PrefixReport& mirror) {
-    return mirror.revocations() &&
-           (prefix.starts_with(mirror.prefix()) || mirror.prefix().starts_with(prefix));
-  };
-  std::string who;
+Revocations ClientTable::FindRevocations() {
+  Revocations held;
   Visit([&](const v1::ReportRequest& report, std::string_view peer, absl::Duration /*ago*/) {
-    if (who.empty() && std::ranges::any_of(report.prefixes(), holds_some)) {
-      who = fmt::format("{} at {}", report.name(), peer.substr(0, peer.rfind(':')));
+    for (const v1::PrefixReport& mirror : report.prefixes()) {
+      if (!mirror.revocations() || held.contains(mirror.prefix())) continue;
+      held[mirror.prefix()] =
+          fmt::format("{} at {}", base::Legible(report.name()), peer.substr(0, peer.rfind(':')));
     }
   });
-  return who;
+  return held;
 }
 
 std::array<uint64_t, ClientTable::kLinks.size()> ClientTable::CountByLink() {

@@ -22,6 +22,7 @@
 #include "absl/time/time.h"
 #include "base/clock.h"
 #include "holdfast/client.pb.h"
+#include "server/apply/revocations.h"
 
 namespace holdfast::server {
 
@@ -49,8 +50,8 @@ class ClientTable {
                                      absl::Duration heard_ago)>;
   void Visit(const Visitor& visit);
 
-  // Names a client that mirrors keys of the prefix as revocations; empty: none does.
-  std::string FindRevocations(std::string_view prefix);
+  // The prefixes that clients mirror with a fail-closed policy, or as accounts.
+  Revocations FindRevocations();
 
   // The links that are told apart; everything else counts as `other`.
   static constexpr std::array<std::string_view, 7> kLinks = {

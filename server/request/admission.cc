@@ -45,6 +45,18 @@ absl::Status Admission::RefuseForSpace() const {
   return ErrNoSpace();
 }
 
+absl::Status Admission::CheckRevocations(const command::v1::Command& command) const {
+  if (!has_revocations_.load(std::memory_order_relaxed)) return absl::OkStatus();
+  const std::lock_guard lock(revocations_mutex_);
+  return CheckNoRevocation(command, revocations_);
+}
+
+void Admission::SetRevocations(Revocations held) {
+  const std::lock_guard lock(revocations_mutex_);
+  revocations_ = std::move(held);
+  has_revocations_ = !revocations_.empty();
+}
+
 absl::Status Admission::CheckSpace(uint64_t request_bytes) const {
   if (short_of_space_.load(std::memory_order_acquire)) return RefuseForSpace();
   const int64_t cost = kCopiesStored * static_cast<int64_t>(request_bytes);

@@ -18,6 +18,7 @@
 
 #include "absl/status/status.h"
 #include "replication/raft_node.h"
+#include "server/apply/revocations.h"
 #include "server/apply/state_machine.h"
 #include "server/request/alarm_watch.h"
 #include "server/request/attribute_gate.h"
@@ -58,6 +59,10 @@ class Admission {
   absl::Status CheckSpace(const Caller& caller, uint64_t request_bytes) const {
     return caller.kind == Caller::Kind::kDeniedUser ? absl::OkStatus() : CheckSpace(request_bytes);
   }
+
+  // Rollout S12: a plain write must not become a proposal if it may be a revocation.
+  absl::Status CheckRevocations(const command::v1::Command& command) const;
+  void SetRevocations(Revocations held);
 
   // By the newest users and roles, their age, and who is denied on this member.
   Rights RightsOf(const Caller& caller, const KvStateMachine& machine) const;
@@ -111,6 +116,9 @@ class Admission {
   std::atomic<uint64_t> denials_version_ = 0;
   mutable std::mutex denied_mutex_;
   std::set<std::string> denied_users_;
+  std::atomic<bool> has_revocations_ = false;
+  mutable std::mutex revocations_mutex_;
+  Revocations revocations_;
   std::function<void()> on_no_space_;
   AttributeGate* attribute_gate_ = nullptr;
   std::atomic<bool> fenced_ = false;

@@ -35,7 +35,7 @@ absl::Status ReadStagedPrefix(const storage::MvccStore::View& view, const Staged
   staged->steps = ParseSteps(rollout->rule().steps()).value_or(std::vector<RolloutStep>());
   staged->chosen.insert(rollout->chosen().begin(), rollout->chosen().end());
   const v1::Rollout* const known = before != nullptr ? before->in_progress() : nullptr;
-  if (known != nullptr && known->id() == rollout->id() &&
+  if (known != nullptr && known->id() == rollout->id() && known->keys() == rollout->keys() &&
       known->proposed_ms() == rollout->proposed_ms()) {
     staged->changes = before->changes;
     return absl::OkStatus();

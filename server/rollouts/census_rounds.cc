@@ -12,9 +12,12 @@ constexpr PeerQuestion<v1::CensusRequest, v1::Census> kAskCensus = {kCensusPath}
 
 }  // namespace
 
-CensusRounds::CensusRounds(const MemberContext& member, const CheckIns* check_ins,
-                           FindRevocations find_revocations)
-    : member_(member), check_ins_(check_ins), find_revocations_(std::move(find_revocations)) {
+CensusRounds::CensusRounds(const MemberContext& member, const RolloutBoard* board,
+                           const CheckIns* check_ins, FindRevocations find_revocations)
+    : member_(member),
+      board_(board),
+      check_ins_(check_ins),
+      find_revocations_(std::move(find_revocations)) {
   kAskCensus.Serve(member.peers->messenger(), [this](const LinkCallRef& call,
                                                      const v1::CensusRequest& question) {
     if (question.cluster_id() != member_.ids.cluster_id) {
@@ -28,11 +31,26 @@ CensusRounds::CensusRounds(const MemberContext& member, const CheckIns* check_in
 }
 
 v1::Census CensusRounds::Answer(const v1::CensusRequest& question) const {
-  if (question.revocations_in().empty()) {
+  if (question.revocations_in().empty() && !question.all_revocations()) {
     return check_ins_->TakeCensus(question.rollout(), member_.runtime->Now());
   }
   v1::Census census;
-  census.set_holds_revocations(find_revocations_(question.revocations_in()));
+  const RolloutBoard::State state = board_->Recent();
+  for (const auto& [prefix, who] : find_revocations_()) {
+    if (!question.all_revocations()) {
+      if (PrefixesOverlap(prefix, question.revocations_in())) census.set_holds_revocations(who);
+      continue;
+    }
+    for (const auto& [staged, records] : state->prefixes) {
+      if (!PrefixesOverlap(prefix, staged) ||
+          std::cmp_greater_equal(census.revocations_size(), kRevocationPrefixesMax)) {
+        continue;
+      }
+      v1::Census::Revocations* const held = census.add_revocations();
+      held->set_prefix(prefix.size() > staged.size() ? prefix : staged);
+      held->set_who(who);
+    }
+  }
   return census;
 }
 
@@ -68,6 +86,14 @@ CensusRounds::Censuses CensusRounds::Ask(const v1::CensusRequest& question,
     member_.peers->AskAll(kAskCensus, question, patience, answer);
   };
   return Collect(question, Errand().Await<absl::StatusOr<Replies>>(ask).value_or(Replies()));
+}
+
+Revocations RevocationsIn(const CensusRounds::Censuses& censuses) {
+  Revocations all;
+  for (const auto& [member, census] : censuses) {
+    for (const auto& held : census.revocations()) all.try_emplace(held.prefix(), held.who());
+  }
+  return all;
 }
 
 }  // namespace holdfast::server

@@ -29,12 +29,12 @@ class CensusRounds {
   static constexpr absl::Duration kAskTimeout = absl::Seconds(5);
   static constexpr size_t kWaitingQuestionsMax = 4 * kRulesMax;
 
-  // Names a client of this member that mirrors keys of the prefix as revocations; empty: none does.
-  using FindRevocations = std::function<std::string(std::string_view prefix)>;
+  // Those of this member's clients.
+  using FindRevocations = std::function<Revocations()>;
   // By the id of each member that has responded.
   using Censuses = std::map<uint64_t, v1::Census>;
 
-  CensusRounds(const MemberContext& member, const CheckIns* check_ins,
+  CensusRounds(const MemberContext& member, const RolloutBoard* board, const CheckIns* check_ins,
                FindRevocations find_revocations);
 
   // Shared with the responses, which may come at any time.
@@ -56,10 +56,30 @@ class CensusRounds {
   v1::Census Answer(const v1::CensusRequest& question) const;
 
   const MemberContext member_;
+  const RolloutBoard* const board_;
   const CheckIns* const check_ins_;
   const FindRevocations find_revocations_;
   ScanPool answers_{member_.runtime, 1,
                     kWaitingQuestionsMax};  // last: its jobs use everything above
+};
+
+Revocations RevocationsIn(const CensusRounds::Censuses& censuses);
+
+// The staged keys that the clients of all members hold as credentials, as of the last second.
+class KnownRevocations {
+ public:
+  Revocations Get() const {
+    const std::lock_guard lock(mutex_);
+    return held_;
+  }
+  void Set(Revocations held) {
+    const std::lock_guard lock(mutex_);
+    held_ = std::move(held);
+  }
+
+ private:
+  mutable std::mutex mutex_;
+  Revocations held_;
 };
 
 }  // namespace holdfast::server

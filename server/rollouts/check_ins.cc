@@ -4,11 +4,13 @@
 
 #include <algorithm>
 #include <array>
+#include <set>
 #include <utility>
 
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "protocol/labels.h"
+#include "protocol/record_digest.h"
 #include "server/rollouts/timing.h"
 
 namespace holdfast::server {
@@ -28,54 +30,93 @@ bool HasKeysOf(const v1::MirrorCheckIn& mirror, const ChangeSet& changes) {
   return first != changes.end() && first->first.starts_with(mirror.prefix());
 }
 
+bool IsCurrentTrial(const Trial& trial) { return trial.state() <= Trial::SERVING; }
+
+// Leaves out a predecessor's crash after which the mirror can try the change itself.
 const Trial* FindTrial(const v1::MirrorCheckIn& mirror, int64_t rollout) {
-  const auto found = std::ranges::find(mirror.trials(), rollout, &Trial::rollout);
+  const auto found = std::ranges::find_if(mirror.trials(), [rollout](const Trial& trial) {
+    return trial.rollout() == rollout && !trial.may_try_again();
+  });
   return found != mirror.trials().end() ? &*found : nullptr;
 }
 
-bool IsCurrentTrial(const Trial& trial) { return trial.state() <= Trial::SERVING; }
+uint32_t Clamped(uint64_t ms) { return static_cast<uint32_t>(std::min<uint64_t>(ms, UINT32_MAX)); }
+
+// Rollout G7. Numbers in a name usually tell the instances of one program apart.
+uint32_t KindOf(const v1::CheckInRequest& request, const v1::MirrorCheckIn& mirror) {
+  const auto label = request.labels().find(std::string(protocol::kKindLabel));
+  const std::string name =
+      label != request.labels().end()
+          ? label->second
+          : request.name().substr(0, request.name().find_first_of("0123456789"));
+  return static_cast<uint32_t>(protocol::DigestOfContent(name, mirror.prefix()).low) | 1;
+}
+
+bool HoldsRevocations(const v1::MirrorCheckIn& mirror) {
+  // Libraries up to 0.13.0 say it only in words.
+  return mirror.holds_revocations() || mirror.unable().starts_with("it holds credentials");
+}
 
 void SetState(Heard::State state, std::string_view why, Heard* said) {
   said->set_state(state);
   said->set_why(base::Legible(why, CheckIns::kReasonBytesMax));
 }
 
-// Rollout G5: whether the committed change is what the mirror has rejected.
-bool RejectsCommit(const v1::MirrorCheckIn& mirror, const v1::Rollout& rollout) {
+// Rollout G5. Returns false unless the mirror has failed on the committed change.
+bool FillFailureAfterCommit(const StagedPrefix& staged, const v1::Rollout& rollout,
+                            const v1::MirrorCheckIn& mirror, Heard* said) {
   using Rejection = v1::MirrorCheckIn::Rejection;
+  if (mirror.bad_revision() >= rollout.committed_revision()) {
+    SetState(Heard::BAD, mirror.bad_why(), said);
+    return true;
+  }
   const Rejection& rejection = mirror.rejection();
-  if (rejection.kind() == Rejection::GUARD && rollout.accept())
-    return false;  // It is about to pass.
-  // After a crash, the process starts from a cache file, which may be much older.
-  const int64_t oldest = rejection.kind() == Rejection::QUARANTINE ? 1 : rollout.id();
-  return rejection.first_revision() >= rollout.committed_revision() &&
-         mirror.revision() >= oldest && mirror.revision() < rollout.committed_revision();
+  if (rejection.first_revision() < rollout.committed_revision() ||
+      mirror.revision() >= rollout.committed_revision()) {
+    return false;
+  }
+  if (rejection.kind() == Rejection::QUARANTINE) {
+    const bool is_own_mark = mirror.has_up_ms() && rejection.crash() == 0;
+    if (is_own_mark || !(rejection.key().empty() || staged.changes->contains(rejection.key())))
+      return false;
+    said->set_crash(rejection.crash() != 0 ? rejection.crash() : mirror.id());
+    SetState(Heard::CRASHED, rejection.why(), said);
+    return true;
+  }
+  // A guard judges the whole way from the served data, and an accepted change is about to pass it.
+  const bool is_at_start = mirror.revision() < rollout.id();
+  if (rejection.kind() == Rejection::GUARD && (rollout.accept() || is_at_start)) return false;
+  said->set_rejects_at_start(is_at_start);
+  SetState(Heard::REJECTED, rejection.why(), said);
+  return true;
 }
 
 void FillState(const StagedPrefix& staged, const v1::Rollout& rollout,
                const v1::MirrorCheckIn& mirror, Heard* said) {
   const Trial* const trial = FindTrial(mirror, rollout.id());
-  const bool committed = rollout.state() == v1::Rollout::WATCHING;
-  if (trial != nullptr && !IsCurrentTrial(*trial)) {
-    if (trial->state() == Trial::CRASHED || !staged.chosen.contains(mirror.id())) {
-      return SetState(Heard::UNABLE, "an earlier trial of it has failed there", said);
-    }
+  const bool has_failed = trial != nullptr && !IsCurrentTrial(*trial);
+  if (has_failed && trial->state() != Trial::CRASHED && !trial->was_broken() &&
+      staged.chosen.contains(mirror.id())) {
     return SetState(trial->state() == Trial::BAD ? Heard::BAD : Heard::REJECTED, trial->why(),
                     said);
   }
-  if (committed && mirror.bad_revision() >= rollout.committed_revision()) {
-    return SetState(Heard::BAD, mirror.bad_why(), said);
+  if (rollout.state() == v1::Rollout::WATCHING &&
+      FillFailureAfterCommit(staged, rollout, mirror, said)) {
+    return;
   }
-  if (committed && RejectsCommit(mirror, rollout)) {
-    const bool crashed = mirror.rejection().kind() == v1::MirrorCheckIn::Rejection::QUARANTINE;
-    return SetState(crashed ? Heard::CRASHED : Heard::REJECTED, mirror.rejection().why(), said);
-  }
-  if (trial != nullptr) {
+  if (has_failed) {
+    SetState(Heard::UNABLE,
+             trial->was_broken() ? "it was failing before, and still is: " + trial->why()
+                                 : "an earlier trial of it has failed there",
+             said);
+  } else if (trial != nullptr) {
     said->set_state(trial->state() == Trial::SERVING ? Heard::SERVING : Heard::READY);
-    said->set_served_ms(static_cast<uint32_t>(std::min<uint64_t>(trial->served_ms(), UINT32_MAX)));
+    said->set_served_ms(Clamped(trial->served_ms()));
+    said->set_unused_keys(trial->unused_keys());
+    if (trial->has_used_ms()) said->set_used_ms(Clamped(trial->used_ms()));
   } else if (std::ranges::any_of(mirror.trials(), IsCurrentTrial)) {
     SetState(Heard::UNABLE, "it is trying the change of another prefix", said);
-  } else if (!mirror.unable().empty()) {
+  } else if (!mirror.unable().empty() && !mirror.is_broken()) {
     SetState(Heard::UNABLE, mirror.unable(), said);
   }
 }
@@ -93,6 +134,16 @@ Heard DescribeCheckIn(const StagedPrefix& staged, const v1::Rollout& rollout,
   said.set_who(fmt::format("{} at {}", base::Legible(request.name(), kClientNameBytesMax),
                            visit.peer.substr(0, visit.peer.rfind(':'))));
   said.set_canary(has_label(protocol::kCanaryLabel, protocol::kCanaryValue));
+  said.set_kind(KindOf(request, mirror));
+  said.set_client(static_cast<uint32_t>(request.mirrors(0).id()) | 1);
+  said.set_connection(static_cast<uint32_t>(protocol::DigestOfContent(visit.peer, "").low) | 1);
+  if (mirror.has_up_ms()) said.set_up_ms(Clamped(mirror.up_ms()));
+  said.set_is_new(mirror.first_revision() >= rollout.id());
+  said.set_is_idle(mirror.is_idle());
+  said.set_is_broken(mirror.is_broken());
+  said.set_was_broken(rollout.state() == v1::Rollout::TRYING &&
+                      (mirror.is_broken() || mirror.has_rejection()));
+  said.set_opts_out(mirror.opts_out() || mirror.unable().starts_with("its settings"));
   for (size_t i = 0; i < staged.steps.size(); ++i) {
     const RolloutStep& step = staged.steps[i];
     if (step.label.empty() || has_label(step.label, step.value)) {
@@ -146,11 +197,15 @@ absl::Status CheckIns::Take(const StagingState& state, const v1::CheckInRequest&
       const absl::Duration step_time = absl::Milliseconds(rollout->rule().step_ms());
       if (chosen) every = std::clamp(step_time / 4, kCheckInEveryMin, every);
       Heard said = DescribeCheckIn(staged, *rollout, request, mirror, visit);
-      const Trial* const trial = FindTrial(mirror, rollout->id());
-      if (trial != nullptr && trial->state() == Trial::CRASHED &&
-          staged.chosen.contains(trial->predecessor())) {
+      if (HoldsRevocations(mirror)) NoteRevocations(*rollout, mirror.prefix(), said.who());
+      for (const Trial& trial : mirror.trials()) {
+        if (rollout->state() != v1::Rollout::TRYING || trial.rollout() != rollout->id() ||
+            trial.state() != Trial::CRASHED || !staged.chosen.contains(trial.predecessor())) {
+          continue;
+        }
         Heard predecessor = said;
-        predecessor.set_id(trial->predecessor());
+        predecessor.set_id(trial.predecessor());
+        predecessor.clear_client();
         SetState(Heard::CRASHED, "", &predecessor);
         Record(staged, std::move(predecessor), visit.now);
       }
@@ -168,7 +223,7 @@ absl::Status CheckIns::Take(const StagingState& state, const v1::CheckInRequest&
 void CheckIns::Record(const StagedPrefix& staged, Heard said, absl::Duration now) {
   const bool chosen = staged.chosen.contains(said.id());
   const std::lock_guard lock(mutex_);
-  Entries& entries = rollouts_[staged.in_progress()->id()];
+  Entries& entries = rollouts_[staged.in_progress()->id()].entries;
   auto entry = entries.find(said.id());
   if (entry == entries.end()) {
     if (!chosen && (entries.size() >= kMirrorsMax || entries_ >= kEntriesMax)) return;
@@ -178,7 +233,16 @@ void CheckIns::Record(const StagedPrefix& staged, Heard said, absl::Duration now
   // A farewell or a failure stays, even if an earlier check-in arrives after it.
   const Heard::State before = entry->second.said.state();
   if (before >= Heard::REJECTED || (before == Heard::LEFT && said.state() < Heard::LEFT)) return;
+  if (said.client() == 0) said.set_client(entry->second.said.client());
+  if (entry->second.said.was_broken()) said.set_was_broken(true);
   entry->second = {std::move(said), now, chosen};
+}
+
+void CheckIns::NoteRevocations(const v1::Rollout& rollout, const std::string& prefix,
+                               const std::string& who) {
+  const std::lock_guard lock(mutex_);
+  Revocations& held = rollouts_[rollout.id()].revocations;
+  if (held.size() < kRevocationPrefixesMax) held.try_emplace(prefix, who);
 }
 
 void CheckIns::Offer(const StagedPrefix& staged, const v1::MirrorCheckIn& mirror,
@@ -208,42 +272,50 @@ void CheckIns::Offer(const StagedPrefix& staged, const v1::MirrorCheckIn& mirror
 v1::Census CheckIns::TakeCensus(int64_t rollout, absl::Duration now) const {
   v1::Census census;
   const std::lock_guard lock(mutex_);
-  const auto entries = rollouts_.find(rollout);
-  if (entries == rollouts_.end()) return census;
+  const auto found = rollouts_.find(rollout);
+  if (found == rollouts_.end()) return census;
+  const auto ms_since = [now](absl::Duration then) {
+    return Clamped(absl::ToInt64Milliseconds(std::max(now - then, absl::ZeroDuration())));
+  };
+  census.set_watched_ms(ms_since(found->second.committed_at));
+  for (const auto& [prefix, who] : found->second.revocations) {
+    v1::Census::Revocations* const held = census.add_revocations();
+    held->set_prefix(prefix);
+    held->set_who(who);
+  }
   // Failed, silent, unable and chosen mirrors each get their share of the names.
   std::array<size_t, 4> named = {};
-  for (const auto& [id, entry] : entries->second) {
+  for (const auto& [id, entry] : found->second.entries) {
     const Heard::State state = entry.said.state();
-    const absl::Duration ago = std::max(now - entry.heard_at, absl::ZeroDuration());
-    const size_t group = state >= Heard::REJECTED                     ? 0
-                         : ago > kHeardLately && state != Heard::LEFT ? 1
-                         : state == Heard::UNABLE                     ? 2
-                                                                      : 3;
+    const bool is_silent = now - entry.heard_at > kHeardLately && state != Heard::LEFT;
+    const size_t group = state >= Heard::REJECTED ? 0
+                         : is_silent              ? 1
+                         : state == Heard::UNABLE ? 2
+                                                  : 3;
     Heard* const said = census.add_mirrors();
-    if ((group < 3 || entry.chosen) && named.at(group)++ < kNamedMax / named.size()) {
-      said->set_who(entry.said.who());
-      said->set_why(entry.said.why());
-    }
-    said->set_id(id);
-    said->set_state(state);
-    said->set_served_ms(entry.said.served_ms());
-    said->set_steps(entry.said.steps());
-    said->set_canary(entry.said.canary());
-    said->set_heard_ms_ago(
-        static_cast<uint32_t>(std::min<int64_t>(absl::ToInt64Milliseconds(ago), UINT32_MAX)));
+    *said = entry.said;
+    said->set_heard_ms_ago(ms_since(entry.heard_at));
+    if ((group < 3 || entry.chosen) && named.at(group)++ < kNamedMax / named.size()) continue;
+    said->clear_who();
+    said->clear_why();
   }
   return census;
 }
 
-void CheckIns::Prune(const StagingState& state) {
+void CheckIns::Follow(const StagingState& state, absl::Duration now) {
   const std::lock_guard lock(mutex_);
+  std::set<int64_t> in_progress;
+  for (const auto& [prefix, staged] : state.prefixes) {
+    const v1::Rollout* const rollout = staged.in_progress();
+    if (rollout == nullptr) continue;
+    in_progress.insert(rollout->id());
+    absl::Duration& committed_at = rollouts_[rollout->id()].committed_at;
+    if (rollout->state() == v1::Rollout::WATCHING) committed_at = std::min(committed_at, now);
+  }
   std::erase_if(rollouts_, [&](const auto& known) {
-    const bool in_progress = std::ranges::any_of(state.prefixes, [&](const auto& staged) {
-      const v1::Rollout* const rollout = staged.second.in_progress();
-      return rollout != nullptr && rollout->id() == known.first;
-    });
-    if (!in_progress) entries_ -= known.second.size();
-    return !in_progress;
+    if (in_progress.contains(known.first)) return false;
+    entries_ -= known.second.entries.size();
+    return true;
   });
 }
 

@@ -17,6 +17,7 @@
 #include "absl/status/status.h"
 #include "absl/time/time.h"
 #include "holdfast/rollouts.pb.h"
+#include "server/apply/revocations.h"
 #include "server/rollouts/board.h"
 
 namespace holdfast::server {
@@ -49,8 +50,8 @@ class CheckIns {
                     const Visit& visit, v1::CheckInResponse* response);
 
   v1::Census TakeCensus(int64_t rollout, absl::Duration now) const;
-  // Forgets the rollouts that are no longer in progress.
-  void Prune(const StagingState& state);
+  // Notes when a rollout is committed, and forgets those that are no longer in progress.
+  void Follow(const StagingState& state, absl::Duration now);
 
  private:
   struct Entry {
@@ -59,13 +60,20 @@ class CheckIns {
     bool chosen = false;
   };
   using Entries = absl::flat_hash_map<uint64_t, Entry>;
+  struct OfRollout {
+    Entries entries;
+    Revocations revocations;
+    absl::Duration committed_at = absl::InfiniteDuration();
+  };
 
+  void NoteRevocations(const v1::Rollout& rollout, const std::string& prefix,
+                       const std::string& who);
   void Record(const StagedPrefix& staged, v1::Census::Mirror said, absl::Duration now);
   void Offer(const StagedPrefix& staged, const v1::MirrorCheckIn& mirror, absl::Duration now,
              v1::CheckInResponse* response);
 
   mutable std::mutex mutex_;
-  std::map<int64_t, Entries> rollouts_;  // under mutex_, as the next two
+  std::map<int64_t, OfRollout> rollouts_;  // under mutex_, as the next two
   size_t entries_ = 0;
   absl::Duration offers_paid_at_ =
       -absl::InfiniteDuration();  // when the bytes sent are made up for

@@ -1,4 +1,4 @@
-// Decides what a rollout does next (Rollout S4 and the gates G1 to G6).
+// Decides what a rollout does next (Rollout S4 and the gates G1 to G8).
 //
 // Decide is a pure function: it uses no clock, thread, randomness or I/O, and everything that it
 // knows from earlier rounds is in the memory that it is given.
@@ -10,6 +10,7 @@
 
 #include "absl/time/time.h"
 #include "holdfast/rollouts.pb.h"
+#include "server/apply/revocations.h"
 
 namespace holdfast::server {
 
@@ -20,9 +21,16 @@ struct ControllerMemory {
     absl::Duration heard_at;
     uint64_t member = 0;  // that has heard it
   };
+  struct Member {
+    absl::Duration since = absl::ZeroDuration();  // It has responded without a break since then.
+    absl::Duration heard_at = -absl::InfiniteDuration();
+  };
   std::map<uint64_t, Mirror> mirrors = {};
-  // The first round. Nothing counts as silent from before it.
-  absl::Duration since = absl::InfiniteDuration();
+  std::map<uint64_t, Member> members = {};
+  Revocations revocations = {};
+  // The first round, or the first after a pause of this member.
+  absl::Duration since = absl::ZeroDuration();
+  absl::Duration last_round = -absl::InfiniteDuration();
   // The state and the step of the last round, and since when they have been so.
   v1::Rollout::State state = v1::Rollout::WAITING;
   int32_t step = 0;
@@ -46,7 +54,8 @@ struct RolloutDecision {
   };
   Action action = Action::kWait;
   v1::Rollout next = {};
-  std::string why = {};  // of kHalt and kRevert
+  std::string why = {};        // of kHalt and kRevert, and the caveat of kCommit
+  bool blames_change = false;  // of kHalt: the change is not to be tried again
   v1::RolloutProgress progress = {};
 };
 

@@ -37,7 +37,8 @@ absl::Duration RolloutDriver::Round() {
   const absl::StatusOr<RolloutBoard::State> state = parts_.board->Current();
   if (!state.ok()) return kRoundPause;
   const auto& prefixes = (*state)->prefixes;
-  parts_.check_ins->Prune(**state);
+  parts_.check_ins->Follow(**state, parts_.runtime->Now());
+  FollowRevocations(**state);
   const raft::NodeStatus status = parts_.node->status();
   const bool leads = status.role == raft::Role::kLeader && parts_.admission->CheckTrust().ok() &&
                      parts_.machine->incarnation() != 0;
@@ -65,6 +66,26 @@ absl::Duration RolloutDriver::Round() {
     if (absl::IsUnavailable(done)) break;
   }
   return kRoundPause + kRoundPausePerMirror * std::min<int64_t>(mirrors, CheckIns::kMirrorsMax);
+}
+
+// Every member does this, because any of them may have to refuse a write.
+void RolloutDriver::FollowRevocations(const StagingState& state) {
+  const absl::Duration now = parts_.runtime->Now();
+  if (now < ask_for_revocations_at_ && !state.prefixes.empty()) return;
+  ask_for_revocations_at_ = now + kAskForRevocationsEvery;
+  v1::CensusRequest question;
+  question.set_all_revocations(true);
+  Revocations held;
+  if (!state.prefixes.empty())
+    held = RevocationsIn(parts_.censuses->Poll(question, revocation_questions_));
+  Revocations of_plain_writes;
+  for (const auto& [prefix, who] : held) {
+    const StagedPrefix* const staged = state.Find(prefix);
+    // The refusal comes before the check of permissions, so it names nobody.
+    if (staged != nullptr && staged->rule.propose_plain_writes()) of_plain_writes[prefix] = "";
+  }
+  parts_.admission->SetRevocations(std::move(of_plain_writes));
+  parts_.revocations->Set(std::move(held));
 }
 
 void RolloutDriver::NoteWaiting(const StagedPrefix& staged) {
@@ -112,7 +133,8 @@ absl::Status RolloutDriver::Drive(const StagedPrefix& staged) {
   const ControllerRound round = {.now = parts_.runtime->Now(),
                                  .censuses = parts_.censuses->Poll(question, followed.questions),
                                  .proposal_waits = staged.waiting.has_value()};
-  return Carry(staged, Decide(rollout, round, &followed.memory));
+  const RolloutDecision decision = Decide(rollout, round, &followed.memory);
+  return Carry(staged, decision, followed.memory.revocations);
 }
 
 std::string RolloutDriver::Obstacle(const StagedPrefix& staged, Followed* followed) const {
@@ -133,24 +155,29 @@ std::string RolloutDriver::Obstacle(const StagedPrefix& staged, Followed* follow
   return absl::IsAborted(keys) ? std::string(base::Message(keys)) : "";
 }
 
-absl::Status RolloutDriver::Carry(const StagedPrefix& staged, const RolloutDecision& decision) {
+absl::Status RolloutDriver::Carry(const StagedPrefix& staged, const RolloutDecision& decision,
+                                  const Revocations& held) {
   using Action = RolloutDecision::Action;
   absl::Status status;
   switch (decision.action) {
     case Action::kWait:
       return absl::OkStatus();
     case Action::kHalt:
-      return End(staged, v1::Rollout::HALTED, decision.why);
+      return Write(staged, [&](const RolloutPlanner& plan) {
+        return plan.End(v1::Rollout::HALTED, decision.why, decision.blames_change);
+      });
     case Action::kFinish:
       return End(staged, v1::Rollout::COMMITTED, "");
     case Action::kRevert:
-      return Write(staged, [&](const RolloutPlanner& plan) { return plan.Revert(decision.why); });
+      return Write(staged, [&](const RolloutPlanner& plan) {
+        return plan.Revert(decision.why, /*blames_change=*/true, held);
+      });
     case Action::kUpdate:
       status =
           Write(staged, [&](const RolloutPlanner& plan) { return plan.Update(decision.next); });
       break;
     case Action::kCommit:
-      status = Commit(staged);
+      status = Commit(staged, decision.why);
       break;
   }
   // A trial must not last for as long as the store is full.
@@ -158,10 +185,11 @@ absl::Status RolloutDriver::Carry(const StagedPrefix& staged, const RolloutDecis
   return End(staged, v1::Rollout::HALTED, kOutOfSpace);
 }
 
-absl::Status RolloutDriver::Commit(const StagedPrefix& staged) {
+absl::Status RolloutDriver::Commit(const StagedPrefix& staged, std::string_view caveat) {
   const v1::Rollout& rollout = *staged.in_progress();
   absl::Status status = Write(
-      staged, [](const RolloutPlanner& plan) { return plan.Commit(); }, ProposerOf(rollout));
+      staged, [caveat](const RolloutPlanner& plan) { return plan.Commit({}, caveat); },
+      ProposerOf(rollout));
   if (IsLostPermission(status)) {
     return End(staged, v1::Rollout::HALTED, LostPermissionText(rollout));
   }

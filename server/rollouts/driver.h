@@ -26,6 +26,7 @@ struct RolloutParts : MemberContext {
   CheckIns* check_ins = nullptr;
   CensusRounds* censuses = nullptr;
   RolloutLog* log = nullptr;
+  KnownRevocations* revocations = nullptr;
 };
 
 class RolloutDriver {
@@ -35,6 +36,8 @@ class RolloutDriver {
   static constexpr absl::Duration kRoundPausePerMirror = absl::Microseconds(50);
   // Between two looks at the keys of a change, which may be thousands.
   static constexpr absl::Duration kCheckKeysEvery = absl::Seconds(1);
+
+  static constexpr absl::Duration kAskForRevocationsEvery = absl::Seconds(1);
 
   explicit RolloutDriver(const RolloutParts& parts) : parts_(parts) { timer_.Wake(); }
   // REQUIRES: the log has been stopped.
@@ -56,18 +59,23 @@ class RolloutDriver {
 
   // Returns the pause until the next round.
   absl::Duration Round();
+  void FollowRevocations(const StagingState& state);
   void NoteWaiting(const StagedPrefix& staged);
   absl::Status StartWhenDue(const StagedPrefix& staged);
   absl::Status Drive(const StagedPrefix& staged);
   // Why a change that is being tried must not go on; empty: it may.
   std::string Obstacle(const StagedPrefix& staged, Followed* followed) const;
-  absl::Status Carry(const StagedPrefix& staged, const RolloutDecision& decision);
-  absl::Status Commit(const StagedPrefix& staged);
+  absl::Status Carry(const StagedPrefix& staged, const RolloutDecision& decision,
+                     const Revocations& held);
+  absl::Status Commit(const StagedPrefix& staged, std::string_view caveat);
   absl::Status Write(const StagedPrefix& staged, RolloutLog::Plan plan,
                      const Caller& caller = RolloutLog::kMember);
   absl::Status End(const StagedPrefix& staged, v1::Rollout::State state, std::string_view why);
 
   const RolloutParts parts_;
+  std::shared_ptr<CensusRounds::Open> revocation_questions_ =
+      std::make_shared<CensusRounds::Open>();
+  absl::Duration ask_for_revocations_at_ = -absl::InfiniteDuration();
   // Of this member's current term as leader, by prefix.
   Term term_;
   std::map<std::string, Followed> followed_;

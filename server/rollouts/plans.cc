@@ -13,6 +13,7 @@
 #include "server/apply/marks.h"
 #include "server/apply/revision_notes.h"
 #include "server/request/note.h"
+#include "server/rollouts/failed_changes.h"
 
 namespace holdfast::server {
 namespace {
@@ -21,6 +22,8 @@ using command::v1::Note;
 using storage::MvccStore;
 using StoredRecord = std::optional<storage::KeyValue>;
 
+// The outcome of a rollout that was pushed begins so.
+constexpr std::string_view kPushed = "pushed: ";
 // The tags and lengths of one key's compare and operation.
 constexpr size_t kRevertKeyOverhead = 40;
 
@@ -95,11 +98,12 @@ RolloutPlan RolloutPlanner::Conclude(v1::Rollout record, v1::Rollout::State stat
   return plan;
 }
 
-absl::StatusOr<RolloutPlan> RolloutPlanner::Start() const {
+absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
   v1::Rollout record = staged_.waiting.value_or(v1::Rollout());
   const absl::StatusOr<ChangeSet> changes = ReadChangeSet(RangesOf(view_), record.id());
   if (!changes.ok()) return changes.status();
   etcdserverpb::TxnRequest unchanged;
+  ChangeSet effective;
   size_t revert_bytes = 0;
   record.clear_keys();
   record.clear_bytes();
@@ -107,6 +111,7 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start() const {
   if (!overtaken.ok()) return overtaken.status();
   const auto look_at = [&](const std::string& key, const auto& value, const StoredRecord& now) {
     if (HoldsAlready(now, value)) return AddDelete(SetPrefix(record.id()) + key, &unchanged);
+    effective.emplace(key, value);
     std::string& scope = *record.mutable_scope();
     if (record.keys() == 0) scope = key;
     scope.erase(std::ranges::mismatch(scope, key).in1, scope.end());
@@ -123,7 +128,10 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start() const {
   if (staged_.current.has_value()) {
     record.set_last_failed_id(staged_.current->last_failed_id());
     record.set_last_failed_ms(staged_.current->last_failed_ms());
+    *record.mutable_failures() = staged_.current->failures();
   }
+  if (even_if_failed && FindFailure(effective, record) != 0) ForgetFailuresOf(effective, &record);
+  const int64_t failed_in = FindFailure(effective, record);
   RolloutPlan plan;
   if (record.incarnation() != incarnation_) {
     plan = Conclude(record, v1::Rollout::HALTED, "the store was restored after it was proposed");
@@ -132,6 +140,12 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start() const {
   } else if (!overtaken->empty()) {
     // It must not undo a push or a rollback that its proposer did not know of.
     plan = Conclude(record, v1::Rollout::HALTED, *overtaken + ", after it was proposed");
+  } else if (failed_in != 0) {
+    plan =
+        Conclude(record, v1::Rollout::HALTED,
+                 fmt::format("the same change has failed in rollout {}: to try it again, propose "
+                             "it with `holdfastctl` and --retry",
+                             failed_in));
   } else if (revert_bytes > kRevertBytesMax) {
     plan = Conclude(record, v1::Rollout::HALTED,
                     fmt::format("it replaces or deletes more than {} MiB, which could not be "
@@ -166,11 +180,52 @@ RolloutPlan RolloutPlanner::DropWaiting(std::string_view why) const {
 
 RolloutPlan RolloutPlanner::Update(const v1::Rollout& next) const { return Store(next); }
 
-RolloutPlan RolloutPlanner::End(v1::Rollout::State state, std::string_view outcome) const {
-  return Conclude(*staged_.in_progress(), state, outcome);
+RolloutPlan RolloutPlanner::ForgetFailures(const ChangeSet& retried) const {
+  v1::Rollout record = staged_.current.value_or(v1::Rollout());
+  ForgetFailuresOf(retried, &record);
+  return Store(std::move(record));
+}
+
+RolloutPlan RolloutPlanner::End(v1::Rollout::State state, std::string_view outcome,
+                                bool blames_change) const {
+  v1::Rollout record = *staged_.in_progress();
+  if (blames_change) RememberFailure(*staged_.changes, &record);
+  return Conclude(std::move(record), state, outcome);
+}
+
+RolloutPlan RolloutPlanner::Release(const std::vector<std::string>& keys,
+                                    std::string_view why) const {
+  if (keys.size() == staged_.changes->size()) return End(v1::Rollout::COMMITTED, why);
+  v1::Rollout record = *staged_.in_progress();
+  record.set_keys(record.keys() - std::ssize(keys));
+  RolloutPlan plan = Store(std::move(record));
+  for (const std::string& key : keys) AddDelete(SetPrefix(plan.record.id()) + key, &plan.txn);
+  plan.staging = command::v1::ROLLOUT_END;
+  return plan;
+}
+
+// Rollout S14: its author has taken the change back, as with `git revert`.
+absl::Status RolloutPlanner::CheckNotRestored() const {
+  if (!staged_.waiting.has_value()) return absl::OkStatus();
+  const std::string set = SetPrefix(staged_.waiting->id());
+  for (const auto& [key, value] : *staged_.changes) {
+    const absl::StatusOr<StoredRecord> entry = view_.Get(set + key);
+    if (!entry.ok()) return entry.status();
+    const std::string next = entry->value_or(storage::KeyValue()).value;
+    if (next.empty()) continue;
+    const absl::StatusOr<StoredRecord> now = view_.Get(key);
+    if (!now.ok()) return now.status();
+    const StoredRecord& stored = *now;
+    if (next != EncodeSetEntry(stored.has_value() ? std::optional(stored->value) : std::nullopt))
+      continue;
+    return absl::AbortedError(fmt::format("{} takes back its change of '{}'",
+                                          NameOfRollout(*staged_.waiting), base::Legible(key)));
+  }
+  return absl::OkStatus();
 }
 
 absl::Status RolloutPlanner::CheckKeys() const {
+  if (absl::Status status = CheckNotRestored(); !status.ok()) return status;
   uint64_t digest = 0;
   absl::Status read = ForEachRecord(
       view_, *staged_.changes, [&digest](const std::string& key, const auto&, const auto& now) {
@@ -190,7 +245,7 @@ absl::StatusOr<std::string> RolloutPlanner::DescribeChangeSince(const ChangeSet&
   if (view_.applied().revision == since) return what;
   for (const auto& entry : changes) {
     const auto name = [&](const storage::EventView& event) {
-      if (event.revision == last.committed_revision() ||
+      if ((event.revision == last.committed_revision() && !last.outcome().starts_with(kPushed)) ||
           event.revision == last.reverted_revision()) {
         return true;
       }
@@ -215,20 +270,27 @@ absl::Status RolloutPlanner::AddOwnAcceptance(RolloutPlan* plan) const {
   return status.ok() ? AddAcceptance(view_, key, acceptance, &plan->txn) : status;
 }
 
-absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(std::string_view push_reason) const {
-  if (absl::Status status = CheckKeys(); !status.ok()) return status;
+absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(std::string_view push_reason,
+                                                   std::string_view caveat) const {
+  // A push is a later word than the waiting proposal.
+  StagedPrefix checked = staged_;
+  if (!push_reason.empty()) checked.waiting.reset();
+  absl::Status keys = RolloutPlanner(view_, checked, incarnation_, now_ms_).CheckKeys();
+  if (!keys.ok()) return keys;
   v1::Rollout record = *staged_.in_progress();
   record.set_state(v1::Rollout::WATCHING);
   record.set_changed_ms(now_ms_);
+  record.set_caveat(std::string(caveat));
   const bool pushed = !push_reason.empty();
   RolloutPlan plan = !pushed && record.rule().watch_ms() > 0
                          ? Store(record)
                          : Conclude(record, v1::Rollout::COMMITTED,
-                                    pushed ? fmt::format("pushed: {}", push_reason) : "");
+                                    pushed ? fmt::format("{}{}", kPushed, push_reason) : "");
   plan.staging = command::v1::ROLLOUT_STEP;
   plan.note.set_kind(pushed ? Note::PUSH : Note::ROLLOUT_COMMIT);
   plan.note.set_why(pushed ? std::string(push_reason) : record.why());
   plan.note.set_from(record.from());
+  RequireUnchanged(WaitingKey(staged_.rule.prefix()), staged_.waiting_revision, &plan.txn);
   const auto write = [&plan](const std::string& key, const auto& value, const StoredRecord& now) {
     RequireUnchanged(key, ModRevisionOf(now), &plan.txn);
     value.has_value() ? AddPut(key, *value, &plan.txn) : AddDelete(key, &plan.txn);
@@ -239,11 +301,14 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(std::string_view push_reason)
   return plan;
 }
 
-absl::StatusOr<RolloutPlan> RolloutPlanner::Revert(std::string_view why) const {
-  const v1::Rollout& record = *staged_.in_progress();
+absl::StatusOr<RolloutPlan> RolloutPlanner::Revert(std::string_view why, bool blames_change,
+                                                   const Revocations& held) const {
+  v1::Rollout record = *staged_.in_progress();
+  if (blames_change) RememberFailure(*staged_.changes, &record);
   const int64_t committed = record.committed_revision();
   etcdserverpb::TxnRequest writes;
   int64_t kept = 0;
+  int64_t credentials = 0;
   absl::Status status;
   const auto revert = [&](const std::string& key, const auto& value, const StoredRecord& now) {
     storage::RangeResult old;
@@ -254,6 +319,10 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Revert(std::string_view why) const {
       ++kept;
       return;
     }
+    if (HoldsKey(held, key)) {
+      ++credentials;
+      return;
+    }
     RequireUnchanged(key, ModRevisionOf(now), &writes);
     if (old.kvs.empty()) return AddDelete(key, &writes);
     AddPut(key, old.kvs.front().value, &writes);
@@ -262,21 +331,27 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Revert(std::string_view why) const {
     put.set_holdfast_metadata(old.kvs.front().metadata);
   };
   status.Update(ForEachRecord(view_, *staged_.changes, revert));
-  if (absl::IsOutOfRange(status)) {
-    v1::Rollout failed = record;
-    failed.set_last_failed_id(record.id());
-    failed.set_last_failed_ms(now_ms_);
-    return Conclude(
-        failed, v1::Rollout::COMMITTED,
-        fmt::format("it could not be reverted, because its history was compacted: {}", why));
+  if (absl::IsOutOfRange(status) || (status.ok() && credentials > 0 && writes.success().empty())) {
+    record.set_last_failed_id(record.id());
+    record.set_last_failed_ms(now_ms_);
+    return Conclude(record, v1::Rollout::COMMITTED,
+                    fmt::format("it could not be reverted, because {}: {}",
+                                status.ok() ? "a client mirrors its keys as credentials"
+                                            : "its history was compacted",
+                                why));
   }
   if (!status.ok()) return status;
-  RolloutPlan plan = Conclude(
-      record, v1::Rollout::REVERTED,
-      kept == 0 ? std::string(why)
-                : fmt::format("{} ({} of its keys stay as they are, because they were changed "
-                              "again or had a lease)",
-                              why, kept));
+  std::string outcome(why);
+  if (kept > 0) {
+    outcome += fmt::format(
+        " ({} of its keys stay as they are, because they were changed again or had a lease)", kept);
+  }
+  if (credentials > 0) {
+    outcome += fmt::format(
+        " ({} of its keys stay as they are, because a client mirrors them as credentials)",
+        credentials);
+  }
+  RolloutPlan plan = Conclude(record, v1::Rollout::REVERTED, outcome);
   plan.note.set_kind(Note::ROLLOUT_REVERT);
   plan.txn.MergeFrom(writes);
   if (status = AddOwnAcceptance(&plan); !status.ok()) return status;

@@ -9,10 +9,12 @@
 #include <cstdint>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "absl/status/statusor.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/command.pb.h"
+#include "server/apply/revocations.h"
 #include "server/rollouts/board.h"
 #include "storage/mvcc/mvcc_store.h"
 
@@ -37,24 +39,36 @@ class RolloutPlanner {
 
   // REQUIRES of these two: a proposal is waiting.
   // It may also end the proposal at once. REQUIRES: no rollout is in progress.
-  absl::StatusOr<RolloutPlan> Start() const;
+  absl::StatusOr<RolloutPlan> Start(bool even_if_failed = false) const;
   RolloutPlan DropWaiting(std::string_view why) const;
+
+  // REQUIRES: there is a record.
+  RolloutPlan ForgetFailures(const ChangeSet& retried) const;
 
   // REQUIRES of the rest: a rollout is in progress.
   RolloutPlan Update(const v1::Rollout& next) const;
   // `state` is HALTED, or COMMITTED for one that was being watched.
-  RolloutPlan End(v1::Rollout::State state, std::string_view outcome) const;
+  // If it `blames_change`, the same change is not tried again.
+  RolloutPlan End(v1::Rollout::State state, std::string_view outcome,
+                  bool blames_change = false) const;
   // A push has its reason, and is not watched afterwards. Aborted: CheckKeys fails.
-  absl::StatusOr<RolloutPlan> Commit(std::string_view push_reason = {}) const;
-  // Keys that were changed after the commit stay as they are.
-  absl::StatusOr<RolloutPlan> Revert(std::string_view why) const;
-  // Aborted, with the key and its author, if a key of the change was written since it started.
+  absl::StatusOr<RolloutPlan> Commit(std::string_view push_reason = {},
+                                     std::string_view caveat = {}) const;
+  // Keys that are `held`, or were changed after the commit, stay as they are. If the revert is
+  // impossible, the rollout ends as COMMITTED.
+  absl::StatusOr<RolloutPlan> Revert(std::string_view why, bool blames_change,
+                                     const Revocations& held) const;
+  // Takes keys out of a committed change, so that a revert leaves them alone.
+  RolloutPlan Release(const std::vector<std::string>& keys, std::string_view why) const;
+  // Aborted, with the key and its author, if a key of the change was written since it started, or
+  // if the waiting proposal would restore one.
   absl::Status CheckKeys() const;
 
  private:
   RolloutPlan Store(v1::Rollout record) const;
   RolloutPlan Conclude(v1::Rollout record, v1::Rollout::State state,
                        std::string_view outcome) const;
+  absl::Status CheckNotRestored() const;
   absl::Status AddOwnAcceptance(RolloutPlan* plan) const;
   // Names a write to one of the keys that no rollout has made. Empty: the history has none.
   absl::StatusOr<std::string> DescribeChangeSince(const ChangeSet& changes, int64_t since) const;

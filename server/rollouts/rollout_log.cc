@@ -79,7 +79,8 @@ absl::StatusOr<RolloutPlan> RolloutLog::MakePlan(const StagedPrefix& staged, Pla
 }
 
 absl::Status RolloutLog::StartWaiting(const StagedPrefix& staged) {
-  absl::StatusOr<RolloutPlan> plan = MakePlan(staged, &RolloutPlanner::Start);
+  absl::StatusOr<RolloutPlan> plan =
+      MakePlan(staged, [](const RolloutPlanner& planner) { return planner.Start(); });
   return plan.ok() ? Write(*std::move(plan), kMember).status() : plan.status();
 }
 

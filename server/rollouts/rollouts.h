@@ -15,9 +15,9 @@ class Rollouts : public Component {
   // `site` is this member's, and `board` outlives this.
   Rollouts(const MemberContext& member, std::string site,
            CensusRounds::FindRevocations find_revocations, RolloutBoard* board)
-      : censuses_(member, &check_ins_, std::move(find_revocations)),
+      : censuses_(member, board, &check_ins_, std::move(find_revocations)),
         log_(member),
-        parts_{member, board, &check_ins_, &censuses_, &log_},
+        parts_{member, board, &check_ins_, &censuses_, &log_, &revocations_},
         service_(parts_, std::move(site)),
         driver_(parts_) {}
   ~Rollouts() override { Rollouts::Stop(); }
@@ -34,6 +34,7 @@ class Rollouts : public Component {
   CheckIns check_ins_;
   CensusRounds censuses_;
   RolloutLog log_;
+  KnownRevocations revocations_;
   const RolloutParts parts_;
   RolloutsService service_;
   RolloutDriver driver_;

@@ -25,14 +25,6 @@ namespace {
 
 using Order = v1::SteerRequest;
 
-absl::Status OverScope(const Rights& rights, Use use, const v1::Rollout& rollout) {
-  if (rights.user() != nullptr && rights.user()->id() == rollout.proposer_id()) {
-    return rights.AsUser();
-  }
-  const std::string end = rollout.keys() == 1 ? "" : base::PrefixEnd(rollout.scope());
-  return rights.OverKeys(use, storage::KeySpan::Of(rollout.scope(), end));
-}
-
 absl::Status MaySetRule(const Rights& rights, const std::string& prefix) {
   absl::Status verdict = rights.OverKeys(Use::kWrite, storage::KeySpan::Of(RuleKey(prefix), ""));
   if (!absl::IsPermissionDenied(verdict)) return verdict;
@@ -40,13 +32,6 @@ absl::Status MaySetRule(const Rights& rights, const std::string& prefix) {
       fmt::format("holdfast: permission denied: changing this rule needs permission to write the "
                   "key {}",
                   base::Legible(RuleKey(prefix))));
-}
-
-absl::Status NotStaged(std::string_view key) {
-  return absl::FailedPreconditionError(
-      fmt::format("holdfast: '{}' is not under a staged prefix; nothing was written: `holdfastctl "
-                  "rule list` shows the staged prefixes",
-                  base::Legible(key)));
 }
 
 absl::StatusOr<etcdserverpb::TxnRequest> ProposedWrites(const v1::ProposeRequest& request) {
@@ -74,54 +59,58 @@ absl::StatusOr<etcdserverpb::TxnRequest> ProposedWrites(const v1::ProposeRequest
   return txn;
 }
 
-// The one that an order is meant for.
-absl::StatusOr<const v1::Rollout*> TargetOf(const StagedPrefix& staged, const Order& order) {
-  for (const v1::Rollout* const rollout :
-       {staged.in_progress(), staged.waiting.has_value() ? &*staged.waiting : nullptr}) {
-    if (rollout == nullptr || (order.id() != 0 && order.id() != rollout->id())) continue;
-    // One that is committed can only be reverted.
-    const bool is_committed = rollout->state() == v1::Rollout::WATCHING;
-    if (!is_committed || order.action() == Order::HALT) return rollout;
+// Adds up to `count` keys of a rollout that has not ended, with the values that it replaces.
+absl::Status AddDifferences(const storage::MvccStore::View& view, int count, v1::Rollout* rollout) {
+  const std::string set = SetPrefix(rollout->id());
+  storage::RangeResult entries;
+  absl::Status status = view.Range({.key = set, .range_end = base::PrefixEnd(set)}, &entries);
+  const auto fill = [](std::string_view value, v1::Difference::Side* side) {
+    side->set_size(std::ssize(value));
+    side->set_value(std::string(value.substr(0, RolloutsService::kValueBytesShown)));
+  };
+  for (const storage::KeyValue& entry : entries.kvs) {
+    if (!status.ok() || rollout->differences_size() == count) break;
+    const std::string key = entry.key.substr(set.size());
+    storage::RangeResult old;
+    status = view.Range(
+        {.key = key, .range_end = "", .revision = rollout->committed_revision() - 1}, &old);
+    const std::optional<std::string> before =
+        old.kvs.empty() ? std::nullopt : std::optional(old.kvs.front().value);
+    if (!status.ok() || EncodeSetEntry(before) == entry.value) continue;
+    v1::Difference* const difference = rollout->add_differences();
+    difference->set_key(key);
+    if (before.has_value()) fill(*before, difference->mutable_before());
+    if (entry.value.starts_with('+'))
+      fill(std::string_view(entry.value).substr(1), difference->mutable_after());
   }
-  return absl::FailedPreconditionError(fmt::format(
-      "holdfast: {} has no rollout {}{}; nothing was changed: see `holdfastctl rollout status`",
-      base::Legible(staged.rule.prefix()), order.id() != 0 ? fmt::format("{} ", order.id()) : "",
-      order.action() == Order::HALT ? "in progress" : "that is still being tried"));
+  return absl::IsOutOfRange(status) ? absl::OkStatus() : status;
 }
 
-std::string HaltedBy(const Rights& rights, const command::v1::Note& note) {
-  const std::string who = rights.user() != nullptr      ? base::Legible(rights.user()->name())
-                          : !note.certificate().empty() ? note.certificate()
-                                                        : "a client at " + note.from();
-  return fmt::format("stopped by {}{}{}", who, note.why().empty() ? "" : ": ", note.why());
-}
+}  // namespace
 
-absl::StatusOr<RolloutPlan> PlanOrder(const RolloutPlanner& planner, const v1::Rollout& target,
-                                      const Order& order, const std::string& halted_by) {
-  if (order.action() == Order::PUSH) return planner.Commit(order.why());
-  if (order.action() == Order::NEXT) {
-    v1::Rollout next = target;
-    next.set_step(target.step() + 1);
-    next.clear_step_first();
-    RolloutPlan plan = planner.Update(next);
-    plan.note.set_why(order.why());
-    return plan;
+absl::Status RolloutsService::OverScope(const Rights& rights, Use use, const v1::Rollout& rollout) {
+  if (rights.user() != nullptr && rights.user()->id() == rollout.proposer_id()) {
+    return rights.AsUser();
   }
-  if (target.state() == v1::Rollout::WAITING) return planner.DropWaiting(halted_by);
-  if (target.state() == v1::Rollout::WATCHING) return planner.Revert(halted_by);
-  return planner.End(v1::Rollout::HALTED, halted_by);
+  const std::string end = rollout.keys() == 1 ? "" : base::PrefixEnd(rollout.scope());
+  return rights.OverKeys(use, storage::KeySpan::Of(rollout.scope(), end));
 }
 
-// Without what only members need.
-v1::Rollout ForCallers(v1::Rollout rollout) {
+absl::Status RolloutsService::NotStaged(std::string_view key) {
+  return absl::FailedPreconditionError(
+      fmt::format("holdfast: '{}' is not under a staged prefix; nothing was written: `holdfastctl "
+                  "rule list` shows the staged prefixes",
+                  base::Legible(key)));
+}
+
+v1::Rollout RolloutsService::ForCallers(v1::Rollout rollout) {
   rollout.clear_chosen();
   rollout.clear_step_first();
   rollout.clear_base_digest();
   rollout.clear_proposer_id();
+  rollout.clear_failures();
   return rollout;
 }
-
-}  // namespace
 
 template <auto kWork, ScanPool RolloutsService::*kPool, class Request, class Response>
 RolloutsService::Reactor* RolloutsService::Queue(CallContext* context, const Request* request,
@@ -306,6 +295,18 @@ absl::Status RolloutsService::Propose(CallContext& context, const v1::ProposeReq
   command.mutable_txn()->Swap(&*writes);
   command.set_staging(request.accept() ? command::v1::ACCEPTED_PROPOSAL : command::v1::PROPOSAL);
   command.set_note(Dated(NoteOf(context, request.why()), parts_.runtime->WallTime()));
+  if (absl::Status held = CheckNoRevocation(command, parts_.revocations->Get()); !held.ok())
+    return held;
+  if (request.retry() && staged->current.has_value() && !staged->current->failures().empty()) {
+    ChangeSet retried;
+    for (const v1::KeyChange& one : request.changes())
+      retried[one.key()] = one.deleted() ? std::nullopt : std::optional(one.value());
+    absl::StatusOr<RolloutPlan> plan = parts_.log->MakePlan(
+        *staged, [&](const auto& planner) { return planner.ForgetFailures(retried); });
+    absl::Status forgot =
+        plan.ok() ? Write(context, *std::move(plan), response->mutable_header()) : plan.status();
+    if (!forgot.ok()) return forgot;
+  }
   auto header = parts_.log->Propose(command, context.caller());
   // Of two proposals at the same moment, the first may not have left the waiting place yet.
   if (absl::IsFailedPrecondition(header.status())) {
@@ -320,98 +321,15 @@ absl::Status RolloutsService::Propose(CallContext& context, const v1::ProposeReq
   return absl::OkStatus();
 }
 
-absl::Status RolloutsService::Steer(CallContext& context, const Order& request,
-                                    v1::SteerResponse* response) {
-  if (request.action() < Order::HALT || request.action() > Order::PUSH) {
-    return absl::InvalidArgumentError("holdfast: the action must be HALT, NEXT or PUSH");
-  }
-  if (request.action() == Order::PUSH && base::Trim(request.why()).empty()) {
-    return absl::InvalidArgumentError("holdfast: a push needs a reason");
-  }
-  // Another attempt must not take the order to the next rollout, or to the next step.
-  Order order = request;
-  std::optional<int32_t> step;
-  for (int attempt = 0; attempt < kAttemptsMax && !context.IsCancelled(); ++attempt) {
-    response->Clear();
-    absl::Status status = TryToSteer(context, &order, &step, response);
-    if (!WasOvertaken(status)) return status;
-  }
-  return absl::AbortedError("holdfast: the rollout keeps changing; nothing was changed: try again");
-}
-
-absl::Status RolloutsService::TryToSteer(CallContext& context, Order* order,
-                                         std::optional<int32_t>* step,
-                                         v1::SteerResponse* response) {
-  const Order& request = *order;
-  const absl::StatusOr<RolloutBoard::State> state = NewestState();
-  if (!state.ok()) return state.status();
-  const StagedPrefix* const staged = (*state)->Find(request.prefix());
-  if (staged == nullptr) return NotStaged(request.prefix());
-  const absl::StatusOr<const v1::Rollout*> found = TargetOf(*staged, request);
-  if (!found.ok()) return found.status();
-  const v1::Rollout& target = **found;
-  const Rights rights = RightsOf(context);
-  absl::Status verdict = OverScope(rights, Use::kWrite, target);
-  if (verdict.ok() && request.action() != Order::HALT) verdict = MayPush(rights);
-  if (!verdict.ok()) return verdict;
-  order->set_id(target.id());
-  const int32_t step_now = target.state() == v1::Rollout::WAITING ? -1 : target.step();
-  if (std::exchange(*step, step_now).value_or(step_now) != step_now &&
-      request.action() == Order::NEXT) {
-    response->mutable_rollout()->set_id(target.id());
-    response->mutable_rollout()->set_state(target.state());
-    response->mutable_rollout()->set_step(target.step());
-    response->mutable_header()->set_revision((*state)->revision);
-    return absl::OkStatus();  // That step has ended by itself.
-  }
-  if (request.action() != Order::HALT && target.state() == v1::Rollout::WAITING) {
-    absl::Status status = Advance(context, *staged, response->mutable_header());
-    response->mutable_rollout()->set_id(target.id());
-    // A push is planned again until it reaches the commit. NEXT must not skip the first step.
-    return status.ok() && request.action() == Order::PUSH ? ErrOvertaken() : status;
-  }
-  const std::string halted_by = HaltedBy(rights, NoteOf(context, request.why()));
-  absl::StatusOr<RolloutPlan> plan = parts_.log->MakePlan(
-      *staged, [&](const auto& planner) { return PlanOrder(planner, target, request, halted_by); });
-  if (absl::IsAborted(plan.status())) {
-    return absl::AbortedError(fmt::format("holdfast: {}; nothing was written: propose it again",
-                                          base::Message(plan.status())));
-  }
-  if (!plan.ok()) return plan.status();
-  if (OverScope(rights, Use::kRead, target).ok()) {
-    *response->mutable_rollout() = ForCallers(plan->record);
-  } else {
-    response->mutable_rollout()->set_id(target.id());
-    response->mutable_rollout()->set_state(plan->record.state());
-  }
-  absl::Status status = Write(context, *std::move(plan), response->mutable_header());
-  v1::Rollout* const written = response->mutable_rollout();
-  const int64_t revision = response->header().revision();
-  if (request.action() == Order::PUSH) written->set_committed_revision(revision);
-  if (written->state() == v1::Rollout::REVERTED) written->set_reverted_revision(revision);
-  return status;
-}
-
-absl::Status RolloutsService::Advance(CallContext& context, const StagedPrefix& staged,
-                                      etcdserverpb::ResponseHeader* header) const {
-  const v1::Rollout* const before = staged.in_progress();
-  if (before != nullptr && before->state() == v1::Rollout::TRYING) {
-    return absl::FailedPreconditionError(
-        fmt::format("holdfast: {} is being tried first; nothing was changed: halt or push that one",
-                    NameOfRollout(*before)));
-  }
-  absl::StatusOr<RolloutPlan> plan =
-      parts_.log->MakePlan(staged, [before](const RolloutPlanner& planner) {
-        return before != nullptr ? planner.End(v1::Rollout::COMMITTED, "") : planner.Start();
-      });
-  return plan.ok() ? Write(context, *std::move(plan), header) : plan.status();
-}
-
 absl::Status RolloutsService::Status(CallContext& context, const v1::RolloutStatusRequest& request,
                                      v1::RolloutStatusResponse* response) {
   if (request.past() < 0 || request.past() > kPastMax || request.id() < 0) {
     return absl::InvalidArgumentError(
         fmt::format("holdfast: past must be from 0 to {}, and id must not be negative", kPastMax));
+  }
+  if (request.differences() < 0 || request.differences() > kDifferencesMax) {
+    return absl::InvalidArgumentError(
+        fmt::format("holdfast: differences must be from 0 to {}", kDifferencesMax));
   }
   const absl::Duration began = parts_.runtime->Now();
   const auto age = request.serializable() ? parts_.admission->Age() : absl::ZeroDuration();
@@ -433,7 +351,16 @@ absl::Status RolloutsService::Status(CallContext& context, const v1::RolloutStat
       if (IsInProgress(rollout)) {
         *shown.mutable_progress() = ProgressNow(rollout, began + kCensusPatience);
       }
-      *shown.add_rollouts() = ForCallers(rollout);
+      v1::Rollout* const told = shown.add_rollouts();
+      *told = ForCallers(rollout);
+      // Its proposer sees the rollout anyway, but may not be allowed to read the old values.
+      const std::string end = rollout.keys() == 1 ? "" : base::PrefixEnd(rollout.scope());
+      if (request.differences() == 0 || rollout.state() > v1::Rollout::WATCHING ||
+          !reading.rights.OverKeys(Use::kRead, storage::KeySpan::Of(rollout.scope(), end)).ok()) {
+        continue;
+      }
+      absl::Status read = AddDifferences(*reading.view, request.differences(), told);
+      if (!read.ok()) return read;
     }
     if (shown.rollouts().empty() && !reading.rights.ToReadPrefix(prefix).ok()) continue;
     *shown.mutable_rule() = staged.rule;
@@ -458,7 +385,8 @@ v1::RolloutProgress RolloutsService::ProgressNow(const v1::Rollout& rollout,
   v1::RolloutProgress progress = ProgressOf(rollout, round);
   const int64_t elapsed_ms = absl::ToUnixMillis(parts_.runtime->WallTime()) - rollout.changed_ms();
   // Until then it is no news that mirrors have not checked in.
-  if (elapsed_ms >= 0 && absl::Milliseconds(elapsed_ms) < kFirstCheckInsWithin) {
+  if (elapsed_ms >= 0 && absl::Milliseconds(elapsed_ms) < kFirstCheckInsWithin &&
+      !progress.awaits_approval()) {
     progress.clear_waiting_for();
   }
   if (rollout.state() == v1::Rollout::WATCHING) {

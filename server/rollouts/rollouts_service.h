@@ -26,6 +26,8 @@ class RolloutsService : public RpcService {
   // Calls of one caller that wait for one thread.
   static constexpr size_t kWaitingMax = 64;
   static constexpr int kPastMax = 100;
+  static constexpr int kDifferencesMax = 100;
+  static constexpr size_t kValueBytesShown = size_t{16} << 10;
   // How long a call waits for the other members' censuses.
   static constexpr absl::Duration kCensusPatience = absl::Milliseconds(900);
 
@@ -56,18 +58,33 @@ class RolloutsService : public RpcService {
   absl::Status Status(CallContext& context, const v1::RolloutStatusRequest& request,
                       v1::RolloutStatusResponse* response);
 
+  static absl::Status OverScope(const Rights& rights, Use use, const v1::Rollout& rollout);
+  static absl::Status NotStaged(std::string_view key);
+  // Without what only members need.
+  static v1::Rollout ForCallers(v1::Rollout rollout);
+
+  // Steer and the methods from here to Advance are in steering.cc.
+  absl::Status SteerOne(CallContext& context, v1::SteerRequest order, v1::SteerResponse* response);
+  absl::Status HaltWaitingToo(CallContext& context, v1::SteerRequest* order,
+                              std::vector<v1::Rollout>* halted);
+  absl::Status Overrule(CallContext& context, const v1::SteerRequest& order,
+                        v1::SteerResponse* response);
+  // Plans, writes, and returns the record as the caller may see it.
+  absl::Status Carry(CallContext& context, const StagedPrefix& staged, RolloutLog::Plan plan,
+                     etcdserverpb::ResponseHeader* header, v1::Rollout* written) const;
   // Notes in `order` and `step` which rollout and which step it has found.
   absl::Status TryToSteer(CallContext& context, v1::SteerRequest* order,
                           std::optional<int32_t>* step, v1::SteerResponse* response);
+  // Ends the watch that the waiting proposal waits for, or else starts the proposal.
+  absl::Status Advance(CallContext& context, const StagedPrefix& staged, bool is_push,
+                       etcdserverpb::ResponseHeader* header) const;
+
   absl::StatusOr<RolloutBoard::State> NewestState() const;
   Rights RightsOf(const CallContext& context) const;
   absl::Status CheckNoRevocations(const std::string& prefix) const;
   absl::Status RaiseLevel() const;
   // Starts the waiting proposal of the key's prefix, unless a rollout is in progress.
   void StartIfIdle(const std::string& key) const;
-  // Ends the watch that the waiting proposal waits for, or else starts the proposal.
-  absl::Status Advance(CallContext& context, const StagedPrefix& staged,
-                       etcdserverpb::ResponseHeader* header) const;
   absl::Status Write(CallContext& context, RolloutPlan plan,
                      etcdserverpb::ResponseHeader* header) const;
   v1::RolloutProgress ProgressNow(const v1::Rollout& rollout, absl::Duration give_up) const;

@@ -18,6 +18,7 @@ namespace {
 // Where the manual and `holdfastctl accounts` keep credentials.
 constexpr std::array<std::string_view, 3> kRevocationPrefixes = {"/accounts/", "/accounts-signing/",
                                                                  "/auth/"};
+constexpr std::string_view kApprovalStep = "approval";
 constexpr std::string_view kMembersPrefix = "holdfast/";
 
 absl::Status InvalidRule(std::string_view why) {
@@ -37,6 +38,8 @@ bool ParseAmount(std::string_view text, RolloutStep* step) {
 
 absl::StatusOr<RolloutStep> ParseStep(std::string_view text) {
   RolloutStep step;
+  step.is_approval = text == kApprovalStep;
+  if (step.is_approval) return step;
   const size_t colon = text.rfind(':');
   const size_t equal = text.find('=');
   const bool has_label = colon != std::string_view::npos;
@@ -44,7 +47,8 @@ absl::StatusOr<RolloutStep> ParseStep(std::string_view text) {
       !ParseAmount(base::Trim(has_label ? text.substr(colon + 1) : text), &step)) {
     return InvalidRule(fmt::format(
         "the step '{}' is invalid: write a number of mirrors (3) or a share of them (10%), "
-        "optionally after a label (site=fra1:10%), and put commas between the steps",
+        "optionally after a label (site=fra1:10%), or the word approval, and put commas between "
+        "the steps",
         base::Legible(text)));
   }
   if (!has_label) return step;
@@ -90,6 +94,7 @@ int64_t RolloutStep::Target(int64_t mirrors) const {
 }
 
 std::string RolloutStep::ToString() const {
+  if (is_approval) return std::string(kApprovalStep);
   const std::string amount = count > 0 ? std::to_string(count) : fmt::format("{}%", percent);
   return label.empty() ? amount : fmt::format("{}={}:{}", label, value, amount);
 }

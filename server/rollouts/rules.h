@@ -25,7 +25,8 @@ inline constexpr absl::Duration kDefaultGiveUpTime = absl::Minutes(10);
 struct RolloutStep {
   std::string label;  // empty: any mirror
   std::string value;
-  // Exactly one is above 0.
+  bool is_approval = false;  // The rollout waits for a person, and adds no mirror.
+  // Otherwise, exactly one is above 0.
   int64_t count = 0;
   double percent = 0;
 
@@ -34,8 +35,8 @@ struct RolloutStep {
   std::string ToString() const;
 };
 
-// Such as "canary=yes:1, site=fra1:5%, 10%, all". "all" after other steps stands for the commit,
-// which follows in any case, and is left out. InvalidArgument names the step.
+// Such as "canary=yes:1, site=fra1:5%, approval, 10%, all". "all" after other steps stands for the
+// commit, which follows in any case, and is left out. InvalidArgument names the step.
 absl::StatusOr<std::vector<RolloutStep>> ParseSteps(std::string_view text);
 
 // With the defaults filled in, and the steps in their usual spelling. InvalidArgument otherwise.

@@ -11,6 +11,10 @@ inline constexpr absl::Duration kCheckInEvery = absl::Seconds(5);
 inline constexpr absl::Duration kHeardLately = absl::Seconds(7);
 // One that is silent for longer, and has not said that it leaves, is taken to have crashed.
 inline constexpr absl::Duration kMirrorLostAfter = absl::Seconds(15);
+// If no other mirror of its kind is left, the rollout waits this long for a process to restart.
+inline constexpr absl::Duration kRestartWithin = absl::Seconds(60);
+// A process that has run for this long, and for the step time, is taken to be no short job.
+inline constexpr absl::Duration kSteadyAfterMin = absl::Seconds(10);
 // By then every mirror has had a bookmark and has checked in.
 inline constexpr absl::Duration kFirstCheckInsWithin = absl::Milliseconds(1500);
 // The watch after a commit lasts only so long if the next proposal is waiting.

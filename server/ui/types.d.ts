@@ -24,7 +24,7 @@ interface PreviewOptions {
 /** A button that steers a rollout. */
 interface Order {
   label: string;
-  action: 'HALT' | 'NEXT' | 'PUSH';
+  action: 'HALT' | 'NEXT' | 'PUSH' | 'CONFIRM';
   effect: Child;  // shown before it is confirmed
 }
 
@@ -108,11 +108,12 @@ interface Rollout {
   id: Int64, prefix: Base64, state?: string, proposer?: string, from?: string, why?: string,
   proposed_ms?: Int64, keys?: Int64, bytes?: Int64, scope?: Base64, accept?: boolean,
   plain?: boolean, base_revision?: Int64, step?: number, committed_revision?: Int64,
-  reverted_revision?: Int64, outcome?: string, changed_ms?: Int64,
+  reverted_revision?: Int64, outcome?: string, changed_ms?: Int64, caveat?: string,
 }
 interface RolloutProgress {
   steps?: number, step?: string, mirrors?: Int64, unable?: Int64, serving?: Int64, failed?: Int64,
-  silent?: Int64, left_ms?: Int64, waiting_for?: string, notes?: string[],
+  silent?: Int64, left_ms?: Int64, waiting_for?: string, notes?: string[], on_trial?: string[],
+  awaits_approval?: boolean,
 }
 interface StagedPrefix { rule: Rule, rollouts?: Rollout[], progress?: RolloutProgress }
 interface RolloutStatus extends Answer { prefixes?: StagedPrefix[] }

@@ -266,15 +266,65 @@ TEST_F(MirrorTrial, TheChangeNeverReachesTheDisk) {
   EXPECT_EQ(on_disk.find("proposed"), std::string::npos);
 }
 
-TEST_F(MirrorTrial, ASuccessorReportsACrashAndDoesNotTryTheChangeAgain) {
+TEST_F(MirrorTrial, ASuccessorReportsACrashAndTriesTheChangeOnceMore) {
   KeepOnDisk();
   Begin();
   Offer({{"/a/k", "new"}});
   const uint64_t predecessor = said_.mirrors(0).id();
   CrashAndRestart();
+  ASSERT_EQ(said_.mirrors(0).trials_size(), 2);
+  EXPECT_EQ(said_.mirrors(0).trials(1).state(), TrialState::CRASHED);
+  EXPECT_EQ(said_.mirrors(0).trials(1).predecessor(), predecessor);
+  EXPECT_EQ(Value("/a/k"), "new");
+  CrashAndRestart();
   EXPECT_EQ(Said().state(), TrialState::CRASHED);
-  EXPECT_EQ(Said().predecessor(), predecessor);
   EXPECT_TRUE(Taken());
+}
+
+TEST_F(MirrorTrial, ItReportsWhichKeysTheServiceHasNotUsed) {
+  GuardedTest::Begin();
+  Offer({{"/a/k", "new"}, {"/a/other", "new"}});
+  EXPECT_EQ(Said().unused_keys(), 2U);
+  EXPECT_TRUE(said_.mirrors(0).is_idle());
+  Value("/a/k");
+  scheduler_->Advance(absl::Seconds(6));
+  EXPECT_EQ(Said().unused_keys(), 1U);
+  EXPECT_FALSE(said_.mirrors(0).is_idle() || Said().has_used_ms());
+  ASSERT_TRUE(mirror().Scan("/a/o").ok());
+  scheduler_->Advance(absl::Seconds(6));
+  EXPECT_EQ(Said().unused_keys(), 0U);
+  EXPECT_LE(Said().used_ms(), 6000U);
+}
+
+TEST_F(MirrorTrial, AServiceThatHangsIsSilentAndItsTimeStandsStill) {
+  Begin();
+  mirror().Heartbeat(absl::Seconds(20));
+  Offer({{"/a/k", "new"}});
+  scheduler_->Advance(absl::Seconds(20));
+  EXPECT_EQ(Said().served_ms(), 0U);
+  const auto before = check_ins_;
+  scheduler_->Advance(absl::Seconds(20));
+  EXPECT_EQ(check_ins_, before);
+  mirror().Heartbeat(absl::Seconds(20));
+  scheduler_->Advance(kCheckedIn);
+  EXPECT_GT(Said().served_ms(), 0U);
+}
+
+TEST_F(MirrorTrial, AServiceThatWasFailingBlamesNoChangeAndCountsOnlyIfItRecovers) {
+  Begin();
+  mirror().ReportHealth(absl::UnknownError("the program is not running"));
+  Offer({{"/a/k", "new"}});
+  mirror().ReportHealth(absl::UnknownError("the program is not running"));
+  scheduler_->Advance(absl::Seconds(10));
+  EXPECT_LT(Said().served_ms(), 500U);
+  EXPECT_EQ(said_.mirrors(0).bad_revision(), 0);
+  scheduler_->Advance(absl::Seconds(15));
+  EXPECT_TRUE(Said().was_broken());
+  EXPECT_TRUE(Taken());
+  Offer({{"/a/k", "the cure"}});
+  mirror().ReportHealth(absl::OkStatus());
+  scheduler_->Advance(absl::Seconds(30));
+  EXPECT_GT(Said().served_ms(), 20'000U);
 }
 
 // An agent cancels its watches whenever it finds the mark.

@@ -124,6 +124,17 @@ TEST_F(QuarantineTest, ARepairBringsTheHarmlessChangesAlong) {
   EXPECT_TRUE(Taken());
 }
 
+TEST_F(QuarantineTest, TheFileOfACrashStaysAwayAfterItsKeyIsDeletedAgain) {
+  Start(Policy::FailStatic().Probation(absl::Seconds(5)));
+  Commit({{"/a/added", "deadly"}});
+  Crash();
+  Commit({{"/a/added", ""}});
+  Pass(absl::Seconds(10));
+  uplinks_->on_load = nullptr;
+  Restart();
+  EXPECT_EQ(Value("/a/added"), "none");
+}
+
 TEST_F(QuarantineTest, AnOptionMakesTheFirstQuarantineLastAnHour) {
   Start(Policy::FailStatic().QuarantineAtOnce());
   Commit({{"/a/k", "new"}});
@@ -227,14 +238,32 @@ TEST_F(QuarantineTest, ADecisionThatCrashesEveryProcessIsQuarantinedAfterTheSeco
   EXPECT_EQ(Value("/a/k"), "good");
 }
 
-TEST_F(QuarantineTest, ACrashOnALaterChangeGoesBackToTheDecision) {
+TEST_F(QuarantineTest, NorDoesAnAccidentAfterOtherWritesARestartOrAnEarlierCrash) {
   Start();
-  Decide({{"/a/k", "pushed"}});
-  Pass(absl::Seconds(1));
+  for (const char* value : {"pushed", "pushed again", "pushed once more"}) {
+    Commit({{"/a/other", "before"}});
+    Decide({{"/a/k", value}});
+    Commit({{"/a/other", value}});
+    if (value == std::string("pushed again")) Restart();
+    Crash();
+    ASSERT_TRUE(Taken()) << value;
+  }
+  // Once they have passed their probation, a crash counts again.
+  Pass(kProven);
   Commit({{"/a/other", "deadly"}});
   Crash();
-  EXPECT_EQ(Value("/a/k"), "pushed");
-  EXPECT_EQ(Value("/a/other"), "1");
+  EXPECT_EQ(Value("/a/k"), "pushed once more");
+  EXPECT_EQ(Value("/a/other"), "pushed once more");
+}
+
+TEST_F(QuarantineTest, ARejectedDecisionDoesNotClearTheRecordOfACrash) {
+  Start();
+  Commit({{"/a/k", "deadly"}});
+  Crash();
+  Decide({{"/a/k", File(100'000)}});
+  ASSERT_FALSE(Taken());
+  Restart();
+  EXPECT_EQ(Value("/a/k"), "good");
 }
 
 TEST_F(QuarantineTest, ADecisionAboutAQuarantinedKeyEndsItsQuarantine) {

@@ -254,7 +254,8 @@ void GrowAndApprove(World& world, Dice dice) {
   }
   Sleep(dice.Seconds(3, 15));
   world.growth_approved_at = Now();
-  const bool is_approved = world.Run({"accept", dice.Pick({kConfig, "/config/large/", "/"})}).ok();
+  const bool is_approved =
+      world.Run({"accept", dice.Pick({kConfig, "/config/large/", "/con"})}).ok();
   Sleep(kApprovalTime);
   const bool is_undisturbed = world.IsHealthy(began, Now()) && world.cluster.stores().size() == 1 &&
                               world.seen.harms.empty() && !world.overrides.Overlap(began, Now());

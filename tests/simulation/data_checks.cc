@@ -214,8 +214,9 @@ void CheckEffect(const World& world, const Writing& writing) {
   Violate("G1/write-is-lost", "{} has had no effect", Describe(writing));
 }
 
-// Checks the versions of one key against the writes that may have caused them.
-void CheckVersions(const Timeline& timeline, const std::string& key,
+// Checks the versions of one key against the writes that may have caused them. A refusal after
+// `replaced_at` speaks for the store that has taken this one's place.
+void CheckVersions(const Timeline& timeline, Moment replaced_at, const std::string& key,
                    const std::vector<const Writing*>& writings) {
   std::map<std::string, const Writing*> unused;
   int64_t deletions_left = 0;
@@ -241,7 +242,7 @@ void CheckVersions(const Timeline& timeline, const std::string& key,
     }
     const Writing& writing = *found.mapped();
     if (writing.outcome == Writing::Outcome::kUnknown) kUnknownWriteApplied.Reach();
-    if (writing.outcome == Writing::Outcome::kRefused) {
+    if (writing.outcome == Writing::Outcome::kRefused && writing.ended < replaced_at) {
       Violate("G1/refused-write-is-applied", "{} failed, but is at revision {}", Describe(writing),
               version.revision);
     }
@@ -298,8 +299,12 @@ void CheckReadings(const World& world) {
 void CheckWritings(const World& world) {
   std::map<std::string, std::vector<const Writing*>> by_key;
   for (const Writing& writing : world.seen.writings) by_key[writing.key].push_back(&writing);
-  for (const Store& store : world.cluster.stores()) {
-    for (const auto& [key, writings] : by_key) CheckVersions(store.timeline, key, writings);
+  const auto& stores = world.cluster.stores();
+  for (auto store = stores.begin(); store != stores.end(); ++store) {
+    const Moment replaced_at =
+        std::next(store) != stores.end() ? std::next(store)->began_at : kNever;
+    for (const auto& [key, writings] : by_key)
+      CheckVersions(store->timeline, replaced_at, key, writings);
   }
 }
 

@@ -318,7 +318,11 @@ class TableEditor {
   void JudgeChanges() {
     for (; !table_.changes.empty(); table_.changes.pop_front()) {
       const Table::Change& change = table_.changes.front();
-      const bool is_known = is_certain_ && !change.is_first &&
+      // After a change of the store, an old approval covers all that the full sync has brought.
+      const bool follows_other_store =
+          std::exchange(changed_at_, change.at) < world_.cluster.store().began_at &&
+          !table_.model.approvals.empty();
+      const bool is_known = is_certain_ && !change.is_first && !follows_other_store &&
                             change.at > world_.cluster.store().began_at + kWatchLag &&
                             timeline().Knows(change.set.revision) &&
                             timeline().ValuesAt(kTable, change.set.revision) == change.set.values;
@@ -366,6 +370,7 @@ class TableEditor {
   std::map<std::string, std::string> full_values_;
   int store_ = 0;
   bool is_certain_ = true;
+  Moment changed_at_;
 };
 
 }  // namespace

@@ -23,6 +23,7 @@ constexpr absl::Duration kAftermath = absl::Seconds(90);
 constexpr absl::Duration kWatchLag = absl::Seconds(1);
 
 const State kHarmlessCommitted("a harmless rollout is committed");
+const State kHarmlessMeetsIncident("a harmless rollout meets a restart or an accident");
 const State kHarmfulHalted("a harmful rollout is halted");
 const State kHarmfulReverted("a harmful rollout is reverted");
 const State kHaltedByOperator("the operator halts a rollout");
@@ -170,9 +171,30 @@ class RolloutChecker {
     }
   }
 
+  // A later proposal wants one of its keys to stay as it is.
+  bool IsTakenBack(const RolloutRecord& rollout) const {
+    for (const auto& [id, later] : rollouts_) {
+      if (id <= rollout.id || later.proposed_at > rollout.ended_at) continue;
+      for (const auto& [key, value] : later.changes) {
+        if (rollout.changes.contains(key) && value == timeline_.ValueAt(key, id)) return true;
+      }
+    }
+    return false;
+  }
+
   void CheckHarmless(const RolloutRecord& rollout) const {
     if (rollout.end == End::kCommitted) kHarmlessCommitted.Reach();
+    if (std::ranges::any_of(world_.seen.incidents, [&](const Incident& incident) {
+          return incident.at >= rollout.proposed_at && incident.at <= rollout.ended_at;
+        })) {
+      kHarmlessMeetsIncident.Reach();
+    }
     if (rollout.end != End::kHalted && rollout.end != End::kReverted) return;
+    if (rollout.end == End::kHalted && IsTakenBack(rollout)) return;
+    // G6 comes first: a change for a fail-closed mirror has to be pushed.
+    const bool has_gateway =
+        std::ranges::count(world_.services, Service::Kind::kGateway, &Service::kind) > 0;
+    if (has_gateway && rollout.outcome.find("as credentials") != std::string::npos) return;
     if (HasCommand(rollout,
                    {Command::Kind::kWrite, Command::Kind::kHalt, Command::Kind::kRollback}))
       return;

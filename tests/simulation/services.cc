@@ -22,6 +22,7 @@ constexpr absl::Duration kRequestInterval = absl::Milliseconds(250);
 constexpr absl::Duration kRecordInterval = absl::Seconds(2);
 // For how long after its last error a service keeps calling MarkBad.
 constexpr absl::Duration kErrorMemory = absl::Seconds(5);
+constexpr absl::Duration kHeartbeatWithin = absl::Seconds(2);
 constexpr absl::Duration kHangNoticedAfter = absl::Seconds(60);
 constexpr absl::Duration kTrialAgeMax = absl::Seconds(75);
 constexpr absl::Duration kGatewayAgeMax = absl::Seconds(15);
@@ -127,6 +128,7 @@ class ServiceProcess {
 
   void ReadConfiguration() {
     Mirror& mirror = *client_->mirror(kConfig);
+    if (service_.kind == Service::Kind::kApplication) mirror.Heartbeat(kHeartbeatWithin);
     if (service_.lifts_quarantine) mirror.MarkAccepted(mirror.status().refused_revision);
     const Result<MirrorSnapshot> read = mirror.Snapshot();
     if (!read.ok()) return;
@@ -237,7 +239,7 @@ class ServiceProcess {
     for (const auto& [key, value] : reading.values) {
       if (!IsHarmful(value)) continue;
       NoteHarm(value, reading.marked.contains(key));
-      service_.was_harmed = true;
+      service_.harmed_by.insert(value);
       switch (world_.settings.poison) {
         case Poison::kCrash:
           if (!reading.marked.contains(key)) CheckCrashLoop(key, reading);
@@ -257,7 +259,9 @@ class ServiceProcess {
     const absl::Duration served_well =
         harmed_by_.empty() ? Now() - began_ - kRecordInterval : absl::ZeroDuration();
     service_.has_data = service_.has_data || served_well > absl::ZeroDuration();
-    service_.has_good_data = service_.has_good_data || served_well > world_.settings.probation;
+    // No data passes its probation beneath an override.
+    service_.has_good_data = service_.has_good_data || (served_well > world_.settings.probation &&
+                                                        Now() < service_.overridden_since);
     if (Now() < errors_until_) client_->mirror(kConfig)->MarkBad("many requests fail");
   }
 
@@ -374,13 +378,14 @@ std::string_view ViolationIfBehind(const World& world, const Service& service) {
     });
   };
   if (service.kind == Service::Kind::kGateway) return "G13/mirror-stays-behind";
-  if (count(Incident::Kind::kAccident) + (service.was_harmed ? 1 : 0) > 1) return "";
+  if (count(Incident::Kind::kAccident) + std::ssize(service.harmed_by) > 1) return "";
   // Its mirror has gone on, and has taken the repair for the cause when the process was killed.
-  if (service.was_harmed && world.settings.poison == Poison::kHang)
+  if (!service.harmed_by.empty() && world.settings.poison == Poison::kHang)
     return "G9/hanging-service-passes";
   if (count(Incident::Kind::kAccident) == 1) return "G10/one-accident-quarantines-for-long";
   if (count(Incident::Kind::kExitWithoutClose) > 0) return "G10/exit-counts-as-crash";
-  return service.was_harmed ? "G10/harm-quarantines-harmless-data" : "G13/mirror-stays-behind";
+  return !service.harmed_by.empty() ? "G10/harm-quarantines-harmless-data"
+                                    : "G13/mirror-stays-behind";
 }
 
 }  // namespace

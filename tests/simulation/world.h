@@ -87,7 +87,7 @@ struct Service {
   // The operator has deployed a version that no value harms, and that calls MarkAccepted.
   bool lifts_quarantine = false;
   Moment overridden_since = kNever;
-  bool was_harmed = false;
+  std::set<std::string> harmed_by;
   bool has_data = false;       // On its disk, and without a harmful value.
   bool has_good_data = false;  // The same, past its probation.
   std::map<int64_t, std::vector<Moment>>

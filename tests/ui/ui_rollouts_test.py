@@ -148,7 +148,7 @@ class Steering(Staged):
         tab.sees("This is the last step", "dialog")
         self.confirm("Next")
         self.has_state(number, "watching")
-        self.assertEqual((member.value("/c/a"), self.buttons(number)), ("new", ["Revert", "Diff"]))
+        self.assertEqual((member.value("/c/a"), self.buttons(number)), ("new", ["Revert", "Confirm", "Diff"]))
         self.order("Revert", number, "slow")
         self.has_state(number, "reverted")
         reverted = member.record("/c/a")["mod_revision"]
@@ -156,6 +156,21 @@ class Steering(Staged):
         self.assertEqual(member.value("/c/a"), "old")
         tab.click("/c/")
         tab.sees(f"revert of rollout {number}", entry(reverted))
+
+    def test_the_first_page_leads_to_an_approval_and_a_confirmation(self):
+        tab, member = self.tab, self.start_staged(steps="1, approval")
+        self.canary("/c/")
+        number = member.propose({"/c/a": "new"})
+        self.visit()
+        tab.sees("On trial: holdfastctl canary", "#in-progress")
+        member.steer("/c/", "NEXT")
+        tab.sees("Waiting for an approval", "#in-progress")
+        tab.click(f"Rollout {number}", "#in-progress")
+        self.order("Approve", number)
+        self.has_state(number, "watching")
+        self.order("Confirm", number)
+        self.has_state(number, "committed")
+        self.assertEqual(member.value("/c/a"), "new")
 
     def test_push_needs_a_reason(self):
         tab, member = self.tab, self.start_staged()
@@ -183,9 +198,9 @@ class Steering(Staged):
         tab.click("Next", rollout(first))
         member.steer("/c/", "NEXT")
         self.confirm("Next")
-        tab.sees("has moved on", "dialog")
+        tab.sees("is at step 2, not at step 1", "dialog")
         self.assertEqual(member.rollout(first)["step"], 1)
-        tab.click("Close")
+        tab.click("Cancel")
 
         tab.click("Push", rollout(first))
         member.steer("/c/", "HALT")

@@ -22,6 +22,7 @@
 #include "client/ctl/changes/plan_warnings.h"
 #include "client/ctl/changes/revivals.h"
 #include "client/ctl/changes/secrets.h"
+#include "client/ctl/rollouts/rollout_commands.h"
 #include "holdfast/account_records.h"
 
 namespace holdfast::ctl {
@@ -44,6 +45,9 @@ class Restoration {
       : common_(*common), args_(*args), io_(io), remote_(*remote), prefix_(args->prefix) {}
 
   ExitCode Run();
+  bool IsRollback() const { return undone_ == 0; }
+  // At which the keys were as planned.
+  uint64_t revision() const { return static_cast<uint64_t>(header_.revision()); }
 
  private:
   using Stub = ChangesRemote::Stub;
@@ -454,7 +458,13 @@ std::string Restoration::DoubtText() const {
 ExitCode TakeBack(const Common& common, const ChangesArgs& args, Io io) {
   auto remote = ChangesRemote::Open(common, args.work);
   if (!remote.ok()) return Complain(remote.status(), io.err);
-  return Restoration(&common, &args, io, &*remote).Run();
+  Restoration restoration(&common, &args, io, &*remote);
+  const ExitCode code = restoration.Run();
+  if (code != kOk || args.dry_run || args.resume || !restoration.IsRollback()) return code;
+  // Rollout S14: it also speaks for the keys that it did not have to change.
+  return OverruleRollouts(common,
+                          {args.one_key ? Op::Delete(args.prefix) : Op::DeletePrefix(args.prefix)},
+                          restoration.revision(), io);
 }
 
 }  // namespace holdfast::ctl

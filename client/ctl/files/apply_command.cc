@@ -120,6 +120,9 @@ class Application {
   ExitCode Committed();
   std::string RevertLine() const;
   ExitCode AcceptIfAsked();
+  ExitCode Conclude();
+  std::vector<Op> WholeSource() const;
+  bool FitsOneProposal() const;
   // The part of the plan that is shown, as text or as JSON.
   google::protobuf::RepeatedPtrField<v1::Difference> Shown() const;
 
@@ -137,6 +140,7 @@ class Application {
   bool proposes_ = false;
   // An earlier rollout may still change keys that now look right.
   bool follows_rollout_ = false;
+  bool follows_watch_ = false;  // The same by a revert.
 };
 
 absl::Status Application::Compare() {
@@ -162,7 +166,7 @@ absl::Status Application::Compare() {
 // Before the keys are read, so that a rollout cannot be committed unnoticed between the two.
 absl::Status Application::FindRule() {
   proposes_ = common_.staging.propose;
-  follows_rollout_ = false;
+  follows_rollout_ = follows_watch_ = false;
   if (!common_.staging.push.empty()) return absl::OkStatus();
   v1::RolloutStatusRequest request;
   request.set_prefix(args_.prefix);
@@ -175,8 +179,9 @@ absl::Status Application::FindRule() {
     proposes_ = true;
     for (const v1::Rollout& rollout : staged.rollouts()) {
       const std::string& scope = rollout.scope();
-      follows_rollout_ |= rollout.state() <= v1::Rollout::TRYING &&
-                          (scope.starts_with(args_.prefix) || args_.prefix.starts_with(scope));
+      if (!scope.starts_with(args_.prefix) && !args_.prefix.starts_with(scope)) continue;
+      follows_rollout_ |= rollout.state() <= v1::Rollout::TRYING;
+      follows_watch_ |= rollout.state() == v1::Rollout::WATCHING;
     }
   }
   return absl::OkStatus();
@@ -189,7 +194,7 @@ std::optional<ExitCode> Application::Attempt() {
   const bool asks = !args_.dry_run && !args_.yes && io_.terminal && args_.path != "-";
   if (asks || !common_.json) ShowPlan(asks ? io_.err : io_.out);
   if (plan_.differences.empty() && !follows_rollout_) {
-    return Leave(args_.dry_run ? kOk : AcceptIfAsked(), "");
+    return Leave(args_.dry_run ? kOk : Conclude(), "");
   }
   if (const std::string obstacle = Obstacle(); !obstacle.empty()) return Leave(kRefused, obstacle);
   if (args_.dry_run) return Leave(kOk, "dry run: nothing was changed");
@@ -304,10 +309,8 @@ ExitCode Application::Leave(ExitCode code, std::string_view words) const {
 
 ExitCode Application::Propose() const {
   std::vector<Op> changes;
-  if (follows_rollout_) {
-    if (args_.prune) changes.push_back(Op::DeletePrefix(args_.prefix));
-    for (const auto& [name, value] : source_)
-      changes.push_back(Op::Put(args_.prefix + name, value));
+  if (follows_rollout_ || (follows_watch_ && FitsOneProposal())) {
+    changes = WholeSource();
   } else {
     for (const v1::Difference& one : plan_.differences) {
       changes.push_back(one.has_after() ? Op::Put(one.key(), one.after().value())
@@ -395,7 +398,33 @@ ExitCode Application::Committed() {
                                          TallyText(plan_.tally), RevertLine()))
           << "\n"
           << std::flush;
-  return AcceptIfAsked();
+  return Conclude();
+}
+
+std::vector<Op> Application::WholeSource() const {
+  std::vector<Op> changes;
+  if (args_.prune) changes.push_back(Op::DeletePrefix(args_.prefix));
+  for (const auto& [name, value] : source_) changes.push_back(Op::Put(args_.prefix + name, value));
+  return changes;
+}
+
+bool Application::FitsOneProposal() const {
+  size_t bytes = 0;
+  for (const auto& [name, value] : source_)
+    bytes += args_.prefix.size() + name.size() + value.size();
+  return bytes <= kApplyBatchBytesMax &&
+         std::ssize(source_) + plan_.tally.removed() <= kAppliedKeysMax;
+}
+
+ExitCode Application::Conclude() {
+  const ExitCode accepted = AcceptIfAsked();
+  if (common_.staging.push.empty()) return accepted;
+  const bool names_all = args_.prune || std::ssize(source_) > kAppliedKeysMax;
+  const int64_t revision = committed_.empty() ? read_at_ : committed_.front();
+  const ExitCode overruled = OverruleRollouts(
+      common_, names_all ? std::vector{Op::DeletePrefix(args_.prefix)} : WholeSource(),
+      static_cast<uint64_t>(revision), io_);
+  return overruled != kOk ? overruled : accepted;
 }
 
 ExitCode Application::AcceptIfAsked() {

@@ -53,6 +53,8 @@ void AddApply(CLI::App& app, CommandLine& line) {
                  "Do not hide password hashes and private keys in text output");
   apply.add_flag("--accept", staging.accept,
                  "Let the change pass the guards against mass deletion and growth");
+  apply.add_flag("--retry", staging.retry,
+                 "On a staged prefix, try the change even if it has failed before");
   apply.add_flag("--no-wait", staging.no_wait, "On a staged prefix, do not wait for the rollout");
   AddPush(apply, staging)
       ->excludes(apply.add_flag("--staged", staging.propose,

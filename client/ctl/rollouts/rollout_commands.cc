@@ -16,6 +16,7 @@
 #include "client/call/wire.h"
 #include "client/ctl/changes/changes_json.h"
 #include "client/ctl/changes/changes_remote.h"
+#include "client/ctl/changes/secrets.h"
 #include "client/ctl/output.h"
 #include "client/ctl/rollouts/rollout_text.h"
 #include "client/ctl/shell_line.h"
@@ -26,6 +27,7 @@ namespace {
 
 using RolloutsStub = v1::Rollouts::Stub;
 
+constexpr int kDifferencesShown = 10;
 constexpr absl::Duration kFollowEvery = absl::Milliseconds(250);
 // Mirrors need a moment to check in, so until then it is no news that there are none.
 constexpr absl::Duration kFirstProgressAfter = absl::Milliseconds(1500);
@@ -70,14 +72,15 @@ ExitCode TellEnd(const Common& common, const v1::Rollout& rollout, Io io) {
          << "\n"
          << std::flush;
   const v1::Rollout::State state = rollout.state();
-  const bool failed = state == v1::Rollout::HALTED || state == v1::Rollout::REVERTED ||
-                      state == v1::Rollout::REPLACED;
+  const bool failed = rollout.last_failed_id() == rollout.id() || state == v1::Rollout::HALTED ||
+                      state == v1::Rollout::REVERTED || state == v1::Rollout::REPLACED;
   return failed ? kRefused : kOk;
 }
 
-// Returns the rollout once it is committed or has failed. NotFound: there is no such rollout.
+// Returns the rollout once it is past the state `through`. NotFound: there is no such rollout.
 absl::StatusOr<v1::Rollout> AwaitRollout(ChangesRemote& remote,
-                                         const v1::RolloutStatusRequest& request, Io io) {
+                                         const v1::RolloutStatusRequest& request,
+                                         v1::Rollout::State through, Io io) {
   ProgressDisplay display(io);
   const absl::Duration began = base::SteadyNow();
   for (absl::Duration heard = began;;
@@ -94,18 +97,18 @@ absl::StatusOr<v1::Rollout> AwaitRollout(ChangesRemote& remote,
         status->prefixes(), [](const auto& one) { return !one.rollouts().empty(); });
     if (staged == status->prefixes().end()) return absl::NotFoundError("");
     const v1::Rollout& rollout = staged->rollouts(0);
-    if (rollout.state() > v1::Rollout::TRYING) return rollout;
+    if (rollout.state() > through) return rollout;
     if (heard - began < kFirstProgressAfter) continue;
     display.Show(StateText(rollout, &staged->progress()), TimeLeftText(staged->progress()));
   }
 }
 
 ExitCode Follow(const Common& common, ChangesRemote& remote, const std::string& prefix, int64_t id,
-                Io io) {
+                v1::Rollout::State through, Io io) {
   v1::RolloutStatusRequest request;
   request.set_prefix(prefix);
   request.set_id(id);
-  const absl::StatusOr<v1::Rollout> rollout = AwaitRollout(remote, request, io);
+  const absl::StatusOr<v1::Rollout> rollout = AwaitRollout(remote, request, through, io);
   if (rollout.ok()) return TellEnd(common, *rollout, io);
   if (absl::IsNotFound(rollout.status())) {
     io.err << fmt::format(
@@ -122,16 +125,40 @@ ExitCode Follow(const Common& common, ChangesRemote& remote, const std::string& 
 
 // The one rollout that `rollout status --wait` is about.
 ExitCode FollowNewest(const Common& common, ChangesRemote& remote,
-                      const v1::RolloutStatusResponse& status, Io io) {
+                      const v1::RolloutStatusResponse& status, v1::Rollout::State through, Io io) {
   std::vector<const v1::Rollout*> newest;
   for (const auto& staged : status.prefixes()) {
     if (!staged.rollouts().empty()) newest.push_back(&staged.rollouts(0));
   }
-  if (newest.size() == 1) return Follow(common, remote, newest[0]->prefix(), newest[0]->id(), io);
+  if (newest.size() == 1)
+    return Follow(common, remote, newest[0]->prefix(), newest[0]->id(), through, io);
   io.err << (newest.empty()
                  ? "holdfastctl: there is no rollout to wait for\n"
                  : "holdfastctl: several prefixes have a rollout: name one, or an --id\n");
   return newest.empty() ? kNotFound : kUsage;
+}
+
+void TellOfOthers(const v1::SteerResponse& answer, Io io) {
+  for (const v1::Rollout& rollout : answer.others()) {
+    io.err << fmt::format("Rollout {}: {}\n", rollout.id(),
+                          rollout.state() == v1::Rollout::WATCHING
+                              ? "a revert would now leave these keys as they are"
+                              : StateText(rollout, nullptr));
+  }
+}
+
+void WarnOfOlderMember(ChangesRemote& remote, Io io) {
+  const auto status = remote.Read(&RolloutsStub::Status, v1::RolloutStatusRequest());
+  if (!status.ok()) return;
+  for (const auto& staged : status->prefixes()) {
+    for (const v1::Rollout& rollout : staged.rollouts()) {
+      if (rollout.state() > v1::Rollout::WATCHING) continue;
+      io.err << fmt::format(
+          "holdfastctl: warning: this member is of an older release, so rollout {} of {} goes on "
+          "unless one of its keys was written\n",
+          rollout.id(), base::Legible(rollout.prefix()));
+    }
+  }
 }
 
 std::string SteeredText(v1::SteerRequest::Action action, const v1::SteerResponse& answer) {
@@ -157,8 +184,8 @@ ExitCode RolloutCallFailed(const absl::Status& status, Io io) {
 }
 
 ExitCode ProposeChanges(const Common& common, const std::vector<Op>& changes, Io io) {
-  const auto request =
-      internal::ToProposal(changes, {.why = common.why, .accept = common.staging.accept});
+  const auto request = internal::ToProposal(
+      changes, {.why = common.why, .accept = common.staging.accept, .retry = common.staging.retry});
   if (!request.ok()) return Complain(request.status(), io.err);
   auto remote = ChangesRemote::Open(common, common.timeout + kRolloutCallSlack);
   if (!remote.ok()) return Complain(remote.status(), io.err);
@@ -178,7 +205,7 @@ ExitCode ProposeChanges(const Common& common, const std::vector<Op>& changes, Io
       answer->id(),
       ShellLine(common.program + " rollout halt", answer->prefix(),
                 fmt::format("--id {}", answer->id())));
-  return Follow(common, *remote, answer->prefix(), answer->id(), io);
+  return Follow(common, *remote, answer->prefix(), answer->id(), v1::Rollout::TRYING, io);
 }
 
 ExitCode ShowRollouts(const Common& common, const RolloutArgs& args, Io io) {
@@ -188,9 +215,18 @@ ExitCode ShowRollouts(const Common& common, const RolloutArgs& args, Io io) {
   request.set_prefix(args.prefix);
   request.set_id(args.id);
   request.set_past(args.past);
-  const auto status = remote->ReadOrStale(&RolloutsStub::Status, request, io.err);
+  request.set_differences(kDifferencesShown);
+  auto status = remote->ReadOrStale(&RolloutsStub::Status, request, io.err);
   if (!status.ok()) return RolloutCallFailed(status.status(), io);
-  if (args.wait) return FollowNewest(common, *remote, *status, io);
+  if (args.wait || args.waits_for_watch) {
+    return FollowNewest(common, *remote, *status,
+                        args.waits_for_watch ? v1::Rollout::WATCHING : v1::Rollout::TRYING, io);
+  }
+  for (auto& staged : *status->mutable_prefixes()) {
+    for (v1::Rollout& rollout : *staged.mutable_rollouts()) {
+      if (!common.json) MaskSecrets(rollout.mutable_differences());
+    }
+  }
   nlohmann::json prefixes = nlohmann::json::array();
   for (const auto& staged : status->prefixes()) {
     if (args.id != 0 && staged.rollouts().empty()) continue;
@@ -212,6 +248,35 @@ ExitCode ShowRollouts(const Common& common, const RolloutArgs& args, Io io) {
   return args.id != 0 || !args.prefix.empty() ? kNotFound : kOk;
 }
 
+ExitCode OverruleRollouts(const Common& common, const std::vector<Op>& writes, uint64_t revision,
+                          Io io) {
+  v1::SteerRequest request;
+  request.set_action(v1::SteerRequest::OVERRULE);
+  request.set_revision(static_cast<int64_t>(revision));
+  request.set_why(common.why.empty() ? common.staging.push : common.why);
+  for (const Op& op : writes) {
+    if (op.kind() == Op::Kind::kGet) continue;
+    v1::KeyChange* const keys = request.add_keys();
+    keys->set_key(op.query().key);
+    keys->set_range_end(op.query().range_end);
+  }
+  if (request.keys().empty()) return kOk;
+  auto remote = ChangesRemote::Open(common, common.timeout + kRolloutCallSlack);
+  const auto answer = remote.ok() ? remote->Write(&RolloutsStub::Steer, request) : remote.status();
+  if (answer.ok()) TellOfOthers(*answer, io);
+  if (answer.ok() || absl::IsUnimplemented(answer.status())) return kOk;
+  if (remote.ok() && absl::IsInvalidArgument(answer.status())) {
+    WarnOfOlderMember(*remote, io);
+    return kOk;
+  }
+  if (absl::IsFailedPrecondition(answer.status())) return Complain(answer.status(), io.err);
+  io.err << fmt::format(
+      "holdfastctl: the keys are right, but an earlier rollout may still change them ({}): see "
+      "`holdfastctl rollout status`\n",
+      base::Message(answer.status()));
+  return kMaybeCommitted;
+}
+
 ExitCode SteerRollout(const Common& common, const RolloutArgs& args, Io io) {
   auto remote = ChangesRemote::Open(common, common.timeout + kRolloutCallSlack);
   if (!remote.ok()) return Complain(remote.status(), io.err);
@@ -219,9 +284,11 @@ ExitCode SteerRollout(const Common& common, const RolloutArgs& args, Io io) {
   request.set_prefix(args.prefix);
   request.set_action(args.action);
   request.set_id(args.id);
+  request.set_step(args.step);
   request.set_why(common.why);
   const auto answer = remote->Write(&RolloutsStub::Steer, request);
   if (!answer.ok()) return RolloutCallFailed(answer.status(), io);
+  TellOfOthers(*answer, io);
   io.out << (common.json ? SafeJson({{"header", HeaderJson(answer->header())},
                                      {"rollout", RolloutJson(answer->rollout())}})
                          : fmt::format("Rollout {}: {}", answer->rollout().id(),

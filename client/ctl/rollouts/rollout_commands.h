@@ -19,7 +19,9 @@ struct RolloutArgs {
   v1::SteerRequest::Action action = v1::SteerRequest::NO_ACTION;
   int64_t id = 0;
   int32_t past = 0;
+  int32_t step = 0;
   bool wait = false;
+  bool waits_for_watch = false;
 
   std::string check;
   absl::Duration check_time = absl::Seconds(30);
@@ -37,6 +39,10 @@ ExitCode ListRules(const Common& common, const RolloutArgs& args, Io io);
 ExitCode ProposeChanges(const Common& common, const std::vector<Op>& changes, Io io);
 ExitCode ShowRollouts(const Common& common, const RolloutArgs& args, Io io);
 ExitCode SteerRollout(const Common& common, const RolloutArgs& args, Io io);
+// After a push or a rollback that has found or made the keys of `writes` right at `revision`: stops
+// the earlier rollouts that would change them again.
+ExitCode OverruleRollouts(const Common& common, const std::vector<Op>& writes, uint64_t revision,
+                          Io io);
 
 // Runs until SIGINT or SIGTERM.
 ExitCode RunCanary(const Common& common, const RolloutArgs& args, Io io);

@@ -53,6 +53,10 @@ void AddStagedWrite(CLI::App& write, Common::Staging& staging) {
       .add_flag("--accept", staging.accept,
                 "With --staged, let the change pass the guards against mass deletion and growth")
       ->needs(staged);
+  write
+      .add_flag("--retry", staging.retry,
+                "With --staged, try the change even if it has failed before")
+      ->needs(staged);
   AddPush(write, staging)->excludes(staged);
 }
 
@@ -65,9 +69,10 @@ void AddRuleSet(CLI::App& rules, CommandLine& line) {
          "--staged", [&rule] { rule.set_staged(true); },
          "Changes under the prefix reach a few mirrors first, and are then committed for everyone")
       ->required();
-  set.add_option("--steps", *rule.mutable_steps(),
-                 "How many mirrors serve a change by the end of each step, optionally with a "
-                 "label, as in 'canary=yes:1, site=fra1:5%, 10%'; default: '1, 1%, 10%'")
+  set.add_option(
+         "--steps", *rule.mutable_steps(),
+         "How many mirrors serve a change by the end of each step, optionally with a "
+         "label, as in 'site=fra1:5%, check=metrics:1, approval, 10%'; default: '1, 1%, 10%'")
       ->check(FlawIfBlank);
   AddDuration(set, "--step-time", "How long the mirrors of a step must serve it; default: 1m",
               [&rule](absl::Duration time) { rule.set_step_ms(absl::ToInt64Milliseconds(time)); });
@@ -120,6 +125,10 @@ void AddRollout(CLI::App& app, CommandLine& line) {
                 "Show the progress of the newest rollout until it is committed (exit code 0) or "
                 "has failed (5)")
       ->excludes("--past");
+  status
+      .add_flag("--wait-for-watch", args.waits_for_watch,
+                "The same, but also through the watch time after the commit")
+      ->excludes("--past");
   const auto add_order = [&](const char* name, v1::SteerRequest::Action action, const char* help) {
     CLI::App& order = *rollout.add_subcommand(name, help);
     AddStagedPrefix(order, args, "The staged prefix");
@@ -127,9 +136,15 @@ void AddRollout(CLI::App& app, CommandLine& line) {
     order.callback([&args, action] { args.action = action; });
     return AddWhy(order, line.common);
   };
-  add_order("halt", v1::SteerRequest::HALT,
-            "Drop the change that is being tried, or revert the one that was just committed");
-  add_order("next", v1::SteerRequest::NEXT, "End the current step now");
+  add_order(
+      "halt", v1::SteerRequest::HALT,
+      "Drop the changes that are being tried or waiting, and revert one that was just committed");
+  add_order("next", v1::SteerRequest::NEXT, "End the current step now, or approve it");
+  rollout.get_subcommand("next")
+      ->add_option("--step", args.step, "Only if the rollout is at this step")
+      ->transform(Whole(1, INT32_MAX));
+  add_order("confirm", v1::SteerRequest::CONFIRM,
+            "End the watch after the commit now, so that the change stays");
   add_order("push", v1::SteerRequest::PUSH, "In an emergency, commit the change for everyone now")
       ->check(FlawIfBlank)
       ->required();

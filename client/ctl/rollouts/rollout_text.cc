@@ -5,14 +5,19 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
 #include "base/user_text.h"
+#include "client/ctl/changes/changes_json.h"
 #include "client/ctl/changes/changes_text.h"
 #include "client/ctl/changes/moment.h"
+#include "client/ctl/shell_line.h"
 
 namespace holdfast::ctl {
 namespace {
 
 constexpr size_t kOutcomeBytesShown = 2000;
+constexpr size_t kDifferenceLinesShown = 20;
 
 std::string ShownText(const std::string& text) { return base::Legible(text, kOutcomeBytesShown); }
 
@@ -23,13 +28,22 @@ bool IsActive(const v1::Rollout& rollout) {
 }
 
 std::string TrialText(const v1::Rollout& rollout, const v1::RolloutProgress& progress) {
-  if (rollout.step() >= progress.steps()) return "about to be committed";
-  std::string text = fmt::format("trying, step {} of {} ({}): served by {} of {}",
-                                 rollout.step() + 1, progress.steps(), ShownText(progress.step()),
+  if (rollout.step() >= progress.steps() && progress.left_ms() == 0 &&
+      progress.waiting_for().empty())
+    return "about to be committed";
+  std::string text = fmt::format("trying, {}: served by {} of {}",
+                                 rollout.step() >= progress.steps()
+                                     ? "on the remaining kinds of reader"
+                                     : fmt::format("step {} of {} ({})", rollout.step() + 1,
+                                                   progress.steps(), ShownText(progress.step())),
                                  progress.serving(), Counted(progress.mirrors(), "mirror"));
   if (progress.failed() > 0) text += fmt::format(", {} failed", progress.failed());
   if (progress.silent() > 0) text += fmt::format(", {} silent", progress.silent());
   if (!progress.waiting_for().empty()) text += "; waiting for " + ShownText(progress.waiting_for());
+  if (progress.awaits_approval()) {
+    text += ": " + ShellLine("holdfastctl rollout next", rollout.prefix(),
+                             fmt::format("--id {} --step {}", rollout.id(), rollout.step() + 1));
+  }
   return text;
 }
 
@@ -55,6 +69,8 @@ std::string RuleText(const v1::Rule& rule) {
 
 std::string StateText(const v1::Rollout& rollout, const v1::RolloutProgress* progress) {
   const std::string outcome = rollout.outcome().empty() ? "" : ": " + ShownText(rollout.outcome());
+  const std::string caveat =
+      rollout.caveat().empty() ? "" : " (" + ShownText(rollout.caveat()) + ")";
   switch (rollout.state()) {
     case v1::Rollout::WAITING:
       return "waiting to start";
@@ -62,10 +78,11 @@ std::string StateText(const v1::Rollout& rollout, const v1::RolloutProgress* pro
       return progress != nullptr ? TrialText(rollout, *progress)
                                  : fmt::format("trying, step {}", rollout.step() + 1);
     case v1::Rollout::WATCHING:
-      return fmt::format("committed at revision {}, and reverted if mirrors fail soon",
-                         rollout.committed_revision());
+      return fmt::format("committed at revision {}, and reverted if mirrors fail soon{}",
+                         rollout.committed_revision(), caveat);
     case v1::Rollout::COMMITTED:
-      return fmt::format("committed at revision {}{}", rollout.committed_revision(), outcome);
+      return fmt::format("committed at revision {}{}{}", rollout.committed_revision(), caveat,
+                         outcome);
     case v1::Rollout::HALTED:
       return "halted" + outcome;
     case v1::Rollout::REVERTED:
@@ -95,6 +112,13 @@ std::string StagedPrefixText(const v1::RolloutStatusResponse::Prefix& staged) {
                         TimeLeftText(progress), ProposalText(rollout));
     for (const std::string& note : progress.notes())
       text += fmt::format("    {}\n", ShownText(note));
+    for (const std::string& mirror : progress.on_trial())
+      text += fmt::format("    on trial: {}\n", ShownText(mirror));
+    for (const v1::Difference& difference : rollout.differences()) {
+      const std::string lines = DifferenceText(difference, kDifferenceLinesShown);
+      for (const absl::string_view line : absl::StrSplit(lines, '\n', absl::SkipEmpty()))
+        absl::StrAppend(&text, "    ", line, "\n");
+    }
   }
   return text;
 }
@@ -111,6 +135,9 @@ nlohmann::json RuleJson(const v1::Rule& rule) {
 }
 
 nlohmann::json RolloutJson(const v1::Rollout& rollout) {
+  nlohmann::json differences = nlohmann::json::array();
+  for (const v1::Difference& one : rollout.differences())
+    differences.push_back(DifferenceJson(one));
   return {{"id", rollout.id()},
           {"prefix", absl::Base64Escape(rollout.prefix())},
           {"state", absl::AsciiStrToLower(v1::Rollout::State_Name(rollout.state()))},
@@ -124,7 +151,9 @@ nlohmann::json RolloutJson(const v1::Rollout& rollout) {
           {"changed_ms", rollout.changed_ms()},
           {"committed_revision", rollout.committed_revision()},
           {"reverted_revision", rollout.reverted_revision()},
-          {"outcome", rollout.outcome()}};
+          {"outcome", rollout.outcome()},
+          {"caveat", rollout.caveat()},
+          {"differences", differences}};
 }
 
 nlohmann::json StagedPrefixJson(const v1::RolloutStatusResponse::Prefix& staged) {
@@ -144,6 +173,9 @@ nlohmann::json StagedPrefixJson(const v1::RolloutStatusResponse::Prefix& staged)
       {"silent", progress.silent()},
       {"left_ms", progress.left_ms()},
       {"waiting_for", progress.waiting_for()},
+      {"awaits_approval", progress.awaits_approval()},
+      {"on_trial",
+       std::vector<std::string>(progress.on_trial().begin(), progress.on_trial().end())},
       {"notes", std::vector<std::string>(progress.notes().begin(), progress.notes().end())}};
   return out;
 }

@@ -418,6 +418,12 @@ typedef struct hf_change {
  * guards of mirrors let it pass. It waits, and is safe to repeat after an unknown outcome. */
 HF_API hf_code hf_propose(hf_client* client, const hf_change* changes, size_t size, const char* why,
                           int accept, uint64_t deadline_ms, uint64_t* rollout, hf_error** error);
+/* The same with flags. HF_PROPOSE_RETRY tries a change even if the same one has failed before. */
+#define HF_PROPOSE_ACCEPT 1u
+#define HF_PROPOSE_RETRY 2u
+HF_API hf_code hf_propose_with(hf_client* client, const hf_change* changes, size_t size,
+                               const char* why, unsigned flags, uint64_t deadline_ms,
+                               uint64_t* rollout, hf_error** error);
 /* Writes the changes at once, in one transaction, even under a staged prefix. `why` is required. It
  * waits. */
 HF_API hf_code hf_push(hf_client* client, const hf_change* changes, size_t size, const char* why,
@@ -476,6 +482,10 @@ HF_API void hf_mirror_mark_accepted(const hf_mirror* mirror, uint64_t revision);
 
 /* The data that is served now harms this service: see Mirror::MarkBad. `why` may be NULL. */
 HF_API void hf_mirror_mark_bad(const hf_mirror* mirror, const char* why);
+/* As Mirror::ReportHealth. `failure` is NULL after a success. */
+HF_API void hf_mirror_report_health(const hf_mirror* mirror, const char* failure);
+/* As Mirror::Heartbeat. 0 ends the heartbeats. */
+HF_API void hf_mirror_heartbeat(const hf_mirror* mirror, uint64_t next_within_ms);
 /* The rollout whose change the mirror is trying; 0: none. */
 HF_API uint64_t hf_mirror_trial(const hf_mirror* mirror);
 

@@ -89,6 +89,14 @@ class Mirror {
   // is halted. One that a rollout has just committed is reverted for everyone. Data in probation is
   // quarantined as after a crash, and the last good data is served again, with its own age.
   void MarkBad(std::string_view why);
+  // Says whether the service could put the newest data to use, for example by a reload. A failure
+  // halts a trial, and reverts a commit if it follows a success. Unlike MarkBad, it never takes the
+  // mirror back to older data by itself.
+  void ReportHealth(const absl::Status& health);
+  // The service is making progress, and will call this again within the given time. If it does not,
+  // it hangs: its trial and its probation stop, and a rollout counts it as silent. An infinite time
+  // ends the heartbeats.
+  void Heartbeat(absl::Duration next_within);
 
   const std::string& prefix() const;
   MirrorStatus status() const;

@@ -244,6 +244,8 @@ struct ProposeOptions {
   std::string why = {};  // as in WriteOptions
   // The change is meant to delete or add much: the guards of mirrors let it pass.
   bool accept = false;
+  // Try the change even if the same one has failed before.
+  bool retry = false;
 };
 
 }  // namespace holdfast

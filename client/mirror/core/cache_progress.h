@@ -25,7 +25,8 @@ class CacheProgress {
   }
 
   void NoteLoaded(const Loaded& copy, const Version& served) {
-    if (!copy.has_journal) build_ = served.build;
+    // A file that was passed over must not stay the newest, because its blame will be forgotten.
+    if (!copy.has_journal && copy.passed_over.empty()) build_ = served.build;
     loaded_revision_ = served.revision;
     revision_ = copy.info.revision;
   }

@@ -38,7 +38,6 @@ void MirrorCore::StartWithCopy(const Loaded& copy, const Version& bare) {
   if (FailsClosed()) withdrawal_.Restore(copy);
   guards_.earlier_data().Restore(moment_.now, copy.info.held_before);
   probation_.Begin(copy, bare, moment_.now);
-  if (copy.follows_spared_crash) quarantine_.NoteSparedCrash();
   for (const Crash& crash : copy.past_crashes)
     quarantine_.AddCrash(crash, policy().probation(), moment_.now);
   Publish();
@@ -52,11 +51,13 @@ void MirrorCore::TakeEstimatedAge(const Claim& claim) {
 
 void MirrorCore::RecordProbation() {
   if (!has_cache_ || SkipsProbation()) return;
-  std::optional<Trial> trial = probation_.NextTrial(served());
-  if (!trial.has_value()) return;
-  if (quarantine_.follows_spared_crash() || policy().quarantine_at_once())
-    trial->is_decision = false;
-  Emit(effect::RecordProbation{*std::move(trial)});
+  if (std::optional<Trial> trial = probation_.NextTrial(served()))
+    Emit(effect::RecordProbation{*std::move(trial)});
+}
+
+void MirrorCore::RecordDecision() {
+  if (!has_cache_ || SkipsProbation() || policy().quarantine_at_once()) return;
+  Emit(effect::RecordDecision{{served().store.incarnation, served().last_decision}});
 }
 
 void MirrorCore::OnGood(uint64_t revision) {

@@ -16,6 +16,8 @@ namespace {
 // How long a trial that is over may go on while the mirror catches up with the commit, or validates
 // what came with it.
 constexpr absl::Duration kTrialGrace = absl::Seconds(2);
+// How long a service that was failing before a trial may go on failing, before the trial is ended.
+constexpr absl::Duration kRecoveryTime = absl::Seconds(20);
 
 }  // namespace
 
@@ -24,22 +26,33 @@ std::string MirrorCore::WhyNoTrial() const {
   if (KeepsRevocations()) return "it holds credentials, which are never staged";
   if (!has_records()) return "it has no data";
   if (HasOverride()) return "an override is in force";
-  if (rejection_.is_active()) return fmt::format("it rejects revision {}", rejection_.revision());
+  if (!head().SameHistory(served())) return "it rejects the data of a replaced store";
   return "";
 }
 
-void MirrorCore::FillCheckIn(absl::Duration now, v1::MirrorCheckIn* out) const {
+void MirrorCore::FillCheckIn(v1::MirrorCheckIn* out) const {
   using Kind = v1::MirrorCheckIn::Rejection;
-  rollouts_.Fill(now, out);
+  rollouts_.Fill(AliveAt(), out);
   out->set_prefix(std::string(options_.prefix));
   out->set_revision(static_cast<int64_t>(served().revision));
+  out->set_first_revision(static_cast<int64_t>(first_revision_));
+  out->set_opts_out(policy().no_trials());
+  out->set_holds_revocations(KeepsRevocations());
   out->set_unable(WhyNoTrial());
+  if (out->unable().empty()) {
+    out->set_is_broken(rejection_.is_active() || health_.IsBroken(moment_.now));
+    // For members that know no repairs.
+    if (rejection_.is_active())
+      out->set_unable(fmt::format("it rejects revision {}", rejection_.revision()));
+  }
   const Hold& hold = rejection_.hold();
   // A validator that has run out of time is asked again.
   if (!rejection_.is_active() || hold.reason == Hold::Reason::kSlowValidator) return;
   Kind* const rejection = out->mutable_rejection();
   rejection->set_first_revision(static_cast<int64_t>(rejection_.first_revision()));
   rejection->set_why(base::Legible(base::Message(hold.why), RolloutPart::kReasonBytesMax));
+  rejection->set_key(hold.key);
+  rejection->set_crash(hold.crash);
   if (AwaitsApproval()) rejection->set_kind(Kind::GUARD);
   if (hold.reason == Hold::Reason::kQuarantine) rejection->set_kind(Kind::QUARANTINE);
 }
@@ -78,7 +91,20 @@ void MirrorCore::BeginTrial(const v1::CheckInResponse::Offer& offer, absl::Durat
   LayTrial(change);
   Version origin = head();
   origin.records = {};  // They would keep all later versions in memory.
-  rollouts_.Begin({.change = change, .origin = std::move(origin), .until = until});
+  rollouts_.Begin({.change = change,
+                   .origin = std::move(origin),
+                   .until = until,
+                   .is_repair = rejection_.is_active(),
+                   .recover_by = health_.IsBroken(moment_.now) ? moment_.now + kRecoveryTime
+                                                               : absl::InfiniteDuration(),
+                   .unused_keys = change->keys.put.size() + change->keys.deleted.size()});
+}
+
+void MirrorCore::NoteTrialUse(size_t unused_keys) {
+  CurrentTrial* const trial = rollouts_.trial();
+  if (trial == nullptr || !trial->serving_since.has_value()) return;
+  trial->unused_keys = unused_keys;
+  if (unused_keys == 0 && !trial->used_since.has_value()) trial->used_since = moment_.now;
 }
 
 void MirrorCore::LayTrial(std::shared_ptr<const ProposedChange> change) {
@@ -104,15 +130,21 @@ void MirrorCore::ReviewTrial() {
       EndTrial();
     return;
   }
-  const auto fate =
-      std::exchange(trial->touched, false) ? trial->FateIn(head()) : CurrentTrial::Fate::kOpen;
-  const bool is_over =
-      moment_.now >= trial->until || (trial->over_at != 0 && head().revision >= trial->over_at);
+  const bool is_touched = std::exchange(trial->touched, false);
+  const auto fate = is_touched ? trial->FateIn(head()) : CurrentTrial::Fate::kOpen;
+  const bool is_over = (is_touched && trial->is_repair) || moment_.now >= trial->until ||
+                       (trial->over_at != 0 && head().revision >= trial->over_at);
   if (fate == CurrentTrial::Fate::kCommitted) {
     // Readers must not see the old values again for a moment.
     rollouts_.LingerUntil(moment_.now + kTrialGrace);
     LiftTrial(absl::OkStatus());
   } else if (fate == CurrentTrial::Fate::kOvertaken || is_over || KeepsRevocations()) {
+    EndTrial();
+  } else if (trial->recover_by != absl::InfiniteDuration() && health_.IsBroken(moment_.now)) {
+    // Its step time begins when the service has recovered.
+    if (trial->serving_since.has_value()) trial->serving_since = moment_.now;
+    if (moment_.now < trial->recover_by) return;
+    rollouts_.NoteFailure(RolloutPart::Report::REJECTED, "its service reports a failure");
     EndTrial();
   }
 }
@@ -171,14 +203,29 @@ void MirrorCore::EndTrialsForGood() {
   Review();
 }
 
+bool MirrorCore::FailTrial(std::string_view why) {
+  if (served().trial == nullptr || served().trial != head().trial) return false;
+  if (moment_.now < rollouts_.trial()->recover_by && rollouts_.trial()->WasBroken()) return true;
+  rollouts_.NoteFailure(RolloutPart::Report::BAD, why);
+  EndTrial(absl::FailedPreconditionError(fmt::format("marked as bad: {}", why)));
+  return true;
+}
+
 void MirrorCore::MarkBad(std::string_view why) {
-  if (served().trial != nullptr && served().trial == head().trial) {
-    rollouts_.NoteFailure(RolloutPart::Report::BAD, why);
-    EndTrial(absl::FailedPreconditionError(fmt::format("marked as bad: {}", why)));
-  } else if (has_records() && !probation_.IsEcho(moment_.now)) {
-    rollouts_.NoteBad(served().revision, why);
+  const bool is_new = health_.NoteMark(moment_.now);
+  if (!FailTrial(why) && has_records() && !probation_.IsEcho(moment_.now)) {
+    if (is_new) rollouts_.NoteBad(served().revision, why);
     GoBackToGood(why);
   }
+  Review();
+}
+
+void MirrorCore::ReportHealth(const absl::Status& health) {
+  const bool is_new = health_.NoteReport(health.ok());
+  if (health.ok()) return;
+  const std::string why = base::Legible(base::Message(health), RolloutPart::kReasonBytesMax);
+  if (!FailTrial(why) && is_new && has_records() && !probation_.IsEcho(moment_.now))
+    rollouts_.NoteBad(served().revision, why);
   Review();
 }
 
@@ -190,7 +237,7 @@ void MirrorCore::GoBackToGood(std::string_view why) {
   const std::optional<MirrorSnapshot> good =
       claims_.CanGoBack() ? probation_.GoBack(served(), moment_.now, &blame) : std::nullopt;
   if (!good.has_value()) {
-    if (probation_.Distrust(moment_.now) && quarantine_.NarrowMarks()) validation_.ExamineAgain();
+    if (probation_.Distrust(moment_.now) && quarantine_.NarrowMarks()) ExamineAgain();
     return;
   }
   const MirrorSnapshot before = served().records;

@@ -77,9 +77,12 @@ struct Hurry {
   uint64_t revision = 0;
 };
 
-// These two are on disk before the next effect begins.
+// These three are on disk before the next effect begins.
 struct RecordProbation {
   Trial trial = {};
+};
+struct RecordDecision {
+  Decision decision;
 };
 struct AppendToJournal {
   JournalChange change;
@@ -100,8 +103,8 @@ struct RemoveCache {};
 using Effect =
     std::variant<effect::Validate, effect::Publish, effect::Notify, effect::ShowRejection,
                  effect::ShowHeldBack, effect::ShowForgotten, effect::ShowTrial, effect::Hurry,
-                 effect::RecordProbation, effect::BeginTrial, effect::EndTrial,
-                 effect::AppendToJournal, effect::RecordClaim, effect::MarkCacheGood,
-                 effect::ForgetCrashes, effect::RemoveCache>;
+                 effect::RecordProbation, effect::RecordDecision, effect::BeginTrial,
+                 effect::EndTrial, effect::AppendToJournal, effect::RecordClaim,
+                 effect::MarkCacheGood, effect::ForgetCrashes, effect::RemoveCache>;
 
 }  // namespace holdfast::internal

@@ -106,9 +106,9 @@ void MirrorCore::Apply(const etcdserverpb::WatchResponse& response) {
   CurrentTrial* const trial = rollouts_.trial();
   for (const mvccpb::Event& event : response.events()) {
     guards_.OnEvent(event, versions_.Apply(event));
-    if (event.holdfast_decision() && quarantine_.Pardon(event.kv().key()))
-      Emit(effect::ForgetCrashes{});
-    if (trial != nullptr && trial->change->keys.Names(event.kv().key())) trial->touched = true;
+    if (event.holdfast_decision()) quarantine_.Pardon(event.kv().key());
+    if (trial != nullptr && (trial->is_repair || trial->change->keys.Names(event.kv().key())))
+      trial->touched = true;
   }
 }
 
@@ -119,6 +119,7 @@ void MirrorCore::Build() {
 void MirrorCore::TakeClaim(uint64_t revision, uint64_t epoch, Claim claim) {
   Build();
   versions_.Advance(revision, epoch);
+  if (first_revision_ == 0) first_revision_ = head().revision;
   Review();  // A trial may have waited for this revision.
   claim.revision = revision;
   claims_.TakeForHead(claim, head().build);
@@ -174,8 +175,8 @@ std::optional<Hold> MirrorCore::CheckHead(bool is_approved) const {
 void MirrorCore::BeginValidation(bool is_same) {
   // When a trial ends, the store's records are served without asking a validator. An update during
   // a trial therefore has to pass without the proposed change too, even if the change hides it.
-  const bool changes_beneath_trial =
-      head().trial != nullptr && head().of_store().Digest() != served().of_store().Digest();
+  const bool changes_beneath_trial = head().trial != nullptr && !IsTryingRepair() &&
+                                     head().of_store().Digest() != served().of_store().Digest();
   const bool runs_validators =
       !policy().validators().empty() && (!is_same || changes_beneath_trial);
   std::optional<MirrorSnapshot> without_trial;
@@ -191,7 +192,10 @@ void MirrorCore::BeginValidation(bool is_same) {
 
 void MirrorCore::OnVerdict(const absl::Status& status) {
   const std::optional<Version> candidate = validation_.Finish();
-  if (candidate.has_value() && status.ok()) {
+  if (candidate.has_value() && status.ok() && candidate->trial != nullptr && IsTryingRepair()) {
+    // It is not served, because the records beneath it could not be served when it ends.
+    rollouts_.NoteServing(moment_.now);
+  } else if (candidate.has_value() && status.ok()) {
     Accept(*candidate);
   } else if (candidate.has_value() && !BlameTrial(*candidate, status)) {
     Hold hold = {Hold::Reason::kValidator, status};
@@ -206,6 +210,12 @@ void MirrorCore::OnNewParser() {
   validation_.Discard();
   if (has_records()) validation_.ExamineAgain();
   Review();
+}
+
+// The reason for the rejection may be gone. A repair would keep the head from being served.
+void MirrorCore::ExamineAgain() {
+  if (IsTryingRepair()) EndTrial();
+  validation_.ExamineAgain();
 }
 
 void MirrorCore::Reject(const Version& version, const Hold& hold) {
@@ -258,12 +268,13 @@ void MirrorCore::Accept(const Version& version) {
   if (version.revision > 0) state_ = State::kServing;
   EndRejection();
   probation_.NoteServed(served());
+  if (is_new_decision) RecordDecision();
   if (changes_content) {
     ++counts_.updates;
     probation_.Change(moment_.now);
     if (guards_.is_adopted() || SkipsProbation()) EndProbation();
   }
-  if (changes_content || is_new_decision) RecordProbation();
+  if (changes_content || ends_trial) RecordProbation();
   Publish(effect::LiveSource::kVerdict);
   NoteTrialServed();
   Emit(effect::Notify{changes_content, std::move(before), served().records});
@@ -321,7 +332,7 @@ void MirrorCore::TakeApprovals(const v1::ReportResponse& response) {
   if (!guards_.TakeApprovals(response)) return;
   Build();
   guards_.Settle();
-  if (rejection_.hold().EndsByApproval()) validation_.ExamineAgain();
+  if (rejection_.hold().EndsByApproval()) ExamineAgain();
   Review();
 }
 
@@ -329,7 +340,7 @@ void MirrorCore::MarkAccepted(uint64_t revision) {
   guards_.WaiveUpTo(revision);
   if (!rejection_.is_active() || rejection_.revision() > revision) return;
   quarantine_.Clear();
-  validation_.ExamineAgain();
+  ExamineAgain();
   Review();
 }
 
@@ -395,11 +406,10 @@ void MirrorCore::DropRecords() {
 }
 
 void MirrorCore::Tick() {
-  if (moment_.now >= rejection_.hold().until && !moment_.validator_is_busy)
-    validation_.ExamineAgain();
+  if (moment_.now >= rejection_.hold().until && !moment_.validator_is_busy) ExamineAgain();
   Review();
   if (has_records()) {
-    if (const auto good = probation_.Advance(served(), moment_.now)) OnGood(*good);
+    if (const auto good = probation_.Advance(served(), AliveAt())) OnGood(*good);
   }
   if (rejection_.is_active() &&
       versions_.memory().retired > std::max(kRetiredBytesMax, served().records.bytes())) {

@@ -12,6 +12,7 @@
 // docs/internals/mirror.md.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <deque>
@@ -30,6 +31,7 @@
 #include "client/mirror/core/effects.h"
 #include "client/mirror/core/overrides.h"
 #include "client/mirror/core/rejection.h"
+#include "client/mirror/core/service_health.h"
 #include "client/mirror/core/validation.h"
 #include "client/mirror/core/versions.h"
 #include "client/mirror/core/withdrawal.h"
@@ -62,6 +64,8 @@ class MirrorCore {
     absl::Duration now = {};       // For waits.
     base::ClockSample clock = {};  // For ages.
     bool validator_is_busy = false;
+    // The service's last heartbeat, if it gives any. Later time proves nothing about the data.
+    absl::Duration heartbeat = absl::InfiniteDuration();
   };
 
   struct Counts {
@@ -114,7 +118,7 @@ class MirrorCore {
   void TakeUnchanged(const v1::LoadHead& load);
   void TakeTooLarge(const v1::LoadHead& load, size_t bytes);
   void NoteResumed(const v1::LoadHead& load);
-  // Events of whole revisions. Review has to follow.
+  // Events of whole revisions. They have no effect before the next Review.
   void Apply(const etcdserverpb::WatchResponse& response);
   // Makes head() show everything that was applied. It has no effect.
   void Build();
@@ -137,6 +141,8 @@ class MirrorCore {
   void MarkGood(uint64_t revision);
   void MarkAccepted(uint64_t revision);
   void MarkBad(std::string_view why);
+  void ReportHealth(const absl::Status& health);
+  void NoteTrialUse(size_t unused_keys);
   // The reader survives any data, and going back would restore rights, so probation ends for good.
   void Adopt(Guard rule);
   void EndTrialsForGood();
@@ -167,7 +173,7 @@ class MirrorCore {
   }
   // Going back to older records could restore a right.
   bool KeepsRevocations() const { return FailsClosed() || guards_.is_adopted(); }
-  void FillCheckIn(absl::Duration now, v1::MirrorCheckIn* out) const;
+  void FillCheckIn(v1::MirrorCheckIn* out) const;
 
  private:
   enum class State { kEmpty, kServing, kForgotten };
@@ -180,6 +186,10 @@ class MirrorCore {
     return FailsClosed() || policy().probation() == absl::ZeroDuration();
   }
   bool HasOverride() const { return head().layer != nullptr || served().layer != nullptr; }
+  absl::Duration AliveAt() const { return std::min(moment_.now, moment_.heartbeat); }
+  bool IsTryingRepair() const {
+    return rollouts_.trial() != nullptr && rollouts_.trial()->is_repair;
+  }
   template <class E>
   void Emit(E&& effect) {
     effects_.emplace_back(std::forward<E>(effect));
@@ -193,6 +203,7 @@ class MirrorCore {
   void BeginValidation(bool is_same);
   void Accept(const Version& version);
   void RememberReplaced(const Version& next);
+  void ExamineAgain();
   void Reject(const Version& version, const Hold& hold);
   void Reject(uint64_t revision, const Hold& hold);
   void EndRejection();
@@ -203,7 +214,7 @@ class MirrorCore {
   void FreeOldVersions();
 
   // Trials and going back: core_trials.cc. None of these reviews the head afterwards.
-  std::string WhyNoTrial() const;  // Empty if it can begin one.
+  std::string WhyNoTrial() const;  // Empty if it can begin one, or can try a repair.
   void BeginTrial(const v1::CheckInResponse::Offer& offer, absl::Duration until);
   void LayTrial(std::shared_ptr<const ProposedChange> change);
   void NoteTrialServed();
@@ -212,11 +223,14 @@ class MirrorCore {
   void EndTrial(const absl::Status& why = {});  // Removes it from the served version too.
   // Returns true if the trial is to blame for rejecting `version`.
   bool BlameTrial(const Version& version, const absl::Status& why);
+  // Returns false if no trial is being served.
+  bool FailTrial(std::string_view why);
   void GoBackToGood(std::string_view why);
   void PublishOlder(const MirrorSnapshot& before);
 
   // Probation and the disk cache: core_cache.cc.
   void RecordProbation();
+  void RecordDecision();
   void EndProbation();
   void OnGood(uint64_t revision);
   bool Journal(std::optional<JournalChange> change);
@@ -243,6 +257,8 @@ class MirrorCore {
   Probation probation_;
   Quarantine quarantine_;
   RolloutPart rollouts_;
+  ServiceHealth health_;
+  uint64_t first_revision_ = 0;  // Of the store, when this process first heard from it.
   CacheProgress cache_;
 };
 

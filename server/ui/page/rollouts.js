@@ -24,6 +24,9 @@ export const rolloutSources = prefix => ({
 });
 /** @typedef {ReturnType<typeof rolloutSources>} Rollouts */
 
+/** @returns {Source<RolloutStatus>} for the first page */
+export const currentRollouts = () => new Source('holdfast/rollout/status', {serializable: true});
+
 /** @param {Rollout} rollout */
 const stateOf = rollout => rollout.state ?? 'WAITING';
 
@@ -126,10 +129,12 @@ const ruleLine = rule => h('p.dim', 'Steps: ', text(rule.steps),
 function progressLines({state, step = 0, committed_revision: committed}, progress) {
   const {steps = 0, failed, silent, unable, waiting_for: waitingFor, left_ms: left} = progress;
   const trying = state === 'TRYING';
-  if (trying && step >= steps) return h('p', 'It is about to be committed.');
+  const isLast = step >= steps;
+  if (trying && isLast && !waitingFor && !num(left)) return h('p', 'It is about to be committed.');
   return [
     h('p', trying ?
-      [h('b', `Step ${step + 1} of ${steps}`), ' (', text(progress.step), '): ',
+      [isLast ? h('b', 'The remaining kinds of reader') :
+        [h('b', `Step ${step + 1} of ${steps}`), ' (', text(progress.step), ')'], ': ',
         `served by ${num(progress.serving)} of ${count(progress.mirrors, 'mirror')}`] :
       `Committed in revision ${committed}, and reverted if mirrors fail soon: ` +
         `${count(progress.mirrors, 'mirror')} reporting`,
@@ -139,6 +144,7 @@ function progressLines({state, step = 0, committed_revision: committed}, progres
       ` · ${span(Math.max(num(left), 1000))} left`),
     waitingFor && h('p.warn', 'Waiting for ', text(waitingFor), '.'),
     progress.notes?.map(note => h('p.warn', text(note))),
+    trying && progress.on_trial && h('p.dim', 'On trial: ', text(progress.on_trial.join(', '))),
   ];
 }
 
@@ -167,7 +173,9 @@ const inProgress = staged =>
   staged.rollouts?.find(({state}) => state === 'TRYING' || state === 'WATCHING');
 
 /** @param {Rollout} rollout */
-const proposalLines = ({why, keys, bytes, plain, accept, proposer, from, proposed_ms: ms}) => [
+const proposalLines = ({why, keys, bytes, plain, accept, proposer, from, proposed_ms: ms,
+  caveat}) => [
+  caveat && h('p.warn', 'Note: ', text(caveat), '.'),
   why && h('p', h('q', text(why))),
   h('small', keys && `${count(keys, 'key')}, ${size(bytes)} · `, plain && 'plain writes · ',
     accept && 'passes guards · ', 'proposed by ', author({user: proposer, from, at_ms: ms})),
@@ -183,51 +191,30 @@ function steer({label, action, effect}, rollout) {
   const {id, prefix} = rollout;
   const dialog = new Dialog(`${label}: rollout ${id} of `, keyName(bytesOf(prefix)));
   dialog.show(effect, proposalLines(rollout));
-  /** @type {(tone: string, ...words: Child[]) => null} */
-  const end = (tone, ...words) => {
-    dialog.tell(tone, words);
-    dialog.offer();
-    return null;
-  };
   dialog.confirm(label, async why => {
     if (action === 'PUSH' && !why.trim()) {
       dialog.tell('warn', 'A push needs a reason.');
       return null;
     }
-    // The order names no step, so it would end whichever step has begun since the dialog opened.
-    const obstacle = action === 'NEXT' && await hasMovedOn(rollout);
-    if (obstacle) return end('warn', obstacle, ' Nothing was changed.');
+    const step = stateOf(rollout) === 'TRYING' ? (rollout.step ?? 0) + 1 : 0;
     /** @type {Steered} */
     let steered;
     try {
-      steered = await call('holdfast/rollout/steer', {prefix, id, action, why}, '');
+      steered = await call('holdfast/rollout/steer', {prefix, id, action, why, step}, '');
     } catch (error) {
       if (!refusal(error).unknown) throw error;
-      // It is not offered again, because a second Next would skip a second step.
+      // It is not offered again, because a waiting rollout may have started meanwhile.
       dialog.failed(refusal(error), null, 'the state of the rollout');
       dialog.offer();
       return null;
     }
     const {state, outcome} = steered.rollout;
-    if (action === 'HALT' && state === 'COMMITTED') {
-      return end('bad', `Rollout ${id} stays committed: `, text(outcome));
-    }
+    if (action === 'CONFIRM') return `Rollout ${id} stays committed.`;
     if (action === 'NEXT') return `Rollout ${id} goes on.`;
     if (state === 'HALTED') return `Rollout ${id} was halted.`;
     return [`Rollout ${id} was ${state === 'REVERTED' ? 'reverted' : 'committed'} in revision `,
       steered.header.revision, state === 'REVERTED' && outcome ? [': ', text(outcome)] : '.'];
   });
-}
-
-/** @param {Rollout} shown @returns {Promise<Child>} why it may not be where it was, if so */
-async function hasMovedOn({id, prefix, state, step}) {
-  try {
-    const [now] = allOf(await call('holdfast/rollout/status', {prefix, id}));
-    return (!now || now.state !== state || now.step !== step) &&
-      `Rollout ${id} has moved on since you opened this dialog.`;
-  } catch (error) {
-    return ['Cannot check the current step: ', text(refusal(error).message), '.'];
-  }
 }
 
 /**
@@ -238,7 +225,9 @@ function ordersFor(rollout, staged) {
   const state = stateOf(rollout), ahead = inProgress(staged);
   if (state === 'WATCHING') {
     return [{label: 'Revert', action: 'HALT', effect: h('p', 'The keys return to their previous ',
-      'values for all readers. Keys that were changed again, or had a lease, stay as they are.')}];
+      'values for all readers. Keys that were changed again, or had a lease, stay as they are.')},
+    {label: 'Confirm', action: 'CONFIRM',
+      effect: h('p', 'The watch ends now, so a failure no longer reverts the change.')}];
   }
   if (state !== 'WAITING' && state !== 'TRYING') return [];
   /** @type {Order} */
@@ -249,11 +238,13 @@ function ordersFor(rollout, staged) {
   const endsWatch = ahead && ahead !== rollout && notice('warn',
     `This ends the watch of rollout ${ahead.id}, so a failure no longer reverts that one.`);
   const step = (rollout.step ?? 0) + 1;
+  const approves = state === 'TRYING' && staged.progress?.awaits_approval;
   const next = state === 'WAITING' ? h('p', 'The rollout starts now, with its first step.') :
+    approves ? h('p', 'The rollout goes on to its next step, or to the commit.') :
     step < (staged.progress?.steps ?? 0) ?
       h('p', `Step ${step} ends now, without waiting for its mirrors. Step ${step + 1} begins.`) :
       notice('warn', 'This is the last step, so the change is then committed for all readers.');
-  return [halt, {label: 'Next', action: 'NEXT', effect: [next, endsWatch]},
+  return [halt, {label: approves ? 'Approve' : 'Next', action: 'NEXT', effect: [next, endsWatch]},
     {label: 'Push', action: 'PUSH', effect: [notice('warn', ['Push only in an emergency. The ',
       'change is committed for all readers now, and it is not reverted if mirrors fail.']),
     endsWatch]}];
@@ -292,6 +283,19 @@ function prefixCard(view, staged) {
     rollouts.length ? h('ul.list', rollouts.map(one => rolloutEntry(view, staged, one))) :
       h('p.dim', 'There is no rollout to show. To propose a change, run ',
         h('code', 'holdfastctl put --staged KEY VALUE'), '.'));
+}
+
+/** @param {RolloutStatus} [status] @returns {Child} nothing, unless a rollout is in progress */
+export function progressCard(status) {
+  const entries = status?.prefixes?.flatMap(staged => {
+    const rollout = inProgress(staged);
+    return !rollout ? [] : [h('li',
+      h('h3', link({rollouts: bytesOf(rollout.prefix)}, `Rollout ${rollout.id}`), ' of ',
+        keyName(bytesOf(rollout.prefix))),
+      h('div', stateLines(rollout, staged)))];
+  });
+  return !!entries?.length &&
+    card('in-progress', h('h2.grow', 'Rollouts in progress'), h('ul.list', entries));
 }
 
 /** @param {Rollouts} view */

@@ -1,7 +1,9 @@
 // The operators' page. Rules U1 to U4: docs/internals/web-ui.md. Types: server/ui/types.d.ts.
 // Answers are kept in Sources; draw() makes all that is shown from them, and patches it in.
 
-import {refreshRollouts, rolloutSources, rolloutsView} from './rollouts.js';
+import {
+  currentRollouts, progressCard, refreshRollouts, rolloutSources, rolloutsView,
+} from './rollouts.js';
 
 // For rollouts.js.
 export {
@@ -359,6 +361,8 @@ let cluster = clusterSources();
 let browser = null;
 /** @type {import('./rollouts.js').Rollouts | null} */
 let rollouts = null;
+/** @type {Source<RolloutStatus> | null} on the first page */
+let progress = null;
 let loggedOut = false;
 /** @type {{key: Base64, value: string} | null} an edit that was closed, and not saved */
 let draft = null;
@@ -389,6 +393,7 @@ function navigate() {
     [name, encode(value).replace(/%([0-9a-f]{2})/gi, unhex)]));
   browser = browse(place);
   rollouts = browser || place.rollouts === undefined ? null : rolloutSources(place.rollouts);
+  progress = browser || rollouts ? null : currentRollouts();
   $('prefix').value = typed(browser?.prefix ?? '');
   refresh(true);
   draw();
@@ -399,6 +404,7 @@ function refresh(anew = false) {
   if (loggedOut) return;
   for (const source of Object.values(cluster)) source.load(anew);
   if (rollouts) refreshRollouts(rollouts, anew);
+  progress?.load(anew);
   if (!browser) return;
   const newest = num(cluster.overview.data?.header.revision);
   const live = follows(browser);
@@ -420,7 +426,7 @@ function logOut(why) {
   loggedOut = true;
   for (const dialog of document.querySelectorAll('dialog')) dialog.close();
   cluster = clusterSources();
-  browser = rollouts = null;
+  browser = rollouts = progress = null;
   $('refused').textContent = why;
   draw();
   $('name').focus();
@@ -1054,6 +1060,7 @@ function clusterView() {
   const {members = [], clients} = data;
   const answer = members.filter(one => one.state).length;
   return [
+    progressCard(progress?.data),
     card('members',
       [h('h2.grow', 'Members'), h('small', `${answer} of ${members.length} reachable`)],
       table(['Name', 'Role', 'Data age', 'Revision', 'Store size', 'Disk free', 'Version',

@@ -110,7 +110,7 @@ TEST_F(RolloutCheckIns, AFullTableFitsOneMessageAndStillHearsTheChosen) {
   request.add_mirrors();
   v1::CheckInResponse response;
   EXPECT_TRUE(absl::IsInvalidArgument(table_.Take(state_, request, visit_, &response)));
-  table_.Prune(StagingState());
+  table_.Follow(StagingState(), visit_.now);
   EXPECT_EQ(Census().mirrors_size(), 0);
 }
 

@@ -6,6 +6,7 @@
 #include <iterator>
 #include <set>
 
+#include "server/rollouts/failed_changes.h"
 #include "tests/server/rollouts/fleet_world.h"
 
 namespace holdfast::server::testing {
@@ -65,27 +66,129 @@ TEST(RolloutController, AChangeThatKillsSilentlyReachesTwoProcesses) {
   }
 }
 
-TEST(RolloutController, ASuccessorReportsTheCrashSoOnlyOneProcessDies) {
+TEST(RolloutController, SuccessorsReportTheCrashesSoNobodyWaitsForSilence) {
   FleetWorld world(1, "");
   world.Add(200, {.reaction = Fate::kDiesAndRestarts});
-  world.RunWhile(Rollout::TRYING);
+  EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(10));
   EXPECT_THAT(world.rollout().outcome(), HasSubstr("crashed while it had the change"));
-  EXPECT_EQ(world.Count(&FleetProcess::crashed), 1);
+  EXPECT_EQ(world.Count(&FleetProcess::crashed), 2);
+  EXPECT_TRUE(world.blames_change);
 }
 
 TEST(RolloutController, TheOnlyMirrorDyingHaltsIt) {
   FleetWorld world(1, "");
   world.Add(1, {.reaction = Fate::kDies});
-  EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(20));
+  EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(65));
   EXPECT_THAT(world.rollout().outcome(), HasSubstr("1 mirror went silent"));
+  EXPECT_FALSE(world.blames_change) << "it may have been an accident";
 }
 
-TEST(RolloutController, SoDoesOneOfOnlyTwo) {
-  FleetWorld world(1, "steps: '2'");
+TEST(RolloutController, ButNotIfItIsBackWithinAMinute) {
+  FleetWorld world(1, "");
   world.Add(1);
-  world.Add(1, {.reaction = Fate::kDies});
+  world.Pass(absl::Seconds(30));
+  world.FirstExposed().alive = false;
+  world.Pass(absl::Seconds(40));
+  world.Add(1);
   world.RunWhile(Rollout::TRYING);
-  EXPECT_THAT(world.rollout().outcome(), HasSubstr("1 mirror went silent"));
+  EXPECT_EQ(world.state(), Rollout::WATCHING) << world.rollout().outcome();
+}
+
+TEST(RolloutController, EachKindOfReaderTriesItInTheFirstStep) {
+  for (const Fate fate : {Fate::kServes, Fate::kDies}) {
+    FleetWorld world(1, "steps: '1'");
+    for (int i = 0; i < 50; ++i) world.Add(1, {.name = "agent-" + std::to_string(i)});
+    world.Add(50, {.reaction = fate, .name = "proxy"});
+    EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(70));
+    EXPECT_EQ(world.state(), fate == Fate::kServes ? Rollout::WATCHING : Rollout::HALTED);
+    EXPECT_EQ(world.Exposed(), fate == Fate::kServes ? 2 : 3);
+  }
+}
+
+TEST(RolloutController, AKindThatNoStepSelectsTriesItBeforeTheCommit) {
+  FleetWorld world(1, "steps: 'tier=test:1'");
+  world.Add(5, {.labels = {{"tier", "test"}}});
+  world.Add(5, {.reaction = Fate::kRejects, .name = "proxy"});
+  EXPECT_GT(world.RunWhile(Rollout::TRYING), absl::Minutes(1));
+  EXPECT_THAT(world.rollout().outcome(), HasSubstr("proxy at 192.0.2.1 rejected it"));
+}
+
+TEST(RolloutController, ProcessesWithNamesOfTheirOwnDoNotAllBeginAtOnce) {
+  FleetWorld world(1, "steps: '1'");
+  for (int i = 0; i < 100; ++i) world.Add(1, {.labels = {{"kind", std::to_string(i)}}});
+  world.Pass(absl::Seconds(30));
+  EXPECT_EQ(world.Exposed(), 8);
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_EQ(world.state(), Rollout::WATCHING) << world.rollout().outcome();
+}
+
+TEST(RolloutController, AMirrorInUseIsChosenBeforeIdleOnesAndShortJobs) {
+  for (uint64_t seed = 0; seed < kFleetSeeds; ++seed) {
+    FleetWorld world(seed, "steps: '1'");
+    FleetProcess standby;
+    standby.says.set_is_idle(true);
+    world.Add(10, standby);
+    world.Add(10, {.started_at = world.now()});
+    world.Add(1);
+    world.RunWhile(Rollout::TRYING);
+    EXPECT_TRUE(world.processes.back().got_change) << seed;
+    EXPECT_EQ(world.Exposed(), 1) << seed;
+    EXPECT_EQ(world.rollout().outcome(), "");
+  }
+}
+
+TEST(RolloutController, ACommitWithoutAnyUseSaysSo) {
+  FleetWorld world(1, "");
+  FleetProcess standby;
+  standby.says.set_is_idle(true);
+  world.Add(3, standby);
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_EQ(world.state(), Rollout::WATCHING);
+  EXPECT_THAT(world.rollout().outcome(), HasSubstr("no mirror on trial has read"));
+}
+
+TEST(RolloutController, ADeploymentOfTheWholeFleetDoesNotHaltIt) {
+  for (uint64_t seed = 0; seed < kFleetSeeds; ++seed) {
+    FleetWorld world(seed, "");
+    world.Add(30, {.started_at = absl::ZeroDuration()});
+    world.Pass(absl::Seconds(5));
+    auto old = world.processes.begin();
+    for (int i = 0; i < 30; ++i) {
+      FleetProcess successor = {.started_at = world.now()};
+      successor.says.set_first_revision(FleetWorld::kRollout + 1);
+      world.Add(1, successor);
+      world.Pass(absl::Seconds(2));
+      world.Leave(&*old++);
+    }
+    world.RunWhile(Rollout::TRYING);
+    EXPECT_EQ(world.state(), Rollout::WATCHING) << seed << ": " << world.rollout().outcome();
+  }
+}
+
+TEST(RolloutController, AStepWaitsForARequiredCheckAndAnotherForAnApproval) {
+  FleetWorld world(1, "steps: '1, check=metrics:1, approval'");
+  world.Add(5);
+  world.Pass(absl::Minutes(2));
+  EXPECT_THAT(world.progress().waiting_for(), HasSubstr("with the label check=metrics"));
+  world.Add(1, {.labels = {{"canary", "yes"}, {"check", "metrics"}}});
+  world.Pass(absl::Seconds(10));
+  EXPECT_TRUE(world.progress().awaits_approval());
+  world.Pass(absl::Hours(1));
+  ASSERT_EQ(world.state(), Rollout::TRYING);
+  world.Approve();
+  EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(1));
+  EXPECT_EQ(world.state(), Rollout::WATCHING);
+}
+
+TEST(RolloutController, AMirrorThatHoldsTheKeysAsCredentialsHaltsIt) {
+  FleetWorld world(1, "");
+  world.Add(5);
+  world.Pass(absl::Seconds(30));
+  FleetProcess gateway = {.name = "gateway"};
+  gateway.says.set_holds_revocations(true);
+  world.Add(1, gateway);
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_THAT(world.rollout().outcome(), HasSubstr("gateway at 192.0.2.1 mirrors /a/ as cred"));
 }
 
 TEST(RolloutController, OneAccidentOnlyBringsInAReplacement) {
@@ -98,7 +201,7 @@ TEST(RolloutController, OneAccidentOnlyBringsInAReplacement) {
   EXPECT_EQ(world.Exposed(), 2);
 }
 
-TEST(RolloutController, AChangeThatMakesProcessesExitInOrderReachesTwo) {
+TEST(RolloutController, AChangeThatMakesProcessesExitInOrderReachesThree) {
   FleetWorld world(1, "");
   world.Add(200);
   while (world.state() == Rollout::TRYING) {
@@ -107,8 +210,8 @@ TEST(RolloutController, AChangeThatMakesProcessesExitInOrderReachesTwo) {
       if (process.alive && process.got_change) world.Leave(&process);
     }
   }
-  EXPECT_THAT(world.rollout().outcome(), HasSubstr("2 mirrors stopped soon after getting"));
-  EXPECT_EQ(world.Exposed(), 2);
+  EXPECT_THAT(world.rollout().outcome(), HasSubstr("3 mirrors stopped soon after getting"));
+  EXPECT_EQ(world.Exposed(), 3);
 }
 
 TEST(RolloutController, ATenthOfTheChosenMayBeRedeployed) {
@@ -285,6 +388,77 @@ TEST_F(WatchedRollout, OneMoreThanOnePercentMayVanish) {
 TEST_F(WatchedRollout, MirrorsThatVanishWithTheirMemberDoNotRevertIt) {
   world_.member_is_up.at(1) = false;
   EXPECT_EQ(End(), Rollout::COMMITTED);
+}
+
+TEST_F(WatchedRollout, TheVerdictAndTheTimeDoNotDependOnTheLeader) {
+  world_.Pass(absl::Minutes(4));
+  world_.ChangeLeader();
+  world_.Pass(absl::Seconds(40));
+  Kill(5);
+  world_.Pass(absl::Seconds(9));
+  world_.ChangeLeader();
+  EXPECT_LT(world_.RunWhile(Rollout::WATCHING), absl::Seconds(17));
+  EXPECT_EQ(world_.state(), Rollout::REVERTED);
+}
+
+TEST_F(WatchedRollout, TheServicesBehindAnAgentThatStopsAreOneLoss) {
+  for (auto process = world_.processes.begin(); process != std::next(world_.processes.begin(), 10);
+       ++process) {
+    process->agent = 1;
+  }
+  world_.Pass(absl::Seconds(10));
+  Kill(10);
+  EXPECT_EQ(End(), Rollout::COMMITTED);
+}
+
+TEST(FailedChanges, AGeneratorThatAlsoWritesATimestampGetsTwoTries) {
+  Rollout record;
+  record.set_id(5);
+  const auto file = [](const char* stamp) { return ChangeSet{{"a", "bad"}, {"stamp", stamp}}; };
+  RememberFailure({{"b", "bad"}}, &record);
+  RememberFailure(file("1"), &record);
+  EXPECT_EQ(FindFailure(file("2"), record), 0);
+  RememberFailure(file("2"), &record);
+  EXPECT_EQ(FindFailure(file("3"), record), 5);
+  record.set_accept(true);
+  EXPECT_EQ(FindFailure(file("3"), record), 0) << "a guard may have rejected it";
+  RememberFailure(file("3"), &record);
+  EXPECT_EQ(FindFailure(file("3"), record), 5);
+  record.set_accept(false);
+  ForgetFailuresOf(file("3"), &record);
+  EXPECT_EQ(FindFailure(file("3"), record), 0);
+  EXPECT_EQ(FindFailure({{"b", "bad"}}, record), 5);
+}
+
+TEST_F(WatchedRollout, APauseIsNoSilence) {
+  world_.Pause(absl::Minutes(1));
+  world_.Pass(absl::Seconds(10));
+  world_.member_is_up.at(1) = false;
+  world_.Pass(absl::Minutes(1));
+  world_.member_is_up.at(1) = true;
+  EXPECT_EQ(End(), Rollout::COMMITTED);
+}
+
+TEST_F(WatchedRollout, JobsThatFailDoNotRevertIt) {
+  FleetProcess job = {.started_at = world_.now()};
+  job.says.set_first_revision(FleetWorld::kCommittedAt);
+  FleetProcess bystander;
+  bystander.says.set_opts_out(true);
+  world_.Add(10, job);
+  world_.Add(10, bystander);
+  world_.Pass(absl::Seconds(5));
+  for (auto process = world_.processes.rbegin();
+       process != std::next(world_.processes.rbegin(), 20); ++process)
+    process->alive = false;
+  EXPECT_EQ(End(), Rollout::COMMITTED);
+}
+
+TEST_F(WatchedRollout, ANewProcessThatCannotStartRevertsIt) {
+  world_.Add(1);
+  v1::MirrorCheckIn& says = world_.processes.back().says;
+  says.set_revision(0);
+  says.mutable_rejection()->set_first_revision(FleetWorld::kCommittedAt + 5);
+  EXPECT_EQ(End(), Rollout::REVERTED);
 }
 
 TEST_F(WatchedRollout, AWaitingProposalShortensTheWatch) {

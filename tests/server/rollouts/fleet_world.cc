@@ -49,15 +49,18 @@ void FleetWorld::Add(int count, const FleetProcess& like) {
 
 v1::CheckInResponse FleetWorld::CheckIn(const FleetProcess& process, bool leaving) {
   v1::CheckInRequest request;
-  request.set_name("service");
+  request.set_name(process.name);
   request.set_leaving(leaving);
   request.mutable_labels()->insert(process.labels.begin(), process.labels.end());
   v1::MirrorCheckIn* const mirror = request.add_mirrors();
   *mirror = process.says;
   mirror->set_id(process.id);
   mirror->set_prefix("/a/");
+  if (process.started_at.has_value())
+    mirror->set_up_ms(absl::ToInt64Milliseconds(now_ - *process.started_at));
   if (process.serving_since.has_value()) {
     TrialReport* const trial = mirror->add_trials();
+    trial->set_unused_keys(process.says.is_idle() ? 1 : 0);
     trial->set_rollout(kRollout);
     trial->set_state(TrialReport::SERVING);
     trial->set_served_ms(absl::ToInt64Milliseconds(now_ - *process.serving_since));
@@ -66,7 +69,8 @@ v1::CheckInResponse FleetWorld::CheckIn(const FleetProcess& process, bool leavin
   CHECK_OK(members_.at(process.member)
                .Take(staging_, request,
                      {.now = now_,
-                      .peer = "192.0.2.1:1000",
+                      .peer = "192.0.2.1:" +
+                              std::to_string(process.agent != 0 ? process.agent : process.id),
                       .site = "site" + std::to_string(process.member),
                       .incarnation = kIncarnation,
                       .may_read = [](std::string_view) { return absl::OkStatus(); }},
@@ -85,11 +89,12 @@ void FleetWorld::Run(FleetProcess* process) {
     process->alive = false;
     process->crashed = true;
     if (process->reaction == Reaction::kDies) return;
-    FleetProcess successor = {.reaction = process->reaction};
+    FleetProcess successor = {.reaction = process->reaction, .name = process->name};
     TrialReport* const crash = successor.says.add_trials();
     crash->set_rollout(kRollout);
     crash->set_state(TrialReport::CRASHED);
     crash->set_predecessor(process->id);
+    crash->set_may_try_again(process->says.trials().empty());
     return Add(1, successor);
   }
   if (now_ < process->next_check_in || !member_is_up.at(process->member)) return;
@@ -113,10 +118,12 @@ void FleetWorld::Control() {
   ControllerRound round = {.now = now_, .proposal_waits = proposal_waits};
   for (size_t member = 0; member < members_.size(); ++member) {
     if (!member_is_up.at(member)) continue;
+    members_.at(member).Follow(staging_, now_);
     round.censuses[member + 1] = members_.at(member).TakeCensus(kRollout, now_);
   }
   RolloutDecision decision = Decide(rollout_, round, &memory_);
   progress_ = decision.progress;
+  blames_change = decision.blames_change;
   using Action = RolloutDecision::Action;
   if (decision.action == Action::kWait) return;
   decision.next.set_outcome(decision.why);
@@ -128,6 +135,13 @@ void FleetWorld::Control() {
                                                        {Action::kFinish, v1::Rollout::COMMITTED}};
   decision.next.set_state(states.at(decision.action));
   Store(decision.next);
+}
+
+void FleetWorld::Approve() {
+  v1::Rollout next = rollout_;
+  next.set_step(next.step() + 1);
+  next.clear_step_first();
+  Store(next);
 }
 
 void FleetWorld::Tick() {

@@ -25,6 +25,9 @@ struct FleetProcess {
   size_t member = 0;
   std::map<std::string, std::string> labels = {};
   Reaction reaction = Reaction::kServes;
+  std::string name = "service";
+  std::optional<absl::Duration> started_at = std::nullopt;  // Absent: an older library.
+  uint64_t agent = 0;  // Not 0: it shares the connection of this agent.
   absl::Duration dies_after = absl::ZeroDuration();
   bool alive = true;
   bool got_change = false;
@@ -50,6 +53,9 @@ class FleetWorld {
   // Returns the time that it took.
   absl::Duration RunWhile(v1::Rollout::State state);
   void ChangeLeader() { memory_ = {}; }
+  // All members and processes stand still.
+  void Pause(absl::Duration time) { now_ += time; }
+  void Approve();
   void Leave(FleetProcess* process);
 
   int Count(const std::function<bool(const FleetProcess&)>& fits) const;
@@ -65,6 +71,7 @@ class FleetWorld {
   std::list<FleetProcess> processes;
   std::array<bool, 3> member_is_up = {true, true, true};
   bool proposal_waits = false;
+  bool blames_change = false;  // As of the last decision.
 
  private:
   void Store(const v1::Rollout& rollout);

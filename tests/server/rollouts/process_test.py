@@ -133,6 +133,19 @@ class Agents(Staged):
         late.ask("/config/", start_revision=read.revision + 1)
         self.assertGreater(late.canceled().compact_revision, 0)
 
+    def test_a_trial_leaves_the_watches_of_other_keys_alone(self):
+        self.stage("--step-time=1h")
+        agent = self.agent()
+        revision = self.store.put("/other", "1")
+        watcher = self.spawn("--endpoints", agent.address, "watch", "/config/b", f"--rev={revision + 1}")
+        agent.await_watches(1)
+        self.propose("new")
+        once(lambda: agent.client().local("/config/a").value == "new")
+        self.ctl("rollout", "halt", "/config/")
+        once(lambda: agent.client().local("/config/a").value == "old")
+        self.ctl("put", "--push", "now", "/config/b", "seen")
+        self.assertIn("seen\n", iter(watcher.stdout.readline, ""))
+
     def test_its_check_rejects_a_change_and_a_strict_prefix_tries_none(self):
         self.stage("--steps=100%")
         strict = self.agent(prefix(linearizable="strict"))
@@ -141,11 +154,11 @@ class Agents(Staged):
         self.assertRegex(said, "agent-2 .* rejected it: .*no bad values")
         self.assertNotIn("trial", strict.log)
 
-    def test_an_agent_that_is_killed_on_trial_halts_it_and_one_that_is_stopped_does_not(self):
+    def test_an_agent_that_is_killed_twice_on_trial_halts_it_and_one_that_is_stopped_does_not(self):
         self.stage("--step-time=1h")
         agent = self.agent()
         self.propose("new")
-        for end in (agent.stop, agent.kill):
+        for end in (agent.stop, agent.kill, agent.kill):
             once(lambda: agent.client().local("/config/a").value == "new")
             self.assertEqual(self.rollout()["state"], "trying")
             end()
@@ -221,6 +234,123 @@ class Libraries(Staged):
         once(lambda: "login" in self.ctl("clients"))
         self.assertRegex(self.ctl("rule", "set", "/keys/", "--staged", code=REFUSED),
                          "login.* a revocation must take effect at once")
+
+
+class LastWord(Staged):
+    def on_trial(self, *words):
+        self.ctl(*words, "--no-wait")
+        once(lambda: self.status().get("progress", {}).get("serving") == 1)
+        return self.rollout()["id"]
+
+    def test_a_push_or_a_rollback_that_writes_nothing_halts_a_trial(self):
+        self.stage("--step-time=1h")
+        self.mirror()
+        revision = str(self.store.put("/other", "1"))
+        for command in (("del", "/config/b", "--push", "incident"),
+                        ("rollback", "/config/", "--to", revision, "--yes")):
+            rollout = self.on_trial("put", "--staged", "/config/b", "new")
+            self.assertIn(f"Rollout {rollout}: halted: overruled by", self.ctl(*command))
+            self.assertEqual(self.rollout()["state"], "halted")
+
+    def test_a_revert_leaves_a_deletion_that_a_push_has_repeated(self):
+        self.stage()
+        self.ctl("put", "--push", "first", "/config/b", "old")
+        self.mirror()
+        self.ctl("txn", "--staged", given="\nput /config/a new\ndel /config/b\n")
+        self.assertIn("a revert would now leave", self.ctl("del", "/config/b", "--push", "for good"))
+        self.ctl("rollout", "halt", "/config/")
+        self.assertEqual(self.store.get("/config/").values, {"/config/a": "old"})
+
+    def test_a_proposal_of_the_committed_value_ends_the_trial(self):
+        self.stage("--step-time=1h")
+        self.mirror()
+        first = self.on_trial("put", "--staged", "/config/a", "new")
+        self.assertIn("have these values already", self.ctl("put", "--staged", "/config/a", "old"))
+        self.assertIn("takes back its change", self.status("--id", str(first))["rollouts"][0]["outcome"])
+
+    def test_a_halt_without_an_id_stops_both_rollouts(self):
+        self.stage()
+        self.mirror()
+        self.ctl("put", "--staged", "/config/a", "new")
+        self.ctl("put", "--staged", "--no-wait", "/config/b", "typo")
+        self.assertRegex(self.ctl("rollout", "halt", "/config/"), r"halted: stopped.*\n.*reverted")
+        self.assertEqual(self.store.get("/config/").values, {"/config/a": "old"})
+
+    def test_a_halt_that_cannot_revert_fails(self):
+        self.stage()
+        self.mirror()
+        self.ctl("put", "--staged", "/config/a", "new")
+        self.ctl("compact", str(self.rollout()["committed_revision"]))
+        self.assertIn("stays committed", self.ctl("rollout", "halt", "/config/", code=REFUSED))
+        self.ctl("rollout", "status", "--wait-for-watch", code=REFUSED)
+
+    def test_an_approval_names_its_step_and_a_confirmation_ends_the_watch(self):
+        self.stage("--steps=1, approval")
+        self.mirror(name="edge")
+        self.propose("new")
+        once(lambda: self.status()["progress"]["awaits_approval"])
+        self.assertRegex(self.ctl("rollout", "status"),
+                         r"(?s)waiting for an approval: .* --step 2.*on trial: edge .*- ?old.*\+ ?new")
+        self.ctl("rollout", "next", "/config/", "--step=1", code=REFUSED)
+        waiting = self.spawn("rollout", "status", "--wait-for-watch")
+        self.ctl("rollout", "next", "/config/", "--step=2")
+        self.await_state("watching")
+        self.assertIsNone(waiting.poll())
+        self.assertIn("confirmed by", self.ctl("rollout", "confirm", "/config/"))
+        self.assertEqual(waiting.wait(PATIENCE), 0)
+
+
+class Evidence(Staged):
+    def test_a_failed_change_is_tried_again_only_with_retry(self):
+        self.stage()
+        flag = self.folder / "accepts"
+        flag.touch()
+        self.canary(f"test -e {flag}")
+        flag.unlink()
+        self.assertIn("rejected it", self.ctl("put", "--staged", "/config/a", "new", code=REFUSED))
+        flag.touch()
+        self.assertIn("the same change has failed", self.ctl(
+            "txn", "--staged", given="\nput /config/a new\nput /config/b 1\n", code=REFUSED))
+        self.ctl("put", "--staged", "--retry", "/config/a", "new")
+        self.assertEqual(self.stored(), "new")
+
+    def test_a_callback_that_raises_halts_a_trial(self):
+        self.stage("--step-time=1h")
+        client = self.enterContext(holdfast.Client(endpoints=[self.member.client],
+                                                   prefixes=[prefix(memory_only=True)]))
+        client.on_change("/config/", lambda update: 1 / (len(update.changes[0].after.value) - 4))
+        with self.assertLogs("holdfast"):
+            said = self.ctl("put", "--staged", "/config/a", "zero", code=REFUSED)
+        self.assertIn("a change callback has raised ZeroDivisionError", said)
+
+    def test_a_service_that_misses_its_heartbeat_does_not_pass(self):
+        self.stage("--give-up-after=5s")
+        mirror = self.mirror()
+        mirror.heartbeat(3600)
+        self.assertIn("it waited 5s", self.ctl("put", "--staged", "/config/a", "new", code=REFUSED))
+        mirror.heartbeat(None)
+        self.ctl("put", "--staged", "/config/a", "new")
+
+    def test_mirrors_that_reject_the_stored_data_get_the_repair(self):
+        self.stage()
+        mirror = self.mirror(validators={"/config/": lambda keys: 1 / (len(keys[b"/config/a"]) - 4)})
+        self.ctl("put", "--push", "in a hurry", "/config/a", "zero")
+        eventually(lambda: mirror.status()["refused_revision"])
+        self.ctl("put", "--staged", "/config/a", "fixed")
+        eventually(lambda: mirror.get("/config/a").value == b"fixed")
+
+    def test_credentials_that_come_later_are_neither_reverted_nor_proposed(self):
+        self.stage("--plain-writes=propose")
+        self.mirror()
+        self.ctl("put", "--staged", "/config/a", "revoked")
+        self.mirror(prefixes=[prefix(policy="fail-closed", max_age="5m")], name="login")
+        once(lambda: self.status()["progress"]["mirrors"] == 2)
+        self.assertIn("as credentials", self.ctl("rollout", "halt", "/config/", code=REFUSED))
+        self.assertEqual(self.stored(), "revoked")
+        once(lambda: self.spawn("del", "/config/none").wait(PATIENCE) == REFUSED)
+        self.assertIn("login at 127.0.0.1 mirrors /config/ as credentials",
+                      self.ctl("del", "--staged", "/config/a", code=REFUSED))
+        self.ctl("del", "--push", "dismissed", "/config/a")
 
 
 class BadDays(Staged):

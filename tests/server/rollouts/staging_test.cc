@@ -91,7 +91,9 @@ class StagedStore : public ::testing::Test, protected ChangeWorld {
     return Plan([](const auto& planner) { return planner.Commit(); });
   }
   void Revert() {
-    CHECK(Write(Plan([](const auto& planner) { return planner.Revert("it is bad"); }).value()));
+    CHECK(Write(Plan([](const auto& planner) {
+                  return planner.Revert("it is bad", /*blames_change=*/true, {});
+                }).value()));
   }
 
   const Values before_ = {{"a/gone", "old"}, {"a/k", "old"}};
@@ -236,11 +238,13 @@ TEST_F(StagedStore, ReplacingAPrefixAlsoDeletesWhatTheRolloutBeforeAdds) {
   ASSERT_EQ(Propose("success { request_delete_range { key: 'a/' range_end: 'a0' } }" +
                     PutOf("a/k", "only")),
             "ok");
-  for (int rollouts = 0; rollouts < 2; ++rollouts) {
-    if (rollouts > 0) Start();
-    ASSERT_TRUE(Write(Plan([](const auto& planner) { return planner.Commit("now"); }).value()));
-  }
-  EXPECT_EQ(Stored(), (Values{{"a/k", "only"}}));
+  EXPECT_THAT(
+      std::string(Plan([](const auto& planner) { return planner.Commit(); }).status().message()),
+      HasSubstr("takes back its change of 'a/added'"));
+  // A push is the later word.
+  ASSERT_TRUE(Write(Plan([](const auto& planner) { return planner.Commit("now"); }).value()));
+  EXPECT_EQ(Plan([](const auto& planner) { return planner.Start(); })->record.state(),
+            v1::Rollout::HALTED);
 }
 
 TEST_F(StagedStore, AProposalStaysInsideItsPrefix) {

@@ -1,0 +1,50 @@
+// Which keys of the change on trial the service has used (Rollout G8). Any thread, without a lock.
+#pragma once
+
+#include <algorithm>
+#include <atomic>
+#include <cstddef>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "client/disk/override_file.h"
+
+namespace holdfast::internal {
+
+class TrialUse {
+ public:
+  explicit TrialUse(const Override& change)
+      : keys_(change.deleted),
+        is_used_(change.put.size() + change.deleted.size()),
+        unused_(is_used_.size()) {
+    for (const Entry& entry : change.put) keys_.push_back(entry.key);
+    std::ranges::sort(keys_);
+  }
+
+  size_t unused() const { return unused_.load(std::memory_order_relaxed); }
+
+  void NoteKey(std::string_view key) {
+    const auto found = std::lower_bound(keys_.begin(), keys_.end(), key);
+    if (found != keys_.end() && *found == key) Note(found);
+  }
+  // The keys in [begin, end), where an empty end means no limit.
+  void NoteRange(std::string_view begin, std::string_view end) {
+    for (auto key = std::lower_bound(keys_.begin(), keys_.end(), begin);
+         unused() > 0 && key != keys_.end() && (end.empty() || *key < end); ++key) {
+      Note(key);
+    }
+  }
+
+ private:
+  void Note(std::vector<std::string>::iterator key) {
+    std::atomic<bool>& is_used = is_used_[static_cast<size_t>(key - keys_.begin())];
+    if (!is_used.load(std::memory_order_relaxed) && !is_used.exchange(true)) --unused_;
+  }
+
+  std::vector<std::string> keys_;
+  std::vector<std::atomic<bool>> is_used_;
+  std::atomic<size_t> unused_;
+};
+
+}  // namespace holdfast::internal

@@ -1,0 +1,295 @@
+// An operator's orders to rollouts (Rollout S14).
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+#include <vector>
+
+#include "base/strings.h"
+#include "base/user_text.h"
+#include "server/apply/apply_staging.h"
+#include "server/request/note.h"
+#include "server/rollouts/rollouts_service.h"
+
+namespace holdfast::server {
+namespace {
+
+using Steering = v1::SteerRequest;
+
+absl::StatusOr<const v1::Rollout*> TargetOf(const StagedPrefix& staged, const Steering& order) {
+  for (const v1::Rollout* const rollout :
+       {staged.in_progress(), staged.waiting.has_value() ? &*staged.waiting : nullptr}) {
+    if (rollout == nullptr || (order.id() != 0 && order.id() != rollout->id())) continue;
+    const bool is_committed = rollout->state() == v1::Rollout::WATCHING;
+    if (order.action() == Steering::HALT || is_committed == (order.action() == Steering::CONFIRM))
+      return rollout;
+  }
+  return absl::FailedPreconditionError(fmt::format(
+      "holdfast: {} has no rollout {}{}; nothing was changed: see `holdfastctl rollout status`",
+      base::Legible(staged.rule.prefix()), order.id() != 0 ? fmt::format("{} ", order.id()) : "",
+      order.action() == Steering::HALT      ? "in progress"
+      : order.action() == Steering::CONFIRM ? "that is being watched"
+                                            : "that is still being tried"));
+}
+
+// Such as "stopped by ann: error rate".
+std::string DoneBy(std::string_view verb, const Rights& rights, const command::v1::Note& note) {
+  const std::string who = rights.user() != nullptr      ? base::Legible(rights.user()->name())
+                          : !note.certificate().empty() ? note.certificate()
+                                                        : "a client at " + note.from();
+  return fmt::format("{} by {}{}{}", verb, who, note.why().empty() ? "" : ": ", note.why());
+}
+
+RolloutPlan PlanNext(const RolloutPlanner& planner, const StagedPrefix& staged,
+                     const std::string& why) {
+  v1::Rollout next = *staged.in_progress();
+  const auto step = static_cast<size_t>(next.step());
+  if (step >= staged.steps.size() || !staged.steps[step].is_approval) next.set_hurried(true);
+  next.set_step(next.step() + 1);
+  next.clear_step_first();
+  RolloutPlan plan = planner.Update(next);
+  plan.note.set_why(why);
+  return plan;
+}
+
+// REQUIRES: the key is not before the span.
+bool Includes(const storage::KeySpan& span, std::string_view key) {
+  using Kind = storage::KeySpan::Kind;
+  return span.kind == Kind::kSingle ? key == span.begin
+                                    : span.kind != Kind::kBounded || key < span.end;
+}
+
+// The keys of `changes` that the order names.
+std::vector<std::string> NamedKeys(const Steering& order, const ChangeSet& changes) {
+  std::vector<std::string> named;
+  for (const v1::KeyChange& range : order.keys()) {
+    const auto span = storage::KeySpan::Of(range.key(), range.range_end());
+    for (auto entry = changes.lower_bound(range.key());
+         entry != changes.end() && Includes(span, entry->first); ++entry) {
+      named.push_back(entry->first);
+    }
+  }
+  std::ranges::sort(named);
+  named.erase(std::ranges::unique(named).begin(), named.end());
+  return named;
+}
+
+bool NamesScopeOf(const Steering& order, const v1::Rollout& rollout) {
+  return std::ranges::any_of(order.keys(), [&](const v1::KeyChange& range) {
+    return TouchesPrefix(storage::KeySpan::Of(range.key(), range.range_end()), rollout.scope());
+  });
+}
+
+}  // namespace
+
+absl::Status RolloutsService::Steer(CallContext& context, const Steering& request,
+                                    v1::SteerResponse* response) {
+  if (request.action() < Steering::HALT || request.action() > Steering::OVERRULE) {
+    return absl::InvalidArgumentError(
+        "holdfast: the action must be HALT, NEXT, PUSH, CONFIRM or OVERRULE");
+  }
+  if (request.action() == Steering::PUSH && base::Trim(request.why()).empty()) {
+    return absl::InvalidArgumentError("holdfast: a push needs a reason");
+  }
+  if (request.action() == Steering::OVERRULE) return Overrule(context, request, response);
+  Steering order = request;
+  std::vector<v1::Rollout> halted;
+  absl::Status status;
+  if (order.action() == Steering::HALT && order.id() == 0)
+    status = HaltWaitingToo(context, &order, &halted);
+  if (status.ok()) status = SteerOne(context, order, response);
+  response->mutable_others()->Add(halted.begin(), halted.end());
+  const v1::Rollout& rollout = response->rollout();
+  if (status.ok() && order.action() == Steering::HALT &&
+      rollout.state() == v1::Rollout::COMMITTED) {
+    status = absl::FailedPreconditionError(
+        fmt::format("holdfast: rollout {} stays committed: {}", rollout.id(),
+                    rollout.outcome().empty() ? "it could not be reverted" : rollout.outcome()));
+  }
+  if (status.ok() || halted.empty()) return status;
+  return {status.code(), fmt::format("{} (the waiting rollout {} was halted)",
+                                     base::Message(status), halted.front().id())};
+}
+
+// Without an id, a halt may be meant for either of two rollouts, so it stops both. The waiting one
+// goes first, because it would start otherwise.
+absl::Status RolloutsService::HaltWaitingToo(CallContext& context, Steering* order,
+                                             std::vector<v1::Rollout>* halted) {
+  const absl::StatusOr<RolloutBoard::State> state = NewestState();
+  if (!state.ok()) return state.status();
+  const StagedPrefix* const staged = (*state)->Find(order->prefix());
+  if (staged == nullptr || staged->in_progress() == nullptr || !staged->waiting.has_value())
+    return absl::OkStatus();
+  const Rights rights = RightsOf(context);
+  absl::Status status = OverScope(rights, Use::kWrite, *staged->in_progress());
+  if (!status.ok()) return status;
+  Steering of_waiting = *order;
+  of_waiting.set_id(staged->waiting->id());
+  order->set_id(staged->in_progress()->id());
+  if (!OverScope(rights, Use::kWrite, *staged->waiting).ok()) return absl::OkStatus();
+  v1::SteerResponse response;
+  status = SteerOne(context, of_waiting, &response);
+  if (status.ok()) halted->push_back(response.rollout());
+  return status;
+}
+
+absl::Status RolloutsService::SteerOne(CallContext& context, Steering order,
+                                       v1::SteerResponse* response) {
+  // Another attempt must not take the order to the next rollout, or to the next step.
+  std::optional<int32_t> step;
+  for (int attempt = 0; attempt < kAttemptsMax && !context.IsCancelled(); ++attempt) {
+    response->Clear();
+    absl::Status status = TryToSteer(context, &order, &step, response);
+    if (!WasOvertaken(status)) return status;
+  }
+  return absl::AbortedError("holdfast: the rollout keeps changing; nothing was changed: try again");
+}
+
+absl::Status RolloutsService::TryToSteer(CallContext& context, Steering* order,
+                                         std::optional<int32_t>* step,
+                                         v1::SteerResponse* response) {
+  const Steering::Action action = order->action();
+  const absl::StatusOr<RolloutBoard::State> state = NewestState();
+  if (!state.ok()) return state.status();
+  const StagedPrefix* const staged = (*state)->Find(order->prefix());
+  if (staged == nullptr) return NotStaged(order->prefix());
+  const absl::StatusOr<const v1::Rollout*> found = TargetOf(*staged, *order);
+  if (!found.ok()) return found.status();
+  const v1::Rollout& target = **found;
+  const Rights rights = RightsOf(context);
+  absl::Status verdict = OverScope(rights, Use::kWrite, target);
+  if (verdict.ok() && action != Steering::HALT) verdict = MayPush(rights);
+  if (!verdict.ok()) return verdict;
+  order->set_id(target.id());
+  const bool is_waiting = target.state() == v1::Rollout::WAITING;
+  const int32_t step_now = is_waiting ? 0 : target.step() + 1;
+  if (action == Steering::NEXT && order->step() != 0 && order->step() != step_now) {
+    return absl::FailedPreconditionError(
+        fmt::format("holdfast: rollout {} is {}, not at step {}; nothing was changed", target.id(),
+                    is_waiting ? "waiting" : fmt::format("at step {}", step_now), order->step()));
+  }
+  if (std::exchange(*step, step_now).value_or(step_now) != step_now && action == Steering::NEXT) {
+    response->mutable_rollout()->set_id(target.id());
+    response->mutable_rollout()->set_state(target.state());
+    response->mutable_rollout()->set_step(target.step());
+    response->mutable_header()->set_revision((*state)->revision);
+    return absl::OkStatus();  // That step has ended by itself.
+  }
+  if (action != Steering::HALT && is_waiting) {
+    absl::Status status =
+        Advance(context, *staged, action == Steering::PUSH, response->mutable_header());
+    response->mutable_rollout()->set_id(target.id());
+    // A push is planned again until it reaches the commit. NEXT must not skip the first step.
+    return status.ok() && action == Steering::PUSH ? ErrOvertaken() : status;
+  }
+  Revocations held;
+  if (action == Steering::HALT && target.state() == v1::Rollout::WATCHING) {
+    v1::CensusRequest question;
+    question.set_rollout(target.id());
+    held = RevocationsIn(parts_.censuses->Ask(question, kCensusPatience));
+  }
+  const std::string by = DoneBy(action == Steering::CONFIRM ? "confirmed" : "stopped", rights,
+                                NoteOf(context, order->why()));
+  // A person can propose the change again. A generator must not undo the halt by itself.
+  const auto plan = [&](const RolloutPlanner& planner) -> absl::StatusOr<RolloutPlan> {
+    if (action == Steering::PUSH) return planner.Commit(order->why());
+    if (action == Steering::NEXT) return PlanNext(planner, *staged, order->why());
+    if (action == Steering::CONFIRM) return planner.End(v1::Rollout::COMMITTED, by);
+    if (is_waiting) return planner.DropWaiting(by);
+    if (target.state() == v1::Rollout::WATCHING) return planner.Revert(by, target.plain(), held);
+    return planner.End(v1::Rollout::HALTED, by, target.plain());
+  };
+  v1::Rollout* const written = response->mutable_rollout();
+  absl::Status status = Carry(context, *staged, plan, response->mutable_header(), written);
+  const int64_t revision = response->header().revision();
+  if (action == Steering::PUSH) written->set_committed_revision(revision);
+  if (written->state() == v1::Rollout::REVERTED) written->set_reverted_revision(revision);
+  return status;
+}
+
+absl::Status RolloutsService::Carry(CallContext& context, const StagedPrefix& staged,
+                                    RolloutLog::Plan plan, etcdserverpb::ResponseHeader* header,
+                                    v1::Rollout* written) const {
+  absl::StatusOr<RolloutPlan> made = parts_.log->MakePlan(staged, plan);
+  if (absl::IsAborted(made.status())) {
+    return absl::AbortedError(fmt::format("holdfast: {}; nothing was written: propose it again",
+                                          base::Message(made.status())));
+  }
+  if (!made.ok()) return made.status();
+  if (OverScope(RightsOf(context), Use::kRead, made->record).ok()) {
+    *written = ForCallers(made->record);
+  } else {
+    written->set_id(made->record.id());
+    written->set_state(made->record.state());
+  }
+  return Write(context, *std::move(made), header);
+}
+
+absl::Status RolloutsService::Advance(CallContext& context, const StagedPrefix& staged,
+                                      bool is_push, etcdserverpb::ResponseHeader* header) const {
+  const v1::Rollout* const before = staged.in_progress();
+  if (before != nullptr && before->state() == v1::Rollout::TRYING) {
+    return absl::FailedPreconditionError(
+        fmt::format("holdfast: {} is being tried first; nothing was changed: halt or push that one",
+                    NameOfRollout(*before)));
+  }
+  absl::StatusOr<RolloutPlan> plan =
+      parts_.log->MakePlan(staged, [&](const RolloutPlanner& planner) {
+        return before != nullptr ? planner.End(v1::Rollout::COMMITTED, "") : planner.Start(is_push);
+      });
+  return plan.ok() ? Write(context, *std::move(plan), header) : plan.status();
+}
+
+// Whoever may write a key can stop its rollout anyway, with a rollback that changes the key.
+absl::Status RolloutsService::Overrule(CallContext& context, const Steering& order,
+                                       v1::SteerResponse* response) {
+  const absl::StatusOr<RolloutBoard::State> state = NewestState();
+  if (!state.ok()) return state.status();
+  const Rights rights = RightsOf(context);
+  const std::string by = DoneBy("overruled", rights, NoteOf(context, order.why()));
+  const auto overrule = [&](const StagedPrefix& staged, const std::vector<std::string>& keys,
+                            RolloutLog::Plan plan) {
+    absl::Status status;
+    for (const std::string& key : keys)
+      status.Update(rights.OverKeys(Use::kWrite, storage::KeySpan::Of(key, "")));
+    if (keys.empty() || !status.ok()) return status;
+    return Carry(context, staged, plan, response->mutable_header(), response->add_others());
+  };
+  absl::Status too_late;
+  for (const auto& entry : (*state)->prefixes) {
+    const StagedPrefix& staged = entry.second;
+    const auto is_meant = [&](const v1::Rollout& rollout) {
+      return rollout.id() <= order.revision() && NamesScopeOf(order, rollout);
+    };
+    absl::Status status;
+    if (staged.waiting.has_value() && is_meant(*staged.waiting)) {
+      const std::shared_ptr<storage::MvccStore> store = parts_.machine->store();
+      const auto changes = ReadChangeSet(RangesOf(*store->NewView()), staged.waiting->id());
+      if (!changes.ok()) return changes.status();
+      if (changes->empty()) return ErrOvertaken();
+      status = overrule(staged, NamedKeys(order, *changes),
+                        [&](const RolloutPlanner& planner) { return planner.DropWaiting(by); });
+    }
+    if (!status.ok()) return status;
+    if (!staged.current.has_value() || !is_meant(*staged.current)) continue;
+    const v1::Rollout& rollout = *staged.current;
+    const auto keys =
+        IsInProgress(rollout) ? NamedKeys(order, *staged.changes) : std::vector<std::string>();
+    const int64_t written_at = std::max(rollout.committed_revision(), rollout.reverted_revision());
+    if (written_at > order.revision() && (!keys.empty() || !IsInProgress(rollout))) {
+      too_late = absl::FailedPreconditionError(fmt::format(
+          "holdfast: rollout {} has changed these keys in the meantime: run the command again",
+          rollout.id()));
+      continue;
+    }
+    status = overrule(staged, keys, [&](const RolloutPlanner& planner) {
+      return rollout.state() == v1::Rollout::WATCHING
+                 ? planner.Release(keys, by)
+                 : planner.End(v1::Rollout::HALTED, by, rollout.plain());
+    });
+    if (!status.ok()) return status;
+  }
+  return too_late;
+}
+
+}  // namespace holdfast::server
