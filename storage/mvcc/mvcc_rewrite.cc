@@ -9,6 +9,8 @@ namespace holdfast::storage::mvcc {
 namespace {
 
 constexpr absl::Duration kLookAgain = absl::Milliseconds(10);
+// Files that RocksDB's own compactions keep blocking are left to those compactions.
+constexpr int kMaxAttempts = 100;
 
 // "/dir/000012.sst" and "/000012.sst" are the same file.
 std::string NameOf(const std::string& path) { return path.substr(path.rfind('/') + 1); }
@@ -26,16 +28,18 @@ rocksdb::Status FileRewriter::Run(const rocksdb::Slice* last_key, bool last_leve
   // Files of the first level overlap: they move together.
   const std::vector<std::string> newest = FilesOf(0, nullptr);
   if (!newest.empty() && !*stop_) {
-    if (rocksdb::Status status = Rewrite(newest, NextLevelWithFiles()); !status.ok()) return status;
+    if (rocksdb::Status status = Rewrite(newest, 0, NextLevelWithFiles()); !status.ok()) {
+      return status;
+    }
   }
   for (int level = 1; level < last_level_; ++level) {
-    rocksdb::Status status = RewriteEach(FilesOf(level, last_key), level + 1);
+    rocksdb::Status status = RewriteEach(FilesOf(level, last_key), level, level + 1);
     if (!status.ok()) return status;
   }
   if (!last_level_too) return rocksdb::Status::OK();
   std::vector<std::string> others = FilesOf(last_level_, last_key);
   std::erase_if(others, [this](const std::string& file) { return written_.contains(file); });
-  return RewriteEach(others, last_level_);
+  return RewriteEach(others, last_level_, last_level_);
 }
 
 std::vector<std::string> FileRewriter::FilesOf(int level, const rocksdb::Slice* last_key) const {
@@ -56,23 +60,31 @@ int FileRewriter::NextLevelWithFiles() const {
   return level;
 }
 
-rocksdb::Status FileRewriter::RewriteEach(const std::vector<std::string>& files, int to_level) {
+rocksdb::Status FileRewriter::RewriteEach(const std::vector<std::string>& files, int level,
+                                          int to_level) {
   for (const std::string& file : files) {
     if (*stop_) break;
-    if (rocksdb::Status status = Rewrite({file}, to_level); !status.ok()) return status;
+    if (rocksdb::Status status = Rewrite({file}, level, to_level); !status.ok()) return status;
   }
   return rocksdb::Status::OK();
 }
 
-rocksdb::Status FileRewriter::Rewrite(const std::vector<std::string>& files, int to_level) {
-  std::vector<std::string> made;
-  const rocksdb::Status status =
-      db_->CompactFiles(options_, family_, files, to_level, /*output_path_id=*/-1, &made);
-  for (const std::string& file : made) written_.insert(NameOf(file));
-  // A file is in another compaction, or was: it is gone then.
-  const bool taken = status.IsAborted() || status.IsInvalidArgument();
-  if (!taken) return status;
-  AwaitOtherCompactions(files);
+rocksdb::Status FileRewriter::Rewrite(std::vector<std::string> files, int level, int to_level) {
+  for (int attempt = 0; attempt < kMaxAttempts && !files.empty() && !*stop_; ++attempt) {
+    if (attempt > 0) absl::SleepFor(kLookAgain);
+    std::vector<std::string> made;
+    rocksdb::Status status =
+        db_->CompactFiles(options_, family_, files, to_level, /*output_path_id=*/-1, &made);
+    for (const std::string& file : made) written_.insert(NameOf(file));
+    // A file is in another compaction, or was: it is gone then.
+    const bool taken = status.IsAborted() || status.IsInvalidArgument();
+    if (!taken) return status;
+    AwaitOtherCompactions(files);
+    // The other compaction may have taken only some files, and left the one with the deletions.
+    const std::vector<std::string> left = FilesOf(level, nullptr);
+    std::erase_if(files,
+                  [&left](const std::string& f) { return std::ranges::count(left, f) == 0; });
+  }
   return rocksdb::Status::OK();
 }
 

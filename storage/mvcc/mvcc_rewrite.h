@@ -31,8 +31,8 @@ class FileRewriter {
  private:
   std::vector<std::string> FilesOf(int level, const rocksdb::Slice* last_key) const;
   int NextLevelWithFiles() const;
-  rocksdb::Status Rewrite(const std::vector<std::string>& files, int to_level);
-  rocksdb::Status RewriteEach(const std::vector<std::string>& files, int to_level);
+  rocksdb::Status Rewrite(std::vector<std::string> files, int level, int to_level);
+  rocksdb::Status RewriteEach(const std::vector<std::string>& files, int level, int to_level);
   void AwaitOtherCompactions(const std::vector<std::string>& files) const;
 
   rocksdb::DB* const db_;
