@@ -70,7 +70,7 @@ std::vector<std::string> NamedKeys(const Steering& order, const ChangeSet& chang
     }
   }
   std::ranges::sort(named);
-  named.erase(std::ranges::unique(named).begin(), named.end());
+  named.erase(std::unique(named.begin(), named.end()), named.end());
   return named;
 }
 

@@ -133,6 +133,7 @@ TEST(Rights, EveryFieldOfARequestIsVisitedOrHarmless) {
                                           "filters",
                                           "watch_id",
                                           "fragment",
+                                          "holdfast_decisions",
                                           "holdfast_epoch",
                                           "holdfast_uncounted",
                                           "holdfast_expires",

@@ -129,7 +129,8 @@ class RandomRun {
     if (rng_.Below(3) != 0) {
       v1::CheckInResponse::Offer* const offer = response.add_offers();
       offer->set_mirror(kMirrorId);
-      offer->set_rollout(core_.head().trial != nullptr ? core_.head().trial->rollout : ++rollouts_);
+      if (core_.head().trial == nullptr) ++rollouts_;
+      offer->set_rollout(rollouts_);
       offer->set_base_revision(static_cast<int64_t>(revision_));
       offer->add_changes()->set_key(AnyKey());
       offer->mutable_changes(0)->set_value(AnyValue());

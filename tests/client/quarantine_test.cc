@@ -3,7 +3,7 @@
 #include <gtest/gtest.h>
 
 #include <filesystem>
-#include <future>
+#include <thread>
 
 #include "tests/client/guarded_fixture.h"
 
@@ -28,9 +28,13 @@ class QuarantineTest : public GuardedTest {
     WriteCopies();
   }
   void WriteCopies() {
-    auto written = std::async(std::launch::async, [this] { set_->WriteCopies(); });
-    while (written.wait_for(std::chrono::seconds(0)) != std::future_status::ready)
-      scheduler_->Drain();
+    done_ = false;
+    std::thread writer([this] {
+      set_->WriteCopies();
+      done_ = true;
+    });
+    while (!done_) scheduler_->Drain();
+    writer.join();
     scheduler_->Drain();
   }
   // So many processes die at once. The next one has run for 12 s when this returns.

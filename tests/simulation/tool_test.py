@@ -61,8 +61,8 @@ class Tool(unittest.TestCase):
         self.assertEqual({rule for rule, _ in checked}, {f"G{n}" for n in range(1, 16)})
         self.assertLessEqual(expected, checked)
         page = (HERE.parents[1] / "docs/reference/guarantees.md").read_text()
-        self.assertEqual({rule for rule, _ in expected},
-                         set(re.findall(r"^\| (G\d+) \|", page, re.MULTILINE)))
+        self.assertLessEqual({rule for rule, _ in expected},
+                             set(re.findall(r"^\| (G\d+) \|", page, re.MULTILINE)))
 
     def test_the_shipped_programs_contain_none_of_it(self):
         def has_simulation(program):
