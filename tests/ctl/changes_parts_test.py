@@ -34,7 +34,7 @@ class Relay(grpc.GenericRpcHandler):
                 return self._member.unary_unary(details.method)(request, PATIENCE)
 
             try:
-                if WHY.encode() not in request:
+                if WHY.encode() not in request or details.method.endswith("/Steer"):
                     return forward()
                 write = Write(forward)
                 if context.add_callback(write.lose):

@@ -171,10 +171,9 @@ class Files(Changes):
         self.write("new.env", b"a=2\nb=2")
         self.write("old.env", b"a=1")
         self.assertIn("Proposed as rollout", self.ctl("apply /c/ new.env --yes --no-wait"))
-        self.assertIn("whole source", self.ctl("apply /c/ old.env --prune --yes --no-wait"))
-        for expected in ({"a": b"2", "b": b"2"}, {"a": b"1"}):
-            self.ctl("rollout push /c/ --why test")
-            self.assertEqual(self.held("/c/"), expected)
+        self.assertIn("whole source", self.ctl("apply /c/ old.env --prune --yes"))
+        self.assertEqual(self.held("/c/"), {"a": b"1"})
+        self.assertNotIn("trying", self.ctl("rollout status"))
         self.ctl("apply /c/ new.env --yes --push fire")
         self.assertEqual(self.held("/c/"), {"a": b"2", "b": b"2"})
 

@@ -283,7 +283,7 @@ void GrowAndApprove(World& world, Dice dice) {
 
 // The guards apply to a trial too. A mirror that serves this one breaks G5, because no command has
 // it among its wishes.
-void ProposeGrowth(World& world, Dice dice) {
+void ProposeGrowth(World& world, Dice /*dice*/) {
   const Turn turn(world.configuring);
   if (!world.is_staged) return;
   const Periods::Scope period(world.guarded);
