@@ -50,11 +50,10 @@ void RememberFailure(const ChangeSet& changes, v1::Rollout* record) {
 }
 
 int64_t FindFailure(const ChangeSet& changes, const v1::Rollout& record) {
-  if (record.failures().empty()) return 0;
+  if (record.failures().empty() || record.accept()) return 0;
   std::set<uint64_t> digests = DigestsOf(changes);
   digests.insert(SumOf(digests));
   for (const v1::Rollout::Failure& failure : record.failures()) {
-    if (record.accept() && !failure.accept()) continue;
     if (std::ranges::all_of(failure.digests(), [&](uint64_t one) { return digests.contains(one); }))
       return failure.rollout();
   }

@@ -22,8 +22,6 @@ using command::v1::Note;
 using storage::MvccStore;
 using StoredRecord = std::optional<storage::KeyValue>;
 
-// The outcome of a rollout that was pushed begins so.
-constexpr std::string_view kPushed = "pushed: ";
 // The tags and lengths of one key's compare and operation.
 constexpr size_t kRevertKeyOverhead = 40;
 
@@ -245,7 +243,7 @@ absl::StatusOr<std::string> RolloutPlanner::DescribeChangeSince(const ChangeSet&
   if (view_.applied().revision == since) return what;
   for (const auto& entry : changes) {
     const auto name = [&](const storage::EventView& event) {
-      if ((event.revision == last.committed_revision() && !last.outcome().starts_with(kPushed)) ||
+      if (event.revision == last.committed_revision() ||
           event.revision == last.reverted_revision()) {
         return true;
       }
@@ -285,7 +283,7 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(std::string_view push_reason,
   RolloutPlan plan = !pushed && record.rule().watch_ms() > 0
                          ? Store(record)
                          : Conclude(record, v1::Rollout::COMMITTED,
-                                    pushed ? fmt::format("{}{}", kPushed, push_reason) : "");
+                                    pushed ? fmt::format("pushed: {}", push_reason) : "");
   plan.staging = command::v1::ROLLOUT_STEP;
   plan.note.set_kind(pushed ? Note::PUSH : Note::ROLLOUT_COMMIT);
   plan.note.set_why(pushed ? std::string(push_reason) : record.why());

@@ -423,8 +423,9 @@ TEST(FailedChanges, AGeneratorThatAlsoWritesATimestampGetsTwoTries) {
   record.set_accept(true);
   EXPECT_EQ(FindFailure(file("3"), record), 0) << "a guard may have rejected it";
   RememberFailure(file("3"), &record);
-  EXPECT_EQ(FindFailure(file("3"), record), 5);
+  EXPECT_EQ(FindFailure(file("3"), record), 0) << "earlier releases have no other way to retry";
   record.set_accept(false);
+  EXPECT_EQ(FindFailure(file("3"), record), 5);
   ForgetFailuresOf(file("3"), &record);
   EXPECT_EQ(FindFailure(file("3"), record), 0);
   EXPECT_EQ(FindFailure({{"b", "bad"}}, record), 5);

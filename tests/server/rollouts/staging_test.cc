@@ -233,6 +233,14 @@ TEST_F(StagedStore, AWaitingProposalNeverUndoesAPush) {
   EXPECT_THAT(Current().outcome(), HasSubstr("after it was proposed"));
 }
 
+TEST_F(StagedStore, AWaitingProposalFollowsARolloutThatWasPushed) {
+  StartAChange();
+  ASSERT_EQ(Propose(PutOf("a/k", "second")), "ok");
+  ASSERT_TRUE(Write(Plan([](const auto& planner) { return planner.Commit("now"); }).value()));
+  Start();
+  EXPECT_EQ(Current().state(), Rollout::TRYING);
+}
+
 TEST_F(StagedStore, ReplacingAPrefixAlsoDeletesWhatTheRolloutBeforeAdds) {
   StartAChange();
   ASSERT_EQ(Propose("success { request_delete_range { key: 'a/' range_end: 'a0' } }" +
