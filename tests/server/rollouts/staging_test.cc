@@ -249,10 +249,11 @@ TEST_F(StagedStore, ReplacingAPrefixAlsoDeletesWhatTheRolloutBeforeAdds) {
   EXPECT_THAT(
       std::string(Plan([](const auto& planner) { return planner.Commit(); }).status().message()),
       HasSubstr("takes back its change of 'a/added'"));
-  // A push is the later word.
-  ASSERT_TRUE(Write(Plan([](const auto& planner) { return planner.Commit("now"); }).value()));
-  EXPECT_EQ(Plan([](const auto& planner) { return planner.Start(); })->record.state(),
-            v1::Rollout::HALTED);
+  for (int rollouts = 0; rollouts < 2; ++rollouts) {
+    if (rollouts > 0) Start();
+    ASSERT_TRUE(Write(Plan([](const auto& planner) { return planner.Commit("now"); }).value()));
+  }
+  EXPECT_EQ(Stored(), (Values{{"a/k", "only"}}));
 }
 
 TEST_F(StagedStore, AProposalStaysInsideItsPrefix) {
