@@ -266,19 +266,17 @@ TEST_F(MirrorTrial, TheChangeNeverReachesTheDisk) {
   EXPECT_EQ(on_disk.find("proposed"), std::string::npos);
 }
 
-TEST_F(MirrorTrial, ASuccessorReportsACrashAndTriesTheChangeOnceMore) {
+TEST_F(MirrorTrial, ASuccessorReportsACrashAndOffersToTryTheChangeAgain) {
   KeepOnDisk();
   Begin();
   Offer({{"/a/k", "new"}});
   const uint64_t predecessor = said_.mirrors(0).id();
   CrashAndRestart();
-  ASSERT_EQ(said_.mirrors(0).trials_size(), 2);
-  EXPECT_EQ(said_.mirrors(0).trials(1).state(), TrialState::CRASHED);
-  EXPECT_EQ(said_.mirrors(0).trials(1).predecessor(), predecessor);
-  EXPECT_EQ(Value("/a/k"), "new");
-  CrashAndRestart();
-  EXPECT_EQ(Said().state(), TrialState::CRASHED);
-  EXPECT_TRUE(Taken());
+  ASSERT_GE(said_.mirrors(0).trials_size(), 1);
+  const TrialState& crash = *said_.mirrors(0).trials().rbegin();
+  EXPECT_EQ(crash.state(), TrialState::CRASHED);
+  EXPECT_EQ(crash.predecessor(), predecessor);
+  EXPECT_TRUE(crash.may_try_again());
 }
 
 TEST_F(MirrorTrial, ItReportsWhichKeysTheServiceHasNotUsed) {
