@@ -684,7 +684,7 @@ void LastGoodImpl::Prune() {
 void LastGoodImpl::ForgetIdleTrials(const std::vector<GenerationName>& generations) const {
   for (const DeadTrial& dead : ReadDeadTrials(place_.dir, place_.stem, /*tidy=*/true)) {
     const Trial& trial = dead.trial;
-    if (!trial.changes.empty() || trial.set.has_value()) continue;
+    if (!trial.changes.empty() || trial.set.has_value() || trial.rollout.rollout != 0) continue;
     const bool there = std::any_of(generations.begin(), generations.end(), [&](const auto& name) {
       return trial.generation.has_value() && name.number == trial.generation->number;
     });
@@ -805,6 +805,7 @@ void LastGoodImpl::EndDecision(uint64_t good_revision) {
     if (!is_good(decision_)) return;
     decision_ = {};
     if (is_good(decision_file_.Read())) decision_file_.Remove();
+    // The file then spares one more crash, until the next change of the trial rewrites it.
     SetTrial(trial_).IgnoreError();
   }
   for (const DeadTrial& dead : ReadDeadTrials(place_.dir, place_.stem, /*tidy=*/false)) {

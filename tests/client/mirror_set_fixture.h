@@ -125,7 +125,7 @@ class MirrorSetTest : public testing::Test {
         mvccpb::KeyValue* kv = part.add_records();
         kv->set_key(key);
         kv->set_value(value);
-        kv->set_mod_revision(static_cast<int64_t>(revision_));
+        kv->set_mod_revision(static_cast<int64_t>(written_at_.value_or(revision_)));
         kv->set_version(1);
       }
       part.set_last(true);
@@ -177,6 +177,7 @@ class MirrorSetTest : public testing::Test {
   absl::Status opened_;
   std::atomic<bool> done_ = false;
   uint64_t revision_ = 10;
+  std::optional<uint64_t> written_at_;  // The mod revision in a snapshot, unless it is revision_.
   uint64_t incarnation_ = kIncarnation;
   int64_t rollouts_ = 0;  // as in WatchBookmark
   std::optional<absl::Duration> age_ = absl::Milliseconds(100);

@@ -92,6 +92,9 @@ class MirrorTrial : public GuardedTest {
     Close();
     std::filesystem::remove_all(dir_);
     std::filesystem::rename(copy, dir_);
+    // The successor loads a snapshot, whose keys must not look newer than the offer.
+    ++revision_;
+    if (offer_.rollout() != 0) written_at_ = offer_.base_revision();
     GuardedTest::Begin();
   }
   // For a call that waits for the scheduler.
@@ -266,17 +269,19 @@ TEST_F(MirrorTrial, TheChangeNeverReachesTheDisk) {
   EXPECT_EQ(on_disk.find("proposed"), std::string::npos);
 }
 
-TEST_F(MirrorTrial, ASuccessorReportsACrashAndOffersToTryTheChangeAgain) {
+TEST_F(MirrorTrial, ASuccessorReportsACrashAndTriesTheChangeOnceMore) {
   KeepOnDisk();
   Begin();
   Offer({{"/a/k", "new"}});
   const uint64_t predecessor = said_.mirrors(0).id();
   CrashAndRestart();
-  ASSERT_GE(said_.mirrors(0).trials_size(), 1);
-  const TrialState& crash = *said_.mirrors(0).trials().rbegin();
-  EXPECT_EQ(crash.state(), TrialState::CRASHED);
-  EXPECT_EQ(crash.predecessor(), predecessor);
-  EXPECT_TRUE(crash.may_try_again());
+  ASSERT_EQ(said_.mirrors(0).trials_size(), 2);
+  EXPECT_EQ(said_.mirrors(0).trials(1).state(), TrialState::CRASHED);
+  EXPECT_EQ(said_.mirrors(0).trials(1).predecessor(), predecessor);
+  EXPECT_EQ(Value("/a/k"), "new");
+  CrashAndRestart();
+  EXPECT_EQ(Said().state(), TrialState::CRASHED);
+  EXPECT_TRUE(Taken());
 }
 
 TEST_F(MirrorTrial, ItReportsWhichKeysTheServiceHasNotUsed) {
