@@ -14,6 +14,7 @@
 #include "base/strings.h"
 #include "client/call/dispatcher.h"
 #include "client/call/grpc_use.h"
+#include "client/call/rollout_calls.h"
 #include "client/call/session.h"
 #include "client/call/wire.h"
 #include "client/common/claim.h"
@@ -264,6 +265,8 @@ class Client::Impl {
     etcdserverpb::DeleteRangeRequest request;
     request.set_key(query.key);
     request.set_range_end(query.range_end);
+    if (!options.push.empty())
+      done = internal::ThenOverruleRollouts(dispatcher_, query, options, std::move(done));
     Write<etcdserverpb::DeleteRangeResponse>(std::move(spec), Method::kDeleteRange,
                                              request.SerializeAsString(), options,
                                              std::make_shared<WriteAnswer>(std::move(done)));
@@ -286,37 +289,15 @@ class Client::Impl {
     spec.write = txn.writes();
     spec.strict = !spec.write && ReadsNeverStale(txn);
     spec.invalid = internal::Check(txn);
+    if (!options.push.empty())
+      done = internal::ThenOverruleRollouts(dispatcher_, txn, options, std::move(done));
     Write<etcdserverpb::TxnResponse>(std::move(spec), Method::kTxn,
                                      internal::ToRequest(txn).SerializeAsString(), options,
                                      std::make_shared<TxnAnswer>(txn, std::move(done)));
   }
 
-  // Not in a session: a proposal that is made twice does no harm.
   void Propose(const std::vector<Op>& changes, const ProposeOptions& options, Done<uint64_t> done) {
-    const absl::StatusOr<v1::ProposeRequest> request = internal::ToProposal(changes, options);
-    const auto response = std::make_shared<v1::ProposeResponse>();
-    CallSpec spec;
-    spec.what = {.verb = "Propose"};
-    spec.method = Method::kPropose;
-    spec.write = true;
-    spec.invalid = request.status();
-    spec.deadline = options.deadline;
-    spec.rungs = {{}};
-    spec.encode = [body = request.ok() ? request->SerializeAsString() : ""](const internal::Rung&) {
-      return body;
-    };
-    spec.decode = [response](RpcReply& reply, AnswerHeader* header) {
-      if (!base::ParseFromBuffer(reply.body, response.get())) return false;
-      *header = {response->header().cluster_id(), response->header().revision()};
-      return true;
-    };
-    dispatcher_.Start(std::move(spec), [response, done = std::move(done)](
-                                           const absl::StatusOr<CallAnswer>& answer) mutable {
-      if (answer.ok()) return std::move(done)(static_cast<uint64_t>(response->id()));
-      if (!absl::IsUnimplemented(answer.status())) return std::move(done)(answer.status());
-      std::move(done)(absl::UnimplementedError(
-          "the server has no staged rollouts, and nothing was written: upgrade holdfastd"));
-    });
+    internal::Propose(dispatcher_, changes, options, std::move(done));
   }
 
   void Resolve(const absl::Status& maybe_committed, const WriteOptions& options,

@@ -57,7 +57,7 @@ std::string_view WhyInDoubt(RungEnd why) {
 
 std::string CallName::ToText() const {
   if (!key.has_value()) return std::string(verb);
-  return fmt::format("{} \"{}\"", verb, base::Printable(key->view()));
+  return fmt::format("{} \"{}\"", verb, base::Printable(key.view()));
 }
 
 std::string WhatItSaid(const RpcReply& reply, absl::Duration timeout) {

@@ -27,7 +27,7 @@ struct RpcReply;
 // What a call is called in the texts of errors, which are rare: Get "/config/a".
 struct CallName {
   std::string_view verb = {};  // of static storage
-  std::optional<ShortText> key = std::nullopt;
+  ShortText key = {};
 
   std::string ToText() const;
 };

@@ -53,6 +53,7 @@ int FieldOf(Method method) {
     case Method::kSessionClose:
     case Method::kAuthenticate:
     case Method::kPropose:
+    case Method::kSteer:
     case Method::kHealthCheck:
     case Method::kAuthStatus:
     case Method::kMemberList:

@@ -71,6 +71,8 @@ const char* PathOf(Method method) {
       return "/holdfast.v1.Sessions/Close";
     case Method::kPropose:
       return "/holdfast.v1.Rollouts/Propose";
+    case Method::kSteer:
+      return "/holdfast.v1.Rollouts/Steer";
     case Method::kAuthenticate:
       return "/etcdserverpb.Auth/Authenticate";
     case Method::kHealthCheck:

@@ -70,6 +70,7 @@ enum class Method : uint8_t {
   kSessionClose,
   kAuthenticate,
   kPropose,
+  kSteer,
   // These three are the client's own questions about an endpoint (client/reach/).
   kHealthCheck,
   kAuthStatus,

@@ -14,7 +14,10 @@ class ShortText {
  public:
   static constexpr size_t kInlineBytes = 48;
 
-  explicit ShortText(std::string_view text) {
+  // Holds no text, not even an empty one. In a std::optional, GCC 12 would warn that long_ may be
+  // uninitialized.
+  ShortText() = default;
+  explicit ShortText(std::string_view text) : has_value_(true) {
     if (text.size() <= kInlineBytes) {
       size_ = text.copy(inline_.data(), kInlineBytes);
     } else {
@@ -22,11 +25,13 @@ class ShortText {
     }
   }
 
+  bool has_value() const { return has_value_; }
   std::string_view view() const {
     return long_ != nullptr ? *long_ : std::string_view(inline_.data(), size_);
   }
 
  private:
+  bool has_value_ = false;
   std::array<char, kInlineBytes> inline_ = {};
   size_t size_ = 0;  // of inline_
   std::shared_ptr<const std::string> long_;

@@ -282,6 +282,11 @@ absl::Status RolloutsService::Overrule(CallContext& context, const Steering& ord
           rollout.id()));
       continue;
     }
+    // The write itself, or the same order from the library, may have stopped it already.
+    if (keys.empty() && rollout.state() != v1::Rollout::TRYING &&
+        staged.current_revision > order.revision() && OverScope(rights, Use::kRead, rollout).ok()) {
+      *response->add_others() = ForCallers(rollout);
+    }
     status = overrule(staged, keys, [&](const RolloutPlanner& planner) {
       return rollout.state() == v1::Rollout::WATCHING
                  ? planner.Release(keys, by)

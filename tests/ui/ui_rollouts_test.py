@@ -62,6 +62,19 @@ class Looking(Staged):
         tab.sees("Done", "#said")
         self.assertIsNone(member.value("/c/a"))
 
+    def test_a_rollback_halts_a_rollout_whose_key_it_does_not_write(self):
+        tab, member = self.tab, self.start()
+        good = member.write({"/c/a": "old"})
+        member.write({"/c/a": "bad"})
+        member.stage("/c/")
+        number = member.propose({"/c/b": "new"})
+        self.visit(keys="/c/")
+        tab.click("Roll back to here", entry(good))
+        self.confirm("Roll back")
+        tab.sees("Done", "#said")
+        tab.click("Rollouts")
+        self.has_state(number, "halted")
+
     def test_hostile_text_stays_text(self):
         tab, member, prefix = self.tab, self.start(), "/<i>\u202e&keys=/"
         member.stage(prefix)

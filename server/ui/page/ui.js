@@ -689,6 +689,16 @@ function restore(verb, what) {
   preview(dialog, verb, what, () => restore(verb, what));
 }
 
+/**
+ * A rollback also speaks for the keys that it did not have to change (Rollout S14).
+ * @param {RestoreRequest} what @param {string} revision @param {string} why
+ */
+function overruleRollouts({prefix = '', one_key: one}, revision, why) {
+  const keys =
+    [{key: prefix || btoa('\0'), range_end: one ? '' : btoa(endOf(bytesOf(prefix)) || '\0')}];
+  return call('holdfast/rollout/steer', {action: 'OVERRULE', keys, revision, why}, '');
+}
+
 /** @param {unknown} error */
 const noPreview = error =>
   notice('bad', ['The preview failed: ', text(refusal(error).message), '. Nothing was written.']);
@@ -733,7 +743,7 @@ async function preview(dialog, verb, what, again, {intro, seen, consent} = {}) {
     // Nothing that came after the diff that was shown is overwritten.
     const terms = {seen_revision: seen ?? plan.header.revision, resume_to: plan.to_revision,
       in_parts: true, force: force.checked, why};
-    let keys = 0, last = '';
+    let keys = 0, last = '', revision = '';
     const written = () => keys > 0 && `Written so far: ${count(keys, 'key')}. `;
     try {
       for (let request = what; ;) {
@@ -741,10 +751,12 @@ async function preview(dialog, verb, what, again, {intro, seen, consent} = {}) {
         const part = await call('holdfast/change/restore', {...request, ...terms}, '');
         keys += total(part.tally);
         last = part.revision ?? last;
+        revision ||= part.header.revision;
         if (!part.unfinished) break;
         dialog.tell('dim', written());
         request = {prefix: part.unfinished.prefix ?? '', resume: true};
       }
+      if (what.to) await overruleRollouts(what, revision, why);
     } catch (error) {
       dialog.failed(refusal(error), written());
       dialog.offer('Preview again', () => {
