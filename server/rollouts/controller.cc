@@ -81,6 +81,19 @@ Casualties CountCasualties(const v1::Rollout& rollout, const RollCall& roll,
   return all;
 }
 
+// Rollout S12: members forget check-ins when they restart. Returns whether it has added any.
+bool AddCredentialPrefixes(const Revocations& held, v1::Rollout* record) {
+  const std::set<std::string> known(record->credential_prefixes().begin(),
+                                    record->credential_prefixes().end());
+  for (const auto& [prefix, who] : held) {
+    if (!known.contains(prefix) &&
+        std::cmp_less(record->credential_prefixes_size(), kRevocationPrefixesMax)) {
+      record->add_credential_prefixes(prefix);
+    }
+  }
+  return std::cmp_greater(record->credential_prefixes_size(), known.size());
+}
+
 RolloutDecision JudgeWatch(const v1::Rollout& rollout, const ControllerRound& round,
                            const ControllerMemory& memory) {
   const RollCall roll(rollout, memory, round.now);
@@ -106,6 +119,8 @@ RolloutDecision JudgeWatch(const v1::Rollout& rollout, const ControllerRound& ro
              casualties.count_with_missed <= accidents &&
              round.now - memory.since >= kFirstCheckInsWithin) {
     decision.action = Action::kFinish;
+  } else if (AddCredentialPrefixes(memory.revocations, &decision.next)) {
+    decision.action = Action::kUpdate;
   }
   return decision;
 }

@@ -46,7 +46,7 @@ struct ControllerRound {
 struct RolloutDecision {
   enum class Action {
     kWait,
-    kUpdate,  // Store `next`, which has another step or more mirrors.
+    kUpdate,  // Store `next`, which has another step, more mirrors or more credential prefixes.
     kCommit,
     kHalt,
     kRevert,

@@ -181,7 +181,7 @@ absl::Status RolloutDriver::Carry(const StagedPrefix& staged, const RolloutDecis
       break;
   }
   // A trial must not last for as long as the store is full.
-  if (status != ErrNoSpace()) return status;
+  if (status != ErrNoSpace() || staged.in_progress()->state() != v1::Rollout::TRYING) return status;
   return End(staged, v1::Rollout::HALTED, kOutOfSpace);
 }
 

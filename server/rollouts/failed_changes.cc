@@ -40,7 +40,6 @@ void RememberFailure(const ChangeSet& changes, v1::Rollout* record) {
     if (!common.empty()) earlier.mutable_digests()->Assign(common.begin(), common.end());
   }
   v1::Rollout::Failure* const failure = record->add_failures();
-  failure->set_accept(record->accept());
   failure->set_rollout(record->id());
   if (digests.size() <= kFailedKeysMax) {
     failure->mutable_digests()->Add(digests.begin(), digests.end());

@@ -85,6 +85,7 @@ RolloutPlan RolloutPlanner::Conclude(v1::Rollout record, v1::Rollout::State stat
   record.set_changed_ms(now_ms_);
   record.clear_chosen();
   record.clear_step_first();
+  record.clear_credential_prefixes();
   if (state == v1::Rollout::HALTED || state == v1::Rollout::REVERTED) {
     record.set_last_failed_id(record.id());
     record.set_last_failed_ms(now_ms_);
@@ -176,7 +177,12 @@ RolloutPlan RolloutPlanner::DropWaiting(std::string_view why) const {
   return plan;
 }
 
-RolloutPlan RolloutPlanner::Update(const v1::Rollout& next) const { return Store(next); }
+RolloutPlan RolloutPlanner::Update(const v1::Rollout& next) const {
+  RolloutPlan plan = Store(next);
+  // What limits a revert must pass the NOSPACE alarm, as the revert does.
+  if (next.state() == v1::Rollout::WATCHING) plan.staging = command::v1::ROLLOUT_END;
+  return plan;
+}
 
 RolloutPlan RolloutPlanner::ForgetFailures(const ChangeSet& retried) const {
   v1::Rollout record = staged_.current.value_or(v1::Rollout());
@@ -300,8 +306,9 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(std::string_view push_reason,
 }
 
 absl::StatusOr<RolloutPlan> RolloutPlanner::Revert(std::string_view why, bool blames_change,
-                                                   const Revocations& held) const {
+                                                   Revocations held) const {
   v1::Rollout record = *staged_.in_progress();
+  for (const std::string& prefix : record.credential_prefixes()) held.try_emplace(prefix);
   if (blames_change) RememberFailure(*staged_.changes, &record);
   const int64_t committed = record.committed_revision();
   etcdserverpb::TxnRequest writes;

@@ -54,10 +54,10 @@ class RolloutPlanner {
   // A push has its reason, and is not watched afterwards. Aborted: CheckKeys fails.
   absl::StatusOr<RolloutPlan> Commit(std::string_view push_reason = {},
                                      std::string_view caveat = {}) const;
-  // Keys that are `held`, or were changed after the commit, stay as they are. If the revert is
-  // impossible, the rollout ends as COMMITTED.
+  // Keys that are `held`, that the record lists as credentials, or that were changed after the
+  // commit stay as they are. If the revert is impossible, the rollout ends as COMMITTED.
   absl::StatusOr<RolloutPlan> Revert(std::string_view why, bool blames_change,
-                                     const Revocations& held) const;
+                                     Revocations held) const;
   // Takes keys out of a committed change, so that a revert leaves them alone.
   RolloutPlan Release(const std::vector<std::string>& keys, std::string_view why) const;
   // Aborted, with the key and its author, if a key of the change was written since it started, or

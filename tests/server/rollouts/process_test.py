@@ -252,6 +252,14 @@ class LastWord(Staged):
             self.assertIn(f"Rollout {rollout}: halted: overruled by", self.ctl(*command))
             self.assertEqual(self.rollout()["state"], "halted")
 
+    def test_a_push_of_the_library_that_writes_nothing_halts_a_trial(self):
+        self.stage("--step-time=1h")
+        self.mirror()
+        self.on_trial("put", "--staged", "/config/b", "new")
+        with holdfast.Client(endpoints=[self.member.client]) as client:
+            client.push({"/config/b": None}, why="incident")
+        self.assertEqual(self.rollout()["state"], "halted")
+
     def test_a_revert_leaves_a_deletion_that_a_push_has_repeated(self):
         self.stage()
         self.ctl("put", "--push", "first", "/config/b", "old")
@@ -351,6 +359,18 @@ class Evidence(Staged):
         self.assertIn("login at 127.0.0.1 mirrors /config/ as credentials",
                       self.ctl("del", "--staged", "/config/a", code=REFUSED))
         self.ctl("del", "--push", "dismissed", "/config/a")
+
+    def test_a_member_that_restarts_still_spares_credentials(self):
+        self.stage()
+        self.mirror()
+        self.ctl("put", "--staged", "/config/a", "revoked")
+        login = {**prefix(policy="fail-closed", max_age="5m"), "memory_only": True}
+        with holdfast.Client(endpoints=[self.member.client], prefixes=[login]):
+            once(lambda: "credential_prefixes" in self.store.get("holdfast/rollouts//config/").value)
+        self.member.kill()
+        self.member.start()
+        self.assertIn("as credentials", self.ctl("rollout", "halt", "/config/", code=REFUSED))
+        self.assertEqual(self.stored(), "revoked")
 
 
 class BadDays(Staged):
