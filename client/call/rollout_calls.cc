@@ -64,10 +64,11 @@ void Overrule(Dispatcher& dispatcher, v1::SteerRequest order, const WriteOptions
         absl::IsInvalidArgument(response.status())) {
       return std::move(done)(std::move(written));
     }
-    absl::Status unknown = absl::UnknownError(base::ToAbsl(
-        fmt::format("the push was written, but a rollout may still bring its deleted keys back "
-                    "({}): delete them again",
-                    base::Message(response.status()))));
+    absl::Status unknown = absl::UnknownError(base::ToAbsl(fmt::format(
+        "the push was written, but a rollout may still bring its deleted keys back "
+        "({}): delete them again",
+        absl::IsFailedPrecondition(response.status()) ? "one has just written them"
+                                                      : base::Message(response.status()))));
     SetMaybeCommitted(unknown);
     std::move(done)(unknown);
   };

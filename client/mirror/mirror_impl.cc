@@ -24,7 +24,8 @@ MirrorImpl::MirrorImpl(Options options)
              .store = &store_,
              .id = base::RandomNonZero(),
              .max_clock_slow = options_.max_clock_slow,
-             .serves_other_programs = options_.tap != nullptr}),
+             .serves_other_programs = options_.tap != nullptr,
+             .keeps_deletions = options_.tap != nullptr && options_.tap->KeepsDeletions()}),
       callbacks_(&options_.policy, options_.scheduler),
       published_(store_.head()) {}
 
@@ -32,7 +33,7 @@ MirrorImpl::~MirrorImpl() = default;
 
 void MirrorImpl::Step(absl::FunctionRef<void()> event) {
   core_.SetMoment({options_.scheduler->Now(), options_.clock->Sample(), callbacks_.IsBusy(),
-                   absl::Nanoseconds(pulse_.heartbeat.load())});
+                   absl::Nanoseconds(pulse_.heartbeat.load()), MissesHeartbeat()});
   event();
   core_.CheckInvariants();
   ShowCounts();

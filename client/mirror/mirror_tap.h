@@ -25,6 +25,9 @@ class MirrorTap {
   // All events of the revision at which the mirror was loaded or started, without prev_kv. They
   // are in the records already.
   virtual void OnOpening(uint64_t /*revision*/, const etcdserverpb::WatchResponse& /*events*/) {}
+  // Whether a deletion must hold even in an outage after a crash or a rejection, as it does under a
+  // fail-closed policy. It is asked once.
+  virtual bool KeepsDeletions() const { return false; }
   // WatchBookmark.rollouts has changed.
   virtual void OnRollouts(int64_t /*announced*/) {}
   // Readers get this from now on. It shows every event up to `info.revision`, and no later one.

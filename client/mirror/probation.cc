@@ -90,11 +90,17 @@ void Probation::NoteServed(const Version& served) {
 std::optional<Trial> Probation::NextTrial(const Version& served) {
   // With nothing good to go back to, the next start could only refuse everything.
   if (!good_.has_value()) return std::nullopt;
-  const bool same = IsBest(served.records);
-  if (same && !noted_) return std::nullopt;
-  Trial trial = same ? Trial() : ChangesSince(*good_, served);
+  const bool blames_nothing = hangs_on_proposal_ || IsBest(served.records);
+  if (blames_nothing && !noted_) return std::nullopt;
+  Trial trial = blames_nothing ? Trial() : ChangesSince(*good_, served);
   noted_ = !trial.empty();
   return trial;
+}
+
+bool Probation::NoteHang(const Version& served, bool hangs) {
+  const bool was_excused = hangs_on_proposal_;
+  hangs_on_proposal_ = hangs && (was_excused || served.trial != nullptr);
+  return hangs_on_proposal_ != was_excused;
 }
 
 void Probation::SetGood(MirrorSnapshot good) {

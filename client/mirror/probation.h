@@ -51,6 +51,9 @@ class Probation {
   // To be on disk before `served` is served: whatever it does to this process, the next one knows
   // what it was. nullopt: as before.
   std::optional<Trial> NextTrial(const Version& served);
+  // A service that hangs on a proposed change will be killed, which says nothing about the store's
+  // data. Returns whether that excuse has begun or ended.
+  bool NoteHang(const Version& served, bool hangs);
   // Up to the revision returned, data is good from now on; nullopt: none has passed.
   std::optional<uint64_t> Advance(const Version& served, absl::Duration now);
   // Somebody says that it is good.
@@ -87,6 +90,7 @@ class Probation {
   uint64_t seen_decision_ = 0;
   bool good_on_trial_ = false;  // a copy on disk that was not: there is nothing better
   bool noted_ = false;          // there is a trial on disk
+  bool hangs_on_proposal_ = false;
   absl::Duration changed_at_;
   std::deque<Checkpoint> on_trial_;  // oldest first; at most kCheckpoints
   uint64_t checkpoint_build_ = 0;    // the newest that was among them

@@ -313,6 +313,32 @@ TEST_F(MirrorTrial, AServiceThatHangsIsSilentAndItsTimeStandsStill) {
   EXPECT_GT(Said().served_ms(), 0U);
 }
 
+TEST_F(MirrorTrial, AFailureThatBeginsJustAfterAWithdrawalIsReportedIfItLasts) {
+  Begin();
+  mirror().ReportHealth(absl::OkStatus());
+  Offer({{"/a/k", "halted"}});
+  EndRollout();
+  rollouts_ = 1;
+  Commit({{"/a/k", "bad"}});
+  mirror().ReportHealth(absl::UnknownError("the callback has failed"));
+  scheduler_->Advance(kCheckedIn);
+  EXPECT_EQ(said_.mirrors(0).bad_revision(), 0);
+  scheduler_->Advance(absl::Seconds(10));
+  EXPECT_EQ(said_.mirrors(0).bad_revision(), revision_);
+}
+
+TEST_F(MirrorTrial, AHangOnTrialIsNotBlamedOnDataInProbation) {
+  KeepOnDisk();
+  Begin();
+  Commit({{"/a/other", "harmless"}});
+  mirror().Heartbeat(absl::Seconds(10));
+  Offer({{"/a/k", "new"}});
+  scheduler_->Advance(absl::Seconds(20));
+  EndRollout();
+  CrashAndRestart();
+  EXPECT_TRUE(Taken());
+}
+
 TEST_F(MirrorTrial, AServiceThatWasFailingBlamesNoChangeAndCountsOnlyIfItRecovers) {
   Begin();
   mirror().ReportHealth(absl::UnknownError("the program is not running"));

@@ -35,7 +35,7 @@ void MirrorCore::StartWithCopy(const Loaded& copy, const Version& bare) {
   state_ = State::kServing;
   cache_.NoteLoaded(copy, served());
   claims_.TakeFromDisk(copy.info.claim);
-  if (FailsClosed()) withdrawal_.Restore(copy);
+  if (KeepsDeletions()) withdrawal_.Restore(copy);
   guards_.earlier_data().Restore(moment_.now, copy.info.held_before);
   probation_.Begin(copy, bare, moment_.now);
   for (const Crash& crash : copy.past_crashes)
@@ -88,14 +88,15 @@ bool MirrorCore::Journal(std::optional<JournalChange> change) {
 }
 
 bool MirrorCore::JournalChangeTo(const Version& next) {
-  return has_cache_ && has_records() && KeepsRevocations() &&
+  return has_cache_ && has_records() && (KeepsRevocations() || KeepsDeletions()) &&
          Journal(JournalChangeBetween(served(), next));
 }
 
 // An override is never written. The records beneath it have not been tried, so they are written
 // only where an older copy could undo a revocation.
 bool MirrorCore::MayCacheServed() const {
-  return has_cache_ && has_records() && (served().layer == nullptr || KeepsRevocations());
+  return has_cache_ && has_records() &&
+         (served().layer == nullptr || KeepsRevocations() || KeepsDeletions());
 }
 
 GenerationInfo MirrorCore::DescribeServed() const {

@@ -213,9 +213,12 @@ bool MirrorCore::FailTrial(std::string_view why) {
 
 void MirrorCore::MarkBad(std::string_view why) {
   const bool is_new = health_.NoteMark(moment_.now);
-  if (!FailTrial(why) && has_records() && !probation_.IsEcho(moment_.now)) {
-    if (is_new) rollouts_.NoteBad(served().revision, why);
-    GoBackToGood(why);
+  if (!FailTrial(why) && has_records()) {
+    if (is_new) health_.Withhold(why);
+    if (!probation_.IsEcho(moment_.now)) {
+      ReportFailure();
+      GoBackToGood(why);
+    }
   }
   Review();
 }
@@ -224,9 +227,16 @@ void MirrorCore::ReportHealth(const absl::Status& health) {
   const bool is_new = health_.NoteReport(health.ok());
   if (health.ok()) return;
   const std::string why = base::Legible(base::Message(health), RolloutPart::kReasonBytesMax);
-  if (!FailTrial(why) && is_new && has_records() && !probation_.IsEcho(moment_.now))
-    rollouts_.NoteBad(served().revision, why);
+  if (!FailTrial(why) && is_new && has_records()) health_.Withhold(why);
+  ReportFailure();
   Review();
+}
+
+// A failure that begins just after a withdrawal counts only if it outlasts that time.
+void MirrorCore::ReportFailure() {
+  if (!has_records() || probation_.IsEcho(moment_.now)) return;
+  if (const std::optional<std::string> why = health_.TakeWithheld())
+    rollouts_.NoteBad(served().revision, *why);
 }
 
 void MirrorCore::GoBackToGood(std::string_view why) {

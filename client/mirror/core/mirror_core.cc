@@ -409,6 +409,8 @@ void MirrorCore::Tick() {
   if (moment_.now >= rejection_.hold().until && !moment_.validator_is_busy) ExamineAgain();
   Review();
   if (has_records()) {
+    if (health_.IsFailing()) ReportFailure();
+    if (probation_.NoteHang(served(), moment_.misses_heartbeat)) RecordProbation();
     if (const auto good = probation_.Advance(served(), AliveAt())) OnGood(*good);
   }
   if (rejection_.is_active() &&

@@ -57,6 +57,7 @@ class MirrorCore {
     uint64_t id = 0;  // Identifies this mirror in rollouts.
     double max_clock_slow = base::kDefaultMaxClockSlow;
     bool serves_other_programs = false;  // It is an agent's.
+    bool keeps_deletions = false;        // As MirrorTap::KeepsDeletions.
   };
 
   // What the core knows of the world around it. It is set before each event.
@@ -66,6 +67,7 @@ class MirrorCore {
     bool validator_is_busy = false;
     // The service's last heartbeat, if it gives any. Later time proves nothing about the data.
     absl::Duration heartbeat = absl::InfiniteDuration();
+    bool misses_heartbeat = false;
   };
 
   struct Counts {
@@ -180,8 +182,9 @@ class MirrorCore {
 
   const Policy& policy() const { return *options_.policy; }
   bool FailsClosed() const { return policy().rule() == Policy::Rule::kFailClosed; }
+  bool KeepsDeletions() const { return FailsClosed() || options_.keeps_deletions; }
   // An adopted mirror's reader decides for itself what counts of a rejected update.
-  bool WithdrawsKeys() const { return FailsClosed() && !guards_.is_adopted() && has_records(); }
+  bool WithdrawsKeys() const { return KeepsDeletions() && !guards_.is_adopted() && has_records(); }
   bool SkipsProbation() const {
     return FailsClosed() || policy().probation() == absl::ZeroDuration();
   }
@@ -224,6 +227,7 @@ class MirrorCore {
   // Returns true if the trial is to blame for rejecting `version`.
   bool BlameTrial(const Version& version, const absl::Status& why);
   // Returns false if no trial is being served.
+  void ReportFailure();
   bool FailTrial(std::string_view why);
   void GoBackToGood(std::string_view why);
   void PublishOlder(const MirrorSnapshot& before);

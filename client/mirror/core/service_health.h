@@ -2,6 +2,11 @@
 // testify against it (Rollout S9).
 #pragma once
 
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+
 #include "absl/time/time.h"
 
 namespace holdfast::internal {
@@ -19,19 +24,27 @@ class ServiceHealth {
   bool NoteMark(absl::Duration now) {
     const bool is_new = !IsBroken(now);
     marked_at_ = now;
+    if (is_new) withheld_.reset();
     return is_new;
   }
   bool NoteReport(bool works) {
+    if (works && IsFailing()) withheld_.reset();
     const bool is_new = !works && report_ == Report::kWorks;
     report_ = works ? Report::kWorks : Report::kFails;
     return is_new;
   }
+
+  bool IsFailing() const { return report_ == Report::kFails; }
+  // The beginning of a failure, until it is reported.
+  void Withhold(std::string_view why) { withheld_ = why; }
+  std::optional<std::string> TakeWithheld() { return std::exchange(withheld_, std::nullopt); }
 
  private:
   enum class Report { kNone, kWorks, kFails };
 
   Report report_ = Report::kNone;
   absl::Duration marked_at_ = -absl::InfiniteDuration();
+  std::optional<std::string> withheld_;
 };
 
 }  // namespace holdfast::internal
