@@ -11,7 +11,7 @@ add_library(holdfast_agent STATIC
   files/file_directory.cc files/file_keeper.cc
   start/directory.cc start/estate.cc start/hand_over.cc start/inheritance.cc
   copy/catch_up.cc copy/copies.cc copy/local_read.cc copy/ring.cc copy/watch_hub.cc
-  store/envelope.cc store/member_call.cc store/members.cc store/readers.cc
+  store/envelope.cc store/member_call.cc store/members.cc store/readers.cc store/time_keeper.cc
   store/rights_file.cc store/rights_table.cc store/silence_watch.cc serve/load.cc start/first_process.cc
   serve/call.cc serve/endless_streams.cc serve/pass_on.cc serve/reads.cc serve/routes.cc
   serve/mark_bad.cc serve/watch_call.cc serve/writes.cc

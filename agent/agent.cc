@@ -79,6 +79,7 @@ absl::Status Agent::Serve(const Predecessor& predecessor) {
   }
   std::ranges::any_of(config_.listeners, &ListenerConfig::by_token) ? readers_.Start()
                                                                     : readers_.Disable();
+  time_.Start(/*asks=*/std::ranges::any_of(config_.terms, &PrefixTerms::workers_kv));
   for (size_t i = 0; i < listeners_.size(); ++i) {
     listening_.insert(listening_.end(), sockets_[i].fds().begin(), sockets_[i].fds().end());
     if (absl::Status status = listeners_[i]->Accept(std::move(sockets_[i])); !status.ok())
@@ -195,6 +196,7 @@ void Agent::Stop() {
   const absl::Duration deadline = runtime_->Now() + kCallsTimeMax;
   for (const auto& listener : listeners_) listener->AwaitCalls(deadline);
   copies_.KeepFiles(false);
+  time_.Stop();
   readers_.Close(/*for_successor=*/false);
   engine_.sessions().Close();
   if (engine_.mirrors() == nullptr) return;

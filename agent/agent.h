@@ -60,8 +60,18 @@ class Agent {
   EndlessStreams endless_{&timers_};
   ReadCounts reads_;
   Copies copies_;
-  const Parts parts_{*runtime_, config_,  engine_,  timers_, copies_,
-                     members_,  readers_, endless_, reads_};
+  TimeKeeper time_{runtime_, &members_, directory_.lock().valid() ? config_.client.disk_dir : ""};
+  const Parts parts_{*runtime_,
+                     config_,
+                     engine_,
+                     timers_,
+                     copies_,
+                     members_,
+                     readers_,
+                     endless_,
+                     reads_,
+                     time_,
+                     std::make_shared<workers_kv::MemoryBudget>(runtime_, config_.memory)};
 };
 
 }  // namespace holdfast::agent

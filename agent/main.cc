@@ -1,5 +1,6 @@
 // holdfast-agent: etcd's API for the programs of one machine, from its own copies
 // (docs/use/agent.md).
+#include <malloc.h>
 #include <unistd.h>
 
 #include <csignal>
@@ -250,5 +251,8 @@ int Main(int argc, char** argv) {
 // NOLINTNEXTLINE(bugprone-exception-escape): only out of memory
 int main(int argc, char** argv) {
   signal(SIGPIPE, SIG_IGN);
+  // By default glibc raises this threshold to 32 MiB, and each thread then keeps its freed values.
+  constexpr int kOwnMappingBytesMin = 2 << 20;
+  mallopt(M_MMAP_THRESHOLD, kOwnMappingBytesMin);
   return holdfast::agent::Main(argc, argv);
 }

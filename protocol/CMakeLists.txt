@@ -1,6 +1,6 @@
 # The rules that members, the agent and clients must apply in the same way.
 add_library(holdfast_protocol STATIC
-  backup_rules.cc key_attributes.cc labels.cc record_digest.cc store_id.cc)
+  backup_rules.cc key_attributes.cc labels.cc large_values.cc record_digest.cc store_id.cc)
 target_link_libraries(holdfast_protocol PUBLIC holdfast_base PRIVATE holdfast_deps::xxhash_headers)
 
 # It is apart because it needs libcrypt.

@@ -44,7 +44,8 @@ add_library(holdfast_server STATIC
   kv/exchange_stream.cc kv/key_values.cc kv/kv_reads.cc kv/kv_service.cc kv/range_stream.cc
   kv/session_clock.cc kv/session_service.cc kv/session_stamp.cc
   kv/exchange_writes.cc kv/write_pacer.cc
-  expiry/clock_votes.cc expiry/cluster_clock.cc expiry/expiry.cc request/attribute_gate.cc
+  expiry/clock_votes.cc expiry/cluster_clock.cc expiry/expiry.cc expiry/part_sweeper.cc
+  request/attribute_gate.cc
   watch/watch_catch_up.cc watch/watch_codec.cc watch/watch_hub.cc watch/watch_index.cc
   watch/watch_rights.cc watch/watch_service.cc watch/watch_stream.cc watch/watching.cc
   lease/lease_clock.cc lease/lease_router.cc lease/lease_service.cc lease/lease_stream.cc

@@ -19,6 +19,7 @@
 #include "server/concurrency/coordination.h"
 #include "server/config/version.h"
 #include "server/expiry/expiry.h"
+#include "server/expiry/part_sweeper.h"
 #include "server/features/features.h"
 #include "server/http/client_port.h"
 #include "server/http/descriptor_plan.h"
@@ -324,6 +325,7 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
   Add<Leases>(Leases::Options{.heartbeat_interval = config_.heartbeat_interval,
                               .election_timeout = config_.election_timeout});
   member_.admission->SetAttributeGate(Add<Expiry>());
+  Add<PartSweeper>();
   Add<KeyValues>(KeyValues::Options{.max_txn_ops = config_.max_txn_ops,
                                     .max_request_bytes = config_.max_request_bytes,
                                     .session_ttl = config_.session_ttl,

@@ -14,6 +14,8 @@ namespace {
 constexpr size_t kReadBytes = 16 * 1024;
 // How long what a client still sends is thrown away after the last answer.
 constexpr std::chrono::milliseconds kLingerMax{2'000};
+// Of a body that is read only so that its refusal can follow.
+constexpr uint64_t kDiscardedBytesMax = uint64_t{1} << 30;
 constexpr size_t kShortAnswerBytes = 256;
 constexpr std::string_view kContinue = "HTTP/1.1 100 Continue\r\n\r\n";
 
@@ -111,7 +113,8 @@ bool HttpConnection::Parse() {
         refusal = OnBody(parser_.body());
         break;
       case HttpRequestParser::Event::kEnd:
-        OnComplete();
+        refusal = std::exchange(late_refusal_, std::nullopt);
+        if (!refusal.has_value()) OnComplete();
         break;
       case HttpRequestParser::Event::kFault:
         refusal = parser_.refusal();
@@ -186,6 +189,7 @@ void HttpConnection::Send(const HttpResponse& response) {
   if (!complete_) keep_alive_ = false;
   Append(EncodeHead(response, static_cast<int64_t>(response.body.size()), false, Fate()));
   if (!head_only_) Append(response.body);
+  held_until_sent_ = response.held_until_sent;
 }
 
 void HttpConnection::Begin(const HttpResponse& head) {
@@ -246,6 +250,7 @@ bool HttpConnection::Flush() {
   output_.clear();
   // A large answer's memory is not kept for the small ones that follow.
   if (output_.capacity() > kReadBytes) output_.shrink_to_fit();
+  held_until_sent_.reset();
   written_ = 0;
   if (const size_t done = std::exchange(stream_unwritten_, 0); done > 0) {
     if (const auto exchange = exchange_.lock()) exchange->TellDrained(done);
@@ -303,8 +308,10 @@ std::optional<HttpResponse> HttpConnection::OnHead(HttpRequestParser::Head head)
   streams_body_ = shared_->options.streams_body && shared_->options.streams_body(request_);
   data_body_bytes_ = shared_->options.DataBodyBytesOf(request_);
   if (!streams_body_) {
-    if (auto refusal = shared_->options.RefuseBody(head.body_bytes.value_or(0), data_body_bytes_)) {
-      return refusal;
+    const uint64_t bytes = head.body_bytes.value_or(0);
+    if (auto refusal = shared_->options.RefuseBody(bytes, data_body_bytes_)) {
+      const bool is_sending = request_.Header("Expect").empty();
+      return is_sending && bytes <= kDiscardedBytesMax ? Postpone(*std::move(refusal)) : refusal;
     }
   }
   // HTTP/1.0 has no such header, and would take the answer to it for the request's.
@@ -321,20 +328,33 @@ std::optional<HttpResponse> HttpConnection::OnHead(HttpRequestParser::Head head)
 
 std::optional<HttpResponse> HttpConnection::OnBody(std::string_view piece) {
   if (!streams_body_) {
-    const size_t size = request_.body.size() + piece.size();
-    if (auto refusal = shared_->options.RefuseBody(size, data_body_bytes_)) return refusal;
     if (data_body_bytes_ != 0) {
       since_ = std::min<Time>(since_ + UploadTimeOf(piece.size()), shared_->loop->now());
     }
-    if (shared_->arriving_bytes + piece.size() > shared_->options.max_arriving_bytes) {
-      return Refusal(503);
+    if (late_refusal_.has_value()) {
+      discarded_bytes_ += piece.size();
+      return discarded_bytes_ > kDiscardedBytesMax ? late_refusal_ : std::nullopt;
     }
+    const size_t size = request_.body.size() + piece.size();
+    if (auto refusal = shared_->options.RefuseBody(size, data_body_bytes_))
+      return Postpone(*std::move(refusal));
+    if (shared_->arriving_bytes + piece.size() > shared_->options.max_arriving_bytes)
+      return Postpone(Refusal(503));
     shared_->arriving_bytes += piece.size();
     arriving_bytes_ += piece.size();
     request_.body += piece;
     return std::nullopt;
   }
   if (const auto exchange = exchange_.lock()) exchange->TellBody(piece, false);
+  return std::nullopt;
+}
+
+// workerd reads no response before it has sent the whole body, and waits forever if it cannot.
+std::optional<HttpResponse> HttpConnection::Postpone(HttpResponse refusal) {
+  if (data_body_bytes_ == 0) return refusal;
+  late_refusal_ = std::move(refusal);
+  std::string().swap(request_.body);
+  shared_->arriving_bytes -= std::exchange(arriving_bytes_, 0);
   return std::nullopt;
 }
 

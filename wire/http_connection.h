@@ -91,6 +91,8 @@ class HttpConnection final : private HttpResponder {
   // Both return the refusal of the request, if there is one.
   std::optional<HttpResponse> OnHead(HttpRequestParser::Head head);
   std::optional<HttpResponse> OnBody(std::string_view piece);
+  // Returns the refusal, or keeps it until the end of a body that is a user's data.
+  std::optional<HttpResponse> Postpone(HttpResponse refusal);
   void OnComplete();
 
   const std::shared_ptr<HttpShared> shared_;
@@ -107,6 +109,8 @@ class HttpConnection final : private HttpResponder {
   HttpRequest request_;
   size_t arriving_bytes_ = 0;   // this connection's part
   size_t data_body_bytes_ = 0;  // HttpServer::Options::data_body_bytes
+  std::optional<HttpResponse> late_refusal_;
+  uint64_t discarded_bytes_ = 0;
   bool is_http11_ = true;
   bool began_ = false;     // its first byte is there
   bool has_head_ = false;  // the whole head is
@@ -127,6 +131,7 @@ class HttpConnection final : private HttpResponder {
   bool head_only_ = false;
   bool answer_complete_ = false;
   std::string output_;
+  std::shared_ptr<void> held_until_sent_;
   size_t written_ = 0;  // of output_
   size_t stream_unwritten_ = 0;
 };

@@ -1,6 +1,7 @@
 // What an HTTP request and its answer are made of.
 #pragma once
 
+#include <memory>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -34,6 +35,8 @@ struct HttpResponse {
   HttpHeaders headers = {};
   // In place of the usual reason phrase. REQUIRES: printable ASCII. HTTP/2 has none.
   std::string reason = {};
+  // The connection keeps this until the client has taken the body, or has gone.
+  std::shared_ptr<void> held_until_sent = nullptr;
 };
 
 // As Go's http.Error writes it, for etcd's clients match such texts.

@@ -47,7 +47,7 @@ class HttpServer {
     // Not 0: the request's path and body are a user's data. The path is never redirected, the body
     // may have so many bytes, and it gets the time that it needs at kUploadBytesPerSecondMin.
     std::function<size_t(const HttpRequest&)> data_body_bytes;
-    size_t max_connections = 512;
+    size_t max_connections = 4096;
     // Beyond those, for one GET each: somebody must be able to ask how the server is.
     size_t max_brief_connections = 16;
     size_t max_head_bytes = 64 * 1024;

@@ -1,5 +1,7 @@
 #include "workers_kv/binding.h"
 
+#include <fmt/format.h>
+
 #include <optional>
 #include <string>
 #include <utility>
@@ -70,8 +72,7 @@ Task<BindingResult> BindingGet(Store& store, const Namespace& space, const std::
   HttpResponse response = pair ? ValueResponse(std::move(pair->value)) : BindingError(NoSuchKey());
   AddCacheStatus(found->cache_status, &response);
   if (pair && !pair->metadata.empty()) {
-    response.headers.emplace_back("CF-KV-Metadata",
-                                  Dump(MetadataAsJson(pair->metadata), /*ascii_only=*/true));
+    response.headers.emplace_back("CF-KV-Metadata", AsAscii(MetadataAsJson(pair->metadata)));
   }
   if (pair && pair->expires != 0) {
     response.headers.emplace_back("CF-Expiration", std::to_string(pair->expires));
@@ -84,15 +85,11 @@ Task<BindingResult> BindingList(Store& store, const Namespace& space, const Http
   const ReadLevel level = LevelOf(std::nullopt);
   absl::StatusOr<Page> page = co_await List(store, space, request, "key_count_limit", level);
   if (!page.ok()) co_return page.status();
+  const std::string cursor = page->cursor.empty() ? "" : R"("cursor":)" + Dump(page->cursor) + ',';
   // workerd parses the metadata of a list once more.
-  for (Json& entry : page->keys) {
-    if (Json* const metadata = MemberOf(entry, "metadata")) *metadata = Dump(*metadata);
-  }
-  Json body;
-  body["list_complete"] = page->cursor.empty();
-  if (!page->cursor.empty()) body["cursor"] = page->cursor;
-  body["keys"] = std::move(page->keys);
-  HttpResponse response = JsonResponse(Dump(body));
+  HttpResponse response =
+      JsonResponse(fmt::format(R"({{"list_complete":{},{}"keys":{}}})", page->cursor.empty(),
+                               cursor, page->KeysAsJson(/*quotes_metadata=*/true)));
   AddCacheStatus(page->cache_status, &response);
   co_return response;
 }
@@ -163,6 +160,9 @@ HttpResponse BindingError(const absl::Status& error) {
   HttpResponse response = server::PlainError(HttpStatusOf(error), base::Message(error));
   // The exception in the Worker shows the reason phrase. workerd never reads the body.
   response.reason = base::Printable(base::Message(error), kReasonBytesMax);
+  // Programs decide whether to try again by words such as "429 Too Many Requests".
+  if (response.status == 429 || response.status == 500 || response.status == 503)
+    response.reason = fmt::format("{}: {}", server::ReasonPhrase(response.status), response.reason);
   return response;
 }
 

@@ -29,14 +29,21 @@ Task<server::HttpResponse> Serve(SharedState* shared, server::HttpRequest& reque
   absl::Status status = store.ActFor(request);
   if (status.ok()) status = store.Reserve(request.body.size());
   if (!status.ok()) co_return is_rest ? RestError(status) : BindingError(status);
-  if (is_rest) co_return co_await ServeRest(store, request);
-  co_return co_await ServeBinding(store, request);
+  server::HttpResponse response;
+  if (is_rest) {
+    response = co_await ServeRest(store, request);
+  } else {
+    response = co_await ServeBinding(store, request);
+  }
+  response.held_until_sent = store.TakeMemory(response.body.size());
+  co_return response;
 }
 
 }  // namespace
 
 struct Handler::State {
-  explicit State(Options options) : shared{options.runtime, std::move(options.backend)} {}
+  explicit State(Options options)
+      : shared{options.runtime, std::move(options.backend), options.clock, options.memory} {}
 
   Detached Run(server::HttpRequest request, Respond respond) {
     server::HttpResponse response = co_await Serve(&shared, request);

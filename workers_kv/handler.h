@@ -12,6 +12,8 @@
 #include "base/runtime.h"
 #include "wire/http_message.h"
 #include "workers_kv/backend.h"
+#include "workers_kv/expiry_clock.h"
+#include "workers_kv/memory_budget.h"
 
 namespace holdfast::workers_kv {
 
@@ -20,6 +22,9 @@ class Handler {
   struct Options {
     base::Runtime* runtime = nullptr;  // Outlives the backend's last call.
     Backend backend;
+    // The handlers of one process share these two.
+    std::shared_ptr<MemoryBudget> memory;
+    std::shared_ptr<ExpiryClock> clock = std::make_shared<ExpiryClock>();
   };
   using Respond = std::function<void(server::HttpResponse)>;
 

@@ -18,83 +18,24 @@ namespace {
 
 constexpr std::string_view kCursorFormat = "1";
 
-// Builds a value, and stops at the first error or limit. The library's own builder has no limits,
-// and copies the members of an ordered object, with all they contain, whenever the object grows.
-class JsonBuilder final : public Json::json_sax_t {
- public:
-  const std::string& problem() const { return problem_; }
-  Json Take() { return std::move(open_.front().values.front()); }
+// Programs look for these words of Cloudflare's.
+std::string_view SubjectOf(std::string_view name) {
+  if (name == "expiration_ttl") return "Expiration TTL";
+  return name == "cache_ttl" || name == "cacheTtl" ? "Cache TTL" : "It";
+}
 
-  bool null() override { return Add(nullptr); }
-  bool boolean(bool value) override { return Add(value); }
-  bool number_integer(number_integer_t value) override { return Add(value); }
-  bool number_unsigned(number_unsigned_t value) override { return Add(value); }
-  bool number_float(number_float_t value, const string_t&) override { return Add(value); }
-  bool string(string_t& value) override { return Add(std::move(value)); }
-  bool binary(binary_t&) override { return false; }
-  bool start_object(size_t) override { return Open(); }
-  bool start_array(size_t) override { return Open(); }
-  bool key(string_t& name) override {
-    open_.back().names.push_back(std::move(name));
-    return open_.back().names.size() <= kJsonMembersMax ||
-           Fail(fmt::format("has an object with more than {} members", kJsonMembersMax));
-  }
-  bool end_object() override {
-    Level level = Close();
-    Json::object_t object;
-    object.reserve(level.names.size());
-    for (size_t i = 0; i < level.names.size(); ++i) {
-      object[level.names[i]] = std::move(level.values[i]);
-    }
-    return Add(std::move(object));
-  }
-  bool end_array() override { return Add(Close().values); }
-  bool parse_error(size_t position, const std::string&, const Json::exception&) override {
-    return Fail(fmt::format("is malformed or cut off at byte {}", position));
-  }
-
- private:
-  struct Level {
-    std::vector<std::string> names;
-    Json::array_t values;
-  };
-
-  bool Add(Json value) {
-    open_.back().values.push_back(std::move(value));
-    return ++values_ <= kJsonValuesMax ||
-           Fail(fmt::format("has more than {} values: split the request", kJsonValuesMax));
-  }
-  bool Open() {
-    open_.emplace_back();
-    return open_.size() - 1 <= kJsonDepthMax ||
-           Fail(fmt::format("is nested more than {} levels deep", kJsonDepthMax));
-  }
-  Level Close() {
-    Level level = std::move(open_.back());
-    open_.pop_back();
-    return level;
-  }
-  bool Fail(std::string problem) {
-    problem_ = std::move(problem);
-    return false;
-  }
-
-  size_t values_ = 0;
-  std::vector<Level> open_ = std::vector<Level>(1);  // The first level receives the whole value.
-  std::string problem_;
-};
-
-// The parser would take it for the end of the text.
-bool HasNul(std::string_view text) { return text.find('\0') != std::string_view::npos; }
-
+// A fraction is cut off, as in Miniflare.
 Number NumberOf(std::string_view text, const char* name, int64_t min, int64_t max) {
-  const absl::StatusOr<int64_t> number = base::ParseWhole<int64_t>(text);
+  const size_t point = text.find_last_not_of("0123456789");
+  const bool has_fraction = point != std::string_view::npos && text[point] == '.';
+  const absl::StatusOr<int64_t> number =
+      base::ParseWhole<int64_t>(has_fraction ? text.substr(0, point) : text);
   if (number.ok() && *number >= min && *number <= max) return *number;
-  const std::string rule = !number.ok()    ? "a whole number"
-                           : *number < min ? fmt::format("at least {}", min)
-                                           : fmt::format("at most {}", max);
-  return BadRequest(
-      fmt::format("Invalid {} of {}: it must be {}", name, base::Printable(text), rule));
+  const std::string rule = !number.ok() || *number <= 0 ? "Please specify integer greater than 0"
+                           : *number < min
+                               ? fmt::format("{} must be at least {}", SubjectOf(name), min)
+                               : fmt::format("{} must be at most {}", SubjectOf(name), max);
+  return BadRequest(fmt::format("Invalid {} of {}. {}.", name, base::Printable(text), rule));
 }
 
 // Ignoring one of these would store a key that never expires.
@@ -106,9 +47,11 @@ absl::Status MistakenExpiry(const char* name) {
 
 absl::Status SetExpiryOf(const Number& ttl, const Number& expires, Pair* pair) {
   if (!ttl.ok()) return ttl.status();
-  if (!expires.ok()) return expires.status();
   pair->ttl = ttl->value_or(0);
-  pair->expires = pair->ttl != 0 ? 0 : expires->value_or(0);
+  // Next to a TTL it is ignored, whatever it is. workerd sends null as 0.
+  if (pair->ttl != 0) return absl::OkStatus();
+  if (!expires.ok()) return expires.status();
+  pair->expires = expires->value_or(0);
   return absl::OkStatus();
 }
 
@@ -118,8 +61,8 @@ absl::StatusOr<Pair> ParsePair(Json& object) {
   if (key == nullptr || !key->is_string() || value == nullptr || !value->is_string()) {
     return BadRequest(R"(it must be an object whose "key" and "value" are strings)");
   }
-  Pair pair = {.key = std::move(key->get_ref<std::string&>()),
-               .value = std::move(value->get_ref<std::string&>())};
+  Pair pair = {.key = WellFormed(std::move(key->get_ref<std::string&>())),
+               .value = WellFormed(std::move(value->get_ref<std::string&>()))};
   absl::Status status = CheckKey(pair.key);
   if (const Json* const base64 = MemberOf(object, "base64")) {
     if (!base64->is_boolean()) return BadRequest(R"("base64" must be true or false)");
@@ -128,7 +71,7 @@ absl::StatusOr<Pair> ParsePair(Json& object) {
     }
   }
   if (const Json* const metadata = MemberOf(object, "metadata")) {
-    status.Update(pair.SetMetadata(Dump(*metadata)));
+    status.Update(pair.SetMetadata(DumpExactly(*metadata)));
   }
   status.Update(pair.SetExpiry(object));
   if (!status.ok()) return InContext(fmt::format("key '{}'", base::Legible(pair.key)), status);
@@ -144,41 +87,12 @@ absl::Status CheckArray(const Json& array, std::string_view what, size_t count_m
 
 }  // namespace
 
-absl::StatusOr<Json> ParseJson(std::string_view text, size_t bytes_max) {
-  if (text.size() > bytes_max) {
-    return HttpError(413, fmt::format("the JSON has more than {} bytes", bytes_max));
-  }
-  if (HasNul(text)) return BadRequest("the JSON has a zero byte: it must be UTF-8, not UTF-16");
-  JsonBuilder builder;
-  if (!Json::sax_parse(text, &builder)) return BadRequest("the JSON " + builder.problem());
-  return builder.Take();
-}
-
-bool IsJson(std::string_view text) {
-  return !HasNul(text) && !text.starts_with("\xef\xbb\xbf") && Json::accept(text);
-}
-
-std::string Dump(const Json& json, bool ascii_only) {
-  return json.dump(-1, ' ', ascii_only, Json::error_handler_t::replace);
-}
-
-Json* MemberOf(Json& object, const char* name) {
-  const auto it = object.find(name);
-  return it == object.end() || it->is_null() ? nullptr : &*it;
-}
-
-Json MetadataAsJson(std::string_view metadata) {
-  if (metadata.empty()) return nullptr;
-  absl::StatusOr<Json> json = ParseJson(metadata, protocol::kMetadataBytesMax);
-  return json.ok() ? *std::move(json) : Json(metadata);
-}
-
 absl::Status CheckKey(std::string_view key) {
-  if (key.empty()) return BadRequest("a key must not be empty");
+  if (key.empty()) return BadRequest("Key names must not be empty.");
   if (key == "." || key == "..")
-    return BadRequest(fmt::format("'{}' is not allowed as a key", key));
+    return BadRequest(fmt::format(R"(Illegal key name "{}". Please use a different name.)", key));
   if (key.size() > kKeyBytesMax) {
-    return HttpError(414, fmt::format("UTF-8 encoded length of {} exceeds key length limit of {}",
+    return HttpError(414, fmt::format("UTF-8 encoded length of {} exceeds key length limit of {}.",
                                       key.size(), kKeyBytesMax));
   }
   if (base::IsUtf8(key)) return absl::OkStatus();
@@ -189,9 +103,10 @@ absl::StatusOr<std::vector<std::string>> ParseKeys(Json& array, size_t count_max
   if (absl::Status status = CheckArray(array, "keys", count_max); !status.ok()) return status;
   std::vector<std::string> keys;
   std::unordered_set<std::string_view> seen;
-  for (const Json& element : array) {
+  for (Json& element : array) {
     if (!element.is_string()) return BadRequest("every key must be a string");
-    const auto& key = element.get_ref<const std::string&>();
+    auto& key = element.get_ref<std::string&>();
+    key = WellFormed(std::move(key));
     if (absl::Status status = CheckKey(key); !status.ok()) return status;
     if (seen.insert(key).second) keys.push_back(key);
   }
@@ -213,8 +128,8 @@ Number NumberInJson(Json& object, const char* name, int64_t min, int64_t max) {
 
 absl::Status Pair::SetMetadata(std::string_view json_text) {
   if (json_text.size() > protocol::kMetadataBytesMax) {
-    return HttpError(413, fmt::format("Metadata length of {} exceeds limit of {}", json_text.size(),
-                                      protocol::kMetadataBytesMax));
+    return HttpError(413, fmt::format("Metadata length of {} exceeds limit of {}.",
+                                      json_text.size(), protocol::kMetadataBytesMax));
   }
   if (!IsJson(json_text)) return BadRequest("the metadata is not JSON");
   metadata = json_text == "null" ? "" : json_text;

@@ -1,9 +1,8 @@
-// Checks of what clients send, and the JSON that they get back. workerd passes on almost anything,
-// so every rule is enforced here (Workers KV C5).
+// Checks of what clients send. workerd passes on almost anything, so every rule is enforced here
+// (Workers KV C5).
 #pragma once
 
 #include <cstdint>
-#include <nlohmann/json.hpp>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -11,27 +10,9 @@
 
 #include "absl/status/statusor.h"
 #include "wire/http_message.h"
+#include "workers_kv/json.h"
 
 namespace holdfast::workers_kv {
-
-using Json = nlohmann::ordered_json;
-
-// These bound the memory and the time that a body can cost. Metadata of 1 KiB stays within them.
-inline constexpr size_t kJsonValuesMax = 2'000'000;
-inline constexpr size_t kJsonDepthMax = 520;
-inline constexpr size_t kJsonMembersMax = 256;
-// Of any body but a bulk write or delete.
-inline constexpr size_t kSmallJsonBytesMax = size_t{512} << 10;
-
-absl::StatusOr<Json> ParseJson(std::string_view text, size_t bytes_max);
-// Of any size and depth.
-bool IsJson(std::string_view text);
-// Bytes that are not UTF-8 become U+FFFD.
-std::string Dump(const Json& json, bool ascii_only = false);
-// A missing member and a null are the same: both give nullptr.
-Json* MemberOf(Json& object, const char* name);
-// Other clients of the store can write any bytes as metadata. Those become a string.
-Json MetadataAsJson(std::string_view metadata);
 
 absl::Status CheckKey(std::string_view key);
 // Removes duplicates.

@@ -7,16 +7,21 @@
 #include <string>
 #include <string_view>
 
+#include "protocol/large_values.h"
+
 namespace holdfast::workers_kv {
+
+using protocol::IsId;
+using protocol::Manifest;
+using protocol::Upload;
 
 inline constexpr std::string_view kRootPrefix = "/kv/";
 inline constexpr std::string_view kNamespacesPrefix = "/kv/ns/";
 inline constexpr std::string_view kTitlesPrefix = "/kv/title/";
-inline constexpr std::string_view kDataPrefix = "/kv/data/";
+inline constexpr std::string_view kDataPrefix = protocol::kWorkersKvDataPrefix;
 
 // 32 lowercase hexadecimal digits, for a namespace or an upload.
 std::string RandomId();
-bool IsId(std::string_view text);
 
 struct Namespace {
   std::string id;
@@ -34,31 +39,9 @@ struct Namespace {
   std::string StoreKey(std::string_view key) const { return prefix + std::string(key); }
   // The end of the range of keys. The parts lie behind it, because UTF-8 has no byte 0xFF.
   std::string KeysEnd() const { return prefix + '\xff'; }
-  // The common prefix of the parts of every upload of a key.
-  std::string PartsPrefix(std::string_view key) const {
-    return KeysEnd() + std::string(key) + '\xff';
-  }
 
   std::string Encode() const;
   static std::optional<Namespace> Decode(std::string_view id, std::string_view record);
-};
-
-// What a key holds in place of a value that is stored in parts.
-struct Manifest {
-  std::string upload;
-  size_t bytes = 0;
-  uint32_t crc32c = 0;
-
-  size_t parts() const;
-  std::string PartsPrefix(const Namespace& space, std::string_view key) const {
-    return space.PartsPrefix(key) + upload;
-  }
-  std::string PartKey(const Namespace& space, std::string_view key, size_t part) const;
-
-  // A user's value for which this is true is stored in parts, however short it is.
-  static bool LooksLikeOne(std::string_view value);
-  std::string Encode() const;
-  static std::optional<Manifest> Decode(std::string_view value);
 };
 
 }  // namespace holdfast::workers_kv

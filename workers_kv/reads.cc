@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "base/crc32c.h"
-#include "base/prefix_end.h"
 #include "base/user_text.h"
 #include "wire/http_server.h"
 #include "workers_kv/errors.h"
@@ -22,25 +21,44 @@ using etcdserverpb::RangeResponse;
 constexpr int kReadAttemptsMax = 4;
 // So many values of kPartBytes fit the limit of a response.
 constexpr size_t kKeysPerRead = 25;
+// So few parts are read at once, so that a value is in memory only once.
+constexpr size_t kPartsPerRead = 2;
 
-// Returns the time by which to hide keys. It asks for the time only if a key expires.
-Task<int64_t> TimeFor(Store& store, const Records& records) {
-  const auto expires = [](const mvccpb::KeyValue& record) { return record.holdfast_expires() > 0; };
+using Verdict = ExpiryClock::Verdict;
+
+Verdict Judge(const ExpiryClock::Reading& now, const mvccpb::KeyValue& record) {
+  return now.Judge(record.holdfast_expires(), record.mod_revision());
+}
+
+// Returns the time by which to hide these keys. It asks for the time only if one of them expires.
+Task<absl::StatusOr<ExpiryClock::Reading>> TimeFor(Store& store, Records& records) {
+  std::vector<const mvccpb::KeyValue*> expiring;
+  int64_t revision = 0;
   for (const RangeResponse& range : records.ranges) {
-    if (std::ranges::any_of(range.kvs(), expires)) {
-      const bool may_wait = records.cache_status != CacheStatus::kStale;
-      co_return co_await store.Now(may_wait);
+    for (const mvccpb::KeyValue& record : range.kvs()) {
+      if (record.holdfast_expires() <= 0) continue;
+      expiring.push_back(&record);
+      revision = std::max(revision, record.mod_revision());
     }
   }
-  co_return 0;
+  if (expiring.empty()) co_return ExpiryClock::Reading();
+  const bool may_wait = records.cache_status != CacheStatus::kStale;
+  const ExpiryClock::Reading now = co_await store.Now(may_wait, revision);
+  // One machine's clock does not prove that a key is still alive.
+  if (!now.is_heard) records.cache_status = CacheStatus::kStale;
+  for (const mvccpb::KeyValue* const record : expiring) {
+    if (Judge(now, *record) != Verdict::kInDoubt) continue;
+    co_return HttpError(
+        503, fmt::format("a key may have expired, because the clocks of the members that respond "
+                         "differ by {} s: correct the wrong clock, or start the other members",
+                         now.latest - now.earliest));
+  }
+  co_return now;
 }
 
-bool HasExpired(const mvccpb::KeyValue& record, int64_t now) {
-  return record.holdfast_expires() > 0 && record.holdfast_expires() <= now;
-}
-
-std::optional<Pair> TakePair(const std::string& key, int64_t now, RangeResponse* range) {
-  if (range->kvs_size() == 0 || HasExpired(range->kvs(0), now)) return std::nullopt;
+std::optional<Pair> TakePair(const std::string& key, const ExpiryClock::Reading& now,
+                             RangeResponse* range) {
+  if (range->kvs_size() == 0 || Judge(now, range->kvs(0)) != Verdict::kAlive) return std::nullopt;
   mvccpb::KeyValue& record = *range->mutable_kvs(0);
   return Pair{.key = key,
               .value = std::move(*record.mutable_value()),
@@ -57,25 +75,27 @@ Task<absl::StatusOr<std::optional<std::string>>> ReadParts(Store& store, const N
                                                            const std::string& key,
                                                            const Manifest& manifest,
                                                            ReadLevel level) {
-  const std::string prefix = manifest.PartsPrefix(space, key);
-  std::vector<RangeRequest> ranges(1, RangeOf(prefix, base::PrefixEnd(prefix)));
-  ranges[0].set_limit(static_cast<int64_t>(manifest.parts()));
+  const Upload upload = {space.StoreKey(key), manifest.upload};
   const absl::Duration timeout =
-      kCallTimeout + absl::FromChrono(server::UploadTimeOf(manifest.bytes));
-  const absl::StatusOr<Records> records = co_await store.Read(ranges, level, timeout);
-  if (!records.ok()) co_return records.status();
+      kCallTimeout + absl::FromChrono(server::UploadTimeOf(kPartsPerRead * kPartBytes));
   std::optional<std::string> value(std::in_place);
   value->reserve(manifest.bytes);
-  for (const mvccpb::KeyValue& part : records->ranges[0].kvs()) *value += part.value();
+  for (size_t first = 0; first < manifest.parts() && value->size() == first * kPartBytes;
+       first += kPartsPerRead) {
+    const std::vector<RangeRequest> ranges(
+        1, RangeOf(upload.PartKey(first), upload.PartKey(first + kPartsPerRead)));
+    const absl::StatusOr<Records> records = co_await store.Read(ranges, level, timeout);
+    if (!records.ok()) co_return records.status();
+    for (const mvccpb::KeyValue& part : records->ranges[0].kvs()) *value += part.value();
+  }
   if (value->size() != manifest.bytes || base::Crc32c(*value) != manifest.crc32c) value.reset();
   co_return value;
 }
 
 absl::Status Damaged(const std::string& key) {
-  return HttpError(500,
-                   fmt::format("the value of '{}' is stored in parts, which are missing or "
-                               "damaged: write the key again, or roll back its whole namespace",
-                               base::Legible(key)));
+  return HttpError(500, fmt::format("the value of '{}' is stored in parts, which are missing or "
+                                    "damaged: write the key again, or roll it back",
+                                    base::Legible(key)));
 }
 
 absl::Status AppendMember(const BulkGet& request, const std::string& key,
@@ -91,19 +111,10 @@ absl::Status AppendMember(const BulkGet& request, const std::string& key,
   if (request.with_metadata) *json += R"({"value":)";
   *json += request.as_json ? pair->value : Dump(pair->value);
   if (!request.with_metadata) return absl::OkStatus();
-  *json += R"(,"metadata":)" + Dump(MetadataAsJson(pair->metadata));
+  *json += R"(,"metadata":)" + MetadataAsJson(pair->metadata);
   if (pair->expires != 0) *json += fmt::format(R"(,"expiration":{})", pair->expires);
   *json += '}';
   return absl::OkStatus();
-}
-
-Json ListEntryOf(std::string_view name, const mvccpb::KeyValue& record) {
-  Json entry = {{"name", name}};
-  if (record.holdfast_expires() != 0) entry["expiration"] = record.holdfast_expires();
-  if (!record.holdfast_metadata().empty()) {
-    entry["metadata"] = MetadataAsJson(record.holdfast_metadata());
-  }
-  return entry;
 }
 
 absl::StatusOr<RangeRequest> FirstRangeOf(const Namespace& space,
@@ -131,18 +142,25 @@ Task<absl::StatusOr<Lookup>> Get(Store& store, const Namespace& space, const std
                                  ReadLevel level, bool with_value) {
   const RangeRequest range = RangeOf(space.StoreKey(key));
   std::string failed_upload;
+  size_t reserved_bytes = 0;
   for (int attempt = 0; attempt < kReadAttemptsMax; ++attempt) {
     absl::StatusOr<Records> records = co_await store.Read(range, level);
     if (!records.ok()) co_return records.status();
-    const int64_t now = co_await TimeFor(store, *records);
+    const auto now = co_await TimeFor(store, *records);
+    if (!now.ok()) co_return now.status();
     Lookup lookup;
-    lookup.pair = TakePair(key, now, &records->ranges[0]);
+    lookup.pair = TakePair(key, *now, &records->ranges[0]);
     lookup.cache_status = records->cache_status;
     if (lookup.pair.has_value() && !with_value) lookup.pair->value.clear();
     if (!IsInParts(space, lookup.pair)) co_return lookup;
 
     const std::optional<Manifest> manifest = Manifest::Decode(lookup.pair->value);
     if (!manifest.has_value()) co_return Damaged(key);
+    if (manifest->bytes > reserved_bytes) {
+      const absl::Status room = co_await store.AwaitMemory(manifest->bytes - reserved_bytes);
+      if (!room.ok()) co_return room;
+      reserved_bytes = manifest->bytes;
+    }
     const ReadLevel parts_level = attempt == 0 ? ReadLevel::AnyAge() : level;
     auto value = co_await ReadParts(store, space, key, *manifest, parts_level);
     if (!value.ok()) co_return value.status();
@@ -190,11 +208,12 @@ Task<absl::StatusOr<BulkValues>> GetMany(Store& store, const Namespace& space,
     }
     absl::StatusOr<Records> records = co_await store.Read(ranges, level, kCallTimeout);
     if (!records.ok()) co_return records.status();
+    const auto now = co_await TimeFor(store, *records);
+    if (!now.ok()) co_return now.status();
     values.cache_status = std::max(values.cache_status, records->cache_status);
-    const int64_t now = co_await TimeFor(store, *records);
     for (size_t i = 0; i < ranges.size(); ++i) {
       const std::string& key = request.keys[first + i];
-      std::optional<Pair> pair = TakePair(key, now, &records->ranges[i]);
+      std::optional<Pair> pair = TakePair(key, *now, &records->ranges[i]);
       if (IsInParts(space, pair)) {
         absl::StatusOr<Lookup> whole = co_await Get(store, space, key, level, /*with_value=*/true);
         if (!whole.ok()) co_return whole.status();
@@ -216,6 +235,18 @@ Task<absl::StatusOr<BulkValues>> GetMany(Store& store, const Namespace& space,
   co_return values;
 }
 
+std::string Page::KeysAsJson(bool quotes_metadata) const {
+  std::string json = "[";
+  for (const Pair& pair : keys) {
+    json += fmt::format(R"({}{{"name":{})", json.size() > 1 ? "," : "", Dump(pair.key));
+    if (pair.expires != 0) json += fmt::format(R"(,"expiration":{})", pair.expires);
+    if (const std::string metadata = MetadataAsJson(pair.metadata); metadata != "null")
+      json += R"(,"metadata":)" + (quotes_metadata ? Dump(metadata) : metadata);
+    json += '}';
+  }
+  return json + ']';
+}
+
 Task<absl::StatusOr<Page>> List(Store& store, const Namespace& space,
                                 const server::HttpRequest& request, const char* limit_name,
                                 ReadLevel level) {
@@ -228,10 +259,11 @@ Task<absl::StatusOr<Page>> List(Store& store, const Namespace& space,
 
   Page page;
   for (int64_t looked_at = 0; looked_at < kListRecordsMax && page.keys.size() < wanted;) {
-    const absl::StatusOr<Records> records = co_await store.Read(*range, level);
+    absl::StatusOr<Records> records = co_await store.Read(*range, level);
     if (!records.ok()) co_return records.status();
+    const auto now = co_await TimeFor(store, *records);
+    if (!now.ok()) co_return now.status();
     page.cache_status = std::max(page.cache_status, records->cache_status);
-    const int64_t now = co_await TimeFor(store, *records);
     const RangeResponse& response = records->ranges[0];
     int taken = 0;
     std::string_view name;
@@ -239,8 +271,11 @@ Task<absl::StatusOr<Page>> List(Store& store, const Namespace& space,
       const mvccpb::KeyValue& record = response.kvs(taken);
       name = std::string_view(record.key()).substr(space.prefix.size());
       // Other clients of the store can write keys that Workers KV cannot name.
-      if (HasExpired(record, now) || !CheckKey(name).ok()) continue;
-      page.keys.push_back(ListEntryOf(name, record));
+      if (Judge(*now, record) != Verdict::kAlive || !CheckKey(name).ok()) continue;
+      page.keys.push_back({.key = std::string(name),
+                           .value = "",
+                           .metadata = record.holdfast_metadata(),
+                           .expires = record.holdfast_expires()});
     }
     const bool complete = taken == response.kvs_size() && !response.more();
     page.cursor = complete ? "" : EncodeCursor(space.id, name);

@@ -39,9 +39,12 @@ Task<absl::StatusOr<BulkValues>> GetMany(Store& store, const Namespace& space,
                                          const BulkGet& request, ReadLevel level);
 
 struct Page {
-  Json keys = Json::array();  // Objects with a name, and perhaps an expiration and metadata.
-  std::string cursor;         // Empty on the last page.
+  std::vector<Pair> keys;  // Without values.
+  std::string cursor;      // Empty on the last page.
   CacheStatus cache_status = CacheStatus::kHit;
+
+  // An array of objects with a name, and perhaps an expiration and metadata.
+  std::string KeysAsJson(bool quotes_metadata) const;
 };
 // Takes `prefix`, `cursor` and the parameter `limit_name` from the request's query.
 Task<absl::StatusOr<Page>> List(Store& store, const Namespace& space,

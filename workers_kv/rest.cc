@@ -67,8 +67,8 @@ absl::StatusOr<Namespace> ParseNamespace(std::string_view body) {
     return BadRequest(R"("prefix" must be a string that is not empty)");
   }
   return Namespace{.id = "",
-                   .title = title->get<std::string>(),
-                   .prefix = prefix != nullptr ? prefix->get<std::string>() : ""};
+                   .title = WellFormed(title->get<std::string>()),
+                   .prefix = prefix != nullptr ? WellFormed(prefix->get<std::string>()) : ""};
 }
 
 RestResult PageOfNamespaces(const HttpRequest& request, std::vector<Namespace> spaces) {
@@ -138,7 +138,7 @@ Task<RestResult> RestGet(Store& store, const Namespace& space, const std::string
   std::optional<Pair>& pair = found->pair;
   HttpResponse response = !pair        ? RestError(NoSuchKey())
                           : with_value ? ValueResponse(std::move(pair->value))
-                                       : Success(Dump(MetadataAsJson(pair->metadata)));
+                                       : Success(MetadataAsJson(pair->metadata));
   if (pair && pair->expires != 0) {
     response.headers.emplace_back("Expiration", std::to_string(pair->expires));
   }
@@ -207,7 +207,7 @@ Task<RestResult> ServeBulk(Store& store, const Namespace& space, std::string_vie
     if (!pairs.ok()) co_return pairs.status();
     std::vector<std::string> keys;
     for (const Pair& pair : *pairs) keys.push_back(pair.key);
-    const Written written = co_await Put(store, space, *pairs);
+    const Written written = co_await Put(store, space, *pairs, /*is_bulk=*/true);
     co_return BulkResponse(keys, written);
   }
   if (action.empty() && request.method != "DELETE") co_return WrongMethod(request, "PUT or DELETE");
@@ -234,7 +234,7 @@ Task<RestResult> RestList(Store& store, const Namespace& space, const HttpReques
   Json info;
   info["count"] = page->keys.size();
   info["cursor"] = page->cursor;
-  HttpResponse response = Success(Dump(page->keys), info);
+  HttpResponse response = Success(page->KeysAsJson(/*quotes_metadata=*/false), info);
   AddCacheStatus(page->cache_status, &response);
   co_return response;
 }

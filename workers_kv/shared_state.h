@@ -1,7 +1,6 @@
 // What the requests of one Workers KV handler share. Threads: all.
 #pragma once
 
-#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -17,7 +16,9 @@
 #include "base/pool.h"
 #include "base/runtime.h"
 #include "workers_kv/backend.h"
+#include "workers_kv/expiry_clock.h"
 #include "workers_kv/layout.h"
+#include "workers_kv/memory_budget.h"
 
 namespace holdfast::workers_kv {
 
@@ -83,38 +84,6 @@ class AnswerCache {
   std::unordered_map<std::string, Entry> entries_;
 };
 
-// The cluster's wall clock as last heard, kept as an offset to this machine's time since boot.
-class ClusterTimeReading {
- public:
-  static constexpr absl::Duration kAskInterval = absl::Seconds(10);
-  static constexpr absl::Duration kRetryInterval = absl::Seconds(1);
-
-  std::optional<absl::Time> At(absl::Duration uptime) {
-    const std::lock_guard lock(mutex_);
-    return boot_time_.has_value() ? std::optional(*boot_time_ + uptime) : std::nullopt;
-  }
-  // Returns true once in each interval.
-  bool TakeTurnToAsk(absl::Duration uptime) {
-    const std::lock_guard lock(mutex_);
-    if (uptime < next_ask_) return false;
-    next_ask_ = uptime + (boot_time_.has_value() ? kAskInterval : kRetryInterval);
-    return true;
-  }
-  // nullopt: a question has ended without a time.
-  void Record(std::optional<absl::Time> cluster_time, absl::Duration uptime) {
-    const std::lock_guard lock(mutex_);
-    if (cluster_time.has_value()) boot_time_ = *cluster_time - uptime;
-    was_asked_ = true;
-  }
-  bool was_asked() const { return was_asked_; }
-
- private:
-  std::mutex mutex_;
-  std::optional<absl::Time> boot_time_;
-  absl::Duration next_ask_;
-  std::atomic<bool> was_asked_ = false;
-};
-
 inline absl::Duration UptimeOf(const base::Clock& clock) {
   return absl::Nanoseconds(clock.Sample().boot_ns);
 }
@@ -122,17 +91,14 @@ inline absl::Duration UptimeOf(const base::Clock& clock) {
 struct SharedState {
   static constexpr size_t kWaitingJobsMax = 4096;
 
-  SharedState(base::Runtime* its_runtime, Backend its_backend)
-      : runtime(its_runtime), backend(std::move(its_backend)) {}
-
   base::Runtime* const runtime;
   const Backend backend;
-  AnswerCache<std::string> tokens;    // By the digest of a user's name and password.
-  AnswerCache<Namespace> namespaces;  // By the caller's identity and the name that it used.
-  AnswerCache<int64_t> written;       // By a namespace's id: the revision of the last write to it.
-  // A call that asks for the time may outlast the handler.
-  std::shared_ptr<ClusterTimeReading> time = std::make_shared<ClusterTimeReading>();
-  std::atomic<size_t> in_flight_bytes = 0;
+  // A call that asks for the time may outlast the handler, and so may a response's memory.
+  const std::shared_ptr<ExpiryClock> clock;
+  const std::shared_ptr<MemoryBudget> memory;
+  AnswerCache<std::string> tokens = {};    // By the digest of a user's name and password.
+  AnswerCache<Namespace> namespaces = {};  // By the caller's identity and the name that it used.
+  AnswerCache<int64_t> written = {};       // By a namespace's id: the revision of its last write.
   // Parses and assembles large bodies, which would delay the other users of a network thread.
   base::Pool worker{runtime, "hf-workers-kv", /*threads=*/1, kWaitingJobsMax};
 };

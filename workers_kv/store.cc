@@ -211,16 +211,25 @@ Task<absl::StatusOr<Store::ReadResult>> Store::ReadOnce(const std::vector<pb::Ra
   const google::protobuf::MessageLite* request = &txn;
   if (single) request = &txn.success(0).request_range();
   const std::string_view method = single ? kRangeMethod : kTxnMethod;
-  const BackendReply reply = co_await Call(method, *request, timeout, extra, /*is_write=*/false);
-  if (!reply.status.ok()) co_return reply.status;
   // A response counts until the next one replaces it.
-  shared_->in_flight_bytes -= response_bytes_;
-  reserved_bytes_ -= std::exchange(response_bytes_, 0);
-  const size_t before = reserved_bytes_;
-  absl::Status room = Reserve(reply.response.Length());
-  response_bytes_ = reserved_bytes_ - before;
-  if (room.ok()) room = co_await LeaveNetworkThreadFor(reply.response.Length());
-  if (!room.ok()) co_return room;
+  if (response_bytes_ > 0) share().Release(std::exchange(response_bytes_, 0));
+  BackendReply reply = co_await Call(method, *request, timeout, extra, /*is_write=*/false);
+  if (!reply.status.ok()) co_return reply.status;
+  if (const size_t bytes = reply.response.Length(); bytes > kNetworkThreadBytesMax) {
+    const bool has_room = share().bytes() > 0 ? share().Take(bytes) : share().TakeIfFree(bytes);
+    absl::Status room;
+    if (!has_room) {
+      // It waits without the response, which it reads again afterwards.
+      reply.response.Clear();
+      room = co_await AwaitMemory(bytes);
+      if (!room.ok()) co_return room;
+      reply = co_await Call(method, *request, timeout, extra, /*is_write=*/false);
+      if (!reply.status.ok()) co_return reply.status;
+    }
+    response_bytes_ = bytes;
+    room = co_await LeaveNetworkThreadFor(bytes);
+    if (!room.ok()) co_return room;
+  }
 
   ReadResult result;
   std::vector<pb::RangeResponse>& responses = result.records.ranges;
@@ -302,38 +311,47 @@ Task<absl::StatusOr<pb::TxnResponse>> Store::Write(const pb::TxnRequest& txn) {
   co_return response;
 }
 
-Task<int64_t> Store::Now(bool may_wait) {
-  const absl::Duration uptime = UptimeOf(*shared_->runtime);
-  const bool has_turn = shared_->time->TakeTurnToAsk(uptime);
-  const bool waits = may_wait && !shared_->time->At(uptime).has_value() &&
-                     (has_turn || !shared_->time->was_asked());
+Task<ExpiryClock::Reading> Store::Now(bool may_wait, int64_t revision) {
+  ExpiryClock& clock = *shared_->clock;
+  const bool has_turn = clock.TakeTurnToAsk(UptimeOf(*shared_->runtime));
+  const bool waits = may_wait && !clock.is_heard() && (has_turn || !clock.was_asked());
   if (has_turn || waits) {
     Completion<bool> asked;
     std::function<void(bool)> done;
     if (waits) done = asked.Callback();
-    auto record = [time = shared_->time, clock = shared_->runtime,
+    auto record = [clock = shared_->clock, runtime = shared_->runtime,
                    done = std::move(done)](const BackendReply& reply) {
-      int64_t ms = 0;
-      const bool told = absl::SimpleAtoi(base::ToAbsl(reply.Trailer(server::kTimeKey)), &ms);
-      time->Record(told ? std::optional(absl::FromUnixMillis(ms)) : std::nullopt, UptimeOf(*clock));
+      clock->Record(reply, UptimeOf(*runtime));
       if (done) done(true);
     };
     shared_->backend(MakeCall(kTimeMethod, pb::StatusRequest(), kOptionalCallTimeout), record);
     if (waits) co_await asked;
   }
-  const std::optional<absl::Time> heard = shared_->time->At(UptimeOf(*shared_->runtime));
-  co_return absl::ToUnixSeconds(heard.has_value() ? *heard : shared_->runtime->WallTime());
+  co_return clock.Read(UptimeOf(*shared_->runtime), shared_->runtime->WallTime(), revision);
+}
+
+MemoryBudget::Share& Store::share() {
+  if (share_ == nullptr) share_ = std::make_shared<MemoryBudget::Share>(shared_->memory);
+  return *share_;
 }
 
 absl::Status Store::Reserve(size_t bytes) {
   // Small requests are bounded by the number of connections, and are never refused for others.
-  if (bytes <= kNetworkThreadBytesMax) return absl::OkStatus();
-  if (shared_->in_flight_bytes.fetch_add(bytes) + bytes > kInFlightBytesMax) {
-    shared_->in_flight_bytes -= bytes;
-    return TooBusy();
-  }
-  reserved_bytes_ += bytes;
-  return absl::OkStatus();
+  return bytes <= kNetworkThreadBytesMax || share().Take(bytes) ? absl::OkStatus() : TooBusy();
+}
+
+Task<absl::Status> Store::AwaitMemory(size_t bytes) {
+  if (bytes <= kNetworkThreadBytesMax || share().bytes() > 0) co_return Reserve(bytes);
+  if (share().TakeIfFree(bytes)) co_return absl::OkStatus();
+  Completion<bool> turn;
+  share().Await(bytes, turn.Callback());
+  const bool granted = co_await turn;
+  co_return granted ? absl::OkStatus() : TooBusy();
+}
+
+std::shared_ptr<void> Store::TakeMemory(size_t bytes) {
+  if (share_ != nullptr && share_->bytes() > bytes) share_->Release(share_->bytes() - bytes);
+  return std::move(share_);
 }
 
 Task<absl::Status> Store::LeaveNetworkThreadFor(size_t bytes) {

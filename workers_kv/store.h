@@ -44,7 +44,6 @@ void AddDelete(std::string key, std::string range_end, etcdserverpb::TxnRequest*
 class Store {
  public:
   explicit Store(SharedState* shared) : shared_(shared) {}
-  ~Store() { shared_->in_flight_bytes -= reserved_bytes_; }
   Store(const Store&) = delete;
   Store& operator=(const Store&) = delete;
 
@@ -63,12 +62,16 @@ class Store {
   Task<absl::StatusOr<Records>> Read(const etcdserverpb::RangeRequest& range, ReadLevel level);
   Task<absl::StatusOr<etcdserverpb::TxnResponse>> Write(const etcdserverpb::TxnRequest& txn);
 
-  // The cluster's time in Unix seconds, or this machine's if the cluster has never been heard
-  // (Expiry E4). Only if `may_wait` does it wait for the first reading.
-  Task<int64_t> Now(bool may_wait);
+  // As ExpiryClock::Read. Only if `may_wait` does it wait for the cluster's first response.
+  Task<ExpiryClock::Reading> Now(bool may_wait, int64_t revision);
 
-  // Counts so many bytes against kInFlightBytesMax until the request ends.
+  // Counts so many bytes, which are in use already, against the memory budget until the request
+  // ends.
   absl::Status Reserve(size_t bytes);
+  // The same for bytes that are still to be read. It waits for them if it holds no others.
+  Task<absl::Status> AwaitMemory(size_t bytes);
+  // Ends the request, and returns what keeps up to so many of its bytes reserved.
+  std::shared_ptr<void> TakeMemory(size_t bytes);
   // Continues on the worker thread if work on so many bytes would delay a network thread.
   Task<absl::Status> LeaveNetworkThreadFor(size_t bytes);
 
@@ -83,6 +86,7 @@ class Store {
     int64_t revision = 0;
     bool from_mirror = false;
   };
+  MemoryBudget::Share& share();
   absl::Status ReadCredentials(const server::HttpRequest& request);
   BackendCall MakeCall(std::string_view method, const google::protobuf::MessageLite& request,
                        absl::Duration timeout) const;
@@ -107,8 +111,8 @@ class Store {
   std::string why_;
   std::string namespace_id_;
   absl::Duration age_limit_ = absl::InfiniteDuration();
-  size_t reserved_bytes_ = 0;
-  size_t response_bytes_ = 0;  // The part of those that is for the last read.
+  std::shared_ptr<MemoryBudget::Share> share_;  // Null until the request needs one.
+  size_t response_bytes_ = 0;                   // The part of it that is for the last read.
 };
 
 }  // namespace holdfast::workers_kv

@@ -22,8 +22,6 @@ using etcdserverpb::TxnResponse;
 
 // A key takes two operations, and a transaction may have 128 by default.
 constexpr size_t kKeysPerBatch = 50;
-// The parts of an upload that is never committed expire after this time.
-constexpr int64_t kUncommittedPartSeconds = 3600;
 // A client computes `expiration` a moment before the request arrives.
 constexpr int64_t kExpirationSlackSeconds = 2;
 
@@ -32,31 +30,37 @@ bool NeedsParts(const Namespace& space, const Pair& pair) {
          (pair.value.size() > kPartBytes || Manifest::LooksLikeOne(pair.value));
 }
 
-absl::Status CheckPair(const Namespace& space, const Pair& pair, int64_t now) {
+absl::Status CheckPair(const Namespace& space, const Pair& pair, int64_t now, bool is_bulk) {
   const size_t limit = space.owns_prefix() ? kValueBytesMax : kPartBytes;
   if (pair.value.size() > limit) {
     return HttpError(
-        413, fmt::format("Value length of {} exceeds limit of {}{}", pair.value.size(), limit,
+        413, fmt::format("Value length of {} exceeds limit of {}{}.", pair.value.size(), limit,
                          space.owns_prefix() ? "" : " for a namespace with a prefix"));
   }
-  if (pair.expires == 0 || pair.expires + kExpirationSlackSeconds >= now + kTtlSecondsMin) {
-    return absl::OkStatus();
+  const int64_t earliest =
+      is_bulk ? now - kImportDelaySecondsMax : now + kTtlSecondsMin - kExpirationSlackSeconds;
+  if (pair.expires == 0 || pair.expires >= earliest) return absl::OkStatus();
+  if (pair.expires <= now) {
+    return BadRequest(
+        fmt::format("Invalid expiration of {}. Please specify integer greater than the current "
+                    "number of seconds since the UNIX epoch, {}.",
+                    pair.expires, now));
   }
   return BadRequest(fmt::format(
-      "Invalid expiration of {}: it must be at least {} seconds after the current time, {}",
-      pair.expires, kTtlSecondsMin, now));
+      "Invalid expiration of {}. Expiration times must be at least {} seconds in the future.",
+      pair.expires, kTtlSecondsMin));
 }
 
 void SetAttributes(const Pair& pair, PutRequest* put) {
   put->set_holdfast_ttl(pair.ttl);
   put->set_holdfast_expires(pair.expires);
-  if (!put->ignore_value()) put->set_holdfast_metadata(pair.metadata);
+  put->set_holdfast_metadata(pair.metadata);
   if (protocol::HasAttributes(*put)) protocol::RequireAttributes(put);
 }
 
 void DeleteParts(const Namespace& space, const std::string& key, TxnRequest* txn) {
   if (!space.owns_prefix()) return;
-  const std::string prefix = space.PartsPrefix(key);
+  const std::string prefix = protocol::PartsPrefixOf(space.StoreKey(key));
   AddDelete(prefix, prefix + '\xff', txn);
 }
 
@@ -66,18 +70,15 @@ Task<absl::Status> Commit(Store& store, const Namespace& space, const TxnRequest
   co_return response->succeeded() ? absl::OkStatus() : ForgetNamespace(store, space);
 }
 
-// Makes the uploaded parts the key's value, with its expiry, and deletes all its other parts.
+// Makes the uploaded parts the key's value, and deletes all its other parts.
 TxnRequest CommitOfParts(const Namespace& space, const Pair& pair, const Manifest& manifest) {
+  const Upload upload = {space.StoreKey(pair.key), manifest.upload};
   TxnRequest txn = TransactionIn(space);
-  SetAttributes(pair, AddPut(space.StoreKey(pair.key), manifest.Encode(), &txn));
-  for (size_t part = 0; part < manifest.parts(); ++part) {
-    RequireExists(manifest.PartKey(space, pair.key, part), true, &txn);
-    PutRequest* const put = AddPut(manifest.PartKey(space, pair.key, part), "", &txn);
-    put->set_ignore_value(true);
-    SetAttributes(pair, put);
-  }
-  const std::string all = space.PartsPrefix(pair.key);
-  const std::string own = manifest.PartsPrefix(space, pair.key);
+  SetAttributes(pair, AddPut(upload.key, manifest.Encode(), &txn));
+  for (size_t part = 0; part < manifest.parts(); ++part)
+    RequireExists(upload.PartKey(part), true, &txn);
+  const std::string all = protocol::PartsPrefixOf(upload.key);
+  const std::string own = upload.PartsPrefix();
   AddDelete(all, own, &txn);
   AddDelete(base::PrefixEnd(own), all + '\xff', &txn);
   etcdserverpb::RangeRequest* const current = txn.add_failure()->mutable_request_range();
@@ -94,13 +95,11 @@ Task<absl::Status> PutInParts(Store& store, const Namespace& space, const Pair& 
   manifest.upload = RandomId();
   manifest.bytes = pair.value.size();
   manifest.crc32c = base::Crc32c(pair.value);
+  const Upload upload = {space.StoreKey(pair.key), manifest.upload};
   int64_t first_revision = 0;
   for (size_t part = 0; part < manifest.parts(); ++part) {
     TxnRequest txn = TransactionIn(space);
-    PutRequest* const put = AddPut(manifest.PartKey(space, pair.key, part),
-                                   pair.value.substr(part * kPartBytes, kPartBytes), &txn);
-    put->set_holdfast_ttl(kUncommittedPartSeconds);
-    protocol::RequireAttributes(put);
+    AddPut(upload.PartKey(part), pair.value.substr(part * kPartBytes, kPartBytes), &txn);
     const absl::StatusOr<TxnResponse> written = co_await store.Write(txn);
     if (!written.ok()) co_return written.status();
     if (!written->succeeded()) co_return ForgetNamespace(store, space);
@@ -121,14 +120,15 @@ Task<absl::Status> PutInParts(Store& store, const Namespace& space, const Pair& 
 
 }  // namespace
 
-Task<Written> Put(Store& store, const Namespace& space, std::vector<Pair>& pairs) {
+Task<Written> Put(Store& store, const Namespace& space, std::vector<Pair>& pairs, bool is_bulk) {
   Written written;
   int64_t now = 0;
   if (std::ranges::any_of(pairs, [](const Pair& pair) { return pair.expires != 0; })) {
-    now = co_await store.Now(/*may_wait=*/true);
+    const ExpiryClock::Reading time = co_await store.Now(/*may_wait=*/true, /*revision=*/0);
+    now = time.earliest;
   }
   for (const Pair& pair : pairs) {
-    written.status = CheckPair(space, pair, now);
+    written.status = CheckPair(space, pair, now, is_bulk);
     if (written.status.ok()) continue;
     if (pairs.size() > 1) {
       written.status = InContext(fmt::format("key '{}'", base::Legible(pair.key)), written.status);

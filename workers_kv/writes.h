@@ -21,7 +21,8 @@ struct Written {
 };
 
 // Checks all pairs before it writes any. It may empty their values. REQUIRES: distinct keys.
-Task<Written> Put(Store& store, const Namespace& space, std::vector<Pair>& pairs);
+Task<Written> Put(Store& store, const Namespace& space, std::vector<Pair>& pairs,
+                  bool is_bulk = false);
 Task<Written> Delete(Store& store, const Namespace& space, const std::vector<std::string>& keys);
 
 }  // namespace holdfast::workers_kv

@@ -8,7 +8,7 @@
 #include <algorithm>
 #include <array>
 #include <charconv>
-#include <fstream>
+#include <cmath>
 #include <utility>
 
 #include <fmt/format.h>
@@ -19,6 +19,7 @@
 #include "agent/config/check_program.h"
 #include "agent/config/commented_json.h"
 #include "base/file.h"
+#include "base/memory_limit.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "client/common/process.h"
@@ -28,6 +29,7 @@
 #include "client/config/login_secret.h"
 #include "client/config/named_file.h"
 #include "client/config/tls_files.h"
+#include "workers_kv/layout.h"
 
 namespace holdfast::agent {
 namespace {
@@ -193,6 +195,8 @@ PrefixTerms ParseTerms(ConfigFields& fields, const PrefixOptions& prefix,
   }
   terms.strict = Either(fields, "linearizable", "or-stale", "strict");
   terms.keep_leased = Either(fields, "leased", "fresh", "keep");
+  terms.workers_kv = prefix.prefix.starts_with(workers_kv::kRootPrefix);
+  fields.Bool("workers_kv", &terms.workers_kv);
   std::vector<std::string> directories;
   for (const PrefixTerms& other : before) {
     if (other.files.has_value()) directories.push_back(other.files->directory);
@@ -235,25 +239,6 @@ absl::Status AtLine(const absl::Status& status, const CommentedJson& file,
   return absl::InvalidArgumentError(fmt::format("{}{}: {}", name, line, base::ToStd(text)));
 }
 
-// The lowest limit of this process's cgroup and of those above it.
-std::optional<size_t> CgroupMemory() {
-  std::optional<size_t> lowest;
-  const auto look = [&lowest](const std::string& file) {
-    size_t bytes = 0;
-    if (std::ifstream(file) >> bytes) lowest = std::min(lowest.value_or(bytes), bytes);
-  };
-  look("/sys/fs/cgroup/memory/memory.limit_in_bytes");  // version 1, as a container sees it
-  std::ifstream groups("/proc/self/cgroup");
-  for (std::string line; std::getline(groups, line);) {
-    if (!line.starts_with("0::/")) continue;
-    for (std::string path = line.substr(3);; path.resize(path.rfind('/'))) {
-      look("/sys/fs/cgroup" + path + "/memory.max");
-      if (path.empty()) break;
-    }
-  }
-  return lowest;
-}
-
 std::string DescribeListener(const ListenerConfig& listener) {
   std::string text = "listen " + listener.Address();
   if (listener.url.tls) text += ", TLS";
@@ -282,6 +267,7 @@ std::string DescribePrefix(const PrefixOptions& one, const PrefixTerms& terms) {
       terms.strict ? "strict" : "or-stale", terms.keep_leased ? "keep" : "fresh",
       policy.max_bytes(), policy.hold_if_deletes(), policy.hold_if_grows());
   if (!policy.always_guards_deletes()) text += ", deletions rejected only if the store is replaced";
+  if (terms.workers_kv) text += ", Workers KV";
   if (policy.ignore_accept()) text += ", ignore_accept";
   if (policy.no_trials()) text += ", no trials";
   if (policy.memory_only()) text += ", memory only";
@@ -321,6 +307,11 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
       unbounded.push_back(config.terms.size());
     }
     config.terms.push_back(ParseTerms(fields, prefix, config.terms));
+    if (config.terms.back().workers_kv) {
+      // Workers write and delete in any amount, and a guard would hold their logouts back.
+      if (!fields.Has("hold_if_deletes")) prefix.policy.HoldIfDeletes(1);
+      if (!fields.Has("hold_if_grows")) prefix.policy.HoldIfGrows(HUGE_VAL);
+    }
     // The library takes a kill for a crash on the newest data. An agent interprets none, and is
     // killed for its memory.
     prefix.policy.Probation(absl::ZeroDuration());
@@ -333,6 +324,7 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
     if (status.ok()) status = CheckNotOwnEndpoint(client->endpoints, listener);
   }
   if (!status.ok()) return AtLine(status, *file, name);
+  config.memory = memory;
   config.client = *std::move(client);
   config.client.handle_termination = false;
   if (config.client.disk_dir.empty()) config.client.disk_dir = internal::DefaultCacheDir();
@@ -347,7 +339,7 @@ absl::StatusOr<Config> LoadConfig(const std::string& path) {
   const absl::StatusOr<std::string> bytes =
       internal::ReadNamedFile(path, kConfigBytesMax, "the agent's configuration file");
   const std::string name = base::Legible(path, path.size());
-  if (bytes.ok()) return ParseConfig(*bytes, name, CgroupMemory());
+  if (bytes.ok()) return ParseConfig(*bytes, name, base::CgroupMemory());
   return absl::InvalidArgumentError(fmt::format("{}: {}", name, base::Message(bytes.status())));
 }
 

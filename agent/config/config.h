@@ -49,6 +49,7 @@ struct PrefixTerms {
   std::vector<std::string> check;  // a program and its arguments; empty: none
   bool strict = false;
   bool keep_leased = false;
+  bool workers_kv = false;  // It holds keys of Workers KV, where a deletion may be a logout.
   std::optional<FileTerms> files;
 
   bool validates() const { return !check.empty() || files.has_value(); }
@@ -59,6 +60,7 @@ struct Config {
   std::vector<PrefixTerms> terms;  // of each of client.prefixes
   std::vector<ListenerConfig> listeners;  // not empty
   absl::Duration progress_notify_interval = absl::Minutes(10);
+  std::optional<size_t> memory;  // All that this process may use.
 };
 
 // InvalidArgument, as `NAME:LINE: what is wrong`. `memory`: all that this process may use.

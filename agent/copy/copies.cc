@@ -70,6 +70,9 @@ Validator ValidatorOf(const Copy* copy) {
   };
 }
 
+// A limit of growth from here on turns the guard off.
+constexpr double kGrowthWithoutGuard = 1e9;
+
 bool IsOverfull(const internal::MirrorImpl& mirror) {
   const std::optional<internal::Hold> hold = mirror.hold();
   return hold.has_value() && hold->reason == internal::Hold::Reason::kSize;
@@ -79,7 +82,11 @@ bool IsOverfull(const internal::MirrorImpl& mirror) {
 
 Copy::Copy(base::Runtime* runtime, const PrefixOptions& options, const PrefixTerms& terms,
            internal::Engine* engine, internal::Scheduler* scheduler, WatchHub* hub)
-    : options_(options),
+    // An operator who sets a guard or a check wants the old data after a rejection (Agent R10).
+    : keeps_deletions_(terms.workers_kv && !terms.validates() &&
+                       options.policy.hold_if_deletes() >= 1 &&
+                       options.policy.hold_if_grows() >= kGrowthWithoutGuard),
+      options_(options),
       terms_(terms),
       span_(KeySpan::OfPrefix(options.prefix)),
       engine_(*engine),

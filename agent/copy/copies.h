@@ -58,6 +58,7 @@ class Copy final : public internal::MirrorTap {
   void Keep(const Read<MirrorSnapshot>& version);
   std::optional<Read<MirrorSnapshot>> Kept(uint64_t incarnation, int64_t revision);
 
+  bool KeepsDeletions() const override { return keeps_deletions_; }
   void OnLoaded(const v1::LoadHead& head) override;
   void OnEvents(const etcdserverpb::WatchResponse& response) override;
   void OnOpening(uint64_t revision, const etcdserverpb::WatchResponse& events) override;
@@ -65,6 +66,7 @@ class Copy final : public internal::MirrorTap {
   void OnPublished(const MirrorSnapshot& records, const internal::VersionInfo& info) override;
 
  private:
+  const bool keeps_deletions_;
   struct KeptVersion {
     Read<MirrorSnapshot> version;
     absl::Duration until;

@@ -31,7 +31,6 @@ namespace {
 using server::HttpRequest;
 using server::HttpResponse;
 
-constexpr size_t kHttpConnectionsMax = 4096;
 constexpr absl::Duration kReloadTlsEvery = absl::Seconds(10);
 constexpr int kForbidden = 403;
 constexpr int kNotFound = 404;
@@ -111,7 +110,8 @@ class Listener::Door {
     };
     if (serves_store()) http.data_body_bytes = workers_kv::Handler::BodyBytesMax;
     http.max_body_bytes = serves_store() ? kRequestBytesMax : http.max_body_bytes;
-    http.max_connections = std::min<size_t>(kHttpConnectionsMax, options_.fds_end / 2);
+    http.max_connections = std::min<size_t>(http.max_connections, options_.fds_end / 2);
+    http.max_arriving_bytes = options_.parts.workers_kv_memory->bytes_max();
     auto http1 = server::HttpServer::Start(http);
     if (!http1.ok()) return http1.status();
     http1_ = *std::move(http1);
@@ -145,7 +145,10 @@ class Listener::Door {
     base::Runtime* const runtime = &options_.parts.runtime;
     local_ = std::make_shared<server::LocalChannel>(runtime, services, kRequestBytesMax);
     workers_kv_ = std::make_unique<workers_kv::Handler>(workers_kv::Handler::Options{
-        .runtime = runtime, .backend = WorkersKvBackend(options_.parts, options_.config, local_)});
+        .runtime = runtime,
+        .backend = WorkersKvBackend(options_.parts, options_.config, local_),
+        .memory = options_.parts.workers_kv_memory,
+        .clock = options_.parts.time.clock()});
     gateway_ = std::make_unique<server::Gateway>(
         server::Gateway::Options{.max_request_bytes = kRequestBytesMax,
                                  .max_request_fields = kAgentRequestFieldsMax},

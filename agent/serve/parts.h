@@ -3,14 +3,17 @@
 
 #include <atomic>
 #include <cstdint>
+#include <memory>
 
 #include "agent/config/config.h"
 #include "agent/copy/copies.h"
 #include "agent/serve/endless_streams.h"
 #include "agent/store/members.h"
 #include "agent/store/readers.h"
+#include "agent/store/time_keeper.h"
 #include "base/runtime.h"
 #include "client/engine.h"
+#include "workers_kv/memory_budget.h"
 
 namespace holdfast::agent {
 
@@ -32,6 +35,8 @@ struct Parts {
   Readers& readers;
   EndlessStreams& endless;
   ReadCounts& reads;
+  TimeKeeper& time;
+  std::shared_ptr<workers_kv::MemoryBudget> workers_kv_memory;
 };
 
 }  // namespace holdfast::agent

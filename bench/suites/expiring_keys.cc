@@ -199,7 +199,7 @@ absl::StatusOr<BenchReport> ExpiringKeysBench(const Options& options,
       options, fmt::format("{} keys; other puts: {}", options.lease.ttl_keys, LoopName(options)),
       take_turn,
       {at_most(kTtlCostTitle, "ratio", 1.2), at_most(kTtlMemoryTitle, "ratio", 1.1),
-       at_most(kTtlExpiryTitle, "gone_after", 30), at_most(kTtlExpiryTitle, "expiring_max", 50)});
+       at_most(kTtlExpiryTitle, "gone_after", 300), at_most(kTtlExpiryTitle, "expiring_max", 50)});
 }
 
 }  // namespace holdfast::bench

@@ -52,9 +52,14 @@ groups:
           summary: "{{ $labels.instance }} reaches another member only through a third"
           runbook: docs/run/monitor.md#holdfastlinkcut
 
-      # The metric is 0 until a key has an expiry.
+      # Only once a key has an expiry. If no majority of members agrees, Prometheus's clock decides.
       - alert: HoldfastClockWrong
-        expr: abs(holdfast_clock_offset_seconds{job=~".*holdfast.*"}) > 30
+        expr: |
+          abs(holdfast_clock_offset_seconds{job=~".*holdfast.*"}) > 30
+          or (
+            abs(holdfast_clock_seconds - timestamp(holdfast_clock_seconds)) > 30
+            and holdfast_clock_doubt_seconds{job=~".*holdfast.*"} > 30
+          )
         for: 10m
         labels: {severity: warning}
         annotations:

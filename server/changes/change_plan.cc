@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "base/user_text.h"
+#include "protocol/large_values.h"
 #include "server/apply/mark_writes.h"
 #include "server/apply/marks.h"
 #include "server/changes/changed_keys.h"
@@ -20,6 +21,7 @@ namespace holdfast::server {
 namespace {
 
 using command::v1::Note;
+using protocol::Upload;
 
 // The tags and lengths of one key's compare and operation.
 constexpr size_t kKeyOverheadBytes = 40;
@@ -63,6 +65,13 @@ bool WasRenewed(const ChangedKey& key) {
          key.now->metadata == key.older->metadata;
 }
 
+// Of the value that a key is to get back. nullopt unless that is stored in parts.
+std::optional<protocol::Manifest> ManifestOf(const ChangedKey& changed) {
+  if (!changed.older.has_value() || !Upload::NamedBy(changed.key, changed.older->value))
+    return std::nullopt;
+  return protocol::Manifest::Decode(changed.older->value);
+}
+
 class RestorePlanner {
  public:
   RestorePlanner(Search* search, const PlanTerms& terms, const v1::RestoreRequest& request,
@@ -87,6 +96,8 @@ class RestorePlanner {
   // True: it belongs to the part that is being planned.
   bool Place(const ChangedKey& changed);
   void AddWrite(const ChangedKey& changed);
+  bool IsNeededPart(const ChangedKey& part, const Upload& upload);
+  void RequireParts(const Upload& upload, size_t parts);
   absl::Status TellOfTarget();
   absl::Status AddRepairMark();
   absl::Status AddOwnAcceptance();
@@ -102,6 +113,8 @@ class RestorePlanner {
   std::vector<RepairMark> repairs_;
   v1::Repair task_;  // as it stands before this part
   ChangePlan plan_;
+  etcdserverpb::TxnRequest missing_parts_;  // Of large values. They are written first.
+  size_t missing_bytes_ = 0;
 
   int64_t parts_ = 0;
   int64_t part_keys_ = 0;
@@ -144,8 +157,13 @@ absl::StatusOr<ChangePlan> RestorePlanner::Run() {
   }
   status = AddOwnAcceptance();
   if (status.ok() && !next_key_.empty()) status = AddRepairMark();
+  if (status.ok() && !missing_parts_.success().empty()) {
+    plan_.txn = std::move(missing_parts_);
+    plan_.is_preparation = true;
+    status = AddOwnAcceptance();
+  }
   if (!status.ok()) return status;
-  if (next_key_.empty() && mark != nullptr) {
+  if (next_key_.empty() && mark != nullptr && !plan_.is_preparation) {
     RequireUnchanged(RepairKey(mark->repair.prefix()), mark->mod_revision, &plan_.txn);
     AddDelete(RepairKey(mark->repair.prefix()), &plan_.txn);
   }
@@ -221,7 +239,11 @@ bool RestorePlanner::LookAt(const ChangedKey& changed) {
   }
   if (!common_.has_value()) common_.emplace(changed.key.substr(0, kChangePrefixBytesMax));
   while (!changed.key.starts_with(*common_)) common_->pop_back();
+  if (ManifestOf(changed).has_value())
+    common_->resize(std::min(common_->size(), protocol::NamespacePrefixOf(changed.key).size()));
   if (SameContent(changed.now, changed.older)) return true;  // an undo finds it taken back
+  const std::optional<Upload> upload = Upload::OfPart(changed.key);
+  if (upload.has_value() && !IsNeededPart(changed, *upload)) return search_->status().ok();
   v1::Tally* const tally = response_->mutable_tally();
   // Changes H7: a dead session's lock must not come back, nor a live service's registration go.
   if (WasRenewed(changed) || Leased(changed.now) || Leased(changed.older) ||
@@ -280,6 +302,7 @@ bool RestorePlanner::Place(const ChangedKey& changed) {
   const SearchLimits& limits = search_->limits();
   const size_t bytes =
       2 * changed.key.size() + kKeyOverheadBytes +
+      ManifestOf(changed).value_or(protocol::Manifest()).bytes +
       (changed.older.has_value() ? changed.older->value.size() + changed.older->metadata.size()
                                  : 0);
   const bool alone = GoesAlone(changed.key);
@@ -313,7 +336,35 @@ void RestorePlanner::AddWrite(const ChangedKey& changed) {
   } else {
     AddDelete(changed.key, &plan_.txn);
   }
+  if (const std::optional<protocol::Manifest> manifest = ManifestOf(changed))
+    RequireParts({std::string(changed.key), manifest->upload}, manifest->parts());
   task_.set_keys_done(task_.keys_done() + 1);
+}
+
+// Changes H12: parts go with their key. One is restored by itself only to repair a present value.
+bool RestorePlanner::IsNeededPart(const ChangedKey& part, const Upload& upload) {
+  if (part.now.has_value()) return false;
+  const absl::StatusOr<KeyState> owner = search_->view().Get(upload.key);
+  if (!search_->Keep(owner.status())) return false;
+  return Upload::NamedBy(upload.key, owner->value_or(storage::KeyValue()).value) == upload;
+}
+
+void RestorePlanner::RequireParts(const Upload& upload, size_t parts) {
+  const auto read = [this](const std::string& key, int64_t revision) {
+    storage::RangeResult found;
+    search_->Keep(search_->view().Range(
+        {.key = key, .range_end = "", .revision = revision, .keys_only = revision == 0}, &found));
+    return found.kvs;
+  };
+  for (size_t part = 0; part < parts && missing_bytes_ < search_->limits().part_bytes; ++part) {
+    const std::string key = upload.PartKey(part);
+    if (const auto present = read(key, 0); !present.empty()) {
+      RequireUnchanged(key, present.front().mod_revision, &plan_.txn);
+    } else if (const auto former = read(key, task_.to_revision()); !former.empty()) {
+      AddPut(key, former.front().value, &missing_parts_);
+      missing_bytes_ += former.front().value.size();
+    }
+  }
 }
 
 absl::Status RestorePlanner::TellOfTarget() {

@@ -34,6 +34,8 @@ struct ChangePlan {
   // No operations: there is nothing to write. If its compares fail, the plan is made anew.
   etcdserverpb::TxnRequest txn;
   command::v1::Note note;  // kind, revision and reason
+  // It writes only parts that nothing refers to yet. Afterwards, the plan is made anew.
+  bool is_preparation = false;
 };
 
 // Fills `response` as it is once the transaction has succeeded, but for what FinishRestore adds.

@@ -207,7 +207,8 @@ void ChangesService::Evaluate(const CallPtr& call) {
   Search search(reading.view.get(), wanted);
   const absl::Time now = member_.runtime->WallTime();
   const AttributeGate* const gate = member_.admission->attribute_gate();
-  const absl::Time cluster_time = gate != nullptr ? gate->Now().value_or(now) : now;
+  const std::optional<ClusterTime> voted = gate != nullptr ? gate->Now() : std::nullopt;
+  const absl::Time cluster_time = voted.has_value() ? voted->earliest : now;
   absl::StatusOr<ChangePlan> plan =
       call->work(&search, {&reading.rights, member_.machine->incarnation(), now, cluster_time});
   if (!plan.ok()) return End(call, absl::IsCancelled(plan.status()) ? ErrStopped() : plan.status());
@@ -238,14 +239,20 @@ void ChangesService::Propose(const CallPtr& call, ChangePlan plan) {
   command.set_with_marks(true);
   command.set_note(Dated(plan.note, member_.runtime->WallTime()));
   Sign(caller, &command);
-  member_.pipeline->Propose(std::move(command), [this, call](const ApplyResult& result) {
-    if (!result.status.ok()) return End(call, result.status);
-    const auto& answer = dynamic_cast<const etcdserverpb::TxnResponse&>(*result.response);
-    // What overtook it is applied here already.
-    if (!answer.succeeded()) return Queue(call);
-    if (call->on_written) call->on_written(answer.header().revision());
-    End(call, absl::OkStatus(), answer.header().revision());
-  });
+  const bool is_preparation = plan.is_preparation;
+  member_.pipeline->Propose(
+      std::move(command), [this, call, is_preparation](const ApplyResult& result) {
+        if (!result.status.ok()) return End(call, result.status);
+        const auto& answer = dynamic_cast<const etcdserverpb::TxnResponse&>(*result.response);
+        // What overtook it is applied here already.
+        if (!answer.succeeded()) return Queue(call);
+        if (is_preparation) {
+          --call->attempts;
+          return Queue(call);
+        }
+        if (call->on_written) call->on_written(answer.header().revision());
+        End(call, absl::OkStatus(), answer.header().revision());
+      });
 }
 
 void ChangesService::End(const CallPtr& call, absl::Status status, int64_t revision) {

@@ -393,11 +393,12 @@ constexpr Flag kFlags[] = {
      NamesOf<kCompactionModes>},
     {"auto-compaction-retention", "N",
      "History to keep: a number of hours, a duration such as 10m, or a number of revisions; 0 "
-     "keeps all history (default: 15 minutes, 100000 revisions or --history-bytes, whichever keeps "
-     "the most)",
+     "keeps all history (default: 15 minutes or --history-bytes, whichever keeps more, and less "
+     "when "
+     "space is short)",
      [](std::string_view v, Config* c) { return SetText(v, &c->auto_compaction_retention); }},
     {"history-bytes", "BYTES",
-     "Without --auto-compaction-retention, do not compact while the history is smaller than this. "
+     "Without --auto-compaction-retention, compact history older than 15 minutes to this size. "
      "The value is lowered automatically on a small or full disk and under a quota (default: "
      "1073741824)",
      [](std::string_view v, Config* c) {

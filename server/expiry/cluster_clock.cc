@@ -31,7 +31,7 @@ struct ClusterClock::State {
   // REQUIRES: `mutex` is held.
   bool IsCertain() {
     const std::optional<ClusterTime> now = membership != nullptr ? Now(*membership) : std::nullopt;
-    return now.has_value() && now->latest - now->earliest <= kClockDoubtMax;
+    return now.has_value() && now->IsAgreed();
   }
   // REQUIRES: `mutex` is held.
   bool IsSettled() { return UptimeNow() - first_asked_at >= kAskTimeout || IsCertain(); }

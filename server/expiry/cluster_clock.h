@@ -18,9 +18,6 @@
 
 namespace holdfast::server {
 
-// A TTL is refused while the cluster's time is less certain than this.
-inline constexpr absl::Duration kClockDoubtMax = absl::Seconds(60);
-
 class ClusterClock {
  public:
   static constexpr absl::Duration kAskInterval = absl::Seconds(10);

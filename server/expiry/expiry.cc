@@ -15,9 +15,11 @@
 namespace holdfast::server {
 namespace {
 
-// The leader learns only of its own progress. Without a pause between steps, a slightly slower
-// member would fall further and further behind, and so would the responses to its clients.
-constexpr absl::Duration kStepPauseMax = absl::Milliseconds(20);
+// The pause after a step, as a multiple of the time that the step took. Workers KV hides expired
+// keys anyway, so their deletion leaves most of the time to other writes. It hurries only while
+// keys are written faster than they are deleted, and even then lets slower members keep up.
+constexpr double kPausePerStepTime = 6;
+constexpr double kHurriedPausePerStepTime = 0.5;
 
 void ForEachPutIn(etcdserverpb::TxnRequest* txn,
                   absl::FunctionRef<void(etcdserverpb::PutRequest*)> visit) {
@@ -31,7 +33,7 @@ void ForEachPutIn(etcdserverpb::TxnRequest* txn,
 
 absl::Status CheckClusterTime(const std::optional<ClusterTime>& now) {
   if (!now.has_value()) return ErrNoLeader();
-  if (now->latest - now->earliest <= kClockDoubtMax) return absl::OkStatus();
+  if (now->IsAgreed()) return absl::OkStatus();
   return absl::FailedPreconditionError(fmt::format(
       "holdfast: a TTL cannot be counted, because the clocks of the members that respond differ by "
       "{} s; nothing was written: correct the wrong clock, or start the other members",
@@ -62,8 +64,15 @@ absl::Status ResolveAttributes(const std::optional<ClusterTime>& now,
 
 absl::Duration Expiry::Step() {
   const absl::Duration start = member_.runtime->Now();
-  return DeleteSome() ? std::min((member_.runtime->Now() - start) / 2, kStepPauseMax)
-                      : kLookInterval;
+  if (!DeleteSome()) {
+    keys_after_step_ = INT64_MAX;
+    return kLookInterval;
+  }
+  const int64_t keys = member_.machine->store()->expiry().keys;
+  const bool falls_behind = keys >= std::exchange(keys_after_step_, keys);
+  const absl::Duration took = member_.runtime->Now() - start;
+  return std::min(took * (falls_behind ? kHurriedPausePerStepTime : kPausePerStepTime),
+                  kLookInterval);
 }
 
 void Expiry::Stop() {
@@ -82,9 +91,20 @@ void Expiry::RegisterMetrics(MetricsRegistry* registry) {
       "key has an expiry.",
       [this] {
         const std::optional<ClusterTime> now = clock_.Now();
-        return now.has_value() ? absl::ToDoubleSeconds(member_.runtime->WallTime() - now->earliest)
-                               : 0.0;
+        if (!now.has_value()) return 0.0;
+        // Between the two, no majority says that this clock is wrong.
+        const absl::Time wall = member_.runtime->WallTime();
+        return absl::ToDoubleSeconds(wall - std::clamp(wall, now->earliest, now->latest));
       });
+  registry->AddGauge(
+      "holdfast_clock_doubt_seconds",
+      "How far the clocks of the members that respond differ, if no majority agrees.", [this] {
+        const std::optional<ClusterTime> now = clock_.Now();
+        return now.has_value() ? absl::ToDoubleSeconds(now->latest - now->earliest) : 0.0;
+      });
+  registry->AddGauge(
+      "holdfast_clock_seconds", "This member's wall clock, in Unix seconds.",
+      [this] { return absl::ToDoubleSeconds(member_.runtime->WallTime() - absl::UnixEpoch()); });
 }
 
 void Expiry::Open(const Caller& caller, const etcdserverpb::PutRequest* put,

@@ -43,10 +43,7 @@ class Expiry : public Component, public AttributeGate {
   absl::Status Resolve(command::v1::Command* command) const override {
     return ResolveAttributes(clock_.Now(), command);
   }
-  std::optional<absl::Time> Now() const override {
-    const std::optional<ClusterTime> now = clock_.Now();
-    return now.has_value() ? std::optional(now->earliest) : std::nullopt;
-  }
+  std::optional<ClusterTime> Now() const override { return clock_.Now(); }
 
  private:
   // Returns the pause until the next step.
@@ -56,6 +53,7 @@ class Expiry : public Component, public AttributeGate {
 
   const MemberContext member_;
   ClusterClock clock_{member_};
+  int64_t keys_after_step_ = INT64_MAX;  // Only the timer uses it.
   Errand errand_;
   base::Timer timer_{member_.runtime, [this] { return Step(); }};
 };

@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/memory_limit.h"
 #include "server/config/version.h"
 
 namespace holdfast::server {
@@ -105,7 +106,9 @@ absl::Status ClientPort::StartHttp(const Options& options) {
                                                  .max_request_fields = options.max_request_fields},
                                 GatewayRoutes(), local_);
   workers_kv_ = std::make_unique<workers_kv::Handler>(workers_kv::Handler::Options{
-      .runtime = runtime_, .backend = workers_kv::ChannelBackend(local_)});
+      .runtime = runtime_,
+      .backend = workers_kv::ChannelBackend(local_),
+      .memory = std::make_shared<workers_kv::MemoryBudget>(runtime_, base::CgroupMemory())});
 
   const auto handler = [this](bool metrics_only) {
     return [this, metrics_only](HttpRequest request, std::shared_ptr<HttpExchange> exchange) {

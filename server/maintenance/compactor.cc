@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/log.h"
+#include "base/log_limit.h"
 #include "base/strings.h"
 #include "base/timer.h"
 #include "server/apply/marks.h"
@@ -76,7 +77,7 @@ std::optional<int64_t> CompactionSchedule::Tick(absl::Duration now, const State&
   if (now - last_done_ < wait) return std::nullopt;
   last_try_ = now;
   const int64_t compacted = std::max<int64_t>(state.compact_revision, 0);
-  int64_t target = Target(now, state.revision);
+  int64_t target = state.keeps_revisions ? Target(now, state.revision) : RevisionBefore(now);
   if (target > compacted && state.restrain != nullptr) target = state.restrain(target);
   if (target <= compacted) {
     // Nothing was written since, or all of it stays. In etcd, too, that counts as done.
@@ -102,19 +103,26 @@ class Compactor::Impl {
         member_(member),
         figures_(figures),
         schedule_(options.policy, Now()),
-        ticker_(member_.runtime, std::min(absl::Seconds(1), schedule_.sample_interval()),
-                [this] { Tick(); }) {}
+        timer_(member_.runtime, [this] {
+          Tick();
+          return std::min(hurries_ ? kHurriedLookInterval : kLookInterval,
+                          schedule_.sample_interval());
+        }) {
+    timer_.Wake();
+  }
 
   ~Impl() { Stop(); }
 
   void Stop() {
     stopping_ = true;
-    ticker_.Stop();
+    timer_.Stop();
   }
 
  private:
   // A follower whose data is older may not know of a rollback that has begun.
   static constexpr absl::Duration kFollowerAgeMax = absl::Seconds(2);
+  static constexpr absl::Duration kLookInterval = absl::Seconds(1);
+  static constexpr absl::Duration kHurriedLookInterval = absl::Milliseconds(100);
 
   // Shared with the pipeline's callback, which may come after Stop.
   struct Answer {
@@ -135,6 +143,7 @@ class Compactor::Impl {
                  base::Message(answer_->status));
       }
       schedule_.OnDone(Now(), done);
+      if (!done) urgent_retry_at_ = Now() + kLookInterval;
       answer_ = nullptr;
     }
     FreeSpace();
@@ -159,7 +168,8 @@ class Compactor::Impl {
       const absl::Status status = store->Flush().status();
       if (!status.ok()) return member_.on_fatal(status);
     }
-    while (!stopping_ && store->FreeSpace(storage::MvccStore::Pace::kGently)) {
+    using Pace = storage::MvccStore::Pace;
+    while (!stopping_ && store->FreeSpace(hurries_ ? Pace::kAtOnce : Pace::kGently)) {
     }
   }
 
@@ -167,10 +177,15 @@ class Compactor::Impl {
     const storage::AppliedState applied = member_.machine->applied_state();
     const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
     const uint64_t bytes = store->history_bytes(applied.compact_revision);
-    const uint64_t room = keeps_more_
-                              ? RoomForHistory(options_.space, ReadDiskSpace(options_.data_dir),
-                                               store->current_bytes(), bytes)
-                              : 0;
+    const bool is_default = options_.policy.mode == Mode::kDefault;
+    const auto disk = is_default ? ReadDiskSpace(options_.data_dir) : std::nullopt;
+    const uint64_t store_bytes = store->current_bytes();
+    const uint64_t room =
+        keeps_more_ ? RoomForHistory(options_.space, disk, store_bytes, bytes) : 0;
+    const uint64_t ceiling =
+        is_default ? HistoryCeiling(options_.space, disk, store_bytes, bytes) : UINT64_MAX;
+    const bool has_grown = std::exchange(last_revision_, applied.revision) != applied.revision;
+    hurries_ = has_grown && bytes > ceiling / 4;
     const uint64_t bytes_max = std::min(options_.history_bytes, room);
     const bool leading = member_.node->status().role == raft::Role::kLeader;
     // The leader does not know how full this member's disk is.
@@ -182,15 +197,40 @@ class Compactor::Impl {
       }
       return BeforeRepairs(*store, cramped ? furthest : std::min(furthest, options_.needed_from()));
     };
-    const std::optional<int64_t> target =
+    std::optional<int64_t> target =
         schedule_.Tick(Now(), {.revision = applied.revision,
                                .compact_revision = applied.compact_revision,
-                               .proposes = leading || cramped,
+                               .proposes = (leading || cramped) && answer_ == nullptr,
+                               .keeps_revisions = !keeps_more_,
                                .restrain = restrain});
+    bool is_held = false;
+    if (bytes > ceiling) {
+      const int64_t wanted =
+          LeastCompaction(applied.compact_revision, applied.revision, ceiling / 2,
+                          [&](int64_t from) { return store->history_bytes(from); });
+      const int64_t allowed = BeforeRepairs(*store, wanted);
+      is_held = allowed < wanted;
+      if (allowed > target.value_or(applied.compact_revision) && answer_ == nullptr &&
+          Now() >= urgent_retry_at_ && IsCurrent()) {
+        WarnOfShortHistory(bytes);
+        target = allowed;
+      }
+    }
+    figures_->ceiling = is_held ? UINT64_MAX : ceiling;
     figures_->bytes = bytes;
     figures_->bytes_max = bytes_max;
     figures_->horizon = keeps_more_ ? schedule_.horizon() : 0;
     return target;
+  }
+
+  static void WarnOfShortHistory(uint64_t bytes) {
+    static base::LogLimit limit;
+    if (const auto left_out = limit.Pass()) {
+      LOG_WARN(
+          "space is short, and the history takes {} MiB, so recent revisions are compacted too: "
+          "a rollback cannot reach them any more{}",
+          bytes >> 20, base::LeftOut(*left_out));
+    }
   }
 
   bool IsCurrent() const {
@@ -212,12 +252,15 @@ class Compactor::Impl {
   const MemberContext member_;
   HistoryFigures* const figures_;
   std::atomic<bool> stopping_ = false;
-  // The ticker's thread.
+  // The timer's thread.
   CompactionSchedule schedule_;
   int64_t target_ = 0;
+  int64_t last_revision_ = 0;
+  bool hurries_ = false;  // The history is growing toward its ceiling.
+  absl::Duration urgent_retry_at_ = -absl::InfiniteDuration();
   int64_t flushed_ = 0;  // the compact revision that the last flush of ours had
   std::shared_ptr<Answer> answer_;
-  base::Ticker ticker_;  // last: it uses everything above
+  base::Timer timer_;  // last: it uses everything above
 };
 
 Compactor::Compactor(const MemberContext& member, const Options& options, HistoryFigures* figures)

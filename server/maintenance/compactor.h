@@ -3,10 +3,9 @@
 //   periodic  etcd's: what is older than the period goes, every hour, or every period if that is
 //             shorter. The revision of that time is known from samples, ten of them an interval.
 //   revision  etcd's: every five minutes everything but the newest so many revisions goes.
-//   default   (no flag) what is older than kDefaultPeriod AND behind the newest kDefaultRevisions:
-//             history does not grow for ever, and whoever resumes within the period, or within the
-//             revisions, finds everything. Of that only as much goes as the history takes more
-//             than --history-bytes (history_limits.h).
+//   default   (no flag) of what is older than kDefaultPeriod, as much goes as the history takes
+//             more than --history-bytes. If that is 0, all of it goes but the newest
+//             kDefaultRevisions. When space is short, newer history goes too (history_limits.h).
 //   off
 // None passes what an unfinished rollback still has to read.
 // The leader proposes, and a follower that has less room for history than there is of it. All
@@ -52,6 +51,7 @@ class CompactionSchedule {
     int64_t revision = 0;          // the newest
     int64_t compact_revision = 0;  // the last compaction
     bool proposes = false;
+    bool keeps_revisions = true;  // Of the default. If false, only the period protects history.
     // Asked when a compaction is due: how far it may go, `furthest` at most. Null: all the way.
     std::function<int64_t(int64_t furthest)> restrain = nullptr;
   };
@@ -92,6 +92,8 @@ class CompactionSchedule {
 struct HistoryFigures {
   std::atomic<uint64_t> bytes = 0;      // about
   std::atomic<uint64_t> bytes_max = 0;  // below which nothing is compacted
+  // Whatever exceeds this is about to be compacted.
+  std::atomic<uint64_t> ceiling = UINT64_MAX;
   // CompactionSchedule::horizon if history is kept beyond it for its size, else 0.
   std::atomic<int64_t> horizon = 0;
 };

@@ -1,23 +1,38 @@
 #include "server/maintenance/history_limits.h"
 
 #include <algorithm>
-#include <limits>
+#include <cstdint>
 
 namespace holdfast::server {
 
+namespace {
+
+// The history counts as free, or its own growth would lower its limit. nullopt: there is no limit.
+std::optional<uint64_t> RoomWithoutHistory(const SpaceLimits& limits,
+                                           const std::optional<DiskSpace>& disk,
+                                           uint64_t store_bytes, uint64_t history_bytes) {
+  int64_t left = RoomLeft(limits, disk, store_bytes);
+  // A disk without a reserve runs full too.
+  if (disk.has_value()) left = std::min(left, static_cast<int64_t>(disk->free_bytes));
+  if (left == Admission::kNoLimit) return std::nullopt;
+  return std::max<int64_t>(left + static_cast<int64_t>(history_bytes), 0);
+}
+
+}  // namespace
+
 uint64_t RoomForHistory(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
                         uint64_t store_bytes, uint64_t history_bytes) {
-  int64_t left = RoomLeft(limits, disk, store_bytes);
-  uint64_t room = std::numeric_limits<uint64_t>::max();
-  if (disk.has_value()) {
-    // A disk without a reserve runs full too.
-    left = std::min(left, static_cast<int64_t>(disk->free_bytes));
-    room = disk->total_bytes / kHistoryPartOfDisk;
-  }
-  if (left == Admission::kNoLimit) return room;
-  // The history counts as free, or its own growth would lower its limit.
-  const int64_t without = std::max<int64_t>(left + static_cast<int64_t>(history_bytes), 0);
-  return std::min(room, static_cast<uint64_t>(without) / kHistoryPartOfRoom);
+  const uint64_t room = disk.has_value() ? disk->total_bytes / kHistoryPartOfDisk : UINT64_MAX;
+  const auto without = RoomWithoutHistory(limits, disk, store_bytes, history_bytes);
+  return without.has_value() ? std::min(room, *without / kHistoryPartOfRoom) : room;
+}
+
+uint64_t HistoryCeiling(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
+                        uint64_t store_bytes, uint64_t history_bytes) {
+  const auto without = RoomWithoutHistory(limits, disk, store_bytes, history_bytes);
+  if (!without.has_value()) return UINT64_MAX;
+  const uint64_t quota = limits.quota_bytes > 0 ? limits.quota_bytes : UINT64_MAX;
+  return std::max(*without / 2, std::min(kHistoryCeilingMin, quota / kHistoryCeilingPartOfQuota));
 }
 
 int64_t LeastCompaction(int64_t compacted, int64_t furthest, uint64_t bytes_max,

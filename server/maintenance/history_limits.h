@@ -27,6 +27,16 @@ inline constexpr absl::Duration kRepairHoldMax = absl::Hours(24);
 uint64_t RoomForHistory(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
                         uint64_t store_bytes, uint64_t history_bytes);
 
+// The history is always allowed this much, and at most this part of a quota (one in so many).
+// Without any, every write to a store that is nearly full would cancel the watches.
+inline constexpr uint64_t kHistoryCeilingMin = uint64_t{64} << 20;
+inline constexpr uint64_t kHistoryCeilingPartOfQuota = 16;
+
+// Above this size, space is so short that even the newest history has to go: half of what would be
+// left for writes without it. The arguments are those of RoomForHistory.
+uint64_t HistoryCeiling(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
+                        uint64_t store_bytes, uint64_t history_bytes);
+
 // The lowest revision from `compacted` to `furthest` from which on the history takes no more than
 // `bytes_max`; `furthest` if there is none. `bytes_from`: as MvccStore::history_bytes.
 int64_t LeastCompaction(int64_t compacted, int64_t furthest, uint64_t bytes_max,

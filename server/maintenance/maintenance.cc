@@ -17,8 +17,9 @@ Maintenance::Maintenance(const MemberContext& member, const Options& options)
       member_(member),
       divergence_checker_(member, &check_log_, options.data_dir),
       peer_checks_(member, &check_log_, &divergence_checker_),
-      space_guard_(member, options.data_dir, options.space,
-                   [this] { return service_.DefragmentInBackground(); }),
+      space_guard_(
+          member, options.data_dir, options.space,
+          [this] { return service_.DefragmentInBackground(); }, &history_.ceiling),
       service_(member, {.quota_bytes = std::max<int64_t>(space_.quota_bytes, 0),
                         .on_defragmented = [this] { space_guard_.LookNow(); }}) {
   member.machine->AddListener(&check_log_);
@@ -38,7 +39,7 @@ void Maintenance::RegisterMetrics(MetricsRegistry* registry) {
                      [this] { return static_cast<double>(history_.bytes); });
   registry->AddGauge(
       "holdfast_history_max_bytes",
-      "History size below which nothing is compacted; 0 if the size is not considered.",
+      "Size to which history older than 15 minutes is compacted; 0 if the size is not considered.",
       [this] { return static_cast<double>(history_.bytes_max); });
 }
 

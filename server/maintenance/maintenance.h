@@ -53,8 +53,8 @@ class Maintenance : public Component {
   CheckLog check_log_;
   DivergenceChecker divergence_checker_;
   PeerCheckService peer_checks_;
-  SpaceGuard space_guard_;
   HistoryFigures history_;
+  SpaceGuard space_guard_;
   std::unique_ptr<Compactor> compactor_;  // once clients can connect
   MaintenanceService service_;
 };

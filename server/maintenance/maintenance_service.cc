@@ -130,8 +130,12 @@ UnaryReactor* MaintenanceService::Status(CallContext* context, const etcdserverp
   context->AddTrailingMetadata("holdfast-store-format",
                                fmt::to_string(member_.machine->store_format()));
   const AttributeGate* const gate = member_.admission->attribute_gate();
-  if (const std::optional<absl::Time> now = gate != nullptr ? gate->Now() : std::nullopt) {
-    context->AddTrailingMetadata(kTimeKey, fmt::to_string(absl::ToUnixMillis(*now)));
+  const auto tell = [context](const char* key, absl::Time time) {
+    context->AddTrailingMetadata(key, fmt::to_string(absl::ToUnixMillis(time)));
+  };
+  if (const std::optional<ClusterTime> now = gate != nullptr ? gate->Now() : std::nullopt) {
+    tell(now->IsAgreed() ? kTimeKey : kLatestTimeKey, now->latest);
+    if (!now->IsAgreed()) tell(kEarliestTimeKey, now->earliest);
   }
   AddFreshness(context, age, status.role == raft::Role::kLeader);
   return FinishWith(context, grpc::Status::OK);

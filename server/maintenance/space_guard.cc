@@ -83,8 +83,9 @@ int64_t RoomForDeleted(const SpaceLimits& limits, const std::optional<DiskSpace>
 class SpaceGuard::Impl {
  public:
   Impl(const MemberContext& member, std::string data_dir, const SpaceLimits& limits,
-       Defragment defragment)
+       Defragment defragment, const std::atomic<uint64_t>* history_ceiling)
       : member_(member),
+        history_ceiling_(history_ceiling),
         data_dir_(std::move(data_dir)),
         limits_(limits),
         defragment_(std::move(defragment)),
@@ -124,7 +125,7 @@ class SpaceGuard::Impl {
       LOG_WARN("cannot read the free space of {}: no alarm will be raised if the disk fills up",
                data_dir_);
     }
-    const uint64_t store_bytes = member_.machine->store()->current_bytes();
+    const uint64_t store_bytes = CountedBytes();
     SpaceLimits limits = limits_;
     if (IsCatchingUp() || HoldsPastData(disk, store_bytes)) limits.quota_bytes = 0;
     const int64_t room = RoomLeft(limits, disk, store_bytes);
@@ -150,6 +151,14 @@ class SpaceGuard::Impl {
     refused_ = refused;
     if (short_ || proposal_->due) Raise();
     CompactDropped();
+  }
+
+  uint64_t CountedBytes() const {
+    const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
+    const uint64_t bytes = store->current_bytes();
+    if (history_ceiling_ == nullptr || limits_.quota_bytes <= 0) return bytes;
+    const uint64_t history = store->history_bytes(store->applied().compact_revision);
+    return bytes - std::min(bytes, history - std::min<uint64_t>(history, *history_ceiling_));
   }
 
   bool IsCatchingUp() const {
@@ -225,6 +234,7 @@ class SpaceGuard::Impl {
   }
 
   const MemberContext member_;
+  const std::atomic<uint64_t>* const history_ceiling_;
   const std::string data_dir_;
   const SpaceLimits limits_;
   const Defragment defragment_;
@@ -242,8 +252,9 @@ class SpaceGuard::Impl {
 };
 
 SpaceGuard::SpaceGuard(const MemberContext& member, std::string data_dir, const SpaceLimits& limits,
-                       Defragment defragment)
-    : impl_(std::make_unique<Impl>(member, std::move(data_dir), limits, std::move(defragment))) {}
+                       Defragment defragment, const std::atomic<uint64_t>* history_ceiling)
+    : impl_(std::make_unique<Impl>(member, std::move(data_dir), limits, std::move(defragment),
+                                   history_ceiling)) {}
 SpaceGuard::~SpaceGuard() = default;
 void SpaceGuard::Stop() { impl_->Stop(); }
 void SpaceGuard::LookNow() { impl_->LookNow(); }

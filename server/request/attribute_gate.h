@@ -11,6 +11,7 @@
 #include "absl/time/time.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/command.pb.h"
+#include "server/expiry/clock_votes.h"
 #include "wire/caller.h"
 
 namespace holdfast::server {
@@ -33,8 +34,8 @@ class AttributeGate {
                     const etcdserverpb::TxnRequest* txn, Done done) = 0;
   // Gives the command's puts the form that the log holds. REQUIRES: the gate has been open.
   virtual absl::Status Resolve(command::v1::Command* command) const = 0;
-  // The time by which keys expire, if it is known.
-  virtual std::optional<absl::Time> Now() const = 0;
+  // nullopt: no majority has been heard.
+  virtual std::optional<ClusterTime> Now() const = 0;
 };
 
 }  // namespace holdfast::server

@@ -8,6 +8,7 @@
 
 #include "base/prefix_end.h"
 #include "base/user_text.h"
+#include "protocol/large_values.h"
 #include "protocol/record_digest.h"
 #include "server/apply/mark_writes.h"
 #include "server/apply/marks.h"
@@ -104,6 +105,7 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
   etcdserverpb::TxnRequest unchanged;
   ChangeSet effective;
   size_t revert_bytes = 0;
+  std::string large_key;
   record.clear_keys();
   record.clear_bytes();
   const absl::StatusOr<std::string> overtaken = DescribeChangeSince(*changes, record.id());
@@ -111,6 +113,7 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
   const auto look_at = [&](const std::string& key, const auto& value, const StoredRecord& now) {
     if (HoldsAlready(now, value)) return AddDelete(SetPrefix(record.id()) + key, &unchanged);
     effective.emplace(key, value);
+    if (now.has_value() && protocol::Upload::NamedBy(key, now->value)) large_key = key;
     std::string& scope = *record.mutable_scope();
     if (record.keys() == 0) scope = key;
     scope.erase(std::ranges::mismatch(scope, key).in1, scope.end());
@@ -145,6 +148,11 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
                  fmt::format("the same change has failed in rollout {}: to try it again, propose "
                              "it with `holdfastctl` and --retry",
                              failed_in));
+  } else if (!large_key.empty()) {
+    plan = Conclude(record, v1::Rollout::HALTED,
+                    fmt::format("the value of '{}' is stored in parts, which a revert could not "
+                                "bring back: push this change",
+                                base::Legible(large_key)));
   } else if (revert_bytes > kRevertBytesMax) {
     plan = Conclude(record, v1::Rollout::HALTED,
                     fmt::format("it replaces or deletes more than {} MiB, which could not be "

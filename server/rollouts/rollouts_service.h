@@ -64,7 +64,9 @@ class RolloutsService : public RpcService {
   static v1::Rollout ForCallers(v1::Rollout rollout);
 
   // Steer and the methods from here to Advance are in steering.cc.
-  absl::Status SteerOne(CallContext& context, v1::SteerRequest order, v1::SteerResponse* response);
+  absl::Status SteerOne(CallContext& context, v1::SteerRequest* order, v1::SteerResponse* response);
+  absl::Status OverruleAfterPush(CallContext& context, v1::SteerRequest order,
+                                 v1::SteerResponse* response);
   absl::Status HaltWaitingToo(CallContext& context, v1::SteerRequest* order,
                               std::vector<v1::Rollout>* halted);
   absl::Status Overrule(CallContext& context, const v1::SteerRequest& order,
@@ -72,7 +74,7 @@ class RolloutsService : public RpcService {
   // Plans, writes, and returns the record as the caller may see it.
   absl::Status Carry(CallContext& context, const StagedPrefix& staged, RolloutLog::Plan plan,
                      etcdserverpb::ResponseHeader* header, v1::Rollout* written) const;
-  // Notes in `order` and `step` which rollout and which step it has found.
+  // Notes in `order` and `step` which rollout and which step it has found, and a push's keys.
   absl::Status TryToSteer(CallContext& context, v1::SteerRequest* order,
                           std::optional<int32_t>* step, v1::SteerResponse* response);
   // Ends the watch that the waiting proposal waits for, or else starts the proposal.

@@ -9,6 +9,7 @@
 #include "base/user_text.h"
 #include "server/apply/apply_staging.h"
 #include "server/request/note.h"
+#include "server/rollouts/past_rollouts.h"
 #include "server/rollouts/rollouts_service.h"
 
 namespace holdfast::server {
@@ -80,6 +81,42 @@ bool NamesScopeOf(const Steering& order, const v1::Rollout& rollout) {
   });
 }
 
+// Whether the rollout's commit or its revert has changed a key of the order after its revision.
+absl::StatusOr<bool> CameInBetween(const storage::MvccStore::View& view, const Steering& order,
+                                   const v1::Rollout& rollout) {
+  if (std::max(rollout.committed_revision(), rollout.reverted_revision()) <= order.revision())
+    return false;
+  bool found = false;
+  const auto look_at = [&](std::string_view key, int64_t revision) {
+    found = key.starts_with(rollout.scope()) &&
+            (revision == rollout.committed_revision() || revision == rollout.reverted_revision());
+    return !found;
+  };
+  for (const v1::KeyChange& range : order.keys()) {
+    const auto keys = storage::KeySpan::Of(range.key(), range.range_end());
+    if (absl::Status status = view.ScanChanged(keys, order.revision(), look_at); !status.ok())
+      return status;
+    if (found) break;
+  }
+  return found;
+}
+
+// The proposal that was waiting at `revision`, if it has been dropped since.
+std::optional<v1::Rollout> DroppedSince(const storage::MvccStore::View& view,
+                                        const StagedPrefix& staged, int64_t revision) {
+  storage::RangeResult then;
+  const storage::RangeOptions waiting = {
+      .key = WaitingKey(staged.rule.prefix()), .range_end = "", .revision = revision};
+  if (!view.Range(waiting, &then).ok() || then.kvs.empty()) return std::nullopt;
+  const auto proposal = DecodeRollout(then.kvs.front().value, then.kvs.front().mod_revision);
+  const int64_t id = proposal.value_or(v1::Rollout()).id();
+  if (staged.current.has_value() && staged.current->id() == id) return std::nullopt;
+  const auto found = FindRollout(view, staged, id);
+  if (!found.ok() || found->empty() || found->front().state() != v1::Rollout::HALTED)
+    return std::nullopt;
+  return found->front();
+}
+
 }  // namespace
 
 absl::Status RolloutsService::Steer(CallContext& context, const Steering& request,
@@ -97,7 +134,9 @@ absl::Status RolloutsService::Steer(CallContext& context, const Steering& reques
   absl::Status status;
   if (order.action() == Steering::HALT && order.id() == 0)
     status = HaltWaitingToo(context, &order, &halted);
-  if (status.ok()) status = SteerOne(context, order, response);
+  if (status.ok()) status = SteerOne(context, &order, response);
+  if (status.ok() && order.action() == Steering::PUSH && request.id() == 0)
+    status = OverruleAfterPush(context, order, response);
   response->mutable_others()->Add(halted.begin(), halted.end());
   const v1::Rollout& rollout = response->rollout();
   if (status.ok() && order.action() == Steering::HALT &&
@@ -128,18 +167,36 @@ absl::Status RolloutsService::HaltWaitingToo(CallContext& context, Steering* ord
   order->set_id(staged->in_progress()->id());
   if (!OverScope(rights, Use::kWrite, *staged->waiting).ok()) return absl::OkStatus();
   v1::SteerResponse response;
-  status = SteerOne(context, of_waiting, &response);
+  status = SteerOne(context, &of_waiting, &response);
   if (status.ok()) halted->push_back(response.rollout());
   return status;
 }
 
-absl::Status RolloutsService::SteerOne(CallContext& context, Steering order,
+// Without an id, a push is the operator's last word on its keys, also for the waiting proposal.
+absl::Status RolloutsService::OverruleAfterPush(CallContext& context, Steering order,
+                                                v1::SteerResponse* response) {
+  order.set_revision(response->header().revision());
+  v1::SteerResponse overruled;
+  absl::Status status = ErrOvertaken();
+  for (int attempt = 0; attempt < kAttemptsMax && WasOvertaken(status); ++attempt) {
+    overruled.Clear();
+    status = Overrule(context, order, &overruled);
+  }
+  response->mutable_others()->MergeFrom(overruled.others());
+  if (status.ok()) return status;
+  return absl::UnknownError(fmt::format(
+      "holdfast: rollout {} was pushed, but a later proposal may still change its keys ({}): see "
+      "`holdfastctl rollout status`",
+      response->rollout().id(), base::Message(status)));
+}
+
+absl::Status RolloutsService::SteerOne(CallContext& context, Steering* order,
                                        v1::SteerResponse* response) {
   // Another attempt must not take the order to the next rollout, or to the next step.
   std::optional<int32_t> step;
   for (int attempt = 0; attempt < kAttemptsMax && !context.IsCancelled(); ++attempt) {
     response->Clear();
-    absl::Status status = TryToSteer(context, &order, &step, response);
+    absl::Status status = TryToSteer(context, order, &step, response);
     if (!WasOvertaken(status)) return status;
   }
   return absl::AbortedError("holdfast: the rollout keeps changing; nothing was changed: try again");
@@ -181,6 +238,10 @@ absl::Status RolloutsService::TryToSteer(CallContext& context, Steering* order,
     response->mutable_rollout()->set_id(target.id());
     // A push is planned again until it reaches the commit. NEXT must not skip the first step.
     return status.ok() && action == Steering::PUSH ? ErrOvertaken() : status;
+  }
+  if (action == Steering::PUSH) {
+    order->clear_keys();
+    for (const auto& [key, value] : *staged->changes) order->add_keys()->set_key(key);
   }
   Revocations held;
   if (action == Steering::HALT && target.state() == v1::Rollout::WATCHING) {
@@ -255,6 +316,11 @@ absl::Status RolloutsService::Overrule(CallContext& context, const Steering& ord
     if (keys.empty() || !status.ok()) return status;
     return Carry(context, staged, plan, response->mutable_header(), response->add_others());
   };
+  // The write itself, or the same order from the library, may have stopped a rollout already.
+  const auto mention = [&](const v1::Rollout& rollout) {
+    if (OverScope(rights, Use::kRead, rollout).ok()) *response->add_others() = ForCallers(rollout);
+  };
+  const std::shared_ptr<storage::MvccStore> store = parts_.machine->store();
   absl::Status too_late;
   for (const auto& entry : (*state)->prefixes) {
     const StagedPrefix& staged = entry.second;
@@ -263,30 +329,31 @@ absl::Status RolloutsService::Overrule(CallContext& context, const Steering& ord
     };
     absl::Status status;
     if (staged.waiting.has_value() && is_meant(*staged.waiting)) {
-      const std::shared_ptr<storage::MvccStore> store = parts_.machine->store();
       const auto changes = ReadChangeSet(RangesOf(*store->NewView()), staged.waiting->id());
       if (!changes.ok()) return changes.status();
       if (changes->empty()) return ErrOvertaken();
       status = overrule(staged, NamedKeys(order, *changes),
                         [&](const RolloutPlanner& planner) { return planner.DropWaiting(by); });
+    } else if (const auto dropped = DroppedSince(*store->NewView(), staged, order.revision())) {
+      if (is_meant(*dropped)) mention(*dropped);
     }
     if (!status.ok()) return status;
     if (!staged.current.has_value() || !is_meant(*staged.current)) continue;
     const v1::Rollout& rollout = *staged.current;
     const auto keys =
         IsInProgress(rollout) ? NamedKeys(order, *staged.changes) : std::vector<std::string>();
-    const int64_t written_at = std::max(rollout.committed_revision(), rollout.reverted_revision());
-    if (written_at > order.revision() && (!keys.empty() || !IsInProgress(rollout))) {
+    const absl::StatusOr<bool> came_in_between = CameInBetween(*store->NewView(), order, rollout);
+    if (!came_in_between.ok()) return came_in_between.status();
+    if (*came_in_between) {
       too_late = absl::FailedPreconditionError(fmt::format(
           "holdfast: rollout {} has changed these keys in the meantime: run the command again",
           rollout.id()));
       continue;
     }
-    // The write itself, or the same order from the library, may have stopped it already.
-    if (keys.empty() && rollout.state() != v1::Rollout::TRYING &&
-        staged.current_revision > order.revision() && OverScope(rights, Use::kRead, rollout).ok()) {
-      *response->add_others() = ForCallers(rollout);
-    }
+    const bool was_stopped =
+        rollout.state() == v1::Rollout::HALTED ||
+        (rollout.committed_revision() != 0 && rollout.committed_revision() <= order.revision());
+    if (keys.empty() && was_stopped && staged.current_revision > order.revision()) mention(rollout);
     status = overrule(staged, keys, [&](const RolloutPlanner& planner) {
       return rollout.state() == v1::Rollout::WATCHING
                  ? planner.Release(keys, by)

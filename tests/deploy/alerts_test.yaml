@@ -433,6 +433,22 @@ tests:
               runbook: docs/run/monitor.md#holdfastclockwrong
 
   - interval: 1m
+    name: one member is down, and the clock of another is an hour behind
+    input_series:
+      - {series: 'holdfast_clock_doubt_seconds{job="holdfast", instance="a"}', values: '3600x20'}
+      - {series: 'holdfast_clock_doubt_seconds{job="holdfast", instance="b"}', values: '3600x20'}
+      - {series: 'holdfast_clock_seconds{job="holdfast", instance="a"}', values: '0+60x20'}
+      - {series: 'holdfast_clock_seconds{job="holdfast", instance="b"}', values: '-3600+60x20'}
+    alert_rule_test:
+      - alertname: HoldfastClockWrong
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: b}
+            exp_annotations:
+              summary: "The clock of b differs from the other members' clocks"
+              runbook: docs/run/monitor.md#holdfastclockwrong
+
+  - interval: 1m
     name: two of three members run at one site
     input_series:
       - {series: 'holdfast_site_critical{job="holdfast", instance="a", site="east"}', values: '1x40'}

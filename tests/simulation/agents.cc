@@ -22,12 +22,13 @@ std::string AgentFile(const World& world) {
   const std::string by_token =
       fmt::format(R"(, {{"address": "127.0.0.1:{}", "readers": "by-token"}})", kAgentTokenPort);
   const char* const guards =
-      world.agent.guards_off ? R"(, "hold_if_deletes": 1, "hold_if_grows": 1e9)" : "";
+      world.agent.guards_off ? "" : R"(, "hold_if_deletes": 0.3, "hold_if_grows": 2)";
   return fmt::format(
       R"({{"endpoints": ["{}"], "disk_dir": "{}/cache", "name": "agent", {}
           "listen": [{{"address": "127.0.0.1:{}"}}{}],
           "prefixes": [{{"prefix": "{}", "hold_if_deletes": 1, "hold_if_grows": 1e9}},
-                       {{"prefix": "{}"}}, {{"prefix": "/kv/"{}}}, {{"prefix": "{}"{}}}]}})",
+                       {{"prefix": "{}"}}, {{"prefix": "/kv/"{}}},
+                       {{"prefix": "{}", "workers_kv": true{}}}]}})",
       fmt::join(world.cluster.Endpoints(), R"(", ")"), world.agent.host->name,
       world.settings.auth ? login : "", kAgentPort, world.settings.auth ? by_token : "", kData,
       kConfig, guards, kSessions, guards);

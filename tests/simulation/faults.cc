@@ -82,8 +82,11 @@ void PauseMember(World& world, Dice dice) {
   Tell("pauses {} for {}", member->name(), SecondsText(length));
   Process* const process = member->process;
   Pause(process);
-  if (world.settings.members == 1) world.standstills.emplace_back(Now(), Now() + length);
+  const Moment paused_at = Now();
   Sleep(length);
+  // If it was killed meanwhile, its successor has gone on earlier.
+  if (world.settings.members == 1 && process->alive())
+    world.standstills.emplace_back(paused_at, Now());
   Resume(process);
 }
 

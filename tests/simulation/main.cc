@@ -14,7 +14,6 @@
 #include "absl/strings/str_split.h"
 #include "absl/time/clock.h"
 #include "base/rng.h"
-#include "tests/simulation/expected.h"
 #include "tests/simulation/plan.h"
 #include "tests/simulation/report.h"
 #include "tests/simulation/runner.h"
@@ -50,17 +49,8 @@ void PrintRun(const RunResult& result, bool with_logs) {
   fmt::print("seed {}: {}\n", result.request.seed,
              DrawPlan(result.request.seed, result.request.benchmark).settings.ToString());
   for (const std::string& line : with_logs ? result.trace : result.story) fmt::print("{}\n", line);
-  for (const auto& [name, text] : result.violations)
-    fmt::print("{}: {}: {}\n", IsExpected(name) ? "expected" : "FAILED", name, text);
+  for (const auto& [name, text] : result.violations) fmt::print("FAILED: {}: {}\n", name, text);
   fmt::print("replay: ./dev sim {}\n", fmt::join(result.request.Arguments(), " "));
-}
-
-// Empty if there is none.
-std::string FirstFailure(const RunResult& result) {
-  for (const auto& [name, text] : result.violations) {
-    if (!IsExpected(name)) return name;
-  }
-  return "";
 }
 
 class Batch {
@@ -76,14 +66,14 @@ class Batch {
     PrintFigures();
     ExitIfInterrupted();
     if (failure_.has_value()) {
-      const std::string name = FirstFailure(*failure_);
+      const std::string name = failure_->violations.begin()->first;
       PrintRun(options_.no_shrink || name == kReplayDiffers ? *failure_ : Shrink(*failure_, name),
                /*with_logs=*/false);
       return kExitViolation;
     }
     const bool misses_state = states_.size() < State::Names().size() && IsLong();
     if (misses_state) fmt::print("FAILED: some states were never reached\n");
-    if (!misses_state) fmt::print("{} seeds, no violation but the expected ones\n", seeds_);
+    if (!misses_state) fmt::print("{} seeds, no violation\n", seeds_);
     return misses_state ? kExitViolation : 0;
   }
 
@@ -139,6 +129,7 @@ class Batch {
       cpu_seconds_ += result.cpu_seconds;
       virtual_seconds_ += result.virtual_seconds;
       for (const std::string& state : result.states) ++states_[state];
+      for (const std::string& figure : result.counts) ++counts_[figure];
       if (options_.replay_every != 0 && seed % options_.replay_every == 0) {
         digests_[seed] = result.digest;
         replays_.push_back(seed);
@@ -146,11 +137,10 @@ class Batch {
     }
     for (const auto& [name, text] : result.violations) {
       ++findings_.try_emplace(name, Finding{0, seed, cpu_seconds_}).first->second.runs;
-      if (!IsExpected(name))
-        fmt::print("seed {}: {}: {}\n", seed, name, text.substr(0, text.find("\n/")));
+      fmt::print("seed {}: {}: {}\n", seed, name, text.substr(0, text.find("\n/")));
     }
     std::fflush(stdout);
-    if (!failure_.has_value() && !FirstFailure(result).empty()) failure_ = std::move(result);
+    if (!failure_.has_value() && !result.violations.empty()) failure_ = std::move(result);
   }
 
   void PrintFigures() const {
@@ -159,14 +149,12 @@ class Batch {
       const auto found = states_.find(std::string(name));
       fmt::print("{:6}  {}\n", found == states_.end() ? 0 : found->second, name);
     }
+    fmt::print("\n{:>6}  figure\n", "count");
+    for (const auto& [figure, count] : counts_) fmt::print("{:6}  {}\n", count, figure);
     fmt::print("\n{:>6}  {:>10}  {:>11}  violation\n", "runs", "first seed", "CPU seconds");
     for (const auto& [name, finding] : findings_) {
-      fmt::print("{:6}  {:10}  {:11.1f}  {}{}\n", finding.runs, finding.first_seed,
-                 finding.cpu_seconds, name, IsExpected(name) ? " (expected)" : "");
-    }
-    for (const std::string_view name : kExpectedViolations) {
-      if (!IsLong() || findings_.contains(std::string(name))) continue;
-      fmt::print("{:6}  {:>10}  {:>11}  {} (expected, but perhaps fixed)\n", 0, "-", "-", name);
+      fmt::print("{:6}  {:10}  {:11.1f}  {}\n", finding.runs, finding.first_seed,
+                 finding.cpu_seconds, name);
     }
     fmt::print(
         "\n{} seeds, {} of them replayed; {:.0f} virtual seconds in {:.1f} CPU seconds, {:.0f} for "
@@ -183,6 +171,7 @@ class Batch {
   double cpu_seconds_ = 0;
   double virtual_seconds_ = 0;
   std::map<std::string, uint64_t> states_;
+  std::map<std::string, uint64_t> counts_;
   std::map<std::string, Finding> findings_;
   std::map<uint64_t, uint64_t> digests_;  // Of the seeds that are to be replayed.
   std::deque<uint64_t> replays_;
@@ -197,7 +186,7 @@ void DeclareOptions(CLI::App& app, Options& options) {
       ->needs(seed);
   app.add_flag("--trace", options.trace, "Print the programs' logs too")->needs(seed);
   app.add_option("--shrink", options.violation,
-                 "First remove the steps that this violation does not need")
+                 "First remove the steps that this violation or state does not need")
       ->needs(seed);
   app.add_option("--first", options.first, "The first seed of a batch; default: a random one")
       ->excludes(seed);
@@ -256,7 +245,7 @@ int Main(int argc, char** argv) {
   if (options.steps.has_value() && !ParseSteps(*options.steps, request)) return kExitUsage;
   if (options.in_this_process) RunInThisProcess(request);
   RunResult result = RunOnce(request);
-  if (result.violations.contains(options.violation)) {
+  if (result.Shows(options.violation)) {
     result = Shrink(result, options.violation);
   } else if (!options.violation.empty()) {
     fmt::print(stderr, "this run does not end in {}\n", options.violation);
@@ -265,7 +254,7 @@ int Main(int argc, char** argv) {
   PrintRun(result, options.trace);
   fmt::print("{:.0f} virtual seconds in {:.2f} CPU seconds; trace {:016x}\n",
              result.virtual_seconds, result.cpu_seconds, result.digest);
-  return FirstFailure(result).empty() ? 0 : kExitViolation;
+  return result.violations.empty() ? 0 : kExitViolation;
 }
 
 }  // namespace

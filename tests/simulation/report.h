@@ -17,6 +17,7 @@ namespace holdfast::simulation {
 inline constexpr std::string_view kStoryLine = "story";
 inline constexpr std::string_view kLogLine = "log";
 inline constexpr std::string_view kStateLine = "state";
+inline constexpr std::string_view kCountLine = "count";
 inline constexpr std::string_view kViolationLine = "violation";
 inline constexpr std::string_view kEndLine = "end";
 
@@ -38,6 +39,9 @@ void WriteLine(std::string_view kind, std::string_view text);
 // Adds the time and the name of the calling process.
 void WriteEvent(std::string_view kind, std::string_view text);
 void WriteViolation(std::string_view name, std::string_view text);
+
+// Adds one to a figure that a batch prints at its end.
+inline void Count(std::string_view figure) { WriteLine(kCountLine, figure); }
 
 template <class... Arguments>
 void Tell(fmt::format_string<Arguments...> format, Arguments&&... arguments) {

@@ -70,6 +70,12 @@ class RolloutChecker {
     });
   }
 
+  bool MeetsIncident(const RolloutRecord& rollout) const {
+    return std::ranges::any_of(world_.seen.incidents, [&](const Incident& incident) {
+      return incident.at >= rollout.proposed_at && incident.at <= rollout.ended_at;
+    });
+  }
+
   size_t CountIncidents(const RolloutRecord& rollout, Incident::Kind kind) const {
     return std::ranges::count_if(world_.seen.incidents, [&](const Incident& incident) {
       return incident.kind == kind && incident.at <= rollout.ended_at;
@@ -130,6 +136,7 @@ class RolloutChecker {
     }
     const size_t on_trial = HarmedBy(value, true, rollout.proposed_at, rollout.ended_at).size();
     const size_t afterwards = HarmedBy(value, false, rollout.proposed_at, rollout.ended_at).size();
+    Count(fmt::format("harmful rollouts that harmed {} processes", on_trial + afterwards));
     if (on_trial > kHarmedOnTrialMax)
       Violate("G9/trial-harms-too-many", "{} harmed {} processes on trial", value, on_trial);
     if (rollout.committed_revision == 0 || afterwards + on_trial == 0) return;
@@ -158,15 +165,18 @@ class RolloutChecker {
     }
   }
 
+  // A rollout that the operator has cut short has not failed. A part of a failed change is another
+  // change, because nobody knows which of the keys did the harm.
   void CheckRepeatedHarm() const {
-    std::map<std::string, int> proposals;
+    std::map<decltype(RolloutRecord::changes), std::set<int>> harmed_by_change;
     for (const auto& [id, rollout] : rollouts_) {
       const std::string value = HarmfulValueOf(rollout);
-      if (value.empty() || ++proposals[value] < 2) continue;
-      const size_t harmed = HarmedBy(value, true, -kNever, kNever).size();
-      if (harmed > kHarmedOnTrialMax) {
-        Violate("G9/failed-content-is-tried-again", "{} harmed {} processes in {} rollouts", value,
-                harmed, proposals[value]);
+      if (value.empty() || HasCommand(rollout, {Command::Kind::kHalt})) continue;
+      const auto [entry, is_first] = harmed_by_change.try_emplace(rollout.changes);
+      entry->second.merge(HarmedBy(value, true, rollout.proposed_at, rollout.ended_at));
+      if (!is_first && entry->second.size() > kHarmedOnTrialMax) {
+        Violate("G9/failed-content-is-tried-again", "{} harmed {} processes until rollout {}",
+                value, entry->second.size(), id);
       }
     }
   }
@@ -184,13 +194,13 @@ class RolloutChecker {
 
   void CheckHarmless(const RolloutRecord& rollout) const {
     if (rollout.end == End::kCommitted) kHarmlessCommitted.Reach();
-    if (std::ranges::any_of(world_.seen.incidents, [&](const Incident& incident) {
-          return incident.at >= rollout.proposed_at && incident.at <= rollout.ended_at;
-        })) {
-      kHarmlessMeetsIncident.Reach();
-    }
+    if (MeetsIncident(rollout)) kHarmlessMeetsIncident.Reach();
+    if (MeetsIncident(rollout) && rollout.end == End::kCommitted)
+      Count("harmless rollouts that met a restart or an accident, and were committed");
     if (rollout.end != End::kHalted && rollout.end != End::kReverted) return;
     if (rollout.end == End::kHalted && IsTakenBack(rollout)) return;
+    if (rollout.outcome.starts_with("overruled") && HasCommand(rollout, {Command::Kind::kHurry}))
+      return;
     // G6 comes first: a change for a fail-closed mirror has to be pushed.
     const bool has_gateway =
         std::ranges::count(world_.services, Service::Kind::kGateway, &Service::kind) > 0;
@@ -210,6 +220,8 @@ class RolloutChecker {
     const Values values = timeline_.ValuesAt(kAppConfig, timeline_.RevisionAt(rollout.ended_at));
     if (std::ranges::any_of(values, [](const auto& entry) { return IsHarmful(entry.second); }))
       return CheckRepair(rollout, values);
+    if (MeetsIncident(rollout))
+      Count("harmless rollouts that met a restart or an accident, and were stopped");
     if (CountIncidents(rollout, Incident::Kind::kAccident) > 1) return;
     const std::string_view violation = ViolationIfStopped(rollout);
     Violate(violation, "rollout {} was {}: {}", rollout.id,
@@ -223,11 +235,7 @@ class RolloutChecker {
       return "G10/failing-job-stops-change";
     if (CountIncidents(rollout, Incident::Kind::kAccident) > 0)
       return "G10/one-accident-stops-change";
-    const bool met_restart =
-        std::ranges::any_of(world_.seen.incidents, [&](const Incident& incident) {
-          return incident.at >= rollout.proposed_at && incident.at <= rollout.ended_at;
-        });
-    return met_restart ? "G10/restarts-stop-change" : "G10/harmless-change-fails";
+    return MeetsIncident(rollout) ? "G10/restarts-stop-change" : "G10/harmless-change-fails";
   }
 
   // A change that replaces every harmful value has to get through.

@@ -57,6 +57,8 @@ std::string ReadReport(const std::string& path, RunResult& result) {
       result.trace.push_back(text);
     } else if (kind == kStateLine) {
       result.states.push_back(text);
+    } else if (kind == kCountLine) {
+      result.counts.push_back(text);
     } else if (kind == kViolationLine) {
       result.violations[text.substr(0, text.find('\t'))] = text.substr(text.find('\t') + 1);
     } else if (kind == kEndLine) {
@@ -181,7 +183,7 @@ RunResult Shrink(RunResult failed, const std::string& violation) {
       fewer.erase(fewer.begin() + at, fewer.begin() + std::min(at + width, steps.size()));
       RunResult tried = RunOnce({failed.request.seed, fewer, failed.request.benchmark});
       cpu_seconds += tried.cpu_seconds;
-      if (tried.violations.contains(violation)) {
+      if (tried.Shows(violation)) {
         steps = std::move(fewer);
         failed = std::move(tried);
       } else {

@@ -3,6 +3,7 @@
 
 #include <sys/types.h>
 
+#include <algorithm>
 #include <cstdint>
 #include <map>
 #include <optional>
@@ -28,11 +29,17 @@ struct RunResult {
   // Their names and descriptions. A crash of the process is the violation "crash".
   std::map<std::string, std::string> violations;
   std::vector<std::string> states;
+  std::vector<std::string> counts;
   std::vector<std::string> story;
   std::vector<std::string> trace;  // The story, and the logs of all programs.
   uint64_t digest = 0;
   double virtual_seconds = 0;
   double cpu_seconds = 0;
+
+  bool Shows(const std::string& violation_or_state) const {
+    return violations.contains(violation_or_state) ||
+           std::ranges::count(states, violation_or_state) > 0;
+  }
 };
 
 class Runner {

@@ -12,6 +12,8 @@ constexpr int kRewrites = 30;
 constexpr int kRewritesPerCompaction = 4;
 // For the live keys, RocksDB's own files, and the segment that is being written.
 constexpr uint64_t kOverheadBytes = uint64_t{5} << 20;
+// While there is space, the default compaction keeps 15 minutes, and runs once a minute.
+constexpr absl::Duration kRecentHistoryTime = absl::Minutes(17);
 
 const State kQuotaReached("the quota refuses a write");
 const State kSpaceFreed("a compaction frees the space of a rewritten value");
@@ -43,7 +45,9 @@ void RewriteLargeValue(World& world, Dice dice) {
   const bool compacts = dice.OneIn(2);
   Tell("writes {} KiB to one key, {} times", kLargeValueBytes >> 10, kRewrites);
   world.rewrote_large_value = true;
-  world.may_lack_space = world.may_lack_space || (!compacts && world.settings.small_quota);
+  // Only the default compaction looks at the size of the history.
+  const bool grows = !compacts && world.settings.compacts_by_time;
+  world.may_lack_space = world.may_lack_space || (grows && world.settings.small_quota);
   const std::vector<Endpoint> endpoints = OpenEndpoints(world, world.RootUser());
   etcdserverpb::PutRequest put;
   put.set_key("/large");
@@ -58,10 +62,10 @@ void RewriteLargeValue(World& world, Dice dice) {
       kQuotaReached.Reach();
     }
     Sleep(dice.Seconds(0, 0.5));
-    if (!compacts || i % kRewritesPerCompaction != 0) continue;
     // A member that is down or behind frees its space late, and may rightly reach the quota.
-    if (!Compact(world, "--all") || world.faults.Overlap(Now() - kHealingTime, Now()))
-      world.may_lack_space = true;
+    if (world.faults.Overlap(Now() - kHealingTime, Now())) world.may_lack_space = true;
+    if (!compacts || i % kRewritesPerCompaction != 0) continue;
+    if (!Compact(world, "--all")) world.may_lack_space = true;
     Sleep(absl::Seconds(3));
   }
   world.compacted_large_value = compacts;
@@ -70,6 +74,7 @@ void RewriteLargeValue(World& world, Dice dice) {
 void SettleSpace(World& world) {
   if (!world.rewrote_large_value) return;
   const bool is_compacted = world.compacted_large_value || world.settings.compacts_by_time;
+  if (!is_compacted) Sleep(kRecentHistoryTime);
   const bool freed =
       world.Await(is_compacted ? "G14/space-is-not-freed" : "G14/history-outgrows-its-limit",
                   "the stores to shrink to their live data and history limit", [&] {

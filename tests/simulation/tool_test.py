@@ -31,14 +31,13 @@ class Tool(unittest.TestCase):
         self.assertNotEqual(first.split()[-1], other.split()[-1])
 
     def test_a_shrunk_run_is_shorter_and_its_command_replays_it(self):
-        for seed in range(1, 100):
-            whole = simulate("--seed", seed).stdout
-            if found := re.search(r"^expected: (\S+):", whole, re.MULTILINE):
-                break
-        else:
-            self.skipTest("no seed has an expected violation to shrink")
-        shrunk = simulate("--seed", seed, "--shrink", found[1]).stdout
-        self.assertIn(found[0], shrunk)
+        state = "a harmless rollout is committed"
+        batch = simulate("--theme", "rollouts", "--first", 1, "--count", 1).stdout
+        self.assertRegex(batch, rf"(?m)^ +1  {state}$")
+        seed = next(seed for seed in range(1, 100)
+                    if "theme rollouts" in simulate("--seed", seed, "--steps", "none").stdout)
+        whole = simulate("--seed", seed).stdout
+        shrunk = simulate("--seed", seed, "--shrink", state).stdout
         self.assertLess(len(shrunk), len(whole))
         replay = re.search(r"^replay: ./dev sim (.*--steps.*)", shrunk, re.MULTILINE)[1].split()
         self.assertEqual(without_cpu_time(simulate(*replay).stdout), without_cpu_time(shrunk))
@@ -52,17 +51,9 @@ class Tool(unittest.TestCase):
                 self.assertEqual(done.returncode, 2)
                 self.assertNotEqual(done.stderr, "")
 
-    def test_each_guarantee_has_a_checker_and_each_expected_violation_is_a_known_gap(self):
-        def names(text):
-            return set(re.findall(r'"(G\d+)/([a-z-]+)"', text))
-
-        checked = names("".join(source.read_text() for source in HERE.glob("*.cc")))
-        expected = names((HERE / "expected.h").read_text())
-        self.assertEqual({rule for rule, _ in checked}, {f"G{n}" for n in range(1, 16)})
-        self.assertLessEqual(expected, checked)
-        page = (HERE.parents[1] / "docs/reference/guarantees.md").read_text()
-        self.assertLessEqual({rule for rule, _ in expected},
-                             set(re.findall(r"^\| (G\d+) \|", page, re.MULTILINE)))
+    def test_each_guarantee_has_a_checker(self):
+        sources = "".join(source.read_text() for source in HERE.glob("*.cc"))
+        self.assertEqual(set(re.findall(r'"(G\d+)/[a-z-]+"', sources)), {f"G{n}" for n in range(1, 16)})
 
     def test_the_shipped_programs_contain_none_of_it(self):
         def has_simulation(program):

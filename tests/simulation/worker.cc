@@ -95,13 +95,8 @@ class Worker {
     if (is_fresh && answer.headers.contains("cf-expiration") &&
         absl::FromUnixSeconds(std::stoll(answer.headers["cf-expiration"])) + kExpirySlack <
             TrueTime(began)) {
-      const bool has_slow_clock = std::ranges::any_of(
-          world_.cluster.machines(),
-          [](const Member& member) { return member.host->clock_error < absl::ZeroDuration(); });
-      Violate(has_slow_clock && !world_.IsHealthy(began, began) ? "G7/wrong-clock-revives-key"
-                                                                : "G7/expired-key-is-fresh",
-              "{} was served as {} at {}, after it had expired", answer.body, cache_status,
-              SecondsText(began));
+      Violate("G7/expired-key-is-fresh", "{} was served as {} at {}, after it had expired",
+              answer.body, cache_status, SecondsText(began));
     }
     if (cache_status == "HIT") kSessionFromMirror.Reach();
     if (cache_status == "STALE") kSessionStale.Reach();

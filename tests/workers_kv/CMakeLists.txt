@@ -1,4 +1,5 @@
-holdfast_test(workers_kv_test unit DETERMINISTIC handler_test.cc input_test.cc
+holdfast_test(workers_kv_test unit DETERMINISTIC expiry_clock_test.cc handler_test.cc input_test.cc
+  memory_budget_test.cc
   LIBS holdfast_workers_kv holdfast_api)
 
 # Debian's Python: they need its grpcio.

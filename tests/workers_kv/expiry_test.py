@@ -5,6 +5,7 @@ expiry_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl
 With HOLDFAST_OLD_RELEASES, it also tries a cluster that has a member of release 0.12.0.
 """
 
+import os
 import subprocess
 import sys
 import time
@@ -48,6 +49,22 @@ class Clocks(ExpiryTest):
                   for member in self.members if self.client(member.client).get("k")}
         self.assertEqual(len(hashes), 1)
 
+    def test_while_two_clocks_disagree_a_key_that_may_have_expired_is_not_served(self):
+        self.found_store(3)
+        kv = self.namespace()
+        kv.put("session", "in", "expiration_ttl=3600")
+        kv.put("long", "in", f"expiration_ttl={2 * YEAR}")
+        for member in self.members:
+            member.kill()
+        self.members[1].clock.set_ahead(YEAR)
+        for member in self.members[:2]:
+            member.start()
+        eventually(lambda: "clocks of the members" in kv.get("session").reason)
+        self.assertEqual(kv.get("long").status, 200)
+        kv.put("large", bytes(2 << 20))
+        self.assertEqual(self.member.metrics()["holdfast_clock_offset_seconds"], 0)
+        self.assertGreater(self.member.metrics()["holdfast_clock_doubt_seconds"], YEAR - 60)
+
     def test_keys_that_expired_while_the_store_was_down_are_deleted_with_events(self):
         self.found_store()
         for first in range(0, 2500, 100):
@@ -66,6 +83,15 @@ class Clocks(ExpiryTest):
 
 
 class FullStore(ExpiryTest):
+    def test_rewriting_a_large_key_never_fills_the_quota(self):
+        self.found_store(1, "--quota-backend-bytes=200000000")
+        kv = self.namespace()
+        for _ in range(150):
+            value = os.urandom(2 << 20)
+            kv.put("page", value, "expiration_ttl=3600")
+        self.assertTrue(kv.get("page").body == value)
+        self.assertNotIn("NOSPACE", self.ctl("alarm", "list"))
+
     def test_keys_expire_while_writes_are_refused_for_lack_of_space(self):
         self.found_store()
         self.store.put("/config/k", "v", holdfast_ttl=3600)

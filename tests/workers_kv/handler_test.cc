@@ -122,7 +122,8 @@ class KvHandler : public testing::Test {
   YearAheadRuntime runtime_;
   Handler handler_{
       {.runtime = &runtime_,
-       .backend = [this](const BackendCall& call, const auto& done) { done(Answer(call)); }}};
+       .backend = [this](const BackendCall& call, const auto& done) { done(Answer(call)); },
+       .memory = std::make_shared<MemoryBudget>(&runtime_, std::nullopt)}};
 };
 
 TEST_F(KvHandler, TheCacheStatusTellsTheSourceAndTheAge) {
@@ -197,14 +198,14 @@ TEST_F(KvHandler, AWriteIsCalledNotDoneOnlyIfThatIsCertain) {
   }
 }
 
-TEST_F(KvHandler, AnUploadThatDiesLeavesOnlyPartsThatExpire) {
+TEST_F(KvHandler, AnUploadThatDiesLeavesOnlyPartsAndNeedsNoClock) {
   script_ = {Committed(), {server::ErrNoLeader()}};
   EXPECT_EQ(Ask("PUT", key_, std::string(3 * kPartBytes, 'v')).status, 503);
   ASSERT_EQ(txns_.size(), 2u);
   for (const pb::TxnRequest& txn : txns_) {
     ASSERT_EQ(txn.success_size(), 1);
     EXPECT_THAT(txn.success(0).request_put().key(), HasSubstr("\xffkey\xff"));
-    EXPECT_EQ(txn.success(0).request_put().holdfast_ttl(), 3600);
+    EXPECT_EQ(txn.success(0).request_put().holdfast_ttl(), 0);
   }
 }
 

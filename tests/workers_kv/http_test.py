@@ -6,6 +6,7 @@ http_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl, 
 
 import base64
 import json
+import select
 import socket
 import time
 from urllib.parse import quote
@@ -48,13 +49,13 @@ class Keys(OneMember):
         for method, target, body, headers, status, words in [
                 ("PUT", "k" * 513, "v", {}, 414, "limit of 512"),
                 ("PUT", "", "v", {}, 400, "empty"),
-                ("PUT", "%2E%2E", "v", {}, 400, "not allowed"),
+                ("PUT", "%2E%2E", "v", {}, 400, "Illegal key name"),
                 ("PUT", "%FF", "v", {}, 400, "UTF-8"),
-                ("PUT", "k?expiration_ttl=5", "v", {}, 400, "at least 60"),
+                ("PUT", "k?expiration_ttl=5", "v", {}, 400, "Expiration TTL must be at least 60"),
                 ("PUT", "k?expirationTtl=60", "v", {}, 400, "expiration_ttl"),
                 ("GET", "?limit=1", None, {}, 400, "key_count_limit"),
                 ("PUT", "k?expiration_ttl=", "v", {}, 400, "empty"),
-                ("PUT", "k?expiration_ttl=soon", "v", {}, 400, "whole number"),
+                ("PUT", "k?expiration_ttl=soon", "v", {}, 400, "Please specify integer"),
                 ("PUT", f"k?expiration={int(time.time()) + 5}", "v", {}, 400, "at least 60 seconds"),
                 ("PUT", f"k?expiration={int(time.time()) * 1000}", "v", {}, 400, "at most"),
                 ("PUT", "k", "v", {"CF-KV-Metadata": json.dumps("m" * 1023)}, 413, "limit of 1024"),
@@ -70,6 +71,26 @@ class Keys(OneMember):
             self.assertEqual(response.status, status, (target, response))
             self.assertIn(words, response.reason)
         self.assertEqual(self.store.get("k").revision, revision)
+
+    def test_what_javascript_writes_is_accepted(self):
+        halves = {"title\udc00": ["party \ud83c", "\0d83c", "\U0001f389"]}
+        text = json.dumps(halves)
+        self.assertEqual(self.kv.plain("PUT", "a?expiration=0&expiration_ttl=3600.0", text,
+                                       {"CF-KV-Metadata": text}).status, 200)
+        pair = {"key": "b", "value": "\ud83c", "metadata": halves, "expiration_ttl": 3600.5, "expiration": 0}
+        self.assertEqual(self.kv.rest("PUT", "/bulk", [pair]).status, 200)
+        self.assertEqual(self.kv.get("b").body, "\ufffd".encode())
+        self.assertEqual([json.loads(self.kv.get(key).headers["CF-KV-Metadata"]) for key in "ab"], [halves] * 2)
+        self.assertEqual([key["metadata"] for key in self.kv.rest("GET", "/keys").result], [halves] * 2)
+        self.assertEqual(self.kv.plain("POST", "bulk/get", {"keys": ["a"], "type": "json"}).json, {"a": halves})
+
+    def test_an_import_takes_keys_that_have_expired_since_the_export(self):
+        now = int(time.time())
+        pairs = [{"key": name, "value": "v", "expiration": now + seconds}
+                 for name, seconds in (("gone", -7200), ("soon", 55), ("stays", 7200))]
+        self.assertEqual(self.kv.rest("PUT", "/bulk", pairs).status, 200)
+        self.assertEqual(self.kv.names(), ["soon", "stays"])
+        self.assertEqual(self.kv.rest("PUT", "/bulk", [{**pairs[0], "expiration": 3600}]).status, 400)
 
     def test_a_page_does_not_visit_the_keys_behind_it(self):
         self.store.put_all({f"/config/{number}": "v" for number in range(100)})
@@ -163,9 +184,55 @@ class LargeValues(OneMember):
         output(*curl, "-o", "out", cwd=self.folder)
         self.assertTrue((self.folder / "out").read_bytes() == value == self.kv.get("a//b/").body)
 
+    def ctl(self, *words: str) -> str:
+        return holdfastctl("--endpoints", self.member.client, *words)
+
+    def test_parts_go_when_an_etcd_client_replaces_or_deletes_their_value(self):
+        for name in "ab":
+            self.kv.put(name, bytes(2 * MIB))
+        self.store.put(self.kv.prefix + "a", "small")
+        self.ctl("del", self.kv.prefix + "b")
+        eventually(lambda: len(self.stored(self.kv.prefix)) == 1)
+
+    def test_a_renewal_keeps_the_whole_value_also_if_its_parts_had_an_expiry(self):
+        value = self.random.randbytes(2 * MIB)
+        self.kv.put("k", value, "expiration_ttl=3600")
+        for record in self.stored(self.kv.prefix):  # As release 0.13.0 stores them.
+            self.store.ask("Put", key=record.key, ignore_value=True, holdfast_expires=int(time.time()) + 3600)
+        self.store.ask("Put", key=(self.kv.prefix + "k").encode(), ignore_value=True, holdfast_ttl=86400)
+        eventually(lambda: [record.holdfast_expires for record in self.stored(self.kv.prefix)][1:] == [0, 0])
+        self.assertTrue(self.kv.get("k").body == value)
+
+    def test_a_rollback_or_an_undo_of_one_key_takes_its_parts_along(self):
+        good, bad, key = self.random.randbytes(20 * MIB), self.random.randbytes(2 * MIB), self.kv.prefix + "k"
+        self.kv.put("k", good)
+        revision = self.store.get("k").revision
+        self.kv.put("k", bad)
+        self.assertIn("1 to change", self.ctl("rollback", key, "--one-key", "--to", str(revision), "--yes"))
+        self.assertTrue(self.kv.get("k").body == good)
+        eventually(lambda: len(self.stored(self.kv.prefix)) == 21)
+        deleted = json.loads(self.ctl("-w", "json", "del", key))["header"]["revision"]
+        eventually(lambda: not self.stored(self.kv.prefix))
+        self.assertIn("a key of Workers KV comes back", self.ctl("undo", str(deleted), "--yes"))
+        self.assertTrue(self.kv.get("k").body == good)
+
+    def test_a_rollout_does_not_replace_a_value_that_it_could_not_bring_back(self):
+        self.kv.put("k", bytes(2 * MIB))
+        self.ctl("rule", "set", self.kv.prefix, "--staged")
+        self.ctl("put", "--staged", "--no-wait", self.kv.prefix + "k", "small")
+        eventually(lambda: "is stored in parts" in self.ctl("rollout", "status"))
+
+    def test_a_body_that_is_too_large_is_refused_only_after_its_end(self):
+        host, port = self.member.client.split(":")
+        with socket.create_connection((host, int(port))) as connection:
+            connection.sendall(f"PUT /kv/test/k HTTP/1.1\r\nHost: {host}\r\n"
+                               f"Content-Length: {60 * MIB}\r\n\r\n".encode() + bytes(60 * MIB - 1))
+            self.assertEqual(select.select([connection], [], [], 0)[0], [])
+            connection.sendall(b"x")
+            self.assertIn(b" 413 ", connection.makefile("rb").readline())
+
     def test_parts_expire_with_their_value(self):
         self.kv.put("k", bytes(2 * MIB), "expiration_ttl=7200")
-        self.assertEqual(len({record.holdfast_expires for record in self.stored(self.kv.prefix)}), 1)
         self.member.clock.set_ahead(7300)
         eventually(lambda: not self.stored(self.kv.prefix))
 
@@ -193,7 +260,7 @@ class LargeValues(OneMember):
             wanted_ms = (time.time() + hours * 7200 - 60) * 1000
             eventually(lambda: int(self.store.ask("Status").marks["holdfast-time-ms"]) > wanted_ms)
             holdfastctl("--endpoints", self.member.client, command, *words, self.kv.prefix, "--yes")
-            self.assertEqual(self.stored(self.kv.prefix), [], command)
+            eventually(lambda: not self.stored(self.kv.prefix))
 
     def test_concurrent_writers_never_mix_their_parts(self):
         values = [letter * (2 * MIB + 1) for letter in (b"a", b"b")] + [b"small"]

@@ -4,6 +4,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <array>
 #include <string>
 #include <utility>
 #include <vector>
@@ -101,7 +102,24 @@ TEST(KvJson, EachLimitIsNamed) {
 
 TEST(KvJson, AValueKeepsItsOrderAndItsTypes) {
   const std::string text = R"({"z":[1,-2,1.5,true,null,{}],"a":{"b":[[]],"":"ä"}})";
-  EXPECT_EQ(Dump(MetadataAsJson(text)), text);
+  EXPECT_EQ(DumpExactly(ParseJson(text, kSmallJsonBytesMax).value_or(nullptr)), text);
+}
+
+TEST(KvJson, LoneSurrogatesAndZerosSurviveInAnyOrder) {
+  const std::array<std::string, 7> pieces = {R"(\ud83c)", R"(\udf89x)", R"(\u0000)", R"(\\)",
+                                             "ud83c",     "d83c",       "\xc3\xa4"};
+  for (const std::string& first : pieces) {
+    for (const std::string& second : pieces) {
+      const std::string text = R"({")" + first + second + R"(":"\ud800"})";
+      const bool is_pair = first == pieces[0] && second == pieces[1];
+      const std::string expected = is_pair ? "{\"\xf0\x9f\x8e\x89x\":\"\\ud800\"}" : text;
+      EXPECT_TRUE(IsJson(text)) << text;
+      EXPECT_EQ(DumpExactly(ParseJson(text, kSmallJsonBytesMax).value_or(nullptr)), expected);
+    }
+  }
+  for (const char* const cut_off : {R"("\ud83)", R"("\ud83c\)", R"("\ud83c\u)", R"(\ud83c)"})
+    EXPECT_FALSE(IsJson(cut_off)) << cut_off;
+  EXPECT_EQ(AsAscii("[\n\"\xc3\xa4\x7f\"]"), R"([ "\u00e4\u007f"])");
 }
 
 TEST(KvLayout, AManifestIsStable) {
@@ -109,8 +127,13 @@ TEST(KvLayout, AManifestIsStable) {
   const std::string stored = "\xffholdfast-parts 1 " + manifest.upload + " 1048577 7";
   EXPECT_EQ(manifest.Encode(), stored);
   EXPECT_EQ(Manifest::Decode(stored).value_or(Manifest()).parts(), 2u);
-  const Namespace space = {.id = "", .title = "", .prefix = "/p/"};
-  EXPECT_EQ(manifest.PartKey(space, "k", 1), "/p/\xffk\xff" + manifest.upload + "/01");
+  const std::string prefix = Namespace::DefaultPrefix(std::string(32, 'b'));
+  const Upload upload = {prefix + "k", manifest.upload};
+  EXPECT_EQ(upload.PartKey(1), prefix + "\xffk\xff" + manifest.upload + "/01");
+  EXPECT_EQ(Upload::OfPart(upload.PartKey(1)), upload);
+  EXPECT_EQ(Upload::NamedBy(upload.key, stored), upload);
+  EXPECT_EQ(Upload::NamedBy(upload.PartKey(0), stored), std::nullopt);
+  EXPECT_EQ(Upload::NamedBy("/p/k", stored), std::nullopt);
   EXPECT_FALSE(Manifest::Decode(stored + " 0").has_value());
 }
 

@@ -10,13 +10,13 @@ from pathlib import Path
 from urllib.parse import quote
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "agent"))
-from agents import BUILD, NO_GUARDS, AgentTest, prefix  # noqa: E402
+from agents import BUILD, AgentTest, prefix  # noqa: E402
 from calls import connect  # noqa: E402
 from members import Member  # noqa: E402
 
 REST = "/client/v4/accounts/any/storage/kv/namespaces"
 MIB = 1 << 20
-ALL_OF_KV = prefix("/kv/", **NO_GUARDS)
+ALL_OF_KV = prefix("/kv/")
 
 
 @dataclasses.dataclass

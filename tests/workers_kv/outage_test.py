@@ -6,6 +6,8 @@ outage_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl
 
 import signal
 
+import time
+
 from kv import ALL_OF_KV, MIB, KvTest, WallClock
 
 from agents import eventually, main, prefix
@@ -58,7 +60,7 @@ class Outages(KvTest):
         direct = self.namespace()
         for name in ("ann", "bob", "eve"):
             direct.put(name, "in")
-        agent = self.agent(prefix("/kv/"))
+        agent = self.agent(prefix("/kv/", hold_if_grows=2))
         kv = direct.at(agent.address)
         direct.put("page", "x" * 5000)
         for name in ("ann", "eve"):
@@ -78,24 +80,72 @@ class Outages(KvTest):
         names = [f"k{i}" for i in range(12)]
         for name in names:
             direct.put(name, "in")
-        kv = direct.at(self.agent(prefix("/kv/")).address)
+        kv = direct.at(self.agent(prefix("/kv/", hold_if_deletes=0.3)).address)
         self.assertEqual(direct.rest("POST", "/bulk/delete", names[:10]).status, 200)
         eventually(lambda: kv.get("k0").cache == "STALE")
         direct.put("k1", "another login")
         eventually(lambda: kv.get("k1").body == b"another login")
         self.assertEqual(kv.get("k0").body, b"in")
 
-    def test_a_mirror_over_its_size_limit_forwards_reads_while_the_cluster_is_up(self):
+    def test_by_default_any_growth_and_any_deletion_arrive(self):
         self.found_store()
         direct = self.namespace()
-        direct.put("k", "old")
-        kv = direct.at(self.agent(prefix("/kv/", max_bytes=10_000)).address)
+        names = [f"k{i}" for i in range(12)]
+        for name in names:
+            direct.put(name, "in")
+        kv = direct.at(self.agent(ALL_OF_KV).address)
+        direct.put("page", "x" * 50_000)
+        direct.rest("POST", "/bulk/delete", names)
+        eventually(lambda: kv.names() == ["page"] and kv.get("page").cache == "HIT")
+
+    def test_a_logout_holds_after_a_crash_in_an_outage(self):
+        self.found_store()
+        direct = self.namespace()
+        for name in ("ann", "bob"):
+            direct.put(name, "in")
+        agent = self.agent(ALL_OF_KV)
+        agent.stop()
+        kv = direct.at(agent.start().address)
+        kv.binding("DELETE", "ann")
+        self.assertEqual(kv.get("ann").status, 404)
+        agent.kill()
+        self.kill_store()
+        agent.start()
+        self.assertEqual((kv.get("ann").status, kv.get("bob").status), (404, 200))
+
+    def test_a_mirror_over_its_size_limit_never_serves_a_key_that_has_changed_since(self):
+        self.found_store()
+        direct = self.namespace()
+        for name in ("k", "ann", "bob"):
+            direct.put(name, "old")
+        agent = self.agent(prefix("/kv/", max_bytes=10_000))
+        agent.stop()
+        kv = direct.at(agent.start().address)
         direct.put("large", "x" * 20_000)
+        direct.binding("DELETE", "ann")
         direct.put("k", "new")
         eventually(lambda: kv.get("k").body == b"new")
-        self.assertEqual(len(kv.get("large").body), 20_000)
+        self.assertEqual((len(kv.get("large").body), kv.get("ann").status), (20_000, 404))
+        agent.kill()
         self.kill_store()
-        self.assertEqual((kv.get("k").body, kv.get("k").cache), (b"old", "STALE"))
+        agent.start()
+        self.assertEqual([kv.get(name).status for name in ("k", "ann", "bob")], [503, 503, 200])
+
+    def test_an_agent_that_restarts_in_an_outage_goes_by_the_time_of_the_cluster(self):
+        self.found_store()
+        direct = self.namespace()
+        # For this agent, the cluster's clock is right, and its own is a day behind.
+        self.member.clock.set_ahead(86400)
+        eventually(lambda: self.member.metrics()["holdfast_clock_seconds"] > time.time() + 3600)
+        direct.put("stays", "in", "expiration_ttl=3600")
+        self.store.put(direct.prefix + "goes", "in", holdfast_ttl=8)
+        agent = self.agent(ALL_OF_KV)
+        eventually(lambda: list(self.folder.rglob("agent.time")))
+        self.kill_store()
+        agent.stop()
+        kv = direct.at(agent.start().address)
+        eventually(lambda: kv.get("goes").status == 404)
+        self.assertEqual(kv.get("stays").status, 200)
 
     def test_a_policy_limits_the_age(self):
         self.found_store()

@@ -22,6 +22,9 @@ inline constexpr char kSourceKey[] = "holdfast-source";
 inline constexpr char kIncarnationKey[] = "holdfast-incarnation";
 // Of Maintenance.Status: the cluster's time in Unix milliseconds, once keys have attributes.
 inline constexpr char kTimeKey[] = "holdfast-time-ms";
+// In its place, while the clocks of the members that respond disagree.
+inline constexpr char kEarliestTimeKey[] = "holdfast-earliest-time-ms";
+inline constexpr char kLatestTimeKey[] = "holdfast-latest-time-ms";
 inline constexpr char kMaxAgeKey[] = "holdfast-max-age-ms";
 inline constexpr char kMinRevisionKey[] = "holdfast-min-revision";
 inline constexpr char kHasLeaderKey[] = "hasleader";

@@ -72,6 +72,7 @@ class HttpStream final : public Http2Stream,
   bool passing_body_ = false;  // a piece of it is on the handler's loop
   bool end_to_pass_ = false;
   std::weak_ptr<HttpExchange> exchange_;
+  std::shared_ptr<void> held_until_sent_;
 
   std::string out_;
   size_t produced_ = 0;  // of out_
@@ -210,6 +211,7 @@ void HttpStream::Send(const HttpResponse& response) {
     return Send(PlainError(503, kAnswerDropped));
   }
   if (head_.Find(":method") != "HEAD") out_ = response.body;
+  held_until_sent_ = response.held_until_sent;
   UpdateCharge();
   SendFields(response, /*streamed=*/false);
 }

@@ -10,6 +10,7 @@
 #include "base/user_text.h"
 #include "client/ctl/changes/changes_text.h"
 #include "holdfast/account_records.h"
+#include "protocol/large_values.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -82,6 +83,12 @@ bool IsAccountRecord(std::string_view key, std::string_view value) {
 void Revivals::Consider(const v1::Difference& difference) {
   std::string what =
       WhatIsRegained(difference.key(), difference.before().value(), difference.after().value());
+  if (!difference.has_before() && difference.has_after() &&
+      !protocol::NamespacePrefixOf(difference.key()).empty() &&
+      !protocol::Upload::OfPart(difference.key()).has_value()) {
+    what = "a key of Workers KV comes back, which may be a session that has ended";
+    ++of_workers_kv;
+  }
   if (what.empty()) return;
   ++count;
   if (named.size() < kRevivalsNamedMax) named.push_back({difference.key(), std::move(what)});
@@ -90,14 +97,18 @@ void Revivals::Consider(const v1::Difference& difference) {
 std::string Revivals::Warning() const {
   std::string text;
   if (count > 0) {
-    text = fmt::format("WARNING: this restores access that was revoked, in {}:\n",
-                       Counted(count, "account record"));
+    text = of_workers_kv == 0
+               ? fmt::format("WARNING: this restores access that was revoked, in {}:\n",
+                             Counted(count, "account record"))
+               : fmt::format("WARNING: this may restore access that was revoked, in {}:\n",
+                             Counted(count, "key"));
     for (const One& one : named) {
       text += fmt::format("    {}: {}\n", base::Legible(one.key, one.key.size()), one.what);
     }
     if (count > std::ssize(named))
       text += fmt::format("    and {} more\n", count - std::ssize(named));
-    text += "Name a prefix that excludes the accounts, or revoke the access again afterwards.\n";
+    text += fmt::format("Name a prefix that excludes {}, or revoke the access again afterwards.\n",
+                        of_workers_kv == 0 ? "the accounts" : "these keys");
   }
   if (!complete)
     text += "WARNING: not all keys could be checked for revoked access that this would restore.\n";

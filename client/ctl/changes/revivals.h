@@ -1,5 +1,5 @@
-// Finds the revocations of accounts (docs/use/accounts.md) that a rollback or an undo would take
-// back. Records are recognized by their key and content, so any prefix of accounts is covered.
+// Finds the revocations that a rollback or an undo would take back: deletions in Workers KV, and
+// changes of accounts (docs/use/accounts.md), which are recognized under any prefix.
 #pragma once
 
 #include <cstddef>
@@ -24,6 +24,7 @@ struct Revivals {
   };
   std::vector<One> named = {};
   int64_t count = 0;
+  int64_t of_workers_kv = 0;
   bool complete = true;  // False: not all keys could be looked at.
 
   // `difference` leads from what is there now to what would be restored.

@@ -25,6 +25,7 @@
 #include "client/ctl/remote/remote.h"
 #include "holdfast/members.grpc.pb.h"
 #include "protocol/key_attributes.h"
+#include "protocol/large_values.h"
 #include "protocol/staging_prefixes.h"
 
 namespace holdfast::ctl {
@@ -782,13 +783,23 @@ absl::Status Migration::Verify() {
   const auto show = [&](std::string_view what, const std::string& key) {
     if (++shown <= 20) io_.err << fmt::format("{}: {}\n", what, base::Printable(key));
   };
+  std::set<protocol::Upload> uploads;  // In key order, a large value comes before its parts.
   while (true) {
     if (!more_theirs.ok()) return more_theirs.status();
     if (!more_ours.ok()) return more_ours.status();
     if (!*more_theirs && !*more_ours) break;
     const bool only_theirs = !*more_ours || (*more_theirs && theirs.key() < ours.key());
     const bool only_ours = !*more_theirs || (*more_ours && ours.key() < theirs.key());
-    if (only_theirs && HasExpired(theirs)) {
+    if (!only_theirs && !only_ours) {
+      if (auto upload = protocol::Upload::NamedBy(ours.key(), ours.value());
+          upload && !HasExpired(ours))
+        uploads.insert(*std::move(upload));
+    }
+    const auto is_unused_part = [&] {
+      const auto upload = protocol::Upload::OfPart(theirs.key());
+      return upload.has_value() && !uploads.contains(*upload);
+    };
+    if (only_theirs && (HasExpired(theirs) || is_unused_part())) {
       ++same;  // The target has deleted it since that revision.
     } else if (only_theirs) {
       ++missing;

@@ -114,9 +114,23 @@ TEST_F(CompactorTest, OnlyAsMuchGoesAsIsTooMuch) {
   EXPECT_NEAR(static_cast<double>(CompactedAfterItsTime()), 500, 60);
 }
 
-TEST_F(CompactorTest, TheNewestRevisionsStayWhateverTheyTake) {
+TEST_F(CompactorTest, TheNumberOfRevisionsDoesNotLiftTheLimit) {
   Start(kShort, 1);
-  EXPECT_TRUE(ComesTo(kFurthest));
+  EXPECT_TRUE(ComesTo(kNewest));
+}
+
+TEST_F(CompactorTest, RecentHistoryStaysWhileThereIsSpace) {
+  Start({}, 1, /*quota_bytes=*/100'000'000);
+  ASSERT_TRUE(Eventually([this] { return figures_.bytes > 0; }));  // It has looked.
+  compactor_->Stop();
+  EXPECT_EQ(compacted(), 0);
+}
+
+TEST_F(CompactorTest, RecentHistoryGoesWhenSpaceIsShort) {
+  Follow(-absl::Hours(1));
+  Start({}, 0, /*quota_bytes=*/3'000'000);
+  ASSERT_TRUE(Eventually([this] { return compacted() > 0; }));
+  EXPECT_LT(compacted(), kNewest);
 }
 
 TEST_F(CompactorTest, WithoutHistoryBytesTheScheduleAloneDecides) {
@@ -162,7 +176,7 @@ TEST_F(CompactorTest, AFlushThatFailsStopsTheMember) {
 
 TEST_F(CompactorTest, AQuotaLowersTheLimit) {
   Start(kShort, 3'000'000, /*quota_bytes=*/1);
-  EXPECT_TRUE(ComesTo(kFurthest));
+  EXPECT_TRUE(ComesTo(kNewest));
 }
 
 TEST_F(CompactorTest, AFollowerLeavesTheFlagToTheLeader) {
@@ -174,7 +188,7 @@ TEST_F(CompactorTest, AFollowerLeavesTheFlagToTheLeader) {
 TEST_F(CompactorTest, AFollowerThatIsShortOfRoomCompacts) {
   Follow(-absl::Hours(1));  // still young on the slowest machine
   Start(kShort, 3'000'000, /*quota_bytes=*/1);
-  EXPECT_TRUE(ComesTo(kFurthest));
+  EXPECT_TRUE(ComesTo(kNewest));
 }
 
 TEST_F(CompactorTest, ButNotOneThatIsBehind) {

@@ -260,6 +260,18 @@ class LastWord(Staged):
             client.push({"/config/b": None}, why="incident")
         self.assertEqual(self.rollout()["state"], "halted")
 
+    def test_a_push_names_the_waiting_proposal_that_it_drops(self):
+        self.stage("--step-time=1h")
+        self.mirror()
+        for command in (("del", "/config/b", "--push", "incident"),
+                        ("rollout", "push", "/config/", "--why", "incident")):
+            if self.status().get("progress") is None:
+                self.on_trial("put", "--staged", "/config/a", "wanted")
+            self.ctl("txn", "--staged", "--no-wait", given="\nput /config/a later\nput /config/b new\n")
+            waiting = self.rollout()["id"]
+            self.assertIn(f"Rollout {waiting}: halted: overruled by", self.ctl(*command))
+        self.assertEqual(self.stored(), "wanted")
+
     def test_a_revert_leaves_a_deletion_that_a_push_has_repeated(self):
         self.stage()
         self.ctl("put", "--push", "first", "/config/b", "old")

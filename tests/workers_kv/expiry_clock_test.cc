@@ -1,0 +1,72 @@
+#include "workers_kv/expiry_clock.h"
+
+#include <gtest/gtest.h>
+
+#include <string>
+
+#include "wire/etcd/call_terms.h"
+
+namespace holdfast::workers_kv {
+namespace {
+
+using Verdict = ExpiryClock::Verdict;
+
+constexpr int64_t kNow = 1'800'000'000;
+constexpr int64_t kDay = int64_t{24} * 3600;
+
+class KvExpiryClock : public testing::Test {
+ protected:
+  static std::string Ms(int64_t seconds) { return std::to_string(seconds * 1000); }
+  void Hear(int64_t time) {
+    clock_.Record({.status = {}, .trailers = {{server::kTimeKey, Ms(time)}}}, uptime_);
+  }
+  void HearDispute(int64_t earliest, int64_t latest) {
+    clock_.Record({.status = {},
+                   .trailers = {{server::kEarliestTimeKey, Ms(earliest)},
+                                {server::kLatestTimeKey, Ms(latest)}}},
+                  uptime_);
+  }
+  // This machine's own clock has never been set.
+  Verdict Judge(int64_t expires, int64_t revision = 1) {
+    return clock_.Read(uptime_, absl::UnixEpoch(), revision).Judge(expires, revision);
+  }
+
+  ExpiryClock clock_;
+  absl::Duration uptime_ = absl::Hours(1);
+};
+
+TEST_F(KvExpiryClock, BetweenClocksThatDisagreeAKeyIsInDoubt) {
+  HearDispute(kNow - kDay, kNow);
+  EXPECT_EQ(Judge(kNow - kDay), Verdict::kExpired);
+  EXPECT_EQ(Judge(kNow), Verdict::kInDoubt);
+  EXPECT_EQ(Judge(kNow + 1), Verdict::kAlive);
+  EXPECT_EQ(Judge(0), Verdict::kAlive);
+}
+
+TEST_F(KvExpiryClock, AnEarlierAgreementSettlesADispute) {
+  Hear(kNow);
+  HearDispute(kNow - kDay, kNow);
+  EXPECT_EQ(Judge(kNow), Verdict::kExpired);
+  HearDispute(kNow, kNow + kDay);
+  EXPECT_EQ(Judge(kNow + 1), Verdict::kAlive);
+}
+
+TEST_F(KvExpiryClock, AHiddenKeyStaysHiddenWhenTheTimeGoesBackAndANewKeyLives) {
+  Hear(kNow);
+  EXPECT_EQ(Judge(kNow - 10, /*revision=*/5), Verdict::kExpired);
+  for (int64_t second = 0; second < 100; ++second, uptime_ += absl::Seconds(1)) {
+    Hear(kNow - kDay + second);
+    EXPECT_EQ(Judge(kNow - 10, /*revision=*/5), Verdict::kExpired);
+    EXPECT_EQ(Judge(kNow - 10, /*revision=*/6), Verdict::kAlive);
+  }
+}
+
+TEST_F(KvExpiryClock, AfterARebootTheStoredTimeIsALowerBound) {
+  clock_.Inherit(absl::FromUnixSeconds(kNow) - uptime_, /*is_exact=*/false);
+  EXPECT_FALSE(clock_.is_heard());
+  EXPECT_EQ(Judge(kNow), Verdict::kExpired);
+  EXPECT_EQ(Judge(kNow + 1), Verdict::kAlive);
+}
+
+}  // namespace
+}  // namespace holdfast::workers_kv
