@@ -57,7 +57,8 @@ groups:
         expr: |
           abs(holdfast_clock_offset_seconds{job=~".*holdfast.*"}) > 30
           or (
-            abs(holdfast_clock_seconds - timestamp(holdfast_clock_seconds)) > 30
+            abs(holdfast_clock_seconds{job=~".*holdfast.*"}
+              - timestamp(holdfast_clock_seconds{job=~".*holdfast.*"})) > 30
             and holdfast_clock_doubt_seconds{job=~".*holdfast.*"} > 30
           )
         for: 10m

@@ -172,8 +172,10 @@ class RolloutChecker {
     for (const auto& [id, rollout] : rollouts_) {
       const std::string value = HarmfulValueOf(rollout);
       if (value.empty() || HasCommand(rollout, {Command::Kind::kHalt})) continue;
+      std::set<int> harmed = HarmedBy(value, true, rollout.proposed_at, rollout.ended_at);
+      if (harmed.empty()) continue;
       const auto [entry, is_first] = harmed_by_change.try_emplace(rollout.changes);
-      entry->second.merge(HarmedBy(value, true, rollout.proposed_at, rollout.ended_at));
+      entry->second.merge(harmed);
       if (!is_first && entry->second.size() > kHarmedOnTrialMax) {
         Violate("G9/failed-content-is-tried-again", "{} harmed {} processes until rollout {}",
                 value, entry->second.size(), id);

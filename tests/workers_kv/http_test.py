@@ -13,7 +13,7 @@ from urllib.parse import quote
 
 from kv import MIB, REST, KvTest, Space, request
 
-from agents import Loops, eventually, holdfastctl, main, output
+from agents import Loops, eventually, holdfastctl, main, output, run
 from calls import span
 
 ODD_KEYS = ["a/../b", "a%2F..%2Fb", "a//b", "/x", "a+b", "a b", "?#&=", "metrics", "health", "bulk/get",
@@ -213,7 +213,8 @@ class LargeValues(OneMember):
         eventually(lambda: len(self.stored(self.kv.prefix)) == 21)
         deleted = json.loads(self.ctl("-w", "json", "del", key))["header"]["revision"]
         eventually(lambda: not self.stored(self.kv.prefix))
-        self.assertIn("a key of Workers KV comes back", self.ctl("undo", str(deleted), "--yes"))
+        undo = run("holdfastctl", "--endpoints", self.member.client, "undo", str(deleted), "--yes")
+        self.assertIn("a key of Workers KV comes back", undo.stderr)
         self.assertTrue(self.kv.get("k").body == good)
 
     def test_a_rollout_does_not_replace_a_value_that_it_could_not_bring_back(self):
