@@ -14,7 +14,9 @@ std::optional<HttpResponse> HttpServer::Options::RefuseBody(uint64_t bytes,
                                                             size_t data_limit) const {
   if (bytes <= (data_limit != 0 ? data_limit : max_body_bytes)) return std::nullopt;
   if (data_limit == 0) return Refusal(413);
-  const std::string why = "the length of the body exceeds limit of " + std::to_string(data_limit);
+  // Programs look for these words of Workers KV.
+  const std::string why = "Value length of " + std::to_string(bytes) + " exceeds limit of " +
+                          std::to_string(data_limit);
   HttpResponse response = Refusal(413, why);
   response.reason = std::string(ReasonPhrase(413)) + ": " + why;
   return response;

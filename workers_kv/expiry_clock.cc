@@ -2,7 +2,9 @@
 
 #include <algorithm>
 
+#include "base/proto_buffer.h"
 #include "base/strings.h"
+#include "etcd/rpc.pb.h"
 #include "wire/etcd/call_terms.h"
 
 namespace holdfast::workers_kv {
@@ -28,13 +30,12 @@ ExpiryClock::Verdict ExpiryClock::Reading::Judge(int64_t expires, int64_t mod_re
   return expires <= latest ? Verdict::kInDoubt : Verdict::kAlive;
 }
 
-ExpiryClock::Reading ExpiryClock::Read(absl::Duration uptime, absl::Time wall, int64_t revision) {
+ExpiryClock::Reading ExpiryClock::Read(absl::Duration uptime, absl::Time wall) const {
   const std::lock_guard lock(mutex_);
   if (!heard_.has_value()) {
     const int64_t now = absl::ToUnixSeconds(std::max(wall, boot_time_min_ + uptime));
     return {.earliest = now, .latest = now, .is_heard = false};
   }
-  judged_revision_ = std::max(judged_revision_, revision);
   return {.earliest = absl::ToUnixSeconds(heard_->earliest + uptime),
           .latest = absl::ToUnixSeconds(heard_->latest + uptime),
           .steps_back = steps_back_};
@@ -70,7 +71,13 @@ void ExpiryClock::Record(const BackendReply& reply, absl::Duration uptime) {
   const std::optional<absl::Time> latest = TimeIn(reply, server::kLatestTimeKey);
   const std::lock_guard lock(mutex_);
   was_asked_ = true;
-  if (agreed.has_value()) return Adopt({*agreed - uptime, *agreed - uptime}, uptime);
+  if (agreed.has_value()) {
+    Adopt({*agreed - uptime, *agreed - uptime}, uptime);
+    etcdserverpb::StatusResponse status;
+    if (base::ParseFromBuffer(reply.response, &status))
+      heard_revision_ = status.header().revision();
+    return;
+  }
   if (!earliest.has_value() || !latest.has_value()) return;
   const BootTimes told = {*earliest - uptime, *latest - uptime};
   // What the members had agreed on earlier settles their dispute.
@@ -82,7 +89,7 @@ void ExpiryClock::Record(const BackendReply& reply, absl::Duration uptime) {
 
 void ExpiryClock::Adopt(BootTimes told, absl::Duration uptime) {
   if (heard_.has_value() && steps_back_.size() < kStepsBackMax)
-    steps_back_.push_back({absl::ToUnixSeconds(heard_->earliest + uptime), judged_revision_});
+    steps_back_.push_back({absl::ToUnixSeconds(heard_->earliest + uptime), heard_revision_});
   const int64_t now = absl::ToUnixSeconds(told.earliest + uptime);
   std::erase_if(steps_back_, [now](const StepBack& step) { return step.reached <= now; });
   heard_ = told;

@@ -17,8 +17,8 @@ class ExpiryClock {
   static constexpr absl::Duration kAskInterval = absl::Seconds(10);
   static constexpr absl::Duration kRetryInterval = absl::Seconds(1);
 
-  // The cluster's time has gone back from `reached`. Keys up to `revision` may have been hidden by
-  // then, and stay so. Later keys got their expiry from the new time.
+  // The cluster's time has gone back from `reached`. Keys up to `revision` that were hidden by
+  // then stay so. Later keys may have got their expiry from the new time.
   struct StepBack {
     int64_t reached = 0;
     int64_t revision = 0;
@@ -34,8 +34,7 @@ class ExpiryClock {
     Verdict Judge(int64_t expires, int64_t mod_revision) const;
   };
 
-  // `revision`: the highest mod revision of the keys that this reading is for.
-  Reading Read(absl::Duration uptime, absl::Time wall, int64_t revision);
+  Reading Read(absl::Duration uptime, absl::Time wall) const;
   // nullopt unless the members have agreed on it.
   std::optional<absl::Time> AgreedTime(absl::Duration uptime) const;
   bool is_heard() const;
@@ -61,7 +60,7 @@ class ExpiryClock {
   std::optional<BootTimes> heard_;
   absl::Time boot_time_min_ = absl::InfinitePast();
   std::vector<StepBack> steps_back_;
-  int64_t judged_revision_ = 0;
+  int64_t heard_revision_ = 0;  // Of the store, when a member last told the time.
   absl::Duration next_ask_;
   bool was_asked_ = false;
 };

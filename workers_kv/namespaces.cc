@@ -124,8 +124,9 @@ TxnRequest TransactionIn(const Namespace& space) {
 
 absl::Status ForgetNamespace(Store& store, const Namespace& space) {
   DropFromCache(store, space);
-  return InContext("nothing was written, because it was just renamed or deleted",
-                   NoSuchNamespace(space.title));
+  return InContext(
+      "nothing was written, because it was renamed or deleted, or the store was replaced",
+      NoSuchNamespace(space.title));
 }
 
 Task<absl::StatusOr<std::vector<Namespace>>> ListNamespaces(Store& store) {

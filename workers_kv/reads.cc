@@ -33,17 +33,14 @@ Verdict Judge(const ExpiryClock::Reading& now, const mvccpb::KeyValue& record) {
 // Returns the time by which to hide these keys. It asks for the time only if one of them expires.
 Task<absl::StatusOr<ExpiryClock::Reading>> TimeFor(Store& store, Records& records) {
   std::vector<const mvccpb::KeyValue*> expiring;
-  int64_t revision = 0;
   for (const RangeResponse& range : records.ranges) {
     for (const mvccpb::KeyValue& record : range.kvs()) {
-      if (record.holdfast_expires() <= 0) continue;
-      expiring.push_back(&record);
-      revision = std::max(revision, record.mod_revision());
+      if (record.holdfast_expires() > 0) expiring.push_back(&record);
     }
   }
   if (expiring.empty()) co_return ExpiryClock::Reading();
   const bool may_wait = records.cache_status != CacheStatus::kStale;
-  const ExpiryClock::Reading now = co_await store.Now(may_wait, revision);
+  const ExpiryClock::Reading now = co_await store.Now(may_wait);
   // One machine's clock does not prove that a key is still alive.
   if (!now.is_heard) records.cache_status = CacheStatus::kStale;
   for (const mvccpb::KeyValue* const record : expiring) {
@@ -94,7 +91,7 @@ Task<absl::StatusOr<std::optional<std::string>>> ReadParts(Store& store, const N
 
 absl::Status Damaged(const std::string& key) {
   return HttpError(500, fmt::format("the value of '{}' is stored in parts, which are missing or "
-                                    "damaged: write the key again, or roll it back",
+                                    "damaged: write the key again, or roll back its namespace",
                                     base::Legible(key)));
 }
 

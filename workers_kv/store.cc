@@ -311,7 +311,7 @@ Task<absl::StatusOr<pb::TxnResponse>> Store::Write(const pb::TxnRequest& txn) {
   co_return response;
 }
 
-Task<ExpiryClock::Reading> Store::Now(bool may_wait, int64_t revision) {
+Task<ExpiryClock::Reading> Store::Now(bool may_wait) {
   ExpiryClock& clock = *shared_->clock;
   const bool has_turn = clock.TakeTurnToAsk(UptimeOf(*shared_->runtime));
   const bool waits = may_wait && !clock.is_heard() && (has_turn || !clock.was_asked());
@@ -327,7 +327,7 @@ Task<ExpiryClock::Reading> Store::Now(bool may_wait, int64_t revision) {
     shared_->backend(MakeCall(kTimeMethod, pb::StatusRequest(), kOptionalCallTimeout), record);
     if (waits) co_await asked;
   }
-  co_return clock.Read(UptimeOf(*shared_->runtime), shared_->runtime->WallTime(), revision);
+  co_return clock.Read(UptimeOf(*shared_->runtime), shared_->runtime->WallTime());
 }
 
 MemoryBudget::Share& Store::share() {

@@ -63,7 +63,7 @@ class Store {
   Task<absl::StatusOr<etcdserverpb::TxnResponse>> Write(const etcdserverpb::TxnRequest& txn);
 
   // As ExpiryClock::Read. Only if `may_wait` does it wait for the cluster's first response.
-  Task<ExpiryClock::Reading> Now(bool may_wait, int64_t revision);
+  Task<ExpiryClock::Reading> Now(bool may_wait);
 
   // Counts so many bytes, which are in use already, against the memory budget until the request
   // ends.

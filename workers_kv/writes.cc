@@ -124,7 +124,7 @@ Task<Written> Put(Store& store, const Namespace& space, std::vector<Pair>& pairs
   Written written;
   int64_t now = 0;
   if (std::ranges::any_of(pairs, [](const Pair& pair) { return pair.expires != 0; })) {
-    const ExpiryClock::Reading time = co_await store.Now(/*may_wait=*/true, /*revision=*/0);
+    const ExpiryClock::Reading time = co_await store.Now(/*may_wait=*/true);
     now = time.earliest;
   }
   for (const Pair& pair : pairs) {

@@ -52,7 +52,7 @@ void TimeKeeper::Ask() {
                     base::SerializeToBuffer(etcdserverpb::StatusRequest()),
                     [this](const Reply& reply) {
                       const bool was_heard = clock_->is_heard();
-                      clock_->Record({.status = {}, .trailers = reply.trailers}, Uptime());
+                      clock_->Record({{}, reply.body, reply.trailers}, Uptime());
                       if (!was_heard && clock_->is_heard()) timer_.Wake();
                     });
 }

@@ -105,7 +105,8 @@ class Compactor::Impl {
         schedule_(options.policy, Now()),
         timer_(member_.runtime, [this] {
           Tick();
-          return std::min(hurries_ ? kHurriedLookInterval : kLookInterval,
+          const bool has_quota = options_.space.quota_bytes > 0;
+          return std::min(hurries_ || has_quota ? kHurriedLookInterval : kLookInterval,
                           schedule_.sample_interval());
         }) {
     timer_.Wake();
@@ -147,6 +148,7 @@ class Compactor::Impl {
       answer_ = nullptr;
     }
     FreeSpace();
+    FlushIfBuffersFillQuota();
     const std::optional<int64_t> target = Look();
     if (!target.has_value()) return;
     target_ = *target;
@@ -171,6 +173,23 @@ class Compactor::Impl {
     using Pace = storage::MvccStore::Pace;
     while (!stopping_ && store->FreeSpace(hurries_ ? Pace::kAtOnce : Pace::kGently)) {
     }
+  }
+
+  // Values that were replaced count against the quota until the write buffers are flushed.
+  void FlushIfBuffersFillQuota() {
+    constexpr int64_t kPartOfQuota = 8;
+    if (options_.space.quota_bytes <= 0 || options_.policy.mode != Mode::kDefault) return;
+    const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
+    const auto without_history = [&store] {
+      return static_cast<int64_t>(store->current_bytes()) -
+             static_cast<int64_t>(store->history_bytes(store->applied().compact_revision));
+    };
+    const int64_t bytes = without_history();
+    flushed_bytes_ = std::min(flushed_bytes_, bytes);
+    if (bytes - flushed_bytes_ <= options_.space.quota_bytes / kPartOfQuota) return;
+    if (const absl::Status status = store->Flush().status(); !status.ok())
+      return member_.on_fatal(status);
+    flushed_bytes_ = without_history();
   }
 
   std::optional<int64_t> Look() {
@@ -205,8 +224,9 @@ class Compactor::Impl {
                                .restrain = restrain});
     bool is_held = false;
     if (bytes > ceiling) {
+      // The newest revision can still be undone. It may be a deletion by mistake.
       const int64_t wanted =
-          LeastCompaction(applied.compact_revision, applied.revision, ceiling / 2,
+          LeastCompaction(applied.compact_revision, applied.revision - 1, ceiling - ceiling / 4,
                           [&](int64_t from) { return store->history_bytes(from); });
       const int64_t allowed = BeforeRepairs(*store, wanted);
       is_held = allowed < wanted;
@@ -216,7 +236,7 @@ class Compactor::Impl {
         target = allowed;
       }
     }
-    figures_->ceiling = is_held ? UINT64_MAX : ceiling;
+    figures_->counted_max = is_default && !is_held ? HistoryFloor(options_.space) : UINT64_MAX;
     figures_->bytes = bytes;
     figures_->bytes_max = bytes_max;
     figures_->horizon = keeps_more_ ? schedule_.horizon() : 0;
@@ -256,7 +276,8 @@ class Compactor::Impl {
   CompactionSchedule schedule_;
   int64_t target_ = 0;
   int64_t last_revision_ = 0;
-  bool hurries_ = false;  // The history is growing toward its ceiling.
+  int64_t flushed_bytes_ = INT64_MAX;  // Of the store without its history, after the last flush.
+  bool hurries_ = false;               // The history is growing toward its ceiling.
   absl::Duration urgent_retry_at_ = -absl::InfiniteDuration();
   int64_t flushed_ = 0;  // the compact revision that the last flush of ours had
   std::shared_ptr<Answer> answer_;

@@ -92,8 +92,8 @@ class CompactionSchedule {
 struct HistoryFigures {
   std::atomic<uint64_t> bytes = 0;      // about
   std::atomic<uint64_t> bytes_max = 0;  // below which nothing is compacted
-  // Whatever exceeds this is about to be compacted.
-  std::atomic<uint64_t> ceiling = UINT64_MAX;
+  // So much of the history counts against the quota. The rest gives way when space is short.
+  std::atomic<uint64_t> counted_max = UINT64_MAX;
   // CompactionSchedule::horizon if history is kept beyond it for its size, else 0.
   std::atomic<int64_t> horizon = 0;
 };

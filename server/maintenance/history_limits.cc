@@ -27,12 +27,22 @@ uint64_t RoomForHistory(const SpaceLimits& limits, const std::optional<DiskSpace
   return without.has_value() ? std::min(room, *without / kHistoryPartOfRoom) : room;
 }
 
+uint64_t HistoryFloor(const SpaceLimits& limits) {
+  constexpr uint64_t kBytesMax = uint64_t{64} << 20;
+  constexpr uint64_t kPartOfQuota = 16;
+  if (limits.quota_bytes <= 0) return kBytesMax;
+  return std::min(kBytesMax, static_cast<uint64_t>(limits.quota_bytes) / kPartOfQuota);
+}
+
 uint64_t HistoryCeiling(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
                         uint64_t store_bytes, uint64_t history_bytes) {
-  const auto without = RoomWithoutHistory(limits, disk, store_bytes, history_bytes);
-  if (!without.has_value()) return UINT64_MAX;
-  const uint64_t quota = limits.quota_bytes > 0 ? limits.quota_bytes : UINT64_MAX;
-  return std::max(*without / 2, std::min(kHistoryCeilingMin, quota / kHistoryCeilingPartOfQuota));
+  uint64_t ceiling = UINT64_MAX;
+  if (const auto room = RoomWithoutHistory(limits, std::nullopt, store_bytes, history_bytes))
+    ceiling = *room - *room / 8;
+  const SpaceLimits of_disk = {.reserve_bytes = limits.reserve_bytes};
+  if (const auto room = RoomWithoutHistory(of_disk, disk, store_bytes, history_bytes))
+    ceiling = std::min(ceiling, *room / 2);
+  return std::max(ceiling, HistoryFloor(limits));
 }
 
 int64_t LeastCompaction(int64_t compacted, int64_t furthest, uint64_t bytes_max,

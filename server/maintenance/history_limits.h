@@ -27,13 +27,13 @@ inline constexpr absl::Duration kRepairHoldMax = absl::Hours(24);
 uint64_t RoomForHistory(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
                         uint64_t store_bytes, uint64_t history_bytes);
 
-// The history is always allowed this much, and at most this part of a quota (one in so many).
-// Without any, every write to a store that is nearly full would cancel the watches.
-inline constexpr uint64_t kHistoryCeilingMin = uint64_t{64} << 20;
-inline constexpr uint64_t kHistoryCeilingPartOfQuota = 16;
+// History up to this size is never compacted for lack of space, because every write to a store that
+// is nearly full would otherwise cancel the watches. Only this much counts against a quota.
+uint64_t HistoryFloor(const SpaceLimits& limits);
 
-// Above this size, space is so short that even the newest history has to go: half of what would be
-// left for writes without it. The arguments are those of RoomForHistory.
+// Above this size, space is so short that even recent history has to go: seven eighths of what the
+// quota would leave without it, or half of what the disk would. A quota can be exceeded while the
+// compaction catches up, and a disk cannot. The arguments are those of RoomForHistory.
 uint64_t HistoryCeiling(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
                         uint64_t store_bytes, uint64_t history_bytes);
 

@@ -19,7 +19,7 @@ Maintenance::Maintenance(const MemberContext& member, const Options& options)
       peer_checks_(member, &check_log_, &divergence_checker_),
       space_guard_(
           member, options.data_dir, options.space,
-          [this] { return service_.DefragmentInBackground(); }, &history_.ceiling),
+          [this] { return service_.DefragmentInBackground(); }, &history_.counted_max),
       service_(member, {.quota_bytes = std::max<int64_t>(space_.quota_bytes, 0),
                         .on_defragmented = [this] { space_guard_.LookNow(); }}) {
   member.machine->AddListener(&check_log_);

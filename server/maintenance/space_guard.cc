@@ -83,9 +83,9 @@ int64_t RoomForDeleted(const SpaceLimits& limits, const std::optional<DiskSpace>
 class SpaceGuard::Impl {
  public:
   Impl(const MemberContext& member, std::string data_dir, const SpaceLimits& limits,
-       Defragment defragment, const std::atomic<uint64_t>* history_ceiling)
+       Defragment defragment, const std::atomic<uint64_t>* counted_history)
       : member_(member),
-        history_ceiling_(history_ceiling),
+        counted_history_(counted_history),
         data_dir_(std::move(data_dir)),
         limits_(limits),
         defragment_(std::move(defragment)),
@@ -155,10 +155,11 @@ class SpaceGuard::Impl {
 
   uint64_t CountedBytes() const {
     const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
-    const uint64_t bytes = store->current_bytes();
-    if (history_ceiling_ == nullptr || limits_.quota_bytes <= 0) return bytes;
+    if (counted_history_ == nullptr || limits_.quota_bytes <= 0) return store->current_bytes();
+    // In this order, a compaction in between cannot raise the result.
     const uint64_t history = store->history_bytes(store->applied().compact_revision);
-    return bytes - std::min(bytes, history - std::min<uint64_t>(history, *history_ceiling_));
+    const uint64_t bytes = store->current_bytes();
+    return bytes - std::min(bytes, history - std::min<uint64_t>(history, *counted_history_));
   }
 
   bool IsCatchingUp() const {
@@ -234,7 +235,7 @@ class SpaceGuard::Impl {
   }
 
   const MemberContext member_;
-  const std::atomic<uint64_t>* const history_ceiling_;
+  const std::atomic<uint64_t>* const counted_history_;
   const std::string data_dir_;
   const SpaceLimits limits_;
   const Defragment defragment_;
@@ -252,9 +253,9 @@ class SpaceGuard::Impl {
 };
 
 SpaceGuard::SpaceGuard(const MemberContext& member, std::string data_dir, const SpaceLimits& limits,
-                       Defragment defragment, const std::atomic<uint64_t>* history_ceiling)
+                       Defragment defragment, const std::atomic<uint64_t>* counted_history)
     : impl_(std::make_unique<Impl>(member, std::move(data_dir), limits, std::move(defragment),
-                                   history_ceiling)) {}
+                                   counted_history)) {}
 SpaceGuard::~SpaceGuard() = default;
 void SpaceGuard::Stop() { impl_->Stop(); }
 void SpaceGuard::LookNow() { impl_->LookNow(); }

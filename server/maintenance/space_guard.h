@@ -8,7 +8,7 @@
 //   quota         etcd's: what the store's files may take. etcd needs one for its memory-mapped
 //                 file; here there is none unless it is asked for. Files that only a reader or a
 //                 copy still holds do not count: they are as good as gone. Neither does history
-//                 above `history_ceiling`, which the compactor is about to remove.
+//                 above `counted_history`, which the compactor removes as needed.
 // While a limit is passed, or once a request came that would have passed it (what is left is shared
 // out by Admission::CheckSpace between two looks), Admission refuses at once, and the alarm is
 // raised through the log, so that every member refuses. The alarm stays until an operator clears
@@ -88,7 +88,7 @@ class SpaceGuard {
 
   SpaceGuard(const MemberContext& member, std::string data_dir, const SpaceLimits& limits,
              Defragment defragment = nullptr,
-             const std::atomic<uint64_t>* history_ceiling = nullptr);
+             const std::atomic<uint64_t>* counted_history = nullptr);
   ~SpaceGuard();
   void Stop();
   // After space was freed, so that the next write is not judged by an older figure. Any thread.

@@ -195,6 +195,7 @@ void ChangeBadly(World& world, Dice dice) {
   // An approval does not lift a quarantine.
   if (dice.OneIn(2)) {
     Sleep(dice.Seconds(3, 10));
+    world.has_approved = true;
     world.Run({"accept", kAppConfig});
   }
   // A generator writes the same bytes again and again.
@@ -254,6 +255,7 @@ void GrowAndApprove(World& world, Dice dice) {
   }
   Sleep(dice.Seconds(3, 15));
   world.growth_approved_at = Now();
+  world.has_approved = true;
   const bool is_approved =
       world.Run({"accept", dice.Pick({kConfig, "/config/large/", "/con"})}).ok();
   Sleep(kApprovalTime);

@@ -193,7 +193,9 @@ class ServiceProcess {
 
   // G5. Within one process and one store, only MarkBad is a reason to go back.
   void CheckDirection(const Reading& reading) const {
-    if (reading.values.empty() && !previous_->values.empty() &&
+    // After a full sync, an approval also covers the later changes that were compacted with it.
+    const bool may_be_approved = world_.has_approved && world_.compactions.Overlap(-kNever, Now());
+    if (reading.values.empty() && !previous_->values.empty() && !may_be_approved &&
         world_.cluster.stores().size() == 1) {
       Violate("G9/guard-lets-deletion-pass", "{} served no keys at {}", name_, SecondsText(Now()));
     }
@@ -260,7 +262,8 @@ class ServiceProcess {
         harmed_by_.empty() ? Now() - began_ - kRecordInterval : absl::ZeroDuration();
     service_.has_data = service_.has_data || served_well > absl::ZeroDuration();
     // No data passes its probation beneath an override.
-    service_.has_good_data = service_.has_good_data || (served_well > world_.settings.probation &&
+    const absl::Duration proven = std::min(served_well, Now() - service_.override_cleared_at);
+    service_.has_good_data = service_.has_good_data || (proven > world_.settings.probation &&
                                                         Now() < service_.overridden_since);
     if (Now() < errors_until_) client_->mirror(kConfig)->MarkBad("many requests fail");
   }
@@ -458,6 +461,7 @@ void OverrideValue(World& world, Dice dice) {
   if (dice.OneIn(2)) RestartService(world, dice.Fork());
   Sleep(dice.Seconds(3, 30));
   service.overridden_since = kNever;
+  service.override_cleared_at = Now() + kFreshWithin;
   world.Run({"cache", "override", directory, "--prefix", kConfig, "--clear"});
 }
 
@@ -472,8 +476,10 @@ void SettleServices(World& world) {
              last->values == timeline.ValuesAt(last->range, timeline.last());
     };
     const std::string_view violation = ViolationIfBehind(world, service);
-    while (!violation.empty() && !is_current() && Now() < began + kRecoveryTime)
-      Sleep(absl::Seconds(1));
+    // Each try that CheckCrashLoop allows takes a minute if the service hangs.
+    const bool hangs = world.settings.poison == Poison::kHang && !service.harmed_by.empty();
+    const Moment give_up = began + kRecoveryTime + kHangNoticedAfter * (hangs ? kCacheFiles : 0);
+    while (!violation.empty() && !is_current() && Now() < give_up) Sleep(absl::Seconds(1));
     if (!violation.empty() && !is_current()) {
       Violate(violation, "{} does not serve the store's data as fresh at {}", service.host->name,
               SecondsText(Now()));

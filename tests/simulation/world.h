@@ -87,6 +87,7 @@ struct Service {
   // The operator has deployed a version that no value harms, and that calls MarkAccepted.
   bool lifts_quarantine = false;
   Moment overridden_since = kNever;
+  Moment override_cleared_at = -kNever;
   std::set<std::string> harmed_by;
   bool has_data = false;       // On its disk, and without a harmful value.
   bool has_good_data = false;  // The same, past its probation.
@@ -141,6 +142,7 @@ struct World {
   Moment growth_approved_at = kNever;
   bool has_wrong_clock = false;
   bool may_lack_space = false;
+  bool has_approved = false;
   bool rewrote_large_value = false;
   bool compacted_large_value = false;
   // The steps are over. Clients stop writing.

@@ -4,6 +4,8 @@
 
 #include <string>
 
+#include "base/proto_buffer.h"
+#include "etcd/rpc.pb.h"
 #include "wire/etcd/call_terms.h"
 
 namespace holdfast::workers_kv {
@@ -17,8 +19,10 @@ constexpr int64_t kDay = int64_t{24} * 3600;
 class KvExpiryClock : public testing::Test {
  protected:
   static std::string Ms(int64_t seconds) { return std::to_string(seconds * 1000); }
-  void Hear(int64_t time) {
-    clock_.Record({.status = {}, .trailers = {{server::kTimeKey, Ms(time)}}}, uptime_);
+  void Hear(int64_t time, int64_t revision = 1) {
+    etcdserverpb::StatusResponse status;
+    status.mutable_header()->set_revision(revision);
+    clock_.Record({{}, base::SerializeToBuffer(status), {{server::kTimeKey, Ms(time)}}}, uptime_);
   }
   void HearDispute(int64_t earliest, int64_t latest) {
     clock_.Record({.status = {},
@@ -28,7 +32,7 @@ class KvExpiryClock : public testing::Test {
   }
   // This machine's own clock has never been set.
   Verdict Judge(int64_t expires, int64_t revision = 1) {
-    return clock_.Read(uptime_, absl::UnixEpoch(), revision).Judge(expires, revision);
+    return clock_.Read(uptime_, absl::UnixEpoch()).Judge(expires, revision);
   }
 
   ExpiryClock clock_;
@@ -52,10 +56,10 @@ TEST_F(KvExpiryClock, AnEarlierAgreementSettlesADispute) {
 }
 
 TEST_F(KvExpiryClock, AHiddenKeyStaysHiddenWhenTheTimeGoesBackAndANewKeyLives) {
-  Hear(kNow);
-  EXPECT_EQ(Judge(kNow - 10, /*revision=*/5), Verdict::kExpired);
+  Hear(kNow, /*revision=*/5);
+  EXPECT_EQ(Judge(kNow - 10, /*revision=*/6), Verdict::kExpired);
   for (int64_t second = 0; second < 100; ++second, uptime_ += absl::Seconds(1)) {
-    Hear(kNow - kDay + second);
+    Hear(kNow - kDay + second, /*revision=*/6);
     EXPECT_EQ(Judge(kNow - 10, /*revision=*/5), Verdict::kExpired);
     EXPECT_EQ(Judge(kNow - 10, /*revision=*/6), Verdict::kAlive);
   }

@@ -60,7 +60,7 @@ class Clocks(ExpiryTest):
         for member in self.members[:2]:
             member.start()
         eventually(lambda: "clocks of the members" in kv.get("session").reason)
-        self.assertEqual(kv.get("long").status, 200)
+        eventually(lambda: kv.get("long").status == 200)
         kv.put("large", bytes(2 << 20))
         self.assertEqual(self.member.metrics()["holdfast_clock_offset_seconds"], 0)
         self.assertGreater(self.member.metrics()["holdfast_clock_doubt_seconds"], YEAR - 60)
@@ -91,6 +91,17 @@ class FullStore(ExpiryTest):
             kv.put("page", value, "expiration_ttl=3600")
         self.assertTrue(kv.get("page").body == value)
         self.assertNotIn("NOSPACE", self.ctl("alarm", "list"))
+
+    def test_the_deletion_of_a_third_of_the_quota_can_be_undone(self):
+        self.found_store(1, "--quota-backend-bytes=100000000")
+        for number in range(30):
+            self.store.ask("Put", key=f"/config/{number}".encode(), value=os.urandom(1 << 20))
+        self.ctl("del", "--prefix", "/config/")
+        deletion = self.store.get("k").revision
+        self.store.put("/other", "v")
+        eventually(lambda: self.member.metrics()["holdfast_history_bytes"] > 29 << 20)
+        self.ctl("undo", str(deletion), "--yes")
+        self.assertEqual(len(self.stored("/config/")), 30)
 
     def test_keys_expire_while_writes_are_refused_for_lack_of_space(self):
         self.found_store()
@@ -164,6 +175,21 @@ class Tools(ExpiryTest):
         target.await_vote()
         holdfastctl("--endpoints", target.client, "migrate", "--from", self.member.client, "--until-caught-up", "--verify")
         self.assertEqual(self.attributes(self.client(target.client)), self.attributes())
+
+    def test_migrate_copies_a_renewed_value_whose_parts_the_target_has_removed(self):
+        kv, value = self.namespace(), os.urandom(2 << 20)
+        kv.put("k", value, "expiration_ttl=3600")
+        target = self.new_member("target")
+        target.flags.append(f"--initial-cluster=target={target.peer}")
+        target.start()
+        target.await_vote()
+        migrate = ("--endpoints", target.client, "migrate", "--from", self.member.client, "--until-caught-up")
+        holdfastctl(*migrate)
+        target.clock.set_ahead(7200)
+        eventually(lambda: not self.client(target.client).get(kv.prefix, keys_only=True).body.kvs)
+        self.store.ask("Put", key=(kv.prefix + "k").encode(), ignore_value=True, holdfast_ttl=YEAR)
+        holdfastctl(*migrate, "--verify")
+        self.assertTrue(kv.at(target.client).get("k").body == value)
 
     def test_a_mirror_follows_attributes_and_keeps_them_on_disk(self):
         self.store.put("/config/k", "v")

@@ -347,7 +347,8 @@ class Migration {
   // Of an earlier run: keeps its leases alive from here on, and brings back what has expired in
   // the target since, and not in the source.
   absl::Status TakeUpLeases();
-  absl::Status Mend(const std::string& key, OrderedWriter::Step* step);
+  absl::Status Mend(const std::string& key, OrderedWriter::Step* step, int64_t revision = 0);
+  absl::Status CopyPartsIfRenewed(const mvccpb::KeyValue& written, OrderedWriter::Step* step);
   absl::Status Copy();
   // Moves marker_.seen to the source's newest state. FailedPrecondition: the source no longer has
   // the history that was copied.
@@ -373,6 +374,7 @@ class Migration {
   }
   void Report(int64_t lag, bool always = false);
 
+  std::set<protocol::Upload> new_uploads_;  // Their parts were copied, but no manifest yet.
   const MigrateArgs& args_;
   Remote& source_;
   Remote& target_;
@@ -573,14 +575,14 @@ absl::Status Migration::AddOp(const mvccpb::Event& event, OrderedWriter::Step* s
   return absl::OkStatus();
 }
 
-// The key as of the revision that the target is at.
-absl::Status Migration::Mend(const std::string& key, OrderedWriter::Step* step) {
+// The key as of that revision, or with 0 as of the one that the target is at.
+absl::Status Migration::Mend(const std::string& key, OrderedWriter::Step* step, int64_t revision) {
   etcdserverpb::RangeRequest request;
   request.set_key(key);
-  request.set_revision(marker_.revision);
+  request.set_revision(revision != 0 ? revision : marker_.revision);
   etcdserverpb::RangeResponse found;
   const absl::Status status = source_.Range(request, &found);
-  if (absl::IsOutOfRange(status)) {
+  if (absl::IsOutOfRange(status) && revision == 0) {
     return absl::OutOfRangeError(
         "leased keys expired in the target while no migration was running, and the source has "
         "compacted the revision needed to copy them again: start over with --force and an empty "
@@ -594,6 +596,23 @@ absl::Status Migration::Mend(const std::string& key, OrderedWriter::Step* step) 
   mvccpb::Event event;  // a PUT
   *event.mutable_kv() = std::move(*found.mutable_kvs(0));
   return AddOp(event, step);
+}
+
+// A renewal of a large value writes only its manifest. By then the target may have let the value
+// expire, and removed its parts.
+absl::Status Migration::CopyPartsIfRenewed(const mvccpb::KeyValue& written,
+                                           OrderedWriter::Step* step) {
+  if (auto part = protocol::Upload::OfPart(written.key())) new_uploads_.insert(*std::move(part));
+  const auto upload = protocol::Upload::NamedBy(written.key(), written.value());
+  const auto manifest = protocol::Manifest::Decode(written.value());
+  if (!upload.has_value() || !manifest.has_value() || new_uploads_.erase(*upload) > 0)
+    return absl::OkStatus();
+  absl::Status status;
+  for (size_t part = 0; part < manifest->parts() && status.ok(); ++part)
+    status = Mend(upload->PartKey(part), step, written.mod_revision());
+  if (!status.ok()) return status;
+  ++marker_.mends;
+  return Flush(step);
 }
 
 absl::Status Migration::TakeUpLeases() {
@@ -666,6 +685,10 @@ absl::Status Migration::Apply(const WatchedRevision& revision) {
     if (absl::Status status = ConfirmSource(); !status.ok()) return status;
   }
   OrderedWriter::Step step;
+  for (const mvccpb::Event& event : revision.events) {
+    if (event.type() != mvccpb::Event::PUT || !Wanted(event.kv().key())) continue;
+    if (absl::Status status = CopyPartsIfRenewed(event.kv(), &step); !status.ok()) return status;
+  }
   // After an earlier run that ended between two parts all are written again: that changes nothing.
   int part = 0;
   for (const mvccpb::Event& event : revision.events) {

@@ -128,7 +128,7 @@ TEST_F(CompactorTest, RecentHistoryStaysWhileThereIsSpace) {
 
 TEST_F(CompactorTest, RecentHistoryGoesWhenSpaceIsShort) {
   Follow(-absl::Hours(1));
-  Start({}, 0, /*quota_bytes=*/3'000'000);
+  Start({}, 0, /*quota_bytes=*/2'000'000);
   ASSERT_TRUE(Eventually([this] { return compacted() > 0; }));
   EXPECT_LT(compacted(), kNewest);
 }
