@@ -37,7 +37,7 @@ struct Upload {
 
   std::string PartsPrefix() const { return PartsPrefixOf(key) + id; }
   std::string PartKey(size_t part) const;
-  friend auto operator<=>(const Upload&, const Upload&) = default;
+  friend auto operator<=>(const Upload&, const Upload&) = default;  // NOLINT(*-use-nullptr)
 };
 
 // What a key holds in place of a value that is stored in parts.

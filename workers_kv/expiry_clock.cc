@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "base/proto_buffer.h"
-#include "base/strings.h"
+#include "base/user_text.h"
 #include "etcd/rpc.pb.h"
 #include "wire/etcd/call_terms.h"
 

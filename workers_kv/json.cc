@@ -4,10 +4,12 @@
 
 #include <algorithm>
 #include <charconv>
+#include <cstdint>
 #include <optional>
 #include <utility>
 #include <vector>
 
+#include "protocol/key_attributes.h"
 #include "workers_kv/errors.h"
 
 namespace holdfast::workers_kv {
@@ -221,7 +223,8 @@ std::string WellFormed(std::string text) {
 
 std::string MetadataAsJson(std::string_view metadata) {
   if (metadata.empty()) return "null";
-  return IsJson(metadata) ? std::string(metadata) : Dump(metadata);
+  const absl::StatusOr<Json> json = ParseJson(metadata, protocol::kMetadataBytesMax);
+  return json.ok() ? DumpExactly(*json) : Dump(metadata);
 }
 
 // Control characters can only be white space between tokens, and the others are inside strings.

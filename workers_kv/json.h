@@ -31,7 +31,7 @@ std::string DumpExactly(const Json& json);
 std::string WellFormed(std::string text);
 // A missing member and a null are the same: both give nullptr.
 Json* MemberOf(Json& object, const char* name);
-// The stored text. Other clients of the store can write any bytes, which become a JSON string.
+// Without white space. Other clients of the store can write any bytes, which become a JSON string.
 std::string MetadataAsJson(std::string_view metadata);
 // The same value in printable ASCII, for a header. REQUIRES: IsJson(json).
 std::string AsAscii(std::string_view json);

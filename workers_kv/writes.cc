@@ -84,6 +84,10 @@ TxnRequest CommitOfParts(const Namespace& space, const Pair& pair, const Manifes
   etcdserverpb::RangeRequest* const current = txn.add_failure()->mutable_request_range();
   current->set_key(space.StoreKey(pair.key));
   current->set_keys_only(true);
+  etcdserverpb::DeleteRangeRequest* const unused =
+      txn.add_failure()->mutable_request_delete_range();
+  unused->set_key(own);
+  unused->set_range_end(base::PrefixEnd(own));
   return txn;
 }
 

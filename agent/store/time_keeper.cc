@@ -9,7 +9,7 @@
 #include "agent/store/member_call.h"
 #include "base/boot_identity.h"
 #include "base/proto_buffer.h"
-#include "base/strings.h"
+#include "base/user_text.h"
 #include "client/disk/record_log.h"
 #include "etcd/rpc.pb.h"
 

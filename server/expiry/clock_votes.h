@@ -10,19 +10,9 @@
 #include "absl/time/time.h"
 #include "base/ids.h"
 #include "replication/membership.h"
+#include "server/request/cluster_time.h"
 
 namespace holdfast::server {
-
-// Clocks that differ by more than this disagree, so that a TTL cannot be counted.
-inline constexpr absl::Duration kClockDoubtMax = absl::Seconds(60);
-
-// The two are equal if every voter of an odd number has been heard.
-struct ClusterTime {
-  absl::Time earliest;  // A majority's clocks have passed it, so keys are deleted by it.
-  absl::Time latest;    // A majority's clocks have not passed it, so TTLs are counted from it.
-
-  bool IsAgreed() const { return latest - earliest <= kClockDoubtMax; }
-};
 
 class ClockVotes {
  public:

@@ -1,11 +1,13 @@
 #include "server/expiry/part_sweeper.h"
 
+#include <algorithm>
 #include <optional>
 #include <utility>
 
 #include "base/prefix_end.h"
 #include "replication/raft_node.h"
 #include "server/apply/mark_writes.h"
+#include "server/request/admission.h"
 #include "server/request/note.h"
 
 namespace holdfast::server {

@@ -11,7 +11,7 @@
 #include "absl/time/time.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/command.pb.h"
-#include "server/expiry/clock_votes.h"
+#include "server/request/cluster_time.h"
 #include "wire/caller.h"
 
 namespace holdfast::server {

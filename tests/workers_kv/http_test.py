@@ -274,7 +274,7 @@ class LargeValues(OneMember):
         with Loops(read, *(lambda value=value: self.kv.put("k", value) for value in values), pace=0.05) as loops:
             loops.go_on(10)
         self.assertIn(self.kv.get("k").body, values)
-        self.assertIn(len([record for record in self.stored(self.kv.prefix) if not record.holdfast_expires]), (1, 4))
+        self.assertIn(len(self.stored(self.kv.prefix)), (1, 4))
 
 
 class Namespaces(OneMember):
