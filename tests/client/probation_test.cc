@@ -125,7 +125,9 @@ TEST_F(ProbationTest, AnExitWithAnOpenClientIsACrashUnlessItsCodeIsZero) {
   EXPECT_EQ(Run("0s", "good", "clean"), Lines{"good"});
   store_.Put("/c/k", "new");
   EXPECT_EQ(Run("1h", "new", "exit0"), Lines{"new"});
-  EXPECT_EQ(Run("1h", "new", "exit1"), Lines{"new"});
+  // With the same value, it would matter whether that process had written its cache file.
+  store_.Put("/c/k", "newer");
+  EXPECT_EQ(Run("1h", "newer", "exit1"), Lines{"newer"});
   EXPECT_EQ(Run("1h", "good", "refused"), (Lines{"good", "superseded good"}));
 }
 

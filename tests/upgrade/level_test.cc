@@ -387,6 +387,8 @@ class OldPeer : public testing::TestWithParam<uint64_t> {
   static std::function<void(PeerTransport::Options*)> NewProgram(std::atomic<uint32_t>* level) {
     return [level](PeerTransport::Options* options) {
       options->program_level = 1;
+      // The stream to a member that is too old may close before a snapshot begins.
+      options->snapshot_needs_stream = false;
       options->data_level = [level] { return level->load(); };
       options->on_level = [level](uint32_t to) {
         *level = std::max(level->load(), to);
