@@ -11,10 +11,16 @@
 namespace holdfast::server {
 
 absl::Duration FormatRaiser::Try() {
-  if (member_.features->IsEnabled(kSegments)) return base::Timer::kUntilWoken;
+  if (member_.machine->has_segments()) return base::Timer::kUntilWoken;
   if (member_.node->status().role != raft::Role::kLeader) return pause_ = kPauseMin;
+  command::v1::Command use_segments;
+  use_segments.set_by_member(true);
+  use_segments.mutable_use_segments();
+  // A key with an expiry may have come first. That raises the level, but begins no segments.
   const absl::Status status =
-      waits_.Await([this](auto answer) { member_.features->Require(kSegments, answer); });
+      member_.features->IsEnabled(kSegments)
+          ? waits_.Propose(*member_.pipeline, use_segments)
+          : waits_.Await([this](auto answer) { member_.features->Require(kSegments, answer); });
   if (!status.ok() && status != ErrStopped() && std::exchange(logged_, status) != status) {
     const bool refused = absl::IsFailedPrecondition(status);
     LOG_INFO("{}{}", refused ? "" : "the store keeps format 2 for now: ", base::Message(status));

@@ -130,7 +130,7 @@ class SpaceGuard::Impl {
     if (IsCatchingUp() || HoldsPastData(disk, store_bytes)) limits.quota_bytes = 0;
     const int64_t room = RoomLeft(limits, disk, store_bytes);
     const std::optional<std::string> shortage = Shortage(limits, disk, store_bytes);
-    member_.admission->SetRoom(room);
+    member_.admission->SetRoom(RoomForRequests(limits, disk, store_bytes));
     member_.admission->SetShortOfSpace(shortage.has_value());
     const bool refused = member_.admission->TakeRefusedForRoom();
     if (shortage.has_value() != short_) {
@@ -160,6 +160,18 @@ class SpaceGuard::Impl {
     const uint64_t history = store->history_bytes(store->applied().compact_revision);
     const uint64_t bytes = store->current_bytes();
     return bytes - std::min(bytes, history - std::min<uint64_t>(history, *counted_history_));
+  }
+
+  // Admission charges a request for its copies in the history too, which the quota may not count.
+  int64_t RoomForRequests(SpaceLimits limits, const std::optional<DiskSpace>& disk,
+                          uint64_t store_bytes) const {
+    const int64_t of_quota = RoomLeft(limits, std::nullopt, store_bytes);
+    if (counted_history_ == nullptr || *counted_history_ == UINT64_MAX || of_quota <= 0 ||
+        of_quota > INT64_MAX / Admission::kCopiesStored) {
+      return RoomLeft(limits, disk, store_bytes);
+    }
+    limits.quota_bytes = 0;
+    return std::min(of_quota * Admission::kCopiesStored, RoomLeft(limits, disk, store_bytes));
   }
 
   bool IsCatchingUp() const {
