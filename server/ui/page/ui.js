@@ -751,7 +751,7 @@ async function preview(dialog, verb, what, again, {intro, seen, consent} = {}) {
         const part = await call('holdfast/change/restore', {...request, ...terms}, '');
         keys += total(part.tally);
         last = part.revision ?? last;
-        revision ||= part.header.revision;
+        revision = revision || part.header.revision;
         if (!part.unfinished) break;
         dialog.tell('dim', written());
         request = {prefix: part.unfinished.prefix ?? '', resume: true};
