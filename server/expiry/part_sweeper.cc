@@ -4,7 +4,10 @@
 #include <optional>
 #include <utility>
 
+#include "base/log.h"
+#include "base/log_limit.h"
 #include "base/prefix_end.h"
+#include "base/strings.h"
 #include "replication/raft_node.h"
 #include "server/apply/mark_writes.h"
 #include "server/request/admission.h"
@@ -74,6 +77,14 @@ void ClearExpiryOfParts(const Upload& upload, std::string_view manifest,
   }
 }
 
+void WarnOfFailedRemoval(const absl::Status& status) {
+  static base::LogLimit limit;
+  if (const auto left_out = limit.Pass()) {
+    LOG_WARN("the parts of a large value cannot be cleaned up for now, and are tried again: {}{}",
+             base::Message(status), base::LeftOut(*left_out));
+  }
+}
+
 }  // namespace
 
 PartSweeper::PartSweeper(const MemberContext& member)
@@ -133,7 +144,8 @@ void PartSweeper::Tick() {
   member_.StopIfDamaged(ScanSome());
   for (const Upload& upload : TakeDue()) {
     const absl::StatusOr<bool> again = Examine(upload, /*is_over=*/true);
-    if (again.value_or(false) || !again.ok()) {
+    if (!again.ok()) WarnOfFailedRemoval(again.status());
+    if (again.value_or(true)) {
       const absl::Duration pause = again.ok() ? absl::ZeroDuration() : kUploadPauseMax;
       Suspect(upload, {member_.runtime->Now() + pause}, /*replaces=*/false);
     }

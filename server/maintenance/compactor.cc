@@ -105,8 +105,7 @@ class Compactor::Impl {
         schedule_(options.policy, Now()),
         timer_(member_.runtime, [this] {
           Tick();
-          const bool has_quota = options_.space.quota_bytes > 0;
-          return std::min(hurries_ || has_quota ? kHurriedLookInterval : kLookInterval,
+          return std::min(hurries_ ? kHurriedLookInterval : kLookInterval,
                           schedule_.sample_interval());
         }) {
     timer_.Wake();
@@ -148,7 +147,6 @@ class Compactor::Impl {
       answer_ = nullptr;
     }
     FreeSpace();
-    FlushIfBuffersFillQuota();
     const std::optional<int64_t> target = Look();
     if (!target.has_value()) return;
     target_ = *target;
@@ -173,23 +171,6 @@ class Compactor::Impl {
     using Pace = storage::MvccStore::Pace;
     while (!stopping_ && store->FreeSpace(hurries_ ? Pace::kAtOnce : Pace::kGently)) {
     }
-  }
-
-  // Values that were replaced count against the quota until the write buffers are flushed.
-  void FlushIfBuffersFillQuota() {
-    constexpr int64_t kPartOfQuota = 8;
-    if (options_.space.quota_bytes <= 0 || options_.policy.mode != Mode::kDefault) return;
-    const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
-    const auto without_history = [&store] {
-      return static_cast<int64_t>(store->current_bytes()) -
-             static_cast<int64_t>(store->history_bytes(store->applied().compact_revision));
-    };
-    const int64_t bytes = without_history();
-    flushed_bytes_ = std::min(flushed_bytes_, bytes);
-    if (bytes - flushed_bytes_ <= options_.space.quota_bytes / kPartOfQuota) return;
-    if (const absl::Status status = store->Flush().status(); !status.ok())
-      return member_.on_fatal(status);
-    flushed_bytes_ = without_history();
   }
 
   std::optional<int64_t> Look() {
@@ -276,8 +257,7 @@ class Compactor::Impl {
   CompactionSchedule schedule_;
   int64_t target_ = 0;
   int64_t last_revision_ = 0;
-  int64_t flushed_bytes_ = INT64_MAX;  // Of the store without its history, after the last flush.
-  bool hurries_ = false;               // The history is growing toward its ceiling.
+  bool hurries_ = false;  // The history is growing toward its ceiling.
   absl::Duration urgent_retry_at_ = -absl::InfiniteDuration();
   int64_t flushed_ = 0;  // the compact revision that the last flush of ours had
   std::shared_ptr<Answer> answer_;

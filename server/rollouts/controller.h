@@ -11,6 +11,7 @@
 #include "absl/time/time.h"
 #include "holdfast/rollouts.pb.h"
 #include "server/apply/revocations.h"
+#include "server/rollouts/failed_changes.h"
 
 namespace holdfast::server {
 
@@ -55,7 +56,7 @@ struct RolloutDecision {
   Action action = Action::kWait;
   v1::Rollout next = {};
   std::string why = {};        // of kHalt and kRevert, and the caveat of kCommit
-  bool blames_change = false;  // of kHalt: the change is not to be tried again
+  Blame blame = Blame::kNone;  // of kHalt
   v1::RolloutProgress progress = {};
 };
 

@@ -164,13 +164,13 @@ absl::Status RolloutDriver::Carry(const StagedPrefix& staged, const RolloutDecis
       return absl::OkStatus();
     case Action::kHalt:
       return Write(staged, [&](const RolloutPlanner& plan) {
-        return plan.End(v1::Rollout::HALTED, decision.why, decision.blames_change);
+        return plan.End(v1::Rollout::HALTED, decision.why, decision.blame);
       });
     case Action::kFinish:
       return End(staged, v1::Rollout::COMMITTED, "");
     case Action::kRevert:
       return Write(staged, [&](const RolloutPlanner& plan) {
-        return plan.Revert(decision.why, /*blames_change=*/true, held);
+        return plan.Revert(decision.why, Blame::kFailed, held);
       });
     case Action::kUpdate:
       status =

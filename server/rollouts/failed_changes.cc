@@ -30,17 +30,20 @@ std::vector<uint64_t> CommonTo(const v1::Rollout::Failure& failure,
 
 }  // namespace
 
-void RememberFailure(const ChangeSet& changes, v1::Rollout* record) {
-  if (changes.empty()) return;
+void RememberFailure(const ChangeSet& changes, v1::Rollout* record, Blame blame) {
+  if (changes.empty() || blame == Blame::kNone) return;
+  const bool is_suspicion = blame == Blame::kSuspected;
   if (record->failures_size() >= kFailedChangesMax)
     record->mutable_failures()->erase(record->failures().begin());
   const std::set<uint64_t> digests = DigestsOf(changes);
   for (v1::Rollout::Failure& earlier : *record->mutable_failures()) {
+    if (is_suspicion && !earlier.is_suspicion()) continue;
     const std::vector<uint64_t> common = CommonTo(earlier, digests);
     if (!common.empty()) earlier.mutable_digests()->Assign(common.begin(), common.end());
   }
   v1::Rollout::Failure* const failure = record->add_failures();
   failure->set_rollout(record->id());
+  failure->set_is_suspicion(is_suspicion);
   if (digests.size() <= kFailedKeysMax) {
     failure->mutable_digests()->Add(digests.begin(), digests.end());
   } else {
@@ -48,11 +51,12 @@ void RememberFailure(const ChangeSet& changes, v1::Rollout* record) {
   }
 }
 
-int64_t FindFailure(const ChangeSet& changes, const v1::Rollout& record) {
+int64_t FindFailure(const ChangeSet& changes, const v1::Rollout& record, Blame blame) {
   if (record.failures().empty() || record.accept()) return 0;
   std::set<uint64_t> digests = DigestsOf(changes);
   digests.insert(SumOf(digests));
   for (const v1::Rollout::Failure& failure : record.failures()) {
+    if (failure.is_suspicion() != (blame == Blame::kSuspected)) continue;
     if (std::ranges::all_of(failure.digests(), [&](uint64_t one) { return digests.contains(one); }))
       return failure.rollout();
   }

@@ -14,7 +14,6 @@
 #include "server/apply/marks.h"
 #include "server/apply/revision_notes.h"
 #include "server/request/note.h"
-#include "server/rollouts/failed_changes.h"
 
 namespace holdfast::server {
 namespace {
@@ -134,6 +133,7 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
   }
   if (even_if_failed && FindFailure(effective, record) != 0) ForgetFailuresOf(effective, &record);
   const int64_t failed_in = FindFailure(effective, record);
+  record.set_is_suspected(FindFailure(effective, record, Blame::kSuspected) != 0);
   RolloutPlan plan;
   if (record.incarnation() != incarnation_) {
     plan = Conclude(record, v1::Rollout::HALTED, "the store was restored after it was proposed");
@@ -199,9 +199,9 @@ RolloutPlan RolloutPlanner::ForgetFailures(const ChangeSet& retried) const {
 }
 
 RolloutPlan RolloutPlanner::End(v1::Rollout::State state, std::string_view outcome,
-                                bool blames_change) const {
+                                Blame blame) const {
   v1::Rollout record = *staged_.in_progress();
-  if (blames_change) RememberFailure(*staged_.changes, &record);
+  RememberFailure(*staged_.changes, &record, blame);
   return Conclude(std::move(record), state, outcome);
 }
 
@@ -313,11 +313,11 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(std::string_view push_reason,
   return plan;
 }
 
-absl::StatusOr<RolloutPlan> RolloutPlanner::Revert(std::string_view why, bool blames_change,
+absl::StatusOr<RolloutPlan> RolloutPlanner::Revert(std::string_view why, Blame blame,
                                                    Revocations held) const {
   v1::Rollout record = *staged_.in_progress();
   for (const std::string& prefix : record.credential_prefixes()) held.try_emplace(prefix);
-  if (blames_change) RememberFailure(*staged_.changes, &record);
+  RememberFailure(*staged_.changes, &record, blame);
   const int64_t committed = record.committed_revision();
   etcdserverpb::TxnRequest writes;
   int64_t kept = 0;

@@ -16,6 +16,7 @@
 #include "holdfast/command.pb.h"
 #include "server/apply/revocations.h"
 #include "server/rollouts/board.h"
+#include "server/rollouts/failed_changes.h"
 #include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {
@@ -48,16 +49,14 @@ class RolloutPlanner {
   // REQUIRES of the rest: a rollout is in progress.
   RolloutPlan Update(const v1::Rollout& next) const;
   // `state` is HALTED, or COMMITTED for one that was being watched.
-  // If it `blames_change`, the same change is not tried again.
   RolloutPlan End(v1::Rollout::State state, std::string_view outcome,
-                  bool blames_change = false) const;
+                  Blame blame = Blame::kNone) const;
   // A push has its reason, and is not watched afterwards. Aborted: CheckKeys fails.
   absl::StatusOr<RolloutPlan> Commit(std::string_view push_reason = {},
                                      std::string_view caveat = {}) const;
   // Keys that are `held`, that the record lists as credentials, or that were changed after the
   // commit stay as they are. If the revert is impossible, the rollout ends as COMMITTED.
-  absl::StatusOr<RolloutPlan> Revert(std::string_view why, bool blames_change,
-                                     Revocations held) const;
+  absl::StatusOr<RolloutPlan> Revert(std::string_view why, Blame blame, Revocations held) const;
   // Takes keys out of a committed change, so that a revert leaves them alone.
   RolloutPlan Release(const std::vector<std::string>& keys, std::string_view why) const;
   // Aborted, with the key and its author, if a key of the change was written since it started, or

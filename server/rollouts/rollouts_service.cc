@@ -109,6 +109,7 @@ v1::Rollout RolloutsService::ForCallers(v1::Rollout rollout) {
   rollout.clear_base_digest();
   rollout.clear_proposer_id();
   rollout.clear_failures();
+  rollout.clear_is_suspected();
   rollout.clear_credential_prefixes();
   return rollout;
 }

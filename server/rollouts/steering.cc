@@ -15,6 +15,11 @@
 namespace holdfast::server {
 namespace {
 
+// Rollout S13: a generator would write the same again, against the operator's word.
+Blame BlameOfHalt(const v1::Rollout& rollout) {
+  return rollout.plain() ? Blame::kFailed : Blame::kNone;
+}
+
 using Steering = v1::SteerRequest;
 
 absl::StatusOr<const v1::Rollout*> TargetOf(const StagedPrefix& staged, const Steering& order) {
@@ -257,8 +262,9 @@ absl::Status RolloutsService::TryToSteer(CallContext& context, Steering* order,
     if (action == Steering::NEXT) return PlanNext(planner, *staged, order->why());
     if (action == Steering::CONFIRM) return planner.End(v1::Rollout::COMMITTED, by);
     if (is_waiting) return planner.DropWaiting(by);
-    if (target.state() == v1::Rollout::WATCHING) return planner.Revert(by, target.plain(), held);
-    return planner.End(v1::Rollout::HALTED, by, target.plain());
+    if (target.state() == v1::Rollout::WATCHING)
+      return planner.Revert(by, BlameOfHalt(target), held);
+    return planner.End(v1::Rollout::HALTED, by, BlameOfHalt(target));
   };
   v1::Rollout* const written = response->mutable_rollout();
   absl::Status status = Carry(context, *staged, plan, response->mutable_header(), written);
@@ -357,7 +363,7 @@ absl::Status RolloutsService::Overrule(CallContext& context, const Steering& ord
     status = overrule(staged, keys, [&](const RolloutPlanner& planner) {
       return rollout.state() == v1::Rollout::WATCHING
                  ? planner.Release(keys, by)
-                 : planner.End(v1::Rollout::HALTED, by, rollout.plain());
+                 : planner.End(v1::Rollout::HALTED, by, BlameOfHalt(rollout));
     });
     if (!status.ok()) return status;
   }

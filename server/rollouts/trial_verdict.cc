@@ -90,10 +90,10 @@ class TrialVerdict {
 
   void Count();
   bool HaltsForFailures();
-  void Halt(std::string why, bool blames_change) {
-    decision_.action = Action::kHalt;
-    decision_.why = std::move(why);
-    decision_.blames_change = blames_change;
+  void Halt(std::string why, Blame blame);
+  // S13: a generator of plain writes cannot be asked whether it wants another try.
+  void HaltForLoss(const Group& lost) {
+    Halt(LossText(lost), rollout_.plain() ? Blame::kFailed : Blame::kSuspected);
   }
   void Advance();
   // Each of these returns whether its part of the step is done.
@@ -134,7 +134,6 @@ class TrialVerdict {
   Group quits_;                   // Of the kind that has the most.
   const Said* unable_ = nullptr;  // One of them.
   bool only_canaries_ = true;
-  bool has_steady_ = false;
 };
 
 bool TrialVerdict::IsOnTrial(uint64_t id) const {
@@ -173,10 +172,7 @@ void TrialVerdict::Count() {
   for (const auto& [id, mirror] : memory_.mirrors) {
     if (IsLoss(mirror)) losses_.push_back(&mirror);
     if (HasQuit(mirror)) all_quits.push_back(&mirror);
-    if (roll_.IsAble(mirror) && !mirror.said.canary()) {
-      only_canaries_ = false;
-      has_steady_ |= roll_.IsSteady(mirror);
-    }
+    if (roll_.IsAble(mirror) && !mirror.said.canary()) only_canaries_ = false;
     const bool is_unable = roll_.IsAlive(mirror) && !roll_.IsAble(mirror);
     if (is_unable && (unable_ == nullptr || unable_->who().empty())) unable_ = &mirror.said;
   }
@@ -200,21 +196,31 @@ void TrialVerdict::Count() {
   }
 }
 
+// S13: whatever the reason for the halt, a loss is remembered, and the second one is no accident.
+void TrialVerdict::Halt(std::string why, Blame blame) {
+  if (blame == Blame::kNone && !losses_.empty()) blame = Blame::kSuspected;
+  if (blame == Blame::kSuspected && rollout_.is_suspected()) blame = Blame::kFailed;
+  decision_.action = Action::kHalt;
+  decision_.why = std::move(why);
+  decision_.blame = blame;
+}
+
 bool TrialVerdict::HaltsForFailures() {
+  const int64_t accidents = (rollout_.is_suspected() ? 0 : 1) + std::ssize(chosen_) / 100;
   if (steps_.empty()) {
-    Halt("this release does not understand its steps", /*blames_change=*/false);
+    Halt("this release does not understand its steps", Blame::kNone);
   } else if (!memory_.revocations.empty()) {
-    Halt(RevocationsText(*memory_.revocations.begin()), /*blames_change=*/false);
+    Halt(RevocationsText(*memory_.revocations.begin()), Blame::kNone);
   } else if (std::ssize(roll_.objectors()) > tolerated_) {
-    Halt(roll_.ObjectionText(), /*blames_change=*/true);
-  } else if (CountClients(losses_) > tolerated_ + 1 + std::ssize(chosen_) / 100) {
-    Halt(LossText(losses_), /*blames_change=*/true);
+    Halt(roll_.ObjectionText(), Blame::kFailed);
+  } else if (CountClients(losses_) > tolerated_ + accidents) {
+    Halt(LossText(losses_), Blame::kFailed);
   } else if (std::ssize(quits_) > tolerated_ + 2 + std::ssize(chosen_) / 10) {
     // A process may also exit in order because of the change.
     const std::string& who = quits_.front()->said.who();
     Halt(fmt::format("{} stopped soon after getting the change, perhaps because of it{}",
                      MirrorsText(std::ssize(quits_)), who.empty() ? "" : ": " + who + ", ..."),
-         /*blames_change=*/false);
+         Blame::kSuspected);
   }
   return decision_.action == Action::kHalt;
 }
@@ -241,7 +247,7 @@ void TrialVerdict::Advance() {
   Halt(fmt::format("it waited {} for {}", absl::FormatDuration(patience_),
                    progress_.waiting_for().empty() ? "its mirrors to stay up for the step time"
                                                    : progress_.waiting_for()),
-       /*blames_change=*/false);
+       Blame::kNone);
 }
 
 bool TrialVerdict::RunStep() {
@@ -275,7 +281,10 @@ bool TrialVerdict::TryOnCanaries() {
   }
   if (!HaveServed(chosen, absl::ZeroDuration())) return false;
   if (known == nullptr || one_has_passed) return true;
-  if (has_failed(*known)) Halt(DescribeMirror(*known), known->state() != Said::CRASHED);
+  if (has_failed(*known)) {
+    Halt(DescribeMirror(*known),
+         known->state() == Said::CRASHED ? Blame::kSuspected : Blame::kFailed);
+  }
   progress_.set_waiting_for(
       fmt::format("a canary to accept the change ({})", DescribeMirror(*known)));
   return false;
@@ -357,14 +366,14 @@ TrialVerdict::Standing TrialVerdict::StandingOf(const Kind& kind) {
   }
   const bool has_dropout = !kind.lost.empty() || !kind.quit.empty();
   const auto may_be_drawn = [&](const Mirror* mirror) {
-    return has_dropout || !has_steady_ || roll_.IsSteady(*mirror);
+    return has_dropout || roll_.IsSteady(*mirror);
   };
   if (std::ranges::any_of(kind.candidates, may_be_drawn)) return Standing::kNeedsMirror;
   if (!has_dropout) {
-    // The commit waits until it is known whether a young process is a service or a short job.
+    // The rollout waits until it is known whether a young process is a service or a short job.
     const bool may_be_service = std::ranges::any_of(
         kind.candidates, [](const Mirror* mirror) { return !mirror->said.is_new(); });
-    if (HasStep() || !may_be_service) return Standing::kNotNeeded;
+    if (!may_be_service) return Standing::kNotNeeded;
     progress_.set_waiting_for("processes that have only just started");
     return Standing::kWaiting;
   }
@@ -381,7 +390,7 @@ TrialVerdict::Standing TrialVerdict::StandingOf(const Kind& kind) {
     }
   }
   // No other mirror of the kind can show that the loss was an accident.
-  if (std::ssize(kind.lost) > tolerated_) Halt(LossText(kind.lost), rollout_.plain());
+  if (std::ssize(kind.lost) > tolerated_) HaltForLoss(kind.lost);
   return Standing::kNotNeeded;
 }
 
@@ -434,7 +443,7 @@ bool TrialVerdict::HaveServed(const std::vector<uint64_t>& ids, absl::Duration t
 // Always returns false.
 bool TrialVerdict::WaitForMirrors() {
   // The kinds of reader have not decided it if the lost mirror is a canary, or after `next`.
-  if (std::ssize(losses_) > tolerated_) Halt(LossText(losses_), rollout_.plain());
+  if (std::ssize(losses_) > tolerated_) HaltForLoss(losses_);
   const Said* const example = quits_.empty() ? unable_ : &quits_.front()->said;
   progress_.set_waiting_for(fmt::format(
       "a mirror of {}{} that can try the change ({})", base::Legible(rollout_.prefix()),
@@ -468,8 +477,10 @@ Group TrialVerdict::Candidates(Fits fits) const {
 bool TrialVerdict::Choose(int64_t count, Group candidates, bool youngest_first) {
   std::ranges::sort(candidates, {}, [&](const Mirror* mirror) {
     const Said& said = mirror->said;
-    const uint32_t age = youngest_first ? said.up_ms() : roll_.IsSteady(*mirror) ? 0 : 1;
-    return std::tuple(said.is_broken(), age, said.is_idle(), LotOf(said.id(), rollout_.id()));
+    // Among young processes, the oldest is the least likely to be a short job.
+    const int64_t youth = roll_.IsSteady(*mirror) ? INT64_MIN : -int64_t{said.up_ms() / 1000};
+    return std::tuple(said.is_broken(), youngest_first ? said.up_ms() : youth, said.is_idle(),
+                      LotOf(said.id(), rollout_.id()));
   });
   candidates.resize(static_cast<size_t>(std::clamp<int64_t>(count, 0, std::ssize(candidates))));
   for (const Mirror* const mirror : candidates) {

@@ -137,6 +137,8 @@ struct Observations {
   std::deque<Command> commands;
   std::vector<Harm> harms;
   std::vector<Incident> incidents;
+  // When an application read its configuration in a process that was too old to be a short job.
+  std::set<Moment> steady_reads;
   // When each key and value was first found in a disk cache of /config/.
   std::map<std::pair<std::string, std::string>, Moment> cached;
   // When a service first served the trial of each rollout.

@@ -98,6 +98,12 @@ class RolloutChecker {
     });
   }
 
+  bool HadSteadyApplication(const RolloutRecord& rollout) const {
+    const auto read = world_.seen.steady_reads.lower_bound(rollout.proposed_at);
+    return read != world_.seen.steady_reads.end() &&
+           timeline_.RevisionAt(*read) < rollout.committed_revision;
+  }
+
   void CheckRecord(const RolloutRecord& rollout) const {
     if (rollout.committed_revision == 0) return;
     for (const auto& [key, value] : rollout.changes) {
@@ -151,10 +157,13 @@ class RolloutChecker {
           return service.kind == Service::Kind::kIdle || service.kind == Service::Kind::kJob;
         });
     const bool crashed_on_trial = on_trial > 0 && world_.settings.poison == Poison::kCrash;
-    Violate(has_other_readers && on_trial == 0      ? "G9/other-reader-passes-change"
-            : has_other_readers && crashed_on_trial ? "G9/other-reader-replaces-crashed-one"
-                                                    : "G9/harmful-change-is-committed",
-            "{}", what);
+    // If no application was there to try the change, it is enough that it is reverted.
+    if (on_trial > 0 || HadSteadyApplication(rollout)) {
+      Violate(has_other_readers && on_trial == 0      ? "G9/other-reader-passes-change"
+              : has_other_readers && crashed_on_trial ? "G9/other-reader-replaces-crashed-one"
+                                                      : "G9/harmful-change-is-committed",
+              "{}", what);
+    }
     const bool is_left_alone =
         !HasCommand(rollout, {Command::Kind::kWrite, Command::Kind::kRollback}) &&
         !world_.compactions.Overlap(rollout.proposed_at, rollout.ended_at) &&

@@ -28,6 +28,8 @@ constexpr absl::Duration kTrialAgeMax = absl::Seconds(75);
 constexpr absl::Duration kGatewayAgeMax = absl::Seconds(15);
 // The library waits this long for its farewell to leave, but not while another client is open.
 constexpr absl::Duration kFarewellTime = absl::Milliseconds(250);
+// The manual says that a rollout takes a younger process for a short job.
+constexpr absl::Duration kShortJobMax = absl::Seconds(10);
 constexpr int kCacheFiles = 3;
 // A quarantined value is tried again after a minute, and when a change that came with it has gone.
 constexpr absl::Duration kRetryAfter = absl::Seconds(55);
@@ -157,6 +159,8 @@ class ServiceProcess {
     if (is_new && service_.kind == Service::Kind::kApplication)
       Tell("serves {}", Summary(reading.values));
     if (is_new || Now() - previous_->ended >= kRecordInterval) {
+      if (service_.kind == Service::Kind::kApplication && Now() - began_ > kShortJobMax)
+        world_.seen.steady_reads.insert(Now());
       if (previous_ != nullptr) CheckDirection(reading);
       service_.last_reading = previous_ = &world_.seen.readings.emplace_back(reading);
     }

@@ -602,6 +602,9 @@ absl::Status Migration::Mend(const std::string& key, OrderedWriter::Step* step, 
 // expire, and removed its parts.
 absl::Status Migration::CopyPartsIfRenewed(const mvccpb::KeyValue& written,
                                            OrderedWriter::Step* step) {
+  // Abandoned uploads stay in the set. Forgetting one costs only a second copy of its parts.
+  constexpr size_t kNewUploadsMax = 10000;
+  if (new_uploads_.size() >= kNewUploadsMax) new_uploads_.clear();
   if (auto part = protocol::Upload::OfPart(written.key())) new_uploads_.insert(*std::move(part));
   const auto upload = protocol::Upload::NamedBy(written.key(), written.value());
   const auto manifest = protocol::Manifest::Decode(written.value());

@@ -72,7 +72,7 @@ TEST(RolloutController, SuccessorsReportTheCrashesSoNobodyWaitsForSilence) {
   EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(10));
   EXPECT_THAT(world.rollout().outcome(), HasSubstr("crashed while it had the change"));
   EXPECT_EQ(world.Count(&FleetProcess::crashed), 2);
-  EXPECT_TRUE(world.blames_change);
+  EXPECT_EQ(world.blame, Blame::kFailed);
 }
 
 TEST(RolloutController, TheOnlyMirrorDyingHaltsIt) {
@@ -80,7 +80,28 @@ TEST(RolloutController, TheOnlyMirrorDyingHaltsIt) {
   world.Add(1, {.reaction = Fate::kDies});
   EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(65));
   EXPECT_THAT(world.rollout().outcome(), HasSubstr("1 mirror went silent"));
-  EXPECT_FALSE(world.blames_change) << "it may have been an accident";
+  EXPECT_EQ(world.blame, Blame::kSuspected) << "it may have been an accident";
+}
+
+TEST(RolloutController, ALossInTheSecondTrialOfAChangeIsNoAccident) {
+  FleetWorld world(1, "");
+  world.Suspect();
+  world.Add(200, {.reaction = Fate::kDies});
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_EQ(world.Exposed(), 1);
+  EXPECT_EQ(world.blame, Blame::kFailed);
+}
+
+TEST(RolloutController, AShortJobIsNotChosenInAFleetThatHasJustStarted) {
+  FleetWorld world(1, "");
+  world.Add(3, {.started_at = world.now()});
+  world.Pass(absl::Seconds(1));
+  world.Add(1, {.name = "job", .started_at = world.now()});
+  world.Pass(absl::Seconds(5));
+  EXPECT_FALSE(world.processes.back().got_change);
+  world.processes.back().alive = false;
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_EQ(world.state(), Rollout::WATCHING) << world.rollout().outcome();
 }
 
 TEST(RolloutController, ButNotIfItIsBackWithinAMinute) {
@@ -429,6 +450,16 @@ TEST(FailedChanges, AGeneratorThatAlsoWritesATimestampGetsTwoTries) {
   ForgetFailuresOf(file("3"), &record);
   EXPECT_EQ(FindFailure(file("3"), record), 0);
   EXPECT_EQ(FindFailure({{"b", "bad"}}, record), 5);
+}
+
+TEST(FailedChanges, ASuspicionDoesNotForbidAnotherTrial) {
+  Rollout record;
+  record.set_id(5);
+  const ChangeSet change = {{"a", "bad"}};
+  RememberFailure({{"a", "bad"}, {"b", "bad"}}, &record);
+  RememberFailure(change, &record, Blame::kSuspected);
+  EXPECT_EQ(FindFailure(change, record), 0);
+  EXPECT_EQ(FindFailure(change, record, Blame::kSuspected), 5);
 }
 
 TEST_F(WatchedRollout, APauseIsNoSilence) {

@@ -123,7 +123,7 @@ void FleetWorld::Control() {
   }
   RolloutDecision decision = Decide(rollout_, round, &memory_);
   progress_ = decision.progress;
-  blames_change = decision.blames_change;
+  blame = decision.blame;
   using Action = RolloutDecision::Action;
   if (decision.action == Action::kWait) return;
   decision.next.set_outcome(decision.why);

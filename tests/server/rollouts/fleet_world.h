@@ -56,6 +56,8 @@ class FleetWorld {
   // All members and processes stand still.
   void Pause(absl::Duration time) { now_ += time; }
   void Approve();
+  // An earlier trial of the change has lost a mirror.
+  void Suspect() { rollout_.set_is_suspected(true); }
   void Leave(FleetProcess* process);
 
   int Count(const std::function<bool(const FleetProcess&)>& fits) const;
@@ -71,7 +73,7 @@ class FleetWorld {
   std::list<FleetProcess> processes;
   std::array<bool, 3> member_is_up = {true, true, true};
   bool proposal_waits = false;
-  bool blames_change = false;  // As of the last decision.
+  Blame blame = Blame::kNone;  // As of the last decision.
 
  private:
   void Store(const v1::Rollout& rollout);

@@ -92,7 +92,7 @@ class StagedStore : public ::testing::Test, protected ChangeWorld {
   }
   void Revert() {
     CHECK(Write(Plan([](const auto& planner) {
-                  return planner.Revert("it is bad", /*blames_change=*/true, {});
+                  return planner.Revert("it is bad", Blame::kFailed, {});
                 }).value()));
   }
 
