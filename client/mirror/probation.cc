@@ -90,17 +90,28 @@ void Probation::NoteServed(const Version& served) {
 std::optional<Trial> Probation::NextTrial(const Version& served) {
   // With nothing good to go back to, the next start could only refuse everything.
   if (!good_.has_value()) return std::nullopt;
-  const bool blames_nothing = hangs_on_proposal_ || IsBest(served.records);
+  const bool blames_nothing =
+      cause_of_hang_.has_value() ? cause_of_hang_->empty() : IsBest(served.records);
   if (blames_nothing && !noted_) return std::nullopt;
-  Trial trial = blames_nothing ? Trial() : ChangesSince(*good_, served);
+  Trial trial = cause_of_hang_.value_or(Trial());
+  if (!blames_nothing && trial.empty()) trial = ChangesSince(*good_, served);
   noted_ = !trial.empty();
   return trial;
 }
 
-bool Probation::NoteHang(const Version& served, bool hangs) {
-  const bool was_excused = hangs_on_proposal_;
-  hangs_on_proposal_ = hangs && (was_excused || served.trial != nullptr);
-  return hangs_on_proposal_ != was_excused;
+bool Probation::NoteHang(const Version& served, bool hangs, absl::Duration last_heartbeat) {
+  if (hangs == cause_of_hang_.has_value()) return false;
+  if (!hangs) {
+    cause_of_hang_.reset();
+  } else if (served.trial != nullptr || !good_.has_value()) {
+    cause_of_hang_.emplace();  // The rollout decides what a hang on its change means.
+  } else if (good_on_trial_ && last_heartbeat < first_change_at_) {
+    // It has not got past the unproven cache file that it started from.
+    cause_of_hang_ = Trial{.set = VersionStore::ContentDigest(*good_)};
+  } else {
+    cause_of_hang_ = ChangesSince(*good_, served);
+  }
+  return true;
 }
 
 void Probation::SetGood(MirrorSnapshot good) {

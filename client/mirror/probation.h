@@ -10,6 +10,7 @@
 // What is returned is to be put on disk (client/disk/last_good.h). Threads: one at a time.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <deque>
 #include <optional>
@@ -45,15 +46,19 @@ class Probation {
 
   // --- what this process serves ---
   // Other keys or values, from now on.
-  void Change(absl::Duration now) { changed_at_ = now; }
+  void Change(absl::Duration now) {
+    changed_at_ = now;
+    first_change_at_ = std::min(first_change_at_, now);
+  }
   // To be called for each new version, before NextTrial.
   void NoteServed(const Version& served);
   // To be on disk before `served` is served: whatever it does to this process, the next one knows
   // what it was. nullopt: as before.
   std::optional<Trial> NextTrial(const Version& served);
-  // A service that hangs on a proposed change will be killed, which says nothing about the store's
-  // data. Returns whether that excuse has begun or ended.
-  bool NoteHang(const Version& served, bool hangs);
+  // A service that has missed its heartbeat will be killed. The mirror goes on meanwhile, so the
+  // blame is fixed now: later data, which may be the repair, cannot be the cause. Returns whether
+  // the hang has begun or ended.
+  bool NoteHang(const Version& served, bool hangs, absl::Duration last_heartbeat);
   // Up to the revision returned, data is good from now on; nullopt: none has passed.
   std::optional<uint64_t> Advance(const Version& served, absl::Duration now);
   // Somebody says that it is good.
@@ -88,10 +93,11 @@ class Probation {
   std::optional<MirrorSnapshot> good_;     // the newest that is past its probation
   std::optional<MirrorSnapshot> decided_;  // The last decision, while it is newer than `good_`.
   uint64_t seen_decision_ = 0;
-  bool good_on_trial_ = false;  // a copy on disk that was not: there is nothing better
-  bool noted_ = false;          // there is a trial on disk
-  bool hangs_on_proposal_ = false;
+  bool good_on_trial_ = false;          // a copy on disk that was not: there is nothing better
+  bool noted_ = false;                  // there is a trial on disk
+  std::optional<Trial> cause_of_hang_;  // While the service hangs.
   absl::Duration changed_at_;
+  absl::Duration first_change_at_ = absl::InfiniteDuration();
   std::deque<Checkpoint> on_trial_;  // oldest first; at most kCheckpoints
   uint64_t checkpoint_build_ = 0;    // the newest that was among them
 };

@@ -92,6 +92,10 @@ void RolloutPart::NoteCrash(const RolloutMark& mark) {
   AddFailure(std::move(failure));
 }
 
+void RolloutPart::ForgetFailuresWhileBroken() {
+  news_ += std::erase_if(failures_, [](const Report& failure) { return failure.was_broken(); });
+}
+
 bool RolloutPart::HasFailed(int64_t rollout) const {
   int weight = 0;
   for (const Report& failure : failures_) {

@@ -78,6 +78,8 @@ class RolloutPart {
   // REQUIRES: there is a trial.
   void NoteFailure(Report::State state, std::string_view why);
   void NoteCrash(const RolloutMark& mark);
+  // The mirror accepts the stored data again, so it can try what it has rejected together with it.
+  void ForgetFailuresWhileBroken();
   // One crash may have been an accident, so it does not count.
   bool HasFailed(int64_t rollout) const;
   // Outside of a trial.

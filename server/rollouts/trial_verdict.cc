@@ -198,7 +198,11 @@ void TrialVerdict::Count() {
 
 // S13: whatever the reason for the halt, a loss is remembered, and the second one is no accident.
 void TrialVerdict::Halt(std::string why, Blame blame) {
-  if (blame == Blame::kNone && !losses_.empty()) blame = Blame::kSuspected;
+  const bool misses_one = std::ranges::any_of(memory_.mirrors, [this](const auto& entry) {
+    return IsChosen(entry.second) && entry.second.said.state() != Said::UNABLE &&
+           roll_.IsMissed(entry.second);
+  });
+  if (blame == Blame::kNone && (misses_one || !losses_.empty())) blame = Blame::kSuspected;
   if (blame == Blame::kSuspected && rollout_.is_suspected()) blame = Blame::kFailed;
   decision_.action = Action::kHalt;
   decision_.why = std::move(why);

@@ -30,6 +30,27 @@ class TrialTest : public ::testing::Test {
   Probation probation_{kLength};
 };
 
+TEST_F(TrialTest, TheRepairThatArrivesDuringAHangIsNotBlamed) {
+  probation_.Pass(Put("k", "good"));
+  const Version bad = Put("k", "bad");
+  const std::optional<Trial> blamed = Serve(bad, absl::Seconds(1));
+  ASSERT_TRUE(probation_.NoteHang(bad, true, absl::Seconds(1)));
+  const Version repaired = Put("k", "repaired");
+  EXPECT_EQ(Serve(repaired, absl::Seconds(9)), blamed);
+  ASSERT_TRUE(probation_.NoteHang(repaired, false, absl::Seconds(10)));
+  EXPECT_NE(probation_.NextTrial(repaired), blamed);
+}
+
+TEST_F(TrialTest, AHangRightAfterTheStartBlamesTheUnprovenCacheFile) {
+  const Version cached = Put("k", "bad");
+  probation_.Begin(Loaded(), cached, absl::Seconds(1));
+  const Version repaired = Put("k", "repaired");
+  Serve(repaired, absl::Seconds(2));
+  probation_.NoteHang(repaired, true, /*last_heartbeat=*/absl::Seconds(1));
+  EXPECT_EQ(probation_.NextTrial(repaired),
+            Trial{.set = VersionStore::ContentDigest(cached.records)});
+}
+
 TEST_F(TrialTest, WithoutAPauseBetweenChangesSomethingPassesAllTheSame) {
   std::optional<uint64_t> good;
   for (int second = 0; second < 120; ++second) {

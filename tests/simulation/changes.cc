@@ -231,6 +231,7 @@ void DeleteEverything(World& world, Dice dice) {
   const std::string revision = std::to_string(world.cluster.store().timeline.last());
   world.Run({"del", "--prefix", kConfig});
   Sleep(dice.Seconds(1, 15));
+  world.has_restored_deleted_keys = true;
   if (world.Run({"rollback", kConfig, "--to", revision, "--yes"}).ok())
     return kDeletionRolledBack.Reach();
   for (const auto& [key, value] : before) {

@@ -98,10 +98,9 @@ class RolloutChecker {
     });
   }
 
-  bool HadSteadyApplication(const RolloutRecord& rollout) const {
-    const auto read = world_.seen.steady_reads.lower_bound(rollout.proposed_at);
-    return read != world_.seen.steady_reads.end() &&
-           timeline_.RevisionAt(*read) < rollout.committed_revision;
+  Moment SteadyReadAfter(Moment time) const {
+    const auto read = world_.seen.steady_reads.lower_bound(time);
+    return read != world_.seen.steady_reads.end() ? *read : kNever;
   }
 
   void CheckRecord(const RolloutRecord& rollout) const {
@@ -158,7 +157,8 @@ class RolloutChecker {
         });
     const bool crashed_on_trial = on_trial > 0 && world_.settings.poison == Poison::kCrash;
     // If no application was there to try the change, it is enough that it is reverted.
-    if (on_trial > 0 || HadSteadyApplication(rollout)) {
+    if (on_trial > 0 ||
+        timeline_.RevisionAt(SteadyReadAfter(rollout.proposed_at)) < rollout.committed_revision) {
       Violate(has_other_readers && on_trial == 0      ? "G9/other-reader-passes-change"
               : has_other_readers && crashed_on_trial ? "G9/other-reader-replaces-crashed-one"
                                                       : "G9/harmful-change-is-committed",
@@ -227,6 +227,14 @@ class RolloutChecker {
         world_.guarded.Overlap(rollout.proposed_at, rollout.ended_at) ||
         world_.overrides.Overlap(rollout.proposed_at - kAftermath, rollout.ended_at))
       return;
+    // Every application may still hang on an earlier change, so that none can try this one.
+    if (world_.settings.poison == Poison::kHang && FollowsHarm(rollout, "") &&
+        SteadyReadAfter(rollout.proposed_at) > rollout.ended_at)
+      return;
+    // A bad value that the key had when it was proposed again has been reverted since.
+    const bool repeats_harm = std::ranges::any_of(
+        rollout.changes, [](const auto& change) { return IsHarmful(change.second.value_or("")); });
+    if (repeats_harm && rollout.outcome.starts_with("the same change has failed")) return;
     // The store may hold a bad value that this change does not repair.
     const Values values = timeline_.ValuesAt(kAppConfig, timeline_.RevisionAt(rollout.ended_at));
     if (std::ranges::any_of(values, [](const auto& entry) { return IsHarmful(entry.second); }))

@@ -283,10 +283,11 @@ class ServiceProcess {
     const auto recent =
         std::ranges::count_if(crashes, [](Moment at) { return Now() - at < kRetryAfter; });
     // The first crash on a decision does not count.
-    const bool may_be_decided = std::ranges::any_of(world_.seen.commands, [](const Command& one) {
-      return one.IsPush() || one.kind == Command::Kind::kRollback ||
-             one.kind == Command::Kind::kHurry;
-    });
+    const bool may_be_decided = world_.has_restored_deleted_keys ||
+                                std::ranges::any_of(world_.seen.commands, [](const Command& one) {
+                                  return one.IsPush() || one.kind == Command::Kind::kRollback ||
+                                         one.kind == Command::Kind::kHurry;
+                                });
     const int at_once = (service_.has_good_data ? 1 : kCacheFiles + 1) + (may_be_decided ? 1 : 0);
     if ((recent <= at_once && std::ssize(crashes) <= at_once + kRetriesMax) || !service_.has_data ||
         world_.cluster.stores().size() > 1)

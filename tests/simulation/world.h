@@ -143,6 +143,7 @@ struct World {
   bool has_wrong_clock = false;
   bool may_lack_space = false;
   bool has_approved = false;
+  bool has_restored_deleted_keys = false;
   bool rewrote_large_value = false;
   bool compacted_large_value = false;
   // The steps are over. Clients stop writing.

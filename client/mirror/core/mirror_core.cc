@@ -238,7 +238,9 @@ void MirrorCore::Reject(uint64_t revision, const Hold& hold) {
 
 void MirrorCore::EndRejection() {
   validation_.ResetRetryPause();
-  if (rejection_.End()) Emit(effect::ShowRejection{});
+  if (!rejection_.End()) return;
+  rollouts_.ForgetFailuresWhileBroken();
+  Emit(effect::ShowRejection{});
 }
 
 void MirrorCore::Accept(const Version& version) {
@@ -410,7 +412,8 @@ void MirrorCore::Tick() {
   Review();
   if (has_records()) {
     if (health_.IsFailing()) ReportFailure();
-    if (probation_.NoteHang(served(), moment_.misses_heartbeat)) RecordProbation();
+    if (probation_.NoteHang(served(), moment_.misses_heartbeat, moment_.heartbeat))
+      RecordProbation();
     if (const auto good = probation_.Advance(served(), AliveAt())) OnGood(*good);
   }
   if (rejection_.is_active() &&
