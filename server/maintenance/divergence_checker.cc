@@ -152,6 +152,7 @@ class DivergenceChecker::Impl {
     request.set_term(status_.term.value);
     request.set_index(fence.index.value);
     request.set_why(fence.why);
+    request.set_incarnation(member_.machine->incarnation());
     Call(fence.member, kAskFence, request);
   }
 
@@ -281,6 +282,13 @@ absl::StatusOr<raft::v1::FenceReply> PeerCheckService::Fence(
   if (absl::Status status = CheckAddressee(request.cluster_id(), request.to()); !status.ok()) {
     return status;
   }
+  // After --force-new-cluster, the old store has the same ids, and its leader still counts this
+  // member as its own.
+  const bool is_of_other_store = request.incarnation() != 0
+                                     ? request.incarnation() != member_.machine->incarnation()
+                                     : member_.node->status().role == raft::Role::kLeader;
+  if (is_of_other_store)
+    return absl::FailedPreconditionError("this member does not follow the leader that sent this");
   LOG_ERROR("the leader of term {} has taken this member out of service: {}", request.term(),
             base::Printable(request.why(), 1000));
   checker_->FenceSelf(Index(request.index()), request.why());

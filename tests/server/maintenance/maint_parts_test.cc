@@ -279,6 +279,14 @@ TEST(PeerCheckService, AnswersItsOwnClusterAlone) {
   EXPECT_FALSE(service.Fence(fence).ok());
   EXPECT_FALSE(admission.fenced());
   fence.set_cluster_id(0xc);
+  fence.set_incarnation(0x01d);
+  EXPECT_FALSE(service.Fence(fence).ok()) << "the leader of a replaced store has no say";
+  EXPECT_FALSE(admission.fenced());
+  fence.clear_incarnation();
+  EXPECT_FALSE(service.Fence(fence).ok()) << "an older release does not name its store";
+  raft::NodeStatus follows = LedStatus();
+  follows.role = raft::Role::kFollower;
+  node.set_status(follows);
   EXPECT_TRUE(service.Fence(fence).ok());
   EXPECT_TRUE(admission.fenced()) << "at once, not when the process ends";
   ended.WaitForNotification();
