@@ -180,7 +180,10 @@ class RolloutChecker {
     std::map<decltype(RolloutRecord::changes), std::set<int>> harmed_by_change;
     for (const auto& [id, rollout] : rollouts_) {
       const std::string value = HarmfulValueOf(rollout);
-      if (value.empty() || HasCommand(rollout, {Command::Kind::kHalt})) continue;
+      // Members that restart forget the mirrors that have gone silent.
+      if (value.empty() || HasCommand(rollout, {Command::Kind::kHalt}) ||
+          !world_.IsHealthy(rollout.proposed_at, rollout.ended_at))
+        continue;
       std::set<int> harmed = HarmedBy(value, true, rollout.proposed_at, rollout.ended_at);
       if (harmed.empty()) continue;
       const auto [entry, is_first] = harmed_by_change.try_emplace(rollout.changes);

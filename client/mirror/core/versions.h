@@ -57,7 +57,10 @@ class Versions {
 
   // Changes of the served version.
 
-  void Serve(const Version& version) { served_ = version; }
+  void Serve(const Version& version) {
+    if (!version.SameHistory(served_)) history_served_from_ = version.revision;
+    served_ = version;
+  }
   // The served records are also those of this later revision.
   void ExtendServed(uint64_t revision);
   // Serves the store's records beneath the trial. REQUIRES: the head is built.
@@ -75,7 +78,8 @@ class Versions {
   Version head_;
   Version served_;
   bool has_unbuilt_changes_ = false;
-  uint64_t forks_ = 0;  // As in Version, but BeginWith does not reset it.
+  uint64_t history_served_from_ = 0;  // The first revision that was served of this history.
+  uint64_t forks_ = 0;                // As in Version, but BeginWith does not reset it.
 };
 
 }  // namespace holdfast::internal
