@@ -30,7 +30,8 @@ add_library(holdfast_client STATIC
   common/descriptor.cc config/login_secret.cc config/named_file.cc config/policy.cc common/process.cc config/tls_files.cc
   call/call.cc call/call_failover.cc call/call_errors.cc call/call_stats.cc call/connections.cc call/credentials.cc
   call/dispatcher.cc call/endpoint_set.cc call/event_loop.cc call/exchange_link.cc
-  call/exchange_wire.cc call/fresh_gate.cc call/grpc_use.cc call/handshake_errors.cc call/hedge.cc
+  call/exchange_wire.cc call/fresh_gate.cc call/grpc_poller.cc call/grpc_use.cc
+  call/handshake_errors.cc call/hedge.cc
   call/hedge_queue.cc call/logins.cc call/outcome.cc call/retry_budget.cc
   call/rollout_calls.cc call/router.cc call/rpc.cc
   call/send_queue.cc call/server_check.cc call/session.cc call/steady_timers.cc call/try_table.cc call/wire.cc

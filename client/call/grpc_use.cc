@@ -26,6 +26,7 @@
 #include "absl/synchronization/notification.h"
 #include "base/check.h"
 #include "base/strings.h"
+#include "client/call/grpc_poller.h"
 #include "client/call/grpc_time.h"
 #include "client/common/process.h"
 #include "etcd/rpc.grpc.pb.h"
@@ -116,6 +117,8 @@ class CallbackThreads {
   absl::Notification done_;
 };
 
+const uint64_t loaded_in = ProcessGeneration();
+
 // What one process has of gRPC through this library. A child never touches its parent's, but for
 // `process` and `alive`: a thread that is not there may have held the lock.
 class Life {
@@ -129,6 +132,8 @@ class Life {
     alive = true;
     shared_ = grpc_is_initialized() != 0;
     maybe_own_ = Steady::now() < fork_waits_until.exchange(kNoWait);
+    if (!std::exchange(has_run_, true) && !shared_ && process != loaded_in)
+      ReplaceInheritedGrpcPoller();
     FinishAbseilSetup();
     grpc_init();
   }
@@ -182,6 +187,7 @@ class Life {
   std::mutex mutex_;
   std::condition_variable calls_end_;
   int clients_ = 0;
+  bool has_run_ = false;
   bool shared_ = false;     // with others, since before the first client
   bool maybe_own_ = false;  // gRPC may only have been shutting down after an earlier client.
   int channels_ = 0;        // whose calls end in callbacks
@@ -201,8 +207,6 @@ Life* TheLife() {
   }
   return life;
 }
-
-const uint64_t loaded_in = ProcessGeneration();
 
 [[maybe_unused]] const int delays_forks =
     pthread_atfork(BeforeFork, nullptr, [] { fork_waits_until = kNoWait; });

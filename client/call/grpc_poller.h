@@ -1,0 +1,12 @@
+// gRPC 1.51 keeps its epoll instance and its wakeup descriptor after it has shut down. A forked
+// child would share them with its parent and its siblings, would get their events, and would crash
+// on the pointers in them.
+#pragma once
+
+namespace holdfast::internal {
+
+// Puts new ones in their place, if this process has inherited them.
+// REQUIRES: gRPC is not running, and has not run in this process since the fork.
+void ReplaceInheritedGrpcPoller();
+
+}  // namespace holdfast::internal
