@@ -51,6 +51,8 @@ add_library(holdfast_ctl STATIC
   files/directory_tree.cc
   files/encode_file.cc
   files/env_file.cc
+  files/properties_file.cc
+  files/yaml_scalars.cc
   files/export_command.cc
   files/file_options.cc
   files/json_source.cc files/lookalikes.cc

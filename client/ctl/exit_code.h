@@ -10,7 +10,7 @@ namespace holdfast::ctl {
 
 enum ExitCode {
   kOk = 0,
-  kNotFound = 1,        // get: no such key; txn: the compares did not hold
+  kNotFound = 1,        // get: no such key; txn: a compare failed; apply --exit-code: it differs
   kUsage = 2,           // nothing was sent
   kUnavailable = 3,     // no quorum, nobody reachable, too old for the bound; a write had no effect
   kMaybeCommitted = 4,  // a write was sent and its outcome is unknown

@@ -34,6 +34,60 @@ std::string Repeated(const std::string& text, size_t times) {
   return out;
 }
 
+TEST(FileFormats, ValuesInsideAYamlListHaveTheTypesOfTheCoreSchema) {
+  const auto values = DecodeFile(kYaml,
+                                 "list: [False, TRUE, ~, {a: }, no, '1', 010, +1., -.5e+3, 0o17,\n"
+                                 "  0xFFFFFFFFFFFFFFFFFF, 1_000, .inf, 1e, !!str 1, !!int '2']\n"
+                                 "alone: False\nnumber: 010");
+  EXPECT_EQ(values.value_or(FileValues()),
+            (FileValues{{"list", R"([false,true,null,{"a":null},"no","1",10,1.0,-0.5e+3,15,)"
+                                 R"(4722366482869645213695,"1_000",".inf","1e","1",2])"},
+                        {"alone", "False"},
+                        {"number", "010"}}));
+}
+
+TEST(FileFormats, PropertiesAreReadAsJavaReadsThem) {
+  const auto values =
+      DecodeFile(kProperties,
+                 "# a comment \\\n! another\n greeting = caf\\u00e9 \\ud83d\\ude00\n"
+                 "db.url:jdbc\\:h2\nroom hall #2 \ra\\ b\\=c==d\nempty\n"
+                 "list=1,\\\n    #2\\\\\nquoted=\"x\"\\t\\q");
+  EXPECT_EQ(values.value_or(FileValues()), (FileValues{{"greeting", "café 😀"},
+                                                       {"db.url", "jdbc:h2"},
+                                                       {"room", "hall #2 "},
+                                                       {"a b=c", "=d"},
+                                                       {"empty", ""},
+                                                       {"list", "1,#2\\"},
+                                                       {"quoted", "\"x\"\tq"}}));
+  EXPECT_THAT(FlawOfFile(kProperties, "a=1\npath=C:\\users"), HasSubstr("line 2: \\u is not"));
+  EXPECT_THAT(FlawOfFile(kProperties, "a=\\ud83d"), HasSubstr("line 1: \\u is not"));
+  EXPECT_THAT(FlawOfFile(kProperties, "a=1\na=2"), HasSubstr("given twice"));
+  EXPECT_THAT(FlawOfFile(kProperties, "a\u00a0= 1"), HasSubstr("no-break space"));
+}
+
+TEST(FileFormats, OneOfSeveralDocumentsCanBeChosen) {
+  for (const auto& [format, text] : {std::pair(kYaml, "a: 1\n---\na: 2\nb: 3\n"),
+                                     std::pair(kProperties, "a=1\n#---\na=2\nb=3\n")}) {
+    EXPECT_THAT(FlawOfFile(format, text), HasSubstr("--document 1"));
+    EXPECT_EQ(DecodeFile(format, text, 1).value_or(FileValues()), (FileValues{{"a", "1"}}));
+    EXPECT_EQ(DecodeFile(format, text, 2).value_or(FileValues()),
+              (FileValues{{"a", "2"}, {"b", "3"}}));
+    EXPECT_THAT(DecodeFile(format, text, 3).status().ToString(), HasSubstr("has only 2"));
+  }
+  EXPECT_THAT(DecodeFile(kYaml, Repeated("[", 1'000'000), 2).status().ToString(),
+              HasSubstr("levels deep"));
+}
+
+TEST(FileFormats, APlanNamesWhatTheDefaultGuardsWouldReject) {
+  const std::vector<Entry> stored = {{.key = "/p/a", .value = "1"}};
+  const auto guarded = [&](const FileValues& source) {
+    return GuardedPartOf(PlanApply("/p/", stored, source, /*prune=*/true));
+  };
+  EXPECT_EQ(guarded({{"b", std::string(4000, 'x')}}), "");
+  EXPECT_EQ(guarded({{"a", std::string(5000, 'x')}}), "the growth from 5 to 5004 bytes");
+  EXPECT_EQ(guarded({}), "the removal of so many keys");
+}
+
 TEST(FileFormats, TheSameSettingsGiveTheSameKeysHoweverTheFileWasSaved) {
   const FileValues expected = {
       {"db/hosts", R"(["a",2,true])"}, {"db/port", "5432"}, {"motd", "é\nb"}, {"on", "false"}};
@@ -197,7 +251,7 @@ TEST(FileFormats, WhatIsExportedIsReadBackTheSame) {
       variables[fmt::format("V{}", i)] = value;
     }
     if (round % 100 == 0) values[Repeated(round == 0 ? "a/" : "a", 2000)] = "long";
-    for (const FileFormat format : {kJson, kYaml, kToml, kConsul, kEnv}) {
+    for (const FileFormat format : {kJson, kYaml, kToml, kConsul, kEnv, kProperties}) {
       const FileValues& given = format == kEnv ? variables : values;
       const auto file = EncodeFile(format, given);
       ASSERT_TRUE(file.ok()) << round << " " << static_cast<int>(format) << " " << file.status();

@@ -14,6 +14,7 @@
 #include <utility>
 
 #include "base/strings.h"
+#include "client/ctl/file_owner.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -261,6 +262,7 @@ absl::Status DurableFile::Sync() { return base::SyncFile(fd_.get(), part_, FileE
 
 absl::Status DurableFile::Commit(const std::string& path) {
   const std::string& to = path.empty() ? path_ : path;
+  KeepOwnerAndMode(fd_.get(), AT_FDCWD, to);
   if (absl::Status status = Sync(); !status.ok()) return status;
   if (rename(part_.c_str(), to.c_str()) != 0) return FileError("rename", part_, errno);
   fd_ = base::OwnedFd();

@@ -16,6 +16,7 @@
 #include "absl/time/time.h"
 #include "base/strings.h"
 #include "client/common/claim.h"
+#include "client/ctl/file_owner.h"
 #include "client/ctl/json_fields.h"
 #include "client/ctl/output.h"
 #include "client/disk/cache_directory.h"
@@ -240,6 +241,7 @@ absl::Status WriteOverride(const std::string& dir, const std::string& path,
   if (geteuid() == 0 && fchown((*file)->fd(), owner.st_uid, owner.st_gid) != 0) {
     return internal::DiskError("change the owner of", path, errno);
   }
+  KeepOwnerAndMode((*file)->fd(), AT_FDCWD, path);
   absl::Status status = (*file)->Append(text);
   if (status.ok()) status = (*file)->Sync();
   return status.ok() ? (*file)->Commit(path) : status;

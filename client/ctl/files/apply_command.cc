@@ -27,7 +27,6 @@
 #include "client/ctl/files/file_commands.h"
 #include "client/ctl/rollouts/rollout_commands.h"
 #include "etcd/rpc.grpc.pb.h"
-#include "holdfast/policy.h"
 #include "holdfast/rollouts.grpc.pb.h"
 
 namespace holdfast::ctl {
@@ -53,16 +52,19 @@ absl::StatusOr<FileValues> ReadSourceFile(const FilesArgs& args) {
   if (format.value_or(FileFormat::kDirectory) == FileFormat::kDirectory) {
     return absl::InvalidArgumentError(
         "it is not a directory, and its name does not tell its format: add --format json, yaml, "
-        "toml, env or consul; or use `holdfastctl put KEY - < FILE` to store it as one value");
+        "toml, env, properties or consul; or use `holdfastctl put KEY - < FILE` to store it as one "
+        "value");
   }
   const auto bytes = base::ReadAll(file.get(), "it", kSourceBytesMax, SourceError);
-  return bytes.ok() ? DecodeFile(*format, *bytes) : bytes.status();
+  return bytes.ok() ? DecodeFile(*format, *bytes, args.document) : bytes.status();
 }
 
 absl::StatusOr<FileValues> ReadSource(const FilesArgs& args) {
   std::error_code error;
   const bool is_directory = args.path != "-" && std::filesystem::is_directory(args.path, error) &&
                             args.format.value_or(FileFormat::kDirectory) == FileFormat::kDirectory;
+  if (is_directory && args.document != 0)
+    return absl::InvalidArgumentError("--document applies only to a file");
   absl::StatusOr<FileValues> values =
       is_directory ? ReadDirectoryTree(args.path) : ReadSourceFile(args);
   const std::string name = args.path == "-" ? "standard input" : base::Legible(args.path);
@@ -104,8 +106,8 @@ class Application {
   std::optional<ExitCode> Attempt();
   absl::Status Compare();
   absl::Status FindRule();
-  // Whether mirrors with the default guards would reject the plan as a mass deletion.
-  bool NeedsAcceptance() const;
+  // What the default guards of mirrors would reject, in a sentence. Empty: nothing.
+  std::string GuardWarning() const;
   // Empty: the plan can be carried out.
   std::string Obstacle() const;
   // Equal for equal plans.
@@ -192,7 +194,12 @@ std::optional<ExitCode> Application::Attempt() {
   if (status.ok()) status = Compare();
   if (!status.ok()) return Complain(status, io_.err);
   const bool asks = !args_.dry_run && !args_.yes && io_.terminal && args_.path != "-";
-  if (asks || !common_.json) ShowPlan(asks ? io_.err : io_.out);
+  if (asks || !common_.json) {
+    ShowPlan(asks ? io_.err : io_.out);
+  } else {
+    io_.err << GuardWarning();
+  }
+  if (args_.exit_code) return Leave(plan_.differences.empty() ? kOk : kNotFound, "");
   if (plan_.differences.empty() && !follows_rollout_) {
     return Leave(args_.dry_run ? kOk : Conclude(), "");
   }
@@ -214,12 +221,9 @@ std::optional<ExitCode> Application::Attempt() {
   return proposes_ ? Propose() : Commit();
 }
 
-bool Application::NeedsAcceptance() const {
-  const int64_t removed = plan_.tally.removed();
-  const int64_t stored = removed + plan_.tally.changed() + plan_.unchanged + plan_.left;
-  return !common_.staging.accept && std::cmp_greater_equal(stored, Policy::kDeleteGuardFloor) &&
-         static_cast<double>(removed) >
-             Policy::FailStatic().hold_if_deletes() * static_cast<double>(stored);
+std::string Application::GuardWarning() const {
+  const std::string part = common_.staging.accept ? "" : GuardedPartOf(plan_);
+  return part.empty() ? "" : fmt::format("Mirrors may reject {}, unless you add --accept.\n", part);
 }
 
 std::string Application::Obstacle() const {
@@ -229,7 +233,7 @@ std::string Application::Obstacle() const {
         proposes_ ? "a rollout cannot be split, so apply the source in parts" : kUseBatches);
   }
   // A mirror's guard sees each batch by itself, and could let most of a mass deletion pass.
-  if (txns_.size() > 1 && NeedsAcceptance()) {
+  if (txns_.size() > 1 && !common_.staging.accept && IsMassDeletion(plan_)) {
     return "batches would hide this mass deletion from the guards of mirrors; nothing was changed: "
            "add --accept if it is intended";
   }
@@ -274,8 +278,7 @@ void Application::ShowPlan(std::ostream& to) const {
     to << fmt::format("Not in the source, and removed only with --prune: {}.\n",
                       Counted(plan_.left, "key"));
   }
-  if (NeedsAcceptance())
-    to << "Mirrors may reject the removal of so many keys, unless you add --accept.\n";
+  to << GuardWarning();
   if (txns_.size() > 1) {
     to << fmt::format("This takes {} revisions, so readers can see it partly done.\n",
                       txns_.size());
@@ -457,7 +460,10 @@ ExitCode ApplyFiles(const Common& common, const FilesArgs& args, Io io) {
                           ? common.staging.push
                           : "apply " + base::Legible(args.path, kSourceNameBytesInReason);
   }
-  return Application(std::move(with_reason), args, io, *std::move(source), client->get(), &*remote)
+  FilesArgs implied = args;
+  implied.dry_run |= args.exit_code;
+  return Application(std::move(with_reason), implied, io, *std::move(source), client->get(),
+                     &*remote)
       .Run();
 }
 

@@ -4,6 +4,10 @@
 
 #include "base/prefix_end.h"
 
+#include <fmt/format.h>
+
+#include "holdfast/policy.h"
+
 namespace holdfast::ctl {
 namespace {
 
@@ -88,7 +92,33 @@ ApplyPlan PlanApply(const std::string& prefix, const std::vector<Entry>& stored,
                    : plan.tally.set_added(plan.tally.added() + 1);
   }
   pass_over_until(nullptr);
+  for (const Entry& one : stored) plan.bytes_before += one.key.size() + one.value.size();
+  plan.bytes_after = plan.bytes_before;
+  for (const v1::Difference& one : plan.differences) {
+    if (one.has_after()) plan.bytes_after += one.key().size() + one.after().value().size();
+    if (one.has_before())
+      plan.bytes_after -= one.key().size() + static_cast<size_t>(one.before().size());
+  }
   return plan;
+}
+
+bool IsMassDeletion(const ApplyPlan& plan) {
+  const int64_t removed = plan.tally.removed();
+  const int64_t stored = removed + plan.tally.changed() + plan.unchanged + plan.left;
+  return (std::cmp_greater_equal(stored, Policy::kDeleteGuardFloor) || plan.bytes_after == 0) &&
+         static_cast<double>(removed) >
+             Policy::FailStatic().hold_if_deletes() * static_cast<double>(stored);
+}
+
+std::string GuardedPartOf(const ApplyPlan& plan) {
+  const bool grows =
+      plan.bytes_before > 0 && plan.bytes_after > Policy::kGrowthGuardFloor &&
+      static_cast<double>(plan.bytes_after) >
+          Policy::FailStatic().hold_if_grows() * static_cast<double>(plan.bytes_before);
+  std::string part = IsMassDeletion(plan) ? "the removal of so many keys" : "";
+  if (!grows) return part;
+  return fmt::format("{}{}the growth from {} to {} bytes", part, part.empty() ? "" : " and ",
+                     plan.bytes_before, plan.bytes_after);
 }
 
 std::vector<etcdserverpb::TxnRequest> TxnsOfPlan(const std::string& prefix, const ApplyPlan& plan,

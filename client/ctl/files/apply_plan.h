@@ -25,11 +25,19 @@ struct ApplyPlan {
   v1::Tally tally;
   int64_t unchanged = 0;
   int64_t left = 0;  // keys that the source does not have, and that stay
+  // Of all keys and values under the prefix.
+  size_t bytes_before = 0;
+  size_t bytes_after = 0;
 };
 
 // `stored` has the keys under `prefix`, in order.
 ApplyPlan PlanApply(const std::string& prefix, const std::vector<Entry>& stored,
                     const FileValues& source, bool prune);
+
+// What mirrors with the default guards would reject in the plan, such as "the removal of so many
+// keys". Empty: nothing.
+std::string GuardedPartOf(const ApplyPlan& plan);
+bool IsMassDeletion(const ApplyPlan& plan);
 
 // One transaction, or with `in_batches` one for each range of keys. Each fails its compare if a key
 // in its part of the prefix was written after `revision`. The largest comes first, so that nothing

@@ -15,6 +15,7 @@
 #include "client/ctl/files/env_file.h"
 #include "client/ctl/files/formats.h"
 #include "client/ctl/files/lookalikes.h"
+#include "client/ctl/files/properties_file.h"
 #include "client/ctl/files/source_tree.h"
 
 namespace holdfast::ctl {
@@ -54,12 +55,17 @@ absl::StatusOr<FileValues> ValuesOfConsulExport(const SourceNode& list) {
   return FlattenTree(map);
 }
 
-absl::StatusOr<FileValues> ParseFileText(FileFormat format, std::string_view text) {
+absl::StatusOr<FileValues> ParseFileText(FileFormat format, std::string_view text, int document) {
+  if (format == FileFormat::kProperties) return ParsePropertiesFile(text, document);
+  if (document > 1 && format != FileFormat::kYaml) {
+    return absl::InvalidArgumentError("only YAML and .properties files have several documents");
+  }
   if (format == FileFormat::kEnv) return ParseEnvFile(text);
   const bool is_json = format == FileFormat::kJson || format == FileFormat::kConsul;
-  const absl::StatusOr<SourceNode::Ref> root = is_json                       ? ParseJsonTree(text)
-                                               : format == FileFormat::kYaml ? ParseYamlTree(text)
-                                                                             : ParseTomlTree(text);
+  const absl::StatusOr<SourceNode::Ref> root = is_json ? ParseJsonTree(text)
+                                               : format == FileFormat::kYaml
+                                                   ? ParseYamlTree(text, document)
+                                                   : ParseTomlTree(text);
   if (!root.ok()) return root.status();
   if (*root == nullptr) return FileValues();
   if (is_json && (*root)->kind == SourceNode::Kind::kList) return ValuesOfConsulExport(**root);
@@ -77,13 +83,14 @@ size_t LineOfFlaw(const absl::Status& flaw) {
 }
 
 // A parser's message does not help with a line that looks right.
-absl::Status WithItsCause(const absl::Status& flaw, FileFormat format, std::string_view text) {
+absl::Status WithItsCause(const absl::Status& flaw, FileFormat format, std::string_view text,
+                          int document) {
   const size_t line = LineOfFlaw(flaw);
   std::string_view rest = text;
   for (size_t n = 1; n < line; ++n) rest.remove_prefix(rest.find('\n') + 1);
   const std::string_view name = NameOfLookalike(rest.substr(0, rest.find('\n')));
   if (line == 0 || name.empty() || absl::StrContains(flaw.message(), "(U+") ||
-      LineOfFlaw(ParseFileText(format, WithoutLookalikes(text)).status()) == line) {
+      LineOfFlaw(ParseFileText(format, WithoutLookalikes(text), document).status()) == line) {
     return flaw;
   }
   return absl::InvalidArgumentError(
@@ -97,16 +104,17 @@ std::optional<FileFormat> FormatOfName(std::string_view path) {
   if (name.ends_with(".json")) return FileFormat::kJson;
   if (name.ends_with(".yaml") || name.ends_with(".yml")) return FileFormat::kYaml;
   if (name.ends_with(".toml")) return FileFormat::kToml;
+  if (name.ends_with(".properties")) return FileFormat::kProperties;
   if (name.ends_with(".env") || name.starts_with(".env.")) return FileFormat::kEnv;
   return std::nullopt;
 }
 
-absl::StatusOr<FileValues> DecodeFile(FileFormat format, std::string_view bytes) {
+absl::StatusOr<FileValues> DecodeFile(FileFormat format, std::string_view bytes, int document) {
   const absl::StatusOr<std::string> text = base::DecodeText(bytes);
   if (!text.ok()) return text.status();
   if (absl::Status status = CheckLinesAreUtf8(*text); !status.ok()) return status;
-  absl::StatusOr<FileValues> values = ParseFileText(format, *text);
-  if (!values.ok()) return WithItsCause(values.status(), format, *text);
+  absl::StatusOr<FileValues> values = ParseFileText(format, *text, document);
+  if (!values.ok()) return WithItsCause(values.status(), format, *text, document);
   return values;
 }
 

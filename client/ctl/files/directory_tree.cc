@@ -15,6 +15,7 @@
 
 #include "base/file.h"
 #include "base/user_text.h"
+#include "client/ctl/file_owner.h"
 #include "client/files/key_files.h"
 
 namespace holdfast::ctl {
@@ -116,17 +117,18 @@ base::OwnedFd OpenParent(const std::string& directory, const std::string& key, b
 
 // A rename replaces a symbolic link, and never writes through it.
 absl::Status ReplaceFileIn(const base::OwnedFd& parent, const TreePath& path,
-                           const std::string& bytes, bool sync) {
+                           const std::string& bytes, bool sync, TreeChanges* changes) {
   if (!parent.valid()) return TreeError("open the directory of", path, errno);
   const std::string name = path.filename();
   const std::string temporary = fmt::format("..holdfast-export-{}", getpid());
   struct stat old = {};
-  const bool replaces = fstatat(parent.get(), name.c_str(), &old, 0) == 0;
-  const mode_t mode = replaces && S_ISREG(old.st_mode) ? old.st_mode & ACCESSPERMS : DEFFILEMODE;
+  const bool replaces = fstatat(parent.get(), name.c_str(), &old, 0) == 0 && S_ISREG(old.st_mode);
+  const mode_t mode = replaces ? S_IRUSR | S_IWUSR : DEFFILEMODE;
   const base::OwnedFd file(
       openat(parent.get(), temporary.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode));
   if (!file.valid()) return TreeError("write", path, errno);
-  if (replaces && S_ISREG(old.st_mode)) fchmod(file.get(), mode);  // whatever the umask is
+  ++changes->written;
+  if (!KeepOwnerAndMode(file.get(), parent.get(), name)) changes->taken_over.push_back(path);
   absl::Status status = base::WriteAll(file.get(), path, bytes, TreeError);
   if (status.ok() && sync && fsync(file.get()) != 0) status = TreeError("sync", path, errno);
   if (status.ok() && renameat(parent.get(), temporary.c_str(), parent.get(), name.c_str()) != 0) {
@@ -216,9 +218,8 @@ absl::StatusOr<TreeChanges> WriteDirectoryTree(const std::string& directory,
   // Files first. A link stays if it then shows the right value, and else becomes a file.
   std::vector<const FileValues::value_type*> others;
   const auto write = [&](const std::string& key, const std::string& value) {
-    ++changes.written;
     return ReplaceFileIn(OpenParent(directory, key, /*create=*/true), TreePath(directory) / key,
-                         value, /*sync=*/false);
+                         value, /*sync=*/false, &changes);
   };
   for (const auto& entry : values) {
     const auto& [key, value] = entry;
@@ -244,9 +245,13 @@ absl::StatusOr<TreeChanges> WriteDirectoryTree(const std::string& directory,
   return changes;
 }
 
-absl::Status ReplaceOneFile(const std::string& path, const std::string& bytes) {
-  return ReplaceFileIn(OpenParent(base::DirectoryOf(path), "", /*create=*/false), path, bytes,
-                       /*sync=*/true);
+absl::StatusOr<TreeChanges> ReplaceOneFile(const std::string& path, const std::string& bytes) {
+  TreeChanges changes;
+  const absl::Status status =
+      ReplaceFileIn(OpenParent(base::DirectoryOf(path), "", /*create=*/false), path, bytes,
+                    /*sync=*/true, &changes);
+  if (!status.ok()) return status;
+  return changes;
 }
 
 }  // namespace holdfast::ctl

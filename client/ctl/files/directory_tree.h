@@ -18,7 +18,8 @@ absl::StatusOr<FileValues> ReadDirectoryTree(const std::string& directory);
 struct TreeChanges {
   size_t written = 0;
   std::vector<std::string> removed = {};
-  size_t others = 0;  // files that are no key, and were left
+  size_t others = 0;                         // files that are no key, and were left
+  std::vector<std::string> taken_over = {};  // Their owner or group could not be kept.
 };
 // Creates the directory if need be, and replaces each file that differs. `prune` removes the files
 // that ReadDirectoryTree finds beyond `values`. InvalidArgument, before anything is written: a key
@@ -26,7 +27,7 @@ struct TreeChanges {
 absl::StatusOr<TreeChanges> WriteDirectoryTree(const std::string& directory,
                                                const FileValues& values, bool prune);
 
-// Replaces the file in one step, and keeps its permissions.
-absl::Status ReplaceOneFile(const std::string& path, const std::string& bytes);
+// Replaces the file in one step, and keeps its owner, group and mode.
+absl::StatusOr<TreeChanges> ReplaceOneFile(const std::string& path, const std::string& bytes);
 
 }  // namespace holdfast::ctl

@@ -15,6 +15,7 @@
 #include "base/user_text.h"
 #include "client/ctl/files/env_file.h"
 #include "client/ctl/files/formats.h"
+#include "client/ctl/files/properties_file.h"
 #include "client/ctl/files/source_tree.h"
 
 namespace holdfast::ctl {
@@ -140,6 +141,7 @@ absl::StatusOr<std::string> EncodeFile(FileFormat format, const FileValues& valu
           base::Legible(key), why));
     }
     if (format == FileFormat::kEnv) out += EnvLine(key, value);
+    if (format == FileFormat::kProperties) out += PropertiesLine(key, value);
   }
   if (format == FileFormat::kJson) out = JsonOfSection(Nest(values), "") + "\n";
   if (format == FileFormat::kYaml) AppendYaml(Nest(values), "", &out);

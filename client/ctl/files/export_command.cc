@@ -48,12 +48,25 @@ absl::StatusOr<TreeChanges> WriteExport(FileFormat format, const FileValues& val
   if (format == FileFormat::kDirectory) return WriteDirectoryTree(args.path, values, args.prune);
   const absl::StatusOr<std::string> bytes = EncodeFile(format, values);
   if (!bytes.ok()) return bytes.status();
-  if (args.path == "-") {
-    if (!(io.out << *bytes << std::flush)) return absl::InternalError("cannot write the output");
-  } else if (absl::Status status = ReplaceOneFile(args.path, *bytes); !status.ok()) {
-    return status;
-  }
+  if (args.path != "-") return ReplaceOneFile(args.path, *bytes);
+  if (!(io.out << *bytes << std::flush)) return absl::InternalError("cannot write the output");
   return TreeChanges{.written = 1};
+}
+
+// No quoting suits both a shell and python-dotenv.
+void WarnOfDotenv(const FileValues& values, Io io) {
+  for (const auto& [key, value] : values) {
+    const auto has = [&value = value](const char* text) {
+      return value.find(text) != std::string::npos;
+    };
+    const bool is_double_quoted = has("'") || has("\r");
+    if (!has("${") &&
+        !(is_double_quoted ? has("$") || has("`") : has("\\\\") || value.ends_with('\\')))
+      continue;
+    io.err << fmt::format(
+        "holdfastctl: warning: {} is quoted for a shell, and python-dotenv would misread it\n",
+        base::Legible(key));
+  }
 }
 
 }  // namespace
@@ -84,6 +97,13 @@ ExitCode ExportFiles(const Common& common, const FilesArgs& args, Io io) {
     return kRefused;
   }
   for (const std::string& file : done->removed) io.err << "removed " << base::Legible(file) << "\n";
+  for (const std::string& file : done->taken_over) {
+    io.err << fmt::format(
+        "holdfastctl: warning: {} now has another owner or group, which only root could have "
+        "kept\n",
+        base::Legible(file));
+  }
+  if (*format == FileFormat::kEnv) WarnOfDotenv(values, io);
   if (with_more > 0) {
     io.err << fmt::format(
         "holdfastctl: warning: the leases, expiries and metadata of {} are not "

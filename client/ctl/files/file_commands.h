@@ -18,6 +18,8 @@ struct FilesArgs {
 
   bool yes = false;
   bool dry_run = false;
+  bool exit_code = false;  // A dry run that fails if there are differences.
+  int document = 0;        // As for DecodeFile.
   bool allow_empty = false;
   bool in_batches = false;
   bool keys_only = false;

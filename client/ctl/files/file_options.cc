@@ -22,15 +22,18 @@ void AddPrefixAndPath(CLI::App& command, FilesArgs& args, const char* path, cons
     return text.empty() ? "it is empty" : "";
   };
   command.add_option(path, args.path, help)->check(flaw_of_path)->required();
-  const std::map<std::string, FileFormat> formats = {
-      {"dir", FileFormat::kDirectory}, {"json", FileFormat::kJson},
-      {"yaml", FileFormat::kYaml},     {"toml", FileFormat::kToml},
-      {"env", FileFormat::kEnv},       {"consul", FileFormat::kConsul}};
+  const std::map<std::string, FileFormat> formats = {{"dir", FileFormat::kDirectory},
+                                                     {"json", FileFormat::kJson},
+                                                     {"yaml", FileFormat::kYaml},
+                                                     {"toml", FileFormat::kToml},
+                                                     {"env", FileFormat::kEnv},
+                                                     {"consul", FileFormat::kConsul},
+                                                     {"properties", FileFormat::kProperties}};
   command
       .add_option_function<std::string>(
           "--format", [&args, formats](const std::string& name) { args.format = formats.at(name); },
           "The format, if the name does not tell it")
-      ->check(CLI::IsMember({"dir", "json", "yaml", "toml", "env", "consul"}));
+      ->check(CLI::IsMember({"dir", "json", "yaml", "toml", "env", "properties", "consul"}));
 }
 
 void AddApply(CLI::App& app, CommandLine& line) {
@@ -39,11 +42,19 @@ void AddApply(CLI::App& app, CommandLine& line) {
   CLI::App& apply = *app.add_subcommand(
       "apply", "Make a prefix equal to a directory or a configuration file, in one revision");
   AddPrefixAndPath(apply, args, "SOURCE",
-                   "A directory, a JSON, YAML, TOML or .env file, the output of `consul kv "
-                   "export`, or - for standard input");
+                   "A directory, a JSON, YAML, TOML, .env or .properties file, the output of "
+                   "`consul kv export`, or - for standard input");
   apply.add_flag("--prune", args.prune, "Remove the keys that the source does not have");
   CLI::Option* const yes = apply.add_flag("--yes,-y", args.yes, "Do not ask for confirmation");
   apply.add_flag("--dry-run", args.dry_run, "Only show the differences")->excludes(yes);
+  apply
+      .add_flag("--exit-code", args.exit_code,
+                "Only show the differences, and exit with 1 if there are any")
+      ->excludes(yes);
+  apply
+      .add_option("--document", args.document,
+                  "Read this document of a YAML or .properties file; the first one is 1")
+      ->check(CLI::PositiveNumber);
   apply.add_flag("--allow-empty", args.allow_empty, "Accept a source that has no keys");
   apply.add_flag("--in-batches", args.in_batches,
                  "Commit at most 1 MiB and 10,000 keys in each revision; readers can then see the "
@@ -66,7 +77,8 @@ void AddExport(CLI::App& app, FilesArgs& args) {
   CLI::App& command = *app.add_subcommand(
       "export", "Write a prefix to a directory or a configuration file, for `apply` to read");
   AddPrefixAndPath(command, args, "DESTINATION",
-                   "A directory, a JSON, YAML, TOML or .env file, or - for standard output");
+                   "A directory, a JSON, YAML, TOML, .env or .properties file, or - for standard "
+                   "output");
   CLI::Option* const overwrite = command.add_flag(
       "--overwrite", args.overwrite, "Replace the file, or files in the directory, if they exist");
   command.add_flag("--prune", args.prune, "Remove the other files from the directory")

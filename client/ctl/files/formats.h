@@ -20,14 +20,15 @@ inline constexpr size_t kSourceDepthMax = 64;
 // By what follows the prefix in each key.
 using FileValues = std::map<std::string, std::string>;
 
-enum class FileFormat { kDirectory, kJson, kYaml, kToml, kEnv, kConsul };
+enum class FileFormat { kDirectory, kJson, kYaml, kToml, kEnv, kConsul, kProperties };
 
 // By its name alone. nullopt: the name does not tell.
 std::optional<FileFormat> FormatOfName(std::string_view path);
 
 // REQUIRES of both: the format is not kDirectory.
 // InvalidArgument begins with the line, if there is one. JSON that is a list is read as kConsul.
-absl::StatusOr<FileValues> DecodeFile(FileFormat format, std::string_view bytes);
+// `document` counts from 1. With 0, the file must have only one.
+absl::StatusOr<FileValues> DecodeFile(FileFormat format, std::string_view bytes, int document = 0);
 // DecodeFile gives the same values back. InvalidArgument names a key that the format cannot hold.
 absl::StatusOr<std::string> EncodeFile(FileFormat format, const FileValues& values);
 

@@ -70,7 +70,8 @@ class Flattener {
     if (!status.ok()) return status;
     if (node.kind == NodeKind::kLiteral || node.kind == NodeKind::kString) {
       if (!base::IsUtf8(node.text)) return FlawInLine(node.line, "a list cannot hold binary data");
-      *out += node.kind == NodeKind::kLiteral ? node.text : QuotedForFile(node.text);
+      const std::string& literal = node.json.empty() ? node.text : node.json;
+      *out += node.kind == NodeKind::kLiteral ? literal : QuotedForFile(node.text);
       return status;
     }
     const bool is_map = node.kind == NodeKind::kMap;
@@ -113,6 +114,19 @@ std::pair<unsigned, size_t> CharacterToEscape(std::string_view text) {
 
 absl::Status FlawInLine(size_t line, std::string_view what) {
   return absl::InvalidArgumentError(fmt::format("line {}: {}", line, what));
+}
+
+absl::Status DocumentChoice::CheckChosen(size_t line) const {
+  if (wanted_ != 0 || count_ <= 1) return absl::OkStatus();
+  return FlawInLine(line,
+                    "a second document begins, and only one can be read: choose it by its number, "
+                    "as in --document 1");
+}
+
+absl::Status DocumentChoice::CheckFound() const {
+  if (wanted_ <= count_) return absl::OkStatus();
+  return absl::InvalidArgumentError(
+      fmt::format("there is no document {}, because the file has only {}", wanted_, count_));
 }
 
 absl::Status SourceTreeBuilder::Count(size_t line) {

@@ -30,6 +30,7 @@ struct SourceNode {
   Kind kind = Kind::kString;
   size_t line = 0;
   std::string text = {};
+  std::string json = {};  // Of a literal, if JSON spells it differently.
   std::vector<Member> members = {};
   size_t depth = 0;
 };
@@ -57,9 +58,26 @@ class SourceTreeBuilder {
   size_t values_ = 0;
 };
 
+// Follows the documents of a file, of which one is read. `wanted` is as for DecodeFile.
+class DocumentChoice {
+ public:
+  explicit DocumentChoice(int wanted) : wanted_(wanted) {}
+
+  void Begin() { ++count_; }
+  bool IsWanted() const { return wanted_ == 0 || wanted_ == count_; }
+  // For each setting that is read: it fails in a later document if the user has not chosen one.
+  absl::Status CheckChosen(size_t line) const;
+  // For the end of the file.
+  absl::Status CheckFound() const;
+
+ private:
+  const int wanted_;
+  int count_ = 0;
+};
+
 // Null for a text without a document.
 absl::StatusOr<SourceNode::Ref> ParseJsonTree(std::string_view text);
-absl::StatusOr<SourceNode::Ref> ParseYamlTree(std::string_view text);
+absl::StatusOr<SourceNode::Ref> ParseYamlTree(std::string_view text, int document);
 absl::StatusOr<SourceNode::Ref> ParseTomlTree(std::string_view text);
 
 // Joins the names of nested maps with "/". A list becomes one value, as JSON.

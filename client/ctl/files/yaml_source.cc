@@ -1,4 +1,5 @@
-// YAML. A scalar is the text that was written, so `no` and `010` mean nothing else.
+// YAML. A scalar is the text that was written, so `no` and `010` mean nothing else. Only inside
+// a list, which becomes JSON, does it have a type.
 #include <yaml.h>
 
 #include <algorithm>
@@ -8,7 +9,6 @@
 #include <vector>
 
 #include <fmt/format.h>
-#include <nlohmann/json.hpp>
 
 #include "absl/cleanup/cleanup.h"
 #include "absl/strings/escaping.h"
@@ -16,6 +16,7 @@
 #include "base/strings.h"
 #include "client/ctl/files/lookalikes.h"
 #include "client/ctl/files/source_tree.h"
+#include "client/ctl/files/yaml_scalars.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -27,12 +28,14 @@ std::string_view TextOfYaml(const yaml_char_t* text) {
 // By events, because only then can a file be refused before all of it is parsed.
 class YamlTreeReader {
  public:
+  explicit YamlTreeReader(int document) : documents_(document) {}
+
   absl::Status Take(const yaml_event_t& event) {
     line_ = event.start_mark.line + 1;
+    if (event.type == YAML_DOCUMENT_START_EVENT) documents_.Begin();
+    if (event.type == YAML_STREAM_END_EVENT) return documents_.CheckFound();
+    if (!documents_.IsWanted()) return Skip(event.type);
     switch (event.type) {
-      case YAML_DOCUMENT_START_EVENT:
-        ++documents_;
-        return absl::OkStatus();
       case YAML_SCALAR_EVENT:
         return TakeScalar(event);
       case YAML_ALIAS_EVENT:
@@ -54,9 +57,16 @@ class YamlTreeReader {
   const SourceNode::Ref& root() const { return tree_.last(); }
 
  private:
+  // The parser's time grows with the square of the depth, so the limit holds here too.
+  absl::Status Skip(yaml_event_type_t type) {
+    if (type == YAML_MAPPING_START_EVENT || type == YAML_SEQUENCE_START_EVENT) ++skipped_depth_;
+    if (type == YAML_MAPPING_END_EVENT || type == YAML_SEQUENCE_END_EVENT) --skipped_depth_;
+    if (skipped_depth_ <= kSourceDepthMax) return absl::OkStatus();
+    return FlawInLine(line_, fmt::format("it is nested more than {} levels deep", kSourceDepthMax));
+  }
+
   absl::Status CheckStart(std::string_view tag) const {
-    if (documents_ > 1)
-      return FlawInLine(line_, "a second document begins, and only one can be read");
+    if (absl::Status status = documents_.CheckChosen(line_); !status.ok()) return status;
     if (tag.empty() || tag == "!" || tag.starts_with("tag:yaml.org,2002:")) return absl::OkStatus();
     // Without the tag, which may be a password that lacks its quotes.
     return FlawInLine(line_, "a value begins with !, which is an unknown tag: quote it");
@@ -106,15 +116,20 @@ class YamlTreeReader {
         !absl::Base64Unescape(absl::StrReplaceAll(text, {{"\n", ""}, {" ", ""}}), &text)) {
       return FlawInLine(line_, "the binary value is not base64");
     }
-    const bool literal = plain && nlohmann::json::accept(text);
-    const auto kind = literal ? SourceNode::Kind::kLiteral : SourceNode::Kind::kString;
-    return Anchored(TextOfYaml(scalar.anchor), tree_.AddScalar(kind, std::move(text), line_));
+    const bool has_type = plain || tag.ends_with(":int") || tag.ends_with(":float") ||
+                          tag.ends_with(":bool") || tag.ends_with(":null");
+    std::string json = has_type ? JsonOfYamlScalar(text).value_or("") : "";
+    const auto kind = json.empty() ? SourceNode::Kind::kString : SourceNode::Kind::kLiteral;
+    const auto node = std::make_shared<SourceNode>(
+        SourceNode{.kind = kind, .line = line_, .text = std::move(text), .json = std::move(json)});
+    return Anchored(TextOfYaml(scalar.anchor), tree_.Add(node));
   }
 
   SourceTreeBuilder tree_;
   std::map<std::string, SourceNode::Ref, std::less<>> anchors_;
   std::vector<std::string> open_anchors_;  // one for each open map or list
-  int documents_ = 0;
+  DocumentChoice documents_;
+  size_t skipped_depth_ = 0;
   size_t line_ = 0;
 };
 
@@ -139,18 +154,18 @@ absl::Status FlawOfYaml(const yaml_parser_t& parser, std::string_view text) {
 
 }  // namespace
 
-absl::StatusOr<SourceNode::Ref> ParseYamlTree(std::string_view text) {
+absl::StatusOr<SourceNode::Ref> ParseYamlTree(std::string_view text, int document) {
   yaml_parser_t parser;
   if (yaml_parser_initialize(&parser) == 0) return absl::ResourceExhaustedError("out of memory");
   const absl::Cleanup end_parser = [&parser] { yaml_parser_delete(&parser); };
   yaml_parser_set_input_string(&parser, reinterpret_cast<const unsigned char*>(text.data()),
                                text.size());
-  for (YamlTreeReader reader;;) {
+  for (YamlTreeReader reader(document);;) {
     yaml_event_t event;
     if (yaml_parser_parse(&parser, &event) == 0) return FlawOfYaml(parser, text);
     const absl::Cleanup end_event = [&event] { yaml_event_delete(&event); };
-    if (event.type == YAML_STREAM_END_EVENT) return reader.root();
     if (absl::Status status = reader.Take(event); !status.ok()) return status;
+    if (event.type == YAML_STREAM_END_EVENT) return reader.root();
   }
 }
 
