@@ -27,6 +27,7 @@ PACKAGES=(
   iproute2              # the networks of the machines on which the manual's examples run
   python3               # the Python example and its test, and ./dev mutants
   python3-pip python3-setuptools python3-wheel   # the test of `pip install`
+  patchelf              # lets the wheel's library find the libraries beside it
   python3-yaml          # reads what deploy/ gives to Prometheus and Kubernetes
   nginx git             # the manual's page on files configures one from the other
   groff-base            # finds what is wrong in a man page

@@ -204,6 +204,8 @@ PrefixTerms ParseTerms(ConfigFields& fields, const PrefixOptions& prefix,
   terms.files = ParseFileTerms(fields, prefix, directories);
   for (const char* const field : {"probation", "quarantine_at_once"})
     RefuseField(fields, field, "does not apply to the agent: data cannot crash it");
+  RefuseField(fields, "validator_timeout",
+              R"(does not apply to the agent: see "check_timeout" in "files")");
   RefuseField(fields, "startup_wait",
               "does not apply to the agent: it starts without waiting for the store");
   if (prefix.policy.rule() == Policy::Rule::kNeverStale) {

@@ -1,11 +1,14 @@
 #include "agent/config/file_terms.h"
 
+#include <grp.h>
+#include <pwd.h>
 #include <sys/stat.h>
 
 #include <algorithm>
 #include <charconv>
 #include <filesystem>
 
+#include "base/user_text.h"
 #include "client/config/config_fields.h"
 
 namespace holdfast::agent {
@@ -26,6 +29,33 @@ void ParseFileMode(internal::ConfigFields& files, mode_t* mode) {
   if (error != std::errc() || stop != end || *mode > ACCESSPERMS || (*mode & S_IRUSR) == 0) {
     files.Fail("mode", R"(must be octal digits that let the owner read, such as "0640")");
   }
+}
+
+// An id, or a name for which `look_up` fills in an Account and returns its id.
+template <class Id, class Account>
+std::optional<Id> ParseFileOwner(internal::ConfigFields& files, const char* field,
+                                 int (*look_up)(const char*, Account*, char*, size_t, Account**),
+                                 Id Account::*id) {
+  constexpr size_t kAccountBytesMax = size_t{1} << 20;  // A group lists its members.
+  const nlohmann::json* const value = files.Find(field);
+  if (value == nullptr) return std::nullopt;
+  const std::string name = value->is_string() ? value->get<std::string>() : value->dump();
+  std::vector<char> buffer(kAccountBytesMax);
+  Account account = {};
+  Account* found = nullptr;
+  if (value->is_string()) look_up(name.c_str(), &account, buffer.data(), buffer.size(), &found);
+  if (found != nullptr) return found->*id;
+  const auto number = base::ParseWhole<int64_t>(name, 0, UINT32_MAX - 1);
+  if (number.ok()) return static_cast<Id>(*number);
+  files.Fail(field, "must be a numeric id, or a name that this machine knows");
+  return std::nullopt;
+}
+
+void ParseFileTime(internal::ConfigFields& files, const char* field, absl::Duration min,
+                   absl::Duration* time) {
+  constexpr absl::Duration kFileTimeMax = absl::Hours(1);
+  if (files.Duration(field, time) && (*time < min || *time > kFileTimeMax))
+    files.Fail(field, "must be between " + absl::FormatDuration(min) + " and 1h");
 }
 
 void ParseFileDirectory(internal::ConfigFields& files, const std::vector<std::string>& taken,
@@ -68,7 +98,12 @@ std::optional<FileTerms> ParseFileTerms(internal::ConfigFields& fields, const Pr
   ParseFileDirectory(files, taken, &terms.directory);
   ParseFileCommand(files, "check", &terms.check);
   ParseFileCommand(files, "reload", &terms.reload);
-  ParseFileMode(files, &terms.mode);
+  ParseFileMode(files, &terms.access.mode);
+  terms.access.owner = ParseFileOwner(files, "owner", getpwnam_r, &passwd::pw_uid);
+  terms.access.group = ParseFileOwner(files, "group", getgrnam_r, &group::gr_gid);
+  ParseFileTime(files, "check_timeout", absl::Milliseconds(1), &terms.check_timeout);
+  ParseFileTime(files, "reload_timeout", absl::Milliseconds(1), &terms.reload_timeout);
+  ParseFileTime(files, "reload_delay", absl::ZeroDuration(), &terms.reload_delay);
   fields.Adopt(files.Status());
   if (const std::string_view why = ObstacleToFiles(prefix); !why.empty()) fields.Fail("files", why);
   return terms;

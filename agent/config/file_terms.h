@@ -1,12 +1,12 @@
 // The field "files" of a prefix in the agent's configuration.
 #pragma once
 
-#include <sys/types.h>
-
 #include <optional>
 #include <string>
 #include <vector>
 
+#include "absl/time/time.h"
+#include "client/files/key_files.h"
 #include "holdfast/options.h"
 
 namespace holdfast::internal {
@@ -20,7 +20,11 @@ struct FileTerms {
   // Each is a program and its arguments; empty: none.
   std::vector<std::string> check = {};
   std::vector<std::string> reload = {};
-  mode_t mode = 0644;
+  key_files::FileAccess access = {};
+  absl::Duration check_timeout = absl::Seconds(5);
+  absl::Duration reload_timeout = absl::Seconds(10);
+  // The reload waits until no change has come for so long.
+  absl::Duration reload_delay = absl::Milliseconds(200);
 };
 
 // nullopt: the field is absent. `fields` is told what is wrong with it. `taken` has the directories

@@ -274,7 +274,10 @@ Copies::Copies(base::Runtime* runtime, const Config& config, internal::Engine* e
     if (terms.strict) policy.NoTrials();  // A proposed value is not linearizable.
     copies_.push_back(std::make_unique<Copy>(runtime, config.client.prefixes[i], terms, engine,
                                              scheduler, &hub_));
-    if (terms.validates()) policy.Validate(ValidatorOf(copies_.back().get()), kCheckBudget);
+    const absl::Duration of_files =
+        terms.files.has_value() ? terms.files->check_timeout : absl::ZeroDuration();
+    if (terms.validates())
+      policy.Validate(ValidatorOf(copies_.back().get()), kCheckBudget + of_files);
   }
   const auto tap_of = [this](std::string_view prefix) -> internal::MirrorTap* {
     return Holding(KeySpan::OfPrefix(std::string(prefix)));

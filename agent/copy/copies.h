@@ -59,6 +59,9 @@ class Copy final : public internal::MirrorTap {
   std::optional<Read<MirrorSnapshot>> Kept(uint64_t incarnation, int64_t revision);
 
   bool KeepsDeletions() const override { return keeps_deletions_; }
+  // A check of files depends on the machine too, for example on DNS or a certificate.
+  bool RepeatsValidation() const override { return terms_.files && !terms_.files->check.empty(); }
+  std::string Problem() const override { return files_ != nullptr ? files_->problem() : ""; }
   void OnLoaded(const v1::LoadHead& head) override;
   void OnEvents(const etcdserverpb::WatchResponse& response) override;
   void OnOpening(uint64_t revision, const etcdserverpb::WatchResponse& events) override;

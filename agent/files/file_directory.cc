@@ -21,7 +21,7 @@ namespace holdfast::agent {
 namespace {
 
 constexpr char kCurrentLink[] = "..data";
-constexpr char kNextLink[] = "..next";
+constexpr char kNextLink[] = "..data_tmp";  // Some programs watch for this name.
 constexpr char kReloadMarker[] = "..reload";
 constexpr std::string_view kVersionStem = "..version-";
 constexpr std::string_view kCheckStem = "..check-";
@@ -59,14 +59,14 @@ std::vector<std::filesystem::directory_entry> EntriesBelow(const std::string& di
   return entries;
 }
 
-absl::Status SyncTree(const std::string& directory, size_t files) {
+absl::Status SyncTree(const std::string& directory, const std::vector<std::string>& created) {
   const auto sync = [](const std::string& path, int (*how)(int)) {
     const base::OwnedFd fd(open(path.c_str(), O_RDONLY | O_CLOEXEC));
     return fd.valid() && how(fd.get()) == 0 ? absl::OkStatus() : FilesError("sync", path, errno);
   };
-  if (files > kFilesSyncedOneByOne) return sync(directory, syncfs);
+  if (created.size() > kFilesSyncedOneByOne) return sync(directory, syncfs);
   absl::Status status = sync(directory, fsync);
-  for (const auto& entry : EntriesBelow(directory)) status.Update(sync(entry.path(), fsync));
+  for (const std::string& path : created) status.Update(sync(path, fsync));
   return status;
 }
 
@@ -77,12 +77,12 @@ bool IsCheckOfLivingProcess(std::string_view name) {
   return pid.ok() && kill(static_cast<pid_t>(*pid), 0) == 0;
 }
 
-void RemoveTree(const std::string& path) {
-  std::error_code ignored;
-  std::filesystem::remove_all(path, ignored);
-}
-
 }  // namespace
+
+void FileDirectory::Remove(const std::string& directory) {
+  std::error_code ignored;
+  std::filesystem::remove_all(directory, ignored);
+}
 
 absl::Status FileDirectory::CheckKeys(const Files& files) const {
   if (absl::Status status = key_files::CheckKeyFiles(prefix_, files); !status.ok()) return status;
@@ -116,60 +116,52 @@ bool FileDirectory::HasFiles() const { return !EntriesBelow(PathOf(kCurrentLink)
 
 bool FileDirectory::Holds(const Files& files) const {
   const std::string version = Version();
-  return !version.empty() && IsInVersion(files, PathOf(version)) &&
-         std::ranges::all_of(TopNames(files), [this](const auto& name) { return IsOwnLink(name); });
-}
-
-bool FileDirectory::HasHeld(const Files& files) const {
-  return std::ranges::any_of(NamesIn(path_), [&](const std::string& name) {
-    return name.starts_with(kVersionStem) && IsInVersion(files, PathOf(name));
-  });
-}
-
-bool FileDirectory::IsInVersion(const Files& files, const std::string& version) const {
+  if (version.empty()) return false;
+  const key_files::KeyFileReader reader(PathOf(version), access_);
   const auto is_there = [&](const key_files::KeyFile& file) {
-    const std::string path =
-        fmt::format("{}/{}", version, key_files::PathOfKey(prefix_, file.key).value_or(""));
-    return key_files::FileHasValue(path, file.value, mode_);
+    return reader.Has(std::string(key_files::PathOfKey(prefix_, file.key).value_or("")),
+                      file.value);
   };
   const auto is_no_directory = [](const std::filesystem::directory_entry& entry) {
     std::error_code error;
     return !entry.is_directory(error);
   };
-  return std::ranges::all_of(files, is_there) &&
-         std::ranges::count_if(EntriesBelow(version), is_no_directory) == std::ssize(files);
+  return reader.fd() >= 0 && std::ranges::all_of(files, is_there) &&
+         std::ranges::count_if(EntriesBelow(PathOf(version)), is_no_directory) ==
+             std::ssize(files) &&
+         std::ranges::all_of(TopNames(files), [this](const auto& name) { return IsOwnLink(name); });
 }
 
 absl::StatusOr<std::string> FileDirectory::Write(const Files& files, const std::string& stem,
-                                                 const std::string& earlier) const {
-  const mode_t directory_mode = key_files::DirectoryModeFor(mode_);
-  if (mkdir(path_.c_str(), directory_mode) == 0) {
-    chmod(path_.c_str(), directory_mode);  // whatever the umask is
+                                                 const std::string& earlier,
+                                                 std::vector<std::string>* created) const {
+  if (mkdir(path_.c_str(), S_IRWXU) == 0) {
+    if (absl::Status status = key_files::SetDirectoryAccess(path_, access_); !status.ok()) {
+      rmdir(path_.c_str());
+      return status;
+    }
   } else if (errno != EEXIST) {
     return FilesError("create", path_, errno);
   }
   std::string directory = PathOf(stem + "XXXXXX");
   if (mkdtemp(directory.data()) == nullptr) return FilesError("write to", path_, errno);
-  absl::Status status = key_files::WriteKeyFiles(directory, prefix_, files, mode_, earlier);
-  if (status.ok() && chmod(directory.c_str(), directory_mode) != 0) {
-    status = FilesError("change the mode of", directory, errno);
-  }
+  const absl::Status status =
+      key_files::WriteKeyFiles(directory, prefix_, files, access_, earlier, created);
   if (status.ok()) return directory;
-  RemoveTree(directory);
+  Remove(directory);
   return status;
 }
 
-absl::Status FileDirectory::WithCopy(
-    const Files& files, absl::FunctionRef<absl::Status(const std::string& directory)> use) const {
-  // Without hard links, through which `use` could change the files in use.
-  const auto directory = Write(files, fmt::format("{}{}-", kCheckStem, getpid()), "");
-  if (!directory.ok()) return directory.status();
-  absl::Status status = use(*directory);
-  RemoveTree(*directory);
-  return status;
+absl::StatusOr<std::string> FileDirectory::WriteCopy(const Files& files) const {
+  // Without hard links, through which the files in use could be changed.
+  absl::StatusOr<std::string> copy =
+      Write(files, fmt::format("{}{}-", kCheckStem, getpid()), "", nullptr);
+  // A check may run the program as its own user.
+  if (copy.ok()) key_files::SetDirectoryAccess(*copy, access_).IgnoreError();
+  return copy;
 }
 
-absl::Status FileDirectory::Replace(const Files& files) const {
+absl::Status FileDirectory::Replace(const Files& files, bool shares) const {
   const std::vector<std::string> names = TopNames(files);
   for (const std::string& name : names) {
     struct stat info = {};
@@ -180,13 +172,14 @@ absl::Status FileDirectory::Replace(const Files& files) const {
     return absl::FailedPreconditionError(fmt::format(
         "{} is in the way, and is not the agent's: move it", base::Legible(PathOf(name))));
   }
+  std::vector<std::string> created;
   const absl::StatusOr<std::string> written =
-      Write(files, std::string(kVersionStem), PathOf(kCurrentLink));
+      Write(files, std::string(kVersionStem), shares ? PathOf(kCurrentLink) : "", &created);
   if (!written.ok()) return written.status();
   const std::string version = std::filesystem::path(*written).filename();
-  absl::Status status = Swap(files, version);
+  absl::Status status = Swap(version, created);
   if (Version() != version) {
-    RemoveTree(*written);
+    Remove(*written);
     return status;
   }
   for (const std::string& name : names) {
@@ -199,8 +192,10 @@ absl::Status FileDirectory::Replace(const Files& files) const {
   return status;
 }
 
-absl::Status FileDirectory::Swap(const Files& files, const std::string& version) const {
-  absl::Status status = SyncTree(PathOf(version), files.size());
+absl::Status FileDirectory::Swap(const std::string& version,
+                                 const std::vector<std::string>& created) const {
+  absl::Status status = key_files::SetDirectoryAccess(PathOf(version), access_);
+  if (status.ok()) status = SyncTree(PathOf(version), created);
   if (status.ok()) status = base::WriteSynced(PathOf(kReloadMarker), "", FilesError);
   if (status.ok()) status = base::SyncDirectory(path_, FilesError);
   if (status.ok()) status = SetLink(kCurrentLink, version);
@@ -215,14 +210,13 @@ absl::Status FileDirectory::SetLink(const std::string& name, const std::string& 
   return done ? absl::OkStatus() : FilesError("create", PathOf(name), errno);
 }
 
-void FileDirectory::Tidy(const std::string& previous) const {
+void FileDirectory::RemoveOldVersions() const {
   const std::string current = Version();
-  if (current == previous) return;
   for (const std::string& name : NamesIn(path_)) {
     const bool unused = name.starts_with(kVersionStem)
-                            ? name != current && name != previous
+                            ? name != current
                             : name.starts_with(kCheckStem) && !IsCheckOfLivingProcess(name);
-    if (unused) RemoveTree(PathOf(name));
+    if (unused) Remove(PathOf(name));
   }
 }
 

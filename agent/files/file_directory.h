@@ -7,14 +7,12 @@
 // All that it knows is on disk. Threads: one may replace the files while others read or check.
 #pragma once
 
-#include <sys/types.h>
-
 #include <string>
 #include <utility>
 #include <vector>
 
-#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
+#include "absl/status/statusor.h"
 #include "client/files/key_files.h"
 
 namespace holdfast::agent {
@@ -23,29 +21,23 @@ class FileDirectory {
  public:
   using Files = std::vector<key_files::KeyFile>;  // sorted by key
 
-  FileDirectory(std::string path, std::string prefix, mode_t mode)
-      : path_(std::move(path)), prefix_(std::move(prefix)), mode_(mode) {}
+  FileDirectory(std::string path, std::string prefix, const key_files::FileAccess& access)
+      : path_(std::move(path)), prefix_(std::move(prefix)), access_(access) {}
 
   // InvalidArgument, with the key: it cannot be a file in such a directory.
   absl::Status CheckKeys(const Files& files) const;
   // Whether exactly these files are there now.
   bool Holds(const Files& files) const;
-  // The same, or they are those of the version before.
-  bool HasHeld(const Files& files) const;
   bool HasFiles() const;
 
-  // Writes the files to a directory that exists only while `use` runs. Returns the disk's error, or
-  // what `use` returns.
-  absl::Status WithCopy(const Files& files,
-                        absl::FunctionRef<absl::Status(const std::string& directory)> use) const;
+  // Writes the files to another directory, and returns its path. The caller removes it.
+  absl::StatusOr<std::string> WriteCopy(const Files& files) const;
+  static void Remove(const std::string& directory);
   // After an error or a crash, either the old or the new files are there, and a reload is due if
-  // it is the new ones.
-  absl::Status Replace(const Files& files) const;
-  // The name of the current version; empty if there is none.
-  std::string Version() const;
-  // If `previous` has been replaced, removes what is older. That one stays for readers that are in
-  // the middle of it.
-  void Tidy(const std::string& previous) const;
+  // it is the new ones. With `shares`, the current files are known to be synced, and are reused.
+  absl::Status Replace(const Files& files, bool shares) const;
+  // Removes all versions but the current one, and the copies that dead processes have left.
+  void RemoveOldVersions() const;
 
   bool IsReloadDue() const;
   void NoteReloaded() const;
@@ -54,17 +46,19 @@ class FileDirectory {
   std::string PathOf(std::string_view name) const { return path_ + "/" + std::string(name); }
   std::vector<std::string> TopNames(const Files& files) const;
   bool IsOwnLink(const std::string& name) const;
-  bool IsInVersion(const Files& files, const std::string& version) const;
+  // The name of the current version; empty if there is none.
+  std::string Version() const;
   absl::Status SetLink(const std::string& name, const std::string& target) const;
-  // Returns the path of a new directory whose name begins with `stem`. For `earlier`, see
-  // WriteKeyFiles.
+  // Returns the path of a new directory whose name begins with `stem`. For `earlier` and `created`,
+  // see WriteKeyFiles.
   absl::StatusOr<std::string> Write(const Files& files, const std::string& stem,
-                                    const std::string& earlier) const;
-  absl::Status Swap(const Files& files, const std::string& version) const;
+                                    const std::string& earlier,
+                                    std::vector<std::string>* created) const;
+  absl::Status Swap(const std::string& version, const std::vector<std::string>& created) const;
 
   const std::string path_;
   const std::string prefix_;
-  const mode_t mode_;
+  const key_files::FileAccess access_;
 };
 
 }  // namespace holdfast::agent

@@ -3,7 +3,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "agent/config/check_program.h"
+#include <fmt/format.h>
+
 #include "base/log.h"
 #include "base/strings.h"
 #include "base/user_text.h"
@@ -27,9 +28,10 @@ FileDirectory::Files FilesOf(const MirrorSnapshot& records) {
 
 FileKeeper::FileKeeper(base::Runtime* runtime, const std::string& prefix, const FileTerms& terms,
                        std::function<void(const absl::Status&)> report)
-    : prefix_(prefix),
+    : runtime_(*runtime),
+      prefix_(prefix),
       terms_(terms),
-      directory_(terms.directory, prefix, terms.mode),
+      directory_(terms.directory, prefix, terms.access),
       report_(std::move(report)) {
   thread_.Start(runtime, "hf-files", [this] { Run(); });
 }
@@ -41,20 +43,37 @@ FileKeeper::~FileKeeper() {
   }
   changed_.SignalAll();
   thread_.Join();
+  RemoveCheckedCopy();
 }
 
-absl::Status FileKeeper::Check(const MirrorSnapshot& records) const {
+absl::Status FileKeeper::Check(const MirrorSnapshot& records) {
   const FileDirectory::Files files = FilesOf(records);
   if (absl::Status status = directory_.CheckKeys(files); !status.ok()) return status;
   // Agent F2: a check may fail after a reboot in an outage, for example without DNS.
-  if (terms_.check.empty() || directory_.HasHeld(files)) return absl::OkStatus();
-  bool written = false;
-  absl::Status status = directory_.WithCopy(files, [&](const std::string& copy) {
-    written = true;
-    return key_files::RunOnFiles(
-        {"the check of the files", terms_.check, copy, prefix_, kCheckTimeMax});
-  });
-  return written ? status : absl::DeadlineExceededError(status.message());
+  if (terms_.check.empty() || directory_.Holds(files)) return absl::OkStatus();
+  {
+    const std::lock_guard lock(mutex_);
+    ++checks_;
+  }
+  RemoveCheckedCopy();
+  const absl::StatusOr<std::string> copy = directory_.WriteCopy(files);
+  absl::Status status = copy.ok() ? key_files::RunOnFiles({"the check of the files", terms_.check,
+                                                           *copy, prefix_, terms_.check_timeout})
+                                  : absl::DeadlineExceededError(copy.status().message());
+  if (copy.ok() && !status.ok()) FileDirectory::Remove(*copy);
+  const std::lock_guard lock(mutex_);
+  if (status.ok()) checked_copy_ = *copy;
+  --checks_;
+  active_at_ = runtime_.Now();
+  changed_.SignalAll();
+  return status;
+}
+
+void FileKeeper::RemoveCheckedCopy() {
+  std::unique_lock lock(mutex_);
+  const std::string copy = std::exchange(checked_copy_, "");
+  lock.unlock();
+  if (!copy.empty()) FileDirectory::Remove(copy);
 }
 
 void FileKeeper::Offer(const MirrorSnapshot& records, bool trial) {
@@ -63,6 +82,7 @@ void FileKeeper::Offer(const MirrorSnapshot& records, bool trial) {
     is_new_ |= !wanted_.has_value() || !internal::SameContent(wanted_->records, records);
     wanted_ = {records, trial};
     if (!is_new_) return;
+    active_at_ = runtime_.Now();
   }
   changed_.SignalAll();
 }
@@ -79,8 +99,12 @@ void FileKeeper::Pause() {
   // At most two updates: the one in progress, and the one that is offered now.
   changed_.Wait(&lock,
                 [this, begun = updates_] { return paused_ || !is_new_ || updates_ != begun; });
-  paused_ = true;
+  const bool was_active = !std::exchange(paused_, true);
+  changed_.SignalAll();
   changed_.Wait(&lock, [this] { return !working_; });
+  lock.unlock();
+  // The agent may be about to end. The next one, if there is one, writes nothing until now.
+  if (was_active) directory_.RemoveOldVersions();
 }
 
 std::string FileKeeper::problem() const {
@@ -90,38 +114,104 @@ std::string FileKeeper::problem() const {
 
 void FileKeeper::Run() {
   std::unique_lock lock(mutex_);
-  for (absl::Duration pause = kRetryPauseMin;;) {
+  bool has_failed = false;
+  absl::Duration pause = kRetryPauseMin;
+  for (absl::Duration look_at = runtime_.Now();;) {
     const auto has_news = [this] { return ending_ || (is_new_ && !paused_); };
-    if (problem_.empty()) {
+    if (paused_ || !wanted_.has_value()) {
       changed_.Wait(&lock, has_news);
-    } else if (!changed_.WaitFor(&lock, pause, has_news)) {
-      pause = std::min(2 * pause, kRetryPauseMax);
+    } else {
+      changed_.WaitFor(&lock, std::min(look_at, tidy_at_) - runtime_.Now(), has_news);
     }
     if (ending_) return;
     if (paused_ || !wanted_.has_value()) continue;
     const Wanted wanted = *wanted_;
-    is_new_ = false;
+    const bool is_new = std::exchange(is_new_, false);
     working_ = true;
-    ++updates_;
+    updates_ += is_new ? 1 : 0;
     changed_.SignalAll();
     lock.unlock();
-    const std::string previous = directory_.Version();
-    const std::string problem(base::Message(Update(wanted)));
-    directory_.Tidy(previous);  // After the reload, because removing many files is slow.
-    lock.lock();
-    if (!problem.empty() && problem != problem_) {
-      LOG_WARN("files of {}: {}", base::Legible(prefix_), problem);
+    if (is_new) restored_at_ = -absl::InfiniteDuration();
+    if (is_new || runtime_.Now() >= look_at) {
+      const absl::Status status = is_new || has_failed ? Update(wanted) : Inspect(wanted);
+      SetProblem(std::string(base::Message(status)));
+      pause = has_failed && !is_new ? std::min(2 * pause, kRetryPauseMax) : kRetryPauseMin;
+      has_failed = !status.ok() && !absl::IsAborted(status);
+      look_at = runtime_.Now() + (has_failed ? pause : inspect_every_);
+      RemoveCheckedCopy();
     }
-    if (problem.empty() && !problem_.empty())
-      LOG_INFO("files of {}: up to date again", base::Legible(prefix_));
-    if (problem.empty()) pause = kRetryPauseMin;
-    problem_ = problem;
+    if (runtime_.Now() >= tidy_at_) {
+      directory_.RemoveOldVersions();
+      tidy_at_ = absl::InfiniteDuration();
+    }
+    lock.lock();
     working_ = false;
     changed_.SignalAll();
   }
 }
 
-absl::Status FileKeeper::Update(const Wanted& wanted) {
+void FileKeeper::SetProblem(const std::string& problem) {
+  const std::lock_guard lock(mutex_);
+  if (std::exchange(problem_, problem) == problem) return;
+  if (problem.empty()) {
+    LOG_INFO("files of {}: up to date again", base::Legible(prefix_));
+  } else {
+    LOG_WARN("files of {}: {}", base::Legible(prefix_), problem);
+  }
+}
+
+// Agent F5. Aborted: they are not restored yet.
+absl::Status FileKeeper::Inspect(const Wanted& wanted) {
+  constexpr int kInspectionShare = 100;
+  const absl::Duration began = runtime_.Now();
+  const bool holds = directory_.Holds(FilesOf(wanted.records));
+  inspect_every_ = std::max(kInspectEvery, (runtime_.Now() - began) * kInspectionShare);
+  if (holds) return absl::OkStatus();
+  if (began - restored_at_ > 2 * kRestorePauseMax) restore_pause_ = absl::ZeroDuration();
+  if (began < restored_at_ + restore_pause_) {
+    return absl::AbortedError(
+        fmt::format("something keeps changing them, so they are restored only every {}",
+                    absl::FormatDuration(restore_pause_)));
+  }
+  LOG_WARN("files of {}: somebody has changed them, so they are restored", base::Legible(prefix_));
+  restored_at_ = began;
+  restore_pause_ = std::clamp(2 * restore_pause_, kInspectEvery, kRestorePauseMax);
+  return Update(wanted);
+}
+
+absl::Status FileKeeper::Update(Wanted wanted) {
+  const absl::Duration limit = runtime_.Now() + kReloadDelaysMax * terms_.reload_delay;
+  for (;;) {
+    if (absl::Status status = WriteFiles(wanted); !status.ok()) return status;
+    const bool reloads = !terms_.reload.empty() && directory_.IsReloadDue();
+    std::optional<Wanted> next = reloads ? AwaitPause(limit) : std::nullopt;
+    if (!next.has_value()) break;
+    wanted = *std::move(next);
+  }
+  absl::Status status = directory_.IsReloadDue() ? Reload() : absl::OkStatus();
+  Report(status);
+  return status;
+}
+
+std::optional<FileKeeper::Wanted> FileKeeper::AwaitPause(absl::Duration limit) {
+  std::unique_lock lock(mutex_);
+  while (!ending_ && !paused_ && runtime_.Now() < limit) {
+    if (std::exchange(is_new_, false)) {
+      ++updates_;
+      changed_.SignalAll();
+      return wanted_;
+    }
+    // A check that is running is a change that is on its way.
+    const bool checks = checks_ > 0;
+    const absl::Duration until = checks ? limit : std::min(limit, active_at_ + terms_.reload_delay);
+    if (runtime_.Now() >= until) break;
+    changed_.WaitFor(&lock, until - runtime_.Now(),
+                     [&] { return ending_ || paused_ || is_new_ || checks != (checks_ > 0); });
+  }
+  return std::nullopt;
+}
+
+absl::Status FileKeeper::WriteFiles(const Wanted& wanted) {
   const FileDirectory::Files files = FilesOf(wanted.records);
   has_served_keys_ |= !files.empty();
   // Agent F3: without its disk cache, the mirror has no guard against an empty store.
@@ -132,24 +222,23 @@ absl::Status FileKeeper::Update(const Wanted& wanted) {
   }
   // After a failed sync, the files can look right without being on disk.
   const bool replaces = !directory_.Holds(files) || (replace_failed_ && directory_.IsReloadDue());
-  if (replaces) {
-    const absl::Status status = directory_.Replace(files);
-    replace_failed_ = !status.ok();
-    if (!status.ok()) {
-      // A trial must not pass as if it had been tried, but a full disk reverts no commit.
-      if (wanted.trial) Report(status);
-      return status;
-    }
-    LOG_INFO("files of {}: {} now has revision {}{}", base::Legible(prefix_),
-             base::Legible(terms_.directory), wanted.records.revision(),
-             wanted.trial ? ", with a change on trial" : "");
-    if (files.empty()) {
-      LOG_WARN("files of {}: the prefix has no keys, so there are no files",
-               base::Legible(prefix_));
-    }
+  // Changes that keep coming must not pile up versions.
+  if (replaces) directory_.RemoveOldVersions();
+  absl::Status status =
+      replaces ? directory_.Replace(files, /*shares=*/!replace_failed_) : absl::OkStatus();
+  tidy_at_ = runtime_.Now() + kOldVersionKeptFor;
+  if (!replaces) return status;
+  replace_failed_ = !status.ok();
+  if (!status.ok()) {
+    // A trial must not pass as if it had been tried, but a full disk reverts no commit.
+    if (wanted.trial) Report(status);
+    return status;
   }
-  absl::Status status = directory_.IsReloadDue() ? Reload() : absl::OkStatus();
-  Report(status);
+  LOG_INFO("files of {}: {} now has revision {}{}", base::Legible(prefix_),
+           base::Legible(terms_.directory), wanted.records.revision(),
+           wanted.trial ? ", with a change on trial" : "");
+  if (files.empty())
+    LOG_WARN("files of {}: the prefix has no keys, so there are no files", base::Legible(prefix_));
   return status;
 }
 
@@ -166,7 +255,7 @@ absl::Status FileKeeper::Reload() {
   absl::Status status;
   if (!terms_.reload.empty()) {
     status = key_files::RunOnFiles(
-        {"the reload command", terms_.reload, terms_.directory, prefix_, kReloadTimeMax});
+        {"the reload command", terms_.reload, terms_.directory, prefix_, terms_.reload_timeout});
   }
   if (status.ok()) directory_.NoteReloaded();
   return status;

@@ -63,8 +63,13 @@ const std::unordered_map<std::string, ServeRequest>& OneRequestMethods() {
   return methods;
 }
 
+// Empty: the prefix has no files, or they show the newest data that the agent has heard of.
 std::string ProblemOfFiles(const Copy& copy) {
-  return copy.files() != nullptr ? copy.files()->problem() : "";
+  if (copy.files() == nullptr) return "";
+  if (std::string problem = copy.Problem(); !problem.empty()) return problem;
+  if (copy.mirror().hold().has_value()) return "they lack an update that is rejected";
+  if (copy.mirror().status().overridden) return "an override is in force";
+  return copy.position().revision == 0 ? "there is no data for them yet" : "";
 }
 
 // These do not fail the probe: taking the agent out of service would not help its callers.
@@ -146,7 +151,8 @@ std::string MetricsText(const Parts& parts, uint32_t callers) {
   const auto failing = [](const auto& copy) { return copy->mirror().disk_failing(); };
   sample("disk_failing",
          parts.readers.disk_failing() || std::ranges::any_of(parts.copies.all(), failing) ? 1 : 0);
-  family("files_failing", "gauge", "Prefixes whose files cannot be written or reloaded.");
+  family("files_failing", "gauge",
+         "Prefixes whose files differ from the store or are not reloaded.");
   sample("files_failing", std::ranges::count_if(parts.copies.all(), [](const auto& copy) {
            return !ProblemOfFiles(*copy).empty();
          }));

@@ -21,6 +21,7 @@ namespace {
 
 constexpr char kPythonTitle[] = "python";
 constexpr double kCallbackGoalMs = 10;
+constexpr double kWorkersGoalMs = 100;
 // RunProgram allows 30 s in all.
 constexpr absl::Duration kPythonDurationMax = absl::Seconds(10);
 constexpr double kPythonPutsMax = 1000;
@@ -50,8 +51,11 @@ absl::Status MeasurePythonCallbacks(const Options& options, const Servers& serve
 
   LatencyHistogram after_put;
   LatencyHistogram after_update;
+  LatencyHistogram in_workers;
   std::istringstream lines(output);
-  for (int64_t put_ns = 0, update_ns = 0; lines >> put_ns >> update_ns;) {
+  for (int64_t put_ns = 0, update_ns = 0, workers_ns = 0;
+       lines >> put_ns >> update_ns >> workers_ns;) {
+    in_workers.Record(workers_ns);
     after_put.Record(put_ns);
     after_update.Record(update_ns);
   }
@@ -66,7 +70,8 @@ absl::Status MeasurePythonCallbacks(const Options& options, const Servers& serve
                           {"p50", "ms", ms(after_put, 0.5), Better::kLower},
                           {"p99", "ms", ms(after_put, 0.99), Better::kLower},
                           {"after_update_p50", "ms", ms(after_update, 0.5), Better::kLower},
-                          {"after_update_max", "ms", ms(after_update, 1), Better::kLower}}});
+                          {"after_update_max", "ms", ms(after_update, 1), Better::kLower},
+                          {"four_workers_max", "ms", ms(in_workers, 1), Better::kLower}}});
   return absl::OkStatus();
 }
 
@@ -75,6 +80,10 @@ std::vector<SuiteGoal> PythonCallbackGoals(const Options& options) {
   return {{.table = kPythonTitle,
            .metric = "after_update_max",
            .bound = kCallbackGoalMs,
+           .at_least = false},
+          {.table = kPythonTitle,
+           .metric = "four_workers_max",
+           .bound = kWorkersGoalMs,
            .at_least = false}};
 }
 

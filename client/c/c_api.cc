@@ -1,5 +1,7 @@
 // The C interface: nothing here decides anything; it only translates. An hf_mirror is the Mirror
 // itself, by another name.
+#include <pthread.h>
+
 #include <algorithm>
 #include <cstdlib>
 #include <cstring>
@@ -15,8 +17,10 @@
 #include "base/strings.h"
 #include "client/c/c_bridge.h"
 #include "client/common/closing_after_error.h"
+#include "client/common/process.h"
 #include "client/config/config_json.h"
 #include "client/disk/orderly_exit.h"
+#include "client/mirror/mirror_impl.h"
 #include "holdfast/client.h"
 #include "holdfast/holdfast.h"
 
@@ -299,18 +303,37 @@ hf_code hf_open(const char* config_json, const hf_open_options* options, hf_clie
     absl::Status status = AddValidator(with.validators[i], &*parsed);
     if (!status.ok()) return Fail(std::move(status), error);
   }
-  auto client = hf::Client::Open(*std::move(parsed));
+  auto client = hf::Client::Open(*parsed);
   if (!client.ok()) return Fail(client.status(), error);
-  *out = new hf_client{*std::move(client)};
+  *out = new hf_client{{}, hf::internal::ProcessGeneration(), *std::move(client)};
+  for (const hf::PrefixOptions& one : parsed->prefixes) {
+    if (hf::Mirror* const mirror = (*out)->client->mirror(one.prefix))
+      (*out)->mirrors[one.prefix] = hf::internal::MirrorImpl::Behind(mirror)->shared_from_this();
+  }
   return HF_OK;
 }
 
-void hf_close(hf_client* client) { delete client; }
+void hf_close(hf_client* client) {
+  // A child cannot end the threads of its parent's mirrors.
+  if (client != nullptr && client->process == hf::internal::ProcessGeneration()) delete client;
+}
 
 void hf_close_after_error(hf_client* client) {
   const hf::internal::ClosingAfterError failed;
-  delete client;
+  hf_close(client);
 }
+
+void hf_retire(hf_client* client, int after_error) {
+  std::optional<hf::internal::ClosingAfterError> failed;
+  if (after_error != 0) failed.emplace();
+  client->client = nullptr;
+}
+
+void hf_end_startup(hf_client* client) {
+  for (const auto& [prefix, mirror] : client->mirrors) mirror->EndGrace();
+}
+
+void hf_before_each_fork(void (*prepare)(void)) { pthread_atfork(prepare, nullptr, nullptr); }
 
 void hf_prepare_exit(void) { hf::internal::PrepareOrderlyExit(); }
 
@@ -443,7 +466,11 @@ hf_code hf_resolve(hf_client* client, const hf_error* maybe_committed, uint64_t 
 // --- mirrors ---
 
 const hf_mirror* hf_mirror_of(const hf_client* client, hf_bytes key_or_prefix) {
-  return reinterpret_cast<const hf_mirror*>(client->client->mirror(View(key_or_prefix)));
+  for (const auto& [prefix, mirror] : client->mirrors) {
+    if (View(key_or_prefix).starts_with(prefix))
+      return reinterpret_cast<const hf_mirror*>(mirror->handle());
+  }
+  return nullptr;
 }
 hf_bytes hf_mirror_prefix(const hf_mirror* mirror) { return Bytes(ToCpp(mirror)->prefix()); }
 
@@ -502,6 +529,25 @@ void hf_snapshot_scan(const hf_snapshot* snapshot, hf_bytes prefix,
     return visit(context, &entry) != 0;
   });
 }
+
+size_t hf_snapshot_page(const hf_snapshot* snapshot, hf_bytes from, int with_values,
+                        size_t max_entries, size_t* sizes, char** bytes) {
+  constexpr size_t kPageBytes = size_t{1} << 20;
+  std::string page;
+  size_t count = 0;
+  snapshot->snapshot.ScanFrom(View(from), [&](const hf::EntryView& entry) {
+    if (count == max_entries || page.size() >= kPageBytes) return false;
+    const std::string_view value = with_values != 0 ? entry.value : "";
+    page.append(entry.key).append(value);
+    sizes[2 * count] = entry.key.size();
+    sizes[2 * count++ + 1] = value.size();
+    return true;
+  });
+  *bytes = Copy(page);
+  return count;
+}
+
+hf_snapshot* hf_snapshot_share(const hf_snapshot* snapshot) { return new hf_snapshot(*snapshot); }
 void hf_snapshot_free(hf_snapshot* snapshot) { delete snapshot; }
 
 hf_code hf_mirror_wait_fresh(const hf_mirror* mirror, uint64_t max_age_ms, uint64_t timeout_ms,

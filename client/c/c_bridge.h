@@ -27,9 +27,15 @@ struct hf_read {
 namespace holdfast::c_bridge {
 class MirrorFeed;
 }
+namespace holdfast::internal {
+class MirrorImpl;
+}
 
 struct hf_client {
-  std::unique_ptr<holdfast::Client> client;
+  // They come first, because they outlive a retired client.
+  std::map<std::string, std::shared_ptr<holdfast::internal::MirrorImpl>, std::less<>> mirrors;
+  uint64_t process = 0;                      // The ProcessGeneration that has opened it.
+  std::unique_ptr<holdfast::Client> client;  // Null after hf_retire.
   std::mutex feeds_mutex = {};
   // Of the mirrors that have been watched.
   std::map<holdfast::Mirror*, std::shared_ptr<holdfast::c_bridge::MirrorFeed>> feeds = {};

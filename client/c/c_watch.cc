@@ -19,6 +19,7 @@
 #include "base/file.h"
 #include "base/user_text.h"
 #include "client/c/c_bridge.h"
+#include "client/common/process.h"
 #include "client/versions/version_store.h"
 
 struct hf_watch {
@@ -35,6 +36,9 @@ struct hf_watch {
   // most twice the memory of its keys.
   std::map<std::string, Change, std::less<>> changes = {};
   bool is_due = false;
+  // What the mirror of a retired client has served last, until the new mirror has told its data.
+  std::optional<holdfast::MirrorSnapshot> moved_from = std::nullopt;
+  uint64_t process = holdfast::internal::ProcessGeneration();
 };
 
 namespace holdfast::c_bridge {
@@ -44,24 +48,23 @@ class MirrorFeed {
   void Add(hf_watch* watch) {
     const std::lock_guard lock(mutex_);
     watches_.insert(watch);
-    if (!served_.has_value()) return;
-    served_->Scan(watch->prefix, [watch](const EntryView& entry) {
-      Note(watch, entry.key, nullptr, &entry);
-      return true;
-    });
-    Wake(watch);
+    if (served_.has_value()) TellAll(watch);
   }
 
   void Remove(hf_watch* watch) {
     const std::lock_guard lock(mutex_);
     watches_.erase(watch);
+    if (served_.has_value()) watch->moved_from = served_;
   }
 
   void OnChange(const MirrorSnapshot& after) {
     const std::lock_guard lock(mutex_);
     const bool is_first = !served_.has_value();
     const MirrorSnapshot before = std::exchange(served_, after).value_or(MirrorSnapshot());
-    if (watches_.empty()) return;
+    if (is_first) {
+      for (hf_watch* const watch : watches_) TellAll(watch);
+    }
+    if (is_first || watches_.empty()) return;
     const auto tell = [this](std::string_view key, const EntryView* old, const EntryView* now) {
       for (hf_watch* const watch : watches_) {
         if (key.starts_with(watch->prefix)) Note(watch, key, old, now);
@@ -69,7 +72,7 @@ class MirrorFeed {
     };
     internal::VersionStore::Diff(before, after, SIZE_MAX, tell);
     for (hf_watch* const watch : watches_) {
-      if (is_first || !watch->changes.empty()) Wake(watch);
+      if (!watch->changes.empty()) Wake(watch);
     }
   }
 
@@ -84,6 +87,23 @@ class MirrorFeed {
   }
 
  private:
+  // REQUIRES: something is served.
+  void TellAll(hf_watch* watch) const {
+    const MirrorSnapshot now = served_.value_or(MirrorSnapshot());
+    const MirrorSnapshot old =
+        std::exchange(watch->moved_from, std::nullopt).value_or(MirrorSnapshot());
+    old.Scan(watch->prefix, [&](const EntryView& entry) {
+      const std::optional<EntryView> kept = now.Find(entry.key);
+      Note(watch, entry.key, &entry, kept.has_value() ? &*kept : nullptr);
+      return true;
+    });
+    now.Scan(watch->prefix, [&](const EntryView& entry) {
+      if (!old.Find(entry.key).has_value()) Note(watch, entry.key, nullptr, &entry);
+      return true;
+    });
+    Wake(watch);
+  }
+
   static bool IsSame(const Entry& a, const EntryView& b) {
     return a.value == b.value && a.expires == b.expires && a.metadata == b.metadata;
   }
@@ -108,35 +128,63 @@ class MirrorFeed {
   std::set<hf_watch*> watches_;
 };
 
+namespace {
+
+absl::StatusOr<std::shared_ptr<MirrorFeed>> FeedOf(hf_client* client, std::string_view keys) {
+  Mirror* const mirror = client->client->mirror(keys);
+  if (mirror == nullptr) {
+    return absl::FailedPreconditionError(
+        fmt::format("'{}' is not under a mirrored prefix, and only mirrors can be watched: add it "
+                    "to the configuration's prefixes",
+                    base::Legible(keys)));
+  }
+  const std::lock_guard lock(client->feeds_mutex);
+  auto& feed = client->feeds[mirror];
+  if (feed == nullptr) {
+    feed = std::make_shared<MirrorFeed>();
+    mirror->OnChange([feed](const auto& /*before*/, const auto& after) { feed->OnChange(after); });
+  }
+  return feed;
+}
+
+absl::StatusOr<base::OwnedFd> NewWatchEvent() {
+  base::OwnedFd event(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
+  if (event.valid()) return event;
+  return absl::ResourceExhaustedError("cannot open a watch: " +
+                                      std::generic_category().message(errno));
+}
+
+}  // namespace
 }  // namespace holdfast::c_bridge
 
 extern "C" {
 
 hf_code hf_watch_open(hf_client* client, hf_bytes prefix, hf_watch** out, hf_error** error) {
-  using holdfast::c_bridge::Fail;
-  const std::string_view keys = holdfast::c_bridge::View(prefix);
-  holdfast::Mirror* const mirror = client->client->mirror(keys);
-  if (mirror == nullptr) {
-    return Fail(absl::FailedPreconditionError(
-                    fmt::format("'{}' is not under a mirrored prefix, and only mirrors can be "
-                                "watched: add it to the configuration's prefixes",
-                                holdfast::base::Legible(keys))),
-                error);
+  namespace bridge = holdfast::c_bridge;
+  const std::string_view keys = bridge::View(prefix);
+  const auto feed = bridge::FeedOf(client, keys);
+  if (!feed.ok()) return bridge::Fail(feed.status(), error);
+  auto event = bridge::NewWatchEvent();
+  if (!event.ok()) return bridge::Fail(event.status(), error);
+  *out = new hf_watch{.feed = *feed, .prefix = std::string(keys), .event = *std::move(event)};
+  (*feed)->Add(*out);
+  return HF_OK;
+}
+
+hf_code hf_watch_move(hf_watch* watch, hf_client* client, hf_error** error) {
+  namespace bridge = holdfast::c_bridge;
+  const auto feed = bridge::FeedOf(client, watch->prefix);
+  if (!feed.ok()) return bridge::Fail(feed.status(), error);
+  if (watch->process != holdfast::internal::ProcessGeneration()) {
+    auto event = bridge::NewWatchEvent();
+    if (!event.ok()) return bridge::Fail(event.status(), error);
+    watch->event = *std::move(event);
+    watch->is_due = false;
+    watch->process = holdfast::internal::ProcessGeneration();
   }
-  holdfast::base::OwnedFd event(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
-  if (!event.valid()) {
-    return Fail(absl::ResourceExhaustedError("cannot open a watch: " +
-                                             std::generic_category().message(errno)),
-                error);
-  }
-  const std::lock_guard lock(client->feeds_mutex);
-  auto& feed = client->feeds[mirror];
-  if (feed == nullptr) {
-    feed = std::make_shared<holdfast::c_bridge::MirrorFeed>();
-    mirror->OnChange([feed](const auto& /*before*/, const auto& after) { feed->OnChange(after); });
-  }
-  *out = new hf_watch{.feed = feed, .prefix = std::string(keys), .event = std::move(event)};
-  feed->Add(*out);
+  watch->feed->Remove(watch);
+  watch->feed = *feed;
+  (*feed)->Add(watch);
   return HF_OK;
 }
 

@@ -24,9 +24,8 @@ uint64_t ProcessGeneration();
 // What whoever meets a fork() that this library cannot follow can do; the end of a text.
 inline constexpr std::string_view kForkAdvice =
     "Fork while the parent has no client open (close it first if necessary), and open a client in "
-    "each child; or start children as new programs (exec, posix_spawn). Python: use "
-    "multiprocessing's start method \"spawn\"; gunicorn: turn off preload_app, or open the client "
-    "in post_fork; uWSGI: use lazy-apps";
+    "each child; or start children as new programs (exec, posix_spawn). The Python module does "
+    "that by itself, unless follow_forks is off or a call was in flight for too long";
 
 // ClientOptions::disk_dir says from which variables; empty: none of them is set.
 std::string DefaultCacheDir();

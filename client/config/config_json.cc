@@ -87,6 +87,7 @@ void ParseModifiers(Fields& fields, Policy& policy) {
   if (fields.Number("hold_if_grows", &number)) policy.HoldIfGrows(number);
   if (fields.Bool("ignore_accept", &flag) && flag) policy.IgnoreAccept();
   if (fields.Bool("trials", &flag) && !flag) policy.NoTrials();
+  if (fields.Duration("validator_timeout", &duration)) policy.ValidatorTimeout(duration);
   if (fields.Duration("probation", &duration)) policy.Probation(duration);
   if (fields.Bool("quarantine_at_once", &flag) && flag) policy.QuarantineAtOnce();
   if (fields.Duration("startup_wait", &duration)) policy.StartupWait(duration);

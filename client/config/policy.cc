@@ -61,6 +61,11 @@ Policy& Policy::Validate(Validator validator, absl::Duration budget) {
   return *this;
 }
 
+Policy& Policy::ValidatorTimeout(absl::Duration timeout) {
+  validator_timeout_ = timeout;
+  return *this;
+}
+
 Policy& Policy::HoldIfDeletes(double fraction) {
   hold_if_deletes_ = fraction;
   always_guards_deletes_ = true;
@@ -139,6 +144,8 @@ absl::Status Policy::Check() const {
     if (one.validator == nullptr) return invalid("Validate was given no function");
     if (one.budget <= absl::ZeroDuration()) return invalid("a validator's budget must be positive");
   }
+  if (validator_timeout_.has_value() && *validator_timeout_ <= absl::ZeroDuration())
+    return invalid("validator_timeout must be positive");
   if (!(hold_if_deletes_ >= 0 && hold_if_deletes_ <= 1)) {
     return invalid("hold_if_deletes must be a fraction from 0 to 1");
   }

@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <set>
+#include <utility>
 
 #include <fmt/format.h>
 
@@ -30,11 +31,16 @@ absl::Status ForEachParent(std::string_view path, Visit visit) {
   return absl::OkStatus();
 }
 
-bool HaveSameOwners(const std::string& path, const base::OwnedFd& directory) {
-  struct stat one = {};
-  struct stat other = {};
-  return lstat(path.c_str(), &one) == 0 && fstat(directory.get(), &other) == 0 &&
-         one.st_uid == other.st_uid && one.st_gid == other.st_gid;
+// chown leaves an owner or a group of -1 as it is.
+constexpr auto kSameOwner = static_cast<uid_t>(-1);
+constexpr auto kSameGroup = static_cast<gid_t>(-1);
+
+bool SetFileAccess(int fd, const FileAccess& access) {
+  const bool names_owners = access.owner.has_value() || access.group.has_value();
+  // In this order, because only its owner or root may change the mode of a file.
+  return fchmod(fd, access.mode) == 0 &&
+         (!names_owners ||
+          fchown(fd, access.owner.value_or(kSameOwner), access.group.value_or(kSameGroup)) == 0);
 }
 
 }  // namespace
@@ -71,54 +77,80 @@ absl::Status CheckKeyFiles(std::string_view prefix, const std::vector<KeyFile>& 
   return absl::OkStatus();
 }
 
-mode_t DirectoryModeFor(mode_t mode) {
-  const mode_t readers = mode & (S_IRGRP | S_IROTH);
-  return S_IRWXU | readers | (readers >> 2);
+absl::Status SetDirectoryAccess(const std::string& directory, const FileAccess& access) {
+  const bool is_for_another_user = access.owner.value_or(geteuid()) != geteuid();
+  const mode_t readers = (is_for_another_user ? ACCESSPERMS : access.mode) & (S_IRGRP | S_IROTH);
+  const base::OwnedFd fd(open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+  struct stat info = {};
+  // The umask must not decide who can read them. With the setgid bit, the group is handed down.
+  const bool ok = fd.valid() && fstat(fd.get(), &info) == 0 &&
+                  SetFileAccess(fd.get(), {.mode = (info.st_mode & S_ISGID) | S_IRWXU | readers |
+                                                   (readers >> 2),
+                                           .group = access.group});
+  return ok ? absl::OkStatus() : base::DiskError("set the mode and group of", directory, errno);
 }
 
-bool FileHasValue(const std::string& path, std::string_view value, mode_t mode) {
-  const base::OwnedFd fd(open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK));
+KeyFileReader::KeyFileReader(const std::string& directory, const FileAccess& access)
+    : directory_(open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC)), access_(access) {
   struct stat info = {};
-  if (fstat(fd.get(), &info) != 0 || info.st_mode != (S_IFREG | mode)) return false;
-  const auto content = base::ReadAll(fd.get(), path, value.size(), base::DiskError);
-  return content.ok() && *content == value;
+  fstat(directory_.get(), &info);
+  access_.owner = access.owner.value_or(info.st_uid);
+  access_.group = access.group.value_or(info.st_gid);
+}
+
+bool KeyFileReader::Has(const std::string& path, std::string_view value) const {
+  const base::OwnedFd fd(
+      openat(directory_.get(), path.c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK));
+  struct stat info = {};
+  if (!fd.valid() || fstat(fd.get(), &info) != 0 || info.st_mode != (S_IFREG | access_.mode) ||
+      info.st_uid != access_.owner || info.st_gid != access_.group ||
+      std::cmp_not_equal(info.st_size, value.size())) {
+    return false;
+  }
+  std::string content(value.size(), '\0');
+  return read(fd.get(), content.data(), content.size()) == info.st_size && content == value;
 }
 
 absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix,
-                           const std::vector<KeyFile>& files, mode_t mode,
-                           const std::string& earlier) {
+                           const std::vector<KeyFile>& files, const FileAccess& access,
+                           const std::string& earlier, std::vector<std::string>* created) {
   if (absl::Status status = CheckKeyFiles(prefix, files); !status.ok()) return status;
   const base::OwnedFd root(open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-  if (!root.valid()) return base::DiskError("open", directory, errno);
+  struct stat of_root = {};
+  if (!root.valid() || fstat(root.get(), &of_root) != 0)
+    return base::DiskError("open", directory, errno);
+  const KeyFileReader old(earlier, {access.mode, access.owner.value_or(of_root.st_uid),
+                                    access.group.value_or(of_root.st_gid)});
   const auto failed = [&directory](std::string_view action, std::string_view path) {
     const int error = errno;
     return base::DiskError(action, fmt::format("{}/{}", directory, base::Legible(path)), error);
   };
-  const mode_t directory_mode = DirectoryModeFor(mode);
+  const auto note = [&](std::string_view path) {
+    std::string whole = fmt::format("{}/{}", directory, path);
+    if (created != nullptr) created->push_back(whole);
+    return whole;
+  };
   std::set<std::string_view> made;
   const auto make = [&](std::string_view parent) {
     if (!made.insert(parent).second) return absl::OkStatus();
-    const std::string name(parent);
-    // The umask must not decide who can read them.
-    const bool ok = mkdirat(root.get(), name.c_str(), S_IRWXU) == 0 &&
-                    fchmodat(root.get(), name.c_str(), directory_mode, 0) == 0;
-    return ok ? absl::OkStatus() : failed("create", parent);
+    if (mkdirat(root.get(), std::string(parent).c_str(), S_IRWXU) != 0)
+      return failed("create", parent);
+    return SetDirectoryAccess(note(parent), access);
   };
   for (const KeyFile& file : files) {
-    const std::string_view path = *PathOfKey(prefix, file.key);
-    if (absl::Status status = ForEachParent(path, make); !status.ok()) return status;
-    const std::string name(path);
-    const std::string same = fmt::format("{}/{}", earlier, name);
-    if (!earlier.empty() && HaveSameOwners(same, root) && FileHasValue(same, file.value, mode) &&
-        linkat(AT_FDCWD, same.c_str(), root.get(), name.c_str(), 0) == 0) {
+    const std::string name(*PathOfKey(prefix, file.key));
+    absl::Status status = ForEachParent(*PathOfKey(prefix, file.key), make);
+    if (!status.ok()) return status;
+    if (!earlier.empty() && old.Has(name, file.value) &&
+        linkat(old.fd(), name.c_str(), root.get(), name.c_str(), 0) == 0) {
       continue;
     }
     const base::OwnedFd fd(openat(root.get(), name.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
                                   S_IRUSR | S_IWUSR));
-    if (!fd.valid() || fchmod(fd.get(), mode) != 0) return failed("create", path);
-    absl::Status written = base::WriteAll(fd.get(), fmt::format("{}/{}", directory, name),
-                                          file.value, base::DiskError);
-    if (!written.ok()) return written;
+    if (!fd.valid()) return failed("create", name);
+    if (!SetFileAccess(fd.get(), access)) return failed("set the mode and owner of", name);
+    status = base::WriteAll(fd.get(), note(name), file.value, base::DiskError);
+    if (!status.ok()) return status;
   }
   return absl::OkStatus();
 }

@@ -4,12 +4,14 @@
 
 #include <sys/types.h>
 
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "base/file.h"
 
 namespace holdfast::key_files {
 
@@ -31,17 +33,37 @@ absl::StatusOr<std::string_view> PathOfKey(std::string_view prefix, std::string_
 // REQUIRES: `files` is sorted by key.
 absl::Status CheckKeyFiles(std::string_view prefix, const std::vector<KeyFile>& files);
 
-// Whoever may read files of this mode may search the directory, and only its owner may change it.
-mode_t DirectoryModeFor(mode_t mode);
+// Who may use the files. Without an owner or a group, they get those of any new file.
+struct FileAccess {
+  mode_t mode = 0644;
+  std::optional<uid_t> owner = std::nullopt;
+  std::optional<gid_t> group = std::nullopt;
+};
 
-// Whether it is a regular file with exactly this content and mode.
-bool FileHasValue(const std::string& path, std::string_view value, mode_t mode);
+// Lets all who may read the files search the directory. It stays this process's, and nobody else
+// may change it, so the files' owner cannot lead a later write elsewhere.
+absl::Status SetDirectoryAccess(const std::string& directory, const FileAccess& access);
+
+// A directory of files, which may not exist.
+class KeyFileReader {
+ public:
+  KeyFileReader(const std::string& directory, const FileAccess& access);
+  // Whether it has a regular file with exactly this content and access.
+  bool Has(const std::string& path, std::string_view value) const;
+  int fd() const { return directory_.get(); }
+
+ private:
+  const base::OwnedFd directory_;
+  FileAccess access_;  // With an owner and a group.
+};
 
 // Checks them, and creates them in `directory`, which must exist, be empty, and be writable by no
 // other user. Nothing is synced. A file that `earlier`, another such directory, has with the same
-// value, mode and owners becomes a hard link to that one, which is several times faster.
+// value and access becomes a hard link to that one, which is several times faster. `created` gets
+// the paths of the other files and of the directories.
 absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix,
-                           const std::vector<KeyFile>& files, mode_t mode,
-                           const std::string& earlier = "");
+                           const std::vector<KeyFile>& files, const FileAccess& access,
+                           const std::string& earlier = "",
+                           std::vector<std::string>* created = nullptr);
 
 }  // namespace holdfast::key_files

@@ -69,20 +69,21 @@ bool Judge::busy() const {
 
 void Judge::Start(uint64_t build, const std::vector<Policy::ValidatorTerms>& validators,
                   std::vector<ParsedKey> parsed, MirrorSnapshot before, MirrorSnapshot after,
-                  Done done) {
+                  Done done, std::optional<absl::Duration> timeout) {
   Job job{build,
           validators,
           std::move(parsed),
           std::move(before),
           std::move(after),
           std::make_shared<Done>(std::move(done))};
-  const absl::Duration budget = BudgetOf(job);
+  const absl::Duration budget = timeout.value_or(BudgetOf(job));
   state_->scheduler->After(budget, [told = job.told, done = job.done, build, budget] {
     if (std::exchange(*told, true)) return;
     std::move (*done)({build,
                        absl::DeadlineExceededError(
                            base::ToAbsl(fmt::format("the validators took longer than their budget "
-                                                    "of {}: make them faster, or raise the budget",
+                                                    "of {}: make them faster, or raise "
+                                                    "validator_timeout",
                                                     absl::FormatDuration(budget)))),
                        {}});
   });

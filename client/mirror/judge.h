@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -57,7 +58,8 @@ class Judge {
   // REQUIRES: !busy(). `done` runs once: with the verdict, or DEADLINE_EXCEEDED after the budget;
   // in that case busy() holds until the service's code has returned.
   void Start(uint64_t build, const std::vector<Policy::ValidatorTerms>& validators,
-             std::vector<ParsedKey> parsed, MirrorSnapshot before, MirrorSnapshot after, Done done);
+             std::vector<ParsedKey> parsed, MirrorSnapshot before, MirrorSnapshot after, Done done,
+             std::optional<absl::Duration> timeout = std::nullopt);
   bool busy() const;
 
   // On the caller's thread, with no limit of time.

@@ -28,7 +28,8 @@ void MirrorCallbacks::StartValidation(const effect::Validate& request, Judge::Do
     }
   }
   is_validating_ = true;
-  judge_.Start(0, validators, lives_.ToParse(), request.before, request.shown, std::move(done));
+  judge_.Start(0, validators, lives_.ToParse(), request.before, request.shown, std::move(done),
+               policy_->validator_timeout());
 }
 
 bool MirrorCallbacks::FinishValidation(std::vector<Verdict::Parsed> parsed) {

@@ -25,7 +25,8 @@ MirrorImpl::MirrorImpl(Options options)
              .id = base::RandomNonZero(),
              .max_clock_slow = options_.max_clock_slow,
              .serves_other_programs = options_.tap != nullptr,
-             .keeps_deletions = options_.tap != nullptr && options_.tap->KeepsDeletions()}),
+             .keeps_deletions = options_.tap != nullptr && options_.tap->KeepsDeletions(),
+             .repeats_validation = options_.tap != nullptr && options_.tap->RepeatsValidation()}),
       callbacks_(&options_.policy, options_.scheduler),
       published_(store_.head()) {}
 
@@ -304,6 +305,10 @@ void MirrorImpl::MarkBad(std::string_view why) {
 
 void MirrorImpl::ReportHealth(const absl::Status& health) {
   PostStep([health](MirrorCore& core) { core.ReportHealth(health); });
+}
+
+void MirrorImpl::EndGrace() {
+  PostStep([](MirrorCore& core) { core.EndGrace(); });
 }
 
 void MirrorImpl::Adopt(Guard guard) {

@@ -52,6 +52,8 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void MarkBad(std::string_view why);
   void ReportHealth(const absl::Status& health);
   void Adopt(Guard guard);
+  // All live values are open, so a mirror that has started from disk need not wait for more.
+  void EndGrace();
   // Whether an earlier process has crashed during a trial.
   bool follows_crashed_trial() const { return follows_crashed_trial_; }
 
@@ -66,6 +68,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   Position position();
   const protocol::StoreId& store() const { return core_.head().store; }
   MirrorTap* tap() const { return options_.tap; }
+  std::string problem() const { return tap() != nullptr ? tap()->Problem() : ""; }
   uint64_t override_of_agent() const { return core_.override_of_agent(); }
   bool validating() const { return core_.is_validating(); }
   bool keeps_revocations() const { return core_.KeepsRevocations(); }

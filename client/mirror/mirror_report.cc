@@ -13,7 +13,8 @@ constexpr absl::Duration kReportSoon = absl::Seconds(1);
 void MirrorSet::ReportIfDue(absl::Duration now) {
   bool refusals = false;
   for (const Feed& feed : feeds_) {
-    refusals = refusals || feed.refusals_reported != feed.mirror->refusals_seen();
+    refusals = refusals || feed.refusals_reported != feed.mirror->refusals_seen() ||
+               feed.problem_reported != feed.mirror->problem();
     // Rollout S12: members must soon know that these keys cannot be staged.
     refusals =
         refusals || (feed.live && feed.mirror->keeps_revocations() && !feed.revocations_reported);
@@ -37,6 +38,8 @@ void MirrorSet::Report() {
   if (options_.hosting.callers != nullptr) report.set_callers(options_.hosting.callers());
   for (Feed& feed : feeds_) {
     feed.mirror->FillReport(report.add_prefixes());
+    feed.problem_reported = feed.mirror->problem();
+    report.mutable_prefixes()->rbegin()->set_problem(feed.problem_reported);
     feed.refusals_reported = feed.mirror->refusals_seen();
     feed.revocations_reported = feed.live && feed.mirror->keeps_revocations();
   }

@@ -167,6 +167,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     bool live = false;     // one has come
     std::optional<absl::Duration> old_since;
     uint64_t refusals_reported = 0;
+    std::string problem_reported;
     bool revocations_reported = false;
     uint64_t turned_away_on = 0;     // the connection whose last word on it was about rights
     std::optional<Denials> denials;  // with Policy::ForgetWhenDenied

@@ -4,6 +4,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <string>
 #include <string_view>
 
 #include "client/versions/version_store.h"
@@ -28,6 +29,11 @@ class MirrorTap {
   // Whether a deletion must hold even in an outage after a crash or a rejection, as it does under a
   // fail-closed policy. It is asked once.
   virtual bool KeepsDeletions() const { return false; }
+  // Whether a validator may change its mind, so that a rejected update is validated again after a
+  // growing pause. It is asked once.
+  virtual bool RepeatsValidation() const { return false; }
+  // Why the served records are not in use, for `holdfastctl clients`. Empty: they are.
+  virtual std::string Problem() const { return ""; }
   // WatchBookmark.rollouts has changed.
   virtual void OnRollouts(int64_t /*announced*/) {}
   // Readers get this from now on. It shows every event up to `info.revision`, and no later one.

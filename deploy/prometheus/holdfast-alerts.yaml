@@ -278,5 +278,5 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} cannot write or reload its files"
+          summary: "{{ $labels.instance }} of {{ $labels.job }} has files that are not up to date"
           runbook: docs/run/monitor.md#holdfastagentfiles

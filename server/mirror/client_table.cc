@@ -63,6 +63,7 @@ absl::Status ClientTable::Take(v1::ReportRequest report, std::string_view peer) 
     CutText(prefix.mutable_link(), kLinkBytesMax);
     CutText(prefix.mutable_source(), kLinkBytesMax);
     CutText(prefix.mutable_refused_why(), kTextBytesMax);
+    CutText(prefix.mutable_problem(), kTextBytesMax);
   }
   report.DiscardUnknownFields();
 

@@ -6,6 +6,7 @@ files_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl,
 
 import os
 import shutil
+import unittest
 
 from agents import NO_GUARDS, AgentTest, Loops, holdfastctl, main, once, prefix, run
 from calls import fetch
@@ -56,25 +57,93 @@ class Files(AgentTest):
         self.await_reloads("122")
         self.assertEqual(self.on_disk(), {"a": "2"})
         eventually(lambda: sorted(name.split("-")[0] for name in os.listdir(self.out))
-                   == ["..data", "..version", "..version", "a", "mine"])
+                   == ["..data", "..version", "a", "mine"])
 
     def test_only_unchanged_files_are_shared_with_the_previous_version(self):
         self.files["check"] = [self.script("scribble", 'echo check >> "$1"/sub/b'), "{}"]
         self.keeper()
-        previous = (self.out / "..data").resolve()
+        changed, unchanged = (self.enterContext(open(self.out / name)) for name in ("a", "sub/b"))
         self.store.put("/config/a", "2")
         self.await_reloads("12")
-        self.assertTrue((self.out / "sub/b").samefile(previous / "sub/b"))
-        self.assertEqual((previous / "a").read_text(), "1")
+        self.assertEqual((self.out / "sub/b").stat().st_ino, os.fstat(unchanged.fileno()).st_ino)
+        self.assertEqual(changed.read(), "1")
+        eventually(lambda: os.fstat(changed.fileno()).st_nlink == 0)  # Its watchers are told.
+
+    def test_files_that_are_edited_or_deleted_are_restored(self):
+        agent = self.keeper()
         (self.out / "sub/b").write_text("9")
-        self.store.put("/config/a", "3")
-        self.await_reloads("123")
-        self.assertEqual(self.on_disk(), {"a": "3", "sub/b": "1"})
-        if os.geteuid() == 0:  # As if the agent had had another group.
-            os.chown(self.out / "sub/b", -1, os.getegid() + 1)
-            self.store.put("/config/a", "4")
-            self.await_reloads("1234")
-            self.assertEqual((self.out / "sub/b").stat().st_gid, os.getegid())
+        self.await_reloads("11")
+        shutil.rmtree(self.out)
+        self.await_reloads("111")
+        self.assertEqual(self.on_disk(), {"a": "1", "sub/b": "1"})
+        agent.says("somebody has changed them")
+
+    def test_a_reload_that_changes_the_files_is_reported(self):
+        self.files["reload"] = [self.script("spoil", 'echo 9 > "$1"/a'), "{}"]
+        agent = self.agent(prefix(files=self.files))
+        eventually(lambda: "keeps changing them" in fetch(agent.address, "/readyz").text)
+
+    @unittest.skipUnless(os.geteuid() == 0, "only root can give files away")
+    def test_the_owner_and_the_group_can_be_set(self):
+        self.files.update(owner="nobody", group=4711, mode="0640")
+        agent = self.keeper()
+        owners = [((self.out / name).stat().st_uid, (self.out / name).stat().st_gid)
+                  for name in ("a", "sub/b", "sub")]
+        self.assertEqual(owners, [(65534, 4711), (65534, 4711), (0, 4711)])
+        agent.stop()
+        shutil.rmtree(self.out)
+        self.out.mkdir()
+        os.chown(self.out, 0, 4712)
+        self.out.chmod(0o2750)
+        del self.files["owner"], self.files["group"]
+        self.agent(prefix(files=self.files))
+        self.await_reloads("11")
+        self.assertEqual((self.out / "sub/b").stat().st_gid, 4712, "as the setgid bit asks")
+
+    def test_a_burst_of_changes_causes_one_reload(self):
+        self.files["reload_delay"] = "1h"
+        agent = self.agent(prefix(files=self.files))
+        for value in "234":
+            self.store.put("/config/a", value)
+            eventually(lambda: (self.out / "a").exists() and (self.out / "a").read_text() == value)
+        agent.stop()
+        self.assertEqual(self.reloads.read_text(), "4")
+
+    def test_the_time_limits_can_be_set(self):
+        for command, cause in (("check", "did not finish within 123ms"), ("reload", "within 123ms")):
+            self.agent(prefix(files={"directory": str(self.folder / f"{command}-out"),
+                                     command: ["sleep", "1h"], f"{command}_timeout": "123ms"})).says(cause)
+
+    def test_a_revert_is_checked_and_a_failed_check_is_repeated(self):
+        agent = self.keeper()
+        self.store.put("/config/a", "2")
+        self.await_reloads("12")
+        (self.folder / "broken").touch()
+        self.store.put("/config/a", "1")
+        eventually(lambda: "holdfast_agent_files_failing 1" in fetch(agent.address, "/metrics").text)
+        self.assertEqual(self.on_disk()["a"], "2")
+        (self.folder / "broken").unlink()
+        self.await_reloads("121")
+
+    def test_apply_can_tell_a_script_whether_anything_differs(self):
+        for text, code in (("a=1\nsub/b=1", 0), ("a=2", 1)):
+            (self.folder / "app.properties").write_text(text)
+            done = run("holdfastctl", "--endpoints", self.member.client, "apply", "/config/",
+                       self.folder / "app.properties", "--exit-code")
+            self.assertEqual(done.returncode, code, done.stderr)
+        self.assertEqual(self.store.get("/config/a").value, "1")
+
+    @unittest.skipUnless(os.geteuid() == 0, "only root can give files away")
+    def test_an_export_keeps_the_owner_and_the_mode(self):
+        self.out.mkdir()
+        for destination, file in ((self.out, self.out / "a"), (self.folder / "a.env",) * 2):
+            file.write_text("old")
+            os.chown(file, 4711, 4712)
+            file.chmod(0o640)
+            self.ctl("export", "/config/", destination, "--overwrite")
+            now = file.stat()
+            self.assertEqual((now.st_uid, now.st_gid, now.st_mode & 0o777, "1" in file.read_text()),
+                             (4711, 4712, 0o640, True))
 
     def test_a_reader_never_sees_half_of_a_change(self):
         del self.files["check"]
@@ -123,6 +192,7 @@ class Files(AgentTest):
         self.store.put_all({"/config/new/c": "2", "/config/a": "2"})
         eventually(lambda: "new is in the way" in fetch(agent.address, "/readyz").text)
         self.assertIn("holdfast_agent_files_failing 1", fetch(agent.address, "/metrics").text)
+        eventually(lambda: "(its files: " in self.ctl("clients"))
         self.assertEqual(os.listdir(self.folder / "elsewhere"), [])
         (self.out / "new").unlink()
         self.await_reloads("12")
@@ -205,6 +275,7 @@ class Files(AgentTest):
                 ([prefix(files={"directory": "out"})], r"files.directory must be an absolute path"),
                 ([prefix(files={"directory": "/o", "reload": "nginx -s reload"})], "list of strings"),
                 ([prefix(files={"directory": "/o", "relaod": []})], "files.relaod is unknown"),
+                ([prefix(files={"directory": "/o", "owner": "no-such-user"})], "files.owner must be"),
                 ([prefix(files=self.files, policy="fail-closed", max_age="1m")], "fail-static"),
                 ([prefix(name, files=self.files) for name in ("/a/", "/b/")], "overlaps")):
             done = run("holdfast-agent", "--check-config", "--config", self.new_agent(*prefixes).file)

@@ -41,7 +41,7 @@ TEST(KeyFiles, ValuesAreWrittenByteForByte) {
   ASSERT_NE(mkdtemp(directory.data()), nullptr);
   const std::string value = "\xEF\xBB\xBF\r\n\0"s;
   EXPECT_TRUE(
-      WriteKeyFiles(directory, "/a/", {{"/a/b/c/d", value}, {"/a/b/e", ""}}, S_IRUSR | S_IWUSR)
+      WriteKeyFiles(directory, "/a/", {{"/a/b/c/d", value}, {"/a/b/e", ""}}, {S_IRUSR | S_IWUSR})
           .ok());
   std::ifstream file(directory + "/b/c/d");
   EXPECT_EQ(std::string(std::istreambuf_iterator<char>(file), {}), value);

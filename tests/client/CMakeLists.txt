@@ -46,6 +46,10 @@ holdfast_python_test(login_process_test client REAL_TIME login_process_test.py $
   ${PROJECT_SOURCE_DIR})
 holdfast_python_test(python_client_test client REAL_TIME python_client_test.py ${CMAKE_BINARY_DIR}
   ${PROJECT_SOURCE_DIR})
+foreach(part boundary fork)
+  holdfast_python_test(python_${part}_test client REAL_TIME python_${part}_test.py
+    ${CMAKE_BINARY_DIR} ${PROJECT_SOURCE_DIR})
+endforeach()
 
 # Processes that crash with new data, and their successors.
 holdfast_test(client_probation_test client OWN_MAIN

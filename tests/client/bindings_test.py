@@ -207,11 +207,16 @@ class PythonTest(Test):
         self.assertEqual(self.in_worker("fork"), "ok")
         self.open().put("/x/parent", b"1")
 
-    def test_workers_forked_from_a_client_are_told_what_to_do(self):
+    def test_workers_of_a_parent_with_a_client_open_their_own(self):
         client = self.open()
+        self.assertEqual(self.in_worker("fork"), "ok")
+        client.put("/x/parent", b"1")
+
+    def test_workers_forked_from_a_client_that_ignores_forks_are_told_what_to_do(self):
+        client = self.open(follow_forks=False)
         text = self.in_worker("fork")
         self.assertTrue(text.startswith("FAILED_PRECONDITION"), text)
-        self.assertIn('start method "spawn"', text)
+        self.assertIn("follow_forks", text)
         client.put("/x/parent", b"1")
 
 

@@ -135,15 +135,6 @@ def serve():
                 self.assertTrue((self.folder / name).is_dir())
                 self.assertEqual(len(list((self.folder / name).glob("*.trial-*"))), crashes)
 
-    def test_a_watch_ends_in_a_forked_child_and_goes_on_in_the_parent(self):
-        watch = self.client.watch("/c/")
-        watch.next(PATIENCE)
-        self.write(Op.put("/c/a", "1"))
-        if (child := os.fork()) == 0:
-            os._exit(len(list(watch)))
-        self.assertEqual(os.waitpid(child, 0)[1], 0)
-        self.assertEqual(changes(watch.next(PATIENCE)), [("/c/a", None, b"1")])
-
     def test_only_a_mirror_can_be_watched(self):
         with self.assertRaisesRegex(holdfast.Error, "not under a mirrored prefix"):
             self.client.watch("/other/")
@@ -295,13 +286,20 @@ class Installing(Cluster):
         if self.python("-c", "import setuptools, wheel, pip").returncode != 0:
             self.skipTest("this Python lacks pip, setuptools or wheel")
         shutil.copytree(SOURCE / "client/python", self.folder / "checkout/client/python")
-        shutil.copy(SOURCE / "pyproject.toml", self.folder / "checkout")
+        for name in ("pyproject.toml", "setup.py"):
+            shutil.copy(SOURCE / name, self.folder / "checkout")
         done = self.python("-m", "pip", "install", "--no-index", "--no-build-isolation",
                            "--target", "site", "./checkout", PYTHONPATH="")
         self.assertEqual(done.returncode, 0, done.stderr)
-        done = self.python("-c", "import holdfast.aio; print(holdfast.version())", PYTHONPATH="site")
+        done = self.python("-c", "import holdfast.aio; print(holdfast.version())", PYTHONPATH="site",
+                           HOLDFAST_LIBRARY="")
         self.assertIn(f'version = "{done.stdout.strip()}"', (SOURCE / "pyproject.toml").read_text())
         self.assertTrue((self.folder / "site/holdfast/py.typed").exists())
+        if shutil.which("patchelf"):
+            loaded = self.python("-c", "import holdfast; print(open('/proc/self/maps').read())",
+                                 PYTHONPATH="site", HOLDFAST_LIBRARY="").stdout
+            self.assertEqual({Path(line.split()[-1]).parent.name for line in loaded.splitlines()
+                              if re.search("libgrpc|libabsl|libprotobuf|libholdfast", line)}, {"lib"})
 
     @unittest.skipUnless(shutil.which("mypy"), "mypy is not installed")
     def test_the_examples_of_the_manual_pass_mypy(self):

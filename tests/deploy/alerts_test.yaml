@@ -389,7 +389,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast-agent, instance: q}
             exp_annotations:
-              summary: "q of holdfast-agent cannot write or reload its files"
+              summary: "q of holdfast-agent has files that are not up to date"
               runbook: docs/run/monitor.md#holdfastagentfiles
       - alertname: HoldfastAgentsBehind
         eval_time: 8m

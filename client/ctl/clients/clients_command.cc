@@ -55,10 +55,12 @@ std::vector<std::string> LinesOf(const Reporter& client) {
                                       OrDash(report.name()), callers, OrDash(client.peer()));
   std::vector<std::string> lines;
   for (const v1::PrefixReport& prefix : report.prefixes()) {
-    const std::string refused = prefix.refused_revision() == 0
-                                    ? "-"
-                                    : fmt::format("{} ({})", prefix.refused_revision(),
-                                                  base::Legible(prefix.refused_why(), 256));
+    std::string refused = prefix.refused_revision() == 0
+                              ? "-"
+                              : fmt::format("{} ({})", prefix.refused_revision(),
+                                            base::Legible(prefix.refused_why(), 256));
+    if (!prefix.problem().empty())
+      refused += fmt::format(" (its files: {})", base::Legible(prefix.problem(), 256));
     lines.push_back(
         fmt::format("{}, {}, {}, {}, {}, {}, {}", who,
                     prefix.prefix().empty() ? "(all keys)" : base::Printable(prefix.prefix(), 256),
@@ -86,6 +88,7 @@ json ToJson(const Reporter& client) {
       one["refused_revision"] = prefix.refused_revision();
       one["refused_why"] = prefix.refused_why();
     }
+    if (!prefix.problem().empty()) one["problem"] = prefix.problem();
     out["prefixes"].push_back(std::move(one));
   }
   return out;

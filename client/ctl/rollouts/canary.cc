@@ -79,7 +79,8 @@ absl::Status CheckRecords(const RolloutArgs& args, const MirrorSnapshot& records
   });
   std::string directory = TemporaryDirectoryPattern();
   if (mkdtemp(directory.data()) == nullptr) return base::DiskError("create", directory, errno);
-  absl::Status status = key_files::WriteKeyFiles(directory, args.prefix, files, S_IRUSR | S_IWUSR);
+  absl::Status status =
+      key_files::WriteKeyFiles(directory, args.prefix, files, {S_IRUSR | S_IWUSR});
   if (status.ok()) status = RunCheckIn(directory, args);
   std::error_code ignored;
   std::filesystem::remove_all(directory, ignored);

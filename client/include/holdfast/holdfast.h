@@ -201,8 +201,8 @@ typedef struct hf_observer {
 
 /* Judges a new set of records of one prefix before it is served: 0 takes it; anything else refuses
  * it, with a text of at most why_size bytes, NUL included. `before` is what is served now (empty at
- * first). Runs on a thread of the prefix's own; has 200 ms. The snapshots are valid for the call.
- */
+ * first). Runs on a thread of the prefix's own; has 200 ms, or "validator_timeout". The snapshots
+ * are valid for the call. */
 typedef struct hf_validator {
   hf_bytes prefix; /* one of the configuration's */
   int (*validate)(void* context, const hf_snapshot* before, const hf_snapshot* after, char* why,
@@ -230,6 +230,18 @@ HF_API void hf_close_after_error(hf_client* client);
 /* Call this before _exit(0) or exec(), which would count as a crash of the clients that are still
  * open. exit(0) needs no such call. It may wait up to 1 s for each client during a rollout. */
 HF_API void hf_prepare_exit(void);
+
+/* These let a binding replace a client around a fork(), as the Python module does.
+ *
+ * hf_retire ends the client as hf_close does, so that a child can open its own. But until hf_close,
+ * hf_mirror_of works, and the mirrors, live values and accounts can be read, also meanwhile and in
+ * a child. They get no more updates. No other call on the client may be under way or follow.
+ * With `after_error`, it ends as by hf_close_after_error. */
+HF_API void hf_retire(hf_client* client, int after_error);
+/* A mirror that starts from disk waits a second for live values to be opened. This ends that. */
+HF_API void hf_end_startup(hf_client* client);
+/* Has `prepare` called before each fork() of this process, until it ends. */
+HF_API void hf_before_each_fork(void (*prepare)(void));
 
 /* Of the mirrored prefix that the key lies in. */
 HF_API hf_link hf_state(const hf_client* client, hf_bytes key_or_prefix);
@@ -465,6 +477,15 @@ HF_API hf_attributes hf_snapshot_attributes(const hf_snapshot* snapshot, hf_byte
 /* By key; until `visit` returns 0. */
 HF_API void hf_snapshot_scan(const hf_snapshot* snapshot, hf_bytes prefix,
                              int (*visit)(void* context, const hf_entry* entry), void* context);
+/* Copies whole records in key order, from the first key that is not below `from`, until there are
+ * `max_entries` or about a mebibyte. `sizes` has room for twice as many numbers, and gets the size
+ * of each key and of its value. They follow each other in `*bytes`, which the caller frees
+ * (hf_string_free). Without `with_values`, all values are empty. Returns the number of records. */
+HF_API size_t hf_snapshot_page(const hf_snapshot* snapshot, hf_bytes from, int with_values,
+                               size_t max_entries, size_t* sizes, char** bytes);
+/* The same records, without a copy of them. The caller frees it, and may keep it after a callback.
+ */
+HF_API hf_snapshot* hf_snapshot_share(const hf_snapshot* snapshot);
 HF_API void hf_snapshot_free(hf_snapshot* snapshot);
 
 /* Both wait, until the data is proven to be at most so old, or shows the token's write.
@@ -525,6 +546,10 @@ HF_API int hf_watch_fd(const hf_watch* watch);
  * key is only in `after`, and a deleted one only in `before`. The first take has all keys. Both
  * reads may be empty, have no age, and are freed by the caller. */
 HF_API int hf_watch_take(hf_watch* watch, hf_read** before, hf_read** after, uint64_t* revision);
+/* Continues a watch of a retired client on another one with the same prefixes, so that the next
+ * take has what differs between the two. In a forked child, the watch gets a new descriptor, and
+ * must not be used before this call. No other call on the watch may be under way. */
+HF_API hf_code hf_watch_move(hf_watch* watch, hf_client* client, hf_error** error);
 HF_API void hf_watch_free(hf_watch* watch);
 
 /* --- live values: one key, always there --- */

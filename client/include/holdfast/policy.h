@@ -59,6 +59,9 @@ class Policy {
   // Added to those given before; all must agree. After `budget` a set counts as refused, and is
   // judged again later. A copy on disk is judged before Client::Open returns, without that limit.
   Policy& Validate(Validator validator, absl::Duration budget = absl::Milliseconds(200));
+  // The time that all validators and the parsers of live values have together for one update, in
+  // place of their budgets.
+  Policy& ValidatorTimeout(absl::Duration timeout);
   // Refuses a set in which more than this share of the keys served now is gone (default 0.3; of at
   // least kDeleteGuardFloor keys; for FailStatic, also if all are gone), until it is accepted. 1:
   // never. What leads back to keys that were served lately is a repair, and passes.
@@ -112,6 +115,7 @@ class Policy {
   int keep_generations() const { return keep_generations_; }
   bool memory_only() const { return memory_only_; }
   const std::vector<ValidatorTerms>& validators() const { return validators_; }
+  std::optional<absl::Duration> validator_timeout() const { return validator_timeout_; }
   double hold_if_deletes() const { return hold_if_deletes_; }
   // False: deletions are held only if the store was replaced.
   bool always_guards_deletes() const { return always_guards_deletes_; }
@@ -141,6 +145,7 @@ class Policy {
   bool always_guards_deletes_ = true;
   bool quarantine_at_once_ = false;
   std::vector<ValidatorTerms> validators_;
+  std::optional<absl::Duration> validator_timeout_;
   double hold_if_deletes_ = 0.3;
   double hold_if_grows_ = 2.0;
   absl::Duration probation_ = absl::Seconds(60);

@@ -199,8 +199,9 @@ void MirrorCore::OnVerdict(const absl::Status& status) {
     Accept(*candidate);
   } else if (candidate.has_value() && !BlameTrial(*candidate, status)) {
     Hold hold = {Hold::Reason::kValidator, status};
-    if (absl::IsDeadlineExceeded(status))
-      hold = {Hold::Reason::kSlowValidator, status, moment_.now + validation_.NextRetryPause()};
+    if (absl::IsDeadlineExceeded(status)) hold.reason = Hold::Reason::kSlowValidator;
+    if (absl::IsDeadlineExceeded(status) || options_.repeats_validation)
+      hold.until = moment_.now + validation_.NextRetryPause();
     Reject(*candidate, hold);
   }
   Review();
@@ -352,6 +353,10 @@ void MirrorCore::Adopt(Guard rule) {
   if (withdrawal_.Clear()) Publish();
   EndProbation();
   if (rejection_.is_active()) validation_.ExamineAgain();
+  EndGrace();
+}
+
+void MirrorCore::EndGrace() {
   validation_.EndGrace();
   Review();
 }
@@ -408,7 +413,10 @@ void MirrorCore::DropRecords() {
 }
 
 void MirrorCore::Tick() {
-  if (moment_.now >= rejection_.hold().until && !moment_.validator_is_busy) ExamineAgain();
+  // A validator that has said no is not asked again at the cost of a repair's trial.
+  const Hold& hold = rejection_.hold();
+  const bool spares_repair = hold.reason == Hold::Reason::kValidator && IsTryingRepair();
+  if (moment_.now >= hold.until && !moment_.validator_is_busy && !spares_repair) ExamineAgain();
   Review();
   if (has_records()) {
     if (health_.IsFailing()) ReportFailure();

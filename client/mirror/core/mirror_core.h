@@ -58,6 +58,7 @@ class MirrorCore {
     double max_clock_slow = base::kDefaultMaxClockSlow;
     bool serves_other_programs = false;  // It is an agent's.
     bool keeps_deletions = false;        // As MirrorTap::KeepsDeletions.
+    bool repeats_validation = false;     // As MirrorTap::RepeatsValidation.
   };
 
   // What the core knows of the world around it. It is set before each event.
@@ -114,6 +115,7 @@ class MirrorCore {
 
   void Begin();
   void NoteOpened() { validation_.NoteOpened(moment_.now); }
+  void EndGrace();
   // Precedes the records of a load, and takes effect with them.
   void TakeOverrideOfAgent(const v1::LoadHead::Override& told);
   void TakeSnapshot(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts);

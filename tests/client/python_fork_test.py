@@ -1,0 +1,270 @@
+#!/usr/bin/env python3
+"""A client that is opened before a fork, under the servers that fork.
+
+python_fork_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfast_c)
+"""
+
+import http.client
+import importlib.util
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import unittest
+from pathlib import Path
+
+BUILD, SOURCE = (Path(argument).resolve() for argument in sys.argv[1:3])
+os.environ.update(HOLDFAST_LIBRARY=str(BUILD / "client/libholdfast.so"),
+                  PYTHONPATH=str(SOURCE / "client/python"), PYTHONDONTWRITEBYTECODE="1")
+sys.path[:0] = [os.environ["PYTHONPATH"], str(SOURCE / "tests/peers")]
+
+import holdfast  # noqa: E402
+from members import NEW, PATIENCE, Cluster, eventually  # noqa: E402
+
+
+def needs(module):
+    return unittest.skipUnless(importlib.util.find_spec(module), f"{module} is not installed")
+
+
+class Base(Cluster):
+    def setUp(self):
+        super().setUp()
+        [self.member] = self.found(NEW)
+        self.writer = self.enterContext(holdfast.Client(endpoints=[self.member.client]))
+        self.writer.put("/c/a", "0")
+
+    def opening(self, fields="", more=""):
+        return f"""import holdfast, multiprocessing, os, queue, sys, threading, time
+client = holdfast.Client(endpoints=["{self.member.client}"], disk_dir="cache", {more}
+                         prefixes=[dict(prefix="/c/", hold_if_deletes=1, {fields})])
+mirror, value = client.mirror("/c/"), client.live("/c/a", int)
+def write(key, text): mirror.wait_for(client.put(key, text).token, {PATIENCE})
+def in_child(work):
+    if (child := os.fork()) == 0:
+        work(); sys.stdout.flush(); os._exit(0)
+    assert os.waitpid(child, 0)[1] == 0
+"""
+
+    def python(self, program, given=""):
+        done = subprocess.run([sys.executable, "-c", program], cwd=self.folder, input=given,
+                              capture_output=True, text=True, timeout=2 * PATIENCE, check=False)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.log = done.stderr
+        return done.stdout.split()
+
+    def assert_no_crash(self):
+        self.assertEqual(list((self.folder / "cache").glob("*.trial-*")), [])
+
+
+class Forks(Base):
+    def test_parent_child_and_grandchild_all_go_on(self):
+        for fields in ("", "memory_only=True"):
+            self.assertEqual(self.python(self.opening(fields) + """
+def step(number): write("/c/a", str(number)); print(value.value, flush=True)
+in_child(lambda: (step(1), in_child(lambda: step(2)), step(3)))
+step(4)"""), ["1", "2", "3", "4"])
+            self.assertEqual(self.log, "")
+            self.assert_no_crash()
+
+    def test_a_watch_and_a_callback_get_only_what_is_new(self):
+        self.assertEqual(self.python(self.opening() + """
+told, watch = queue.SimpleQueue(), client.watch("/c/")
+write("/c/b", "same"); next(watch)
+value.on_change(told.put); told.get()
+def look(): print(told.get(), *[change.key.decode() for change in next(watch).changes], flush=True)
+in_child(lambda: (write("/c/a", "1"), look()))
+look()"""), ["1", "/c/a"] * 2)
+
+    def test_a_parser_still_rejects_and_a_deleted_key_keeps_its_value(self):
+        self.assertEqual(self.python(self.opening() + """
+def child():
+    client.put("/c/a", "x")
+    while not mirror.status()["refused_revision"]: time.sleep(0.01)
+    print(value.value)
+    mirror.wait_for(client.delete("/c/a").token, 60)
+write("/c/b", ""); write("/c/a", "1"); in_child(child)
+in_child(lambda: (print(value.value), write("/c/a", "2"), print(value.value)))"""), ["1", "1", "2"])
+
+    def test_a_fork_in_an_outage_loses_no_data(self):
+        for fields in ("", "memory_only=True, startup_wait='100ms'"):
+            self.assertEqual(self.python(self.opening(fields) + f"""
+write("/c/a", "1"); os.kill({self.member.process.pid}, 19)
+def read(): print(value.value, mirror.get("/c/a").as_int(), flush=True)
+in_child(read); read(); in_child(read)"""), ["1"] * 6)
+            self.member.signal(signal.SIGCONT)
+
+    def test_calls_of_other_threads_survive_forks(self):
+        self.assertEqual(self.python(self.opening() + """
+done, failures = threading.Event(), []
+def work():
+    while not done.is_set():
+        try: client.put("/other", "1"); mirror.get("/c/a"); value.value
+        except Exception as error: failures.append(error)
+threads = [threading.Thread(target=work) for _ in range(3)]
+for thread in threads: thread.start()
+for number in range(5): in_child(lambda: write("/c/a", str(number)))
+done.set()
+print(failures)"""), ["[]"])
+
+    def test_a_pool_reads_and_passes_on_errors(self):
+        self.assertEqual(self.python(self.opening() + """
+def read(token): mirror.wait_for(token, 60); return value.value
+def fail(): client.get("/none", level="local")
+with multiprocessing.get_context("fork").Pool(3) as pool:
+    print(*pool.map(read, [client.put("/c/a", "7").token] * 3))
+    try: pool.apply(fail)
+    except holdfast.Error as error: print(error.code)
+    pool.close(); pool.join()"""), ["7", "7", "7", "FAILED_PRECONDITION"])
+        self.assert_no_crash()
+
+    def test_a_subprocess_leaves_the_client_alone(self):
+        self.assertEqual(self.python(self.opening() + """import subprocess
+before = client._session.current()
+subprocess.run(["true"]); os.system("true")
+print(client._session.current() is before and not before.is_retired)"""), ["True"])
+
+    def test_a_child_that_cannot_follow_says_so(self):
+        self.python(self.opening() + f"""
+other = holdfast.Client(endpoints=["{self.member.client}"], follow_forks=False)
+in_child(lambda: (value.value, value.value))""")
+        self.assertEqual(self.log.count("gets no updates"), 1, self.log)
+
+    def check_green_callbacks(self, patch):
+        self.assertEqual(self.python(patch + "\n" + self.opening() + """
+told = queue.Queue()
+value.on_change(told.put); print(told.get(), flush=True)
+client.put("/c/a", "1"); print(told.get(), flush=True)
+in_child(lambda: (client.put("/c/a", "2"), print(told.get())))
+print(told.get())"""), ["0", "1", "2", "2"])
+
+    @needs("gevent")
+    def test_callbacks_under_gevent(self):
+        self.check_green_callbacks("from gevent import monkey; monkey.patch_all()")
+
+    @needs("eventlet")
+    def test_callbacks_under_eventlet(self):
+        self.check_green_callbacks("import eventlet; eventlet.monkey_patch()")
+
+
+class Servers(Base):
+    def setUp(self):
+        super().setUp()
+        self.bind = self.address()
+        (self.folder / "service.py").write_text(self.opening() + """
+told = []
+value.on_change(told.append)
+def application(request, respond):
+    respond("200 OK", [])
+    return [f"{os.getpid()} {value.value} {told[-1] if told else -1}".encode()]
+""")
+
+    def start(self, *command):
+        with open(self.folder / "log", "ab") as log:
+            server = subprocess.Popen(command, cwd=self.folder, stdout=log, stderr=log,
+                                      start_new_session=True)
+        self.addCleanup(server.wait)
+        self.addCleanup(lambda: server.poll() is None and os.killpg(server.pid, signal.SIGKILL))
+        return server
+
+    def page(self):
+        """The worker, the value that it reads, and the value that its callback has got."""
+        connection = http.client.HTTPConnection(self.bind, timeout=PATIENCE)
+        try:
+            connection.request("GET", "/")
+            return tuple(map(int, connection.getresponse().read().split()))
+        except (OSError, http.client.HTTPException):
+            return 0, -1, -1
+        finally:
+            connection.close()
+
+    def await_workers(self, number, others=frozenset()):
+        """Returns two workers that have the value. A new one never serves an older value."""
+        workers = set()
+
+        def have_it():
+            worker, read, told = self.page()
+            if others and worker not in others | {0}:
+                self.assertEqual(read, number)
+            if read == told == number and worker not in others:
+                workers.add(worker)
+            return len(workers) >= 2
+
+        eventually(have_it)
+        return workers
+
+    def check_gunicorn(self, *more):
+        command = [sys.executable, "-m", "gunicorn", "--preload", "--workers=2", "--bind", self.bind,
+                   *more, "service:application"]
+        server = self.start(*command)
+        self.await_workers(0)
+        for number in (1, 2):
+            self.writer.put("/c/a", str(number))
+            workers = self.await_workers(number)
+            server.send_signal(signal.SIGHUP)
+            self.await_workers(number, others=workers)
+        server.terminate()
+        self.assertEqual(server.wait(PATIENCE), 0)
+        self.assert_no_crash()
+        self.member.kill()
+        self.start(*command)
+        self.await_workers(2)
+
+    @needs("gunicorn")
+    def test_gunicorn(self):
+        self.check_gunicorn()
+
+    @needs("gunicorn")
+    @needs("gevent")
+    def test_gunicorn_with_gevent(self):
+        self.check_gunicorn("--worker-class=gevent")
+
+    def uwsgi(self, *more):
+        if not shutil.which("uwsgi"):
+            self.skipTest("uwsgi is not installed")
+        return self.start("uwsgi", "--plugin", "python3", "--http-socket", self.bind,
+                          "--processes", "2", "--wsgi-file", "service.py", *more)
+
+    def test_uwsgi(self):
+        self.uwsgi("--master", "--enable-threads")
+        self.await_workers(0)
+        self.writer.put("/c/a", "1")
+        workers = self.await_workers(1)
+        for worker in workers:
+            os.kill(worker, signal.SIGTERM)
+        self.await_workers(1, others=workers)
+
+    def test_uwsgi_without_threads_is_told_the_cure(self):
+        self.uwsgi("--master")
+        eventually(lambda: "holdfast: uWSGI runs without threads" in (self.folder / "log").read_text())
+
+    @needs("celery")
+    def test_celery(self):
+        for name in ("queue", "control"):
+            (self.folder / name).mkdir()
+        application = """import celery
+app = celery.Celery("tasks", broker="filesystem://")
+app.conf.broker_transport_options = dict(data_folder_in="queue", data_folder_out="queue",
+                                         control_folder="control", polling_interval=0.05)
+"""
+        (self.folder / "tasks.py").write_text(self.opening() + application + """
+@app.task(name="note")
+def note(token):
+    mirror.wait_for(token, 60)
+    with open("notes", "a") as notes: notes.write(str(value.value))
+""")
+        worker = self.start(sys.executable, "-m", "celery", "-A", "tasks", "worker", "-c", "2",
+                            "--max-tasks-per-child=1", "--without-mingle", "--without-gossip")
+        notes = self.folder / "notes"
+        notes.touch()
+        for number in "123":
+            token = self.writer.put("/c/a", number).token
+            self.python(application + f"app.send_task('note', ['{token}'])")
+            eventually(lambda: notes.read_text().endswith(number))
+        worker.terminate()
+        worker.wait(PATIENCE)
+        self.assert_no_crash()
+
+
+if __name__ == "__main__":
+    unittest.main(argv=[sys.argv[0], *sys.argv[3:]])
