@@ -238,6 +238,9 @@ class _Session:
         """Until it is used again."""
         self._reopen_at, self._first_read_until = math.inf, None
 
+    def hold_reopening(self, seconds: float) -> None:
+        self._retry_at = time.monotonic() + seconds
+
     def is_listening(self) -> bool:
         return bool(self.subscriptions) or self._options.observes
 
