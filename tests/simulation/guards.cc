@@ -169,6 +169,7 @@ class TableEditor {
   // The approvals of a store count only there. One with an unknown outcome ends the checks.
   void FollowStore() {
     if (std::exchange(store_, world_.cluster.store().number) == store_) return;
+    has_old_approvals_ |= !table_.model.approvals.empty();
     table_.model.approvals.clear();
     // Reverted disks keep the incarnation, and some of its approvals.
     is_certain_ = world_.cluster.store().rank == store_;
@@ -321,7 +322,7 @@ class TableEditor {
       // After a change of the store, an old approval covers all that the full sync has brought.
       const bool follows_other_store =
           std::exchange(changed_at_, change.at) < world_.cluster.store().began_at &&
-          !table_.model.approvals.empty();
+          (has_old_approvals_ || !table_.model.approvals.empty());
       const bool is_known = is_certain_ && !change.is_first && !follows_other_store &&
                             change.at > world_.cluster.store().began_at + kWatchLag &&
                             timeline().Knows(change.set.revision) &&
@@ -370,6 +371,7 @@ class TableEditor {
   std::map<std::string, std::string> full_values_;
   int store_ = 0;
   bool is_certain_ = true;
+  bool has_old_approvals_ = false;  // A replaced store that still runs may tell the reader of them.
   Moment changed_at_;
 };
 

@@ -219,11 +219,14 @@ class ServiceProcess {
       if (!marked_bad_.contains(value) ||
           (previous_->values.contains(key) && previous_->values.at(key) == value))
         continue;
-      // The operator's rollback overrules an earlier mark.
-      const auto is_later_rollback = [&, &value = value](const Command& command) {
-        return command.kind == Command::Kind::kRollback && command.began > marked_bad_.at(value);
+      // A mark does not overrule the operator's rollback, so the mirror goes back to that.
+      const Version* const version = world_.cluster.store().timeline.Find(key, reading.revision);
+      const auto has_written_it = [version](const Command& command) {
+        return command.kind == Command::Kind::kRollback && version != nullptr &&
+               version->seen_at >= command.began &&
+               version->seen_at <= command.ended + kRequestInterval;
       };
-      if (std::ranges::any_of(world_.seen.commands, is_later_rollback)) continue;
+      if (std::ranges::any_of(world_.seen.commands, has_written_it)) continue;
       Violate("G5/mirror-returns-to-bad-data", "{} went back to {} at {}, which it had marked bad",
               name_, value, SecondsText(Now()));
     }
@@ -259,7 +262,7 @@ class ServiceProcess {
           Sleep(kHangNoticedAfter);
           _exit(kKilled);
         case Poison::kErrors:
-          marked_bad_[value] = Now();
+          marked_bad_.insert(value);
           errors_until_ = Now() + kErrorMemory;
           break;
         case Poison::kInvalid:
@@ -338,7 +341,7 @@ class ServiceProcess {
   const Proof least_proof_ = dice_.Pick({Proof::kProven, Proof::kEstimated});
   const Reading* previous_ = nullptr;
   std::set<std::string> harmed_by_;
-  std::map<std::string, Moment> marked_bad_;
+  std::set<std::string> marked_bad_;
   Moment first_read_at_ = kNever;
   uint64_t loads_at_first_read_ = 0;
   Moment errors_until_;
