@@ -10,6 +10,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <filesystem>
+#include <set>
 #include <system_error>
 
 #include <fmt/format.h>
@@ -114,6 +115,19 @@ std::string FileDirectory::Version() const { return TargetOfLink(PathOf(kCurrent
 
 bool FileDirectory::HasFiles() const { return !EntriesBelow(PathOf(kCurrentLink)).empty(); }
 
+bool FileDirectory::AdoptSettings() const {
+  struct stat top = {};
+  struct stat current = {};
+  if (lstat(path_.c_str(), &top) != 0) return true;
+  // Any other mode is somebody's decision about who may enter.
+  if ((access_.owner.has_value() || access_.group.has_value()) && top.st_uid == geteuid() &&
+      top.st_mode == (S_IFDIR | S_IRWXU)) {
+    key_files::SetDirectoryAccess(path_, access_).IgnoreError();
+  }
+  const gid_t group = access_.group.value_or((top.st_mode & S_ISGID) != 0 ? top.st_gid : getegid());
+  return stat(PathOf(kCurrentLink).c_str(), &current) != 0 || current.st_gid == group;
+}
+
 bool FileDirectory::Holds(const Files& files) const {
   const std::string version = Version();
   if (version.empty()) return false;
@@ -122,13 +136,22 @@ bool FileDirectory::Holds(const Files& files) const {
     return reader.Has(std::string(key_files::PathOfKey(prefix_, file.key).value_or("")),
                       file.value);
   };
-  const auto is_no_directory = [](const std::filesystem::directory_entry& entry) {
-    std::error_code error;
-    return !entry.is_directory(error);
+  const auto has_its_mode = [this](const std::string& directory) {
+    struct stat info = {};
+    return stat(directory.c_str(), &info) == 0 &&
+           (info.st_mode & ACCESSPERMS) == key_files::DirectoryModeFor(access_);
   };
-  return reader.fd() >= 0 && std::ranges::all_of(files, is_there) &&
-         std::ranges::count_if(EntriesBelow(PathOf(version)), is_no_directory) ==
-             std::ssize(files) &&
+  if (!has_its_mode(PathOf(version)) || !std::ranges::all_of(files, is_there)) return false;
+  size_t count = 0;
+  for (const std::filesystem::directory_entry& entry : EntriesBelow(PathOf(version))) {
+    std::error_code error;
+    if (!entry.is_directory(error)) {
+      ++count;
+    } else if (!has_its_mode(entry.path())) {
+      return false;
+    }
+  }
+  return count == files.size() &&
          std::ranges::all_of(TopNames(files), [this](const auto& name) { return IsOwnLink(name); });
 }
 
@@ -163,12 +186,16 @@ absl::StatusOr<std::string> FileDirectory::WriteCopy(const Files& files) const {
 
 absl::Status FileDirectory::Replace(const Files& files, bool shares) const {
   const std::vector<std::string> names = TopNames(files);
+  // An editor has saved these files of the agent in place of their links.
+  std::set<std::string> edited;
+  for (const std::string& name : NamesIn(PathOf(kCurrentLink))) {
+    struct stat info = {};
+    if (lstat(PathOf(name).c_str(), &info) == 0 && S_ISREG(info.st_mode)) edited.insert(name);
+  }
   for (const std::string& name : names) {
     struct stat info = {};
-    if (lstat(PathOf(name).c_str(), &info) != 0 || IsOwnLink(name)) continue;
-    // An editor has saved one of the agent's files in place of its link.
-    const std::string own = PathOf(fmt::format("{}/{}", kCurrentLink, name));
-    if (S_ISREG(info.st_mode) && access(own.c_str(), F_OK) == 0) continue;
+    if (lstat(PathOf(name).c_str(), &info) != 0 || IsOwnLink(name) || edited.contains(name))
+      continue;
     return absl::FailedPreconditionError(fmt::format(
         "{} is in the way, and is not the agent's: move it", base::Legible(PathOf(name))));
   }
@@ -186,7 +213,8 @@ absl::Status FileDirectory::Replace(const Files& files, bool shares) const {
     if (!IsOwnLink(name)) status.Update(SetLink(name, fmt::format("{}/{}", kCurrentLink, name)));
   }
   for (const std::string& name : NamesIn(path_)) {
-    if (!std::ranges::binary_search(names, name) && IsOwnLink(name)) unlink(PathOf(name).c_str());
+    if (!std::ranges::binary_search(names, name) && (IsOwnLink(name) || edited.contains(name)))
+      unlink(PathOf(name).c_str());
   }
   status.Update(base::SyncDirectory(path_, FilesError));
   return status;

@@ -29,6 +29,9 @@ class FileDirectory {
   // Whether exactly these files are there now.
   bool Holds(const Files& files) const;
   bool HasFiles() const;
+  // The settings may have changed since the files were written. This lets their new owner or group
+  // into the directory, and returns false if the files have a group that they should not have.
+  bool AdoptSettings() const;
 
   // Writes the files to another directory, and returns its path. The caller removes it.
   absl::StatusOr<std::string> WriteCopy(const Files& files) const;

@@ -109,7 +109,9 @@ void FileKeeper::Pause() {
 
 std::string FileKeeper::problem() const {
   const std::lock_guard lock(mutex_);
-  return problem_;
+  const bool is_slow = problem_.empty() && runtime_.Now() - reloading_since_ > kSlowReload;
+  return is_slow ? "the reload command has run for over " + absl::FormatDuration(kSlowReload)
+                 : problem_;
 }
 
 void FileKeeper::Run() {
@@ -221,7 +223,9 @@ absl::Status FileKeeper::WriteFiles(const Wanted& wanted) {
         "delete the directory");
   }
   // After a failed sync, the files can look right without being on disk.
-  const bool replaces = !directory_.Holds(files) || (replace_failed_ && directory_.IsReloadDue());
+  has_current_settings_ = has_current_settings_ || directory_.AdoptSettings();
+  const bool replaces = !has_current_settings_ || !directory_.Holds(files) ||
+                        (replace_failed_ && directory_.IsReloadDue());
   // Changes that keep coming must not pile up versions.
   if (replaces) directory_.RemoveOldVersions();
   absl::Status status =
@@ -229,6 +233,7 @@ absl::Status FileKeeper::WriteFiles(const Wanted& wanted) {
   tidy_at_ = runtime_.Now() + kOldVersionKeptFor;
   if (!replaces) return status;
   replace_failed_ = !status.ok();
+  has_current_settings_ |= status.ok();
   if (!status.ok()) {
     // A trial must not pass as if it had been tried, but a full disk reverts no commit.
     if (wanted.trial) Report(status);
@@ -254,8 +259,14 @@ void FileKeeper::Report(const absl::Status& health) {
 absl::Status FileKeeper::Reload() {
   absl::Status status;
   if (!terms_.reload.empty()) {
+    const auto note = [this](absl::Duration since) {
+      const std::lock_guard lock(mutex_);
+      reloading_since_ = since;
+    };
+    note(runtime_.Now());
     status = key_files::RunOnFiles(
         {"the reload command", terms_.reload, terms_.directory, prefix_, terms_.reload_timeout});
+    note(absl::InfiniteDuration());
   }
   if (status.ok()) directory_.NoteReloaded();
   return status;

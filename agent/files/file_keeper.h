@@ -31,6 +31,8 @@ class FileKeeper {
   // Each restoration reloads the program. If something keeps changing the files, the pause between
   // two restorations doubles up to this.
   static constexpr absl::Duration kRestorePauseMax = absl::Hours(1);
+  // A reload that has run for longer is shown as a problem.
+  static constexpr absl::Duration kSlowReload = absl::Seconds(10);
   // Changes that keep coming put off the reload by at most so many times the reload delay.
   static constexpr int kReloadDelaysMax = 25;
 
@@ -80,6 +82,7 @@ class FileKeeper {
   // These belong to its thread.
   bool has_served_keys_ = false;
   bool replace_failed_ = false;
+  bool has_current_settings_ = false;
   absl::Duration tidy_at_ = absl::InfiniteDuration();
   absl::Duration inspect_every_ = kInspectEvery;
   absl::Duration restored_at_ = -absl::InfiniteDuration();
@@ -92,6 +95,7 @@ class FileKeeper {
   bool working_ = false;
   int checks_ = 0;                                        // that are running
   absl::Duration active_at_ = -absl::InfiniteDuration();  // The last offer or check.
+  absl::Duration reloading_since_ = absl::InfiniteDuration();
   std::string checked_copy_;  // It is removed after the reload, because that is slow.
   uint64_t updates_ = 0;      // that have begun
   bool paused_ = true;

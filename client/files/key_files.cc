@@ -77,16 +77,20 @@ absl::Status CheckKeyFiles(std::string_view prefix, const std::vector<KeyFile>& 
   return absl::OkStatus();
 }
 
-absl::Status SetDirectoryAccess(const std::string& directory, const FileAccess& access) {
+mode_t DirectoryModeFor(const FileAccess& access) {
   const bool is_for_another_user = access.owner.value_or(geteuid()) != geteuid();
   const mode_t readers = (is_for_another_user ? ACCESSPERMS : access.mode) & (S_IRGRP | S_IROTH);
+  return S_IRWXU | readers | (readers >> 2);
+}
+
+absl::Status SetDirectoryAccess(const std::string& directory, const FileAccess& access) {
   const base::OwnedFd fd(open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
   struct stat info = {};
   // The umask must not decide who can read them. With the setgid bit, the group is handed down.
-  const bool ok = fd.valid() && fstat(fd.get(), &info) == 0 &&
-                  SetFileAccess(fd.get(), {.mode = (info.st_mode & S_ISGID) | S_IRWXU | readers |
-                                                   (readers >> 2),
-                                           .group = access.group});
+  const bool ok =
+      fd.valid() && fstat(fd.get(), &info) == 0 &&
+      SetFileAccess(fd.get(), {.mode = (info.st_mode & S_ISGID) | DirectoryModeFor(access),
+                               .group = access.group});
   return ok ? absl::OkStatus() : base::DiskError("set the mode and group of", directory, errno);
 }
 

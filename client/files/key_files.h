@@ -42,6 +42,7 @@ struct FileAccess {
 
 // Lets all who may read the files search the directory. It stays this process's, and nobody else
 // may change it, so the files' owner cannot lead a later write elsewhere.
+mode_t DirectoryModeFor(const FileAccess& access);
 absl::Status SetDirectoryAccess(const std::string& directory, const FileAccess& access);
 
 // A directory of files, which may not exist.

@@ -100,6 +100,27 @@ class Files(AgentTest):
         self.await_reloads("11")
         self.assertEqual((self.out / "sub/b").stat().st_gid, 4712, "as the setgid bit asks")
 
+    @unittest.skipUnless(os.geteuid() == 0, "only root can give files away")
+    def test_a_group_can_be_added_and_removed_later(self):
+        reloads = ""
+        for fields, group, mode in (({"mode": "0600"}, 0, 0o700),
+                                    ({"mode": "0640", "group": 4711}, 4711, 0o750),
+                                    ({"mode": "0640"}, 0, 0o750)):
+            agent = self.agent(prefix(files=self.files | fields))
+            self.await_reloads(reloads := reloads + "1")
+            self.assertEqual(((self.out / "sub/b").stat().st_gid, self.out.stat().st_mode & 0o777),
+                             (group, mode))
+            agent.stop()
+
+    def test_an_edited_file_goes_with_its_key(self):
+        agent = self.keeper(**NO_GUARDS)
+        agent.stop()
+        run("sed", "-i", "s/1/2/", self.out / "a")
+        self.store.delete("/config/a")
+        shutil.rmtree(agent.disk)
+        agent.start()
+        eventually(lambda: not os.path.lexists(self.out / "a"))
+
     def test_a_burst_of_changes_causes_one_reload(self):
         self.files["reload_delay"] = "1h"
         agent = self.agent(prefix(files=self.files))
@@ -111,8 +132,9 @@ class Files(AgentTest):
 
     def test_the_time_limits_can_be_set(self):
         for command, cause in (("check", "did not finish within 123ms"), ("reload", "within 123ms")):
-            self.agent(prefix(files={"directory": str(self.folder / f"{command}-out"),
-                                     command: ["sleep", "1h"], f"{command}_timeout": "123ms"})).says(cause)
+            files = {"directory": str(self.folder / f"{command}-out"), command: ["sleep", "1h"],
+                     f"{command}_timeout": "123ms"}
+            self.new_agent(prefix(files=files)).start().says(cause)
 
     def test_a_revert_is_checked_and_a_failed_check_is_repeated(self):
         agent = self.keeper()

@@ -74,6 +74,9 @@ TEST(FileFormats, OneOfSeveralDocumentsCanBeChosen) {
               (FileValues{{"a", "2"}, {"b", "3"}}));
     EXPECT_THAT(DecodeFile(format, text, 3).status().ToString(), HasSubstr("has only 2"));
   }
+  EXPECT_EQ(
+      DecodeFile(kProperties, "#---\na=1\n#---\n# A banner\n#---\nb=2").value_or(FileValues()),
+      (FileValues{{"a", "1"}, {"b", "2"}}));
   EXPECT_THAT(DecodeFile(kYaml, Repeated("[", 1'000'000), 2).status().ToString(),
               HasSubstr("levels deep"));
 }

@@ -85,14 +85,20 @@ class PropertiesReader {
   absl::Status ReadLine() {
     const std::string_view whole = TakeLine();
     const size_t first_line = line_;
-    const absl::string_view bare = absl::StripTrailingAsciiWhitespace(base::ToAbsl(whole));
-    if (bare == "#---" || bare == "!---") documents_.Begin();
     std::string_view piece = WithoutLeadingBlanks(whole);
+    const std::string_view before = std::exchange(previous_line_, piece);
+    // As in Spring, a separator next to a comment is part of that comment.
+    const absl::string_view bare = absl::StripTrailingAsciiWhitespace(base::ToAbsl(whole));
+    if ((bare == "#---" || bare == "!---") && !before.starts_with(bare.front()) &&
+        !WithoutLeadingBlanks(rest_).starts_with(bare.front()) && std::exchange(has_keys_, false)) {
+      documents_.Begin();
+    }
     if (piece.empty() || piece.front() == '#' || piece.front() == '!') return absl::OkStatus();
     std::string text;
     for (; EndsInContinuation(piece); piece = WithoutLeadingBlanks(TakeLine()))
       text += piece.substr(0, piece.size() - 1);
     text += piece;
+    has_keys_ |= !text.empty();
     if (text.empty() || !documents_.IsWanted()) return absl::OkStatus();
     if (absl::Status status = documents_.CheckChosen(first_line); !status.ok()) return status;
     return Add(text, first_line);
@@ -125,7 +131,9 @@ class PropertiesReader {
   }
 
   std::string_view rest_;
+  std::string_view previous_line_;
   size_t line_ = 0;
+  bool has_keys_ = false;  // Of the current document.
   DocumentChoice documents_;
   SourceTreeBuilder tree_;
 };
