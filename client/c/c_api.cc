@@ -21,6 +21,7 @@
 #include "client/config/config_json.h"
 #include "client/disk/orderly_exit.h"
 #include "client/mirror/mirror_impl.h"
+#include "client/mirror/predecessors.h"
 #include "holdfast/client.h"
 #include "holdfast/holdfast.h"
 
@@ -327,6 +328,12 @@ void hf_retire(hf_client* client, int after_error) {
   std::optional<hf::internal::ClosingAfterError> failed;
   if (after_error != 0) failed.emplace();
   client->client = nullptr;
+}
+
+hf_code hf_reopen(const hf_client* retired, const char* config_json, const hf_open_options* options,
+                  hf_client** out, hf_error** error) {
+  const hf::internal::Predecessors predecessors(&retired->mirrors);
+  return hf_open(config_json, options, out, error);
 }
 
 void hf_end_startup(hf_client* client) {

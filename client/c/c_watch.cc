@@ -178,7 +178,8 @@ hf_code hf_watch_move(hf_watch* watch, hf_client* client, hf_error** error) {
   if (watch->process != holdfast::internal::ProcessGeneration()) {
     auto event = bridge::NewWatchEvent();
     if (!event.ok()) return bridge::Fail(event.status(), error);
-    watch->event = *std::move(event);
+    // The child may have closed the old descriptor, and may use its number for something else.
+    std::construct_at(&watch->event, *std::move(event));
     watch->is_due = false;
     watch->process = holdfast::internal::ProcessGeneration();
   }

@@ -22,8 +22,9 @@
 namespace holdfast::internal {
 namespace {
 
-struct GrpcWakeup {
-  int fd = -1;
+struct GrpcPoller {
+  int epoll = -1;
+  int wakeup = -1;
   epoll_event event = {};
 };
 
@@ -42,7 +43,10 @@ bool PointsIntoGrpc(const void* pointer) {
 
 // gRPC registers its wakeup descriptor with the address of one of its global variables. Each line
 // of the kernel's list is like "tfd: 4 events: 80000019 data: 7f52283a1c08 ...".
-std::optional<GrpcWakeup> GrpcWakeupIn(const std::string& epoll) {
+std::optional<GrpcPoller> GrpcPollerAt(const std::string& epoll) {
+  int number = -1;
+  if (KindOfDescriptor(epoll) != "anon_inode:[eventpoll]" || !absl::SimpleAtoi(epoll, &number))
+    return std::nullopt;
   std::ifstream list("/proc/self/fdinfo/" + epoll);
   for (std::string line; std::getline(list, line);) {
     std::istringstream words(line);
@@ -55,31 +59,56 @@ std::optional<GrpcWakeup> GrpcWakeupIn(const std::string& epoll) {
     const epoll_event event = {.events = events, .data = {.u64 = data}};
     if (words && first == "tfd:" && PointsIntoGrpc(event.data.ptr) &&
         KindOfDescriptor(std::to_string(fd)) == "anon_inode:[eventfd]") {
-      return GrpcWakeup{fd, event};
+      return GrpcPoller{number, fd, event};
     }
   }
   return std::nullopt;
 }
 
-}  // namespace
-
-void ReplaceInheritedGrpcPoller() {
+std::optional<GrpcPoller> FindGrpcPoller() {
   std::error_code error;
   for (std::filesystem::directory_iterator entry("/proc/self/fd", error), end;
        !error && entry != end; entry.increment(error)) {
-    const std::string name = entry->path().filename();
-    if (KindOfDescriptor(name) != "anon_inode:[eventpoll]") continue;
-    std::optional<GrpcWakeup> wakeup = GrpcWakeupIn(name);
-    int epoll = -1;
-    if (!wakeup.has_value() || !absl::SimpleAtoi(name, &epoll)) continue;
-    const base::OwnedFd new_epoll(epoll_create1(EPOLL_CLOEXEC));
-    const base::OwnedFd new_wakeup(eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC));
-    // Without descriptors, gRPC must still not use those of the parent.
-    if (dup3(new_epoll.get(), epoll, O_CLOEXEC) < 0) close(epoll);
-    dup3(new_wakeup.get(), wakeup->fd, O_CLOEXEC);
-    epoll_ctl(epoll, EPOLL_CTL_ADD, wakeup->fd, &wakeup->event);
-    return;
+    if (const auto poller = GrpcPollerAt(entry->path().filename())) return poller;
   }
+  return std::nullopt;
+}
+
+// Returns false if the number is in use.
+bool OccupyDescriptor(int number) {
+  const int some = eventfd(0, EFD_CLOEXEC);
+  if (some == number) return true;
+  const base::OwnedFd owned(some);
+  const int copy = fcntl(some, F_DUPFD_CLOEXEC, number);
+  if (copy != number && copy >= 0) close(copy);
+  return copy == number;
+}
+
+// The callers hold the lock of their process's use of gRPC.
+std::optional<GrpcPoller> remembered_poller;
+
+}  // namespace
+
+void RememberGrpcPoller() {
+  if (!remembered_poller.has_value()) remembered_poller = FindGrpcPoller();
+}
+
+bool ReplaceInheritedGrpcPoller() {
+  std::optional<GrpcPoller> poller = FindGrpcPoller();
+  if (!poller.has_value()) {
+    poller = remembered_poller;
+    if (!poller.has_value()) return true;
+    if (!OccupyDescriptor(poller->epoll)) return false;
+    if (!OccupyDescriptor(poller->wakeup)) {
+      close(poller->epoll);
+      return false;
+    }
+  }
+  const base::OwnedFd epoll(epoll_create1(EPOLL_CLOEXEC));
+  const base::OwnedFd wakeup(eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC));
+  return epoll.valid() && wakeup.valid() && dup3(epoll.get(), poller->epoll, O_CLOEXEC) >= 0 &&
+         dup3(wakeup.get(), poller->wakeup, O_CLOEXEC) >= 0 &&
+         epoll_ctl(poller->epoll, EPOLL_CTL_ADD, poller->wakeup, &poller->event) == 0;
 }
 
 }  // namespace holdfast::internal

@@ -5,8 +5,12 @@
 
 namespace holdfast::internal {
 
-// Puts new ones in their place, if this process has inherited them.
+// Notes their numbers for the children of this process. REQUIRES: gRPC has run.
+void RememberGrpcPoller();
+
+// Puts new ones in their place, if this process has inherited them. Returns false if it has closed
+// them, as a daemon does, and has used one of their numbers again.
 // REQUIRES: gRPC is not running, and has not run in this process since the fork.
-void ReplaceInheritedGrpcPoller();
+bool ReplaceInheritedGrpcPoller();
 
 }  // namespace holdfast::internal

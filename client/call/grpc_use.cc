@@ -126,14 +126,20 @@ class Life {
   const uint64_t process = ProcessGeneration();
   std::atomic<bool> alive = false;
 
+  // Before the first client. Returns false if gRPC cannot have its descriptors.
+  bool Prepare() {
+    const std::lock_guard lock(mutex_);
+    is_prepared_ = is_prepared_ || process == loaded_in || grpc_is_initialized() != 0 ||
+                   ReplaceInheritedGrpcPoller();
+    return is_prepared_;
+  }
+
   void EnterClient() {
     const std::lock_guard lock(mutex_);
     if (clients_++ > 0) return;
     alive = true;
     shared_ = grpc_is_initialized() != 0;
     maybe_own_ = Steady::now() < fork_waits_until.exchange(kNoWait);
-    if (!std::exchange(has_run_, true) && !shared_ && process != loaded_in)
-      ReplaceInheritedGrpcPoller();
     FinishAbseilSetup();
     grpc_init();
   }
@@ -151,6 +157,7 @@ class Life {
       calls_end_.wait_for(lock, kCallsEndMax, ended);
     }
     if (--clients_ > 0) return;
+    RememberGrpcPoller();
     if (channels_ == 0) threads_ = nullptr;
     // In this call, and not on a thread of gRPC's own: whoever forks next finds nothing of it.
     grpc_shutdown_blocking();
@@ -187,7 +194,7 @@ class Life {
   std::mutex mutex_;
   std::condition_variable calls_end_;
   int clients_ = 0;
-  bool has_run_ = false;
+  bool is_prepared_ = false;
   bool shared_ = false;     // with others, since before the first client
   bool maybe_own_ = false;  // gRPC may only have been shutting down after an earlier client.
   int channels_ = 0;        // whose calls end in callbacks
@@ -232,8 +239,13 @@ bool InheritedFromOthers() {
 }  // namespace
 
 absl::Status GrpcUse::Check() {
-  const Life* const life = TheLife();
-  if (life != nullptr && (life->alive || !InheritedFromOthers())) return absl::OkStatus();
+  Life* const life = TheLife();
+  if (life != nullptr && (life->alive || !InheritedFromOthers())) {
+    if (life->Prepare()) return absl::OkStatus();
+    return absl::FailedPreconditionError(
+        "this process has closed descriptors that gRPC has kept from before a fork, and has used "
+        "their numbers again: a daemon must open its first client after it has detached");
+  }
   return absl::FailedPreconditionError(base::ToAbsl(
       fmt::format("this process was forked while its parent had {}, and gRPC cannot be used in the "
                   "child of such a fork. {}",

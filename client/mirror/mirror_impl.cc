@@ -167,6 +167,7 @@ MirrorImpl::Position MirrorImpl::position() {
 
 void MirrorImpl::Begin() {
   Step([this] { core_.Begin(); });
+  TakeInheritedUpdate();
 }
 
 void MirrorImpl::Opened() {

@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -34,6 +35,9 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   // Serves the copy on disk, if there is one, with the override. An error describes what is wrong
   // with the files.
   absl::Status LoadFromDisk(std::unique_ptr<LastGood> files);
+  // Call it after LoadFromDisk. Without a copy from there, it starts from the data of the retired
+  // mirror. If that is only newer, Begin takes it as an update, so that a quarantine holds.
+  void Succeed(const MirrorImpl& predecessor);
   void NoteDiskFailure() { disk_failing_ = true; }
   LastGood* files() const { return files_.get(); }
   // Call it after LoadFromDisk.
@@ -149,6 +153,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
 
   // The start: mirror_start.cc.
   void ReadOverrides();
+  void TakeInheritedUpdate();
   absl::Status TryCopy(const Loaded& copy, Version* bare);
   absl::Status ValidateHead(const MirrorSnapshot& before) const;
 
@@ -165,6 +170,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   std::unique_ptr<LastGood> files_;  // Null if there is no disk cache.
   DiskKeeper* keeper_ = nullptr;     // Also null after Close.
   size_t slot_ = 0;
+  std::optional<Export> inherited_;      // From Succeed until Begin.
   std::function<Claim()> estimate_age_;  // Of the loaded copy. May be null.
   bool follows_crashed_trial_ = false;   // Constant after the start.
   bool forgot_crashed_rollouts_ = false;

@@ -11,6 +11,7 @@
 #include "client/call/handshake_errors.h"
 #include "client/common/claim.h"
 #include "client/disk/termination.h"
+#include "client/mirror/predecessors.h"
 #include "holdfast/types.h"
 
 namespace holdfast::internal {
@@ -127,6 +128,12 @@ absl::Status MirrorSet::Open() {
     // Whatever is wrong with the disk: the store may be there, and the service goes on.
     if (!status.ok() && options_.observer != nullptr) {
       options_.observer->OnDiskProblem(feed.mirror->prefix(), status);
+    }
+  }
+  for (Feed& feed : feeds_) {
+    if (const auto predecessor = Predecessors::Of(feed.mirror->prefix())) {
+      feed.mirror->Succeed(*predecessor);
+      stores_.Recall(feed.mirror->store());
     }
   }
   at_exit_.emplace([weak = weak_from_this()] {

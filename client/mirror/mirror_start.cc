@@ -41,6 +41,53 @@ absl::Status MirrorImpl::LoadFromDisk(std::unique_ptr<LastGood> files) {
       fmt::format("serving an older cache file: {}", fmt::join(loaded->passed_over, "; ")));
 }
 
+void MirrorImpl::Succeed(const MirrorImpl& predecessor) {
+  absl::StatusOr<Export> old = predecessor.ExportRecords();
+  if (!old.ok() || old->info.revision == 0 || old->info.withdrawn != nullptr) return;
+  old->info.claim.source = Source::kDisk;  // The store has not fed this mirror yet.
+  if (core_.has_records()) {
+    if (core_.head().store == old->info.store && core_.head().revision < old->info.revision)
+      inherited_ = *std::move(old);
+    return;
+  }
+  Loaded copy;
+  copy.info = {.store = old->info.store, .revision = old->info.revision, .claim = old->info.claim};
+  copy.has_journal = true;  // No cache file holds it.
+  old->records.ScanFrom("", [&copy](const EntryView& record) {
+    copy.entries.push_back(record.ToEntry());
+    return true;
+  });
+  Version bare;
+  if (!TryCopy(copy, &bare).ok()) return core_.TryCopy(Loaded());
+  Step([&] { core_.StartWithCopy(copy, bare); });
+}
+
+void MirrorImpl::TakeInheritedUpdate() {
+  const std::optional<Export> old = std::exchange(inherited_, std::nullopt);
+  if (!old.has_value()) return;
+  v1::LoadHead head;
+  head.set_revision(old->info.revision);
+  head.set_cluster_id(old->info.store.cluster_id);
+  head.set_incarnation(old->info.store.incarnation);
+  head.set_since_ms(old->info.store.since_ms);
+  head.set_epoch(old->info.epoch);
+  std::vector<v1::LoadResponse> parts(1);
+  old->records.ScanFrom("", [&parts](const EntryView& record) {
+    mvccpb::KeyValue& copy = *parts.front().add_records();
+    copy.set_key(std::string(record.key));
+    copy.set_value(std::string(record.value));
+    copy.set_create_revision(static_cast<int64_t>(record.create_revision));
+    copy.set_mod_revision(static_cast<int64_t>(record.mod_revision));
+    copy.set_version(static_cast<int64_t>(record.version));
+    copy.set_lease(record.lease);
+    copy.set_holdfast_expires(record.expires);
+    copy.set_holdfast_metadata(std::string(record.metadata));
+    return true;
+  });
+  TakeSnapshot(head, std::move(parts));
+  TakeClaim(old->info.revision, old->info.epoch, old->info.claim);
+}
+
 void MirrorImpl::ReadOverrides() {
   const absl::StatusOr<std::optional<Override>> own = files_->PollOverride();
   TellDiskProblem(own.status());

@@ -94,6 +94,71 @@ def read(): print(value.value, mirror.get("/c/a").as_int(), flush=True)
 in_child(read); read(); in_child(read)"""), ["1"] * 6)
             self.member.signal(signal.SIGCONT)
 
+    def test_a_guard_holds_across_a_fork_without_a_disk_cache(self):
+        program = self.opening("memory_only=True").replace("hold_if_deletes=1,", "")
+        self.assertEqual(self.python(program + """
+def await_rejection():
+    while not mirror.status()["refused_revision"]: time.sleep(0.01)
+    print(value.value, len(mirror.scan("/c/").entries), flush=True)
+client.delete("/c/a"); await_rejection()
+in_child(await_rejection); client.put("/other", ""); await_rejection()"""), ["0", "1"] * 3)
+
+    def test_a_child_has_what_its_parent_had_even_if_the_disk_cache_lags(self):
+        self.assertEqual(self.python(self.opening() + f"""
+def worker():
+    write("/c/a", "7"); os.kill({self.member.process.pid}, 19)
+    in_child(lambda: print(value.value))
+import fcntl, glob
+in_child(lambda: None); client.put("/other", ""); client._session.retire()
+lock = open(glob.glob("cache/*.lock")[0]); fcntl.flock(lock, fcntl.LOCK_EX)  # Another writer.
+in_child(worker)"""), ["7"])
+        self.member.signal(signal.SIGCONT)
+
+    def test_the_parser_of_a_key_that_is_missing_at_the_fork_still_rejects(self):
+        self.assertEqual(self.python(self.opening() + """
+def child():
+    client.put("/c/a", "typo")
+    while not mirror.status()["refused_revision"]: time.sleep(0.01)
+    print(mirror.get("/c/a").value)
+write("/c/b", ""); mirror.wait_for(client.delete("/c/a").token, 60); in_child(child)"""), ["None"])
+
+    def test_a_job_that_fails_or_execs_is_no_crash(self):
+        self.python(self.opening() + """
+write("/c/a", "1"); os.mkdir("elsewhere"); os.chdir("elsewhere")
+for end in (lambda: sys.exit(3), lambda: os.execv("/bin/true", ["true"])):
+    job = multiprocessing.get_context("fork").Process(target=lambda: (write("/c/a", "2"), end()))
+    job.start(); job.join()""")
+        self.assert_no_crash()
+        self.assertEqual(os.listdir(self.folder / "elsewhere"), [])
+
+    def test_a_daemon_that_closes_its_descriptors_goes_on_or_is_told(self):
+        self.assertEqual(self.python(self.opening() + """
+watch = client.watch("/c/"); next(watch)
+def detach(own_files):
+    client._session.note_process(); os.closerange(3, 1024)
+    files = [open(f"own-{number}", "w") for number in range(own_files)]
+    try: write("/c/a", "1"); print(value.value, next(watch).changes[0].value)
+    except holdfast.Error as error: print("detached" in str(error))
+    watch.close(); assert all(os.fstat(file.fileno()).st_size == 0 for file in files)
+in_child(lambda: detach(0)); in_child(lambda: detach(30))"""), ["1", "b'1'", "True"])
+
+    def test_a_signal_during_a_fork_is_not_lost(self):
+        self.assertEqual(self.python(self.opening() + """
+import signal
+from holdfast import _session
+retire = _session._Session.retire
+for handler in (signal.default_int_handler, lambda *_: sys.exit(3), lambda *_: client.put("a", "")):
+    def interrupted(self):
+        _session._Session.retire = retire
+        signal.raise_signal(signal.SIGINT)
+    signal.signal(signal.SIGINT, handler); _session._Session.retire = interrupted
+    try:
+        in_child(lambda: None)
+        while True: time.sleep(0.01)
+    except KeyboardInterrupt: print("interrupted")
+    except SystemExit as end: print(end.code)
+    except holdfast.Error as error: print("forking" in str(error))"""), ["interrupted", "3", "True"])
+
     def test_calls_of_other_threads_survive_forks(self):
         self.assertEqual(self.python(self.opening() + """
 done, failures = threading.Event(), []

@@ -238,6 +238,10 @@ HF_API void hf_prepare_exit(void);
  * a child. They get no more updates. No other call on the client may be under way or follow.
  * With `after_error`, it ends as by hf_close_after_error. */
 HF_API void hf_retire(hf_client* client, int after_error);
+/* As hf_open, but the mirrors go on from what those of `retired` have served, if the disk cache is
+ * older or missing. */
+HF_API hf_code hf_reopen(const hf_client* retired, const char* config_json,
+                         const hf_open_options* options, hf_client** out, hf_error** error);
 /* A mirror that starts from disk waits a second for live values to be opened. This ends that. */
 HF_API void hf_end_startup(hf_client* client);
 /* Has `prepare` called before each fork() of this process, until it ends. */

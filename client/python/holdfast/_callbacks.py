@@ -85,7 +85,7 @@ def _check_ran(result: object) -> None:
 
 
 def _validate(number: int, before: int, after: int, why: int, why_size: int) -> int:
-    return _judge(number, lambda: _records(after), why, why_size)
+    return _judge(number, lambda: after, why, why_size)
 
 
 def _check_value(number: int, value: _Bytes, why: int, why_size: int) -> int:
@@ -116,8 +116,8 @@ _OBSERVER_POINTERS = {"on_state": _ON_STATE(_on_state), "on_rejected": _ON_REJEC
 
 
 def _validator(check: _Check) -> _Callback:
-    def validate(records: dict[bytes, bytes]) -> None:
-        result = check(records)
+    def validate(snapshot: int) -> None:
+        result = check(_records(snapshot))
         _check_ran(result)
         if result is False:
             raise ValueError("the validator has returned False")
@@ -131,7 +131,7 @@ class _Options:
 
     def __init__(self, on_state: Optional[_OnState], on_rejected: Optional[_OnRejected],
                  validators: Optional[Mapping[_Data, _Check]]) -> None:
-        self.c = _OpenOptions()
+        self._c_observer = None
         observers: dict[str, Any] = {"on_state": on_state, "on_rejected": on_rejected}
         observers = {name: one for name, one in observers.items() if one is not None}
         for name, one in observers.items():
@@ -139,13 +139,16 @@ class _Options:
         self.observes = bool(observers)
         if observers:
             self._observer = _Callback(lambda name, *told: observers[name](*told))
-            self.c.observer = ctypes.pointer(_Observer(
+            self._c_observer = ctypes.pointer(_Observer(
                 self._observer.number, **{name: _OBSERVER_POINTERS[name] for name in observers}))
         if validators is not None and not hasattr(validators, "items"):
             _wrong_type("validators", "a dict from prefixes to functions", validators)
         self._validators = [(_binary(prefix, "the prefix of a validator"), _validator(check))
                             for prefix, check in (validators or {}).items()]
-        self.c.validators_size = len(self._validators)
-        self.c.validators = (_Validator * len(self._validators))(
-            *(_Validator(_bytes(prefix), _VALIDATE_POINTER, one.number)
-              for prefix, one in self._validators))
+
+    def for_c(self, more: list[tuple[bytes, _Callback]]) -> _OpenOptions:
+        """`more` are further validators, which get the snapshot itself."""
+        validators = [_Validator(_bytes(prefix), _VALIDATE_POINTER, one.number)
+                      for prefix, one in self._validators + more]
+        return _OpenOptions(self._c_observer, (_Validator * len(validators))(*validators),
+                            len(validators))

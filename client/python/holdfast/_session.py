@@ -8,9 +8,12 @@ No lock is held across a fork. The lists here serve as counters, because append 
 """
 
 import contextlib
+import ctypes
+import functools
 import json
 import math
 import os
+import signal
 import sys
 import time
 import weakref
@@ -18,8 +21,8 @@ from ctypes import byref, c_void_p
 from typing import Callable, Iterator, Optional, Protocol, TypeVar
 
 from ._arguments import _bytes
-from ._callbacks import _calling_threads, _log, _Options
-from ._native import _lib, _Owned, _Status
+from ._callbacks import _Callback, _calling_threads, _log, _Options
+from ._native import _lib, _OpenOptions, _Owned, _Status
 from ._results import Error, _call
 from ._threads import _interruptibly, _pause, _real, _start
 
@@ -36,12 +39,14 @@ CATCH_UP_SECONDS = 1
 FIRST_READ_WAIT_SECONDS = 2
 CALL_WAIT_SECONDS = 7
 _POLL_SECONDS = 0.002
+_HOOKS_END_SECONDS = 0.02  # By then, the thread has left the handlers of its fork.
 
-_forks: list[None] = []  # that are in progress
+_forks: list[int] = []  # The threads that are forking.
 _grpc_users: list[None] = []  # calls, and clients that are being opened or ended
 _sessions: set["weakref.ref[_Session]"] = set()
 _entering = [_real.allocate_lock()]  # Each process uses the last lock, which is its own.
 _forking_thread = 0
+_interruptions: list[BaseException] = []
 
 
 @contextlib.contextmanager
@@ -59,6 +64,12 @@ def _without_fork() -> Iterator[None]:
         del _grpc_users[-1:]  # A child's list is empty.
 
 
+def _check_not_forking() -> None:
+    if _real.get_ident() in _forks:
+        raise Error("a signal handler cannot call the cluster while its thread is forking, and "
+                    "nothing was sent", code="UNAVAILABLE")
+
+
 def _all_sessions() -> list["_Session"]:
     return [one for reference in _sessions.copy() if (one := reference()) is not None]
 
@@ -66,11 +77,15 @@ def _all_sessions() -> list["_Session"]:
 class _Opened:
     """One client of the library. Its mirrors can be read for as long as this exists."""
 
-    def __init__(self, config: bytes, options: _Options) -> None:
+    def __init__(self, config: bytes, options: _OpenOptions,
+                 retired: Optional["_Opened"] = None) -> None:
         self._not_ended: list[None] = []
         pointer = c_void_p()
-        _call(_lib.hf_open, config, byref(options.c), byref(pointer))
-        self.handle = _Owned(pointer, _lib.hf_close)
+        if retired is None:
+            _call(_lib.hf_open, config, byref(options), byref(pointer))
+        else:
+            _call(_lib.hf_reopen, retired.handle, config, byref(options), byref(pointer))
+        self.handle: _Owned = _Owned(pointer, _lib.hf_close)
         self.calls: list[None] = []
         self.is_retired = False
         self.failed = False  # The program ends with an exception.
@@ -114,6 +129,11 @@ class _Parser(Protocol):
     def move_to(self, opened: _Opened) -> None: ...
 
 
+class _LiveParser(_Parser, Protocol):
+    key: bytes
+    stand_in: _Callback  # A validator, for as long as the key is missing in a new client.
+
+
 class _Follower(Protocol):
     def _move_to(self, opened: _Opened) -> None: ...
     def _enter_child(self, goes_on: bool) -> None: ...
@@ -129,9 +149,12 @@ class _Session:
         self._opened: Optional[_Opened] = None
         self._exc_info = sys.exc_info
         self._config, self._options, self.follows_forks = config, options, follows_forks
-        self._is_closed = False
+        self._is_closed = self._is_exiting = self.is_inherited = False
+        self._directory = ""
+        with contextlib.suppress(OSError):
+            self._directory = os.getcwd()
         # The live values and the accounts have a say in updates, so they are moved first.
-        self.parsers: list[_Parser] = []
+        self.parsers: list[_LiveParser] = []
         self.accounts: set["weakref.ref[_Parser]"] = set()
         self.watches: set["weakref.ref[_Follower]"] = set()
         self.subscriptions: set[_Subscriber] = set()
@@ -141,7 +164,7 @@ class _Session:
 
     def _open(self) -> None:
         with _without_fork():
-            self._opened = _Opened(self._config, self._options)
+            self._opened = _Opened(self._config, self._options.for_c([]))
             _sessions.add(weakref.ref(self, _sessions.discard))
 
     def _enter_process(self) -> None:
@@ -191,7 +214,7 @@ class _Session:
         if self._pid == os.getpid() and not opened.is_retired:
             return opened
         self.note_process()
-        if not opened.is_retired:
+        if not opened.is_retired or self._is_exiting:
             return opened
         if self._first_read_until is None:
             self._first_read_until = time.monotonic() + FIRST_READ_WAIT_SECONDS
@@ -204,11 +227,13 @@ class _Session:
 
     def call(self, use: Callable[[_Opened], _Result]) -> _Result:
         """For a call that may wait for the cluster."""
+        _check_not_forking()
         self.note_process()
         return _interruptibly(lambda: self.call_here(use))
 
     def call_here(self, use: Callable[[_Opened], _Result]) -> _Result:
         """For a call that needs a running client, and returns at once."""
+        _check_not_forking()
         self.note_process()
         give_up = time.monotonic() + CALL_WAIT_SECONDS
         while True:
@@ -234,9 +259,10 @@ class _Session:
         if (opened := self._opened) is not None:
             opened.retire()
 
-    def stay_retired(self) -> None:
-        """Until it is used again."""
-        self._reopen_at, self._first_read_until = math.inf, None
+    def stay_retired(self, at_exit: bool = False) -> None:
+        """Until it is used again. At the exit, a read is no reason to open it."""
+        self._reopen_at, self._is_exiting = math.inf, at_exit
+        self._first_read_until = None
 
     def hold_reopening(self, seconds: float) -> None:
         self._retry_at = time.monotonic() + seconds
@@ -258,7 +284,7 @@ class _Session:
             for reference in self.watches.copy():
                 if (watch := reference()) is not None:
                     watch._enter_child(goes_on=opened.is_retired)
-            self._first_read_until = None
+            self._first_read_until, self.is_inherited = None, True
             self._enter_process()
         for subscription in self.subscriptions.copy():
             subscription._enter_child(_forking_thread)
@@ -306,13 +332,23 @@ class _Session:
         return True
 
     def _reopen(self) -> None:
-        old, new = self._opened, _Opened(self._config, self._options)
+        config = json.loads(self._config)
+        _make_paths_absolute(config, self._directory)
+        prefixes = [one["prefix"].encode() for one in config.get("prefixes") or []]
+        stand_ins = [(prefix, parser.stand_in) for prefix in prefixes for parser in self.parsers
+                     if parser.key.startswith(prefix)]
+        old = self._opened
+        new = _Opened(json.dumps(config).encode(), self._options.for_c(stand_ins), old)
+        if (cache := config.get("disk_dir")) and os.path.exists(cache) and not os.access(
+                cache, os.W_OK | os.X_OK, effective_ids=True):
+            _log.warning("holdfast: this process may not use the disk cache %s: give the directory "
+                         "to the user of the workers", cache)
         for parser in [*self.parsers, *(reference() for reference in self.accounts.copy())]:
             if parser is not None:
                 parser.move_to(new)
         _lib.hf_end_startup(new.handle)
         if old is not None:
-            self._catch_up(old, new)
+            _catch_up(prefixes, old, new)
         watches = self.watches.copy()
         new.calls.append(None)  # A close() must wait for the watches.
         self._reopen_at, self._failure = math.inf, None
@@ -327,20 +363,33 @@ class _Session:
                 self._close(failed=False)
                 new.retire()
 
-    def _catch_up(self, old: _Opened, new: _Opened) -> None:
-        """The disk cache may be older than what this process, or its parent, has served."""
-        from_store, stale = (3, 6), (3, 4)  # hf_source and hf_link
-        give_up = time.monotonic() + CATCH_UP_SECONDS
-        for one in json.loads(self._config).get("prefixes") or []:
-            prefix = one["prefix"].encode()
-            before = old.status_of(prefix)
-            while before is not None and time.monotonic() < give_up:
-                now = new.status_of(prefix)
-                if now is None or now.refused_revision != 0 or (
-                        now.fresh.revision >= before.fresh.revision
-                        and (now.fresh.source in from_store or now.link in stale)):
-                    break
-                _pause(_POLL_SECONDS)
+
+def _make_paths_absolute(part: object, directory: str) -> None:
+    """The program may have changed its directory since it has opened the client."""
+    if isinstance(part, list):
+        for item in part:
+            _make_paths_absolute(item, directory)
+    elif isinstance(part, dict):
+        for name, value in part.items():
+            if name in ("prefixes", "tls", "credentials"):
+                _make_paths_absolute(value, directory)
+            elif name.endswith(("_dir", "_file")) and isinstance(value, str) and value:
+                part[name] = os.path.join(directory, value)
+
+
+def _catch_up(prefixes: list[bytes], old: _Opened, new: _Opened) -> None:
+    """Other processes may have served newer data than this one, or its parent, has had."""
+    from_store, stale = (3, 6), (3, 4)  # hf_source and hf_link
+    give_up = time.monotonic() + CATCH_UP_SECONDS
+    for prefix in prefixes:
+        before = old.status_of(prefix)
+        while before is not None and time.monotonic() < give_up:
+            now = new.status_of(prefix)
+            if now is None or now.refused_revision != 0 or (
+                    now.fresh.revision >= before.fresh.revision
+                    and (now.fresh.source in from_store or now.link in stale)):
+                break
+            _pause(_POLL_SECONDS)
 
 
 def _keep_reopening(reference: "weakref.ref[_Session]") -> None:
@@ -366,12 +415,34 @@ def _retire_all() -> None:
 
 
 def _before_fork() -> None:
-    _forks.append(None)
-    _retire_all()
+    _forks.append(_real.get_ident())
+    try:
+        _retire_all()
+    except BaseException as interruption:  # Python would drop what a signal handler has raised.
+        _interruptions.append(interruption)
+        _retire_all()
+
+
+def _raise_soon(error: BaseException, thread: int) -> None:
+    _pause(_HOOKS_END_SECONDS)
+    if isinstance(error, KeyboardInterrupt):
+        signal.pthread_kill(thread, signal.SIGINT)
+        return
+
+    class Interruption(type(error)):  # type: ignore[misc]
+        def __init__(self, *unused: object) -> None:
+            type(error).__init__(self, *error.args)
+
+    # This function takes only a class.
+    ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread),
+                                               ctypes.py_object(Interruption))
 
 
 def _after_fork_in_parent() -> None:
-    del _forks[-1:]
+    with contextlib.suppress(ValueError):
+        _forks.remove(_real.get_ident())
+    if _interruptions:
+        _start(functools.partial(_raise_soon, _interruptions.pop(), _real.get_ident()))
     for session in _all_sessions():
         if session._pid == os.getpid():  # An inherited client that was never used stays retired.
             session.reopen_in(REOPEN_AFTER_SECONDS)
@@ -381,6 +452,7 @@ def _after_fork_in_child() -> None:
     global _forking_thread
     _forking_thread = _real.get_ident()
     _forks.clear()
+    _interruptions.clear()
     _grpc_users.clear()
     _calling_threads.intersection_update([_real.get_ident()])
     _entering.append(_real.allocate_lock())
