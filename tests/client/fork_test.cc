@@ -68,8 +68,8 @@ void Say(const std::string& text) { std::cout << text << std::endl; }
 // The code, and whether the text says what to do about the fork.
 void Say(std::string_view what, const absl::Status& status) {
   const std::string text(base::Message(status));
-  const bool advises =
-      text.find("fork") != std::string::npos && text.find("\"spawn\"") != std::string::npos;
+  const bool advises = text.find("fork") != std::string::npos &&
+                       text.find("open a client in each child") != std::string::npos;
   Say(absl::StrCat(base::ToAbsl(what), ": ", absl::StatusCodeToString(status.code()),
                    advises ? ", advised" : ""));
 }
