@@ -4,12 +4,20 @@ file(MAKE_DIRECTORY ${proto_out})
 
 # What the client library speaks, and what only the programs do.
 set(library_protos etcd/kv etcd/rpc etcd/auth holdfast/command holdfast/client holdfast/exchange
-                   holdfast/rollouts)
+                   holdfast/changes holdfast/rollouts)
+# As a part of another project, only these are generated, so they must not import any other.
+foreach(proto IN LISTS library_protos)
+  file(STRINGS ${proto}.proto imports REGEX "^import \"(etcd|holdfast)/")
+  string(REGEX MATCHALL "(etcd|holdfast)/[a-z_]+" imports "${imports}")
+  list(REMOVE_ITEM imports ${library_protos})
+  if(imports)
+    message(FATAL_ERROR "${proto}.proto imports ${imports}, which is not in library_protos")
+  endif()
+endforeach()
 set(program_protos "")
 if(PROJECT_IS_TOP_LEVEL)
   set(program_protos etcd/health etcd/election etcd/lock holdfast/raft holdfast/members
-                     holdfast/backup holdfast/access holdfast/auth holdfast/agent holdfast/changes
-                     holdfast/overview)
+                     holdfast/backup holdfast/access holdfast/auth holdfast/agent holdfast/overview)
 endif()
 
 set(files "")
