@@ -134,7 +134,7 @@ TEST(FileFormats, AScalarIsTheTextThatWasWritten) {
                         {"d", ""},
                         {"e", "12:30"},
                         {"f", "\0\xFF"s},
-                        {"no", R"(["no","010",1.10,"1"])"}}));
+                        {"no", R"(["no",10,1.10,"1"])"}}));
   EXPECT_EQ(
       DecodeFile(kJson, R"({"a": 1.10, "b": 123456789012345678901234567890, "c": null})").value(),
       (FileValues{{"a", "1.10"}, {"b", "123456789012345678901234567890"}, {"c", "null"}}));
