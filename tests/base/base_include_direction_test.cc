@@ -66,7 +66,7 @@ const std::map<std::string, std::set<std::string>> kRooms = {
     {"client/common", {}},
     {"client/files", {}},
     {"client/config", {"common"}},
-    {"client/c", {"common", "config", "disk", "versions"}},
+    {"client/c", {"common", "config", "disk", "mirror", "versions"}},
     {"client/accounts", {"c", "common", "disk", "mirror", "versions"}},
     {"client/reach", {"config", "disk"}},
     {"client/call", {"common", "config", "disk", "reach"}},

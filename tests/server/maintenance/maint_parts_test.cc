@@ -283,10 +283,11 @@ TEST(PeerCheckService, AnswersItsOwnClusterAlone) {
   EXPECT_FALSE(service.Fence(fence).ok()) << "the leader of a replaced store has no say";
   EXPECT_FALSE(admission.fenced());
   fence.clear_incarnation();
+  raft::NodeStatus leads = LedStatus();
+  leads.role = raft::Role::kLeader;
+  node.set_status(leads);
   EXPECT_FALSE(service.Fence(fence).ok()) << "an older release does not name its store";
-  raft::NodeStatus follows = LedStatus();
-  follows.role = raft::Role::kFollower;
-  node.set_status(follows);
+  node.set_status(LedStatus());
   EXPECT_TRUE(service.Fence(fence).ok());
   EXPECT_TRUE(admission.fenced()) << "at once, not when the process ends";
   ended.WaitForNotification();
