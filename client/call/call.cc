@@ -360,7 +360,10 @@ Call::MaybeVerdict Call::HandleReply(const Try& of, RpcReply& reply) {
   if (!no_room) dispatcher_->connections().OnTry(endpoint, reached);
   // After the first round a try that finds no connection costs its token all the same: in a total
   // outage most calls then fail at once instead of each waiting for its deadline.
-  if (!reached && of.paid && !progress_.swept) dispatcher_->router().Refund();
+  // A replaced store's members are no part of the store that the budget protects. If they cost
+  // tokens, three of them would keep an idle client from ever reaching a fourth endpoint.
+  const bool is_replaced = Classify(reply.status, {}) == Outcome::kReplaced;
+  if ((!reached || is_replaced) && of.paid && !progress_.swept) dispatcher_->router().Refund();
   if (reached) sent_rung_ = progress_.rung;
   if (!reached && !no_room) dispatcher_->monitor().OnNotConnected(endpoint);
   if (reply.status.ok()) return Success(of, reply);
@@ -499,6 +502,7 @@ Call::MaybeVerdict Call::Success(const Try& of, RpcReply& reply) {
   // The newer store was seen after the try began, or the member's release checks no requests.
   if (const absl::Status replaced = dispatcher_->stores().Admit(store); !replaced.ok()) {
     Report(endpoint, Outcome::kReplaced);
+    if (of.paid && !progress_.swept) dispatcher_->router().Refund();  // See HandleReply.
     const std::string said(replaced.message());
     if (!spec_.write || spec_.harmless) return Again(endpoint, Outcome::kReplaced, said);
     // The newer store has the write if it had reached the survivor.

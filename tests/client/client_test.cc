@@ -426,6 +426,20 @@ TEST_F(ClientTest, AWriteThatAReplacedStoreRefusesGoesToAnotherMember) {
   EXPECT_EQ(put->attempts, 2);
 }
 
+TEST_F(ClientTest, MembersOfAReplacedStoreDoNotUseUpTheRetryBudget) {
+  FakeServer d;
+  for (FakeServer* server : {&a_, &b_, &c_, &d}) {
+    server->SetHandler([this](const Seen&) {
+      if (requests_.fetch_add(1) >= 3) return WithKey();
+      return Answer::Error(grpc::StatusCode::UNAVAILABLE,
+                           std::string(protocol::kStoreReplacedText));
+    });
+  }
+  const auto get = Open({a_.endpoint(), b_.endpoint(), c_.endpoint(), d.endpoint()})->Get("k");
+  EXPECT_TRUE(get.ok()) << get.status();
+  EXPECT_EQ(requests_, 4);
+}
+
 TEST_F(ClientTest, AtLeastGoesToTheQuorumIfNoMemberHasTheToken) {
   for (FakeServer* server : {&a_, &b_, &c_}) {
     server->SetHandler([](const Seen& seen) { return WithKey(seen.serializable() ? 5 : 9); });

@@ -25,7 +25,7 @@ def _wrong_type(name: str, wanted: str, given: object) -> NoReturn:
 
 def _binary(text: Any, name: str, errors: str = "strict") -> bytes:
     if isinstance(text, str):
-        return text.encode(errors=errors)
+        return text.encode() if errors == "strict" else str.encode(text, errors=errors)
     if isinstance(text, bytes) or hasattr(type(text), "__bytes__"):
         return bytes(text)
     if isinstance(text, numbers.Number):  # NumPy's numbers are buffers too.
