@@ -143,6 +143,7 @@ class WrongValues(Base):
     def test_the_configuration_takes_bytes_and_names_a_wrong_type(self):
         with holdfast.Client(endpoints=[self.member.client],
                              prefixes=[{"prefix": b"/c/", "memory_only": True}]) as client:
+            client.mirror("/c/").wait_for(self.right["token"], PATIENCE)
             self.assertEqual(client.mirror("/c/").get("/c/a").value, b"1")
         self.assertRaisesRegex(TypeError, "not set", holdfast.Client, endpoints={"a:1"})
 
