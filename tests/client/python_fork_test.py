@@ -262,12 +262,13 @@ def application(request, respond):
         command = [sys.executable, "-m", "gunicorn", "--preload", "--workers=2", "--bind", self.bind,
                    *more, "service:application"]
         server = self.start(*command)
-        self.await_workers(0)
+        # Old workers serve on for a while, and gunicorn loses a signal to one that is starting.
+        earlier = self.await_workers(0)
         for number in (1, 2):
             self.writer.put("/c/a", str(number))
-            workers = self.await_workers(number)
+            self.await_workers(number)
             server.send_signal(signal.SIGHUP)
-            self.await_workers(number, others=workers)
+            earlier |= self.await_workers(number, others=earlier)
         server.terminate()
         self.assertEqual(server.wait(PATIENCE), 0)
         self.assert_no_crash()
