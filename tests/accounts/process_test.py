@@ -13,6 +13,7 @@ import re
 import sys
 import time
 from pathlib import Path
+from unittest import mock
 
 import jwt
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -261,12 +262,12 @@ class Services(Store):
         self.open()
         client, mirror = self.client, self.client.mirror("/accounts/")
 
-        class ClosesMeanwhile(str):
-            def encode(self) -> bytes:
-                client.close()
-                return super().encode()
+        def close_and_read(*arguments, read=holdfast._read):
+            client.close()
+            return read(*arguments)
 
-        self.assertIsNotNone(client.get(ClosesMeanwhile("/accounts/users/ann")).value)
+        with mock.patch.object(holdfast, "_read", close_and_read):
+            self.assertIsNotNone(client.get("/accounts/users/ann").value)
         for call in (client.dump, mirror.status, self.login):
             self.assertRaises(ValueError, call)
 
