@@ -6,6 +6,7 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include <atomic>
 #include <cstdint>
 #include <filesystem>
 #include <fstream>
@@ -84,20 +85,21 @@ bool OccupyDescriptor(int number) {
   return copy == number;
 }
 
-// The callers hold the lock of their process's use of gRPC.
-std::optional<GrpcPoller> remembered_poller;
+// What gRPC kept when it last shut down, in this process or in an ancestor. It is never freed.
+std::atomic<const GrpcPoller*> kept_poller = nullptr;
 
 }  // namespace
 
 void RememberGrpcPoller() {
-  if (!remembered_poller.has_value()) remembered_poller = FindGrpcPoller();
+  if (kept_poller != nullptr) return;
+  if (const auto poller = FindGrpcPoller()) kept_poller = new GrpcPoller(*poller);
 }
 
 bool ReplaceInheritedGrpcPoller() {
   std::optional<GrpcPoller> poller = FindGrpcPoller();
   if (!poller.has_value()) {
-    poller = remembered_poller;
-    if (!poller.has_value()) return true;
+    if (kept_poller == nullptr) return true;
+    poller = *kept_poller;
     if (!OccupyDescriptor(poller->epoll)) return false;
     if (!OccupyDescriptor(poller->wakeup)) {
       close(poller->epoll);

@@ -54,6 +54,8 @@ constexpr Steady::time_point kNoWait = Steady::time_point::min();
 
 // Until when a fork waits for gRPC to end. It is kNoWait while a client is open.
 std::atomic<Steady::time_point> fork_waits_until = kNoWait;
+// Whether a client has been closed since the last fork at which gRPC was shut down.
+std::atomic<bool> has_run = false;
 
 // Whether one of gRPC's detached threads is still ending. It takes locks of Abseil as it ends, and
 // a child that inherited one of them locked would hang. Sleeping threads do not count: they belong
@@ -85,6 +87,11 @@ bool AwaitShutdown(const std::atomic<Steady::time_point>& deadline) {
 void BeforeFork() {
   Steady::time_point deadline = fork_waits_until;
   if (AwaitShutdown(fork_waits_until)) fork_waits_until.compare_exchange_strong(deadline, kNoWait);
+  // Only now is it known which descriptors outlive the shutdown.
+  if (has_run && grpc_is_initialized() == 0) {
+    RememberGrpcPoller();
+    has_run = false;
+  }
 }
 
 // Abseil measures the processor's frequency when a thread first waits for any mutex, which takes
@@ -157,7 +164,7 @@ class Life {
       calls_end_.wait_for(lock, kCallsEndMax, ended);
     }
     if (--clients_ > 0) return;
-    RememberGrpcPoller();
+    has_run = true;
     if (channels_ == 0) threads_ = nullptr;
     // In this call, and not on a thread of gRPC's own: whoever forks next finds nothing of it.
     grpc_shutdown_blocking();
@@ -215,8 +222,10 @@ Life* TheLife() {
   return life;
 }
 
-[[maybe_unused]] const int delays_forks =
-    pthread_atfork(BeforeFork, nullptr, [] { fork_waits_until = kNoWait; });
+[[maybe_unused]] const int delays_forks = pthread_atfork(BeforeFork, nullptr, [] {
+  fork_waits_until = kNoWait;
+  has_run = false;
+});
 
 // Debian's Abseil looks for deadlocks under one lock of the whole process, at each use of any
 // mutex. If a thread holds it at a fork, the child would wait for it for good.
