@@ -449,6 +449,7 @@ class Client::Impl {
   template <class Answer>
   void StartRange(CallSpec&& spec, std::shared_ptr<Answer> answer) {
     spec.method = Method::kRange;
+    spec.answer_memory = std::as_bytes(std::span(answer.get(), 1));
     // The last callback owns the answer, and a call uses the other two only before it.
     spec.encode = [answer = answer.get()](const internal::Rung& rung) {
       std::string body = answer->Request();

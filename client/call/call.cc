@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 
 #include "base/check.h"
+#include "base/prefetch.h"
 #include "client/call/dispatcher.h"
 #include "client/call/grpc_time.h"
 #include "client/common/claim.h"
@@ -23,6 +24,7 @@ constexpr absl::Duration kShortestPause = absl::Milliseconds(1);  // where a ser
 
 Call::Call(Dispatcher* dispatcher, CallSpec&& spec, Done&& done)
     : dispatcher_(dispatcher),
+      answer_memory_(spec.answer_memory),
       spec_(std::move(spec)),
       errors_(&spec_, dispatcher),
       done_(std::move(done)) {
@@ -92,6 +94,10 @@ void Call::OnTryDone(bool second, RpcReply& reply) {
   }
   if (verdict.has_value()) Deliver(*std::move(verdict));
   if (over) dispatcher_->Forget(*this);
+}
+
+void Call::PrefetchParts() const {
+  base::PrefetchMemory(answer_memory_.data(), answer_memory_.size());
 }
 
 void Call::OnHedgeTime() {
@@ -285,6 +291,7 @@ Call::Try& Call::StartTry(size_t endpoint, bool hedge, const Instant& now) {
   if (spec_.stamp) request.stamp = spec_.stamp();
   request.why = spec_.why;
   request.stores = &dispatcher_->stores();
+  request.started_at = now.steady;
   const absl::Duration left = TimeLeft(now.steady);
   const absl::Duration patience = TryTimeout(left);
   // A member hashes a password for as long as its login lives, so a slow one is given up.
@@ -488,7 +495,7 @@ Call::MaybeVerdict Call::HandleStamped(size_t endpoint, const RpcReply& reply, O
 
 Call::MaybeVerdict Call::Success(const Try& of, RpcReply& reply) {
   const size_t endpoint = of.endpoint;
-  dispatcher_->monitor().OnHeard(endpoint);
+  dispatcher_->monitor().OnHeardAt(endpoint, reply.received_at);
   AnswerHeader header;
   if (!spec_.decode(reply, &header)) {
     if (!spec_.write || spec_.harmless) return errors_.Unreadable(endpoint);

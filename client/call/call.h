@@ -22,9 +22,11 @@
 #include <array>
 #include <atomic>
 #include <chrono>
+#include <cstddef>
 #include <cstdint>
 #include <memory>
 #include <optional>
+#include <span>
 #include <string>
 
 #include "absl/base/thread_annotations.h"
@@ -100,6 +102,8 @@ struct CallSpec {
   // Keeps the answer for the caller and says what its header holds; false if it cannot be parsed.
   // The last answer that was decoded is the one that the call succeeds with.
   absl::AnyInvocable<bool(RpcReply&, AnswerHeader*)> decode;
+  // The memory in which `decode` keeps it. This is only a hint for the CPU's cache.
+  std::span<const std::byte> answer_memory;
 
   bool is_login() const { return method == Method::kAuthenticate; }
   // Of a write: once it may have taken effect, it is not sent again.
@@ -139,6 +143,7 @@ class Call : public TryOwner, public std::enable_shared_from_this<Call> {
   void Inspect();
   // For the transports. `second` is the try's place in `tries_`.
   void OnTryDone(bool second, RpcReply& reply) override;
+  void PrefetchParts() const override;
 
  private:
   using Steady = std::chrono::steady_clock;
@@ -269,6 +274,7 @@ class Call : public TryOwner, public std::enable_shared_from_this<Call> {
 
   Dispatcher* const dispatcher_;
   std::optional<size_t> place_;
+  const std::span<const std::byte> answer_memory_;
 
   absl::Mutex mutex_;
   CallSpec spec_ ABSL_GUARDED_BY(mutex_);

@@ -1,6 +1,7 @@
 #include "client/call/dispatcher.h"
 
 #include <algorithm>
+#include <atomic>
 #include <iterator>
 #include <utility>
 
@@ -19,6 +20,28 @@ namespace holdfast::internal {
 namespace {
 
 constexpr absl::Duration kSweepCallsEvery = absl::Milliseconds(25);
+
+// Keeps the memory of the last call that ended for the next one. A Call is too large for the C
+// library's per-thread cache, and each allocation of its size would first merge all free blocks.
+template <class T>
+struct CallAllocator {
+  using value_type = T;
+  static inline std::atomic<T*> spare = nullptr;
+
+  CallAllocator() = default;
+  template <class Other>
+  explicit CallAllocator(const CallAllocator<Other>&) {}
+  bool operator==(const CallAllocator&) const = default;
+
+  T* allocate(size_t count) {
+    CHECK(count == 1);
+    T* const block = spare.exchange(nullptr, std::memory_order_acq_rel);
+    return block != nullptr ? block : static_cast<T*>(::operator new(sizeof(T)));
+  }
+  void deallocate(T* block, size_t /*count*/) {
+    ::operator delete(spare.exchange(block, std::memory_order_acq_rel));
+  }
+};
 
 std::shared_ptr<const base::Clock> ClockOf(const ClientOptions& options) {
   return options.clock != nullptr ? options.clock : RealClockPtr();
@@ -174,7 +197,8 @@ absl::Status Dispatcher::AfterFork() {
 void Dispatcher::Start(CallSpec&& spec, Call::Done&& done) {
   // Before any lock: a thread that is not here may have held it.
   if (!InOwnProcess()) return std::move(done)(AfterFork());
-  const auto call = std::make_shared<Call>(this, std::move(spec), std::move(done));
+  const auto call =
+      std::allocate_shared<Call>(CallAllocator<Call>(), this, std::move(spec), std::move(done));
   bool closing;
   {
     absl::MutexLock lock(&mutex_);

@@ -65,9 +65,10 @@ void EndpointMonitor::TellChoice() {
   for (auto& then : waiting) std::move(then)();
 }
 
-void EndpointMonitor::OnHeard(size_t endpoint) {
+void EndpointMonitor::OnHeardAt(size_t endpoint, std::optional<absl::Duration> time) {
   if (!probes()) return;
-  heard_ns_[endpoint].store(absl::ToInt64Nanoseconds(base::SteadyNow()), std::memory_order_relaxed);
+  const absl::Duration heard = time.has_value() ? *time : base::SteadyNow();
+  heard_ns_[endpoint].store(absl::ToInt64Nanoseconds(heard), std::memory_order_relaxed);
   if (!IsSilent(endpoint)) return;
   const absl::MutexLock lock(&mutex_);
   Update();

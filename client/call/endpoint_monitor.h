@@ -60,7 +60,9 @@ class EndpointMonitor final : public EndpointAdvice {
   // Runs `then` once it is: inside this call, or later under no lock of the monitor's.
   void AfterFirstChoice(absl::AnyInvocable<void() &&> then);
 
-  void OnHeard(size_t endpoint) override;
+  void OnHeard(size_t endpoint) override { OnHeardAt(endpoint, std::nullopt); }
+  // `time` is a base::SteadyNow() of a moment ago, or nullopt for now.
+  void OnHeardAt(size_t endpoint, std::optional<absl::Duration> time);
   void OnWaiting(size_t endpoint, absl::Duration waited) override;
   void OnNotConnected(size_t endpoint) override { addresses_.Check(endpoint); }
   bool Avoid(size_t endpoint) const override;

@@ -1,16 +1,19 @@
 #include "client/call/exchange_link.h"
 
 #include <algorithm>
+#include <array>
 
 #include <fmt/format.h>
 #include <google/protobuf/arena.h>
 #include <grpcpp/client_context.h>
 #include <grpcpp/generic/generic_stub.h>
 
+#include "absl/container/inlined_vector.h"
+#include "absl/types/span.h"
 #include "base/check.h"
 #include "base/prefetch.h"
 #include "base/proto_arena.h"
-#include "base/proto_buffer.h"
+#include "base/steady.h"
 #include "client/call/exchange_wire.h"
 #include "client/call/outcome.h"
 
@@ -21,9 +24,11 @@ constexpr char kPath[] = "/holdfast.v1.Exchange/Stream";
 // Where a server does not say.
 constexpr size_t kBatchBytesDefault = size_t{1} << 20;
 
-// With thousands of tries under way, an owner has left the CPU's cache when its reply comes.
-constexpr size_t kPrefetchAhead = 2;
-constexpr size_t kOwnerBytes = 1024;  // about the size of a Call
+// Replies are parsed and handed over in small groups. Their strings then come from the allocator's
+// per-thread cache, and their owners, which have left the CPU's cache, are fetched together.
+constexpr size_t kRepliesAtOnce = 6;
+constexpr size_t kGroupArenaBytes = 4096;
+constexpr size_t kOwnerBytes = 1216;  // about the size of a Call
 
 // The server has said no, where a lost connection says nothing.
 bool IsRefusal(grpc::StatusCode code) {
@@ -151,7 +156,7 @@ TryHandle ExchangeLink::Start(const std::shared_ptr<grpc::Channel>& channel, Rpc
   bool unary = false;
   {
     absl::MutexLock lock(&mutex_);
-    const Steady::time_point now = Steady::now();
+    const Steady::time_point now = request.started_at ? *request.started_at : Steady::now();
     const SeenStores* const stores = request.stores;
     const uint64_t stores_version = stores == nullptr ? 0 : stores->version();
     if (request.token != token_ || stores_version != stores_version_) {
@@ -340,43 +345,68 @@ void ExchangeLink::OnWritten(Stream* stream) {
 
 void ExchangeLink::OnMessage(Stream* stream, const grpc::ByteBuffer& bytes) {
   google::protobuf::Arena arena;
-  auto* message = base::NewInArena<v1::ExchangeReplies>(&arena);
-  const bool readable = base::ParseFromBuffer(bytes, message);
+  auto* envelope = base::NewInArena<v1::ExchangeReplies>(&arena);
+  grpc::Slice flat;
+  std::vector<std::string_view> encoded;
+  const bool readable =
+      (bytes.TrySingleSlice(&flat).ok() || bytes.DumpToSingleSlice(&flat).ok()) &&
+      SplitReplies({reinterpret_cast<const char*>(flat.begin()), flat.size()}, envelope, &encoded);
   std::vector<Held> unary;
-  std::vector<Ended> ended;
+  std::vector<v1::ExchangeReply*> parsed;
   {
     absl::MutexLock lock(&mutex_);
     if (stream != stream_.get()) return;
     ++counts_.replies;
     // Nobody knows what it said: every try under way is answered by the stream's end.
     if (!readable) return stream->Cancel();
-    if (state_ == State::kOpening) OnOpened(message->limits(), &unary);
-    const auto take = [&](v1::ExchangeReply* reply) ABSL_NO_THREAD_SAFETY_ANALYSIS {
-      const TryTable::Entry* const entry = tries_.Find(reply->id());
-      if (entry == nullptr || entry->where != Where::kUnderWay) return;
-      ended.push_back(TakeEnded(reply->id()));
-      ended.back().reply = reply;
-    };
-    ended.reserve(static_cast<size_t>(message->replies_size()));
-    for (v1::ExchangeReply& reply : *message->mutable_replies()) take(&reply);
-    for (const v1::ExchangePart& part : message->parts()) {
+    if (state_ == State::kOpening) OnOpened(envelope->limits(), &unary);
+    for (v1::ExchangeReply& reply : *envelope->mutable_replies()) parsed.push_back(&reply);
+    for (const v1::ExchangePart& part : envelope->parts()) {
       v1::ExchangeReply* whole = nullptr;
       if (!AddPart(part, &whole, &arena)) return stream->Cancel();
-      if (whole != nullptr) take(whole);
+      if (whole != nullptr) parsed.push_back(whole);
     }
   }
   for (Held& one : unary) StartUnary(stream->channel(), one.id, std::move(one.request));
   Send();
-  RpcReply reply;
-  for (size_t i = 0; i < ended.size(); ++i) {
-    if (i + kPrefetchAhead < ended.size()) {
-      base::PrefetchMemory(ended[i + kPrefetchAhead].owner.get(), kOwnerBytes);
+  for (size_t first = 0; first < encoded.size(); first += kRepliesAtOnce) {
+    alignas(std::max_align_t) std::array<char, kGroupArenaBytes> block;
+    google::protobuf::Arena group_arena(block.data(), block.size());
+    absl::InlinedVector<v1::ExchangeReply*, kRepliesAtOnce> group;
+    for (const std::string_view one : absl::MakeSpan(encoded).subspan(first, kRepliesAtOnce)) {
+      group.push_back(base::NewInArena<v1::ExchangeReply>(&group_arena));
+      if (!group.back()->ParseFromArray(one.data(), static_cast<int>(one.size()))) {
+        return stream->Cancel();
+      }
     }
-    Ended& one = ended[i];
-    ToReply(*one.reply, *message, &reply);
+    if (!TellReplies(stream, *envelope, group)) return;
+  }
+  if (!parsed.empty()) TellReplies(stream, *envelope, parsed);
+}
+
+bool ExchangeLink::TellReplies(Stream* stream, const v1::ExchangeReplies& envelope,
+                               std::span<v1::ExchangeReply* const> replies) {
+  absl::InlinedVector<Ended, kRepliesAtOnce> ended;
+  {
+    absl::MutexLock lock(&mutex_);
+    if (stream != stream_.get()) return false;
+    for (v1::ExchangeReply* const reply : replies) {
+      const TryTable::Entry* const entry = tries_.Find(reply->id());
+      if (entry == nullptr || entry->where != Where::kUnderWay) continue;
+      base::PrefetchMemory(entry->owner.get(), kOwnerBytes);
+      ended.push_back(TakeEnded(reply->id()));
+      ended.back().reply = reply;
+    }
+  }
+  const absl::Duration now = base::SteadyNow();
+  for (const Ended& one : ended) one.owner->PrefetchParts();
+  for (Ended& one : ended) {
+    RpcReply reply = ToReply(*one.reply, envelope);
+    reply.received_at = now;
     one.owner->OnTryDone(one.hedge, reply);
     one.owner.reset();
   }
+  return true;
 }
 
 void ExchangeLink::OnOpened(const v1::ExchangeLimits& limits, std::vector<Held>* unary) {

@@ -28,6 +28,7 @@
 #include <cstdint>
 #include <memory>
 #include <optional>
+#include <span>
 #include <string>
 #include <utility>
 #include <vector>
@@ -122,6 +123,9 @@ class ExchangeLink : private Deferred {
 
   // Of the streams; on the loop's thread. A stream that was replaced is not heard.
   void OnMessage(Stream* stream, const grpc::ByteBuffer& bytes);
+  // Hands replies of the message `envelope` to their owners. Returns false if `stream` is gone.
+  bool TellReplies(Stream* stream, const v1::ExchangeReplies& envelope,
+                   std::span<v1::ExchangeReply* const> replies);
   void OnWritten(Stream* stream);
   void OnEnd(Stream* stream, const grpc::Status& status);
   void OnGone(Stream* stream);

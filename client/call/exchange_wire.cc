@@ -137,27 +137,45 @@ void AppendCancels(const std::vector<uint64_t>& ids, std::string* out) {
   CHECK(message.AppendToString(out));
 }
 
-void ToReply(v1::ExchangeReply& from, const v1::ExchangeReplies& message, RpcReply* reply) {
-  *reply = RpcReply();
+bool SplitReplies(std::string_view message, v1::ExchangeReplies* envelope,
+                  std::vector<std::string_view>* replies) {
+  constexpr char kReplyTag = Tag(v1::ExchangeReplies::kRepliesFieldNumber, kBytes);
+  // Servers write the replies first.
+  while (message.starts_with(kReplyTag)) {
+    google::protobuf::io::CodedInputStream in(reinterpret_cast<const uint8_t*>(message.data()),
+                                              static_cast<int>(message.size()));
+    uint64_t size = 0;
+    if (!in.Skip(kTagSize) || !in.ReadVarint64(&size)) return false;
+    message.remove_prefix(static_cast<size_t>(in.CurrentPosition()));
+    if (size > message.size()) return false;
+    replies->push_back(message.substr(0, size));
+    message.remove_prefix(size);
+  }
+  return envelope->ParseFromArray(message.data(), static_cast<int>(message.size()));
+}
+
+RpcReply ToReply(v1::ExchangeReply& from, const v1::ExchangeReplies& message) {
+  RpcReply reply;
   if (from.code() != 0) {
     // What is no code of gRPC's is not known to be harmless.
     const auto code = from.code() <= grpc::StatusCode::UNAUTHENTICATED
                           ? static_cast<grpc::StatusCode>(from.code())
                           : grpc::StatusCode::UNKNOWN;
-    reply->status = grpc::Status(code, from.message());
+    reply.status = grpc::Status(code, from.message());
     if (from.retry_after_ms() != 0) {
       const auto most = static_cast<uint64_t>(absl::ToInt64Milliseconds(kRetryAfterMax));
-      reply->retry_after = absl::Milliseconds(std::min(from.retry_after_ms(), most));
+      reply.retry_after = absl::Milliseconds(std::min(from.retry_after_ms(), most));
     }
   }
-  reply->exchange = &from;
-  reply->header = &message.header();
-  reply->store = {.incarnation = message.incarnation(), .since_ms = message.since_ms()};
-  reply->age.source = SourceOf(from.source());
+  reply.exchange = &from;
+  reply.header = &message.header();
+  reply.store = {.incarnation = message.incarnation(), .since_ms = message.since_ms()};
+  reply.age.source = SourceOf(from.source());
   if (from.has_age_ms() && from.age_ms() <= static_cast<uint64_t>(kAgeMsMax)) {
-    reply->age.age = absl::Milliseconds(static_cast<int64_t>(from.age_ms()));
+    reply.age.age = absl::Milliseconds(static_cast<int64_t>(from.age_ms()));
   }
-  if (from.has_deduplicated()) reply->deduplicated = from.deduplicated();
+  if (from.has_deduplicated()) reply.deduplicated = from.deduplicated();
+  return reply;
 }
 
 }  // namespace holdfast::internal

@@ -4,6 +4,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "client/call/rpc.h"
@@ -36,7 +37,12 @@ bool OnStream(Method method);
 // `cancel` of ExchangeRequests.
 void AppendCancels(const std::vector<uint64_t>& ids, std::string* out);
 
-// What the reply of a message says, beside the answer itself: reply->exchange points into both.
-void ToReply(v1::ExchangeReply& from, const v1::ExchangeReplies& message, RpcReply* reply);
+// Parses an ExchangeReplies into `envelope`, except for the `replies` at its start, which stay
+// encoded and point into `message`. Returns false if the bytes are no such message.
+bool SplitReplies(std::string_view message, v1::ExchangeReplies* envelope,
+                  std::vector<std::string_view>* replies);
+
+// What the reply of a message says, beside the answer itself: its `exchange` points into both.
+RpcReply ToReply(v1::ExchangeReply& from, const v1::ExchangeReplies& message);
 
 }  // namespace holdfast::internal

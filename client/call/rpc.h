@@ -3,6 +3,7 @@
 // messages.
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 #include <memory>
 #include <optional>
@@ -99,6 +100,8 @@ struct RpcRequest {
   AuthToken token = nullptr;
   std::string why = {};                // of a write; the batch stream has no place for it
   const SeenStores* stores = nullptr;  // It outlives the try. Null: any store may execute it.
+  // When `timeout` began, if the caller has just read the clock.
+  std::optional<std::chrono::steady_clock::time_point> started_at = std::nullopt;
 };
 
 // A reason as metadata has it: %XX for what is no printable ASCII, for '%', and for a blank at
@@ -133,6 +136,8 @@ struct RpcReply {
   std::optional<bool> deduplicated = std::nullopt;
   std::optional<absl::Duration> retry_after = std::nullopt;
   std::string peer;  // the server's address, for the client's own questions only
+  // The base::SteadyNow() of its arrival, if the transport has read the clock for many replies.
+  std::optional<absl::Duration> received_at = std::nullopt;
 };
 
 // No server is obeyed for longer.
@@ -146,6 +151,8 @@ class TryOwner {
  public:
   virtual ~TryOwner() = default;
   virtual void OnTryDone(bool hedge, RpcReply& reply) = 0;
+  // A hint that OnTryDone follows: asks the CPU for the memory that this object points to.
+  virtual void PrefetchParts() const {}
 };
 
 class Rpc {

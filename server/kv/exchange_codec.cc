@@ -1,5 +1,7 @@
 #include "server/kv/exchange_codec.h"
 
+#include <algorithm>
+#include <bit>
 #include <cstddef>
 
 #include "base/check.h"
@@ -18,16 +20,32 @@ using v1::ExchangeReply;
 constexpr uint32_t kVarint = 0;
 constexpr uint32_t kBytes = 2;
 
-size_t VarintBytes(uint64_t value) {
-  size_t bytes = 1;
-  for (; value >= 0x80; value >>= 7) ++bytes;
-  return bytes;
-}
+size_t VarintBytes(uint64_t value) { return (std::bit_width(value | 1) + 6) / 7; }
 
-void PutVarint(uint64_t value, std::string* out) {
-  for (; value >= 0x80; value >>= 7) out->push_back(static_cast<char>(value | 0x80));
-  out->push_back(static_cast<char>(value));
-}
+// Adds room to a string, which the functions below have to fill exactly.
+class FieldWriter {
+ public:
+  FieldWriter(std::string* out, size_t bytes) {
+    out->resize(out->size() + bytes);
+    end_ = out->data() + out->size();
+    at_ = end_ - bytes;
+  }
+  ~FieldWriter() { CHECK(at_ == end_); }
+  FieldWriter(const FieldWriter&) = delete;
+  FieldWriter& operator=(const FieldWriter&) = delete;
+
+  void Append(std::string_view bytes) { at_ = std::copy(bytes.begin(), bytes.end(), at_); }
+  void PutVarint(uint64_t value) {
+    char* at = at_;
+    for (; value >= 0x80; value >>= 7) *at++ = static_cast<char>(value | 0x80);
+    *at++ = static_cast<char>(value);
+    at_ = at;
+  }
+
+ private:
+  char* at_;
+  char* end_;
+};
 
 constexpr uint32_t Tag(int field, uint32_t type) {
   return static_cast<uint32_t>(field) << 3 | type;
@@ -37,26 +55,26 @@ constexpr uint32_t Tag(int field, uint32_t type) {
 size_t NumberBytes(int field, uint64_t value) {
   return value == 0 ? 0 : VarintBytes(Tag(field, kVarint)) + VarintBytes(value);
 }
-void PutNumber(int field, uint64_t value, std::string* out) {
+void PutNumber(int field, uint64_t value, FieldWriter* out) {
   if (value == 0) return;
-  PutVarint(Tag(field, kVarint), out);
-  PutVarint(value, out);
+  out->PutVarint(Tag(field, kVarint));
+  out->PutVarint(value);
 }
 
 size_t FieldBytes(int field, size_t size) {
   return VarintBytes(Tag(field, kBytes)) + VarintBytes(size) + size;
 }
-void PutHead(int field, size_t size, std::string* out) {
-  PutVarint(Tag(field, kBytes), out);
-  PutVarint(size, out);
+void PutHead(int field, size_t size, FieldWriter* out) {
+  out->PutVarint(Tag(field, kBytes));
+  out->PutVarint(size);
 }
 size_t TextBytes(int field, std::string_view text) {
   return text.empty() ? 0 : FieldBytes(field, text.size());
 }
-void PutText(int field, std::string_view text, std::string* out) {
+void PutText(int field, std::string_view text, FieldWriter* out) {
   if (text.empty()) return;
   PutHead(field, text.size(), out);
-  out->append(text);
+  out->Append(text);
 }
 
 // Of the header, only the revision is told with each reply.
@@ -64,7 +82,7 @@ using Header = etcdserverpb::ResponseHeader;
 size_t HeaderBytes(int64_t revision) {
   return NumberBytes(Header::kRevisionFieldNumber, static_cast<uint64_t>(revision));
 }
-void PutHeader(int field, int64_t revision, std::string* out) {
+void PutHeader(int field, int64_t revision, FieldWriter* out) {
   PutHead(field, HeaderBytes(revision), out);
   PutNumber(Header::kRevisionFieldNumber, static_cast<uint64_t>(revision), out);
 }
@@ -80,7 +98,7 @@ size_t KvBytes(const storage::KeyValueView& kv) {
          NumberBytes(Kv::kHoldfastExpiresFieldNumber, static_cast<uint64_t>(kv.expires)) +
          TextBytes(Kv::kHoldfastMetadataFieldNumber, kv.metadata);
 }
-void PutKv(const storage::KeyValueView& kv, std::string* out) {
+void PutKv(const storage::KeyValueView& kv, FieldWriter* out) {
   using Kv = mvccpb::KeyValue;
   PutText(Kv::kKeyFieldNumber, kv.key, out);
   PutNumber(Kv::kCreateRevisionFieldNumber, static_cast<uint64_t>(kv.create_revision), out);
@@ -96,10 +114,10 @@ void PutKv(const storage::KeyValueView& kv, std::string* out) {
 size_t OptionalBytes(int field, std::optional<uint64_t> value) {
   return value.has_value() ? VarintBytes(Tag(field, kVarint)) + VarintBytes(*value) : 0;
 }
-void PutOptional(int field, std::optional<uint64_t> value, std::string* out) {
+void PutOptional(int field, std::optional<uint64_t> value, FieldWriter* out) {
   if (!value.has_value()) return;
-  PutVarint(Tag(field, kVarint), out);
-  PutVarint(*value, out);
+  out->PutVarint(Tag(field, kVarint));
+  out->PutVarint(*value);
 }
 
 }  // namespace
@@ -114,58 +132,67 @@ v1::ExchangeRequests* ParseExchangeRequests(grpc::ByteBuffer* bytes,
 
 void AppendGetResponse(const storage::KeyValueView* kv, int64_t revision, std::string* out) {
   using Response = etcdserverpb::RangeResponse;
-  PutHeader(Response::kHeaderFieldNumber, revision, out);
+  const size_t kv_bytes = kv == nullptr ? 0 : KvBytes(*kv);
+  FieldWriter writer(out, FieldBytes(Response::kHeaderFieldNumber, HeaderBytes(revision)) +
+                              (kv == nullptr ? 0
+                                             : FieldBytes(Response::kKvsFieldNumber, kv_bytes) +
+                                                   NumberBytes(Response::kCountFieldNumber, 1)));
+  PutHeader(Response::kHeaderFieldNumber, revision, &writer);
   if (kv == nullptr) return;
-  PutHead(Response::kKvsFieldNumber, KvBytes(*kv), out);
-  PutKv(*kv, out);
-  PutNumber(Response::kCountFieldNumber, 1, out);
+  PutHead(Response::kKvsFieldNumber, kv_bytes, &writer);
+  PutKv(*kv, &writer);
+  PutNumber(Response::kCountFieldNumber, 1, &writer);
 }
 
 void AppendRangeReply(uint64_t id, std::string_view response, const ReplyFreshness& fresh,
                       std::string* out) {
   const auto source = static_cast<uint64_t>(fresh.source);
-  PutHead(ExchangeReplies::kRepliesFieldNumber,
-          NumberBytes(ExchangeReply::kIdFieldNumber, id) +
-              FieldBytes(ExchangeReply::kRangeFieldNumber, response.size()) +
-              OptionalBytes(ExchangeReply::kAgeMsFieldNumber, fresh.age_ms) +
-              NumberBytes(ExchangeReply::kSourceFieldNumber, source),
-          out);
-  PutNumber(ExchangeReply::kIdFieldNumber, id, out);
-  PutHead(ExchangeReply::kRangeFieldNumber, response.size(), out);
-  out->append(response);
-  PutOptional(ExchangeReply::kAgeMsFieldNumber, fresh.age_ms, out);
-  PutNumber(ExchangeReply::kSourceFieldNumber, source, out);
+  const size_t bytes = NumberBytes(ExchangeReply::kIdFieldNumber, id) +
+                       FieldBytes(ExchangeReply::kRangeFieldNumber, response.size()) +
+                       OptionalBytes(ExchangeReply::kAgeMsFieldNumber, fresh.age_ms) +
+                       NumberBytes(ExchangeReply::kSourceFieldNumber, source);
+  FieldWriter writer(out, FieldBytes(ExchangeReplies::kRepliesFieldNumber, bytes));
+  PutHead(ExchangeReplies::kRepliesFieldNumber, bytes, &writer);
+  PutNumber(ExchangeReply::kIdFieldNumber, id, &writer);
+  PutHead(ExchangeReply::kRangeFieldNumber, response.size(), &writer);
+  writer.Append(response);
+  PutOptional(ExchangeReply::kAgeMsFieldNumber, fresh.age_ms, &writer);
+  PutNumber(ExchangeReply::kSourceFieldNumber, source, &writer);
 }
 
 void AppendPutReply(uint64_t id, int64_t revision, std::optional<bool> deduplicated,
                     std::string* out) {
   using Response = etcdserverpb::PutResponse;
   const size_t response = FieldBytes(Response::kHeaderFieldNumber, HeaderBytes(revision));
-  PutHead(ExchangeReplies::kRepliesFieldNumber,
-          NumberBytes(ExchangeReply::kIdFieldNumber, id) +
-              FieldBytes(ExchangeReply::kPutFieldNumber, response) +
-              OptionalBytes(ExchangeReply::kDeduplicatedFieldNumber, deduplicated),
-          out);
-  PutNumber(ExchangeReply::kIdFieldNumber, id, out);
-  PutHead(ExchangeReply::kPutFieldNumber, response, out);
-  PutHeader(Response::kHeaderFieldNumber, revision, out);
-  PutOptional(ExchangeReply::kDeduplicatedFieldNumber, deduplicated, out);
+  const size_t bytes = NumberBytes(ExchangeReply::kIdFieldNumber, id) +
+                       FieldBytes(ExchangeReply::kPutFieldNumber, response) +
+                       OptionalBytes(ExchangeReply::kDeduplicatedFieldNumber, deduplicated);
+  FieldWriter writer(out, FieldBytes(ExchangeReplies::kRepliesFieldNumber, bytes));
+  PutHead(ExchangeReplies::kRepliesFieldNumber, bytes, &writer);
+  PutNumber(ExchangeReply::kIdFieldNumber, id, &writer);
+  PutHead(ExchangeReply::kPutFieldNumber, response, &writer);
+  PutHeader(Response::kHeaderFieldNumber, revision, &writer);
+  PutOptional(ExchangeReply::kDeduplicatedFieldNumber, deduplicated, &writer);
 }
 
 void AppendReply(const ExchangeReply& reply, std::string* out) {
-  PutHead(ExchangeReplies::kRepliesFieldNumber, reply.ByteSizeLong(), out);
+  const size_t bytes = reply.ByteSizeLong();
+  {
+    FieldWriter writer(out, FieldBytes(ExchangeReplies::kRepliesFieldNumber, bytes) - bytes);
+    PutHead(ExchangeReplies::kRepliesFieldNumber, bytes, &writer);
+  }
   CHECK(reply.AppendToString(out));
 }
 
 void AppendPart(uint64_t id, std::string_view bytes, bool last, std::string* out) {
-  PutHead(ExchangeReplies::kPartsFieldNumber,
-          NumberBytes(ExchangePart::kIdFieldNumber, id) +
-              TextBytes(ExchangePart::kBytesFieldNumber, bytes) +
-              NumberBytes(ExchangePart::kLastFieldNumber, last ? 1 : 0),
-          out);
-  PutNumber(ExchangePart::kIdFieldNumber, id, out);
-  PutText(ExchangePart::kBytesFieldNumber, bytes, out);
-  PutNumber(ExchangePart::kLastFieldNumber, last ? 1 : 0, out);
+  const size_t part = NumberBytes(ExchangePart::kIdFieldNumber, id) +
+                      TextBytes(ExchangePart::kBytesFieldNumber, bytes) +
+                      NumberBytes(ExchangePart::kLastFieldNumber, last ? 1 : 0);
+  FieldWriter writer(out, FieldBytes(ExchangeReplies::kPartsFieldNumber, part));
+  PutHead(ExchangeReplies::kPartsFieldNumber, part, &writer);
+  PutNumber(ExchangePart::kIdFieldNumber, id, &writer);
+  PutText(ExchangePart::kBytesFieldNumber, bytes, &writer);
+  PutNumber(ExchangePart::kLastFieldNumber, last ? 1 : 0, &writer);
 }
 
 }  // namespace holdfast::server

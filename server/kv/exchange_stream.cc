@@ -33,6 +33,9 @@ constexpr size_t kBatchOverhead = size_t{64} << 10;
 constexpr size_t kGetsOfRound = 512;
 // Small replies of one message.
 constexpr size_t kMessageBytes = size_t{256} << 10;
+// A client sends its next requests when it has handled a whole message. With thousands of replies
+// in one, client and members would take turns instead of working at the same time.
+constexpr size_t kMessageReplies = 512;
 
 grpc::Slice ToSlice(std::string bytes) {
   auto* owned = new std::string(std::move(bytes));
@@ -764,7 +767,7 @@ void ExchangeStream::Queue(const ExchangeReply& reply, uint64_t incarnation,
 
 std::string* ExchangeStream::Tail(uint64_t incarnation) {
   if (out_.empty() || out_.back().bytes.size() > kMessageBytes ||
-      out_.back().incarnation != incarnation) {
+      out_.back().replies >= kMessageReplies || out_.back().incarnation != incarnation) {
     out_.push_back({.incarnation = incarnation});
   }
   return &out_.back().bytes;
@@ -772,6 +775,7 @@ std::string* ExchangeStream::Tail(uint64_t incarnation) {
 
 void ExchangeStream::NoteQueued(size_t bytes, size_t replies) {
   unread_bytes_ += bytes;
+  out_.back().replies += replies;
   host_->counters.replies.Add(replies);
 }
 

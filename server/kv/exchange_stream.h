@@ -126,6 +126,7 @@ class ExchangeStream : public BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>,
   struct Message {
     std::string bytes = {};
     uint64_t incarnation = 0;
+    size_t replies = 0;
   };
 
   ExchangeStream(ExchangeHost* host, const CallContext& context)
