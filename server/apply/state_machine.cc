@@ -13,6 +13,7 @@
 #include "base/burst.h"
 #include "base/check.h"
 #include "base/log.h"
+#include "base/prefetch.h"
 #include "base/strings.h"
 #include "server/apply/apply_command.h"
 #include "server/apply/command_keys.h"
@@ -30,6 +31,10 @@ namespace {
 using command::v1::Command;
 using storage::AppliedState;
 using storage::MvccStore;
+
+// The keys of so many entries are looked up together. What more would read had left the CPU's
+// cache again before it is used.
+constexpr size_t kPrefetchedEntries = 256;
 
 // An open store and its directory, which goes with the last reader once it was replaced.
 struct OpenStore {
@@ -323,9 +328,10 @@ absl::Status KvStateMachineImpl::Apply(absl::Span<const raft::EntryRef> entries)
     return std::pair(tables_.state.token_key_number(), tables_.state.recoveries());
   };
   const auto milestones_before = milestones();
-  Prefetch(entries);
   Index last = applied();
-  for (const raft::EntryRef& entry : entries) {
+  for (size_t i = 0; i < entries.size(); ++i) {
+    if (i % kPrefetchedEntries == 0) Prefetch(entries.subspan(i, kPrefetchedEntries));
+    const raft::EntryRef& entry = entries[i];
     // Nothing is applied twice, and nothing is left out.
     CHECK(entry->index == last + 1);
     last = entry->index;
@@ -426,6 +432,13 @@ void KvStateMachineImpl::Prefetch(absl::Span<const raft::EntryRef> entries) {
   // A small one has few keys; a large one may be a transaction of thousands.
   constexpr size_t kLoneBytesMin = 4096;
   if (entries.size() < 2 && entries.front()->payload.size() < kLoneBytesMin) return;
+  // Another thread has written the entries.
+  constexpr size_t kUsualPayloadBytes = 384;
+  for (const raft::EntryRef& entry : entries) base::PrefetchMemory(entry.get(), sizeof(*entry));
+  for (const raft::EntryRef& entry : entries) {
+    base::PrefetchMemory(entry->payload.data(),
+                         std::min(entry->payload.size(), kUsualPayloadBytes));
+  }
   keys_.clear();
   for (const raft::EntryRef& entry : entries) {
     if (entry->type == storage::EntryType::kNormal) AppendCommandKeys(entry->payload, &keys_);

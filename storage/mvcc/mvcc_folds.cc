@@ -4,6 +4,7 @@
 
 #include <rocksdb/write_batch.h>
 
+#include "absl/container/inlined_vector.h"
 #include "base/check.h"
 #include "base/log.h"
 #include "base/strings.h"
@@ -44,22 +45,34 @@ class Fold {
     if (!status.ok()) status_.Update(ToStatus(status, "cannot build the batch for a flush"));
   }
 
+  // In groups, so that the CPU waits for the memory of many keys at once.
   void Collect(Family family, std::string_view first_key) {
-    rocksdb::ColumnFamilyHandle* const handle = database_.handle(family);
-    for (const auto* node = layer_[family].FirstFrom(first_key); node != nullptr;
-         node = node->Next()) {
-      const Version* const last = node->At(to_.number);
-      if (last == nullptr || last->commit <= from_.number) continue;
-      if (last->kind != Version::Kind::kDeletion) {
-        Note(batch_.Put(handle, node->key(), last->bytes()));
-      } else if (FirstOf(last)->kind != Version::Kind::kFirstValue) {
-        Note(batch_.Delete(handle, node->key()));
+    constexpr size_t kGroup = 16;
+    for (const auto* node = layer_[family].FirstFrom(first_key); node != nullptr;) {
+      absl::InlinedVector<const LayerTable::Node*, kGroup> nodes;
+      absl::InlinedVector<HashedKey, kGroup> keys;
+      for (; node != nullptr && nodes.size() < kGroup; node = node->Next()) {
+        node->Prefetch();
+        nodes.push_back(node);
+        keys.emplace_back(node->key());
       }
-      if (family == Family::kCurrent) {
-        database_.records().Store(node->key(), last->bytes(), to_.applied.revision);
-        if (database_.has_key_index()) IndexIfCreatedOrDeleted(node->key(), last);
+      if (family == Family::kCurrent) database_.records().Prefetch(keys);
+      for (size_t i = 0; i < nodes.size(); ++i) {
+        const Version* const last = nodes[i]->At(to_.number);
+        if (last != nullptr && last->commit > from_.number) Add(family, keys[i], last);
       }
     }
+  }
+
+  void Add(Family family, const HashedKey& key, const Version* last) {
+    if (last->kind != Version::Kind::kDeletion) {
+      Note(batch_.Put(database_.handle(family), key.key, last->bytes()));
+    } else if (FirstOf(last)->kind != Version::Kind::kFirstValue) {
+      Note(batch_.Delete(database_.handle(family), key.key));
+    }
+    if (family != Family::kCurrent) return;
+    database_.records().Store(key, last->bytes(), to_.applied.revision);
+    if (database_.has_key_index()) IndexIfCreatedOrDeleted(key.key, last);
   }
 
   void IndexIfCreatedOrDeleted(std::string_view key, const Version* last) {

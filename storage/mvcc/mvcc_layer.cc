@@ -53,7 +53,6 @@ const LayerTable::Node* LayerTable::Find(const HashedKey& key) const { return Lo
 // Each pass asks for the memory that the next one reads.
 void LayerTable::Prefetch(absl::Span<const HashedKey> keys) const {
   constexpr size_t kNodeBytes = 128;
-  constexpr size_t kVersionBytes = 384;
   const Slots& slots = *slots_.load(std::memory_order_acquire);
   const size_t mask = slots.size() - 1;
   const auto by_hash = [&](const HashedKey& key) {
@@ -67,11 +66,14 @@ void LayerTable::Prefetch(absl::Span<const HashedKey> keys) const {
     if (const Node* const node = by_hash(key)) base::PrefetchMemory(node, kNodeBytes);
   }
   for (const HashedKey& key : keys) {
-    const Node* const node = by_hash(key);
-    const Version* const newest =
-        node != nullptr ? node->newest_.load(std::memory_order_acquire) : nullptr;
-    if (newest != nullptr) base::PrefetchMemory(newest, kVersionBytes);
+    if (const Node* const node = by_hash(key)) node->Prefetch();
   }
+}
+
+void LayerTable::Node::Prefetch() const {
+  constexpr size_t kVersionBytes = 384;
+  const Version* const newest = newest_.load(std::memory_order_acquire);
+  if (newest != nullptr) base::PrefetchMemory(newest, kVersionBytes);
 }
 
 void LayerTable::Descend(std::string_view key, Path* path) const {

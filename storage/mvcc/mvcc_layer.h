@@ -80,6 +80,8 @@ class LayerTable {
       while (version != nullptr && version->commit > commit) version = version->older;
       return version;
     }
+    // Asks the CPU for the start of the newest version.
+    void Prefetch() const;
     const Node* Next() const { return next_[0].load(std::memory_order_acquire); }
 
    private:

@@ -43,26 +43,54 @@ std::string UserMetaKey(std::string_view key) {
 absl::Status RecordReader::FindMany(
     absl::Span<const std::string_view> keys,
     absl::FunctionRef<bool(size_t index, const FoundRecord* found)> visit) const {
-  std::vector<size_t> unknown;
   FoundRecord found;
-  constexpr size_t kGroup = 16;
-  absl::InlinedVector<HashedKey, kGroup> group;
-  for (size_t i = 0; i < keys.size(); ++i) {
-    if (i % kGroup == 0) {
-      group.clear();
-      for (const std::string_view key : keys.subspan(i, kGroup)) group.emplace_back(key);
-      for (const auto& layer : *sight_.layers) (*layer)[Family::kCurrent].Prefetch(group);
-    }
-    bool exists = false;
-    if (const Version* const newest = sight_.FindInLayers(Family::kCurrent, group[i % kGroup])) {
+  const auto known = [&](size_t index, const HashedKey& key, const Version* newest) {
+    bool exists = true;
+    if (newest != nullptr) {
       Take(*newest, &found);
-      if (!visit(i, &found)) return absl::OkStatus();
-    } else if (FindCached(keys[i], &found, &exists)) {
-      if (!visit(i, exists ? &found : nullptr)) return absl::OkStatus();
-    } else {
-      unknown.push_back(i);
+    } else if (!FindCached(key, &found, &exists)) {
+      return InMemory::kAskDatabase;
+    }
+    return visit(index, exists ? &found : nullptr) ? InMemory::kDone : InMemory::kStop;
+  };
+  return FindInGroups(keys, known, visit);
+}
+
+absl::Status RecordReader::LoadMany(absl::Span<const std::string_view> keys) const {
+  const auto known = [this](size_t, const HashedKey& key, const Version* newest) {
+    const bool is_known =
+        newest != nullptr ||
+        sight_.database->records().Find(key, revision_, nullptr) != RecordCache::Answer::kUnknown;
+    return is_known ? InMemory::kDone : InMemory::kAskDatabase;
+  };
+  return FindInGroups(keys, known, [](size_t, const FoundRecord*) { return true; });
+}
+
+// In groups, so that the CPU waits for the memory of many keys at once.
+template <class Known>
+absl::Status RecordReader::FindInGroups(
+    absl::Span<const std::string_view> keys, Known known,
+    absl::FunctionRef<bool(size_t index, const FoundRecord* found)> visit) const {
+  constexpr size_t kGroup = 16;
+  std::vector<size_t> unknown;
+  for (size_t first = 0; first < keys.size(); first += kGroup) {
+    absl::InlinedVector<HashedKey, kGroup> group;
+    for (const std::string_view key : keys.subspan(first, kGroup)) group.emplace_back(key);
+    for (const auto& layer : *sight_.layers) (*layer)[Family::kCurrent].Prefetch(group);
+    std::array<const Version*, kGroup> newest{};
+    absl::InlinedVector<HashedKey, kGroup> older;
+    for (size_t i = 0; i < group.size(); ++i) {
+      newest[i] = sight_.FindInLayers(Family::kCurrent, group[i]);
+      if (newest[i] == nullptr) older.push_back(group[i]);
+    }
+    if (older.size() > 1) sight_.database->records().Prefetch(older);
+    for (size_t i = 0; i < group.size(); ++i) {
+      const InMemory result = known(first + i, group[i], newest[i]);
+      if (result == InMemory::kStop) return absl::OkStatus();
+      if (result == InMemory::kAskDatabase) unknown.push_back(first + i);
     }
   }
+  if (unknown.empty()) return absl::OkStatus();
   // Sorted: neighbours lie in one block, and share its index and its filter.
   std::ranges::sort(unknown, [&keys](size_t a, size_t b) { return keys[a] < keys[b]; });
   // Store D1: the first round only asks for what lies on the disk, so that it all comes at once.
@@ -132,7 +160,7 @@ absl::Status RecordReader::FindManyInDatabase(
   return absl::OkStatus();
 }
 
-bool RecordReader::FindCached(std::string_view key, FoundRecord* found, bool* exists) const {
+bool RecordReader::FindCached(const HashedKey& key, FoundRecord* found, bool* exists) const {
   found->pin.Reset();
   switch (sight_.database->records().Find(key, revision_, found->pin.GetSelf())) {
     case RecordCache::Answer::kUnknown:
@@ -150,10 +178,11 @@ bool RecordReader::FindCached(std::string_view key, FoundRecord* found, bool* ex
   return true;
 }
 
-absl::StatusOr<bool> RecordReader::FindBase(std::string_view key, bool is_newest,
+absl::StatusOr<bool> RecordReader::FindBase(const HashedKey& hashed, bool is_newest,
                                             FoundRecord* found) const {
   bool exists = false;
-  if (FindCached(key, found, &exists)) return exists;
+  if (FindCached(hashed, found, &exists)) return exists;
+  const std::string_view key = hashed.key;
   const Database& database = *sight_.database;
   const rocksdb::Status status =
       database.db()->Get(sight_.options(), database.current(), rocksdb::Slice(key), &found->pin);
@@ -185,7 +214,7 @@ absl::StatusOr<bool> RecordReader::FindAnyAt(const HashedKey& key, int64_t at,
       in_layers = true;
     }
   }
-  absl::StatusOr<bool> exists = FindBase(key.key, /*is_newest=*/!in_layers, found);
+  absl::StatusOr<bool> exists = FindBase(key, /*is_newest=*/!in_layers, found);
   if (!exists.ok()) return exists;
   if (!Spend(kLookupWork + (*exists ? found->bytes.size() : 0))) return StoppedByMeter();
   return *exists ? WalkBack(at, found) : exists;

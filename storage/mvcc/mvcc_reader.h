@@ -60,6 +60,8 @@ class RecordReader {
   absl::Status FindMany(
       absl::Span<const std::string_view> keys,
       absl::FunctionRef<bool(size_t index, const FoundRecord* found)> visit) const;
+  // Brings the newest records of these keys from RocksDB into the record cache.
+  absl::Status LoadMany(absl::Span<const std::string_view> keys) const;
   // The live record as of revision `at`. False: no such key then.
   // REQUIRES: `at` is not below the compact revision.
   absl::StatusOr<bool> FindAt(std::string_view key, int64_t at, FoundRecord* found) const;
@@ -104,14 +106,21 @@ class RecordReader {
   static absl::Status StoppedByMeter() { return absl::AbortedError("the read was stopped"); }
   bool Spend(size_t work) const { return meter_ == nullptr || meter_(work); }
   // False: the cache does not know. Else `*exists`, and what there is in `found`.
-  bool FindCached(std::string_view key, FoundRecord* found, bool* exists) const;
+  bool FindCached(const HashedKey& key, FoundRecord* found, bool* exists) const;
+  // Calls `known` with each key and its newest version in the layers, or null. Those for which it
+  // returns kAskDatabase go to `visit`, as in FindMany.
+  enum class InMemory { kDone, kAskDatabase, kStop };
+  template <class Known>
+  absl::Status FindInGroups(
+      absl::Span<const std::string_view> keys, Known known,
+      absl::FunctionRef<bool(size_t index, const FoundRecord* found)> visit) const;
   // `left`: indexes of `keys`, in their keys' order. Those stay that are still to be visited,
   // because their blocks are on the way and `wait` is false.
   absl::Status FindManyInDatabase(
       absl::Span<const std::string_view> keys, bool wait, std::vector<size_t>* left,
       absl::FunctionRef<bool(size_t index, const FoundRecord* found)> visit) const;
   // What RocksDB holds. `is_newest`: the layers have nothing of the key.
-  absl::StatusOr<bool> FindBase(std::string_view key, bool is_newest, FoundRecord* found) const;
+  absl::StatusOr<bool> FindBase(const HashedKey& hashed, bool is_newest, FoundRecord* found) const;
   // As FindAt, tombstones included.
   absl::StatusOr<bool> FindAnyAt(const HashedKey& key, int64_t at, FoundRecord* found) const;
   // The history entry of found->record; `entry` points into `found`.

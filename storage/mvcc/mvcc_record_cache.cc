@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/prefetch.h"
 #include "storage/mvcc/mvcc_codec.h"
 
 namespace holdfast::storage::mvcc {
@@ -18,19 +19,34 @@ RecordCache::Entry* RecordCache::Entry::New(std::string_view key, std::string_vi
   return entry;
 }
 
-RecordCache::Answer RecordCache::Find(std::string_view key, int64_t at, std::string* bytes) {
-  const HashedKey hashed(key);
-  Shard& shard = ShardOf(hashed);
+RecordCache::Answer RecordCache::Find(const HashedKey& key, int64_t at, std::string* bytes) {
+  Shard& shard = ShardOf(key);
   absl::MutexLock lock(&shard.mutex);
-  const auto it = shard.entries.find(hashed);
+  const auto it = shard.entries.find(key);
   if (it == shard.entries.end()) return Answer::kUnknown;
   Entry& entry = *it->entry;
   // Younger than the view: what the view has lies behind it, in the database.
   if (entry.mod > at) return Answer::kUnknown;
   entry.used = true;
   if (entry.record_bytes == 0) return Answer::kNone;
-  bytes->assign(entry.record());
+  if (bytes != nullptr) bytes->assign(entry.record());
   return Answer::kFound;
+}
+
+// The first pass asks for the memory that the second one reads.
+void RecordCache::Prefetch(absl::Span<const HashedKey> keys) {
+  constexpr size_t kUsualEntryBytes = 384;
+  for (const HashedKey& key : keys) {
+    Shard& shard = ShardOf(key);
+    absl::MutexLock lock(&shard.mutex);
+    shard.entries.prefetch(key);
+  }
+  for (const HashedKey& key : keys) {
+    Shard& shard = ShardOf(key);
+    absl::MutexLock lock(&shard.mutex);
+    const auto it = shard.entries.find(OnlyHash{key.hash});
+    if (it != shard.entries.end()) base::PrefetchMemory(it->entry.get(), kUsualEntryBytes);
+  }
 }
 
 void RecordCache::Offer(std::string_view key, std::string_view bytes, int64_t at) {
@@ -42,8 +58,7 @@ void RecordCache::Offer(std::string_view key, std::string_view bytes, int64_t at
   Put(shard, hashed, bytes);
 }
 
-void RecordCache::Store(std::string_view key, std::string_view bytes, int64_t revision) {
-  const HashedKey hashed(key);
+void RecordCache::Store(const HashedKey& hashed, std::string_view bytes, int64_t revision) {
   Shard& shard = ShardOf(hashed);
   absl::MutexLock lock(&shard.mutex);
   CHECK(revision >= shard.folded);

@@ -42,14 +42,16 @@ class RecordCache {
     kFound,  // in `bytes`, as encoded; a tombstone, perhaps
   };
   // As of revision `at` (INT64_MAX: of the newest commit; then only the writer may ask). `bytes` is
-  // a copy.
-  Answer Find(std::string_view key, int64_t at, std::string* bytes);
+  // a copy, unless it is null.
+  Answer Find(const HashedKey& key, int64_t at, std::string* bytes);
+  // Loads the entries of these keys into the CPU's cache, all at once. For a few dozen.
+  void Prefetch(absl::Span<const HashedKey> keys);
 
   // What the database holds, as a view at revision `at` found it; `bytes` empty: nothing.
   void Offer(std::string_view key, std::string_view bytes, int64_t at);
 
   // The key's record in a fold of everything up to `revision`.
-  void Store(std::string_view key, std::string_view bytes, int64_t revision);
+  void Store(const HashedKey& hashed, std::string_view bytes, int64_t revision);
 
   size_t bytes() const;  // for metrics and tests
 
@@ -83,13 +85,19 @@ class RecordCache {
     size_t hash = 0;
     EntryPtr entry;
   };
+  // Finds an entry without reading it.
+  struct OnlyHash {
+    size_t hash = 0;
+  };
   struct Hash {
     using is_transparent = void;
+    size_t operator()(OnlyHash key) const { return key.hash; }
     size_t operator()(const HashedKey& key) const { return key.hash; }
     size_t operator()(const Slot& slot) const { return slot.hash; }
   };
   struct Same {
     using is_transparent = void;
+    bool operator()(const Slot& a, OnlyHash b) const { return a.hash == b.hash; }
     bool operator()(const Slot& a, const HashedKey& b) const {
       return a.hash == b.hash && a.entry->key() == b.key;
     }

@@ -76,7 +76,7 @@ void RocksWriter::Prefetch(absl::Span<const std::string_view> keys) {
   if (keys.size() < kPrefetchKeysMin) return;
   // It lands in the record cache. An error is not lost: whoever needs the key looks for it himself,
   // and meets it.
-  reader_.FindMany(keys, [](size_t, const FoundRecord*) { return true; }).IgnoreError();
+  reader_.LoadMany(keys).IgnoreError();
 }
 
 LayerTable& RocksWriter::TableFor(Family family, size_t bytes) {

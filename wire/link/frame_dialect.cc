@@ -90,6 +90,8 @@ class FrameDialect final : public Dialect {
     const auto it = lanes_.find(call);
     return it == lanes_.end() ? nullptr : &it->second;
   }
+  // Takes the whole frames off the front.
+  absl::Status TakeFrames(std::string_view* rest);
   absl::Status Take(FrameType type, uint32_t call, std::string_view body);
   absl::Status TakeOpen(uint32_t call, uint32_t timeout_ms, std::string_view path);
   // False: it has nothing that may be sent.
@@ -104,7 +106,23 @@ class FrameDialect final : public Dialect {
 };
 
 absl::Status FrameDialect::Feed(std::string_view bytes) {
-  if (!partial_.empty()) bytes = partial_.append(bytes);
+  // Only the frame that began in an earlier read is copied: first its head, and then its body.
+  while (!partial_.empty() && !bytes.empty()) {
+    const size_t body = partial_.size() < kHeadBytes ? 0 : base::ReadBigEndian32(partial_) >> 8;
+    const std::string_view missing = bytes.substr(0, kHeadBytes + body - partial_.size());
+    bytes.remove_prefix(missing.size());
+    std::string_view rest = partial_.append(missing);
+    if (absl::Status taken = TakeFrames(&rest); !taken.ok()) return taken;
+    if (rest.empty()) partial_.clear();
+  }
+  if (absl::Status taken = TakeFrames(&bytes); !taken.ok()) return taken;
+  partial_.append(bytes);
+  if (control_.size() <= LinkLimits::kControlBytes) return absl::OkStatus();
+  return absl::ResourceExhaustedError("the peer sends requests but does not read the responses");
+}
+
+absl::Status FrameDialect::TakeFrames(std::string_view* rest) {
+  std::string_view& bytes = *rest;
   while (bytes.size() >= kHeadBytes) {
     const auto word = [bytes](size_t i) {
       return base::ReadBigEndian32(bytes.substr(i * kNumberBytes));
@@ -123,9 +141,7 @@ absl::Status FrameDialect::Feed(std::string_view bytes) {
     }
     bytes.remove_prefix(kHeadBytes + length);
   }
-  partial_ = std::string(bytes);
-  if (control_.size() <= LinkLimits::kControlBytes) return absl::OkStatus();
-  return absl::ResourceExhaustedError("the peer sends requests but does not read the responses");
+  return absl::OkStatus();
 }
 
 absl::Status FrameDialect::Take(FrameType type, uint32_t call, std::string_view body) {

@@ -36,7 +36,7 @@ std::string Encoded(int64_t mod, std::string_view value) {
 
 class RecordCacheTest : public ::testing::Test {
  protected:
-  Answer Find(std::string_view key, int64_t at) { return cache_.Find(key, at, &bytes_); }
+  Answer Find(std::string_view key, int64_t at) { return cache_.Find(HashedKey(key), at, &bytes_); }
 
   RecordCache cache_{size_t{1} << 20};
   std::string bytes_;
@@ -56,8 +56,8 @@ TEST_F(RecordCacheTest, AnswersViewsThatAreNotOlderThanTheRecord) {
 TEST_F(RecordCacheTest, AFoldTakesThePlaceOfWhatWasThere) {
   cache_.Offer("k", Encoded(5, "five"), 7);
   cache_.Offer("none", "", 7);
-  cache_.Store("k", Encoded(8, "of another size"), 8);
-  cache_.Store("none", Encoded(8, "is there now"), 8);
+  cache_.Store(HashedKey("k"), Encoded(8, "of another size"), 8);
+  cache_.Store(HashedKey("none"), Encoded(8, "is there now"), 8);
   // A reader of before, who comes late.
   cache_.Offer("k", Encoded(5, "five"), 7);
   EXPECT_EQ(Find("k", 7), Answer::kUnknown);
@@ -65,7 +65,7 @@ TEST_F(RecordCacheTest, AFoldTakesThePlaceOfWhatWasThere) {
   EXPECT_EQ(bytes_, Encoded(8, "of another size"));
   EXPECT_EQ(Find("none", 8), Answer::kFound);
   // One of the same size takes the place of the one before.
-  cache_.Store("k", Encoded(9, "OF ANOTHER SIZE"), 9);
+  cache_.Store(HashedKey("k"), Encoded(9, "OF ANOTHER SIZE"), 9);
   EXPECT_EQ(Find("k", 8), Answer::kUnknown);
   EXPECT_EQ(Find("k", 9), Answer::kFound);
   EXPECT_EQ(bytes_, Encoded(9, "OF ANOTHER SIZE"));
@@ -73,7 +73,7 @@ TEST_F(RecordCacheTest, AFoldTakesThePlaceOfWhatWasThere) {
 
 TEST_F(RecordCacheTest, AReaderOfBeforeBringsNothingIntoAShardThatAFoldTouched) {
   // Too large to stay: only its shard remembers.
-  cache_.Store("k", Encoded(8, std::string(RecordCache::kRecordBytesMax, 'v')), 8);
+  cache_.Store(HashedKey("k"), Encoded(8, std::string(RecordCache::kRecordBytesMax, 'v')), 8);
   cache_.Offer("k", Encoded(5, "five"), 7);
   EXPECT_EQ(Find("k", 8), Answer::kUnknown);
   cache_.Offer("k", Encoded(8, "eight"), 8);
@@ -109,7 +109,7 @@ TEST_F(RecordCacheTest, AFullOneKeepsWhatABatchHasPrefetched) {
 
 TEST_F(RecordCacheTest, ALargeRecordPutsAnEnd) {
   cache_.Offer("k", Encoded(1, "small"), 1);
-  cache_.Store("k", Encoded(2, std::string(RecordCache::kRecordBytesMax, 'v')), 2);
+  cache_.Store(HashedKey("k"), Encoded(2, std::string(RecordCache::kRecordBytesMax, 'v')), 2);
   EXPECT_EQ(Find("k", 2), Answer::kUnknown);
   EXPECT_EQ(cache_.bytes(), 0u);
 }
