@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <fstream>
 #include <string>
+#include <string_view>
 
 namespace holdfast::base {
 
@@ -12,13 +13,21 @@ std::optional<size_t> CgroupMemory() {
     size_t bytes = 0;
     if (std::ifstream(file) >> bytes) lowest = std::min(lowest.value_or(bytes), bytes);
   };
-  look("/sys/fs/cgroup/memory/memory.limit_in_bytes");  // version 1, as a container sees it
+  // A container may see its own group as the root, under which its path does not exist.
+  const auto look_upward = [&look](const std::string& root, std::string path, const char* file) {
+    for (;; path.resize(path.rfind('/'))) {
+      look(root + path + file);
+      if (path.empty()) break;
+    }
+  };
+  constexpr std::string_view kVersion1 = ":memory:/";
   std::ifstream groups("/proc/self/cgroup");
   for (std::string line; std::getline(groups, line);) {
-    if (!line.starts_with("0::/")) continue;
-    for (std::string path = line.substr(3);; path.resize(path.rfind('/'))) {
-      look("/sys/fs/cgroup" + path + "/memory.max");
-      if (path.empty()) break;
+    if (line.starts_with("0::/")) {
+      look_upward("/sys/fs/cgroup", line.substr(3), "/memory.max");
+    } else if (const size_t at = line.find(kVersion1); at != std::string::npos) {
+      look_upward("/sys/fs/cgroup/memory", line.substr(at + kVersion1.size() - 1),
+                  "/memory.limit_in_bytes");
     }
   }
   return lowest;

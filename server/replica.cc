@@ -11,6 +11,7 @@
 #include "base/steady.h"
 #include "base/strings.h"
 #include "server/apply/feature_table.h"
+#include "server/config/store_memory.h"
 #include "server/maintenance/space_guard.h"
 #include "server/members/succession.h"
 #include "server/start/first_identity.h"
@@ -25,6 +26,14 @@ namespace {
 constexpr int kTicksPerHeartbeat = 10;
 constexpr absl::Duration kReplayWaitMax = absl::Seconds(1);
 constexpr absl::Duration kReplayPoll = absl::Milliseconds(2);
+
+storage::MvccStore::Options StoreOptionsWith(const StoreMemory& memory) {
+  return {.dir = {},
+          .block_cache_bytes = memory.block_cache,
+          .record_cache_bytes = memory.record_cache,
+          .write_buffer_bytes = memory.memtables,
+          .layer_bytes = memory.write_buffer};
+}
 
 }  // namespace
 
@@ -62,7 +71,7 @@ absl::Status Replica::OpenDataDir() {
            identity_.cluster_id, config.data_dir);
   if (options_.restore.has_value()) {
     return ImportRestore(*options_.restore, config.data_dir, *data_dir_, identity_,
-                         {.dir = {}, .block_cache_bytes = config.cache_bytes}, /*step=*/{},
+                         StoreOptionsWith(DivideStoreMemory(config)), /*step=*/{},
                          AgreedLevel(config.use_segments));
   }
   RemoveRestoreLeftovers(config.data_dir);
@@ -90,7 +99,12 @@ absl::Status Replica::OpenMachine() {
   options.dir = data_dir_->db_dir();
   options.cluster_id = identity_.cluster_id;
   options.member_id = identity_.self.value;
-  options.store.block_cache_bytes = config.cache_bytes;
+  const StoreMemory memory = DivideStoreMemory(config);
+  LOG_INFO(
+      "the store may use {} MiB (--store-memory-bytes), with a record cache of {} MiB and a block "
+      "cache of {} MiB",
+      memory.budget >> 20, memory.record_cache >> 20, memory.block_cache >> 20);
+  options.store = StoreOptionsWith(memory);
   options.store.open_files_max = options_.store_files_max;
   options.store.room_for_deleted = [&config] {
     return RoomForDeleted({.reserve_bytes = config.disk_reserve_bytes},

@@ -50,6 +50,8 @@ struct Config {
   static constexpr uint64_t kMirrorRateMax = uint64_t{1} << 40;
   static constexpr uint64_t kMirrorLoadsMin = 4;  // so that each class has one
   static constexpr uint64_t kMirrorLoadsMax = 4096;
+  static constexpr uint64_t kStoreMemoryMin = uint64_t{16} << 20;
+  static constexpr uint64_t kStoreMemoryMax = uint64_t{1} << 42;
   static constexpr uint64_t kCacheBytesMin = uint64_t{1} << 20;
   static constexpr uint64_t kCacheBytesMax = uint64_t{1} << 42;
   static constexpr uint64_t kHistoryBytesMax = uint64_t{1} << 42;
@@ -95,7 +97,8 @@ struct Config {
   absl::Duration election_timeout = absl::Seconds(1);
   uint64_t snapshot_count = 100'000;
   uint64_t log_bytes = uint64_t{256} << 20;
-  uint64_t cache_bytes = uint64_t{64} << 20;
+  uint64_t store_memory_bytes = 0;  // 0: by the machine (server/config/store_memory.h)
+  uint64_t cache_bytes = 0;         // 0: a share of that
   uint64_t snapshot_rate_bytes = uint64_t{64} << 20;  // a second; 0: no limit
   uint64_t mirror_rate_bytes = uint64_t{128} << 20;   // a second, of whole copies; 0: no limit
   uint64_t mirror_loads = 32;                         // whole copies at once

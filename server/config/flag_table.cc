@@ -339,7 +339,15 @@ constexpr Flag kFlags[] = {
      [](std::string_view v, Config* c) {
        return SetSize(v, Config::kLogBytesMin, Config::kLogBytesMax, &c->log_bytes);
      }},
-    {"cache-bytes", "BYTES", "Memory for the store's block cache (default: 67108864)",
+    {"store-memory-bytes", "BYTES",
+     "Memory for the store's caches and write buffers (default: a quarter of the machine's memory, "
+     "at most 671088640, and less under a cgroup's limit)",
+     [](std::string_view v, Config* c) {
+       return SetSize(v, Config::kStoreMemoryMin, Config::kStoreMemoryMax, &c->store_memory_bytes);
+     }},
+    {"cache-bytes", "BYTES",
+     "Memory for the store's block cache, in place of its share of --store-memory-bytes (default: "
+     "that share)",
      [](std::string_view v, Config* c) {
        return SetSize(v, Config::kCacheBytesMin, Config::kCacheBytesMax, &c->cache_bytes);
      }},

@@ -127,17 +127,15 @@ std::vector<std::string> Cluster::FlagsOf(const Member& member) const {
   const std::string link = fmt::format("{}-start{}", member.name(), launches_);
   std::filesystem::create_directory_symlink(member.name(), link);
   std::vector<std::string> flags = {
-      "--name=" + member.name(),
-      "--data-dir=" + link + "/data",
+      "--name=" + member.name(), "--data-dir=" + link + "/data",
       fmt::format("--listen-client-urls=http://10.0.0.{}:{}", member.host->number, kClientPort),
-      "--listen-peer-urls=" + member.PeerUrl(),
-      "--initial-advertise-peer-urls=" + member.PeerUrl(),
+      "--listen-peer-urls=" + member.PeerUrl(), "--initial-advertise-peer-urls=" + member.PeerUrl(),
       "--initial-cluster=" + member.initial_cluster,
       member.joins ? "--initial-cluster-state=existing" : "--initial-cluster-state=new",
       fmt::format("--history-bytes={}", kHistoryLimitBytes),
-      "--bcrypt-cost=4",
-      "--session-ttl=1m",
-      "--cpu-scheduling=normal"};
+      // The default would depend on the real machine.
+      member.host->number % 2 == 0 ? "--store-memory-bytes=16M" : "--store-memory-bytes=640M",
+      "--bcrypt-cost=4", "--session-ttl=1m", "--cpu-scheduling=normal"};
   const auto add_if = [&flags](bool wanted, const std::string& flag) {
     if (wanted) flags.push_back(flag);
   };

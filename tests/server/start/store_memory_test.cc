@@ -1,0 +1,58 @@
+#include "server/config/store_memory.h"
+
+#include <gtest/gtest.h>
+
+namespace holdfast::server {
+namespace {
+
+constexpr uint64_t kOneMebibyte = uint64_t{1} << 20;
+
+uint64_t DefaultMebibytes(uint64_t machine, std::optional<uint64_t> limit) {
+  if (limit.has_value()) *limit *= kOneMebibyte;
+  return DefaultStoreMemory(machine * kOneMebibyte, limit) / kOneMebibyte;
+}
+
+TEST(StoreMemoryTest, TheDefaultFollowsTheMachineUpToACap) {
+  EXPECT_EQ(DefaultMebibytes(1024, std::nullopt), 256);
+  EXPECT_EQ(DefaultMebibytes(65536, std::nullopt), 640);
+}
+
+TEST(StoreMemoryTest, TheDefaultLeavesRoomInAContainer) {
+  EXPECT_EQ(DefaultMebibytes(65536, 64), 16);
+  EXPECT_EQ(DefaultMebibytes(65536, 256), 64);
+  EXPECT_EQ(DefaultMebibytes(65536, 1024), 448);
+  EXPECT_EQ(DefaultMebibytes(1024, 65536), 256);
+  // This is how cgroups version 1 says that there is no limit.
+  EXPECT_EQ(DefaultStoreMemory(1024 * kOneMebibyte, INT64_MAX), 256 * kOneMebibyte);
+}
+
+TEST(StoreMemoryTest, ThePartsAddUpToAnyBudget) {
+  for (uint64_t budget = Config::kStoreMemoryMin; budget <= Config::kStoreMemoryMax;
+       budget += budget / 3) {
+    Config config;
+    config.store_memory_bytes = budget;
+    const StoreMemory memory = DivideStoreMemory(config, /*default_budget=*/1);
+    EXPECT_EQ(
+        memory.record_cache + memory.block_cache + 4 * memory.write_buffer + 2 * memory.memtables,
+        budget);
+    EXPECT_GE(memory.block_cache, Config::kCacheBytesMin);
+    EXPECT_GE(memory.record_cache, memory.block_cache);
+    EXPECT_LE(memory.record_cache, budget);
+    // More would count toward the quota, and might not fit into the disk reserve.
+    EXPECT_LE(memory.memtables, 32 * kOneMebibyte);
+  }
+}
+
+TEST(StoreMemoryTest, CacheBytesSetsTheBlockCacheAndNothingElse) {
+  Config config;
+  const StoreMemory usual = DivideStoreMemory(config, 640 * kOneMebibyte);
+  EXPECT_EQ(usual.block_cache, 64 * kOneMebibyte);
+  config.cache_bytes = 4096 * kOneMebibyte;
+  const StoreMemory chosen = DivideStoreMemory(config, 640 * kOneMebibyte);
+  EXPECT_EQ(chosen.block_cache, config.cache_bytes);
+  EXPECT_EQ(chosen.record_cache, usual.record_cache);
+  EXPECT_EQ(chosen.write_buffer, usual.write_buffer);
+}
+
+}  // namespace
+}  // namespace holdfast::server
