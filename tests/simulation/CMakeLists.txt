@@ -14,17 +14,26 @@ target_link_libraries(holdfast_simulated_kernel PUBLIC holdfast_base holdfast_mv
 # Optimized like the code that it runs, unlike other tests.
 add_library(holdfast_simulated_world STATIC
   access.cc agents.cc bulk.cc busy_mirror.cc callers.cc changes.cc cluster.cc data_checks.cc
-  data_clients.cc faults.cc guard_model.cc guards.cc guest.cc historian.cc lifetimes.cc main.cc
+  data_clients.cc faults.cc guard_model.cc guards.cc guest.cc historian.cc lifetimes.cc
   plan.cc probes.cc recovery.cc report.cc rollout_checks.cc rollout_records.cc root_recovery.cc
   runner.cc services.cc space.cc timeline.cc watchers.cc worker.cc world.cc write_sessions.cc)
 target_link_libraries(holdfast_simulated_world PUBLIC holdfast_agent holdfast_ctl holdfast_server)
 
-# It has no source of its own, because gRPC would use that one's unoptimized std::string.
-add_executable(holdfast-store-sim $<TARGET_OBJECTS:holdfast_simulated_kernel>)
-holdfast_as_test(holdfast-store-sim holdfast_simulated_world holdfast_steady_absl)
-# Its own variables keep their addresses from run to run, and the libraries call its functions.
-target_link_options(holdfast-store-sim PRIVATE -no-pie -rdynamic
-  -Wl,--wrap=_ZN8holdfast4base7Runtime6SystemEv)
+# The source is compiled apart from the program, because gRPC would use the unoptimized std::string
+# of a test's own source.
+function(holdfast_simulated_program name source)
+  add_library(${name}_main OBJECT ${ARGN} ${source})
+  target_link_libraries(${name}_main PUBLIC holdfast_simulated_world)
+  add_executable(${name} ${ARGN}
+    $<TARGET_OBJECTS:holdfast_simulated_kernel> $<TARGET_OBJECTS:${name}_main>)
+  holdfast_as_test(${name} holdfast_simulated_world holdfast_steady_absl)
+  # Its own variables keep their addresses from run to run, and the libraries call its functions.
+  target_link_options(${name} PRIVATE -no-pie -rdynamic
+    -Wl,--wrap=_ZN8holdfast4base7Runtime6SystemEv)
+endfunction()
+holdfast_simulated_program(holdfast-store-sim main.cc)
+# For `./dev instructions`, which installs the headers of valgrind.
+holdfast_simulated_program(holdfast-instructions instructions.cc EXCLUDE_FROM_ALL)
 
 holdfast_add_test(store_simulation_test simulation DETERMINISTIC
   holdfast-store-sim --first 1 --count 70 --replay-every 10)

@@ -72,6 +72,8 @@ Process* ThisProcess();
 void Kill(Process* process, int exit_code = kKilled);
 void Pause(Process* process);
 void Resume(Process* process);
+// `observe` is called at each switch of threads, with the process that runs next. It must not wait.
+void ObserveSwitches(void (*observe)(const Process*));
 // Starts a detached thread in the calling process.
 void Spawn(std::function<void()> body);
 

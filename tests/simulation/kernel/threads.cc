@@ -4,6 +4,7 @@
 // sets up and destroys thread-local storage, which the scheduler switches along with the stack.
 #include <asm/hwcap2.h>
 #include <asm/prctl.h>
+#include <cpuid.h>
 #include <execinfo.h>
 #include <linux/futex.h>
 #include <sys/auxv.h>
@@ -87,6 +88,14 @@ struct PendingTimer {
   }
 };
 
+// Under valgrind, the kernel allows the instruction but the emulated processor lacks it.
+bool MayWriteFs() {
+  unsigned features = 0;
+  unsigned unused = 0;
+  __get_cpuid_count(7, 0, &unused, &features, &unused, &unused);
+  return (getauxval(AT_HWCAP2) & HWCAP2_FSGSBASE) != 0 && (features & bit_FSGSBASE) != 0;
+}
+
 struct Scheduler {
   uint64_t random = 0;
   uint64_t digest = 0;
@@ -102,7 +111,8 @@ struct Scheduler {
   std::priority_queue<PendingTimer> timers;
   uint64_t timers_set = 0;
   const pthread_t carrier = pthread_self();
-  const bool may_write_fs = (getauxval(AT_HWCAP2) & HWCAP2_FSGSBASE) != 0;
+  const bool may_write_fs = MayWriteFs();
+  void (*observe)(const Process*) = nullptr;
 };
 constinit Scheduler* scheduler = nullptr;
 
@@ -178,6 +188,7 @@ void SwitchFrom(void** stack_pointer) {
   scheduler->now += kSwitchTime;
   Mix(next->slot ^ static_cast<uint64_t>(scheduler->now) << 16);
   scheduler->running = next;
+  if (scheduler->observe != nullptr) scheduler->observe(next->process);
   if (stack_pointer == &next->stack_pointer) return;
   UseStorageOf(next->real);
   holdfast_switch_stack(stack_pointer, next->stack_pointer);
@@ -226,7 +237,7 @@ void RunSimulatedThread() {
 }
 
 SimulatedThread* ThreadOf(pthread_t real) {
-  return &scheduler->threads[(real - kSlotsBegin) / kSlotBytes];
+  return &scheduler->threads[(real - std::bit_cast<uintptr_t>(scheduler->slots)) / kSlotBytes];
 }
 
 SimulatedThread* TakeSlot() {
@@ -371,6 +382,8 @@ Process* ThisProcess() {
   const kernel::SimulatedThread* const running = kernel::scheduler->running;
   return running != nullptr ? running->process : kernel::SharedProcess();
 }
+
+void ObserveSwitches(void (*observe)(const Process*)) { kernel::scheduler->observe = observe; }
 
 void Pause(Process* process) { process->paused = true; }
 
