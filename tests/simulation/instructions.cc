@@ -112,9 +112,9 @@ std::vector<Process*> StartMembers(const std::string& stem, int count) {
         "--cpu-scheduling=normal"};
     members.push_back(StartProcess(host, host->name, [flags] {
       const absl::StatusOr<server::CommandLine> line = server::ParseCommandLine(flags, {});
-      CHECK_OK(line.status());
+      CHECK(line.ok());
       const auto member = server::Server::Start(base::Runtime::System(), line->config, [] {});
-      CHECK_OK(member.status());
+      CHECK(member.ok());
       Sleep(absl::Hours(1));
       return 0;
     }));
@@ -166,7 +166,7 @@ void CountMirrorReads(const Process* member) {
   options.handle_termination = false;
   options.prefixes = {{.prefix = "/data/", .policy = Policy::FailStatic().MemoryOnly()}};
   const auto client = Client::Open(options);
-  CHECK_OK(client.status());
+  CHECK(client.ok());
   const Mirror* const mirror = (*client)->mirror("/data/");
   CHECK_OK(mirror->WaitFresh(kSettleTime, kSettleTime));
   std::vector<std::string> keys(kKeys);
