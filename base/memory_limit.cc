@@ -13,7 +13,8 @@ std::optional<size_t> CgroupMemory() {
     size_t bytes = 0;
     if (std::ifstream(file) >> bytes) lowest = std::min(lowest.value_or(bytes), bytes);
   };
-  // A container may see its own group as the root, under which its path does not exist.
+  // A container with version 1 sees its own group as the root, whatever /proc/self/cgroup says.
+  look("/sys/fs/cgroup/memory/memory.limit_in_bytes");
   const auto look_upward = [&look](const std::string& root, std::string path, const char* file) {
     for (;; path.resize(path.rfind('/'))) {
       look(root + path + file);
