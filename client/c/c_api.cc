@@ -340,7 +340,23 @@ void hf_end_startup(hf_client* client) {
   for (const auto& [prefix, mirror] : client->mirrors) mirror->EndGrace();
 }
 
-void hf_before_each_fork(void (*prepare)(void)) { pthread_atfork(prepare, nullptr, nullptr); }
+void hf_around_each_fork(const hf_fork_handlers* given) {
+  static const hf_fork_handlers handlers = *given;
+  static thread_local std::optional<int> lock;
+  static const auto finish = [](void (*handler)()) {
+    if (const std::optional<int> held = std::exchange(lock, std::nullopt)) {
+      handler();
+      handlers.unlock(*held);
+    }
+  };
+  [[maybe_unused]] static const int registered = pthread_atfork(
+      [] {
+        if (handlers.applies() == 0) return;
+        lock = handlers.lock();
+        handlers.before();
+      },
+      [] { finish(handlers.in_parent); }, [] { finish(handlers.in_child); });
+}
 
 void hf_prepare_exit(void) { hf::internal::PrepareOrderlyExit(); }
 

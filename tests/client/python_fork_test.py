@@ -114,6 +114,14 @@ lock = open(glob.glob("cache/*.lock")[0]); fcntl.flock(lock, fcntl.LOCK_EX)  # A
 in_child(worker)"""), ["7"])
         self.member.signal(signal.SIGCONT)
 
+    def test_the_first_read_of_a_child_has_what_its_parent_has_missed(self):
+        for fields in ("", "memory_only=True"):
+            self.assertEqual(self.python(self.opening(fields) + f"""
+for number in "123":
+    client._session.retire(); client._session.stay_retired()
+    with holdfast.Client(endpoints=["{self.member.client}"]) as other: other.put("/c/a", number)
+    in_child(lambda: print(value.value))"""), ["1", "2", "3"])
+
     def test_the_parser_of_a_key_that_is_missing_at_the_fork_still_rejects(self):
         self.assertEqual(self.python(self.opening() + """
 def child():
@@ -216,7 +224,10 @@ class Servers(Base):
     def setUp(self):
         super().setUp()
         self.bind = self.address()
-        (self.folder / "service.py").write_text(self.opening() + """
+        (self.folder / "service.py").write_text(self.opening() + f"""
+# A worker must not give up waiting for its client because the machine is busy.
+holdfast._session.CATCH_UP_SECONDS = holdfast._session.FIRST_READ_WAIT_SECONDS = {PATIENCE / 2}
+""" + """
 told = []
 value.on_change(told.append)
 def application(request, respond):
@@ -299,6 +310,22 @@ def application(request, respond):
         for worker in workers:
             os.kill(worker, signal.SIGTERM)
         self.await_workers(1, others=workers)
+
+    def test_uwsgi_forks_while_another_thread_has_the_interpreter_lock(self):
+        with open(self.folder / "service.py", "a") as service:
+            service.write("""
+def spin():
+    while not os.path.exists("enough"): sum(range(100_000))
+threading.Thread(target=spin, daemon=True).start()
+""")
+        self.uwsgi("--master", "--enable-threads")
+        self.await_workers(0)
+        (self.folder / "enough").touch()
+
+    def test_uwsgi_with_several_interpreters_is_told_the_cure(self):
+        (self.folder / "other.py").write_text("def application(request, respond): pass")
+        self.uwsgi("--master", "--enable-threads", "--mount", "/other=other.py")
+        eventually(lambda: "add --lazy-apps" in (self.folder / "log").read_text())
 
     def test_uwsgi_without_threads_is_told_the_cure(self):
         self.uwsgi("--master")

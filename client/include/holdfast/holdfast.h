@@ -244,8 +244,18 @@ HF_API hf_code hf_reopen(const hf_client* retired, const char* config_json,
                          const hf_open_options* options, hf_client** out, hf_error** error);
 /* A mirror that starts from disk waits a second for live values to be opened. This ends that. */
 HF_API void hf_end_startup(hf_client* client);
-/* Has `prepare` called before each fork() of this process, until it ends. */
-HF_API void hf_before_each_fork(void (*prepare)(void));
+/* For an interpreter inside a program that forks in C. Before each fork() of this process, `applies`
+ * is called. If it does not return 0, `lock` and `before` follow, and after the fork `in_parent` or
+ * `in_child`, and `unlock` with the result of `lock`. Only the first call has an effect. */
+typedef struct hf_fork_handlers {
+  int (*applies)(void);
+  int (*lock)(void);
+  void (*before)(void);
+  void (*in_parent)(void);
+  void (*in_child)(void);
+  void (*unlock)(int);
+} hf_fork_handlers;
+HF_API void hf_around_each_fork(const hf_fork_handlers* handlers);
 
 /* Of the mirrored prefix that the key lies in. */
 HF_API hf_link hf_state(const hf_client* client, hf_bytes key_or_prefix);

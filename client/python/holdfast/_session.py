@@ -42,6 +42,9 @@ _POLL_SECONDS = 0.002
 _HOOKS_END_SECONDS = 0.02  # By then, the thread has left the handlers of its fork.
 
 _forks: list[int] = []  # The threads that are forking.
+# Not empty: the program that embeds Python is forking. Its master does not serve requests, and its
+# children may be something else than workers, so neither opens a client before it uses one.
+_host_forks: list[None] = []
 _grpc_users: list[None] = []  # calls, and clients that are being opened or ended
 _sessions: set["weakref.ref[_Session]"] = set()
 _entering = [_real.allocate_lock()]  # Each process uses the last lock, which is its own.
@@ -264,9 +267,6 @@ class _Session:
         self._reopen_at, self._is_exiting = math.inf, at_exit
         self._first_read_until = None
 
-    def hold_reopening(self, seconds: float) -> None:
-        self._retry_at = time.monotonic() + seconds
-
     def is_listening(self) -> bool:
         return bool(self.subscriptions) or self._options.observes
 
@@ -378,16 +378,18 @@ def _make_paths_absolute(part: object, directory: str) -> None:
 
 
 def _catch_up(prefixes: list[bytes], old: _Opened, new: _Opened) -> None:
-    """Other processes may have served newer data than this one, or its parent, has had."""
-    from_store, stale = (3, 6), (3, 4)  # hf_source and hf_link
+    """Other processes may have served newer data than this one, or its parent, has had. The new
+    client has heard from the cluster once its data is younger than what it has inherited."""
+    mirror, override, stale = 3, 6, (3, 4)  # hf_source and hf_link
     give_up = time.monotonic() + CATCH_UP_SECONDS
     for prefix in prefixes:
-        before = old.status_of(prefix)
-        while before is not None and time.monotonic() < give_up:
-            now = new.status_of(prefix)
-            if now is None or now.refused_revision != 0 or (
-                    now.fresh.revision >= before.fresh.revision
-                    and (now.fresh.source in from_store or now.link in stale)):
+        while time.monotonic() < give_up:
+            before, now = old.status_of(prefix), new.status_of(prefix)
+            if before is None or now is None or now.refused_revision != 0:
+                break
+            has_heard = now.fresh.source == override or (
+                now.fresh.source == mirror and now.fresh.max_age_ns < before.fresh.max_age_ns)
+            if now.fresh.revision >= before.fresh.revision and (has_heard or now.link in stale):
                 break
             _pause(_POLL_SECONDS)
 
@@ -444,8 +446,11 @@ def _after_fork_in_parent() -> None:
     if _interruptions:
         _start(functools.partial(_raise_soon, _interruptions.pop(), _real.get_ident()))
     for session in _all_sessions():
-        if session._pid == os.getpid():  # An inherited client that was never used stays retired.
+        if _host_forks:
+            session.stay_retired()
+        elif session._pid == os.getpid():  # An inherited client that was never used stays retired.
             session.reopen_in(REOPEN_AFTER_SECONDS)
+    _host_forks.clear()
 
 
 def _after_fork_in_child() -> None:
@@ -456,7 +461,8 @@ def _after_fork_in_child() -> None:
     _grpc_users.clear()
     _calling_threads.intersection_update([_real.get_ident()])
     _entering.append(_real.allocate_lock())
-    _begin_listening(REOPEN_AFTER_SECONDS)
+    if not _host_forks:
+        _begin_listening(REOPEN_AFTER_SECONDS)
 
 
 def _begin_listening(seconds: float) -> None:

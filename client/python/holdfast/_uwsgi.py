@@ -1,30 +1,42 @@
-"""uWSGI forks its workers in C, without the handlers of os.register_at_fork."""
+"""uWSGI forks its workers in C, without the interpreter lock and without Python's fork handlers.
 
+If another thread holds that lock at the fork, the worker waits for it forever. So the library makes
+each fork of the master do what os.fork() does.
+"""
+
+import ctypes
 import functools
-import math
 import sys
+from ctypes import byref, c_void_p
 
-from ._native import _BEFORE_FORK, _lib
-from ._session import _all_sessions, _begin_listening, _retire_all
-
-# No handler tells the end of the fork, which may wait 3 s for gRPC to end.
-_FORK_SECONDS_MAX = 4
-
-
-def _before_uwsgi_forks() -> None:
-    if sys.modules["uwsgi"].worker_id() != 0:
-        return
-    # The master opens a client again only if it uses it, because a Python thread of its own could
-    # leave the interpreter lock unusable in a later worker.
-    for session in _all_sessions():
-        session.hold_reopening(math.inf)
-    _retire_all()
-    for session in _all_sessions():
-        session.stay_retired()
-        session.hold_reopening(_FORK_SECONDS_MAX)
+from ._callbacks import _log
+from ._native import _FORK_APPLIES, _ForkHandlers, _lib
+from ._session import _begin_listening, _forks, _host_forks
+from ._threads import _real
 
 
-_BEFORE_FORK_POINTER = _BEFORE_FORK(_before_uwsgi_forks)
+def _python_function(name: str) -> c_void_p:
+    return ctypes.cast(getattr(ctypes.pythonapi, name), c_void_p)
+
+
+def _has_other_interpreters() -> bool:
+    head = ctypes.PYFUNCTYPE(c_void_p)(("PyInterpreterState_Head", ctypes.pythonapi))
+    following = ctypes.PYFUNCTYPE(c_void_p, c_void_p)(("PyInterpreterState_Next", ctypes.pythonapi))
+    return following(head()) is not None
+
+
+def _needs_fork_handlers() -> bool:
+    if sys.modules["uwsgi"].worker_id() != 0 or _real.get_ident() in _forks:
+        return False  # In the second case, Python's handlers are running already.
+    if _has_other_interpreters():  # They would not survive Python's handlers.
+        _log.warning("holdfast: uWSGI forks with several interpreters, so its workers get no "
+                     "updates: add --lazy-apps or --single-interpreter")
+        return False
+    _host_forks.append(None)
+    return True
+
+
+_NEEDS_FORK_HANDLERS_POINTER = _FORK_APPLIES(_needs_fork_handlers)
 
 
 @functools.cache
@@ -34,12 +46,14 @@ def _watch_uwsgi_forks() -> None:
         return
     earlier = getattr(uwsgi, "post_fork_hook", None)
 
-    def after_fork() -> None:
-        for session in _all_sessions():
-            session.hold_reopening(0)  # Without a master, the first worker is the same process.
+    def begin_worker() -> None:
+        _host_forks.clear()
         _begin_listening(0)
         if earlier is not None:
             earlier()
 
-    setattr(uwsgi, "post_fork_hook", after_fork)
-    _lib.hf_before_each_fork(_BEFORE_FORK_POINTER)
+    setattr(uwsgi, "post_fork_hook", begin_worker)
+    names = ("PyGILState_Ensure", "PyOS_BeforeFork", "PyOS_AfterFork_Parent",
+             "PyOS_AfterFork_Child", "PyGILState_Release")
+    _lib.hf_around_each_fork(byref(
+        _ForkHandlers(_NEEDS_FORK_HANDLERS_POINTER, *map(_python_function, names))))
