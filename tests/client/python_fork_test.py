@@ -311,6 +311,24 @@ def application(request, respond):
             os.kill(worker, signal.SIGTERM)
         self.await_workers(1, others=workers)
 
+    def test_uwsgi_without_a_master(self):
+        self.uwsgi("--enable-threads")
+        self.await_workers(0)
+        self.writer.put("/c/a", "1")
+        self.await_workers(1)
+
+    def test_uwsgi_stops_a_busy_worker_without_a_crash(self):
+        with open(self.folder / "service.py", "a") as service:
+            service.write("""
+def application(request, respond):
+    write("/c/a", "1")
+    os.kill(os.getpid(), 15)
+""")
+        self.uwsgi("--master", "--enable-threads")
+        eventually(lambda: self.page() and "Respawned" in (self.folder / "log").read_text())
+        self.assertEqual(self.python(self.opening() + """
+write("/c/b", ""); print(value.value)"""), ["1"])
+
     def test_uwsgi_forks_while_another_thread_has_the_interpreter_lock(self):
         with open(self.folder / "service.py", "a") as service:
             service.write("""

@@ -244,9 +244,10 @@ HF_API hf_code hf_reopen(const hf_client* retired, const char* config_json,
                          const hf_open_options* options, hf_client** out, hf_error** error);
 /* A mirror that starts from disk waits a second for live values to be opened. This ends that. */
 HF_API void hf_end_startup(hf_client* client);
-/* For an interpreter inside a program that forks in C. Before each fork() of this process, `applies`
- * is called. If it does not return 0, `lock` and `before` follow, and after the fork `in_parent` or
- * `in_child`, and `unlock` with the result of `lock`. Only the first call has an effect. */
+/* For an interpreter inside a program that forks in C. Before each fork() of this process,
+ * `applies` is called. If it does not return 0, `lock` and `before` follow, and after the fork
+ * `in_parent` or `in_child`, and `unlock` with the result of `lock`. Only the first call has an
+ * effect. */
 typedef struct hf_fork_handlers {
   int (*applies)(void);
   int (*lock)(void);

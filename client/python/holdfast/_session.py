@@ -378,18 +378,16 @@ def _make_paths_absolute(part: object, directory: str) -> None:
 
 
 def _catch_up(prefixes: list[bytes], old: _Opened, new: _Opened) -> None:
-    """Other processes may have served newer data than this one, or its parent, has had. The new
-    client has heard from the cluster once its data is younger than what it has inherited."""
-    mirror, override, stale = 3, 6, (3, 4)  # hf_source and hf_link
+    """Other processes may have served newer data than this one, or its parent, has had."""
+    from_store, stale = (3, 6), (3, 4)  # hf_source and hf_link
     give_up = time.monotonic() + CATCH_UP_SECONDS
     for prefix in prefixes:
-        while time.monotonic() < give_up:
-            before, now = old.status_of(prefix), new.status_of(prefix)
-            if before is None or now is None or now.refused_revision != 0:
-                break
-            has_heard = now.fresh.source == override or (
-                now.fresh.source == mirror and now.fresh.max_age_ns < before.fresh.max_age_ns)
-            if now.fresh.revision >= before.fresh.revision and (has_heard or now.link in stale):
+        before = old.status_of(prefix)
+        while before is not None and time.monotonic() < give_up:
+            now = new.status_of(prefix)
+            if now is None or now.refused_revision != 0 or (
+                    now.fresh.revision >= before.fresh.revision
+                    and (now.fresh.source in from_store or now.link in stale)):
                 break
             _pause(_POLL_SECONDS)
 

@@ -14,6 +14,8 @@ from ._native import _FORK_APPLIES, _ForkHandlers, _lib
 from ._session import _begin_listening, _forks, _host_forks
 from ._threads import _real
 
+_is_worker = False  # uWSGI's worker_id() does not tell: without a master, worker 1 forks the others.
+
 
 def _python_function(name: str) -> c_void_p:
     return ctypes.cast(getattr(ctypes.pythonapi, name), c_void_p)
@@ -26,7 +28,7 @@ def _has_other_interpreters() -> bool:
 
 
 def _needs_fork_handlers() -> bool:
-    if sys.modules["uwsgi"].worker_id() != 0 or _real.get_ident() in _forks:
+    if _is_worker or _real.get_ident() in _forks:
         return False  # In the second case, Python's handlers are running already.
     if _has_other_interpreters():  # They would not survive Python's handlers.
         _log.warning("holdfast: uWSGI forks with several interpreters, so its workers get no "
@@ -47,6 +49,11 @@ def _watch_uwsgi_forks() -> None:
     earlier = getattr(uwsgi, "post_fork_hook", None)
 
     def begin_worker() -> None:
+        global _is_worker
+        _is_worker = True
+        # uWSGI stops a busy worker with exit(30), and skips Python's exit handlers. That is no
+        # crash. An exception in a request does not end a worker.
+        getattr(ctypes.CDLL(None), "__cxa_atexit")(_lib.hf_prepare_exit, None, None)
         _host_forks.clear()
         _begin_listening(0)
         if earlier is not None:
