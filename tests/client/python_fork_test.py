@@ -22,6 +22,11 @@ sys.path[:0] = [os.environ["PYTHONPATH"], str(SOURCE / "tests/peers")]
 import holdfast  # noqa: E402
 from members import NEW, PATIENCE, Cluster, eventually  # noqa: E402
 
+# With this, a child does not give up waiting for its client because the machine is busy.
+PATIENT = f"""
+holdfast._session.CATCH_UP_SECONDS = holdfast._session.FIRST_READ_WAIT_SECONDS = {PATIENCE / 2}
+"""
+
 
 def needs(module):
     return unittest.skipUnless(importlib.util.find_spec(module), f"{module} is not installed")
@@ -116,7 +121,7 @@ in_child(worker)"""), ["7"])
 
     def test_the_first_read_of_a_child_has_what_its_parent_has_missed(self):
         for fields in ("", "memory_only=True"):
-            self.assertEqual(self.python(self.opening(fields) + f"""
+            self.assertEqual(self.python(self.opening(fields) + PATIENT + f"""
 for number in "123":
     client._session.retire(); client._session.stay_retired()
     with holdfast.Client(endpoints=["{self.member.client}"]) as other: other.put("/c/a", number)
@@ -224,10 +229,7 @@ class Servers(Base):
     def setUp(self):
         super().setUp()
         self.bind = self.address()
-        (self.folder / "service.py").write_text(self.opening() + f"""
-# A worker must not give up waiting for its client because the machine is busy.
-holdfast._session.CATCH_UP_SECONDS = holdfast._session.FIRST_READ_WAIT_SECONDS = {PATIENCE / 2}
-""" + """
+        (self.folder / "service.py").write_text(self.opening() + PATIENT + """
 told = []
 value.on_change(told.append)
 def application(request, respond):

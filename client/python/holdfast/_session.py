@@ -22,8 +22,8 @@ from typing import Callable, Iterator, Optional, Protocol, TypeVar
 
 from ._arguments import _bytes
 from ._callbacks import _Callback, _calling_threads, _log, _Options
-from ._native import _lib, _OpenOptions, _Owned, _Status
-from ._results import Error, _call
+from ._native import _lib, _OpenOptions, _Owned, _ReadOptions, _Status
+from ._results import Error, _call, _read
 from ._threads import _interruptibly, _pause, _real, _start
 
 _Result = TypeVar("_Result")
@@ -379,17 +379,34 @@ def _make_paths_absolute(part: object, directory: str) -> None:
 
 def _catch_up(prefixes: list[bytes], old: _Opened, new: _Opened) -> None:
     """Other processes may have served newer data than this one, or its parent, has had."""
-    from_store, stale = (3, 6), (3, 4)  # hf_source and hf_link
+    live, stale = 1, (3, 4)  # hf_link
     give_up = time.monotonic() + CATCH_UP_SECONDS
     for prefix in prefixes:
         before = old.status_of(prefix)
-        while before is not None and time.monotonic() < give_up:
+        wanted = None if before is None else before.fresh.revision
+        has_asked = False
+        while wanted is not None and (left := give_up - time.monotonic()) > 0:
             now = new.status_of(prefix)
-            if now is None or now.refused_revision != 0 or (
-                    now.fresh.revision >= before.fresh.revision
-                    and (now.fresh.source in from_store or now.link in stale)):
+            if now is None or now.refused_revision != 0:
                 break
-            _pause(_POLL_SECONDS)
+            if now.link == live and not has_asked:
+                wanted, has_asked = max(wanted, _ask_for_revision(new, prefix, left)), True
+            elif now.fresh.revision >= wanted and (has_asked or now.link in stale):
+                break
+            else:
+                _pause(_POLL_SECONDS)
+
+
+def _ask_for_revision(opened: _Opened, prefix: bytes, seconds: float) -> int:
+    """Returns the store's revision, or 0 without an answer, and makes the mirror hurry there."""
+    revision = 0
+    with contextlib.suppress(Error):
+        linearizable = _ReadOptions(deadline_ms=math.ceil(seconds * 1000))
+        read = _read(_lib.hf_get, opened.handle, _bytes(prefix or b"\0"), byref(linearizable))
+        revision = read.freshness().revision
+        token = b"hf1.0.%d" % revision  # It is valid in any cluster.
+        _call(_lib.hf_mirror_wait_for, _lib.hf_mirror_of(opened.handle, _bytes(prefix)), token, 1)
+    return revision
 
 
 def _keep_reopening(reference: "weakref.ref[_Session]") -> None:
