@@ -7,22 +7,22 @@
 
 namespace holdfast::base {
 
-std::optional<size_t> CgroupMemory() {
+std::optional<size_t> CgroupMemory(const std::string& root) {
   std::optional<size_t> lowest;
-  const auto look = [&lowest](const std::string& file) {
+  const auto look = [&](const std::string& file) {
     size_t bytes = 0;
-    if (std::ifstream(file) >> bytes) lowest = std::min(lowest.value_or(bytes), bytes);
+    if (std::ifstream(root + file) >> bytes) lowest = std::min(lowest.value_or(bytes), bytes);
   };
   // A container with version 1 sees its own group as the root, whatever /proc/self/cgroup says.
   look("/sys/fs/cgroup/memory/memory.limit_in_bytes");
-  const auto look_upward = [&look](const std::string& root, std::string path, const char* file) {
+  const auto look_upward = [&look](const std::string& mount, std::string path, const char* file) {
     for (;; path.resize(path.rfind('/'))) {
-      look(root + path + file);
+      look(mount + path + file);
       if (path.empty()) break;
     }
   };
   constexpr std::string_view kVersion1 = ":memory:/";
-  std::ifstream groups("/proc/self/cgroup");
+  std::ifstream groups(root + "/proc/self/cgroup");
   for (std::string line; std::getline(groups, line);) {
     if (line.starts_with("0::/")) {
       look_upward("/sys/fs/cgroup", line.substr(3), "/memory.max");

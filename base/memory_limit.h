@@ -3,10 +3,12 @@
 
 #include <cstddef>
 #include <optional>
+#include <string>
 
 namespace holdfast::base {
 
-// The lowest limit of this process's cgroup and of those above it. nullopt if there is none.
-std::optional<size_t> CgroupMemory();
+// The lowest limit of this process's cgroup and of those above it. nullopt if there is none. Tests
+// give a directory as `root`, which then stands for the root of the file system.
+std::optional<size_t> CgroupMemory(const std::string& root = "");
 
 }  // namespace holdfast::base

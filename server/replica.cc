@@ -12,7 +12,6 @@
 #include "base/strings.h"
 #include "server/apply/feature_table.h"
 #include "server/config/store_memory.h"
-#include "server/maintenance/space_guard.h"
 #include "server/members/succession.h"
 #include "server/start/first_identity.h"
 #include "server/start/force_new_cluster.h"
@@ -100,11 +99,16 @@ absl::Status Replica::OpenMachine() {
   options.cluster_id = identity_.cluster_id;
   options.member_id = identity_.self.value;
   const StoreMemory memory = DivideStoreMemory(config);
+  space_limits_ = LimitsAtStart(
+      {.quota_bytes = config.quota_backend_bytes, .reserve_bytes = config.disk_reserve_bytes},
+      ReadDiskSpace(config.data_dir));
+  options.store = StoreOptionsWith(memory);
+  options.store.large_compactions = AllowsLargeCompactions(space_limits_);
   LOG_INFO(
       "the store may use {} MiB (--store-memory-bytes), with a record cache of {} MiB and a block "
-      "cache of {} MiB",
-      memory.budget >> 20, memory.record_cache >> 20, memory.block_cache >> 20);
-  options.store = StoreOptionsWith(memory);
+      "cache of {} MiB, and makes {} compactions",
+      memory.budget >> 20, options.store.record_cache_bytes >> 20,
+      options.store.block_cache_bytes >> 20, options.store.large_compactions ? "large" : "small");
   options.store.open_files_max = options_.store_files_max;
   options.store.room_for_deleted = [&config] {
     return RoomForDeleted({.reserve_bytes = config.disk_reserve_bytes},

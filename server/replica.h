@@ -15,6 +15,7 @@
 #include "server/apply/state_machine.h"
 #include "server/config/config.h"
 #include "server/config/data_dir.h"
+#include "server/maintenance/space_guard.h"
 #include "server/members/history_check.h"
 #include "server/members/own_store.h"
 #include "server/metrics/measured_storage.h"
@@ -65,6 +66,7 @@ class Replica {
   bool waits_for_source() const { return waits_for_source_; }
   void EndWaitForSource() { waits_for_source_ = false; }
   const Predecessor& predecessor() const { return identity_.predecessor; }
+  const SpaceLimits& space_limits() const { return space_limits_; }
   const DataDir& data_dir() const { return *data_dir_; }
   const storage::LogStore* log() const { return log_.get(); }
   const StorageMetrics* metrics() const { return &metrics_; }
@@ -96,6 +98,7 @@ class Replica {
 
   const Options options_;
   Identity identity_;
+  SpaceLimits space_limits_;
   Index rights_at_;  // what awaits_rights() waits for
   mutable std::atomic<bool> has_rights_{false};
   // In the order of their creation; destroyed the other way round.

@@ -293,8 +293,7 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
                 .seed = runtime_->Random()}));
   maintenance_ = Add<Maintenance>(
       Maintenance::Options{.data_dir = config_.data_dir,
-                           .space = {.quota_bytes = config_.quota_backend_bytes,
-                                     .reserve_bytes = config_.disk_reserve_bytes},
+                           .space = replica_->space_limits(),
                            .compaction = config_.compaction,
                            .history_bytes = config_.history_bytes,
                            .needed_from = std::bind_front(&RolloutBoard::NeededFrom, board)});

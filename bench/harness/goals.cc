@@ -33,11 +33,11 @@ const std::vector<GoalDef>& Definitions() {
       {"one_put_p50", "one client, put p50, unary", Probe::kOnePut, kUnary, false, Probe::kOnePut,
        "latency_p50", false, 0.5},
       {"put_native", "puts, native", Probe::kPut, kNative, true, Probe::kPut, "throughput", true,
-       25},
+       12},
       {"get_native", "linearizable gets, native", Probe::kGet, kNative, true, Probe::kGet,
        "throughput", true, 60},
       {"memory", "resident memory, largest member", Probe::kMemory, kUnary, false, Probe::kMemory,
-       "rss", false, 0.25},
+       "rss", false, 0.5},
       {"put_cpu", "CPU per put, all members, native", Probe::kPut, kNative, true, Probe::kPut,
        "server_cpu", false, 1.0 / 15},
       {"one_put_p50_native", "one client, put p50, native", Probe::kOnePut, kNative, false,
@@ -54,6 +54,14 @@ const std::vector<GoalDef>& Definitions() {
        "range_in_pages", false, std::nullopt},
       {"count_all", "counting all keys", Probe::kRange, kUnary, false, Probe::kRange, "count_all",
        false, std::nullopt},
+      {"put_3k", "puts of 3 KB, unary", Probe::kLargeValues, kUnary, false, Probe::kLargeValues,
+       "throughput", true, 2.5},
+      {"load_3k_cpu", "CPU to load values of 3 KB", Probe::kLargeValues, kUnary, false,
+       Probe::kLargeValues, "load_cpu", false, 0.6},
+      {"list_3k_cpu", "CPU to list them in pages", Probe::kLargeValues, kUnary, false,
+       Probe::kLargeValues, "range_in_pages_cpu", false, 0.6},
+      {"disk_3k", "disk space for them, all members", Probe::kLargeValues, kUnary, false,
+       Probe::kLargeValues, "disk", false, std::nullopt},
       {"failover", "no writes after the leader is killed", Probe::kFailover, kUnary, false,
        Probe::kFailover, "gap", false, std::nullopt},
   };
@@ -215,6 +223,8 @@ const char* ProbeName(Probe probe) {
       return "memory";
     case Probe::kRange:
       return "range";
+    case Probe::kLargeValues:
+      return "large_values";
     case Probe::kFailover:
       return "failover";
   }

@@ -15,7 +15,7 @@
 namespace holdfast::bench {
 
 // What is measured for the goals; each on the targets that its rows need.
-enum class Probe { kPut, kGet, kOnePut, kStampedPut, kMemory, kRange, kFailover };
+enum class Probe { kPut, kGet, kOnePut, kStampedPut, kMemory, kRange, kLargeValues, kFailover };
 const char* ProbeName(Probe probe);
 
 // One probe on one target with one number of clients, over the runs.

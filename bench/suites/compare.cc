@@ -24,6 +24,9 @@ constexpr double kMebibyte = 1024.0 * 1024.0;
 // After a load, compactions and collections that it started come to an end, within this.
 constexpr absl::Duration kSettleLimit = absl::Seconds(10);
 constexpr absl::Duration kMemorySettleLimit = absl::Seconds(30);
+// A typical object of Kubernetes has this size.
+constexpr size_t kLargeValueBytes = 3000;
+constexpr uint64_t kSmallKeysPerLargeValue = 10;
 
 // Memory and disk of the whole cluster right after loading: "at that many keys".
 std::vector<Metric> FootprintOf(const LocalCluster& cluster, const LoadResult& load) {
@@ -100,6 +103,7 @@ class Comparer {
         if (absl::IsCancelled(status)) return status;
         if (!status.ok()) Wrong(fmt::format("memory and ranges, {}", TargetName(target)), status);
       }
+      if (absl::Status status = CompareLargeValues(); !status.ok()) return status;
     }
     if (ComparesFailover(options_)) {
       for (const Target target : MemoryTargets()) {
@@ -123,9 +127,12 @@ class Comparer {
     Say("WRONG  " + result_.wrong.back());
   }
 
+  std::string WhoOf(uint32_t run, Target target) const {
+    return fmt::format("run {}/{}  {:<16}", run + 1, options_.runs, TargetName(target));
+  }
+
   absl::Status TakeTurn(uint32_t run, ComparedTarget& compared) {
-    const std::string who =
-        fmt::format("run {}/{}  {:<16}", run + 1, options_.runs, TargetName(compared.target));
+    const std::string who = WhoOf(run, compared.target);
     const Target target = compared.target;
     const bool etcd = target == Target::kEtcd;
     auto cluster = StartLocal(options_, etcd, cancelled_);
@@ -246,6 +253,53 @@ class Comparer {
     return absl::OkStatus();
   }
 
+  // The servers take turns, so that a slow period of the machine affects both.
+  absl::Status CompareLargeValues() {
+    std::vector<Measurement> sides;
+    for (const Target target : MemoryTargets()) {
+      sides.push_back({.probe = Probe::kLargeValues, .target = target});
+    }
+    for (uint32_t run = 0; run < options_.runs; ++run) {
+      for (size_t turn = 0; turn < sides.size(); ++turn) {
+        Measurement& side = sides[(run + turn) % sides.size()];
+        const auto metrics = MeasureLargeValues(run, side.target);
+        if (absl::IsCancelled(metrics.status())) return metrics.status();
+        if (!metrics.ok()) Wrong("values of 3 KB, " + TargetName(side.target), metrics.status());
+        side.runs.push_back(metrics.value_or(std::vector<Metric>()));
+      }
+    }
+    result_.others.insert(result_.others.end(), sides.begin(), sides.end());
+    return absl::OkStatus();
+  }
+
+  absl::StatusOr<std::vector<Metric>> MeasureLargeValues(uint32_t run, Target target) {
+    Options options = options_;
+    options.load = options.key_space = LargeValueKeys(options_);
+    options.value_size = kLargeValueBytes;
+    auto cluster = StartLocal(options, target == Target::kEtcd, cancelled_);
+    if (!cluster.ok()) return cluster.status();
+    const std::vector<pid_t> pids = (*cluster)->Pids();
+    auto session = Session::Open(options, (*cluster)->Endpoints(), pids, cancelled_);
+    if (!session.ok()) return session.status();
+    const CpuSample before = TakeCpuSample(pids);
+    const auto load = (*session)->Load(options.load);
+    if (!load.ok()) return load.status();
+    const auto settled = SleepUntilQuiet(pids, kSettleLimit, cancelled_);
+    if (!settled.ok()) return settled.status();
+    std::vector<Metric> metrics = FootprintOf(**cluster, *load);
+    metrics.push_back({"load_cpu", "s", TakeCpuSample(pids).servers - before.servers});
+    const auto ranges = MeasureRanges(options, (*cluster)->endpoint(0), cancelled_, pids);
+    if (!ranges.ok()) return ranges.status();
+    metrics.insert(metrics.end(), ranges->begin(), ranges->end());
+    StepRuns puts{.step = {.workload = PutWorkload(),
+                           .probe = Probe::kLargeValues,
+                           .clients = options.clients}};
+    const absl::Status status = TakeStep(run, WhoOf(run, target), target, **session, puts);
+    if (!status.ok()) return status;
+    metrics.insert(metrics.end(), puts.runs[0].begin(), puts.runs[0].end());
+    return metrics;
+  }
+
   // As `holdfast-bench failover --how kill` does it, with the same number of writers.
   absl::Status KillLeaders(Target target) {
     const bool etcd = target == Target::kEtcd;
@@ -342,6 +396,10 @@ std::vector<Target> TurnsOf(const Options& options, uint32_t run) {
   std::vector<Target> turns = options.compare.targets;
   std::rotate(turns.begin(), turns.begin() + std::ptrdiff_t(run % turns.size()), turns.end());
   return turns;
+}
+
+uint64_t LargeValueKeys(const Options& options) {
+  return std::max<uint64_t>(1, options.compare.memory_keys / kSmallKeysPerLargeValue);
 }
 
 bool ComparesFailover(const Options& options) {

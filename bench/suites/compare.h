@@ -39,6 +39,9 @@ std::vector<Step> StepsOf(const Options& options, Target target);
 std::vector<Target> TurnsOf(const Options& options, uint32_t run);
 
 // Failover is part of the summary table, and needs clusters that survive the loss of a member.
+// How many values of 3 KB are loaded: a tenth of --memory-keys.
+uint64_t LargeValueKeys(const Options& options);
+
 bool ComparesFailover(const Options& options);
 
 // A step with what became of it, one entry for each run; a run that failed has no metrics.

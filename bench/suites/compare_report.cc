@@ -109,6 +109,8 @@ std::vector<std::string> NotesOf(const Options& options) {
       notes.push_back(fmt::format(
           "large range: one client reads {} of those keys, in one response and in pages of {}",
           std::min(options.scale.range_keys, options.compare.memory_keys), options.scale.page));
+      notes.push_back(fmt::format("values of 3 KB: {} keys, in a new cluster for each run",
+                                  LargeValueKeys(options)));
     }
     if (ComparesFailover(options)) {
       notes.push_back(fmt::format(
@@ -138,6 +140,8 @@ const char* ProbeTitle(Probe probe) {
       return "Memory";
     case Probe::kRange:
       return "Large ranges";
+    case Probe::kLargeValues:
+      return "Values of 3 KB";
     case Probe::kFailover:
       return "Failover";
   }

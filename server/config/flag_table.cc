@@ -390,7 +390,8 @@ constexpr Flag kFlags[] = {
      [](std::string_view v, Config* c) { return SetSignedSize(v, &c->quota_backend_bytes); }},
     {"disk-reserve-bytes", "BYTES",
      "Free space to keep on the data directory's disk. Below it, writes are rejected (alarm "
-     "NOSPACE); 0 or less for no reserve (default: 536870912, at most 5% of the disk)",
+     "NOSPACE); 0 or less for no reserve (default: 536870912, at most 5% of the disk; 2147483648 "
+     "if there is no quota and 16 GiB are free at the start)",
      [](std::string_view v, Config* c) {
        return SetSignedSize(v, &c->disk_reserve_bytes.emplace());
      }},

@@ -27,6 +27,19 @@ std::optional<DiskSpace> ReadDiskSpace(const std::string& dir) {
                    .total_bytes = uint64_t{found.f_blocks} * found.f_frsize};
 }
 
+SpaceLimits LimitsAtStart(SpaceLimits configured, const std::optional<DiskSpace>& disk) {
+  if (configured.quota_bytes <= 0 && !configured.reserve_bytes.has_value() && disk.has_value() &&
+      disk->free_bytes >= SpaceLimits::kAmpleFreeBytes) {
+    configured.reserve_bytes = SpaceLimits::kAmpleReserveBytes;
+  }
+  return configured;
+}
+
+bool AllowsLargeCompactions(const SpaceLimits& limits) {
+  return limits.quota_bytes <= 0 &&
+         limits.reserve_bytes.value_or(0) >= SpaceLimits::kAmpleReserveBytes;
+}
+
 uint64_t ReserveOf(const SpaceLimits& limits, uint64_t total_bytes) {
   if (limits.reserve_bytes.has_value()) {
     return static_cast<uint64_t>(std::max<int64_t>(*limits.reserve_bytes, 0));

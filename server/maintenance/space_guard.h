@@ -41,6 +41,9 @@ struct SpaceLimits {
   static constexpr int64_t kDefaultReserveBytes = int64_t{512} << 20;
   // Of a small file system the default takes no more than this part (one in so many).
   static constexpr int64_t kDefaultReservePart = 20;
+  // The default of a member that has this much free space when it starts, and no quota.
+  static constexpr uint64_t kAmpleFreeBytes = uint64_t{16} << 30;
+  static constexpr int64_t kAmpleReserveBytes = int64_t{2} << 30;
 
   int64_t quota_bytes = 0;                 // <= 0: none
   std::optional<int64_t> reserve_bytes{};  // nullopt: the default; <= 0: none
@@ -53,6 +56,13 @@ struct DiskSpace {
 
 // Of the file system that holds `dir`. nullopt: it does not tell.
 std::optional<DiskSpace> ReadDiskSpace(const std::string& dir);
+
+// The limits for one run of a member, with the larger default reserve if its disk has ample room.
+SpaceLimits LimitsAtStart(SpaceLimits configured, const std::optional<DiskSpace>& disk);
+
+// For MvccStore::Options::large_compactions. Such a compaction has to fit into the reserve, and the
+// overwritten records that wait for it would count toward a quota.
+bool AllowsLargeCompactions(const SpaceLimits& limits);
 
 // What must stay free.
 uint64_t ReserveOf(const SpaceLimits& limits, uint64_t total_bytes);

@@ -49,6 +49,12 @@ constexpr uint64_t kWriteBackBytes = uint64_t{512} << 10;
 constexpr int64_t kTrashBytesPerSecond = int64_t{256} << 20;
 // Of all table files; beyond it they go at once.
 constexpr double kTrashShareMax = 0.75;
+// With `large_compactions`. Each compaction of level 0 rewrites the whole level below it, so three
+// times as many files make that a third as frequent. The other two keep RocksDB's distances.
+constexpr int kLargeLevel0Files = 12;
+constexpr int kLargeLevel0SlowdownFiles = 28;
+constexpr int kLargeLevel0StopFiles = 44;
+constexpr uint64_t kLargeBaseLevelBytes = uint64_t{512} << 20;
 // One place for all keys, from which the next insert into a memtable looks on.
 constexpr size_t kInsertHintPrefixBytes = 0;
 
@@ -224,6 +230,12 @@ RocksOptions MakeRocksOptions(const MvccStore::Options& options,
   // A put first looks for its key: a new one, or one on disk, need not walk the memtable.
   out.current.memtable_prefix_bloom_size_ratio = kMemtableBloomRatio;
   out.current.memtable_whole_key_filtering = true;
+  if (options.large_compactions) {
+    out.current.level0_file_num_compaction_trigger = kLargeLevel0Files;
+    out.current.level0_slowdown_writes_trigger = kLargeLevel0SlowdownFiles;
+    out.current.level0_stop_writes_trigger = kLargeLevel0StopFiles;
+    out.current.max_bytes_for_level_base = kLargeBaseLevelBytes;
+  }
 
   // A fold brings its keys in order: each is near the one before. Not in the history, whose range
   // deletes lie in a memtable of their own: RocksDB would take the place in one for one in the

@@ -170,6 +170,8 @@ class MvccStore {
     size_t write_buffer_bytes = size_t{32}
                                 << 20;      // of all column families together, before a flush
     size_t layer_bytes = size_t{16} << 20;  // of commits, before they are folded
+    // Overwrites cost less CPU time, but a compaction may take about 1 GiB of the disk.
+    bool large_compactions = false;
     int open_files_max = 512;  // of the store's, kept open; others are opened when they are read
     // Null: RocksDB's skip list. A test's own can stop in the middle of a fold.
     std::shared_ptr<rocksdb::MemTableRepFactory> memtables = nullptr;

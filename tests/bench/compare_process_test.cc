@@ -52,6 +52,11 @@ TEST_F(CompareProcessTest, OneCommandMeasuresEveryGoal) {
   const auto json = nlohmann::json::parse(report->text);
   for (const nlohmann::json& row : json["goals"]) {
     if (row["name"] == "failover") continue;  // a single member cannot fail over
+    // CPU time is counted in steps of 10 ms, which 100 values need not take.
+    if (row["name"] == "load_3k_cpu" || row["name"] == "list_3k_cpu") {
+      EXPECT_TRUE(row["holdfast"].is_object() && row["etcd"].is_object()) << row.dump(2);
+      continue;
+    }
     EXPECT_TRUE(row.contains("ratio")) << row.dump(2);
     EXPECT_GT(row["holdfast"]["median"], 0) << row.dump(2);
     if (row.contains("goal")) {

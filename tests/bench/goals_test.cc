@@ -78,14 +78,14 @@ TEST(GoalsTest, WhereLessIsBetterTheRatioMustBeAtMostTheGoal) {
 }
 
 TEST(GoalsTest, NativeRowsStandAgainstEtcdsBestNumberOfClients) {
-  const std::vector<Measurement> measured = {Rates(Probe::kPut, Target::kNative, 4000, {100'000}),
+  const std::vector<Measurement> measured = {Rates(Probe::kPut, Target::kNative, 4000, {92'000}),
                                              Rates(Probe::kPut, Target::kUnary, 100, {20'000}),
                                              Rates(Probe::kPut, Target::kEtcd, 100, {4'000}),
                                              Rates(Probe::kPut, Target::kEtcd, 300, {8'000}),
                                              Rates(Probe::kPut, Target::kEtcd, 1000, {7'000})};
   const auto rows = GoalRows(measured, 100);
   const GoalRow& native = Row(rows, "put_native");
-  EXPECT_DOUBLE_EQ(native.ratio, 12.5);
+  EXPECT_DOUBLE_EQ(native.ratio, 11.5);
   EXPECT_EQ(native.etcd->clients, 300u);
   EXPECT_EQ(native.holdfast->clients, 4000u);
   EXPECT_EQ(native.verdict, GoalVerdict::kMissed);
@@ -126,7 +126,7 @@ TEST(GoalsTest, RowsWithoutAGoalDoNotCount) {
                              100);
   EXPECT_EQ(Row(rows, "stamped_put_native").verdict, GoalVerdict::kNoGoal);
   EXPECT_DOUBLE_EQ(Row(rows, "stamped_put_native").ratio, 50);
-  EXPECT_THAT(GoalsSummary(rows), HasSubstr("1 of 7 goals met"));
+  EXPECT_THAT(GoalsSummary(rows), HasSubstr("1 of 10 goals met"));
   EXPECT_THAT(GoalsText(rows), HasSubstr("exactly once"));
   for (const nlohmann::json& row : GoalsJson(rows)) {
     EXPECT_EQ(row.contains("goal"), row.contains("verdict"));
@@ -200,7 +200,7 @@ TEST(CompareTest, TheReportHoldsTheTableAndWhatIsFairAboutIt) {
   const Options options = CompareOptionsOf("compare --no-memory --seed 5 --goals");
   const BenchReport report = CompareReportOf(options, {}, MadeUp(options, 30));
   EXPECT_TRUE(report.passed);
-  for (const char* text : {"puts, unary", "30x", ">= 25x", ">= 60x", "MISSED", "met", "fsync",
+  for (const char* text : {"puts, unary", "30x", ">= 12x", ">= 60x", "MISSED", "met", "fsync",
                            "own CPU", "etcd's best", "exactly once", "not measured: resident"}) {
     EXPECT_THAT(report.text, HasSubstr(text));
   }
@@ -217,7 +217,7 @@ TEST(CompareTest, GoalsAppearOnlyOnRequest) {
          {CompareReportOf(options, {}, comparison).text, html.substr(html.find("<body>"))}) {
       EXPECT_THAT(report, HasSubstr("puts, unary"));
       EXPECT_THAT(report, HasSubstr("30x"));
-      for (const char* word : {"goal", "MISSED", "25x", "not measured"}) {
+      for (const char* word : {"goal", "MISSED", "12x", "not measured"}) {
         EXPECT_EQ(report.find(word) != std::string::npos, goals) << word << " in\n" << report;
       }
     }

@@ -179,6 +179,28 @@ TEST_F(ExchangeLinkTest, WhatWaitsForTheStreamIsOneMessageAndAnswersComeInAnyOrd
   EXPECT_EQ(server.streams(), 1);
 }
 
+TEST_F(ExchangeLinkTest, AMalformedReplyLeavesItsWriteAndTheLaterOnesInDoubt) {
+  constexpr size_t kPuts = 40;
+  constexpr size_t kMalformed = 20;
+  FakeExchange server;
+  Connect(server.endpoint());
+  for (size_t i = 0; i < kPuts; ++i) Start(Put("k"));
+  v1::ExchangeReplies replies;
+  for (const auto& request : server.WaitForRequests(kPuts)) {
+    *replies.add_replies() = FakeExchange::PutReply(request.id(), 5);
+  }
+  v1::ExchangeReply* const malformed = replies.mutable_replies(kMalformed);
+  v1::ExchangeReply::GetReflection()->MutableUnknownFields(malformed)->AddLengthDelimited(
+      v1::ExchangeReply::kPutFieldNumber, "\xff");
+  server.Send(std::move(replies));
+  for (size_t i = 0; i < kPuts; ++i) {
+    const Waiter::Reply reply = waiters_[i]->Wait();
+    EXPECT_TRUE(reply.sent || reply.status.ok()) << i;
+    EXPECT_EQ(reply.revision, reply.status.ok() ? 5 : 0) << i;
+    EXPECT_FALSE(i >= kMalformed && reply.status.ok()) << i;
+  }
+}
+
 TEST_F(ExchangeLinkTest, NoMessageIsLargerThanTheServerTakes) {
   FakeExchange server({.greet = false, .max_batch_bytes = 200});
   Connect(server.endpoint());

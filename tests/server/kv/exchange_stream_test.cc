@@ -715,6 +715,10 @@ TEST_F(ExchangeStreamTest, TenThousandRequestsInOneBatch) {
     EXPECT_EQ(answer->reply.has_put(), id % 2 == 0);
   }
   EXPECT_EQ(revision(), 2 + static_cast<int64_t>(kRequests / 2));
+  // A message is closed at 512 replies, but takes a whole round of gets before that.
+  std::map<int, int> replies_by_message;
+  for (uint64_t id = 1; id <= kRequests; ++id) ++replies_by_message[caller->message_of(id)];
+  for (const auto& [message, replies] : replies_by_message) EXPECT_LT(replies, 1024) << message;
 }
 
 TEST_F(ExchangeStreamTest, ManyStreamsAtOnce) {

@@ -46,6 +46,24 @@ TEST(SpaceLimits, TheReserveIsHalfAGibibyteOrATwentiethOfTheDisk) {
   EXPECT_EQ(ReserveOf({.reserve_bytes = -1}, 1000 * kGib), 0u);
 }
 
+TEST(SpaceLimits, CompactionsAreLargeOnlyIfTheReserveHoldsThemAndThereIsNoQuota) {
+  const DiskSpace ample = {.free_bytes = 16 * kGib, .total_bytes = 100 * kGib};
+  const DiskSpace less = {.free_bytes = 16 * kGib - 1, .total_bytes = 100 * kGib};
+  const auto chosen = [](const SpaceLimits& configured, const std::optional<DiskSpace>& disk) {
+    const SpaceLimits limits = LimitsAtStart(configured, disk);
+    return std::pair(ReserveOf(limits, 100 * kGib), AllowsLargeCompactions(limits));
+  };
+  EXPECT_EQ(chosen({}, ample), std::pair(2 * kGib, true));
+  EXPECT_EQ(chosen({}, less), std::pair(512 * kMib, false));
+  EXPECT_EQ(chosen({}, std::nullopt), std::pair(512 * kMib, false));
+  EXPECT_EQ(chosen({.quota_bytes = 8 * kGib}, ample), std::pair(512 * kMib, false));
+  EXPECT_EQ(chosen({.reserve_bytes = kGib}, ample), std::pair(kGib, false));
+  EXPECT_EQ(chosen({.reserve_bytes = 0}, ample), std::pair(uint64_t{0}, false));
+  EXPECT_EQ(chosen({.reserve_bytes = 2 * kGib}, less), std::pair(2 * kGib, true));
+  EXPECT_EQ(chosen({.quota_bytes = 8 * kGib, .reserve_bytes = 2 * kGib}, ample),
+            std::pair(2 * kGib, false));
+}
+
 TEST(SpaceLimits, EachLimitCountsForItself) {
   const DiskSpace roomy = {.free_bytes = kGib, .total_bytes = 100 * kGib};
   const DiskSpace tight = {.free_bytes = 512 * kMib - 1, .total_bytes = 100 * kGib};

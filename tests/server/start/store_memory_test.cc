@@ -2,6 +2,13 @@
 
 #include <gtest/gtest.h>
 
+#include <cstdlib>
+#include <filesystem>
+#include <fstream>
+#include <string>
+
+#include "base/memory_limit.h"
+
 namespace holdfast::server {
 namespace {
 
@@ -24,6 +31,32 @@ TEST(StoreMemoryTest, TheDefaultLeavesRoomInAContainer) {
   EXPECT_EQ(DefaultMebibytes(1024, 65536), 256);
   // This is how cgroups version 1 says that there is no limit.
   EXPECT_EQ(DefaultStoreMemory(1024 * kOneMebibyte, INT64_MAX), 256 * kOneMebibyte);
+}
+
+TEST(StoreMemoryTest, TheLimitIsTheLowestOfTheCgroupAndItsAncestors) {
+  std::string root = ::testing::TempDir() + "cgroupsXXXXXX";
+  ASSERT_NE(mkdtemp(root.data()), nullptr);
+  const auto write = [&root](const std::string& name, const std::string& text) {
+    const std::filesystem::path path = std::filesystem::path(root) / name;
+    std::filesystem::create_directories(path.parent_path());
+    std::ofstream(path) << text << "\n";
+  };
+  EXPECT_EQ(base::CgroupMemory(root), std::nullopt);
+  write("proc/self/cgroup", "0::/pods/one");
+  write("sys/fs/cgroup/pods/one/memory.max", "max");
+  write("sys/fs/cgroup/pods/other/memory.max", "1");
+  EXPECT_EQ(base::CgroupMemory(root), std::nullopt);
+  write("sys/fs/cgroup/pods/memory.max", "900");
+  EXPECT_EQ(base::CgroupMemory(root), 900);
+  write("sys/fs/cgroup/memory.max", "800");
+  EXPECT_EQ(base::CgroupMemory(root), 800);
+
+  write("proc/self/cgroup", "5:cpu:/other\n4:memory:/docker/one");
+  write("sys/fs/cgroup/memory/memory.limit_in_bytes", "2000");
+  EXPECT_EQ(base::CgroupMemory(root), 2000);
+  write("sys/fs/cgroup/memory/docker/one/memory.limit_in_bytes", "1000");
+  EXPECT_EQ(base::CgroupMemory(root), 1000);
+  std::filesystem::remove_all(root);
 }
 
 TEST(StoreMemoryTest, ThePartsAddUpToAnyBudget) {
