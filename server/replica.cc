@@ -105,10 +105,12 @@ absl::Status Replica::OpenMachine() {
   options.store = StoreOptionsWith(memory);
   options.store.large_compactions = AllowsLargeCompactions(space_limits_);
   LOG_INFO(
-      "the store may use {} MiB (--store-memory-bytes), with a record cache of {} MiB and a block "
-      "cache of {} MiB, and makes {} compactions",
+      "the store's budget is {} MiB (--store-memory-bytes); it has a record cache of {} MiB and a "
+      "block "
+      "cache of {} MiB{}, and makes {} compactions",
       memory.budget >> 20, options.store.record_cache_bytes >> 20,
-      options.store.block_cache_bytes >> 20, options.store.large_compactions ? "large" : "small");
+      options.store.block_cache_bytes >> 20, config.cache_bytes != 0 ? " (--cache-bytes)" : "",
+      options.store.large_compactions ? "large" : "small");
   options.store.open_files_max = options_.store_files_max;
   options.store.room_for_deleted = [&config] {
     return RoomForDeleted({.reserve_bytes = config.disk_reserve_bytes},

@@ -275,6 +275,11 @@ absl::Status Database::OpenFiles(const MvccStore::Options& options) {
   meta_ = handles[0];
   current_ = handles[1];
   history_ = handles[2];
+  if (const rocksdb::LevelMetaData level0 = Level0();
+      std::ssize(level0.files) >= rocks.current.level0_file_num_compaction_trigger) {
+    leftover_file_ = level0.files.back().file_number;
+    leftover_bytes_ = level0.size;
+  }
   return absl::OkStatus();
 }
 
@@ -499,6 +504,25 @@ uint64_t Database::HistoryBytes(int64_t from_revision) const {
   // It fails for options that ask for nothing, and for no other reason.
   CHECK(db_->GetApproximateSizes(options, history_, &range, 1, &bytes).ok());
   return bytes;
+}
+
+rocksdb::LevelMetaData Database::Level0() const {
+  rocksdb::ColumnFamilyMetaData family;
+  db_->GetColumnFamilyMetaData(current_, &family);
+  return family.levels.front();
+}
+
+// Of files that overlap, RocksDB's estimate counts only one.
+uint64_t Database::LiveFileBytes() const {
+  return std::min(SumProperty(rocksdb::DB::Properties::kEstimateLiveDataSize) + Level0().size,
+                  SumProperty(rocksdb::DB::Properties::kLiveSstFilesSize));
+}
+
+uint64_t Database::LeftoverBytes() const {
+  const auto is_leftover = [this](const auto& file) { return file.file_number == leftover_file_; };
+  if (leftover_bytes_ != 0 && std::ranges::none_of(Level0().files, is_leftover))
+    leftover_bytes_ = 0;
+  return leftover_bytes_;
 }
 
 uint64_t Database::SumProperty(const std::string& name) const {

@@ -95,6 +95,11 @@ class Database {
   uint64_t HistoryBytes(int64_t from_revision) const;
   // Of all column families together.
   uint64_t SumProperty(const std::string& name) const;
+  // An estimate of the live data in the files. It includes overwritten records in level 0.
+  uint64_t LiveFileBytes() const;
+  // The size of the files that a run with large compactions has left in level 0, until the
+  // compaction that is due at this start has merged them.
+  uint64_t LeftoverBytes() const;
 
   // The only way to make an iterator, because a plain one can end early without an error (decision
   // 019). It also shows the history below the compact revision, which callers must not visit.
@@ -131,6 +136,7 @@ class Database {
   absl::Status OpenFiles(const MvccStore::Options& options);
   absl::Status CheckContents(AppliedState* applied);
   absl::Status WriteFormat();
+  rocksdb::LevelMetaData Level0() const;
   absl::Status RecoverSegments(const AppliedState& applied);
   absl::Status CopySegments(const std::string& dir, const HistoryEnd& end,
                             int64_t compact_revision);
@@ -155,6 +161,9 @@ class Database {
   std::function<int64_t()> room_for_deleted_;
   std::atomic<int64_t> last_dropping_revision_ = 0;
   std::atomic<int64_t> reclaimed_revision_ = 0;
+  // The oldest of the files of LeftoverBytes, and the size of them all.
+  uint64_t leftover_file_ = 0;
+  mutable std::atomic<uint64_t> leftover_bytes_ = 0;
 };
 
 }  // namespace holdfast::storage::mvcc

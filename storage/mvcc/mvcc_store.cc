@@ -100,13 +100,16 @@ class RocksMvccStore : public MvccStore {
     // The last segment goes only once another one follows. If it counted after its compaction, the
     // values of a last delete could keep the store above its quota with no write left to make.
     const std::shared_ptr<const mvcc::PinnedState> pinned = folds_.Pin();
-    return database_->SumProperty(rocksdb::DB::Properties::kLiveSstFilesSize) +
+    // In this order, a compaction in between cannot raise the result.
+    const uint64_t leftover = database_->LeftoverBytes();
+    const uint64_t files = database_->SumProperty(rocksdb::DB::Properties::kLiveSstFilesSize);
+    return files - std::min(files, leftover) +
            database_->SumProperty(rocksdb::DB::Properties::kCurSizeAllMemTables) + UnfoldedBytes() +
            mvcc::SegmentBytes(*pinned, pinned->committed().applied.compact_revision + 1);
   }
 
   uint64_t in_use_bytes() const override {
-    return database_->SumProperty(rocksdb::DB::Properties::kEstimateLiveDataSize) +
+    return database_->LiveFileBytes() +
            database_->SumProperty(rocksdb::DB::Properties::kCurSizeActiveMemTable) +
            UnfoldedBytes() + mvcc::SegmentBytes(*folds_.Pin(), 0);
   }

@@ -452,6 +452,33 @@ TEST(MvccDurability, FilesThatOnlyAReaderHoldsAreNotCurrent) {
   EXPECT_LE(while_read, before);
 }
 
+TEST(MvccDurability, FilesThatLargeCompactionsHaveLeftAreInUseButDoNotCountTowardAQuota) {
+  constexpr int kFiles = 10;
+  constexpr int kKeys = 100;
+  constexpr size_t kValueBytes = 10'000;
+  constexpr uint64_t kFileBytes = kKeys * kValueBytes;
+  ScratchDir dir;
+  MvccStore::Options options = StoreOptions(dir.store(), size_t{32} << 20);
+  options.large_compactions = true;
+  auto store = MustOpen(options);
+  auto writer = store->NewWriter();
+  for (int file = 1; file <= kFiles; ++file) {
+    for (int key = 0; key < kKeys; ++key) {
+      MustPut(*writer, fmt::format("k{}-{}", key, file), std::string(kValueBytes, 'v'));
+    }
+    MustCommit(*writer, file);
+    ASSERT_TRUE(store->Flush().ok());
+  }
+  // Level 0 is not compressed, and its files overlap.
+  EXPECT_GT(store->in_use_bytes(), kFiles * kFileBytes);
+  const uint64_t counted = store->current_bytes();
+  writer.reset();
+  store.reset();
+
+  options.large_compactions = false;
+  EXPECT_LT(MustOpen(options)->current_bytes(), counted - (kFiles - 1) * kFileBytes);
+}
+
 TEST(MvccDurability, BytesOnDiskAndInUseAreTold) {
   ScratchDir dir;
   auto store = MustOpen(dir.store());
