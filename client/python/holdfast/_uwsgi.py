@@ -14,7 +14,8 @@ from ._native import _FORK_APPLIES, _ForkHandlers, _lib
 from ._session import _begin_listening, _forks, _host_forks
 from ._threads import _real
 
-_is_worker = False  # uWSGI's worker_id() does not tell: without a master, worker 1 forks the others.
+# uWSGI's worker_id() does not tell: without a master, worker 1 forks the others.
+_is_worker = False
 
 
 def _python_function(name: str) -> c_void_p:
