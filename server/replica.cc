@@ -106,8 +106,7 @@ absl::Status Replica::OpenMachine() {
   options.store.large_compactions = AllowsLargeCompactions(space_limits_);
   LOG_INFO(
       "the store's budget is {} MiB (--store-memory-bytes); it has a record cache of {} MiB and a "
-      "block "
-      "cache of {} MiB{}, and makes {} compactions",
+      "block cache of {} MiB{}, and makes {} compactions",
       memory.budget >> 20, options.store.record_cache_bytes >> 20,
       options.store.block_cache_bytes >> 20, config.cache_bytes != 0 ? " (--cache-bytes)" : "",
       options.store.large_compactions ? "large" : "small");

@@ -84,7 +84,7 @@ void MirrorImpl::TakeInheritedUpdate() {
     copy.set_holdfast_metadata(std::string(record.metadata));
     return true;
   });
-  Step([&] { core_.TakeSnapshot(head, std::move(parts), /*is_inherited=*/true); });
+  TakeSnapshot(head, std::move(parts));
   TakeClaim(old->info.revision, old->info.epoch, old->info.claim);
 }
 

@@ -27,8 +27,6 @@ struct Version {
   uint64_t epoch = 0;      // Of `revision`, as the member last told it; 0: unknown.
   uint64_t forks = 0;      // How often this mirror had found the store rolled back.
   bool from_disk = false;  // nothing of this run is in it
-  // It comes from the client that a fork has retired, and the store has not confirmed it yet.
-  bool is_inherited = false;
   std::shared_ptr<const OperatorsLayer> layer = nullptr;  // null: no operator's file is in it
   std::shared_ptr<const HiddenRecords> hidden = nullptr;  // Beneath `layer` or `trial`.
   std::shared_ptr<const ProposedChange> trial = nullptr;  // Never together with `layer`.

@@ -48,13 +48,11 @@ void MirrorCore::Begin() {
   if (served().from_disk) validation_.BeginGrace();
 }
 
-void MirrorCore::TakeSnapshot(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts,
-                              bool is_inherited) {
+void MirrorCore::TakeSnapshot(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts) {
   Build();
   guards_.Settle();  // Up to the last bookmark.
   guards_.OnLoaded(load.revision());
   versions_.ReplaceRecords(load, std::move(parts));
-  if (is_inherited) versions_.MarkInherited();
   TakeOrigin(load);
   ++counts_.loads;
   Review();
@@ -130,7 +128,7 @@ void MirrorCore::TakeClaim(uint64_t revision, uint64_t epoch, Claim claim) {
   if (candidate != nullptr && candidate->build == head().build) claims_.KeepForCandidate();
   // Freshness W4: the claim is not about the served version if a newer one is held back.
   if (!versions_.ServesHead() || !has_records()) return;
-  if (claim.source != Source::kDisk) versions_.Confirm();
+  versions_.Confirm();
   claims_.ImproveServed(claim, moment_.clock);
   ConfirmServed();
   RecordClaim();
@@ -301,7 +299,7 @@ void MirrorCore::Publish(effect::LiveSource lives) {
   if (rejection_.is_active()) ShowHeldBack();
   const Version& version = served();
   Claim claim = claims_.served();
-  claim.source = version.from_disk || version.is_inherited ? Source::kDisk : Source::kMirror;
+  claim.source = version.from_disk ? Source::kDisk : Source::kMirror;
   const auto withdrawn = withdrawal_.KeysWith(overrides_.withdrawn_by_agent());
   Emit(effect::Publish{.records = version.records,
                        .info = {.revision = version.revision,

@@ -118,8 +118,7 @@ class MirrorCore {
   void EndGrace();
   // Precedes the records of a load, and takes effect with them.
   void TakeOverrideOfAgent(const v1::LoadHead::Override& told);
-  void TakeSnapshot(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts,
-                    bool is_inherited = false);
+  void TakeSnapshot(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts);
   void TakeUnchanged(const v1::LoadHead& load);
   void TakeTooLarge(const v1::LoadHead& load, size_t bytes);
   void NoteResumed(const v1::LoadHead& load);

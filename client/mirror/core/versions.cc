@@ -36,8 +36,7 @@ void Versions::BeginWith(const Loaded& copy) {
            .build = head_.build + 1,
            .revision = std::max(copy.info.revision, copy.info.claim.revision),
            .store = copy.info.store,
-           .from_disk = copy.generation > 0,
-           .is_inherited = copy.generation == 0 && copy.info.revision > 0};
+           .from_disk = copy.generation > 0};
 }
 
 void Versions::ReplaceRecords(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts) {
@@ -47,7 +46,7 @@ void Versions::ReplaceRecords(const v1::LoadHead& load, std::vector<v1::LoadResp
   }
   parts.clear();
   has_unbuilt_changes_ = true;
-  Confirm();
+  head_.from_disk = false;
   head_.last_change = head_.change_before_last = load.revision();
 }
 

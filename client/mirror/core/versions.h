@@ -45,8 +45,7 @@ class Versions {
   void Advance(uint64_t revision, uint64_t epoch);
   void SetEpoch(uint64_t epoch) { head_.epoch = epoch; }
   // A member has confirmed the head, so it is no longer just a copy from disk.
-  void Confirm() { head_.from_disk = head_.is_inherited = false; }
-  void MarkInherited() { head_.is_inherited = true; }
+  void Confirm() { head_.from_disk = false; }
   // These replace the override or the trial. REQUIRES: the head is built.
   void LayOverride(const Override& file);
   void LayTrial(std::shared_ptr<const ProposedChange> change);
