@@ -203,21 +203,24 @@ class Compactor::Impl {
                                .proposes = (leading || cramped) && answer_ == nullptr,
                                .keeps_revisions = !keeps_more_,
                                .restrain = restrain});
-    bool is_held = false;
+    bool holds_too_much = false;
     if (bytes > ceiling) {
       // The newest revision can still be undone. It may be a deletion by mistake.
       const int64_t wanted =
           LeastCompaction(applied.compact_revision, applied.revision - 1, ceiling - ceiling / 4,
                           [&](int64_t from) { return store->history_bytes(from); });
       const int64_t allowed = BeforeRepairs(*store, wanted);
-      is_held = allowed < wanted;
+      // A rollback holds the values that it restores, and writes them into the history once more.
+      // History beyond that comes from other writes, which must stop before they fill the disk.
+      holds_too_much = allowed < wanted && std::cmp_greater(bytes / 2, options_.space.quota_bytes);
       if (allowed > target.value_or(applied.compact_revision) && answer_ == nullptr &&
           Now() >= urgent_retry_at_ && IsCurrent()) {
         WarnOfShortHistory(bytes);
         target = allowed;
       }
     }
-    figures_->counted_max = is_default && !is_held ? HistoryFloor(options_.space) : UINT64_MAX;
+    figures_->counted_max =
+        is_default && !holds_too_much ? HistoryFloor(options_.space) : UINT64_MAX;
     figures_->bytes = bytes;
     figures_->bytes_max = bytes_max;
     figures_->horizon = keeps_more_ ? schedule_.horizon() : 0;

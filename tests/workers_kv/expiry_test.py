@@ -5,12 +5,13 @@ expiry_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl
 With HOLDFAST_OLD_RELEASES, it also tries a cluster that has a member of release 0.12.0.
 """
 
+import fcntl
 import os
 import subprocess
 import sys
 import time
 
-from kv import KvTest
+from kv import MIB, KvTest
 
 import members
 from agents import BUILD, ENVIRONMENT, SOURCE, eventually, holdfastctl, main, run
@@ -92,16 +93,45 @@ class FullStore(ExpiryTest):
         self.assertTrue(kv.get("page").body == value)
         self.assertNotIn("NOSPACE", self.ctl("alarm", "list"))
 
-    def test_the_deletion_of_a_third_of_the_quota_can_be_undone(self):
+    def begin_slow_undo(self) -> tuple:
+        """Deletes a quarter of the quota, and starts an undo that blocks after a batch or two.
+
+        It blocks because the pipe for its progress messages is full, and continues when the pipe is read.
+        """
         self.found_store(1, "--quota-backend-bytes=100000000")
-        for number in range(30):
-            self.store.ask("Put", key=f"/config/{number}".encode(), value=os.urandom(1 << 20))
+        for number in range(24):
+            self.store.ask("Put", key=f"/config/{number}".encode(), value=os.urandom(MIB))
         self.ctl("del", "--prefix", "/config/")
         deletion = self.store.get("k").revision
         self.store.put("/other", "v")
-        eventually(lambda: self.member.metrics()["holdfast_history_bytes"] > 29 << 20)
-        self.ctl("undo", str(deletion), "--yes")
-        self.assertEqual(len(self.stored("/config/")), 30)
+        eventually(lambda: self.member.metrics()["holdfast_history_bytes"] > 23 * MIB)
+        read_end, write_end = os.pipe()
+        os.write(write_end, b" " * (fcntl.fcntl(write_end, fcntl.F_SETPIPE_SZ, 4096) - 160))
+        undo = self.enterContext(subprocess.Popen(
+            ["holdfastctl", "--endpoints", self.member.client, "--timeout=10m", "undo", str(deletion), "--yes"],
+            env=ENVIRONMENT, stdout=subprocess.DEVNULL, stderr=write_end))
+        self.addCleanup(undo.kill)
+        os.close(write_end)
+        eventually(lambda: self.stored("/config/"))
+        return undo, self.enterContext(open(read_end))
+
+    def rewrite(self, times: int) -> None:
+        for _ in range(times):
+            self.store.ask("Put", key=b"/other", value=os.urandom(MIB))
+
+    def test_the_history_that_a_slow_undo_needs_does_not_fill_the_quota(self):
+        undo, progress = self.begin_slow_undo()
+        self.rewrite(60)
+        eventually(lambda: self.member.metrics()["holdfast_history_bytes"] > 90 * MIB)
+        self.rewrite(40)
+        messages = progress.read()
+        self.assertEqual(undo.wait(), 0, messages)
+        self.assertEqual(len(self.stored("/config/")), 24)
+
+    def test_an_undo_that_never_ends_cannot_make_the_history_grow_without_limit(self):
+        self.begin_slow_undo()
+        with self.refused("RESOURCE_EXHAUSTED"):
+            self.rewrite(2000)
 
     def test_keys_expire_while_writes_are_refused_for_lack_of_space(self):
         self.found_store()
