@@ -7,7 +7,6 @@
 #include <fstream>
 #include <thread>
 
-#include "absl/strings/numbers.h"
 #include "peer_snapshot_test_util.h"
 #include "peer_test_proxy.h"
 #include "server/peers/peer_snapshot_partials.h"
@@ -281,9 +280,7 @@ TEST(SnapshotSenderRetries, ConnectionsCutAllTheWayCostLittle) {
   });
   TestMember two(2);
   two.node().AnswerSnapshots(absl::OkStatus());
-  int port = 0;
-  ASSERT_TRUE(absl::SimpleAtoi(two.url().substr(two.url().rfind(':') + 1), &port));
-  TcpProxy proxy(port);
+  PeerProxy proxy(two.url());
   one.KnowUrls({{1, {one.url()}}, {2, {proxy.url()}}});
   const Checkpoint checkpoint(files);
   Outcome outcome = Send(one, 2, checkpoint.dir());

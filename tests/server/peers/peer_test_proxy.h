@@ -1,49 +1,44 @@
-// A TCP proxy on loopback that can cut connections, or freeze: connections stand and nothing moves,
-// as when a cable is pulled.
+// Puts bench::TcpProxy in front of the peer port of a member that runs in this process.
 #pragma once
 
-#include <atomic>
+#include <unistd.h>
+
 #include <cstdint>
-#include <list>
+#include <memory>
 #include <string>
-#include <thread>
+
+#include "base/check.h"
+#include "bench/cluster/reserved_port.h"
+#include "bench/cluster/tcp_proxy.h"
 
 namespace holdfast::server::test {
 
-class TcpProxy {
+class PeerProxy {
  public:
-  explicit TcpProxy(int target_port);
-  ~TcpProxy();
-  std::string url() const;
-  // Resets every connection that stands now.
-  void Cut() { cut_ = true; }
-  // While frozen nothing is forwarded, and new connections are accepted but lead nowhere.
-  void Freeze(bool frozen) { frozen_ = frozen; }
-  // Reads that brought bytes from the dialing end so far.
-  uint64_t reads_from_client() const { return reads_from_client_; }
-  uint64_t bytes_from_client() const { return bytes_from_client_; }
+  explicit PeerProxy(const std::string& target_url) {
+    const int target_port = std::stoi(target_url.substr(target_url.rfind(':') + 1));
+    CHECK_OK(proxy_->Listen(kServer, port_, target_port));
+    // The proxy applies rules only between ends that it knows, so the client needs a port too.
+    CHECK_OK(proxy_->Listen(kClient, bench::ReservePortUntilExit(), target_port));
+    proxy_->SetProcess(kClient, [] { return getpid(); });
+  }
+
+  std::string url() const { return "http://127.0.0.1:" + std::to_string(port_); }
+  uint64_t bytes_from_client() const { return proxy_->Bytes(kClient, kServer); }
+  // Resets every open connection. New connections work again, even after Freeze().
+  void Cut() {
+    proxy_->Cut(kClient, kServer);
+    proxy_->HealAll();
+  }
+  // Connections stay open and new ones are accepted, but nothing is forwarded.
+  void Freeze() { proxy_->Blackhole(bench::TcpProxy::kAll, bench::TcpProxy::kAll); }
 
  private:
-  struct Pair {
-    int client;
-    int server;
-  };
-  void Loop();
-  void AcceptOne();
-  // False if the connection is over.
-  bool Forward(int from, int to, bool from_client);
-  void Close(const Pair& pair);
+  static constexpr int kClient = 0;
+  static constexpr int kServer = 1;
 
-  const int target_port_;
-  int listener_;
-  int port_;
-  std::atomic<bool> cut_{false};
-  std::atomic<bool> frozen_{false};
-  std::atomic<bool> stop_{false};
-  std::atomic<uint64_t> reads_from_client_{0};
-  std::atomic<uint64_t> bytes_from_client_{0};
-  std::list<Pair> pairs_;  // the proxy's thread only
-  std::thread thread_;
+  const int port_ = bench::ReservePortUntilExit();
+  const std::unique_ptr<bench::TcpProxy> proxy_ = bench::TcpProxy::Start().value();
 };
 
 }  // namespace holdfast::server::test

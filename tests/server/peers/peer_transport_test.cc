@@ -36,8 +36,6 @@ void ExpectConnected(TestMember& a, TestMember& b, int times = 1) {
   ASSERT_TRUE(b.node().WaitConnected(a.id(), times));
 }
 
-int PortOf(const std::string& url) { return std::stoi(url.substr(url.rfind(':') + 1)); }
-
 std::vector<uint64_t> UpTo(uint64_t n) {
   std::vector<uint64_t> numbers(n);
   std::iota(numbers.begin(), numbers.end(), 0);
@@ -189,7 +187,7 @@ TEST(PeerTransport, ARestartedPeerIsLostAndFoundAgain) {
 TEST(PeerTransport, AResetConnectionIsNoticedAtOnceByBothEnds) {
   const Messenger::Options no_keepalive = {.keepalive = absl::Hours(1)};
   TestMember one(1, nullptr, no_keepalive), two(2, nullptr, no_keepalive);
-  TcpProxy proxy(PortOf(two.url()));
+  PeerProxy proxy(two.url());
   one.KnowUrls({{2, {proxy.url()}}});
   two.Know({&one});
   ExpectConnected(one, two);
@@ -202,14 +200,13 @@ TEST(PeerTransport, AResetConnectionIsNoticedAtOnceByBothEnds) {
 TEST(PeerTransport, AHalfOpenConnectionIsNoticedByKeepalive) {
   const Messenger::Options keepalive = {.keepalive = absl::Milliseconds(300)};
   TestMember one(1, nullptr, keepalive), two(2, nullptr, keepalive);
-  TcpProxy proxy(PortOf(two.url()));
+  PeerProxy proxy(two.url());
   one.KnowUrls({{2, {proxy.url()}}});
   two.Know({&one});
   ExpectConnected(one, two);
-  proxy.Freeze(true);
+  proxy.Freeze();
   ASSERT_TRUE(one.node().WaitLost(2));
   ASSERT_TRUE(two.node().WaitLost(1));
-  proxy.Freeze(false);
   proxy.Cut();
   ExpectConnected(one, two, 2);
 }
@@ -217,13 +214,14 @@ TEST(PeerTransport, AHalfOpenConnectionIsNoticedByKeepalive) {
 TEST(PeerTransport, PingsOnAQuietStreamAreNoAbuse) {
   const Messenger::Options keepalive = {.keepalive = absl::Milliseconds(250)};
   TestMember one(1, nullptr, keepalive), two(2, nullptr, keepalive);
-  TcpProxy proxy(PortOf(two.url()));
+  PeerProxy proxy(two.url());
   one.KnowUrls({{2, {proxy.url()}}});
   two.Know({&one});
   ExpectConnected(one, two);
   // Only pings of both ends and their answers pass now.
-  const uint64_t before = proxy.reads_from_client();
-  ASSERT_TRUE(Eventually([&] { return proxy.reads_from_client() >= before + 24; }));
+  constexpr uint64_t kPingBytes = 20;  // An answer has the same size.
+  const uint64_t before = proxy.bytes_from_client();
+  ASSERT_TRUE(Eventually([&] { return proxy.bytes_from_client() >= before + 24 * kPingBytes; }));
   EXPECT_EQ(one.node().lost(2), 0);
   EXPECT_EQ(two.node().lost(1), 0);
 }
@@ -458,7 +456,7 @@ TEST(PeerTransport, TwoMembersAtOneUrlDoNotDisturbEachOther) {
 
 TEST(PeerTransport, AChangedUrlMovesTheStream) {
   TestMember one(1), two(2);
-  TcpProxy proxy(PortOf(two.url()));
+  PeerProxy proxy(two.url());
   one.KnowUrls({{2, {proxy.url()}}});
   two.Know({&one});
   ExpectConnected(one, two);
