@@ -13,6 +13,7 @@ from members import eventually
 from network import Network, address_of
 
 CALLS_AT_ONCE = 64
+BATCH_STREAM = "/holdfast.v1.Exchange/Stream"
 NO_DEADLINE = 1e6  # seconds; gRPC tells a huge rest where there is none
 
 
@@ -66,6 +67,10 @@ class Gate:
         return [answer]
 
 
+def unimplemented(call: Call, requests) -> None:
+    call.context.abort(grpc.StatusCode.UNIMPLEMENTED, "")
+
+
 class Relay(grpc.GenericRpcHandler):
     """Passes every call on to the member, unless it is told otherwise."""
 
@@ -73,7 +78,7 @@ class Relay(grpc.GenericRpcHandler):
         self.calls: list[Call] = []
         # By path: (call, requests) -> the answers, in place of the member's. Without the batch stream each of the
         # library's requests is a call of its own.
-        self.mocks = {path_of("Stream"): lambda call, requests: call.context.abort(grpc.StatusCode.UNIMPLEMENTED, "")}
+        self.mocks = {BATCH_STREAM: unimplemented}
         self._filters, self._gates = {}, []
         self._channel = grpc.insecure_channel(member, CHANNEL)
         self._server = grpc.server(concurrent.futures.ThreadPoolExecutor(CALLS_AT_ONCE), [self],

@@ -4,49 +4,36 @@
 import queue
 import signal
 import threading
-from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import grpc
 
 from changes_base import MIB, Changes, b64
 from shell import PATIENCE, UNKNOWN, main
+from stand_ins import Relay
 
 KEYS = 26  # of 1 MiB each: four parts
 WHY = "cut short"
 
 
-class Relay(grpc.GenericRpcHandler):
+class WriteRelay(Relay):
     """Stands before a member. Each call that writes, known by its reason, waits for the test's word."""
 
-    def __init__(self, test: Changes, member: str) -> None:
-        self._member = test.enterContext(
-            grpc.insecure_channel(member.removeprefix("http://"), [("grpc.max_receive_message_length", -1)]))
+    def __init__(self, member: str) -> None:
         self._waiting = queue.Queue()
-        server = grpc.server(ThreadPoolExecutor(4), [self])
-        self.endpoint = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
-        server.start()
-        self.stop = lambda: server.stop(None).wait()
-        test.addCleanup(self.stop)
+        super().__init__(member.removeprefix("http://"))
 
-    def service(self, details):
-        def answer(request: bytes, context):
-            def forward() -> bytes:
-                return self._member.unary_unary(details.method)(request, PATIENCE)
-
-            try:
-                if WHY.encode() not in request or details.method.endswith("/Steer"):
-                    return forward()
-                write = Write(forward)
-                if context.add_callback(write.lose):
-                    self._waiting.put(write)
-                    write.over.wait()
-                if write.answer is not None:
-                    return write.answer()
-            except grpc.RpcError as refusal:
-                context.abort(refusal.code(), refusal.details())
-            context.abort(grpc.StatusCode.UNAVAILABLE, "Socket closed")
-
-        return grpc.unary_unary_rpc_method_handler(answer)
+    def _pass_on(self, call, requests):
+        requests = list(requests)
+        if WHY.encode() not in b"".join(requests) or call.path.endswith("/Steer"):
+            return super()._pass_on(call, iter(requests))
+        write = Write(lambda: self._channel.unary_unary(call.path)(requests[0], PATIENCE))
+        if call.context.add_callback(write.lose):
+            self._waiting.put(write)
+            write.over.wait()
+        if not write.passes:
+            call.context.abort(grpc.StatusCode.UNAVAILABLE, "Socket closed")
+        return super()._pass_on(call, iter(requests))
 
     def next(self) -> "Write":
         return self._waiting.get(timeout=PATIENCE)
@@ -54,10 +41,10 @@ class Relay(grpc.GenericRpcHandler):
 
 class Write:
     def __init__(self, forward) -> None:
-        self.forward, self.answer, self.over = forward, None, threading.Event()
+        self.forward, self.passes, self.over = forward, False, threading.Event()
 
     def let_pass(self) -> None:
-        self.answer = self.forward
+        self.passes = True
         self.over.set()
 
     def lose(self) -> None:
@@ -77,9 +64,9 @@ class CutShort(Changes):
         self.ctl("del /big/ --prefix")
 
     def begin(self, words: str = "", member: str = "", others: str = "") -> None:
-        self.relay = Relay(self, member or self.endpoints)
+        self.relay = self.enterContext(closing(WriteRelay(member or self.endpoints)))
         self.command = self.start(f"{words or f'rollback /big/ --to {self.then}'} --yes --why '{WHY}'",
-                                  {"HOLDFAST_ENDPOINTS": f"{self.relay.endpoint},{others}"})
+                                  {"HOLDFAST_ENDPOINTS": f"{self.relay.address},{others}"})
 
     def end(self, code: int = 0) -> str:
         said = b"".join(self.command.communicate(timeout=PATIENCE)).decode()
@@ -152,7 +139,7 @@ class CutShort(Changes):
         self.spoil(keys=1)
         self.begin()
         self.relay.next().forward()
-        self.relay.stop()
+        self.relay.close()
         said = self.end(UNKNOWN)
         self.assertIn("may be done", said)
         self.assertIn(WHY, self.paste(self.offered("To check", said), ""))

@@ -3,31 +3,12 @@
 
 import gzip
 import json
-from concurrent.futures import ThreadPoolExecutor
-
-import grpc
+from contextlib import closing
 
 from shell import ANN, PATIENCE, REFUSED, ROOT, Base, await_health, http, main, read_until
+from stand_ins import Relay, unimplemented
 
 FINISH = "--until-caught-up --verify --finish"
-
-
-class Relay(grpc.GenericRpcHandler):
-    """Before an etcd 3.4. It gives no snapshots, and with an `auth_revision` answers AuthStatus as 3.5 does."""
-
-    def __init__(self, channel: grpc.Channel) -> None:
-        self.channel, self.auth_revision = channel, None
-
-    def service(self, details):
-        def answer(requests, context):
-            if details.method.endswith("/AuthStatus") and self.auth_revision:
-                yield bytes([0x10, 1, 0x18, self.auth_revision])
-                return
-            try:
-                yield from self.channel.stream_stream(details.method)(requests, metadata=details.invocation_metadata)
-            except grpc.RpcError as error:
-                context.abort(error.code(), error.details())
-        return None if details.method.endswith("/Snapshot") else grpc.stream_stream_rpc_method_handler(answer)
 
 
 class Moves(Base):
@@ -152,17 +133,20 @@ class Moves(Base):
     def test_where_no_snapshot_can_be_fetched_the_auth_revision_judges_a_file(self) -> None:
         self.sides()
         revision = max(rest[7] for rest in self.save().split(b"authRevision")[1:])
-        relay = Relay(self.enterContext(grpc.insecure_channel(self.source.removeprefix("http://"))))
-        server = grpc.server(ThreadPoolExecutor(8), [relay])
-        self.migrate = self.migrate.replace(self.source, f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}")
-        server.start()
-        self.addCleanup(server.stop, None)
+        relay = self.enterContext(closing(Relay(self.source.removeprefix("http://"))))
+        relay.mocks["/etcdserverpb.Maintenance/Snapshot"] = unimplemented
+        self.migrate = self.migrate.replace(self.source, relay.address)
         self.refused("", "fetching its snapshot")
-        relay.auth_revision = revision + 1
+        # The source is an etcd 3.4, so the relay answers AuthStatus as etcd 3.5 would.
+        auth_status = "/etcdserverpb.Auth/AuthStatus"
+        relay.mocks[auth_status] = lambda *_: iter([bytes([0x10, 1, 0x18, revision + 1])])
         self.refused("--etcd-snapshot file", "older than the last change")
-        for relay.auth_revision in (revision, None):
-            self.ctl(f"{self.migrate} --until-caught-up --etcd-snapshot file")
-            self.assertEqual("OLD password" in self.said, relay.auth_revision is None)
+        relay.mocks[auth_status] = lambda *_: iter([bytes([0x10, 1, 0x18, revision])])
+        self.ctl(f"{self.migrate} --until-caught-up --etcd-snapshot file")
+        self.assertNotIn("OLD password", self.said)
+        del relay.mocks[auth_status]
+        self.ctl(f"{self.migrate} --until-caught-up --etcd-snapshot file")
+        self.assertIn("OLD password", self.said)
 
     def test_what_cannot_work_is_told_before_anything_is_written(self) -> None:
         self.sides()

@@ -6,7 +6,8 @@ from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
 
-sys.path += [str(Path(__file__).resolve().parents[1] / folder) for folder in ("client", "peers")]
+sys.path += [str(Path(__file__).resolve().parents[1] / folder)
+             for folder in ("client", "peers", "agent", "auth")]
 
 from ctl_auth_test import (ANN, PATIENCE, REFUSED, ROOT, UNAVAILABLE, USAGE,  # noqa: E402, F401
                            Base, read_until)
