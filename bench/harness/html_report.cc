@@ -8,6 +8,7 @@
 #include <functional>
 #include <string_view>
 
+#include "bench/harness/plot.h"
 #include "bench/harness/report.h"
 
 namespace holdfast::bench {
@@ -80,19 +81,9 @@ struct Axis {
   std::vector<std::pair<double, std::string>> ticks = {};
 };
 
-// 1, 2 or 5 times a power of ten.
-double RoundStep(double span) {
-  const double raw = span / kTicks;
-  const double power = std::pow(10, std::floor(std::log10(raw)));
-  for (const double factor : {1.0, 2.0, 5.0}) {
-    if (factor * power >= raw) return factor * power;
-  }
-  return 10 * power;
-}
-
 Axis LinearAxis(double to) {
   Axis axis{.from = 0, .to = to > 0 ? to : 1};
-  const double step = RoundStep(axis.to);
+  const double step = TickStep(axis.to, kTicks);
   for (int i = 0; double(i) * step <= axis.to * 1.0001; ++i) {
     axis.ticks.emplace_back(double(i) * step, ShortNumber(double(i) * step));
   }
