@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A service's own users: the example, the drills that run it, and holdfast-bench accounts.
+"""Tests end-user accounts: the example login service, its drills, and `holdfast-bench accounts`.
 
 accounts_process_test.py BUILD_DIR [TEST...]     (built: holdfast-bench, holdfastd, holdfastctl)
 """
@@ -17,18 +17,19 @@ import members  # noqa: E402
 from auth_process_test import BIN, PASSWORD, PATIENCE, SEED, BenchTest, bench  # noqa: E402
 
 SERVICE = BIN / "holdfast_example_login_service"
-INTRUDERS = "bad logins accepted (disabled, unknown, wrong password)"
+BAD_LOGINS_GOAL = "bad logins accepted (disabled, unknown, wrong password)"
 
 
 class Example(members.Cluster):
-    def run_program(self, *words, typed=""):
-        return subprocess.run(words, input=typed, cwd=self.folder, capture_output=True, text=True,
+    def run_program(self, *words, stdin_text=""):
+        return subprocess.run(words, input=stdin_text, cwd=self.folder, capture_output=True,
+                              text=True,
                               timeout=PATIENCE, check=True)
 
-    def test_it_has_sixty_lines_at_most(self):
+    def test_the_example_has_at_most_sixty_lines(self):
         self.assertLessEqual((SOURCES / "client/examples/login_service.cc").read_text().count("\n"), 60)
 
-    def test_by_hand_with_the_store_and_without(self):
+    def test_logins_work_with_and_without_the_store(self):
         member, = self.found(members.NEW)
         (self.folder / "password").write_text(PASSWORD)
         for command in ("signer", "add ann --new-user-password-file password --scopes read,write --cost 4",
@@ -36,32 +37,36 @@ class Example(members.Cluster):
             key = self.run_program(BIN / "holdfastctl", "--endpoints", member.client, "accounts",
                                    *command.split(), "--prefix", "/accounts/").stdout.strip()
 
-        def answers(*lines):
-            done = self.run_program(SERVICE, member.client, "cache", typed="\r\n".join(lines))
+        def responses(*lines):
+            done = self.run_program(SERVICE, member.client, "cache", stdin_text="\r\n".join(lines))
             for secret in (PASSWORD, key.split(".")[1]):
                 self.assertNotIn(secret, done.stdout + done.stderr)
             return [line.split() for line in done.stdout.splitlines()]
 
-        session = answers(f"password ann {PASSWORD}")[0][-1]
+        session = responses(f"password ann {PASSWORD}")[0][-1]
         right = [f"password ann {PASSWORD}", f"key {key}", f"session {session}"]
         wrong = ["password ann wrong", f"password bob {PASSWORD}", "password ann", "", PASSWORD,
                  f"key {key}x", f"key x{key}", "key", f"session {session[:-4]}", f"session {key}"]
         for store in ("there", "gone"):
             with self.subTest(store):
-                self.assertEqual([words[:3] for words in answers(*right, *wrong)],
+                self.assertEqual([words[:3] for words in responses(*right, *wrong)],
                                  [["ok", "ann", scopes] for scopes in ("[read,write]", "[read]", "[read,write]")]
                                  + [["no"]] * len(wrong))
             member.kill()
 
 
-class Judging(BenchTest):
-    """That a good service passes is shown beside the other drills."""
+class BadServices(BenchTest):
+    """Checks that the drills fail a bad service. Other tests show that a good one passes."""
 
     def missed(self, drill, script):
-        """The goals missed by a bench that lies as its package has it, with this for the service."""
+        """Runs a drill with `script` as the service, and returns the missed goals and the report.
+
+        The bench and the script are placed where the package installs them.
+        """
         usr = self.folder / drill.split()[0]
         (usr / "bin").mkdir(parents=True)
-        # By another process: a fork of this one would hold them open for writing.
+        # Another process writes the files, because a fork of this one would hold them open for
+        # writing.
         subprocess.run(["cp", BIN / "holdfast-bench", usr / "bin"], check=True)
         if script:
             subprocess.run(["install", "-D", "/dev/stdin", usr / "libexec/holdfast" / SERVICE.name],
@@ -73,19 +78,20 @@ class Judging(BenchTest):
 
     def test_bad_services_fail_the_drills(self):
         lax = f"exec '{SERVICE}' \"$1\" \"$2\" > >(sed -u 's/^no$/ok somebody [] token/')"
-        # From its second start on.
-        deaf_to_sessions = (f"test -d \"$2\" && exec < <(sed -u 's/^session /session x/')\n"
+        # This service rejects sessions from its second start on.
+        rejects_sessions = (f"test -d \"$2\" && exec < <(sed -u 's/^session /session x/')\n"
                             f"exec '{SERVICE}' \"$@\"")
         with ThreadPoolExecutor() as pool:
             (restart, _), (june, report) = pool.map(
-                self.missed, ["people-restart --duration 10s", "june-12 --duration 4s"], [lax, deaf_to_sessions])
-        for goal in (INTRUDERS, "restarted: password", "restarted: new session", "too old: API key",
+                self.missed, ["people-restart --duration 10s", "june-12 --duration 4s"], [lax, rejects_sessions])
+        for goal in (BAD_LOGINS_GOAL, "restarted: password", "restarted: new session",
+                     "too old: API key",
                      "restarted: bad logins are rejected",
                      "admin granted after its age limit", "logins accepted after their age limit"):
             self.assertIn(goal, restart)
         for goal in ("people log in, over the whole drill", "people log in after kill -9 of their service"):
             self.assertIn(goal, june)
-        self.assertNotIn(INTRUDERS, june)
+        self.assertNotIn(BAD_LOGINS_GOAL, june)
         self.assertEqual(report["tables"][0]["rows"][-1][0], "people log in")
 
     def test_a_missing_service_is_named(self):
@@ -93,15 +99,15 @@ class Judging(BenchTest):
         self.assertIn(SERVICE.name, missed["the drill ran to completion"])
 
 
-class Figures(BenchTest):
-    def test_each_size_has_them_all(self):
+class Measurements(BenchTest):
+    def test_each_size_has_all_measurements(self):
         report = self.report(bench("accounts --accounts 500,300,300 --cost 4 --runs 2", self.folder))
         tables = report["sides"]["holdfast"]["summary"]
         for size in (300, 500):
             for title, count in (("passwords", 6), ("keys and sessions", 8), ("a change", 3)):
                 self.assertEqual([row["min"] > 0 for row in tables[f"{size}: {title}"].values()], [True] * count)
 
-    def test_what_makes_no_sense_is_named(self):
+    def test_invalid_flags_are_named(self):
         for flag in ("--accounts 299", "--accounts 300,many", "--accounts ,", "--runs 0", "--runs 26", "--cost 3"):
             with self.subTest(flag):
                 done = bench("accounts " + flag, self.folder)

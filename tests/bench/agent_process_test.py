@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""holdfast-bench agent, and the agent's rows of june-12: what is reported, not how fast it was.
+"""Tests what `holdfast-bench agent` and the agent rows of june-12 report, but not the speed.
 
 agent_process_test.py BUILD_DIR [TEST...]     (built: holdfast-bench, holdfastd, holdfastctl, holdfast-agent)
 """
@@ -15,13 +15,13 @@ from auth_process_test import SEED, BenchTest, bench
 
 BRIEFLY = "agent --slices 2 --slice 10ms --rate 100 --warmup 0s --duration 300ms --copy-bytes 280K"
 GETS = ["serializable get", "linearizable get", "linearizable, amid puts", "linearizable, behind a put"]
-# Only the setup with apt installs it.
+# Only the setup with apt installs nginx.
 NGINX = bool(shutil.which("nginx") or shutil.which("/usr/sbin/nginx"))
 PUTS = ["put outside the prefix", "put inside the prefix"]
 
 
 class Suite(BenchTest):
-    def test_every_part_tells_its_figures_and_goals(self):
+    def test_every_part_reports_its_measurements_and_goals(self):
         parts = "--files 3" if NGINX else "--parts calls,memory,watches,http"
         report = self.report(bench(f"{BRIEFLY} --runs 2 --watches 7,1000 --http-rate 200 {parts}", self.folder))
         self.assertEqual([(goal["metric"], goal["goal"]["at_most"]) for goal in report["goals"]],
@@ -30,11 +30,11 @@ class Suite(BenchTest):
                           ("rss", 20), ("anon", 20), ("rss_less_data", 20), ("anon_less_data", 20),
                           ("agent_p99", 1)] + [("served_max", 1000)] * NGINX)
         self.assertNotIn("not measured", [goal["verdict"] for goal in report["goals"]])
-        turns = report["sides"]["holdfast"]["runs"]
-        self.assertEqual(len(turns), 2)
-        for turn in turns:
+        runs = report["sides"]["holdfast"]["runs"]
+        self.assertEqual(len(runs), 2)
+        for one_run in runs:
             tables = {title: {name: metric["value"] for name, metric in table.items()}
-                      for title, table in turn["tables"].items()}
+                      for title, table in one_run["tables"].items()}
             for title in GETS + PUTS:
                 calls = tables[title]
                 self.assertGreaterEqual(calls["agent_calls"], 2)
@@ -45,8 +45,8 @@ class Suite(BenchTest):
             for count in (7, 1000):
                 watches = tables[f"{count} watches"]
                 self.assertEqual((watches["agent_store_watches"], watches["member_store_watches"]), (1, count))
-                for way in ("agent", "member"):
-                    self.assertEqual(watches[f"{way}_events"], count * watches[f"{way}_puts"])
+                for route in ("agent", "member"):
+                    self.assertEqual(watches[f"{route}_events"], count * watches[f"{route}_puts"])
             if NGINX:
                 nginx = tables["nginx, 3 files"]
                 self.assertTrue(0 < nginx["on_disk"] < nginx["served"] <= nginx["served_max"])
@@ -61,7 +61,7 @@ class Suite(BenchTest):
         self.assertEqual([goal["metric"] for goal in report["goals"]], ["ratio", "ratio", "gone_after", "expiring_max"])
         self.assertNotIn("not measured", [goal["verdict"] for goal in report["goals"]])
 
-    def test_mistakes_are_named(self):
+    def test_usage_errors_are_named(self):
         ends = self.folder / "ends"
         ends.write_text("#!/bin/sh\necho no room >&2\n")
         ends.chmod(0o700)
@@ -77,10 +77,11 @@ class Suite(BenchTest):
 
 
 class June12(BenchTest):
-    """That the rows pass is shown by drill_process_test."""
+    """Checks that the agent rows can fail. drill_process_test shows that they pass."""
 
     def test_a_client_that_lies_fails_and_one_that_is_missing_is_named(self):
-        # In place of Node, and without etcdctl: always the first revision, and always fresh.
+        # This script replaces Node, and etcdctl is missing. The script always returns the first
+        # revision and claims that it is fresh.
         node = self.folder / "node"
         node.write_text("#!/bin/sh\nwhile read -r key; do echo ok 1 0 proven stale; done\n")
         node.chmod(0o700)

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""holdfast-bench and stores with auth on: its credentials, its command `auth`, and drills 16 to 22.
+"""Tests holdfast-bench with auth enabled: its credentials, its `auth` command, and drills 16 to 22.
 
 auth_process_test.py BUILD_DIR [TEST...]     (built: holdfast-bench, holdfastd, holdfastctl)
 """
@@ -23,7 +23,7 @@ BIN = Path(sys.argv[1]).resolve() / "bin"
 SEED = os.environ.get("HOLDFAST_SEED") or str(random.randrange(1, 10**9))
 PATIENCE = 200  # seconds
 PASSWORD = "correct horse"
-BRIEFLY = "--warmup 0s --duration 200ms --clients 4"
+SHORT_RUN = "--warmup 0s --duration 200ms --clients 4"
 
 
 def bench(words, folder, programs=BIN):
@@ -36,7 +36,7 @@ class BenchTest(unittest.TestCase):
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
 
     def together(self, commands):
-        """Their results. They mostly wait, so they run at once."""
+        """Runs the commands concurrently, because they mostly wait, and returns their results."""
         with ThreadPoolExecutor(len(commands)) as pool:
             return list(pool.map(lambda words: bench(words, self.folder), commands))
 
@@ -55,14 +55,14 @@ class Credentials(BenchTest):
              "--listen-client-urls=http://127.0.0.1:0", "--listen-peer-urls=http://127.0.0.1:0"],
             cwd=self.folder)
         self.endpoint = member.urls()[0].removeprefix("http://")
-        self.at = f"--endpoints {self.endpoint} {BRIEFLY}"
+        self.at = f"--endpoints {self.endpoint} {SHORT_RUN}"
         (self.folder / "password").write_bytes(f"\ufeff{PASSWORD}\r\n".encode())
 
     def auth(self, call, **request):
         direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         with direct.open(f"http://{self.endpoint}/v3/auth/{call}", json.dumps(request).encode(),
-                         PATIENCE) as answer:
-            return json.load(answer)
+                         PATIENCE) as response:
+            return json.load(response)
 
     def enable(self):
         self.auth("role/add", name="ann")
@@ -73,7 +73,7 @@ class Credentials(BenchTest):
             self.auth("user/grant", user=name, role=name)
         self.auth("enable")
 
-    def test_a_user_with_the_prefix_alone_loads_by_either_api(self):
+    def test_a_user_limited_to_the_prefix_can_use_either_api(self):
         self.enable()
         token = self.auth("authenticate", name="ann", password=PASSWORD)["token"]
         (self.folder / "token").write_text(token + "\n")
@@ -98,10 +98,10 @@ class Credentials(BenchTest):
                 self.report(bench(f"{suite} {self.at} --user root --password-file password",
                                   self.folder))
 
-    def test_a_store_without_auth_is_used_all_the_same(self):
+    def test_credentials_are_harmless_if_auth_is_off(self):
         self.report(bench(f"put {self.at} --user ann --password-file password", self.folder))
 
-    def test_what_is_wrong_is_named_and_no_secret_shown(self):
+    def test_errors_are_named_and_show_no_secret(self):
         self.enable()
         (self.folder / "wrong").write_text("hunter2")
         (self.folder / "wide").write_text("hunter2", encoding="utf-16")
@@ -122,8 +122,8 @@ class Credentials(BenchTest):
                 self.assertNotIn("hunter2", done.stdout + done.stderr)
 
 
-class Measuring(BenchTest):
-    def test_every_part_gives_its_figures(self):
+class Measurements(BenchTest):
+    def test_every_part_reports_its_measurements(self):
         cost = "auth --parts cost --pairs 2 --slices 2 --slice 5ms --clients 10"
         reports = [self.report(done) for done in self.together([
             cost, cost + " --api native", "auth --parts users --users 300",
@@ -143,10 +143,11 @@ class Measuring(BenchTest):
 
 
 class Drills(BenchTest):
-    def test_their_promises_hold(self):
+    def test_the_drills_meet_their_goals(self):
         drills = ["logins --duration 2s", "logins-restart --duration 2s", "rights-too-old",
                   "deny-users", "clocks-apart --duration 6s", "people-restart", "repair"]
-        # How soon is for a quiet machine to tell; that both end, other goals show.
+        # These times are meaningful only on an idle machine, so they are not checked. Other goals
+        # show that the watch and the reads do end.
         timed = {("rights-too-old", "time until the user's watch there closes"),
                  ("deny-users", "time until the user's watch there closes"),
                  ("deny-users", "time until the user's reads there fail"),

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""holdfast-bench changes, and the Python phase of mirror: what is reported, not how fast it was.
+"""Tests what `holdfast-bench changes` and the Python phase of `mirror` report, but not the speed.
 
 changes_test.py BUILD_DIR [TEST...]     (built: holdfast-bench, holdfastd, holdfastctl)
 """
@@ -14,7 +14,7 @@ from auth_process_test import BIN, BenchTest, bench
 
 
 class Changes(BenchTest):
-    def test_every_goal_has_its_figure(self):
+    def test_every_goal_is_measured(self):
         words = f"changes --keys 2000 --files 150,10001 --runs 1 --pairs 1 --slices 1 --before {BIN}/holdfastd"
         report = self.report(bench(words, self.folder))
         self.assertEqual([(goal["table"], goal["metric"]) for goal in report["goals"]],
@@ -42,7 +42,7 @@ class Changes(BenchTest):
         self.assertEqual(bad.returncode, 1)
         self.assertIn("/bin/false failed", bad.stdout)
 
-    def test_notes_are_not_measured_against_nothing(self):
+    def test_revision_metadata_has_no_goals_without_a_baseline(self):
         done = bench("changes --parts notes", self.folder)
         self.assertNotIn("goals", self.report(done))
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""holdfast-bench compare --rtt: the delays are applied where they belong, and bad values fail.
+"""Tests that `holdfast-bench compare --rtt` delays the right connections and rejects bad values.
 
 sites_test.py BUILD_DIR [TEST...]     (built: holdfast-bench, holdfastd)
 """
@@ -9,27 +9,28 @@ import unittest
 
 from auth_process_test import SEED, BenchTest, bench
 
-BRIEFLY = ("--runs 1 --warmup 0s --total 4 --clients 4 --native-callers 4 --load-keys 10 "
-           "--holdfastd-arg=--election-timeout=3000 --etcd-arg=--election-timeout=3000")
+SHORT_RUN = ("--runs 1 --warmup 0s --total 4 --clients 4 --native-callers 4 --load-keys 10 "
+             "--holdfastd-arg=--election-timeout=3000 --etcd-arg=--election-timeout=3000")
 
 
 class Sites(BenchTest):
     def test_a_put_takes_at_least_the_round_trips_of_its_site(self):
-        report = self.report(bench(f"compare --rtt 40,100,160 --workloads put {BRIEFLY}",
+        report = self.report(bench(f"compare --rtt 40,100,160 --workloads put {SHORT_RUN}",
                                    self.folder))
         # A busy machine only adds time. A put needs a majority, and must reach the leader at A.
-        least_ms = {"put at A": 40, "put at B": 40, "put at C": 100}
+        min_ms = {"put at A": 40, "put at B": 40, "put at C": 100}
         for side in ("holdfast", "etcd"):
             tables = report["sides"][side]["runs"][0]["tables"]
-            self.assertEqual(tables.keys(), least_ms.keys())
+            self.assertEqual(tables.keys(), min_ms.keys())
             for title, table in tables.items():
                 with self.subTest(side=side, table=title):
-                    self.assertGreaterEqual(table["single_p50"]["value"], least_ms[title])
+                    self.assertGreaterEqual(table["single_p50"]["value"], min_ms[title])
                     self.assertGreater(table["throughput"]["value"], 0)
                     self.assertEqual("native_throughput" in table, side == "holdfast")
 
     def test_gets_and_puts_are_the_default_and_sides_are_chosen(self):
-        report = self.report(bench(f"compare --rtt 0,0.5,1 --sides native {BRIEFLY}", self.folder))
+        report = self.report(bench(f"compare --rtt 0,0.5,1 --sides native {SHORT_RUN}",
+                                   self.folder))
         self.assertEqual(list(report["sides"]), ["holdfast"])
         tables = report["sides"]["holdfast"]["runs"][0]["tables"]
         self.assertEqual(tables.keys(),

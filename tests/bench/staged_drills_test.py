@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The drills with a staged prefix: what happens in them, not how fast.
+"""Tests the outcomes of the drills that use a staged prefix, but not their speed.
 
 staged_drills_test.py BUILD_DIR [TEST...]     (built: holdfast-bench, holdfastd)
 """
@@ -12,7 +12,7 @@ from auth_process_test import SEED, BenchTest
 
 class StagedDrills(BenchTest):
     def drill(self, done):
-        """Its report, and what it measured for each goal."""
+        """Returns the drill's report, and the value that it measured for each goal."""
         drill = self.report(done)["drills"][0]
         return drill, {goal["what"]: goal["measured"] for goal in drill["goals"]}
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""holdfast-bench write-path, --before and --peer-tls: what is reported, not how fast it was.
+"""Tests what `holdfast-bench write-path`, --before and --peer-tls report, but not the speed.
 
 write_path_test.py BUILD_DIR [TEST...]     (built: holdfast-bench, holdfastd)
 """
@@ -10,37 +10,38 @@ import unittest
 
 from auth_process_test import BIN, SEED, BenchTest, bench
 
-BRIEFLY = "write-path --warmup 0s --duration 400ms"
+SHORT_RUN = "write-path --warmup 0s --duration 400ms"
 
 
 class WritePath(BenchTest):
-    def noting(self, name):
-        """A holdfastd that leaves its arguments in NAME.args."""
+    def recorder(self, name):
+        """Returns a wrapper of holdfastd that records its arguments in NAME.args."""
         program = self.folder / name
         program.write_text(f'#!/bin/sh\necho "$@" >> "$0.args"\nexec "{BIN}/holdfastd" "$@"\n')
         program.chmod(0o700)
         return program
 
-    def test_the_goals_are_ratios_and_every_part_tells_its_costs(self):
-        report = self.report(bench(f"{BRIEFLY} --runs 1 --local 1 --local-etcd 1", self.folder))
+    def test_the_goals_are_ratios_and_every_part_reports_its_costs(self):
+        report = self.report(bench(f"{SHORT_RUN} --runs 1 --local 1 --local-etcd 1", self.folder))
         self.assertEqual([goal["goal"] for goal in report["goals"]],
                          [{"at_most": 0.7}, {"at_least": 2.2}, {"at_most": 0.6}, {"at_most": 0.125}])
-        turns = [report["sides"][side]["runs"][0] for side in ("holdfast", "etcd")]
+        runs = [report["sides"][side]["runs"][0] for side in ("holdfast", "etcd")]
         for goal in report["goals"]:
             part = goal["table"]
-            ours, theirs = (turn["tables"][part][goal["metric"]]["value"] for turn in turns)
+            ours, theirs = (one_run["tables"][part][goal["metric"]]["value"] for one_run in runs)
             self.assertEqual(goal.get("value"), ours / theirs if theirs else None)
-            for turn in turns:
-                self.assertLessEqual({"server_cpu", "bench_cpu"}, turn["tables"][part].keys())
+            for one_run in runs:
+                self.assertLessEqual({"server_cpu", "bench_cpu"}, one_run["tables"][part].keys())
                 for count in ("switches", "system calls"):
-                    if table := turn["tables"].get(f"{part}, {count}"):
+                    if table := one_run["tables"].get(f"{part}, {count}"):
                         self.assertGreater(table["all_members"]["value"], 0)
                     else:
-                        self.assertIn(f"{count} are not counted: ", str(turn["notes"]))
+                        self.assertIn(f"{count} are not counted: ", str(one_run["notes"]))
 
-    def test_another_program_takes_turns_and_stays_without_tls(self):
-        done = bench(f"{BRIEFLY} --runs 2 --local 2 --parts lone --no-counts --peer-tls "
-                     f"--holdfastd {self.noting('new')} --before {self.noting('old')}", self.folder)
+    def test_a_baseline_binary_alternates_and_runs_without_tls(self):
+        done = bench(f"{SHORT_RUN} --runs 2 --local 2 --parts lone --no-counts --peer-tls "
+                     f"--holdfastd {self.recorder('new')} --before {self.recorder('old')}",
+                     self.folder)
         report = self.report(done)
         self.assertEqual(re.findall(r"(\w+) +single put", done.stderr), ["holdfast", "before", "before", "holdfast"])
         self.assertEqual(list(report["ratio_to_before"]), ["a lone put"])
@@ -48,8 +49,8 @@ class WritePath(BenchTest):
         self.assertRegex((self.folder / "new.args").read_text(), "listen-peer-urls=https://.*peer-client-cert-auth")
         self.assertNotIn("https://", (self.folder / "old.args").read_text())
 
-    def test_compaction_and_scale_take_another_program_too(self):
-        both = f"--local 1 --warmup 0s --duration 300ms --before {self.noting('old')}"
+    def test_compaction_and_scale_accept_a_baseline_binary(self):
+        both = f"--local 1 --warmup 0s --duration 300ms --before {self.recorder('old')}"
         report = self.report(bench(f"compaction --revisions 1000 --rate 100 {both}", self.folder))
         self.assertEqual([(goal["table"], goal["goal"]) for goal in report["goals"]],
                          [("puts", {"at_most": 36}), ("puts, physical", {"at_most": 36})])
@@ -57,7 +58,7 @@ class WritePath(BenchTest):
         report = self.report(bench(f"scale --keys 300 {both}", self.folder))
         self.assertEqual(list(report["ratio_to_before"]), ["300 keys"])
 
-    def test_mistakes_are_named(self):
+    def test_usage_errors_are_named(self):
         for words, code, cause in (("write-path --parts all", 2, "lone,many,watched"),
                                    ("write-path --local-etcd 3 --before x", 2, "give --local too"),
                                    ("write-path --local 1 --holdfastd ./none", 1, "./none: No such file")):

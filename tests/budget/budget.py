@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
-"""Fails if the demo has become more work to compile than recorded.json allows.
+"""Fails if the demo takes more work to compile than recorded.json allows.
 
-`./dev budget` builds the demo and runs this. The figures depend on the compiler and the libraries,
-but not on the machine's speed. Three kinds are needed, because none of them sees every regression:
+`./dev budget` builds the demo and runs this. The measurements depend on the compiler and the
+libraries, but not on the machine's speed. Three kinds are needed, because none of them detects
+every regression:
 
 - Preprocessed bytes grow with the number of units and with the headers that they include.
 - Bytes of machine code grow with what the optimizer has to do, including instantiated templates.
@@ -31,7 +32,7 @@ COSTLY_HEADERS = {
     "CLI11": rb"/CLI/CLI\.hpp",
     "JSON": rb"/nlohmann/json\.hpp",
 }
-Figures = dict[str, dict[str, int]]  # by target, then by measure
+Measurements = dict[str, dict[str, int]]  # by target, then by measure
 
 
 class Unit(NamedTuple):
@@ -64,13 +65,13 @@ def measure_unit(build: Path, unit: Unit) -> Counter[str]:
     if not unit.object_file.endswith(".gch"):
         sections = subprocess.check_output(["size", "-A", unit.object_file], cwd=build, text=True)
         code = sum(map(int, re.findall(r"^\.text\S* +(\d+)", sections, re.MULTILINE)))
-    figures = Counter({"preprocessed bytes": len(done.stdout), "bytes of machine code": code})
+    amounts = Counter({"preprocessed bytes": len(done.stdout), "bytes of machine code": code})
     for name, pattern in COSTLY_HEADERS.items():
-        figures[f"units with {name}"] = 1 if re.search(pattern, done.stderr) else 0
-    return figures
+        amounts[f"units with {name}"] = 1 if re.search(pattern, done.stderr) else 0
+    return amounts
 
 
-def measure(build: Path) -> Figures:
+def measure(build: Path) -> Measurements:
     units = {target: units_of(build, target) for target in TARGETS}
     every = list(set().union(*units.values()))
     with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
@@ -81,18 +82,18 @@ def measure(build: Path) -> Figures:
 
 
 def toolchain_of(build: Path) -> str:
-    """The compiler's target and version. With others, the same sources give other figures."""
+    """Returns the compiler's target and version, on which the measurements depend."""
     compiler = min(units_of(build, TARGETS[0])).command[0]
     return " ".join(subprocess.check_output([compiler, option], text=True).strip()
                     for option in ("-dumpmachine", "-dumpversion"))
 
 
-def report(recorded: Figures, measured: Figures) -> bool:
-    """Prints a table, and returns whether every figure is within its budget."""
+def report(recorded: Measurements, measured: Measurements) -> bool:
+    """Prints a table, and returns whether every measurement is within its budget."""
     passed = True
     print(f"{'target':<12}{'measure':<26}{'recorded':>13}{'now':>13}")
-    for target, figures in measured.items():
-        for name, now in figures.items():
+    for target, amounts in measured.items():
+        for name, now in amounts.items():
             before = recorded[target][name]
             verdict = ""
             if now * 100 > before * (100 + GROWTH_PERCENT_MAX):

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Each kind of growth fails the compile budget of a small project.
+"""Tests on a small project that each kind of growth exceeds the compile budget.
 
 budget_test.py COMPILER
 """

@@ -20,7 +20,7 @@ RUN_SECONDS_MAX = 900
 
 
 def measure(build: Path) -> dict[str, int]:
-    """The instructions of one operation of each kind."""
+    """Returns the number of instructions that one operation of each kind takes."""
     counts = {}
     with tempfile.TemporaryDirectory() as directory:
         # Valgrind warns about a hint that RocksDB gives for each file, so only a failure is shown.

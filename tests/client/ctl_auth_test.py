@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""holdfastctl's logins and its user, role and auth commands, against real servers.
+"""Tests holdfastctl's logins and its user, role and auth commands against real servers.
 
 ctl_auth_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
 """
@@ -23,10 +23,10 @@ from ports import reserved_address  # noqa: E402
 ENVIRONMENT = {"PATH": f"{Path(sys.argv[1]).resolve()}/bin:{os.environ['PATH']}", "ETCDCTL_API": "3"}
 PATIENCE = 60  # seconds
 USAGE, UNAVAILABLE, REFUSED = 2, 3, 5
-# Every password has this word, and no output may.
+# Every password contains this word, and no output may contain it.
 SECRET = "sesame"
 ROOT, ANN = "--user root:sesame-r", "--user ann:sesame-a"
-HASH = "$2b$04$38Li2XCJlgJGBlAroeRz6.FNGSnUGQKbHcM/d/48ynSQX2mGCs0RW"  # of sesame-h
+HASH = "$2b$04$38Li2XCJlgJGBlAroeRz6.FNGSnUGQKbHcM/d/48ynSQX2mGCs0RW"  # The hash of "sesame-h".
 
 
 def read_until(fd: int, words: str) -> str:
@@ -42,7 +42,7 @@ class Base(unittest.TestCase):
     def setUp(self) -> None:
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.members: list[subprocess.Popen] = []
-        self.endpoints = self.address()  # nobody listens there
+        self.endpoints = self.address()  # Nothing listens at this address.
 
     def address(self) -> str:
         return self.enterContext(reserved_address())
@@ -55,7 +55,10 @@ class Base(unittest.TestCase):
         return process
 
     def serve(self, size: int = 1, program: str = "holdfastd", scheme: str = "http", prepare=None) -> str:
-        """`prepare` gets each member's flags for `snapshot restore`, before it starts."""
+        """Starts a cluster and returns its endpoints.
+
+        Before each member starts, `prepare` is called with its flags for `snapshot restore`.
+        """
         places = {f"m{len(self.members) + i}": (f"{scheme}://{self.address()}", f"http://{self.address()}")
                   for i in range(size)}
         cluster = ",".join(f"{name}={peer}" for name, (_, peer) in places.items())
@@ -72,20 +75,20 @@ class Base(unittest.TestCase):
         return self.endpoints
 
     def start(self, words: str, variables: dict | None = None, lead: str = "setsid", **streams) -> subprocess.Popen:
-        """In a session of its own, it has not the terminal of whoever runs the tests."""
+        """Starts holdfastctl in a new session, so that it cannot use the test runner's terminal."""
         return self.spawn(f"{lead} holdfastctl --timeout {PATIENCE}s {words}",
                           {"HOLDFAST_ENDPOINTS": self.endpoints} | (variables or {}), **streams)
 
     def ctl(self, words: str, code: int = 0, given: bytes = b"", **variables: str) -> str:
-        """Standard output; of one that is to fail, standard error too."""
+        """Runs holdfastctl and returns its stdout, plus its stderr if it is expected to fail."""
         process = self.start(words, {f"HOLDFAST_{name}": value for name, value in variables.items()})
         out, self.said = (text.decode(errors="replace") for text in process.communicate(given, 2 * PATIENCE))
         self.assertEqual(process.returncode, code, f"{words}\n{out}{self.said}")
         self.assertNotIn(SECRET, out + self.said)
         return out + self.said if code else out
 
-    def json(self, words: str, **terms):
-        return json.loads(self.ctl(f"-w json {words}", **terms))
+    def json(self, words: str, **settings):
+        return json.loads(self.ctl(f"-w json {words}", **settings))
 
     def write(self, name: str, content: bytes) -> None:
         (self.folder / "next").write_bytes(content)
@@ -98,7 +101,7 @@ class Base(unittest.TestCase):
 
 
 class Commands(Base):
-    def test_they_print_and_do_what_etcdctl_does(self) -> None:
+    def test_output_and_effects_match_etcdctl(self) -> None:
         etcd = self.serve(program="etcd")
         self.serve()
         script = f"""user add root:sesame-r; user add ann --interactive=false; user add 'Zoë B' --no-password
@@ -186,11 +189,11 @@ class Commands(Base):
         }.items():
             with self.subTest(ascii(line)):
                 self.assertIn(text, self.ctl(line, USAGE))
-        # The first line of a value is not taken for the password.
+        # The first line of a value must not be mistaken for the password.
         self.assertIn("no terminal", self.ctl("--user ann put k", USAGE, given=b"one\ntwo\n"))
         self.assertIn("nothing was changed", self.ctl(f"{ROOT} --timeout 50ms role add r", UNAVAILABLE))
 
-    def test_without_a_quorum_they_read_and_tell_the_age(self) -> None:
+    def test_reads_work_without_a_quorum_and_report_their_age(self) -> None:
         first, second, _ = self.serve(3).split(",")
         self.enable()
         self.ctl(f"{ROOT} auth limit user ann --max-age 1s")
@@ -213,7 +216,7 @@ class Commands(Base):
         self.endpoints = second
         self.assertIn("no leader", self.ctl(f"{ROOT} role add late", UNAVAILABLE))
         self.assertIn("unhealthy", self.ctl(f"{ROOT} endpoint health", UNAVAILABLE))
-        # The member has waited for a leader for longer than her limit.
+        # By now the member has had no leader for longer than ann's age limit.
         self.assertIn("RIGHTS_TOO_OLD", self.ctl(f"{ANN} user get ann", UNAVAILABLE))
 
 
@@ -252,21 +255,21 @@ class Logins(Base):
         self.assertFalse(self.json(f"{ANN} auth whoami")["auth_enabled"])
         self.assertIn("not enabled", self.ctl(f"{ANN} auth token", REFUSED))
 
-    def test_options_come_before_variables(self) -> None:
+    def test_options_override_environment_variables(self) -> None:
         self.serve()
         self.enable()
         self.write("pw", b"sesame-a\n")
         self.write("token", self.json(f"{ANN} auth token")["token"].encode())
         root = {"USER": "root", "PASSWORD": "sesame-r"}
-        for options, terms in (
+        for options, settings in (
             ("", {"USER": "ann:sesame-a"}), ("", {"USER": "ann\r", "PASSWORD": "sesame-a\r"}),
             ("", {"USER": "ann", "PASSWORD_FILE": "pw"}), ("", {"USER": "", "TOKEN_FILE": "token"}),
             ("--user ann", {"PASSWORD": "sesame-a"}), ("--password-file pw", root | {"USER": "ann"}),
             (ANN, root), (ANN, {"TOKEN_FILE": "none"}), ("--token-file token", root),
             ("--user ann", root | {"given": b"\xef\xbb\xbfsesame-a\r\n"}),
         ):
-            with self.subTest(options=options, terms=terms):
-                self.assertEqual(self.json(f"{options} auth whoami", **terms)["user"], "ann")
+            with self.subTest(options=options, settings=settings):
+                self.assertEqual(self.json(f"{options} auth whoami", **settings)["user"], "ann")
 
     def test_a_certificate_names_the_user_unless_one_logs_in(self) -> None:
         self.assertEqual(self.spawn("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=ann "
@@ -283,8 +286,8 @@ class Logins(Base):
         self.assertIn("User: ann\nRoles:\nKnown by: certificate\n", self.ctl(f"{tls} auth whoami"))
         self.assertIn("User: root\n", self.ctl(f"{tls} {ROOT} auth whoami"))
 
-    def typed(self, words: str, *answers: str) -> int:
-        """At a terminal: the exit code."""
+    def run_at_tty(self, words: str, *answers: str) -> int:
+        """Runs holdfastctl at a terminal, types `answers`, and returns the exit code."""
         keyboard, terminal = pty.openpty()
         self.addCleanup(os.close, keyboard)
         self.addCleanup(os.close, terminal)
@@ -297,22 +300,24 @@ class Logins(Base):
         self.assertTrue(termios.tcgetattr(terminal)[3] & termios.ECHO)
         return code
 
-    def test_a_terminal_is_asked_without_echo(self) -> None:
+    def test_password_prompts_do_not_echo(self) -> None:
         self.serve()
         self.enable()
-        self.assertEqual(self.typed("--user root user add bob", "sesame-r\n", "sesame 1\n", "sesame 2\n"), USAGE)
-        self.assertEqual(self.typed(f"{ROOT} user add bob", "sesame 1\n", "sesame 1\n"), 0)
+        self.assertEqual(self.run_at_tty("--user root user add bob", "sesame-r\n", "sesame 1\n", "sesame 2\n"), USAGE)
+        self.assertEqual(self.run_at_tty(f"{ROOT} user add bob", "sesame 1\n", "sesame 1\n"), 0)
         self.ctl("--user 'bob:sesame 1' auth whoami")
-        self.assertEqual(self.typed(f"{ROOT} user passwd bob --interactive=false", "sesame 2\n"), 0)
+        self.assertEqual(self.run_at_tty(f"{ROOT} user passwd bob --interactive=false",
+                                         "sesame 2\n"), 0)
         self.write("value", b"one\ntwo\n")
-        self.assertEqual(self.typed("--user ann put app/k <value", "sesame-a\n"), 0)
+        self.assertEqual(self.run_at_tty("--user ann put app/k <value", "sesame-a\n"), 0)
         self.assertEqual(self.ctl(f"{ANN} get app/k --raw"), "one\ntwo\n")
-        self.assertEqual(self.typed("--user ann status", "\x04"), USAGE)
-        self.assertIn(self.typed("--user ann status", "ses\x03"), (-signal.SIGINT, USAGE))  # a job may ignore it
+        self.assertEqual(self.run_at_tty("--user ann status", "\x04"), USAGE)
+        # A background job may ignore SIGINT.
+        self.assertIn(self.run_at_tty("--user ann status", "ses\x03"), (-signal.SIGINT, USAGE))
 
 
 class LongRunning(Base):
-    def test_a_watch_outlasts_enabling_and_a_new_password_but_not_its_right(self) -> None:
+    def test_a_watch_survives_auth_and_a_new_password_but_not_a_revocation(self) -> None:
         self.serve()
         self.write("pw", b"sesame-a")
         watch = self.start("--user ann --password-file pw watch app/k --rev 1")
@@ -327,9 +332,9 @@ class LongRunning(Base):
         self.assertEqual(read_until(watch.stdout.fileno(), "third\n"), "PUT\napp/k\nthird\n")
         self.ctl(f"{ROOT} user revoke-role ann app")
         self.ctl(f"{ROOT} put app/k fourth")
-        out, said = watch.communicate(timeout=PATIENCE)
+        out, error_text = watch.communicate(timeout=PATIENCE)
         self.assertEqual((watch.returncode, out), (REFUSED, b""))
-        self.assertIn(b"permission denied", said)
+        self.assertIn(b"permission denied", error_text)
 
     def test_backups_take_a_new_token(self) -> None:
         self.serve()

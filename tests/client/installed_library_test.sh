@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds projects that know nothing of this one against the installed client library: in C++, C and
-# Python, found by CMake and by pkg-config, linked with the archive and the shared library.
+# Builds independent C++, C and Python projects against the installed client library. They find it
+# with CMake and with pkg-config, and link both the archive and the shared library.
 #   installed_library_test.sh SOURCE_DIR PREFIX
 set -euo pipefail
 source_dir=$1
@@ -10,7 +10,7 @@ trap 'rm -rf "$work"' EXIT
 
 quiet() { "$@" >"$work/log" 2>&1 || { cat "$work/log" >&2; exit 1; }; }
 fail() { echo "$1" >&2; exit 1; }
-# Without arguments the examples tell their usage and exit with 2: they link and start.
+# Checks that an example links and starts: without arguments, it prints its usage and exits with 2.
 starts() {
   local status=0
   "$@" 2>"$work/usage" || status=$?
@@ -49,7 +49,7 @@ quiet cmake --build "$work/cpp/build" --parallel 2
 starts "$work/cpp/build/config_service"
 "$work/cpp/build/service_test" || fail "a service's test with a FakeStore fails"
 
-# --- CMake, C alone: the shared library, without anything else at hand ---
+# --- CMake, C alone: the shared library, without any other dependency ---
 mkdir "$work/c"
 cp "$source_dir/client/examples/config_service.c" "$work/c/"
 cat >"$work/c/CMakeLists.txt" <<'PROJECT'
@@ -63,14 +63,14 @@ quiet cmake -S "$work/c" -B "$work/c/build" -DCMAKE_PREFIX_PATH="$prefix"
 quiet cmake --build "$work/c/build"
 starts "$work/c/build/config_service"
 quiet readelf -d "$work/c/build/config_service"
-# What programs were linked with since 0.5; every later release has it.
+# Programs have been linked with this soname since 0.5, so every later release must keep it.
 grep -q 'NEEDED.*\[libholdfast\.so\.0\.5\]' "$work/log" || fail "another soname"
 grep -qE 'NEEDED.*(grpc|protobuf|stdc)' "$work/log" && fail "a C program has to link more"
 
 # --- pkg-config: the shared library, and the archive ---
 [ "$(pkg-config --modversion holdfast)" = "$(pkg-config --modversion holdfast++)" ] ||
   fail "two versions"
-# As on a machine that has no other package at hand.
+# This simulates a machine on which no other package is installed.
 for_c=$(PKG_CONFIG_LIBDIR=$libdir/pkgconfig pkg-config --cflags --libs holdfast) ||
   fail "the line for C asks for other packages"
 # shellcheck disable=SC2086
@@ -79,7 +79,7 @@ quiet cc -std=c99 -pedantic -Wall -Wextra -Werror "$source_dir/client/examples/c
 starts "$work/shared"
 # shellcheck disable=SC2046
 quiet cc -c "$source_dir/client/examples/config_service.c" $(pkg-config --cflags holdfast) -o "$work/service.o"
-# --static: all that the archive needs, for who links it by the C line.
+# With --static, the C package lists every library that the archive needs.
 # shellcheck disable=SC2046
 quiet cc "$work/service.o" "$libdir/libholdfast.a" \
   $(pkg-config --static --libs holdfast | sed 's/-lholdfast //') -o "$work/archive"
@@ -89,17 +89,17 @@ quiet c++ "$work/service.o" $(pkg-config --libs holdfast++) -o "$work/static"
 starts "$work/static"
 
 # --- what is installed ---
-# No public header may lean on the project's own tree.
+# No public header may include a file that exists only in the source tree.
 if grep -rhoE '#include "[^"]+"' "$prefix/include/holdfast" | grep -vE '"(holdfast|absl)/'; then
   fail "a public header includes something that is not installed"
 fi
-# The shared library exports its C interface, all of it, and nothing else.
+# The shared library must export the whole C interface, and nothing else.
 nm -D --defined-only "$libdir/libholdfast.so" | awk '{print $3}' | sort >"$work/exported"
 grep -oE '\bhf_[a-z_]+\(' "$prefix/include/holdfast/holdfast.h" | tr -d '(' | sort -u |
   grep -v '^hf_str$' >"$work/declared"
 diff "$work/declared" "$work/exported" >&2 || fail "declared (<) and exported (>) are not the same"
 
-# --- the Python module: as a package that is installed, and as a copy beside the code ---
+# --- the Python module: as an installed package, and as a copy next to the application ---
 packages=$prefix/lib/python3/dist-packages
 [ -f "$packages/holdfast/py.typed" ] || fail "the Python module is not marked as typed"
 mkdir "$work/python"

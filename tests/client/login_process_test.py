@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The library's logins on a real holdfastd, and on etcd. etcdctl manages the users.
+"""Tests the library's logins against a real holdfastd and against etcd. etcdctl manages the users.
 
 login_process_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfast_c)
 """
@@ -50,11 +50,11 @@ class OnAnyServer:
             env={"PATH": os.environ["PATH"]})
         return server.logs(r"serv.* client requests on \S*?(127[\d.:]+)")[1]
 
-    def ctl(self, *lines, typed=""):
+    def ctl(self, *lines, stdin_text=""):
         for line in lines:
             done = subprocess.run(
                 ["etcdctl", f"--endpoints={self.endpoint}", *self.root, *line.split()],
-                input=typed, text=True, capture_output=True, timeout=PATIENCE, check=False)
+                input=stdin_text, text=True, capture_output=True, timeout=PATIENCE, check=False)
             self.assertEqual(done.returncode, 0, f"{line}: {done.stderr}")
 
     def auth(self, on):
@@ -75,7 +75,7 @@ class OnAnyServer:
     def writes_and_sees_it(self, client):
         client.mirror("/w/").wait_for(client.put("/w/k", "v").token, PATIENCE)
 
-    def refusal(self, call, *arguments):
+    def error_of(self, call, *arguments):
         with self.assertRaises(holdfast.Error) as caught:
             call(*arguments)
         self.assertFalse(caught.exception.maybe_committed)
@@ -85,13 +85,13 @@ class OnAnyServer:
         self.auth(True)
         client = self.open()
         self.assertEqual(client.mirror("/c/").get("/c/k").value, b"1")
-        self.assertEqual(self.refusal(client.put, "/c/k", "2"), "PERMISSION_DENIED")
-        self.ctl("user passwd ann --interactive=false", typed="second\n")
-        self.assertEqual(self.refusal(client.put, "/w/k", "v"), "UNAUTHENTICATED")
+        self.assertEqual(self.error_of(client.put, "/c/k", "2"), "PERMISSION_DENIED")
+        self.ctl("user passwd ann --interactive=false", stdin_text="second\n")
+        self.assertEqual(self.error_of(client.put, "/w/k", "v"), "UNAUTHENTICATED")
         self.password.write_text("second")
         self.writes_and_sees_it(client)
 
-    def test_auth_comes_and_goes(self):
+    def test_the_client_works_while_auth_is_toggled(self):
         client = self.open()
         for on in (True, False, True):
             self.writes_and_sees_it(client)
@@ -110,11 +110,11 @@ class OnHoldfast(OnAnyServer, unittest.TestCase):
 
     def test_no_batched_write_is_lost_or_doubled_by_new_logins(self):
         client = self.open()
-        over = threading.Event()
+        stop = threading.Event()
 
         def write():
             count = 0
-            while not over.is_set():
+            while not stop.is_set():
                 client.put("/w/count", "v", deadline=PATIENCE)
                 count += 1
             return count
@@ -125,11 +125,11 @@ class OnHoldfast(OnAnyServer, unittest.TestCase):
                 self.auth(True)
                 self.writes_and_sees_it(client)
             finally:
-                over.set()
+                stop.set()
         self.assertEqual(client.get("/w/count").entries[0].version,
                          sum(writer.result() for writer in writers))
 
-    def test_a_user_that_is_made_anew_writes_on(self):
+    def test_a_recreated_user_can_keep_writing(self):
         self.auth(True)
         client = self.open()
         self.writes_and_sees_it(client)
@@ -142,7 +142,7 @@ class OnHoldfast(OnAnyServer, unittest.TestCase):
         client = self.open(forget_when_denied="1ms")
         self.ctl("role revoke-permission edge --prefix /c/")
         self.await_state("/c/ expired .*permission denied")
-        self.assertEqual(self.refusal(client.mirror("/c/").get, "/c/k"), "DATA_LOSS")
+        self.assertEqual(self.error_of(client.mirror("/c/").get, "/c/k"), "DATA_LOSS")
         self.writes_and_sees_it(client)
         self.ctl("role grant-permission edge --prefix read /c/")
         self.await_state("/c/ live")

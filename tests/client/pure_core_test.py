@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The sources of the mirror's core name no thread, clock, file or code of the service."""
+"""Checks that the mirror's core sources use no thread, clock, file or application code."""
 
 import re
 import unittest

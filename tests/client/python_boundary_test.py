@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
-"""Whatever a Python program passes, returns or does with the module's objects, it gets a result or
-an ordinary exception, and no bad data is served.
+"""Tests that misuse of the Python module is safe.
+
+Whatever a program passes, returns or does with the module's objects, it gets a result or an
+ordinary exception, and no bad data is served.
 
 python_boundary_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfast_c)
 """
@@ -58,8 +60,8 @@ class WrongValues(Base):
                         watch.next(PATIENCE), client.live("/c/a", int), caught.exception,
                         client.on_change("/c/", id), holdfast.Accounts(client, "/accounts/"),
                         client.txn(then=[Op.get("/c/a")]), Op.get("k"), Compare.version("k", "==", 0)]
-        # By the name of the parameter. None of these makes a call wait.
-        self.right = {
+        # A valid argument for each parameter name. None of these makes a call wait.
+        self.valid = {
             "key": "/c/a", "prefix": "/c/x/", "key_or_prefix": "/c/", "value": "1", "metadata": "",
             "replace": "/c/x/", "password": "p", "name": "n", "token": written.token, "why": "w",
             "failure": "f", "level": "local", "relation": "==", "max_age": 1, "or_stale": 0,
@@ -79,20 +81,20 @@ class WrongValues(Base):
     def test_an_argument_of_the_wrong_type_is_a_type_error(self):
         tried = 0
         for function in self.functions():
-            right = {name: self.right[name] for name in inspect.signature(function).parameters}
-            for name, value in right.items():
+            valid = {name: self.valid[name] for name in inspect.signature(function).parameters}
+            for name, value in valid.items():
                 if name == "default":
                     continue
                 is_text = isinstance(value, str)
                 wrong = ["1"] if isinstance(value, bool) else [object(), 7 if is_text else "1"]
                 for bad in wrong + ([True, 0, [1, 2], 1.5] if is_text else []):
                     with self.subTest(function=function.__qualname__, name=name, bad=bad):
-                        self.assertRaises(TypeError, function, **right | {name: bad})
+                        self.assertRaises(TypeError, function, **valid | {name: bad})
                         tried += 1
         self.assertGreater(tried, 300)
         self.assertEqual(self.client.get("/c/a").value, b"1")
 
-    def test_no_values_give_more_than_an_ordinary_exception(self):
+    def test_odd_values_raise_only_ordinary_exceptions(self):
         odd = [None, True, -1, 0, 2**31, 2**63, 2**64, 10**400, -10**400, 1e300, float("nan"),
                float("inf"), 1j, "", "\0", "\ud800", "x" * 5000, b"\xff\0", bytearray(b"/c/a"),
                memoryview(b"/c/a")[::2], [], [None], {}, {1: 2}, (), int, object(), *self.objects]
@@ -103,10 +105,10 @@ class WrongValues(Base):
         for is_closed in (False, True):
             for _ in range(2500):
                 function = rng.choice(functions)
-                given = {name: rng.choice(odd) if name not in self.right or rng.random() < 0.3
-                         else self.right[name] for name in inspect.signature(function).parameters}
+                given = {name: rng.choice(odd) if name not in self.valid or rng.random() < 0.3
+                         else self.valid[name] for name in inspect.signature(function).parameters}
                 for name in {"timeout", "cost"} & given.keys():
-                    given[name] = self.right[name]  # A right but large one would take for ever.
+                    given[name] = self.valid[name]  # A valid but large value would take too long.
                 with self.subTest(function=function, given=given, is_closed=is_closed):
                     try:
                         result = function(**given)
@@ -128,14 +130,14 @@ class WrongValues(Base):
                     self.assertRaises(TypeError, duplicate, one)
 
     def test_an_error_is_an_ordinary_exception(self):
-        own, caught = holdfast.Error("down", code="UNAVAILABLE"), self.right["error"]
+        own, caught = holdfast.Error("down", code="UNAVAILABLE"), self.valid["error"]
         for error in (own, caught):
             again = pickle.loads(pickle.dumps(error))
             self.assertEqual((str(again), again.code, again.maybe_committed, again.best_available()),
                              (str(error), error.code, False, None))
             self.assertRaisesRegex(holdfast.Error, "cannot resolve", self.client.resolve, again)
 
-    def test_a_write_that_has_lost_is_false(self):
+    def test_a_failed_conditional_write_is_falsy(self):
         for why in ("", "claim"):
             self.assertFalse(self.client.put_if("/c/a", "2", 0, why=why))
             self.assertTrue(self.client.put_if("/c/new" + why, "2", 0, why=why))
@@ -143,13 +145,13 @@ class WrongValues(Base):
     def test_the_configuration_takes_bytes_and_names_a_wrong_type(self):
         with holdfast.Client(endpoints=[self.member.client],
                              prefixes=[{"prefix": b"/c/", "memory_only": True}]) as client:
-            client.mirror("/c/").wait_for(self.right["token"], PATIENCE)
+            client.mirror("/c/").wait_for(self.valid["token"], PATIENCE)
             self.assertEqual(client.mirror("/c/").get("/c/a").value, b"1")
         self.assertRaisesRegex(TypeError, "not set", holdfast.Client, endpoints={"a:1"})
 
 
 class Validators(Base):
-    def test_one_that_does_not_plainly_succeed_rejects(self):
+    def test_a_validator_that_does_not_clearly_succeed_rejects(self):
         async def later():
             pass
 
@@ -181,7 +183,7 @@ class Validators(Base):
         client.put("/c/a", "1")
         self.assertIn("1.234s", self.rejections.get(timeout=PATIENCE))
         client.close()
-        release.put(True)  # It returns to a client that is gone.
+        release.put(True)  # The validator returns after its client has closed.
 
     def test_a_large_prefix_is_read_on_demand_and_behaves_like_a_dict(self):
         self.addCleanup(setattr, _records, "COPIED_KEYS_MAX", _records.COPIED_KEYS_MAX)
@@ -227,8 +229,8 @@ for call in (lambda: client.get("a", deadline=3600), lambda: client.put("a", "1"
         script.stdout.readline()
         self.member.signal(signal.SIGSTOP)
         self.addCleanup(self.member.kill)
-        said, _ = script.communicate("\n", PATIENCE)
-        self.assertEqual((said, script.returncode), ("interrupted\n" * 6, 0))
+        output, _ = script.communicate("\n", PATIENCE)
+        self.assertEqual((output, script.returncode), ("interrupted\n" * 6, 0))
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Watches, live values, typed reads, transactions and asyncio in Python, on a real member.
+"""Tests watches, live values, typed reads, transactions and asyncio in Python, on a real member.
 
 python_client_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfast_c)
 """
@@ -62,7 +62,7 @@ class Watches(Base):
         self.assertEqual(update.revision, written.revision)
         self.assertIsNone(empty.next(0))
 
-    def test_changes_that_nobody_takes_are_merged(self):
+    def test_unconsumed_changes_are_merged(self):
         self.write(Op.put("/c/a", "0"))
         slow, marker = self.client.watch("/c/"), self.client.watch("/c/last")
         slow.next(PATIENCE), marker.next(PATIENCE)
@@ -142,7 +142,7 @@ def serve():
 
 class Values(Base):
     def test_a_live_value_is_parsed_once_and_an_invalid_one_is_rejected(self):
-        parsed, told = [], queue.SimpleQueue()
+        parsed, received = [], queue.SimpleQueue()
 
         def parse(data):
             parsed.append(data)
@@ -150,11 +150,11 @@ class Values(Base):
 
         self.write(Op.put("/c/limits", "[1]"))
         limits = self.client.live("/c/limits", parse)
-        limits.on_change(told.put)
-        self.assertEqual(told.get(timeout=PATIENCE), [1])
+        limits.on_change(received.put)
+        self.assertEqual(received.get(timeout=PATIENCE), [1])
         self.assertIs(limits.value, limits.get())
         self.write(Op.put("/c/limits-other", "x"), Op.put("/c/limits", "[2]"))
-        self.assertEqual(told.get(timeout=PATIENCE), [2])
+        self.assertEqual(received.get(timeout=PATIENCE), [2])
         self.assertEqual(parsed, [b"[1]", b"[2]"])
         self.client.put("/c/limits", "[")
         self.assertIn("Expecting value", self.rejections.get(timeout=PATIENCE))
@@ -272,8 +272,8 @@ class Asyncio(Base):
             [sys.executable, "-B", SOURCE / "client/examples/rate_limiter.py", self.member.client,
              "/e/limits", self.folder / "example"], stdout=subprocess.PIPE, text=True))
         self.addCleanup(example.kill)
-        for said, following in (("200 requests", 0), ("must be positive", 5), ("5 requests", 6)):
-            self.assertIn(said, example.stdout.readline())
+        for printed, following in (("200 requests", 0), ("must be positive", 5), ("5 requests", 6)):
+            self.assertIn(printed, example.stdout.readline())
             self.client.put("/e/limits", json.dumps({"rps": following}))
 
 
@@ -313,8 +313,8 @@ class Installing(Cluster):
 
     def test_a_missing_or_older_library_is_named(self):
         for library in ("/no/such/libholdfast.so", "libc.so.6"):
-            said = self.python("-c", "import holdfast", HOLDFAST_LIBRARY=library).stderr
-            self.assertRegex(said.splitlines()[-1],
+            printed = self.python("-c", "import holdfast", HOLDFAST_LIBRARY=library).stderr
+            self.assertRegex(printed.splitlines()[-1],
                              f"^OSError: .*{re.escape(library)}.* the package libholdfast0.5")
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A client that is opened before a fork, under the servers that fork.
+"""Tests a Python client that is opened before a fork, also under application servers that fork.
 
 python_fork_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfast_c)
 """
@@ -22,8 +22,8 @@ sys.path[:0] = [os.environ["PYTHONPATH"], str(SOURCE / "tests/peers")]
 import holdfast  # noqa: E402
 from members import NEW, PATIENCE, Cluster, eventually  # noqa: E402
 
-# With this, a child does not give up waiting for its client because the machine is busy.
-PATIENT = f"""
+# These timeouts keep a child waiting for its client even on a busy machine.
+LONG_WAITS = f"""
 holdfast._session.CATCH_UP_SECONDS = holdfast._session.FIRST_READ_WAIT_SECONDS = {PATIENCE / 2}
 """
 
@@ -39,7 +39,7 @@ class Base(Cluster):
         self.writer = self.enterContext(holdfast.Client(endpoints=[self.member.client]))
         self.writer.put("/c/a", "0")
 
-    def opening(self, fields="", more=""):
+    def preamble(self, fields="", more=""):
         return f"""import holdfast, multiprocessing, os, queue, sys, threading, time
 client = holdfast.Client(endpoints=["{self.member.client}"], disk_dir="cache", {more}
                          prefixes=[dict(prefix="/c/", hold_if_deletes=1, {fields})])
@@ -63,9 +63,9 @@ def in_child(work):
 
 
 class Forks(Base):
-    def test_parent_child_and_grandchild_all_go_on(self):
+    def test_parent_child_and_grandchild_all_keep_working(self):
         for fields in ("", "memory_only=True"):
-            self.assertEqual(self.python(self.opening(fields) + """
+            self.assertEqual(self.python(self.preamble(fields) + """
 def step(number): write("/c/a", str(number)); print(value.value, flush=True)
 in_child(lambda: (step(1), in_child(lambda: step(2)), step(3)))
 step(4)"""), ["1", "2", "3", "4"])
@@ -73,7 +73,7 @@ step(4)"""), ["1", "2", "3", "4"])
             self.assert_no_crash()
 
     def test_a_watch_and_a_callback_get_only_what_is_new(self):
-        self.assertEqual(self.python(self.opening() + """
+        self.assertEqual(self.python(self.preamble() + """
 told, watch = queue.SimpleQueue(), client.watch("/c/")
 write("/c/b", "same"); next(watch)
 value.on_change(told.put); told.get()
@@ -82,7 +82,7 @@ in_child(lambda: (write("/c/a", "1"), look()))
 look()"""), ["1", "/c/a"] * 2)
 
     def test_a_parser_still_rejects_and_a_deleted_key_keeps_its_value(self):
-        self.assertEqual(self.python(self.opening() + """
+        self.assertEqual(self.python(self.preamble() + """
 def child():
     client.put("/c/a", "x")
     while not mirror.status()["refused_revision"]: time.sleep(0.01)
@@ -93,14 +93,14 @@ in_child(lambda: (print(value.value), write("/c/a", "2"), print(value.value)))""
 
     def test_a_fork_in_an_outage_loses_no_data(self):
         for fields in ("", "memory_only=True, startup_wait='100ms'"):
-            self.assertEqual(self.python(self.opening(fields) + f"""
+            self.assertEqual(self.python(self.preamble(fields) + f"""
 write("/c/a", "1"); os.kill({self.member.process.pid}, 19)
 def read(): print(value.value, mirror.get("/c/a").as_int(), flush=True)
 in_child(read); read(); in_child(read)"""), ["1"] * 6)
             self.member.signal(signal.SIGCONT)
 
     def test_a_guard_holds_across_a_fork_without_a_disk_cache(self):
-        program = self.opening("memory_only=True").replace("hold_if_deletes=1,", "")
+        program = self.preamble("memory_only=True").replace("hold_if_deletes=1,", "")
         self.assertEqual(self.python(program + """
 def await_rejection():
     while not mirror.status()["refused_revision"]: time.sleep(0.01)
@@ -109,7 +109,7 @@ client.delete("/c/a"); await_rejection()
 in_child(await_rejection); client.put("/other", ""); await_rejection()"""), ["0", "1"] * 3)
 
     def test_a_child_has_what_its_parent_had_even_if_the_disk_cache_lags(self):
-        self.assertEqual(self.python(self.opening() + f"""
+        self.assertEqual(self.python(self.preamble() + f"""
 def worker():
     write("/c/a", "7"); os.kill({self.member.process.pid}, 19)
     in_child(lambda: print(value.value))
@@ -121,14 +121,14 @@ in_child(worker)"""), ["7"])
 
     def test_the_first_read_of_a_child_has_what_its_parent_has_missed(self):
         for fields in ("", "memory_only=True"):
-            self.assertEqual(self.python(self.opening(fields) + PATIENT + f"""
+            self.assertEqual(self.python(self.preamble(fields) + LONG_WAITS + f"""
 for number in "123":
     client._session.retire(); client._session.stay_retired()
     with holdfast.Client(endpoints=["{self.member.client}"]) as other: other.put("/c/a", number)
     in_child(lambda: print(value.value))"""), ["1", "2", "3"])
 
     def test_the_parser_of_a_key_that_is_missing_at_the_fork_still_rejects(self):
-        self.assertEqual(self.python(self.opening() + """
+        self.assertEqual(self.python(self.preamble() + """
 def child():
     client.put("/c/a", "typo")
     while not mirror.status()["refused_revision"]: time.sleep(0.01)
@@ -136,7 +136,7 @@ def child():
 write("/c/b", ""); mirror.wait_for(client.delete("/c/a").token, 60); in_child(child)"""), ["None"])
 
     def test_a_job_that_fails_or_execs_is_no_crash(self):
-        self.python(self.opening() + """
+        self.python(self.preamble() + """
 write("/c/a", "1"); os.mkdir("elsewhere"); os.chdir("elsewhere")
 for end in (lambda: sys.exit(3), lambda: os.execv("/bin/true", ["true"])):
     job = multiprocessing.get_context("fork").Process(target=lambda: (write("/c/a", "2"), end()))
@@ -144,8 +144,8 @@ for end in (lambda: sys.exit(3), lambda: os.execv("/bin/true", ["true"])):
         self.assert_no_crash()
         self.assertEqual(os.listdir(self.folder / "elsewhere"), [])
 
-    def test_a_daemon_that_closes_its_descriptors_goes_on_or_is_told(self):
-        self.assertEqual(self.python(self.opening() + """
+    def test_a_daemon_that_closes_its_descriptors_works_or_gets_an_error(self):
+        self.assertEqual(self.python(self.preamble() + """
 watch = client.watch("/c/"); next(watch)
 def detach(own_files):
     client._session.note_process(); os.closerange(3, 1024)
@@ -156,7 +156,7 @@ def detach(own_files):
 in_child(lambda: detach(0)); in_child(lambda: detach(30))"""), ["1", "b'1'", "True"])
 
     def test_a_signal_during_a_fork_is_not_lost(self):
-        self.assertEqual(self.python(self.opening() + """
+        self.assertEqual(self.python(self.preamble() + """
 import signal
 from holdfast import _session
 retire = _session._Session.retire
@@ -173,7 +173,7 @@ for handler in (signal.default_int_handler, lambda *_: sys.exit(3), lambda *_: c
     except holdfast.Error as error: print("forking" in str(error))"""), ["interrupted", "3", "True"])
 
     def test_calls_of_other_threads_survive_forks(self):
-        self.assertEqual(self.python(self.opening() + """
+        self.assertEqual(self.python(self.preamble() + """
 done, failures = threading.Event(), []
 def work():
     while not done.is_set():
@@ -186,7 +186,7 @@ done.set()
 print(failures)"""), ["[]"])
 
     def test_a_pool_reads_and_passes_on_errors(self):
-        self.assertEqual(self.python(self.opening() + """
+        self.assertEqual(self.python(self.preamble() + """
 def read(token): mirror.wait_for(token, 60); return value.value
 def fail(): client.get("/none", level="local")
 with multiprocessing.get_context("fork").Pool(3) as pool:
@@ -197,19 +197,19 @@ with multiprocessing.get_context("fork").Pool(3) as pool:
         self.assert_no_crash()
 
     def test_a_subprocess_leaves_the_client_alone(self):
-        self.assertEqual(self.python(self.opening() + """import subprocess
+        self.assertEqual(self.python(self.preamble() + """import subprocess
 before = client._session.current()
 subprocess.run(["true"]); os.system("true")
 print(client._session.current() is before and not before.is_retired)"""), ["True"])
 
-    def test_a_child_that_cannot_follow_says_so(self):
-        self.python(self.opening() + f"""
+    def test_a_child_that_gets_no_updates_logs_it(self):
+        self.python(self.preamble() + f"""
 other = holdfast.Client(endpoints=["{self.member.client}"], follow_forks=False)
 in_child(lambda: (value.value, value.value))""")
         self.assertEqual(self.log.count("gets no updates"), 1, self.log)
 
     def check_green_callbacks(self, patch):
-        self.assertEqual(self.python(patch + "\n" + self.opening() + """
+        self.assertEqual(self.python(patch + "\n" + self.preamble() + """
 told = queue.Queue()
 value.on_change(told.put); print(told.get(), flush=True)
 client.put("/c/a", "1"); print(told.get(), flush=True)
@@ -229,7 +229,7 @@ class Servers(Base):
     def setUp(self):
         super().setUp()
         self.bind = self.address()
-        (self.folder / "service.py").write_text(self.opening() + PATIENT + """
+        (self.folder / "service.py").write_text(self.preamble() + LONG_WAITS + """
 told = []
 value.on_change(told.append)
 def application(request, respond):
@@ -246,7 +246,7 @@ def application(request, respond):
         return server
 
     def page(self):
-        """The worker, the value that it reads, and the value that its callback has got."""
+        """Returns the worker's pid, the value that it reads, and the one that its callback got."""
         connection = http.client.HTTPConnection(self.bind, timeout=PATIENCE)
         try:
             connection.request("GET", "/")
@@ -257,14 +257,14 @@ def application(request, respond):
             connection.close()
 
     def await_workers(self, number, others=frozenset()):
-        """Returns two workers that have the value. A new one never serves an older value."""
+        """Returns two workers that serve `number`. No new worker may serve an older value."""
         workers = set()
 
         def have_it():
-            worker, read, told = self.page()
+            worker, read, notified = self.page()
             if others and worker not in others | {0}:
                 self.assertEqual(read, number)
-            if read == told == number and worker not in others:
+            if read == notified == number and worker not in others:
                 workers.add(worker)
             return len(workers) >= 2
 
@@ -275,7 +275,8 @@ def application(request, respond):
         command = [sys.executable, "-m", "gunicorn", "--preload", "--workers=2", "--bind", self.bind,
                    *more, "service:application"]
         server = self.start(*command)
-        # Old workers serve on for a while, and gunicorn loses a signal to one that is starting.
+        # Old workers keep serving for a while, and gunicorn loses a signal to a worker that is
+        # starting.
         earlier = self.await_workers(0)
         for number in (1, 2):
             self.writer.put("/c/a", str(number))
@@ -328,7 +329,7 @@ def application(request, respond):
 """)
         self.uwsgi("--master", "--enable-threads")
         eventually(lambda: self.page() and "Respawned" in (self.folder / "log").read_text())
-        self.assertEqual(self.python(self.opening() + """
+        self.assertEqual(self.python(self.preamble() + """
 write("/c/b", ""); print(value.value)"""), ["1"])
 
     def test_uwsgi_forks_while_another_thread_has_the_interpreter_lock(self):
@@ -342,12 +343,12 @@ threading.Thread(target=spin, daemon=True).start()
         self.await_workers(0)
         (self.folder / "enough").touch()
 
-    def test_uwsgi_with_several_interpreters_is_told_the_cure(self):
+    def test_uwsgi_with_several_interpreters_logs_the_fix(self):
         (self.folder / "other.py").write_text("def application(request, respond): pass")
         self.uwsgi("--master", "--enable-threads", "--mount", "/other=other.py")
         eventually(lambda: "add --lazy-apps" in (self.folder / "log").read_text())
 
-    def test_uwsgi_without_threads_is_told_the_cure(self):
+    def test_uwsgi_without_threads_logs_the_fix(self):
         self.uwsgi("--master")
         eventually(lambda: "holdfast: uWSGI runs without threads" in (self.folder / "log").read_text())
 
@@ -360,7 +361,7 @@ app = celery.Celery("tasks", broker="filesystem://")
 app.conf.broker_transport_options = dict(data_folder_in="queue", data_folder_out="queue",
                                          control_folder="control", polling_interval=0.05)
 """
-        (self.folder / "tasks.py").write_text(self.opening() + application + """
+        (self.folder / "tasks.py").write_text(self.preamble() + application + """
 @app.task(name="note")
 def note(token):
     mirror.wait_for(token, 60)

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Users and roles through backups and restores of real clusters."""
+"""Tests that users and roles survive backups and restores of real clusters."""
 
 import json
 
@@ -8,15 +8,15 @@ from shell import ANN, REFUSED, ROOT, USAGE, Base, await_health, main
 
 class Backups(Base):
     def restore(self, words: str, size: int = 1) -> str:
-        """Ends all members and starts a new cluster; what the command said."""
+        """Kills all members, starts a restored cluster, and returns the output of the restore."""
         for member in self.members:
             member.kill()
-        said = []
-        self.serve(size, prepare=lambda flags: said.append(self.ctl(f"snapshot restore {words} {flags}")))
+        outputs = []
+        self.serve(size, prepare=lambda flags: outputs.append(self.ctl(f"snapshot restore {words} {flags}")))
         await_health(self.endpoints)
-        return said[0]
+        return outputs[0]
 
-    def told(self, words: str) -> tuple:
+    def summary(self, words: str) -> tuple:
         fields = self.json(words)
         fields = fields[-1] if isinstance(fields, list) else fields
         return fields["users"], fields["roles"], fields["auth_enabled"]
@@ -33,13 +33,13 @@ class Backups(Base):
         self.assertIn("Keys in the full backup: 0.", self.ctl("snapshot restore dir --data-dir two"))
         self.assertIn("although generation 1 reaches revision 2", self.said)
 
-    def test_three_members_get_users_rights_and_limits_and_no_token(self) -> None:
+    def test_a_restore_keeps_users_permissions_and_limits_but_no_token(self) -> None:
         self.serve(3)
         self.enable()
         self.ctl(f"{ROOT} auth limit role app --max-age 4h")
         self.write("token", self.ctl(f"{ANN} auth token").encode())
         self.write("file.part", b"left by another program")
-        self.assertEqual(self.told(f"{ROOT} snapshot save file"), (2, 2, True))
+        self.assertEqual(self.summary(f"{ROOT} snapshot save file"), (2, 2, True))
         self.assertEqual((self.folder / "file").stat().st_mode & 0o777, 0o600)
         self.assertEqual(self.ctl("snapshot status file").split(", ")[9:], ["2", "2", "on\n"])
         self.assertIn("2 users and 2 roles from the backup. Auth will be on.", self.restore("file", 3))
@@ -57,12 +57,13 @@ class Backups(Base):
         self.ctl(f"{ROOT} auth end-tokens --all")
         self.ctl(f"{ROOT} snapshot save after")
         before, after = ((self.folder / name).read_bytes()[:-32] for name in ("before", "after"))
-        # The time, a revision, and the checksums of their frames: a key has 32 bytes.
+        # Only the time, a revision and the checksums of their frames may differ. A token key would
+        # make 32 bytes differ.
         self.assertLess(sum(a != b for a, b in zip(before, after, strict=True)), 28)
 
     def test_a_restore_sets_roots_password_or_leaves_users_out(self) -> None:
         self.serve()
-        self.assertEqual(self.told("snapshot save plain"), (0, 0, False))
+        self.assertEqual(self.summary("snapshot save plain"), (0, 0, False))
         self.assertEqual(len(self.ctl("snapshot status plain").split(", ")), 9)
         self.enable()
         self.ctl(f"{ROOT} snapshot save file")
@@ -84,12 +85,12 @@ class Backups(Base):
         self.serve()
         backup = f"{ROOT} backup dir --keep 1 --increments 2"
         self.ctl(backup)
-        for line, told in (("user add root:sesame-r", (1, 0, False)), ("user grant-role root root", (1, 0, False)),
-                           ("auth enable", (1, 0, True)), ("role add app", (1, 1, True))):
+        for line, summary in (("user add root:sesame-r", (1, 0, False)), ("user grant-role root root", (1, 0, False)),
+                              ("auth enable", (1, 0, True)), ("role add app", (1, 1, True))):
             self.assertIn("nothing new", self.ctl(backup))
             self.ctl(f"{ROOT} {line}")
-            self.assertEqual((self.told(backup), self.said), (told, ""))
-        users_alone = "g00001-inc-000000000001-000000000001"  # a name that older releases read
+            self.assertEqual((self.summary(backup), self.said), (summary, ""))
+        users_alone = "g00001-inc-000000000001-000000000001"  # Older releases can read this name.
         self.assertEqual(sorted(path.stem for path in self.folder.glob("dir/*.hfb")),
                          ["g00001-full-000000000001", users_alone, users_alone + "-2", users_alone + "-3"])
         for lines in (("put k 2", "user add bob:sesame", "put k 3"), ("user add ann:sesame-a",)):
@@ -97,14 +98,14 @@ class Backups(Base):
                 self.ctl(f"{ROOT} {line}")
             self.ctl(backup)
         self.assertRegex(self.ctl("backup list dir"), r"^generation 1: .* 1 increments, .* 3 users, 1 roles, auth on\n$")
-        self.assertEqual([self.told(f"backup {verb} dir") for verb in ("list", "verify")], [(3, 1, True)] * 2)
+        self.assertEqual([self.summary(f"backup {verb} dir") for verb in ("list", "verify")], [(3, 1, True)] * 2)
         for revision, users in ((1, "root"), (2, "bob root"), (0, "ann bob root")):
             self.assertIn(f"{len(users.split())} users", self.restore(f"dir --revision {revision}"))
             self.assertEqual("earlier ones: --revision 1" in self.said, revision == 2)
             self.assertEqual(self.ctl(f"{ROOT} user list").split(), users.split())
             self.ctl("get k", REFUSED)
 
-    def test_an_increment_that_was_cut_is_not_continued(self) -> None:
+    def test_a_truncated_increment_is_not_continued(self) -> None:
         self.serve()
         for line in ("backup dir", "role add app", "backup dir"):
             self.ctl(line)

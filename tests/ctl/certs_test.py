@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""holdfastctl certs, judged by the openssl program. docs/run/production.md runs real members."""
+"""Checks `holdfastctl certs` with openssl.
+
+The examples of docs/run/production.md use the certificates with real members.
+"""
 
 import json
 import os
@@ -25,7 +28,7 @@ class CertsTest(unittest.TestCase):
         self.certs("init p a=10.0.0.1,KV.example.com b=b.example.com c=[2001:DB8:0::3]")
 
     def certs(self, line, code=0, **options):
-        # Neither the files nor the server that the environment names are needed.
+        # The command must need neither the files nor the server that the environment names.
         done = subprocess.run([CTL, "certs", *shlex.split(line)], capture_output=True, text=True,
                               env={"HOLDFAST_CACERT": "missing", "HOLDFAST_USER": "root"}, **options)
         self.assertEqual(done.returncode, code, f"{line}: {done.stderr}")
@@ -35,7 +38,7 @@ class CertsTest(unittest.TestCase):
         return subprocess.run(["openssl", *line.split()], capture_output=True).returncode == 0
 
     def passes(self, ca, certificate, options=""):
-        """As member a would check it."""
+        """Returns whether member a would accept the certificate."""
         return self.openssl(f"verify -x509_strict -CAfile p/members/a/{ca}.crt -crl_check "
                             f"-CRLfile p/members/a/{ca}.crl {options} {certificate}")
 
@@ -58,7 +61,7 @@ class CertsTest(unittest.TestCase):
         self.assertFalse(self.passes("client-ca", "p/clients/root/client.crt", "-purpose sslserver"))
         self.assertFalse(self.passes("member-ca", "p/clients/root/client.crt"))
 
-    def test_files_are_private_and_ca_keys_stay_at_home(self):
+    def test_files_are_private_and_ca_keys_are_not_copied(self):
         self.assertEqual({path.stat().st_mode & 0o77 for path in Path().rglob("*")}, {0})
         contents = list(self.files().values())
         for ca in ("client-ca", "member-ca"):
@@ -107,7 +110,7 @@ class CertsTest(unittest.TestCase):
         self.certs("revoke p saved.crt")
         self.assertFalse(self.passes("client-ca", "p/clients/root/client.crt"))
 
-    def test_a_lost_or_damaged_list_is_not_started_again(self):
+    def test_a_damaged_revocation_list_is_not_recreated(self):
         for content in (b"", b"text", Path("p/member-ca/revoked.crl").read_bytes()):
             Path("p/client-ca/revoked.crl").write_bytes(content)
             for line in ("revoke p p/clients/root/client.crt", "client p edge"):
@@ -146,7 +149,7 @@ class CertsTest(unittest.TestCase):
         self.assertIn("incomplete", self.certs("init n a=h", REFUSED, preexec_fn=full_disk))
         self.assertIn("certs init", self.certs("client n edge", USAGE))
 
-    def test_env_follows_a_directory_to_an_awkward_name(self):
+    def test_env_works_after_a_rename_to_an_awkward_name(self):
         name = "it's $(here) too"
         os.rename("p", name)
         written = json.loads(self.certs(f"client {shlex.quote(name)} edge -w json"))["written"]

@@ -1,4 +1,4 @@
-"""What the tests of history, diff, rollback and undo share."""
+"""The base class for the tests of history, diff, rollback and undo."""
 
 import base64
 import json
@@ -18,7 +18,7 @@ def b64(text: str | bytes) -> str:
 
 class Changes(Base):
     def call(self, path: str, **fields) -> dict:
-        """Past holdfastctl, at the last of the members."""
+        """Calls the JSON gateway of the last member directly, without holdfastctl."""
         status, body = http(self.endpoints.split(",")[-1], "POST", "/v3/" + path, json.dumps(fields))
         self.assertEqual(status, 200, body)
         return json.loads(body)
@@ -30,26 +30,26 @@ class Changes(Base):
         return int(self.call("kv/range", key=b64("none"))["header"]["revision"])
 
     def held(self, prefix: str) -> dict[str, bytes]:
-        """By what stands behind the prefix."""
+        """Returns the values under `prefix`, keyed by the rest of each key."""
         found = self.call("kv/range", key=b64(prefix), range_end=b64(prefix.encode() + b"\xff")).get("kvs", [])
         return {base64.b64decode(kv["key"]).decode()[len(prefix):]: base64.b64decode(kv.get("value", ""))
                 for kv in found}
 
     def offered(self, label: str, text: str) -> str:
-        """The command line that stands behind `label`."""
+        """Returns the command line that follows `label` in `text`."""
         self.assertIn(f"{label}: holdfastctl ", text)
         return re.search(f"{label}: (holdfastctl .*)", text)[1]
 
     def paste(self, line: str, options: str = "--yes") -> str:
-        """Into a real shell, with `options` in place of somebody who answers."""
+        """Runs `line` in a real shell and returns the output. `options` replaces the prompt."""
         self.write("line", re.sub(r" (undo|rollback|history|diff) ", rf" \1 {options} ", line, count=1).encode())
         shell = self.spawn("setsid bash line", {"HOLDFAST_ENDPOINTS": self.endpoints}, stderr=subprocess.STDOUT)
-        said = shell.communicate(timeout=PATIENCE)[0].decode()
-        self.assertEqual(shell.returncode, 0, f"{line}\n{said}")
-        return said
+        output = shell.communicate(timeout=PATIENCE)[0].decode()
+        self.assertEqual(shell.returncode, 0, f"{line}\n{output}")
+        return output
 
     def ask(self, words: str, answer: str, code: int = 0, meanwhile=lambda: None) -> str:
-        """At a terminal. All that it printed, the question first."""
+        """Runs holdfastctl at a terminal and answers it. Returns all output, the prompt first."""
         keyboard, terminal = pty.openpty()
         self.addCleanup(os.close, keyboard)
         self.addCleanup(os.close, terminal)
@@ -57,6 +57,6 @@ class Changes(Base):
         question = read_until(process.stderr.fileno(), "Type yes to continue: ")
         meanwhile()
         os.write(keyboard, answer.encode())
-        said = question + b"".join(process.communicate(timeout=PATIENCE)).decode()
-        self.assertEqual(process.returncode, code, said)
-        return said
+        output = question + b"".join(process.communicate(timeout=PATIENCE)).decode()
+        self.assertEqual(process.returncode, code, output)
+        return output

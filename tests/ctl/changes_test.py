@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""holdfastctl history, diff, rollback, undo and accept, against real members."""
+"""Tests holdfastctl history, diff, rollback, undo and accept against real members."""
 
 import base64
 import hashlib
@@ -68,7 +68,7 @@ class OneMember(Changes):
         self.ctl("snapshot restore backup --data-dir restored")
         self.assertIn("WARNING: accounts revert to the backup", self.said)
 
-    def test_a_bad_change_is_found_and_taken_back(self) -> None:
+    def test_a_bad_change_is_found_and_reverted(self) -> None:
         self.put("/c/gone", "here")
         good = self.put("/c/limits", "rps 100\nburst 5\n")
         before, began = self.held("/c/"), time.time()
@@ -100,14 +100,14 @@ revision {good} """)
         self.assertIn("add --yes", self.ctl(f"rollback /c/ --to {good}", USAGE, b"yes\n"))
         self.assertIn("nothing was changed", self.ask(f"rollback /c/ --to {good}", "\n", USAGE))
         self.assertEqual(self.revision(), bad + 1)
-        said = self.ask(f"rollback /c/ --to {then} --why 'too much'", " Yes\n")
-        self.assertIn(f"Done, as revision {bad + 2}: 1 key added, 1 changed, 1 removed.", said)
+        output = self.ask(f"rollback /c/ --to {then} --why 'too much'", " Yes\n")
+        self.assertIn(f"Done, as revision {bad + 2}: 1 key added, 1 changed, 1 removed.", output)
         self.assertEqual((self.held("/c/"), self.held("/other")), (before, {"": b"1"}))
         self.assertRegex(self.ctl("history /c/"), f"rollback to {good} .*\n    why: too much")
         self.assertIn("No key has to be changed", self.ctl(f"rollback /c/ --to {good}"))
 
         for expected in (after, before):
-            said = self.paste(self.offered("To revert", said))
+            output = self.paste(self.offered("To revert", output))
             self.assertEqual(self.held("/c/"), expected)
         self.assertIn(f"undo of {bad + 3}", self.ctl("history /c/ --limit 1"))
 
@@ -163,15 +163,15 @@ revision {good} """)
         self.ctl(f"rollback /k --to {second} -y")
         self.assertEqual(self.held("/k"), {"": b"2"})
 
-    def test_what_nobody_has_seen_is_not_overwritten(self) -> None:
+    def test_writes_after_the_preview_are_not_overwritten(self) -> None:
         good, bad = self.put("/c/a", "good"), self.put("/c/a", "bad")
         for key in ("/c/a", "/c/unseen"):
-            said = self.ask(f"rollback /c/ --to {good}", "y\n", REFUSED, lambda: self.put(key, "mended"))
-            self.assertRegex(said.split("Type yes")[1], f"(?s){key}.*nothing was changed")
-        said = self.ctl(f"undo {bad} -y", REFUSED)
-        self.assertRegex(said, f"/c/a was changed since, in revision {bad + 1} .* from 127")
+            output = self.ask(f"rollback /c/ --to {good}", "y\n", REFUSED, lambda: self.put(key, "mended"))
+            self.assertRegex(output.split("Type yes")[1], f"(?s){key}.*nothing was changed")
+        output = self.ctl(f"undo {bad} -y", REFUSED)
+        self.assertRegex(output, f"/c/a was changed since, in revision {bad + 1} .* from 127")
         self.assertEqual(self.held("/c/"), {"a": b"mended", "unseen": b"mended"})
-        self.paste(self.offered("later changes too", said))
+        self.paste(self.offered("later changes too", output))
         self.assertEqual(self.held("/c/"), {"a": b"good", "unseen": b"mended"})
 
     def test_leases_are_left_alone(self) -> None:
@@ -185,20 +185,20 @@ revision {good} """)
         self.assertIn("Skipped: 2 keys with a lease or a renewed TTL", self.ctl(f"rollback /s/ --to {then} -y"))
         self.assertEqual(self.held("/s/"), {"plain": b"old", "service": b"up"})
 
-    def test_large_values_and_bytes_that_are_no_text(self) -> None:
+    def test_large_and_binary_values(self) -> None:
         half, blob = "x" * (MIB // 2), bytes(range(256)) * 4096
         self.put("/v/blob", blob)
         then, before = self.put("/v/line", f"{half}old{half}"), self.held("/v/")
         self.put("/v/blob", "text")
         self.put("/v/line", f"{half}new{half}")
         self.put("/v/lines", "line\n" * (MIB // 5))
-        said = self.ctl(f"rollback /v/ --to {then} -y")
-        self.assertLess(len(said), 4000)
+        output = self.ctl(f"rollback /v/ --to {then} -y")
+        self.assertLess(len(output), 4000)
         for words in (hashlib.sha256(blob).hexdigest(), "xnewx", "xoldx", "more lines]"):
-            self.assertIn(words, said)
+            self.assertIn(words, output)
         self.assertEqual(self.held("/v/"), before)
 
-    def test_anybodys_text_stays_text_and_every_line_can_be_pasted(self) -> None:
+    def test_hostile_text_is_escaped_and_every_command_can_be_pasted(self) -> None:
         hostile = "\x1b[2J\x9b\u202e\r\n<img src=x onerror=alert(1)>"
         for prefix in (f"/{hostile}/", "/it's $(touch made) `x` \\ *!/", "--yes", "-", "++", "~", "status"):
             with self.subTest(ascii(prefix)):
@@ -221,9 +221,9 @@ revision {good} """)
                      "role grant-permission app readwrite /app/ --prefix", "auth enable", f"{DEPLOY} put /app/k 1"):
             self.ctl(line)
         self.write("password", b"sesame-d")
-        said = self.ctl(f"--endpoints {self.endpoints} --user deploy --password-file password "
-                        f"rollback /app/ --to {then} -y", ENDPOINTS=self.address())
-        back = self.offered("To revert", said)
+        output = self.ctl(f"--endpoints {self.endpoints} --user deploy --password-file password "
+                          f"rollback /app/ --to {then} -y", ENDPOINTS=self.address())
+        back = self.offered("To revert", output)
         self.assertIn(f"--endpoints {self.endpoints} --user deploy --password-file password undo", back)
         self.paste(back)
         self.assertEqual([(one["note"]["kind"], one["note"]["user"])
@@ -235,15 +235,15 @@ revision {good} """)
         self.assertNotIn("denied", self.ctl(f"{DEPLOY} status"))
         for line in ("history", "history /theirs/", f"diff {then} /theirs/", f"rollback /theirs/ --to {then} -y",
                      f"rollback /app --to {then} -y", f"undo {theirs} -y", "accept /theirs/"):
-            said = self.ctl(f"{DEPLOY} {line}", REFUSED)
-            self.assertIn("permission denied", said)
-            self.assertNotIn("private", said)
+            output = self.ctl(f"{DEPLOY} {line}", REFUSED)
+            self.assertIn("permission denied", output)
+            self.assertNotIn("private", output)
         self.assertIn("--user NAME", self.ctl("history /app/", REFUSED))
         self.assertIn("authentication failed", self.ctl("--user deploy:sesame-x history /app/", REFUSED))
 
 
-class Elsewhere(Changes):
-    def test_the_survivor_of_three_tells_the_history_and_its_age(self) -> None:
+class OtherSetups(Changes):
+    def test_the_survivor_of_three_reports_the_history_and_its_age(self) -> None:
         self.serve(3)
         then = self.put("/k", "good")
         self.put("/k", "bad")
@@ -259,7 +259,7 @@ class Elsewhere(Changes):
         for line in (f"rollback /k --to {then} -y", "accept /k"):
             self.assertIn("no leader", self.ctl(f"{line} --timeout 1s", UNAVAILABLE))
 
-    def test_an_etcd_is_named_and_passed_over(self) -> None:
+    def test_an_etcd_endpoint_is_named_and_skipped(self) -> None:
         etcd = self.serve(program="etcd")
         for line in ("history", "diff 1", "rollback /k --to 1 -y", "undo 1 -y", "accept /k"):
             self.assertIn("it is etcd", self.ctl(line, REFUSED))

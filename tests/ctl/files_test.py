@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""holdfastctl apply and export, against real members.
+"""Tests holdfastctl apply and export against real members.
 
 files_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
 """
@@ -23,28 +23,28 @@ class Files(Changes):
             (self.folder / name / path).parent.mkdir(parents=True, exist_ok=True)
             (self.folder / name / path).write_bytes(content)
 
-    def test_only_what_differs_is_written_in_one_revision_that_undo_takes_back(self):
+    def test_only_differences_are_written_in_one_revision_that_undo_reverts(self):
         self.serve(3)
         for key in ("same", "old", "extra"):
             self.put("/c/" + key, "1")
         self.put("/c-other", "1")
         before, start = self.held("/c"), self.revision()
         self.tree("conf", {"same": b"1", "old": b"2", "sub/new": b"3", ".git/HEAD": b"x"})
-        said = self.ctl("apply /c/ conf --dry-run")
-        self.assertIn("-1\n+2\n", said)
-        self.assertIn("removed only with --prune: 1 key", said)
+        output = self.ctl("apply /c/ conf --dry-run")
+        self.assertIn("-1\n+2\n", output)
+        self.assertIn("removed only with --prune: 1 key", output)
         self.assertIn("add --yes", self.ctl("apply /c/ conf", USAGE))
         self.ask("apply /c/ conf", "no\n", USAGE)
         self.assertEqual(self.revision(), start)
 
-        said = self.ctl("apply /c/ conf --prune --yes --why 'commit é1'")
+        output = self.ctl("apply /c/ conf --prune --yes --why 'commit é1'")
         self.assertEqual(self.held("/c/"), {"same": b"1", "old": b"2", "sub/new": b"3"})
         [revision] = self.json("history /c --limit 1")["revisions"]
         self.assertEqual((revision["revision"], revision["count"], revision["note"]["why"]),
                          (start + 1, 3, "commit é1"))
         self.assertFalse(self.json("apply /c/ conf --prune --yes")["changed"])
         self.assertEqual(self.revision(), start + 1)
-        self.paste(self.offered("To revert", said))
+        self.paste(self.offered("To revert", output))
         self.assertEqual(self.held("/c"), before)
 
     def test_secrets_are_hidden_in_text_and_not_in_json(self):
@@ -60,8 +60,8 @@ class Files(Changes):
     def test_what_was_confirmed_is_not_applied_over_a_newer_write(self):
         self.serve()
         self.tree("conf", {"a": b"1"})
-        said = self.ask("apply /c/ conf --prune", "yes\n", REFUSED, lambda: self.put("/c/b", "1"))
-        self.assertIn("has changed meanwhile", said)
+        output = self.ask("apply /c/ conf --prune", "yes\n", REFUSED, lambda: self.put("/c/b", "1"))
+        self.assertIn("has changed meanwhile", output)
         self.assertEqual(self.held("/c/"), {"b": b"1"})
         self.tree("conf", {"b": b"1"})
         self.ask("apply /c/ conf", "yes\n", REFUSED, lambda: self.ctl("del /c/b"))
@@ -94,13 +94,13 @@ class Files(Changes):
 
     def test_export_and_apply_are_the_identity(self):
         print(f"HOLDFAST_SEED={SEED}")
-        draw = random.Random(SEED)
+        rng = random.Random(SEED)
         self.serve()
         for number, destination in enumerate(("dir", "a.json", "a.yml", "a.toml", ".env", "consul")):
             for _ in range(30):
-                text = "".join(draw.choices("a0 '\"\\\n\r#$é", k=draw.randrange(9)))
-                self.put(f"/{number}/d{draw.randrange(3)}/k{draw.randrange(99)}",
-                         draw.randbytes(9) if destination in ("dir", "consul") else text)
+                text = "".join(rng.choices("a0 '\"\\\n\r#$é", k=rng.randrange(9)))
+                self.put(f"/{number}/d{rng.randrange(3)}/k{rng.randrange(99)}",
+                         rng.randbytes(9) if destination in ("dir", "consul") else text)
             options = "--format consul" if destination == "consul" else ""
             self.ctl(f"export /{number}/ {destination} {options}")
             self.assertIn("--overwrite", self.ctl(f"export /{number}/ {destination} {options}", USAGE))
@@ -121,7 +121,7 @@ class Files(Changes):
         self.ctl(f"undo {start + 1} /c/ --yes")
         self.assertEqual(self.held("/c/"), {})
 
-    def test_more_than_one_revision_holds_is_applied_in_batches_on_request(self):
+    def test_a_change_too_large_for_one_revision_is_batched_on_request(self):
         self.serve()
         self.put("/c/old", "1")
         start = self.revision()
@@ -132,14 +132,14 @@ class Files(Changes):
         self.assertIn("leave out /c/z,", self.ctl("apply /c/ huge.env --yes --in-batches", REFUSED))
         self.assertEqual(self.revision(), start)
 
-        said = self.ctl("apply /c/ many.env --yes --in-batches")
-        self.assertIn("This takes 3 revisions", said)
-        self.assertIn(f"in 3 batches, from revision {start + 1} to {start + 3}", said)
+        output = self.ctl("apply /c/ many.env --yes --in-batches")
+        self.assertIn("This takes 3 revisions", output)
+        self.assertIn(f"in 3 batches, from revision {start + 1} to {start + 3}", output)
         self.assertEqual(self.held("/c/"), {f"k{i}": b"%d" % i for i in range(25_000)} | {"old": b"1"})
         self.write("few.env", b"old=1")
         prune = "apply /c/ few.env --prune --yes --in-batches"
         self.assertIn("would hide this mass deletion", self.ctl(prune, REFUSED))
-        self.paste(self.offered("To revert", said))
+        self.paste(self.offered("To revert", output))
         self.assertEqual(self.held("/c/"), {"old": b"1"})
         self.ctl("apply /c/ many.env --yes --in-batches")
         self.assertIn("25000 removed", self.ctl(prune + " --accept"))
@@ -153,15 +153,15 @@ class Files(Changes):
         self.serve()
         self.ctl("rule set /c/staged/ --staged")
         self.tree("conf", {"a": b"x" * (1 << 20), "staged/b": b"1"})
-        said = self.ctl("apply /c/ conf --yes --in-batches", MAYBE_COMMITTED)
-        self.assertIn("partly done, with at least 1 of 2 batches", said)
+        output = self.ctl("apply /c/ conf --yes --in-batches", MAYBE_COMMITTED)
+        self.assertIn("partly done, with at least 1 of 2 batches", output)
         self.assertEqual(list(self.held("/c/")), ["a"])
         self.tree("conf", {"a": b"y" * (1 << 20)})
         again = self.ctl("apply /c/ conf --yes --in-batches --keys-only -w json", MAYBE_COMMITTED)
-        told = json.loads(again[again.index("{"):again.rindex("}") + 1])
-        self.assertEqual((told["partly_done"], told["batches"]), (True, [self.revision()]))
+        result = json.loads(again[again.index("{"):again.rindex("}") + 1])
+        self.assertEqual((result["partly_done"], result["batches"]), (True, [self.revision()]))
         self.assertIn("1 key added", self.ctl("apply /c/ conf --yes --in-batches --push now"))
-        self.paste(self.offered("its own batches", said))
+        self.paste(self.offered("its own batches", output))
         self.assertEqual(self.held("/c/"), {})
 
     def test_on_a_staged_prefix_it_proposes_and_a_reverted_source_wins(self):

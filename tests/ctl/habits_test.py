@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""holdfastctl as scripts and hurried operators use it: old forms, pipes and slips."""
+"""Tests holdfastctl as scripts and hurried operators use it: with older syntax, pipes and typos."""
 
 import subprocess
 
@@ -7,7 +7,7 @@ from changes_base import Changes, b64
 from shell import PATIENCE, USAGE, main
 
 
-class Habits(Changes):
+class EverydayUse(Changes):
     def setUp(self) -> None:
         super().setUp()
         self.serve()
@@ -16,9 +16,9 @@ class Habits(Changes):
         self.write("script", script.encode())
         shell = self.spawn("setsid bash -eo pipefail script", {"HOLDFAST_ENDPOINTS": self.endpoints},
                            stderr=subprocess.STDOUT)
-        said = shell.communicate(timeout=PATIENCE)[0].decode()
-        self.assertEqual(shell.returncode, code, said)
-        return said
+        output = shell.communicate(timeout=PATIENCE)[0].decode()
+        self.assertEqual(shell.returncode, code, output)
+        return output
 
     def test_member_add_serves_scripts_that_parse_it_and_scripts_that_run_it(self) -> None:
         add = f"holdfastctl member add d --learner --peer-urls http://{self.address()} 2>/dev/null"

@@ -1,4 +1,4 @@
-"""What the tests of this folder share. Their first argument is the build directory."""
+"""Shared helpers for the tests in this folder, whose first argument is the build directory."""
 
 import sys
 import unittest
@@ -24,7 +24,10 @@ def http(endpoint: str, *request) -> tuple[int, bytes]:
 
 
 def await_health(endpoints: str) -> None:
-    """A cluster that begins with auth on lets nobody in before it has a token key."""
+    """Waits until every member is healthy.
+
+    A cluster that starts with auth enabled accepts no login until it has a token key.
+    """
     eventually(lambda: all(http(one, "GET", "/health")[0] == 200 for one in endpoints.split(",")))
 
 

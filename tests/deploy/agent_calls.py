@@ -1,4 +1,4 @@
-"""What the tests of deploy/ ask of a member or an agent, over HTTP."""
+"""The HTTP calls that the tests of deploy/ make to a member or an agent."""
 
 import base64
 import http.client
@@ -7,13 +7,13 @@ import socket
 import time
 from typing import NamedTuple
 
-PATIENCE = 60  # seconds, for an election and a start on a busy machine
+PATIENCE = 60  # Seconds that allow for an election and a start on a busy machine.
 
 
-class Answer(NamedTuple):
+class Response(NamedTuple):
     status: int
     text: str
-    source: str | None  # of a copy's answer
+    source: str | None  # Set if the response came from the agent's mirror.
 
     def value(self) -> str:
         if self.status != 200:
@@ -22,7 +22,7 @@ class Answer(NamedTuple):
 
 
 class Call:
-    """Sent at once to `address`, HOST:PORT or unix:PATH."""
+    """A request to `address`, which is HOST:PORT or unix:PATH. The constructor sends it."""
 
     def __init__(self, address: str, path: str, **request: str) -> None:
         self._connection = http.client.HTTPConnection("localhost")
@@ -36,20 +36,20 @@ class Call:
         body = json.dumps({name: base64.b64encode(text.encode()).decode() for name, text in request.items()})
         self._connection.request("POST" if request else "GET", path, body if request else None)
 
-    def answer(self) -> Answer:
+    def answer(self) -> Response:
         try:
             answer = self._connection.getresponse()
-            return Answer(answer.status, answer.read().decode(), answer.getheader("Grpc-Metadata-holdfast-source"))
+            return Response(answer.status, answer.read().decode(), answer.getheader("Grpc-Metadata-holdfast-source"))
         finally:
             self._connection.close()
 
 
-def read(address: str, key: str) -> Answer:
+def read(address: str, key: str) -> Response:
     return Call(address, "/v3/kv/range", key=key).answer()
 
 
 def probe(address: str, path: str) -> None:
-    """As a probe asks: again and again."""
+    """Polls `path` until it returns 200, as a Kubernetes probe does."""
     end = time.monotonic() + PATIENCE
     while (answer := Call(address, path).answer()).status != 200:
         if time.monotonic() > end:

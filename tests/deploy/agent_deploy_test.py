@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""What deploy/ gives to systemd and Kubernetes for the agent, held against a real one.
+"""Tests the agent's systemd units and Kubernetes manifests in deploy/ against a real agent.
 
-It is started with the unit's or the manifest's own words and file; only addresses and folders are others.
+The agent is started with the command line and the settings file of the unit or the manifest. Only
+the addresses and the directories are replaced.
 
 agent_deploy_test.py BUILD_DIR SOURCE_DIR     (built: holdfastd, holdfast-agent)
 """
@@ -33,7 +34,7 @@ AGENT = os.path.join(BUILD, "bin", "holdfast-agent")
 SERVICE = service_manager.unit(f"{SOURCE}/deploy/systemd/holdfast-agent.service")
 SOCKET = service_manager.unit(f"{SOURCE}/deploy/systemd/holdfast-agent.socket")
 FILE = "/etc/holdfast/agent.json"
-STOP = 13  # seconds that an agent needs at most after SIGTERM (Agent H3)
+STOP_SECONDS = 13  # The maximum seconds that an agent needs to exit after SIGTERM (Agent H3).
 KEY = "/config/limits"
 
 
@@ -48,7 +49,8 @@ def parsed(settings: str) -> dict[str, Any]:
 
 class WithAMember(unittest.TestCase):
     def setUp(self) -> None:
-        folder = tempfile.TemporaryDirectory(dir="/tmp")  # short: a socket's path has 107 bytes
+        # The path must be short, because a socket's path is limited to 107 bytes.
+        folder = tempfile.TemporaryDirectory(dir="/tmp")
         self.addCleanup(folder.cleanup)
         self.root = folder.name
         for path in ("/etc/holdfast", "/run/holdfast-agent", "/var/lib/holdfast-agent"):
@@ -72,17 +74,20 @@ class WithAMember(unittest.TestCase):
         probe(self.endpoint, "/readyz")
         self.assertEqual(Call(self.endpoint, "/v3/kv/put", key=KEY, value="200").answer().status, 200)
 
-    def here(self, text: str) -> str:
-        """With this test's program and folders."""
+    def localize(self, text: str) -> str:
+        """Returns `text` with the program and the directories replaced by those of this test."""
         text = re.sub(r'(?:^|(?<=[" :]))(?=/(etc|run|var)/)', self.root, text)
         return re.sub(r"^(/usr/bin/)?holdfast-agent\b", AGENT, text)
 
     def write_settings(self, settings: str) -> None:
-        """Its endpoints become the member's: no other name is ever looked up, no other port dialled."""
+        """Writes the settings file with the test's member as its only endpoint.
+
+        The agent therefore never resolves another name or connects to another port.
+        """
         settings, found = re.subn(r'"endpoints": \[.*?\]', f'"endpoints": ["{self.endpoint}"]', settings)
         self.assertEqual(found, 1)
         with open(self.root + FILE, "w", encoding="utf-8") as file:
-            file.write(self.here(settings))
+            file.write(self.localize(settings))
 
     def check_settings(self) -> None:
         done = subprocess.run([AGENT, "--config", self.root + FILE, "--check-config"], env={}, text=True, check=False,
@@ -100,14 +105,14 @@ class Systemd(WithAMember):
         self.sockets = [self.enterContext(service_manager.listen_at(self.root + path))]
 
     def words(self, line: str) -> list[str]:
-        return shlex.split(self.here(line).replace("$MAINPID", str(self.agent.main)))
+        return shlex.split(self.localize(line).replace("$MAINPID", str(self.agent.main)))
 
     def start(self) -> None:
         [line] = SERVICE["ExecStart"]
         self.agent.start(self.words(line), {}, *self.sockets)
         self.assertEqual(self.agent.wait_for("READY").sender, self.agent.main)
 
-    def start_with_a_copy(self) -> None:
+    def start_with_a_mirror(self) -> None:
         self.start_member()
         self.start()
         probe(self.address, "/readyz")
@@ -116,7 +121,7 @@ class Systemd(WithAMember):
         return all(subprocess.run(self.words(line), check=False, capture_output=True).returncode == 0
                    for line in SERVICE["ExecReload"])
 
-    def hand_over(self) -> None:
+    def reload_and_check(self) -> None:
         old, before = self.agent.main, len(self.agent.heard)
         self.assertTrue(self.reload())
         self.assertEqual(self.agent.wait_for("RELOADING").sender, old)
@@ -127,8 +132,8 @@ class Systemd(WithAMember):
         self.assertEqual([name for notice in self.agent.heard[before:] for name in ("RELOADING", "STOPPING", "READY")
                           if name in notice.fields], ["RELOADING", "READY"])
 
-    def test_who_calls_while_no_agent_runs_is_answered_by_the_next(self) -> None:
-        self.start_with_a_copy()
+    def test_the_next_agent_serves_a_call_made_while_none_runs(self) -> None:
+        self.start_with_a_mirror()
         self.assertEqual(self.member.stop(), 0)
         for by, code in ((signal.SIGTERM, 0), (signal.SIGKILL, -signal.SIGKILL)):
             with self.subTest(by.name):
@@ -140,7 +145,7 @@ class Systemd(WithAMember):
 
     @unittest.skipUnless(shutil.which("systemd-socket-activate"), "Debian's package systemd is missing")
     def test_systemds_own_activator_starts_it_for_the_first_caller(self) -> None:
-        self.start_with_a_copy()
+        self.start_with_a_mirror()
         self.assertEqual([self.member.stop(), self.agent.stop()], [0, 0])
         self.sockets.pop().close()
         words = ["systemd-socket-activate", "--listen", self.address.removeprefix("unix:"), *self.words(SERVICE["ExecStart"][0])]
@@ -153,35 +158,35 @@ class Systemd(WithAMember):
                 activator.terminate()
         self.assertEqual(activator.returncode, 0)
 
-    def test_a_reload_hands_over(self) -> None:
-        """In an outage, twice, and with a socket on loopback too."""
+    def test_a_reload_replaces_the_process(self) -> None:
+        """Reloads twice during an outage, with a loopback socket in addition to the Unix socket."""
         tcp = self.new_address()
         self.sockets.append(self.enterContext(socket.create_server(address_of(tcp))))
         self.write_settings(self.settings.replace('//{"address": "127.0.0.1:2479"}', f'{{"address": "{tcp}"}}'))
-        self.start_with_a_copy()
+        self.start_with_a_mirror()
         self.assertEqual(self.member.stop(), 0)
         for _ in range(2):
-            self.hand_over()
+            self.reload_and_check()
             self.assertEqual([read(address, KEY).value() for address in (self.address, tcp)], ["200", "200"])
-        # STOPPING from one that has handed over would make systemd stop the service.
+        # If a process sent STOPPING after a reload had replaced it, systemd would stop the service.
         last = self.agent.main
         self.assertEqual(self.agent.stop(), 0)
         self.start()
         self.assertLessEqual({notice.sender for notice in self.agent.heard if "STOPPING" in notice.fields}, {last})
 
     def test_a_reload_opens_a_listener_that_has_no_socket_unit(self) -> None:
-        self.start_with_a_copy()
+        self.start_with_a_mirror()
         tcp = self.new_address()
         self.write_settings(self.settings.replace('//{"address": "127.0.0.1:2479"}', f'{{"address": "{tcp}"}}'))
-        self.hand_over()
+        self.reload_and_check()
         self.assertEqual(read(tcp, KEY).value(), "200")
 
     def test_a_reload_that_fails_changes_nothing(self) -> None:
-        self.start_with_a_copy()
+        self.start_with_a_mirror()
         first = self.agent.main
         self.write_settings(self.settings.replace('"policy"', '"polcy"'))
         self.assertFalse(self.reload())
-        # This file is sound, and its successor never gets ready (Agent H2).
+        # This file is valid, but the new process never becomes ready with it (Agent H2).
         self.write_settings(self.settings.replace('"fail-static"', '"fail-static", "check": ["/bin/false"]'))
         self.assertTrue(self.reload())
         self.agent.wait_for("RELOADING")
@@ -191,26 +196,26 @@ class Systemd(WithAMember):
         self.assertEqual(sum("RELOADING" in notice.fields for notice in self.agent.heard), 1)
         self.assertEqual(read(self.address, KEY).value(), "200")
 
-    def test_a_check_has_neither_the_managers_ear_nor_the_sockets(self) -> None:
-        """With NotifyAccess=all a check that used sd_notify would speak for the service."""
+    def test_a_check_inherits_neither_the_notify_socket_nor_the_listeners(self) -> None:
+        """With NotifyAccess=all, systemd would attribute a check's sd_notify to the service."""
         seen = f"{self.root}/seen"
         check = json.dumps(["/bin/sh", "-c", f"cat >/dev/null; (env; ls -l /proc/$$/fd) >>{seen}"])
         self.write_settings(self.settings.replace('"fail-static"', f'"fail-static", "check": {check}'))
-        self.start_with_a_copy()
-        self.hand_over()
+        self.start_with_a_mirror()
+        self.reload_and_check()
         with open(seen, encoding="utf-8") as file:
             text = file.read()
         self.assertIn("HOLDFAST_CHECK_PREFIX=/config/", text)
         for word in ("NOTIFY_SOCKET", "LISTEN_FDS", f"socket:[{os.fstat(self.sockets[0].fileno()).st_ino}]"):
             self.assertNotIn(word, text)
 
-    def test_a_socket_that_the_file_does_not_name_ends_the_start(self) -> None:
+    def test_a_socket_that_the_file_does_not_name_fails_the_start(self) -> None:
         stray = self.enterContext(service_manager.listen_at(f"{self.root}/stray.sock"))
         self.agent.start(self.words(SERVICE["ExecStart"][0]), {}, *self.sockets, stray)
         self.assertNotEqual(self.agent.exit_code(self.agent.main), 0)
         self.assertIn("stray.sock", self.agent.log())
 
-    def test_the_lines_that_are_commented_out_are_sound(self) -> None:
+    def test_the_lines_that_are_commented_out_are_valid(self) -> None:
         with open(f"{self.root}/etc/holdfast/agent.password", "w", encoding="utf-8") as file:
             file.write("secret\n")
         settings = re.sub(r'//(?=\{|"credentials")', "", self.settings)
@@ -218,7 +223,7 @@ class Systemd(WithAMember):
         self.write_settings(settings)
         self.check_settings()
 
-    def test_it_takes_nothing_from_a_member_on_its_machine(self) -> None:
+    def test_it_does_not_conflict_with_a_member_on_its_machine(self) -> None:
         member = service_manager.unit(f"{SOURCE}/deploy/systemd/holdfastd.service")
         for name in ("User", "StateDirectory"):
             self.assertNotEqual(SERVICE[name], member[name])
@@ -226,16 +231,17 @@ class Systemd(WithAMember):
         self.assertEqual(settings["listen"], [{"address": f"unix:{path}"} for path in SOCKET["ListenStream"]])
         self.assertTrue(settings["disk_dir"].startswith(f"/var/lib/{SERVICE['StateDirectory'][0]}/"))
 
-    def test_the_unit_leaves_it_what_it_needs(self) -> None:
+    def test_the_unit_allows_what_the_agent_needs(self) -> None:
         self.assertEqual((SERVICE["Type"], SERVICE["NotifyAccess"]), (["notify"], ["all"]))
-        self.assertGreater(int(SERVICE["TimeoutStopSec"][0]), STOP)
-        # Without these a copy has no age after a reboot (docs/internals/disk-cache.md).
+        self.assertGreater(int(SERVICE["TimeoutStopSec"][0]), STOP_SECONDS)
+        # Without these settings, the disk cache has no age after a reboot
+        # (docs/internals/disk-cache.md).
         self.assertLessEqual({"adjtimex", "clock_adjtime"}, set(SERVICE["SystemCallFilter"][0].split()))
         self.assertFalse({"ProtectClock", "ProcSubset"} & set(SERVICE))
 
 
 class Pod:
-    """Of a manifest: the agent's container and its file."""
+    """The agent's container and settings file, as a Kubernetes manifest describes them."""
 
     def __init__(self, file: str) -> None:
         parts = {kind: part for (kind, _), part in deployed.manifests(SOURCE, file).items()}
@@ -248,7 +254,7 @@ class Pod:
         self.listeners: list[dict[str, str]] = parsed(self.settings)["listen"]
 
     def volume_of(self, path: str) -> dict[str, Any]:
-        """The one that is mounted at this file's folder."""
+        """Returns the volume that is mounted at the directory of `path`."""
         [name] = [mount["name"] for mount in self.agent["volumeMounts"] if mount["mountPath"] == os.path.dirname(path)]
         [volume] = [volume for volume in self.spec["volumes"] if volume["name"] == name]
         return volume
@@ -264,10 +270,10 @@ class Kubernetes(WithAMember):
         self.write_settings(pod.settings)
         self.check_settings()
         settings = pod.settings
-        self.addresses: dict[str, str] = {}  # the manifest's: this test's
+        self.addresses: dict[str, str] = {}  # Maps the manifest's addresses to this test's.
         for address in (listener["address"] for listener in pod.listeners):
             if address.startswith("unix:"):
-                self.addresses[address] = self.here(address)
+                self.addresses[address] = self.localize(address)
             else:
                 self.addresses[address] = self.new_address()
                 settings = settings.replace(f'"{address}"', f'"{self.addresses[address]}"')
@@ -275,11 +281,14 @@ class Kubernetes(WithAMember):
         self.served = self.addresses[pod.listeners[0]["address"]]
 
     def start(self) -> None:
-        self.agent.start([self.here(word) for word in [*self.pod.agent["command"], *self.pod.agent["args"]]], {})
+        self.agent.start([self.localize(word) for word in [*self.pod.agent["command"], *self.pod.agent["args"]]], {})
         self.agent.wait_for("READY")
 
     def target(self, name: str) -> tuple[str, str]:
-        """Where the kubelet asks: at the pod's address, so never on loopback."""
+        """Returns the address and path of a probe.
+
+        The kubelet connects to the pod's address, so the listener is never on loopback.
+        """
         request = self.pod.agent[name]["httpGet"]
         [port] = [port["containerPort"] for port in self.pod.agent["ports"] if port["name"] == request["port"]]
         return self.addresses[f"0.0.0.0:{port}"], request["path"]
@@ -288,9 +297,9 @@ class Kubernetes(WithAMember):
         return Call(*self.target(name)).answer().status
 
     def outlives_the_store(self, gate: str) -> None:
-        """`gate`: the probe that waits for data."""
+        """Checks that the agent outlives the store. `gate` is the probe that waits for data."""
         probes = [name for name in self.pod.agent if name.endswith("Probe")]
-        self.start_member()  # so the first set that the agent gets has the key
+        self.start_member()  # This ensures that the agent's first snapshot has the key.
         self.assertEqual(self.member.stop(), 0)
         self.start()
         self.assertEqual({name: self.status(name) for name in probes}, {name: 503 if name == gate else 200 for name in probes})
@@ -322,7 +331,7 @@ class Kubernetes(WithAMember):
         asked = {name for alert in deployed.alerts(SOURCE) if deployed.is_about_agents(alert)
                  for name in deployed.metrics_in(alert["expr"])}
         self.assertLessEqual(asked - {"up"}, set(re.findall(r'(?m)^(\w+)(?:\{prefix="/config/"\})? ', page)))
-        # Grafana would list the agents' job as a cluster.
+        # With this metric, Grafana would list the agents' job as a cluster.
         self.assertNotIn("\nholdfast_build_info", page)
 
     def test_names_users_and_volumes_fit(self) -> None:
@@ -339,7 +348,7 @@ class Kubernetes(WithAMember):
                 self.assertEqual(pod.owner["spec"]["selector"]["matchLabels"], pod.owner["spec"]["template"]["metadata"]["labels"])
                 context = pod.spec.get("securityContext", {}) | pod.agent["securityContext"]
                 self.assertEqual((context["runAsUser"], context["runAsGroup"]), (int(uid), int(gid)))
-                self.assertGreater(pod.spec["terminationGracePeriodSeconds"], STOP)
+                self.assertGreater(pod.spec["terminationGracePeriodSeconds"], STOP_SECONDS)
                 self.assertEqual(pod.volume_of(FILE)["configMap"]["name"], pod.map["metadata"]["name"])
                 self.assertIn("emptyDir" if pod is SIDECAR else "hostPath", pod.volume_of(settings["disk_dir"]))
         self.assertIn("hostPath", DAEMON_SET.volume_of(DAEMON_SET.listeners[0]["address"].removeprefix("unix:")))

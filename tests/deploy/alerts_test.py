@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The alerts of deploy/: their rules, what they fire on, and their runbooks in the manual.
+"""Tests the alerts in deploy/: their rules, when they fire, and their runbooks in the manual.
 
 alerts_test.py BUILD_DIR SOURCE_DIR     (`./dev setup` puts promtool into BUILD_DIR/tools)
 """
@@ -30,7 +30,7 @@ def read(path: str) -> str:
 
 
 def anchors(page: str) -> set[str]:
-    """The anchors that GitHub gives a page's headings."""
+    """Returns the anchors that GitHub generates for a page's headings."""
     return {re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-")
             for title in re.findall(r"^#+ (.*)$", page, flags=re.MULTILINE)}
 
@@ -51,10 +51,10 @@ class Alerts(unittest.TestCase):
                                   stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         self.assertEqual(done.returncode, 0, done.stdout)
 
-    def test_prometheus_takes_the_rules(self) -> None:
+    def test_prometheus_accepts_the_rules(self) -> None:
         self.promtool("check", "rules", os.path.basename(RULES))
 
-    def test_prometheus_takes_the_queries_of_the_dashboard(self) -> None:
+    def test_prometheus_accepts_the_queries_of_the_dashboard(self) -> None:
         self.promtool("check", "rules", "dashboard.yaml")
 
     def test_each_fires_when_it_should(self) -> None:
@@ -89,8 +89,8 @@ class Alerts(unittest.TestCase):
         page, anchor = forwards["how-many-clients"].split("#")
         self.assertIn(anchor, anchors(read(f"docs/{page}")))
 
-    def test_each_looks_at_holdfast_only(self) -> None:
-        """A real etcd may be watched by the same Prometheus."""
+    def test_each_selects_only_holdfast_jobs(self) -> None:
+        """The same Prometheus may also monitor a real etcd."""
         for alert in deployed.alerts(SOURCE):
             for metric in deployed.metrics_in(alert["expr"]):
                 with self.subTest(alert["alert"], metric=metric):

@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""What deploy/ gives to Kubernetes, Grafana and Prometheus, held against real members.
+"""Tests the Kubernetes, Grafana and Prometheus files in deploy/ against real members.
 
-The members are those of the StatefulSet, started with its own arguments; only hosts and folders are others.
+The members are started with the arguments of the StatefulSet. Only the hosts and the directories
+are replaced.
 
 deploy_test.py BUILD_DIR SOURCE_DIR     (built: holdfastd)
 """
@@ -25,8 +26,8 @@ from ports import own_host  # noqa: E402
 
 BUILD, SOURCE = sys.argv[1], sys.argv[2]
 PROGRAM = os.path.join(BUILD, "bin", "holdfastd")
-PATIENCE = 60  # seconds, for an election and a start on a busy machine
-GRACEFUL = 30  # seconds, as TimeoutStopSec= in deploy/systemd
+PATIENCE = 60  # Seconds that allow for an election and a start on a busy machine.
+GRACEFUL = 30  # In seconds. It equals TimeoutStopSec= in deploy/systemd.
 
 MANIFESTS = deployed.manifests(SOURCE)
 SET = MANIFESTS["StatefulSet", "holdfast"]["spec"]
@@ -38,7 +39,7 @@ NAMES = [f"holdfast-{number}" for number in range(SET["replicas"])]
 
 
 class Member(Server):
-    """A pod of the StatefulSet, as a process."""
+    """A pod of the StatefulSet, run as a local process."""
 
     def __init__(self, number: int, folder: str, *more: str) -> None:
         super().__init__()
@@ -52,7 +53,7 @@ class Member(Server):
             for host, there in hosts.items():
                 argument = argument.replace(host, there)
             arguments.append(argument)
-        # A member would ask a name server for any other name.
+        # No other host name may remain, because a member would look it up in DNS.
         strays = [host for host in re.findall(r"http://([^:/,]+)", " ".join(arguments)) if not host.startswith("127.")]
         if strays:
             raise AssertionError(f"{strays[0]} is no pod of the StatefulSet")
@@ -62,24 +63,24 @@ class Member(Server):
         connection = http.client.HTTPConnection(self.address, PORTS["client"], timeout=PATIENCE)
         try:
             connection.request("GET" if body is None else "POST", path, body)
-            answer = connection.getresponse()
-            return answer.status, answer.read().decode()
+            response = connection.getresponse()
+            return response.status, response.read().decode()
         finally:
             connection.close()
 
     def wait_for(self, path: str, status: int = 200) -> None:
-        """As a probe asks: again and again."""
+        """Polls `path` until it returns `status`, as a Kubernetes probe does."""
         end = time.monotonic() + PATIENCE
-        answer: Any = None
+        response: Any = None
         while time.monotonic() < end and self.process.poll() is None:
             try:
-                answer = self.get(path)
-                if answer[0] == status:
+                response = self.get(path)
+                if response[0] == status:
                     return
             except OSError as error:
-                answer = error
+                response = error
             time.sleep(0.05)
-        raise AssertionError(f"{path} is no {status}: {answer}\n{self.log[-4000:]}")
+        raise AssertionError(f"{path} is no {status}: {response}\n{self.log[-4000:]}")
 
 
 class Deployed(unittest.TestCase):
@@ -93,7 +94,7 @@ class Deployed(unittest.TestCase):
         return members
 
     def test_the_stateful_set_is_a_cluster(self) -> None:
-        """It gets ready; without a majority what is left lives on, and is not ready."""
+        """The cluster becomes ready. Without a majority, the survivor is live but not ready."""
         live = CONTAINER["livenessProbe"]["httpGet"]["path"]
         ready = CONTAINER["readinessProbe"]["httpGet"]["path"]
         members = self.start()
@@ -107,7 +108,7 @@ class Deployed(unittest.TestCase):
         self.assertEqual(members[0].get(live)[0], 200)
 
     def test_each_metric_that_is_asked_for_exists(self) -> None:
-        """With the labels by which it is chosen."""
+        """Also checks the labels by which the queries select each metric."""
         members = self.start("--auto-tls", "--listen-metrics-urls=https://127.0.0.1:0")
         for member in members:
             member.wait_for("/readyz")
@@ -118,7 +119,7 @@ class Deployed(unittest.TestCase):
         self.assertEqual(members[0].get("/v3/holdfast/rollout/status", "{}")[0], 200)
         pages = ""
         for member in members:
-            for alarm in ("NOSPACE", "CORRUPT"):  # told only while in force
+            for alarm in ("NOSPACE", "CORRUPT"):  # An alarm has a series only while it is active.
                 request = json.dumps({"action": "ACTIVATE", "memberID": "1", "alarm": alarm})
                 self.assertEqual(member.get("/v3/maintenance/alarm", request)[0], 200)
             pages += member.get("/metrics")[1]
@@ -145,16 +146,19 @@ class Deployed(unittest.TestCase):
         self.assertEqual(FLAGS["--initial-cluster"], ",".join(
             f"{name}=http://{name}.{SET['serviceName']}:{PORTS['peer']}" for name in NAMES))
         self.assertEqual(peers["clusterIP"], "None")
-        self.assertTrue(peers["publishNotReadyAddresses"])  # they meet before they are ready
-        self.assertEqual(SET["podManagementPolicy"], "Parallel")  # the first is not ready alone
-        self.assertEqual(SET["updateStrategy"], {"type": "OnDelete"})  # it ignores the budget
+        # Members must connect to each other before they can be ready.
+        self.assertTrue(peers["publishNotReadyAddresses"])
+        # The first pod cannot become ready alone.
+        self.assertEqual(SET["podManagementPolicy"], "Parallel")
+        # A rolling update would ignore the disruption budget.
+        self.assertEqual(SET["updateStrategy"], {"type": "OnDelete"})
         self.assertEqual({port["name"]: port["port"] for port in peers["ports"]}, PORTS)
         self.assertEqual(clients["ports"], [{"name": "client", "port": PORTS["client"]}])
         for flag, port in (("--listen-client-urls", "client"), ("--advertise-client-urls", "client"),
                            ("--listen-peer-urls", "peer")):
             self.assertTrue(FLAGS[flag].endswith(f":{PORTS[port]}"), flag)
 
-    def test_everything_is_about_the_same_pods(self) -> None:
+    def test_all_selectors_match_the_same_pods(self) -> None:
         labels = SET["template"]["metadata"]["labels"]
         budget = MANIFESTS["PodDisruptionBudget", "holdfast"]["spec"]
         apart = POD["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]

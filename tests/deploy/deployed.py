@@ -1,4 +1,4 @@
-"""What is in deploy/, as the tests read it."""
+"""Reads the alerts, the dashboard and the manifests in deploy/ for the tests."""
 
 import json
 import os
@@ -8,7 +8,7 @@ from typing import Any
 
 import yaml
 
-# The prefixes of every name on a member's /metrics, and what Prometheus says itself.
+# Matches the names on a member's /metrics by their prefixes, and Prometheus's own metric `up`.
 METRIC = re.compile(r"\b((?:etcd|holdfast|grpc_server|process|os)_\w+|up)\b")
 
 
@@ -27,7 +27,7 @@ def dashboard(source: str) -> dict[str, Any]:
 
 
 def dashboard_queries(source: str) -> Iterator[tuple[str, str]]:
-    """Each panel's title and query, with what Grafana would put in place of its variables."""
+    """Yields each panel's title and query, with the variables substituted as Grafana would."""
     for panel in dashboard(source)["panels"]:
         for target in panel["targets"]:
             query = target["expr"].replace("$__rate_interval", "5m").replace("$job", "holdfast")
@@ -35,11 +35,11 @@ def dashboard_queries(source: str) -> Iterator[tuple[str, str]]:
 
 
 def metrics_in(query: str) -> set[str]:
-    """The metrics that a query names; what stands in quotes is no name."""
+    """Returns the metrics that a query names. Quoted text is ignored."""
     return set(METRIC.findall(re.sub(r'"[^"]*"', '""', query)))
 
 
 def manifests(source: str, name: str = "holdfast.yaml") -> dict[tuple[str, str], dict[str, Any]]:
-    """What Kubernetes is given, by kind and name."""
+    """Returns the Kubernetes objects of a manifest file, keyed by kind and name."""
     with open(os.path.join(source, "deploy/kubernetes", name), encoding="utf-8") as file:
         return {(part["kind"], part["metadata"]["name"]): part for part in yaml.safe_load_all(file)}

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Where ./dev gets the dependencies, and what it and CMake say about missing ones.
+"""Tests where ./dev gets the dependencies, and how it and CMake report missing ones.
 
 dev_test.py BUILD_DIR SOURCE_DIR
 """

@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""Every test is deterministic or real-time, and a deterministic one does not use the real clock.
+"""Checks that every test is labeled deterministic or real-time, and that the label is true.
+
+A deterministic test must not use the real clock.
 
 labels_test.py BUILD_DIR SOURCE_DIR
 """
@@ -13,12 +15,13 @@ from pathlib import Path
 
 BUILD, SOURCE = (Path(argument).resolve() for argument in sys.argv[1:3])
 
-# What reads the real clock, waits by it, or starts a server or a client that does.
+# Matches calls that read the real clock, wait on it, or start a server or a client that does.
 REAL_TIME = re.compile(
     r"\b(sleep_for|SleepFor|usleep|Eventually|steady_clock::now|system_clock::now|absl::Now"
     r"|MonotonicNs|wait_for|wait_until|\w+WithTimeout|set_deadline|RealClock|BuildAndStart"
     r"|TestServer>|Client::Open|hf_open|Server::Start|LocalCluster::Start|poll|popen)\(")
-# Comments, strings, and the line after a comment that explains why no result depends on the time.
+# Matches comments, strings, and the line after a comment that explains why no result depends on the
+# time.
 IGNORED = re.compile(r'// No deadline: .*\n.*|//.*|"(?:\\.|[^"\\\n])*"')
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The man pages and the completions in bash, held against --help and a real bash.
+"""Checks the man pages against --help, and the completions in a real bash.
 
 manual_test.py BUILD_DIR     (built: holdfastd, holdfast-agent, holdfastctl, holdfast-bench, manual)
 """
@@ -21,9 +21,9 @@ PAGES = {
     "holdfastctl": "holdfastctl.1",
     "holdfast-bench": "holdfast-bench.1",
 }
-TEXT_COLUMN = 30  # where --help begins to say what something is
+TEXT_COLUMN = 30  # The column at which --help starts each description.
 
-# What a key does in readline: completes, or inserts everything that could stand there.
+# These readline keys complete a word, and insert all possible completions.
 TAB = "\t"
 ALL = "\x1b*"
 
@@ -34,7 +34,7 @@ def source_of(program: str) -> str:
 
 
 def text_of(roff: str) -> str:
-    """What a reader sees of it, but for where lines break."""
+    """Returns the text that a reader of the man page sees, apart from the line breaks."""
     roff = re.sub(r"\\f[BIR]|\\&", "", roff)
     for escape, character in {r"\-": "-", r"\(aq": "'", r"\(dq": '"', r"\(ga": "`", r"\(ha": "^", r"\(ti": "~",
                               r"\e": "\\"}.items():
@@ -48,7 +48,7 @@ def help_of(program: str, command: list[str]) -> str:
 
 
 def entries(text: str, heading: str) -> Iterator[tuple[str, str]]:
-    """Of a part of --help: each name, with all that stands beside it, and what it says."""
+    """Yields the name, with its arguments, and the description of each entry under `heading`."""
     lines = re.split(rf"^{heading}:$", text, flags=re.MULTILINE)[1:]
     lines = lines[0].split("\n\n")[0].strip("\n").split("\n") if lines else []
     margin = " " * TEXT_COLUMN
@@ -62,7 +62,7 @@ def entries(text: str, heading: str) -> Iterator[tuple[str, str]]:
 
 
 def commands_of(program: str, command: list[str]) -> Iterator[list[str]]:
-    """Each command below this one."""
+    """Yields every subcommand of `command`, recursively."""
     for name, _ in entries(help_of(program, command), "Subcommands"):
         yield [*command, name]
         yield from commands_of(program, [*command, name])
@@ -77,7 +77,7 @@ class ManPages(unittest.TestCase):
                 self.assertEqual(run.stderr, "")
                 self.assertIn(f"\n.SH NAME\n{program.replace('-', chr(92) + '-')} \\- ", source_of(program))
 
-    def test_they_tell_what_help_tells(self) -> None:
+    def test_the_pages_match_the_help(self) -> None:
         options = 0
         for program in PAGES:
             page = text_of(source_of(program))
@@ -92,7 +92,8 @@ class ManPages(unittest.TestCase):
                         if command and name == "-h,--help":
                             continue
                         with self.subTest(program=program, command=command, name=name):
-                            # Of the names of an option the last: "-w,--write-out TEXT" or "--without-etcd{false}".
+                            # Takes the last name of an option such as "-w,--write-out TEXT" or
+                            # "--without-etcd{false}".
                             last = re.split(r"[ {]", name)[0].split(",")[-1]
                             self.assertRegex(section, rf"(?m)^(Same as for .*: .*|-\S+, |\[)?{re.escape(last)}(?![\w-])")
                             self.assertIn("\n" + about, page)
@@ -124,9 +125,9 @@ class Completion(unittest.TestCase):
                            f"{program}() {{ printf '%s\\n' \"$@\" >{self.result}; }}\n")
 
     def typed(self, line: str) -> list[str]:
-        """The arguments of the program once this was typed into a real bash."""
+        """Types `line` into a real bash, and returns the arguments that the program receives."""
         keyboard, terminal = pty.openpty()
-        tty.setraw(terminal)  # no key means anything to the terminal itself
+        tty.setraw(terminal)  # The terminal itself must not interpret any key.
         with subprocess.Popen(["bash", "--noprofile", "--rcfile", "rc", "-i"], cwd=self.folder, stdin=terminal,
                               stdout=terminal, stderr=terminal, start_new_session=True,
                               env={"PATH": os.environ["PATH"], "TERM": "dumb", "INPUTRC": "/dev/null"}) as shell:
@@ -136,7 +137,7 @@ class Completion(unittest.TestCase):
             try:
                 while part := os.read(keyboard, 4096):
                     shown += part
-            except OSError:  # so ends a terminal that nobody holds any more
+            except OSError:  # The read fails once no process has the terminal open.
                 pass
             os.close(keyboard)
             shell.wait()
@@ -150,7 +151,7 @@ class Completion(unittest.TestCase):
         self.assertEqual(self.typed(f"holdfastctl snapshot {ALL}"), ["snapshot", "restore", "save", "status"])
         self.assertEqual(self.typed(f"holdfastctl -w json --timeout 5s snapshot re{TAB}")[-1], "restore")
         self.assertEqual(self.typed(f"holdfast-bench comp{ALL}"), ["compaction", "compare"])
-        # A value that is called like a command is none.
+        # An option's value is not a command, even if it has the name of one.
         self.assertEqual(self.typed(f"holdfastctl --timeout snapshot sn{TAB}")[-1], "snapshot")
 
     def test_options_are_those_of_the_command(self) -> None:
@@ -159,9 +160,9 @@ class Completion(unittest.TestCase):
                          ["--initial-advertise-peer-urls", "--initial-cluster", "--initial-cluster-token"])
         self.assertEqual(self.typed(f"holdfastctl get --pre{TAB}"), ["get", "--prefix"])
         self.assertEqual(self.typed(f"holdfastctl put --pre{TAB}"), ["put", "--pre"])
-        # Common options may stand behind the command too.
+        # Common options may also follow the command.
         self.assertEqual(self.typed(f"holdfastctl put --end{TAB}"), ["put", "--endpoints"])
-        # Nothing else can stand there.
+        # Options are offered where nothing else is valid.
         self.assertIn("--name", self.typed(f"holdfastd {ALL}"))
 
     def test_values(self) -> None:
@@ -172,7 +173,7 @@ class Completion(unittest.TestCase):
         self.assertEqual(self.typed(f"holdfastd --log-level w{TAB}"), ["--log-level", "warn"])
         self.assertEqual(self.typed(f"holdfast-agent --log-level w{TAB}"), ["--log-level", "warn"])
         self.assertEqual(self.typed(f"holdfastd --force-new-cluster=t{TAB}"), ["--force-new-cluster=true"])
-        # It has no word of its own behind it.
+        # A boolean flag does not take the next word as its value.
         self.assertEqual(self.typed(f"holdfastd --force-new-cluster --dat{TAB}")[-1], "--data-dir")
 
     def test_addresses_do_no_harm(self) -> None:
@@ -181,7 +182,7 @@ class Completion(unittest.TestCase):
                 self.assertEqual(self.typed(f"holdfastctl {endpoints} snapshot sa{TAB}")[-2:], ["snapshot", "save"])
         self.assertEqual(self.typed(f"holdfastctl --endpoints=127.0.0.1:23{TAB}"), ["--endpoints=127.0.0.1:23"])
 
-    def test_files_elsewhere(self) -> None:
+    def test_file_names_are_completed_only_where_they_fit(self) -> None:
         for line in ("holdfastctl snapshot status no", "holdfastctl backup no", "holdfastctl put -- no",
                      "holdfastd --config-file no", "holdfastd --config-file=no", "holdfast-agent --config no"):
             with self.subTest(line):

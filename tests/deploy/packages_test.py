@@ -1,13 +1,15 @@
 #!/usr/bin/env python3
-"""The packages on machines that have nothing: copies of a bare Debian root.
+"""Tests the Debian packages on clean machines, which are copies of a minimal Debian root.
 
-One goes from the first install to the purge. Members are started as the unit says, by its ExecStart and with a
-NOTIFY_SOCKET; the three of them, with the lines that the settings file has for three machines. One builds programs
-against the packages, in C++, C and Python. One becomes what the Containerfile says. One has the agent, first alone
-and then beside a member.
+The first machine goes from the first install to the purge. Its members are started with the unit's
+ExecStart and a NOTIFY_SOCKET, and its cluster of three uses the settings file's example for three
+machines. The second machine builds C++, C and Python programs against the packages. The third is
+set up by the steps of the Containerfile. The fourth has the agent, first alone and then with a
+member.
 
-packages_test.py PACKAGES_DIR SOURCE_DIR [OLD_HOLDFASTD]     (as root, with debootstrap; ./dev package --try)
-  OLD_HOLDFASTD: what the members run before the upgrade; else it is the same program.
+packages_test.py PACKAGES_DIR SOURCE_DIR [OLD_HOLDFASTD]
+  It needs root and debootstrap. `./dev package --try` runs it.
+  OLD_HOLDFASTD is the binary that the members run before the upgrade (default: the same binary).
 """
 
 import configparser
@@ -34,12 +36,12 @@ from ports import own_host as address, reserved_address  # noqa: E402
 PACKAGES, SOURCE = sys.argv[1], sys.argv[2]
 OLD_PROGRAM = sys.argv[3] if len(sys.argv) > 3 else None
 OLD_VERSION = "0.0.1"
-PATIENCE = 60  # seconds, for a start and an election on a busy machine
-FIRST_ANSWER = 60  # seconds, from `apt install` on: what README promises
+PATIENCE = 60  # Seconds that allow for a start and an election on a busy machine.
+FIRST_RESPONSE = 60  # Seconds from `apt install` to the first response, as the README promises.
 DATA = "/var/lib/holdfast"
-COPIES = "/var/lib/holdfast-agent"
+CACHES = "/var/lib/holdfast-agent"
 AGENT_FILE = "/etc/holdfast/agent.json"
-TOOLS = ["cmake", "g++", "make", "pkg-config"]  # what the programs of users are built with
+TOOLS = ["cmake", "g++", "make", "pkg-config"]  # Users build their programs with these.
 
 
 def say(text: str) -> None:
@@ -62,7 +64,7 @@ def make_bare_debian(root: str) -> None:
 
 
 class Machine:
-    """A Debian of its own in a folder."""
+    """A separate Debian installation in a directory."""
 
     def __init__(self, root: str) -> None:
         self.root = root
@@ -71,7 +73,10 @@ class Machine:
         return self.root + inside
 
     def command(self, *words: str) -> list[str]:
-        """Keeps the process id, so that signals arrive; /proc is mounted for this command alone."""
+        """Returns a command line that runs `words` on this machine.
+
+        It keeps the process id, so that signals arrive, and mounts /proc for this command only.
+        """
         return ["unshare", "--mount", "sh", "-c", 'mount -t proc proc "$0/proc" && exec chroot "$0" "$@"', self.root, *words]
 
     def run(self, *words: str) -> str:
@@ -126,7 +131,7 @@ class Member(Server):
 
 
 class Agent(service_manager.Service):
-    """The agent and its socket, as systemd would make them of their units."""
+    """The agent and its socket, set up from their units as systemd would do it."""
 
     def __init__(self, machine: Machine) -> None:
         super().__init__(machine.path("/run/agent.notify"), machine.path("/root/agent.log"))
@@ -136,7 +141,7 @@ class Agent(service_manager.Service):
         [self.path] = unit["ListenStream"]
         self.address = f"unix:{machine.path(self.path)}"
         machine.run("install", "-d", "-m", *unit["DirectoryMode"], os.path.dirname(self.path))
-        # The agent knows a socket by its name, so it is bound from inside.
+        # The agent identifies a socket by its path, so the socket is bound inside the chroot.
         outside = os.open("/", os.O_RDONLY)
         here = os.getcwd()
         os.chroot(machine.root)
@@ -172,7 +177,7 @@ def as_user(name: str) -> list[str]:
 
 
 def old_package(folder: str, name: str = "holdfast-server") -> str:
-    """A package as an earlier release."""
+    """Repackages a package with an earlier version number, and returns the path of the result."""
     [package] = glob.glob(f"{PACKAGES}/{name}_*.deb")
     shutil.rmtree(f"{folder}/old", ignore_errors=True)
     subprocess.run(["dpkg-deb", "-R", package, f"{folder}/old"], check=True)
@@ -194,7 +199,8 @@ class Packages(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls) -> None:
-        cls.folder = tempfile.mkdtemp(prefix="holdfast-root.")  # short: a socket's path has 107 bytes
+        # The path must be short, because a socket's path is limited to 107 bytes.
+        cls.folder = tempfile.mkdtemp(prefix="holdfast-root.")
         cls.addClassCleanup(subprocess.run, ["rm", "-rf", "--one-file-system", cls.folder], check=True)
         say("making a bare Debian")
         make_bare_debian(f"{cls.folder}/bare")
@@ -210,7 +216,7 @@ class Packages(unittest.TestCase):
         return member
 
     def start_three(self) -> tuple[list[Member], str]:
-        """With the settings file's own lines for three machines: only their addresses are others."""
+        """Starts three members from the settings file's example, replacing only the addresses."""
         with open(self.machine.path("/etc/holdfast/holdfastd.toml"), encoding="utf-8") as file:
             shipped = file.read()
         members = []
@@ -218,7 +224,8 @@ class Packages(unittest.TestCase):
             mine = re.sub(r'^#(name|[a-z-]+-urls|initial-cluster[a-z-]*) = ', r"\1 = ", shipped, flags=re.MULTILINE)
             mine = mine.replace(f"{DATA}/data", f"{DATA}/{name}").replace('name = "a"', f'name = "{name}"')
             mine = re.sub(r"^((?:listen|advertise)-.*)10\.0\.0\.1", rf"\g<1>10.0.0.{number}", mine, flags=re.MULTILINE)
-            mine = mine.replace(",http://127.0.0.1:2379", "")  # there is one loopback address for all
+            # The members cannot share the one loopback address.
+            mine = mine.replace(",http://127.0.0.1:2379", "")
             mine = re.sub(r"10\.0\.0\.([123])", lambda found: address(int(found[1])), mine)
             self.assertEqual(mine.count(address(number)), 4, mine)
             with open(self.machine.path(f"/etc/holdfast/{name}.toml"), "w", encoding="utf-8") as file:
@@ -238,9 +245,9 @@ class Packages(unittest.TestCase):
         self.assertEqual(machine.run("holdfastctl", "--endpoints", f"{address(0)}:2379", "put", "greeting", "hello"), "OK\n")
         took = time.monotonic() - begin
         say(f"from `apt install` to the first answer: {took:.0f} s")
-        self.assertLess(took, FIRST_ANSWER)
+        self.assertLess(took, FIRST_RESPONSE)
         alone.stop()
-        machine.install("man-db")  # it looks for the page that the unit names
+        machine.install("man-db")  # systemd-analyze looks for the man page that the unit names.
         self.assertEqual(machine.run("systemd-analyze", "verify", "holdfastd.service"), "")
 
         machine.run("apt-get", "purge", "-y", "holdfast-server")
@@ -252,7 +259,7 @@ class Packages(unittest.TestCase):
         except AssertionError as error:
             raise AssertionError("\n".join([str(error), *(member.log[-1000:] for member in members)])) from None
         machine.install("holdfast-server")
-        for number, name in enumerate("abc"):  # as an upgrade of one machine after the other
+        for number, name in enumerate("abc"):  # This upgrades one machine after the other.
             members[number].stop()
             members[number].close()
             members[number] = self.start(name, f"/etc/holdfast/{name}.toml")
@@ -268,23 +275,26 @@ class Packages(unittest.TestCase):
         self.assertFalse(os.path.exists(machine.path(DATA)))
 
     def point_agent_at(self, endpoint: str) -> None:
-        """The packaged file with another member. It keeps its owner and mode."""
+        """Sets the endpoint in the packaged settings file, which keeps its owner and mode."""
         with open(self.machine.path(AGENT_FILE), encoding="utf-8") as file:
             text, found = re.subn(r'"endpoints": \[.*?\]', f'"endpoints": ["{endpoint}"]', file.read())
         self.assertEqual(found, 1)
         with open(self.machine.path(AGENT_FILE), "w", encoding="utf-8") as file:
             file.write(text)
 
-    def told_to_systemd(self, *words: str, active: bool) -> tuple[list[str], str]:
-        """What a command has systemctl do to the agent on a machine where systemd seems to run, and its output."""
+    def systemctl_calls(self, *words: str, active: bool) -> tuple[list[str], str]:
+        """Runs a command while systemd appears to be running.
+
+        Returns the command's systemctl calls that concern the agent, and its output.
+        """
         machine = self.machine
-        program, told = machine.path("/bin/systemctl"), machine.path("/root/told")
+        program, calls = machine.path("/bin/systemctl"), machine.path("/root/told")
         os.rename(program, f"{program}.real")
         with open(program, "w", encoding="ascii") as file:
             file.write(f'#!/bin/sh\ncase "$*" in *is-active*) exit {0 if active else 3} ;; esac\necho "$*" >>/root/told\n')
         os.chmod(program, 0o755)
         os.makedirs(machine.path("/run/systemd/system"))
-        with open(told, "w+", encoding="utf-8") as file:
+        with open(calls, "w+", encoding="utf-8") as file:
             output = machine.run(*words)
             lines = [line.strip() for line in file if "holdfast-agent" in line]
         os.rmdir(machine.path("/run/systemd/system"))
@@ -295,11 +305,11 @@ class Packages(unittest.TestCase):
         machine = self.machine
         machine.install("systemd", "man-db")
         shutil.copy(old_package(self.folder, "holdfast-agent"), machine.path("/root/old.deb"))
-        told, _ = self.told_to_systemd("apt-get", "install", "-y", "/root/old.deb", active=False)
-        self.assertEqual((told, glob.glob(machine.path("/etc/systemd/system/*/holdfast-agent.*"))), ([], []), "installing starts it")
+        calls, _ = self.systemctl_calls("apt-get", "install", "-y", "/root/old.deb", active=False)
+        self.assertEqual((calls, glob.glob(machine.path("/etc/systemd/system/*/holdfast-agent.*"))), ([], []), "installing starts it")
         self.assertFalse(os.path.exists(machine.path("/usr/bin/holdfastd")))
         self.assertEqual(machine.run("systemd-analyze", "verify", "holdfast-agent.service", "holdfast-agent.socket"), "")
-        self.assertEqual(machine.run("stat", "-c", "%U:%G %a", AGENT_FILE, COPIES),
+        self.assertEqual(machine.run("stat", "-c", "%U:%G %a", AGENT_FILE, CACHES),
                          "root:holdfast-agent 640\nholdfast-agent:holdfast-agent 700\n")
 
         machine.install("holdfast-server", "holdfast-client", "curl")
@@ -316,8 +326,8 @@ class Packages(unittest.TestCase):
         member.stop()
         self.assertEqual(agent.stop(), 0)
         agent.start_unit()
-        answer = read(agent.address, "/config/limits")
-        self.assertEqual((answer.value(), answer.source), ("200", "disk"))
+        response = read(agent.address, "/config/limits")
+        self.assertEqual((response.value(), response.source), ("200", "disk"))
 
         machine.run("useradd", "--user-group", "service")
         ask = [*as_user("service"), "curl", "-fsS", "--unix-socket", agent.path, "http://localhost/v3/kv/range",
@@ -330,8 +340,8 @@ class Packages(unittest.TestCase):
         [package] = glob.glob(f"{PACKAGES}/holdfast-agent_*.deb")
         shutil.copy(package, machine.path("/root/new.deb"))
         upgrade = ("apt-get", "install", "-y", "--reinstall", "/root/new.deb")
-        self.assertEqual(self.told_to_systemd(*upgrade, active=False)[0], [])
-        self.assertEqual(self.told_to_systemd(*upgrade, active=True)[0], ["reload holdfast-agent.service"])
+        self.assertEqual(self.systemctl_calls(*upgrade, active=False)[0], [])
+        self.assertEqual(self.systemctl_calls(*upgrade, active=True)[0], ["reload holdfast-agent.service"])
         old = agent.main
         self.assertTrue(os.readlink(f"/proc/{old}/exe").endswith(" (deleted)"))
         agent.reload_unit()
@@ -340,12 +350,12 @@ class Packages(unittest.TestCase):
         self.assertEqual(read(agent.address, "/config/limits").value(), "200")
         self.assertEqual(agent.stop(), 0)
 
-        told, output = self.told_to_systemd("apt-get", "remove", "-y", "holdfast-agent", active=True)
-        self.assertEqual(told, ["stop holdfast-agent.socket holdfast-agent.service"])
-        self.assertIn(f"the disk caches stay in {COPIES}", output)
-        self.assertTrue(os.listdir(machine.path(f"{COPIES}/copies")))
-        self.assertIn(f"deleting the disk caches: {COPIES}/", machine.run("apt-get", "purge", "-y", "holdfast-agent"))
-        self.assertEqual([os.path.exists(machine.path(path)) for path in (COPIES, AGENT_FILE, f"{DATA}/data", "/etc/holdfast/holdfastd.toml")],
+        calls, output = self.systemctl_calls("apt-get", "remove", "-y", "holdfast-agent", active=True)
+        self.assertEqual(calls, ["stop holdfast-agent.socket holdfast-agent.service"])
+        self.assertIn(f"the disk caches stay in {CACHES}", output)
+        self.assertTrue(os.listdir(machine.path(f"{CACHES}/copies")))
+        self.assertIn(f"deleting the disk caches: {CACHES}/", machine.run("apt-get", "purge", "-y", "holdfast-agent"))
+        self.assertEqual([os.path.exists(machine.path(path)) for path in (CACHES, AGENT_FILE, f"{DATA}/data", "/etc/holdfast/holdfastd.toml")],
                          [False, False, True, True])
 
     def test_programs_are_built_against_the_packages(self) -> None:
@@ -357,7 +367,7 @@ class Packages(unittest.TestCase):
         version = machine.run("pkg-config", "--modversion", "holdfast")
         self.assertEqual(machine.run("python3", "-c", "import holdfast; print(holdfast.version())"), version)
 
-    def test_a_container_of_the_packages_answers(self) -> None:
+    def test_a_container_of_the_packages_serves_requests(self) -> None:
         machine = self.machine
         environment = {"PATH": os.environ["PATH"]}
         user, command = "0:0", [""]
@@ -386,10 +396,10 @@ class Packages(unittest.TestCase):
         self.addCleanup(member.close)
         member.start(machine.command("setpriv", f"--reuid={uid}", f"--regid={gid}", "--clear-groups", *command),
                      {**environment, "NOTIFY_SOCKET": "/run/member.notify"})
-        member.wait_for("READY")  # holdfastctl does not wait for a port that is closed
+        member.wait_for("READY")  # holdfastctl does not wait for a closed port to open.
         self.assertEqual(machine.run("holdfastctl", "--timeout", f"{PATIENCE}s", "--endpoints", f"{address(0)}:2379",
                                      "put", "greeting", "hello"), "OK\n")
-        # The same image is an agent, with the user that the file's head names.
+        # The same image can run an agent, as the user that the top of the Containerfile names.
         self.point_agent_at(f"{address(0)}:2379")
         machine.run("install", "-d", "-o", "2479", "/run/holdfast-agent")
         agent = service_manager.Service(machine.path("/run/agent.notify"), machine.path("/root/agent.log"))
@@ -400,7 +410,7 @@ class Packages(unittest.TestCase):
         there = f"unix:{machine.path('/run/holdfast-agent/agent.sock')}"
         probe(there, "/readyz")
         self.assertEqual((read(there, "greeting").value(), agent.stop()), ("hello", 0))
-        self.assertTrue(glob.glob(machine.path(f"{COPIES}/copies/*.good")))
+        self.assertTrue(glob.glob(machine.path(f"{CACHES}/copies/*.good")))
         self.assertEqual(member.stop(), 0)
 
 

@@ -1,4 +1,4 @@
-"""As much of systemd as a test needs: it reads units, holds sockets and hears sd_notify."""
+"""A minimal stand-in for systemd: it reads units, holds sockets and receives sd_notify messages."""
 
 import ctypes
 import os
@@ -7,12 +7,12 @@ import socket
 import struct
 from typing import NamedTuple
 
-PATIENCE = 60  # seconds, for a start on a busy machine
+PATIENCE = 60  # Seconds that allow for a start on a busy machine.
 PR_SET_CHILD_SUBREAPER = 36
 
 
 def unit(path: str) -> dict[str, list[str]]:
-    """Each setting's values, of whatever section."""
+    """Returns the values of each setting in a unit file, regardless of its section."""
     settings: dict[str, list[str]] = {}
     with open(path, encoding="utf-8") as file:
         for line in file:
@@ -23,7 +23,7 @@ def unit(path: str) -> dict[str, list[str]]:
 
 
 def listen_at(path: str) -> socket.socket:
-    """As a socket unit makes it."""
+    """Returns a listening Unix socket, like the one that a socket unit creates."""
     held = socket.socket(socket.AF_UNIX)
     held.bind(path)
     held.listen()
@@ -36,7 +36,7 @@ class Notice(NamedTuple):
 
 
 class Service:
-    """A service of Type=notify with NotifyAccess=all: one process, and then its successors."""
+    """A service with Type=notify and NotifyAccess=all, whose main process a reload may replace."""
 
     def __init__(self, notify: str, log: str) -> None:
         self._notify = notify
@@ -49,16 +49,21 @@ class Service:
         self._alive: set[int] = set()
         self.main = 0
         self.heard: list[Notice] = []
-        # A successor becomes this process's child when its parent ends, as it becomes systemd's.
+        # When a process exits after a reload, its successor becomes a child of this process, as it
+        # would become a child of systemd.
         if ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) != 0:
             raise OSError("cannot become a subreaper")
 
     def start(self, words: list[str], environment: dict[str, str], *sockets: socket.socket) -> None:
-        """`words` must keep the process id. NOTIFY_SOCKET in `environment` is the socket's name under another root."""
+        """Starts the service and passes `sockets` to it. The command must keep its process id.
+
+        For a service in a chroot, NOTIFY_SOCKET in `environment` gives the socket's path there.
+        """
         environment = {"PATH": os.environ["PATH"], "NOTIFY_SOCKET": self._notify, **environment}
         actions: list[tuple[object, ...]] = [
             (os.POSIX_SPAWN_OPEN, 2, self._log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600), (os.POSIX_SPAWN_DUP2, 2, 1)]
-        # By way of high numbers: one may lie where another is to go.
+        # The sockets are first moved to high descriptors, because one may occupy the target of
+        # another.
         actions += [(os.POSIX_SPAWN_DUP2, held.fileno(), 100 + at) for at, held in enumerate(sockets)]
         for at in range(len(sockets)):
             actions += [(os.POSIX_SPAWN_DUP2, 100 + at, 3 + at), (os.POSIX_SPAWN_CLOSE, 100 + at)]
@@ -68,7 +73,7 @@ class Service:
         self._alive.add(self.main)
 
     def wait_for(self, name: str) -> Notice:
-        """The next notice that has this field."""
+        """Returns the next notification that has the field `name`."""
         while True:
             try:
                 text, [(_, _, credentials)], _, _ = self._notices.recvmsg(4096, socket.CMSG_SPACE(12))
@@ -83,7 +88,7 @@ class Service:
                 return notice
 
     def exit_code(self, pid: int) -> int:
-        """Waits for its end."""
+        """Waits for the process to exit, and returns its exit code."""
         code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
         self._alive.remove(pid)
         return code
@@ -97,7 +102,8 @@ class Service:
             return log.read()
 
     def close(self) -> None:
-        for pid in sorted(self._alive, key=lambda pid: pid == self.main):  # a parent before its child
+        # A parent is killed before its child.
+        for pid in sorted(self._alive, key=lambda pid: pid == self.main):
             os.kill(pid, signal.SIGKILL)
             self.exit_code(pid)
         self._notices.close()

@@ -1,6 +1,7 @@
-"""A control plane of Kubernetes on loopback: three members, an API server and a controller manager.
+"""A Kubernetes control plane on loopback: three members, an API server and a controller manager.
 
-kubeadm makes the certificates and the members' command lines. There is no kubelet, so no pod runs.
+kubeadm generates the certificates and the members' command lines. There is no kubelet, so no pod
+runs.
 """
 
 import contextlib
@@ -47,7 +48,7 @@ def kubeadm(folder: Path, phase: str, etcd: dict | None = None, patched: bool = 
 
 
 class Store:
-    """Three members of Holdfast, or of etcd, each with the command of kubeadm's pod."""
+    """Three members of Holdfast or etcd, each started with the command of kubeadm's etcd pod."""
 
     def __init__(self, test: unittest.TestCase, folder: Path, etcd: bool = False) -> None:
         self.folder, self.is_etcd = folder, etcd
@@ -118,7 +119,7 @@ class Store:
 
 
 class ApiError(Exception):
-    """The HTTP status and the message."""
+    """An error from the API server. Its arguments are the HTTP status and the message."""
 
 
 class ApiServer(Server):
@@ -128,13 +129,13 @@ class ApiServer(Server):
         self._address = test.enterContext(reserved_address())
         self._token = secrets.token_hex()
         self._tls = ssl.create_default_context(cafile=self._pki / "ca.crt")
-        self._of_thread = threading.local()
+        self._per_thread = threading.local()
         (folder / "tokens").write_text(f"{self._token},admin,1,system:masters\n")
         test.addCleanup(self.kill)
 
     def start(self, store: Store) -> None:
         pki = self._pki
-        self._of_thread = threading.local()
+        self._per_thread = threading.local()
         self.run([KUBERNETES / "kube-apiserver", "--bind-address=127.0.0.1",
                   "--secure-port=" + self._address.split(":")[1], f"--advertise-address={ADVERTISED}",
                   "--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.96.0.0/24",
@@ -178,13 +179,13 @@ class ApiServer(Server):
             return self._send(connection, "GET", path).status
 
     def call(self, method: str, path: str, body: dict | None = None) -> dict:
-        if not hasattr(self._of_thread, "connection"):
-            self._of_thread.connection = self._connect()
-        response = self._send(self._of_thread.connection, method, path, body)
-        answer = json.load(response)
+        if not hasattr(self._per_thread, "connection"):
+            self._per_thread.connection = self._connect()
+        response = self._send(self._per_thread.connection, method, path, body)
+        decoded = json.load(response)
         if response.status >= 300:
-            raise ApiError(response.status, answer["message"])
-        return answer
+            raise ApiError(response.status, decoded["message"])
+        return decoded
 
     def pages(self, path: str, limit: int = 100) -> Iterator[dict]:
         token = ""
@@ -194,7 +195,7 @@ class ApiServer(Server):
             token = page["metadata"].get("continue")
 
     def watch(self, path: str, version: str) -> Iterator[dict]:
-        """It is open when this returns."""
+        """Returns the events of a watch, which is established before this returns."""
         response = self._send(self._connect(), "GET", f"{path}?watch=1&resourceVersion={version}")
         self._test.addCleanup(response.close)
         return map(json.loads, response)

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Kubernetes on Holdfast. `./dev kubernetes` runs this.
+"""Tests Kubernetes with Holdfast as its store. `./dev kubernetes` runs this.
 
 kubernetes_test.py BUILD_DIR KUBERNETES_BIN_DIR [TEST...]     (built: holdfastd, holdfastctl)
 """
@@ -49,7 +49,7 @@ class Kubernetes(unittest.TestCase):
     def create(self, numbers: range) -> list[dict]:
         return self.in_parallel(lambda number: self.api.call("POST", MAPS, config_map(number)), numbers)
 
-    def held(self) -> dict[str, tuple]:
+    def stored(self) -> dict[str, tuple]:
         pages = list(self.api.pages(MAPS))
         self.assertEqual(len({version_of(page) for page in pages}), 1)
         return {one["metadata"]["name"]: (one["metadata"]["uid"], one["data"])
@@ -59,7 +59,10 @@ class Kubernetes(unittest.TestCase):
         return version_of(self.api.call("GET", MAPS + "?limit=1"))
 
     def assert_is_followed_by_new_writes(self, version: int) -> None:
-        """A client that still has `version` must be told to list again, and not wait in silence."""
+        """Checks that a client that still has `version` gets an error, which makes it list again.
+
+        Its watch must not just wait without events.
+        """
         self.assertGreater(version_of(self.api.call("POST", MAPS, config_map(99999))), version)
         event = next(self.api.watch(MAPS, version))
         self.assertEqual((event["type"], event["object"].get("code")), ("ERROR", GONE))
@@ -77,7 +80,8 @@ class Kubernetes(unittest.TestCase):
         with self.assertRaisesRegex(ApiError, str(CONFLICT)):
             self.api.call("PUT", MAPS + "/map-00000", created[0])
         for _ in range(5):
-            self.assertEqual([data for _, data in self.held().values()], [{"text": "2"}] * OBJECTS)
+            self.assertEqual([data for _, data in self.stored().values()],
+                             [{"text": "2"}] * OBJECTS)
 
         self.api.start_controllers()
         labels = {"app": "web"}
@@ -91,7 +95,7 @@ class Kubernetes(unittest.TestCase):
         namespaces = self.api.watch("/api/v1/namespaces", self.newest())
         self.api.call("DELETE", "/api/v1/namespaces/test")
         next(event for event in namespaces if event["type"] == "DELETED")
-        self.assertEqual((self.held(), self.api.call("GET", PODS)["items"]), ({}, []))
+        self.assertEqual((self.stored(), self.api.call("GET", PODS)["items"]), ({}, []))
 
     def test_objects_lists_watches_and_controllers(self) -> None:
         seconds = {}
@@ -118,21 +122,21 @@ class Kubernetes(unittest.TestCase):
                 leader.kill()
             try:
                 return self.api.call("POST", MAPS, config_map(number))["metadata"]["name"]
-            except ApiError as error:  # Its outcome is unknown.
+            except ApiError as error:  # The outcome of the write is unknown.
                 self.assertGreaterEqual(error.args[0], 500, error)
                 return None
 
         acknowledged = set(self.in_parallel(create, range(600))) - {None}
         self.assertGreater(len(acknowledged), 550)
-        held = self.held()
-        self.assertLessEqual(acknowledged, set(held))
-        self.assertEqual(sorted(event["object"]["metadata"]["name"] for event in itertools.islice(events, len(held))),
-                         sorted(held))
+        stored = self.stored()
+        self.assertLessEqual(acknowledged, set(stored))
+        self.assertEqual(sorted(event["object"]["metadata"]["name"] for event in itertools.islice(events, len(stored))),
+                         sorted(stored))
 
     def test_a_restore(self) -> None:
         self.begin()
         self.create(range(300))
-        saved = self.held()
+        saved = self.stored()
         self.store.ctl("snapshot", "save", "backup.hfb")
         lost = max(map(version_of, self.create(range(300, 400))))
         self.api.kill()
@@ -145,7 +149,7 @@ class Kubernetes(unittest.TestCase):
                              for name in ("name", "data-dir", "initial-cluster", "initial-advertise-peer-urls")))
         self.store.start()
         self.api.start(self.store)
-        self.assertEqual(self.held(), saved)
+        self.assertEqual(self.stored(), saved)
         self.assert_is_followed_by_new_writes(lost)
 
     @unittest.skipUnless(ETCD, "etcd is not installed")
@@ -158,17 +162,17 @@ class Kubernetes(unittest.TestCase):
         self.create(range(300))
         target.ctl(*migrate)
         last = max(map(version_of, self.create(range(300, 400))))
-        held = self.held()
+        stored = self.stored()
         self.api.kill()
         target.ctl(*migrate, "--verify", "--finish")
         self.api.start(target)
-        self.assertEqual(self.held(), held)
+        self.assertEqual(self.stored(), stored)
         self.assert_is_followed_by_new_writes(last)
 
     def test_after_a_rollback_each_version_has_one_list(self) -> None:
         self.begin()
         good = max(map(version_of, self.create(range(OBJECTS))))
-        held = self.held()
+        stored = self.stored()
         self.api.call("DELETE", MAPS)
         empty = self.newest()
         events = self.api.watch(MAPS, empty)
@@ -183,7 +187,7 @@ class Kubernetes(unittest.TestCase):
             versions = [version_of(event["object"]) for event in seen.result()]
         self.assertEqual(len(set(versions)), OBJECTS)
         self.assertEqual(lists, {at: {sum(version <= at for version in versions)} for at in lists})
-        eventually(lambda: self.held() == held)
+        eventually(lambda: self.stored() == stored)
 
 
 if __name__ == "__main__":

@@ -24,7 +24,7 @@ initial-cluster-token = "prod-1"
 END
 systemctl enable --now holdfastd"""
 READY = "eventually curl -fs http://127.0.0.1:2379/readyz"
-# A checkout in which everything is built already.
+# Sets up a checkout in which everything is already built.
 CHECKOUT = """cp -r $SOURCE/dev $SOURCE/deps .; mkdir build; ln -s $BUILD/bin build/bin
 echo 'build holdfastd holdfastctl holdfast-agent: phony' > build/build.ninja"""
 
@@ -63,7 +63,7 @@ def run_scene(build: Path, page: Path, number: int, directory: Path) -> int:
 
 def main() -> int:
     build, page = Path(sys.argv[1]).resolve(), ROOT / sys.argv[2]
-    if len(sys.argv) > 3:  # Started by the loop below, in namespaces of its own.
+    if len(sys.argv) > 3:  # The loop below has started this process in its own namespaces.
         return run_scene(build, page, int(sys.argv[3]), Path(sys.argv[4]))
     count = len(scenes(page.read_text("utf-8")))
     if why := lab.why_impossible():

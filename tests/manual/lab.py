@@ -1,4 +1,7 @@
-"""Four machines made of namespaces. Use it only inside the namespaces of `NAMESPACES`."""
+"""Simulates four machines with Linux namespaces, on which the manual's examples run.
+
+Use it only inside the namespaces that the command `NAMESPACES` creates.
+"""
 
 import os
 import select
@@ -9,7 +12,7 @@ from pathlib import Path
 from page import MACHINES, ROOT, Step, matches
 
 PATIENCE = 120  # Seconds for one command on a busy machine.
-# Every process ends with the first one. That is a shell, because it must reap orphans.
+# When the first process exits, all others are killed. It is a shell, because it must reap orphans.
 NAMESPACES = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc",
               "bash", "-c", '"$@"; exit $?', "lab"]
 SHELL = """
@@ -98,14 +101,14 @@ class Lab:
         self._machines[step.machine].run(step)
 
     def journals(self) -> str:
-        """The end of each service's log."""
+        """Returns the end of each service's log."""
         return "".join(f"--- {path.name}\n" + "".join(
             path.read_text(errors="replace").splitlines(keepends=True)[-8:])
             for path in sorted((self._directory / "journal").iterdir()))
 
 
 def why_impossible() -> str:
-    """Why this machine cannot make a lab, or nothing."""
+    """Returns why this machine cannot run a lab, or an empty string if it can."""
     if os.geteuid() != 0:
         return "the lab needs root"
     probe = ("ip link add switch type bridge && ip link add type veth && "

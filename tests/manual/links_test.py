@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Every link, anchor and path of a page exists, and the manual keeps its form."""
+"""Checks that every link, anchor and path in the manual exists, and checks the pages' format."""
 
 import re
 import subprocess
@@ -19,7 +19,7 @@ MANUAL = [path for path in PAGES if path.parent == ROOT or ROOT / "docs" in path
 
 @cache
 def prose(page: Path) -> str:
-    """The page with its code blocks and comments blanked, so that line numbers stay."""
+    """Returns the page with its code blocks and comments blanked, which keeps the line numbers."""
     return re.sub(r"^ *```.*?^ *```$|<!--.*?-->", lambda found: "\n" * found[0].count("\n"),
                   page.read_text("utf-8"), flags=re.M | re.S)
 
@@ -30,7 +30,7 @@ def without_targets(text: str) -> str:
 
 @cache
 def anchors(page: Path) -> set[str]:
-    """As GitHub makes them."""
+    """Returns the page's anchors, as GitHub generates them."""
     found = set(re.findall(r'<a id="([^"]+)"', prose(page)))
     for heading in re.findall(r"^#+ (.*)", prose(page), re.M):
         slug = re.sub(r"[^\w -]", "", without_targets(heading).lower()).strip().replace(" ", "-")
@@ -78,7 +78,8 @@ class ManualTest(unittest.TestCase):
 
     def test_an_index_lists_every_page(self):
         listed = {path for index in MANUAL if index.name == "README.md" for path, _ in links(index)}
-        forwarding = ROOT / "docs/operations.md"  # Only for the links of installed alert rules.
+        # It exists only for the links of installed alert rules.
+        forwarding = ROOT / "docs/operations.md"
         self.assert_none([name(page) for page in MANUAL
                           if page not in listed | {ROOT / "README.md", forwarding}])
 

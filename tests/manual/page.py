@@ -14,7 +14,7 @@ PIECE = re.compile(
 
 
 class PageError(Exception):
-    """The page itself is wrong, whatever the product does."""
+    """The page itself is malformed, regardless of what the product does."""
 
 
 @dataclass
@@ -22,14 +22,14 @@ class Step:
     line: int
     command: str
     machine: str = "a"
-    output: str | None = None  # None: any output will do.
+    output: str | None = None  # None accepts any output.
     exit_code: int = 0
     background: bool = False
 
 
 @dataclass
 class Scene:
-    """Steps that share one lab."""
+    """A sequence of steps that run in the same lab."""
     given: str
     steps: list[Step] = field(default_factory=list)
 
@@ -38,7 +38,8 @@ def is_complete(command: str) -> bool:
     if command.endswith("\\"):
         return False
     parsed = subprocess.run(["bash", "-n"], input=command + "\n", text=True, capture_output=True)
-    return parsed.returncode == 0 and not parsed.stderr  # An open here-document is a warning.
+    # An unfinished here-document causes only a warning.
+    return parsed.returncode == 0 and not parsed.stderr
 
 
 def commands(code: str, first_line: int, console: bool) -> list[Step]:
@@ -129,6 +130,6 @@ def canonical(text: str) -> str:
 
 
 def matches(printed: str, actual: str) -> bool:
-    """Whether `actual` is what the page prints, where `...` matches any text."""
+    """Returns whether `actual` matches the output on the page, in which `...` matches any text."""
     parts = re.split(r"\s*\.\.\.\s*", canonical(printed))
     return re.fullmatch(".*".join(map(re.escape, parts)), canonical(actual), re.S) is not None

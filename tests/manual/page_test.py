@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The test of the examples notices an example that is wrong.
+"""Checks that examples_test.py detects a wrong example.
 
 page_test.py BUILD_DIR
 """

@@ -1,4 +1,7 @@
-"""stand_ins.py PROGRAM ARGS: as much of ssh, scp, sudo and systemd as the examples need."""
+"""Implements as much of ssh, scp, sudo and systemd as the manual's examples need.
+
+stand_ins.py PROGRAM ARGS
+"""
 
 import glob
 import os
@@ -43,7 +46,7 @@ def scp(*args):
 
 
 def sudo(*args):
-    """Like the real one, it does not pass the caller's variables on."""
+    """Runs a command as another user. Like the real sudo, it drops the caller's environment."""
     user, words = (args[1], args[2:]) if args[0] == "-u" else ("root", args)
     os.execvpe("setpriv", [*as_user(user), "env", *words], {"PATH": os.environ["PATH"]})
 
@@ -80,7 +83,7 @@ def sockets_of(name):
 
 
 def supervise(name, settings, report):
-    """Runs a service and restarts it as its unit says. Reports how the first start went."""
+    """Runs a service and restarts it as its unit specifies. Reports how the first start went."""
     user = settings.get("User", ["root"])[-1]
     notify = STATE / f"{name}.notify"
     notify.unlink(missing_ok=True)
@@ -99,7 +102,7 @@ def supervise(name, settings, report):
         while True:
             try:
                 service.wait_for("READY")
-            except AssertionError:  # No notice for a while, which is normal.
+            except AssertionError:  # It is normal that no notification arrives for a while.
                 continue
             (STATE / f"{name}.main").write_text(str(service.main))
             report(b"ready")
@@ -112,7 +115,7 @@ def supervise(name, settings, report):
         (STATE / f"{name}.main").write_text(str(service.main))
         if settings.get("Type", ["simple"])[-1] in ("simple", "exec"):
             report(b"ready")
-        while True:  # After a reload, a successor is still there when the first process exits.
+        while True:  # After a reload, the new process is still running when the first one exits.
             try:
                 code = os.waitstatus_to_exitcode(os.wait()[1])
             except ChildProcessError:

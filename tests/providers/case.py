@@ -8,7 +8,7 @@ import sandbox
 from cluster import Cluster, holdfastd
 from network import NEAR, SEED, Network
 
-# For tests that want no election: a busy machine does not stall a member for this long.
+# Tests that must have no election use this. A busy machine does not stall a member for this long.
 STEADY_ELECTION_TIMEOUT_MS = 3000
 LOG_LINES_SHOWN = 25
 

@@ -1,7 +1,7 @@
-"""What happens to clients on bad networks. clients_test.py checks it, and table.py measures it.
+"""Scenarios for clients on bad networks. clients_test.py checks them, and table.py measures them.
 
-Each scenario takes a running cluster and its clients, and reports what it saw. One that waits for
-a recovery raises TimeoutError if there is none.
+Each scenario takes a running cluster and its clients, and returns what it observed. A scenario that
+waits for a recovery raises TimeoutError if there is none.
 """
 
 import random
@@ -13,7 +13,8 @@ from cluster import Cluster
 from network import FAR, NEAR, SEED
 from waiting import PATIENCE, Call, timed, wait_for
 
-# Members at A, B and C. Clients at D and E have no member of their own, so they outlive any one.
+# The members are at sites A, B and C. Sites D and E have only clients, so those clients survive the
+# failure of any member's site.
 WITH_CLIENT_SITES = NEAR | {"AD": 20, "BD": 30, "CD": 90, "AE": 90, "BE": 100, "CE": 20}
 # By default, gRPC sends two pings, 10 s apart, after the last data and then no more.
 QUIET_SECONDS = 24
@@ -24,7 +25,7 @@ _rng = random.Random(SEED)
 
 
 def _large_value() -> str:
-    """A new value that is much larger than a client's background traffic."""
+    """Returns a new value that is much larger than a client's background traffic."""
     return _rng.randbytes(5000).hex()
 
 
@@ -45,7 +46,7 @@ def publish(cluster: Cluster, at: str, key: str, subscriber: Subscriber) -> floa
 
 def member_feeding(cluster: Cluster, subscriber: Subscriber, key: str) -> str:
     """Returns the member from which a watch or a mirror gets its events."""
-    # A watch command does not tell when it is established, and misses earlier writes.
+    # A watch command does not report when it is established, and misses earlier writes.
     wait_for("the first event",
              lambda: cluster.member("A").put(key, "first") and subscriber.has_seen(key, "first"))
     return _member_that_serves(cluster, subscriber.site,
@@ -53,7 +54,7 @@ def member_feeding(cluster: Cluster, subscriber: Subscriber, key: str) -> str:
 
 
 def _silence_as_follower(cluster: Cluster, member: str, freeze: bool) -> str:
-    """Makes another member lead, silences this one, and returns the leader."""
+    """Moves the leadership to another member, silences `member`, and returns the new leader."""
     leader = cluster.others(member)[0]
     cluster.move_leader(leader)
     if freeze:
@@ -67,8 +68,8 @@ def quiet_watches_lose_their_member(cluster: Cluster, watches: dict[str, Watch],
                                     patience: float = PATIENCE) -> float:
     """Leaves watches without events, and then cuts each one's site off from its member.
 
-    `watches` has a key that only this watch sees for each, and each is at a site of its own. Every
-    key is then set to "after the cut". Returns the seconds until all watches have shown that.
+    `watches` maps a key to the only watch that sees it, and each watch is at a separate site. Every
+    key is then set to "after the cut". Returns the seconds until all watches have shown that value.
     """
     members = {key: member_feeding(cluster, watch, key) for key, watch in watches.items()}
     time.sleep(QUIET_SECONDS)

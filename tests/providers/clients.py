@@ -1,4 +1,4 @@
-"""Clients of a cluster as processes at a site: the library, the agent and watch commands."""
+"""Runs clients of a cluster as processes at a site: the library, the agent and watch commands."""
 
 import json
 import os
@@ -16,7 +16,7 @@ AGENT_PORT = 2479
 
 
 class Library:
-    """A service with libholdfast. One that opens at the same site later finds its disk cache."""
+    """A service that uses libholdfast. A later one at the same site reuses its disk cache."""
 
     def __init__(self, build: Path, cluster: Cluster, site: str, mirror: bool = False,
                  **config) -> None:
@@ -33,7 +33,7 @@ class Library:
                 env={**os.environ, "PYTHONPATH": PYTHON_PACKAGE,
                      "HOLDFAST_LIBRARY": build / "client/libholdfast.so"},
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
-        self.member_in_use()  # Returns once the client is open.
+        self.member_in_use()  # This call returns once the client is open.
 
     def get(self, key: str, deadline: float = PATIENCE) -> None:
         self._ask("get", key, deadline)
@@ -42,11 +42,11 @@ class Library:
         self._ask("put", key, deadline)
 
     def put_concurrently(self, keys: list[str]) -> list[str]:
-        """Returns the errors."""
+        """Puts all keys concurrently, and returns the errors."""
         return self._ask("put_concurrently", keys, PATIENCE)
 
     def has_seen(self, key: str, value: str) -> bool:
-        """Whether the mirror holds this value."""
+        """Returns whether the mirror holds this value."""
         return self._ask("mirrored", key) == value
 
     def member_in_use(self) -> str | None:
@@ -69,7 +69,7 @@ class Library:
 
 
 class Agent(Gateway):
-    """holdfast-agent. One that starts at the same site later finds its disk cache."""
+    """A holdfast-agent process. A later one at the same site reuses its disk cache."""
 
     def __init__(self, build: Path, cluster: Cluster, site: str) -> None:
         super().__init__(cluster.network, site, AGENT_PORT)
@@ -86,7 +86,7 @@ class Agent(Gateway):
         wait_for("the agent to reach a member", self.member_in_use)
 
     def member_in_use(self) -> str:
-        """The member to which the agent forwards requests."""
+        """Returns the member to which the agent forwards requests."""
         header = self.get("/not-mirrored", serializable=True)["header"]
         return self._cluster.site_of_id[header["member_id"]]
 
@@ -96,7 +96,7 @@ class Agent(Gateway):
 
 
 class Watch:
-    """`holdfastctl watch` or `etcdctl watch` of the keys below a prefix."""
+    """A `holdfastctl watch` or `etcdctl watch` process for the keys under a prefix."""
 
     def __init__(self, program: Path | str, cluster: Cluster, site: str, prefix: str,
                  endpoints: list[str] | None = None) -> None:
@@ -108,7 +108,7 @@ class Watch:
                        "watch", "--prefix", prefix], stdout=output, stderr=log)
 
     def count(self, key: str, value: str) -> int:
-        """How often the command has printed this event."""
+        """Returns how often the command has printed this event."""
         return self._output.read_text().count(f"{key}\n{value}\n")
 
     def has_seen(self, key: str, value: str) -> bool:

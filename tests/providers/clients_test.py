@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The library, the agent and holdfastctl on slow and silent networks, and without DNS.
+"""Tests the library, the agent and holdfastctl on slow and silent networks, and without DNS.
 
 clients_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast-agent, client/all)
 """
@@ -15,8 +15,8 @@ from resolver import Dns
 from waiting import PATIENCE, errors, wait_for
 
 MIRRORED_KEY = MIRRORED_PREFIX + "key"
-# A client that does not probe a frozen member waits 10 s or more for it. One that does needs about
-# 1 s, which leaves room for a busy machine.
+# A client that does not probe a frozen member waits 10 s or more for it. A client that does needs
+# about 1 s, which leaves a margin for a busy machine.
 SECONDS_TO_LEAVE_A_FROZEN_MEMBER = 8
 # The client must not conclude from a slow machine that the quorum is lost.
 PATIENT = {"quorum_patience": f"{PATIENCE}s"}
@@ -36,14 +36,14 @@ class SilentMember(ProvidersTest):
         for key, watch in watches.items():
             self.assertEqual(watch.count(key, "after the cut"), 1)
 
-    def test_the_library_does_not_wait_for_its_try_to_time_out(self):
+    def test_the_library_does_not_wait_for_its_attempt_to_time_out(self):
         library = Library(self.build, self.cluster, "D", retry=PATIENT | {"try_timeout": "30s"})
         # The scenario makes the request twice: before the fault, and after it.
         put = scenarios.call_after_follower_goes_silent(
             self.cluster, library, lambda: library.put("twice"), freeze=True)
         self.assertIsNone(put.error)
         self.assertLess(put.seconds, SECONDS_TO_LEAVE_A_FROZEN_MEMBER)
-        # The frozen member now reads the first try, which must have no effect.
+        # The frozen member now reads the first attempt, which must have no effect.
         self.cluster.thaw()
         self.cluster.wait_until_all_writable()
         self.assertEqual(self.cluster.member("A").versions("twice"), {"twice": 2})
@@ -101,7 +101,7 @@ class Distance(ProvidersTest):
                 client.get("key")
             return all(client.member_in_use() == client.site for client in clients)
 
-        # A client that a stall has misled measures again after a minute.
+        # A client that chose the wrong member because of a stall measures again after a minute.
         wait_for("every client to use its own site's member", all_use_their_own, 2 * PATIENCE)
 
 

@@ -17,10 +17,10 @@ def holdfastd(build: Path) -> list:
 
 
 class Cluster:
-    """The members are named after their sites. Their processes end with the network.
+    """A cluster whose members are named after their sites. Closing the network kills them.
 
-    by_name          URLs that others dial have host names instead of addresses.
-    listen_by_name   So do the listen URLs, which etcd does not allow.
+    by_name          The advertised URLs have host names instead of addresses.
+    listen_by_name   The listen URLs have host names too, which etcd does not allow.
     peer_tls         Members use mutual TLS, with certificates for their host names.
     priorities       The --leader-priority of some members.
     """
@@ -60,7 +60,7 @@ class Cluster:
         self._processes[site].wait()
 
     def freeze(self, site: str) -> None:
-        """Stops the member. Its kernel still acknowledges data, so not even TCP times out."""
+        """Suspends the member. Its kernel still acknowledges data, so not even TCP times out."""
         self._processes[site].send_signal(signal.SIGSTOP)
 
     def delay_flushes(self, site: str, milliseconds: int) -> None:
@@ -104,7 +104,8 @@ class Cluster:
             leader = self.leader_seen_by(target)
             if leader is None:
                 return False
-            # Also if the target has won by itself. Otherwise placement would move the leader away.
+            # The transfer is requested even if the target has already won an election. Otherwise
+            # leader placement would move the leadership away.
             self.member(leader).call("maintenance/transfer-leadership", targetID=target_id)
             return all(self.leader_seen_by(site) == target for site in self.sites)
 

@@ -1,7 +1,7 @@
-"""What happens to members on bad networks. members_test.py checks it, and table.py measures it.
+"""Scenarios for members on bad networks. members_test.py checks them, and table.py measures them.
 
-Each scenario takes a running cluster and reports what it saw. One that waits for a recovery raises
-TimeoutError if there is none.
+Each scenario takes a running cluster and returns what it observed. A scenario that waits for a
+recovery raises TimeoutError if there is none.
 """
 
 import random
@@ -28,7 +28,7 @@ def gets_far_from_the_leader(cluster: Cluster, count: int) -> list[Call]:
 @dataclass
 class LargePut:
     put: Call
-    gets: list[Call]  # At the leader, until every member had the value.
+    gets: list[Call]  # These were made at the leader until every member had the value.
     elections: int
 
 
@@ -79,7 +79,7 @@ def restart_without_dns(cluster: Cluster, dns: Dns, patience: float = PATIENCE) 
 
 
 def restart_survivors(cluster: Cluster, dns: Dns, patience: float = PATIENCE) -> float:
-    """The second half of restart_without_dns."""
+    """Runs the second half of restart_without_dns: B and C crash and start again."""
     cluster.network.resolver.state = dns
     for site in "BC":
         cluster.kill(site)
@@ -122,7 +122,8 @@ def terms_of_one_election(cluster: Cluster) -> int:
     survivors, term = cluster.others(old), cluster.term(old)
     cluster.network.silence(old)
     wait_for("a new leader", lambda: agreed_leader(survivors) in survivors)
-    cluster.wait_until_writable(survivors[0])  # etcd reports the term of what it has applied.
+    # etcd reports the term of the last entry that it has applied.
+    cluster.wait_until_writable(survivors[0])
     terms = cluster.term(survivors[0]) - term
     cluster.network.heal()
     # The next election needs the link between the old leader and the other follower too.

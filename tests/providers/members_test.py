@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Members on slow, lossy and silent networks, and without DNS.
+"""Tests members on slow, lossy and silent networks, and without DNS.
 
 members_test.py BUILD_DIR [TEST...]     (built: holdfastd)
 """
@@ -15,7 +15,7 @@ from waiting import errors, wait_for
 
 
 class SlowLinks(ProvidersTest):
-    def test_gets_are_answered_far_from_the_leader(self):
+    def test_gets_succeed_far_from_the_leader(self):
         cluster = self.start(election_timeout_ms=STEADY_ELECTION_TIMEOUT_MS)
         self.assertEqual(errors(scenarios.gets_far_from_the_leader(cluster, count=3)), [])
 
@@ -49,11 +49,12 @@ class Names(ProvidersTest):
         cluster = self.start(by_name=True)
         cluster.move_leader("B")
         self.network.silence("A")
-        # Both move, so that neither can reach the other at an address that it remembers.
+        # Both members get new addresses, so that neither can reach the other at a saved one.
         for site in "BC":
             self.network.renumber(site)
         cluster.wait_until_writable("B")
-        # A member saves addresses in the background. Whichever of the two dialed has the new one.
+        # A member saves addresses in the background. The one that opened the connection has the new
+        # address.
         wait_for("a new address on disk", lambda: any(
             self.network.address(other, host=2) in cluster.saved_addresses(site)
             for site, other in ("BC", "CB")))
@@ -81,7 +82,8 @@ class SilentLeader(ProvidersTest):
 
     def test_most_elections_between_far_sites_take_one_term(self):
         # Election timers are random, so one election proves nothing. If one election in ten takes
-        # several terms, this fails once in 40,000 runs. If four in five do, it fails 19 in 20.
+        # several terms, this test fails once in 40,000 runs. If four in five do, it fails in 19 of
+        # 20 runs.
         cluster = self.start(FAR)
         terms = []
         while terms.count(1) < 5:

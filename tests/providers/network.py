@@ -55,7 +55,10 @@ def host_name(site: str) -> str:
 
 
 class Network(contextlib.ExitStack):
-    """Closing it kills its processes and removes its files. Change links from one thread only."""
+    """The simulated network. Closing it kills its processes and removes its files.
+
+    Change its links from one thread only.
+    """
 
     def __init__(self, round_trips: dict[str, float]) -> None:
         super().__init__()
@@ -80,7 +83,7 @@ class Network(contextlib.ExitStack):
 
     @contextlib.contextmanager
     def at(self, site: str) -> Iterator[None]:
-        """The sockets and processes that this thread creates meanwhile belong to the site."""
+        """Places the sockets and processes that this thread creates in the block at the site."""
         _check(_libc.setns(self._namespaces[site], _CLONE_NEWNET))
         try:
             yield
@@ -96,7 +99,7 @@ class Network(contextlib.ExitStack):
             self._change([pair], delay=milliseconds / 2000)
 
     def set_quality(self, mbit: float, loss: float = 0) -> None:
-        """Applies to each direction of every link."""
+        """Sets the bandwidth and the packet loss of each direction of every link."""
         self._change(itertools.combinations(self.sites, 2), bytes_per_second=mbit * 1e6 / 8,
                      loss=loss)
 

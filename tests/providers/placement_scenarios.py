@@ -1,4 +1,4 @@
-"""Where the leader is, and what a request costs at each site.
+"""Scenarios for the placement of the leader, and for the latency of a request at each site.
 
 placement_test.py checks the outcomes, and table.py measures the times.
 """
@@ -21,7 +21,7 @@ def median_seconds(request: Callable[[], object], count: int = 20) -> float:
 
 
 def alone_and_among_readers(cluster: Cluster, site: str, others: int = 5) -> tuple[float, float]:
-    """Returns the seconds of a get at the site: by itself, and next to other readers."""
+    """Returns the latency of a get at the site in seconds: alone, and with concurrent readers."""
     def gets() -> float:
         return median_seconds(lambda: cluster.member(site).get("key"))
 
@@ -32,7 +32,7 @@ def alone_and_among_readers(cluster: Cluster, site: str, others: int = 5) -> tup
 
 
 def elect(cluster: Cluster, site: str) -> None:
-    """Has the site win an election, which unlike move-leader does not pin leadership there."""
+    """Makes the site win an election, which unlike move-leader does not pin leadership there."""
     behind, leader = cluster.others(site)
     cluster.move_leader(leader)
     cluster.kill(behind)

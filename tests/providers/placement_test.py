@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Leader placement, relays around a cut, and one round trip at a distant follower.
+"""Tests leader placement, relaying around a cut link, and one round trip at a distant follower.
 
 placement_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
 """
@@ -43,12 +43,13 @@ class Cut(ProvidersTest):
             stdout=subprocess.PIPE, text=True)
         self.assertIn("keepalived with TTL(600)", renewal.stdout.readline())
         self.assertEqual(cluster.term("A"), term)
-        # Without the relay, B is served only if the members have gone on dialing each other.
+        # Without C as a relay, B can serve only if A and B have kept trying to connect to each
+        # other.
         self.network.heal()
         self.network.silence("C")
         cluster.wait_until_writable("B")
 
-    def test_questions_reach_a_member_that_is_cut_from_the_leader(self):
+    def test_peer_queries_reach_a_member_that_is_cut_from_the_leader(self):
         cluster = self.start(peer_tls=True, election_timeout_ms=STEADY_ELECTION_TIMEOUT_MS)
         cluster.move_leader("A")
         self.network.cut("A", "B")
@@ -65,10 +66,10 @@ class Cut(ProvidersTest):
             self.assertEqual(process.returncode, 0, output)
             return output
 
-        # The first rule and the first TTL each need an answer from every member.
+        # The first rule and the first TTL each need a response from every member.
         run("A", "rule", "set", "/config/", "--staged", "--step-time", "1s")
         run("B", "put", "--ttl", "600", "short-lived", "value")
-        # The only mirror talks to B alone, so the leader hears of it only through C.
+        # The only mirror connects only to B, so the leader learns of it only through C.
         start("B", "canary", "/config/", "--check", "true")
         self.assertIn("committed", run("A", "put", "--staged", "/config/key", "value"))
         overview = cluster.member("A").call("holdfast/overview")
@@ -84,7 +85,8 @@ class OneRoundTrip(ProvidersTest):
         for request in (lambda: member.put("key"), lambda: member.get("key")):
             def is_quick() -> bool:
                 call = timed(request)
-                return call.error is None and call.seconds < 1.4  # Two round trips cannot be.
+                # Two round trips take at least 1.4 s.
+                return call.error is None and call.seconds < 1.4
             wait_for("a request of one round trip", is_quick)
 
     def test_the_leader_knows_what_a_follower_acknowledged_before_it(self):

@@ -24,8 +24,8 @@ ETH_P_IP = 0x0800
 SO_RCVBUFFORCE = 33
 FRAME_BYTES_MAX = 1514
 TARGET_SITE_OFFSET = 32  # Ethernet header (14), destination address (16), its third byte (2).
-ROUTER_QUEUE_SECONDS = 0.1  # A packet that would wait longer for its turn is dropped.
-FRAMES_PER_TURN = 64  # One busy site must not hold up packets that are due.
+ROUTER_QUEUE_SECONDS = 0.1  # A packet that would be queued for longer is dropped.
+FRAMES_PER_ITERATION = 64  # One busy site must not hold up packets that are due.
 
 
 @dataclass
@@ -89,7 +89,7 @@ class Relay:
                           for pair, direction in self._directions.items()]), flush=True)
 
     def _receive(self, source: int) -> None:
-        for _ in range(FRAMES_PER_TURN):
+        for _ in range(FRAMES_PER_ITERATION):
             try:
                 frame = self._ports[source].recv(FRAME_BYTES_MAX)
             except BlockingIOError:

@@ -44,7 +44,7 @@ class Resolver:
                     ready.sendto(self._respond(query), client)
 
     def _respond(self, query: bytes) -> bytes:
-        """See RFC 1035, section 4.1."""
+        """Builds the response to a query (RFC 1035, section 4.1)."""
         labels, offset = [], HEADER_BYTES
         while length := query[offset]:
             labels.append(query[offset + 1:offset + 1 + length].decode().lower())
@@ -56,8 +56,9 @@ class Resolver:
         code = SERVER_FAILURE if self.state == Dns.FAILS else NO_ERROR if address else NO_SUCH_NAME
         answer = b""
         if code == NO_ERROR and query_type == TYPE_A:
-            # A pointer to the name in the question, the type, class IN, a TTL of 1 s, the length.
+            # The fields are a pointer to the name in the question, the type, class IN, a TTL of 1
+            # s, and the length.
             answer = struct.pack("!HHHIH", 0xC000 | HEADER_BYTES, TYPE_A, 1, 1, 4)
             answer += socket.inet_aton(address)
-        flags = 0x8180 | code  # A response; recursion is desired and available.
+        flags = 0x8180 | code  # The flags mark a response, with recursion desired and available.
         return query[:2] + struct.pack("!5H", flags, 1, bool(answer), 0, 0) + question + answer

@@ -34,7 +34,7 @@ def enter() -> None:
     if reason := _why_impossible():
         print(f"skipped: {reason}")
         sys.exit(SKIPPED)
-    # Proxy settings and the variables that configure the programs must not get in.
+    # The sandbox must not inherit proxy settings or the variables that configure the programs.
     environment = {_INSIDE: "1", "PATH": os.environ["PATH"], "HOME": str(SCRATCH),
                    "LANG": "C.UTF-8"}
     for name in ("HOLDFAST_SEED", "ASAN_OPTIONS", "TSAN_OPTIONS"):

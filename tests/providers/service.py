@@ -25,7 +25,7 @@ class Service:
         self._client.put(key, "value", deadline=deadline)
 
     def put_concurrently(self, keys: list[str], deadline: float) -> list[str]:
-        """Returns the errors."""
+        """Puts all keys concurrently, and returns the errors."""
         with ThreadPoolExecutor(len(keys)) as pool:
             puts = [pool.submit(self.put, key, deadline) for key in keys]
         return [str(put.exception()) for put in puts if put.exception()]

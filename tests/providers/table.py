@@ -26,13 +26,13 @@ from network import FAR, NEAR, SEED, Network
 from resolver import Dns
 from waiting import Call, CallFailed, errors, wait_for
 
-NEVER_AFTER = 30  # Seconds after which a recovery counts as missing.
+NEVER_AFTER = 30  # Seconds after which a recovery counts as failed.
 ELECTIONS = 20
 
 
 @dataclass
 class System:
-    """Holdfast with its own clients, or etcd with etcdctl."""
+    """The system to measure: Holdfast with its own clients, or etcd with etcdctl."""
 
     build: Path
     is_etcd: bool

@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-PATIENCE = 60  # Seconds for something that normally takes a few, on a busy machine.
+PATIENCE = 60  # Seconds to wait, on a busy machine, for something that normally takes a few.
 
 
 class CallFailed(Exception):

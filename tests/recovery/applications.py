@@ -20,8 +20,8 @@ from model import CONFIG, LEDGER, MARKER, Store, Violation, require, store_numbe
 DEADLINE = 1.5  # seconds for each call
 PACE = 0.1  # seconds between two rounds of an application's background calls
 MIRRORED = prefix(CONFIG, **NO_GUARDS)  # A guard would reject a revert.
-# Most endpoints are down, and outages follow each other closely. With the defaults, a story would
-# spend half of its time in the clients' backoff.
+# Most endpoints are down, and outages follow each other closely. With the defaults, a test run
+# would spend half of its time in the clients' backoff.
 RETRY = {"cap": "300ms", "budget_per_second": 100}
 _ledger_numbers = itertools.count()
 
@@ -31,7 +31,7 @@ class Failure(Exception):
 
 
 class Downgraded(Failure):
-    """An agent that cannot reach its store has served its mirror instead, and has said so."""
+    """An agent that cannot reach its store has served from its mirror, and has reported that."""
 
 
 @contextlib.contextmanager
@@ -79,31 +79,32 @@ class AgentApplication(Application):
 
     def read(self) -> dict[str, str]:
         with as_failure():
-            answer = self._client.get(CONFIG, patience=DEADLINE)
-        if answer.consistency not in ("linearizable", None):  # A member's response has no mark.
-            raise Downgraded(f"the response is marked as {answer.consistency}")
-        return answer.values
+            result = self._client.get(CONFIG, patience=DEADLINE)
+        # A member's response has no consistency metadata.
+        if result.consistency not in ("linearizable", None):
+            raise Downgraded(f"the response is marked as {result.consistency}")
+        return result.values
 
     def read_mirror(self) -> tuple[dict[str, str], float | None]:
         """Returns the values, and their age in seconds if it is known."""
         with as_failure():
-            answer = self._client.local(CONFIG, patience=DEADLINE)
-        if not answer.of_copy:
-            raise Failure(f"the response came from the {answer.source}")
-        return answer.values, answer.age_ms / 1000 if "holdfast-age-ms" in answer.marks else None
+            result = self._client.local(CONFIG, patience=DEADLINE)
+        if not result.of_copy:
+            raise Failure(f"the response came from the {result.source}")
+        return result.values, result.age_ms / 1000 if "holdfast-age-ms" in result.marks else None
 
     def reads_from_mirror(self) -> bool:
-        """Whether the agent answers linearizable reads without passing them on."""
+        """Returns whether the agent serves linearizable reads without forwarding them."""
         with as_failure():
-            answer = self._client.get(CONFIG, patience=DEADLINE)
-        return answer.of_copy and answer.consistency == "linearizable"
+            result = self._client.get(CONFIG, patience=DEADLINE)
+        return result.of_copy and result.consistency == "linearizable"
 
 
 class LibraryApplication(Application):
     def __init__(self, test, name: str, endpoints: list[str]) -> None:
         self.name, self._log_file = name, test.folder / f"{name}.log"
         self._log_file.touch()
-        # In probation, the library would blame the data when the test kills the process.
+        # During probation, the library would quarantine the data when the test kills the process.
         self._config = {"name": name, "endpoints": endpoints, "disk_dir": str(test.folder / name),
                         "prefixes": [{**MIRRORED, "probation": "0s"}], "retry": RETRY}
         self._process, self._lock = None, threading.Lock()

@@ -23,7 +23,7 @@ FRESH_SECONDS = 5
 
 
 def ask(machine: Machine, call):
-    """Calls a member at its own port, so that no partition is in the way."""
+    """Calls a member at its own port, which bypasses any partition."""
     with contextlib.closing(Client(machine.client)) as client, as_failure():
         return call(client)
 
@@ -49,17 +49,24 @@ def ctl(addresses, *words) -> str:
 
 @functools.cache
 def restore_has(option: str) -> bool:
-    """Releases up to 0.13.0 lack --copy and --replace-source."""
+    """Returns whether `snapshot restore` has the option.
+
+    Releases up to 0.13.0 lack --copy and --replace-source.
+    """
     return option in run("holdfastctl", "snapshot", "restore", "--help").stdout
 
 
 class Deployment:
-    """`store` is the store of the operator's latest decision, and `replaced` has the others."""
+    """The machines, applications and backups of one run of the seeded test.
+
+    `store` is the store that the operator chose last, and `replaced` lists the others.
+    """
 
     def __init__(self, test, seed: str) -> None:
         self.random, self.story = random.Random(seed), []
         self._began, self._histories = time.monotonic(), itertools.count(1)
-        self._incarnations = {}  # the number of the store that each was seen in
+        # Maps each incarnation to the number of the store in which it was seen.
+        self._incarnations = {}
         self.switch = test.enterContext(Switch())
         flags = ["--heartbeat-interval=50", "--election-timeout=500",
                  *self.random.choice([[], ["--snapshot-count=100"]])]
@@ -76,7 +83,8 @@ class Deployment:
         self.applications = [*self.active, self.sleeper]
         self.backups = test.folder / "backups"
         self.backed_up = Data()
-        self.in_backup = frozenset()  # the members that every file of the newest generation saw
+        # The members that are recorded in every file of the newest backup generation.
+        self.in_backup = frozenset()
         self.traffic = Loops(*(functools.partial(use, one) for one in self.active), pace=PACE)
 
     def found(self) -> None:
@@ -110,13 +118,14 @@ class Deployment:
             time.sleep(0.03)
 
     def observe(self, seconds: float) -> None:
-        """Leaves time for something that must not happen."""
+        """Waits for `seconds`, to give a failure the time to appear."""
         end = time.monotonic() + seconds
         self.wait("the time has passed", lambda: time.monotonic() > end)
 
     def supervise(self) -> None:
-        """Restarts a member that repairs itself, as systemd does. No other member may exit."""
-        self.traffic.until(lambda: True)  # This raises what the background calls have found.
+        """Restarts a member that exits to rebuild itself, as systemd does. No other may exit."""
+        # This raises any violation that the background calls have found.
+        self.traffic.until(lambda: True)
         for member in self.store.present:
             if not member.should_run or member.running():
                 continue
@@ -156,7 +165,7 @@ class Deployment:
         self.change(self.store, MARKER, f"{self.store.number}.{next(self._histories)}")
 
     def check_members(self, store: Store | None = None) -> None:
-        """Every member becomes ready and has the data. Notes what its disk now holds."""
+        """Checks that every member becomes ready and has the data. Records what its disk holds."""
         store = store or self.store
         for member in store.present:
             expected = store.data.copy()
@@ -165,12 +174,12 @@ class Deployment:
                 expected.check(read_all(member, serializable=True).body.kvs,
                                "G15" if member.restarts_left else "G1",
                                f"a local read on {member}, which reports ready,")
-            answer = self.wait(f"{member} serves a linearizable read", lambda: read_all(member))
-            expected.check(answer.body.kvs, "G1", f"a linearizable read on {member}")
+            response = self.wait(f"{member} serves a linearizable read", lambda: read_all(member))
+            expected.check(response.body.kvs, "G1", f"a linearizable read on {member}")
             member.disk = dataclasses.replace(member.disk, data=expected,
                                               peers=frozenset(store.members))
-            # A restored store can answer reads just before it has an incarnation.
-            if incarnation := answer.marks.get("holdfast-incarnation"):
+            # A restored store can serve reads just before it has an incarnation.
+            if incarnation := response.marks.get("holdfast-incarnation"):
                 number = self._incarnations.setdefault(incarnation, store.number)
                 require(number == store.number, "G1",
                         f"{store} may have lost writes, but has the incarnation of store {number}")
@@ -187,7 +196,10 @@ class Deployment:
                   lambda: sorted(row[:2] for row in self.roles()) == wanted)
 
     def check_applications(self) -> None:
-        """Every application reads, mirrors and writes the current store, and so has seen it."""
+        """Checks that every application reads, mirrors and writes the current store.
+
+        Each of them has then seen that store.
+        """
         store = self.store
         for one in self.applications:
             if not one.running:
@@ -248,7 +260,7 @@ class Deployment:
         self.scratch.wipe()
 
     def check(self) -> None:
-        """Checks everything. It runs after each step."""
+        """Runs all checks. It is called after each step."""
         self.await_roles()
         self.check_applications()
         self.check_members()
@@ -259,7 +271,7 @@ class Deployment:
         self.check_backups()
 
     def check_refusals(self, old: Store) -> None:
-        """While clients can reach only replaced stores, every call fails and says why."""
+        """Checks that every call fails with the reason while only replaced stores are reachable."""
         def is_refused(who: str, call) -> bool:
             try:
                 call()

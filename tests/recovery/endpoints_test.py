@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Every command of holdfastctl that calls a server, with a dead and with a silent endpoint."""
+"""Tests every holdfastctl command that calls a server, with a dead and an unresponsive endpoint."""
 
 import re
 import socket
@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from operators import ENVIRONMENT, PATIENCE, UNAVAILABLE, OperatorTest, holdfastctl, main, run
 
-# Those that need no server, and one that is meant to wait for it.
+# These commands need no server, except for `watch`, which is meant to wait for one.
 LEFT_OUT = ("cache", "certs", "snapshot status", "snapshot restore", "backup verify", "backup list",
             "watch")
 ARGUMENTS = {
@@ -34,7 +34,7 @@ HASH = "$2b$04$38Li2XCJlgJGBlAroeRz6.FNGSnUGQKbHcM/d/48ynSQX2mGCs0RW"
 
 
 def commands(above: str = "") -> list[str]:
-    """As the help lists them, so that no new one is forgotten."""
+    """Returns the commands that --help lists, so that a new command is tested automatically."""
     listed = holdfastctl(*above.split(), "--help").partition("Subcommands:\n")[2].partition("\n\n")[0]
     below = [f"{above} {name}".strip() for name in re.findall(r"(?m)^  (\S+)", listed)]
     own = [above] if not below or above == "backup" else []
@@ -42,12 +42,12 @@ def commands(above: str = "") -> list[str]:
 
 
 class Endpoints(OperatorTest):
-    def silent(self) -> str:
-        """The kernel accepts connections, and nobody reads them."""
+    def unresponsive(self) -> str:
+        """Returns an address at which the kernel accepts connections, but no process reads them."""
         listener = self.enterContext(socket.create_server(("127.0.0.1", 0), backlog=1000))
         return "127.0.0.1:%d" % listener.getsockname()[1]
 
-    def give_up(self, endpoint: str) -> None:
+    def check_all_give_up(self, endpoint: str) -> None:
         self.maxDiff = None
         (self.folder / "password").write_text("password")
         (self.folder / "source.env").write_text("k=v")
@@ -65,15 +65,15 @@ class Endpoints(OperatorTest):
             ends = {name: (done.returncode, done.stderr) for name, done in zip(names, pool.map(attempt, names))}
         self.assertEqual({name: end for name, end in ends.items() if end[0] != UNAVAILABLE}, {})
 
-    def test_each_gives_up_on_a_dead_one(self):
-        self.give_up(self.address())
+    def test_each_command_gives_up_on_a_dead_endpoint(self):
+        self.check_all_give_up(self.address())
 
-    def test_each_gives_up_on_a_silent_one(self):
-        self.give_up(self.silent())
+    def test_each_command_gives_up_on_an_unresponsive_endpoint(self):
+        self.check_all_give_up(self.unresponsive())
 
-    def test_changes_go_on_to_the_next(self):
+    def test_writes_fail_over_to_the_next_endpoint(self):
         self.found_store(1)
-        for number, first in enumerate((self.address(), self.silent())):
+        for number, first in enumerate((self.address(), self.unresponsive())):
             for words in (f"role add r{number}", f"user add u{number}:password", "compact --all", "alarm list"):
                 done = run("holdfastctl", f"--endpoints={first},{self.member.client}", "--timeout=4s", *words.split())
                 self.assertEqual(done.returncode, 0, done)

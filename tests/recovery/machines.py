@@ -1,7 +1,8 @@
-"""Machines on loopback whose network the test controls, without root.
+"""Simulates machines on loopback, with a network that the test controls without root.
 
 Each machine advertises two proxies instead of its own ports. The proxy for the peer port asks the
-kernel which process has dialed, and lets it through only if both machines are in the same zone.
+kernel which process has connected, and forwards the connection only if both machines are in the
+same zone.
 """
 
 import contextlib
@@ -15,7 +16,7 @@ import tempfile
 import threading
 from pathlib import Path
 
-from operators import NEW, Member  # This import also makes the folder of the next one available.
+from operators import NEW, Member  # This import also adds the folder of `network` to the path.
 from model import Data
 from network import ENDS, LOOK_UP, Connection, Network, address_of, at_once
 
@@ -24,7 +25,8 @@ FORCE = "--force-new-cluster"
 STARTED = "ready to serve client requests"
 SLOW_BYTES_PER_SECOND = 6e6
 NETLINK_SOCK_DIAG, SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST = 4, 20, 1
-INODE_OFFSET = 16 + 68  # The netlink header, and the place of idiag_inode in inet_diag_msg.
+# The size of the netlink header plus the offset of idiag_inode in inet_diag_msg.
+INODE_OFFSET = 16 + 68
 
 
 @dataclasses.dataclass(frozen=True)
@@ -37,7 +39,10 @@ class Disk:
 
 
 class Machine(Member):
-    """`client` and `listen` are its own ports, and `front` and `peer` are the proxies."""
+    """A machine with one member.
+
+    `client` and `listen` are its own ports, and `front` and `peer` are the proxies for them.
+    """
 
     def __init__(self, test, name: str, switch: "Switch", flags: list[str]) -> None:
         super().__init__(test, name)
@@ -46,7 +51,7 @@ class Machine(Member):
         self.zone, self.serves_clients = MAIN_ZONE, True
         self.disk, self.earlier_logs = Disk(), ""
         self.should_run = False
-        self.restarts_left = 0  # how often it may exit with code 1 in order to repair itself
+        self.restarts_left = 0  # how often it may exit with code 1 to rebuild itself
         switch.attach(self)
 
     def __repr__(self) -> str:
@@ -90,7 +95,7 @@ class Machine(Member):
         self.disk = Disk()
 
     def take_image(self) -> tuple[Path, Disk]:
-        """The member must be down."""
+        """Copies the data directory. The member must be down."""
         image = Path(tempfile.mkdtemp(dir=self.data.parent)) / "data"
         subprocess.run(["cp", "-a", "--sparse=always", self.data, image], check=True)
         return image, self.disk
@@ -101,7 +106,7 @@ class Machine(Member):
         self.disk = image[1]
 
     def owns(self, inode: int) -> bool:
-        """Whether its process has the socket with this inode open."""
+        """Returns whether this machine's process has the socket with this inode open."""
         process = self.process
         if process is None or process.returncode is not None:
             return False
@@ -114,7 +119,10 @@ class Machine(Member):
 
 
 def inode_of_other_end(accepted: socket.socket) -> int:
-    """Asks the kernel as `ss` does (sock_diag(7)). Returns 0 if that end has been closed."""
+    """Returns the inode of the connecting socket, or 0 if that socket has been closed.
+
+    It queries the kernel as `ss` does (sock_diag(7)).
+    """
     (source, source_port), (target, target_port) = accepted.getpeername(), accepted.getsockname()
     request = (struct.pack("=BBxxI", socket.AF_INET, socket.IPPROTO_TCP, 0xffffffff)
                + struct.pack("!HH16s16sIq", source_port, target_port, socket.inet_aton(source),
@@ -134,7 +142,8 @@ class Switch(Network):
     def __init__(self) -> None:
         super().__init__()
         self.machines: list[Machine] = []
-        self._routes = {}  # for each connection: the machine that dialed or None, and the target
+        # Maps each connection to the machine that opened it (None for a client) and its target.
+        self._routes = {}
         self._lock, self._closed = threading.Lock(), threading.Event()
 
     def attach(self, machine: Machine) -> None:
@@ -147,7 +156,7 @@ class Switch(Network):
             self.callback(self._closed.set)
 
     def move(self, machines, zone: int | None = None, serves_clients: bool | None = None) -> None:
-        """Changes who can reach these machines, and ends the connections that this forbids."""
+        """Changes who can reach these machines, and resets the connections that this forbids."""
         with self._lock:
             for machine in machines:
                 if zone is not None:
@@ -169,8 +178,8 @@ class Switch(Network):
             self.shape = at_once
 
     @staticmethod
-    def _allows(dialer: Machine | None, target: Machine) -> bool:
-        return dialer.zone == target.zone if dialer else target.serves_clients
+    def _allows(initiator: Machine | None, target: Machine) -> bool:
+        return initiator.zone == target.zone if initiator else target.serves_clients
 
     def _serve(self, front: socket.socket, target: Machine, is_peer: bool) -> None:
         front.settimeout(LOOK_UP)
@@ -193,21 +202,21 @@ class Switch(Network):
 
     def _connect(self, accepted: socket.socket, onward: socket.socket, target: Machine,
                  is_peer: bool) -> bool:
-        dialer = None
+        initiator = None
         if is_peer:
             inode = inode_of_other_end(accepted)
-            dialer = next((one for one in self.machines if one.owns(inode)), None)
-            if not dialer:
+            initiator = next((one for one in self.machines if one.owns(inode)), None)
+            if not initiator:
                 return False
-        if not self._allows(dialer, target):
+        if not self._allows(initiator, target):
             return False
         onward.connect(address_of(target.listen if is_peer else target.client))
         with self._lock:
-            if not self._allows(dialer, target):  # A machine may have moved meanwhile.
+            if not self._allows(initiator, target):  # A machine may have moved meanwhile.
                 return False
             connection = Connection(self, accepted, onward)
             connection.start()
             self.connections = [*self.standing(), connection]
-            self._routes[connection] = (dialer, target)
+            self._routes[connection] = (initiator, target)
             self._routes = {one: self._routes[one] for one in self.connections}
         return True

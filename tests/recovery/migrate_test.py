@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""holdfastctl migrate and revisions (docs/run/from-etcd.md). The store of the test is the source."""
+"""Tests how `holdfastctl migrate` handles revisions (docs/run/from-etcd.md).
+
+The fixture's store is the source of each migration.
+"""
 
 from operators import NEW, REFUSED, OperatorTest, holdfastctl, main, run
 
@@ -21,7 +24,7 @@ class Migrate(OperatorTest):
         self.assertEqual(done.returncode, code, done)
         return done.stderr
 
-    def test_a_watch_from_the_source_is_told_to_read_again(self):
+    def test_a_watch_from_a_revision_of_the_source_is_canceled_as_compacted(self):
         self.begin()
         last = [self.store.put("/config/a", str(i)) for i in range(50)][-1]
         self.migrate(*FINISH)
@@ -43,7 +46,7 @@ class Migrate(OperatorTest):
         self.migrate("--prefix", "/config/", *FINISH)
         self.assertEqual(self.moved.get("/other", revision=first).value, "0")
 
-    def test_a_member_that_does_not_answer_leaves_it_unfinished(self):
+    def test_an_unreachable_member_leaves_the_migration_unfinished(self):
         self.begin()
         self.store.put("/config/a", "1")
         self.target.call("cluster/member/add", peerURLs=["http://" + self.address()], isLearner=True)
@@ -54,8 +57,8 @@ class Migrate(OperatorTest):
     def assert_finishes_only_without_an_explicit_bump(self, reason: str, *login: str) -> None:
         self.store.put("/config/a", "1")
         self.assertIn(reason, self.migrate(*login, *FINISH, "--bump-revision=1000", code=REFUSED))
-        said = self.migrate(*login, *FINISH)
-        self.assertRegex(said, f"(?s)resuming.*WARNING: .*revision was not raised.*{reason}")
+        output = self.migrate(*login, *FINISH)
+        self.assertRegex(output, f"(?s)resuming.*WARNING: .*revision was not raised.*{reason}")
         self.assertIn("already has 1 keys", self.migrate(*login, *FINISH, code=REFUSED))
         self.assertLess(self.moved.get("/config/a").revision, 100)
 

@@ -1,10 +1,10 @@
-"""What the seeded test expects of a store. It is built only from what callers have observed."""
+"""The seeded test's model of a store. It is built only from what callers have observed."""
 
 import dataclasses
 
 CONFIG, LEDGER = "/config/", "/ledger/"
-# After each force, restore or revert, the operator writes "STORE.HISTORY" to this key. Both numbers
-# count up, so that a value shows where a response came from.
+# After each forced new cluster, restore or revert, the operator writes "STORE.HISTORY" to this key.
+# Both numbers count up, so that a value shows where a response came from.
 MARKER = CONFIG + "marker"
 GUARANTEES = {
     "G1": "an acknowledged write is never lost or applied twice",
@@ -69,7 +69,7 @@ class Store:
     data: Data
     voters: list
     standbys: list = dataclasses.field(default_factory=list)
-    absent: set = dataclasses.field(default_factory=set)  # members that are cut off or gone
+    absent: set = dataclasses.field(default_factory=set)  # members that are cut off or down
     given_up: frozenset = frozenset()  # the machines that this store has promised to notify
     token: str = "first"
     # For a replaced store: "running", "killed", "paused", or "stopped" once it has been notified.

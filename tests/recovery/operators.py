@@ -1,4 +1,7 @@
-"""What operators do to real members. A test's arguments are the build and the source directory."""
+"""Helpers that act on real members as an operator would.
+
+A test's arguments are the build directory and the source directory.
+"""
 
 import shutil
 import sys
@@ -16,7 +19,7 @@ UNAVAILABLE, REFUSED = 3, 5
 
 
 def health(member: Member, path: str = "/health") -> int:
-    """The HTTP status; 0 if the member does not answer."""
+    """Returns the HTTP status, or 0 if the member does not respond."""
     try:
         return member._request("GET", path)[0]
     except OSError:
@@ -42,7 +45,7 @@ class OperatorTest(AgentTest):
                                   if one.status().get("leader") == one.id()), None))
 
     def copy_disk(self, member: Member) -> Path:
-        """The member must be down."""
+        """Copies the member's data directory. The member must be down."""
         image = Path(tempfile.mkdtemp(dir=self.folder)) / "data"
         shutil.copytree(member.data, image)
         return image
@@ -64,7 +67,10 @@ class OperatorTest(AgentTest):
         self.revive_store()
 
     def supervise(self, member: Member, *flags: str) -> str:
-        """Starts it again whenever it fails, as systemd does, until it is ready. Returns its logs."""
+        """Restarts the member after each failure until it is ready, as systemd does.
+
+        Returns the logs of all its starts.
+        """
         logs = []
 
         def ready() -> bool:

@@ -1,4 +1,4 @@
-"""The accidents and the manual's procedures from which the seeded test's steps are made."""
+"""The failures and the manual's recovery procedures that make up the steps of the seeded test."""
 
 import itertools
 import signal
@@ -9,12 +9,12 @@ from machines import FORCE, MAIN_ZONE, Machine
 from model import Data, Store, require
 
 BULK_PUTS, BULK_BYTES = 12, 250_000
-NOTICE_SECONDS = 20  # within which a member stops once it can learn that it has to
+NOTICE_SECONDS = 20  # A member must stop within this time once it can learn that it has to.
 _zones = itertools.count(MAIN_ZONE + 1)
 
 
 class Procedures(Deployment):
-    # Changes of the membership (docs/run/recover.md).
+    # Membership changes (docs/run/recover.md).
 
     def spare(self) -> Machine:
         """Returns an empty machine. If there is none, it takes one from a replaced store."""
@@ -127,7 +127,7 @@ class Procedures(Deployment):
         self.switch.move(machines, next(_zones), serves_clients=False)
 
     def abandon(self, how: str = "", but: Machine | None = None) -> Store:
-        """The members of the current store are lost, and may come back later."""
+        """Makes the members of the current store fail. They may come back later."""
         old = self.store.copy(state=how or self.random.choice(["running", "killed", "paused"]))
         old.absent = {but} if but else set()
         self.tell(f"  {old.present} are {'cut off' if old.state == 'running' else old.state}")
@@ -144,7 +144,7 @@ class Procedures(Deployment):
         return old
 
     def switch_to(self, store: Store) -> None:
-        """From now on the applications may be on either side, until they have seen this store."""
+        """Makes `store` current. Until they have seen it, the applications may use either store."""
         for application in self.applications:
             application.follows = None
         self.store = store
@@ -162,7 +162,10 @@ class Procedures(Deployment):
         self.write()
 
     def prepare_force(self, machine: Machine) -> None:
-        """The flag takes effect again only after a start without it."""
+        """Stops the machine so that --force-new-cluster can be used on it.
+
+        If its last start had the flag, the flag takes effect again only after a start without it.
+        """
         machine.kill()
         if machine.disk.forced:
             self.isolate([machine])
@@ -172,7 +175,7 @@ class Procedures(Deployment):
             machine.kill()
 
     def force(self, survivor: Machine) -> None:
-        """Every other member must have been abandoned."""
+        """Forces a new cluster on `survivor`. Every other member must have been abandoned."""
         self.tell(f"  store {self.store.number + 1} is forced on {survivor}")
         self.prepare_force(survivor)
         self.reclaim(survivor, wipe=False)
@@ -222,7 +225,7 @@ class Procedures(Deployment):
         old.state = "running"
 
     def show_to_clients(self, old: Store) -> None:
-        """The clients can reach a replaced store, and for a while nothing else."""
+        """Lets the clients reach a replaced store, and for a while nothing else."""
         self.tell(f"  {old} comes back, and clients can reach only replaced stores")
         self.wake(old)
         self.switch.move(self.store.present, serves_clients=False)
@@ -236,16 +239,20 @@ class Procedures(Deployment):
         self.switch.move(self.store.present, serves_clients=True)
 
     def can_find_store(self, member: Machine) -> bool:
-        """Whether one side has the address of the other. Otherwise the two never meet."""
+        """Returns whether `member` or the current store has the address of the other.
+
+        Otherwise the two never connect.
+        """
         return member in self.store.given_up or not member.disk.peers.isdisjoint(self.store.present)
 
     def reconnect(self, old: Store) -> None:
-        """The network between a replaced store and the current one heals."""
+        """Heals the network between a replaced store and the current one."""
         finders = [member for member in old.present if self.can_find_store(member)]
         crashes, starts_late = self.chance(), self.chance()
         self.tell(f"  {old} can reach the current store" + (", which restarts" if crashes else ""))
         if not (starts_late and finders == old.present):
-            self.wake(old)  # Those that cannot find the store depend on a notice from the others.
+            # Members that cannot find the current store depend on a notice from the others.
+            self.wake(old)
         # A paused member may have had a notice waiting, and then it has exited already.
         must_stop = any(member.running() or old.state == "killed" for member in finders)
         for member in self.store.present if crashes else []:

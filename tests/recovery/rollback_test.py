@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""A store whose disks are put back, with agents and backups that have seen more (docs/internals/recovery.md)."""
+"""Tests a store whose disks are reverted to older images (docs/internals/recovery.md).
+
+Its agents and backups have seen writes that the images lack.
+"""
 
 import signal
 
@@ -17,21 +20,21 @@ class RolledBack(OperatorTest):
     def write_what_is_lost(self) -> int:
         return [self.store.put(f"/config/lost{i}", "x") for i in range(LOST_WRITES)][-1]
 
-    def write_anew(self, count: int) -> None:
+    def write_new_keys(self, count: int) -> None:
         for i in range(count):
             self.store.put(f"/config/new{i}", "y")
 
 
 class Agents(RolledBack):
-    def follows(self, agent) -> None:
-        """No linearizable answer differs from the store, and in the end the copy gives them."""
+    def assert_follows(self, agent) -> None:
+        """Checks that linearizable reads match the store, and eventually come from the mirror."""
         wanted, client = self.contents(self.member), agent.client()
 
         def current() -> bool:
-            answer = client.get("/config/")
-            if answer.consistency == "linearizable":
-                self.assertEqual(answer.values, wanted)
-            return answer.of_copy and answer.consistency == "linearizable"
+            response = client.get("/config/")
+            if response.consistency == "linearizable":
+                self.assertEqual(response.values, wanted)
+            return response.of_copy and response.consistency == "linearizable"
 
         once(current)
         self.assertEqual(client.local("/config/").values, wanted)
@@ -42,20 +45,21 @@ class Agents(RolledBack):
         last = self.write_what_is_lost()
         eventually(lambda: len(agent.client().local("/config/").values) == 1 + LOST_WRITES)
         watch = agent.client().watch("/config/", start_revision=last + 1)
-        agent._process.send_signal(signal.SIGSTOP)  # It meets the store only after the new writes.
+        # The agent must reconnect only after the new writes.
+        agent._process.send_signal(signal.SIGSTOP)
         self.put_disks_back(self.images)
-        self.write_anew(new_writes)
+        self.write_new_keys(new_writes)
         agent._process.send_signal(signal.SIGCONT)
-        self.follows(agent)
+        self.assert_follows(agent)
         watch.canceled()
 
-    def test_the_store_is_behind_the_copy(self):
+    def test_the_store_is_behind_the_mirror(self):
         self.connected_again(new_writes=1)
 
-    def test_the_store_is_at_the_revision_of_the_copy(self):
+    def test_the_store_is_at_the_revision_of_the_mirror(self):
         self.connected_again(new_writes=LOST_WRITES)
 
-    def test_three_members_are_past_the_copy(self):
+    def test_three_members_are_ahead_of_the_mirror(self):
         self.connected_again(new_writes=2 * LOST_WRITES, size=3)
 
     def from_disk(self, new_writes: int, *override: str) -> None:
@@ -66,20 +70,20 @@ class Agents(RolledBack):
         if override:
             agent.override(*override)
         self.put_disks_back(self.images)
-        self.write_anew(new_writes)
+        self.write_new_keys(new_writes)
         agent.start()
         if override:
             once(lambda: agent.client().local("/config/new0").value == "y")
             agent.override("--clear")
-        self.follows(agent)
+        self.assert_follows(agent)
 
-    def test_a_copy_on_disk_that_the_store_is_behind(self):
+    def test_the_store_is_behind_the_disk_cache(self):
         self.from_disk(new_writes=0)
 
-    def test_a_copy_on_disk_that_the_store_has_passed(self):
+    def test_the_store_is_ahead_of_the_disk_cache(self):
         self.from_disk(new_writes=2 * LOST_WRITES)
 
-    def test_a_copy_on_disk_under_an_override(self):
+    def test_a_disk_cache_under_an_override(self):
         self.from_disk(2 * LOST_WRITES, "--put", "/config/own=1", "--note", "test")
 
     def test_a_restart_of_all_members_is_no_rollback(self):
@@ -111,7 +115,7 @@ class Epochs(RolledBack):
         self.assertEqual(len(later - {0, before}), 1)
         self.assertEqual(len(later), 1)
 
-    def test_the_same_write_in_the_same_term_has_another_after_a_rollback(self):
+    def test_the_same_write_in_the_same_term_has_a_new_epoch_after_a_rollback(self):
         self.begin()
         revision = self.store.put("/config/a", "1")
         before, term = self.epoch(self.member, revision), self.member.status()["raftTerm"]
@@ -136,7 +140,7 @@ class Backups(RolledBack):
                 self.write_what_is_lost()
                 self.backup()
                 self.put_disks_back(self.images)
-                self.write_anew(new_writes)
+                self.write_new_keys(new_writes)
                 self.assertRegex(self.backup(), f"a new full backup: .*{why}")
                 self.assertEqual(self.restored_contents(self.folder / "backups"),
                                  self.contents(self.member))
@@ -148,7 +152,7 @@ class Backups(RolledBack):
         self.begin()
         self.backup()
         self.snapshot_disks()
-        self.write_anew(2)
+        self.write_new_keys(2)
         self.assertIn("-inc-", self.backup())
 
     def test_other_users_at_the_same_auth_revision_are_saved(self):

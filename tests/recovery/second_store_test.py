@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""No member serves a second or an empty store next to the real one (docs/internals/recovery.md)."""
+"""Tests that no member serves a second or an empty store while the real one exists.
+
+See docs/internals/recovery.md.
+"""
 
 import os
 import shutil
@@ -24,19 +27,19 @@ class Forced(OperatorTest):
         self.survivor.start(NEW, "--force-new-cluster")
         self.survivor.await_vote()
 
-    def stand_down(self) -> None:
+    def assert_old_members_exit(self) -> None:
         for member in self.old:
             self.assertEqual(member.exit_code(), 0, member.log)
             self.assertIn(REPLACED, member.log)
         self.assertEqual(health(self.survivor), 200)
 
-    def test_members_that_were_silent_stand_down_and_keep_their_data(self):
+    def test_members_that_were_unreachable_exit_and_keep_their_data(self):
         for member in self.old:
             member.signal(signal.SIGSTOP)
         self.force()
         for member in self.old:
             member.signal(signal.SIGCONT)
-        self.stand_down()
+        self.assert_old_members_exit()
         self.survivor.kill()
         member = self.old[0]
         member.launch(NEW)
@@ -46,7 +49,7 @@ class Forced(OperatorTest):
         member.start()
         self.assertEqual(self.client(member.client).local("/config/a").value, "old")
 
-    def test_members_that_have_removed_the_survivor_are_told(self):
+    def test_members_that_have_removed_the_survivor_are_notified(self):
         survivor_id = f"{int(self.survivor.id()):x}"
         self.survivor.kill()
         once(lambda: run("holdfastctl", self.endpoints(*self.old), "member", "remove",
@@ -56,7 +59,7 @@ class Forced(OperatorTest):
         self.force()
         for member in self.old:
             member.signal(signal.SIGCONT)
-        self.stand_down()
+        self.assert_old_members_exit()
 
     def test_clients_do_not_go_back_and_status_fails(self):
         agent = self.agent(prefix(**NO_GUARDS))
@@ -117,10 +120,10 @@ class Forced(OperatorTest):
         self.contents(self.old[0])
         self.assertIn(REPLACED, migrate().stderr)
 
-    def test_a_client_that_names_a_newer_store_stops_nobody(self):
-        answer = self.store.get("/config/a")
-        incarnation = int(answer.marks["holdfast-incarnation"], 16)
-        newer = f"{answer.body.header.cluster_id:x}.{incarnation ^ 1:x}.1"
+    def test_a_client_that_names_a_newer_store_stops_no_member(self):
+        response = self.store.get("/config/a")
+        incarnation = int(response.marks["holdfast-incarnation"], 16)
+        newer = f"{response.body.header.cluster_id:x}.{incarnation ^ 1:x}.1"
         with self.refused("UNAVAILABLE", "holdfast: STORE_REPLACED"):
             self.store.ask("Put", [("holdfast-store", newer)], key=b"/config/a", value=b"lost")
         for member in self.members:
@@ -137,7 +140,7 @@ class Forced(OperatorTest):
         once(lambda: agent.client().local("/config/a").value == "mistake")
         for member in self.old:
             member.signal(signal.SIGCONT)
-        self.stand_down()
+        self.assert_old_members_exit()
         self.old[0].launch(NEW, "--force-new-cluster")
         self.assertEqual(self.old[0].exit_code(), 1, "the newer store is still running")
         self.survivor.kill()
@@ -175,7 +178,7 @@ class Restored(OperatorTest):
             self.assertIn("was replaced by a restore", member.log)
         self.assertEqual(health(self.restored), 200)
 
-    def assert_production_goes_on(self) -> None:
+    def assert_production_continues(self) -> None:
         for member in self.old:
             member.says("belongs to cluster")
         for member in *self.old, self.restored:
@@ -190,18 +193,18 @@ class Restored(OperatorTest):
         self.restore_during_an_outage("--replace-source")
         self.assert_replaced()
 
-    def test_a_copy_at_a_members_address_stops_nobody(self):
+    def test_a_copy_at_a_members_address_stops_no_member(self):
         self.restored.peer = self.lost.peer
         self.restore_during_an_outage("--copy")
-        self.assert_production_goes_on()
+        self.assert_production_continues()
 
-    def test_elsewhere_it_stops_nobody_even_if_production_calls_there_later(self):
+    def test_elsewhere_it_stops_no_member_even_if_production_connects_later(self):
         self.restore_during_an_outage()
         for member in self.old:
             member.await_vote()
         holdfastctl(self.endpoints(*self.old), "member", "add", "spare", "--learner", "--peer-urls",
                     self.restored.peer)
-        self.assert_production_goes_on()
+        self.assert_production_continues()
 
     def test_it_never_replaces_a_running_cluster(self):
         self.restored.peer = self.lost.peer
@@ -214,7 +217,7 @@ class Restored(OperatorTest):
         self.restore(self.folder / "backups", [self.restored])
         self.restored.start()
         self.restored.says("independent copy")
-        self.assert_production_goes_on()
+        self.assert_production_continues()
 
     def test_it_does_not_start_where_a_cluster_that_has_moved_expects_a_member(self):
         self.kill_store()
@@ -289,8 +292,8 @@ class Joiner(OperatorTest):
         self.assertEqual(self.ctl("alarm", "list"), "")
 
 
-class Founder(OperatorTest):
-    """The first member of a cluster that grew from one. Its flags name nobody else."""
+class FirstMember(OperatorTest):
+    """Tests the first member of a cluster that grew from one. Its flags name no other member."""
 
     def grow(self) -> None:
         for name in "bc":
@@ -311,7 +314,7 @@ class Founder(OperatorTest):
         self.await_voters(3)
         return logs
 
-    def test_on_an_empty_disk_it_serves_nobody_and_rejoins_twice(self):
+    def test_on_an_empty_disk_it_serves_no_client_and_rejoins_twice(self):
         self.member = self.new_member("a")
         self.member.peer = self.member.peer.replace("127.0.0.1", "127.0.0.2")
         self.members = [self.member]
@@ -336,7 +339,7 @@ class Founder(OperatorTest):
         self.member.launch(NEW)
         self.assertIn("second store", self.rejoins())
 
-    def test_with_damaged_data_it_is_repaired(self):
+    def test_with_damaged_data_it_is_rebuilt(self):
         self.found_store(1)
         self.grow()
         self.member.kill()
@@ -354,7 +357,7 @@ class Advice(OperatorTest):
         self.store = self.client(leader.client)
         self.follower = next(member for member in self.members if member is not leader)
 
-    def test_a_member_on_an_old_copy_repairs_itself(self):
+    def test_a_member_on_an_old_disk_image_rebuilds_itself(self):
         self.follower.stop()
         image = self.copy_disk(self.follower)
         self.follower.start()
@@ -378,7 +381,7 @@ class Advice(OperatorTest):
 
 
 class Directories(OperatorTest):
-    def test_no_cluster_is_founded_below_a_restore_or_a_member(self):
+    def test_no_cluster_is_bootstrapped_inside_a_restore_or_a_data_directory(self):
         self.found_store(1)
         self.ctl("snapshot", "save", self.folder / "backup")
         restored = self.new_member("restored")
@@ -391,7 +394,7 @@ class Directories(OperatorTest):
             self.assertIn(words, below.log)
             self.assertFalse(below.data.exists())
 
-    def test_status_shows_release_level_and_format(self):
+    def test_status_shows_release_cluster_version_and_format(self):
         self.found_store(1, "--store-format=2")
         release = holdfastctl("--version").split()[1]
         self.assertRegex(self.ctl("status"), rf"RELEASE +LEVEL +FORMAT.*\n.* {release} +0 +2\n")

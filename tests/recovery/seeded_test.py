@@ -1,13 +1,13 @@
 #!/usr/bin/env python3
-"""The manual's recovery steps in a random order, with agents, the library and backups attached.
+"""Runs the manual's recovery steps in a random order, with agents, the library and backups.
 
-A story starts three members, and takes each step of steps.py once. It checks the guarantees in
-model.py against what callers observe. A seed fixes the steps and their variations, but not the
-timing of the processes.
+Each run, called a story, starts three members and takes each step of steps.py once. It checks the
+guarantees in model.py against what callers observe. A seed fixes the steps and their variations,
+but not the timing of the processes.
 
     HOLDFAST_SEED=N       The seed of the first story. The next ones have N + 1, N + 2 and so on.
-    HOLDFAST_MINUTES=N    Begins new stories for so long.
-    HOLDFAST_STEPS=A,B,B  Draws only these steps, each as often as it is named.
+    HOLDFAST_MINUTES=N    Keeps starting new stories for this many minutes.
+    HOLDFAST_STEPS=A,B,B  Takes only these steps, each as often as it is named.
 
 The arguments are the build directory and the source directory. Further arguments such as
 HOLDFAST_SEED=1 are defaults for these variables. Without a seed, the test picks one at random.
@@ -42,7 +42,7 @@ def report(world: Steps, seed: int) -> str:
 
 
 class Recovery(AgentTest):
-    def tell_story(self, seed: int, names: list[str]) -> None:
+    def run_story(self, seed: int, names: list[str]) -> None:
         print(f"\nThe story of seed {seed}:", flush=True)
         world = Steps(self, str(seed))
         try:
@@ -61,7 +61,7 @@ class Recovery(AgentTest):
         self.assertFalse(set(names) - set(STEPS), f"the steps are {', '.join(STEPS)}")
         end = time.monotonic() + 60 * float(os.environ.get("HOLDFAST_MINUTES", 0))
         for seed in itertools.count(int(SEED)):
-            self.tell_story(seed, names)
+            self.run_story(seed, names)
             if time.monotonic() >= end:
                 break
             self.doCleanups()

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The way out of NOSPACE, with Holdfast's own tools (docs/run/maintain.md)."""
+"""Tests the recovery from a NOSPACE alarm with Holdfast's own tools (docs/run/maintain.md)."""
 
 import json
 import os
@@ -10,7 +10,7 @@ from operators import (NEW, REFUSED, UNAVAILABLE, OperatorTest, eventually, heal
 
 class Quota(OperatorTest):
     def fill(self) -> None:
-        """Returns at the first refusal."""
+        """Writes until a put is rejected for lack of space."""
         for i in range(1000):
             value = os.urandom(50_000).hex()
             if refusal := refusal_of(lambda: self.store.put(f"/config/big/{i}", value)):
@@ -40,7 +40,7 @@ class Quota(OperatorTest):
         self.assertIn("is healthy", self.ctl("endpoint", "health"))
         self.assertEqual(self.contents(self.member), {"/config/other": "1", "/config/again": "1"})
 
-    def test_compact_needs_to_be_told_how_far(self):
+    def test_compact_needs_a_revision_or_all(self):
         self.found_store(1)
         revision = [self.store.put("k", str(i)) for i in range(3)][1]
         for words in ([], [str(revision), "--all"], [""]):
@@ -53,7 +53,7 @@ class Quota(OperatorTest):
 
 
 class Disk(OperatorTest):
-    """On a file system of its own, which only the member's mount namespace has."""
+    """Runs the member on a small file system that exists only in its own mount namespace."""
 
     def start_on_small_disk(self, megabytes: int, *flags: str) -> None:
         if run("unshare", "-rm", "true").returncode != 0:

@@ -28,7 +28,8 @@ class Steps(Procedures):
         STEPS[name](self)
         self.write()
         if sleeps:
-            if self.store is not store:  # It cannot know that the store it saw last was replaced.
+            # The stopped agent cannot know that its last store was replaced.
+            if self.store is not store:
                 self.switch.move([one for old in self.replaced for one in old.present],
                                  serves_clients=False)
             self.sleeper.start()
@@ -36,7 +37,7 @@ class Steps(Procedures):
 
     def finish(self) -> None:
         self.tell("finally, all old members come back, and the store grows to three voters")
-        for old in self.lurking():
+        for old in self.unstopped():
             self.reconnect(old)
         self.grow()
         self.check()
@@ -46,25 +47,25 @@ class Steps(Procedures):
         self.grow()
         return self.random.choice(self.store.voters)
 
-    def lurking(self) -> list[Store]:
+    def unstopped(self) -> list[Store]:
         return [old for old in self.replaced if old.state != "stopped"]
 
     def any_replaced_store(self) -> Store:
-        if not self.lurking():
+        if not self.unstopped():
             self.lose_majority(self.any_voter())
             self.check()
-        return self.random.choice(self.lurking())
+        return self.random.choice(self.unstopped())
 
     def aftermath(self) -> None:
-        """Draws what follows a force or a restore at once. Later steps may do the rest."""
+        """Randomly chooses what directly follows a force or a restore. The rest may come later."""
         self.check_applications()
         self.back_up()
-        if self.lurking() and self.chance(0.3):
-            self.show_to_clients(self.lurking()[-1])
+        if self.unstopped() and self.chance(0.3):
+            self.show_to_clients(self.unstopped()[-1])
         if self.chance(0.3):
             self.grow()
-        if self.lurking() and self.chance(0.4):
-            self.reconnect(self.lurking()[-1])
+        if self.unstopped() and self.chance(0.4):
+            self.reconnect(self.unstopped()[-1])
 
     # One member fails or joins.
 
@@ -88,7 +89,9 @@ class Steps(Procedures):
         self.write()
         self.check_members()
         member.put_back(image)
-        self.write()  # Both others now have all that it acknowledged, so no election can lose it.
+        # Both other members now have all that it acknowledged, so no election can lose those
+        # writes.
+        self.write()
         self.configure(member)
         member.restarts_left = REPAIR_RESTARTS
         member.boot()
@@ -100,7 +103,7 @@ class Steps(Procedures):
 
     @step
     def add_standby(self) -> None:
-        """The log has a change of the membership and some megabytes before the standby joins."""
+        """Adds a standby when the log contains a membership change and some megabytes."""
         self.remove(self.store.standbys[0] if self.store.standbys else self.add(learner=True))
         self.fill_log()
         self.add(learner=True)
@@ -140,7 +143,7 @@ class Steps(Procedures):
 
     @step
     def crash(self) -> None:
-        """Some members and applications are killed and restarted."""
+        """Kills and restarts some members and applications."""
         members = self.random.sample(self.store.members,
                                      self.random.randint(1, len(self.store.members)))
         self.tell(f"  {members}, the agent and the library crash")
@@ -165,7 +168,7 @@ class Steps(Procedures):
 
     @step
     def force_laggard(self) -> None:
-        """The survivor has missed writes, and the arrival of one member or of all the others."""
+        """Forces a survivor that has missed writes, and the joining of one or all other members."""
         survivor, all_move = self.any_voter(), self.chance()
         for standby in self.store.standbys[:]:
             self.remove(standby)
@@ -186,7 +189,7 @@ class Steps(Procedures):
 
     @step
     def force_twice(self) -> None:
-        """The second force continues the first, or is made on another survivor."""
+        """Forces twice. The second force continues the first, or is made on another survivor."""
         survivor = self.any_voter()
         other = self.random.choice([one for one in self.store.members if one is not survivor])
         self.lose_majority(survivor)
@@ -202,7 +205,7 @@ class Steps(Procedures):
 
     @step
     def old_members_reach_clients(self) -> None:
-        """They stay reachable during the following steps."""
+        """Lets clients reach the members of a replaced store, also during the following steps."""
         self.show_to_clients(self.any_replaced_store())
 
     @step
@@ -343,15 +346,15 @@ class Steps(Procedures):
 
     @step
     def put_majority_back(self) -> None:
-        """One member keeps its newer disk, which the manual forbids, and returns later."""
-        keeper, lost_is_longer = self.any_voter(), self.chance()
+        """Reverts all disks but one, which the manual forbids. That member returns later."""
+        unreverted, lost_is_longer = self.any_voter(), self.chance()
         then, images = self.snapshot_disks()
         for number in range(100 if lost_is_longer else 0):
             self.change(self.store, "filler", str(number))
         self.write_what_is_lost()
         self.check_members()
-        del images[keeper]
-        then.absent.add(keeper)
+        del images[unreverted]
+        then.absent.add(unreverted)
         self.revert(then, images)
         for number in range(0 if lost_is_longer else 100):
             self.change(self.store, "filler", str(number))
@@ -360,20 +363,25 @@ class Steps(Procedures):
             self.tell("  they restart")
             self.restart(then.present)
         self.check_members()
-        self.tell(f"  {keeper} returns with a {'longer' if lost_is_longer else 'shorter'} log")
-        self.configure(keeper)
-        keeper.boot()
-        self.wait(f"{keeper} exits", lambda: self.has_left_silently(keeper), "G13", NOTICE_SECONDS)
-        require(keeper.exit_code() == 1, "G13", f"{keeper} did not exit with code 1: {keeper.log}")
+        self.tell(f"  {unreverted} returns with a {'longer' if lost_is_longer else 'shorter'} log")
+        self.configure(unreverted)
+        unreverted.boot()
+        self.wait(f"{unreverted} exits", lambda: self.has_left_silently(unreverted), "G13",
+                  NOTICE_SECONDS)
+        require(unreverted.exit_code() == 1, "G13",
+                f"{unreverted} did not exit with code 1: {unreverted.log}")
         then.absent.clear()
-        keeper.restarts_left = REPAIR_RESTARTS
-        keeper.boot()
+        unreverted.restarts_left = REPAIR_RESTARTS
+        unreverted.boot()
         self.check_members()
 
-    def has_left_silently(self, keeper: Machine) -> bool:
-        """Whether a member from a lost history has exited. Until then, it must serve nothing."""
+    def has_left_silently(self, unreverted: Machine) -> bool:
+        """Returns whether a member with a lost history has exited.
+
+        Until then, it must serve nothing.
+        """
         with contextlib.suppress(Failure):
-            found = ask(keeper, lambda client: client.get("/config/", patience=0.5)).values
-            self.store.data.check_config(found, "G1", f"a linearizable read on {keeper}")
-        require(not is_ready(keeper), "G15", f"{keeper} reports ready with a lost history")
-        return not keeper.running()
+            found = ask(unreverted, lambda client: client.get("/config/", patience=0.5)).values
+            self.store.data.check_config(found, "G1", f"a linearizable read on {unreverted}")
+        require(not is_ready(unreverted), "G15", f"{unreverted} reports ready with a lost history")
+        return not unreverted.running()

@@ -1,4 +1,4 @@
-"""PyJWT as the other side of jwt_test.cc.
+"""Signs and verifies tokens with PyJWT, as an independent implementation for jwt_test.cc.
 
 other_jwt.py sign DIR     writes keys, and for each method a token METHOD.theirs
 other_jwt.py verify DIR   fails unless each METHOD.ours has the same claims
@@ -37,7 +37,8 @@ def sign():
     save("pkcs1", long, forms.PrivateFormat.TraditionalOpenSSL, forms.PublicFormat.PKCS1)
     save("locked", keys["ES256"], lock=forms.BestAvailableEncryption(b"passphrase"))
     save("rsa1024", rsa.generate_private_key(65537, 1024))
-    short = rsa.RSAPublicNumbers(65537, 2**512 - 1).public_key()  # too short to be generated
+    # The library cannot generate a key this short.
+    short = rsa.RSAPublicNumbers(65537, 2**512 - 1).public_key()
     Path("rsa512.pub").write_bytes(
         short.public_bytes(forms.Encoding.PEM, forms.PublicFormat.SubjectPublicKeyInfo))
     Path("none.theirs").write_text(jwt.encode(CLAIMS, None, "none"))

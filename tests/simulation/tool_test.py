@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The simulation as a tool: replays, shrinking, its arguments, and that none of it is shipped.
+"""Tests the simulation tool: replays, shrinking, its arguments, and that none of it is shipped.
 
 tool_test.py BUILD_DIR
 """

@@ -22,12 +22,12 @@ class Chromium:
         flags = ["--headless", "--remote-debugging-pipe", f"--user-data-dir={self._profile.name}", "--no-first-run",
                  "--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-gpu",
                  "--disable-dev-shm-usage", "--no-proxy-server", "--hide-scrollbars",
-                 # Whatever it or a page may want: nothing leaves this machine.
+                 # No request of the browser or of a page may leave this machine.
                  "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
         if os.geteuid() == 0:
             flags.append("--no-sandbox")
         self._log = tempfile.TemporaryFile()
-        # It reads descriptor 3 and writes 4.
+        # Chromium reads commands from descriptor 3 and writes responses to descriptor 4.
         self._process = subprocess.Popen(
             ["sh", "-c", 'exec "$@" 3<&0 4>&1 </dev/null >&2', "sh", PROGRAM, *flags], start_new_session=True,
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._log)
@@ -60,7 +60,7 @@ class Chromium:
 
 
 class Tab:
-    """With storage and a cache of its own. Clicks and keys are real input, not calls of handlers."""
+    """A tab with its own storage and cache. Clicks and keys are real input, not handler calls."""
 
     def __init__(self, browser: Chromium) -> None:
         self.browser = browser
@@ -80,7 +80,7 @@ class Tab:
         return self.browser.send(method, self._session, **params)
 
     def events(self, method: str) -> list[dict]:
-        """All so far."""
+        """Returns the parameters of every event of this type that the tab has received so far."""
         self.browser.send("Browser.getVersion")
         return [event["params"] for event in self.browser.events
                 if event.get("method") == method and event.get("sessionId") == self._session["sessionId"]]
@@ -93,17 +93,18 @@ class Tab:
 
     def go(self, url: str) -> None:
         loads = len(self.events("Page.loadEventFired"))
-        if "loaderId" in self.send("Page.navigate", url=url):  # else only the part behind # is another
+        # Without a loaderId, only the fragment has changed and nothing is loaded.
+        if "loaderId" in self.send("Page.navigate", url=url):
             self.until(lambda: len(self.events("Page.loadEventFired")) > loads, f"{url} to load")
 
     def js(self, expression: str):
-        answer = self.send("Runtime.evaluate", expression=expression, returnByValue=True, awaitPromise=True)
-        assert "exceptionDetails" not in answer, answer["exceptionDetails"]
-        return answer["result"].get("value")
+        response = self.send("Runtime.evaluate", expression=expression, returnByValue=True, awaitPromise=True)
+        assert "exceptionDetails" not in response, response["exceptionDetails"]
+        return response["result"].get("value")
 
-    def until(self, holds, what: str):
+    def until(self, condition, what: str):
         give_up = time.monotonic() + PATIENCE
-        while not (result := holds()):
+        while not (result := condition()):
             assert time.monotonic() < give_up, f"waited in vain for {what}; the page says:\n{self.text()[:4000]}"
             time.sleep(0.02)
         return result
@@ -112,7 +113,7 @@ class Tab:
         return self.js(f"[...document.querySelectorAll({json.dumps(selector)})].map(node => node.textContent)")
 
     def text(self, selector: str = "body") -> str:
-        """As it is seen: without what is hidden."""
+        """Returns the visible text of the matching elements."""
         return self.js(f"[...document.querySelectorAll({json.dumps(selector)})].map(node => node.innerText).join('\\n')")
 
     def sees(self, words: str, selector: str = "body") -> None:
@@ -139,7 +140,7 @@ class Tab:
         self.send("Input.dispatchKeyEvent", type="keyUp", **fields)
 
     def type(self, text: str) -> None:
-        """In the place of what the focused field holds."""
+        """Replaces the content of the focused field with `text`."""
         self.js("document.activeElement.select()")
         self.send("Input.insertText", text=text)
 

@@ -1,4 +1,7 @@
-"""Real members, and a tab on their page. For programs whose first argument is the build directory."""
+"""Fixtures with real members and a browser tab that shows their web UI.
+
+The first argument of the program must be the build directory.
+"""
 
 import base64
 import json
@@ -30,7 +33,7 @@ def varint(number: int) -> bytes:
 
 
 def message(*fields: Text | int) -> bytes:
-    """Of Protobuf, with the fields 1, 2 and so on."""
+    """Encodes a Protobuf message whose fields have the numbers 1, 2 and so on."""
     return b"".join(varint(number << 3) + varint(value) if isinstance(value, int) else
                     varint(number << 3 | 2) + varint(len(raw(value))) + raw(value)
                     for number, value in enumerate(fields, 1))
@@ -38,7 +41,7 @@ def message(*fields: Text | int) -> bytes:
 
 class Member(members.Member):
     def write(self, changes: dict[Text, Text | None], why: str = "", token: str = "", **more) -> int:
-        """In one revision, which is returned. None deletes."""
+        """Writes the changes in one revision, and returns it. A value of None deletes the key."""
         steps = [{"request_delete_range": {"key": b64(key)}} if value is None else
                  {"request_put": {"key": b64(key), "value": b64(value), **more}} for key, value in changes.items()]
         headers = {"Authorization": token, "Grpc-Metadata-holdfast-why": quote(why)}
@@ -60,7 +63,7 @@ class Member(members.Member):
         return base64.b64decode(record.get("value", "")).decode() if record else None
 
     def note(self, prefix: str, token: str = "") -> dict:
-        """Of the newest revision."""
+        """Returns the metadata of the newest revision under `prefix`."""
         return self.call("holdfast/change/history", token, prefix=b64(prefix))["revisions"][0]["note"]
 
     def file(self, path: str) -> bytes:
@@ -70,12 +73,12 @@ class Member(members.Member):
 
     def report(self, client: int, name: str, prefix: Text, revision: int, refused: int = 0, why: str = "",
                link: str = "live", token: str = "") -> None:
-        """As a mirror does, but with whatever the test wants it to say. The call has no path in the JSON gateway."""
+        """Sends a mirror's report with any contents. It uses gRPC, as the gateway lacks it."""
         request = message(f"{client:016x}", name, "test", message(prefix, link, revision, refused, why, "mirror"))
         self._grpc("Mirror/Report", request, token)
 
     def check_in(self, mirror: int, name: str, prefix: Text, unable: str = "") -> None:
-        """As a mirror does during a rollout. It counts as alive for a few seconds."""
+        """Checks in as a mirror does during a rollout. It counts as alive for a few seconds."""
         # Field 1 is a fixed64, which message() cannot write.
         fields = b"\x09" + mirror.to_bytes(8, "little") + message("", prefix, 1, unable)[2:]
         self._grpc("Rollouts/CheckIn", message(name, message("label", "value"), fields))
@@ -89,11 +92,11 @@ class Member(members.Member):
         assert b"grpc-status: 0" in done.stdout, done
 
     def stage(self, prefix: Text, token: str = "", **rule) -> None:
-        """By default, no step ends while a test runs."""
+        """Makes `prefix` staged. By default, no step ends while a test runs."""
         self.call("holdfast/rollout/set-rule", token, rule={"prefix": b64(prefix), "staged": True, "step_ms": 600_000, **rule})
 
     def propose(self, changes: dict[Text, Text | None], why: str = "", token: str = "") -> int:
-        """Returns the id of the rollout. None deletes."""
+        """Proposes the changes, and returns the rollout's id. A value of None deletes the key."""
         listed = [{"key": b64(key), **({"deleted": True} if value is None else {"value": b64(value)})} for key, value in changes.items()]
         return int(self.call("holdfast/rollout/propose", token, changes=listed, why=why)["id"])
 
@@ -106,7 +109,7 @@ class Member(members.Member):
         return found
 
     def add_user(self, name: str, role: str, *permissions: dict) -> None:
-        """Its password is its name, backwards."""
+        """Adds a user with a new role. The password is the user's name reversed."""
         self.call("auth/user/add", name=name, password=name[::-1])
         self.call("auth/role/add", name=role)
         for permission in permissions:
@@ -127,7 +130,7 @@ class Pages(members.Cluster):
         self.tab = self.enterContext(closing(Tab(self.browser)))
 
     def start(self, *names: str) -> Member:
-        """Returns the first of them."""
+        """Starts a cluster of members with these names, and returns the first member."""
         self.members = [Member(self, name) for name in names or ["a"]]
         for member in self.members:
             member.start(members.NEW, self.everybody(), "--max-txn-ops=5000")
@@ -135,7 +138,7 @@ class Pages(members.Cluster):
         return self.members[0]
 
     def canary(self, prefix: str, check: str = "true", *flags: str) -> None:
-        """A real mirror, until the test ends."""
+        """Runs `holdfastctl canary`, which is a real mirror, until the test ends."""
         canary = self.enterContext(subprocess.Popen(
             [members.NEW.with_name("holdfastctl"), "--endpoints", self.members[0].client, *flags, "canary", prefix, "--check", check],
             env={"PATH": os.defpath, "TMPDIR": str(self.folder)}, stdout=subprocess.DEVNULL))

@@ -14,7 +14,7 @@ from pages import Pages, entry, rollout
 
 IMAGES = Path(sys.argv[3]) if sys.argv[3:] else Path(__file__).resolve().parents[2] / "docs/images"
 LOADS = 21
-# Notes when the frame with the members' table has been drawn.
+# This script records the time at which the first frame with the members' table has been drawn.
 STOPWATCH = """window.shown = new Promise(done => new MutationObserver(() => document.querySelector('#members') &&
     requestAnimationFrame(() => setTimeout(() => done(performance.now())))).observe(document, {childList: true, subtree: true}))"""
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The Rollouts tab of the web UI in a real Chromium, with real members (Page U4).
+"""Tests the Rollouts tab of the web UI in a real Chromium, with real members (Page U4).
 
 ui_rollouts_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
 """
@@ -26,12 +26,12 @@ class Staged(OwnOrigin):
     def has_state(self, number, state):
         self.tab.until(lambda: self.tab.texts(rollout(number) + " .pill") == [state], f"rollout {number} to be {state}")
 
-    def order(self, label, number, why=""):
+    def command(self, label, number, why=""):
         self.tab.click(label, rollout(number))
         self.confirm(label, why)
 
 
-class Looking(Staged):
+class Viewing(Staged):
     def test_from_no_rule_to_a_commit_while_the_tab_is_open(self):
         tab, member = self.tab, self.start()
         self.visit()
@@ -143,10 +143,10 @@ class Steering(Staged):
         tab.sees("Step 1 of 3 (1): served by 1 of 1 mirror · 10 min left", rollout(first))
         tab.sees(f"It starts after rollout {first}.", rollout(second))
         self.assertEqual((self.buttons(first), self.buttons(second)), (["Halt", "Next", "Push", "Diff"], ["Halt", "Diff"]))
-        self.order("Halt", second)
+        self.command("Halt", second)
         tab.sees(f"Rollout {second} was halted", "#said")
         self.assertEqual([member.rollout(n)["state"] for n in (first, second)], ["TRYING", "HALTED"])
-        self.order("Halt", first, HTML)
+        self.command("Halt", first, HTML)
         self.has_state(first, "halted")
         self.assertRegex(tab.text(rollout(first)), "stopped by .*: " + HTML)
         self.assertEqual((member.value("/c/a"), self.buttons(first)), ("old", ["Diff"]))
@@ -155,14 +155,14 @@ class Steering(Staged):
         tab, member = self.tab, self.start_staged(steps="1, 10%")
         number = member.propose({"/c/a": "new"})
         self.visit(rollouts="")
-        self.order("Next", number)
+        self.command("Next", number)
         tab.sees("Step 2 of 2 (10%)", rollout(number))
         tab.click("Next", rollout(number))
         tab.sees("This is the last step", "dialog")
         self.confirm("Next")
         self.has_state(number, "watching")
         self.assertEqual((member.value("/c/a"), self.buttons(number)), ("new", ["Revert", "Confirm", "Diff"]))
-        self.order("Revert", number, "slow")
+        self.command("Revert", number, "slow")
         self.has_state(number, "reverted")
         reverted = member.record("/c/a")["mod_revision"]
         tab.sees(f"was reverted in revision {reverted}", "#said")
@@ -179,9 +179,9 @@ class Steering(Staged):
         member.steer("/c/", "NEXT")
         tab.sees("Waiting for an approval", "#in-progress")
         tab.click(f"Rollout {number}", "#in-progress")
-        self.order("Approve", number)
+        self.command("Approve", number)
         self.has_state(number, "watching")
-        self.order("Confirm", number)
+        self.command("Confirm", number)
         self.has_state(number, "committed")
         self.assertEqual(member.value("/c/a"), "new")
 
@@ -189,7 +189,7 @@ class Steering(Staged):
         tab, member = self.tab, self.start_staged()
         number = member.propose({"/c/a": "new"})
         self.visit(rollouts="")
-        self.order("Push", number, " ")
+        self.command("Push", number, " ")
         tab.sees("A push needs a reason", "dialog")
         self.assertEqual(member.value("/c/a"), "old")
         tab.click("Reason (saved in the history)")
@@ -204,7 +204,7 @@ class Steering(Staged):
         self.assertEqual(tab.texts("#history .pill"), ["push", f"push of rollout {number}", "rule"])
         self.assertEqual(tab.texts(entry(number - 1) + " :is(.pill, button, a)"), ["rule", "Roll back to here"])
 
-    def test_an_order_reaches_only_the_rollout_and_the_step_that_were_shown(self):
+    def test_a_command_affects_only_the_rollout_and_the_step_that_were_shown(self):
         tab, member = self.tab, self.start_staged()
         first = member.propose({"/c/a": "1"})
         self.visit(rollouts="")
@@ -226,7 +226,7 @@ class Steering(Staged):
         tab, member = self.tab, self.start_staged()
         number = member.propose({"/c/a": "new"})
         self.visit(rollouts="")
-        self.lose_next_answer("holdfast/rollout/steer", lambda: self.order("Next", number))
+        self.lose_next_answer("holdfast/rollout/steer", lambda: self.command("Next", number))
         tab.sees("The outcome is unknown", "dialog")
         self.assertNotRegex(tab.text("dialog"), "(?i)fail|rejected")
         self.assertEqual(tab.texts("dialog button"), ["Close"])
@@ -250,14 +250,14 @@ class Restricted(Staged):
         tab.click("Diff", rollout(number))
         tab.sees(f"you need permission to read holdfast/sets/{number}/", rollout(number))
         for label in ("Next", "Push"):
-            self.order(label, number, "please")
+            self.command(label, number, "please")
             tab.sees("needs permission to write the key holdfast/push", "dialog")
             tab.click("Cancel")
 
         for _ in range(3):
             member.steer("/c/", "NEXT", token=root)
         self.assertEqual(self.diff(rollout(number)), ["-old", "+new"])
-        self.order("Revert", number)
+        self.command("Revert", number)
         tab.sees("stopped by <i>ann", rollout(number))
         self.assertEqual(member.value("/c/a", root), "old")
         tab.click("Log out")

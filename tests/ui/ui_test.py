@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The operators' page in a real Chromium, before real members (Page U4).
+"""Tests the web UI in a real Chromium, with real members (Page U4).
 
 ui_test.py BUILD_DIR [TEST...]          (built: holdfastd)
 ui_test.py BUILD_DIR --pictures [DIR]   the screenshots of docs/run/web-ui.md (in docs/images), and the time to load
@@ -21,13 +21,14 @@ FILES = {"": "index.html", "ui.css": "ui.css", "ui.js": "ui.js", "rollouts.js": 
 
 
 class OwnOrigin(Pages):
-    """Whatever a test does, the page asks nobody else, breaks no rule of its CSP, and throws nothing."""
+    """Checks that in each test the page calls no other origin, obeys its CSP and throws nothing."""
 
     def tearDown(self):
         origin = f"http://{self.members[0].client}/"
         for url in (event["request"]["url"] for event in self.tab.events("Network.requestWillBeSent")):
             self.assertTrue(url.startswith((origin + "ui/", origin + "v3/", "blob:" + origin)), url)
-        # The browser logs each call that is refused or not answered, and tests cause those.
+        # The browser logs each call that is rejected or gets no response, and tests cause such
+        # calls.
         logged = [event["entry"] for event in self.tab.events("Log.entryAdded") if event["entry"]["level"] != "verbose"]
         self.assertEqual([line for line in logged if line["source"] != "network" or "/v3/" not in line["url"]], [])
         self.assertEqual(self.tab.events("Runtime.exceptionThrown"), [])
@@ -42,7 +43,7 @@ class OwnOrigin(Pages):
         return self.tab.until(lambda: self.tab.texts(f"{within} .diff pre > div"), "a diff")
 
     def lose_next_answer(self, path, act):
-        """The member does what `act` asks for, and the page never hears of it."""
+        """Lets the member execute the request that `act` triggers, and drops the response."""
         before = len(self.tab.events("Fetch.requestPaused"))
         self.tab.send("Fetch.enable", patterns=[{"urlPattern": f"*/v3/{path}", "requestStage": "Response"}])
         act()
@@ -56,7 +57,7 @@ class OwnOrigin(Pages):
         self.tab.resize(1200, 800)
 
 
-class Looking(OwnOrigin):
+class Viewing(OwnOrigin):
     def test_four_files_below_80_kib(self):
         member = self.start()
         served = {name: member.file(f"/ui/{path}") for path, name in FILES.items()}
@@ -66,7 +67,7 @@ class Looking(OwnOrigin):
         self.tab.sees("Leader: a", "#head")
         self.assertEqual(self.tab.events("Log.entryAdded"), [])
 
-    def test_a_hidden_page_asks_nothing(self):
+    def test_a_hidden_page_sends_no_requests(self):
         self.start()
         self.visit()
         self.tab.sees("Leader: a", "#head")
@@ -94,7 +95,7 @@ class Looking(OwnOrigin):
             self.visit(keys="/h/")
             tab.click(label, "#keys")
             tab.sees(f"{HTML}\n{n}", "#value")
-            # What the field shows names the same bytes.
+            # The escaped text in the field must denote the same bytes.
             tab.click("Show")
             tab.sees("1 key", "#keys")
             self.assertEqual(tab.texts("#keys li"), [label])
@@ -139,7 +140,8 @@ class Looking(OwnOrigin):
         self.assertEqual(tab.texts("#keys li"), [f"/big/{n:06}" for n in range(200)])
         self.assertLess(tab.js("document.querySelectorAll('*').length"), 4000)
 
-        # The head follows the store; so large a prefix is not counted again for that.
+        # The page header follows the store, but such a large prefix is not counted again on each
+        # update.
         def asked(path):
             return sum(event["request"]["url"].endswith(path) for event in tab.events("Network.requestWillBeSent"))
         member.write({"/a": "1"})
@@ -177,7 +179,7 @@ class Looking(OwnOrigin):
         member.call("maintenance/alarm", action="ACTIVATE", memberID=member.id(), alarm="CORRUPT")
         self.visit()
         tab.sees("Alarm CORRUPT: a ", "#notices")
-        # No real member can be made to say this.
+        # A real member cannot be made to report this, so the test changes the response.
         tab.js("""window.fetch = (real => async (url, options) => {
             const response = await real(url, options);
             if (!url.endsWith('overview')) return response;
@@ -250,7 +252,7 @@ class Writing(OwnOrigin):
         tab.sees("Done", "#said")
         self.assertEqual(member.value("k"), "2")
 
-    def test_rollbacks_in_parts(self):
+    def test_rollbacks_in_batches(self):
         tab, member = self.tab, self.start()
         old = member.fill("/p/", 10_500, "old")
         new = member.fill("/p/", 10_500, "new")
@@ -295,7 +297,7 @@ class Writing(OwnOrigin):
         tab.sees("meant", entry(refused + 1))
         self.assertEqual(tab.texts(entry(refused + 1) + " :is(.pill, button)"), ["accepted"])
 
-    def test_an_edit_that_loses_a_race_and_then_its_answer(self):
+    def test_an_edit_that_loses_a_race_and_then_its_response(self):
         tab, member = self.tab, self.start()
         lease = member.call("lease/grant", TTL=600)["ID"]
         member.write({"k": "first ✓"}, lease=lease)
@@ -360,7 +362,7 @@ class Writing(OwnOrigin):
 
         tab.press("h")
         self.assertEqual(tab.focused(), "Undo")
-        # The button stays that of its revision when a newer one comes above it.
+        # The focused button stays with its revision when a newer revision appears above it.
         edited, newer = member.record("/c/k")["mod_revision"], member.write({"/c/k": "new"})
         tab.sees(f"Revision {newer}", "#history")
         self.assertEqual(tab.js("document.activeElement.closest('li').dataset.id"), edited)
@@ -371,7 +373,7 @@ class Writing(OwnOrigin):
 
 
 class RejectedChanges(OwnOrigin):
-    """Undo next to a change that clients reject."""
+    """Tests the Undo button that appears next to a change that clients reject."""
 
     KEYS = [f"/c/{n}" for n in range(10)]
 
@@ -510,7 +512,7 @@ class RejectedChanges(OwnOrigin):
 
 
 class Outage(OwnOrigin):
-    def test_two_of_three_are_killed_while_it_is_open_and_before(self):
+    def test_the_quorum_is_lost_while_the_page_is_open_and_before_it_loads(self):
         tab, member = self.tab, self.start("a", "b", "c")
         revision = member.write({"k": "still here"})
         self.visit()
@@ -531,7 +533,7 @@ class Outage(OwnOrigin):
             self.assertEqual(self.diff("#history"), ["+still here"])
             tab.click("Undo")
             tab.sees("“Undo” is unavailable while the cluster has no leader", "#said")
-            tab.go(f"http://{member.client}/ui/")  # without a #, it is loaded anew
+            tab.go(f"http://{member.client}/ui/")  # A URL without a fragment reloads the page.
 
         self.visit(key="k")
         tab.sees("still here", "#value")
@@ -637,7 +639,10 @@ class OtherOrigin(Pages):
         self.forge("holdfast/change/restore", prefix=b64("k"), to={"revision": revision})
 
     def forge(self, path, **request):
-        """Without a preflight the browser sends it, and only hides the answer."""
+        """Sends a cross-origin request, and checks that it has no effect.
+
+        A request that needs no preflight is sent by the browser, which only hides the response.
+        """
         member = self.members[0]
         self.assertEqual(self.tab.js(f"""fetch('http://{member.client}/v3/{path}',
             {{method: 'POST', mode: 'no-cors', body: '{json.dumps(request)}'}}).then(response => response.type)"""), "opaque")
@@ -654,11 +659,12 @@ class OtherOrigin(Pages):
         self.settle()
         self.only_its_own_page_calls(member)
         self.forge("kv/put", key=b64("k"), value=b64("forged"))
-        self.tab.send("Security.setIgnoreCertificateErrors", ignore=True)  # it has signed its own
+        # The member's certificate is self-signed.
+        self.tab.send("Security.setIgnoreCertificateErrors", ignore=True)
         self.tab.go(f"https://{secure}/ui/#key=k")
         self.tab.sees("undo of", "#history")
 
-    def test_the_policy_holds_the_page_itself_back(self):
+    def test_the_csp_restricts_the_page_itself(self):
         member = self.start()
         self.visit()
         self.assertEqual(self.tab.js("try { document.body.innerHTML = '<b>' } catch (error) { error.name }"), "TypeError")

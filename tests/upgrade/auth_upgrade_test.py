@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Real members before and after the first use of users and roles (Auth G1 to G3).
+"""Tests real members before and after the first use of users and roles (Auth G1 to G3).
 
 auth_upgrade_test.py BUILD_DIR [TEST...]     (built: holdfastd)
 The cases with release 0.5.0 need HOLDFAST_OLD_RELEASES (see tests/peers/members.py).
@@ -32,7 +32,7 @@ class AuthCluster(Cluster):
             asked.call("auth/user/add", **ROOT)
         self.assertEqual(asked.identity()["format"], 2)
 
-    def assert_guards(self, member: Member) -> None:
+    def assert_enforces_auth(self, member: Member) -> None:
         self.assertEqual(member.get(member.login()), "secret")
         with self.assertRaisesRegex(Refusal, "user name is empty"):
             member.get(serializable=True)
@@ -40,7 +40,7 @@ class AuthCluster(Cluster):
 
 
 class ThisRelease(AuthCluster):
-    def test_a_silent_member_holds_up_the_first_use_only(self) -> None:
+    def test_an_unreachable_member_blocks_only_the_first_use(self) -> None:
         [a] = self.found(NEW)
         late = self.add(learner=True)
         self.assert_too_early(a, f"start or remove {late.peer}")
@@ -52,7 +52,7 @@ class ThisRelease(AuthCluster):
         a.call("auth/role/add", name="first")
         late.stop()
         self.enable_auth()
-        self.assert_guards(a)
+        self.assert_enforces_auth(a)
 
     def test_a_second_member_joins_by_the_log_and_keeps_the_users_when_left_alone(self) -> None:
         [a] = self.found(NEW)
@@ -61,7 +61,7 @@ class ThisRelease(AuthCluster):
         late.start()
         self.settle()
         self.assertNotIn("receiving a snapshot", late.log)
-        self.assert_guards(late)
+        self.assert_enforces_auth(late)
         a.kill()
         late.kill()
         late.start()
@@ -69,7 +69,7 @@ class ThisRelease(AuthCluster):
         late.kill()
         late.start(NEW, "--force-new-cluster")
         late.await_vote()
-        self.assert_guards(late)
+        self.assert_enforces_auth(late)
 
     def test_a_second_member_joins_by_snapshot(self) -> None:
         [a] = self.found(NEW)
@@ -80,15 +80,15 @@ class ThisRelease(AuthCluster):
         late.start()
         self.settle()
         self.assertIn("receiving a snapshot", late.log)
-        self.assert_guards(late)
+        self.assert_enforces_auth(late)
 
-    def test_who_joins_serves_nobody_before_it_has_the_rights(self) -> None:
+    def test_a_joining_member_serves_no_client_before_it_has_the_permissions(self) -> None:
         a, b = self.found(NEW, NEW)
         self.enable_auth()
         late = self.add()
         a.kill()
         b.kill()
-        a.start()  # tells who the members are, but leads nobody
+        a.start()  # It can list the members, but cannot become the leader.
         for _ in range(2):
             late.start()
             for call in (late.login, lambda: late.get(serializable=True)):
@@ -101,9 +101,9 @@ class ThisRelease(AuthCluster):
         b.start()
         late.start()
         self.settle()
-        self.assert_guards(late)
+        self.assert_enforces_auth(late)
 
-    def test_a_member_repairs_itself_with_auth_on(self) -> None:
+    def test_a_member_rebuilds_itself_with_auth_on(self) -> None:
         _, _, c = self.found(NEW, NEW, NEW)
         self.enable_auth()
         c.stop()
@@ -111,7 +111,7 @@ class ThisRelease(AuthCluster):
         c.start()
         self.assertGreater(c.identity()["joined_at"], 0)
         self.settle()
-        self.assert_guards(c)
+        self.assert_enforces_auth(c)
 
 
 @needs_old_releases
@@ -139,18 +139,18 @@ class WithTheOldRelease(AuthCluster):
         a.put("secret")
         self.enable_auth()
         for member in self.members:
-            self.assert_guards(member)
+            self.assert_enforces_auth(member)
 
-    def test_the_way_back_is_open_before_the_first_use(self) -> None:
+    def test_a_downgrade_is_possible_before_the_first_use(self) -> None:
         a, _, c = self.found(NEW, NEW, NEW)
-        for only_looks in ("auth/status", "auth/user/list", "auth/role/list"):
-            a.call(only_looks)
+        for read_only_call in ("auth/status", "auth/user/list", "auth/role/list"):
+            a.call(read_only_call)
         for member in self.members:
             self.switch(member, self.old)
             if member is a:
                 self.assert_too_early(c, "upgrade a ")
 
-    def test_it_refuses_new_data_and_touches_nothing(self) -> None:
+    def test_the_old_release_rejects_new_data_and_touches_nothing(self) -> None:
         [a] = self.found(NEW)
         self.enable_auth()
         a.kill()
@@ -164,7 +164,7 @@ class WithTheOldRelease(AuthCluster):
         a.says("has format 3")
         self.assertEqual(files(), before)
 
-    def test_it_cannot_join(self) -> None:
+    def test_the_old_release_cannot_join(self) -> None:
         [a] = self.found(NEW)
         self.enable_auth()
         late = self.add()
@@ -175,9 +175,9 @@ class WithTheOldRelease(AuthCluster):
         self.assertFalse((late.data / "member.json").exists())
         late.start()
         self.settle()
-        self.assert_guards(late)
+        self.assert_enforces_auth(late)
 
-    def test_it_gets_nothing_if_it_comes_between_the_question_and_the_command(self) -> None:
+    def test_a_member_downgraded_after_confirming_the_version_gets_no_data(self) -> None:
         a, _, c = self.found(NEW, NEW, NEW)
         self.assertEqual(c.get(), "secret")
         c.stop()
@@ -187,7 +187,7 @@ class WithTheOldRelease(AuthCluster):
         self.enable_auth()
         a.put("later", self.token)
         c.stop()
-        c.data = early  # as if it had said yes, and never heard more
+        c.data = early  # As if it had confirmed the new version and then received nothing more.
         c.start(self.old)
         for member in self.members:
             member.says(TOO_OLD)

@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""Real members on their way to store format 3, and with damaged segments (docs/internals/store.md).
+"""Tests the upgrade of real members to store format 3, and damaged segments.
+
+See docs/internals/store.md.
 
 format_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
 The cases with release 0.5.0 need HOLDFAST_OLD_RELEASES (see tests/peers/members.py).
@@ -43,8 +45,8 @@ class FormatCluster(ClusterUnderLoad):
     def await_format_3(self):
         eventually(lambda: all(store_format(member) == 3 for member in self.members))
 
-    def await_hindrance(self, words):
-        """Whoever leads tells."""
+    def await_blocked_by(self, words):
+        """Waits until the leader, whichever member that is, logs why the store keeps format 2."""
         eventually(lambda: any(f"agrees to format 3: {words}" in member.log for member in self.members))
         self.assertEqual({store_format(member) for member in self.members if member.program == NEW}, {2})
 
@@ -53,7 +55,7 @@ class FormatCluster(ClusterUnderLoad):
 
 
 class ThisRelease(FormatCluster):
-    def test_one_member_keeps_the_format_and_the_history_moves_along_when_it_agrees(self):
+    def test_one_member_blocks_the_format_and_the_history_migrates_once_it_agrees(self):
         self.flags.append(KEEP_FORMAT)
         a, b, c = self.found(NEW, NEW, NEW)
         self.writers.start(self.members)
@@ -63,9 +65,9 @@ class ThisRelease(FormatCluster):
         self.restart(a)
         self.restart(b)
         c.stop()
-        a.await_vote()  # from here on another leads
+        a.await_vote()  # From here on, another member is the leader.
         c.start(NEW, KEEP_FORMAT)
-        self.await_hindrance("restart c (")
+        self.await_blocked_by("restart c (")
         self.assertFalse(segments(a))
 
         self.restart(c)
@@ -85,7 +87,7 @@ class ThisRelease(FormatCluster):
         b.says("--store-format 2 has no effect")
         self.judge()
 
-    def test_the_flag_of_one_member_holds_every_feature_through_every_member(self):
+    def test_the_flag_of_one_member_blocks_every_feature_on_every_member(self):
         source = self.new_member("source")
         source.start()
         source.await_vote()
@@ -96,12 +98,12 @@ class ThisRelease(FormatCluster):
                      "--bump-revision=1000"),
                     ("rule", "set", "/staged/", "--staged"))
 
-        def assert_refused(members, cure):
+        def assert_refused(members, advice):
             for member in members:
                 for words in features:
                     done = holdfastctl(member, *words)
                     self.assertEqual(done.returncode, 5, done)
-                    self.assertRegex(done.stderr, cure)
+                    self.assertRegex(done.stderr, advice)
             self.assertEqual({store_format(member) for member in members}, {2})
 
         self.flags += [KEEP_FORMAT, STEADY]
@@ -112,12 +114,12 @@ class ThisRelease(FormatCluster):
             self.settle()
         _, b, c = self.members
         without_flag = r"restart a \(\w+\) without --store-format=2"
-        assert_refused(self.members, without_flag)  # a leads
+        assert_refused(self.members, without_flag)  # Member a is the leader.
         a.call("maintenance/transfer-leadership", targetID=b.id())
         a.stop()
         assert_refused([b, c], r"start or remove a \(")
         self.restart(a)
-        assert_refused(self.members, without_flag)  # a follows
+        assert_refused(self.members, without_flag)  # Member a is a follower.
 
         a.flags.remove(KEEP_FORMAT)
         self.restart(a)
@@ -146,7 +148,7 @@ class ThisRelease(FormatCluster):
             self.assertEqual(member.get(), "secret")
         self._judged = True
 
-    def test_a_member_that_is_silent_holds_it_up_and_gets_the_segments_by_snapshot(self):
+    def test_an_unreachable_member_blocks_the_format_and_gets_segments_by_snapshot(self):
         self.flags.append(KEEP_FORMAT)
         [a] = self.found(NEW)
         self.flags.clear()
@@ -205,7 +207,7 @@ class ThisRelease(FormatCluster):
 
 @needs_old_releases
 class WithTheOldRelease(FormatCluster):
-    def test_the_old_form_is_written_until_the_last_member_is_upgraded(self):
+    def test_the_old_format_is_written_until_the_last_member_is_upgraded(self):
         old = old_program(RELEASE_0_5)
         a, b, c = self.found(old, old, old)
         self.writers.start(self.members)
@@ -213,7 +215,7 @@ class WithTheOldRelease(FormatCluster):
         self.restart(a)
         self.restart(b)
         self.restart(c, old)
-        self.await_hindrance("upgrade c (")
+        self.await_blocked_by("upgrade c (")
         self.restart(a, old)
         self.restart(a)
         self.restart(c)
@@ -237,7 +239,7 @@ class WithTheOldRelease(FormatCluster):
     def learner_id(self, asked):
         return next(one["ID"] for one in asked.call("cluster/member/list")["members"] if one.get("isLearner"))
 
-    def test_one_that_goes_back_between_the_question_and_the_command_gets_nothing(self):
+    def test_a_member_downgraded_after_confirming_the_format_gets_no_data(self):
         self.flags.append(KEEP_FORMAT)
         a, _, c = self.found(NEW, NEW, NEW)
         self.assertEqual(c.get(), "secret")
@@ -250,7 +252,7 @@ class WithTheOldRelease(FormatCluster):
         c.says(RAISED)
         a.put("later")
         c.stop()
-        c.data = early  # as if it had said yes, and never heard more
+        c.data = early  # As if it had confirmed the new format and then received nothing more.
         c.start(old_program(RELEASE_0_5))
         c.says(TOO_OLD)
         self.assertEqual(c.get(serializable=True), "secret")

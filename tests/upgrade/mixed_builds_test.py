@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Two builds with different libraries form one cluster and open each other's data.
+"""Tests that two builds with different libraries form one cluster and open each other's data.
 
 mixed_builds_test.py BUILD_DIR [TEST...]     (`./dev mixed` builds both and runs this)
 HOLDFAST_OTHER_BUILD names the directory of the second build. Without it, all is skipped.
@@ -43,7 +43,7 @@ class MixedBuilds(ClusterUnderLoad):
         deleted = through.call("kv/deleterange", key=encoded(b"bulk/1"), range_end=encoded(b"bulk/2"))
         through.call("kv/compaction", revision=deleted["header"]["revision"], physical=True)
         for member in self.members:
-            member.call("kv/range", key=KEY)  # It has applied the compaction then.
+            member.call("kv/range", key=KEY)  # After this read, it has applied the compaction.
             member.call("maintenance/defragment")
             self.assertTrue(list(member.data.glob("db/*/*.sst")))
         # The hashes are compared at the last write, which must not be compacted.

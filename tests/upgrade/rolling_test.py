@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Members of this release beside those of older ones, under load (docs/run/upgrade.md).
+"""Tests members of this release together with older ones, under load (docs/run/upgrade.md).
 
 rolling_test.py BUILD_DIR [TEST...]     (built: holdfastd)
 HOLDFAST_OLD_RELEASES names the directory of the older servers (see tests/peers/members.py).

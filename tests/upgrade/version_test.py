@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The tree has one version, and never that of a release that it differs from.
+"""Checks that the source tree has one version, and never that of a release from which it differs.
 
 version_test.py [TEST... | --record]
 The section "Versions" of CONTRIBUTING.md has the rule and the procedure.
@@ -31,7 +31,7 @@ def find(root: Path, name: str, pattern: str) -> list:
 
 
 def git(root: Path, *words: str) -> str:
-    # A git hook that runs the tests has variables that would select its own repository.
+    # If a git hook runs the tests, its GIT_ variables would select the hook's repository.
     environment = {name: text for name, text in os.environ.items() if not name.startswith("GIT_")}
     done = subprocess.run(["git", "-c", f"safe.directory={root}", *words], cwd=root, text=True,
                           env=environment, capture_output=True, check=False)
@@ -45,7 +45,7 @@ def project_version(root: Path) -> str:
 
 
 def headings(root: Path) -> list[tuple[str, str]]:
-    """The version of each section of the changelog, and its date or IN_DEVELOPMENT."""
+    """Returns the version of each section of the changelog, and its date or IN_DEVELOPMENT."""
     found = []
     for heading in find(root, "CHANGELOG.md", r"^## (.*)"):
         parts = re.fullmatch(rf"({NUMBER}), ({IN_DEVELOPMENT}|\d+ \w+ \d{{4}})", heading)
@@ -77,7 +77,7 @@ def check_changelog(root: Path) -> None:
 
 
 def digest_of_tree(root: Path) -> str:
-    """Covers the name and content of every file that git tracks, apart from RELEASES."""
+    """Hashes the name and content of every file that git tracks, apart from RELEASES."""
     digest = hashlib.sha256()
     for name in sorted(set(git(root, "ls-files", "-z").split("\0")) - {RELEASES}):
         if (root / name).is_file():

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The example service, built inside another project, reads through an outage and a restart.
+"""Tests that the example service, built in another project, reads through an outage and a restart.
 
 outage_test.py BUILD_DIR     (of the project in this folder)
 """
@@ -12,7 +12,7 @@ import unittest
 from pathlib import Path
 
 BUILD = Path(sys.argv[1]).resolve()
-PATIENCE = 120  # seconds, after which every program is killed
+PATIENCE = 120  # Seconds after which every program is killed.
 
 
 class Outage(unittest.TestCase):
@@ -26,23 +26,23 @@ class Outage(unittest.TestCase):
         self.addCleanup(process.kill)
         return process
 
-    def tell(self, store, command):
+    def send(self, store, command):
         print(command, file=store.stdin)
         self.assertRegex(store.stdout.readline(), "^ok")
 
-    def await_line(self, service, holds):
-        self.assertTrue(any(map(holds, service.stdout)), "the service has ended")
+    def await_line(self, service, matches):
+        self.assertTrue(any(map(matches, service.stdout)), "the service has ended")
 
     def test_the_service_keeps_reading(self):
         cache = Path(self.enterContext(tempfile.TemporaryDirectory()))
         store = self.start("holdfast-fake-store")
         endpoints = store.stdout.readline().split()[1]
-        self.tell(store, "put /config/edge/limits 100")
+        self.send(store, "put /config/edge/limits 100")
         service = self.start("edge_service", endpoints, cache)
         self.await_line(service, lambda line: "max_rps=100" in line
                         and any(cache.glob("config_edge-*.0*")))
 
-        self.tell(store, "stop")
+        self.send(store, "stop")
         for _ in range(10):
             self.assertIn("max_rps=100", service.stdout.readline())
         service.kill()
@@ -50,8 +50,8 @@ class Outage(unittest.TestCase):
         service = self.start("edge_service", endpoints, cache)
         self.assertRegex(service.stdout.readline(), "^max_rps=100 .* source=disk$")
 
-        self.tell(store, "put /config/edge/limits 200")
-        self.tell(store, "resume")
+        self.send(store, "put /config/edge/limits 200")
+        self.send(store, "resume")
         self.await_line(service, lambda line: "max_rps=200" in line and "source=mirror" in line)
 
 

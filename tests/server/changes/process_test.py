@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Notes and the service Changes on real members, by HTTP and JSON; also beside older releases.
+"""Tests revision metadata and the Changes service over HTTP, on real members and older releases.
 
 process_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
 The cases with older releases need HOLDFAST_OLD_RELEASES (see tests/peers/members.py).
@@ -32,7 +32,7 @@ def newest(member, token="", **fields):
 
 class ChangeCluster(Cluster):
     def enable_auth(self, member):
-        """User `one` may read and write KEY and what begins with it."""
+        """Enables auth, and returns the token of user `one`, who may read and write prefix KEY."""
         member.call("auth/user/add", **ROOT)
         member.call("auth/user/grant", user="root", role="root")
         member.call("auth/role/add", name="one")
@@ -49,7 +49,7 @@ class ThisRelease(ChangeCluster):
         status, body = member._request("POST", "/v3/kv/put", json.dumps({"key": KEY}), {"Grpc-Metadata-holdfast-why": why})
         return status, json.loads(body)
 
-    def test_every_member_tells_the_same_note(self):
+    def test_every_member_returns_the_same_revision_metadata(self):
         a, b, c = self.found(NEW, NEW, NEW)
         self.put_because(b, "caf%C3%A9 at 100%, %zz and %4")
         note = newest(a)["note"]
@@ -61,32 +61,33 @@ class ThisRelease(ChangeCluster):
     def test_a_reason_that_cannot_be_kept_refuses_the_write(self):
         [a] = self.found(NEW)
         for why, cause in (("x" * 257, "257 bytes"), ("%FF", "not UTF-8")):
-            status, answer = self.put_because(a, why)
+            status, response = self.put_because(a, why)
             self.assertEqual(status, 400)
-            self.assertIn(cause, answer["message"])
+            self.assertIn(cause, response["message"])
         self.assertEqual(a.get(), "secret")
 
-    def test_the_note_takes_nothing_from_the_size_of_a_request(self):
+    def test_revision_metadata_does_not_count_against_the_request_limit(self):
         a = self.new_member("a")
         self.members = [a]
         a.start(NEW, self.everybody(), "--max-request-bytes=65536")
         a.await_vote()
-        # Beside the value: the command's origin and sequence, the key, tags and lengths.
+        # Besides the value, the command holds its origin and sequence number, the key, tags and
+        # lengths.
         request = json.dumps({"key": KEY, "value": b64("v" * (65536 - 25))})
         self.assertEqual(a._request("POST", "/v3/kv/put", request, {"Grpc-Metadata-holdfast-why": "x" * 256})[0], 200)
-        # Nor does the limit hold for what the member writes itself.
+        # The limit does not apply to what the member itself writes either.
         a.call("kv/put", key=b64("k2"), value=b64("v" * 60000))
-        gone = a.call("kv/deleterange", key=KEY, range_end=b64("l"))["header"]["revision"]
-        self.assertEqual(change(a, "restore", undo=gone)["tally"], {"added": "2"})
+        deleted = a.call("kv/deleterange", key=KEY, range_end=b64("l"))["header"]["revision"]
+        self.assertEqual(change(a, "restore", undo=deleted)["tally"], {"added": "2"})
 
-    def test_no_page_of_another_site_takes_anything_back(self):
+    def test_a_cross_origin_request_reverts_nothing(self):
         [a] = self.found(NEW)
         for origin, status in (("http://elsewhere.example", 403), ("null", 403), (f"http://{a.client}", 200)):
             self.assertEqual(a.get(), "secret")
-            answer = a._request("POST", "/v3/holdfast/change/restore", '{"undo": 2}', {"Origin": origin})
-            self.assertEqual(answer[0], status)
+            response = a._request("POST", "/v3/holdfast/change/restore", '{"undo": 2}', {"Origin": origin})
+            self.assertEqual(response[0], status)
 
-    def test_the_end_of_a_lease_is_told_as_such(self):
+    def test_the_end_of_a_lease_is_recorded_as_such(self):
         [a] = self.found(NEW)
         for ends in (lambda lease: a.call("lease/revoke", ID=lease),
                      lambda _: eventually(lambda: "kvs" not in a.call("kv/range", key=KEY))):
@@ -114,7 +115,7 @@ class ThisRelease(ChangeCluster):
 
 @needs_old_releases
 class WithTheFirstRelease(ChangeCluster):
-    def test_a_rollback_works_half_way_and_the_way_back_stays_open(self):
+    def test_a_rollback_works_during_an_upgrade_and_allows_a_downgrade(self):
         old = old_program(RELEASE_0_5)
         a, b, c = self.found(NEW, old, old)
         b.put("bad")
@@ -147,7 +148,7 @@ class WithUsersOfAnOlderRelease(ChangeCluster):
             self.assertEqual(a.identity()["level"], 3)
 
 
-class AtLevelTwo(ChangeCluster):
+class AtClusterVersionTwo(ChangeCluster):
     """A restored cluster with users has cluster version 2, like one from 0.9.0 or 0.10.0."""
 
     def ctl(self, *words):
@@ -176,7 +177,7 @@ class AtLevelTwo(ChangeCluster):
         a.put("secret", self.token)
         return a.call("auth/authenticate", name="one", password="of one prefix")["token"]
 
-    def test_root_needs_no_level_and_others_raise_it_once_all_have_confirmed_it(self):
+    def test_only_a_non_root_undo_raises_the_cluster_version_once_all_confirm(self):
         one = self.restore_with_users()
         a, b, c = self.members
 

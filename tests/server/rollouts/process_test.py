@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Staged rollouts on real members, with real agents, canaries and Python clients.
+"""Tests staged rollouts on real members, with real agents, canaries and Python clients.
 
 process_test.py BUILD_DIR SOURCE_DIR [TEST...]
 (built: holdfastd, holdfastctl, holdfast-agent, holdfast_c)
@@ -7,7 +7,7 @@ process_test.py BUILD_DIR SOURCE_DIR [TEST...]
 
 import signal
 
-from staged import Staged, holdfast  # first, because it sets the path
+from staged import Staged, holdfast  # This import comes first, because it sets the path.
 
 from agents import main, once, prefix
 from calls import Refusal, base64_of, fetch
@@ -23,8 +23,8 @@ class Commands(Staged):
         self.canary("grep -q . {}/a")
         watch = self.store.watch("/config/")
         script = "\nput /config/a new\nput /config/b new\n\n\n"
-        said = self.ctl("txn", "--staged", "--why", "ticket 7", given=script)
-        self.assertIn("committed at revision", said)
+        output = self.ctl("txn", "--staged", "--why", "ticket 7", given=script)
+        self.assertIn("committed at revision", output)
         revision = int(self.rollout()["committed_revision"])
         self.assertEqual(watch.events(revision),
                          [(revision, "/config/a", "new"), (revision, "/config/b", "new")])
@@ -57,8 +57,8 @@ class Commands(Staged):
     def test_a_failed_check_halts_with_its_output_and_values_stay_data(self):
         self.stage()
         self.canary("! grep -r touch {}")
-        said = self.ctl("put", "--staged", "/config/$(touch x)", "`touch x`", code=REFUSED)
-        self.assertRegex(said, r"halted: holdfastctl canary .* rejected it: .*`touch x`")
+        output = self.ctl("put", "--staged", "/config/$(touch x)", "`touch x`", code=REFUSED)
+        self.assertRegex(output, r"halted: holdfastctl canary .* rejected it: .*`touch x`")
         self.assertIn("../../x", self.ctl("put", "--staged", "/config/../../x", "1", code=REFUSED))
         self.assertFalse((self.folder / "x").exists())
         metric = 'holdfast_rollout_last_failure_timestamp_seconds{prefix="/config/"}'
@@ -106,8 +106,8 @@ class Agents(Staged):
         self.propose("new")
         once(lambda: client.get("/config/a").value == "new")
         self.assertEqual(client.get("/config/a").consistency, "trial")
-        said = self.ctl("--endpoints", agent.address, "-w", "json", "get", "/config/a")
-        self.assertIn('"trial":true', said)
+        output = self.ctl("--endpoints", agent.address, "-w", "json", "get", "/config/a")
+        self.assertIn('"trial":true', output)
         strict = client.ask("Range", [("hasleader", "true")], key=b"/config/a")
         self.assertEqual(strict.value, "old")
         watch = client.watch("/config/", prev_kv=True)
@@ -121,7 +121,7 @@ class Agents(Staged):
         agent = self.agent()
         client = agent.client()
         self.propose("new")
-        read = once(lambda: (answer := client.get("/config/a")).value == "new" and answer)
+        read = once(lambda: (response := client.get("/config/a")).value == "new" and response)
         watch = client.watch("/config/", start_revision=read.revision + 1)
         marked = fetch(agent.address, "/v3/holdfast/rollout/mark-bad",
                        {"prefix": base64_of("/config/"), "why": "errors rose"})
@@ -150,8 +150,8 @@ class Agents(Staged):
         self.stage("--steps=100%")
         strict = self.agent(prefix(linearizable="strict"))
         self.agent(prefix(check=self.refusing_check()))
-        said = self.ctl("put", "--staged", "/config/a", "bad", code=REFUSED)
-        self.assertRegex(said, "agent-2 .* rejected it: .*no bad values")
+        output = self.ctl("put", "--staged", "/config/a", "bad", code=REFUSED)
+        self.assertRegex(output, "agent-2 .* rejected it: .*no bad values")
         self.assertNotIn("trial", strict.log)
 
     def test_an_agent_that_is_killed_twice_on_trial_halts_it_and_one_that_is_stopped_does_not(self):
@@ -204,7 +204,7 @@ class Libraries(Staged):
         self.assertEqual(self.stored(), "old")
         eventually(lambda: mirror.status()["refused_revision"] == 0)
 
-    def test_sigterm_without_a_handler_is_a_farewell(self):
+    def test_sigterm_without_a_handler_counts_as_a_clean_stop(self):
         self.stage("--step-time=1h")
         service = self.service()
         self.propose("new")
@@ -217,7 +217,7 @@ class Libraries(Staged):
         self.assertEqual((progress["mirrors"], progress["silent"]), (0, 0))
         self.assertIn("has stopped", progress["notes"][0])
 
-    def test_an_exception_that_ends_a_python_service_is_no_farewell(self):
+    def test_an_exception_that_ends_a_python_service_is_no_clean_stop(self):
         self.stage("--step-time=1h")
         for value in ("raise", "raise in with"):
             service = self.service()
@@ -236,7 +236,7 @@ class Libraries(Staged):
                          "login.* a revocation must take effect at once")
 
 
-class LastWord(Staged):
+class Overruling(Staged):
     def on_trial(self, *words):
         self.ctl(*words, "--no-wait")
         once(lambda: self.status().get("progress", {}).get("serving") == 1)
@@ -340,8 +340,8 @@ class Evidence(Staged):
                                                    prefixes=[prefix(memory_only=True)]))
         client.on_change("/config/", lambda update: 1 / (len(update.changes[0].after.value) - 4))
         with self.assertLogs("holdfast"):
-            said = self.ctl("put", "--staged", "/config/a", "zero", code=REFUSED)
-        self.assertIn("a change callback has raised ZeroDivisionError", said)
+            output = self.ctl("put", "--staged", "/config/a", "zero", code=REFUSED)
+        self.assertIn("a change callback has raised ZeroDivisionError", output)
 
     def test_a_service_that_misses_its_heartbeat_does_not_pass(self):
         self.stage("--give-up-after=5s")
@@ -351,7 +351,7 @@ class Evidence(Staged):
         mirror.heartbeat(None)
         self.ctl("put", "--staged", "/config/a", "new")
 
-    def test_mirrors_that_reject_the_stored_data_get_the_repair(self):
+    def test_mirrors_that_reject_the_stored_data_get_the_fix(self):
         self.stage()
         mirror = self.mirror(validators={"/config/": lambda keys: 1 / (len(keys[b"/config/a"]) - 4)})
         self.ctl("put", "--push", "in a hurry", "/config/a", "zero")
@@ -385,7 +385,7 @@ class Evidence(Staged):
         self.assertEqual(self.stored(), "revoked")
 
 
-class BadDays(Staged):
+class Failures(Staged):
     def test_the_leader_is_killed_between_all_steps(self):
         self.stage("--steps=1,2,3", "--step-time=2s", "--watch-time=2s", size=3)
         mirrors = [self.mirror() for _ in range(4)]
@@ -402,14 +402,14 @@ class BadDays(Staged):
         for mirror in mirrors:
             eventually(lambda: not (read := mirror.get("/config/a")).trial and read.value == b"new")
 
-    def test_a_silent_member_delays_nothing_for_good(self):
+    def test_an_unreachable_member_does_not_block_a_rollout(self):
         self.stage(size=3)
         next(one for one in self.members[1:] if one is not self.leader()).signal(signal.SIGSTOP)
         self.endpoints = self.member.client
         self.canary("true")
         self.assertIn("committed", self.ctl("put", "--staged", "/config/a", "new"))
 
-    def test_the_survivor_shows_the_rollout_and_it_goes_on_with_the_quorum(self):
+    def test_the_survivor_shows_the_rollout_and_it_resumes_with_the_quorum(self):
         self.stage(size=3)
         self.propose("new")
         for member in self.members[1:]:
@@ -458,8 +458,8 @@ class BadDays(Staged):
         self.folder.mkdir()
         self.found_store()
         self.endpoints = self.member.client
-        said = self.ctl("migrate", "--from", source, "--until-caught-up", "--verify")
-        self.assertIn("holdfast/rules//config/ is not copied", said)
+        output = self.ctl("migrate", "--from", source, "--until-caught-up", "--verify")
+        self.assertIn("holdfast/rules//config/ is not copied", output)
         self.assertEqual(self.stored(), "old")
         self.ctl("rule", "set", "/config/", "--staged")
 
@@ -483,10 +483,10 @@ class BadDays(Staged):
         self.member.call("maintenance/alarm", action="ACTIVATE", alarm="NOSPACE",
                          memberID=self.member.id())
         self.ctl("rollout", "halt", "/config/", f"--id={running}")
-        said = self.ctl("rollout", "status", f"--id={waiting}", "--wait", code=REFUSED)
-        self.assertIn("out of space", said)
+        output = self.ctl("rollout", "status", f"--id={waiting}", "--wait", code=REFUSED)
+        self.assertIn("out of space", output)
 
-    def test_a_member_that_keeps_the_way_back_open_refuses_the_first_rule(self):
+    def test_a_member_that_keeps_store_format_2_rejects_the_first_rule(self):
         self.found_store(1, "--store-format=2")
         self.assertIn("--store-format=2", self.ctl("rule", "set", "/a/", "--staged", code=REFUSED))
 
@@ -520,8 +520,8 @@ class WithAuth(Staged):
         self.assertIn("denied", self.ctl(self.BOB, "rollout", "halt", "/config/", code=REFUSED))
         self.assertIn("denied", self.ctl(self.ANN, "rule", "remove", "/config/", code=REFUSED))
         for words in (("next",), ("push", "--why=now")):
-            said = self.ctl(self.ANN, "rollout", *words, "/config/", code=REFUSED)
-            self.assertIn("holdfast/push", said)
+            output = self.ctl(self.ANN, "rollout", *words, "/config/", code=REFUSED)
+            self.assertIn("holdfast/push", output)
         self.ctl(self.ROOT, "role", "grant-permission", "config", "write", "holdfast/push")
         self.assertIn("committed", self.ctl(self.ANN, "rollout", "push", "/config/", "--why=now"))
 

@@ -17,13 +17,14 @@ sys.path.append(str(SOURCE / "tests/agent"))
 import agents  # noqa: E402
 from members import PATIENCE  # noqa: E402
 
-# Under another name, because the generated messages are in a package `holdfast` too.
+# The client is imported under another name, because the generated messages are also in a package
+# `holdfast`.
 _spec = importlib.util.spec_from_file_location("holdfast_client",
                                                SOURCE / "client/python/holdfast/__init__.py")
 holdfast = sys.modules[_spec.name] = importlib.util.module_from_spec(_spec)
 _spec.loader.exec_module(holdfast)
 
-# It prints each new value of /config/a, and has no signal handler.
+# This program prints each new value of /config/a, and has no signal handler.
 SERVICE = """
 import sys, time, holdfast
 client = holdfast.Client(endpoints=sys.argv[1:], prefixes=[
@@ -67,9 +68,9 @@ class Staged(agents.AgentTest):
 
     def ctl(self, *words, code=0, given=""):
         process = self.spawn(*words)
-        said = process.communicate(given, PATIENCE)[0]
-        self.assertEqual(process.returncode, code, f"{words}\n{said}")
-        return said
+        output = process.communicate(given, PATIENCE)[0]
+        self.assertEqual(process.returncode, code, f"{words}\n{output}")
+        return output
 
     def canary(self, check):
         lines = self.spawn("canary", "/config/", "--check", check).stdout
@@ -96,8 +97,8 @@ class Staged(agents.AgentTest):
         self.ctl("put", "--staged", "--no-wait", "/config/a", value)
 
     def status(self, *options):
-        said = self.ctl(*self.login, "-w", "json", "rollout", "status", "/config/", *options)
-        return json.loads(said[said.index("{"):])["prefixes"][0]
+        output = self.ctl(*self.login, "-w", "json", "rollout", "status", "/config/", *options)
+        return json.loads(output[output.index("{"):])["prefixes"][0]
 
     def rollout(self):
         return self.status()["rollouts"][0]

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What real members serve for the web UI: its files, and the overview (docs/reference/http.md).
+"""Tests the files and the overview that real members serve for the web UI (docs/reference/http.md).
 
 process_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd)
 With HOLDFAST_OLD_RELEASES, one more case runs beside release 0.5.0, which has no overview.
@@ -35,24 +35,24 @@ TOO_LATE = "no answer within 1 s"
 
 
 @dataclasses.dataclass
-class Answer:
+class Response:
     status: int
     headers: dict[str, str]
     body: bytes
 
 
-def curl(address: str, path: str, *options: str) -> Answer:
-    """No answer may leave its type to a browser's guess."""
+def curl(address: str, path: str, *options: str) -> Response:
+    """Makes a request, and checks that the response forbids a browser to guess its content type."""
     command = ["curl", "-sSi", "--noproxy", "*", *options, f"http://{address}{path}"]
     head, body = subprocess.run(command, capture_output=True, check=True, timeout=PATIENCE).stdout.split(b"\r\n\r\n", 1)
     first, *lines = head.decode().split("\r\n")
     fields = [(name.lower(), value) for name, value in (line.split(": ", 1) for line in lines)]
     assert [value for name, value in fields if name == "x-content-type-options"] == ["nosniff"], head
-    return Answer(int(first.split()[1]), dict(fields), body)
+    return Response(int(first.split()[1]), dict(fields), body)
 
 
 def turn_auth_on(member: Member) -> tuple[str, str]:
-    """The tokens of root, and of a user without a role."""
+    """Enables auth, and returns the tokens of root and of a user without a role."""
     for user in (ROOT, {"name": "ann", "password": "hush"}):
         member.call("auth/user/add", **user)
     member.call("auth/user/grant", user="root", role="root")
@@ -71,20 +71,20 @@ class Files(Cluster):
             for path, (name, kind) in FILES.items():
                 content = (PAGE / name).read_bytes()
                 for options, body in (((), content), (("--head",), b"")):
-                    answer = curl(address, path, version, *options)
-                    self.assertEqual((answer.status, answer.body), (200, body), path)
+                    response = curl(address, path, version, *options)
+                    self.assertEqual((response.status, response.body), (200, body), path)
                     wanted = {"content-type": f"{kind}; charset=utf-8", "content-length": str(len(content)),
                               "content-security-policy": POLICY, "x-frame-options": "DENY",
                               "referrer-policy": "same-origin", "cache-control": "no-store"}
-                    self.assertEqual({name: answer.headers.get(name) for name in wanted}, wanted)
+                    self.assertEqual({name: response.headers.get(name) for name in wanted}, wanted)
 
-    def test_everybody_gets_the_files_as_they_are(self) -> None:
+    def test_the_files_are_served_unchanged_without_a_login(self) -> None:
         member = self.alone()
         member.await_vote()
         turn_auth_on(member)
         self.assert_page_at(member.client)
 
-    def test_what_is_not_a_file_of_the_page(self) -> None:
+    def test_other_paths_and_methods(self) -> None:
         address = self.alone().client
         for version in VERSIONS:
             moved = curl(address, "/ui", version)
@@ -96,7 +96,7 @@ class Files(Cluster):
                 refused = curl(address, "/ui/", version, "-X", method)
                 self.assertEqual((refused.status, refused.headers["allow"]), (405, "GET, HEAD"))
 
-    def test_no_answer_may_be_sniffed(self) -> None:
+    def test_every_response_forbids_content_sniffing(self) -> None:
         member = self.alone()
         member.await_vote()
         for version in VERSIONS:
@@ -104,7 +104,7 @@ class Files(Cluster):
                             ["/v3/maintenance/status", "-d", "{}"], ["/v3/maintenance/snapshot", "-d", "{}"]):
                 curl(member.client, *request, version)
 
-    def test_the_page_is_where_the_gateway_is(self) -> None:
+    def test_the_ui_is_served_only_where_the_gateway_is(self) -> None:
         http, metrics = self.address(), self.address()
         member = self.alone(f"--listen-client-http-urls=http://{http}", f"--listen-metrics-urls=http://{metrics}")
         self.assert_page_at(http)
@@ -120,15 +120,18 @@ def overview(member: Member, token: str = "", **fields) -> dict:
     return member.call("holdfast/overview", token, **fields)
 
 
-def silent(answer: dict) -> dict[str, str]:
-    return {member["name"]: member["silent_why"] for member in answer["members"] if "state" not in member}
+def unreachable(response: dict) -> dict[str, str]:
+    return {member["name"]: member["silent_why"] for member in response["members"] if "state" not in member}
 
 
-def heard_from_all_but(member: Member, *names: str, token: str = "", **fields) -> dict:
-    """On a busy machine a member that is well may take longer than it is given."""
-    answers = []
-    eventually(lambda: answers.append(overview(member, token, **fields)) or set(silent(answers[-1])) == set(names))
-    return answers[-1]
+def overview_without(member: Member, *names: str, token: str = "", **fields) -> dict:
+    """Repeats the overview until exactly the members `names` are unreachable, and returns it.
+
+    On a busy machine, a healthy member may miss the deadline of one overview.
+    """
+    responses = []
+    eventually(lambda: responses.append(overview(member, token, **fields)) or set(unreachable(responses[-1])) == set(names))
+    return responses[-1]
 
 
 def report(member: Member, client_id: str, name: str, token: str = "", **mirror) -> None:
@@ -141,53 +144,53 @@ class Overview(Cluster):
     def three(self, last: Path = NEW) -> list[Member]:
         members = self.found(NEW, NEW, last)
         for member in members:
-            member.get()  # it has all that the others have published
+            member.get()  # After this read, it has everything that the others have published.
         return members
 
-    def test_each_member_speaks_for_itself(self) -> None:
+    def test_each_member_reports_its_own_state(self) -> None:
         a, b, c = self.three()
         b.call("maintenance/alarm", action="ACTIVATE", alarm="NOSPACE", memberID=c.id())
-        answer = heard_from_all_but(b)
-        self.assertEqual([(one["id"], one["name"], one["client_urls"]) for one in answer["members"]],
+        response = overview_without(b)
+        self.assertEqual([(one["id"], one["name"], one["client_urls"]) for one in response["members"]],
                          [(member.id(), member.name, [f"http://{member.client}"]) for member in (a, b, c)])
-        self.assertEqual((answer["header"]["member_id"], answer["header"]["revision"]), (b.id(), "2"))
-        self.assertEqual(answer["alarms"], [{"memberID": c.id(), "alarm": "NOSPACE"}])
-        for state in (one["state"] for one in answer["members"]):
+        self.assertEqual((response["header"]["member_id"], response["header"]["revision"]), (b.id(), "2"))
+        self.assertEqual(response["alarms"], [{"memberID": c.id(), "alarm": "NOSPACE"}])
+        for state in (one["state"] for one in response["members"]):
             self.assertEqual(state["revision"], "2")
             self.assertRegex(state["version"], r"^\d+\.\d+\.\d+$")
             self.assertLessEqual({"term", "age_ms", "store_bytes"}, set(state))
             self.assertLess(int(state["disk_free_bytes"]), int(state["disk_total_bytes"]))
             self.assertAlmostEqual(int(state["clock_ms"]) / 1000, time.time(), delta=PATIENCE)
 
-    def test_one_that_was_added_and_never_started(self) -> None:
+    def test_a_member_that_was_added_and_never_started(self) -> None:
         [a] = self.found(NEW)
         self.add(learner=True)
         late, first = overview(a)["members"]
         self.assertEqual((late["role"], "name" in late, "state" in late, first["name"]), ("LEARNER", False, False, "a"))
 
-    def test_the_survivors_say_who_is_gone_without_waiting_for_them(self) -> None:
+    def test_survivors_report_dead_members_without_waiting_for_them(self) -> None:
         a, b, c = self.three()
         c.kill()
-        heard_from_all_but(a, "c")
+        overview_without(a, "c")
         b.kill()
         eventually(lambda: "leader" not in a.status())
-        answer = overview(a, with_clients=True)
-        self.assertEqual(list(silent(answer)), ["b", "c"])
-        for why in silent(answer).values():
+        response = overview(a, with_clients=True)
+        self.assertEqual(list(unreachable(response)), ["b", "c"])
+        for why in unreachable(response).values():
             self.assertIn("refused", why)
-        self.assertEqual(answer["members"][0]["state"]["revision"], "2")
-        self.assertNotIn("leader", answer["members"][0]["state"])
+        self.assertEqual(response["members"][0]["state"]["revision"], "2")
+        self.assertNotIn("leader", response["members"][0]["state"])
         b.start()
-        heard_from_all_but(a, "c")
+        overview_without(a, "c")
 
-    def test_one_that_hangs_holds_up_neither_many_callers_nor_a_stop(self) -> None:
+    def test_a_hung_member_blocks_neither_many_callers_nor_a_shutdown(self) -> None:
         a, _, c = self.three()
         c.signal(signal.SIGSTOP)
-        eventually(lambda: silent(overview(a)).get("c") == TOO_LATE)
+        eventually(lambda: unreachable(overview(a)).get("c") == TOO_LATE)
         with concurrent.futures.ThreadPoolExecutor(100) as pages:
-            answers = list(pages.map(lambda page: overview(a, with_clients=page % 2 == 0), range(100)))
-            self.assertTrue(all("c" in silent(answer) for answer in answers))
-            self.assertLess(len({answer["members"][0]["state"]["clock_ms"] for answer in answers}), 50, "they share rounds")
+            responses = list(pages.map(lambda page: overview(a, with_clients=page % 2 == 0), range(100)))
+            self.assertTrue(all("c" in unreachable(response) for response in responses))
+            self.assertLess(len({response["members"][0]["state"]["clock_ms"] for response in responses}), 50, "they share rounds")
 
             def ask_until_it_ends() -> None:
                 with contextlib.suppress(Refusal, OSError):
@@ -204,7 +207,7 @@ class Overview(Cluster):
         report(b, "2", "edge", revision=2)
         report(c, "3", "edge", revision=1, refused_revision=2, refused_why="x" + "é" * 200)
         self.assertNotIn("clients", overview(a))
-        refusing, serving = heard_from_all_but(a, with_clients=True)["clients"]
+        refusing, serving = overview_without(a, with_clients=True)["clients"]
         self.assertEqual((refusing["count"], refusing["refused_revision"], refusing["refused_why"]),
                          ("1", "2", "x" + "é" * 127))
         self.assertEqual([serving[field] for field in ("name", "prefix", "count", "lowest_revision", "highest_revision")],
@@ -223,9 +226,9 @@ class Overview(Cluster):
         self.assertEqual(a.call("holdfast/whoami", ann)["user"], "ann")
 
     @needs_old_releases
-    def test_a_member_of_an_older_release_is_called_so(self) -> None:
+    def test_a_member_of_an_older_release_is_reported_as_such(self) -> None:
         a, _, _ = self.three(old_program(RELEASE_0_5))
-        eventually(lambda: "older release" in silent(overview(a)).get("c", ""))
+        eventually(lambda: "older release" in unreachable(overview(a)).get("c", ""))
 
 
 if __name__ == "__main__":
