@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""holdfastctl accounts, the Python module (and so the C interface) and docs/use/accounts.md, on a real member.
+"""Tests `holdfastctl accounts`, the Python module and docs/use/accounts.md against a real member.
+
+The Python module calls the C API, so the tests cover that too.
 
 process_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast_c)
 """
@@ -46,17 +48,17 @@ class Store(Base):
         self.client = self.enterContext(holdfast.Client(**self.config(prefixes)))
         self.accounts = holdfast.Accounts(self.client, "/accounts/")
 
-    def do(self, words: str, given: bytes = b""):
-        """Returns when the service has seen it."""
-        answer = self.json("accounts " + words, given=given)
+    def run_accounts(self, words: str, given: bytes = b""):
+        """Runs a `holdfastctl accounts` command, and returns once the client has seen its effect."""
+        response = self.json("accounts " + words, given=given)
         for key in ("/accounts/seen", "/accounts-signing/seen") if self.client else ():
             self.client.put(key, "")
             self.client.mirror(key).wait_for(self.client.delete(key).token, PATIENCE)
-        return answer
+        return response
 
-    def fill(self) -> None:
-        self.signer = self.do("signer")["id"]
-        self.do("add ann --cost 4 --scopes 'read, write' --fresh-scopes admin", b"sesame-h\n")
+    def add_signer_and_user(self) -> None:
+        self.signer = self.run_accounts("signer")["id"]
+        self.run_accounts("add ann --cost 4 --scopes 'read, write' --fresh-scopes admin", b"sesame-h\n")
 
     def login(self, name: str = "ann", password: str = "sesame-h") -> holdfast.Identity:
         return self.accounts.check_password(name, password)
@@ -90,38 +92,39 @@ class Manual(Store):
 
 
 class Commands(Store):
-    def test_a_users_life(self) -> None:
+    def test_the_life_cycle_of_a_user(self) -> None:
         self.open()
-        self.fill()
-        key = self.do("key ann --expires-in 1h --note deploys")
+        self.add_signer_and_user()
+        key = self.run_accounts("key ann --expires-in 1h --note deploys")
         self.assertEqual(self.accounts.check_api_key(key["key"]).scopes, ["read", "write"])
-        self.assertEqual(self.accounts.check_api_key(key["key"]).expires, self.do("show ann")["keys"][0]["expires"])
+        self.assertEqual(self.accounts.check_api_key(key["key"]).expires, self.run_accounts("show ann")["keys"][0]["expires"])
         self.assertNotIn(key["key"].split(".")[1], self.ctl("get / --prefix"))
         self.assertRegex(self.ctl("accounts list"), "^user ann  fresh_scopes=admin  scopes=read,write\nkey .*\nsigner ")
         self.write("new", b"\xef\xbb\xbfsesame-h\r\n")
         for command in ("end-sessions ann", "end-sessions ann", "password ann --new-user-password-file new", "disable ann"):
             session = self.session()
-            self.do("enable ann")
+            self.run_accounts("enable ann")
             self.accounts.check_session(session)
-            self.do(command)
+            self.run_accounts(command)
             self.refused("ended|disabled", self.accounts.check_session, session)
         self.refused("disabled", self.login)
-        self.do("enable ann")
+        self.run_accounts("enable ann")
         self.refused("ended", self.accounts.check_session, session)
-        self.do("scopes ann --scopes ''")
-        self.client.mirror("/accounts/").wait_fresh(PATIENCE, PATIENCE)  # a member that has just started tells no age
+        self.run_accounts("scopes ann --scopes ''")
+        # A member that has just started reports no age.
+        self.client.mirror("/accounts/").wait_fresh(PATIENCE, PATIENCE)
         self.assertEqual(self.login().scopes, ["admin"])
-        self.do("password ann --no-password")
+        self.run_accounts("password ann --no-password")
         self.refused("wrong", self.login)
-        self.do("remove-key " + key["key"])
+        self.run_accounts("remove-key " + key["key"])
         self.refused("API key", self.accounts.check_api_key, key["key"])
         for number in range(150):
             self.client.put(f"/accounts/keys/{number}", json.dumps({"user": "ann", "sha256": "0" * 64}))
-        self.assertEqual(self.do("remove ann")["keys"], 150)
-        self.assertEqual(self.do("check"), {"users": 0, "keys": 0, "signers": 1, "bad": []})
+        self.assertEqual(self.run_accounts("remove ann")["keys"], 150)
+        self.assertEqual(self.run_accounts("check"), {"users": 0, "keys": 0, "signers": 1, "bad": []})
 
-    def test_what_is_refused_writes_nothing(self) -> None:
-        self.fill()
+    def test_a_rejected_command_writes_nothing(self) -> None:
+        self.add_signer_and_user()
         before = self.ctl("get / --prefix")
         for words, code, why in [
                 ("add ann --no-password", REFUSED, "exists"), ("add bob", USAGE, "no password"),
@@ -149,67 +152,67 @@ class Commands(Store):
         self.members[0].wait()
         self.ctl("accounts disable ann --timeout 200ms", UNAVAILABLE)
 
-    def test_no_change_is_lost_to_another(self) -> None:
+    def test_concurrent_changes_are_not_lost(self) -> None:
         far = 10**11
         self.ctl("put /accounts/users/ann", given=json.dumps({"sessions_after": far}).encode())
         for process in [self.start("accounts end-sessions ann") for _ in range(10)]:
             self.assertEqual(process.wait(PATIENCE), 0)
-        self.assertEqual(self.do("show ann")["users"][0]["sessions_after"], far + 10)
+        self.assertEqual(self.run_accounts("show ann")["users"][0]["sessions_after"], far + 10)
 
     def test_check_names_each_bad_record(self) -> None:
-        self.fill()
-        orphan = "/accounts/keys/" + self.do("key ann")["id"]
+        self.add_signer_and_user()
+        orphan = "/accounts/keys/" + self.run_accounts("key ann")["id"]
         bad = ["/accounts/users/ann", "/accounts/stray", "/accounts-signing/" + self.signer, "/accounts-signing/x"]
         for key in bad:
             self.ctl(f"put {key} sesame")
         self.assertCountEqual([one["key"] for one in self.json("accounts check", code=REFUSED)["bad"]], bad + [orphan])
         for words in ("check", "show ann", "enable ann"):
             self.assertIn('"/accounts/users/ann": it has invalid JSON', self.ctl("accounts " + words, REFUSED))
-        self.do("remove ann")
+        self.run_accounts("remove ann")
 
-    def test_an_import_passes_and_a_mass_removal_once_approved(self) -> None:
+    def test_an_import_applies_at_once_and_a_mass_removal_after_approval(self) -> None:
         self.open()
-        self.fill()
+        self.add_signer_and_user()
         names = ["ann"] + [f"u{number}" for number in range(2500)]
         self.write("users", "\r\n".join(["# staff", ""] + [f"{name}:{HASH}" for name in names]).encode("utf-8-sig"))
-        self.assertEqual(self.do("import users --scopes read"), {"added": 2500, "existing": 1})
-        self.assertEqual(self.do("import users")["existing"], 2501)
+        self.assertEqual(self.run_accounts("import users --scopes read"), {"added": 2500, "existing": 1})
+        self.assertEqual(self.run_accounts("import users")["existing"], 2501)
         self.client.delete_prefix("/accounts/users/u")
         eventually(lambda: "accounts approve" in self.ctl("clients"))
         self.assertEqual(self.login("u2499").scopes, ["read"])
-        self.do("approve")
+        self.run_accounts("approve")
         self.refused("user", self.login, "u2499")
 
     def test_rotation_logs_nobody_out_unless_asked_to(self) -> None:
         self.open()
-        self.fill()
-        self.do("signer")
+        self.add_signer_and_user()
+        self.run_accounts("signer")
         first = self.session()
         self.assertEqual(jwt.get_unverified_header(first)["kid"], self.signer)
         self.accounts.check_session(first)
-        third = self.do("signer --after 0 --keep 0")["id"]
+        third = self.run_accounts("signer --after 0 --keep 0")["id"]
         self.refused("retired", self.accounts.check_session, first)
-        self.assertEqual([key["kid"] for key in self.do("jwks")["keys"]], [third])
-        self.do("remove-signer " + third)
+        self.assertEqual([key["kid"] for key in self.run_accounts("jwks")["keys"]], [third])
+        self.run_accounts("remove-signer " + third)
         self.refused("accounts signer", self.session)
-        self.do("signer")
-        self.assertEqual(self.do("check")["signers"], 1)
+        self.run_accounts("signer")
+        self.assertEqual(self.run_accounts("check")["signers"], 1)
 
 
 class Services(Store):
     def setUp(self) -> None:
         super().setUp()
-        self.fill()
+        self.add_signer_and_user()
 
-    def test_a_kill_brings_nobody_back(self) -> None:
-        self.do(f"add eve --password-hash {HASH}")
+    def test_a_disabled_user_stays_disabled_after_a_kill(self) -> None:
+        self.run_accounts(f"add eve --password-hash {HASH}")
         self.open()
         self.client = self.client.close()
         service = self.python(f"import holdfast\nclient = holdfast.Client(**{self.config()})\n"
                               "holdfast.Accounts(client, '/accounts/')\ninput('ready')")
         read_until(service.stdout.fileno(), "ready")
-        self.do("disable eve")
-        signer = self.do("signer --after 0 --keep 0")["id"]
+        self.run_accounts("disable eve")
+        signer = self.run_accounts("signer --after 0 --keep 0")["id"]
         for key in (f"/accounts/signers/{signer}", f"/accounts-signing/{signer}"):
             eventually(lambda: any(key.encode() in self.bytes_of(file) for file in (self.folder / "cache").iterdir()
                                    if not file.suffix.startswith((".part", ".trial"))))
@@ -228,8 +231,8 @@ class Services(Store):
         except FileNotFoundError:
             return b""
 
-    def test_an_operators_file_shuts_out_without_the_store_however_it_is_spelt(self) -> None:
-        self.do(f"add eve --password-hash {HASH}")
+    def test_a_misspelled_override_still_locks_a_user_out_in_an_outage(self) -> None:
+        self.run_accounts(f"add eve --password-hash {HASH}")
         self.open()
         self.members[0].kill()
         self.ctl("""cache override cache --note why --prefix /accounts/ --put '/accounts/users/eve={"disabled":"yes"}'""")
@@ -237,16 +240,16 @@ class Services(Store):
         self.refused("true or false", self.login, "eve")
         self.assertEqual(self.login().withheld_scopes, ["admin"])
 
-    def test_removals_during_a_hold_outlast_a_restart(self) -> None:
+    def test_removals_during_a_rejected_update_survive_a_restart(self) -> None:
         self.write("users", "".join(f"{name}:{HASH}\n" for name in ["eve", *(f"u{i}" for i in range(9))]).encode())
-        self.do("import users")
-        key = self.do("key ann")["key"]
+        self.run_accounts("import users")
+        key = self.run_accounts("key ann")["key"]
         self.open()
         session = self.session()
         self.client = self.client.close()
         self.ctl("del --prefix /accounts/users/u")
         for words in ("remove eve", "remove u1 --lost", "remove-key " + key, "remove-signer " + self.signer):
-            self.do(words)
+            self.run_accounts(words)
         self.open()
         revision = self.client.put("/accounts/seen", "").revision
         eventually(lambda: self.client.mirror("/accounts/").status()["refused_revision"] == revision)
@@ -258,7 +261,7 @@ class Services(Store):
         self.ctl("accounts approve")
         self.assertEqual(self.client.scan("/accounts/removed/").entries, [])
 
-    def test_a_call_under_way_survives_close(self) -> None:
+    def test_a_call_in_flight_survives_close(self) -> None:
         self.open()
         client, mirror = self.client, self.client.mirror("/accounts/")
 
@@ -271,7 +274,7 @@ class Services(Store):
         for call in (client.dump, mirror.status, self.login):
             self.assertRaises(ValueError, call)
 
-    def test_a_forked_child_checks_and_issues(self) -> None:
+    def test_a_forked_child_checks_and_issues_sessions(self) -> None:
         self.open()
         if (child := os.fork()) == 0:
             try:
@@ -283,11 +286,12 @@ class Services(Store):
 
     def test_the_module(self) -> None:
         self.open()
-        self.do("password ann --password-hash " + holdfast.hash_password("sesame-h", 4))
+        self.run_accounts("password ann --password-hash " + holdfast.hash_password("sesame-h", 4))
         who = self.login()
         self.assertIsNone(who.expires)
         self.assertEqual([holdfast._lib.hf_identity_has(who._handle, holdfast._bytes(scope))
-                          for scope in ("read", "rea")], [1, 0])  # the one C function that the module does without
+                          # This is the only C function that the module does not use.
+                          for scope in ("read", "rea")], [1, 0])
         who.scopes = ["read", "root"]
         session = self.accounts.issue_session(who, 600)
         for owner in (who, self.accounts, self.client, self.client.get("k")):
@@ -301,7 +305,7 @@ class Services(Store):
         self.assertEqual(self.accounts.check_session(session).scopes, ["read"])
         self.refused("accounts-signing.* no mirror", self.session)
 
-    def test_sessions_by_pyjwt(self) -> None:
+    def test_sessions_signed_with_pyjwt(self) -> None:
         self.open()
         ann, private, public = (json.loads(self.client.get(key).value) for key in (
             "/accounts/users/ann", "/accounts-signing/" + self.signer, "/accounts/signers/" + self.signer))

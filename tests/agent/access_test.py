@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""An outage lets no wrong caller in through the agent, and locks no right one out.
+"""Tests that the agent admits no unauthorized caller in an outage, and denies no authorized one.
 
 access_test.py BUILD_DIR SOURCE_DIR [TEST...]
 """
@@ -35,8 +35,8 @@ class Tokens(WithUsers):
     def caller(self, token: str):
         return self.subject.client(token, self.by_token)
 
-    def await_answers(self, count: int) -> None:
-        """Until the agent has written so many refusals, without any call by their tokens."""
+    def await_saved_denials(self, count: int) -> None:
+        """Waits until the agent has saved `count` denials to disk, without using the denied tokens."""
         file = self.subject.disk / "agent.readers"
         eventually(lambda: file.read_bytes().count(b"etcdserver: ") >= count)
 
@@ -45,7 +45,7 @@ class Tokens(WithUsers):
         self.assertEqual((alice.local(KEY).value, bob.local(SECRET).value), ("plain", "secret"))
         self.store.ask("UserDelete", name="bob")
         self.subject.await_disk(self.store.put(SECRET, "rotated"), "/secrets/")
-        self.await_answers(1)
+        self.await_saved_denials(1)
         self.kill_store()
         for end in (lambda: None, self.subject.reload, self.subject.kill, self.subject.stop):
             end()
@@ -60,7 +60,7 @@ class Tokens(WithUsers):
         nobody = self.caller("")
         self.assertEqual(once(lambda: nobody.local(SECRET)).value, "secret")
         self.store.ask("AuthEnable")
-        self.await_answers(1)
+        self.await_saved_denials(1)
         self.kill_store()
         with self.refused("INVALID_ARGUMENT", "etcdserver: user name is empty"):
             nobody.local(SECRET)
@@ -71,41 +71,42 @@ class Tokens(WithUsers):
         self.subject.stop()
         self.store.ask("UserDelete", name="bob")
         self.subject.start().await_store()
-        forgotten = b"\x28\x01"  # The last field of such a record.
+        forgotten = b"\x28\x01"  # This is the last field of the record for a dropped token.
         eventually(lambda: forgotten in file.read_bytes()[-200:])
         self.kill_store()
         with self.refused("UNAVAILABLE"):
             self.caller(bob.token).local(SECRET)
 
-    def test_an_empty_store_opens_the_copy_to_nobody_and_closes_it_to_nobody(self) -> None:
+    def test_an_empty_store_does_not_change_who_may_read_the_mirror(self) -> None:
         bob = self.caller(self.login("bob"))
         bob.local(SECRET)
-        founding = self.member.flags[:]
-        without_auth = [flag for flag in founding if "root-password" not in flag]
-        for flags in [without_auth] * 4 + [founding]:  # More stores than a token keeps answers of.
+        bootstrap_flags = self.member.flags[:]
+        without_auth = [flag for flag in bootstrap_flags if "root-password" not in flag]
+        # The agent caches a token's permissions for fewer clusters than this.
+        for flags in [without_auth] * 4 + [bootstrap_flags]:
             self.kill_store()
             shutil.rmtree(self.member.data)
             self.member.flags = flags
             self.member.start()
             self.subject.await_a_hold()
             for _ in range(2):
-                for stranger in (self.caller(""), self.caller("made up")):
-                    self.assertIsNotNone(refusal_of(lambda: stranger.local(SECRET)))
-                    self.assertIsNotNone(refusal_of(lambda: stranger.parts("Load", prefix=b"/secrets/")))
+                for unauthenticated in (self.caller(""), self.caller("made up")):
+                    self.assertIsNotNone(refusal_of(lambda: unauthenticated.local(SECRET)))
+                    self.assertIsNotNone(refusal_of(lambda: unauthenticated.parts("Load", prefix=b"/secrets/")))
                 self.assertEqual(self.caller(bob.token).local(SECRET).value, "secret")
                 self.subject.kill()
                 self.subject.start()
 
-    def test_nobody_waits_for_a_store_that_is_known_to_be_silent(self) -> None:
-        """A question to the store takes longer than this caller waits."""
+    def test_a_read_does_not_wait_for_a_store_that_is_known_to_be_unreachable(self) -> None:
+        """A request to the stopped member would take longer than this caller's deadline."""
         alice = self.caller(self.login("alice"))
         alice.local(KEY)
         self.member.signal(signal.SIGSTOP)
         eventually(lambda: self.subject.client().local(KEY).age_ms > 12_000)
         self.assertEqual(alice.local(KEY, patience=1).value, "plain")
 
-    def test_an_idle_token_is_asked_about_before_it_is_served(self) -> None:
-        """Like an expiry, this file changes no auth version."""
+    def test_an_idle_token_is_checked_again_before_it_is_served(self) -> None:
+        """The deny-users file, like the expiry of a token, does not change the auth version."""
         idle, clock = self.caller(self.login("bob")), self.caller(self.login("alice"))
         idle.local(SECRET)
         clock.local(KEY)
@@ -113,7 +114,7 @@ class Tokens(WithUsers):
         eventually(lambda: refusal_of(lambda: clock.local(KEY)))
         self.assertIsNotNone(refusal_of(lambda: idle.local(SECRET)))
 
-    def test_a_load_needs_the_right_to_the_whole_prefix(self) -> None:
+    def test_a_load_needs_permission_for_the_whole_prefix(self) -> None:
         alice = self.caller(self.login("alice"))
         self.assertEqual(alice.parts("Load", prefix=b"/config/").body[1].records[0].value, b"plain")
         with self.refused("PERMISSION_DENIED"):
@@ -133,13 +134,13 @@ class Tokens(WithUsers):
         self.assertIn("key_file=", self.subject.try_reload())
 
 
-class LibraryBehind(AgentTest):
+class LibraryThroughAgent(AgentTest):
     def setUp(self) -> None:
         super().setUp()
         self.found_store()
         self.store.put_all({"/auth/ann": "ok", "/auth/eve": "ok"})
-        self.cable = self.line()
-        self.subject = self.new_agent(prefix("/auth/", **CLOSED), through=self.cable)
+        self.proxy = self.line()
+        self.subject = self.new_agent(prefix("/auth/", **CLOSED), through=self.proxy)
         self.socket = self.subject.listen(address=f"unix://{self.folder}/agent%.sock")
         self.subject.start().await_store()
 
@@ -147,44 +148,44 @@ class LibraryBehind(AgentTest):
         settings = {"disk_dir": str(self.folder / name), "prefixes": prefixes} if name else {}
         return Service(self, BUILD, SOURCE, endpoints=[self.socket], **settings).start()
 
-    def test_no_kind_of_read_calls_a_stale_answer_fresh(self) -> None:
+    def test_no_kind_of_read_reports_stale_data_as_fresh(self) -> None:
         plain, strict = self.service(), self.service("strict", prefix("/auth/", policy="never-stale"))
         self.assertEqual(strict.get("/auth/eve")["value"], "ok")
-        self.cable.cut()
+        self.proxy.cut()
         token = json.loads(holdfastctl("--endpoints", self.member.client, "put", "/auth/eve", "no",
                                        "-w", "json"))["token"]
         revoked = time.monotonic()
         eventually(lambda: self.subject.client().get("/auth/eve").age_ms > 4000)
         for options in ({}, {"or_stale": 60}, {"level": "bounded", "max_age": 60}):
-            age, answer = time.monotonic() - revoked, plain.get("/auth/eve", **options)
-            self.assertEqual((answer["value"], answer["source"]), ("ok", "mirror"))
-            self.assertGreater(answer["max_age"], age)
+            age, response = time.monotonic() - revoked, plain.get("/auth/eve", **options)
+            self.assertEqual((response["value"], response["source"]), ("ok", "mirror"))
+            self.assertGreater(response["max_age"], age)
         for options in ({"or_stale": 1}, {"level": "bounded", "max_age": 1},
                         {"level": "at-least", "token": token}):
             self.assertIn("error", plain.get("/auth/eve", deadline=0.5, **options))
         self.assertIn("error", strict.get("/auth/eve", deadline=0.5))
-        said = run("holdfastctl", "--endpoints", self.socket, "get", "/auth/eve")
-        self.assertRegex(said.stderr, r"may be stale: rev=\d+ age=([4-9]|\d\d)")
+        result = run("holdfastctl", "--endpoints", self.socket, "get", "/auth/eve")
+        self.assertRegex(result.stderr, r"may be stale: rev=\d+ age=([4-9]|\d\d)")
 
-    def test_a_new_service_starts_from_the_agents_copy_in_an_outage(self) -> None:
+    def test_a_new_service_starts_from_the_agents_mirror_in_an_outage(self) -> None:
         for batch in range(3):
             last = self.store.put_all({f"/auth/many/{batch}/{i}": "x" * 10_000 for i in range(100)})
         eventually(lambda: self.subject.client().local("/auth/ann").revision == last)
-        self.cable.cut()
+        self.proxy.cut()
         cut = time.monotonic()
         whole = self.service("whole", prefix("/auth/", **CLOSED))
         part = self.service("part", prefix("/auth/many/2/", **CLOSED))
         for service in (whole, part):
-            age, answer = time.monotonic() - cut, service.local("/auth/many/2/99")
-            self.assertEqual((len(answer["value"]), answer["proof"]), (10_000, "proven"))
-            self.assertGreater(answer["max_age"], age)
-        self.cable.mend()
+            age, response = time.monotonic() - cut, service.local("/auth/many/2/99")
+            self.assertEqual((len(response["value"]), response["proof"]), (10_000, "proven"))
+            self.assertGreater(response["max_age"], age)
+        self.proxy.mend()
         self.store.delete("/auth/eve")
         eventually(lambda: whole.local("/auth/eve")["value"] is None)
 
-    def test_the_agents_override_reaches_the_service_but_not_its_copy(self) -> None:
+    def test_the_agents_override_reaches_the_service_but_not_its_disk_cache(self) -> None:
         service = self.service("pod", prefix("/auth/", **CLOSED))
-        self.cable.cut()
+        self.proxy.cut()
         override = ("cache", "override", self.subject.disk, "--prefix", "/auth/")
         holdfastctl(*override, "--put", "/auth/eve=disabled", "--note", "stolen")
         eventually(lambda: service.local("/auth/eve")["value"] == "disabled")
@@ -200,13 +201,13 @@ class LibraryBehind(AgentTest):
         holdfastctl(*override, "--clear")
         eventually(lambda: service.local("/auth/eve")["value"] == "ok")
 
-    def test_a_revocation_behind_a_refused_value_reaches_the_service(self) -> None:
+    def test_a_revocation_after_a_rejected_value_reaches_the_service(self) -> None:
         self.subject.settings["prefixes"][0]["check"] = self.refusing_check()
         self.subject.write()
         self.subject.reload()
         self.subject.await_predecessors()
         service = self.service("pod", prefix("/auth/", **CLOSED))
-        poison = self.store.put("/auth/ann", "bad")
+        bad_revision = self.store.put("/auth/ann", "bad")
         self.subject.says("is rejected")
         self.store.delete("/auth/eve")
         eventually(lambda: "error" in service.local("/auth/eve"))
@@ -215,24 +216,24 @@ class LibraryBehind(AgentTest):
         for one in (service.start(), self.service("new", prefix("/auth/", **CLOSED))):
             self.assertIn("has changed in the store", one.local("/auth/eve")["error"])
             self.assertEqual(one.local("/auth/ann")["value"], "ok")
-        self.assertGreater(self.store.put("/auth/ann", "mended"), poison)
+        self.assertGreater(self.store.put("/auth/ann", "mended"), bad_revision)
         eventually(lambda: service.local("/auth/eve").get("value", "refused") is None)
 
-    def test_an_agent_behind_it_does_not_ask_for_ever_for_a_revision_that_it_lacks(self) -> None:
-        self.cable.cut()
+    def test_a_chained_agent_does_not_keep_asking_for_a_revision_that_the_first_lacks(self) -> None:
+        self.proxy.cut()
         holdfastctl("cache", "override", self.subject.disk, "--prefix", "/auth/", "--put", "/auth/x=1",
                     "--note", "no revision is known before the ring")
         eventually(lambda: self.subject.client().local("/auth/x").value)
         self.new_agent(prefix("/auth/"), endpoints=[self.socket]).start().says("/auth/ is live")
 
-    def test_an_agent_with_an_older_copy_takes_no_service_back(self) -> None:
+    def test_an_agent_with_an_older_cache_does_not_roll_a_service_back(self) -> None:
         service = self.service("pod", prefix("/auth/", **CLOSED))
         self.subject.stop()
         shutil.copytree(self.subject.disk, self.folder / "older")
         self.subject.start()
         self.store.delete("/auth/eve")
         eventually(lambda: service.local("/auth/eve")["value"] is None)
-        self.cable.cut()
+        self.proxy.cut()
         self.subject.kill()
         shutil.rmtree(self.subject.disk)
         (self.folder / "older").rename(self.subject.disk)
@@ -260,17 +261,18 @@ class Process(AgentTest):
                 self.assertEqual(fetch(agent.address, "/readyz").status, 200)
             os.kill(first.pid, end)
             self.assertEqual(agent.exit_code(), code)
-            eventually(lambda: first.stderr.closed)  # No process is left to write to it.
+            # The pipe closes when no process is left to write to it.
+            eventually(lambda: first.stderr.closed)
             self.assertEqual(f"pid {last} has stopped" in agent.log, end == signal.SIGTERM)
 
-    def test_the_end_of_a_successor_is_the_end_of_the_first_process(self) -> None:
+    def test_the_first_process_exits_when_its_successor_dies(self) -> None:
         self.found_store()
         agent = self.agent()
         agent.reload()
         os.kill(agent.pid, signal.SIGKILL)
         self.assertEqual(agent.exit_code(), 128 + signal.SIGKILL)
 
-    def test_a_disk_that_takes_no_copy_shows_in_the_metrics_and_the_probe(self) -> None:
+    def test_a_failed_cache_write_shows_in_the_metrics_and_the_probe(self) -> None:
         self.found_store()
         agent = self.new_agent()
         agent.install(self.script("limited", f'ulimit -f 64; exec {AGENT} "$@"'))

@@ -1,4 +1,7 @@
-"""Real agents in front of real members. For tests whose arguments are the build and the source directory."""
+"""Runs real agents in front of real members.
+
+A test that imports this module takes the build and the source directory as its first arguments.
+"""
 
 import contextlib
 import ctypes
@@ -16,7 +19,7 @@ from pathlib import Path
 
 BUILD, SOURCE = (Path(argument).resolve() for argument in sys.argv[1:3])
 sys.path += [str(SOURCE / "tests" / folder) for folder in ("peers", "auth", "tls")]
-os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # children only exec
+os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # Child processes only call exec.
 
 import members
 from calls import NOT_SENT, Client, Refusal, fetch, load_api
@@ -52,7 +55,7 @@ def holdfastctl(*words) -> str:
 
 
 def once(attempt):
-    """What `attempt` gives first that is true. For a state in which it is no longer refused."""
+    """Retries `attempt` until it returns a true value without a Refusal, and returns that value."""
     last = None
 
     def succeeds() -> bool:
@@ -73,6 +76,7 @@ def once(attempt):
 
 
 def refusal_of(attempt) -> Refusal | None:
+    """Calls `attempt`, and returns the Refusal that it raises, or None if it succeeds."""
     try:
         attempt()
     except Refusal as refusal:
@@ -86,12 +90,16 @@ def reaches_a_member(client: Client) -> bool:
 
 
 class Loops(contextlib.ExitStack):
-    """Threads that each repeat a step until the block ends. What one of them raises fails the test."""
+    """Repeats each step in its own thread until the `with` block ends.
+
+    An exception in any of the threads fails the test.
+    """
 
     def __init__(self, *steps, pace: float = 0.002) -> None:
         super().__init__()
-        self._steps, self._pace = steps, pace  # the pace leaves the cores to the programs
-        self._rounds, self._errors, self._over = [0] * len(steps), [], threading.Event()
+        # The pause between steps leaves CPU time for the programs under test.
+        self._steps, self._pace = steps, pace
+        self._rounds, self._errors, self._stopped = [0] * len(steps), [], threading.Event()
 
     def __enter__(self) -> "Loops":
         self.callback(self._raise)
@@ -99,12 +107,12 @@ class Loops(contextlib.ExitStack):
             thread = threading.Thread(target=self._repeat, args=[index], daemon=True)
             thread.start()
             self.callback(thread.join)
-        self.callback(self._over.set)
+        self.callback(self._stopped.set)
         return self
 
     def _repeat(self, index: int) -> None:
         try:
-            while not self._over.wait(self._pace):
+            while not self._stopped.wait(self._pace):
                 self._steps[index]()
                 self._rounds[index] += 1
         except Exception as error:
@@ -114,18 +122,18 @@ class Loops(contextlib.ExitStack):
         if self._errors:
             raise self._errors.pop(0)
 
-    def until(self, holds) -> None:
-        eventually(lambda: self._errors or holds())
+    def until(self, condition) -> None:
+        eventually(lambda: self._errors or condition())
         self._raise()
 
     def go_on(self, rounds: int) -> None:
-        """Until each has made so many more steps."""
+        """Waits until each thread has run its step `rounds` more times."""
         before = self._rounds[:]
         self.until(lambda: all(now >= then + rounds for now, then in zip(self._rounds, before)))
 
 
 class Agent:
-    """One address and one directory, and the processes that follow each other there."""
+    """An agent with a fixed address and directory, across all restarts and reloads of its process."""
 
     def __init__(self, test: "AgentTest", name: str, **settings) -> None:
         self.address, self._program = test.address(), AGENT
@@ -133,7 +141,7 @@ class Agent:
         self.settings = {"name": name, "listen": [{"address": self.address}], "disk_dir": str(self.disk), **settings}
         self.log, self.pid, self.environment = "", None, dict(ENVIRONMENT)
         self._test, self._process, self._reader = test, None, None
-        self._leaving = []  # predecessors whose end nobody has looked at
+        self._exiting = []  # The pids of replaced processes whose exit has not been awaited yet.
         self._written = threading.Condition()
         self.write()
         test.addCleanup(self.kill)
@@ -144,13 +152,13 @@ class Agent:
         self.file.write_text(json.dumps(self.settings, indent=1))
 
     def listen(self, **fields) -> str:
-        """One more listener: its address."""
+        """Adds a listener to the configuration file, and returns its address."""
         self.settings["listen"].append(fields if "address" in fields else {"address": self._test.address(), **fields})
         self.write()
         return self.settings["listen"][-1]["address"]
 
     def install(self, program: str | Path) -> None:
-        """As a package does: under the name that the agent is started by."""
+        """Installs `program` at the path from which the agent is started, as a package upgrade does."""
         self._program = self.file.with_suffix(".program")
         self._program.unlink(missing_ok=True)
         self._program.symlink_to(program)
@@ -161,13 +169,13 @@ class Agent:
                                          env=self.environment, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True,
                                          errors="replace", process_group=0)
         self.pid = self._process.pid
-        self._reader = threading.Thread(target=self._listen, args=[self._process.stderr], daemon=True)
+        self._reader = threading.Thread(target=self._read_log, args=[self._process.stderr], daemon=True)
         self._reader.start()
         line = self.says(r".*ready to serve.*", since)[0]
         assert re.search(rf"pid {self.pid}\b", line), line
         return self
 
-    def _listen(self, lines) -> None:
+    def _read_log(self, lines) -> None:
         with lines:
             for line in lines:
                 with self._written:
@@ -177,6 +185,7 @@ class Agent:
             self._written.notify_all()
 
     def says(self, pattern: str, since: int = 0) -> re.Match:
+        """Waits until the log matches `pattern` after offset `since`, and returns the match."""
         def found() -> re.Match | None:
             return re.compile(pattern).search(self.log, since)
 
@@ -186,28 +195,31 @@ class Agent:
             return found()
 
     def try_reload(self) -> str | None:
-        """Why it stays, if it does."""
+        """Requests a graceful reload. Returns the reason if it fails, and otherwise None."""
         since = len(self.log)
         os.kill(self.pid, signal.SIGHUP)
         successor, reason = self.says(r"handed over to pid (\d+)|reload failed: (.*)", since).groups()
         if successor:
             predecessor, self.pid = self.pid, int(successor)
-            self._leaving.append(predecessor)
+            self._exiting.append(predecessor)
         return reason
 
     def reload(self) -> None:
-        """The old process may still be finishing its calls: see `await_predecessors`."""
+        """Reloads the agent. The old process may still be finishing calls: see `await_predecessors`."""
         reason = self.try_reload()
         assert reason is None, reason
 
     def exit_code(self) -> int:
-        """Of the first process. It stays unreaped, so that the number of its group stays ours."""
+        """Waits for the first process to exit, and returns its exit code.
+
+        The process is not reaped, so that the id of its process group cannot be reused.
+        """
         ended = once(lambda: os.waitid(os.P_PID, self._process.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT))
         return ended.si_status if ended.si_code == os.CLD_EXITED else -ended.si_status
 
     def await_predecessors(self) -> None:
-        while self._leaving:
-            self.says(f"pid {self._leaving.pop(0)} has stopped", self._started_at)
+        while self._exiting:
+            self.says(f"pid {self._exiting.pop(0)} has stopped", self._started_at)
 
     def stop(self) -> None:
         self.await_predecessors()
@@ -217,7 +229,7 @@ class Agent:
         self.kill()
 
     def kill(self) -> None:
-        """With all its successors and predecessors."""
+        """Kills every process of the agent, including those before and after a reload."""
         if not self._process:
             return
         first, self._process = self._process, None
@@ -226,14 +238,14 @@ class Agent:
         with contextlib.suppress(ChildProcessError):
             while True:
                 os.waitpid(-first.pid, 0)
-        self._leaving.clear()
+        self._exiting.clear()
         self._reader.join(PATIENCE)
 
     def client(self, token: str = "", address: str = "") -> Client:
         return self._test.client(address or self.address, token)
 
     def await_store(self) -> "Agent":
-        """Until every copy is confirmed by the store, and calls are passed on."""
+        """Waits until the cluster has confirmed every mirror and the agent forwards calls."""
         with contextlib.closing(Client(self.address)) as client:
             for one in self.settings["prefixes"]:
                 if one.get("policy") != "never-stale":
@@ -242,7 +254,7 @@ class Agent:
         return self
 
     def await_a_hold(self) -> None:
-        """Until it has met a store whose data it refuses, or that denies it."""
+        """Waits until the agent has met a cluster whose data it rejects, or that denies it access."""
         eventually(lambda: re.search(r"mirror_(superseded|denied)\S* 1\n", fetch(self.address, "/metrics").text))
 
     def await_watches(self, count: int) -> None:
@@ -250,8 +262,8 @@ class Agent:
 
     def revision_on_disk(self, name: str = "/config/") -> int:
         shown = run("holdfastctl", "cache", "show", self.disk, "--prefix", name, "-w", "json").stdout
-        generations = json.loads(shown or "{}").get("generations", [])
-        return max((int(generation.get("revision", 0)) for generation in generations), default=0)
+        cache_files = json.loads(shown or "{}").get("generations", [])
+        return max((int(cache_file.get("revision", 0)) for cache_file in cache_files), default=0)
 
     def await_disk(self, revision: int, name: str = "/config/") -> None:
         eventually(lambda: self.revision_on_disk(name) >= revision)
@@ -261,6 +273,8 @@ class Agent:
 
 
 class AgentTest(members.Cluster):
+    """A base class for tests that start a cluster and one or more agents."""
+
     def setUp(self) -> None:
         super().setUp()
         self.random = random.Random(f"{SEED} {self.id()}")
@@ -268,7 +282,7 @@ class AgentTest(members.Cluster):
         self._names = (f"agent-{number}" for number in itertools.count(1))
 
     def run(self, result=None):
-        """Adds the agents' logs to what went wrong."""
+        """Runs the test, and appends the agents' logs to the report of a failure or an error."""
         lists = (result.failures, result.errors)
         before = [len(one) for one in lists]
         super().run(result)
@@ -278,7 +292,7 @@ class AgentTest(members.Cluster):
                 one[-1] = (one[-1][0], one[-1][1] + logs)
 
     def found_store(self, size: int = 1, *flags: str) -> None:
-        """Sets `member`, and `store`, a client of it."""
+        """Starts a new cluster. Sets `member` to its first member, and `store` to a client of that."""
         self.members = [self.new_member(name) for name in "abc"[:size]]
         for member in self.members:
             member.flags += [self.everybody(), *flags]
@@ -298,7 +312,10 @@ class AgentTest(members.Cluster):
         self.store = self.client(self.member.client, self.store.token)
 
     def await_no_member(self, client: Client) -> None:
-        """Until its agent has noticed. Before, a call may still go out on a connection that is dead."""
+        """Waits until the agent of `client` has noticed that it can reach no member.
+
+        Until then, the agent may still send a call on a dead connection.
+        """
         eventually(lambda: (refusal := refusal_of(lambda: client.ask("Status"))) and refusal.text.startswith(NOT_SENT))
 
     def client(self, address: str, token: str = "") -> Client:
@@ -317,6 +334,7 @@ class AgentTest(members.Cluster):
         return self._agents[-1]
 
     def agent(self, *prefixes: dict, **settings) -> Agent:
+        """Starts a new agent, and waits until it is connected to the cluster."""
         return self.new_agent(*prefixes, **settings).start().await_store()
 
     def script(self, name: str, text: str) -> str:
@@ -326,7 +344,7 @@ class AgentTest(members.Cluster):
         return str(path)
 
     def refusing_check(self) -> list[str]:
-        """Says no to a set that has the value `bad`."""
+        """Returns a check command that rejects a snapshot in which any key has the value `bad`."""
         return [self.script("check", """if grep -q '"YmFk"'; then
                                           printf 'no bad values in %s\\nsecond line\\n' "$HOLDFAST_CHECK_PREFIX" >&2
                                           exit 3
@@ -334,7 +352,7 @@ class AgentTest(members.Cluster):
 
     @contextlib.contextmanager
     def refused(self, code: str, text: str = ""):
-        """With this code, and a text that begins so."""
+        """Expects a Refusal with this status code and a message that starts with `text`."""
         with self.assertRaises(Refusal) as caught:
             yield caught
         self.assertEqual((caught.exception.code, caught.exception.text[:len(text)]), (code, text), caught.exception)
@@ -342,7 +360,7 @@ class AgentTest(members.Cluster):
 
 def main() -> None:
     print(f"HOLDFAST_SEED={SEED}", flush=True)
-    # A successor whose predecessor has left becomes our child, and not that of init.
+    # When the old process of a reload exits, the new one becomes our child and not that of init.
     assert ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) == 0
     load_api(SOURCE / "api")
     unittest.main(argv=[sys.argv[0], *sys.argv[3:]], verbosity=2)

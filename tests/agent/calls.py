@@ -1,4 +1,4 @@
-"""A client of etcd's API by gRPC and by HTTP, that shows what an answer says of itself."""
+"""A gRPC and HTTP client of etcd's API that also exposes the metadata of each response."""
 
 import base64
 import contextlib
@@ -13,7 +13,7 @@ import grpc
 import judge_doors
 from judge_doors import METHODS, PATIENCE, answer_type, request_of
 
-SOURCES_OF_A_COPY = ("mirror", "disk", "default", "override")
+MIRROR_SOURCES = ("mirror", "disk", "default", "override")
 CHANNEL = [("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1),
            ("grpc.max_receive_message_length", -1), ("grpc.initial_reconnect_backoff_ms", 100),
            ("grpc.max_reconnect_backoff_ms", 100)]
@@ -31,7 +31,7 @@ def path_of(method: str) -> str:
 
 
 def span(key: str) -> dict:
-    """The key; if it ends with a slash, all that begin with it."""
+    """Returns the request fields for a key, or for the whole prefix if `key` ends with a slash."""
     return {"key": key.encode(), **({"range_end": key[:-1].encode() + b"0"} if key.endswith("/") else {})}
 
 
@@ -48,15 +48,19 @@ def base64_of(text: str) -> str:
 
 
 class Refusal(Exception):
+    """A failed gRPC call, with its status code, message and trailing metadata."""
+
     def __init__(self, error: grpc.RpcError) -> None:
         self.code, self.text, self.marks = error.code().name, error.details(), dict(error.trailing_metadata() or ())
         super().__init__(self.code, self.text)
 
 
 @dataclasses.dataclass
-class Answer:
+class Response:
+    """A response message and its trailing metadata."""
+
     body: object
-    marks: dict  # the trailing metadata
+    marks: dict  # The trailing metadata.
 
     revision = property(lambda self: self.body.header.revision)
     values = property(lambda self: {kv.key.decode(): kv.value.decode() for kv in self.body.kvs})
@@ -65,25 +69,25 @@ class Answer:
     consistency = property(lambda self: self.marks.get("holdfast-consistency"))
     age_ms = property(lambda self: int(self.marks["holdfast-age-ms"]))
     ageless = property(lambda self: self.marks["holdfast-proof"] == "unknown" and "holdfast-age-ms" not in self.marks)
-    of_copy = property(lambda self: self.source in SOURCES_OF_A_COPY)
+    of_copy = property(lambda self: self.source in MIRROR_SOURCES)
 
 
 class Stream:
-    """A call with many messages each way."""
+    """A bidirectional streaming call."""
 
     def __init__(self, client: "Client", method: str, metadata=()) -> None:
-        self._method, self._requests, self._answers = method, queue.SimpleQueue(), queue.SimpleQueue()
+        self._method, self._requests, self._responses = method, queue.SimpleQueue(), queue.SimpleQueue()
         self._call = client.stub("stream_stream", method)(iter(self._requests.get, None),
                                                           metadata=client.metadata(metadata))
-        threading.Thread(target=self._listen, daemon=True).start()
+        threading.Thread(target=self._receive, daemon=True).start()
 
-    def _listen(self) -> None:
+    def _receive(self) -> None:
         try:
-            for answer in self._call:
-                self._answers.put(answer)
-            self._answers.put(EOFError("the stream has ended well"))
+            for response in self._call:
+                self._responses.put(response)
+            self._responses.put(EOFError("the stream has ended well"))
         except grpc.RpcError as error:
-            self._answers.put(Refusal(error))
+            self._responses.put(Refusal(error))
         self._requests.put(None)
 
     def close(self) -> None:
@@ -93,24 +97,26 @@ class Stream:
         self._requests.put(request_of(self._method, **fields))
 
     def has_more(self) -> bool:
-        return not self._answers.empty()
+        return not self._responses.empty()
 
     def next(self):
         try:
-            answer = self._answers.get(timeout=PATIENCE)
+            response = self._responses.get(timeout=PATIENCE)
         except queue.Empty:
             raise AssertionError("the stream stays silent") from None
-        if isinstance(answer, Exception):
-            raise answer
-        return answer
+        if isinstance(response, Exception):
+            raise response
+        return response
 
 
 def told(event) -> tuple[int, str, str | None]:
-    """Revision, key, and the value unless it is deleted."""
+    """Returns the revision, key and value of an event. The value of a deletion is None."""
     return event.kv.mod_revision, event.kv.key.decode(), None if event.type else event.kv.value.decode()
 
 
 class Watches(Stream):
+    """A Watch stream, which can carry several watches."""
+
     def ask(self, key: str, **fields) -> None:
         self.send(create_request={**span(key), **fields})
 
@@ -121,34 +127,34 @@ class Watches(Stream):
         return created
 
     def events(self, through: int) -> list[tuple]:
-        """Up to one of this revision. Nothing else may come."""
+        """Returns the events up to revision `through`. Fails on a response without events."""
         events = []
         while not events or events[-1][0] < through:
-            answer = self.next()
-            assert answer.events and not answer.canceled, (answer, events)
-            events += map(told, answer.events)
+            response = self.next()
+            assert response.events and not response.canceled, (response, events)
+            events += map(told, response.events)
         return events
 
     def events_of(self, count: int) -> dict[int, list[tuple]]:
-        """So many, by watch. Nothing else may come."""
+        """Returns the next `count` events, grouped by watch id. Fails on a response without events."""
         events = {}
         while count > 0:
-            answer = self.next()
-            assert answer.events and not answer.canceled, (answer, events)
-            events.setdefault(answer.watch_id, []).extend(map(told, answer.events))
-            count -= len(answer.events)
+            response = self.next()
+            assert response.events and not response.canceled, (response, events)
+            events.setdefault(response.watch_id, []).extend(map(told, response.events))
+            count -= len(response.events)
         return events
 
     def canceled(self):
-        """What ends a watch that is to hear no event before."""
-        while not (answer := self.next()).canceled:
-            assert answer.created and not answer.events, answer
-        assert not answer.events, answer
-        return answer
+        """Returns the response that cancels a watch. Fails if an event arrives first."""
+        while not (response := self.next()).canceled:
+            assert response.created and not response.events, response
+        assert not response.events, response
+        return response
 
 
 class Client:
-    """One connection."""
+    """A gRPC client with a connection of its own."""
 
     def __init__(self, address: str, token: str = "") -> None:
         self.token, self.channel = token, grpc.insecure_channel(address, CHANNEL)
@@ -164,44 +170,45 @@ class Client:
         return [*more, *([("token", self.token)] if self.token else [])]
 
     def begin(self, method: str, metadata=(), patience: float = PATIENCE, **fields):
-        """Sends the call. What is returned waits for the Answer."""
+        """Starts a call, and returns a function that waits for its Response."""
         call = self.stub("unary_unary", method).future(request_of(method, **fields), timeout=patience,
                                                        metadata=self.metadata(metadata))
 
-        def answer() -> Answer:
+        def response() -> Response:
             if call.exception():
                 raise Refusal(call)
-            return Answer(call.result(), dict(call.trailing_metadata()))
+            return Response(call.result(), dict(call.trailing_metadata()))
 
-        return answer
+        return response
 
-    def ask(self, method: str, metadata=(), patience: float = PATIENCE, **fields) -> Answer:
+    def ask(self, method: str, metadata=(), patience: float = PATIENCE, **fields) -> Response:
         try:
             body, call = self.stub("unary_unary", method).with_call(request_of(method, **fields), timeout=patience,
                                                                     metadata=self.metadata(metadata))
         except grpc.RpcError as error:
             raise Refusal(error) from None
-        return Answer(body, dict(call.trailing_metadata()))
+        return Response(body, dict(call.trailing_metadata()))
 
-    def parts(self, method: str, metadata=(), **fields) -> Answer:
-        """Its body is the list of the messages."""
+    def parts(self, method: str, metadata=(), **fields) -> Response:
+        """Makes a server-streaming call. The body of the result is the list of its messages."""
         call = self.stub("unary_stream", method)(request_of(method, **fields), timeout=PATIENCE,
                                                  metadata=self.metadata(metadata))
         try:
-            return Answer(list(call), dict(call.trailing_metadata()))
+            return Response(list(call), dict(call.trailing_metadata()))
         except grpc.RpcError as error:
             raise Refusal(error) from None
 
-    def range_stream(self, **fields) -> Answer:
+    def range_stream(self, **fields) -> Response:
         parts, whole = self.parts("RangeStream", **fields), answer_type("Range")()
         for part in parts.body:
             whole.MergeFrom(part.range_response)
-        return Answer(whole, parts.marks)
+        return Response(whole, parts.marks)
 
-    def get(self, key: str, **fields) -> Answer:
+    def get(self, key: str, **fields) -> Response:
         return self.ask("Range", **span(key), **fields)
 
-    def local(self, key: str, **fields) -> Answer:
+    def local(self, key: str, **fields) -> Response:
+        """Makes a serializable read."""
         return self.get(key, serializable=True, **fields)
 
     def put(self, key: str, value: str, **fields) -> int:
@@ -214,7 +221,7 @@ class Client:
         return self.ask("Txn", success=[put_op(*pair) for pair in values.items()]).revision
 
     def lease(self) -> int:
-        """One that outlasts every test."""
+        """Grants a lease that lasts longer than any test, and returns its id."""
         return self.ask("LeaseGrant", TTL=3600).body.ID
 
     def watches(self, metadata=()) -> Watches:
@@ -237,7 +244,7 @@ def connect(address: str) -> http.client.HTTPConnection:
 
 
 @dataclasses.dataclass
-class Page:
+class HttpResponse:
     status: int
     headers: http.client.HTTPMessage
     text: str
@@ -245,8 +252,8 @@ class Page:
     json = property(lambda self: json.loads(self.text))
 
 
-def fetch(address: str, path: str, body: dict | None = None, **headers: str) -> Page:
+def fetch(address: str, path: str, body: dict | None = None, **headers: str) -> HttpResponse:
     with contextlib.closing(connect(address)) as connection:
         connection.request("GET" if body is None else "POST", path, None if body is None else json.dumps(body), headers)
         response = connection.getresponse()
-        return Page(response.status, response.headers, response.read().decode())
+        return HttpResponse(response.status, response.headers, response.read().decode())

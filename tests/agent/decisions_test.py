@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""A service's mirror learns of pushes and undos, from a member and through an agent.
+"""Tests that a service's mirror learns of pushes and undos, from a member and through an agent.
 
 decisions_test.py BUILD_DIR SOURCE_DIR
 """
@@ -43,7 +43,7 @@ class Decisions(AgentTest):
     def await_value(self, mirror, value):
         eventually(lambda: mirror.get(KEY).value == value)
 
-    def assert_goes_back_only_to(self, mirror, decided):
+    def assert_reverts_only_to(self, mirror, decided):
         self.await_value(mirror, decided)
         self.ctl("put", KEY, "harmful")
         self.await_value(mirror, b"harmful")
@@ -59,12 +59,12 @@ class Decisions(AgentTest):
     def test_a_push(self):
         _, mirror = self.start(self.members[0].client)
         self.push()
-        self.assert_goes_back_only_to(mirror, b"pushed")
+        self.assert_reverts_only_to(mirror, b"pushed")
 
     def test_a_push_through_an_agent(self):
         _, mirror = self.start(self.agent().address)
         self.push()
-        self.assert_goes_back_only_to(mirror, b"pushed")
+        self.assert_reverts_only_to(mirror, b"pushed")
 
     def test_an_undo_in_the_history_of_a_restarted_member(self):
         client, _ = self.start(self.members[0].client)
@@ -76,7 +76,7 @@ class Decisions(AgentTest):
         self.kill_store()
         self.revive_store()
         _, mirror = self.open(self.members[0].client)
-        self.assert_goes_back_only_to(mirror, b"second")
+        self.assert_reverts_only_to(mirror, b"second")
 
 
 if __name__ == "__main__":

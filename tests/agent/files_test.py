@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""An agent that keeps a prefix as files.
+"""Tests an agent that keeps the keys of a prefix as files in a directory.
 
 files_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast-agent)
 """
@@ -27,7 +27,7 @@ class Files(AgentTest):
             "reload": [self.script("reload", '! test -e broken && ! grep -q fatal "$1"/a && '
                                              'cat "$1"/a >> reloads'), "{}"]}
 
-    def keeper(self, **fields):
+    def start_agent(self, **fields):
         agent = self.agent(prefix(files=self.files, **fields))
         self.await_reloads("1")
         return agent
@@ -46,7 +46,7 @@ class Files(AgentTest):
 
     def test_each_change_is_swapped_in_and_reloaded_once(self):
         self.files["mode"] = "0640"
-        self.keeper(**NO_GUARDS)
+        self.start_agent(**NO_GUARDS)
         (self.out / "mine").write_text("")
         self.assertEqual((self.out / "sub/b").stat().st_mode & 0o777, 0o640)
         self.assertEqual(self.out.stat().st_mode & 0o777, 0o750)
@@ -61,16 +61,17 @@ class Files(AgentTest):
 
     def test_only_unchanged_files_are_shared_with_the_previous_version(self):
         self.files["check"] = [self.script("scribble", 'echo check >> "$1"/sub/b'), "{}"]
-        self.keeper()
+        self.start_agent()
         changed, unchanged = (self.enterContext(open(self.out / name)) for name in ("a", "sub/b"))
         self.store.put("/config/a", "2")
         self.await_reloads("12")
         self.assertEqual((self.out / "sub/b").stat().st_ino, os.fstat(unchanged.fileno()).st_ino)
         self.assertEqual(changed.read(), "1")
-        eventually(lambda: os.fstat(changed.fileno()).st_nlink == 0)  # Its watchers are told.
+        # Unlinking the old file notifies programs that watch it.
+        eventually(lambda: os.fstat(changed.fileno()).st_nlink == 0)
 
     def test_files_that_are_edited_or_deleted_are_restored(self):
-        agent = self.keeper()
+        agent = self.start_agent()
         (self.out / "sub/b").write_text("9")
         self.await_reloads("11")
         shutil.rmtree(self.out)
@@ -86,7 +87,7 @@ class Files(AgentTest):
     @unittest.skipUnless(os.geteuid() == 0, "only root can give files away")
     def test_the_owner_and_the_group_can_be_set(self):
         self.files.update(owner="nobody", group=4711, mode="0640")
-        agent = self.keeper()
+        agent = self.start_agent()
         owners = [((self.out / name).stat().st_uid, (self.out / name).stat().st_gid)
                   for name in ("a", "sub/b", "sub")]
         self.assertEqual(owners, [(65534, 4711), (65534, 4711), (0, 4711)])
@@ -112,8 +113,8 @@ class Files(AgentTest):
                              (group, mode))
             agent.stop()
 
-    def test_an_edited_file_goes_with_its_key(self):
-        agent = self.keeper(**NO_GUARDS)
+    def test_an_edited_file_is_removed_with_its_key(self):
+        agent = self.start_agent(**NO_GUARDS)
         agent.stop()
         run("sed", "-i", "s/1/2/", self.out / "a")
         self.store.delete("/config/a")
@@ -137,7 +138,7 @@ class Files(AgentTest):
             self.new_agent(prefix(files=files)).start().says(cause)
 
     def test_a_revert_is_checked_and_a_failed_check_is_repeated(self):
-        agent = self.keeper()
+        agent = self.start_agent()
         self.store.put("/config/a", "2")
         self.await_reloads("12")
         (self.folder / "broken").touch()
@@ -169,14 +170,14 @@ class Files(AgentTest):
 
     def test_a_reader_never_sees_half_of_a_change(self):
         del self.files["check"]
-        self.keeper()
+        self.start_agent()
         numbers, seen = iter(range(1 << 30)), set()
 
         def read():
             version = (self.out / "..data").resolve()
             try:
                 a, b = ((version / name).read_text() for name in ("a", "sub/b"))
-            except FileNotFoundError:  # Two more versions have come since.
+            except FileNotFoundError:  # Two newer versions have been written since.
                 return
             self.assertEqual(a, b)
             seen.add(a)
@@ -188,17 +189,17 @@ class Files(AgentTest):
             loops.until(lambda: len(seen) > 20)
 
     def test_a_failed_check_keeps_the_old_files_and_is_reported(self):
-        self.keeper()
+        self.start_agent()
         self.store.put("/config/sub/$(touch x)", "bad `touch x`")
-        said = once(lambda: "check of the files" in (said := self.ctl("clients")) and said)
-        self.assertIn("sub/$(touch x):bad `touch x`", said)
+        listing = once(lambda: "check of the files" in (listing := self.ctl("clients")) and listing)
+        self.assertIn("sub/$(touch x):bad `touch x`", listing)
         self.assertEqual(self.on_disk(), {"a": "1", "sub/b": "1"})
         self.assertFalse((self.folder / "x").exists())
         self.store.put_all({"/config/sub/$(touch x)": "good", "/config/a": "2"})
         self.await_reloads("12")
 
     def test_a_key_that_cannot_be_a_file_is_rejected(self):
-        agent = self.keeper()
+        agent = self.start_agent()
         for key in ("../escaped", "/escaped", "a/under", "sub", "..data/x", "sub/"):
             revision = self.store.put("/config/" + key, "x")
             eventually(lambda: f"revision {revision} of" in fetch(agent.address, "/readyz").text)
@@ -208,7 +209,7 @@ class Files(AgentTest):
         self.assertFalse((self.folder / "escaped").exists())
 
     def test_a_foreign_file_or_link_is_never_replaced_or_followed(self):
-        agent = self.keeper()
+        agent = self.start_agent()
         (self.folder / "elsewhere").mkdir()
         (self.out / "new").symlink_to(self.folder / "elsewhere")
         self.store.put_all({"/config/new/c": "2", "/config/a": "2"})
@@ -221,7 +222,7 @@ class Files(AgentTest):
         agent.says("up to date again")
 
     def test_after_a_reboot_in_an_outage_the_files_are_there(self):
-        agent = self.keeper()
+        agent = self.start_agent()
         agent.await_disk(self.store.get("/config/a").revision)
         self.kill_store()
         agent.kill()
@@ -240,18 +241,19 @@ class Files(AgentTest):
 
     def test_an_empty_store_and_a_lost_cache_do_not_remove_the_files(self):
         del self.files["check"]
-        agent = self.keeper()
+        agent = self.start_agent()
         agent.stop()
         shutil.rmtree(agent.disk)
         self.store.delete("/config/")
-        self.kill_store()  # or the member may give the agent the copy that it has sent last
+        # Without a restart, the member may send the agent the snapshot that it sent last.
+        self.kill_store()
         self.revive_store()
         agent.start().says("the files of the last run are kept")
         self.assertEqual(self.on_disk(), {"a": "1", "sub/b": "1"})
 
     def test_a_failed_reload_is_repeated_even_by_the_next_process(self):
         del self.files["check"]
-        agent = self.keeper()
+        agent = self.start_agent()
         (self.folder / "broken").touch()
         agent.await_disk(self.store.put("/config/a", "2"))
         agent.says("the reload command exited with code 1")
@@ -261,14 +263,14 @@ class Files(AgentTest):
         self.await_reloads("12")
 
     def test_a_graceful_reload_of_the_agent_reloads_nothing(self):
-        agent = self.keeper()
+        agent = self.start_agent()
         agent.reload()
         agent.await_predecessors()
         self.store.put("/config/a", "2")
         self.await_reloads("12")
 
     def test_a_failed_check_or_reload_halts_a_rollout(self):
-        agent = self.keeper()
+        agent = self.start_agent()
         self.ctl("rule", "set", "/config/", "--staged", "--step-time=1h")
         for value, cause in (("bad", "check of the files"), ("fatal", "the reload command")):
             done = run("holdfastctl", "--endpoints", self.member.client, "put", "--staged",
@@ -281,7 +283,7 @@ class Files(AgentTest):
         self.assertEqual(self.reloads.read_text(), "1121", "no trial outlives the agent")
 
     def test_files_that_cannot_be_written_halt_a_rollout(self):
-        self.keeper()
+        self.start_agent()
         (self.out / "new").mkdir()
         self.ctl("rule", "set", "/config/", "--staged", "--step-time=1h")
         done = run("holdfastctl", "--endpoints", self.member.client, "put", "--staged",

@@ -1,5 +1,7 @@
 #!/usr/bin/python3
-"""The agent's checks, its file, its death and its hand-over: R6 and H1 to H4 of docs/internals/agent.md.
+"""Tests the agent's check commands, configuration file, crashes and graceful reload.
+
+The rules are R6 and H1 to H4 of docs/internals/agent.md.
 
 life_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfast-agent, holdfastd, holdfastctl)
 """
@@ -22,10 +24,10 @@ from calls import Client, Refusal, fetch, get_op, put_op, span
 from watch_model import History
 
 KEY = "/config/k"
-COULD_NOT_START, WRONG_FILE = 1, 2
+COULD_NOT_START, BAD_CONFIG = 1, 2
 
 
-def opened_for_its_reader(fifo: Path) -> int | None:
+def open_if_it_has_a_reader(fifo: Path) -> int | None:
     with contextlib.suppress(OSError):
         return os.open(fifo, os.O_WRONLY | os.O_NONBLOCK)
     return None
@@ -42,7 +44,7 @@ class WithStore(AgentTest):
 
 
 class Checks(WithStore):
-    def test_a_check_gets_the_set_as_export_prints_it(self) -> None:
+    def test_a_check_gets_the_snapshot_as_export_prints_it(self) -> None:
         check = self.script("check", 'cat >"$1.part"; echo "$HOLDFAST_CHECK_PREFIX $2" >"$1.words"; mv "$1.part" "$1"')
         given = self.folder / "given"
         agent = self.agent(prefix(check=[check, str(given), "two words"], **NO_GUARDS))
@@ -59,9 +61,9 @@ class Checks(WithStore):
 
     def test_a_read_waits_for_a_slow_check(self) -> None:
         client = self.agent(prefix(check=[self.script("check", "if grep -q bmV3; then sleep 1.5; fi")])).client()
-        self.store.put(KEY, "new")  # bmV3
-        answer = client.get(KEY)
-        self.assertEqual((answer.value, answer.consistency), ("new", "linearizable"))
+        self.store.put(KEY, "new")  # In base64, this is bmV3.
+        response = client.get(KEY)
+        self.assertEqual((response.value, response.consistency), ("new", "linearizable"))
 
     def test_the_check_of_the_manual(self) -> None:
         check = Path(self.script("check", ""))
@@ -72,7 +74,7 @@ class Checks(WithStore):
         agent.says("rejected.*limits must be a whole number")
         self.assertEqual(agent.client().get("/config/limits").value, "200")
 
-    def test_a_refused_set_is_served_to_nobody(self) -> None:
+    def test_a_rejected_update_is_never_served(self) -> None:
         self.store.put("/strict/k", "good")
         check = self.refusing_check()
         agent = self.agent(prefix(check=check), prefix("/strict/", check=check, linearizable="strict"))
@@ -82,11 +84,11 @@ class Checks(WithStore):
         for name in ("/config/", "/strict/"):
             agent.says(f"rejected.*no bad values in {name}")
             eventually(lambda: client.local(name).consistency == "held")
-        for answer in (client.get("/config/"), client.range_stream(**span("/config/"))):
-            self.assertEqual((answer.values, answer.consistency), ({KEY: "good"}, "held"))
-            self.assertLess(answer.revision, bad)
-        answer = client.ask("Txn", success=[get_op(KEY)])
-        self.assertEqual((answer.body.responses[0].response_range.kvs[0].value, answer.consistency), (b"good", "held"))
+        for response in (client.get("/config/"), client.range_stream(**span("/config/"))):
+            self.assertEqual((response.values, response.consistency), ({KEY: "good"}, "held"))
+            self.assertLess(response.revision, bad)
+        response = client.ask("Txn", success=[get_op(KEY)])
+        self.assertEqual((response.body.responses[0].response_range.kvs[0].value, response.consistency), (b"good", "held"))
         with self.refused("UNAVAILABLE"):
             client.get("/strict/k")
         self.assertIn("no bad values in /config/", output(AGENT, "--config", agent.file, "--dump"))
@@ -101,7 +103,7 @@ class Checks(WithStore):
             watch.ask(KEY, start_revision=start)
             self.assertGreater(watch.canceled().compact_revision, bad)
 
-    def test_a_refused_set_stays_refused_after_a_kill(self) -> None:
+    def test_a_rejected_update_stays_rejected_after_a_kill(self) -> None:
         agent = self.agent(prefix(check=self.refusing_check()))
         agent.await_disk(self.first)
         self.store.put(KEY, "bad")
@@ -110,9 +112,9 @@ class Checks(WithStore):
         client = agent.start().client()
 
         def held() -> bool:
-            answer = client.get(KEY)
-            self.assertEqual(answer.value, "good")
-            return answer.consistency == "held"
+            response = client.get(KEY)
+            self.assertEqual(response.value, "good")
+            return response.consistency == "held"
 
         eventually(held)
 
@@ -130,7 +132,7 @@ class Checks(WithStore):
         self.assertEqual(once(lambda: client.get(KEY)).value, "mended")
 
     def test_a_check_that_hangs_is_killed_with_its_children_and_tried_again(self) -> None:
-        def next_of_the_child() -> bytes | None:
+        def read_from_child() -> bytes | None:
             select.select([reader], [], [], PATIENCE)
             return reader.read(1)
 
@@ -143,15 +145,15 @@ class Checks(WithStore):
         watch = client.watch(KEY)
         hang.touch()
         revision = self.store.put(KEY, "slow")
-        self.assertEqual(next_of_the_child(), b"\n")
-        answer = client.get(KEY)
-        if answer.value != "good":
+        self.assertEqual(read_from_child(), b"\n")
+        response = client.get(KEY)
+        if response.value != "good":
             self.assertEqual(reader.read(1), b"", "served while its check still runs")
-        self.assertEqual(next_of_the_child(), b"", "the end of the file, when nobody has it open any more")
+        self.assertEqual(read_from_child(), b"", "the end of the file, when nobody has it open any more")
         agent.says("rejected")
         self.assertEqual(watch.events(revision), [(revision, KEY, "slow")])
 
-    def test_a_check_that_cannot_start_refuses(self) -> None:
+    def test_a_check_that_cannot_start_rejects_the_update(self) -> None:
         check = Path(self.script("check", "true"))
         agent = self.agent(prefix(check=[str(check)]))
         client = agent.client()
@@ -162,7 +164,7 @@ class Checks(WithStore):
         away.rename(check)
         eventually(lambda: client.get(KEY).value == "new")
 
-    def test_only_a_no_keeps_the_copy_on_disk_from_being_served(self) -> None:
+    def test_only_an_explicit_rejection_keeps_the_disk_cache_from_being_served(self) -> None:
         agent = self.agent(prefix(check=[self.script("check", "true")]))
         agent.stop()
         self.kill_store()
@@ -173,37 +175,38 @@ class Checks(WithStore):
         with self.refused("UNAVAILABLE"):
             agent.start().client().get(KEY)
 
-    def test_a_guard_holds_until_it_is_raised(self) -> None:
+    def test_a_guard_rejects_an_update_until_its_limit_is_raised(self) -> None:
         values = {f"/config/many/{number}": "1" for number in range(20)}
         self.store.put_all(values)
         agent = self.agent()
         client = agent.client()
         self.store.delete("/config/many/")
         eventually(lambda: client.local(KEY).consistency == "held")
-        answer = client.get("/config/many/")
-        self.assertEqual((answer.values, answer.consistency), (values, "held"))
+        response = client.get("/config/many/")
+        self.assertEqual((response.values, response.consistency), (values, "held"))
         agent.settings["prefixes"] = [prefix(hold_if_deletes=1)]
         agent.write()
         agent.reload()
         eventually(lambda: client.local("/config/").values == {KEY: "good"})
 
-    def test_accept_lets_a_set_past_the_guards_of_an_agent_and_of_mirrors_behind_it(self) -> None:
+    def test_accept_lets_an_update_past_the_guards_of_an_agent_and_of_chained_mirrors(self) -> None:
         self.store.put_all({f"/config/many/{number}": "1" for number in range(20)})
-        agent, deaf = self.agent(), self.agent(prefix(ignore_accept=True))
-        behind = self.agent(endpoints=[agent.address])  # its mirror is the library's
+        agent, ignoring = self.agent(), self.agent(prefix(ignore_accept=True))
+        # This agent's mirror is the one that the client library uses.
+        chained = self.agent(endpoints=[agent.address])
         self.store.delete("/config/many/")
         agent.says("`holdfastctl accept /config/`")
-        deaf.says("is rejected")
+        ignoring.says("is rejected")
         holdfastctl("--endpoints", self.member.client, "accept", "/config/", "--why", "they are retired")
-        for client in agent.client(), behind.client():
+        for client in agent.client(), chained.client():
             eventually(lambda: client.local("/config/").values == {KEY: "good"})
-        self.assertEqual(deaf.client().local(KEY).consistency, "held")
+        self.assertEqual(ignoring.client().local(KEY).consistency, "held")
 
 
-class File(AgentTest):
+class ConfigFile(AgentTest):
     def text(self, more: str = "") -> str:
         return ('{ // what a comment says is "nothing": {\n'
-                f'  "endpoints": ["{self.nobody}"],\n'
+                f'  "endpoints": ["{self.unused_address}"],\n'
                 f'  "listen": [{{"address": "{self.address()}"}}], /* nor this */\n'
                 f'  "disk_dir": "{self.folder}/copies",\n'
                 f'  {more}\n'
@@ -211,12 +214,12 @@ class File(AgentTest):
 
     def setUp(self) -> None:
         super().setUp()
-        self.file, self.nobody = self.folder / "agent.json", self.address()
+        self.file, self.unused_address = self.folder / "agent.json", self.address()
 
-    def complaint(self, content: str | bytes, *flags: str) -> str:
+    def config_error(self, content: str | bytes, *flags: str) -> str:
         self.file.write_bytes(content if isinstance(content, bytes) else content.encode())
         done = run(AGENT, "--config", self.file, *flags)
-        self.assertEqual(done.returncode, WRONG_FILE, done)
+        self.assertEqual(done.returncode, BAD_CONFIG, done)
         return done.stderr
 
     def test_a_wrong_field_is_named_with_its_line(self) -> None:
@@ -228,42 +231,42 @@ class File(AgentTest):
                                      (self.text('"endpionts": [],').replace("\n", "\r\n"), "endpionts", 5)):
             for flags in ((), ("--check-config",)):
                 with self.subTest(field, flags=flags):
-                    complaint = self.complaint(content, *flags)
-                    self.assertIn(field, complaint)
-                    self.assertRegex(complaint, rf"(line |json:){line}\b")
+                    config_error = self.config_error(content, *flags)
+                    self.assertIn(field, config_error)
+                    self.assertRegex(config_error, rf"(line |json:){line}\b")
 
-    def test_what_has_no_meaning_or_cannot_work_is_refused(self) -> None:
-        def of_prefix(fields: str) -> str:
+    def test_meaningless_or_unusable_settings_are_rejected(self) -> None:
+        def with_prefix_fields(fields: str) -> str:
             return self.text().replace('{"prefix"', "{" + fields + ', "prefix"')
 
-        def listening(fields: str) -> str:
+        def with_listener(fields: str) -> str:
             return re.sub(r'\{"address".*?\}', "{" + fields + "}", self.text())
 
-        for content, words in ((of_prefix('"probation": "1s"'), "probation"),
-                               (of_prefix('"startup_wait": "1s"'), "startup_wait"),
+        for content, words in ((with_prefix_fields('"probation": "1s"'), "probation"),
+                               (with_prefix_fields('"startup_wait": "1s"'), "startup_wait"),
                                (self.text('"handle_termination": true,'), "handle_termination"),
                                (self.text('"progress_notify_interval": "99ms",'), "progress_notify_interval"),
-                               (of_prefix('"linearizable": "perhaps"'), "linearizable"),
-                               (of_prefix(f'"check": ["{self.folder}/no-program"]'), "no-program"),
+                               (with_prefix_fields('"linearizable": "perhaps"'), "linearizable"),
+                               (with_prefix_fields(f'"check": ["{self.folder}/no-program"]'), "no-program"),
                                (self.text(f'"credentials": {{"user": "u", "password_file": "{self.folder}/no-word"}},'),
                                 "no-word"),
                                (self.text(f'"tls": {{"ca_file": "{self.folder}/no-ca"}},')
-                                .replace(self.nobody, "https://" + self.nobody), "no-ca"),
-                               (listening('"address": "0.0.0.0:2379"'), "loopback"),
-                               (listening(f'"address": "{self.nobody}", "allow_users": ["root"]'), "allow_users"),
+                                .replace(self.unused_address, "https://" + self.unused_address), "no-ca"),
+                               (with_listener('"address": "0.0.0.0:2379"'), "loopback"),
+                               (with_listener(f'"address": "{self.unused_address}", "allow_users": ["root"]'), "allow_users"),
                                (self.text()[:-3], "agent.json"), ("", "agent.json"), ("[]", "agent.json"),
                                (self.text(" " * (4 << 20)), "agent.json")):
             with self.subTest(words):
-                self.assertIn(words, self.complaint(content, "--check-config"))
-        self.assertEqual(run(AGENT, "--config", self.folder / "none.json").returncode, WRONG_FILE)
-        self.assertEqual(run(AGENT, "--config", self.file, "--no-such-flag").returncode, WRONG_FILE)
+                self.assertIn(words, self.config_error(content, "--check-config"))
+        self.assertEqual(run(AGENT, "--config", self.folder / "none.json").returncode, BAD_CONFIG)
+        self.assertEqual(run(AGENT, "--config", self.file, "--no-such-flag").returncode, BAD_CONFIG)
 
     def test_a_file_from_windows(self) -> None:
         self.file.write_bytes(codecs.BOM_UTF8 + self.text().replace("\n", "\r\n").encode())
         output(AGENT, "--config", self.file, "--check-config")
         for encoding in ("utf-16", "utf-16-le", "utf-16-be"):
             with self.subTest(encoding):
-                self.assertRegex(self.complaint(self.text().encode(encoding), "--check-config"), "UTF-(8|16)")
+                self.assertRegex(self.config_error(self.text().encode(encoding), "--check-config"), "UTF-(8|16)")
 
     def test_check_config_asks_no_server_and_disturbs_no_agent(self) -> None:
         self.found_store()
@@ -284,17 +287,17 @@ class File(AgentTest):
             agent = self.new_agent(credentials=credentials)
             alone = run(AGENT, "--config", agent.file, "--dump")
             agent.start().await_store()
-            beside = output(AGENT, "--config", agent.file, "--dump")
-            for text in (alone.stdout, beside):
+            while_running = output(AGENT, "--config", agent.file, "--dump")
+            for text in (alone.stdout, while_running):
                 self.assertIn("/config/", text)
                 self.assertIn(agent.address, text)
-            self.assertGreater(len(beside), len(alone.stdout))
-            for text in (alone.stdout, alone.stderr, beside, agent.log, fetch(agent.address, "/metrics").text):
+            self.assertGreater(len(while_running), len(alone.stdout))
+            for text in (alone.stdout, alone.stderr, while_running, agent.log, fetch(agent.address, "/metrics").text):
                 self.assertNotIn(secret, text)
             agent.kill()
 
 
-class Deaths(WithStore):
+class Crashes(WithStore):
     def test_a_directory_and_a_socket_have_one_agent(self) -> None:
         first = self.new_agent()
         unix = first.listen(address=f"unix:{self.folder}/agent.sock", mode="0600")
@@ -327,16 +330,16 @@ class Deaths(WithStore):
                 on_disk = agent.revision_on_disk()
                 agent.kill()
             line.cut()
-            answer = agent.start().client().get("/config/")
-            self.assertGreaterEqual(answer.revision, on_disk, "however young: there is no probation")
-            self.assertEqual((answer.values, answer.source), (history.state("/config/", answer.revision), "disk"))
+            response = agent.start().client().get("/config/")
+            self.assertGreaterEqual(response.revision, on_disk, "however young: there is no probation")
+            self.assertEqual((response.values, response.source), (history.state("/config/", response.revision), "disk"))
             holdfastctl("cache", "verify", agent.disk)
             agent.kill()
             line.mend()
         client = agent.start().client()
         eventually(lambda: client.local("/config/").values == history.state("/config/", history.revision))
 
-    def test_a_stop_leaves_the_newest_on_disk(self) -> None:
+    def test_a_stop_leaves_the_newest_data_on_disk(self) -> None:
         agent = self.agent()
         client = agent.client()
         for value in "abc":
@@ -347,7 +350,7 @@ class Deaths(WithStore):
         self.assertEqual(agent.start().client().get(KEY).value, "c")
 
 
-class HandOver(WithStore):
+class GracefulReload(WithStore):
     def test_no_call_fails_under_load(self) -> None:
         agent = self.new_agent()
         unix = agent.listen(address=f"unix:{self.folder}/agent.sock")
@@ -358,19 +361,19 @@ class HandOver(WithStore):
             client = agent.client(address=address)
 
             def read() -> None:
-                acknowledged, least = written[-1], before_the_reload
-                answer = client.get(KEY, serializable=serializable)
-                revision = answer.body.kvs[0].mod_revision
-                self.assertGreaterEqual(revision, least if answer.consistency == "stale" else acknowledged)
-                if answer.of_copy:
+                acknowledged, minimum = written[-1], before_the_reload
+                response = client.get(KEY, serializable=serializable)
+                revision = response.body.kvs[0].mod_revision
+                self.assertGreaterEqual(revision, minimum if response.consistency == "stale" else acknowledged)
+                if response.of_copy:
                     served.append(revision)
             return read
 
-        def newcomer() -> None:
+        def read_on_a_new_connection() -> None:
             with contextlib.closing(Client(agent.address)) as client:
                 self.assertTrue(client.local(KEY).of_copy)
 
-        with Loops(lambda: written.append(writer.put(KEY, "load")), newcomer, reader(agent.address, True),
+        with Loops(lambda: written.append(writer.put(KEY, "load")), read_on_a_new_connection, reader(agent.address, True),
                    reader(agent.address, False), reader(unix, True)) as load:
             for _ in range(2):
                 load.go_on(20)
@@ -380,7 +383,7 @@ class HandOver(WithStore):
             load.go_on(20)
         self.assertEqual(self.store.get(KEY).body.kvs[0].version, len(written))
 
-    def test_what_was_served_while_the_successor_started_is_not_taken_back(self) -> None:
+    def test_the_new_process_serves_nothing_older_than_the_old_one_served(self) -> None:
         relay, waiting = self.relay(), self.folder / "waiting"
         agent = self.new_agent(through=relay)
         agent.install(AGENT)
@@ -395,10 +398,10 @@ class HandOver(WithStore):
 
         with concurrent.futures.ThreadPoolExecutor() as pool:
             reloaded = pool.submit(agent.reload)
-            with open(once(lambda: opened_for_its_reader(waiting)), "w") as word:
+            with open(once(lambda: open_if_it_has_a_reader(waiting)), "w") as fifo_writer:
                 self.store.put(KEY, "meanwhile")
                 eventually(lambda: read() == "meanwhile")
-                word.write("go on\n")
+                fifo_writer.write("go on\n")
             with Loops(lambda: self.assertEqual(read(), "meanwhile")) as reads:
                 reads.until(loads.reached.is_set)
                 reads.go_on(20)
@@ -406,7 +409,7 @@ class HandOver(WithStore):
                 reloaded.result()
                 reads.go_on(20)
 
-    def test_a_call_under_way_is_finished_by_the_old_one(self) -> None:
+    def test_a_call_in_flight_is_finished_by_the_old_process(self) -> None:
         agent = self.agent()
         held = self.store.ask("Lock", name=b"/locks/a", lease=self.store.lease()).body.key
         lease = self.store.lease()
@@ -448,7 +451,7 @@ class HandOver(WithStore):
             reads.go_on(5)
         self.assertEqual(client.watch(KEY, start_revision=events[0][0]).events(events[-1][0]), events)
 
-    def test_what_came_beneath_the_operators_file_is_not_given_up_in_an_outage(self) -> None:
+    def test_updates_received_under_an_override_are_not_lost_in_an_outage(self) -> None:
         agent = self.agent()
         client = agent.client()
         agent.override("--put", "/config/forced=1", "--note", "a")
@@ -489,18 +492,18 @@ class HandOver(WithStore):
 
 
 class Locks(WithStore):
-    """The locks lie under a mirrored prefix that keeps leased keys: the worst that a file can say."""
+    """Tests locks in the riskiest configuration: under a mirrored prefix that keeps leased keys."""
 
     def test_a_lock_is_never_held_twice_through_two_agents_and_an_outage(self) -> None:
         lines = [self.line(), self.line()]
         agents = [self.agent(prefix("/locks/", leased="keep", **NO_GUARDS), through=line) for line in lines]
-        holder, turns = threading.Lock(), []
+        holder, acquisitions = threading.Lock(), []
 
         def by_service(client: Client, lease: int, key: str) -> bool:
             return client.ask("Lock", name=b"/locks/a", lease=lease).body.key == key.encode()
 
         def by_recipe(client: Client, lease: int, key: str) -> bool:
-            """As Go's concurrency.Mutex, which would watch where this asks again."""
+            """Takes the lock as Go's concurrency.Mutex does, but polls where that would watch."""
             created = client.ask("Txn", compare=[{"key": key.encode(), "target": "CREATE", "create_revision": 0}],
                                  success=[put_op(key, "", lease=lease), get_op(key)], failure=[get_op(key)])
             mine = created.body.responses[-1].response_range.kvs[0].create_revision
@@ -510,40 +513,41 @@ class Locks(WithStore):
         def contender(agent, take):
             client, lease = agent.client(), self.store.lease()
 
-            def turn() -> None:
+            def try_to_lock() -> None:
                 nonlocal lease
                 try:
                     if not take(client, lease, f"/locks/a/{lease:x}"):
                         return
                     self.assertTrue(holder.acquire(blocking=False), "somebody else holds it")
                     oldest = self.store.get("/locks/a/", sort_target="CREATE", limit=1).body.kvs[0].lease
-                    turns.append(agent)
+                    acquisitions.append(agent)
                     holder.release()
                     self.assertEqual(oldest, lease)
                 except Refusal as refusal:
                     self.assertEqual(refusal.code, "UNAVAILABLE", refusal)
-                self.store.ask("LeaseRevoke", ID=lease)  # as its time would do, for one that is cut off
+                # This stands in for the expiry of a disconnected client's lease.
+                self.store.ask("LeaseRevoke", ID=lease)
                 lease = self.store.lease()
 
-            return turn
+            return try_to_lock
 
-        def each_has_turns(*some) -> None:
-            since = len(turns)
-            contest.until(lambda: all(turns[since:].count(agent) >= 5 for agent in some))
+        def await_acquisitions(*some) -> None:
+            since = len(acquisitions)
+            contest.until(lambda: all(acquisitions[since:].count(agent) >= 5 for agent in some))
 
         with Loops(*(contender(agent, take) for agent in agents for take in (by_service, by_recipe))) as contest:
-            each_has_turns(*agents)
+            await_acquisitions(*agents)
             lines[0].cut()
-            each_has_turns(agents[1])
+            await_acquisitions(agents[1])
             lines[1].cut()
             contest.go_on(5)
             for line in lines:
                 line.mend()
-            each_has_turns(*agents)
-            for line in lines:  # lets go who waits
+            await_acquisitions(*agents)
+            for line in lines:  # This ends the calls that still wait for the lock.
                 line.cut()
 
-    def test_a_copy_that_shows_no_holder_gives_no_lock(self) -> None:
+    def test_a_mirror_that_shows_no_holder_grants_no_lock(self) -> None:
         line = self.line()
         client = self.agent(prefix("/locks/", leased="keep"), through=line).client()
         line.cut()

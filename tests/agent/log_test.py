@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Members and agents whose standard error is a full pipe (decision 030).
+"""Tests members and agents whose standard error is a full pipe (decision 030).
 
 log_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfast-agent, holdfastd)
 """

@@ -1,4 +1,4 @@
-// Prints a key as Node's etcd3 reads it; reads_test.py starts it.
+// Prints the value of a key as Node's etcd3 reads it. reads_test.py starts this script.
 // usage: node_reader.js MODULE HOST:PORT KEY
 'use strict';
 

@@ -1,5 +1,7 @@
 #!/usr/bin/python3
-"""Who answers a call to the agent, and what the answer says of itself: R1 to R5 and R7 of docs/internals/agent.md.
+"""Tests which calls the agent serves or forwards, and the metadata of its responses.
+
+The rules are R1 to R5 and R7 of docs/internals/agent.md.
 
 reads_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfast-agent, holdfastd, holdfastctl)
 """
@@ -20,44 +22,44 @@ from calls import (HAS_LEADER, NO_LEADER, NOT_SENT, Refusal, Stream, answer_type
 from manual import blocks, commands
 
 KEY = "/config/limits"
-LEASED_AGE_MS = 3000  # Agent R3
-OWN_WRITE_WAIT = 0.1  # seconds, Agent R4
+LEASED_AGE_MS = 3000  # The maximum age at which a leased key is served (Agent R3).
+OWN_WRITE_WAIT = 0.1  # How many seconds a write waits for the mirror (Agent R4).
 
 
-def plain(body):
-    """Without what tells who answered."""
+def normalized(body):
+    """Clears the header fields that depend on which server responded, and returns `body`."""
     body.header.ClearField("member_id")
     body.header.ClearField("raft_term")
     for response in getattr(body, "responses", ()):
-        plain(getattr(response, response.WhichOneof("response")))
+        normalized(getattr(response, response.WhichOneof("response")))
     return body
 
 
 def outcome(attempt):
     try:
-        return plain(attempt().body)
+        return normalized(attempt().body)
     except Refusal as refusal:
         return refusal.args
 
 
-class WhoAnswers(AgentTest):
+class Routing(AgentTest):
     def setUp(self) -> None:
         super().setUp()
         self.found_store()
 
-    def test_the_table(self) -> None:
+    def test_which_ranges_are_served_from_the_mirror(self) -> None:
         old = self.store.put_all({"/config/a": "2", "/config/b": "1", "/flags/a": "3", "/other": "4", "/config0": "5"})
         now = self.store.put_all({"/config/a": "6", "/flags/b": "7"})
         client = self.agent(prefix(), prefix("/flags/")).client()
         whole = span("/config/")
-        copied = [span("/config/a"), span("/config/none"), whole, span("/flags/"), {**whole, "revision": now},
-                  {**whole, "sort_order": "DESCEND"}, {"key": b"/config/a", "range_end": b"/config/b"}]
-        passed = [span("/other"), span("/config0"), span("/config"), span("/"), {**whole, "range_end": b"\0"},
-                  {**whole, "range_end": b"/config0\0"}, {**whole, "range_end": b"/flags0"}, {**whole, "revision": old},
-                  *({**whole, "sort_order": order, "sort_target": by} for by in ("VERSION", "CREATE", "MOD", "VALUE")
-                    for order in ("NONE", "ASCEND")),
-                  *({**whole, f"{end}_{of}_revision": old} for end in ("min", "max") for of in ("mod", "create"))]
-        for keys in copied + passed:
+        mirrored = [span("/config/a"), span("/config/none"), whole, span("/flags/"), {**whole, "revision": now},
+                    {**whole, "sort_order": "DESCEND"}, {"key": b"/config/a", "range_end": b"/config/b"}]
+        forwarded = [span("/other"), span("/config0"), span("/config"), span("/"), {**whole, "range_end": b"\0"},
+                     {**whole, "range_end": b"/config0\0"}, {**whole, "range_end": b"/flags0"}, {**whole, "revision": old},
+                     *({**whole, "sort_order": order, "sort_target": by} for by in ("VERSION", "CREATE", "MOD", "VALUE")
+                       for order in ("NONE", "ASCEND")),
+                     *({**whole, f"{end}_{of}_revision": old} for end in ("min", "max") for of in ("mod", "create"))]
+        for keys in mirrored + forwarded:
             request = {**keys, "serializable": True}
             for shape, ask in (("Range", lambda who: who.ask("Range", **request)),
                                ("RangeStream", lambda who: who.range_stream(**request)),
@@ -66,9 +68,9 @@ class WhoAnswers(AgentTest):
                     self.assertEqual(outcome(lambda: ask(client)), outcome(lambda: ask(self.store)))
                     if not refusal_of(lambda: ask(self.store)):
                         txn_at_a_revision = shape == "Txn" and "revision" in keys
-                        self.assertEqual(ask(client).of_copy, keys in copied and not txn_at_a_revision)
+                        self.assertEqual(ask(client).of_copy, keys in mirrored and not txn_at_a_revision)
 
-    def test_a_txn_is_the_copys_only_if_each_part_could_be(self) -> None:
+    def test_a_txn_is_served_from_the_mirror_only_if_each_part_could_be(self) -> None:
         self.store.put_all({"/config/a": "1", "/flags/a": "2", "/other": "3"})
         client = self.agent(prefix(), prefix("/flags/")).client()
         inside, exists = get_op("/config/a", serializable=True), {"result": "GREATER", "version": 0}
@@ -78,11 +80,11 @@ class WhoAnswers(AgentTest):
                         {"success": [inside, {"request_txn": {"success": [get_op("/other", serializable=True)]}}]},
                         {"success": [inside], "failure": [put_op("/config/a", "never")]}):
             with self.subTest(**request):
-                answer = client.ask("Txn", **request)
-                self.assertFalse(answer.of_copy)
-                self.assertEqual(plain(answer.body), plain(self.store.ask("Txn", **request).body))
+                response = client.ask("Txn", **request)
+                self.assertFalse(response.of_copy)
+                self.assertEqual(normalized(response.body), normalized(self.store.ask("Txn", **request).body))
 
-    def test_what_a_member_refuses_is_refused_in_its_words(self) -> None:
+    def test_an_invalid_request_gets_the_same_error_as_from_a_member(self) -> None:
         now = self.store.put(KEY, "1")
         client = self.agent().client()
         for request in ({"key": b""}, {**span(KEY), "sort_order": 7}, {**span(KEY), "sort_target": 9},
@@ -92,10 +94,11 @@ class WhoAnswers(AgentTest):
                     self.assertEqual(outcome(lambda: client.ask(method, **fields)),
                                      refusal_of(lambda: self.store.ask(method, **fields)).args)
 
-    def test_random_reads_of_the_copy_equal_a_members(self) -> None:
+    def test_random_reads_of_the_mirror_equal_those_of_a_member(self) -> None:
         choose, lease = self.random.choice, self.store.lease()
         keys = [b"/config/" + tail for tail in (b"", b"\0", b"\xff", b"\xff\xff", b"a/", b"a/b", b"a\0")]
-        keys += [b"/config/%03d" % number for number in range(150)]  # more than a node of the copy's tree
+        # These are more keys than fit in one node of the mirror's tree.
+        keys += [b"/config/%03d" % number for number in range(150)]
         agent = self.agent(prefix(leased="keep", **NO_GUARDS))
         client = agent.client()
 
@@ -133,9 +136,9 @@ class WhoAnswers(AgentTest):
                 for fields, ask in ((request, lambda who: who.ask("Range", **request)),
                                     (request, lambda who: who.range_stream(**{**request, "sort_order": "NONE"})),
                                     (txn, lambda who: who.ask("Txn", **txn))):
-                    answer = ask(client)
-                    of_copy += answer.of_copy
-                    self.assertEqual(plain(answer.body), plain(ask(self.store).body), fields)
+                    response = ask(client)
+                    of_copy += response.of_copy
+                    self.assertEqual(normalized(response.body), normalized(ask(self.store).body), fields)
         self.assertGreater(of_copy, 600, "of 750; a range that ends before it begins may be passed on")
 
     def test_a_large_range_comes_in_parts(self) -> None:
@@ -148,9 +151,9 @@ class WhoAnswers(AgentTest):
         self.assertLess(max(part.ByteSize() for part in parts.body), 4 << 20, "what gRPC's clients take")
         self.assertEqual([(part.range_response.more, part.range_response.count) for part in parts.body],
                          [(False, 0)] * (len(parts.body) - 1) + [(True, 12)])
-        self.assertTrue(plain(client.range_stream(**request).body) == plain(self.store.ask("Range", **request).body))
+        self.assertTrue(normalized(client.range_stream(**request).body) == normalized(self.store.ask("Range", **request).body))
 
-    def test_pages_are_of_one_revision_while_the_copy_moves_on(self) -> None:
+    def test_pages_are_of_one_revision_while_the_mirror_advances(self) -> None:
         values = {f"/config/{number}": "old" for number in range(9)}
         self.store.put_all(values)
         client = self.agent().client()
@@ -166,7 +169,7 @@ class WhoAnswers(AgentTest):
             listed |= page.values
         self.assertEqual(listed, values)
 
-    def test_a_page_with_a_lease_is_as_alive_as_the_copy(self) -> None:
+    def test_a_page_with_a_leased_key_is_served_while_the_mirror_is_fresh(self) -> None:
         lease = self.store.lease()
         for key in ("/config/0", "/config/1"):
             self.store.put(key, "alive", lease=lease)
@@ -180,7 +183,7 @@ class WhoAnswers(AgentTest):
             self.assertEqual((page.value, page.of_copy), ("alive", True))
             return time.monotonic() - begin
 
-        eventually(lambda: is_served() > 3.5)  # R3's limit is 3 s
+        eventually(lambda: is_served() > 3.5)  # The limit in Agent R3 is 3 s.
 
     def test_member_list_keeps_a_client_at_its_listener(self) -> None:
         agent = self.new_agent()
@@ -192,20 +195,20 @@ class WhoAnswers(AgentTest):
             real[0].clientURLs[:] = [f"http://{address}"]
             self.assertEqual(agent.client(address=address).ask("MemberList").body.members, real)
 
-    def test_the_batch_stream_is_not_there(self) -> None:
+    def test_the_batch_stream_is_unimplemented(self) -> None:
         stream = Stream(self.agent().client(), "Stream")
         stream.send(requests=[{"id": 1, "range": span(KEY)}])
         with self.refused("UNIMPLEMENTED"):
             stream.next()
 
-    def test_leases_locks_and_snapshots_go_through(self) -> None:
+    def test_leases_locks_and_snapshots_are_forwarded(self) -> None:
         client = self.agent().client()
         lease, other = client.lease(), client.lease()
         keep_alive = Stream(client, "LeaseKeepAlive")
         for one in (lease, other, lease):
             keep_alive.send(ID=one)
-            answer = keep_alive.next()
-            self.assertEqual((answer.ID, answer.TTL), (one, 3600))
+            response = keep_alive.next()
+            self.assertEqual((response.ID, response.TTL), (one, 3600))
         held = client.ask("Lock", name=b"/locks/a", lease=lease).body.key
         waiter = client.begin("Lock", name=b"/locks/a", lease=other)
         eventually(lambda: self.store.get("/locks/").body.count == 2)
@@ -247,10 +250,11 @@ class CostlyRequests(AgentTest):
         revision = self.store.put(KEY, "200")
         agent = self.agent()
         agent.await_disk(revision)
-        request = nested({"compare": [{"key": b"k"}] * 45})  # 147,000 fields
+        request = nested({"compare": [{"key": b"k"}] * 45})  # This has 147,000 fields.
         for client in self.store, agent.client():
             self.assertEqual(len(client.ask("Txn", **request).body.responses), 40)
-        request = nested({"compare": [{"key": base64_of("k")}] * 45})  # 150,000 JSON values
+        # This has 150,000 JSON values.
+        request = nested({"compare": [{"key": base64_of("k")}] * 45})
         for address in self.member.client, agent.address:
             self.assertEqual(fetch(address, "/v3/kv/txn", request).status, 200)
         # Each of the 16,000 ranges finds the key, and so reserves memory for its response.
@@ -271,95 +275,104 @@ class BehindARelay(AgentTest):
 
 
 class Linearizable(BehindARelay):
-    """R1. On a machine that stalls any read may be `stale`: only one that does not say so has to be new."""
+    """Tests linearizable reads (Agent R1).
+
+    On a machine that stalls, any read may be marked `stale`. Only a response without that label has
+    to be up to date.
+    """
 
     def setUp(self) -> None:
         super().setUp()
         self.reader = self.agent(through=self.mock).client()
 
-    def confirmed(self, answer, value: str, revision: int) -> bool:
-        if answer.consistency == "stale":
+    def confirmed(self, response, value: str, revision: int) -> bool:
+        if response.consistency == "stale":
             return False
-        self.assertEqual(answer.value, value, answer)
-        self.assertGreaterEqual(answer.revision, revision)
+        self.assertEqual(response.value, value, response)
+        self.assertGreaterEqual(response.revision, revision)
         return True
 
     def test_the_next_read_sees_a_write_at_a_member(self) -> None:
-        def confirmed_by_the_copy() -> bool:
+        def confirmed_by_the_mirror() -> bool:
             value = str(self.random.random())
             revision = self.store.put(KEY, value)
             if self.random.random() < 0.5:
-                revision = self.store.put("/other", value)  # of which the mirror hears no event
-            answer = self.reader.get(KEY)
-            return self.confirmed(answer, value, revision) and answer.of_copy
+                # The mirror receives no event for this write.
+                revision = self.store.put("/other", value)
+            response = self.reader.get(KEY)
+            return self.confirmed(response, value, revision) and response.of_copy
 
         for _ in range(50):
-            eventually(confirmed_by_the_copy)
+            eventually(confirmed_by_the_mirror)
 
-    def test_a_read_waits_for_a_copy_that_lags(self) -> None:
-        def answered_by_the_copy() -> bool:
+    def test_a_read_waits_for_a_mirror_that_lags(self) -> None:
+        def served_by_the_mirror() -> bool:
             events, value = self.mock.hold("Watch"), str(self.random.random())
             revision = self.store.put(KEY, value)
             read = self.reader.begin("Range", **span(KEY))
-            for _ in range(10):  # by when the question has as a rule been answered
+            # After these calls, the member has usually responded to the agent's revision request.
+            for _ in range(10):
                 self.assertNotEqual(self.reader.local(KEY).value, value)
                 self.reader.ask("Status")
             events.open()
-            answer = read()
-            return self.confirmed(answer, value, revision) and answer.of_copy
+            response = read()
+            return self.confirmed(response, value, revision) and response.of_copy
 
-        eventually(answered_by_the_copy)
+        eventually(served_by_the_mirror)
 
-    def test_a_read_is_passed_on_if_the_copy_does_not_follow(self) -> None:
+    def test_a_read_is_forwarded_if_the_mirror_does_not_catch_up(self) -> None:
         self.mock.hold("Watch")
         revision = self.store.put(KEY, "new")
         eventually(lambda: self.confirmed(self.reader.get(KEY), "new", revision))
         self.assertEqual(self.reader.local(KEY).value, "old")
 
-    def test_if_that_fails_it_gets_the_copy(self) -> None:
-        def fail(call, answer) -> list:
-            if answer.kvs and answer.kvs[0].value == b"new":
+    def test_a_read_falls_back_to_the_mirror_if_forwarding_fails(self) -> None:
+        def fail(call, response) -> list:
+            if response.kvs and response.kvs[0].value == b"new":
                 failed.set()
                 call.context.abort(grpc.StatusCode.UNAVAILABLE, "etcdserver: request timed out")
-            return [answer]
+            return [response]
 
-        def gets_the_copy() -> bool:
-            answer = self.reader.get(KEY)
-            self.assertEqual((answer.value, answer.consistency), ("old", "stale"))
+        def falls_back_to_the_mirror() -> bool:
+            response = self.reader.get(KEY)
+            self.assertEqual((response.value, response.consistency), ("old", "stale"))
             return failed.is_set()
 
         failed = threading.Event()
         self.mock.hold("Watch")
         self.mock.filter("Range", fail)
         self.store.put(KEY, "new")
-        eventually(gets_the_copy)
+        eventually(falls_back_to_the_mirror)
 
-    def test_a_question_that_is_under_way_does_not_count_for_who_comes_later(self) -> None:
-        questions = self.mock.hold("Range")
-        early = self.reader.begin("Range", **span(KEY))  # a call that nobody holds is canceled
-        self.assertTrue(questions.reached.wait(PATIENCE))
+    def test_a_revision_request_in_flight_does_not_confirm_a_later_read(self) -> None:
+        revision_requests = self.mock.hold("Range")
+        # gRPC cancels a call to which no reference is kept.
+        early = self.reader.begin("Range", **span(KEY))
+        self.assertTrue(revision_requests.reached.wait(PATIENCE))
         self.mock.hold("Watch")
         revision = self.store.put(KEY, "new")
         late = self.reader.begin("Range", **span(KEY))
-        self.assertEqual(self.reader.local(KEY).value, "old")  # behind it on one connection
-        questions.open()
+        # This read follows the late one on the same connection.
+        self.assertEqual(self.reader.local(KEY).value, "old")
+        revision_requests.open()
         self.confirmed(late(), "new", revision)
         early()
 
-    def test_a_store_that_is_silent_costs_few_questions(self) -> None:
+    def test_an_unresponsive_store_gets_few_revision_requests(self) -> None:
         self.mock.hold("Range")
         before, began = len(self.mock.requests("Range")), time.monotonic()
-        answers = [read() for read in [self.reader.begin("Range", **span(KEY)) for _ in range(100)]]
-        answers += [self.reader.get(KEY) for _ in range(100)]
-        self.assertEqual({(answer.value, answer.consistency) for answer in answers}, {("old", "stale")})
+        responses = [read() for read in [self.reader.begin("Range", **span(KEY)) for _ in range(100)]]
+        responses += [self.reader.get(KEY) for _ in range(100)]
+        self.assertEqual({(response.value, response.consistency) for response in responses}, {("old", "stale")})
         self.assertLessEqual(len(self.mock.requests("Range")) - before, 5 + time.monotonic() - began)
 
 
-class PassingOn(BehindARelay):
-    def test_an_own_write_is_seen_or_has_waited(self) -> None:
-        def late(call, answer) -> list:
-            time.sleep(OWN_WRITE_WAIT / 10 if answer.events else 0)  # the member's slowness
-            return [answer]
+class Forwarding(BehindARelay):
+    def test_a_write_waits_for_the_mirror_until_it_is_visible_or_times_out(self) -> None:
+        def late(call, response) -> list:
+            # This simulates a slow member.
+            time.sleep(OWN_WRITE_WAIT / 10 if response.events else 0)
+            return [response]
 
         client = self.agent(prefix(**NO_GUARDS), through=self.mock).client()
         writes = [lambda: client.put(KEY, "1"), lambda: client.delete(KEY),
@@ -386,11 +399,11 @@ class PassingOn(BehindARelay):
             self.assertEqual([request.serializable for request in self.reads_of(key)], [serializable], key)
         client.range_stream(**span("/locks/"), serializable=True)
         self.assertFalse(self.mock.requests("RangeStream")[-1].serializable)
-        answer = client.ask("Txn", success=[get_op("/locks/a", serializable=True)])
-        self.assertEqual(answer.body.responses[0].response_range.kvs[0].value, b"mine")
+        response = client.ask("Txn", success=[get_op("/locks/a", serializable=True)])
+        self.assertEqual(response.body.responses[0].response_range.kvs[0].value, b"mine")
         self.assertFalse(self.mock.requests("Txn")[-1].success[0].request_range.serializable)
 
-    def test_an_unknown_method_goes_through_unchanged(self) -> None:
+    def test_an_unknown_method_is_forwarded_unchanged(self) -> None:
         def echo(call, requests):
             yield from (request[::-1] for request in requests)
             call.context.set_trailing_metadata([("tail", "last"), ("tail-bin", b"\xff\0")])
@@ -410,12 +423,12 @@ class PassingOn(BehindARelay):
         self.assertEqual({name: seen.metadata.get(name) for name in metadata}, metadata)
         self.assertAlmostEqual(seen.seconds_left, 1000, delta=PATIENCE)
 
-    def test_fields_of_later_releases_go_through(self) -> None:
-        later = b"\xc0\xbb\x01\x07"  # field 3000
-        request, answer = b"\x0a\x09/config/k" + later, b"\x0a\x02\x18\x02" + later
-        self.mock.mocks[path_of("Put")] = lambda call, requests: (answer for _ in requests)
+    def test_fields_of_later_releases_are_forwarded(self) -> None:
+        later = b"\xc0\xbb\x01\x07"  # This is field 3000.
+        request, response = b"\x0a\x09/config/k" + later, b"\x0a\x02\x18\x02" + later
+        self.mock.mocks[path_of("Put")] = lambda call, requests: (response for _ in requests)
         put = self.agent(through=self.mock).client().channel.unary_unary(path_of("Put"))
-        self.assertEqual(put(request, PATIENCE), answer)
+        self.assertEqual(put(request, PATIENCE), response)
         self.assertEqual([call.requests for call in self.mock.calls if call.path == path_of("Put")], [[request]])
 
     def test_a_caller_that_leaves_ends_its_call_at_the_member(self) -> None:
@@ -427,7 +440,7 @@ class PassingOn(BehindARelay):
         stream.close()
         eventually(lambda: not call.context.is_active())
 
-    def test_a_write_whose_answer_is_lost_is_not_sent_again(self) -> None:
+    def test_a_write_whose_response_is_lost_is_not_sent_again(self) -> None:
         relays = [self.mock, self.relay()]
         client = self.agent(endpoints=[relay.address for relay in relays]).client()
         gates = [relay.hold("Put") for relay in relays]
@@ -444,39 +457,47 @@ class PassingOn(BehindARelay):
         self.assertEqual(self.store.get("/once").body.kvs[0].version, 1)
 
 
-class Nonsense(BehindARelay):
-    """Each lie is told once, to an agent of its own: one that is lied to again and again waits ever longer."""
+class InvalidResponses(BehindARelay):
+    """Tests invalid responses from a member.
+
+    Each is sent once, to a new agent, because an agent backs off longer after every invalid
+    response.
+    """
 
     GARBAGE = b"\xff\xff\xff"
 
-    def survives(self, method: str, lie, provoke) -> None:
-        """`lie(answer)` gives what is sent in its place, or None if it is not the one."""
-        def tell(call, answer) -> list:
-            if lied.is_set() or (answers := lie(answer)) is None:
-                return [answer]
-            lied.set()
-            return answers
+    def survives(self, method: str, corrupt, provoke) -> None:
+        """Checks that the agent's data stays correct after one invalid response to `method`.
+
+        `corrupt(response)` returns the messages to send instead, or None to leave that response
+        alone.
+        """
+        def corrupt_once(call, response) -> list:
+            if corrupted.is_set() or (responses := corrupt(response)) is None:
+                return [response]
+            corrupted.set()
+            return responses
 
         def shows(revision: int) -> bool:
-            answer = client.local("/config/")
-            self.assertGreaterEqual(answer.revision, seen[-1])
-            seen.append(answer.revision)
-            self.assertEqual(answer.body.kvs, self.store.get("/config/", revision=answer.revision).body.kvs)
-            return answer.revision >= revision
+            response = client.local("/config/")
+            self.assertGreaterEqual(response.revision, seen[-1])
+            seen.append(response.revision)
+            self.assertEqual(response.body.kvs, self.store.get("/config/", revision=response.revision).body.kvs)
+            return response.revision >= revision
 
-        agent, lied = self.agent(through=self.mock), threading.Event()
+        agent, corrupted = self.agent(through=self.mock), threading.Event()
         client, seen = agent.client(), [self.store.get(KEY).revision]
         watch = client.watch("/config/")
-        self.mock.filter(method, tell)
+        self.mock.filter(method, corrupt_once)
         provoke(client)
-        eventually(lambda: shows(0) and lied.is_set())
+        eventually(lambda: shows(0) and corrupted.is_set())
         last = self.store.put("/config/last", str(self.random.random()))
         eventually(lambda: shows(last))
 
-        true, heard = self.store.watch("/config/", start_revision=seen[0] + 1).events(last), []
-        while heard != true and not (answer := watch.next()).canceled:
-            heard += map(told, answer.events)
-            self.assertEqual(heard, true[:len(heard)])
+        expected, received = self.store.watch("/config/", start_revision=seen[0] + 1).events(last), []
+        while received != expected and not (response := watch.next()).canceled:
+            received += map(told, response.events)
+            self.assertEqual(received, expected[:len(received)])
         client.close()
         agent.stop()
         holdfastctl("cache", "verify", agent.disk)
@@ -484,18 +505,18 @@ class Nonsense(BehindARelay):
         self.assertEqual({base64.b64decode(one["key"]).decode(): base64.b64decode(one["value"]).decode()
                           for one in records}, self.store.get("/config/").values)
 
-    def in_events(self, lie) -> None:
-        self.survives("Watch", lambda answer: lie(answer) if answer.events else None,
+    def corrupt_events(self, corrupt) -> None:
+        self.survives("Watch", lambda response: corrupt(response) if response.events else None,
                       lambda client: self.store.put(KEY, "true"))
 
-    def in_a_load(self, *records: dict, revision: int) -> None:
-        def lie(answer) -> list:
-            head = {"kind": "SNAPSHOT", "revision": revision, "incarnation": answer.head.incarnation,
-                    "cluster_id": answer.head.cluster_id, "records": len(records),
+    def corrupt_load(self, *records: dict, revision: int) -> None:
+        def corrupt(response) -> list:
+            head = {"kind": "SNAPSHOT", "revision": revision, "incarnation": response.head.incarnation,
+                    "cluster_id": response.head.cluster_id, "records": len(records),
                     "bytes": sum(len(record["key"] + record["value"]) for record in records)}
             return [answer_type("Load")(head=head), answer_type("Load")(records=records, last=True)]
 
-        self.survives("Load", lie, lambda client: self.mock.hang_up("Watch"))
+        self.survives("Load", corrupt, lambda client: self.mock.hang_up("Watch"))
 
     @staticmethod
     def record(key: str, revision: int) -> dict:
@@ -503,49 +524,51 @@ class Nonsense(BehindARelay):
                 "mod_revision": revision}
 
     def test_events_that_do_not_parse(self) -> None:
-        def lie(answer):
+        def corrupt(response):
             yield self.GARBAGE
-            self.mock.hang_up("Watch")  # or the mirror would sit out its ten seconds of silence
+            # Otherwise the mirror would wait for its timeout of ten seconds.
+            self.mock.hang_up("Watch")
 
-        self.in_events(lie)
+        self.corrupt_events(corrupt)
 
     def test_an_event_outside_the_prefix(self) -> None:
-        def lie(answer) -> list:
-            answer.events.add(kv=self.record("/other", answer.events[0].kv.mod_revision))
-            return [answer]
+        def corrupt(response) -> list:
+            response.events.add(kv=self.record("/other", response.events[0].kv.mod_revision))
+            return [response]
 
-        self.in_events(lie)
+        self.corrupt_events(corrupt)
 
     def test_an_event_of_a_revision_that_is_past(self) -> None:
-        self.in_events(lambda answer: [answer, answer_type("Watch")(header=answer.header, watch_id=answer.watch_id,
-                                                                    events=[{"kv": self.record(KEY, 2)}])])
+        self.corrupt_events(lambda response: [response, answer_type("Watch")(header=response.header, watch_id=response.watch_id,
+                                                                             events=[{"kv": self.record(KEY, 2)}])])
 
     def test_a_load_that_does_not_parse(self) -> None:
-        self.survives("Load", lambda answer: [self.GARBAGE], lambda client: self.mock.hang_up("Watch"))
+        self.survives("Load", lambda response: [self.GARBAGE], lambda client: self.mock.hang_up("Watch"))
 
     def test_a_load_with_a_key_outside_the_prefix(self) -> None:
         now = self.store.put(KEY, "true")
-        self.in_a_load(self.record(KEY, now), self.record("/other", now), revision=now)
+        self.corrupt_load(self.record(KEY, now), self.record("/other", now), revision=now)
 
     def test_a_load_of_a_revision_that_is_past(self) -> None:
         now = self.store.put(KEY, "true")
-        self.in_a_load(self.record(KEY, now - 1), revision=now - 1)
+        self.corrupt_load(self.record(KEY, now - 1), revision=now - 1)
 
-    def test_answers_to_the_question(self) -> None:
+    def test_responses_to_the_revision_request(self) -> None:
         def read(client) -> None:
             self.assertEqual(client.get(KEY).value, "old")
 
-        for lie in (self.GARBAGE, b"", answer_type("Range")(header={"revision": -5}),
-                    answer_type("Range")(header={"revision": (1 << 63) - 1})):
-            with self.subTest(lie):
-                self.survives("Range", lambda answer: [lie], read)
+        for corrupt in (self.GARBAGE, b"", answer_type("Range")(header={"revision": -5}),
+                        answer_type("Range")(header={"revision": (1 << 63) - 1})):
+            with self.subTest(corrupt):
+                self.survives("Range", lambda response: [corrupt], read)
 
-    def test_answers_to_what_is_passed_on(self) -> None:
+    def test_responses_to_forwarded_calls(self) -> None:
         agent = self.agent(through=self.mock)
         client = agent.client()
         for method, request in (("Put", b"\x0a\x09/config/k"), ("MemberList", b"")):
-            self.mock.filter(method, lambda call, answer: [self.GARBAGE])
-            with contextlib.suppress(grpc.RpcError):  # an error is as good as the member's own bytes
+            self.mock.filter(method, lambda call, response: [self.GARBAGE])
+            # The agent may either return an error or forward the member's bytes.
+            with contextlib.suppress(grpc.RpcError):
                 self.assertEqual(client.channel.unary_unary(path_of(method))(request, PATIENCE), self.GARBAGE)
         self.assertGreaterEqual(fetch(agent.address, "/v3/kv/put", {"key": base64_of("/config/k")}).status, 400)
         self.assertEqual(client.local(KEY).value, "old")
@@ -553,15 +576,15 @@ class Nonsense(BehindARelay):
 
 
 class Outage(AgentTest):
-    def test_no_age_is_too_small(self) -> None:
+    def test_the_reported_age_is_never_too_low(self) -> None:
         self.found_store()
         revision = self.store.put(KEY, "old")
         line = self.line()
         agent = self.agent(through=line)
         client = agent.client()
-        answer = once(lambda: client.get(KEY, metadata=[("holdfast-max-age-ms", "60000")]))
-        self.assertEqual((answer.source, answer.marks["holdfast-proof"]), ("mirror", "proven"))
-        self.assertEqual((answer.revision, answer.body.header.cluster_id),
+        response = once(lambda: client.get(KEY, metadata=[("holdfast-max-age-ms", "60000")]))
+        self.assertEqual((response.source, response.marks["holdfast-proof"]), ("mirror", "proven"))
+        self.assertEqual((response.revision, response.body.header.cluster_id),
                          (revision, self.store.get(KEY).body.header.cluster_id))
         self.assertEqual(client.local(KEY).consistency, "stale")
         self.assertEqual(client.get("/other").source, "leader")
@@ -571,12 +594,12 @@ class Outage(AgentTest):
         missed = time.monotonic()
 
         def age_ms(source: str) -> int:
-            least = (time.monotonic() - missed) * 1000
-            answers = [client.get(KEY), client.range_stream(**span(KEY)), client.ask("Txn", success=[get_op(KEY)])]
-            for answer in answers:
-                self.assertEqual((answer.revision, answer.source, answer.consistency), (revision, source, "stale"))
-                self.assertGreaterEqual(answer.age_ms, least)
-            return least
+            minimum = (time.monotonic() - missed) * 1000
+            responses = [client.get(KEY), client.range_stream(**span(KEY)), client.ask("Txn", success=[get_op(KEY)])]
+            for response in responses:
+                self.assertEqual((response.revision, response.source, response.consistency), (revision, source, "stale"))
+                self.assertGreaterEqual(response.age_ms, minimum)
+            return minimum
 
         eventually(lambda: age_ms("mirror") > 1000)
         with self.refused("FAILED_PRECONDITION"):
@@ -606,10 +629,11 @@ class Outage(AgentTest):
 
         def expired(key: str, age_ms: int) -> bool:
             try:
-                answer = client.local(key, metadata=[("holdfast-max-age-ms", "3600000")])  # which loosens nothing
+                # The caller's higher limit does not relax that of the agent.
+                response = client.local(key, metadata=[("holdfast-max-age-ms", "3600000")])
             except Refusal:
                 return True
-            self.assertLessEqual(answer.age_ms, age_ms + 1)  # ages are rounded up
+            self.assertLessEqual(response.age_ms, age_ms + 1)  # Ages are rounded up.
             return False
 
         eventually(lambda: expired("/auth/k", 2000) & expired("/config/leased", LEASED_AGE_MS))
@@ -619,8 +643,8 @@ class Outage(AgentTest):
         self.assertRaises(Refusal, client.ask, "Txn", success=[get_op("/config/k")],
                           compare=[{**span("/config/leased"), "result": "GREATER", "version": 0}])
         eventually(lambda: client.get("/limits/k").value == "safe")
-        answer = client.get("/limits/k")
-        self.assertEqual((answer.source, answer.ageless), ("default", True))
+        response = client.get("/limits/k")
+        self.assertEqual((response.source, response.ageless), ("default", True))
         self.assertEqual([client.get("/config/k").value, client.local("/strict/k").value,
                           client.get("/services/leased").value], ["stored", "stored", "alive"])
         for read in (lambda: client.get("/strict/k"), lambda: client.get("/config/k", metadata=HAS_LEADER)):
@@ -642,15 +666,15 @@ class Outage(AgentTest):
         client = self.agent(prefix(), prefix("/strict/", linearizable="strict"),
                             endpoints=[self.member.client]).client()
         self.members[1].kill()
-        answer = client.get(KEY)
-        self.assertEqual((answer.value, answer.consistency), ("1", "stale"))
+        response = client.get(KEY)
+        self.assertEqual((response.value, response.consistency), ("1", "stale"))
         with self.refused("UNAVAILABLE", NO_LEADER):
             client.get("/strict/k")
         self.assertEqual(client.local("/other").value, "3")
         self.members[1].start()
         eventually(lambda: client.get(KEY).consistency == "linearizable")
 
-    def test_nothing_is_known_yet(self) -> None:
+    def test_an_agent_that_has_no_data_yet(self) -> None:
         self.found_store()
         self.store.put_all({KEY: "1", "/flags/k": "stored"})
         line = self.line()
@@ -660,8 +684,8 @@ class Outage(AgentTest):
         for read in (client.get, client.local):
             with self.refused("UNAVAILABLE", "holdfast: no data for /config/ yet"):
                 read(KEY)
-        answer = client.get("/flags/k")
-        self.assertEqual((answer.value, answer.source, answer.ageless), ("default", "default", True))
+        response = client.get("/flags/k")
+        self.assertEqual((response.value, response.source, response.ageless), ("default", "default", True))
         self.assertEqual([fetch(agent.address, path).status for path in ("/livez", "/readyz")], [200, 503])
         line.mend()
         eventually(lambda: fetch(agent.address, "/readyz").status == 200)
@@ -670,14 +694,14 @@ class Outage(AgentTest):
         line.cut()
         self.assertEqual(fetch(agent.address, "/readyz").status, 200)
 
-    def test_reads_are_passed_on_until_there_is_a_copy(self) -> None:
+    def test_reads_are_forwarded_until_the_mirror_is_loaded(self) -> None:
         self.found_store()
         self.store.put(KEY, "1")
         relay = self.relay()
         loads = relay.hold("Load")
         client = self.new_agent(through=relay).start().client()
-        answer = once(lambda: client.local(KEY))
-        self.assertEqual((answer.value, answer.source), ("1", "leader"))
+        response = once(lambda: client.local(KEY))
+        self.assertEqual((response.value, response.source), ("1", "leader"))
         loads.open()
         eventually(lambda: client.local(KEY).of_copy)
 
@@ -732,19 +756,19 @@ class Clients(AgentTest):
         self.reads_with_every_server_killed(
             lambda address: ["node", SOURCE / "tests/agent/node_reader.js", module, address, KEY])
 
-    def test_the_five_minutes_of_the_manual_with_etcdctl_python_and_curl(self) -> None:
+    def test_the_tutorial_of_the_manual_with_etcdctl_python_and_curl(self) -> None:
         self.found_store(3)
         agent = self.new_agent()
         ports = {"2379": self.members[0].client, "2479": agent.address}
 
-        def here(text: str) -> str:
+        def with_test_ports(text: str) -> str:
             return re.sub(r"\b2[34]79\b", lambda port: ports[port[0]].split(":")[1], text)
 
-        # What starts and ends processes is done here.
+        # The test starts and stops the processes itself, and skips those commands of the manual.
         page = "use/agent.md"
-        write = here(blocks(page, "2. Start the agent")[0].split("holdfast-agent --config")[0])
-        use = here(commands(page, "2. Start the agent")[-1] + commands(page, "3. Write a key through the agent")[0])
-        read = here("".join(commands(page, "5. Keep reading")[:3]))
+        write = with_test_ports(blocks(page, "2. Start the agent")[0].split("holdfast-agent --config")[0])
+        use = with_test_ports(commands(page, "2. Start the agent")[-1] + commands(page, "3. Write a key through the agent")[0])
+        read = with_test_ports("".join(commands(page, "5. Keep reading")[:3]))
         output("sh", "-ec", write, cwd=self.folder)
         agent.file, agent.disk = self.folder / "agent.json", self.folder / "cache"
         agent.start()

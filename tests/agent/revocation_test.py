@@ -1,15 +1,16 @@
 #!/usr/bin/python3
-"""Revocations, rotations, crashes, reboots, overrides, outages and an empty store in any order.
+"""Tests revocations, rotations, crashes, reboots, overrides, outages and an empty store in any order.
 
-Auth is on. A fail-closed prefix is read through an agent, by a service on the library, and by a
-second service behind the agent. Each key's value counts its changes. The oracle:
-- No reader sees a key go back, and no token that was refused gets in again.
-- While the store is healthy, each reader and each token comes to show every change.
-- No answer is older than it says.
+Auth is on. A fail-closed prefix is read through an agent, by a service that uses the library, and
+by a second service that connects to the agent. Each key's value counts its changes. The test checks
+these properties:
+- No reader sees a key return to an older value, and no denied token is admitted again.
+- While the store is healthy, every change eventually applies to each reader and each token.
+- No response is older than the age that it reports.
 - Every reader and every valid token is served in an outage, once the clock is synchronized.
-- A caller without a token never gets in.
+- A caller without a token is never admitted.
 
-Each action runs once, in a random order. HOLDFAST_MINUTES repeats that for so long.
+Each action runs once, in a random order. HOLDFAST_MINUTES repeats that for the given time.
 
 revocation_test.py BUILD_DIR SOURCE_DIR
 """
@@ -29,7 +30,8 @@ from calls import Client, Refusal, fetch
 from rights_test import EDGE, WithUsers
 from service import Service
 
-KEYS = [f"/secrets/{number}" for number in range(6)]  # Too few for the usual guard.
+# These are too few keys to trigger the default guard.
+KEYS = [f"/secrets/{number}" for number in range(6)]
 FORCED = "/secrets/forced"
 POLICY = prefix("/secrets/", policy="fail-closed", max_age="4h", at_least="estimated")
 TOKENS_MAX = 6
@@ -41,7 +43,8 @@ class Revocations(WithUsers):
         self.found_with_users(3)
         self.store.delete("/secrets/")
         self.writes = {key: [(None, 0.0)] for key in KEYS}  # Each value, and when it was acknowledged.
-        self.seen = collections.defaultdict(int)  # By reader and key: an index into that.
+        # For each reader and key, the index in `writes` of the last value seen.
+        self.seen = collections.defaultdict(int)
         self.tokens, self.revoked, self.users = {}, collections.deque(maxlen=TOKENS_MAX), 0
         self.counts = collections.Counter()
         for key in KEYS:
@@ -81,48 +84,48 @@ class Revocations(WithUsers):
     def synchronize(self) -> None:
         (self.machine / "synchronized").touch()
 
-    # --- the oracle ---
+    # --- Checks ---
 
-    def at_agent(self, key: str, token: str | None = None) -> dict:
+    def read_at_agent(self, key: str, token: str | None = None) -> dict:
         address = self.subject.address if token is None else self.by_token
         with contextlib.closing(Client(address, token or "")) as client:
             try:
-                answer = client.get(key, serializable=self.random.random() < 0.9)
+                response = client.get(key, serializable=self.random.random() < 0.9)
             except Refusal as refusal:
                 return {"error": f"{refusal.code}: {refusal.text}"}
-        age = None if answer.ageless else answer.age_ms / 1000
-        return {"value": answer.value, "max_age": age, "source": answer.source}
+        age = None if response.ageless else response.age_ms / 1000
+        return {"value": response.value, "max_age": age, "source": response.source}
 
     def read(self, name: str, key: str) -> bool | None:
-        """Whether the reader has the newest value; None if it refuses."""
+        """Returns whether the reader has the newest value, or None if the read fails."""
         asked = time.monotonic()
-        answer = self.at_agent(key) if name == "agent" else self.services[name].local(key)
-        self.last = (name, key, answer)
-        if "error" in answer:
+        response = self.read_at_agent(key) if name == "agent" else self.services[name].local(key)
+        self.last = (name, key, response)
+        if "error" in response:
             return None
         values = [value for value, _ in self.writes[key]]
-        # A deleted key does not say which deletion it shows: the earliest that is possible counts.
-        self.assertIn(answer["value"], values[self.seen[name, key]:], f"{name} went back on {key}")
-        index = self.seen[name, key] = values.index(answer["value"], self.seen[name, key])
-        latest = len(values) - 1 - values[::-1].index(answer["value"])
-        if latest + 1 < len(values) and answer["max_age"] is not None:
-            self.assertGreaterEqual(answer["max_age"], asked - self.writes[key][latest + 1][1], self.last)
+        # A missing key could reflect any of its deletions, so assume the earliest possible one.
+        self.assertIn(response["value"], values[self.seen[name, key]:], f"{name} went back on {key}")
+        index = self.seen[name, key] = values.index(response["value"], self.seen[name, key])
+        latest = len(values) - 1 - values[::-1].index(response["value"])
+        if latest + 1 < len(values) and response["max_age"] is not None:
+            self.assertGreaterEqual(response["max_age"], asked - self.writes[key][latest + 1][1], self.last)
         self.counts["reads"] += 1
-        return index + 1 == len(values) or answer["value"] == values[-1]
+        return index + 1 == len(values) or response["value"] == values[-1]
 
-    def everybody_is_served(self) -> None:
+    def assert_valid_readers_are_served(self) -> None:
         for name in self.processes:
             for key in KEYS:
                 self.assertIsNotNone(self.read(name, key), self.last)
         for user, token in self.tokens.items():
-            self.assertNotIn("error", self.at_agent(KEYS[0], token), user)
-        self.nobody_else_is()
+            self.assertNotIn("error", self.read_at_agent(KEYS[0], token), user)
+        self.assert_invalid_tokens_are_denied()
 
-    def nobody_else_is(self) -> None:
+    def assert_invalid_tokens_are_denied(self) -> None:
         for token in ("", "made up", *self.revoked):
-            self.assertIn("error", self.at_agent(KEYS[0], token), f"the token '{token}' got in")
+            self.assertIn("error", self.read_at_agent(KEYS[0], token), f"the token '{token}' got in")
 
-    def all_catch_up(self) -> None:
+    def await_all_readers(self) -> None:
         for name in self.processes:
             for key in KEYS:
                 try:
@@ -132,10 +135,10 @@ class Revocations(WithUsers):
                     raise
                 self.seen[name, key] = len(self.writes[key]) - 1
         for token in self.tokens.values():
-            eventually(lambda: "error" not in self.at_agent(KEYS[0], token))
-        self.everybody_is_served()
+            eventually(lambda: "error" not in self.read_at_agent(KEYS[0], token))
+        self.assert_valid_readers_are_served()
 
-    # --- with a healthy store ---
+    # --- Actions that need a healthy store ---
 
     def change(self, key: str = "") -> None:
         """Revokes a key, or rotates it."""
@@ -148,19 +151,19 @@ class Revocations(WithUsers):
 
     def crash_right_after_a_change(self) -> None:
         name, key = self.random.choice(list(self.processes)), self.random.choice(KEYS)
-        for _ in range(2):  # The second comes too soon for a new generation.
+        for _ in range(2):  # The second change comes too soon to get a cache file of its own.
             self.change(key)
             eventually(lambda: self.read(name, key))
         self.processes[name].kill()
         self.kill_store()
         self.processes[name].start()
-        self.everybody_is_served()
+        self.assert_valid_readers_are_served()
         self.revive_store()
 
     def import_many_and_remove_them(self) -> None:
         once(lambda: self.store.put_all({f"/secrets/many/{i}": "x" * 500 for i in range(100)}))
         self.change()
-        self.all_catch_up()
+        self.await_all_readers()
         once(lambda: self.store.delete("/secrets/many/"))
         self.change()
 
@@ -170,7 +173,7 @@ class Revocations(WithUsers):
         self.store.ask("UserAdd", name=user, password=f"password of {user}")
         self.store.ask("UserGrantRole", user=user, role="bob")
         self.tokens[user] = self.login(user)
-        eventually(lambda: "error" not in self.at_agent(KEYS[0], self.tokens[user]))
+        eventually(lambda: "error" not in self.read_at_agent(KEYS[0], self.tokens[user]))
 
     def revoke_an_idle_token_before_an_outage(self) -> None:
         self.add_token()
@@ -178,8 +181,8 @@ class Revocations(WithUsers):
         token = self.tokens.pop(user)
         while len(self.tokens) < 2:
             self.add_token()
-        self.all_catch_up()
-        self.assertNotIn("error", self.at_agent(KEYS[0], token))
+        self.await_all_readers()
+        self.assertNotIn("error", self.read_at_agent(KEYS[0], token))
         method, fields = self.random.choice([
             ("UserDelete", {"name": user}), ("EndTokens", {"user": user}),
             ("UserChangePassword", {"name": user, "password": "another"})])
@@ -204,11 +207,11 @@ class Revocations(WithUsers):
         member = self.random.choice(self.members[1:])
         member.signal(signal.SIGSTOP)
         self.change()
-        self.all_catch_up()
+        self.await_all_readers()
         member.signal(signal.SIGCONT)
         self.settle()
 
-    # --- at any time ---
+    # --- Actions that can run at any time ---
 
     def crash(self) -> None:
         process = self.random.choice(list(self.processes.values()))
@@ -233,7 +236,7 @@ class Revocations(WithUsers):
             self.counts["unknown ages"] += 1
             probe = fetch(self.subject.address, "/readyz").text
             self.assertTrue("until the clock is synchronized" in probe or self.read("agent", KEYS[0]) is not None, probe)
-        self.nobody_else_is()
+        self.assert_invalid_tokens_are_denied()
         self.synchronize()
         for name in self.processes:
             eventually(lambda: self.read(name, KEYS[0]) is not None)
@@ -246,34 +249,37 @@ class Revocations(WithUsers):
         self.services["behind"].settings["prefixes"][0]["startup_wait"] = "1s"
         eventually(lambda: any(self.directory("behind").glob("*.good")))
 
-    # --- without the store ---
+    # --- Actions during an outage ---
 
-    def mishaps(self) -> None:
-        self.everybody_is_served()
+    def inject_faults(self) -> None:
+        self.assert_valid_readers_are_served()
         kinds = [self.crash, self.crash, self.restart_the_agent, self.reload_the_agent, self.reboot,
                  self.replace_the_pod]
-        for mishap in self.random.sample(kinds, 2):
-            self.trace.append(mishap.__name__)
-            self.counts[mishap.__name__ + " without the store"] += 1
-            mishap()
-            self.everybody_is_served()
+        for fault in self.random.sample(kinds, 2):
+            self.trace.append(fault.__name__)
+            self.counts[fault.__name__ + " without the store"] += 1
+            fault()
+            self.assert_valid_readers_are_served()
 
     def outage(self) -> None:
         down = self.members if self.random.random() < 0.7 else self.members[:2]
         for member in down:
             member.kill()
-        self.mishaps()
+        self.inject_faults()
         self.kill_store()
         self.revive_store()
 
     def reboot_in_an_outage(self) -> None:
         self.kill_store()
         self.reboot()
-        self.everybody_is_served()
+        self.assert_valid_readers_are_served()
         self.revive_store()
 
     def empty_store(self) -> None:
-        """The volumes are not mounted. With or without auth, it is another store."""
+        """Starts the members as if their volumes were not mounted.
+
+        With or without auth, they then form a different cluster.
+        """
         self.kill_store()
         with_auth, flags = self.random.random() < 0.5, [member.flags for member in self.members]
         for member in self.members:
@@ -281,7 +287,7 @@ class Revocations(WithUsers):
             member.flags = [flag for flag in member.flags if with_auth or "root-password" not in flag]
             member.start()
         self.subject.await_a_hold()
-        self.mishaps()
+        self.inject_faults()
         self.kill_store()
         for member, its_flags in zip(self.members, flags):
             shutil.rmtree(member.data)
@@ -289,14 +295,14 @@ class Revocations(WithUsers):
             member.flags = its_flags
         self.revive_store()
 
-    def test_no_revocation_is_undone_or_held_back_and_nobody_is_locked_out(self) -> None:
+    def test_no_revocation_is_undone_or_delayed_and_no_valid_reader_is_locked_out(self) -> None:
         actions = [self.change, self.crash_right_after_a_change, self.import_many_and_remove_them,
                    self.revoke_an_idle_token_before_an_outage, self.set_or_clear_an_override,
                    self.change_while_a_member_is_silent, self.crash, self.reload_the_agent,
                    self.reboot, self.outage, self.reboot_in_an_outage, self.empty_store]
         end = time.monotonic() + 60 * float(os.environ.get("HOLDFAST_MINUTES", 0))
         self.trace = collections.deque(maxlen=12)
-        self.all_catch_up()
+        self.await_all_readers()
         while True:
             for action in self.random.sample(actions, len(actions)):
                 self.trace.append(action.__name__)
@@ -304,7 +310,7 @@ class Revocations(WithUsers):
                 try:
                     action()
                     self.change()
-                    self.all_catch_up()
+                    self.await_all_readers()
                 except Exception as error:
                     error.add_note("the last actions: " + ", ".join(self.trace))
                     raise

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Who may what through the agent: A1 to A3 of docs/internals/agent.md.
+"""Tests which callers may do what through the agent (A1 to A3 of docs/internals/agent.md).
 
 rights_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfast-agent, holdfastd, holdfastctl)
 """
@@ -20,7 +20,11 @@ EDGE = {"user": "edge", "password": "password of edge"}
 
 
 class WithUsers(AgentTest):
-    """The agent is `edge`, who may do everything but under /root/. `alice` has /config/, and `bob` /secrets/."""
+    """A base class for tests with auth on.
+
+    The agent logs in as `edge`, who may use every key of these tests except those under /root/.
+    `alice` may use /config/, and `bob` may use /secrets/.
+    """
 
     def found_with_users(self, size: int = 1, *flags: str) -> None:
         (self.folder / "root").write_text("password of root")
@@ -47,16 +51,16 @@ class WithUsers(AgentTest):
     def watch_refusal(self, client, key: str, **fields) -> str:
         stream = client.watches()
         stream.ask(key, **fields)
-        answer = stream.next()
-        self.assertEqual((answer.created, answer.canceled, answer.watch_id), (True, True, -1), answer)
+        response = stream.next()
+        self.assertEqual((response.created, response.canceled, response.watch_id), (True, True, -1), response)
         stream.close()
-        return answer.cancel_reason
+        return response.cancel_reason
 
 
-class NoNameIsLent(WithUsers):
-    def is_nobody(self, agent) -> None:
-        """A caller without a token hears what it would hear from a member."""
-        client, nobody = agent.client(), self.client(self.member.client)
+class CallerIdentity(WithUsers):
+    def assert_identity_is_not_lent(self, agent) -> None:
+        """Checks that a caller without a token gets the same errors as it would from a member."""
+        client, anonymous = agent.client(), self.client(self.member.client)
         self.assertEqual(client.get(SECRET).value, "secret", "whoever reaches a listener reads its copies")
         for metadata in ([], [("token", "")], [("authorization", "Bearer ")], [("token", "made up")]):
             for method, fields in (("Put", span(KEY)), ("Range", span("/other/k")), ("DeleteRange", span(KEY)),
@@ -66,12 +70,12 @@ class NoNameIsLent(WithUsers):
                 with self.subTest(method, metadata=metadata):
                     with self.assertRaises(Refusal) as caught:
                         client.ask(method, metadata, **fields)
-                    expected = refusal_of(lambda: nobody.ask(method, metadata, **fields))
+                    expected = refusal_of(lambda: anonymous.ask(method, metadata, **fields))
                     self.assertIn(caught.exception.code, (expected.code, "UNAUTHENTICATED"))
         self.assertRaises(Refusal, client.parts, "Load", prefix=b"/other/")
         self.assertIn("etcdserver: ", self.watch_refusal(client, "/other/k"))
         stream = client.watches()
-        stream.ask(KEY, start_revision=1)  # before the ring
+        stream.ask(KEY, start_revision=1)  # This revision is older than the event buffer.
         self.assertIn("etcdserver: ", stream.canceled().cancel_reason)
         self.assertIn(fetch(agent.address, "/v3/kv/put", {"key": base64_of(KEY)}).status, (400, 401))
         self.assertEqual(self.store.get(KEY).value, "plain")
@@ -83,15 +87,15 @@ class NoNameIsLent(WithUsers):
             alice.put(SECRET, "of alice")
         self.assertEqual(self.store.get("/").values, {KEY: "of alice", SECRET: "secret", "/other/k": "other"})
 
-    def test_not_the_password(self) -> None:
+    def test_the_agent_does_not_lend_its_password(self) -> None:
         self.found_with_users()
         agent = self.new_agent(*BOTH, credentials=EDGE)
         own = agent.listen(identity="agent")
         agent.start().await_store()
         self.assertEqual(agent.client(address=own).get("/other/k").value, "other")
-        self.is_nobody(agent)
+        self.assert_identity_is_not_lent(agent)
 
-    def test_not_the_certificate(self) -> None:
+    def test_the_agent_does_not_lend_its_certificate(self) -> None:
         issue = "".join(SET_UP[2:5]).replace("alice", "edge")
         output("sh", "-ec", FUNCTIONS + issue, cwd=self.folder)
         secure = "https://" + self.address()
@@ -108,19 +112,19 @@ class NoNameIsLent(WithUsers):
         agent.start().await_store()
         me = agent.client(address=own).ask("WhoAmI").body
         self.assertEqual((me.user, me.by_certificate), ("edge", True))
-        self.is_nobody(agent)
+        self.assert_identity_is_not_lent(agent)
 
 
-class InTheAgentsName(WithUsers):
-    def own_client(self, **settings):
+class AgentIdentity(WithUsers):
+    def client_with_agent_identity(self, **settings):
         agent = self.new_agent(credentials=EDGE, **settings)
         agent.settings["listen"][0]["identity"] = "agent"
         agent.write()
         return agent.start().await_store().client()
 
-    def test_no_login_is_needed_and_refusals_are_etcds(self) -> None:
+    def test_no_login_is_needed_and_errors_match_those_of_etcd(self) -> None:
         self.found_with_users()
-        client, edge = self.own_client(), self.client(self.member.client, self.login("edge"))
+        client, edge = self.client_with_agent_identity(), self.client(self.member.client, self.login("edge"))
         watch, lease = client.watch("/other/k"), client.lease()
         put = client.ask("Put", key=b"/other/k", value=b"new", prev_kv=True, lease=lease)
         self.assertEqual((put.body.prev_kv.value, put.body.header.cluster_id),
@@ -146,48 +150,50 @@ class InTheAgentsName(WithUsers):
 
     def test_it_logs_in_again_by_itself(self) -> None:
         self.found_with_users()
-        client = self.own_client()
+        client = self.client_with_agent_identity()
         watch = client.watch(KEY)
         for call in (lambda: client.get("/other/k"), lambda: client.put("/other/k", "1"), client.lease):
             self.store.ask("EndTokens", user="edge")
             call()
-            # The mirror logs in again too. A token that ends before its first use is a refusal.
+            # The mirror logs in again too. If a token is revoked before its first use, that counts
+            # as a denial.
             watch.events(self.store.put(KEY, "after the login"))
         self.assertEqual(self.store.get("/other/k").body.kvs[0].version, 2)
 
-    def test_a_write_whose_answer_is_lost_takes_effect_once(self) -> None:
-        def lose_the_first(call, answer) -> list:
+    def test_a_write_whose_response_is_lost_takes_effect_once(self) -> None:
+        def lose_the_first(call, response) -> list:
             if len(relay.requests("Put")) == 1:
                 call.context.abort(grpc.StatusCode.UNAVAILABLE, "etcdserver: request timed out")
-            return [answer]
+            return [response]
 
         self.found_with_users()
         relay = self.relay()
         relay.filter("Put", lose_the_first)
-        revision = self.own_client(through=relay).put("/other/once", "1")
+        revision = self.client_with_agent_identity(through=relay).put("/other/once", "1")
         [record] = self.store.get("/other/once").body.kvs
         self.assertEqual((record.version, record.mod_revision), (1, revision))
         self.assertGreater(len(relay.requests("Put")), 1)
 
-    def test_a_write_waits_for_a_leader_unless_its_caller_will_not(self) -> None:
-        def as_in_an_election(call, answer) -> list:
+    def test_a_write_waits_for_a_leader_unless_its_caller_requires_one(self) -> None:
+        def as_in_an_election(call, response) -> list:
             if "hasleader" in call.metadata:
                 call.context.abort(grpc.StatusCode.UNAVAILABLE, NO_LEADER)
-            return [answer]
+            return [response]
 
         self.found_with_users()
         relay = self.relay()
         for method in ("Open", "Put"):
             relay.filter(method, as_in_an_election)
-        client = self.own_client(through=relay)
-        writes = [client.begin("Put", **span(f"/other/{number}")) for number in range(40)]  # above any retry budget
-        self.assertEqual(len({answer().revision for answer in writes}), len(writes))
+        client = self.client_with_agent_identity(through=relay)
+        # This many writes exceed any retry budget.
+        writes = [client.begin("Put", **span(f"/other/{number}")) for number in range(40)]
+        self.assertEqual(len({response().revision for response in writes}), len(writes))
         with self.refused("UNAVAILABLE", NO_LEADER):
             client.put("/other/impatient", "1", metadata=HAS_LEADER)
 
     def test_without_a_quorum_writes_are_refused_in_the_end(self) -> None:
         self.found_store(3)
-        client = self.own_client()
+        client = self.client_with_agent_identity()
         client.put(KEY, "1")
         for member in self.members[1:]:
             member.kill()
@@ -195,7 +201,7 @@ class InTheAgentsName(WithUsers):
 
     def test_writes_outlast_a_change_of_leader(self) -> None:
         self.found_store(3)
-        client = self.own_client()
+        client = self.client_with_agent_identity()
         revisions = [[], [], []]
 
         def writer(index: int):
@@ -215,17 +221,17 @@ class ByToken(WithUsers):
     def setUp(self) -> None:
         super().setUp()
         self.found_with_users()
-        self.cable = self.line()
-        self.subject = self.new_agent(*BOTH, credentials=EDGE, through=self.cable)
+        self.proxy = self.line()
+        self.subject = self.new_agent(*BOTH, credentials=EDGE, through=self.proxy)
         self.address_by_token = self.subject.listen(readers="by-token")
         self.subject.start().await_store()
 
     def caller(self, name: str):
         return self.subject.client(self.login(name), self.address_by_token)
 
-    def reads_only_config(self, client) -> None:
-        answer = client.local(KEY)
-        self.assertEqual((answer.value, answer.of_copy), ("plain", True))
+    def assert_reads_only_config(self, client) -> None:
+        response = client.local(KEY)
+        self.assertEqual((response.value, response.of_copy), ("plain", True))
         secret_is = {**span(SECRET), "target": "VALUE", "value": b"secret"}
         for read in (lambda: client.get(SECRET), lambda: client.local("/secrets/", count_only=True),
                      lambda: client.range_stream(**span(SECRET), serializable=True),
@@ -238,12 +244,12 @@ class ByToken(WithUsers):
         self.assertEqual((page.status, page.json["message"]), (403, DENIED))
         client.watch(KEY).close()
 
-    def test_anothers_prefix_is_denied_also_in_an_outage_and_by_a_successor(self) -> None:
+    def test_another_users_prefix_is_denied_also_in_an_outage_and_after_a_reload(self) -> None:
         alice, late = self.caller("alice"), self.caller("bob")
-        self.reads_only_config(alice)
-        self.cable.cut()
+        self.assert_reads_only_config(alice)
+        self.proxy.cut()
         for _ in range(2):
-            self.reads_only_config(alice)
+            self.assert_reads_only_config(alice)
             with self.refused("UNAVAILABLE"):
                 late.local(SECRET)
             self.subject.reload()
@@ -253,23 +259,23 @@ class ByToken(WithUsers):
             self.assertFalse(file.is_file() and alice.token.encode() in file.read_bytes(), file)
         self.assertNotIn(alice.token, self.subject.log)
         self.subject.start()
-        self.reads_only_config(self.subject.client(alice.token, self.address_by_token))
+        self.assert_reads_only_config(self.subject.client(alice.token, self.address_by_token))
 
-    def test_rights_are_judged_as_by_a_member(self) -> None:
+    def test_permissions_are_checked_as_by_a_member(self) -> None:
         self.add_user("carol", "/config/a/", "/config/single")
         self.add_role("carol", "second", "/config/a0")
         self.store.ask("RoleGrantPermission", name="second", perm={"permType": "WRITE", **span("/secrets/")})
         ranges = [span(SECRET), *(span("/config/" + key) for key in ("", "a/", "a/k", "single", "single2"))]
         ranges += [{"key": b"/config/a/", "range_end": end} for end in (b"/config/a0\0", b"/config/a0\0\0")]
         for token in (self.login("carol"), self.login("root"), "", "made up"):
-            here, there = self.subject.client(token, self.address_by_token), self.client(self.member.client, token)
+            at_agent, at_member = self.subject.client(token, self.address_by_token), self.client(self.member.client, token)
             for keys in ranges:
                 with self.subTest(token[:8], **keys):
                     refusals = [refusal_of(lambda: who.ask("Range", **keys, serializable=True))
-                                for who in (here, there)]
+                                for who in (at_agent, at_member)]
                     self.assertEqual(*(refusal and refusal.args for refusal in refusals))
 
-    def test_a_lost_right_ends_reads_and_watches(self) -> None:
+    def test_a_revoked_permission_ends_reads_and_watches(self) -> None:
         alice, bob, edge = map(self.caller, ("alice", "bob", "edge"))
         watches = [alice.watch(KEY), bob.watch(SECRET)]
         untouched = edge.watch(KEY)
@@ -285,30 +291,30 @@ class ByToken(WithUsers):
         revision = self.store.put(KEY, "later")
         self.assertEqual(untouched.events(revision), [(revision, KEY, "later")])
 
-    def test_an_outage_that_is_over_keeps_no_right_alive(self) -> None:
-        """Once `clock` is denied, more time has passed than an answer stands for."""
+    def test_cached_permissions_expire_after_an_outage_has_ended(self) -> None:
+        """Once `clock` is denied, the cached permissions of `idle` must have expired too."""
         idle, clock = self.caller("alice"), self.caller("alice")
         self.assertEqual(idle.local(KEY).value, "plain")
-        self.cable.cut()
-        self.subject.reload()  # a successor asks anew, here in vain
+        self.proxy.cut()
+        self.subject.reload()  # The new process asks for the permissions again, which fails here.
         self.subject.await_predecessors()
         self.assertEqual(idle.local(KEY).value, "plain")
-        self.cable.mend()
+        self.proxy.mend()
         once(lambda: clock.local(KEY))
         self.store.ask("UserRevokeRole", name="alice", role="alice")
         eventually(lambda: refusal_of(lambda: clock.local(KEY)))
         with self.refused("PERMISSION_DENIED", DENIED):
             idle.local(KEY)
 
-    def test_rights_are_no_older_than_their_limits_also_at_a_successor(self) -> None:
-        limit = 2  # seconds
+    def test_cached_permissions_obey_their_age_limits_also_after_a_reload(self) -> None:
+        limit = 2  # In seconds.
         self.add_role("bob", "limited", "/config/")
         for of in ({"user": "alice"}, {"role": "limited"}):
             self.store.ask("SetLimit", limit={**of, "max_age_ms": limit * 1000})
         alice, bob = self.caller("alice"), self.caller("bob")
         for client in (alice, bob):
             once(lambda: client.local(KEY))
-        self.cable.cut()
+        self.proxy.cut()
         cut = time.monotonic()
 
         def too_old(client) -> bool:
@@ -322,7 +328,7 @@ class ByToken(WithUsers):
         self.subject.await_predecessors()
         self.assertTrue(too_old(alice) and too_old(bob))
         self.assertEqual(bob.local(SECRET).value, "secret", "by a role without a limit")
-        self.cable.mend()
+        self.proxy.mend()
         self.assertEqual(once(lambda: alice.local(KEY)).value, "plain")
 
 
@@ -364,10 +370,10 @@ class Listeners(AgentTest):
 
     def test_by_token_without_auth_lets_everybody_read(self) -> None:
         address = self.subject.listen(readers="by-token")
-        answer = self.subject.start().await_store().client(address=address).local(KEY)
-        self.assertEqual((answer.value, answer.of_copy), ("plain", True))
+        response = self.subject.start().await_store().client(address=address).local(KEY)
+        self.assertEqual((response.value, response.of_copy), ("plain", True))
 
-    def test_no_web_page(self) -> None:
+    def test_requests_from_web_pages_are_rejected(self) -> None:
         unix = self.subject.listen(address=f"unix:{self.folder}/agent.sock")
         tcp = self.subject.start().await_store().address
         port, request = tcp.split(":")[1], {"key": base64_of(KEY)}

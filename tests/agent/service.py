@@ -1,4 +1,4 @@
-"""A service on the library, as a process that a test can kill.
+"""A service that uses the client library, and runs as a process that a test can kill.
 
 Run as a program, it opens a client with the JSON configuration in its argument. For each line of
 input, a JSON list of a key and the options of `get`, it prints one JSON object.
@@ -49,10 +49,10 @@ def serve() -> None:
         key, options = json.loads(line)
         try:
             read = client.get(key, **options)
-            answer = {"value": read.value and read.value.decode(), **vars(read.freshness())}
+            response = {"value": read.value and read.value.decode(), **vars(read.freshness())}
         except holdfast.Error as error:
-            answer = {"error": f"{error.code}: {error}"}
-        print(json.dumps(answer), flush=True)
+            response = {"error": f"{error.code}: {error}"}
+        print(json.dumps(response), flush=True)
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""An agent whose member stops responding, while the cluster keeps its leader and its quorum.
+"""Tests an agent whose member stops responding, while the cluster keeps its leader and quorum.
 
 silence_test.py BUILD_DIR SOURCE_DIR
 """
@@ -10,7 +10,7 @@ import signal
 from agents import AgentTest, holdfastctl, main
 from calls import fetch
 
-# Less than the 10 s after which a mirror or gRPC's keepalive would notice the silence.
+# This is less than the 10 s after which a mirror or gRPC's keepalive would notice the silence.
 SOONER_THAN_TIMEOUTS = 8
 
 

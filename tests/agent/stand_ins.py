@@ -1,4 +1,4 @@
-"""What stands between an agent and a real member: a line that can be cut, and a member that is slow or lies."""
+"""Proxies between an agent and a real member, which simulate an outage or a slow or faulty member."""
 
 import concurrent.futures
 import contextlib
@@ -14,11 +14,15 @@ from network import Network, address_of
 
 CALLS_AT_ONCE = 64
 BATCH_STREAM = "/holdfast.v1.Exchange/Stream"
-NO_DEADLINE = 1e6  # seconds; gRPC tells a huge rest where there is none
+NO_DEADLINE = 1e6  # In seconds. gRPC reports a huge remaining time for a call without a deadline.
 
 
 class Line(Network):
-    """While it is cut nobody listens, as if the member were dead; but the member goes on taking writes."""
+    """A TCP proxy in front of a member.
+
+    While it is cut, its port is closed as if the member were down, but the member still accepts
+    writes.
+    """
 
     def __init__(self, address: str, member: str) -> None:
         super().__init__()
@@ -34,7 +38,7 @@ class Line(Network):
         self._listening.callback(front.shutdown, socket.SHUT_RDWR)
 
     def cut(self) -> None:
-        """No byte passes once this has returned."""
+        """Closes the port and all connections. No byte passes once this has returned."""
         self._listening.close()
         self.reset()
         eventually(lambda: not self.standing())
@@ -42,6 +46,8 @@ class Line(Network):
 
 @dataclasses.dataclass
 class Call:
+    """A call that the Relay has received."""
+
     path: str
     metadata: dict
     seconds_left: float
@@ -53,7 +59,7 @@ class Call:
 
 
 class Gate:
-    """A filter of answers that holds them back until it is opened."""
+    """A response filter that holds responses back until it is opened."""
 
     def __init__(self) -> None:
         self.reached, self._open = threading.Event(), threading.Event()
@@ -61,10 +67,10 @@ class Gate:
     def open(self) -> None:
         self._open.set()
 
-    def __call__(self, call: Call, answer) -> list:
+    def __call__(self, call: Call, response) -> list:
         self.reached.set()
         self._open.wait()
-        return [answer]
+        return [response]
 
 
 def unimplemented(call: Call, requests) -> None:
@@ -72,12 +78,13 @@ def unimplemented(call: Call, requests) -> None:
 
 
 class Relay(grpc.GenericRpcHandler):
-    """Passes every call on to the member, unless it is told otherwise."""
+    """A gRPC proxy that forwards every call to the member, unless a mock or a filter is set for it."""
 
     def __init__(self, member: str) -> None:
         self.calls: list[Call] = []
-        # By path: (call, requests) -> the answers, in place of the member's. Without the batch stream each of the
-        # library's requests is a call of its own.
+        # Maps a method's path to a function of (call, requests) whose responses replace the
+        # member's. The batch stream is disabled, so that the library sends each request as a call
+        # of its own.
         self.mocks = {BATCH_STREAM: unimplemented}
         self._filters, self._gates = {}, []
         self._channel = grpc.insecure_channel(member, CHANNEL)
@@ -93,12 +100,15 @@ class Relay(grpc.GenericRpcHandler):
         self._channel.close()
 
     def vanish(self) -> None:
-        """As a member that dies: what is held back is lost."""
+        """Stops like a member that crashes. Responses that are held back are lost."""
         self._server.stop(0)
 
-    def filter(self, method: str, answers) -> None:
-        """`answers(call, answer)` gives what is sent for each answer of the member: messages or bytes."""
-        self._filters[path_of(method)] = answers
+    def filter(self, method: str, responses) -> None:
+        """Replaces each response of the member with the result of `responses(call, response)`.
+
+        That result is a sequence of messages or bytes.
+        """
+        self._filters[path_of(method)] = responses
 
     def new_gate(self) -> Gate:
         self._gates.append(Gate())
@@ -123,28 +133,28 @@ class Relay(grpc.GenericRpcHandler):
         call = Call(path, dict(context.invocation_metadata()), context.time_remaining(), [], context)
         self.calls.append(call)
 
-        def noted():
+        def recorded():
             with contextlib.suppress(grpc.RpcError):
                 for request in requests:
                     call.requests.append(request)
                     yield request
 
-        return self.mocks.get(path, self._pass_on)(call, noted())
+        return self.mocks.get(path, self._pass_on)(call, recorded())
 
     def _pass_on(self, call: Call, requests):
         metadata = [pair for pair in call.metadata.items() if pair[0] != "user-agent"]
-        upward = self._channel.stream_stream(call.path)(requests, min(call.seconds_left, NO_DEADLINE), metadata)
-        if not call.context.add_callback(upward.cancel):
-            upward.cancel()
+        upstream = self._channel.stream_stream(call.path)(requests, min(call.seconds_left, NO_DEADLINE), metadata)
+        if not call.context.add_callback(upstream.cancel):
+            upstream.cancel()
         with contextlib.suppress(grpc.RpcError):
-            for answer in upward:
-                yield from self._filtered(call, answer)
-        call.context.set_trailing_metadata(upward.trailing_metadata() or ())
-        call.context.set_code(upward.code())
-        call.context.set_details(upward.details() or "")
+            for response in upstream:
+                yield from self._filtered(call, response)
+        call.context.set_trailing_metadata(upstream.trailing_metadata() or ())
+        call.context.set_code(upstream.code())
+        call.context.set_details(upstream.details() or "")
 
-    def _filtered(self, call: Call, answer: bytes):
-        if not (answers := self._filters.get(call.path)):
-            return [answer]
-        parsed = answer_type(call.path.rpartition("/")[2]).FromString(answer)
-        return (one if isinstance(one, bytes) else one.SerializeToString() for one in answers(call, parsed))
+    def _filtered(self, call: Call, response: bytes):
+        if not (responses := self._filters.get(call.path)):
+            return [response]
+        parsed = answer_type(call.path.rpartition("/")[2]).FromString(response)
+        return (one if isinstance(one, bytes) else one.SerializeToString() for one in responses(call, parsed))

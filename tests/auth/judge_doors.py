@@ -1,4 +1,4 @@
-"""Three real members, and every way of asking one. Nothing here knows what the answer should be."""
+"""Starts three real members, and calls them over every protocol. This module checks no results."""
 
 import contextlib
 import http.client
@@ -18,8 +18,8 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
 from members import PATIENCE, Server  # noqa: E402
 from ports import reserved_address  # noqa: E402
 
-# While calls fail at once, only gRPC's backup poller drives a reconnection. At its usual 5 s a
-# step, that takes 15 s of the 20 s after which gRPC gives up and starts again.
+# While calls fail at once, only gRPC's backup poller drives a reconnection. At its default of 5 s
+# per step, that takes 15 s of the 20 s after which gRPC gives up and starts again.
 os.environ.setdefault("GRPC_CLIENT_CHANNEL_BACKUP_POLL_INTERVAL_MS", "50")
 
 PROTOS = ("etcd/kv", "etcd/rpc", "etcd/auth", "holdfast/client", "holdfast/exchange")
@@ -31,9 +31,11 @@ METHODS = {}
 
 
 def load_api(api):
+    """Compiles the .proto files in the directory `api`, and fills METHODS."""
     with tempfile.TemporaryDirectory() as generated:
         subprocess.run(["protoc", f"-I{api}", f"--python_out={generated}", *api.glob("*/*.proto")], check=True)
-        for package in ("etcd", "holdfast"):  # or an installed module of that name would come first
+        # Without __init__.py, an installed module of the same name would take precedence.
+        for package in ("etcd", "holdfast"):
             open(f"{generated}/{package}/__init__.py", "x").close()
         sys.path.insert(0, generated)
         for proto in PROTOS:
@@ -51,7 +53,7 @@ def answer_type(method):
 
 
 class Refusal(Exception):
-    """With the server's text."""
+    """A failed call, with the server's error message."""
 
 
 @contextlib.contextmanager
@@ -66,7 +68,7 @@ class Member(Server):
     def __init__(self, command):
         super().__init__()
         self.address = self.channel = None
-        self.settled = 0  # the epoch that it is known to have applied
+        self.settled = 0  # The latest epoch that the member is known to have applied.
         self.run(command)
 
     def connect(self):
@@ -97,7 +99,10 @@ def start_members(program, folder, stack):
 
 
 class Doors:
-    """One token at one member. Its streams stay open from call to call, while rights change under them."""
+    """Calls one member with one token, by gRPC, the batch stream or JSON.
+
+    Its streams stay open between calls, so that permissions change while they are open.
+    """
 
     def __init__(self, member, token=""):
         self.member, self.token = member, token
@@ -112,7 +117,7 @@ class Doors:
         stub = shape(path, lambda request: request.SerializeToString(), answer_type(method).FromString)
         return stub(requests, timeout=PATIENCE, metadata=[("token", self.token)] if self.token else [])
 
-    def _answers(self, method, requests):
+    def _responses(self, method, requests):
         call = self._begin(self.member.channel.stream_stream, method, iter(requests.get, None))
         try:
             with refusals():
@@ -129,6 +134,7 @@ class Doors:
         return self.unary(method, request_of(method, **fields))
 
     def parts(self, method, request):
+        """Makes a server-streaming call, and merges its messages into one."""
         whole = answer_type(method)()
         with refusals():
             for part in self._begin(self.member.channel.unary_stream, method, request):
@@ -138,16 +144,17 @@ class Doors:
     def stream(self, method, request):
         if method not in self._streams:
             requests = queue.SimpleQueue()
-            self._streams[method] = requests, self._answers(method, requests)
-        requests, answers = self._streams.pop(method)  # for good, if it ends
+            self._streams[method] = requests, self._responses(method, requests)
+        requests, responses = self._streams.pop(method)  # If the stream ends, it is not put back.
         requests.put(request)
-        answer = next(answers)
-        if method == "Stream" and answer.HasField("limits"):
-            answer = next(answers)
-        self._streams[method] = requests, answers
-        return answer
+        response = next(responses)
+        if method == "Stream" and response.HasField("limits"):
+            response = next(responses)
+        self._streams[method] = requests, responses
+        return response
 
     def exchange(self, method, request):
+        """Sends one request on the batch stream, and returns its response."""
         [reply] = self.stream("Stream", request_of("Stream", requests=[{"id": 1, EXCHANGED[method]: request}])).replies
         if reply.code:
             assert reply.WhichOneof("response") is None, reply
@@ -157,7 +164,7 @@ class Doors:
     def watch(self, method, request):
         requests = queue.SimpleQueue()
         requests.put(request)
-        return self._answers(method, requests)
+        return self._responses(method, requests)
 
     def json_lines(self, method, request):
         with contextlib.closing(http.client.HTTPConnection(self.member.address, timeout=PATIENCE)) as connection:

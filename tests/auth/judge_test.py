@@ -1,8 +1,11 @@
 #!/usr/bin/python3
-"""Rights change at random under callers of every door of three real members; then the history is judged.
+"""Changes permissions at random while clients call three real members, and checks the history.
 
-No answer or event may show data, and no write take effect, without the right at that place of the log; nobody who had
-the right throughout may be refused (judge_model.py). HOLDFAST_SEED repeats the choices of a run, not its timing.
+The clients use every protocol that a member serves.
+
+No response or event may show data, and no write may take effect, without the permission at that
+position of the log. A caller that had the permission throughout must not be denied
+(judge_model.py). HOLDFAST_SEED repeats the random choices of a run, but not its timing.
 """
 
 import argparse
@@ -26,8 +29,9 @@ from judge_model import ATOMS, KEYS, OPEN, Call, Epoch, Judge, Login, Outcome
 ROOT, NOBODY = Login("root", "password-of-root"), Login("", "")
 USERS, ROLES, LEASES = 3, ("r", "s", "t"), (1, 2, 3)
 CALLERS, WATCHERS = 6, 3
-CALLS_PER_TURN = 24
-# Callers try old passwords. With more of them under one name they would be slowed down as guessers (Auth L6).
+CALLS_PER_ROUND = 24
+# Callers try old passwords. With more passwords per user name, the server would throttle them for
+# password guessing (Auth L6).
 PASSWORDS_PER_NAME = 6
 OUTCOMES = {"permission denied": Outcome.DENIED,
             "invalid auth token": Outcome.STRANGER,
@@ -36,7 +40,7 @@ OUTCOMES = {"permission denied": Outcome.DENIED,
             "authentication failed, invalid user ID or password": Outcome.STRANGER,
             "requested lease not found": Outcome.VOID,
             "lease already exists": Outcome.VOID}
-# Methods of Doors, and what is asked through them.
+# Each pair is a method of ApiClient and the RPC that is called through it.
 WAYS = ([(door, method) for door in ("unary", "exchange", "json") for method in (*EXCHANGED, "Range", "Put", "Txn")]
         + [(door, f"Lease{verb}") for door in ("unary", "json") for verb in ("Grant", "Revoke", "TimeToLive", "Leases")]
         + [("parts", "RangeStream"), ("parts", "Load")] * 2
@@ -49,7 +53,10 @@ def outcome_of(text, otherwise=Outcome.UNKNOWN):
 
 
 class History:
-    """Shared by all threads. Only the administrator writes `epochs` and `proposed`."""
+    """The record of all calls and epochs, which all threads share.
+
+    Only the administrator writes `epochs` and `proposed`.
+    """
 
     def __init__(self, members):
         self.members = members
@@ -79,7 +86,7 @@ class History:
 
 
 class Actor:
-    """Draws requests."""
+    """Generates random requests."""
 
     def __init__(self, history, seed):
         self.history, self.random = history, random.Random(seed)
@@ -102,7 +109,10 @@ class Actor:
                 "lease": self.random.choice(LEASES) if self.chance(0.5) else 0}
 
     def txn(self, unwritten, depth=0):
-        """Small, so that often one hidden access decides. No key is written twice."""
+        """Returns a random transaction that writes no key twice.
+
+        It is small, so that a single nested access often decides whether it is allowed.
+        """
         def operation():
             if depth < 3 and self.chance(0.35):
                 return {"request_txn": self.txn(unwritten, depth + 1)}
@@ -120,7 +130,8 @@ class Actor:
         key, lease = self.random.choice(KEYS), self.random.choice(LEASES)
         match method:
             case "Range" | "RangeStream":
-                span = {"key": key, "range_end": KEYS[0]} if self.chance(0.05) else self.span()  # an empty one
+                # The first of these is an empty range.
+                span = {"key": key, "range_end": KEYS[0]} if self.chance(0.05) else self.span()
                 if self.chance(0.15):
                     return span | {"revision": self.random.randint(1, self.history.seen)}
                 return span | {"serializable": self.chance(0.6)}
@@ -143,7 +154,7 @@ class Actor:
 
 class Caller(Actor):
     def log_in(self, earlier):
-        """On any member; perhaps with an earlier token (Auth L3), perhaps with a password that is gone."""
+        """Logs in at any member, sometimes with an earlier token (Auth L3) or an outdated password."""
         if self.chance(0.03):
             return NOBODY, ""
         passwords = self.history.epochs[-1].passwords
@@ -175,7 +186,7 @@ class Watcher(Caller):
     def visit(self, doors, login):
         history = self.history
         door, since = self.random.choice(WATCH_WAYS)
-        # Always with a key in it: it is the events that end the visit.
+        # The range always contains a key, because the visit ends only after enough events.
         key = self.random.choice(KEYS)
         end = self.random.choice([atom for atom in ATOMS if atom > key] + [OPEN]) if self.chance(0.5) else b""
         request = request_of("Watch", create_request={
@@ -183,16 +194,17 @@ class Watcher(Caller):
             "start_revision": max(1, history.seen - self.random.randrange(50)) if since == "history" else 0})
         call = history.begin(f"{door} {since}", doors.member, login, request)
         try:
-            with contextlib.closing(getattr(doors, door)("Watch", request)) as answers:
-                for answer in itertools.islice(answers, 25):
+            with contextlib.closing(getattr(doors, door)("Watch", request)) as responses:
+                for answer in itertools.islice(responses, 25):
                     if answer.canceled:
                         assert not answer.events, answer
                         history.end(call, outcome_of(answer.cancel_reason), answer.cancel_reason)
                         return
                     history.end(call, Outcome.SERVED, answer)
-                    # Opened by old rights, it may be ended by any that its member comes by.
+                    # The watch may have been opened under old permissions, so any epoch that its
+                    # member applies later may end it.
                     call = replace(call, door=f"{door} {since}, open", acknowledged=call.settled, seen=0)
-        except Refusal as refusal:  # P6: so ends the stream of a user who is gone
+        except Refusal as refusal:  # The stream of a deleted user ends with an error (Auth P6).
             history.end(call, outcome_of(str(refusal), Outcome.STRANGER), str(refusal))
 
 
@@ -204,8 +216,8 @@ class Administrator(Actor):
         first.ask("UserGrantRole", user=ROOT.user, role="root")
         self.next = Epoch(first.ask("AuthEnable").header.revision, dict([ROOT]), {ROOT.user: {"root"}})
         history.epochs.append(copy.deepcopy(self.next))
-        self.awake = [Doors(member, Doors(member).ask("Authenticate", name=ROOT.user, password=ROOT.password).token)
-                      for member in history.members]
+        self.running_clients = [Doors(member, Doors(member).ask("Authenticate", name=ROOT.user, password=ROOT.password).token)
+                                for member in history.members]
         self.passwords_set = Counter()
         for role in ROLES:
             self.add_role(role)
@@ -213,14 +225,14 @@ class Administrator(Actor):
             self.add_user(f"first {number}")
 
     def commit(self, method, **fields):
-        """Asks for the change that `next` has had."""
+        """Sends the change that the caller has already made in `next`, and records the new epoch."""
         self.history.proposed += 1
-        doors = self.random.choice(self.awake)
+        doors = self.random.choice(self.running_clients)
         self.next.revision = doors.ask(method, **fields).header.revision
         self.history.epochs.append(copy.deepcopy(self.next))
 
     def write(self):
-        self.history.call(self.random.choice(self.awake), ROOT, "unary", "Put",
+        self.history.call(self.random.choice(self.running_clients), ROOT, "unary", "Put",
                           {"key": self.random.choice(KEYS), "value": self.value()})
 
     def set_password(self, method, user):
@@ -252,13 +264,13 @@ class Administrator(Actor):
         self.commit("RoleGrantPermission", name=role, perm={"permType": kinds, "key": key, "range_end": range_end})
 
     def change_user(self, user):
-        worn = self.passwords_set[user] == PASSWORDS_PER_NAME
-        if not worn and self.chance(0.6):
+        used_up = self.passwords_set[user] == PASSWORDS_PER_NAME
+        if not used_up and self.chance(0.6):
             self.set_password("UserChangePassword", user)
             return
         del self.next.passwords[user], self.next.roles[user]
         self.commit("UserDelete", name=user)
-        self.add_user(f"user {next(self.history.numbers)}" if worn else user)
+        self.add_user(f"user {next(self.history.numbers)}" if used_up else user)
 
     def change_role(self, role):
         grants = self.next.grants[role]
@@ -287,42 +299,46 @@ class Administrator(Actor):
             self.toggle_role(user, self.random.choice(ROLES))
         else:
             self.change_role(self.random.choice(ROLES))
-        self.write()  # a secret, right behind what may be a revocation
+        self.write()  # Write a secret right after the change, which may have been a revocation.
 
-    def change_behind_a_followers_back(self):
-        """It then applies revocations, secrets and grants in one batch, amid the calls that have waited for it."""
-        doors = self.random.choice(self.awake)
+    def change_while_a_follower_is_paused(self):
+        """Pauses a follower during several changes.
+
+        The follower then applies revocations, secrets and grants in one batch, among the calls that
+        have waited for it.
+        """
+        doors = self.random.choice(self.running_clients)
         status = doors.ask("Status")
         if status.leader == status.header.member_id:
             return
-        self.awake.remove(doors)
+        self.running_clients.remove(doors)
         doors.member.signal(signal.SIGSTOP)
         for _ in range(4):
             self.change()
         doors.member.signal(signal.SIGCONT)
-        self.awake.append(doors)
+        self.running_clients.append(doors)
 
-    def turn(self):
+    def run_round(self):
         if self.chance(0.2):
-            self.change_behind_a_followers_back()
+            self.change_while_a_follower_is_paused()
         self.change()
-        for doors in self.awake:
+        for doors in self.running_clients:
             doors.ask("Range", key=KEYS[0])
             doors.member.settled = self.history.proposed
-        for _ in range(CALLS_PER_TURN):
+        for _ in range(CALLS_PER_ROUND):
             assert self.history.progress.acquire(timeout=PATIENCE), "the callers stand still"
 
     def all_events(self):
-        doors, events = self.awake[0], []
+        doors, events = self.running_clients[0], []
         last = doors.ask("Range", key=KEYS[0]).header.revision
         request = request_of("Watch", create_request={"key": OPEN, "range_end": OPEN, "start_revision": 1})
-        with contextlib.closing(doors.watch("Watch", request)) as answers:
+        with contextlib.closing(doors.watch("Watch", request)) as responses:
             while not events or events[-1].kv.mod_revision < last:
-                events += next(answers).events
+                events += next(responses).events
         return events
 
 
-def play(program, seed, changes):
+def run_workload(program, seed, changes):
     with ThreadPoolExecutor(CALLERS + WATCHERS) as threads, contextlib.ExitStack() as stack:
         history = History(start_members(program, stack.enter_context(tempfile.TemporaryDirectory()), stack))
         stack.callback(setattr, history, "over", True)
@@ -330,7 +346,7 @@ def play(program, seed, changes):
         running = [threads.submit(kind(history, f"{seed} {number}").run)
                    for number, kind in enumerate([Caller] * CALLERS + [Watcher] * WATCHERS)]
         while history.proposed < changes and not any(thread.done() for thread in running):
-            administrator.turn()
+            administrator.run_round()
         history.over = True
         for thread in running:
             while not thread.done():
@@ -339,20 +355,20 @@ def play(program, seed, changes):
         return history, Judge(history.epochs, administrator.all_events())
 
 
-def faults(history, judge):
+def violations(history, checker):
     for call in history.calls:
-        if fault := judge.fault_of(call):
-            yield f"{fault}: {call}\nthe last of its epochs: {judge.epochs[call.settled:call.proposed + 1][-4:]}"
-    for revision in judge.unlawful_revisions(history.calls):
-        yield f"written without the right: {judge.changes[revision]}\nin {judge.epochs[judge.epoch_of(revision)]}"
+        if violation := checker.fault_of(call):
+            yield f"{violation}: {call}\nthe last of its epochs: {checker.epochs[call.settled:call.proposed + 1][-4:]}"
+    for revision in checker.unlawful_revisions(history.calls):
+        yield f"written without the right: {checker.changes[revision]}\nin {checker.epochs[checker.epoch_of(revision)]}"
     secrets = {"password-of-"} | {call.answer.token for call in history.calls if hasattr(call.answer, "token")}
     for member in history.members:
         yield from (f"a secret in the log: {line}" for line in member.log.splitlines()
                     if any(word in line for word in secrets))
 
 
-def gaps(history, judge):
-    """Prints what was judged, and tells where it is too little to mean anything."""
+def coverage_gaps(history, checker):
+    """Prints what was checked, and yields a message wherever the run covered too little."""
     table = defaultdict(Counter)
     for call in history.calls:
         table[call.door][call.outcome] += 1
@@ -363,12 +379,12 @@ def gaps(history, judge):
         refused = table[door][Outcome.DENIED] + table[door][Outcome.STRANGER]
         if not table[door][Outcome.SERVED] or not refused:
             yield f"too little: {door} was not both served and refused"
-    for what, count, least in (("answers", len(history.calls), 5000), ("revisions", judge.last, 500),
-                               ("keys shown", judge.tally["keys shown"], 1000),
-                               ("answers whose right was changing", sum(map(judge.raced, history.calls)), 100)):
+    for what, count, minimum in (("answers", len(history.calls), 5000), ("revisions", checker.last, 500),
+                                 ("keys shown", checker.tally["keys shown"], 1000),
+                                 ("answers whose right was changing", sum(map(checker.raced, history.calls)), 100)):
         print(f"{count} {what}")
-        if count < least:
-            yield f"too little: fewer than {least} {what}"
+        if count < minimum:
+            yield f"too little: fewer than {minimum} {what}"
     unknown = Counter(call.answer for call in history.calls if call.outcome is Outcome.UNKNOWN)
     if unknown:
         print(f"not judged: {unknown}")
@@ -376,32 +392,33 @@ def gaps(history, judge):
         yield "too many errors that are no verdict on rights"
 
 
-def blind_spots(history, judge):
-    """Doctors the history in the ways in which a server could be wrong: each must be found."""
+def undetected_faults(history, checker):
+    """Falsifies the history as a faulty server would, and yields each fault that goes undetected."""
     served = [call for call in history.calls if call.outcome is Outcome.SERVED]
-    # As if the server had heeded each change too late, and as if it had overlooked one kind of right.
-    late, swapped = copy.copy(judge), copy.copy(judge)
-    late.epochs = judge.epochs[1:] + judge.epochs[-1:]
+    # Simulate a server that applies each change too late, and one that confuses read and write
+    # permissions.
+    late, swapped = copy.copy(checker), copy.copy(checker)
+    late.epochs = checker.epochs[1:] + checker.epochs[-1:]
     swapped.epochs = [replace(epoch, grants={role: {span: (1, 0, 2)[kinds] for span, kinds in grants.items()}
-                                             for role, grants in epoch.grants.items()}) for epoch in judge.epochs]
-    for how, doctored in (("one change late", late), ("read for write", swapped)):
+                                             for role, grants in epoch.grants.items()}) for epoch in checker.epochs]
+    for how, falsified in (("one change late", late), ("read for write", swapped)):
         for kind in ("Range", "Put", "Txn", "Watch"):
-            if not any(doctored.fault_of(call) for call in served if call.kind == kind):
+            if not any(falsified.fault_of(call) for call in served if call.kind == kind):
                 yield f"blind: {kind}, {how}"
     for door in {call.door for call in served}:
         calls = [call for call in served if call.door == door]
-        if not judge.fault_of(replace(calls[0], login=calls[0].login._replace(password="an earlier one"))):
+        if not checker.fault_of(replace(calls[0], login=calls[0].login._replace(password="an earlier one"))):
             yield f"blind: {door} serves the token of another password"
         for outcome in (Outcome.DENIED, Outcome.STRANGER):
-            if not any(judge.fault_of(replace(call, outcome=outcome)) for call in calls):
+            if not any(checker.fault_of(replace(call, outcome=outcome)) for call in calls):
                 yield f"blind: {door} says {outcome.value} without a cause"
     read = copy.deepcopy(next(call for call in served if call.kind == "Range" and call.answer.kvs))
     read.answer.kvs[0].value = b"of a later revision"
-    if not judge.fault_of(read):
+    if not checker.fault_of(read):
         yield "blind: newer data under an older revision"
     put = next(call for call in served if call.kind == "Put")
-    told_no = [replace(call, outcome=Outcome.DENIED) if call is put else call for call in history.calls]
-    if put.answer.header.revision not in judge.unlawful_revisions(told_no):
+    with_denied_put = [replace(call, outcome=Outcome.DENIED) if call is put else call for call in history.calls]
+    if put.answer.header.revision not in checker.unlawful_revisions(with_denied_put):
         yield "blind: a refused put takes effect"
 
 
@@ -414,8 +431,8 @@ def main():
     seed = os.environ.get("HOLDFAST_SEED") or str(random.randrange(1 << 32))
     print(f"HOLDFAST_SEED={seed}", flush=True)
     load_api(flags.source_dir.resolve() / "api")
-    history, judge = play(flags.build_dir / "bin/holdfastd", seed, flags.changes)
-    found = [*faults(history, judge), *gaps(history, judge)] or list(blind_spots(history, judge))
+    history, checker = run_workload(flags.build_dir / "bin/holdfastd", seed, flags.changes)
+    found = [*violations(history, checker), *coverage_gaps(history, checker)] or list(undetected_faults(history, checker))
     print(*found[:10], f"{history.proposed} changes of rights, {len(found)} faults", sep="\n\n")
     return 1 if found else 0
 

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""Auth on a real holdfastd: every method, leases, locks, certificates, JWTs, and the commands of the manual.
+"""Tests auth on a real holdfastd: methods, leases, locks, certificates, JWTs and the manual's
+commands.
 
 process_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl, the examples)
 """
@@ -27,14 +28,14 @@ from members import eventually  # noqa: E402
 BUILD, SOURCE = Path(sys.argv[1]).resolve(), Path(sys.argv[2]).resolve()
 DENIED, NO_NAME, BAD_TOKEN = (f"etcdserver: {text}" for text in ("permission denied", "user name is empty", "invalid auth token"))
 OPEN = {"Auth/Authenticate", "Auth/AuthStatus", "Health/Check", "Health/Watch"}
-# What an empty request of a user without roles is not denied.
-OF_USERS = re.compile(r"KV/(?!Compact)|Lease/|Sessions/|Exchange/|Mirror/Report|Maintenance/(Status|Alarm)|Access/WhoAmI"
-                      r"|Cluster/MemberList|Members/MemberRoles|Election/(Proclaim|Resign)|Lock/Unlock"
-                      r"|Overview/|Changes/(Restore|Repairs)|Rollouts/")
+# These methods do not deny an empty request from a user without roles.
+OPEN_TO_USERS = re.compile(r"KV/(?!Compact)|Lease/|Sessions/|Exchange/|Mirror/Report|Maintenance/(Status|Alarm)|Access/WhoAmI"
+                           r"|Cluster/MemberList|Members/MemberRoles|Election/(Proclaim|Resign)|Lock/Unlock"
+                           r"|Overview/|Changes/(Restore|Repairs)|Rollouts/")
 
 
 def client_methods():
-    """By the files of the API, not by the server's table."""
+    """Yields (package, method) for each client RPC, from the .proto files and not the server's table."""
     for proto in SOURCE.glob("api/*/*.proto"):
         text = proto.read_text()
         for service, body in re.findall(r"^service (?!Peer)(\w+) \{(.*?)^\}", text, re.M | re.S):
@@ -62,16 +63,19 @@ class OneMember(unittest.TestCase):
         return self.enterContext(contextlib.closing(Doors(self.member, token)))
 
     def turn_on(self):
-        """ann may read and write [a, c); bob has no role."""
-        nobody = self.doors()
+        """Enables auth, and returns clients for root, ann and bob.
+
+        ann may read and write [a, c), and bob has no role.
+        """
+        anonymous = self.doors()
         for name in ("root", "ann", "bob"):
-            nobody.ask("UserAdd", name=name, password=f"hush-{name}")
-        nobody.ask("UserGrantRole", user="root", role="root")
-        nobody.ask("RoleAdd", name="r")
-        nobody.ask("RoleGrantPermission", name="r", perm={"permType": "READWRITE", "key": b"a", "range_end": b"c"})
-        nobody.ask("UserGrantRole", user="ann", role="r")
-        nobody.ask("AuthEnable")
-        return [self.doors(nobody.ask("Authenticate", name=name, password=f"hush-{name}").token) for name in ("root", "ann", "bob")]
+            anonymous.ask("UserAdd", name=name, password=f"hush-{name}")
+        anonymous.ask("UserGrantRole", user="root", role="root")
+        anonymous.ask("RoleAdd", name="r")
+        anonymous.ask("RoleGrantPermission", name="r", perm={"permType": "READWRITE", "key": b"a", "range_end": b"c"})
+        anonymous.ask("UserGrantRole", user="ann", role="r")
+        anonymous.ask("AuthEnable")
+        return [self.doors(anonymous.ask("Authenticate", name=name, password=f"hush-{name}").token) for name in ("root", "ann", "bob")]
 
     def shell(self, script):
         environment = {"PATH": f"{BUILD}/bin:{os.environ['PATH']}", "HOLDFAST_ENDPOINTS": getattr(self, "url", "")}
@@ -102,19 +106,19 @@ class OneMember(unittest.TestCase):
 
 
 class Auth(OneMember):
-    def every_method_is_guarded(self, *flags):
+    def assert_every_method_is_guarded(self, *flags):
         self.start(*flags)
         _, _, bob = self.turn_on()
         methods = list(client_methods())
         self.assertGreater(len(methods), 60)
         for package, method in methods:
             for token, text in (("", NO_NAME), (bob.token[:-1], BAD_TOKEN), (bob.token, DENIED)):
-                let_in = method in OPEN or (text == DENIED and OF_USERS.match(method))
-                answer = self.raw(package, method, token)
-                self.assertEqual(text in answer, not let_in, f"{method}: {answer}")
+                admitted = method in OPEN or (text == DENIED and OPEN_TO_USERS.match(method))
+                response = self.raw(package, method, token)
+                self.assertEqual(text in response, not admitted, f"{method}: {response}")
 
-    def test_every_method_is_guarded_on_our_port(self):
-        self.every_method_is_guarded()
+    def test_every_method_is_guarded(self):
+        self.assert_every_method_is_guarded()
 
     def test_a_lease_is_as_guarded_as_its_keys(self):
         self.start()
@@ -131,52 +135,52 @@ class Auth(OneMember):
                 use()
         self.assertEqual(ann.ask("LeaseTimeToLive", ID=1).grantedTTL, 600)
 
-    def test_what_a_member_does_by_itself_needs_nobody(self):
+    def test_what_a_member_does_by_itself_needs_no_user(self):
         self.start()
         root, ann, _ = self.turn_on()
         ann.ask("Put", key=b"a", lease=ann.ask("LeaseGrant", TTL=2).ID)
         create = request_of("Watch", create_request={"key": b"a", "start_revision": 1, "filters": ["NOPUT"]})
-        with contextlib.closing(ann.watch("Watch", create)) as answers:
-            self.assertTrue(next(answers).created)
-            self.assertEqual(next(answers).events[0].kv.key, b"a")
+        with contextlib.closing(ann.watch("Watch", create)) as responses:
+            self.assertTrue(next(responses).created)
+            self.assertEqual(next(responses).events[0].kv.key, b"a")
         with self.refused(DENIED):
             ann.ask("Alarm", action="ACTIVATE", alarm="NOSPACE")
         root.ask("Alarm", action="ACTIVATE", alarm="NOSPACE")
         self.assertEqual(len(ann.ask("Alarm").alarms), 1)
         root.ask("Compact", revision=2)
 
-    def test_who_waits_for_a_lock_loses_it_with_the_right(self):
+    def test_a_waiter_for_a_lock_is_removed_when_it_loses_the_permission(self):
         self.start()
         root, ann, _ = self.turn_on()
         self.assertIn("key", self.post("lock/lock", f"-H Authorization:{root.token}", name=b64("a")))
         with contextlib.closing(root.watch("Watch", request_of("Watch", create_request={"key": b"a", "range_end": b"b"}))) as queue:
             next(queue)
             ann.ask("LeaseGrant", ID=7, TTL=600)
-            name_a = b"\n\x01a\x10\x07"  # and lease 7
+            name_a = b"\n\x01a\x10\x07"  # This encodes the name "a" and lease 7.
             waiting = self.member.channel.unary_unary("/v3lockpb.Lock/Lock").future(name_a, PATIENCE, [("token", ann.token)])
             next(queue)
             root.ask("RoleDelete", role="r")
-            [gone] = next(queue).events
-        self.assertEqual((gone.type, gone.kv.key), (gone.DELETE, b"a/7"), "or nobody would hold the lock, for good")
+            [deletion] = next(queue).events
+        self.assertEqual((deletion.type, deletion.kv.key), (deletion.DELETE, b"a/7"), "or nobody would hold the lock, for good")
         self.assertEqual((waiting.code(), waiting.details()), (grpc.StatusCode.PERMISSION_DENIED, DENIED))
 
     def test_no_secret_reaches_a_log_an_error_or_the_disk(self):
         self.start()
         root, _, _ = self.turn_on()
-        told = self.shell(f"curl -sS {self.url}/metrics")
+        printed = self.shell(f"curl -sS {self.url}/metrics")
         for body in ('{"name":"ann","password":"hush-wrong"}', '{"name":"hush-as-name"}', '{"password":hush-bare}',
                      '{"name":"ann" "password":"hush-comma"}', '{"password":["hush-list"]}', '{"password":"hush-cut', '{"password":4711081547110815}',
                      '{"name":"x","password":"hush-\\u0000"}', '{"name":"x","hashedPassword":"hush-hash"}'):
             paths = ["authenticate"] if "as-name" in body else ["authenticate", "user/add", "user/changepw"]
             for path in paths:
-                told += self.shell(f"curl -sS -H Authorization:{root.token} {self.url}/v3/auth/{path} -d '{body}'")
-        told += str(self.post("kv/range", "-H Authorization:hush-token", key="YQ=="))
+                printed += self.shell(f"curl -sS -H Authorization:{root.token} {self.url}/v3/auth/{path} -d '{body}'")
+        printed += str(self.post("kv/range", "-H Authorization:hush-token", key="YQ=="))
         self.member.stop()
-        self.assertNotRegex(told + self.member.log, r"hush|4711081547110815|hf1\.")
+        self.assertNotRegex(printed + self.member.log, r"hush|4711081547110815|hf1\.")
         for file in filter(Path.is_file, self.folder.rglob("*")):
             self.assertFalse(b"hush" in file.read_bytes(), file)
 
-    def test_jwts_of_a_login_and_of_somebody_with_the_key(self):
+    def test_jwts_from_a_login_and_from_an_external_signer(self):
         secret = os.urandom(32).hex()
         Path("key").write_text(secret)
         self.start("--auth-token=jwt,priv-key=key,sign-method=HS256")
@@ -221,7 +225,7 @@ class Auth(OneMember):
         self.assertEqual(token.count("."), 2)
         self.doors(token).ask("Put", key=b"a")
 
-    def test_an_open_member_list_shows_strangers_only_what_they_need(self):
+    def test_an_open_member_list_shows_unauthenticated_clients_only_what_they_need(self):
         self.start("--auth-open-member-list")
         _, _, bob = self.turn_on()
         for token in ("", bob.token[:-1]):
@@ -232,8 +236,8 @@ class Auth(OneMember):
         member, = self.post("cluster/member/list", f"-H 'Authorization: {bob.token}'")["members"]
         self.assertIn("peerURLs", member)
         for package, method in client_methods():
-            let_in = method in OPEN or method == "Cluster/MemberList"
-            self.assertEqual(NO_NAME in self.raw(package, method, ""), not let_in, method)
+            admitted = method in OPEN or method == "Cluster/MemberList"
+            self.assertEqual(NO_NAME in self.raw(package, method, ""), not admitted, method)
 
     def test_the_manual_and_the_example_of_the_readme(self):
         self.start_with_tls()
@@ -245,7 +249,7 @@ class Auth(OneMember):
             service.kill()
         self.assertIn("max_rps=200", line)
 
-    def test_services_with_a_certificate_live_through_the_set_up(self):
+    def test_services_with_a_certificate_keep_working_while_auth_is_enabled(self):
         self.start_with_tls("--trusted-ca-file=ca.crt", "--client-cert-auth")
         as_root = "export HOLDFAST_CACERT=ca.crt HOLDFAST_CERT=root.crt HOLDFAST_KEY=root.key\n"
         self.shell(self.issuing + as_root + "issue root; issue edge; issue weak; holdfastctl user add weak --no-password")
@@ -279,16 +283,16 @@ class Auth(OneMember):
             holdfastctl user add root --no-password; holdfastctl auth enable
             holdfastctl user add spiffe://x/y --no-password; holdfastctl user add bob:pw""")
         for version in ("1.1", "2"):
-            def shown(name):
+            def curl_options(name):
                 return f"--http{version} --cacert ca.crt --cert {name}.crt --key {name}.key"
             for name, error in (("root", None), ("dns", None), ("uri", DENIED), ("stranger", DENIED), ("two", NO_NAME)):
-                self.assertEqual(self.post("kv/put", shown(name), key="YQ==").get("message"), error, name)
-            self.assertIn("header", self.post("auth/user/get", shown("uri"), name="spiffe://x/y"))
-            self.assertIn("header", self.post("maintenance/status", shown("stranger")))
-            self.assertIn("key", self.post("lock/lock", shown("root"), name=b64(version)))
-            bob = self.post("auth/authenticate", shown("root"), name="bob", password="pw")["token"]
+                self.assertEqual(self.post("kv/put", curl_options(name), key="YQ==").get("message"), error, name)
+            self.assertIn("header", self.post("auth/user/get", curl_options("uri"), name="spiffe://x/y"))
+            self.assertIn("header", self.post("maintenance/status", curl_options("stranger")))
+            self.assertIn("key", self.post("lock/lock", curl_options("root"), name=b64(version)))
+            bob = self.post("auth/authenticate", curl_options("root"), name="bob", password="pw")["token"]
             for token, error in ((bob, DENIED), ("nonsense", BAD_TOKEN)):
-                self.assertEqual(self.post("kv/put", f"{shown('root')} -H Authorization:{token}", key="YQ==")["message"], error)
+                self.assertEqual(self.post("kv/put", f"{curl_options('root')} -H Authorization:{token}", key="YQ==")["message"], error)
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Root's password on real members: from a new cluster's first second, and after it was lost (Auth F1, R1 to R3).
+"""Tests how root's password is set at bootstrap and recovered after a loss (Auth F1, R1 to R3).
 
 root_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl)
 """
@@ -15,7 +15,7 @@ from manual import commands  # noqa: E402
 from members import NEW, PATIENCE, ROOT, Cluster, Refusal, eventually  # noqa: E402
 
 _, MAKE, VOTE, _ = commands("run/auth.md", "Recover the root password")
-NO_NAME, SHUT = "user name is empty", "until the cluster has enabled auth"
+NO_NAME, AUTH_PENDING = "user name is empty", "until the cluster has enabled auth"
 
 
 def crc32c(data):
@@ -27,7 +27,7 @@ def crc32c(data):
     return crc ^ 0xFFFFFFFF
 
 
-class Founded(Cluster):
+class WithRootPassword(Cluster):
     def plan(self, names):
         self.password = self.folder / "root.password"
         self.password.write_bytes(b"\xef\xbb\xbf" + ROOT["password"].encode() + b" \r\n")
@@ -47,26 +47,26 @@ class Founded(Cluster):
         return self.assertRaisesRegex(Refusal, words)
 
 
-class FirstSecond(Founded):
+class Bootstrap(WithRootPassword):
     def test_nobody_is_served_before_auth_is_on(self):
         a, b, c = self.plan("abc")
         a.start()
         for call in (lambda: a.get(serializable=True), lambda: a.put("x"), lambda: a.call("auth/user/add", name="eve")):
-            with self.refused(SHUT):
+            with self.refused(AUTH_PENDING):
                 call()
 
-        def tries_until_it_is_on(member):
-            with self.refused(f"{SHUT}|{NO_NAME}|catching up") as caught:
+        def auth_is_on(member):
+            with self.refused(f"{AUTH_PENDING}|{NO_NAME}|catching up") as caught:
                 member.get(serializable=True)
             return NO_NAME in str(caught.exception)
 
-        for member in (b, c):  # the first two are a majority
+        for member in (b, c):  # The first two members form a majority.
             member.start()
-            eventually(lambda: tries_until_it_is_on(member))
+            eventually(lambda: auth_is_on(member))
         a.put("first", c.login())
         self.assertEqual(b.call("auth/user/list", a.login())["users"], ["root"])
 
-    def test_afterwards_the_file_counts_for_nothing(self):
+    def test_the_file_is_ignored_after_bootstrap(self):
         [a] = self.start(self.plan("a"))
         a.kill()
         self.password.unlink()
@@ -111,14 +111,14 @@ class FirstSecond(Founded):
             self.assertNotRegex(a.log, "hush|ready to serve")
 
 
-class Recovery(Founded):
+class Recovery(WithRootPassword):
     def shell(self, line, member, code=0):
         environment = {"PATH": f"{NEW.parent}:{os.environ['PATH']}", "HOLDFAST_ENDPOINTS": member.client}
         done = subprocess.run(line, shell=True, cwd=self.folder, env=environment, text=True, timeout=PATIENCE, capture_output=True)
         self.assertEqual(done.returncode, code, done.stdout + done.stderr)
         return done.stdout + done.stderr
 
-    def make(self, member):
+    def make_request(self, member):
         (self.folder / "new.password").write_text("found again\n")
         self.request = self.folder / "recovery.request"
         self.shell(MAKE, member)
@@ -129,15 +129,15 @@ class Recovery(Founded):
     def login(self, member):
         return member.call("auth/authenticate", name="root", password="found again")["token"]
 
-    def test_two_of_three_as_the_manual_tells_it(self):
+    def test_two_of_three_members_recover_root_as_in_the_manual(self):
         a, b, c = self.start(self.plan("abc"))
         before = a.login()
-        self.make(a)
+        self.make_request(a)
         for _ in range(2):
             self.assertIn("1 of 2 votes", self.vote(a))
         with self.refused("authentication failed"):
             self.login(a)
-        a.stop()  # its vote is in the log
+        a.stop()  # Its vote is already in the log.
         b.await_vote()
         self.request.write_bytes(b"\xef\xbb\xbf  " + self.request.read_bytes().replace(b"\n", b"\r\n\r\n"))
         self.assertIn("root has the new password", self.vote(b))
@@ -162,15 +162,15 @@ class Recovery(Founded):
 
     def test_a_foreign_an_old_and_a_changed_request(self):
         [a] = self.start(self.plan("a"))
-        self.make(a)
-        sound = self.request.read_text()
-        made = int(sound.split()[3])
-        for place, word, told in ((1, "bad", "is for cluster bad"), (3, made - 25 * 3600, "holds for 24h"), (3, 2**63 - 1, "holds for 24h")):
-            words = sound.split()[:-1]
-            words[place] = str(word)
+        self.make_request(a)
+        intact = self.request.read_text()
+        made = int(intact.split()[3])
+        for index, word, message in ((1, "bad", "is for cluster bad"), (3, made - 25 * 3600, "holds for 24h"), (3, 2**63 - 1, "holds for 24h")):
+            words = intact.split()[:-1]
+            words[index] = str(word)
             self.request.write_text(f"{' '.join(words)} {crc32c(' '.join(words).encode()):08x}")
-            self.assertIn(told, self.vote(a, code=5))
-        (a.data / "by-hand").write_text(sound.replace("$2b$10", "$2b$04"))
+            self.assertIn(message, self.vote(a, code=5))
+        (a.data / "by-hand").write_text(intact.replace("$2b$10", "$2b$04"))
         (a.data / "by-hand").rename(a.data / "recover-root")
         a.says("refused: the request was cut or changed")
         a.put("as before", a.login())

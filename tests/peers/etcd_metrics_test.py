@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The metrics that etcd's own alerts and dashboard query, and what a proxy needs of a stream.
+"""Tests the metrics that etcd's alerts and dashboard query, and the proxy header of a stream.
 
 etcd_metrics_test.py BUILD_DIR [TEST...]     (built: holdfastd)
 """
@@ -12,7 +12,7 @@ import unittest
 
 from members import KEY, NEW, PATIENCE, Cluster, Refusal, eventually
 
-# All that contrib/mixin of etcd 3.6 names.
+# These are all the metrics that contrib/mixin of etcd 3.6 uses.
 QUERIED = """etcd_disk_backend_commit_duration_seconds_bucket etcd_disk_wal_fsync_duration_seconds_bucket
     etcd_mvcc_db_total_size_in_bytes etcd_mvcc_db_total_size_in_use_in_bytes
     etcd_network_client_grpc_received_bytes_total etcd_network_client_grpc_sent_bytes_total

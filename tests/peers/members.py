@@ -1,4 +1,7 @@
-"""Real members as processes, called by HTTP and JSON. For tests whose first argument is the build directory."""
+"""Runs real members as processes, and calls them with JSON over HTTP.
+
+A test that imports this module takes the build directory as its first argument.
+"""
 
 import base64
 import contextlib
@@ -22,27 +25,27 @@ from ports import reserved_address
 
 NEW = Path(sys.argv[1]).resolve() / "bin/holdfastd"
 OLD_RELEASES = os.environ.get("HOLDFAST_OLD_RELEASES")
-# The commits of the servers in that directory.
-RELEASE_0_5 = "b6d1670"  # cluster version 0: no users, store format 2, gRPC between members
-RELEASE_0_12 = "69091ea"  # cluster version 4: no expiry and no staged rollouts
-BEFORE_0_13 = "ab356657"  # cluster version 7, although it reports 0.12.0
-KEEP_FORMAT = "--store-format=2"  # older releases may be members
-PATIENCE = 60  # seconds
-ENTRIES_KEPT = 5000  # behind a cut of the log
+# These are the commits of the server binaries in that directory.
+RELEASE_0_5 = "b6d1670"  # Cluster version 0: no users, store format 2, gRPC between members.
+RELEASE_0_12 = "69091ea"  # Cluster version 4: no expiry and no staged rollouts.
+BEFORE_0_13 = "ab356657"  # Cluster version 7, although it reports 0.12.0.
+KEEP_FORMAT = "--store-format=2"  # This format lets older releases be members.
+PATIENCE = 60  # The timeout of every wait, in seconds.
+ENTRIES_KEPT = 5000  # The number of entries that a truncation of the log keeps.
 FAILED_PRECONDITION, UNAVAILABLE = 9, 14
 KEY = "aw=="
 ROOT = {"name": "root", "password": "open sesame"}
 
 
 class Refusal(Exception):
-    """The code and the text."""
+    """A failed call. Its arguments are the status code and the error message."""
 
 
-def eventually(holds) -> None:
-    """For a state of another process that no line of its log tells."""
-    give_up = time.monotonic() + PATIENCE
-    while not holds():
-        assert time.monotonic() < give_up, "waited in vain"
+def eventually(condition) -> None:
+    """Polls until `condition` is true. Use it for a state that no line of a process's log reports."""
+    deadline = time.monotonic() + PATIENCE
+    while not condition():
+        assert time.monotonic() < deadline, "waited in vain"
         time.sleep(0.01)
 
 
@@ -56,11 +59,11 @@ def version_of(program: Path) -> tuple[int, ...]:
     return tuple(map(int, found.groups()))
 
 
-def _unpacked(packed: Path) -> Path:
+def _decompress(compressed: Path) -> Path:
     """Unpacks into the build directory. Parallel tests see either no file or the whole program."""
-    content = packed.read_bytes()
+    content = compressed.read_bytes()
     digest = hashlib.sha256(content).hexdigest()[:16]
-    program = NEW.parents[1] / "old-releases" / digest / packed.stem
+    program = NEW.parents[1] / "old-releases" / digest / compressed.stem
     if not program.exists():
         program.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=program.parent) as scratch:
@@ -73,15 +76,15 @@ def _unpacked(packed: Path) -> Path:
 
 
 def old_program(commit: str) -> Path:
-    """The server holdfastd.COMMIT or holdfastd.COMMIT.xz in HOLDFAST_OLD_RELEASES.
+    """Returns the server holdfastd.COMMIT or holdfastd.COMMIT.xz from HOLDFAST_OLD_RELEASES.
 
     If it is missing or cannot run, the test fails, so that CI never skips an upgrade unnoticed.
     """
     program = Path(OLD_RELEASES).resolve() / f"holdfastd.{commit}"
     if not program.exists():
-        packed = program.with_name(f"{program.name}.xz")
-        assert packed.exists(), f"HOLDFAST_OLD_RELEASES: there is neither {program} nor {packed}"
-        program = _unpacked(packed)
+        compressed = program.with_name(f"{program.name}.xz")
+        assert compressed.exists(), f"HOLDFAST_OLD_RELEASES: there is neither {program} nor {compressed}"
+        program = _decompress(compressed)
     version_of(program)
     return program
 
@@ -92,7 +95,7 @@ needs_old_releases = unittest.skipUnless(OLD_RELEASES, "HOLDFAST_OLD_RELEASES is
 class Server:
     """The process of a server and its log, for tests that write the command line themselves.
 
-    Whoever makes one has to call kill() in the end.
+    The owner has to call kill() at the end.
     """
 
     def __init__(self) -> None:
@@ -102,14 +105,14 @@ class Server:
 
     def run(self, command: list, env: dict[str, str] | None = None,
             cwd: Path | None = None, stdout: int | None = None) -> None:
-        """Starts it with a new log, and does not wait. It inherits no environment variables."""
+        """Starts the process with a new log and does not wait. It inherits no environment variables."""
         self.log = ""
         self.process = subprocess.Popen(command, env=env or {}, cwd=cwd, stdout=stdout,
                                         stderr=subprocess.PIPE, text=True)
-        self._reader = threading.Thread(target=self._listen, args=[self.process.stderr])
+        self._reader = threading.Thread(target=self._read_log, args=[self.process.stderr])
         self._reader.start()
 
-    def _listen(self, lines) -> None:
+    def _read_log(self, lines) -> None:
         for line in lines:
             with self._written:
                 self.log += line
@@ -158,11 +161,13 @@ class Server:
 
 
 class Member(Server):
+    """A member of a test's Cluster, which keeps its addresses and data directory across restarts."""
+
     def __init__(self, test: "Cluster", name: str) -> None:
         super().__init__()
         self.name, self.data = name, test.folder / name
         self.client, self.peer = test.address(), "http://" + test.address()
-        self.listen = None  # where it listens, if that is not `peer`
+        self.listen = None  # The URLs on which it listens for peers, if they differ from `peer`.
         self.flags, self.program = [], None
         self._new_flags = test.new_flags
         test.addCleanup(self.kill)
@@ -194,16 +199,17 @@ class Member(Server):
             return response.status, response.read()
 
     def await_vote(self) -> None:
+        """Waits until the member has published itself and /readyz succeeds."""
         self.says("published")
         eventually(lambda: self._request("GET", "/readyz")[0] == 200)
 
     def call(self, path: str, token: str = "", patience: float = PATIENCE, **fields) -> dict:
         status, body = self._request("POST", "/v3/" + path, json.dumps(fields),
                                      {"Authorization": token} if token else {}, patience=patience)
-        answer = json.loads(body)
+        result = json.loads(body)
         if status != 200:
-            raise Refusal(answer["code"], answer["message"])
-        return answer
+            raise Refusal(result["code"], result["message"])
+        return result
 
     def put(self, value: str, token: str = "") -> None:
         self.call("kv/put", token, key=KEY, value=base64.b64encode(value.encode()).decode())
@@ -225,7 +231,7 @@ class Member(Server):
         return {name: float(value) for name, value in re.findall(r"(?m)^(\w.*) (\S+)$", page)}
 
     def links(self) -> dict[str, float]:
-        """To how many members its stream stands, by protocol."""
+        """Returns the number of members to which this one is connected, for each peer protocol."""
         return {name.split('"')[1]: count for name, count in self.metrics().items()
                 if name.startswith("holdfast_peer_links{") and count}
 
@@ -234,14 +240,16 @@ class Member(Server):
 
 
 class Cluster(unittest.TestCase):
-    new_flags: tuple[str, ...] = ()  # of the members of this release
+    """A base class for tests that run a cluster in a temporary directory."""
+
+    new_flags: tuple[str, ...] = ()  # Extra flags for the members that run the current build.
 
     def setUp(self) -> None:
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.members, self.token = [], ""
 
     def address(self) -> str:
-        """The port stays reserved until the test ends, also while its member is down."""
+        """Returns an address that stays reserved until the test ends, also while its member is down."""
         return self.enterContext(reserved_address())
 
     def new_member(self, name: str) -> Member:
@@ -251,6 +259,7 @@ class Cluster(unittest.TestCase):
         return "--initial-cluster=" + ",".join(f"{member.name}={member.peer}" for member in self.members)
 
     def found(self, *programs: Path) -> list[Member]:
+        """Bootstraps a cluster with one member for each binary, and writes "secret" to KEY."""
         self.members = [self.new_member(name) for name in "abc"[:len(programs)]]
         for member, program in zip(self.members, programs):
             member.flags.append(self.everybody())
@@ -260,10 +269,12 @@ class Cluster(unittest.TestCase):
         return self.members[:]
 
     def settle(self) -> None:
+        """Waits until every member is ready."""
         for member in self.members:
             member.await_vote()
 
     def add(self, learner: bool = False, name: str = "late", through: Member | None = None) -> Member:
+        """Adds a member to the cluster's configuration, and returns it without starting it."""
         member = self.new_member(name)
         (through or self.members[0]).call("cluster/member/add", self.token, peerURLs=[member.peer], isLearner=learner)
         self.members.append(member)

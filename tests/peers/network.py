@@ -1,4 +1,4 @@
-"""Proxies in front of the members' peer ports, which do to a connection what a bad network does."""
+"""Proxies in front of the members' peer ports, which inject the faults of a bad network."""
 
 import contextlib
 import queue
@@ -9,49 +9,56 @@ import threading
 import time
 
 CHUNK = 16 * 1024
-# What a narrow link has taken and not yet delivered. Loopback would hold megabytes.
+# This limits the bytes that a slow connection has accepted but not yet delivered. Loopback would
+# buffer megabytes.
 BUFFER = 64 * 1024
 DIALER, LISTENER = ENDS = (0, 1)
-LOOK_UP = 0.05  # seconds after which a thread that waits for bytes looks whether it shall end
+# A thread that waits for bytes checks whether it should exit at this interval, in seconds.
+LOOK_UP = 0.05
 
 
 class Connection:
-    """Harm is named by the end whose bytes suffer it. A thread reads each end, and closes it."""
+    """One proxied connection. For each end, one thread reads the socket and finally closes it.
 
-    def __init__(self, network: "Network", dialer: socket.socket, listener: socket.socket) -> None:
+    The `end` argument of a fault is the end that sends the affected bytes.
+    """
+
+    def __init__(self, network: "Network", initiator: socket.socket, listener: socket.socket) -> None:
         self.carried = [0, 0]
-        self.struck = False  # a cut or a flip has happened
-        self.opening = b""  # what the dialer sent before it had an answer
-        self._network, self._sockets = network, (dialer, listener)
+        self.struck = False  # Whether a cut or a bit flip has happened.
+        self.opening = b""  # What the initiator sent before it received a response.
+        self._network, self._sockets = network, (initiator, listener)
         self._swallowed, self._to_reset = set(), set()
-        self._due = [None, None]  # (after so many bytes, the bit to flip there or None for a cut)
-        self._in_use = (threading.Lock(), threading.Lock())  # no socket is closed under its writer
+        # The pending fault of each end: (byte offset, the bit to flip there or None for a cut).
+        self._pending_faults = [None, None]
+        # These keep a socket from being closed while a thread writes to it.
+        self._in_use = (threading.Lock(), threading.Lock())
 
     def start(self) -> None:
         for end in ENDS:
             self._sockets[end].setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         for end in ENDS:
-            threading.Thread(target=self._carry, args=[end], daemon=True).start()
+            threading.Thread(target=self._forward, args=[end], daemon=True).start()
 
     def ended(self) -> bool:
-        """At both ends."""
+        """Returns whether both sockets are closed."""
         return all(end.fileno() < 0 for end in self._sockets)
 
     def cut(self, end: int, after: int) -> None:
-        self._due[end] = (self.carried[end] + after, None)
+        self._pending_faults[end] = (self.carried[end] + after, None)
 
     def flip(self, end: int, after: int, bit: int) -> None:
-        self._due[end] = (self.carried[end] + after, bit)
+        self._pending_faults[end] = (self.carried[end] + after, bit)
 
     def swallow(self, *ends: int) -> None:
-        """From now on neither end hears that the other has closed."""
+        """Drops all further bytes from `ends`. Neither end learns any more that the other has closed."""
         self._swallowed.update(ends)
 
     def reset(self, *ends: int) -> None:
         self.swallow(*ENDS)
         self._to_reset.update(ends)
 
-    def _carry(self, end: int) -> None:
+    def _forward(self, end: int) -> None:
         source, readable = self._sockets[end], select.poll()
         readable.register(source, select.POLLIN)
         with contextlib.suppress(OSError):
@@ -73,20 +80,22 @@ class Connection:
     def _deliver(self, end: int, data: bytearray) -> None:
         if end == DIALER and not self.opening:
             self.opening = bytes(data)
-        due = self._due[end]
-        if due and (at := max(0, due[0] - self.carried[end])) < len(data):
-            self._due[end], self.struck = None, True
-            if due[1] is None:
+        fault = self._pending_faults[end]
+        if fault and (at := max(0, fault[0] - self.carried[end])) < len(data):
+            self._pending_faults[end], self.struck = None, True
+            if fault[1] is None:
                 self._send(end, data[:at])
                 raise ConnectionAbortedError
-            data[at] ^= 1 << due[1]
+            data[at] ^= 1 << fault[1]
         self._send(end, data)
 
     def _send(self, end: int, data: bytearray) -> None:
         for seconds, piece in self._network.shape(data):
             if seconds:
-                time.sleep(seconds)  # the network's slowness, not a wait for something
-            with self._in_use[1 - end], contextlib.suppress(OSError):  # its reader sees that too
+                # This simulates a slow network, and does not wait for any event.
+                time.sleep(seconds)
+            # The thread that reads this socket sees the error too.
+            with self._in_use[1 - end], contextlib.suppress(OSError):
                 self._sockets[1 - end].sendall(piece)
             self.carried[end] += len(piece)
 
@@ -98,9 +107,12 @@ def at_once(data: bytearray) -> list[tuple[float, bytearray]]:
 class Network(contextlib.ExitStack):
     def __init__(self) -> None:
         super().__init__()
-        self.connections = []  # all there have been
-        self.shape = at_once  # the pieces in which bytes arrive, and the seconds before each
-        self.for_new = queue.SimpleQueue()  # each is called with one new connection, before its first byte
+        self.connections = []  # All connections, including closed ones.
+        # This function splits data into the pieces that arrive, each with the delay before it in
+        # seconds.
+        self.shape = at_once
+        # Each function in this queue is called with one new connection, before its first byte.
+        self.for_new = queue.SimpleQueue()
         self.callback(self.reset)
 
     def standing(self) -> list[Connection]:
@@ -111,7 +123,7 @@ class Network(contextlib.ExitStack):
             connection.reset(*ENDS)
 
     def proxy(self, url: str) -> str:
-        """The URL that leads to this one."""
+        """Starts a proxy for `url`, and returns the URL of the proxy."""
         front = self.enter_context(self._socket())
         front.bind(("127.0.0.1", 0))
         front.listen()
@@ -124,19 +136,21 @@ class Network(contextlib.ExitStack):
     @staticmethod
     def _socket() -> socket.socket:
         made = socket.socket()
-        made.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER // 2)  # the kernel doubles it
-        made.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1460)  # Ethernet's; loopback's would fill the buffer
+        # The kernel doubles this value.
+        made.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER // 2)
+        # This is Ethernet's segment size. That of loopback would fill the buffer.
+        made.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1460)
         return made
 
     def _accept(self, front: socket.socket, target: tuple[str, int]) -> None:
         with contextlib.suppress(OSError):
             while True:
-                dialer, listener = front.accept()[0], self._socket()
+                initiator, listener = front.accept()[0], self._socket()
                 if listener.connect_ex(target):
-                    dialer.close()
+                    initiator.close()
                     listener.close()
                     continue
-                connection = Connection(self, dialer, listener)
+                connection = Connection(self, initiator, listener)
                 self.connections.append(connection)
                 with contextlib.suppress(queue.Empty):
                     self.for_new.get_nowait()(connection)

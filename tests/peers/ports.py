@@ -36,14 +36,14 @@ def reserved_address() -> Iterator[str]:
 def own_host(number: int) -> str:
     """Returns one of four loopback addresses (0 to 3) that belong to this process.
 
-    It is for tests of shipped configuration, whose port numbers have to stay as they are.
+    Tests of the shipped configuration files use these, because they cannot change the port numbers.
     """
     assert 0 <= number < 4, number
     return socket.inet_ntoa((127 << 24 | os.getpid() << 2 | number).to_bytes(4, "big"))
 
 
 def _is_free(port: int) -> bool:
-    """A program that takes no part in the protocol may listen on the port."""
+    """Checks the port itself, because a program that makes no reservations may listen on it."""
     with socket.socket() as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         return _binds(probe, (HOST, port))

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Real members under load, and a bad network between them (docs/internals/peers.md).
+"""Tests real members under load with a bad network between them (docs/internals/peers.md).
 
 process_test.py BUILD_DIR [TEST...]     (built: holdfastd)
-HOLDFAST_SEED draws the same harm and the same values again.
+HOLDFAST_SEED repeats the faults and the values of a run.
 """
 
 import contextlib
@@ -18,11 +18,12 @@ from network import DIALER, ENDS, LISTENER, Connection, Network, address_of, at_
 from under_load import LARGE, ClusterUnderLoad, main
 
 MIB = 1 << 20
-NARROW = MIB // 4  # bytes a second
-LONGEST_SILENCE = 4  # seconds, after which a link has ended
+SLOW_BANDWIDTH = MIB // 4  # In bytes per second.
+LONGEST_SILENCE = 4  # A peer connection is closed after this many seconds of silence.
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-ANSWER = b"holdfast links 1\n"
-CROWD = 400  # on each member: more than it keeps descriptors for at its peer port
+HANDSHAKE_RESPONSE = b"holdfast links 1\n"
+# This many connections to each member exceed the descriptors that it reserves for its peer port.
+IDLE_CONNECTIONS = 400
 
 
 class BehindProxies(ClusterUnderLoad):
@@ -35,12 +36,12 @@ class BehindProxies(ClusterUnderLoad):
         member.listen, member.peer = member.peer, self.network.proxy(member.peer)
         return member
 
-    def one_a_pair(self) -> list[Connection]:
+    def await_one_connection_per_pair(self) -> list[Connection]:
         self.await_links()
         eventually(lambda: len(self.network.standing()) == math.comb(len(self.members), 2))
         return self.network.standing()
 
-    def await_end(self, connections: list[Connection]) -> None:
+    def await_closed(self, connections: list[Connection]) -> None:
         eventually(lambda: all(connection.ended() for connection in connections))
 
 
@@ -50,56 +51,59 @@ class BadNetwork(BehindProxies):
         # A put that was lost on its way to the leader would hold up its writer for seconds.
         self.writers.start(self.found(NEW, NEW, NEW), patience=0.5)
 
-    def harm_busy_links(self, rounds: int, draw) -> None:
-        """In each round a connection has to end of what draw(bytes from now) does to it."""
+    def break_busy_connections(self, rounds: int, draw) -> None:
+        """Injects faults into busy connections, and expects each round to close at least one.
+
+        `draw(n)` returns a fault that occurs after n more bytes.
+        """
         for _ in range(rounds):
             self.await_links()
             self.writers.go_on(self.members)
-            harmed = self.network.standing()
-            for connection in harmed:
+            affected = self.network.standing()
+            for connection in affected:
                 draw(self.rng.randrange(3000))(connection)
-            # Not all: little flows between two followers.
-            eventually(lambda: any(connection.struck for connection in harmed))
-            self.await_end([connection for connection in harmed if connection.struck])
+            # Not every fault occurs, because two followers exchange few bytes.
+            eventually(lambda: any(connection.struck for connection in affected))
+            self.await_closed([connection for connection in affected if connection.struck])
         self.network.reset()
 
-    def harm_new_links(self, count: int, draw) -> None:
-        """The same within the first bytes, by which the two ends find out who they are."""
+    def break_new_connections(self, count: int, draw) -> None:
+        """Injects faults into the handshake, in which the two ends identify each other."""
         for _ in range(count):
             self.network.for_new.put(draw(self.rng.randrange(100)))
         while not self.network.for_new.empty():
             standing = self.network.standing()
             self.network.reset()
-            self.await_end(standing)
+            self.await_closed(standing)
             self.writers.go_on(self.members)
 
     def test_cuts_at_any_byte(self) -> None:
         def draw(after: int):
             return methodcaller("cut", self.rng.choice(ENDS), after)
 
-        self.harm_busy_links(5, draw)
-        self.harm_new_links(9, draw)
+        self.break_busy_connections(5, draw)
+        self.break_new_connections(9, draw)
         self.judge()
 
-    def test_a_flipped_bit_ends_the_link_and_changes_nothing(self) -> None:
+    def test_a_flipped_bit_closes_the_connection_and_changes_nothing(self) -> None:
         def draw(after: int):
             return methodcaller("flip", self.rng.choice(ENDS), after, self.rng.randrange(8))
 
-        self.harm_busy_links(5, draw)
-        self.harm_new_links(6, draw)
-        # No checksum covers the dialer's opening. With a bit of its setting flipped it is that of an older
-        # member, and that one connection goes on as gRPC.
+        self.break_busy_connections(5, draw)
+        self.break_new_connections(6, draw)
+        # No checksum covers the initiator's first bytes. If a bit of its setting is flipped, they
+        # look like those of an older member, and that one connection continues as gRPC.
         self.network.reset()
         self.judge()
 
     def test_bytes_come_late_and_in_pieces(self) -> None:
-        def haltingly(data: bytearray):
+        def in_delayed_pieces(data: bytearray):
             while data:
                 size = self.rng.choice((1, 3, 10, 100, len(data)))
                 yield self.rng.choices((0.001, 0.02, 0.2), (90, 9, 1))[0], data[:size]
                 data = data[size:]
 
-        self.network.shape = haltingly
+        self.network.shape = in_delayed_pieces
         self.network.reset()
         self.writers.go_on(self.members, puts=12)
         self.network.shape = at_once
@@ -107,26 +111,27 @@ class BadNetwork(BehindProxies):
 
     def test_both_ends_give_up_a_half_open_connection(self) -> None:
         silence = methodcaller("swallow", *ENDS)
-        for harms in ([methodcaller("swallow", DIALER), methodcaller("swallow", LISTENER), silence],
-                      [methodcaller("reset", DIALER), methodcaller("reset", LISTENER)]):
-            harmed = self.rng.sample(self.one_a_pair(), len(harms))
-            if silence not in harms:
-                self.network.for_new.put(silence)  # one that is accepted and never answered
-            for harm, connection in zip(harms, harmed):
-                harm(connection)
-            self.await_end(harmed)
+        for faults in ([methodcaller("swallow", DIALER), methodcaller("swallow", LISTENER), silence],
+                       [methodcaller("reset", DIALER), methodcaller("reset", LISTENER)]):
+            affected = self.rng.sample(self.await_one_connection_per_pair(), len(faults))
+            if silence not in faults:
+                # The next connection is accepted but never gets a response.
+                self.network.for_new.put(silence)
+            for fault, connection in zip(faults, affected):
+                fault(connection)
+            self.await_closed(affected)
             self.writers.go_on(self.members)
-        self.one_a_pair()
+        self.await_one_connection_per_pair()
         self.judge()
 
-    def test_a_paused_member_is_given_up_and_comes_back(self) -> None:
+    def test_a_paused_member_is_disconnected_and_reconnects(self) -> None:
         self.await_links()
         paused, *others = sorted(self.members, key=lambda member: member.status().get("leader") != member.id())
         paused.signal(signal.SIGSTOP)
         eventually(lambda: all(member.links() == {"frames": 1} for member in others))
         self.writers.go_on(others)
         paused.signal(signal.SIGCONT)
-        self.one_a_pair()
+        self.await_one_connection_per_pair()
         self.judge()
 
 
@@ -140,13 +145,13 @@ class SteadyLeader(BehindProxies):
         self.assertEqual({member.status()["raftTerm"] for member in self.members}, {self.term})
         super().judge()
 
-    def test_a_snapshot_shares_a_narrow_link_and_goes_on_after_a_cut(self) -> None:
+    def test_a_snapshot_shares_a_slow_connection_and_resumes_after_a_cut(self) -> None:
         behind, lease = self.third, self.grant(self.third)
         for _ in range(8):
             self.writers.put(self.leader, LARGE)
         self.outrun_the_log(self.leader, away=behind)
         self.writers.start([self.leader, self.follower])
-        self.network.shape = lambda data: [(len(data) / NARROW, data)]
+        self.network.shape = lambda data: [(len(data) / SLOW_BANDWIDTH, data)]
         earlier = len(self.network.connections)
         behind.start()
         behind.says("receiving a snapshot")
@@ -154,29 +159,30 @@ class SteadyLeader(BehindProxies):
         def busiest() -> Connection:
             return max(self.network.connections[earlier:], key=lambda connection: max(connection.carried))
 
-        eventually(lambda: max(busiest().carried) > NARROW // 2)
-        link = busiest()
-        while max(link.carried) < (LONGEST_SILENCE + 2) * NARROW:
+        eventually(lambda: max(busiest().carried) > SLOW_BANDWIDTH // 2)
+        transfer = busiest()
+        while max(transfer.carried) < (LONGEST_SILENCE + 2) * SLOW_BANDWIDTH:
             self.keep_alive(lease, behind)
             self.writers.go_on([self.leader, self.follower])
-            self.assertFalse(link.ended())
-        self.assertIn(link, self.one_a_pair())
+            self.assertFalse(transfer.ended())
+        self.assertIn(transfer, self.await_one_connection_per_pair())
         self.assertNotRegex(behind.log, r"lost member|snapshot at index \d+ received")
 
-        link.cut(link.carried.index(max(link.carried)), self.rng.randrange(MIB, 2 * MIB))
+        transfer.cut(transfer.carried.index(max(transfer.carried)), self.rng.randrange(MIB, 2 * MIB))
         self.network.shape = at_once
         behind.says("from an earlier attempt")
-        self.assertTrue(link.ended())
+        self.assertTrue(transfer.ended())
         self.assertGreater(int(re.search(r"(\d+) from an earlier attempt", behind.log)[1]), MIB)
         self.assertEqual(self.writers.failures, [])
         self.writers.start([behind])
         self.judge()
 
-    def test_one_connection_a_pair_carries_every_call(self) -> None:
-        # The leader's checks too: under load it asks for digests every second.
+    def test_one_connection_per_pair_carries_every_call(self) -> None:
+        # This includes the leader's consistency checks: under load, it requests digests every
+        # second.
         self.writers.start(self.members)
-        links = self.one_a_pair()
-        ever = len(self.network.connections)
+        links = self.await_one_connection_per_pair()
+        total_before = len(self.network.connections)
         for member in self.members:
             self.use_a_lease(member)
             self.writers.put(member, LARGE)
@@ -186,38 +192,39 @@ class SteadyLeader(BehindProxies):
                        if one["peerURLs"] == [learner.peer]]
             member.call("cluster/member/remove", ID=added["ID"])
         self.outrun_the_log(self.leader)
-        self.assertEqual(len(self.network.connections), ever)
+        self.assertEqual(len(self.network.connections), total_before)
         self.assertIn("receiving a snapshot", self.join_and_leave(NEW, self.follower).log)
-        self.assertEqual(self.one_a_pair(), links)
+        self.assertEqual(self.await_one_connection_per_pair(), links)
         self.judge()
 
-    def test_garbage_and_an_idle_crowd_harm_nobody(self) -> None:
-        _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-        resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    def test_garbage_and_many_idle_connections_disturb_no_member(self) -> None:
+        _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
         self.writers.start(self.members)
-        links = self.one_a_pair()
-        openings = (b"", PREFACE[:9], PREFACE, links[0].opening, ANSWER, b"GET / HTTP/1.1\r\n\r\n", b"\x16\x03\x01")
+        links = self.await_one_connection_per_pair()
+        openings = (b"", PREFACE[:9], PREFACE, links[0].opening, HANDSHAKE_RESPONSE, b"GET / HTTP/1.1\r\n\r\n", b"\x16\x03\x01")
         for member in self.members:
             port = address_of(member.listen)
             for opening in openings:
                 for garbage in (b"\0" * 1000, b"\xff" * 1000, self.rng.randbytes(5), self.rng.randbytes(100_000)):
-                    with socket.create_connection(port, PATIENCE) as stranger:
-                        self.send_and_await_end(stranger, opening + garbage)
-            for _ in range(CROWD):
+                    with socket.create_connection(port, PATIENCE) as outsider:
+                        self.send_and_await_close(outsider, opening + garbage)
+            for _ in range(IDLE_CONNECTIONS):
                 with contextlib.suppress(ConnectionError):
                     self.enterContext(socket.create_connection(port, PATIENCE)).sendall(self.rng.choice(openings))
         self.writers.go_on(self.members)
         self.assertEqual(self.network.standing(), links)
         self.assertEqual(self.writers.failures, [])
-        self.third.stop()  # the crowd holds up no stop, and keeps no member out
+        # The idle connections neither delay a shutdown nor keep a member from connecting.
+        self.third.stop()
         self.third.start()
         self.judge()
 
-    def send_and_await_end(self, stranger: socket.socket, data: bytes) -> None:
+    def send_and_await_close(self, outsider: socket.socket, data: bytes) -> None:
         try:
-            stranger.sendall(data)
-            stranger.shutdown(socket.SHUT_WR)
-            while stranger.recv(4096):
+            outsider.sendall(data)
+            outsider.shutdown(socket.SHUT_WR)
+            while outsider.recv(4096):
                 pass
         except OSError as error:
             self.assertNotIsInstance(error, TimeoutError, data[:60])
@@ -226,7 +233,8 @@ class SteadyLeader(BehindProxies):
 class HostNames(ClusterUnderLoad):
     def new_member(self, name: str) -> Member:
         member = super().new_member(name)
-        # Where the name stands for ::1 as well, that address refuses, and the next has to be tried.
+        # If the name also resolves to ::1, that address refuses the connection, and the member has
+        # to try the next one.
         with contextlib.suppress(OSError):
             self.enterContext(socket.socket(socket.AF_INET6)).bind(("::1", address_of(member.peer)[1]))
         member.listen, member.peer = member.peer, member.peer.replace("127.0.0.1", "localhost")

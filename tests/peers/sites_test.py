@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""--site: what members, holdfastctl and the metrics report about sites and round trips."""
+"""Tests what members, holdfastctl and the metrics report about sites (--site) and round trips."""
 
 import json
 import subprocess

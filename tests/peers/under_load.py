@@ -1,4 +1,4 @@
-"""A cluster that is written to all the time, and the account of what it has acknowledged."""
+"""A cluster under constant write load, with a record of the writes that it has acknowledged."""
 
 import base64
 import contextlib
@@ -16,10 +16,11 @@ from concurrent.futures import ThreadPoolExecutor
 from members import ENTRIES_KEPT, NEW, PATIENCE, Cluster, Member, Refusal, eventually, version_of
 
 SEED = os.environ.get("HOLDFAST_SEED") or str(random.randrange(1, 10**9))
-PACE = 0.02  # seconds between the puts of a writer: the cores are the members'
-LARGE = 1_400_000  # bytes: nearly the largest request
+PACE = 0.02  # A writer pauses this many seconds between puts, to leave CPU time for the members.
+LARGE = 1_400_000  # In bytes. This is close to the maximum size of a request.
 LEASE_TTL = "600"
-# Not for speed: a stall of a busy machine shall be no election where a test has chosen the leader.
+# The long timeout keeps a stall of a busy machine from causing an election in a test that has
+# chosen the leader.
 STEADY = "--election-timeout=5000"
 
 
@@ -28,13 +29,17 @@ def encoded(data: bytes) -> str:
 
 
 class Writers:
-    """No key is put twice, whatever became of its put. So one with a version above 1 was applied twice."""
+    """Threads that write to the members.
+
+    No key is put twice, even if its put failed, so a version above 1 means that a put was applied
+    twice.
+    """
 
     def __init__(self) -> None:
-        self.sent = {}  # values by key
-        self.acknowledged = {}  # revisions by key
+        self.sent = {}  # The value of each key.
+        self.acknowledged = {}  # The revision of each key.
         self.failures = []
-        self._through = Counter()
+        self._puts_by_member = Counter()
         self._numbers = itertools.count()
         self._stopped = threading.Event()
         self._threads = []
@@ -44,11 +49,14 @@ class Writers:
         rng = random.Random(f"{SEED}/{number}")
         key = encoded(b"load/%d" % number)
         self.sent[key] = encoded(rng.randbytes(size or rng.randrange(1, 600)))
-        answer = member.call("kv/put", patience=patience, key=key, value=self.sent[key])
-        self.acknowledged[key] = answer["header"]["revision"]
+        response = member.call("kv/put", patience=patience, key=key, value=self.sent[key])
+        self.acknowledged[key] = response["header"]["revision"]
 
     def start(self, members: list[Member], patience: float = PATIENCE) -> None:
-        """One writer for each, which goes on to its next key after `patience` seconds without an answer."""
+        """Starts one writer for each member.
+
+        A writer continues with its next key after `patience` seconds without a response.
+        """
         for member in members:
             self._threads.append(threading.Thread(target=self._write, args=[member, patience]))
             self._threads[-1].start()
@@ -57,14 +65,14 @@ class Writers:
         while not self._stopped.wait(PACE):
             try:
                 self.put(member, patience=patience)
-                self._through[member] += 1
+                self._puts_by_member[member] += 1
             except (Refusal, OSError, http.client.HTTPException) as failure:
                 self.failures.append(f"{member.name}: {failure!r}")
 
     def go_on(self, members: list[Member], puts: int = 3) -> None:
-        """Until each has acknowledged so many more."""
-        before = self._through.copy()
-        eventually(lambda: all(self._through[member] >= before[member] + puts for member in members))
+        """Waits until each of the members has acknowledged `puts` more writes."""
+        before = self._puts_by_member.copy()
+        eventually(lambda: all(self._puts_by_member[member] >= before[member] + puts for member in members))
 
     def stop(self) -> None:
         self._stopped.set()
@@ -76,7 +84,7 @@ class ClusterUnderLoad(Cluster):
     def setUp(self) -> None:
         super().setUp()
         self.rng = random.Random(f"{SEED}/{self.id()}")
-        self.flags = []  # of every member
+        self.flags = []  # Extra flags for every member.
         self.writers = Writers()
         self.addCleanup(self.writers.stop)
         self._judged = False
@@ -91,7 +99,11 @@ class ClusterUnderLoad(Cluster):
         return member
 
     def found_steady(self, first, *others) -> list[Member]:
-        """Of these programs; the first leads. A member alone waits for no election timeout, so the others join."""
+        """Starts a cluster of these binaries, with the first as its leader.
+
+        A single member does not wait for an election timeout, so the first starts alone and the
+        others join.
+        """
         self.flags.append(STEADY)
         self.found(first)
         for name, program in zip("bc", others):
@@ -100,25 +112,26 @@ class ClusterUnderLoad(Cluster):
         return self.members[:]
 
     def await_links(self) -> None:
-        """Until every pair has its stream: in frames, or by gRPC with a release before 0.8.0."""
+        """Waits until each pair of members is connected, by frames or, before release 0.8.0, by gRPC."""
         def protocol(other: Member) -> str:
             has_frames = other.program == NEW or version_of(other.program) >= (0, 8)
             return "frames" if has_frames else "grpc"
 
         for member in self.members:
             if member.program == NEW:
-                due = Counter(protocol(other) for other in self.members if other is not member)
-                with contextlib.suppress(AssertionError):  # the line below says more
-                    eventually(lambda: member.links() == due)
+                expected = Counter(protocol(other) for other in self.members if other is not member)
+                # The failure below has a more useful message.
+                with contextlib.suppress(AssertionError):
+                    eventually(lambda: member.links() == expected)
                     continue
-                self.fail(f"{member.name} has the links {member.links()}, not {dict(due)}")
+                self.fail(f"{member.name} has the links {member.links()}, not {dict(expected)}")
 
     def grant(self, through: Member) -> str:
         return through.call("lease/grant", TTL=LEASE_TTL)["ID"]
 
     def keep_alive(self, lease: str, through: Member) -> None:
-        answer = through.call("lease/keepalive", ID=lease)
-        self.assertEqual(answer.get("result", {}).get("TTL"), LEASE_TTL, answer)
+        response = through.call("lease/keepalive", ID=lease)
+        self.assertEqual(response.get("result", {}).get("TTL"), LEASE_TTL, response)
 
     def use_a_lease(self, through: Member) -> None:
         lease = self.grant(through)
@@ -139,7 +152,10 @@ class ClusterUnderLoad(Cluster):
         return late
 
     def outrun_the_log(self, leader: Member, away: Member | None = None) -> None:
-        """Stops `away`. It needs a snapshot afterwards, and so does whoever joins."""
+        """Stops `away`, and writes until the leader truncates its log.
+
+        Afterwards `away` needs a snapshot, and so does any member that joins.
+        """
         def fill(puts: int) -> None:
             request = json.dumps({"key": encoded(b"filler")}).encode()
             with contextlib.closing(http.client.HTTPConnection(leader.client, timeout=PATIENCE)) as connection:
@@ -153,9 +169,10 @@ class ClusterUnderLoad(Cluster):
             away.stop()
         with ThreadPoolExecutor(20) as pool:
             list(pool.map(fill, [ENTRIES_KEPT // 20] * 20))
-            if away:  # the log is kept for a member that has answered lately
+            if away:  # The leader keeps its log for a member that has responded recently.
                 eventually(lambda: not leader.metrics()[active])
-            # The cut follows a flush, which takes a few syncs. These take two hundred, one after another.
+            # The truncation follows a flush, which takes a few syncs. These puts take 200
+            # consecutive syncs.
             list(pool.map(fill, [200] * 4))
 
     def assert_equal_hashes(self) -> None:
@@ -166,21 +183,26 @@ class ClusterUnderLoad(Cluster):
         self.assertEqual(len(set(hashes.values())), 1, hashes)
 
     def judge(self) -> None:
-        """The end of every test: the cluster has healed, and each member has every acknowledged write, once."""
+        """Checks that the cluster has recovered, and that each member has every acknowledged write
+        once.
+
+        Every test ends with this call.
+        """
         self.settle()
         self.await_links()
         self.writers.go_on(self.members)
         self.writers.stop()
         self.assert_equal_hashes()
         for member in self.members:
-            answer = member.call("kv/range", key=encoded(b"load/"), range_end=encoded(b"load0"), serializable=True)
-            held = answer["kvs"]
-            self.assertFalse([kv["key"] for kv in held if kv["version"] != "1"], f"doubled on {member.name}")
-            self.assertFalse([kv["key"] for kv in held if kv["value"] != self.writers.sent.get(kv["key"])],
+            response = member.call("kv/range", key=encoded(b"load/"), range_end=encoded(b"load0"), serializable=True)
+            stored = response["kvs"]
+            self.assertFalse([kv["key"] for kv in stored if kv["version"] != "1"], f"doubled on {member.name}")
+            self.assertFalse([kv["key"] for kv in stored if kv["value"] != self.writers.sent.get(kv["key"])],
                              f"changed on {member.name}")
-            self.assertFalse(self.writers.acknowledged.items() - {(kv["key"], kv["mod_revision"]) for kv in held},
+            self.assertFalse(self.writers.acknowledged.items() - {(kv["key"], kv["mod_revision"]) for kv in stored},
                              f"lost on {member.name}")
-            # One that differed would have repaired itself, and would agree by now.
+            # A member whose data differed would have rebuilt itself and would agree by now, so
+            # check its log.
             self.assertNotRegex(member.log, "CORRUPT|data differs")
         self._judged = True
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Certificates as people make them with openssl, which etcd accepts (TLS T15).
+"""Tests certificates that operators typically create with openssl and that etcd accepts (TLS T15).
 
 own_ca_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
 """
@@ -20,7 +20,7 @@ class OwnCa(Cluster):
         return subprocess.run(script, shell=True, cwd=self.folder, capture_output=True, text=True,
                               timeout=2 * PATIENCE)
 
-    def authority(self, name: str, options: str = "") -> None:
+    def create_ca(self, name: str, options: str = "") -> None:
         self.shell(f"openssl req -x509 {KEY} -subj /CN=ca -keyout {name}.key -out {name}.crt {options}"
                    ).check_returncode()
 
@@ -51,7 +51,7 @@ class OwnCa(Cluster):
 
     def test_two_cas_of_one_name_are_both_trusted_by_members_and_clients(self) -> None:
         for ca in ("old", "new", "other"):
-            self.authority(ca)
+            self.create_ca(ca)
             self.issue("of-" + ca, ca)
         self.shell("cat old.crt new.crt > trusted")
         for member, url in self.serve("of-old", "of-new"):  # Neither has a majority alone.
@@ -61,9 +61,9 @@ class OwnCa(Cluster):
         member.says("refused the client certificate /CN=of-other")
 
     def test_a_refusal_names_what_the_certificate_lacks(self) -> None:
-        self.authority("ca")
-        self.authority("mute", "-addext keyUsage=digitalSignature")
-        self.authority("narrow", "-addext extendedKeyUsage=serverAuth")
+        self.create_ca("ca")
+        self.create_ca("mute", "-addext keyUsage=digitalSignature")
+        self.create_ca("narrow", "-addext extendedKeyUsage=serverAuth")
         self.shell("cat ca.crt mute.crt narrow.crt > trusted")
         self.issue("member", "ca")
         (member, url), = self.serve("member")

@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""Real members with TLS between them, under load (TLS T10 to T14). The commands of the manual make the certificates.
+"""Tests real members under load with TLS between them (TLS T10 to T14).
+
+The certificates are created with the commands of the manual.
 
 peers_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
 """
@@ -20,7 +22,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
 from members import NEW, PATIENCE, Member, eventually  # noqa: E402
 from under_load import LARGE, ClusterUnderLoad, main  # noqa: E402
 
-SHORT_LIFE = 4  # seconds
+SHORT_LIFE = 4  # In seconds.
 
 
 class Peers(ClusterUnderLoad):
@@ -37,8 +39,11 @@ class Peers(ClusterUnderLoad):
     def issue(self, name: str, host: str = "IP:127.0.0.1") -> None:
         self.shell(ISSUE_PEER.replace("issue a ", f"issue {name} ").replace("IP:127.0.0.1", host))
 
-    def issue_ending(self, name: str, seconds: int) -> None:
-        """Only `openssl ca` takes an end that is no whole day away."""
+    def issue_expiring(self, name: str, seconds: int) -> None:
+        """Issues a certificate that expires in `seconds`.
+
+        Only `openssl ca` accepts an expiry that is not a whole number of days away.
+        """
         self.issue(name)
         end = time.strftime("%y%m%d%H%M%SZ", time.gmtime(time.time() + seconds))
         self.shell("".join(REVOKE[:2]) + f"""
@@ -59,11 +64,11 @@ class Peers(ClusterUnderLoad):
         return member
 
     def await_links(self) -> None:
-        due = {"tls" if self.scheme == "https" else "frames": len(self.members) - 1}
-        eventually(lambda: all(member.links() == due for member in self.members))
+        expected = {"tls" if self.scheme == "https" else "frames": len(self.members) - 1}
+        eventually(lambda: all(member.links() == expected for member in self.members))
 
     def three_under_load(self) -> list[Member]:
-        """The first leads."""
+        """Starts three members and their writers. The first member is the leader."""
         self.writers.start(self.found_steady(NEW, NEW, NEW))
         self.await_links()
         return self.members[:]
@@ -74,18 +79,18 @@ class Peers(ClusterUnderLoad):
         self.settle()
         self.writers.go_on(self.members)
 
-    def repair(self, member: Member, lost: Path) -> None:
+    def rebuild(self, member: Member, lost: Path) -> None:
         before = member.id()
         member.stop()
         shutil.rmtree(lost)
         member.start()
         self.settle()
         self.assertNotEqual(member.id(), before)
-        due = sorted([one.peer] for one in self.members)
-        eventually(lambda: sorted(one["peerURLs"] for one in member.call("cluster/member/list")["members"]) == due)
+        expected = sorted([one.peer] for one in self.members)
+        eventually(lambda: sorted(one["peerURLs"] for one in member.call("cluster/member/list")["members"]) == expected)
 
-    def assert_shut_out(self, member: Member) -> None:
-        """It runs, and gets nothing of what the others go on writing."""
+    def assert_isolated(self, member: Member) -> None:
+        """Checks that the member is running but receives none of the others' writes."""
         others = [other for other in self.members if other is not member]
         newest = int(others[0].status()["header"]["revision"])
         self.writers.go_on(others, puts=10)
@@ -93,8 +98,8 @@ class Peers(ClusterUnderLoad):
         self.assertEqual(member.links(), {})
         self.assertEqual([other.links() for other in others], [{"tls": 1}] * 2)
 
-    def move(self, scheme: str) -> None:
-        """The steps of docs/run/tls.md."""
+    def move_peer_urls(self, scheme: str) -> None:
+        """Moves the peer URLs to `scheme`, following the steps in docs/run/tls.md."""
         urls = {member: f"{scheme}://{self.address()}" for member in self.members}
         for member in self.rng.sample(self.members, 3):
             member.listen = f"{member.peer},{urls[member]}"
@@ -124,17 +129,17 @@ class GoodCertificates(Peers):
         self.settle()
         c.says("receiving a snapshot")
         self.join_and_leave(NEW, through=b).says("receiving a snapshot")
-        self.repair(b, b.data / "db")
+        self.rebuild(b, b.data / "db")
         self.judge()
 
     def test_a_running_cluster_moves_to_tls_and_back(self) -> None:
         self.scheme = "http"
         a, b, _ = self.three_under_load()
-        self.move("https")
-        # None of the URLs that their data directories began with answers any more.
-        self.repair(a, a.data / "db")
-        self.repair(b, b.data)
-        self.move("http")
+        self.move_peer_urls("https")
+        # None of the URLs with which their data directories were created is in use any more.
+        self.rebuild(a, a.data / "db")
+        self.rebuild(b, b.data)
+        self.move_peer_urls("http")
         self.judge()
 
     def test_a_backup_is_restored_to_https_urls(self) -> None:
@@ -153,23 +158,24 @@ class GoodCertificates(Peers):
         self.auto = True
         _, _, c = self.three_under_load()
         c.says("--peer-auto-tls encrypts traffic but does not verify")
-        self.repair(c, c.data)
+        self.rebuild(c, c.data)
         self.judge()
 
 
 class BadCertificates(Peers):
-    def test_a_certificate_ends_and_is_renewed_while_its_member_runs(self) -> None:
+    def test_a_certificate_expires_and_is_renewed_while_its_member_runs(self) -> None:
         _, b, c = self.three_under_load()
         c.stop()
-        self.issue_ending("c", SHORT_LIFE)
+        self.issue_expiring("c", SHORT_LIFE)
         c.start()
 
-        def ended() -> bool:
+        def expired() -> bool:
             return c.metrics()[f'holdfast_tls_expiry_seconds{{file="{self.folder}/c.crt"}}'] < -1
 
-        eventually(lambda: c.links() == {"tls": 2} or ended())
-        in_time = c.links() == {"tls": 2}  # on a stalled machine no link has an end to outlive
-        eventually(ended)
+        eventually(lambda: c.links() == {"tls": 2} or expired())
+        # On a stalled machine, the certificate may expire before the member has connected.
+        in_time = c.links() == {"tls": 2}
+        eventually(expired)
         if in_time:
             self.writers.go_on(self.members)
         b.stop()
@@ -179,30 +185,31 @@ class BadCertificates(Peers):
         c.says("c.crt has changed, and is in use")
         self.judge()
 
-    def test_a_revocation_ends_the_links_that_stand(self) -> None:
+    def test_a_revocation_closes_open_peer_connections(self) -> None:
         self.shell("".join(line for line in REVOKE if " -revoke " not in line) + "cp revoked.crl empty.crl")
         self.flags.append(f"--peer-crl-file={self.folder}/revoked.crl")
         a, b, c = self.three_under_load()
-        c.flags.append(f"--peer-crl-file={self.folder}/empty.crl")  # it does not leave of itself
+        # With an empty list, c does not disconnect by itself.
+        c.flags.append(f"--peer-crl-file={self.folder}/empty.crl")
         self.restart(c)
         self.await_links()
         self.shell("".join(REVOKE).replace("alice", "c"))
         for member in (a, b):
             member.says("/CN=c, issued by /CN=ca: certificate revoked")
-        self.assert_shut_out(c)
+        self.assert_isolated(c)
         self.issue("c")
         self.restart(c)
         self.judge()
 
-    def test_a_member_behind_a_wrong_certificate_harms_nobody(self) -> None:
+    def test_a_member_with_a_wrong_certificate_does_not_disturb_the_others(self) -> None:
         self.flags += ["--peer-cert-allowed-cn=a,b,c,ended,elsewhere", "--peer-cert-allowed-hostname=127.0.0.1"]
         self.shell("mkdir other; cd other\n" + NEW_MEMBER_CA + ISSUE_PEER)
         self.issue("stranger")
         self.issue("elsewhere", "DNS:elsewhere")
-        self.issue_ending("ended", -60)
+        self.issue_expiring("ended", -60)
         a, b, c = self.three_under_load()
         term, refused_before = a.status()["raftTerm"], len(self.writers.failures)
-        for flags, own_words, others_words in (
+        for flags, own_message, others_message in (
                 (self.files_of("other/a"), "CAs and flags as this one will refuse", "unable to get local issuer"),
                 (self.files_of("stranger"), "(--peer-cert-allowed-cn)", "certificate rejected"),
                 (self.files_of("elsewhere"), "needs 127.0.0.1 in subjectAltName", "mismatch"),
@@ -212,11 +219,11 @@ class BadCertificates(Peers):
                  "this member has no TLS for its peers", "")):
             c.stop()
             since = len(a.log), len(b.log)
-            # So short that it asks for votes meanwhile.
+            # The timeout is so short that the member requests votes in the meantime.
             c.start(NEW, *flags, "--heartbeat-interval=10", "--election-timeout=50")
-            c.says(own_words)
-            eventually(lambda: others_words in a.log[since[0]:] + b.log[since[1]:])
-            self.assert_shut_out(c)
+            c.says(own_message)
+            eventually(lambda: others_message in a.log[since[0]:] + b.log[since[1]:])
+            self.assert_isolated(c)
 
         anonymous = ssl.create_default_context(cafile=self.folder / "ca.crt")
         with socket.create_connection(("127.0.0.1", urlsplit(a.peer).port), PATIENCE) as plain:
@@ -228,7 +235,7 @@ class BadCertificates(Peers):
         self.assertEqual({(one.status()["raftTerm"], one.status()["leader"]) for one in self.members}, {(term, a.id())})
         self.assertFalse([text for text in self.writers.failures[refused_before:] if not text.startswith("c:")])
 
-    def test_a_member_that_is_refused_does_not_take_the_others_for_gone(self) -> None:
+    def test_a_rejected_member_does_not_assume_that_the_others_are_down(self) -> None:
         self.shell("mkdir other; cd other\n" + NEW_MEMBER_CA + ISSUE_PEER)
         _, _, c = self.three_under_load()
         c.stop()
@@ -244,7 +251,7 @@ class BadCertificates(Peers):
         c.start()
         self.judge()
 
-    def test_a_certificate_for_another_host_gets_in_by_dialing(self) -> None:
+    def test_a_member_with_a_certificate_for_another_host_joins_by_outgoing_connections(self) -> None:
         _, _, c = self.three_under_load()
         self.issue("c", "DNS:elsewhere")
         self.restart(c)

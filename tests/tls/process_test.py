@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""A real holdfastd with TLS, and clients that are not ours. The commands of the manual make the certificates.
+"""Tests a real holdfastd with TLS against third-party clients.
+
+The certificates are created with the commands of the manual.
 
 process_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
 """
@@ -23,9 +25,9 @@ BUILD = Path(sys.argv[1]).resolve()
 ENVIRONMENT = {"PATH": f"{BUILD}/bin:{os.environ['PATH']}", "ETCDCTL_API": "3"}
 HTTPS, HTTP = "https://127.0.0.1:0", "http://127.0.0.1:0"
 VERSIONS = ("1.1", "2")
-PUT = """/v3/kv/put -d '{"key": "aw==", "value": "dg=="}'"""  # k, v
+PUT = """/v3/kv/put -d '{"key": "aw==", "value": "dg=="}'"""  # This puts k=v.
 ISSUE = "".join(SET_UP[2:5])
-# The settings and calls of docs/run/tls.md, for one member in the CA's directory.
+# These are the settings and calls of docs/run/tls.md, for one member in the CA's directory.
 SERVE = (f"holdfastd --name a --listen-client-urls {HTTPS} --cert-file a.crt --key-file a.key "
          "--trusted-ca-file ca.crt --client-cert-auth")
 CALL = f"""curl -fsS --cacert ca.crt --cert alice.crt --key alice.key {HTTPS}/health
@@ -33,7 +35,7 @@ CALL = f"""curl -fsS --cacert ca.crt --cert alice.crt --key alice.key {HTTPS}/he
     holdfastctl --endpoints {HTTPS} put greeting hello"""
 
 
-def shown(name: str) -> str:
+def tls_options(name: str) -> str:
     return "--cacert ca.crt" + (f" --cert {name}.crt --key {name}.key" if name else "")
 
 
@@ -60,11 +62,11 @@ class Tls(unittest.TestCase):
         return member
 
     def curl(self, words: str, name: str = "alice", succeeds: bool = True) -> str:
-        return self.shell(f"curl -sSi {shown(name)} {words}", succeeds).lower()
+        return self.shell(f"curl -sSi {tls_options(name)} {words}", succeeds).lower()
 
     def etcdctl(self, url: str, words: str, name: str = "alice", succeeds: bool = True) -> str:
-        # One that is refused tries again until its time is over.
-        return self.shell(f"etcdctl --endpoints {url} {shown(name)} --command-timeout {PATIENCE if succeeds else 1}s "
+        # An etcdctl that is rejected retries until its timeout.
+        return self.shell(f"etcdctl --endpoints {url} {tls_options(name)} --command-timeout {PATIENCE if succeeds else 1}s "
                           + words, succeeds)
 
     def connect(self, url: str, name: str) -> http.client.HTTPSConnection:
@@ -93,12 +95,12 @@ class Tls(unittest.TestCase):
         for version in VERSIONS:
             for tls in ("1.2", "1.3"):
                 self.assertIn(f"http/{version} 200", self.curl(f"--http{version} --tls-max {tls} {url}{PUT}"))
-        value = os.urandom(500_000).hex()  # many records each way
+        value = os.urandom(500_000).hex()  # This takes many TLS records in each direction.
         (self.folder / "value").write_text(value)
         self.etcdctl(url, "put large < value")
         self.assertTrue(self.etcdctl(url, "get large") == f"large\n{value}\n")
 
-    def test_the_others_are_told_why_not_and_write_nothing(self) -> None:
+    def test_rejected_clients_get_the_reason_and_write_nothing(self) -> None:
         self.shell("".join(REVOKE) + """
             issue bob; new foreign; new ended
             openssl req -new -key ended.key -subj /CN=ended -out ended.csr
@@ -119,19 +121,20 @@ class Tls(unittest.TestCase):
         self.assertEqual(self.etcdctl(url, "get k", "bob"), "")
         member.says("refused the client certificate /CN=ended, issued by /CN=ca: certificate has expired")
 
-    def test_new_files_count_without_a_restart(self) -> None:
+    def test_new_files_take_effect_without_a_restart(self) -> None:
         self.shell("".join(line for line in REVOKE if " -revoke " not in line) + "issue bob")
         member = self.start(f"{SERVE} --client-crl-file revoked.crl")
         [url] = member.urls()
         self.etcdctl(url, "put k first")
-        grpc = self.enterContext(subprocess.Popen(f"etcdctl --endpoints {url} {shown('alice')} watch --rev 1 k".split(),
+        grpc = self.enterContext(subprocess.Popen(f"etcdctl --endpoints {url} {tls_options('alice')} watch --rev 1 k".split(),
                                                   cwd=self.folder, env=ENVIRONMENT, stdout=subprocess.PIPE))
         self.addCleanup(grpc.kill)
         self.assertEqual(grpc.stdout.readline(), b"PUT\n")
         alice, bob = self.watch(url, "alice"), self.watch(url, "bob")
         self.shell("".join(REVOKE) + "issue a -addext subjectAltName=IP:127.0.0.1,DNS:renewed")
         member.says("a.crt has changed")
-        member.says("/CN=alice, issued by /CN=ca: certificate revoked")  # etcdctl was cut off, and came again
+        # etcdctl was disconnected and has tried to reconnect.
+        member.says("/CN=alice, issued by /CN=ca: certificate revoked")
         with self.assertRaises((http.client.IncompleteRead, ConnectionError, ssl.SSLError)):
             alice.read()
         self.assertIn(("DNS", "renewed"), self.connect(url, "bob").sock.getpeercert()["subjectAltName"])
@@ -152,7 +155,7 @@ class Tls(unittest.TestCase):
                           self.etcdctl(url, f"member {change} --peer-urls {url} --command-timeout {PATIENCE}s",
                                        succeeds=False))
 
-    def test_auto_tls_founds_and_restores(self) -> None:
+    def test_auto_tls_works_after_bootstrap_and_after_a_restore(self) -> None:
         def serve(name: str) -> str:
             [url] = self.start(f"holdfastd --data-dir {name} --listen-client-urls {HTTPS} --auto-tls").urls()
             self.assertIn("self-signed", self.curl(url, "", succeeds=False))
@@ -194,8 +197,8 @@ class Tls(unittest.TestCase):
             preflight = self.curl(f"-X OPTIONS {page}/v3/kv/put")
             self.assertIn("access-control-allow-methods", preflight)
             stream = self.curl(f"{page}/v3/lease/keepalive -d '{{\"ID\": 1}}'")
-            for answer in (preflight, stream, self.curl(page + PUT)):
-                self.assertEqual(answer.count("access-control-allow-origin: https://ui"), 1, answer)
+            for response in (preflight, stream, self.curl(page + PUT)):
+                self.assertEqual(response.count("access-control-allow-origin: https://ui"), 1, response)
 
     def test_a_mistake_shows_before_the_disk_is_touched(self) -> None:
         for command, cause in ((f"{SERVE} --key-file alice.key", "is not the key of --cert-file=a.crt"),

@@ -1,4 +1,4 @@
-"""The soak's check of fairness: one client floods, and another times small gets and puts."""
+"""Checks fairness for the soak test: one client floods, and another times small gets and puts."""
 
 import gzip
 import os
@@ -16,7 +16,7 @@ SECONDS = 4
 P99_MAX = 0.050
 SERIALIZABLE, COUNT_ONLY, KEYS_ONLY = b"\x38\x01", b"\x48\x01", b"\x40\x01"
 ALL_KEYS = field(1, b"/many/") + field(2, b"/many0")
-OLD_GET = field(1, b"versions") + b"\x20\x02"  # at revision 2
+OLD_GET = field(1, b"versions") + b"\x20\x02"  # This reads at revision 2.
 FLOOD_PUT = field(1, b"flood") + field(2, b"v")
 
 
@@ -26,12 +26,12 @@ def txn(ranges=(), puts=()):
 
 
 def batch(ranges):
-    """A message of the client library's stream. Its ids may repeat."""
+    """Returns a message for the client library's batch stream. Its request ids may repeat."""
     return b"".join(field(1, b"\x08\x01" + field(2, one)) for one in ranges)
 
 
 def floods():
-    """Name: the path, the message, and the number of calls in flight."""
+    """Maps the name of each flood to its path, its message and the number of calls in flight."""
     large = field(1, b"megabyte")
     return {
         "small gets": (RANGE, message(field(1, b"small") + SERIALIZABLE), 1000),
@@ -116,7 +116,7 @@ def p99_of_small_calls(ports, until):
     return {name: sorted(all_times)[len(all_times) * 99 // 100] for name, all_times in times.items()}
 
 
-def check_small_get_beside_unread_responses(ports):
+def check_small_get_despite_unread_responses(ports):
     """The client's window of 100 bytes lets only a small response through."""
     with dial(ports, "http", BAD) as connection, connection.makefile("rb") as reader:
         def await_headers(count, end_stream):
@@ -127,19 +127,19 @@ def check_small_get_beside_unread_responses(ports):
 
         large = message(field(1, b"megabyte"))
         connection.sendall(hello(100) + b"".join(request(2 * i + 1, RANGE, large) for i in range(20)))
-        await_headers(12, end_stream=False)  # 16 MiB
+        await_headers(12, end_stream=False)  # These responses add up to 16 MiB.
         connection.sendall(request(41, RANGE, SMALL))
         await_headers(1, end_stream=True)
 
 
 def check(ports):
     fill(ports)
-    check_small_get_beside_unread_responses(ports)
+    check_small_get_despite_unread_responses(ports)
     too_slow = []
     for name, what in floods().items():
         until = time.monotonic() + SECONDS
-        with ProcessPoolExecutor(1) as apart:
-            ended = apart.submit(flood, ports, *what, until)
+        with ProcessPoolExecutor(1) as other_process:
+            ended = other_process.submit(flood, ports, *what, until)
             p99 = p99_of_small_calls(ports, until)
             print(f"beside {name} ({ended.result()} calls): p99 of a get {p99['get'] * 1e3:.1f} ms, "
                   f"of a put {p99['put'] * 1e3:.1f} ms", flush=True)

@@ -1,13 +1,16 @@
 #!/usr/bin/env python3
-"""Connections that come, flood, stall and vanish, against a member that this starts on 127.0.0.1; an honest client beside them.
+"""Soak test of a member against connections that flood, stall and disappear.
 
-soak.py HOLDFASTD [MINUTES]      (./dev soak; ten minutes if none are given; 0: only the floods)
+The script starts the member on 127.0.0.1. A well-behaved client runs at the same time.
 
-After each fifth of the time all bad clients leave, and the member is measured at rest. Fails if an honest call fails, if descriptors
-or bytes under way are left, or if memory at the last rest is well above that at the first.
+soak.py HOLDFASTD [MINUTES]      (./dev soak; the default is ten minutes; 0 runs only the floods)
 
-Before that, one client at a time floods the member with costly requests (floods.py). It fails if
-that delays another client's small gets and puts.
+After each fifth of the time, all bad clients disconnect and the idle member is measured. The test
+fails if a call of the well-behaved client fails, if descriptors or in-flight bytes are left over,
+or if memory use at the last measurement is well above that at the first.
+
+Before that, one client at a time floods the member with costly requests (floods.py). The test fails
+if that delays another client's small gets and puts.
 """
 
 import collections
@@ -27,13 +30,14 @@ import urllib.request
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 
 PARTS = 5
-REST = 25  # seconds: the allocator gives memory back over ten
-GROWTH_MAX = 16  # MiB, from the first rest to the last
-MEMORY_CAP = 3072  # MiB, at any time
+IDLE_SECONDS = 25  # In seconds. The allocator releases memory over ten seconds.
+GROWTH_MAX = 16  # In MiB, from the first idle measurement to the last.
+MEMORY_CAP = 3072  # In MiB, at any time.
 HONEST, BAD = "127.0.0.1", "127.0.0.2"
 DATA, HEADERS, RESET, SETTINGS, PING, GOAWAY, WINDOW = 0, 1, 3, 4, 6, 7, 8
 TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-TLS.check_hostname, TLS.verify_mode = False, ssl.CERT_NONE  # the member signs its own
+# The member's certificate is self-signed.
+TLS.check_hostname, TLS.verify_mode = False, ssl.CERT_NONE
 TLS.set_alpn_protocols(["h2"])
 
 
@@ -47,15 +51,15 @@ def hello(window=1 << 30):
 
 
 def field(number, value):
-    """Of Protobuf, with bytes."""
+    """Encodes a length-delimited Protobuf field."""
     length, rest = b"", len(value)
     while rest > 127:
         length, rest = length + bytes([rest & 127 | 128]), rest >> 7
     return bytes([number << 3 | 2]) + length + bytes([rest]) + value
 
 
-def message(body, packed=0, length=None):
-    return struct.pack(">BI", packed, len(body) if length is None else length) + body
+def message(body, compressed=0, length=None):
+    return struct.pack(">BI", compressed, len(body) if length is None else length) + body
 
 
 def request(stream, path, body, ends=True, kind="application/grpc"):
@@ -74,8 +78,12 @@ RANGE, PUT, WATCH = "/etcdserverpb.KV/Range", "/etcdserverpb.KV/Put", "/etcdserv
 SMALL, LARGE = message(field(1, b"small")), message(field(1, b"large"))
 
 
-def habits():
-    """Name: what is sent, by how many connections at once, and whether a TLS port gets a handshake first."""
+def misbehaviors():
+    """Maps the name of each misbehavior to a tuple that describes it.
+
+    The tuple holds the bytes to send, the number of simultaneous connections, and whether to
+    complete the handshake first on a TLS port.
+    """
     return {
         "silent": (b"", 1500, False),
         "garbage": (random.Random(1).randbytes(5000), 100, False),
@@ -86,7 +94,7 @@ def habits():
         "pings": (hello() + frame(PING, 0, 0, bytes(8)) * 5000, 10, True),
         "cancels": (hello() + many(30000, RANGE, SMALL, then=lambda stream: frame(RESET, 0, stream, b"\0\0\0\x08")), 1, True),
         "lying lengths": (hello() + many(40, PUT, message(bytes(500000), length=2000000), ends=False), 4, True),
-        "gzip of a gigabyte": (hello() + many(3, PUT, message(gzip.compress(bytes(1 << 30), 6), packed=1)), 4, True),
+        "gzip of a gigabyte": (hello() + many(3, PUT, message(gzip.compress(bytes(1 << 30), 6), compressed=1)), 4, True),
         "no window": (hello(0) + many(2000, RANGE, LARGE), 3, True),
         "no reading": (hello() + many(2000, RANGE, LARGE), 3, True),
         "deaf watches": (hello(0) + many(300, WATCH, message(field(1, field(1, b"small"))), ends=False), 2, True),
@@ -94,24 +102,24 @@ def habits():
     }
 
 
-def dial(ports, scheme, source, shakes=True):
+def dial(ports, scheme, source, handshake=True):
     connection = socket.create_connection((HONEST, ports[scheme]), 20, (source, 0))
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    return TLS.wrap_socket(connection) if scheme == "https" and shakes else connection
+    return TLS.wrap_socket(connection) if scheme == "https" and handshake else connection
 
 
-def misbehave(ports, all_habits, seed, until):
+def misbehave(ports, all_misbehaviors, seed, until):
     rng, done = random.Random(seed), collections.Counter()
     while time.monotonic() < until:
-        name, (said, count, shakes) = rng.choice(list(all_habits.items()))
+        name, (data, count, handshake) = rng.choice(list(all_misbehaviors.items()))
         connections = []
         for _ in range(count):
             try:
-                connections.append(dial(ports, rng.choice(list(ports)), BAD, shakes))
+                connections.append(dial(ports, rng.choice(list(ports)), BAD, handshake))
                 connections[-1].settimeout(2)
-                connections[-1].sendall(said)
+                connections[-1].sendall(data)
             except OSError:
-                pass  # refused, as it should be
+                pass  # The member rejected the connection, as it should.
         done[name] += len(connections)
         time.sleep(max(0, min(rng.choice([0, 0, 1, 3, 12]), until - time.monotonic())))
         for connection in connections:
@@ -127,20 +135,23 @@ class Honest:
         self.reader = self.connection.makefile("rb")
 
     def call(self, path, body):
-        self.stream, answer = self.stream + 2, b""
+        self.stream, response = self.stream + 2, b""
         self.connection.sendall(request(self.stream, path, body))
         while True:
             head, flags, _ = struct.unpack(">IBI", self.reader.read(9))
             kind, payload = head & 255, self.reader.read(head >> 8)
             assert kind not in (RESET, GOAWAY), payload
-            answer += payload if kind == DATA else b""
+            response += payload if kind == DATA else b""
             if kind == HEADERS and flags & 1:
-                assert answer, "an honest call was refused"
-                return answer
+                assert response, "an honest call was refused"
+                return response
 
 
 def behave(ports, until):
-    """How long each round took: a put on a connection that stays, and a get on a new one under TLS."""
+    """Runs the well-behaved client, and returns the sorted durations of its rounds.
+
+    A round is a put on a long-lived connection and a get on a new TLS connection.
+    """
     times, client = [], Honest(ports, "http")
     while time.monotonic() < until:
         begin, value = time.monotonic(), b"value %d" % len(times)
@@ -164,19 +175,19 @@ def measure(pid, ports):
 def soak(pid, ports, minutes):
     seed = int(os.environ.get("HOLDFAST_SEED", random.randrange(1 << 30)))
     Honest(ports, "http").call(PUT, message(field(1, b"large") + field(2, bytes(400000))))
-    all_habits, done = habits(), collections.Counter()
-    before, rests = measure(pid, ports), []
+    all_misbehaviors, done = misbehaviors(), collections.Counter()
+    before, idle_memory = measure(pid, ports), []
     print(f"seed {seed}; before: {before['VmRSS']:.0f} MiB, {before['descriptors']} descriptors", flush=True)
     for part in range(PARTS):
         until = time.monotonic() + minutes * 60 / PARTS
-        with ProcessPoolExecutor(1) as apart, ThreadPoolExecutor(6) as crowd:
-            honest = apart.submit(behave, ports, until)
-            for one in [crowd.submit(misbehave, ports, all_habits, seed + 6 * part + i, until) for i in range(6)]:
+        with ProcessPoolExecutor(1) as other_process, ThreadPoolExecutor(6) as bad_clients:
+            honest = other_process.submit(behave, ports, until)
+            for one in [bad_clients.submit(misbehave, ports, all_misbehaviors, seed + 6 * part + i, until) for i in range(6)]:
                 done += one.result()
             times = honest.result()
-        time.sleep(REST)
+        time.sleep(IDLE_SECONDS)
         now = measure(pid, ports)
-        rests.append(now["VmRSS"])
+        idle_memory.append(now["VmRSS"])
         print(f"rest {part + 1}: {now['VmRSS']:.0f} MiB (peak {now['VmHWM']:.0f}), {now['descriptors']} descriptors; "
               f"{len(times)} honest rounds, p50 {times[len(times) // 2] * 1e3:.1f} ms, "
               f"p99 {times[len(times) * 99 // 100] * 1e3:.0f} ms, longest {times[-1] * 1e3:.0f} ms", flush=True)
@@ -184,7 +195,7 @@ def soak(pid, ports, minutes):
         assert now["VmHWM"] < MEMORY_CAP, now
     print(f"{done.total()} bad connections: {dict(done)}")
     print("refused:", {name.split('"')[1]: int(count) for name, count in now.items() if name.startswith("refusals")})
-    assert rests[-1] <= rests[0] + GROWTH_MAX, "memory grows"
+    assert idle_memory[-1] <= idle_memory[0] + GROWTH_MAX, "memory grows"
 
 
 def with_member(check):
@@ -203,7 +214,7 @@ def with_member(check):
 
 
 def main():
-    import floods  # It imports this file.
+    import floods  # Imported here because it imports this file.
     resource.setrlimit(resource.RLIMIT_NOFILE, resource.getrlimit(resource.RLIMIT_NOFILE)[1:] * 2)
     minutes = float(sys.argv[2]) if len(sys.argv) > 2 else 10
     with_member(lambda _, ports: floods.check(ports))

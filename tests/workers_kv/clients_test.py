@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""workerd, Miniflare, wrangler and Cloudflare's SDK, as pinned in clients/package.json.
+"""Tests workerd, Miniflare, wrangler and Cloudflare's SDK, as pinned in clients/package.json.
 
 clients_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast-agent)
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Keys with an expiry and metadata on real members: the rules of docs/internals/expiry.md.
+"""Tests keys with an expiry and metadata on real members, by the rules of docs/internals/expiry.md.
 
 expiry_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast-agent)
 With HOLDFAST_OLD_RELEASES, it also tries a cluster that has a member of release 0.12.0.
@@ -79,7 +79,7 @@ class Clocks(ExpiryTest):
         self.revive_store()
         events = self.store.watch("/config/", start_revision=revision + 2).events_of(2500)
         self.assertEqual({value for _, _, value in events[0]}, {None})
-        # The deletion guard of the mirror lets them go.
+        # The mirror's deletion guard does not reject these deletions.
         eventually(lambda: agent.client().local("/config/").values == {"/config/stays": "v"})
 
 
@@ -254,8 +254,8 @@ class Members(ExpiryTest):
         self.found_store()
         self.store.put("/config/k", "v", holdfast_ttl=3600, holdfast_metadata=b"m")
         for _ in range(members.ENTRIES_KEPT // 100 + 3):
-            for answer in [self.store.begin("Put", key=b"filler") for _ in range(100)]:
-                answer()
+            for response in [self.store.begin("Put", key=b"filler") for _ in range(100)]:
+                response()
         late = self.add(learner=True)
         late.start()
         eventually(lambda: late.metrics().get("holdfast_expiring_keys") == 1)

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The Workers KV interface of a real member, over plain HTTP.
+"""Tests the Workers KV interface of a real member over plain HTTP.
 
 http_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast-agent)
 """
@@ -28,7 +28,7 @@ class OneMember(KvTest):
 
 
 class Keys(OneMember):
-    def test_every_dialect_and_the_etcd_api_name_a_key_alike(self):
+    def test_every_protocol_and_the_etcd_api_name_a_key_alike(self):
         letters = [chr(code) for code in (*range(128), 0x80, 0x7FF, 0x800, 0xFFFF, 0x10000, 0x10FFFF)]
         keys = {*ODD_KEYS, *("".join(self.random.choices(letters, k=8)) for _ in range(100))}
         for key in keys:
@@ -92,7 +92,7 @@ class Keys(OneMember):
         self.assertEqual(self.kv.names(), ["soon", "stays"])
         self.assertEqual(self.kv.rest("PUT", "/bulk", [{**pairs[0], "expiration": 3600}]).status, 400)
 
-    def test_a_page_does_not_visit_the_keys_behind_it(self):
+    def test_a_page_does_not_visit_the_keys_after_it(self):
         self.store.put_all({f"/config/{number}": "v" for number in range(100)})
         for client in self.store, self.agent().client():
             page = client.get("/config/", limit=3, holdfast_uncounted=True).body
@@ -144,7 +144,7 @@ class Bulk(OneMember):
         self.assertEqual(self.kv.rest("POST", "/bulk/get", {"keys": keys[:2], "withMetadata": True}).result,
                          {"values": {"00000": {"value": "v" * 300, "metadata": [0]}, "00001": None}})
 
-    def test_the_last_pair_of_a_key_counts(self):
+    def test_the_last_pair_of_a_key_wins(self):
         self.kv.rest("PUT", "/bulk", [{"key": "k", "value": "first"}, {"key": "k", "value": "/w==", "base64": True}])
         self.assertEqual(self.kv.get("k").body, b"\xff")
 
@@ -166,7 +166,7 @@ class Bulk(OneMember):
 
 
 class LargeValues(OneMember):
-    def test_parts_come_and_go_with_their_value(self):
+    def test_parts_are_created_and_deleted_with_their_value(self):
         for size, records in (25 * MIB, 26), (MIB + 1, 3), (MIB, 1), (2 * MIB, 3):
             value = self.random.randbytes(size)
             self.kv.put("k", value)
@@ -187,7 +187,7 @@ class LargeValues(OneMember):
     def ctl(self, *words: str) -> str:
         return holdfastctl("--endpoints", self.member.client, *words)
 
-    def test_parts_go_when_an_etcd_client_replaces_or_deletes_their_value(self):
+    def test_parts_are_deleted_when_an_etcd_client_replaces_or_deletes_their_value(self):
         for name in "ab":
             self.kv.put(name, bytes(2 * MIB))
         self.store.put(self.kv.prefix + "a", "small")
@@ -197,7 +197,8 @@ class LargeValues(OneMember):
     def test_a_renewal_keeps_the_whole_value_also_if_its_parts_had_an_expiry(self):
         value = self.random.randbytes(2 * MIB)
         self.kv.put("k", value, "expiration_ttl=3600")
-        for record in self.stored(self.kv.prefix):  # As release 0.13.0 stores them.
+        # Release 0.13.0 stores the parts with an expiry.
+        for record in self.stored(self.kv.prefix):
             self.store.ask("Put", key=record.key, ignore_value=True, holdfast_expires=int(time.time()) + 3600)
         self.store.ask("Put", key=(self.kv.prefix + "k").encode(), ignore_value=True, holdfast_ttl=86400)
         eventually(lambda: [record.holdfast_expires for record in self.stored(self.kv.prefix)][1:] == [0, 0])

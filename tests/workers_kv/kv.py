@@ -1,4 +1,7 @@
-"""What the tests of Workers KV and of expiry share. Their arguments are the build and the source."""
+"""Helpers that the tests of Workers KV and of expiry share.
+
+Those tests take the build and the source directory as their first arguments.
+"""
 
 import contextlib
 import dataclasses
@@ -43,7 +46,7 @@ def request(address, method, target, body=None, headers=None) -> Response:
 
 @dataclasses.dataclass
 class Space:
-    """One namespace at one address."""
+    """A client of one Workers KV namespace at one address."""
 
     address: str
     id: str
@@ -82,7 +85,7 @@ class Space:
 
 
 class WallClock:
-    """The wall clock of the processes that have `environment`."""
+    """Controls the wall clock of the processes that are started with `environment`."""
 
     def __init__(self, file: Path) -> None:
         self._file = file
@@ -91,8 +94,9 @@ class WallClock:
                             "TEST_WALL_AHEAD_FILE": str(file), "ASAN_OPTIONS": "verify_asan_link_order=0"}
 
     def set_ahead(self, seconds: int) -> None:
-        """Abseil extrapolates the time, so a process may take 2 s to notice."""
-        with self._file.open("r+b") as file:  # In place, because the process has mapped it.
+        """Sets the clock's offset. Abseil extrapolates the time, so a process may take 2 s to notice."""
+        # Write in place, because the process has mapped the file.
+        with self._file.open("r+b") as file:
             file.write(struct.pack("q", seconds))
 
 
@@ -115,5 +119,5 @@ class KvTest(AgentTest):
         return Space(self.member.client, response.result["id"], headers or {})
 
     def stored(self, begin: str) -> list:
-        """The records under a prefix, without their values."""
+        """Returns the records under a prefix, without their values."""
         return list(self.store.get(begin, keys_only=True).body.kvs)

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Workers KV through the agent and at a member while the cluster is in trouble.
+"""Tests Workers KV through the agent and at a member during outages and rejected updates.
 
 outage_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast-agent)
 """
@@ -48,7 +48,7 @@ class Outages(KvTest):
         response = kv.binding("PUT", "k", "new")
         self.assertEqual(response.status, 503)
         self.assertIn("the write was not done", response.reason)
-        # It has not heard the cluster's time since its start, so it goes by its own clock.
+        # The agent has not received the cluster's time since it started, so it uses its own clock.
         clock.set_ahead(3700)
         eventually(lambda: kv.get("session").status == 404)
         self.assertEqual(kv.names(), ["k", "large"])
@@ -98,7 +98,7 @@ class Outages(KvTest):
         direct.rest("POST", "/bulk/delete", names)
         eventually(lambda: kv.names() == ["page"] and kv.get("page").cache == "HIT")
 
-    def test_a_logout_holds_after_a_crash_in_an_outage(self):
+    def test_a_logout_survives_a_crash_in_an_outage(self):
         self.found_store()
         direct = self.namespace()
         for name in ("ann", "bob"):
@@ -131,7 +131,7 @@ class Outages(KvTest):
         agent.start()
         self.assertEqual([kv.get(name).status for name in ("k", "ann", "bob")], [503, 503, 200])
 
-    def test_an_agent_that_restarts_in_an_outage_goes_by_the_time_of_the_cluster(self):
+    def test_an_agent_that_restarts_in_an_outage_uses_the_time_of_the_cluster(self):
         self.found_store()
         direct = self.namespace()
         # For this agent, the cluster's clock is right, and its own is a day behind.

@@ -1,4 +1,4 @@
-// Node's etcd3 against one member; outside_clients_test.cc starts both.
+// Tests Node's etcd3 against one member. outside_clients_test.cc starts both.
 // usage: node_client.js MODULE --endpoint=URL [--cacert=FILE --cert=FILE --key=FILE]
 'use strict';
 

@@ -1,4 +1,4 @@
-"""Python's grpcio against one member; outside_clients_test.cc starts both."""
+"""Tests Python's grpcio against one member. outside_clients_test.cc starts both."""
 
 import argparse
 import os
@@ -41,45 +41,45 @@ class GrpcioTest(unittest.TestCase):
         self.channel = self.enterContext(connect())
         self.key = self.id().encode()
 
-    def method(self, path, answer, kind="unary_unary"):
-        return getattr(self.channel, kind)(path, lambda m: m.SerializeToString(), answer.FromString)
+    def method(self, path, response, kind="unary_unary"):
+        return getattr(self.channel, kind)(path, lambda m: m.SerializeToString(), response.FromString)
 
-    def put(self, value, **terms):
+    def put(self, value, **call_options):
         call = self.method("/etcdserverpb.KV/Put", rpc.PutResponse)
-        call(rpc.PutRequest(key=self.key, value=value), **terms)
+        call(rpc.PutRequest(key=self.key, value=value), **call_options)
 
-    def get(self, revision=0, **terms):
+    def get(self, revision=0, **call_options):
         call = self.method("/etcdserverpb.KV/Range", rpc.RangeResponse)
         request = rpc.RangeRequest(key=self.key, revision=revision, serializable=True)
-        answer, self.last_call = call.with_call(request, **terms)
-        return answer.kvs[0].value
+        response, self.last_call = call.with_call(request, **call_options)
+        return response.kvs[0].value
 
     def grant(self):
         call = self.method("/etcdserverpb.Lease/LeaseGrant", rpc.LeaseGrantResponse)
         return call(rpc.LeaseGrantRequest(TTL=600)).ID
 
-    def stream(self, path, answer, **terms):
-        """A queue for requests, in which None ends them, and the answers."""
+    def stream(self, path, response, **call_options):
+        """Returns a queue for the requests, which None ends, and an iterator over the responses."""
         requests = queue.SimpleQueue()
         self.addCleanup(requests.put, None)
-        return requests, self.method(path, answer, "stream_stream")(iter(requests.get, None), **terms)
+        return requests, self.method(path, response, "stream_stream")(iter(requests.get, None), **call_options)
 
-    def watch(self, **terms):
-        """The call, and the events of all keys that begin with this test's."""
-        requests, call = self.stream("/etcdserverpb.Watch/Watch", rpc.WatchResponse, **terms)
+    def watch(self, **call_options):
+        """Watches all keys that start with this test's key. Returns the call and its events."""
+        requests, call = self.stream("/etcdserverpb.Watch/Watch", rpc.WatchResponse, **call_options)
         requests.put(rpc.WatchRequest(create_request={"key": self.key, "range_end": self.key + b"~"}))
         self.assertTrue(next(call).created)
-        return call, (event for answer in call for event in answer.events)
+        return call, (event for response in call for event in response.events)
 
-    def fails(self, code, function, *args, **terms):
+    def fails(self, code, function, *args, **call_options):
         with self.assertRaises(grpc.RpcError) as caught:
-            function(*args, **terms)
+            function(*args, **call_options)
         self.assertEqual(caught.exception.code(), code, caught.exception.details())
         return caught.exception.details()
 
-    def lock(self, **terms):
+    def lock(self, **call_options):
         call = self.method("/v3lockpb.Lock/Lock", lock.LockResponse)
-        return call.future(lock.LockRequest(name=self.key, lease=self.grant()), **terms)
+        return call.future(lock.LockRequest(name=self.key, lease=self.grant()), **call_options)
 
     def test_small_and_large_values_are_read_and_watched(self):
         _, events = self.watch()
@@ -100,12 +100,12 @@ class GrpcioTest(unittest.TestCase):
         requests, call = self.stream("/etcdserverpb.Lease/LeaseKeepAlive", rpc.LeaseKeepAliveResponse)
         for _ in range(3):
             requests.put(rpc.LeaseKeepAliveRequest(ID=lease))
-            answer = next(call)
-            self.assertEqual((answer.ID, answer.TTL), (lease, 600))
+            response = next(call)
+            self.assertEqual((response.ID, response.TTL), (lease, 600))
         requests.put(None)
         self.assertEqual(list(call), [])
 
-    def test_errors_have_their_codes_and_texts(self):
+    def test_errors_have_their_codes_and_messages(self):
         self.assertEqual(self.fails(Code.OUT_OF_RANGE, self.get, revision=10**9),
                          "etcdserver: mvcc: required revision is a future revision")
         self.assertEqual(self.fails(Code.INVALID_ARGUMENT, self.put, bytes(1700_000)),
@@ -115,7 +115,7 @@ class GrpcioTest(unittest.TestCase):
         self.fails(Code.UNIMPLEMENTED, unknown, rpc.PutRequest())
         self.put(b"the connection goes on")
 
-    def test_metadata_goes_both_ways_beside_binary_values(self):
+    def test_metadata_goes_both_ways_along_with_binary_values(self):
         binary = [(f"trace-{size}-bin", bytes(range(size))) for size in (0, 1, 2, 3, 256)]
         self.put(b"v", metadata=binary)
         self.assertEqual(self.get(metadata=[*binary, ("holdfast-max-age-ms", "600000")]), b"v")
@@ -127,7 +127,7 @@ class GrpcioTest(unittest.TestCase):
         self.fails(Code.DEADLINE_EXCEEDED, self.lock(timeout=0.2).result)
         self.put(b"the connection goes on")
 
-    def test_the_server_hears_of_a_cancelled_call(self):
+    def test_the_server_notices_a_cancelled_call(self):
         self.lock().result()
         _, events = self.watch()
         waiter = self.lock()
@@ -144,12 +144,12 @@ class GrpcioTest(unittest.TestCase):
         self.assertEqual(next(events).kv.value, b"v")
 
     def test_health(self):
-        request, answer = health.HealthCheckRequest, health.HealthCheckResponse
-        check = self.method("/grpc.health.v1.Health/Check", answer)
-        self.assertEqual(check(request()).status, answer.SERVING)
+        request, response = health.HealthCheckRequest, health.HealthCheckResponse
+        check = self.method("/grpc.health.v1.Health/Check", response)
+        self.assertEqual(check(request()).status, response.SERVING)
         self.fails(Code.NOT_FOUND, check, request(service="unknown"))
-        watch = self.method("/grpc.health.v1.Health/Watch", answer, "unary_stream")
-        self.assertEqual(next(watch(request())).status, answer.SERVING)
+        watch = self.method("/grpc.health.v1.Health/Watch", response, "unary_stream")
+        self.assertEqual(next(watch(request())).status, response.SERVING)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,7 @@
-"""Python's etcd3, which logs in once and keeps its token; outside_clients_test.cc has made the users."""
+"""Tests Python's etcd3, which logs in once and keeps its token.
+
+outside_clients_test.cc creates the users first.
+"""
 
 import argparse
 import sys
@@ -32,7 +35,7 @@ class LoginTest(unittest.TestCase):
         self.assertEqual(ann.get("k")[0], b"w")
         cancel()
 
-    def test_a_grant_counts_for_the_old_token(self):
+    def test_a_grant_applies_to_an_existing_token(self):
         ann, root = self.login("ann", "ann-pw"), self.login("root", "root-pw")
         root.put("other", "v")
         with self.assertRaisesRegex(grpc.RpcError, "etcdserver: permission denied"):
