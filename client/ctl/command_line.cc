@@ -30,11 +30,11 @@ constexpr char kFooter[] =
     "is partly done\n"
     "  5  rejected by the server, or another error";
 
-// Of the age of rights.
+// The allowed range of `auth limit --max-age`, which limits the age of permissions.
 constexpr absl::Duration kLimitMin = absl::Seconds(1);
 constexpr absl::Duration kLimitMax = absl::Hours(10 * 365 * 24);
 
-// An option given twice adds to its list.
+// Splits each comma-separated value into its items. A repeated option adds to the same list.
 void SplitLists(std::vector<std::string>& given) {
   std::vector<std::string> items;
   for (const std::string& text : given) {
@@ -43,11 +43,11 @@ void SplitLists(std::vector<std::string>& given) {
   given = std::move(items);
 }
 
-// etcdctl's names, behind `lead`.
+// Adds the TLS options under etcdctl's names, each preceded by `option_prefix`.
 void AddTlsOptions(CLI::App& app, const std::string& lead, const std::string& server,
                    TlsOptions& tls) {
   const auto file = [&](const char* name, std::string& path, const std::string& help) {
-    // A variable that was not set must not come to mean plain text.
+    // Rejects an empty path, so that an unset shell variable cannot silently turn TLS off.
     const auto named = [](const std::string& text) {
       return text.empty() ? "it is empty: name a file" : "";
     };
@@ -61,8 +61,9 @@ void AddTlsOptions(CLI::App& app, const std::string& lead, const std::string& se
                "TLS: accept any certificate. Insecure: an attacker can impersonate " + server);
 }
 
-// For names, passwords and their files. A variable that was not set must not come to mean nobody,
-// or no password. It does not show what it refuses.
+// Validates a name, a password or the path of a password file, and returns the error or "". An
+// empty value is an error, so that an unset shell variable cannot mean "no user" or "no password".
+// The message never includes the value.
 std::string FlawOfWord(const std::string& text) {
   return text.empty() ? "it is empty" : base::IsUtf8(text) ? "" : "it is not UTF-8";
 }
@@ -72,7 +73,8 @@ CLI::Option* AddWord(CLI::App& app, const std::string& name, const char* type, s
   return app.add_option(name, value, help)->type_name(type)->check(FlawOfWord)->take_last();
 }
 
-// The variables are read by WithVariables: an option overrides more than its own.
+// WithEnvironmentDefaults, not CLI11, reads the environment variables of these options, because one
+// option can override several variables.
 void AddLoginOptions(CLI::App& app, const std::string& lead, const std::string& server,
                      LoginArgs& login) {
   const auto add = [&](const char* name, const char* type, std::string& value,
@@ -102,7 +104,7 @@ void AddCommonOptions(CLI::App& app, CommandLine& line) {
          "-w,--write-out", line.output,
          "Output format: simple or json; `member list` and `snapshot status` also support table")
       ->check(CLI::IsMember({"simple", "json", "table"}))
-      ->take_last()  // an alias may have one already
+      ->take_last()  // A shell alias may already include this option.
       ->capture_default_str();
   app.add_option("--timeout", line.timeout,
                  "Timeout for each request, such as 500ms or 5s. The default is 1m for history, "
@@ -148,7 +150,7 @@ void AddGet(CLI::App& app, CommandLine& line) {
 void AddWrites(CLI::App& app, CommandLine& line) {
   CLI::App* put = app.add_subcommand("put", "Write a key");
   put->add_option("KEY", line.key, "The key")->required();
-  // An std::optional would take an empty text for none.
+  // CLI11 would store an empty argument in a std::optional as nullopt.
   put->add_option_function<std::string>(
       "VALUE", [&line](const std::string& value) { line.value = value; },
       "The value. If it is '-' or omitted, it is read from standard input, byte for byte; if it is "
@@ -570,7 +572,7 @@ void AddRecover(CLI::App& auth, RecoverArgs& args) {
       ->excludes(make);
 }
 
-// The command that the line came to, such as `member add`.
+// Returns the innermost subcommand on the command line, such as `member add`.
 const CLI::App& Chosen(const CLI::App& app) {
   const CLI::App* chosen = &app;
   while (!chosen->get_subcommands().empty()) chosen = chosen->get_subcommands().front();
@@ -590,7 +592,7 @@ std::vector<std::string> CommandsOf(const CLI::App& command) {
   return names;
 }
 
-// With those of the commands above it, which may stand behind it too.
+// Returns the long options of `command` and of its parent commands, which may also follow it.
 std::vector<std::string> OptionsOf(const CLI::App& command) {
   std::vector<std::string> names;
   for (const CLI::App* at = &command; at != nullptr; at = at->get_parent()) {
@@ -601,7 +603,7 @@ std::vector<std::string> OptionsOf(const CLI::App& command) {
   return names;
 }
 
-// A word that has no place on the line may be a password.
+// Returns an unexpected argument as an error message may show it. Hides it if it may be a password.
 std::string ShownOfExtra(const CLI::App& app, const std::string& extra) {
   if (extra.starts_with("--")) {
     const size_t equal = extra.find('=');
@@ -641,8 +643,9 @@ std::string TextOfExtra(const CLI::App& app, const std::string& extra) {
       shown, name);
 }
 
-// With the options that say which store is meant, and who calls; what the environment says, it
-// will say again. Never with a password.
+// Returns how the commands that holdfastctl suggests begin: the program's name, and the options
+// that select the cluster and identify the user. Omits options that came from the environment,
+// which will supply them again, and never includes a password.
 std::string ProgramOf(const CLI::App& app, const CommandLine& line) {
   std::string out = app.get_name();
   const auto add = [&](const std::string& name, const std::string& value) {
@@ -692,7 +695,7 @@ void Declare(CLI::App& app, CommandLine& line) {
   app.description("Command-line client for Holdfast and etcd v3 clusters.");
   app.set_version_flag("--version", "holdfastctl " HOLDFAST_VERSION);
   app.require_subcommand(1);
-  app.fallthrough();  // the common options may stand behind the command too
+  app.fallthrough();  // The common options may also follow the subcommand.
   app.footer(kFooter);
   AddCommonOptions(app, line);
   AddGet(app, line);
@@ -765,7 +768,7 @@ std::string UsageText(const CLI::App& app, const CLI::ParseError& error) {
   const CLI::App& command = Chosen(app);
   const std::string name = NameOf(command);
   const bool extras = dynamic_cast<const CLI::ExtrasError*>(&error) != nullptr;
-  // One that is taken for an option leaves its place empty.
+  // A positional argument that CLI11 mistakes for an option is reported as missing.
   const bool missing = dynamic_cast<const CLI::RequiredError*>(&error) != nullptr;
   const std::vector<std::string> unknown = app.remaining(true);
   std::string text = error.what();

@@ -1,4 +1,4 @@
-// The command line of holdfastctl: its commands and options, and what they gave.
+// Declares the commands and options of holdfastctl with CLI11, and holds their parsed values.
 #pragma once
 
 #include <cstdint>
@@ -27,6 +27,7 @@
 
 namespace holdfast::ctl {
 
+// The values of all options and arguments. Each command reads only the fields that belong to it.
 struct CommandLine {
   Common common;
   std::string output = "simple";
@@ -60,18 +61,20 @@ struct CommandLine {
   FilesArgs files;
 };
 
-// A whole number from `min` to `max`. CLI11's own checks print their limits as fractions, of which
-// the greatest has 309 digits.
+// Returns a validator that accepts an integer from `min` to `max`. CLI11's own range checks print
+// their limits as floating-point numbers, of which the largest has 309 digits.
 CLI::Validator Whole(int64_t min, int64_t max = std::numeric_limits<int64_t>::max());
 
-// Every command and option; what is parsed goes into `line`, which must outlive `app`.
+// Adds every command and option to `app`. The parsed values go into `line`, which must outlive
+// `app`.
 void Declare(CLI::App& app, CommandLine& line);
-// Before the parse, and throws like it: CLI11 would take the word behind `--password=` for the
-// password, and that behind `--why=` for the reason.
+// Throws a CLI11 error if an option such as `--password=` or `--why=` has an empty value. Call it
+// before parsing, because CLI11 would take the next argument as the password or the reason.
 void RefuseEmptyLogins(int argc, char** argv);
-// What is left to do after the parse. A bad value is thrown, like CLI11's own.
+// Validates and converts the values in `line` after parsing. Throws a CLI11 error for a bad value.
 void FinishCommandLine(const CLI::App& app, CommandLine& line);
-// What to say of a line that was refused: what is wrong with it, and what was probably meant.
+// Returns the message for a command line that failed to parse: what is wrong with it, and what the
+// user probably meant.
 std::string UsageText(const CLI::App& app, const CLI::ParseError& error);
 
 }  // namespace holdfast::ctl

@@ -1,4 +1,4 @@
-// Many small jobs that do not depend on each other, some at a time.
+// Runs many small, independent jobs on a limited number of threads.
 #pragma once
 
 #include <algorithm>
@@ -11,10 +11,12 @@
 
 namespace holdfast::ctl {
 
-// Calls about users go through the log: those that are under way together share a sync.
+// How many calls about users and roles are sent concurrently. They go through the Raft log, so
+// calls that are in flight together share one disk sync.
 inline constexpr size_t kCallsAtOnce = 16;
 
-// `job(item)` for each of `items`. The first error is returned, and no job begins after it.
+// Calls `job(item)` for each of `items`, on up to `concurrency` threads. Returns the first error,
+// and starts no job after it.
 template <class Items, class Job>
 absl::Status InParallel(Items& items, size_t at_once, const Job& job) {
   std::mutex mutex;

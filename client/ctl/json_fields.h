@@ -1,8 +1,8 @@
-// The one form of `-w json`: names in snake_case, and each id as a text in hexadecimal. Older
-// fields have other names and types; scripts read them, so they stay, and the good ones stand
-// beside them.
+// Helpers for the conventions of holdfastctl's JSON output (`-w json`): field names are in
+// snake_case, and each id is a hexadecimal string. Some fields have other names or types. They stay
+// because scripts read them, and a conventional field is added next to each.
 //
-// `Json` is nlohmann's json or ordered_json, an object.
+// `Json` is nlohmann's json or ordered_json, and `out` must be a JSON object.
 #pragma once
 
 #include <concepts>
@@ -16,7 +16,8 @@
 
 namespace holdfast::ctl {
 
-// "totalKey" is "total_key", "peerURLs" is "peer_urls", "ID" is "id".
+// Converts a name to snake_case: "totalKey" to "total_key", "peerURLs" to "peer_urls", "ID" to
+// "id".
 inline std::string SnakeCase(std::string_view name) {
   std::string out;
   for (size_t i = 0; i < name.size(); ++i) {
@@ -30,21 +31,21 @@ inline std::string SnakeCase(std::string_view name) {
   return out;
 }
 
-// `<name>_hex` alone, for an id whose older field is no number.
+// Sets only the field `<name>_hex`. Use it for an id whose field `name` is not a number.
 template <typename Json>
 void SetIdHex(Json& out, std::string_view name, std::integral auto id) {
   out[SnakeCase(name) + "_hex"] = fmt::format("{:x}", static_cast<uint64_t>(id));
 }
 
-// The id as a number, which JavaScript and jq round beyond 2^53, and as `<name>_hex`: the text that
-// commands take and print.
+// Sets `name` to the id as a number, which JavaScript and jq round above 2^53. Also sets
+// `<name>_hex` to the hexadecimal string that commands accept and print.
 template <typename Json>
 void SetId(Json& out, std::string_view name, std::integral auto id) {
   out[std::string(name)] = id;
   SetIdHex(out, name, id);
 }
 
-// Each field in camelCase once more in snake_case. An id is not doubled: it has its `<name>_hex`.
+// Adds a snake_case copy of each camelCase field, except for ids that have a `<name>_hex` field.
 template <typename Json>
 void AddSnakeCase(Json& out) {
   const Json fields = out;
@@ -54,7 +55,8 @@ void AddSnakeCase(Json& out) {
   }
 }
 
-// Bytes that are no UTF-8, as a path may have them, must not end the program.
+// Serializes `out` as one line. Replaces invalid UTF-8, which a path may contain, instead of
+// throwing.
 template <typename Json>
 std::string JsonLine(const Json& out) {
   return out.dump(-1, ' ', false, Json::error_handler_t::replace) + "\n";

@@ -22,18 +22,19 @@ namespace {
 std::string VariableOrEmpty(const char* name) {
   const char* const value = std::getenv(name);
   std::string text = value == nullptr ? "" : value;
-  if (text.ends_with('\r')) text.pop_back();  // from a file with the line ends of Windows
+  if (text.ends_with('\r')) text.pop_back();  // From a file with Windows line endings.
   return text;
 }
 
-// Not standard input and error: both may be redirected while somebody is there to ask.
+// Prompts on /dev/tty, because standard input and standard error may both be redirected even though
+// a user is at the terminal.
 absl::StatusOr<base::Secret> AskTerminal(const std::string& prompt) {
   const int fd = open("/dev/tty", O_RDWR | O_CLOEXEC);
   if (fd < 0) return absl::InvalidArgumentError("there is no terminal to ask for the password");
   const absl::Cleanup closer = [fd] { close(fd); };
   termios usual = {};
   const bool known = tcgetattr(fd, &usual) == 0;
-  // Ctrl-C ends the line instead of the process, so that the echo is back before the process ends.
+  // Makes Ctrl-C end the line instead of the process, so that echo is restored before the exit.
   termios quiet = usual;
   quiet.c_lflag = (usual.c_lflag & ~tcflag_t{ECHO | ISIG}) | ICANON;
   quiet.c_cc[VEOL] = usual.c_cc[VINTR];
@@ -106,7 +107,7 @@ LoginArgs WithVariables(LoginArgs options) {
   const std::string user = VariableOrEmpty("HOLDFAST_USER");
   const bool has_password = !options.password.empty() || !options.password_file.empty() ||
                             options.user.find(':') != std::string::npos;
-  // One user's password is not tried for another.
+  // The environment's password is not used if --user names another user than the environment.
   if (!has_password && (options.user.empty() || user.empty() || options.user == user)) {
     options.password = VariableOrEmpty("HOLDFAST_PASSWORD");
     options.password_file = VariableOrEmpty("HOLDFAST_PASSWORD_FILE");

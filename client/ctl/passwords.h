@@ -1,5 +1,5 @@
-// Where holdfastctl gets a password from: an option, a variable, a file, a pipe, or whoever sits at
-// the terminal. Errors are InvalidArgument, and show nothing of it.
+// Reads passwords for holdfastctl from an option, an environment variable, a file, a pipe or a
+// prompt on the terminal. Errors are InvalidArgument, and never include the password.
 #pragma once
 
 #include <string>
@@ -10,35 +10,38 @@
 
 namespace holdfast::ctl {
 
-// Empty: not given.
+// The login options. An empty string means that the option was not given.
 struct LoginArgs {
-  std::string user;  // NAME, or NAME:PASSWORD if no password is given otherwise
+  std::string user;  // NAME, or NAME:PASSWORD if no other option gives a password.
   std::string password;
   std::string password_file;
   std::string token_file;
 };
 
-// What the options leave open comes from HOLDFAST_USER and its like.
+// Fills in the missing options from HOLDFAST_USER and the related environment variables.
 LoginArgs WithVariables(LoginArgs options);
 
-// Asks for the password if none is given. `lead`: what the options' names begin with.
-// `input_is_data`: the command reads io.in itself, so only the terminal can be asked.
+// Returns the credentials that `args` describe, and prompts for the password if a user has none.
+// `option_prefix` is "--" or "--from-", for error messages. `input_is_data` means that the command
+// reads its data from io.in, so the password can only be read from the terminal.
 absl::StatusOr<Credentials> CredentialsOf(LoginArgs args, const std::string& lead,
                                           bool input_is_data, Io io);
 
-// From the terminal, without echo; if io.in is none, its next line.
+// Reads a password from the terminal, without echo. If io.in is not a terminal, reads its next
+// line.
 absl::StatusOr<base::Secret> AskPassword(const std::string& prompt, Io io);
 
-// If neither a file nor a text is given, it is asked for.
+// Where a new password comes from. If both `file` and `text` are empty, the user is prompted.
 struct PasswordSource {
   std::string file = {};
   std::string text = {};
-  bool confirm = true;  // one that is typed is asked for twice
+  bool confirm = true;  // Whether a password from the terminal must be typed twice.
 };
-// Never empty. Read as a login reads it, so that the same file serves for both.
+// Returns a new password for `user`, which is never empty. Reads a file in the same way as a login
+// does, so that the same file works for both.
 absl::StatusOr<base::Secret> NewPasswordOf(const std::string& user, PasswordSource from, Io io);
 
-// "NAME:PASSWORD" becomes NAME; false if there is no colon.
+// Splits "NAME:PASSWORD" in `*name` into its two parts. Returns false if there is no colon.
 bool SplitPassword(std::string* name, std::string* password);
 
 }  // namespace holdfast::ctl

@@ -25,7 +25,7 @@ absl::Status PipeFailure() {
   return absl::InvalidArgumentError(std::generic_category().message(errno));
 }
 
-// The copy stays open until the process ends.
+// Copies the pipe into a memfd, and returns its path. The copy stays open until the process exits.
 absl::StatusOr<std::string> CopyOfPipe(const std::string& path) {
   const int from = open(path.c_str(), O_RDONLY | O_CLOEXEC);
   if (from < 0) return PipeFailure();

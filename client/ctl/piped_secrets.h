@@ -11,8 +11,9 @@
 
 namespace holdfast::ctl {
 
-// Replaces each of `paths` that names a pipe with the path of a copy. `input_is_data`: the command
-// reads standard input itself. InvalidArgument names the pipe and the cause.
+// Replaces each of `paths` that names a pipe with the path of an in-memory copy. `input_is_data`
+// means that the command reads its data from standard input, which then cannot supply a secret.
+// Errors are InvalidArgument, and name the pipe and the cause.
 absl::Status CopyPipedSecrets(const std::vector<std::string*>& paths, bool input_is_data);
 
 }  // namespace holdfast::ctl

@@ -125,7 +125,8 @@ ExitCode RunChosen(const CLI::App& app, CommandLine& line, Io io) {
                         line.common, line.auth, io);
 }
 
-// What works on files alone needs no key and no password, whatever the environment names.
+// Returns whether the command connects to a server. Commands that work only on local files need no
+// TLS key and no password, even if the environment names one.
 bool Dials(const CLI::App& app) {
   const CLI::App& command = *app.get_subcommands().front();
   if (Recovers(app)) return command.get_subcommand("recover")->count("--new") > 0;
@@ -134,7 +135,7 @@ bool Dials(const CLI::App& app) {
   return command.get_name() != "cache" && command.get_name() != "certs";
 }
 
-// Says why not.
+// Returns whether the TLS options and their files are valid. Prints the error if they are not.
 bool TlsIsUsable(std::string_view whose, const std::vector<std::string>& endpoints,
                  const TlsOptions& tls, Io io) {
   if (!tls.given()) return true;
@@ -150,7 +151,7 @@ bool InputIsData(const CLI::App& app, const CommandLine& line) {
          line.restore.source == "-";
 }
 
-// Says why not.
+// Copies the secrets that come from pipes. On failure, prints the error and returns false.
 bool ReadPipes(const CLI::App& app, CommandLine& line, Io io) {
   std::vector<std::string*> paths = {&line.auth.password_file, &line.accounts.password_file,
                                      &line.recover.password_file, &line.restore.root_password_file};
@@ -167,15 +168,15 @@ bool ReadPipes(const CLI::App& app, CommandLine& line, Io io) {
   return status.ok();
 }
 
-// `status` prints a table in any case.
+// Returns whether the command supports `-w table`. `status` always prints a table.
 bool HasTable(const CLI::App& app) {
   return app.got_subcommand("status") || app.get_subcommand("member")->got_subcommand("list") ||
          app.get_subcommand("snapshot")->got_subcommand("status");
 }
 
-// Says why not.
+// Reads the credentials, prompting if necessary. On failure, prints the error and returns false.
 bool FindCredentials(const CLI::App& app, CommandLine& line, Io io) {
-  if (Recovers(app)) return true;  // what the environment names is the password that was lost
+  if (Recovers(app)) return true;  // The environment holds the lost password.
   const bool input_is_data = InputIsData(app, line);
   const auto find = [&](const LoginArgs& args, const char* lead, Credentials& credentials) {
     const auto found = CredentialsOf(args, lead, input_is_data, io);

@@ -1,4 +1,4 @@
-// Runs one command line of holdfastctl.
+// The entry point of holdfastctl: parses a command line and runs the selected command.
 #pragma once
 
 #include "client/ctl/commands.h"

@@ -31,7 +31,7 @@ std::string ShellWord(std::string_view bytes) {
 
 std::string ShellLine(std::string_view command, std::string_view prefix, std::string_view options) {
   const std::string behind = options.empty() ? "" : fmt::format(" {}", options);
-  // For CLI11 "++" ends a command.
+  // CLI11 treats "++" as the end of a subcommand.
   if (prefix.starts_with('-') || prefix == "++") {
     return fmt::format("{}{} -- {}", command, behind, ShellWord(prefix));
   }

@@ -1,4 +1,4 @@
-// Command lines that holdfastctl prints for people to copy.
+// Formats shell commands that holdfastctl prints for the user to copy and run.
 #pragma once
 
 #include <string>
@@ -6,12 +6,12 @@
 
 namespace holdfast::ctl {
 
-// One word that a shell reads as `bytes`, and that has nothing hidden in it: what nobody can see
-// stands as $'\x1b'. No argument can hold a zero byte.
+// Quotes `bytes` so that a shell reads them as one argument. Invisible characters are escaped, as
+// in $'\x1b'. A zero byte cannot be passed in any argument.
 std::string ShellWord(std::string_view bytes);
 
-// "`command` PREFIX `options`", or "`command` `options` -- PREFIX" where the prefix would be taken
-// for an option. Only `prefix` is quoted here.
+// Returns "COMMAND PREFIX OPTIONS", or "COMMAND OPTIONS -- PREFIX" if the key prefix would be
+// mistaken for an option. Quotes only `prefix`.
 std::string ShellLine(std::string_view command, std::string_view prefix, std::string_view options);
 
 }  // namespace holdfast::ctl

@@ -41,13 +41,14 @@ Errand ErrandOf(const std::string& command) {
   return all.at(command);
 }
 
-// The password is hashed here, and never travels.
+// Fills in the default signing prefix, validates the prefixes, and reads the new password if the
+// command needs one. The password is hashed here, and is never sent to the server.
 absl::Status CompleteArgs(const std::string& command, AccountsArgs& args, Io io) {
   if (args.signing_prefix.empty()) args.signing_prefix = accounts::SigningPrefixOf(args.prefix);
   const std::string flaw = internal::FlawOfPrefixes(args.prefix, args.signing_prefix);
   if (!flaw.empty()) return absl::InvalidArgumentError(flaw);
   if (command != "add" && command != "password") return absl::OkStatus();
-  // `user add` takes NAME:PASSWORD; here the password would become part of a key.
+  // Users may try NAME:PASSWORD, as for `user add`. Here the password would become part of a key.
   if (args.subject.find(':') != std::string::npos) {
     return absl::InvalidArgumentError(
         "the name contains a colon: enter the password at the prompt, or use "

@@ -1,4 +1,5 @@
-// holdfastctl accounts: the records of a service's own users (docs/use/accounts.md).
+// Implements `holdfastctl accounts`, which manages the records with which a service authenticates
+// its own customers: users, API keys, and the keys that sign login sessions (docs/use/accounts.md).
 #pragma once
 
 #include <optional>
@@ -16,11 +17,11 @@ class App;
 
 namespace holdfast::ctl {
 
-// Which fields count depends on the command.
+// The options of all `accounts` subcommands. Each subcommand uses only some of the fields.
 struct AccountsArgs {
   std::string prefix = "/accounts/";
   std::string signing_prefix;
-  std::string subject;  // a user's name, an id, or a file
+  std::string subject;  // A user name, an id or a file, depending on the subcommand.
 
   std::string password_file;
   std::string hash;
@@ -30,16 +31,19 @@ struct AccountsArgs {
   std::optional<std::vector<std::string>> scopes;
   std::optional<std::vector<std::string>> fresh_scopes;
   std::string note;
+  // --lost: remove the record even if the store has lost it, because services may still serve it.
   bool lost = false;
 
   absl::Duration expires_in = absl::InfiniteDuration();
+  // For `signer`: the delay before the new key starts signing, and how long the login sessions of
+  // the previous keys stay valid after that.
   absl::Duration after = absl::Minutes(5);
   absl::Duration keep = Accounts::kSessionLifeMax;
 };
 
-// The commands of `group`, and their options.
+// Adds the subcommands and their options to `group`.
 void DeclareAccounts(CLI::App& group, AccountsArgs& args);
-// REQUIRES: `command` is one of them.
+// Runs a subcommand. REQUIRES: `command` is one that DeclareAccounts has added.
 ExitCode RunAccounts(const std::string& command, const Common& common, AccountsArgs args, Io io);
 
 }  // namespace holdfast::ctl

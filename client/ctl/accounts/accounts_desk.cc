@@ -58,7 +58,8 @@ absl::Status Desk::Commit(const Txn& txn) {
     absl::Status status = accounts::CheckRecord(args.prefix, {op.query().key, op.value()});
     if (!status.ok()) return status;
   }
-  // Rollout S12. Under a prefix without a rule, this is an ordinary write.
+  // The write is a push, which skips any staged rollout, so that revocations take effect at once
+  // (Rollout S12). Under a prefix that is not staged, it is an ordinary write.
   const auto result =
       client.Commit(txn, {.deadline = read.deadline(), .push = "accounts are never staged"});
   if (!result.ok() || result->succeeded) return result.status();

@@ -1,4 +1,5 @@
-// holdfastctl accounts import: users from a file as `htpasswd -B` writes it.
+// Implements `holdfastctl accounts import`, which adds users from a file in the format of `htpasswd
+// -B`.
 #include <cerrno>
 #include <fstream>
 #include <map>
@@ -52,8 +53,8 @@ absl::StatusOr<RecordsByKey> UsersOfFile(const AccountsArgs& args) {
 
 }  // namespace
 
-// All of the file is judged before anything is written. Who exists is left alone, so an import that
-// was interrupted can be run again.
+// Validates the whole file before it writes anything. Existing users are left unchanged, so an
+// interrupted import can be run again.
 Reported ImportUsers(Desk& desk) {
   auto users = UsersOfFile(desk.args);
   if (!users.ok()) return About(base::Legible(desk.args.subject), users.status());

@@ -1,4 +1,4 @@
-// The command line of holdfastctl accounts.
+// Declares the subcommands and options of `holdfastctl accounts`.
 #include <fmt/format.h>
 #include <CLI/CLI.hpp>
 
@@ -23,7 +23,7 @@ void AddScopeList(CLI::App& command, const char* name,
     for (const std::string_view scope : base::ListItems(text)) {
       const std::string flaw = internal::FlawOfScope(scope);
       if (!flaw.empty()) throw CLI::ValidationError(name, "each scope " + flaw);
-      // A mistyped option behind an empty variable.
+      // If an empty shell variable precedes a mistyped option, that option arrives as the value.
       if (scope.starts_with("--"))
         throw CLI::ValidationError(name, "it needs a value; use '' for none");
       list->emplace_back(scope);

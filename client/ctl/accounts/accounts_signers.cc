@@ -1,4 +1,5 @@
-// holdfastctl accounts: the keys that sign sessions (Accounts U7).
+// The subcommands of `holdfastctl accounts` that manage signers, which are the keys that sign login
+// sessions (Accounts U7).
 #include <fmt/format.h>
 
 #include "base/jwt.h"
@@ -19,6 +20,7 @@ absl::Status EachSigner(
   });
 }
 
+// Returns the operations that delete both the signer's public record and its private key.
 std::vector<Op> BothHalvesGo(const Desk& desk, const std::string& id) {
   std::vector<Op> ops = desk.Removal(accounts::SignerPath(desk.args.prefix, id));
   ops.push_back(Op::Delete(desk.args.signing_prefix + id));

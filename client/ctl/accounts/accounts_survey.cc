@@ -1,4 +1,4 @@
-// holdfastctl accounts: what looks at many records.
+// The subcommands of `holdfastctl accounts` that scan many records: list, show, check and approve.
 #include <algorithm>
 #include <map>
 #include <utility>
@@ -13,7 +13,7 @@
 namespace holdfast::ctl::accounts_desk {
 namespace {
 
-// By name or id, with the revision that created each.
+// Maps a name or an id to its record and the revision that created the record.
 template <class Record>
 using Shelf = std::map<std::string, std::pair<Record, uint64_t>>;
 
@@ -74,7 +74,8 @@ absl::StatusOr<Survey> SurveyOf(Desk& desk, const std::string& folder) {
   return survey;
 }
 
-// A line for people, without what is empty; every number in it is a time.
+// Adds `row` to the JSON output, and a line without its empty fields to the text output. Every
+// number in `row` is printed as a time.
 void AddRow(Report& report, const std::string& kind, const char* id, nlohmann::json row) {
   report.text += kind + " " + row[id].get<std::string>();
   for (const auto& [name, value] : row.items()) {

@@ -1,4 +1,4 @@
-// holdfastctl accounts: what changes users and their API keys.
+// The subcommands of `holdfastctl accounts` that change users and their API keys.
 #include <algorithm>
 #include <utility>
 
@@ -17,7 +17,7 @@ std::string PathOfSubject(const Desk& desk) {
   return accounts::UserPath(desk.args.prefix, desk.args.subject);
 }
 
-// With the condition that he is still so.
+// Returns the user's record, and a compare that holds while the record is unchanged.
 absl::StatusOr<std::pair<User, Compare>> FetchUser(Desk& desk) {
   const auto entry = desk.Fetch(PathOfSubject(desk));
   if (!entry.ok()) return entry.status();
@@ -47,7 +47,8 @@ Reported ChangeUser(Desk& desk, std::string_view done, absl::FunctionRef<void(Us
   return WriteUser(desk, found->second, found->first, done);
 }
 
-// Accounts U5: a value that it never had, also within one second and by a clock that is behind.
+// Ends the user's login sessions by giving `sessions_after` a value that it never had before, even
+// if this is called twice in one second or the clock is behind (Accounts U5).
 void VoidSessions(const Desk& desk, User& user) {
   user.sessions_after = std::max(desk.now, user.sessions_after.value_or(0) + 1);
 }
@@ -77,7 +78,7 @@ Reported SetPassword(Desk& desk) {
   return ChangeUser(desk, desk.args.no_password ? "has no password" : "has a new password",
                     [&](User& user) {
                       user.hash = desk.args.hash;
-                      VoidSessions(desk, user);  // an earlier hash may be given again
+                      VoidSessions(desk, user);  // The new hash may be one that was used before.
                     });
 }
 
@@ -100,7 +101,7 @@ Reported DisableUser(Desk& desk) {
 
 Reported EnableUser(Desk& desk) {
   return ChangeUser(desk, "enabled", [&](User& user) {
-    // He may have been disabled by hand.
+    // The record may have been disabled with a plain put, which did not end its sessions.
     if (std::exchange(user.disabled, false)) VoidSessions(desk, user);
   });
 }
@@ -112,7 +113,7 @@ Reported EndSessions(Desk& desk) {
 Reported RemoveUser(Desk& desk) {
   const auto user = desk.Fetch(PathOfSubject(desk));
   if (!user.ok()) return user.status();
-  // He goes first: keys that an interruption leaves behind open nothing.
+  // The user is deleted first, so any API keys that an interruption leaves behind grant no access.
   std::vector<Txn> steps = {
       Txn().If({Unchanged(ViewOfEntry(*user))}).Then(desk.Removal(user->key))};
   int keys = 0;
@@ -163,7 +164,8 @@ Reported AddKey(Desk& desk) {
 
 Reported RemoveKey(Desk& desk) {
   const std::string& given = desk.args.subject;
-  // Whoever has found a key in the open pastes all of it: its secret is neither sent nor shown.
+  // An operator who finds a leaked key may paste all of it. Its secret part is neither sent nor
+  // printed.
   const std::string id = given.substr(0, given.find('.'));
   const auto key = desk.Fetch(accounts::ApiKeyPath(desk.args.prefix, id));
   const absl::Status status =

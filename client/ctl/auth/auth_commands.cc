@@ -75,7 +75,8 @@ std::string LimitText(uint64_t ms) {
   return ms == 0 ? "none" : absl::FormatDuration(absl::Milliseconds(ms));
 }
 
-// One command. Each method leaves its result in `text_` and `json_`, which are printed if it is OK.
+// Runs one command. Each method stores its output in `text_` and `json_`, which Run prints if the
+// method succeeds.
 class AuthCommand {
  public:
   AuthCommand(const Common& common, const AuthArgs& args, Remote* remote, Io io)
@@ -150,9 +151,9 @@ class AuthCommand {
   Remote& remote_;
   const Io io_;
   ReadOptions consistency_;
-  bool sent_ = false;  // until then an error is one of usage
+  bool sent_ = false;  // Until a request is sent, any error is a usage error.
   bool fell_back_ = false;
-  std::optional<Freshness> fresh_;  // of the oldest answer
+  std::optional<Freshness> fresh_;  // The freshness of the stalest response.
   pb::ResponseHeader header_;
   std::string text_;
   json json_ = json::object();
@@ -172,7 +173,7 @@ absl::Status AuthCommand::AskAsFreshAsWanted(const ChannelCall& call) {
     if (status.error_message().starts_with("holdfast: answer would be")) {
       return grpc::Status(grpc::StatusCode::UNAVAILABLE, status.error_message());
     }
-    // That there is no such user is an answer too, and has an age.
+    // "No such user" is also the result of a read, so it has an age too.
     if (status.ok() || status.error_message().ends_with("name not found")) {
       const Freshness fresh = FreshnessTold(*context, before, header_.revision());
       if (!fresh_.has_value() || fresh.MaxAge() > fresh_->MaxAge()) fresh_ = fresh;
@@ -191,7 +192,8 @@ template <class Request>
 absl::Status AuthCommand::SetPassword(Request* request, const std::string& given) {
   if (!args_.password_hash.empty()) {
     request->set_hashedpassword(args_.password_hash);
-    // An etcd would pass over the hash, and let the user in with an empty password.
+    // Checks that the server is Holdfast. etcd would ignore the hash, and let the user log in with
+    // an empty password.
     sent_ = true;
     return remote_.AuthIsOn().status();
   }
@@ -244,7 +246,7 @@ absl::Status AuthCommand::UserGet() {
   json_["permissions"] = json::object();
   for (const std::string& name : user->roles()) {
     auto role = ReadRole(name);
-    // Role root can be held without having been added.
+    // A user can hold the role root even if that role was never created.
     if (name == kRoot && base::Message(role.status()).ends_with("role name not found")) {
       pb::Permission& everything = *role.emplace().add_perm();
       everything.set_permtype(pb::Permission::READWRITE);
@@ -367,7 +369,7 @@ absl::Status AuthCommand::Enable() {
     return absl::FailedPreconditionError(
         fmt::format("{} (run `holdfastctl user add root` first)", base::Message(status)));
   }
-  // As etcdctl, it gives user root its role.
+  // Like etcdctl, this grants the role root to the user root if necessary.
   if (!base::Message(status).ends_with("root user does not have root role")) return status;
   status = AddRole(kRoot);
   if (status.ok() || base::Message(status).ends_with("already exists"))
@@ -439,7 +441,7 @@ absl::Status AuthCommand::ShowToken() {
     return absl::InvalidArgumentError("a token requires a login with a password: add --user NAME");
   }
   sent_ = true;
-  // The login before it is all that is wanted.
+  // The call is empty, because only the login that precedes it is needed.
   absl::Status status = remote_.Try([](const auto&, auto*) { return grpc::Status::OK; });
   if (!status.ok()) return status;
   const internal::AuthToken token = remote_.token();

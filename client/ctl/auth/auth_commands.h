@@ -1,4 +1,5 @@
-// holdfastctl user, role and auth: etcdctl's commands with its texts, and those of service Access.
+// Implements `holdfastctl user`, `role` and `auth`. These are etcdctl's commands, with the same
+// output, plus the commands for Holdfast's own Access service, such as `auth limit`.
 #pragma once
 
 #include <string>
@@ -8,19 +9,20 @@
 
 namespace holdfast::ctl {
 
-// Which fields count depends on the command. An empty text: not given.
+// The options of all these commands. Each command uses only some of the fields. An empty string
+// means that the option was not given.
 struct AuthArgs {
-  std::string user;  // of `user add` also NAME:PASSWORD
+  std::string user;  // For `user add`, this may also be NAME:PASSWORD.
   std::string role;
-  bool all = false;  // users
+  bool all = false;  // For `auth end-tokens`: all users.
 
   std::string password;
   std::string password_file;
   std::string password_hash;
   bool no_password = false;
-  bool interactive = true;  // a password that is typed is asked for twice
+  bool interactive = true;  // Whether a password from the terminal must be typed twice.
 
-  std::string permission;  // read, write or readwrite
+  std::string permission;  // "read", "write" or "readwrite".
   std::string key;
   std::string range_end;
   bool prefix = false;
@@ -33,7 +35,7 @@ struct AuthArgs {
   ReadOptions consistency = ReadOptions::Linearizable().OrStale(absl::InfiniteDuration());
 };
 
-// REQUIRES: `command` is one of the command line's, such as "user add".
+// Runs a command. REQUIRES: `command` is one that the command line declares, such as "user add".
 ExitCode RunAuthCommand(const std::string& command, const Common& common, const AuthArgs& args,
                         Io io);
 

@@ -100,14 +100,14 @@ absl::StatusOr<protocol::RecoveryRequest> ReadRecoveryRequest(const std::string&
   return request;
 }
 
-// Root may be at work here in a directory that another user can write: no link in it is followed,
-// and no file that was there is written.
+// The data directory of a running member. This code may run as root in a directory that another
+// user can write, so it follows no symbolic link in it, and never writes to an existing file.
 class MemberDirectory {
  public:
   explicit MemberDirectory(std::string path) : path_(std::move(path)) {}
 
   absl::Status Open();
-  // The member's answer. An error: the request had no effect.
+  // Submits the request and returns the member's response. An error means that it had no effect.
   absl::StatusOr<std::string> Ask(const std::string& request);
 
  private:
@@ -144,7 +144,7 @@ absl::Status MemberDirectory::Open() {
         "no member is running on {}: start it first, because it votes through the Raft log",
         path_));
   }
-  // An answer does not say which request it is for.
+  // Only one command may run at a time, because a response does not identify its request.
   if (flock(dir_.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
     return absl::UnavailableError(
         fmt::format("another `auth recover` is running on {}: wait for it to finish", path_));
@@ -171,7 +171,8 @@ absl::Status MemberDirectory::Lay(const std::string& request) {
 }
 
 absl::StatusOr<std::string> MemberDirectory::Ask(const std::string& request) {
-  // They end the wait and not the process: a request that was left behind would vote later.
+  // These signals end the wait instead of the process, because a request that was left behind would
+  // still be counted as a vote later.
   sigset_t ends, before;
   sigemptyset(&ends);
   for (const int number : {SIGINT, SIGTERM, SIGHUP}) sigaddset(&ends, number);
@@ -185,7 +186,7 @@ absl::StatusOr<std::string> MemberDirectory::Ask(const std::string& request) {
     if (!file.valid()) continue;
     auto answer = base::ReadAll(file.get(), path_, protocol::kRecoveryBytesMax, base::DiskError);
     Remove(protocol::kRecoveryAnswerFile);
-    // While ours lies there, this is the answer to a command that gave up waiting.
+    // While our request file still exists, this response is for an earlier command that timed out.
     if (answer.ok() && !Entry(protocol::kRecoveryRequestFile).valid()) return answer;
   }
   if (Remove(protocol::kRecoveryRequestFile)) {

@@ -1,8 +1,9 @@
-// holdfastctl auth recover: a new password for root, by a majority of the members' machines.
+// Implements `holdfastctl auth recover`, which replaces a lost root password. It requires access to
+// the machines of a majority of the members.
 //
-// One request is made, and handed to each member through its data directory
-// (protocol/recovery_request.h). Whether it is of this cluster, recent and unused, the member
-// judges.
+// The operator creates one request file, and submits it to each member through that member's data
+// directory (protocol/recovery_request.h). The member checks that the request is for its cluster,
+// is recent, and has not been used.
 #pragma once
 
 #include <string>
@@ -12,13 +13,14 @@
 namespace holdfast::ctl {
 
 struct RecoverArgs {
-  std::string request;        // the file
-  bool make = false;          // write it
-  std::string password_file;  // for `make`; empty: the password is asked for
-  std::string data_dir;       // hand it to the member that runs there
+  std::string request;  // The path of the request file.
+  bool make = false;  // --new: create the request file.
+  std::string password_file;  // For --new. If empty, the password is prompted for.
+  std::string data_dir;  // Submit the request to the member that runs there.
 };
 
-// Never logs in. With a `data_dir` it dials nothing, and the process must have no other thread.
+// Creates or submits the request, and never logs in. If `data_dir` is set, it opens no connection,
+// and the process must have no other thread, because the function waits for signals.
 ExitCode RecoverRoot(const Common& common, const RecoverArgs& args, Io io);
 
 }  // namespace holdfast::ctl

@@ -26,7 +26,7 @@ absl::StatusOr<AuthPart> FetchAuthPart(Remote& remote, const StoreState& of) {
   AuthPart part;
   const auto state = remote.AuthStatus();
   if (!state.ok() && !absl::IsUnimplemented(state.status())) return state.status();
-  // Such a cluster would begin to send all of its keys.
+  // The cluster has no users. If it were asked for them, it would start to send all of its keys.
   if (!state.ok() || (!state->enabled && state->revision <= 1)) return part;
   const auto keep = [&](const backup::v1::Frame& frame) {
     if (frame.has_auth()) part.frames.push_back(frame);

@@ -1,4 +1,5 @@
-// The users and roles of a backup: fetched by themselves, and told to people and scripts.
+// Fetches the users and roles for a backup separately from the keys, and summarizes them as text or
+// JSON.
 #pragma once
 
 #include <optional>
@@ -13,18 +14,23 @@
 
 namespace holdfast::ctl {
 
+// The frames (records) of a backup that hold users and roles.
 struct AuthPart {
-  std::optional<AuthSummary> summary;  // nullopt: the cluster never had a user or a role
+  std::optional<AuthSummary> summary;  // nullopt if the cluster never had a user or a role.
   std::vector<backup::v1::Frame> frames;
 };
 
-// As they are now, of the Holdfast that said `of`. Needs role root. Memory: all of them.
-// Unimplemented: there are some, and no endpoint's release can send them. FailedPrecondition:
-// another incarnation answered.
+// Fetches the current users and roles of the Holdfast cluster that reported the state `expected`,
+// and holds them all in memory. Requires the role root.
+//
+// Returns Unimplemented if there are users or roles, but no endpoint's release can send them.
+// Returns FailedPrecondition if the response is from another incarnation, which means that the
+// cluster was restored or recovered since `expected`.
 absl::StatusOr<AuthPart> FetchAuthPart(Remote& remote, const StoreState& of);
 
-// ", 3 users, 2 roles, auth on", to follow other words; nothing for a backup that has none.
+// Returns text to append to a message, such as ", 3 users, 2 roles, auth on", or "" for nullopt.
 std::string AuthText(const std::optional<AuthSummary>& auth);
+// Adds the same facts to a JSON object.
 void AddAuthFields(nlohmann::ordered_json& out, const std::optional<AuthSummary>& auth);
 
 }  // namespace holdfast::ctl

@@ -1,4 +1,4 @@
-// holdfastctl snapshot restore.
+// Implements `holdfastctl snapshot restore`.
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -33,8 +33,8 @@ using nlohmann::ordered_json;
 
 std::string Hex(const std::string& bytes) { return absl::BytesToHexString(base::ToAbsl(bytes)); }
 
-// NAME=URL,... or URL,... without blanks: the id of the new cluster is made from this text, on each
-// member for itself.
+// Removes the spaces from a list of NAME=URL or URL items. Each member derives the id of the new
+// cluster from this text independently, so it must be the same on all of them.
 std::string Tidy(const std::string& list) {
   std::vector<std::string> items;
   for (const std::string_view item : base::ListItems(list)) {
@@ -47,7 +47,7 @@ std::string Tidy(const std::string& list) {
   return fmt::format("{}", fmt::join(items, ","));
 }
 
-// What is cheap to see before anything is written; holdfastd checks the rest.
+// Makes the checks that are cheap to do before anything is written. holdfastd checks the rest.
 absl::Status CheckCluster(const RestoreArgs& args) {
   std::set<std::string> named, advertised;
   for (const std::string_view part : base::ListItems(args.initial_cluster)) {
@@ -80,7 +80,7 @@ absl::Status CheckCluster(const RestoreArgs& args) {
   return absl::OkStatus();
 }
 
-// Frames alone: the hash is in the plan.
+// Copies only the frames of a backup, without the hash at its end, which goes into plan.json.
 absl::Status CopyFrames(const std::string& from, const BackupInfo& info, const std::string& to) {
   auto file = DurableFile::Create(to);
   if (!file.ok()) return file.status();
@@ -104,7 +104,7 @@ absl::Status CopyFrames(const std::string& from, const BackupInfo& info, const s
   return (*file)->Commit();
 }
 
-// A fresh file system has a directory of its own.
+// Ignores lost+found, which a newly created file system contains.
 bool IsEmpty(const std::string& dir) {
   std::error_code error;
   return std::all_of(
@@ -112,8 +112,8 @@ bool IsEmpty(const std::string& dir) {
       [](const fs::directory_entry& entry) { return entry.path().filename() == "lost+found"; });
 }
 
-// DATA_DIR/restore. What was made is taken away again unless all of it is there in the end, so that
-// the same command can be given once more.
+// Creates DATA_DIR/restore. The destructor removes what was created unless Keep was called, so that
+// a failed command can be run again.
 class RestoreDirectory {
  public:
   static absl::StatusOr<std::unique_ptr<RestoreDirectory>> Make(const std::string& data_dir) {
@@ -158,10 +158,10 @@ struct BackupSource {
   std::string path;
   BackupInfo info;
   bool has_accounts = false;
-  std::unique_ptr<DurableFile> copy = nullptr;  // of what can be read only once
+  std::unique_ptr<DurableFile> copy = nullptr;  // Set if the source can be read only once.
 };
 
-// A visitor for ReadBackup.
+// Returns a visitor for ReadBackup that sets `*found` if the backup contains an account record.
 auto NoteAccounts(bool* found) {
   return [found](const backup::v1::Frame& frame) {
     const auto note = [found](const mvccpb::KeyValue& kv) {
@@ -175,7 +175,7 @@ auto NoteAccounts(bool* found) {
   };
 }
 
-// From a pipe into the directory, where it has no name yet, and verified on the way.
+// Copies a backup from a pipe to a temporary file in `dir`, and verifies it while it is read.
 absl::StatusOr<BackupSource> CopyStream(const std::string& path, const std::string& dir) {
   const auto from = OpenSource(path);
   if (!from.ok()) return from.status();
@@ -215,7 +215,8 @@ void WarnOfOverlap(const std::vector<Generation>& all, int64_t revision, Io io) 
       fmt::join(holders, ", "), revision);
 }
 
-// A cluster that lost all its disks and started again is backed up as a new, nearly empty one.
+// Warns if the newest backup ends at a lower revision than an earlier one. A cluster that lost all
+// its disks and started again is backed up as a new, nearly empty cluster.
 void WarnOfShorterHistory(const std::vector<Generation>& all, Io io) {
   const auto last_revision = [](const Generation& one) { return one.files.back().revision; };
   const auto furthest = std::ranges::max_element(all, {}, last_revision);
@@ -227,7 +228,8 @@ void WarnOfShorterHistory(const std::vector<Generation>& all, Io io) {
       all.back().number, last_revision(all.back()), furthest->number, last_revision(*furthest));
 }
 
-// The files that lead to the revision asked for, all of them verified.
+// Returns the backup files that are needed for the requested revision, after verifying each of
+// them.
 absl::StatusOr<std::vector<BackupSource>> Sources(const RestoreArgs& args, const std::string& dir) {
   std::vector<std::string> paths = {args.source};
   std::error_code ignored;
@@ -264,7 +266,7 @@ absl::StatusOr<std::vector<BackupSource>> Sources(const RestoreArgs& args, const
   return sources;
 }
 
-// Empty: none is given.
+// Returns the new root password, or an empty secret if none was given.
 absl::StatusOr<base::Secret> RootPassword(const RestoreArgs& args, Io io) {
   if (args.root_password_file.empty()) return base::Secret();
   auto password = NewPasswordOf("root", {.file = args.root_password_file}, io);
@@ -274,7 +276,8 @@ absl::StatusOr<base::Secret> RootPassword(const RestoreArgs& args, Io io) {
   return password;
 }
 
-// Each member is restored by itself, and all must come to the same hash.
+// Hashes the password with a salt that is derived from the backup and the cluster token. Each
+// member is restored separately, and all of them must compute the same hash.
 absl::StatusOr<std::string> RootHash(const base::Secret& password, const RestoreArgs& args,
                                      const std::vector<BackupSource>& sources) {
   if (password.empty()) return std::string();
@@ -284,7 +287,8 @@ absl::StatusOr<std::string> RootHash(const base::Secret& password, const Restore
   return base::HashPassword(password, base::kBcryptCostDefault, seed.Finish());
 }
 
-// What the new cluster takes from the backup, and whether its auth is on.
+// Returns the users and roles that the new cluster gets from the backup, and whether its auth is
+// on.
 AuthSummary RestoredAuth(const RestoreArgs& args, const std::vector<BackupSource>& sources) {
   AuthSummary auth;
   for (const BackupSource& source : sources) {
@@ -294,7 +298,8 @@ AuthSummary RestoredAuth(const RestoreArgs& args, const std::vector<BackupSource
   return auth;
 }
 
-// Users have no history, and who goes back to before a mishap must know if they do not go along.
+// Users and roles have no history. An operator who restores a revision from before an incident must
+// be warned if the users and roles are from a later one.
 void WarnOfLaterUsers(int64_t revision, const std::vector<BackupSource>& sources, Io io) {
   const BackupInfo& last = sources.back().info;
   if (sources.size() < 2 || last.header.revision() <= revision) return;
@@ -307,7 +312,7 @@ void WarnOfLaterUsers(int64_t revision, const std::vector<BackupSource>& sources
       last.header.revision(), revision, last.header.after_revision());
 }
 
-// A backup cannot know what was revoked after it.
+// Warns that the restore brings back any access that was revoked after the backup.
 void WarnOfRevocations(int64_t revision, const std::vector<BackupSource>& sources, uint64_t users,
                        Io io) {
   const char* const kind = "holdfastctl: WARNING: {} revert to the backup of revision {}. {}\n";
@@ -323,14 +328,15 @@ void WarnOfRevocations(int64_t revision, const std::vector<BackupSource>& source
   }
 }
 
-// "host:port" of a peer URL, or of a "NAME=URL" in --initial-cluster.
+// Returns the "host:port" of a peer URL, or of a "NAME=URL" in --initial-cluster.
 std::string PeerAddress(std::string_view text) {
   const size_t scheme = text.find("://");
   if (scheme != std::string_view::npos) text.remove_prefix(scheme + 3);
   return absl::AsciiStrToLower(base::ToAbsl(text.substr(0, text.find('/'))));
 }
 
-// Decision 029. holdfastd still checks that the source is not running.
+// Returns whether the new cluster replaces the one that was backed up, instead of being a copy
+// (decision 029). holdfastd still checks that the old cluster is not running.
 bool ReplacesSource(const RestoreArgs& args, const backup::v1::Header& header) {
   if (args.copy || !StoreOf(header).known()) return false;
   std::set<std::string> taken;
@@ -342,7 +348,8 @@ bool ReplacesSource(const RestoreArgs& args, const backup::v1::Header& header) {
          });
 }
 
-// Everything durable before the plan, which is what makes it count.
+// Writes the backup files and then plan.json. The plan is what makes the restore take effect, so
+// everything else is durable before it is written.
 absl::Status LayDown(const RestoreArgs& args, int64_t revision,
                      const std::vector<BackupSource>& sources, const std::string& root_hash,
                      const std::string& dir) {
@@ -378,7 +385,7 @@ absl::Status LayDown(const RestoreArgs& args, int64_t revision,
         {"given_up", std::vector<std::string>(header.given_up().begin(), header.given_up().end())},
         {"required", args.replace_source}};
   }
-  // An older holdfastd would pass over these fields; it refuses the format.
+  // An older holdfastd would ignore these fields, so the format number makes it reject the plan.
   if (args.without_users || !root_hash.empty()) {
     plan["format"] = 2;
     plan["without_users"] = args.without_users;
@@ -392,7 +399,7 @@ absl::Status LayDown(const RestoreArgs& args, int64_t revision,
   }
   const auto file = DurableFile::Create(dir + "/plan.json");
   if (!file.ok()) return file.status();
-  // UTF-8 or not, a name that came by the command line must not end the program.
+  // A name from the command line may be invalid UTF-8, which must not make dump() throw.
   if (absl::Status status =
           (*file)->Write(plan.dump(2, ' ', false, ordered_json::error_handler_t::replace) + "\n");
       !status.ok()) {
@@ -410,7 +417,8 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
   if (absl::Status status = CheckCluster(args); !status.ok()) return Complain(status, io.err);
   const auto password = RootPassword(args, io);
   if (!password.ok()) return Complain(password.status(), io.err);
-  // A pipe has to be kept while it is verified. Nothing is written for a file that is unsound.
+  // A pipe must be copied into the directory while it is verified. A file is verified first, so
+  // nothing is written if it is corrupt.
   absl::StatusOr<std::unique_ptr<RestoreDirectory>> directory(nullptr);
   if (IsStream(args.source)) directory = RestoreDirectory::Make(args.data_dir);
   if (!directory.ok()) return Complain(directory.status(), io.err);

@@ -9,10 +9,11 @@
 namespace holdfast::ctl {
 namespace {
 
-// A server that sends nothing for so long is taken for dead; the whole may take hours.
+// A server that sends nothing for this long is considered dead. The whole stream may take hours.
 constexpr absl::Duration kSilenceMax = absl::Seconds(60);
 
-// A snapshot is of a member's own data, however old. A linearizable read brings that up to date.
+// A member takes a snapshot of its local data, however stale that is. A linearizable read first
+// brings that data up to date.
 absl::Status CatchUp(const Route& route, const internal::AuthToken& token, absl::Duration timeout) {
   etcdserverpb::RangeRequest request;
   request.set_key(AllKeys());
@@ -90,7 +91,7 @@ absl::Status TakeCurrentSnapshot(const Remote& remote, SnapshotOf what,
       return take(stream);
     });
     if (status.ok() || IsRefusal(status)) return status;
-    // A member that is down must not hide what another one has answered.
+    // An error from a member that is down must not replace the error that another member returned.
     if (told.ok() || absl::IsUnavailable(told) || absl::IsDeadlineExceeded(told)) told = status;
   }
   return told;

@@ -1,6 +1,7 @@
-// Maintenance.Snapshot as it comes: a backup from Holdfast, a bbolt file from etcd.
+// Streams the response of Maintenance.Snapshot, which is a backup file from Holdfast or a bbolt
+// file from etcd.
 //
-// Threads: one at a time. Memory: one message.
+// A stream may be used by one thread at a time, and holds one message in memory.
 #pragma once
 
 #include <condition_variable>
@@ -15,6 +16,7 @@
 
 namespace holdfast::ctl {
 
+// What the snapshot should contain: all data, or only the users and roles.
 enum class SnapshotOf { kEverything, kUsers };
 
 class SnapshotStream {
@@ -25,9 +27,10 @@ class SnapshotStream {
   SnapshotStream(const SnapshotStream&) = delete;
   SnapshotStream& operator=(const SnapshotStream&) = delete;
 
-  // The next piece, until the next call; empty at the end.
+  // Returns the next chunk, which is valid until the next call. It is empty at the end of the
+  // stream.
   absl::StatusOr<std::string_view> Next();
-  // In place of Next, as a base::FrameReader::Source.
+  // Reads up to `n` bytes, as a base::FrameReader::Source does. Use either Read or Next.
   absl::StatusOr<size_t> Read(char* out, size_t n);
 
  private:
@@ -44,11 +47,11 @@ class SnapshotStream {
   std::condition_variable changed_;
   bool heard_ = true;
   bool done_ = false;
-  std::thread watchdog_;  // last: it uses the rest
+  std::thread watchdog_;  // Declared last, because it uses the other fields.
 };
 
-// Gives `take` a snapshot that holds all that was acknowledged before this call; from one endpoint
-// after the other, until it is OK.
+// Calls `consume` with a snapshot that includes every write that was acknowledged before this call.
+// Tries one endpoint after another until `consume` succeeds or the caller is denied access.
 absl::Status TakeCurrentSnapshot(const Remote& remote, SnapshotOf what,
                                  const std::function<absl::Status(SnapshotStream&)>& take);
 

@@ -69,7 +69,7 @@ CertsResult IssueMemberCerts(ClusterDirectory& directory, const std::string& tex
                                  "renewed; copy its .crt and .key files to the member"}};
 }
 
-// A directory stands for the certificates in it.
+// Returns the certificate files that `args` name. A directory stands for the certificates in it.
 absl::StatusOr<std::set<std::string>> CertificateFilesOf(const CertsArgs& args) {
   std::set<std::string> files;
   for (const std::string& item : args.items) {

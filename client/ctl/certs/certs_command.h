@@ -1,5 +1,5 @@
-// holdfastctl certs: the certificates and settings of a cluster with TLS and authentication. It
-// works on local files and contacts no server.
+// Implements `holdfastctl certs`, which creates the certificates and settings of a cluster with TLS
+// and authentication. It works on local files and contacts no server.
 #pragma once
 
 #include <string>
@@ -20,9 +20,10 @@ struct CertsArgs {
   int days = 730;
 };
 
+// Adds the subcommands and their options to `group`.
 void DeclareCerts(CLI::App& group, CertsArgs& args);
 
-// `command` is "init", "member", "client" or "revoke".
+// Runs a subcommand. `command` is "init", "member", "client" or "revoke".
 ExitCode RunCerts(std::string_view command, const Common& common, const CertsArgs& args, Io io);
 
 }  // namespace holdfast::ctl

@@ -23,7 +23,8 @@
 namespace holdfast::ctl {
 namespace {
 
-// A certificate is valid at once, even on a machine whose clock is behind.
+// Certificates are backdated so that they are valid at once, even on a machine whose clock is
+// behind.
 constexpr absl::Duration kBackdatedBy = absl::Hours(24);
 
 std::string RandomHex(size_t bytes) {
@@ -325,7 +326,7 @@ absl::StatusOr<std::string> ClusterDirectory::Read(const std::string& name) cons
 }
 
 absl::Status ClusterDirectory::Write(const std::string& name, std::string_view bytes) const {
-  // Distribute offers every file again, and most have not changed.
+  // Skips an unchanged file. Distribute writes every file again, and most have not changed.
   if (const auto present = Read(name); present.ok() && *present == bytes) return absl::OkStatus();
   const std::string path = path_ + "/" + name;
   const std::string directory = base::DirectoryOf(path);

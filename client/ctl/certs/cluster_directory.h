@@ -1,7 +1,7 @@
 // The directory in which `holdfastctl certs` keeps a cluster's CAs and what they have issued.
 //
 //   cluster-token            written last, so it marks the directory as complete
-//   root.password
+//   root.password            the generated password of the user root
 //   hosts                    the name and the host of each member, for shell loops
 //   client-ca/, member-ca/   ca.crt, ca.key, revoked.crl
 //   members/NAME/            everything that belongs in /etc/holdfast on that machine
@@ -11,8 +11,8 @@
 // The members are the directories under members/, and their hosts are read from their peer.crt.
 // Every file is replaced atomically, and an interrupted call other than Create can be repeated.
 //
-// Threads: one. An open directory is locked against other processes.
-// Errors: InvalidArgument if the caller asked for something wrong.
+// The class is not thread-safe. An open directory is locked against other processes. Methods return
+// InvalidArgument if the caller's request is invalid.
 #pragma once
 
 #include <string>
@@ -31,7 +31,8 @@ class ClusterDirectory {
  public:
   static constexpr int kCaDays = 3650;
 
-  // `path` must be empty or absent. Issues certificates for `members` and for the user root.
+  // Creates the CAs in `path`, which must be empty or absent, and issues certificates for `members`
+  // and for the user root. Certificates are valid for `days`.
   static absl::StatusOr<ClusterDirectory> Create(const std::string& path,
                                                  const std::vector<PlannedMember>& members,
                                                  absl::Time now, int days);
@@ -41,7 +42,8 @@ class ClusterDirectory {
   // `member.hosts` may be empty for a renewal. Returns whether the member is new.
   absl::StatusOr<bool> IssueMember(PlannedMember member);
   absl::Status IssueClient(const std::string& name);
-  // Revokes nothing unless every file holds a certificate from one of the two CAs.
+  // Adds certificates to the revocation lists. Revokes nothing unless every file holds a
+  // certificate from one of the two CAs.
   absl::Status Revoke(const std::vector<std::string>& certificate_files);
 
  private:

@@ -1,5 +1,5 @@
-// The members that `holdfastctl certs` is asked for, and the holdfastd.toml that it writes for
-// each.
+// Parses and validates the members that are named on the command line of `holdfastctl certs`, and
+// generates the holdfastd.toml of each.
 #pragma once
 
 #include <cstddef>
@@ -19,18 +19,20 @@ struct PlannedMember {
   std::vector<std::string> hosts;  // Members and clients connect to the first one.
 };
 
-// The name becomes a common name, a directory and a part of `initial-cluster`.
+// Checks that `name` can be used as a certificate's common name, as a directory name and in
+// `initial-cluster`.
 absl::Status CheckCertifiedName(std::string_view name);
 
-// Reads NAME or NAME=HOST[,HOST...].
+// Parses NAME or NAME=HOST[,HOST...].
 absl::StatusOr<PlannedMember> ParsePlannedMember(std::string_view text);
 
-// Every member needs a host, and no two may share a name or their first host.
+// Checks that every member has a host, and that no two share a name or their first host.
 absl::Status CheckPlannedMembers(const std::vector<PlannedMember>& members);
 
 std::string ClientUrlOf(const PlannedMember& member);
 
-// `joins` means that the cluster already runs.
+// Returns the text of the member's holdfastd.toml. `token` is the initial cluster token. `joins`
+// means that the member joins a running cluster.
 std::string MemberSettings(const PlannedMember& member, const std::vector<PlannedMember>& all,
                            std::string_view token, bool joins);
 

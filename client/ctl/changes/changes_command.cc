@@ -21,8 +21,8 @@ namespace {
 
 constexpr int64_t kDifferencesAPage = 1000;
 
-// Removes the revisions before `since`. True if there were any. One without a time counts as older
-// than any time.
+// Removes the revisions before `since`, and returns whether there were any. A revision without a
+// timestamp counts as older than any time.
 bool DropEarlier(const v1::Moment& since, v1::HistoryResponse* page) {
   auto& revisions = *page->mutable_revisions();
   const auto earlier = std::find_if(revisions.begin(), revisions.end(), [&](const auto& one) {
@@ -38,7 +38,8 @@ std::string SinceText(const v1::Moment& since) {
   return since.has_revision() ? fmt::to_string(since.revision()) : TimeText(since.unix_ms());
 }
 
-// How a page of the history goes on, or that it does not.
+// Returns the line that follows a page of history: the command that shows the next page, or a
+// statement that the history ends.
 std::string EndOfHistory(const Common& common, const ChangesArgs& args,
                          const v1::HistoryResponse& page) {
   if (page.more() && !page.revisions().empty()) {
@@ -60,7 +61,7 @@ std::string EndOfHistory(const Common& common, const ChangesArgs& args,
       page.compact_revision());
 }
 
-// Prints the pages of a diff as they come: together they may be as large as the store.
+// Prints each page of a diff as it arrives, because the whole diff may be as large as the store.
 class DiffPrinter {
  public:
   DiffPrinter(const Common& common, const ChangesArgs& args, Io io)

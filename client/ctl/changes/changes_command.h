@@ -1,4 +1,5 @@
-// holdfastctl history, diff, rollback, undo and accept (docs/run/rollback.md).
+// Implements the holdfastctl commands that show and revert changes to keys: history, diff,
+// rollback, undo and accept (docs/run/rollback.md).
 #pragma once
 
 #include <cstdint>
@@ -11,22 +12,22 @@
 
 namespace holdfast::ctl {
 
-// Which fields count depends on the command.
+// The options of these commands. Each command uses only some of the fields.
 struct ChangesArgs {
   std::string prefix;
-  bool one_key = false;  // `prefix` is a key
-  // For one call, which may have to look through millions of keys.
+  bool one_key = false;  // Treat `prefix` as one exact key.
+  // The timeout of one call, which may have to scan millions of keys.
   absl::Duration work = absl::Minutes(1);
 
   int64_t limit = 50;
   int64_t before = 0;
   int64_t keys = 10;
-  v1::Moment since;  // nothing set: no bound
+  v1::Moment since;  // If no field is set, there is no lower bound.
 
   v1::Moment from;
   v1::Moment to;
 
-  int64_t undo = 0;  // the revision; 0: it is a rollback
+  int64_t undo = 0;  // The revision to undo, or 0 for a rollback.
   v1::Grouping grouping = v1::GROUPING_DEFAULT;
   bool resume = false;
   bool abandon = false;
@@ -38,12 +39,16 @@ struct ChangesArgs {
 
 ExitCode ShowHistory(const Common& common, const ChangesArgs& args, Io io);
 ExitCode ShowDiff(const Common& common, const ChangesArgs& args, Io io);
+// Approves the current content of a prefix, so that clients which have rejected it as a mass
+// deletion or as sudden growth start to serve it.
 ExitCode AcceptPrefix(const Common& common, const ChangesArgs& args, Io io);
+// Abandons an interrupted rollback or undo, and leaves the keys as they are.
 ExitCode AbandonRollback(const Common& common, const ChangesArgs& args, Io io);
-// A rollback or an undo: shows it, asks, and does it (take_back.cc).
+// Runs a rollback or an undo: shows a preview, asks for confirmation, and applies it. Defined in
+// revert_command.cc.
 ExitCode TakeBack(const Common& common, const ChangesArgs& args, Io io);
 
-// Prints an error of ChangesRemote.
+// Prints an error that ChangesRemote returned, and returns the exit code for it.
 ExitCode ChangeFailed(const absl::Status& status, const ChangesArgs& args, Io io);
 
 }  // namespace holdfast::ctl

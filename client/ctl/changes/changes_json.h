@@ -1,5 +1,5 @@
-// The history and its differences as `-w json` has them (json_fields.h). Keys and values are in
-// base64.
+// Formats the results of history, diff, rollback and undo for `-w json`, with the conventions of
+// json_fields.h. Keys and values are in base64.
 #pragma once
 
 #include <cstdint>
@@ -12,15 +12,17 @@
 namespace holdfast::ctl {
 
 nlohmann::json HeaderJson(const etcdserverpb::ResponseHeader& header);
+// Formats the numbers of added, changed, removed and leased keys.
 nlohmann::json TallyJson(const v1::Tally& tally);
 nlohmann::json HistoryJson(const v1::HistoryResponse& page);
 nlohmann::json DifferenceJson(const v1::Difference& difference);
-// `undone`: the revision; 0: it is a rollback.
+// Formats the preview of a revert. `undone` is the revision to undo, or 0 for a rollback.
 nlohmann::json PlanJson(const v1::RestoreResponse& dry_run, int64_t undone);
+// Formats the progress of an unfinished rollback or undo.
 nlohmann::json RepairJson(const v1::Repair& repair);
 
-// In ASCII, without a newline: JSON may hold marks of direction as they are, and is read at
-// terminals too.
+// Serializes `value` as ASCII, without a newline. JSON may otherwise contain unescaped text
+// direction marks, and this output is also read on terminals.
 std::string SafeJson(const nlohmann::json& value);
 
 }  // namespace holdfast::ctl

@@ -12,7 +12,7 @@
 namespace holdfast::ctl {
 namespace {
 
-// As the server has them.
+// These limits are the same as the server's.
 constexpr int64_t kHistoryLimitMax = 1000;
 constexpr int64_t kHistoryKeysMax = 100;
 
@@ -25,7 +25,8 @@ v1::Moment MomentOrThrow(const char* name, const std::string& text) {
   return *moment;
 }
 
-// Not --key: that is the key of the TLS certificate, and may stand behind any command.
+// Adds PREFIX and --one-key. The flag cannot be called --key, because that option names the TLS
+// private key and may follow any command.
 CLI::Option* AddScope(CLI::App& command, ChangesArgs& args, const char* help) {
   CLI::Option* const prefix = command.add_option("PREFIX", args.prefix, help);
   command.add_flag("--one-key", args.one_key, "Treat PREFIX as one exact key, not as a prefix");
@@ -86,7 +87,7 @@ void AddHistory(CLI::App& app, ChangesArgs& args) {
   history.callback([&args] { CheckScope(args); });
 }
 
-// No revision and no time looks so, and neither does a slip in typing one.
+// Returns true if `word` cannot be a revision or a time, not even a mistyped one.
 bool CanOnlyBePrefix(const std::string& word) {
   return word.find('/') != word.npos && !absl::ascii_isdigit(static_cast<unsigned char>(word[0]));
 }
@@ -166,7 +167,7 @@ void AddUndo(CLI::App& app, CommandLine& line) {
 }  // namespace
 
 std::string FlawOfReason(const std::string& text) {
-  // `--why $UNSET --dry-run` must not be a run.
+  // `--why $UNSET --dry-run` must not take --dry-run as the reason and make a real change.
   if (text.starts_with("--") && text.find(' ') == text.npos)
     return "it needs a value; use '' for none";
   return std::string(base::Message(internal::CheckWhy(text)));

@@ -1,15 +1,17 @@
-// The command line of holdfastctl history, diff, rollback, undo and accept.
+// Declares the options of holdfastctl history, diff, rollback, undo and accept.
 #pragma once
 
 #include "client/ctl/command_line.h"
 
 namespace holdfast::ctl {
 
-// Those commands, and --why for all that write. REQUIRES: put, del and txn are declared.
+// Adds these commands to `app`, and adds --why to every command that writes. REQUIRES: put, del and
+// txn are already declared.
 void DeclareChanges(CLI::App& app, CommandLine& line);
 
+// Adds the option --why, which gives the reason that the history records for a write.
 CLI::Option* AddWhy(CLI::App& command, Common& common);
-// What is wrong with it as a reason for the history; empty: nothing.
+// Returns why `text` is not a valid reason for the history, or "" if it is valid.
 std::string FlawOfReason(const std::string& text);
 
 }  // namespace holdfast::ctl

@@ -21,7 +21,7 @@ namespace {
 
 constexpr absl::Duration kProbeTimeMax = absl::Seconds(5);
 constexpr absl::Duration kBetweenRounds = absl::Milliseconds(100);
-// A refusal names a key and its author.
+// This is long, because an error message may name a key and its author.
 constexpr size_t kRefusalBytesShown = 2000;
 
 }  // namespace
@@ -79,7 +79,7 @@ ChangesRemote::Reply ChangesRemote::Probe(const Route& route) {
                          v1::RepairsResponse unused;
                          return Stub(channel).Repairs(context, {}, &unused);
                        });
-  // Whatever else it has against this call, it is there.
+  // Any definite response other than a failed login shows that the endpoint is reachable.
   const bool there = reply.kind == Reply::Kind::kFinal && !absl::IsUnauthenticated(reply.status);
   return there ? Reply() : reply;
 }
@@ -87,7 +87,7 @@ ChangesRemote::Reply ChangesRemote::Probe(const Route& route) {
 ChangesRemote::Reply ChangesRemote::AskOne(const Route& route, Way way, absl::Duration timeout,
                                            const Call& call) {
   using Kind = Reply::Kind;
-  std::optional<grpc::Status> said;  // nullopt: it came no further than the login
+  std::optional<grpc::Status> said;  // nullopt if the login failed, so the call was not sent.
   const absl::Status status = remote_->LoggedIn(route, [&](const internal::AuthToken& token) {
     grpc::ClientContext context;
     context.set_deadline(internal::GrpcDeadlineIn(timeout));
@@ -107,7 +107,7 @@ ChangesRemote::Reply ChangesRemote::AskOne(const Route& route, Way way, absl::Du
   }
   if (!said.has_value()) return {Kind::kAbsent, status};
   const internal::Outcome outcome = internal::Classify(*said, {.write = way == Way::kWrite});
-  // Of this service ABORTED is an answer: somebody else was faster.
+  // From this service, ABORTED is a definite result: another client made a change first.
   if (outcome == internal::Outcome::kRefused || absl::IsAborted(status)) {
     return {Kind::kFinal,
             absl::Status(status.code(), base::Legible(said->error_message(), kRefusalBytesShown))};

@@ -1,12 +1,16 @@
-// The services Changes and Rollouts, on whichever endpoint has them and can answer.
+// A client for the gRPC services Changes (history and rollback) and Rollouts (staged changes). It
+// sends each call to an endpoint that has the service and can respond.
 //
-// A call may have much to look through, and so gets long. That a silent member does not cost as
-// much, each is first asked something small; which also shows, before a write is sent, whether it
-// would arrive.
+// A call may have to scan many keys, so its timeout is long. To avoid waiting that long for an
+// unreachable member, the client first sends each endpoint a small probe. The probe also shows,
+// before a write is sent, whether the write would arrive.
 //
-// Threads: one at a time.
-// Errors: the server's code and text. Unimplemented: no endpoint has the service. Unavailable: none
-// could answer, and nothing was changed. Unknown: a write was sent, and may have taken effect.
+// Only one thread at a time may use an object.
+//
+// Errors have the server's code and message, or one of these codes:
+//   Unimplemented  No endpoint has the service.
+//   Unavailable    No endpoint could respond, and nothing was changed.
+//   Unknown        A write was sent, and may have taken effect.
 #pragma once
 
 #include <cstddef>
@@ -30,17 +34,17 @@ class ChangesRemote {
   template <class Service, class Request, class Response>
   using Method = grpc::Status (Service::*)(grpc::ClientContext*, const Request&, Response*);
 
-  // `work`: the time that one call has. An election is waited out for `common.timeout`.
+  // `call_timeout` limits each call. The client waits up to `common.timeout` for a leader election.
   static absl::StatusOr<ChangesRemote> Open(const Common& common, absl::Duration work);
 
-  // Linearizable.
+  // Makes a linearizable read.
   template <class Service, class Request, class Response>
   absl::StatusOr<Response> Read(Method<Service, Request, Response> method, const Request& request) {
     return Ask(Way::kRead, method, request);
   }
 
-  // Linearizable; without a quorum, this and all later ones are of one member's own data, and `err`
-  // is told how old that is.
+  // Makes a linearizable read if there is a quorum. Otherwise, this read and all later calls of
+  // ReadOrStale use one member's local data, and the age of that data is printed to `err`.
   template <class Service, class Request, class Response>
   absl::StatusOr<Response> ReadOrStale(Method<Service, Request, Response> method, Request request,
                                        std::ostream& err) {
@@ -54,27 +58,31 @@ class ChangesRemote {
     return response;
   }
 
-  // Never sent again once it may have taken effect. The next call then begins at another endpoint.
+  // Sends a write, and never resends it once it may have taken effect. After such an unknown
+  // outcome, the next call starts at another endpoint.
   template <class Service, class Request, class Response>
   absl::StatusOr<Response> Write(Method<Service, Request, Response> method,
                                  const Request& request) {
     return Ask(Way::kWrite, method, request);
   }
 
-  // For the history, of later writes whose request has no field for a reason.
+  // Sets the reason that the history records for later writes whose request has no field for one.
   void SendReason(std::string why) { why_ = std::move(why); }
 
-  // As the endpoint knows it that answered last; nullopt: none, or nobody could tell.
+  // Returns the unfinished rollback or undo of `prefix`, according to the endpoint that responded
+  // last. Returns nullopt if there is none, or if no endpoint could respond.
   std::optional<v1::Repair> Unfinished(const std::string& prefix);
 
-  // Of the last answer.
+  // Returns the freshness of the last response, which bounds how stale it is.
   const Freshness& fresh() const { return fresh_; }
 
  private:
+  // kRead and kWrite wait for a leader election, and kReadNoWait does not. kLocalRead needs no
+  // leader.
   enum class Way { kRead, kReadAtOnce, kOwnView, kWrite };
   using Channel = std::shared_ptr<grpc::Channel>;
   using Call = std::function<grpc::Status(const Channel&, grpc::ClientContext*)>;
-  // What came of asking one endpoint.
+  // The result of a call to one endpoint. With kFinal, no other endpoint is tried.
   struct Reply {
     enum class Kind { kFinal, kAbsent, kNoService, kNotNow };
     Kind kind = Kind::kFinal;
@@ -106,7 +114,7 @@ class ChangesRemote {
 
   std::unique_ptr<Remote> remote_;
   absl::Duration work_;
-  size_t first_ = 0;  // the endpoint to begin with
+  size_t first_ = 0;  // The index of the endpoint to try first.
   bool stale_ = false;
   std::string why_;
   Freshness fresh_;

@@ -46,7 +46,7 @@ std::string KindText(const command::v1::Note& note) {
     case Note::PUSH:
       return note.revision() != 0 ? fmt::format("push of rollout {}", note.revision()) : "push";
     default:
-      return "change";  // of a later release
+      return "change";  // A kind that a later release has added.
   }
 }
 
@@ -100,7 +100,7 @@ std::string NoteText(int64_t revision, const command::v1::Note* note) {
   std::string out = fmt::format("revision {}", revision);
   if (note == nullptr) return out + "  (no record of who and when)\n";
   if (note->at_ms() != 0) out += "  " + TimeText(note->at_ms());
-  // Of a revision whose keys were not asked for, the store tells nothing but the time.
+  // For a revision that changed none of the requested keys, the server returns only the time.
   const bool only_time = note->kind() == command::v1::Note::WRITE && note->from().empty() &&
                          note->user().empty() && note->why().empty();
   if (!only_time) out += "  " + KindText(*note);
@@ -140,7 +140,7 @@ std::string RepairText(const Common& common, const v1::Repair& repair) {
                      TimeText(repair.at_ms()));
   if (!repair.why().empty()) out += "    why: " + NameText(repair.why()) + "\n";
   if (repair.lost()) out += "    It cannot be resumed: the history no longer has that revision.\n";
-  // A shell would cut it short, and another prefix would be meant.
+  // A shell would truncate the prefix at the zero byte, so the command would name another prefix.
   if (repair.prefix().find('\0') != std::string::npos) {
     return out +
            "    Its prefix has a zero byte, which a command line cannot pass: use "

@@ -1,7 +1,8 @@
-// The history and its differences, for people. Keys, values, reasons and names are anybody's text:
-// nothing that a terminal would obey, or that nobody can see, comes out of here (base::Legible).
+// Formats the results of history, diff, rollback and undo as text. Keys, values, reasons and names
+// are untrusted, so terminal control sequences and invisible characters are escaped
+// (base::Legible).
 //
-// What is a whole line ends with a newline.
+// Results that consist of whole lines end with a newline.
 #pragma once
 
 #include <cstddef>
@@ -15,30 +16,32 @@
 
 namespace holdfast::ctl {
 
-// The keys that a command is about.
+// The keys that a command applies to: all keys under `prefix`, or only that key if `one_key` is
+// set.
 struct Scope {
   std::string_view prefix;
   bool one_key = false;
 };
 
-// "/config/", "key /config/a", "all keys".
+// Returns text such as "/config/", "key /config/a" or "all keys".
 std::string ScopeText(const Scope& scope);
-// "1 key", "2 keys".
+// Returns a count with its noun, such as "1 key" or "2 keys".
 std::string Counted(int64_t count, std::string_view thing);
-// "1 key added, 2 changed, 0 removed".
+// Returns text such as "1 key added, 2 changed, 0 removed".
 std::string TallyText(const v1::Tally& tally);
 
-// A line of when, what kind, who and from where; and one of why. `note` may be null.
+// Returns a line with a revision's time, kind, author and client address, and a second line with
+// its reason, if it has one. `revision_info` may be null.
 std::string NoteText(int64_t revision, const command::v1::Note* note);
-// The same, and a line for each key.
+// Returns the lines of RevisionMetadataText, followed by a line for each changed key.
 std::string RevisionText(const v1::Revision& revision);
-// `lines_max`: as for UnifiedDiff.
+// Returns a unified diff of one key's value, with at most `lines_max` lines as in UnifiedDiff.
 std::string DifferenceText(const v1::Difference& difference,
                            size_t lines_max = std::numeric_limits<size_t>::max());
-// What is unfinished, and how to go on.
+// Describes an unfinished rollback or undo, with the commands that resume or abandon it.
 std::string RepairText(const Common& common, const v1::Repair& repair);
 
-// Command lines to copy, without a newline.
+// These return a holdfastctl command for the user to copy and run, without a newline.
 std::string LineAbout(const Common& common, std::string_view command, const Scope& scope,
                       std::string_view options = "");
 std::string RollbackLine(const Common& common, const Scope& scope, int64_t to_revision);

@@ -35,7 +35,8 @@ LastWords::~LastWords() {
 }
 
 void LastWords::Set(const std::string& text) {
-  // Never freed: the handler may be reading any of them, on another thread. A command has two.
+  // The messages are never freed, because the signal handler may be reading any of them on another
+  // thread. A command sets at most two.
   static auto* const all = new std::forward_list<std::string>();
   if (all->empty() || all->front() != text) all->push_front(text);
   last_words.store(&all->front());

@@ -1,4 +1,4 @@
-// What holdfastctl says if it is told to end while a change is under way.
+// Prints a message if a signal stops holdfastctl while a write is in flight.
 #pragma once
 
 #include <array>
@@ -7,8 +7,9 @@
 
 namespace holdfast::ctl {
 
-// While one lives, SIGINT, SIGTERM and SIGHUP write `text` to standard error and end the process
-// with kMaybeCommitted. A signal that is ignored stays so. REQUIRES: one at a time.
+// While an object exists, SIGINT, SIGTERM and SIGHUP write `text` to standard error and exit with
+// kMaybeCommitted, the code for an unknown outcome. A signal that is ignored stays ignored.
+// REQUIRES: only one object exists at a time.
 class LastWords {
  public:
   explicit LastWords(const std::string& text);
@@ -16,7 +17,7 @@ class LastWords {
   LastWords(const LastWords&) = delete;
   LastWords& operator=(const LastWords&) = delete;
 
-  // In place of the text before.
+  // Replaces the message.
   void Set(const std::string& text);
 
  private:

@@ -16,16 +16,17 @@
 namespace holdfast::ctl {
 namespace {
 
-// Of the search: lines added or removed, whose square bounds its memory (16 MB), and comparisons.
+// The search stops after this many added or removed lines, or this many comparisons. Its memory
+// grows with the square of the first number, up to 16 MB.
 constexpr int64_t kEditsMax = 2000;
 constexpr int64_t kComparisonsMax = 20'000'000;
 constexpr size_t kContextLines = 3;
-// Of a long line: what is shown before the first byte that differs.
+// How many bytes of a long line are shown before the first byte that differs.
 constexpr size_t kContextBytes = 80;
 
-// Each with its newline.
+// Each line includes its newline.
 using TextLines = std::vector<std::string_view>;
-// A line of the first text, and the one of the second that it stays as.
+// The indexes of an unchanged line in the first text and in the second.
 using LinePair = std::pair<size_t, size_t>;
 
 // Lines [from, from_end) of the first text become [to, to_end) of the second.
@@ -42,27 +43,28 @@ TextLines SplitLines(std::string_view text) {
   return lines;
 }
 
-// rounds[d][i]: how far into the first text d edits lead, of which i are removals.
+// rounds[d][i] is the furthest position in the first text that d edits reach, if i of them are
+// removals.
 using SearchRounds = std::vector<std::vector<int64_t>>;
 
-// Whether the best way to rounds[d][i] ends with an added line.
+// Returns whether the best path to rounds[d][i] ends with an added line. `before` is rounds[d - 1].
 bool EndsWithAddition(const std::vector<int64_t>& before, size_t i) {
   return i == 0 || (i < before.size() && before[i - 1] < before[i]);
 }
 
-// Where the equal lines begin that end at rounds[d][i].
+// Returns the start of the run of equal lines that ends at rounds[d][i].
 int64_t RunStart(const SearchRounds& rounds, size_t d, size_t i) {
   if (d == 0) return 0;
   const std::vector<int64_t>& before = rounds[d - 1];
   return EndsWithAddition(before, i) ? before[i] : before[i - 1] + 1;
 }
 
-// By how much the place in the first text is ahead of that in the second.
+// Returns how far the position in the first text is ahead of the position in the second.
 int64_t Diagonal(size_t d, size_t i) {
   return static_cast<int64_t>(2 * i) - static_cast<int64_t>(d);
 }
 
-// From the last place that was reached.
+// Traces the path back from the last position that was reached, and returns its unchanged lines.
 std::vector<LinePair> WayBack(const SearchRounds& rounds) {
   std::vector<LinePair> kept;
   size_t i = rounds.back().size() - 1;
@@ -76,7 +78,7 @@ std::vector<LinePair> WayBack(const SearchRounds& rounds) {
   return kept;
 }
 
-// A longest common subsequence; none if that costs too much.
+// Returns a longest common subsequence, or an empty one if the search costs too much.
 std::vector<LinePair> SearchCommon(std::span<const size_t> a, std::span<const size_t> b) {
   const int64_t n = std::ssize(a);
   const int64_t m = std::ssize(b);
@@ -98,10 +100,11 @@ std::vector<LinePair> SearchCommon(std::span<const size_t> a, std::span<const si
   return {};
 }
 
-// Within `middle`. Lines are compared as numbers, and those that the other text lacks not at all:
-// so any number of lines that were rewritten costs nothing.
+// Returns the unchanged lines within `middle`. The search compares lines as numbers, and skips
+// those that the other text lacks, so rewritten lines cost nothing however many there are.
 std::vector<LinePair> KeptLines(const TextLines& a, const TextLines& b, const LineEdit& middle) {
-  absl::flat_hash_map<absl::string_view, size_t> first_place;  // in `a`: a line's number
+  // Maps a line to its first index in `a`, which serves as its number.
+  absl::flat_hash_map<absl::string_view, size_t> first_place;
   for (size_t x = middle.from; x < middle.from_end; ++x) first_place.emplace(base::ToAbsl(a[x]), x);
   std::vector<bool> in_both(a.size());
   std::vector<size_t> numbers_a, places_a, numbers_b, places_b;
@@ -141,13 +144,13 @@ std::vector<LineEdit> EditsBetween(const TextLines& a, const TextLines& b) {
   return edits;
 }
 
-// The beginning of the character of UTF-8 that byte `at` belongs to.
+// Returns the start of the UTF-8 character that contains the byte `at`.
 size_t CharacterStart(std::string_view text, size_t at) {
   while (at > 0 && at < text.size() && (text[at] & 0xC0) == 0x80) --at;
   return at;
 }
 
-// `other`: the line that it replaces, or is replaced by.
+// Escapes and shortens `line` for display. `other` is the line that it replaces or is replaced by.
 std::string ShownLine(std::string_view line, std::string_view other) {
   if (line.size() <= kLineBytesShown) return base::Legible(line, line.size());
   const auto same = static_cast<size_t>(
@@ -191,7 +194,8 @@ class HunkWriter {
   }
 
  private:
-  // Lines count from 1; an empty span is named by the line before it.
+  // Formats a range for a hunk header. Lines count from 1, and an empty range names the line before
+  // it.
   static std::string Span(size_t begin, size_t end) {
     return fmt::format("{},{}", begin == end ? begin : begin + 1, end - begin);
   }

@@ -1,8 +1,9 @@
-// Two texts, compared line by line for people (Changes H3). Pure.
+// Compares two texts line by line, and formats the result as a unified diff (Changes H3). Does no
+// I/O.
 //
-// The search is that of Myers, "An O(ND) Difference Algorithm and Its Variations", cut off at a
-// fixed cost: beyond it, all between the common beginning and the common end counts as replaced.
-// That is longer than need be, and still right.
+// The algorithm is from Myers, "An O(ND) Difference Algorithm and Its Variations", with a fixed
+// limit on its cost. Beyond that limit, everything between the common beginning and the common end
+// is shown as replaced. Such a diff is longer than necessary, but still correct.
 #pragma once
 
 #include <cstddef>
@@ -12,12 +13,12 @@
 
 namespace holdfast::ctl {
 
-// Of a longer line so much is shown: around the place where it begins to differ.
+// A longer line is cut to this many bytes around its first difference.
 inline constexpr size_t kLineBytesShown = 400;
 
-// The hunks of a unified diff, with nothing hidden in them (base::Legible); empty: the texts are
-// equal. After `lines_max` lines, one more says how many are left out. Few values end with a
-// newline, so its lack is told only where the other text has one.
+// Returns the hunks of a unified diff, or "" if the texts are equal. Invisible characters are
+// escaped (base::Legible). After `lines_max` lines, one more line says how many were omitted. Few
+// values end with a newline, so a missing one is reported only if the other text has one.
 std::string UnifiedDiff(std::string_view before, std::string_view after,
                         size_t lines_max = std::numeric_limits<size_t>::max());
 

@@ -17,7 +17,7 @@ constexpr char kDigitChars[] = "0123456789";
 constexpr size_t kYearDigits = 4;
 
 struct TimeUnit {
-  std::string_view names;  // each between blanks
+  std::string_view names;  // Each name has a space on both sides.
   absl::Duration length;
 };
 constexpr TimeUnit kTimeUnits[] = {
@@ -29,14 +29,14 @@ constexpr TimeUnit kTimeUnits[] = {
     {" W WEEK WEEKS ", absl::Hours(7 * 24)},
 };
 
-// Takes from the front of `text` what consists of `chars`, and the blanks behind it.
+// Removes and returns the leading run of `chars` from `text`, and skips the spaces after it.
 std::string_view TakeRun(std::string_view& text, std::string_view chars) {
   const std::string_view run = text.substr(0, text.find_first_not_of(chars));
   text = base::Trim(text.substr(run.size()));
   return run;
 }
 
-// "1H30M", "90 MINUTES AGO".
+// Parses a duration in upper case, such as "1H30M" or "90 MINUTES AGO".
 std::optional<absl::Duration> SpanIn(std::string_view text) {
   if (text.ends_with("AGO")) text = base::Trim(text.substr(0, text.rfind("AGO")));
   absl::Duration sum;
@@ -52,7 +52,8 @@ std::optional<absl::Duration> SpanIn(std::string_view text) {
   return sum;
 }
 
-// RFC 3339, also with blanks between its parts, without seconds, and with "UTC" for "Z".
+// Parses an RFC 3339 time. Also accepts spaces between its parts, omitted seconds, and "UTC" for
+// "Z".
 std::optional<absl::Time> TimeIn(std::string text) {
   if (text.find_first_not_of(kDigitChars) != kYearDigits) return std::nullopt;
   if (text.ends_with("UTC") || text.ends_with("GMT")) text.replace(text.size() - 3, 3, "Z");

@@ -1,4 +1,5 @@
-// A state of the store as people name it: a revision, a time, or "now" (Changes H3).
+// Parses and formats a moment, which is how a user names a state of the store: by a revision, by a
+// time, or as "now" (Changes H3).
 #pragma once
 
 #include <cstdint>
@@ -11,13 +12,13 @@
 
 namespace holdfast::ctl {
 
-// "4711", "now", "2025-11-18T11:20:00Z", "2025-11-18 12:20 +01:00", "10m", "2 hours ago"; in any
-// letter case. What is so long ago counts from `now`. A time without a zone has two readings, and
-// is InvalidArgument like everything else; the text says why.
+// Parses text such as "4711", "now", "2025-11-18T11:20:00Z", "2025-11-18 12:20 +01:00", "10m" or "2
+// hours ago", in any letter case. A relative time counts back from `now`. Returns InvalidArgument
+// with the reason for anything else, including a time without a zone, which is ambiguous.
 absl::StatusOr<v1::Moment> ParseMoment(std::string_view text, absl::Time now);
 
-// In UTC, as one word, and to the millisecond: so ParseMoment makes of a revision's time a moment
-// that has this revision in it.
+// Formats a time in UTC, without spaces. It includes the milliseconds, so that parsing a revision's
+// time with ParseMoment gives a moment that includes that revision.
 std::string TimeText(int64_t unix_ms);
 
 }  // namespace holdfast::ctl

@@ -22,7 +22,7 @@ std::string MismatchOfPrefix(const ChangesArgs& args, ChangesRemote* remote) {
   request.set_limit(1);
   request.set_keys(1);
   if (args.undo != 0) request.set_before(args.undo + 1);
-  std::ostringstream age;  // It does not matter for a warning.
+  std::ostringstream age;  // Discarded: the age does not matter for a warning.
   const auto page = remote->ReadOrStale(&ChangesRemote::Stub::History, request, age);
   if (!page.ok()) return "";
   const int64_t last = page->revisions().empty() ? 0 : page->revisions(0).revision();
@@ -47,7 +47,7 @@ std::string WarningOf(const v1::RestoreResponse& plan, const ChangesArgs& args,
     return "the target is before the cluster's first write, so this rollback only deletes keys; "
            "`history` lists the revisions to choose from";
   }
-  // With --keys-together, or at a member of release 0.12.0 or older.
+  // This happens with --keys-together, or on a member of release 0.12.0 or older.
   const auto objects = std::ranges::count_if(
       plan.differences(), [](const auto& one) { return one.key().starts_with("/registry/"); });
   if (objects > plan.parts()) {

@@ -1,4 +1,4 @@
-// Warns of a rollback or an undo that is probably not what the operator meant.
+// Warns about a rollback or an undo that is probably not what the operator meant.
 #pragma once
 
 #include <string>
@@ -8,10 +8,11 @@
 
 namespace holdfast::ctl {
 
-// Lines for standard error, or nothing. `plan` is the response to the dry run.
+// Returns the warnings as lines for standard error, or "". `plan` is the response to the dry run.
 std::string WarningsOf(const v1::RestoreResponse& plan, const ChangesArgs& args,
                        ChangesRemote* remote);
-// The same if the history has no change to PREFIX, or none in the revision to undo.
+// Returns a warning if the history has no change under args.prefix, or for an undo, if its revision
+// has none. Otherwise returns "".
 std::string WarningOfPrefix(const ChangesArgs& args, ChangesRemote* remote);
 
 }  // namespace holdfast::ctl

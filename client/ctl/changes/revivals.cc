@@ -52,7 +52,8 @@ std::string WhatUserRegains(const std::optional<accounts::User>& now, const acco
   return fmt::format("{}", fmt::join(gains, ", "));
 }
 
-// Empty: nobody gains anything.
+// Describes the access that restoring `then` over `now` would grant, or returns "" if there is
+// none.
 std::string WhatIsRegained(std::string_view key, std::string_view now, std::string_view then) {
   if (const auto user = RecordOf<accounts::User>("/users/", key, then)) {
     return WhatUserRegains(RecordOf<accounts::User>("/users/", key, now), *user);

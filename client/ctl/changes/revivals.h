@@ -1,5 +1,6 @@
-// Finds the revocations that a rollback or an undo would take back: deletions in Workers KV, and
-// changes of accounts (docs/use/accounts.md), which are recognized under any prefix.
+// Finds access that was revoked, and that a rollback or an undo would restore. It looks for deleted
+// keys of Workers KV, which may be sessions, and for changes to the account records of a service
+// (docs/use/accounts.md), which it recognizes under any prefix.
 #pragma once
 
 #include <cstddef>
@@ -12,11 +13,14 @@
 
 namespace holdfast::ctl {
 
+// The maximum number of keys that a warning lists.
 inline constexpr size_t kRevivalsNamedMax = 20;
 
-// Whether this is the record of a user, an API key or a signer.
+// Returns whether this is the account record of a user, an API key or a session signing key.
 bool IsAccountRecord(std::string_view key, std::string_view value);
 
+// Collects the keys whose revert would restore access. `count` counts all of them, and `listed`
+// holds the first few.
 struct Revivals {
   struct One {
     std::string key;
@@ -25,11 +29,12 @@ struct Revivals {
   std::vector<One> named = {};
   int64_t count = 0;
   int64_t of_workers_kv = 0;
-  bool complete = true;  // False: not all keys could be looked at.
+  bool complete = true;  // False if some keys could not be checked.
 
-  // `difference` leads from what is there now to what would be restored.
+  // Records the key if its change restores access. `difference` leads from the current value to the
+  // value that would be restored.
   void Consider(const v1::Difference& difference);
-  // Whole lines; empty if there is nothing to warn of.
+  // Returns the warning as whole lines, or "" if there is nothing to warn about.
   std::string Warning() const;
 };
 

@@ -13,7 +13,7 @@ namespace {
 constexpr size_t kFingerprintBytes = 4;
 constexpr size_t kNoSecret = std::string_view::npos;
 
-// Where a secret lies, counted from the start of the text. `begin` is kNoSecret if there is none.
+// The offsets of a secret from the start of the text. `begin` is kNoSecret if there is none.
 struct SecretSpan {
   size_t begin = kNoSecret;
   size_t end = 0;
@@ -36,7 +36,7 @@ SecretSpan BcryptHashAt(std::string_view text) {
 SecretSpan PemKeyAt(std::string_view text) {
   constexpr std::string_view kLabelEnd = "PRIVATE KEY-----";
   if (!text.starts_with(kLabelEnd)) return {};
-  // The label of the last line is followed by no key.
+  // The END line has the same label, but no key follows it.
   const size_t body = text.find_first_not_of("\r\n ", kLabelEnd.size());
   const size_t end = std::min(text.find("-----", kLabelEnd.size()), text.size());
   const bool closes = text.substr(end).starts_with("-----END");

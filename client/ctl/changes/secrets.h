@@ -9,8 +9,9 @@
 
 namespace holdfast::ctl {
 
-// Replaces bcrypt hashes, private keys in PEM, the JSON field "private_key" and the digest in the
-// record of an API key. The replacement has a short fingerprint, so that a change still shows.
+// Returns `value` with its secrets replaced: bcrypt hashes, private keys in PEM, the JSON field
+// "private_key", and the digest in the record of an API key. Each placeholder includes a short
+// fingerprint, so that a change is still visible.
 std::string MaskSecrets(std::string_view key, std::string_view value);
 
 // Masks the values of each difference. Returns whether there was anything to mask.

@@ -1,9 +1,10 @@
-// holdfastctl rollback and undo: a dry run, the question, and then part after part (Changes H4 to
-// H7).
+// Implements holdfastctl rollback and undo: a dry run, a confirmation, and then one batch after
+// another (Changes H4 to H7).
 //
-// A call whose answer is lost is sent again, which is safe. But the second answer then tells of
-// what was left to do, and not of what was done: "nothing" and "nothing to resume" may both mean
-// that it is done. So from then on nothing is called a failure, and nothing is counted.
+// A call whose response is lost is sent again, which is safe. But the second response describes
+// only what was left to do: "nothing to change" and "nothing to resume" may both mean that the
+// first call succeeded. After a lost response, the command therefore never reports a definite
+// failure, and prints no key counts.
 #include <optional>
 #include <string>
 #include <utility>
@@ -28,13 +29,13 @@
 namespace holdfast::ctl {
 namespace {
 
-// Of the dry run; `diff` shows all.
+// How much of the dry run the preview shows. `diff` shows everything.
 constexpr int64_t kPlanKeysShown = 20;
 constexpr size_t kPlanLinesAKey = 40;
 constexpr int64_t kKeysCheckedAPage = 10'000;
-// Batches of one key are reported at each so many keys.
+// If each batch has one key, progress is printed once per this many keys.
 constexpr int64_t kKeysAReport = 500;
-// In a row.
+// The command gives up after this many consecutive lost responses.
 constexpr int kLostAnswersMax = 5;
 
 int64_t KeysIn(const v1::Tally& tally) { return tally.added() + tally.changed() + tally.removed(); }
@@ -46,7 +47,7 @@ class Restoration {
 
   ExitCode Run();
   bool IsRollback() const { return undone_ == 0; }
-  // At which the keys were as planned.
+  // Returns a revision at which the keys had their planned values.
   uint64_t revision() const { return static_cast<uint64_t>(header_.revision()); }
 
  private:
@@ -57,18 +58,19 @@ class Restoration {
   void ShowPlan(std::ostream& to) const;
   std::string PlanText(const google::protobuf::RepeatedPtrField<v1::Difference>& shown) const;
   nlohmann::json PlanAsJson() const;
-  // Ends without having changed anything.
+  // Prints the result of a run that has changed nothing, and returns `code`.
   ExitCode Leave(ExitCode code, std::string_view words);
   ExitCode Carry();
   void Count(const v1::RestoreResponse& answer);
   bool IsWhole();
-  // False: somebody has abandoned it, or has begun another rollback of the prefix.
+  // Returns whether the store still lists this revert as unfinished. If not, another client has
+  // abandoned it, or has started another rollback of the prefix.
   bool IsOnRecord();
   void FindLostRevision();
   ExitCode Done();
   ExitCode Stopped(const absl::Status& why);
 
-  // What brings the keys to where the plan has them, from the beginning.
+  // Returns the request that starts the planned revert from the beginning.
   v1::RestoreRequest PlannedRequest() const;
   std::string GroupingOption() const;
   std::string RollbackTo(const Scope& keys, int64_t revision) const;
@@ -76,7 +78,7 @@ class Restoration {
   std::string UndoLine(int64_t revision, std::string_view options) const;
   std::string TakeBackLine() const;
   std::string ResumeLine() const { return LineAbout(common_, "rollback", {prefix_}, "--resume"); }
-  // While a call has no answer.
+  // Returns what to tell the user while the outcome of a call is unknown.
   std::string DoubtText() const;
   std::string InterruptedText() const { return "holdfastctl: interrupted; " + DoubtText(); }
   Scope scope() const { return {args_.prefix, args_.one_key}; }
@@ -89,33 +91,34 @@ class Restoration {
 
   v1::RestoreResponse plan_;
   Revivals revivals_;
-  etcdserverpb::ResponseHeader header_;  // of the last answer
-  int64_t undone_ = args_.undo;          // the revision; 0: it is a rollback
+  etcdserverpb::ResponseHeader header_;  // From the last response.
+  int64_t undone_ = args_.undo;  // The revision to undo, or 0 for a rollback.
   bool force_ = args_.force;
   v1::Grouping grouping_ = args_.grouping;
 
-  std::string prefix_;            // under which the store knows it while it is unfinished
-  bool in_parts_ = args_.resume;  // it was unfinished at some time
-  int64_t parts_done_ = 0;        // of this run, as far as their answers came
+  std::string prefix_;  // The store lists the unfinished revert under this prefix.
+  bool in_parts_ = args_.resume;  // Whether the revert was unfinished at any time.
+  int64_t parts_done_ = 0;  // The batches of this run whose responses arrived.
   int64_t first_revision_ = 0;
   int64_t last_revision_ = 0;
   v1::Tally done_;
-  bool answer_lost_ = false;        // so `done_` may be too little
-  bool first_answer_lost_ = false;  // so `first_revision_` may be too late
+  bool answer_lost_ = false;  // If set, the counts in `done_` may be too low.
+  bool first_answer_lost_ = false;  // If set, `first_revision_` may be too high.
 };
 
 ExitCode Restoration::Run() {
   if (const absl::Status status = Plan(); !status.ok()) return ChangeFailed(status, args_, io_);
   FindRevivals();
   const bool asks = !args_.dry_run && !args_.yes && io_.terminal;
-  // It is part of the question then, and must be seen wherever standard output goes.
+  // If the user is asked to confirm, the preview goes to standard error, so that it is visible even
+  // if standard output is redirected.
   if (asks || !common_.json) ShowPlan(asks ? io_.err : io_.out);
   io_.err << revivals_.Warning();
   if (!args_.resume) io_.err << WarningsOf(plan_, args_, &remote_);
   if (args_.grouping == v1::KEY_BY_KEY && plan_.parts() < KeysIn(plan_.tally())) {
     return Leave(kRefused, "nothing was changed: the member is too old for --key-by-key");
   }
-  // Of one that is resumed, the record has to go in any case.
+  // A resumed revert runs even with no keys left, because its progress record must be removed.
   if (plan_.parts() == 0 && !args_.resume) return Leave(kOk, "");
   if (plan_.changed_since() > 0 && !force_) {
     return Leave(args_.dry_run ? kOk : kRefused,
@@ -155,7 +158,7 @@ absl::Status Restoration::Plan() {
   return absl::OkStatus();
 }
 
-// The plan names only its first keys, so a larger one is compared page by page.
+// The plan lists only its first keys, so for a larger one this reads the diff page by page.
 void Restoration::FindRevivals() {
   if (KeysIn(plan_.tally()) <= plan_.differences_size()) {
     for (const v1::Difference& one : plan_.differences()) revivals_.Consider(one);
@@ -260,7 +263,8 @@ ExitCode Restoration::Carry() {
       continue;
     }
     if (!answer.ok()) {
-      // Nothing to resume: the last part was the lost one, or somebody else's.
+      // There may be nothing to resume, because the last batch was the one whose response was lost,
+      // or because another client ran it.
       const bool over = request.resume() && absl::IsFailedPrecondition(answer.status());
       if (!over || !IsWhole()) return Stopped(answer.status());
       answer_lost_ = true;
@@ -312,7 +316,8 @@ bool Restoration::IsOnRecord() {
   return repair.has_value() && repair->to_revision() == plan_.to_revision();
 }
 
-// If the history shows one revision that did it all, an undo takes it back, as ever.
+// Looks in the history for the revision whose response was lost. If a single revision did the whole
+// revert, the command can suggest an undo of it, as usual.
 void Restoration::FindLostRevision() {
   using Note = command::v1::Note;
   v1::HistoryRequest request;
@@ -391,7 +396,7 @@ ExitCode Restoration::Stopped(const absl::Status& why) {
   if (replaced) {
     io_.err << "    To start again: " << PlannedLine(force_) << "\n";
   } else {
-    // Out of range: its revision is compacted.
+    // OutOfRange means that the target revision was compacted, so it cannot be resumed.
     if (!absl::IsOutOfRange(why)) io_.err << "    To resume: " << ResumeLine() << "\n";
     io_.err << "    To abandon: " << LineAbout(common_, "rollback", {prefix_}, "--abandon") << "\n";
   }
@@ -428,7 +433,7 @@ std::string Restoration::PlannedLine(bool force) const {
   return UndoLine(undone_, base::Trim((force ? "--force" : "") + GroupingOption()));
 }
 
-// With the prefix: that may be all that the caller has a right to.
+// The command includes the prefix, because the user may have permissions only for that prefix.
 std::string Restoration::UndoLine(int64_t revision, std::string_view options) const {
   const std::string command = fmt::format("undo {}", revision);
   if (!args_.prefix.empty()) return LineAbout(common_, command, scope(), options);
@@ -461,7 +466,8 @@ ExitCode TakeBack(const Common& common, const ChangesArgs& args, Io io) {
   Restoration restoration(&common, &args, io, &*remote);
   const ExitCode code = restoration.Run();
   if (code != kOk || args.dry_run || args.resume || !restoration.IsRollback()) return code;
-  // Rollout S14: it also speaks for the keys that it did not have to change.
+  // Earlier rollouts must not change the keys again, including those that the rollback did not have
+  // to write (Rollout S14).
   return OverruleRollouts(common,
                           {args.one_key ? Op::Delete(args.prefix) : Op::DeletePrefix(args.prefix)},
                           restoration.revision(), io);

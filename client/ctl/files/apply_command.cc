@@ -32,10 +32,11 @@
 namespace holdfast::ctl {
 namespace {
 
-// --dry-run shows everything.
+// These limit the preview, except with --dry-run, which shows everything.
 constexpr int kAppliedKeysShown = 50;
 constexpr size_t kAppliedLinesShown = 60;
-// With --yes, if others write to the prefix between the comparison and the commit.
+// With --yes, the command tries again if another client writes to the prefix between the comparison
+// and the commit.
 constexpr int kApplyAttemptsMax = 5;
 constexpr size_t kSourceNameBytesInReason = 50;
 constexpr const char* kUseBatches = "add --in-batches if readers may see the change partly done";
@@ -102,15 +103,17 @@ class Application {
   }
 
  private:
-  // nullopt: somebody has written to the prefix since it was read.
+  // Compares, asks for confirmation, and commits or proposes the change. Returns nullopt if another
+  // client has written to the prefix since it was read.
   std::optional<ExitCode> Attempt();
   absl::Status Compare();
   absl::Status FindRule();
-  // What the default guards of mirrors would reject, in a sentence. Empty: nothing.
+  // Returns a sentence on what the default guards of mirrors would reject, or "" if there is
+  // nothing.
   std::string GuardWarning() const;
-  // Empty: the plan can be carried out.
+  // Returns why the plan cannot be carried out, or "" if it can.
   std::string Obstacle() const;
-  // Equal for equal plans.
+  // Returns a string that is equal for equal plans.
   std::string Fingerprint() const;
   void ShowPlan(std::ostream& to) const;
   nlohmann::json Json() const;
@@ -125,7 +128,7 @@ class Application {
   ExitCode Conclude();
   std::vector<Op> WholeSource() const;
   bool FitsOneProposal() const;
-  // The part of the plan that is shown, as text or as JSON.
+  // Returns the part of the plan that is shown, as text or as JSON.
   google::protobuf::RepeatedPtrField<v1::Difference> Shown() const;
 
   const Common common_;
@@ -136,13 +139,15 @@ class Application {
   ChangesRemote& remote_;
 
   ApplyPlan plan_;
-  std::vector<etcdserverpb::TxnRequest> txns_;  // of the plan, unless it is proposed
+  std::vector<etcdserverpb::TxnRequest> txns_;  // Empty if the plan is proposed as a rollout.
   int64_t read_at_ = 0;
-  std::vector<int64_t> committed_;  // the revision of each batch
+  std::vector<int64_t> committed_;  // The revision of each batch.
   bool proposes_ = false;
-  // An earlier rollout may still change keys that now look right.
+  // Set if an earlier rollout is not committed yet, and may still change keys that match the
+  // source.
   bool follows_rollout_ = false;
-  bool follows_watch_ = false;  // The same by a revert.
+  // Set if a committed rollout may still be reverted, with the same effect.
+  bool follows_watch_ = false;
 };
 
 absl::Status Application::Compare() {
@@ -150,7 +155,7 @@ absl::Status Application::Compare() {
       args_.prefix,
       ReadOptions::Linearizable().Deadline(common_.timeout).MaxEntries(2 * kSourceKeysMax));
   if (!read.ok()) return read.status();
-  // An agent also responds in an outage, during a trial, and while it rejects the newest data.
+  // An agent responds even in an outage, during a trial, and while it rejects the newest data.
   if (read->fresh.trial() || read->fresh.superseded() || !read->fresh.Within(2 * common_.timeout)) {
     return absl::UnavailableError(
         "the endpoint is an agent that does not serve the current data; nothing was changed: name "
@@ -165,7 +170,8 @@ absl::Status Application::Compare() {
   return absl::OkStatus();
 }
 
-// Before the keys are read, so that a rollout cannot be committed unnoticed between the two.
+// Finds out whether the prefix is staged and has active rollouts. Runs before the keys are read, so
+// that a rollout cannot be committed unnoticed between the two calls.
 absl::Status Application::FindRule() {
   proposes_ = common_.staging.propose;
   follows_rollout_ = follows_watch_ = false;
@@ -212,7 +218,8 @@ std::optional<ExitCode> Application::Attempt() {
   }
   if (asks && !SaysYes(io_)) return Leave(kUsage, "nothing was changed");
   if (asks) {
-    // The compare of the commit does not see a deletion, and a proposal has no compare.
+    // Compares again after the prompt, because the transaction's compare does not detect a
+    // deletion, and a proposal has no compare.
     const std::string confirmed = Fingerprint();
     if (status = FindRule(); status.ok()) status = Compare();
     if (!status.ok()) return Complain(status, io_.err);
@@ -232,7 +239,7 @@ std::string Application::Obstacle() const {
         "one revision can change at most {} keys; nothing was changed: {}", kAppliedKeysMax,
         proposes_ ? "a rollout cannot be split, so apply the source in parts" : kUseBatches);
   }
-  // A mirror's guard sees each batch by itself, and could let most of a mass deletion pass.
+  // A mirror's guard checks each batch separately, and could let most of a mass deletion pass.
   if (txns_.size() > 1 && !common_.staging.accept && IsMassDeletion(plan_)) {
     return "batches would hide this mass deletion from the guards of mirrors; nothing was changed: "
            "add --accept if it is intended";

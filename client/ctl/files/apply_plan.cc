@@ -11,8 +11,8 @@
 namespace holdfast::ctl {
 namespace {
 
-// A transaction may have 128 operations, less those of the transactions around it. Three levels of
-// this width stay below that.
+// A transaction may have 128 operations, minus those of the transactions that enclose it. Three
+// nested levels of this width stay below that limit.
 constexpr int kOperationsPerLevel = 40;
 static_assert(kAppliedKeysMax <= kOperationsPerLevel * kOperationsPerLevel * kOperationsPerLevel);
 
@@ -25,7 +25,8 @@ void FillStoredSide(const Entry& entry, v1::Difference::Side* side) {
   side->set_metadata(entry.metadata);
 }
 
-// The innermost transaction that takes the operation with this number.
+// Returns the innermost transaction to which operation `number` of `total` belongs, and creates it
+// if necessary.
 etcdserverpb::TxnRequest* TxnForOperation(int number, int total, etcdserverpb::TxnRequest* txn) {
   for (int span = kOperationsPerLevel * kOperationsPerLevel; span > 1;
        span /= kOperationsPerLevel) {
@@ -45,7 +46,8 @@ void FillOperation(const v1::Difference& difference, etcdserverpb::RequestOp* op
   }
 }
 
-// A key that is larger than a batch is a batch by itself.
+// Returns the end of the batch that starts at `begin`. A key that exceeds the size limit gets a
+// batch of its own.
 int EndOfBatch(const ApplyPlan& plan, int begin) {
   const int last = std::min(plan.differences.size(), begin + kApplyBatchKeysMax);
   size_t bytes = 0;
@@ -78,7 +80,7 @@ ApplyPlan PlanApply(const std::string& prefix, const std::vector<Entry>& stored,
     const std::string key = prefix + name;
     pass_over_until(&key);
     const Entry* const old = entry != stored.end() && entry->key == key ? &*entry++ : nullptr;
-    // A key that would vanish by itself is not what the source says.
+    // A key with a lease or an expiry differs from the source, even if its value is the same.
     if (old != nullptr && old->value == value && old->lease == 0 && old->expires == 0) {
       ++plan.unchanged;
       continue;

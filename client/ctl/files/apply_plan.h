@@ -1,4 +1,5 @@
-// What `holdfastctl apply` has to change, and the transactions that do it. Pure.
+// Computes the changes with which `holdfastctl apply` makes a prefix match a directory or a
+// configuration file (the source), and the transactions that make them. Does no I/O.
 #pragma once
 
 #include <cstddef>
@@ -13,35 +14,39 @@
 
 namespace holdfast::ctl {
 
-// Keys that one transaction changes. Each takes four fields, and some older members allow only
-// 65,536 fields in a transaction.
+// The maximum number of keys that one transaction changes. Each key takes four protobuf fields, and
+// some older members allow only 65,536 fields in a transaction.
 inline constexpr int kAppliedKeysMax = 15'000;
-// With --in-batches. One undo takes back that many keys, and etcd's default request holds them.
+// The limits of one batch with --in-batches. An undo can revert that many keys in one revision, and
+// that many bytes fit into etcd's default request size.
 inline constexpr int kApplyBatchKeysMax = 10'000;
 inline constexpr size_t kApplyBatchBytesMax = size_t{1} << 20;
 
 struct ApplyPlan {
-  google::protobuf::RepeatedPtrField<v1::Difference> differences;  // in key order
+  google::protobuf::RepeatedPtrField<v1::Difference> differences;  // In key order.
   v1::Tally tally;
   int64_t unchanged = 0;
-  int64_t left = 0;  // keys that the source does not have, and that stay
-  // Of all keys and values under the prefix.
+  int64_t left = 0;  // Keys that are not in the source, and are not removed.
+  // The total size of the keys and values under the prefix, before and after the change.
   size_t bytes_before = 0;
   size_t bytes_after = 0;
 };
 
-// `stored` has the keys under `prefix`, in order.
+// Compares `source` with `stored`, which has the keys under `prefix` in order. With `prune`, the
+// plan removes the keys that are not in the source.
 ApplyPlan PlanApply(const std::string& prefix, const std::vector<Entry>& stored,
                     const FileValues& source, bool prune);
 
-// What mirrors with the default guards would reject in the plan, such as "the removal of so many
-// keys". Empty: nothing.
+// Describes what clients that mirror the prefix would reject with their default guards (the checks
+// for mass deletion and growth), such as "the removal of so many keys". Returns "" if they would
+// accept the plan.
 std::string GuardedPartOf(const ApplyPlan& plan);
+// Returns whether the plan deletes more keys than the default guard allows.
 bool IsMassDeletion(const ApplyPlan& plan);
 
-// One transaction, or with `in_batches` one for each range of keys. Each fails its compare if a key
-// in its part of the prefix was written after `revision`. The largest comes first, so that nothing
-// is changed if the members find one too large.
+// Returns one transaction, or with `in_batches` one for each range of keys. Each fails its compare
+// if a key in its part of the prefix was written after `revision`. The largest comes first, so that
+// nothing is changed if the members reject one as too large.
 // REQUIRES: without `in_batches`, the plan has at most kAppliedKeysMax differences.
 std::vector<etcdserverpb::TxnRequest> TxnsOfPlan(const std::string& prefix, const ApplyPlan& plan,
                                                  int64_t revision, bool in_batches);

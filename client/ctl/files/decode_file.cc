@@ -30,7 +30,7 @@ absl::Status CheckLinesAreUtf8(std::string_view text) {
   return absl::OkStatus();
 }
 
-// [{"key": "a/b", "flags": 0, "value": "BASE64"}, ...]
+// Converts the output of `consul kv export`: [{"key": "a/b", "flags": 0, "value": "BASE64"}, ...]
 absl::StatusOr<FileValues> ValuesOfConsulExport(const SourceNode& list) {
   SourceNode map = {.kind = SourceNode::Kind::kMap};
   for (const SourceNode::Member& item : list.members) {
@@ -75,14 +75,15 @@ absl::StatusOr<FileValues> ParseFileText(FileFormat format, std::string_view tex
   return FlattenTree(**root);
 }
 
-// Of FlawInLine; 0: it has none.
+// Returns the line number of an error from ErrorAtLine, or 0 if the error has none.
 size_t LineOfFlaw(const absl::Status& flaw) {
   const absl::string_view start = flaw.message().substr(0, flaw.message().find(':'));
   size_t line = 0;
   return absl::SimpleAtoi(absl::StripPrefix(start, "line "), &line) ? line : 0;
 }
 
-// A parser's message does not help with a line that looks right.
+// Adds a hint if a lookalike character, such as a no-break space, caused the error. The parser's
+// own message does not help with a line that looks correct.
 absl::Status WithItsCause(const absl::Status& flaw, FileFormat format, std::string_view text,
                           int document) {
   const size_t line = LineOfFlaw(flaw);

@@ -29,7 +29,7 @@ bool IsWithin(const TreePath& inner, const TreePath& outer) {
   return std::ranges::mismatch(outer, inner).in1 == outer.end();
 }
 
-// The library's hints are about its cache.
+// Used instead of the library's disk errors, whose hints are about its disk cache.
 absl::Status TreeError(std::string_view action, const std::string& path, int error) {
   return absl::FailedPreconditionError(fmt::format("cannot {} {}: {}", action, base::Legible(path),
                                                    std::generic_category().message(error)));
@@ -50,7 +50,7 @@ class TreeReader {
         fmt::format("{} {}", base::Legible((TreePath(name_) / key).string()), what));
   }
 
-  // `directory` has no symbolic link in it.
+  // REQUIRES: the path `directory` contains no symbolic link.
   absl::Status ReadDirectory(const TreePath& directory, const std::string& path) {
     std::error_code error;
     for (std::filesystem::directory_iterator entry(directory, error), end; !error && entry != end;
@@ -101,7 +101,8 @@ class TreeReader {
   size_t bytes_ = 0;
 };
 
-// The directory that holds `key`, reached without following a link. Invalid: see errno.
+// Opens the directory that holds `key`, without following a symbolic link below `directory`. On
+// failure, returns an invalid descriptor and sets errno.
 base::OwnedFd OpenParent(const std::string& directory, const std::string& key, bool create) {
   base::OwnedFd parent(open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   for (const TreePath& name : TreePath(key).parent_path()) {
@@ -115,7 +116,8 @@ base::OwnedFd OpenParent(const std::string& directory, const std::string& key, b
   return parent;
 }
 
-// A rename replaces a symbolic link, and never writes through it.
+// Writes a temporary file and renames it. A rename replaces a symbolic link, and never writes
+// through it.
 absl::Status ReplaceFileIn(const base::OwnedFd& parent, const TreePath& path,
                            const std::string& bytes, bool sync, TreeChanges* changes) {
   if (!parent.valid()) return TreeError("open the directory of", path, errno);
@@ -139,8 +141,8 @@ absl::Status ReplaceFileIn(const base::OwnedFd& parent, const TreePath& path,
   return status;
 }
 
-// Removes a file or a link, and the directories that this leaves empty. Of a file that is only
-// reached through a link, it is that link which goes.
+// Removes a file or a symbolic link, and the directories that this leaves empty. If the file is
+// reached only through a symbolic link, removes that link instead.
 absl::Status RemoveFromTree(const std::string& directory, const std::string& key) {
   TreePath path = key;
   base::OwnedFd parent = OpenParent(directory, path, /*create=*/false);
@@ -176,7 +178,7 @@ absl::Status CheckTreeKeys(const FileValues& values) {
   return absl::OkStatus();
 }
 
-// Whether the file or one of its directories is a symbolic link.
+// Returns whether the file or one of its directories is a symbolic link.
 bool IsBehindLink(const std::string& directory, const std::string& key) {
   std::error_code error;
   for (TreePath path = key; !path.empty(); path = path.parent_path()) {
@@ -202,7 +204,7 @@ absl::StatusOr<TreeChanges> WriteDirectoryTree(const std::string& directory,
   if (error) return TreeError("create", directory, error.value());
   absl::StatusOr<FileValues> there = ReadDirectoryTree(directory);
   if (!there.ok()) return there.status();
-  if (!prune) {  // A file that stays must not be in the way of a key.
+  if (!prune) {  // A file that is kept must not conflict with the path of a key.
     FileValues both = *there;
     both.insert(values.begin(), values.end());
     if (absl::Status status = CheckTreeKeys(both); !status.ok()) return status;
@@ -215,7 +217,8 @@ absl::StatusOr<TreeChanges> WriteDirectoryTree(const std::string& directory,
     changes.removed.push_back(key);
     if (absl::Status status = RemoveFromTree(directory, key); !status.ok()) return status;
   }
-  // Files first. A link stays if it then shows the right value, and else becomes a file.
+  // Regular files are written first. A symbolic link is kept if it then leads to the right value,
+  // and is otherwise replaced by a file.
   std::vector<const FileValues::value_type*> others;
   const auto write = [&](const std::string& key, const std::string& value) {
     return ReplaceFileIn(OpenParent(directory, key, /*create=*/true), TreePath(directory) / key,
@@ -238,7 +241,7 @@ absl::StatusOr<TreeChanges> WriteDirectoryTree(const std::string& directory,
     if (absl::Status status = write(entry->first, entry->second); !status.ok()) return status;
   }
   if (changes.written == 0 && changes.removed.empty()) return changes;
-  // This is much faster than a sync of each of many files.
+  // One syncfs is much faster than an fsync of each of many files.
   const base::OwnedFd top = OpenParent(directory, "", /*create=*/false);
   if (syncfs(top.get()) != 0)
     return TreeError("sync the files that were replaced in", directory, errno);

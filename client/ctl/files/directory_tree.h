@@ -1,5 +1,5 @@
-// A directory as keys and values, and back, byte for byte. Nothing outside it is read or written.
-// What is written is on disk when the function returns.
+// Converts between a directory tree and keys with values, byte for byte: each file is a key.
+// Nothing outside the directory is read or written. Writes are durable when a function returns.
 #pragma once
 
 #include <cstddef>
@@ -11,23 +11,25 @@
 
 namespace holdfast::ctl {
 
-// Leaves out what is named .git, and what begins with two dots, as in a mounted ConfigMap. Follows
-// symbolic links that stay inside. An error names the file.
+// Reads all files under `directory`. Skips .git, and names that begin with two dots, as in a
+// mounted Kubernetes ConfigMap. Follows symbolic links that stay inside the directory. Errors name
+// the file.
 absl::StatusOr<FileValues> ReadDirectoryTree(const std::string& directory);
 
+// What a write has changed on disk.
 struct TreeChanges {
   size_t written = 0;
   std::vector<std::string> removed = {};
-  size_t others = 0;                         // files that are no key, and were left
-  std::vector<std::string> taken_over = {};  // Their owner or group could not be kept.
+  size_t others = 0;  // Files that match no key, and were kept.
+  std::vector<std::string> taken_over = {};  // Files whose owner or group could not be preserved.
 };
-// Creates the directory if need be, and replaces each file that differs. `prune` removes the files
-// that ReadDirectoryTree finds beyond `values`. InvalidArgument, before anything is written: a key
-// cannot be a file, or would not be read again.
+// Creates the directory if necessary, and replaces each file that differs. `prune` removes the
+// files that ReadDirectoryTree finds and `values` lacks. Returns InvalidArgument, before it writes
+// anything, if a key cannot be a file or if ReadDirectoryTree would skip it.
 absl::StatusOr<TreeChanges> WriteDirectoryTree(const std::string& directory,
                                                const FileValues& values, bool prune);
 
-// Replaces the file in one step, and keeps its owner, group and mode.
+// Replaces the file atomically, and keeps its owner, group and mode.
 absl::StatusOr<TreeChanges> ReplaceOneFile(const std::string& path, const std::string& bytes);
 
 }  // namespace holdfast::ctl

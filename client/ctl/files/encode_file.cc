@@ -21,13 +21,14 @@
 namespace holdfast::ctl {
 namespace {
 
-// One level of nested maps. A name is in only one of the two.
+// One level of nested maps. A name appears in `values` or in `sections`, but not in both.
 struct FileSection {
   std::map<std::string, const std::string*> values;
   std::map<std::string, FileSection> sections;
 };
 
-// Where a name is taken by a value, or is empty, the rest of the key stays one name.
+// Splits the keys at slashes into nested maps. If a name is empty or already belongs to a value,
+// the rest of the key stays one name.
 FileSection Nest(const FileValues& values) {
   FileSection root;
   for (const auto& [key, value] : values) {
@@ -47,7 +48,7 @@ FileSection Nest(const FileValues& values) {
   return root;
 }
 
-// Without quotes only where every reader agrees on the meaning.
+// Omits the quotes only if all parsers agree on the meaning of the value.
 std::string ScalarForFile(const std::string& value) {
   int64_t number = 0;
   const bool is_number = absl::SimpleAtoi(value, &number) && std::to_string(number) == value;
@@ -80,7 +81,7 @@ std::string JsonOfSection(const FileSection& section, const std::string& indent)
 
 void AppendYaml(const FileSection& section, const std::string& indent, std::string* out) {
   const auto begin = [&indent](const std::string& name) {
-    // A name that is not marked as one can have at most 1,024 characters.
+    // YAML limits a key to 1,024 characters, unless it is marked with "?".
     const std::string text = NameForFile(name);
     return text.size() < 1000 ? indent + text : fmt::format("{0}? {1}\n{0}", indent, text);
   };
@@ -116,7 +117,7 @@ std::string ConsulExportOf(const FileValues& values) {
   return fmt::format("[\n{}\n]\n", fmt::join(items, ",\n"));
 }
 
-// Empty: the format can hold it.
+// Returns why the format cannot hold this key and value, or "" if it can.
 std::string_view WhyNotInFormat(FileFormat format, const std::string& key,
                                 const std::string& value) {
   if (!base::IsUtf8(key)) return "its name is not UTF-8";
@@ -147,7 +148,7 @@ absl::StatusOr<std::string> EncodeFile(FileFormat format, const FileValues& valu
   if (format == FileFormat::kYaml) AppendYaml(Nest(values), "", &out);
   if (format == FileFormat::kToml) AppendToml(Nest(values), "", &out);
   if (format == FileFormat::kConsul) out = ConsulExportOf(values);
-  // People keep an export in place of the keys, so it must not depend on the care above alone.
+  // Users keep an export instead of the keys, so this verifies that it decodes to the same values.
   const absl::StatusOr<FileValues> again = DecodeFile(format, out);
   if (again.ok() && *again == values) return out;
   return absl::InvalidArgumentError(

@@ -1,5 +1,5 @@
-// .env files, as Docker Compose and the dotenv libraries read them, but without expanding
-// variables. Debian has no library for them. Pure.
+// Reads and writes .env files as Docker Compose and the dotenv libraries read them, but without
+// expanding variables. Debian has no library for this format. Does no I/O.
 #pragma once
 
 #include <string>
@@ -10,10 +10,11 @@
 
 namespace holdfast::ctl {
 
-// REQUIRES: lines end with a bare newline.
+// Returns the variables and their values. REQUIRES: lines end with LF, not CR LF.
 absl::StatusOr<FileValues> ParseEnvFile(std::string_view text);
 
-// A line that a shell reads the same way, unless the value has a carriage return.
+// Returns a NAME=VALUE line. A shell reads the same value from it, unless the value has a carriage
+// return.
 std::string EnvLine(std::string_view name, std::string_view value);
 
 }  // namespace holdfast::ctl

@@ -53,7 +53,7 @@ absl::StatusOr<TreeChanges> WriteExport(FileFormat format, const FileValues& val
   return TreeChanges{.written = 1};
 }
 
-// No quoting suits both a shell and python-dotenv.
+// Warns about values that python-dotenv would misread. No quoting suits both it and a shell.
 void WarnOfDotenv(const FileValues& values, Io io) {
   for (const auto& [key, value] : values) {
     const auto has = [&value = value](const char* text) {

@@ -1,4 +1,4 @@
-// The command line of holdfastctl apply and export.
+// Declares the commands `holdfastctl apply` and `holdfastctl export`, and their options.
 #pragma once
 
 #include "client/ctl/command_line.h"

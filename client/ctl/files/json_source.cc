@@ -1,4 +1,4 @@
-// JSON, with comments. Numbers keep their spelling.
+// Parses JSON, which may have comments, into a SourceNode tree. Numbers keep their spelling.
 #include <cstddef>
 #include <cstdint>
 #include <iterator>
@@ -13,7 +13,8 @@
 namespace holdfast::ctl {
 namespace {
 
-// The parser tells its position only with an error, so this counts the lines that it has read.
+// An iterator that counts the lines that the parser has read, because the parser reports its
+// position only with an error.
 struct LineCountingInput {
   using iterator_category = std::input_iterator_tag;
   using value_type = char;
@@ -66,7 +67,7 @@ class JsonTreeReader final : public nlohmann::json::json_sax_t {
   bool end_array() override { return Keep(tree_.Close()); }
   bool parse_error(size_t /*position*/, const std::string& /*token*/,
                    const nlohmann::json::exception& error) override {
-    // Without the library's name for the error, and without the token, which may be a secret.
+    // Omits the library's name for the error, and the token, which may be a secret.
     std::string_view what = error.what();
     what = what.substr(0, what.find("; last read"));
     const size_t dash = what.find(" - ");

@@ -31,7 +31,7 @@ constexpr auto kLookalikes = std::to_array<Lookalike>({
     {"\u2013", "-", "an en dash (U+2013)"},
 });
 
-// The one that the text begins with, or null.
+// Returns the lookalike at the start of `text`, or null.
 const Lookalike* LookalikeAt(std::string_view text) {
   if (text.empty() || static_cast<signed char>(text.front()) >= 0) return nullptr;
   const auto* const found = std::ranges::find_if(

@@ -1,5 +1,6 @@
-// Characters that web pages and word processors put in place of spaces, quotes and hyphens. A file
-// with them is often still valid, with other keys or values than it appears to have.
+// Detects lookalikes: characters that web pages and word processors put in place of spaces, quotes
+// and hyphens. A configuration file that contains them is often still valid, but has other keys or
+// values than it appears to have.
 #pragma once
 
 #include <string>
@@ -9,13 +10,15 @@
 
 namespace holdfast::ctl {
 
-// With the ASCII character that each of them stands for.
+// Returns `text` with each lookalike replaced by the ASCII character that it stands for.
 std::string WithoutLookalikes(std::string_view text);
 
-// Such as "a no-break space (U+00A0)", for the first of them. Empty: there is none.
+// Describes the first lookalike in `text`, as in "a no-break space (U+00A0)". Returns "" if there
+// is none.
 std::string_view NameOfLookalike(std::string_view text);
 
-// InvalidArgument: a name or value without quotes has one where it was probably meant as syntax.
+// Checks an unquoted name or value. Returns InvalidArgument if it has a lookalike in a position
+// where that was probably meant as syntax.
 absl::Status CheckUnquotedText(std::string_view text, bool is_yaml);
 
 }  // namespace holdfast::ctl

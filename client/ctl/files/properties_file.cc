@@ -27,7 +27,8 @@ bool EndsInContinuation(std::string_view line) {
   return backslashes % 2 == 1;
 }
 
-// Takes a run of \uXXXX, which may hold surrogate pairs. JSON has the same escapes.
+// Consumes a run of \uXXXX escapes, which may include surrogate pairs. JSON has the same escapes,
+// so its parser decodes them.
 absl::Status TakeUnicodeEscapes(std::string_view* text, std::string* out) {
   constexpr size_t kEscapeBytes = 6;
   size_t end = 0;
@@ -114,7 +115,7 @@ class PropertiesReader {
     if (raw_value.starts_with('=') || raw_value.starts_with(':'))
       raw_value = WithoutLeadingBlanks(raw_value.substr(1));
     std::string_view lookalike = NameOfLookalike(raw_name);
-    // Quotes are no syntax here, but a space before the value is.
+    // Quotes are not syntax in this format, but a space before the value is.
     if (lookalike.empty() && WithoutLookalikes(raw_value).starts_with(' '))
       lookalike = NameOfLookalike(raw_value);
     if (!lookalike.empty()) {
@@ -133,7 +134,7 @@ class PropertiesReader {
   std::string_view rest_;
   std::string_view previous_line_;
   size_t line_ = 0;
-  bool has_keys_ = false;  // Of the current document.
+  bool has_keys_ = false;  // Whether the current document has any keys.
   DocumentChoice documents_;
   SourceTreeBuilder tree_;
 };

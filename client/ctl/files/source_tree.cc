@@ -45,7 +45,8 @@ class Flattener {
   FileValues Take() && { return std::move(values_); }
 
  private:
-  // Aliases can make a small file stand for a huge one.
+  // Counts a value and its bytes against the limits, because aliases can expand a small file into a
+  // huge one.
   absl::Status Spend(size_t bytes, size_t line) {
     if (++visited_ > kSourceValuesMax) return TooManyValues(line);
     bytes_ += bytes;
@@ -92,8 +93,8 @@ class Flattener {
   size_t bytes_ = 0;
 };
 
-// The character at the start of `text`, and its length, if YAML or TOML forbid it or take it for
-// the end of a line. Otherwise the length is 0.
+// Returns the character at the start of `text` and its length, if YAML or TOML forbid it or treat
+// it as a line break. Otherwise the length is 0.
 std::pair<unsigned, size_t> CharacterToEscape(std::string_view text) {
   constexpr std::array<std::pair<std::string_view, unsigned>, 5> kOthers = {
       {{"\u2028", 0x2028},
@@ -149,7 +150,8 @@ absl::Status SourceTreeBuilder::Close() {
   return Add(std::make_shared<SourceNode>(std::move(node)));
 }
 
-// The map's own names come first, and then those of the earlier merged maps.
+// Resolves YAML merge keys. The map's own names take precedence, and then those of the earlier
+// merged maps.
 absl::Status SourceTreeBuilder::Merge(SourceNode* map) {
   std::map<std::string, size_t> lines;
   std::vector<SourceNode::Ref> merged;
@@ -169,7 +171,7 @@ absl::Status SourceTreeBuilder::Merge(SourceNode* map) {
   for (const SourceNode::Ref& other : merged) {
     if (other->kind != NodeKind::kMap) return FlawInLine(map->line, "<< can only merge maps");
     for (const SourceNode::Member& member : other->members) {
-      values_ += member.name.size() / 64;  // so that copies of long names have a bound too
+      values_ += member.name.size() / 64;  // This also limits copies of long names.
       if (absl::Status status = Count(map->line); !status.ok()) return status;
       if (lines.try_emplace(member.name, member.line).second) map->members.push_back(member);
     }

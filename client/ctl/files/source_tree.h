@@ -1,4 +1,5 @@
-// What JSON, YAML and TOML have in common: maps, lists and scalars, with their lines. Pure.
+// The tree into which `holdfastctl apply` parses JSON, YAML and TOML files before it flattens them
+// into keys. It consists of maps, lists and scalars, each with its line number. Does no I/O.
 #pragma once
 
 #include <cstddef>
@@ -12,41 +13,45 @@
 
 namespace holdfast::ctl {
 
-// InvalidArgument.
+// Returns InvalidArgument with the message "line N: WHAT".
 absl::Status FlawInLine(size_t line, std::string_view what);
 
 struct SourceNode {
-  // A literal is a JSON number, true, false or null, and so has no quotes inside a list.
+  // A literal is a JSON number, true, false or null. It gets no quotes when a list is written as
+  // JSON.
   enum class Kind { kString, kLiteral, kList, kMap };
-  // Shared, because a YAML alias names a node again.
+  // Nodes are shared, because a YAML alias refers to an earlier node.
   using Ref = std::shared_ptr<const SourceNode>;
   struct Member {
-    std::string name;  // empty in a list
+    std::string name;  // Empty for an item of a list.
     size_t line = 0;
     Ref value = nullptr;
-    bool merges = false;  // YAML's "<<"
+    bool merges = false;  // Whether this is YAML's merge key, "<<".
   };
 
   Kind kind = Kind::kString;
   size_t line = 0;
   std::string text = {};
-  std::string json = {};  // Of a literal, if JSON spells it differently.
+  std::string json = {};  // A literal's JSON spelling, which overrides `text` in a list.
   std::vector<Member> members = {};
   size_t depth = 0;
 };
 
-// Takes a document piece by piece, and refuses it as soon as it exceeds a limit.
+// Builds a tree from a parser's events, and rejects the document as soon as it exceeds a limit.
 class SourceTreeBuilder {
  public:
+  // Open starts a map or a list, and Close completes the innermost one.
   absl::Status Open(SourceNode::Kind kind, size_t line);
   absl::Status Close();
-  // Whether a map is open, and the next piece must be a name.
+  // Returns whether a map is open and the next event must be a name.
   bool expects_name() const;
+  // Starts a member of the open map. The next node that is added becomes its value.
   void Name(std::string name, size_t line, bool merges = false);
   absl::Status AddScalar(SourceNode::Kind kind, std::string text, size_t line);
   absl::Status Add(SourceNode::Ref node);
 
-  // The node that was completed last, which in the end is the whole document. Null: there is none.
+  // Returns the node that was completed last, or null if there is none. After the last event, this
+  // is the whole document.
   const SourceNode::Ref& last() const { return last_; }
 
  private:
@@ -58,16 +63,18 @@ class SourceTreeBuilder {
   size_t values_ = 0;
 };
 
-// Follows the documents of a file, of which one is read. `wanted` is as for DecodeFile.
+// Counts the documents of a file, and selects the one to read. `wanted` counts from 1. If it is 0,
+// the file must have only one document.
 class DocumentChoice {
  public:
   explicit DocumentChoice(int wanted) : wanted_(wanted) {}
 
   void Begin() { ++count_; }
   bool IsWanted() const { return wanted_ == 0 || wanted_ == count_; }
-  // For each setting that is read: it fails in a later document if the user has not chosen one.
+  // Call this for each setting that is read. It fails after the first document if the user has not
+  // chosen one.
   absl::Status CheckChosen(size_t line) const;
-  // For the end of the file.
+  // Call this at the end of the file. It fails if the wanted document does not exist.
   absl::Status CheckFound() const;
 
  private:
@@ -75,15 +82,17 @@ class DocumentChoice {
   int count_ = 0;
 };
 
-// Null for a text without a document.
+// These return the root node, or null if the text has no document.
 absl::StatusOr<SourceNode::Ref> ParseJsonTree(std::string_view text);
 absl::StatusOr<SourceNode::Ref> ParseYamlTree(std::string_view text, int document);
 absl::StatusOr<SourceNode::Ref> ParseTomlTree(std::string_view text);
 
-// Joins the names of nested maps with "/". A list becomes one value, as JSON.
+// Converts a tree into keys by joining the names of nested maps with "/". A list becomes one value,
+// in JSON.
 absl::StatusOr<FileValues> FlattenTree(const SourceNode& root);
 
-// In double quotes, as JSON, YAML and TOML all read it. REQUIRES: it is UTF-8.
+// Returns `text` in double quotes, escaped so that JSON, YAML and TOML all read it correctly.
+// REQUIRES: `text` is UTF-8.
 std::string QuotedForFile(std::string_view text);
 
 }  // namespace holdfast::ctl

@@ -1,4 +1,5 @@
-// TOML. Its types are exact, so numbers and dates get their usual spelling.
+// Parses TOML into a SourceNode tree. TOML values are typed, so numbers and dates get their
+// canonical spelling.
 #include <toml++/toml.h>
 
 #include <algorithm>
@@ -15,7 +16,7 @@
 namespace holdfast::ctl {
 namespace {
 
-// Returns the length of the comment or string at the start of `text`; 0: there is none.
+// Returns the length of the comment or string at the start of `text`, or 0 if there is none.
 size_t LengthOfTomlText(std::string_view text) {
   if (text.front() == '#') return std::min(text.find('\n'), text.size());
   if (text.front() != '"' && text.front() != '\'') return 0;
@@ -31,7 +32,8 @@ size_t LengthOfTomlText(std::string_view text) {
   return end;
 }
 
-// The library builds the whole document first, and recurses through dotted names without a limit.
+// Checks the limits before parsing, because the library builds the whole document first, and
+// recurses through dotted names without a limit.
 absl::Status CheckTomlSize(std::string_view text) {
   size_t line = 1;
   size_t values = 0;

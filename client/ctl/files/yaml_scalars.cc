@@ -7,7 +7,7 @@
 namespace holdfast::ctl {
 namespace {
 
-// The number may be too large for any integer type.
+// Converts digit by digit, because the number may be too large for any integer type.
 std::optional<std::string> DecimalOfDigits(std::string_view digits, size_t radix) {
   constexpr std::string_view kDigits = "0123456789abcdef";
   if (digits.empty() || digits.size() > kYamlDigitsMax) return std::nullopt;

@@ -1,4 +1,4 @@
-// The types of YAML 1.2's core schema. Pure.
+// Determines the type of an unquoted YAML scalar by the core schema of YAML 1.2. Does no I/O.
 #pragma once
 
 #include <cstddef>
@@ -8,11 +8,11 @@
 
 namespace holdfast::ctl {
 
-// A longer hexadecimal or octal number is taken to be a text.
+// A hexadecimal or octal number with more digits than this is treated as a string.
 inline constexpr size_t kYamlDigitsMax = 256;
 
-// How JSON writes the null, the boolean or the number that an unquoted scalar stands for.
-// nullopt: it is a string, or it is .inf or .nan, which JSON does not have.
+// Returns the JSON spelling of the null, boolean or number that an unquoted scalar stands for.
+// Returns nullopt for a string, and for .inf and .nan, which JSON does not have.
 std::optional<std::string> JsonOfYamlScalar(std::string_view text);
 
 }  // namespace holdfast::ctl

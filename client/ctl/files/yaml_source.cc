@@ -1,5 +1,5 @@
-// YAML. A scalar is the text that was written, so `no` and `010` mean nothing else. Only inside
-// a list, which becomes JSON, does it have a type.
+// Parses YAML into a SourceNode tree. A scalar keeps the text that was written, so `no` and `010`
+// are not converted. It has a type only inside a list, which becomes JSON.
 #include <yaml.h>
 
 #include <algorithm>
@@ -25,7 +25,7 @@ std::string_view TextOfYaml(const yaml_char_t* text) {
   return text != nullptr ? reinterpret_cast<const char*>(text) : "";
 }
 
-// By events, because only then can a file be refused before all of it is parsed.
+// Uses libyaml's event API, because only that can reject a file before all of it is parsed.
 class YamlTreeReader {
  public:
   explicit YamlTreeReader(int document) : documents_(document) {}
@@ -57,7 +57,8 @@ class YamlTreeReader {
   const SourceNode::Ref& root() const { return tree_.last(); }
 
  private:
-  // The parser's time grows with the square of the depth, so the limit holds here too.
+  // Skips an event of another document. The depth limit applies here too, because the parser's time
+  // grows with the square of the depth.
   absl::Status Skip(yaml_event_type_t type) {
     if (type == YAML_MAPPING_START_EVENT || type == YAML_SEQUENCE_START_EVENT) ++skipped_depth_;
     if (type == YAML_MAPPING_END_EVENT || type == YAML_SEQUENCE_END_EVENT) --skipped_depth_;
@@ -68,7 +69,7 @@ class YamlTreeReader {
   absl::Status CheckStart(std::string_view tag) const {
     if (absl::Status status = documents_.CheckChosen(line_); !status.ok()) return status;
     if (tag.empty() || tag == "!" || tag.starts_with("tag:yaml.org,2002:")) return absl::OkStatus();
-    // Without the tag, which may be a password that lacks its quotes.
+    // The message omits the tag, which may be a password that lacks its quotes.
     return FlawInLine(line_, "a value begins with !, which is an unknown tag: quote it");
   }
 
@@ -100,7 +101,7 @@ class YamlTreeReader {
     std::string text(reinterpret_cast<const char*>(scalar.value), scalar.length);
     const std::string_view tag = TextOfYaml(scalar.tag);
     const bool plain = scalar.style == YAML_PLAIN_SCALAR_STYLE && tag.empty();
-    // Such as what follows a last "---".
+    // Ignores an empty document, such as the one after a final "---".
     if (plain && text.empty() && open_anchors_.empty()) return absl::OkStatus();
     if (absl::Status status = CheckStart(tag); !status.ok()) return status;
     if (const absl::Status status = CheckUnquotedText(plain ? text : "", /*is_yaml=*/true);
@@ -127,7 +128,7 @@ class YamlTreeReader {
 
   SourceTreeBuilder tree_;
   std::map<std::string, SourceNode::Ref, std::less<>> anchors_;
-  std::vector<std::string> open_anchors_;  // one for each open map or list
+  std::vector<std::string> open_anchors_;  // One for each open map or list.
   DocumentChoice documents_;
   size_t skipped_depth_ = 0;
   size_t line_ = 0;

@@ -33,7 +33,8 @@ int64_t ExpiresOption(const std::string& text) {
   } else if (!absl::SimpleAtoi(text, &expires)) {
     expires = 0;
   }
-  // A TTL in the wrong option, or a mistyped year, would delete the key at once.
+  // Requires a future time, because a TTL in the wrong option, or a mistyped year, would delete the
+  // key at once.
   if (expires > absl::ToUnixSeconds(absl::Now()) && expires <= protocol::kExpiresMax)
     return expires;
   throw CLI::ValidationError(

@@ -1,4 +1,4 @@
-// The options of `put` that give a key an expiry or metadata.
+// Declares the options of `holdfastctl put` that give a key an expiry or metadata.
 #pragma once
 
 #include <CLI/CLI.hpp>
@@ -7,7 +7,8 @@
 
 namespace holdfast::ctl {
 
-// `attributes` must outlive the parsing.
+// Adds --ttl, --expires and --metadata. Their values go into `attributes`, which must outlive the
+// parsing.
 void AddAttributeOptions(CLI::App& put, KeyAttributes& attributes);
 
 }  // namespace holdfast::ctl

@@ -20,7 +20,7 @@ using etcdserverpb::AlarmMember;
 using etcdserverpb::AlarmRequest;
 using etcdserverpb::AlarmResponse;
 
-// For an error of SendOnce.
+// Prints an error from SendOnce, where Aborted means an unknown outcome, and returns the exit code.
 ExitCode ComplainOfChange(const absl::Status& status, Io io) {
   if (!absl::IsAborted(status)) return Complain(status, io.err);
   io.err << "holdfastctl: " << base::Message(status)
@@ -95,7 +95,7 @@ ExitCode CompactHistory(const Common& common, const MaintenanceArgs& args, Io io
     return etcdserverpb::KV::NewStub(channel)->Compact(context, request, &response);
   };
   const absl::Status status = SendOnce(common, common.endpoints, compact, args.work);
-  // Somebody has compacted as far already, perhaps a member that was short of space.
+  // The history is already compacted that far, perhaps by a member that was short of space.
   const bool done_before = base::Message(status).ends_with("has been compacted");
   if (!status.ok() && !done_before) return ComplainOfChange(status, io);
   io.out << (common.json ? nlohmann::json({{"revision", request.revision()}}).dump()

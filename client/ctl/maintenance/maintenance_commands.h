@@ -1,5 +1,5 @@
-// holdfastctl alarm, compact and defrag: what it takes to get out of NOSPACE
-// (docs/run/maintain.md).
+// Implements holdfastctl alarm, compact and defrag, the commands that recover a cluster from a
+// NOSPACE alarm (docs/run/maintain.md).
 #pragma once
 
 #include <cstdint>
@@ -10,8 +10,8 @@
 namespace holdfast::ctl {
 
 struct MaintenanceArgs {
-  int64_t revision = 0;  // of compact
-  bool all = false;      // of compact: up to the newest revision
+  int64_t revision = 0;  // For compact: the oldest revision to keep.
+  bool all = false;  // For compact: keep only the newest revision.
   // How long a member may work on a compaction or a defragmentation.
   absl::Duration work = absl::Minutes(30);
 };
@@ -20,7 +20,7 @@ ExitCode ListAlarms(const Common& common, Io io);
 // Clears every alarm, and prints those that it has cleared.
 ExitCode DisarmAlarms(const Common& common, Io io);
 ExitCode CompactHistory(const Common& common, const MaintenanceArgs& args, Io io);
-// One endpoint after the other. One that fails does not keep the others from being asked.
+// Defragments one endpoint at a time, and continues with the others if one fails.
 ExitCode DefragmentMembers(const Common& common, const MaintenanceArgs& args, Io io);
 
 }  // namespace holdfast::ctl

@@ -1,4 +1,5 @@
-// The sites of the members and the round trips between them, for `holdfastctl status`.
+// Reports the site (such as the data center) of each member, and the round-trip times between the
+// members, for `holdfastctl status`.
 #pragma once
 
 #include <cstdint>
@@ -11,15 +12,15 @@
 
 namespace holdfast::ctl {
 
-// Asks all endpoints at once, and returns the first overview in their order. It is empty if none
-// has one, as with etcd.
+// Asks all endpoints concurrently for their overview of the cluster, and returns the first one in
+// the order of the endpoints. The result is empty if no endpoint has one, as with etcd.
 v1::OverviewResponse AskOverview(const Common& common);
 
-// A table that follows the status. Empty unless a member has a site, because scripts that were
-// written before there were sites read every line as an endpoint.
+// Returns the table that follows the status. It is empty unless a member has a site, because
+// scripts that do not know about sites read every line as an endpoint.
 std::string SitesText(const v1::OverviewResponse& overview);
 
-// Adds the fields that are known to the JSON object of one member.
+// Adds the member's site and round-trip times, if they are known, to its JSON object `item`.
 void AddSiteFields(const v1::OverviewResponse& overview, uint64_t member_id, nlohmann::json& item);
 
 }  // namespace holdfast::ctl

@@ -18,15 +18,17 @@ namespace {
 
 constexpr uint64_t kBoltMagic = 0xED0CDAED;
 constexpr uint64_t kBoltVersion = 2;
-// Of a page: id (8), flags (2), elements (2), further pages that belong to it (4).
+// A page header has, with sizes in bytes: id (8), flags (2), number of elements (2), number of
+// overflow pages (4).
 constexpr uint64_t kPageHeadBytes = 16;
-// Of a branch: place (4) and size (4) of the key, child (8). Of a leaf: flags (4), place (4) and
-// size (4) of the key, size of the value behind it (4). Places count from the element.
+// A branch element has: key offset (4), key size (4), child page (8). A leaf element has: flags
+// (4), key offset (4), key size (4), size of the value that follows the key (4). Offsets are
+// relative to the element.
 constexpr uint64_t kElementBytes = 16;
-// Of a bucket: root page (8), or 0 if its one page follows; a counter (8).
+// A bucket header has: root page (8), which is 0 if an inline page follows, and a counter (8).
 constexpr uint64_t kBucketHeadBytes = 16;
-// Magic (4), version (4), page size (4), flags (4), root bucket (16), free list (8), pages (8),
-// transaction (8). Their FNV-1a follows (8).
+// A meta page has: magic (4), version (4), page size (4), flags (4), root bucket (16), free list
+// (8), number of pages (8), transaction (8). Their FNV-1a hash follows (8).
 constexpr uint64_t kMetaBytes = 56;
 constexpr uint64_t kBranchPage = 1;
 constexpr uint64_t kLeafPage = 2;
@@ -34,7 +36,7 @@ constexpr uint64_t kBucketElement = 1;
 
 constexpr uint64_t kBoltPageBytesMin = 512;
 constexpr uint64_t kBoltPageBytesMax = uint64_t{16} << 20;
-// Above the largest role that Holdfast takes.
+// This is larger than the largest role that Holdfast accepts.
 constexpr uint64_t kBoltEntryBytesMax = uint64_t{128} << 20;
 constexpr int kBoltDepthMax = 64;
 
@@ -96,7 +98,7 @@ absl::StatusOr<BoltMeta> MetaAt(int fd, uint64_t page_at) {
 
 absl::StatusOr<BoltMeta> NewestMeta(int fd) {
   absl::StatusOr<BoltMeta> first = MetaAt(fd, 0);
-  // Without the first nothing says where the second is.
+  // If the first meta page is corrupt, the page size is unknown, so this tries every possible size.
   for (uint64_t at = kBoltPageBytesMin; at <= kBoltPageBytesMax; at *= 2) {
     if (first.ok() && at != first->page_bytes) continue;
     absl::StatusOr<BoltMeta> second = MetaAt(fd, at);
@@ -125,7 +127,7 @@ absl::Status CheckBoltEnd(int fd, uint64_t size) {
 
 }  // namespace
 
-// Once through one tree.
+// Traverses one B+ tree once.
 class BoltFile::Walk {
  public:
   struct Span {
@@ -179,7 +181,7 @@ class BoltFile::Walk {
     return absl::OkStatus();
   }
 
-  // `rest`: of the page, behind the entry before.
+  // Reads one leaf element. `rest` is the part of the page after the previous entry.
   absl::Status Entry(std::string_view element, uint64_t at, Span* rest) {
     const Span key = {at + LittleEndian(element, 4, 4), LittleEndian(element, 8, 4)};
     const Span value = {key.at + key.size, LittleEndian(element, 12, 4)};
@@ -197,7 +199,7 @@ class BoltFile::Walk {
 
   const BoltFile& file_;
   const Found found_;
-  uint64_t unvisited_;  // a tree has no more pages than the file
+  uint64_t unvisited_;  // Detects cycles: a tree has no more pages than the file.
   std::string last_key_;
 };
 

@@ -1,12 +1,18 @@
-// Reads buckets of a bbolt file: what `etcdctl snapshot save` writes, or a member's
-// `member/snap/db`.
+// Reads the buckets of a bbolt file, such as the output of `etcdctl snapshot save` or an etcd
+// member's `member/snap/db`.
 //
-// The file is pages of one size. The first two are meta pages, of which the sound one with the
-// later transaction counts; it names the root of a B+ tree whose values are buckets, each such a
-// tree or one inline page. A snapshot ends in the SHA-256 of the rest. Little endian only.
+// The file consists of pages of one size. The first two are meta pages, and the intact one with the
+// later transaction applies. It names the root of a B+ tree whose values are buckets. Each bucket
+// is another such tree, or one inline page. A snapshot ends with the SHA-256 of the rest of the
+// file. Only little-endian files are supported.
 //
-// Threads: any. Memory: one entry. Time: linear in the file, whatever its pages point to.
-// Errors: FailedPrecondition: of another kind; DataLoss: cut or damaged; Internal: the disk.
+// The class is thread-safe, and holds one entry in memory at a time. Its running time is linear in
+// the size of the file, even if the page pointers are corrupt.
+//
+// Errors:
+//   FailedPrecondition  The file is not a supported bbolt file.
+//   DataLoss            The file is truncated or corrupt.
+//   Internal            A disk read failed.
 #pragma once
 
 #include <cstdint>
@@ -22,10 +28,11 @@ class BoltFile {
  public:
   using Visit = std::function<absl::Status(const std::string& key, const std::string& value)>;
 
-  // Checks the SHA-256, if there is one. `fd` stays the caller's, and open.
+  // Verifies the SHA-256, if the file has one. The caller still owns `fd`, and must keep it open.
   static absl::StatusOr<BoltFile> Open(int fd);
 
-  // The values of a bucket at the top, by key. NotFound: there is no such bucket.
+  // Calls `visit` for each value of a top-level bucket, in key order. Returns NotFound if there is
+  // no such bucket.
   absl::Status ForEach(std::string_view bucket, const Visit& visit) const;
 
  private:

@@ -16,7 +16,7 @@ namespace {
 using google::protobuf::UnknownField;
 using google::protobuf::UnknownFieldSet;
 
-// Of etcd's authpb.User and authpb.Role, which are no part of its API.
+// The field numbers of etcd's authpb.User and authpb.Role, which are not part of its API.
 constexpr int kNameField = 1;
 constexpr int kHashField = 2;
 constexpr int kRolesField = 3;
@@ -38,7 +38,7 @@ bool ParseRecord(const std::string& name, const std::string& value, UnknownField
   return record->ParseFromString(value) && FieldsOf(*record, kNameField) == std::vector{name};
 }
 
-// Not with its name: in a damaged file that may be a piece of a hash.
+// The message omits the record's name, because in a corrupt file that may be part of a hash.
 absl::Status BadRecord() {
   return absl::DataLossError(
       "it is corrupt (a user or role record cannot be parsed): save a new snapshot");
@@ -104,7 +104,7 @@ UserSet::Role EtcdRole(const std::string& name, const etcdserverpb::AuthRoleGetR
   UserSet::Role role;
   if (name == kRootName) return role;
   for (const Permission& one : told.perm()) {
-    // etcd may hold one range twice, and then both count.
+    // etcd may hold the same range twice, and then both permissions apply.
     UserSet::Access& access = role.permissions[{one.key(), one.range_end()}];
     access.read |= one.permtype() == Permission::READ || one.permtype() == Permission::READWRITE;
     access.write |= one.permtype() == Permission::WRITE || one.permtype() == Permission::READWRITE;

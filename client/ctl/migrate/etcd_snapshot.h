@@ -1,4 +1,5 @@
-// The users and roles in a snapshot of etcd: the one place where it gives out password hashes.
+// Reads the users and roles from an etcd snapshot, which is the only way to get etcd's password
+// hashes.
 #pragma once
 
 #include <cstdint>
@@ -14,12 +15,13 @@ namespace holdfast::ctl {
 struct EtcdSnapshot {
   UserSet set;
   uint64_t auth_revision = 0;
-  std::set<std::string> members;  // their ids, in hexadecimal
+  std::set<std::string> members;  // The member ids, in hexadecimal.
 };
 
-// Errors: those of BoltFile.
+// Reads the snapshot file `fd`. Returns the same errors as BoltFile.
 absl::StatusOr<EtcdSnapshot> ReadEtcdSnapshot(int fd);
 
+// Converts the permissions of an etcd role. The role root gets none, because it may do everything.
 UserSet::Role EtcdRole(const std::string& name, const etcdserverpb::AuthRoleGetResponse& told);
 
 }  // namespace holdfast::ctl

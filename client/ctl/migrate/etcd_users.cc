@@ -25,10 +25,10 @@ AuthState AuthStateOf(const EtcdSnapshot& snapshot) {
   return {snapshot.set.enabled, snapshot.auth_revision};
 }
 
-// Gone with the process, however that ends.
+// Creates a temporary file that disappears when the process exits, even after a crash.
 absl::StatusOr<internal::Fd> NamelessFile(const std::string& dir) {
   int fd = open(dir.c_str(), O_TMPFILE | O_RDWR | O_EXCL | O_CLOEXEC, 0600);
-  if (fd < 0) {  // not every file system has them; this one has a name only while it is empty
+  if (fd < 0) {  // Some file systems lack O_TMPFILE. This file has a name only while it is empty.
     std::string path = dir + "/holdfastctl-XXXXXX";
     fd = mkostemp(path.data(), O_CLOEXEC);
     if (fd < 0) return internal::DiskError("write in", dir, errno);
@@ -63,7 +63,8 @@ absl::StatusOr<EtcdSnapshot> FetchEtcdSnapshot(const Remote& etcd) {
   return snapshot;
 }
 
-// All that the API tells: no hashes, and not who may have none. `member` gets who answered.
+// Returns all that the API reveals, which excludes the hashes and the no-password option. Sets
+// `member` to the id of the member that responded.
 absl::StatusOr<UserSet> AskForUsers(Remote& etcd, uint64_t* member) {
   const auto enabled = AsksForLogins(etcd);
   if (!enabled.ok()) return enabled.status();
@@ -108,7 +109,7 @@ absl::StatusOr<bool> AsksForLogins(Remote& remote) {
   if (state.ok()) return state->enabled;
   if (remote.token() != nullptr || IsRefusal(state.status())) return true;
   if (!absl::IsUnimplemented(state.status())) return state.status();
-  // etcd 3.4 tells only whoever tries to log in.
+  // etcd 3.4 reveals whether auth is on only in response to a login.
   etcdserverpb::AuthenticateResponse none;
   absl::Status said = remote.Call(&EtcdAuth::Authenticate, {}, &none);
   if (absl::IsUnavailable(said)) return said;
@@ -134,7 +135,8 @@ absl::Status EtcdUsers::ReadFile(const std::optional<AuthState>& now) {
   if (now.has_value()) {
     current &= *now == AuthStateOf(*saved);
   } else if (current) {
-    // A new password or a namesake shows in the auth revision alone, which 3.4 has in no answer.
+    // A new password or a recreated user changes only the auth revision, which no response of etcd
+    // 3.4 includes.
     const auto live = FetchEtcdSnapshot(etcd_);
     if (live.ok()) {
       current = live->auth_revision == saved->auth_revision;

@@ -1,4 +1,5 @@
-// The users of a running etcd as they are now, with their password hashes. Needs role root.
+// Reads the current users and roles of a running etcd, with their password hashes, for `holdfastctl
+// migrate --users`. Requires the role root.
 #pragma once
 
 #include <optional>
@@ -12,16 +13,18 @@
 
 namespace holdfast::ctl {
 
-// Of any release of etcd or Holdfast.
+// Returns whether auth is on. Works with any release of etcd or Holdfast.
 absl::StatusOr<bool> AsksForLogins(Remote& remote);
 
 class EtcdUsers {
  public:
-  // `file`: a snapshot of that etcd. Empty: one is fetched, into a file without a name.
+  // `file` is a snapshot of that etcd. If it is empty, a snapshot is downloaded into an unnamed
+  // temporary file. Warnings go to `err`.
   EtcdUsers(Remote* etcd, std::string file, std::ostream* err)
       : etcd_(*etcd), file_(std::move(file)), err_(*err) {}
 
-  // FailedPrecondition: the file is of another cluster, or users have changed since.
+  // Returns FailedPrecondition if `file` is from another cluster, or if the users have changed
+  // since it was saved.
   absl::StatusOr<UserSet> Read();
 
  private:

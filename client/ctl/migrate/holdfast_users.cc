@@ -15,12 +15,13 @@ namespace {
 namespace pb = etcdserverpb;
 using UserCalls = pb::Auth::Stub;
 
-// Stands for no password, for a member with --password-min-length refuses the empty one.
+// Returns a hash that no password matches. It stands for "no password", because a member with
+// --password-min-length rejects the empty one.
 std::string ClosedHash() { return base::UnmatchableHash(base::kBcryptCostDefault); }
 
 std::string HashToSend(const std::string& name, const UserSet& wanted) {
   const std::string& hash = wanted.users.at(name).hash;
-  // Root's stays empty, so that `auth enable` sees that it would lock everybody out.
+  // Root's hash stays empty, so that `auth enable` can detect that it would lock all users out.
   return hash.empty() && name != kRootName ? ClosedHash() : hash;
 }
 
@@ -94,8 +95,8 @@ absl::Status SendChange(Remote& to, UserStep step, const UserChange& of, const U
   return absl::InternalError("no such step");
 }
 
-// What a change is told that came by a second endpoint, when the first has made it and not
-// answered.
+// Returns whether the error means that the change was already applied. That happens if one endpoint
+// applied it without responding, and it was then sent to another.
 bool WasDoneBefore(const absl::Status& status) {
   const std::string_view said = base::Message(status);
   return said.ends_with("already exists") || said.ends_with("name not found") ||
@@ -110,7 +111,7 @@ absl::StatusOr<UserSet> ReadHoldfastUsers(Remote& remote) {
   const auto part = FetchAuthPart(remote, *state);
   if (!part.ok()) return part.status();
   UserSet set = {.has_limits = true};
-  std::string role;  // that permissions belong to
+  std::string role;  // The role that the following permissions belong to.
   for (const backup::v1::Frame& frame : part->frames) {
     for (const auto& item : frame.auth().items()) {
       if (item.has_state()) {
@@ -139,7 +140,8 @@ absl::StatusOr<std::vector<std::string>> EndpointsForHashes(const Common& common
   for (const std::string& endpoint : common.endpoints) {
     const auto remote = Remote::Open({endpoint}, common.timeout, common.tls, common.credentials);
     if (!remote.ok()) return remote.status();
-    // It names nobody, and so does nothing. The call is as old as users in backups.
+    // This request names no user, so it has no effect. It serves as a probe, because the same
+    // release added this call and users in backups.
     said = SendFilled(**remote, &v1::Access::Stub::EndTokens, [](auto&) {});
     if (absl::IsUnimplemented(said)) {
       return absl::FailedPreconditionError(

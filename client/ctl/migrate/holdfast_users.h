@@ -1,4 +1,5 @@
-// The users of a running Holdfast, read and written with their password hashes. Needs role root.
+// Reads and writes the users and roles of a running Holdfast cluster, with their password hashes,
+// for `holdfastctl migrate --users`. Requires the role root.
 #pragma once
 
 #include <string>
@@ -11,14 +12,16 @@
 
 namespace holdfast::ctl {
 
-// Linearizable.
+// Reads all users and roles. The read is linearizable.
 absl::StatusOr<UserSet> ReadHoldfastUsers(Remote& remote);
 
-// Those of the endpoints that answer. FailedPrecondition if one is an etcd, which would pass over a
-// hash and let the user in with the empty password, or a release whose users cannot be read.
+// Returns the endpoints that respond, after checking that they can be sent password hashes. Returns
+// FailedPrecondition if one is etcd, which would ignore a hash and let the user log in with the
+// empty password, or if one runs a release whose users cannot be read.
 absl::StatusOr<std::vector<std::string>> EndpointsForHashes(const Common& common);
 
-// After an error some are made. REQUIRES: `remote` has only EndpointsForHashes.
+// Applies `changes`, with the values in `wanted`. After an error, some of them may have been
+// applied. REQUIRES: `remote` has only endpoints that EndpointsForHashes returned.
 absl::Status MakeChanges(Remote& remote, const UserChanges& changes, const UserSet& wanted);
 
 }  // namespace holdfast::ctl

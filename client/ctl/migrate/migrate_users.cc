@@ -15,13 +15,13 @@
 namespace holdfast::ctl {
 namespace {
 
-// Of one request or answer: about 1 MiB, with names of the greatest length.
+// The number of marker keys in one request or response: about 1 MiB with the longest names.
 constexpr int kMadeKeysAtOnce = 1000;
-// From here on the search for empty passwords is long enough to be announced.
+// With this many hashes, the check for empty passwords takes long enough to be announced.
 constexpr int kManyHashes = 200;
 
 absl::Status OfSide(const char* side, const char* login, const absl::Status& status) {
-  // etcd 3.4 refuses a snapshot with code Unknown.
+  // etcd 3.4 denies a snapshot request with the code Unknown.
   const bool refused = IsRefusal(status) || base::Message(status).ends_with("permission denied");
   return About(refused ? fmt::format("{} (--users needs a {} with role root)", side, login) : side,
                status);
@@ -99,7 +99,7 @@ absl::Status UserMigration::Plan() {
   if (!theirs.ok()) return OfSide("the source", "--from-user", theirs.status());
   if (absl::Status status = ReadTarget(); !status.ok())
     return OfSide("the target", "--user", status);
-  // An earlier run has looked at these, so the cut over need not wait for it.
+  // An earlier run has checked these hashes, so the cutover need not wait for another check.
   for (const auto& [name, user] : has_.users) sound_hashes_.insert(user.hash);
   const auto unseen =
       std::count_if(theirs->users.begin(), theirs->users.end(), [this](const auto& user) {

@@ -1,9 +1,10 @@
-// holdfastctl migrate --users: brings the target's users and roles to what the source has.
+// Implements `holdfastctl migrate --users`, which makes the users and roles of the target cluster
+// match those of the source cluster.
 //
-// No watch tells of users, so both sides are read whole and compared. A key in the target, under
-// MadeKeysPrefix(), stands for each name that the migration has made: it is written before the name
-// is, and removed after it, so that the process may end at any point and none is taken for the
-// target's own.
+// Users cannot be watched, so both sides are read in full and compared. For each user and role that
+// the migration creates, it keeps a marker key in the target, under UserMarkerPrefix(). The marker
+// is written before the user or role, and removed after it. The process can therefore stop at any
+// point, and a later run never mistakes a migrated name for one of the target's own.
 #pragma once
 
 #include <memory>
@@ -20,26 +21,29 @@
 namespace holdfast::ctl {
 
 std::string MadeKeysPrefix();
-// Whether there is such a key, as far as this login may see.
+// Returns whether the target has a marker key that this login may read.
 bool HasMovedUsers(Remote& target);
 
 class UserMigration {
  public:
   UserMigration(Common common, const MigrateArgs& args, Remote* source, Io io);
 
-  // Reads both sides, and says what cannot be moved. Writes nothing.
+  // Reads both sides, and reports what cannot be migrated. Writes nothing.
   absl::Status Plan();
-  // After each Plan: carries it out, and reads the target again to compare.
+  // Applies the plan, and reads the target again to verify it. Call Plan before each Write.
   absl::Status Write();
-  // After Write, as the very last: it may end the migration's own login. Aborted: outcome unknown.
+  // Sets root's password and turns auth on, if the plan calls for that. Call it after Write, as the
+  // very last step, because it may invalidate the migration's own login. Aborted means that the
+  // outcome is unknown.
   absl::Status CutOver();
-  // What the target has after Write, to standard error.
+  // Prints to standard error what the target contains after Write.
   void Report();
 
  private:
   absl::StatusOr<UserSet> ReadSource();
   absl::Status ReadTarget();
-  // Writes, or removes, the keys of those of `names` that are not in `but`.
+  // Writes the marker keys of those `names` that are not in `except`, or removes them if `migrated`
+  // is false.
   absl::Status Mark(const MadeNames& names, const MadeNames& but, bool made);
   void TellOnce(const std::vector<std::string>& lines, const char* lead);
 
@@ -48,10 +52,10 @@ class UserMigration {
   Remote& source_;
   const Io io_;
   EtcdUsers etcd_;
-  std::vector<std::string> endpoints_;  // of the target: those that may be sent a hash
+  std::vector<std::string> endpoints_;  // The target's endpoints that may be sent password hashes.
   std::unique_ptr<Remote> target_;
-  std::string source_id_;  // the value of the keys
-  std::string moved_;      // "3 users and 2 roles"
+  std::string source_id_;  // The source's cluster id, which is the value of each marker key.
+  std::string moved_;  // For messages, such as "3 users and 2 roles".
   UserSet has_;
   MadeNames made_;
   UserPlan plan_;

@@ -74,7 +74,8 @@ void UserPlanner::PlanRoot() {
   root.no_password = ours.no_password;
 }
 
-// Where auth is off, a user that was made for a trial is easily forgotten.
+// If the source has auth off, a test user with the role root is easily forgotten there. It must not
+// become an administrator of the target.
 void UserPlanner::RefuseDormantAdministrators() {
   for (const auto& [name, user] : source_.users) {
     if (!user.roles.contains(kRootName) || target_.users.contains(name)) continue;
@@ -84,7 +85,8 @@ void UserPlanner::RefuseDormantAdministrators() {
   }
 }
 
-// Whether the target would take a certificate for a user cannot be seen while its auth is off.
+// Only passwords count. While the target's auth is off, there is no way to see whether it would
+// accept a user's certificate.
 bool UserPlanner::AdministratorCanLogIn() const {
   if (!plan_.root_hash.empty()) return true;
   const auto& users = plan_.wanted.users;
@@ -100,7 +102,8 @@ absl::StatusOr<UserPlan> UserPlanner::Run() {
   wanted = {source_.users, source_.roles, target_.enabled, target_.has_limits};
   Merge(&UserSet::users, "user/", UserCalled);
   Merge(&UserSet::roles, "role/", RoleCalled);
-  // To delete it would take it from the target's own administrators.
+  // The role root is kept, because deleting it would revoke it from the target's own
+  // administrators.
   if (const auto root = target_.roles.find(kRootName); root != target_.roles.end())
     wanted.roles.insert(*root);
   for (auto& [name, user] : wanted.users) {
@@ -166,7 +169,7 @@ UserChanges ChangesBetween(const UserSet& has, const UserSet& wanted) {
     if (!known) changes[UserStep::kAddRole].push_back({"", name});
     ChangeRole(name, known ? has.roles.at(name) : UserSet::Role(), role, changes);
   }
-  // Whether a user can have a password is fixed when it is added.
+  // The no-password option is fixed when a user is added, so changing it means recreating the user.
   const auto stays = [&](const std::string& name) {
     return has.users.contains(name) && wanted.users.contains(name) &&
            has.users.at(name).no_password == wanted.users.at(name).no_password;

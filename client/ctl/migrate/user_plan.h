@@ -1,4 +1,5 @@
-// What `migrate --users` makes of the target's users and roles, and by which changes. No I/O.
+// Computes which users and roles the target cluster should have after `holdfastctl migrate
+// --users`, and the changes that lead there. Does no I/O.
 #pragma once
 
 #include <map>
@@ -12,26 +13,33 @@
 
 namespace holdfast::ctl {
 
-// "user/NAME" and "role/NAME" of those that a migration has made. All others are the target's own.
+// The users and roles that a migration has created in the target, as "user/NAME" and "role/NAME".
+// All others are the target's own.
 using MadeNames = std::set<std::string>;
 
 struct UserPlan {
-  UserSet wanted;  // with auth on or off as it is
-  MadeNames made;  // once it is so
+  UserSet wanted;  // The target's users and roles afterwards. `enabled` is unchanged.
+  MadeNames made;  // The migrated names once the plan is applied.
+  // Messages for the operator.
   std::vector<std::string> notes;
-  // For the cut over. With auth on, a new password for root would lock the migration out.
-  std::string root_hash;  // empty: it stays
+  // These two are applied only at the cutover (--finish). With auth on, a new root password would
+  // lock the migration out.
+  std::string root_hash;  // If empty, root's password is kept.
   bool enable = false;
 };
 
-// What the migration has made follows the source; the target's own stay, but for root's password.
-// FailedPrecondition lists all that is in the way: one of the target's own differs from its
-// namesake, a limit is passed, or auth is to be turned on and no administrator could log in.
+// Plans the migration. Users and roles in `migrated` follow the source. The target's own are kept,
+// except for root's password.
+//
+// Returns FailedPrecondition with a list of all obstacles: one of the target's own differs from the
+// source's of the same name, a limit is exceeded, or auth would be turned on although no
+// administrator could log in.
 absl::StatusOr<UserPlan> PlanUsers(const UserSet& source, const UserSet& target,
                                    const MadeNames& made);
 
-// In the order in which they are taken: rights and passwords end before others begin, so that on
-// the way nobody may do what he may neither before nor after.
+// The kinds of change, in the order in which they are applied. Old permissions and passwords are
+// removed before new ones are added, so that no user temporarily has access that it has neither
+// before nor after.
 enum class UserStep {
   kDeleteUser,
   kRevokeRole,
@@ -45,7 +53,8 @@ enum class UserStep {
   kLimitUser,
   kGrantRole,
 };
-// Whom a step is about; passwords, rights and limits are those of the wanted set.
+// The user, role and key range that a change applies to. Passwords, permissions and limits come
+// from the wanted UserSet.
 struct UserChange {
   std::string user = {};
   std::string role = {};
@@ -53,6 +62,7 @@ struct UserChange {
 };
 // The changes of one step do not depend on each other.
 using UserChanges = std::map<UserStep, std::vector<UserChange>>;
+// Returns the changes that turn `current` into `wanted`.
 UserChanges ChangesBetween(const UserSet& has, const UserSet& wanted);
 
 }  // namespace holdfast::ctl

@@ -16,7 +16,7 @@
 namespace holdfast::ctl {
 namespace {
 
-// A member's (docs/reference/limits.md, Limits).
+// These are the limits of a member (docs/reference/limits.md, Limits).
 constexpr size_t kUsersMax = 200'000;
 constexpr size_t kRolesMax = 10'000;
 constexpr size_t kPermissionsOfRoleMax = 10'000;
@@ -24,14 +24,14 @@ constexpr size_t kRolesOfUserMax = 1'000;
 constexpr size_t kAuthNameBytesMax = 1024;
 constexpr size_t kPermissionKeyBytesMax = 4096;
 
-// Not base::PasswordMatches, for which the empty password matches nothing.
+// Does not use base::PasswordMatches, for which the empty password matches no hash.
 bool IsOfEmptyPassword(const std::string& hash) {
   const auto data = std::make_unique<crypt_data>();
   const char* const made = crypt_rn("", hash.c_str(), data.get(), sizeof(crypt_data));
   return made != nullptr && hash == made;
 }
 
-// etcd sorts the empty key behind all others, so that nothing lies in a range that begins there.
+// etcd sorts the empty key after all others, so a range that begins there contains no key.
 bool CoversNoKey(const std::string& key, const std::string& end) {
   return key.empty() || (!end.empty() && end != std::string_view("\0", 1) && end <= key);
 }
@@ -65,7 +65,8 @@ std::vector<std::string> DropUnfit(UserSet* set, std::set<std::string>* sound) {
     return absl::OkStatus();
   }).IgnoreError();
   for (auto& [name, user] : set->users) {
-    // Or a role of the target's own would be granted by its name.
+    // Drops roles that do not exist. Otherwise, a target's role with the same name would be
+    // granted.
     std::erase_if(user.roles, [set](const std::string& role) {
       return role != kRootName && !set->roles.contains(role);
     });

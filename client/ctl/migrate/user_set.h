@@ -1,4 +1,4 @@
-// All users and roles of an etcd or a Holdfast, in one form that can be compared.
+// Holds all users and roles of an etcd or Holdfast cluster, in a common form that can be compared.
 #pragma once
 
 #include <cstdint>
@@ -10,7 +10,7 @@
 
 namespace holdfast::ctl {
 
-inline constexpr char kRootName[] = "root";  // of the user, and of the role
+inline constexpr char kRootName[] = "root";  // The name of both the user and the role.
 
 struct UserSet {
   struct Access {
@@ -19,36 +19,40 @@ struct UserSet {
     friend bool operator==(const Access&, const Access&) = default;
   };
   struct Role {
-    // By key and end. None for role root, which may do everything.
+    // Indexed by key and range end. Empty for the role root, which may do everything.
     std::map<std::pair<std::string, std::string>, Access> permissions = {};
     uint64_t max_age_ms = 0;
     friend bool operator==(const Role&, const Role&) = default;
   };
   struct User {
-    std::string hash = {};  // empty: no password opens it
+    std::string hash = {};  // The password hash. If empty, no password works.
     std::set<std::string> roles = {};
-    bool no_password = false;  // and none can be set
+    bool no_password = false;  // The user has no password, and none can be set.
     uint64_t max_age_ms = 0;
     friend bool operator==(const User&, const User&) = default;
   };
 
   std::map<std::string, User> users = {};
   std::map<std::string, Role> roles = {};
+  // Whether auth is on.
   bool enabled = false;
-  bool has_limits = false;  // an etcd knows no max_age_ms
+  // Whether the cluster supports `max_age_ms`, which limits how long a member without a quorum
+  // honours a user or a role. etcd does not.
+  bool has_limits = false;
   friend bool operator==(const UserSet&, const UserSet&) = default;
 };
 
-// "user 'ann'", for messages.
+// These return a name for messages, such as "user 'ann'".
 std::string UserCalled(const std::string& name);
 std::string RoleCalled(const std::string& name);
 
-// Takes out what etcd holds, Holdfast refuses, and nobody gains a right without; returns a line on
-// each, and on each user who is left without a password. To find empty passwords costs a bcrypt for
-// each hash that is not in `sound`, to which the good ones are added.
+// Removes what etcd can store but Holdfast rejects, where that gives no user more access. Returns a
+// message for each removal, and for each user who is left without a password. Detecting empty
+// passwords costs one bcrypt for each hash that is not in `valid_hashes`, to which the good hashes
+// are added.
 std::vector<std::string> DropUnfit(UserSet* set, std::set<std::string>* sound);
 
-// A line on each thing that is beyond Holdfast's limits.
+// Returns a message for each part of `set` that exceeds Holdfast's limits.
 std::vector<std::string> BeyondLimits(const UserSet& set);
 
 }  // namespace holdfast::ctl

@@ -1,5 +1,5 @@
-// Chooses the endpoint with which a command begins, so that it neither waits for a silent member
-// nor talks to a distant one while a near one is up.
+// Chooses the endpoint that a command tries first, so that it neither waits for an unreachable
+// member nor talks to a distant one while a near one is up.
 #pragma once
 
 #include <cstddef>
@@ -10,8 +10,9 @@
 
 namespace holdfast::ctl {
 
-// Connects all channels, and blocks for at most a quarter of a second. Returns the first one in the
-// given order, unless another connects much sooner. Returns 0 if none connects in time.
+// Connects all channels, and blocks for at most a quarter of a second. Returns the index of the
+// first one in the given order, unless another connects much sooner. Returns 0 if none connects in
+// time.
 size_t FirstToConnect(const std::vector<std::shared_ptr<grpc::Channel>>& channels);
 
 }  // namespace holdfast::ctl

@@ -40,7 +40,8 @@ absl::Status Login::With(const Route& route, absl::Duration timeout, const Attem
     const auto token = Get(route, timeout, refused);
     if (!token.ok()) return token.status();
     absl::Status status = attempt(*token);
-    // Auth was turned on since the login, and the caller was taken for whom its certificate names.
+    // If auth was turned on after the login, the server has identified the caller by its
+    // certificate instead.
     const bool mistaken =
         credentials_.given() && *token == nullptr && !refused.has_value() &&
         internal::AuthWordIn(base::Message(status)) == internal::AuthWord::kDenied;
@@ -107,7 +108,7 @@ absl::StatusOr<internal::AuthToken> Login::Authenticate(const Route& route, absl
   }
   if (absl::IsResourceExhausted(status)) return absl::UnavailableError(status.message());
   if (!status.ok()) return status;
-  // Checked as one from a file is: not every text can be sent as metadata.
+  // Validates the token like one from a file, because not every string can be sent as metadata.
   const auto token =
       internal::ReadLoginSecret(Credentials::Token(std::move(*response.mutable_token())));
   if (!token.ok())

@@ -1,7 +1,8 @@
-// Logs in for the calls that holdfastctl makes without the client library (Auth C1).
+// Logs in for the gRPC calls that holdfastctl makes without the client library, and logs in again
+// when the server rejects the token (Auth C1).
 //
-// Threads: any; one login at a time.
-// Errors: Unauthenticated if the store does not accept who is calling; that had no effect.
+// Login is thread-safe, and performs one login at a time. It returns Unauthenticated if the server
+// does not accept the caller's identity, in which case the call had no effect.
 #pragma once
 
 #include <functional>
@@ -19,11 +20,13 @@ namespace holdfast::ctl {
 
 struct Route;
 
-// The store wants another token than the one it got. Also of a watch's cancel_reason.
+// Returns whether the server requires a new token. Also works for a watch's cancel_reason.
 bool WantsLogin(const absl::Status& status);
-// This member cannot judge the caller, and did nothing; another one may (Auth O3, T4).
+// Returns whether the member did nothing because its users and roles are too stale to authorize the
+// caller. Another member may be able to (Auth O3, T4).
 bool CannotJudge(const absl::Status& status);
-// For who is calling, or for the caller's rights: the other members would say the same.
+// Returns whether the call was denied for the caller's identity or permissions. The other members
+// would deny it too.
 bool IsRefusal(const absl::Status& status);
 
 class Login {
@@ -32,26 +35,27 @@ class Login {
 
   explicit Login(Credentials credentials) : credentials_(std::move(credentials)) {}
 
-  // Runs `attempt`, and once more after a new login if the store wants one. A login goes by `route`
-  // and has `timeout`.
+  // Runs `attempt` with the current token. If the server requires a new login, logs in and runs it
+  // once more. A login is sent to `route`, with the given `timeout`.
   absl::Status With(const Route& route, absl::Duration timeout, const Attempt& attempt);
-  // The same for one call, whose context has the token and a deadline.
+  // Like RunWithToken, for a single gRPC call. The context that `call` gets has the token and a
+  // deadline.
   absl::Status Call(const Route& route, absl::Duration timeout,
                     const std::function<grpc::Status(grpc::ClientContext*)>& call);
-  // Of the last login. Null: there was none, or auth was off.
+  // Returns the token of the last login, or null if there was none or auth was off.
   internal::AuthToken token();
 
  private:
   using Held = std::optional<internal::AuthToken>;
 
-  // The token in use; a new one if there is none, or if it is the one that was `refused`.
+  // Returns the current token. Logs in first if there is none, or if it is the `rejected` one.
   absl::StatusOr<internal::AuthToken> Get(const Route& route, absl::Duration timeout,
                                           const Held& refused);
   absl::StatusOr<internal::AuthToken> Authenticate(const Route& route, absl::Duration timeout,
                                                    const internal::LoginSecret& who);
 
-  // A wrong password is tried less and less often: the store takes many tries for guessing, and
-  // would hold back the right one too (Auth L6).
+  // The last failed login. A wrong password is retried with a growing delay, because the server
+  // treats repeated failures as guessing, and would then delay the right password too (Auth L6).
   struct Wrong {
     base::Secret password;
     absl::Status said;

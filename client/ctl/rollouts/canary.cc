@@ -1,5 +1,5 @@
-// holdfastctl canary (Rollout S10): a mirror whose validator writes the data into a directory, and
-// runs a command on it.
+// Implements `holdfastctl canary`, a mirror whose validator writes the data into a directory and
+// runs a command on it (Rollout S10).
 #include <sys/stat.h>
 
 #include <atomic>
@@ -29,7 +29,7 @@
 namespace holdfast::ctl {
 namespace {
 
-// The check's own limit comes first. This is for writing the files.
+// Extra time for writing the files, so that the check's own timeout expires before the validator's.
 constexpr absl::Duration kCanaryFilesBudget = absl::Minutes(1);
 constexpr size_t kCanaryReasonBytesMax = 400;
 
@@ -58,7 +58,7 @@ class CanaryLog final : public Observer {
 };
 
 absl::Status RunCheckIn(const std::string& directory, const RolloutArgs& args) {
-  // Nothing is pasted into the command but a path that needs no quotes.
+  // The only text that is substituted into the shell command is a path that needs no quotes.
   const absl::Status status = key_files::RunOnFiles(
       {"the check", {"/bin/sh", "-c", args.check}, directory, args.prefix, args.check_time});
   return status.ok() ? status : absl::FailedPreconditionError(status.message());
@@ -95,7 +95,8 @@ absl::Status CheckChange(const RolloutArgs& args, const MirrorSnapshot& before,
       fmt::format("the committed data fails the check too; {}", base::Message(status)));
 }
 
-// A canary on a mistyped prefix must not look as if it protected anything.
+// Warns if the prefix is not staged, so that a canary on a mistyped prefix does not appear to
+// protect anything.
 void WarnIfNotStaged(const Common& common, const std::string& prefix, CanaryLog* log) {
   auto remote = ChangesRemote::Open(common, common.timeout);
   if (!remote.ok()) return;
@@ -110,7 +111,7 @@ void WarnIfNotStaged(const Common& common, const std::string& prefix, CanaryLog*
 }  // namespace
 
 ExitCode RunCanary(const Common& common, const RolloutArgs& args, Io io) {
-  // Before any thread starts, so that only sigwait takes them.
+  // The signals are blocked before any thread starts, so that only sigwait receives them.
   sigset_t ends;
   sigemptyset(&ends);
   sigaddset(&ends, SIGINT);
@@ -119,7 +120,8 @@ ExitCode RunCanary(const Common& common, const RolloutArgs& args, Io io) {
 
   const auto log = std::make_shared<CanaryLog>(io);
   const auto mirror = std::make_shared<std::atomic<Mirror*>>(nullptr);
-  // A canary that rejected committed data could not try the change that repairs it.
+  // Only trials are validated. A canary that rejected committed data could not try the change that
+  // fixes it.
   const Validator check_trials = [args, mirror](const MirrorSnapshot& before,
                                                 const MirrorSnapshot& after) {
     // A trial cannot begin before a member has chosen this mirror, long after its first load.

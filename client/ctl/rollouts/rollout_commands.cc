@@ -29,11 +29,12 @@ using RolloutsStub = v1::Rollouts::Stub;
 
 constexpr int kDifferencesShown = 10;
 constexpr absl::Duration kFollowEvery = absl::Milliseconds(250);
-// Mirrors need a moment to check in, so until then it is no news that there are none.
+// Mirrors need a moment to check in, so progress before this time would only show that there are
+// none.
 constexpr absl::Duration kFirstProgressAfter = absl::Milliseconds(1500);
 constexpr absl::Duration kFollowWithoutQuorumFor = absl::Minutes(5);
 
-// One line for each change. On a terminal, the last line also counts the time down.
+// Prints a line whenever the state changes. On a terminal, the last line also shows a countdown.
 class ProgressDisplay {
  public:
   explicit ProgressDisplay(Io io)
@@ -77,7 +78,7 @@ ExitCode TellEnd(const Common& common, const v1::Rollout& rollout, Io io) {
   return failed ? kRefused : kOk;
 }
 
-// Returns the rollout once it is past the state `through`. NotFound: there is no such rollout.
+// Returns the rollout once it is past the state `through`, or NotFound if there is no such rollout.
 absl::StatusOr<v1::Rollout> AwaitRollout(ChangesRemote& remote,
                                          const v1::RolloutStatusRequest& request,
                                          v1::Rollout::State through, Io io) {
@@ -123,7 +124,7 @@ ExitCode Follow(const Common& common, ChangesRemote& remote, const std::string& 
   return kMaybeCommitted;
 }
 
-// The one rollout that `rollout status --wait` is about.
+// Follows the newest rollout for `rollout status --wait`. Exactly one prefix must have a rollout.
 ExitCode FollowNewest(const Common& common, ChangesRemote& remote,
                       const v1::RolloutStatusResponse& status, v1::Rollout::State through, Io io) {
   std::vector<const v1::Rollout*> newest;

@@ -1,4 +1,9 @@
-// holdfastctl rule, rollout, canary, and writes with --staged (docs/run/rollouts.md).
+// Implements the holdfastctl commands for staged rollouts: rule, rollout, canary, and writes with
+// --staged (docs/run/rollouts.md).
+//
+// A rule makes a prefix staged. A change to such a prefix is stored as a proposal. Its rollout
+// serves it to a growing number of mirrors (the copies of the prefix in clients), and then commits
+// it for all readers.
 #pragma once
 
 #include <cstdint>
@@ -12,10 +17,10 @@
 
 namespace holdfast::ctl {
 
-// Which fields count depends on the command.
+// The options of these commands. Each command uses only some of the fields.
 struct RolloutArgs {
   std::string prefix;
-  v1::Rule rule;  // without its prefix
+  v1::Rule rule;  // The rule's own prefix is not set.
   v1::SteerRequest::Action action = v1::SteerRequest::NO_ACTION;
   int64_t id = 0;
   int32_t past = 0;
@@ -28,26 +33,28 @@ struct RolloutArgs {
   std::map<std::string, std::string> labels;
 };
 
-// Beyond --timeout: a member may ask the others, or write twice, before it responds.
+// Added to --timeout, because a member may query the others, or write twice, before it responds.
 inline constexpr absl::Duration kRolloutCallSlack = absl::Seconds(10);
 
 ExitCode SetRule(const Common& common, const RolloutArgs& args, Io io);
 ExitCode RemoveRule(const Common& common, const RolloutArgs& args, Io io);
 ExitCode ListRules(const Common& common, const RolloutArgs& args, Io io);
 
-// Unless Common::staging says otherwise, it shows the progress until the change is committed.
+// Proposes `changes` as a rollout. Unless --no-wait was given, shows the progress until the change
+// is committed or fails.
 ExitCode ProposeChanges(const Common& common, const std::vector<Op>& changes, Io io);
 ExitCode ShowRollouts(const Common& common, const RolloutArgs& args, Io io);
+// Runs `rollout halt`, `next`, `confirm` or `push`, according to args.action.
 ExitCode SteerRollout(const Common& common, const RolloutArgs& args, Io io);
-// After a push or a rollback that has found or made the keys of `writes` right at `revision`: stops
-// the earlier rollouts that would change them again.
+// Stops the earlier rollouts that would change the keys of `writes` again. Call it after a push (an
+// emergency write) or a rollback, with a `revision` at which those keys had the intended values.
 ExitCode OverruleRollouts(const Common& common, const std::vector<Op>& writes, uint64_t revision,
                           Io io);
 
-// Runs until SIGINT or SIGTERM.
+// Tries each proposed change with the shell command args.check. Runs until SIGINT or SIGTERM.
 ExitCode RunCanary(const Common& common, const RolloutArgs& args, Io io);
 
-// Prints an error of ChangesRemote.
+// Prints an error that ChangesRemote returned, and returns the exit code for it.
 ExitCode RolloutCallFailed(const absl::Status& status, Io io);
 
 }  // namespace holdfast::ctl

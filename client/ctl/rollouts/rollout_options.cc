@@ -15,10 +15,11 @@
 namespace holdfast::ctl {
 namespace {
 
-// As the server has it.
+// This limit is the same as the server's.
 constexpr int64_t kPastRolloutsMax = 100;
 
-// A variable that was not set must not come to mean the default, or no check.
+// Rejects a blank value, so that an unset shell variable cannot select the default or disable the
+// check.
 std::string FlawIfBlank(const std::string& text) {
   return base::Trim(text).empty() ? "it is empty" : base::IsUtf8(text) ? "" : "it is not UTF-8";
 }

@@ -1,13 +1,15 @@
-// The options of rule, rollout and canary, and those of put, del and txn for staged prefixes.
+// Declares holdfastctl rule, rollout and canary, and the options of put, del and txn for prefixes
+// whose changes are rolled out in stages.
 #pragma once
 
 #include "client/ctl/command_line.h"
 
 namespace holdfast::ctl {
 
-// REQUIRES: `app` has the commands that write.
+// Adds these commands and options to `app`. REQUIRES: put, del and txn are already declared.
 void DeclareRollouts(CLI::App& app, CommandLine& line);
 
+// Adds --push REASON, which makes a write take effect at once, without a rollout.
 CLI::Option* AddPush(CLI::App& write, Common::Staging& staging);
 
 }  // namespace holdfast::ctl

@@ -1,5 +1,5 @@
-// Rules and rollouts for people, and as `-w json` has them. Names and reasons are anybody's text,
-// so nothing that a terminal would obey comes out of here.
+// Formats staged rollouts and their rules as text, and as JSON for `-w json`. Names and reasons are
+// untrusted, so terminal control sequences in them are escaped.
 #pragma once
 
 #include <string>
@@ -10,13 +10,14 @@
 
 namespace holdfast::ctl {
 
-// These three are one line each, without a newline.
+// RuleText, StateText and TimeLeftText each return a single line, without a newline.
 std::string RuleText(const v1::Rule& rule);
-// "trying, step 1 of 3 (1): 1 of 200 mirrors serve it". `progress` may be null.
+// Returns text such as "trying, step 1 of 3 (1): served by 1 of 200 mirrors". `progress` may be
+// null.
 std::string StateText(const v1::Rollout& rollout, const v1::RolloutProgress* progress);
-// ", 41s left"; empty if that is not known.
+// Returns text such as ", 41s left", or "" if the remaining time is not known.
 std::string TimeLeftText(const v1::RolloutProgress& progress);
-// The rule, and a few lines for each rollout.
+// Returns the rule of a prefix, followed by a few lines for each of its rollouts.
 std::string StagedPrefixText(const v1::RolloutStatusResponse::Prefix& staged);
 
 nlohmann::json RuleJson(const v1::Rule& rule);

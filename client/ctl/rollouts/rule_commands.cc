@@ -1,4 +1,4 @@
-// holdfastctl rule.
+// Implements `holdfastctl rule`, which sets, removes and lists the rules that make prefixes staged.
 #include <map>
 #include <string>
 
@@ -20,8 +20,8 @@ namespace {
 constexpr int64_t kRevisionsForWriters = 200;
 constexpr size_t kWritersShownMax = 10;
 
-// Rollout S1: their next plain write is affected. Empty if there are none, or the history is not
-// for this user to read.
+// Lists the clients that recently wrote to the prefix, because the rule affects their next plain
+// write (Rollout S1). Returns "" if there are none, or if this user may not read the history.
 std::string RecentWritersText(ChangesRemote& remote, const v1::Rule& rule) {
   v1::HistoryRequest request;
   request.set_prefix(rule.prefix());
