@@ -1,5 +1,6 @@
-// How the Workers KV handler reaches the keys: by calls of the etcd API to its own process, a
-// member or an agent. Permissions, the audit log and mirrors therefore apply as to any other call.
+// The interface through which the Workers KV handler reaches the keys. It calls the etcd API of its
+// own process, which is a member or an agent. Permissions, the audit log and mirrors therefore
+// apply as they do to any other call.
 #pragma once
 
 #include <grpcpp/support/byte_buffer.h>
@@ -16,11 +17,12 @@ namespace holdfast::workers_kv {
 using server::CallMetadata;
 
 inline constexpr std::string_view kRangeMethod = "/etcdserverpb.KV/Range";
-// Called only for the cluster's time, in its trailers. Nothing else of it reaches a client.
+// This method is called only to read the cluster's time from its trailers. No other part of its
+// response reaches a client.
 inline constexpr std::string_view kTimeMethod = "/etcdserverpb.Maintenance/Status";
 
 struct BackendCall {
-  std::string_view method;  // Always a constant.
+  std::string_view method;  // Must refer to a constant.
   grpc::ByteBuffer request;
   server::LocalTerms terms;
 };
@@ -34,10 +36,11 @@ struct BackendReply {
   std::string_view Trailer(std::string_view name) const;
 };
 
-// Never blocks, and calls `done` exactly once, on any thread.
+// Sends one call. It never blocks, and calls `done` exactly once, on any thread.
 using Backend = std::function<void(BackendCall call, std::function<void(BackendReply)> done)>;
 
-// Calls fail with "server stopped" once the channel is stopped.
+// Returns a backend that sends its calls through `channel`. They fail with "server stopped" once
+// the channel is stopped.
 Backend ChannelBackend(std::shared_ptr<server::LocalChannel> channel);
 
 }  // namespace holdfast::workers_kv

@@ -26,7 +26,7 @@ constexpr size_t kReasonBytesMax = 400;
 
 struct BindingTarget {
   std::string namespace_name;
-  std::string path;  // Behind the namespace, and not decoded.
+  std::string path;  // The part after the namespace, still percent-encoded.
   std::string metadata;
   bool from_worker = false;
 };
@@ -151,7 +151,7 @@ Task<HttpResponse> ServeBinding(Store& store, HttpRequest& request) {
   BindingResult response = co_await ServeTarget(store, *target, request);
   if (response.ok()) co_return *std::move(response);
   HttpResponse error = BindingError(response.status());
-  // A Worker would take a 404 for a missing key, and a misspelled namespace for an empty one.
+  // A Worker treats a 404 as a missing key, so a misspelled namespace would look like an empty one.
   if (target->from_worker && error.status == 404) error.status = 400;
   co_return error;
 }
@@ -160,7 +160,7 @@ HttpResponse BindingError(const absl::Status& error) {
   HttpResponse response = server::PlainError(HttpStatusOf(error), base::Message(error));
   // The exception in the Worker shows the reason phrase. workerd never reads the body.
   response.reason = base::Printable(base::Message(error), kReasonBytesMax);
-  // Programs decide whether to try again by words such as "429 Too Many Requests".
+  // Programs decide whether to retry by matching text such as "429 Too Many Requests".
   if (response.status == 429 || response.status == 500 || response.status == 503)
     response.reason = fmt::format("{}: {}", server::ReasonPhrase(response.status), response.reason);
   return response;

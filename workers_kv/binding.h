@@ -1,5 +1,5 @@
-// The protocol of workerd's KV binding. It is also served at /kv/NAMESPACE/KEY, for curl and for
-// Miniflare.
+// Implements the HTTP protocol of the KV binding in workerd, Cloudflare's Workers runtime. The
+// protocol is also served at /kv/NAMESPACE/KEY, for curl and for Miniflare.
 #pragma once
 
 #include "absl/status/status.h"
@@ -9,9 +9,10 @@
 
 namespace holdfast::workers_kv {
 
-// May take the request's body.
+// Handles one request. It may move the body out of `request`.
 Task<server::HttpResponse> ServeBinding(Store& store, server::HttpRequest& request);
 
+// Converts an error of errors.h into a response of this protocol.
 server::HttpResponse BindingError(const absl::Status& error);
 
 }  // namespace holdfast::workers_kv

@@ -70,7 +70,7 @@ absl::Status FromStoreError(const absl::Status& error, bool is_write) {
   if (absl::IsResourceExhausted(error)) return HttpError(429, why);
   if (absl::IsInvalidArgument(error)) return BadRequest(why);
   if (!is_write) return HttpError(503, fmt::format("the store cannot be read ({})", why));
-  // Clients retry a 503, and this refusal lasts.
+  // Clients retry a 503, but the rejection of a write to a staged prefix is permanent.
   if (absl::IsFailedPrecondition(error) && absl::StrContains(error.message(), " is staged, ")) {
     return BadRequest(why);
   }

@@ -1,4 +1,5 @@
-// Errors of the Workers KV interface: an absl::Status that carries its HTTP status.
+// Errors of the Workers KV interface. Each is an absl::Status whose payload carries an HTTP status,
+// and optionally one of Cloudflare's error codes.
 #pragma once
 
 #include <string_view>
@@ -23,14 +24,15 @@ inline absl::Status BadRequest(std::string_view message) { return HttpError(400,
 absl::Status NoSuchKey();
 absl::Status NoSuchNamespace(std::string_view name);
 absl::Status TooBusy();
-// The same error, with `context` in front of its message.
+// Returns the same error with `context` in front of its message.
 absl::Status InContext(std::string_view context, const absl::Status& error);
 
-// An error of the store in these terms. A write is called "not done" only if that is certain.
+// Converts an error of the etcd API into an HTTP error. It reports a write as "not done" only if
+// that is certain.
 absl::Status FromStoreError(const absl::Status& error, bool is_write);
 
 int HttpStatusOf(const absl::Status& error);
-// Cloudflare's code, or else 90000 plus the HTTP status.
+// Returns Cloudflare's code for the error, or else 90000 plus the HTTP status.
 int ApiCodeOf(const absl::Status& error);
 bool HasCode(const absl::Status& error, ApiCode code);
 

@@ -10,7 +10,7 @@
 namespace holdfast::workers_kv {
 namespace {
 
-// For the network's delay, and for the drift of a time that was carried forward.
+// Allows for network delay, and for the drift of an extrapolated time.
 constexpr absl::Duration kCarriedTimeSlack = absl::Seconds(60);
 constexpr size_t kStepsBackMax = 16;
 
@@ -80,7 +80,7 @@ void ExpiryClock::Record(const BackendReply& reply, absl::Duration uptime) {
   }
   if (!earliest.has_value() || !latest.has_value()) return;
   const BootTimes told = {*earliest - uptime, *latest - uptime};
-  // What the members had agreed on earlier settles their dispute.
+  // If the members' clocks disagree, an earlier agreed time that lies within their range is kept.
   const bool is_settled = heard_.has_value() && heard_->earliest == heard_->latest &&
                           heard_->earliest >= told.earliest - kCarriedTimeSlack &&
                           heard_->latest <= told.latest + kCarriedTimeSlack;

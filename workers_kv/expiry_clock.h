@@ -1,5 +1,8 @@
-// The time by which Workers KV hides keys (Expiry E4): the cluster's, as last heard, carried
-// forward by this machine's time since boot. Times come in as arguments. Threads: all.
+// The clock by which Workers KV hides expired keys that the store has not deleted yet (Expiry E4).
+// It takes the cluster's time as last reported by a member, and advances it with this machine's
+// uptime.
+//
+// This class reads no clock: callers pass in all times. Thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -17,39 +20,43 @@ class ExpiryClock {
   static constexpr absl::Duration kAskInterval = absl::Seconds(10);
   static constexpr absl::Duration kRetryInterval = absl::Seconds(1);
 
-  // The cluster's time has gone back from `reached`. Keys up to `revision` that were hidden by
-  // then stay so. Later keys may have got their expiry from the new time.
+  // Records that the cluster's time has jumped back from `reached`. Keys up to `revision` that were
+  // hidden by then stay hidden. Later keys may have got their expiry from the new time.
   struct StepBack {
     int64_t reached = 0;
     int64_t revision = 0;
   };
   enum class Verdict { kAlive, kExpired, kInDoubt };
-  // In Unix seconds. The two times differ only while the members' clocks disagree.
+  // The current time, as a range in Unix seconds. The two ends differ only while the members'
+  // clocks disagree.
   struct Reading {
     int64_t earliest = 0;
     int64_t latest = 0;
-    bool is_heard = true;  // False: it rests on this machine's clock.
+    bool is_heard = true;  // If false, the time comes from this machine's own clock.
     std::vector<StepBack> steps_back = {};
 
+    // Returns kInDoubt if the key expires between `earliest` and `latest`.
     Verdict Judge(int64_t expires, int64_t mod_revision) const;
   };
 
+  // Returns the current time. It uses the local clock `wall` only if the cluster's time is unknown.
   Reading Read(absl::Duration uptime, absl::Time wall) const;
-  // nullopt unless the members have agreed on it.
+  // Returns the cluster's time, or nullopt unless the members have agreed on it.
   std::optional<absl::Time> AgreedTime(absl::Duration uptime) const;
   bool is_heard() const;
+  // Returns true once a query of the time has completed, even with an error.
   bool was_asked() const;
 
-  // Returns true once in each interval.
+  // Returns true if the caller should query the cluster's time, which happens once per interval.
   bool TakeTurnToAsk(absl::Duration uptime);
-  // Takes the reply to a call of kTimeMethod, which may be an error.
+  // Records the reply to a call of kTimeMethod, which may be an error.
   void Record(const BackendReply& reply, absl::Duration uptime);
-  // An earlier process has left the time of this machine's boot. If the machine has restarted
-  // since, that is only a lower bound.
+  // Restores the cluster's time at this machine's boot, as saved by an earlier process. If the
+  // machine has rebooted since then, the value is only a lower bound and `is_exact` must be false.
   void Inherit(absl::Time boot_time, bool is_exact);
 
  private:
-  // Each is the cluster's time at this machine's boot.
+  // The bounds of the cluster's time at the moment when this machine booted.
   struct BootTimes {
     absl::Time earliest;
     absl::Time latest;
@@ -60,7 +67,7 @@ class ExpiryClock {
   std::optional<BootTimes> heard_;
   absl::Time boot_time_min_ = absl::InfinitePast();
   std::vector<StepBack> steps_back_;
-  int64_t heard_revision_ = 0;  // Of the store, when a member last told the time.
+  int64_t heard_revision_ = 0;  // The store's revision when a member last reported the time.
   absl::Duration next_ask_;
   bool was_asked_ = false;
 };

@@ -20,7 +20,7 @@ namespace {
 constexpr size_t kBoundaryBytesMax = 70;  // RFC 2046, 5.1.1.
 constexpr size_t kFieldsMax = 512;
 constexpr size_t kFieldHeadBytesMax = 8 << 10;
-constexpr size_t kFieldNamesBytesMax = 16 << 10;  // Of all fields together.
+constexpr size_t kFieldNamesBytesMax = 16 << 10;  // For all fields together.
 constexpr std::string_view kLineEnd = "\r\n";
 constexpr std::string_view kHeadEnd = "\r\n\r\n";
 constexpr std::string_view kMetadataField = "metadata";
@@ -30,7 +30,8 @@ struct FormField {
   std::string_view content;
 };
 
-// Of a header such as `form-data; name="value"`. Clients write a quote inside a name as %22.
+// Returns a parameter of a header such as `form-data; name="value"`. It handles no escapes, because
+// clients write a quote inside a name as %22.
 std::optional<std::string_view> ParameterOf(std::string_view header, std::string_view wanted) {
   for (size_t at = header.find(';'); at != std::string_view::npos; at = header.find(';')) {
     const size_t equals = header.find('=', at);
@@ -86,7 +87,7 @@ absl::StatusOr<std::vector<FormField>> SplitForm(std::string_view boundary, std:
   return fields;
 }
 
-// `path` is the part of a field's name behind "metadata", such as "[list][]".
+// `path` is the part of a field's name after "metadata", such as "[list][]".
 bool SetAtPath(std::string_view path, std::string_view text, Json* node) {
   for (size_t depth = 0; !path.empty(); ++depth) {
     const size_t close = path.find(']');
@@ -100,7 +101,8 @@ bool SetAtPath(std::string_view path, std::string_view text, Json* node) {
       node = &(*node)[step];
       continue;
     }
-    // The names do not say where an object in a list ends. It ends when a member comes again.
+    // Field names do not show where an object in a list ends, so a repeated member starts a new
+    // one.
     const std::string next(path.empty() ? "" : path.substr(1, path.find(']') - 1));
     const bool continues =
         !next.empty() && !node->empty() && node->back().is_object() && !node->back().contains(next);

@@ -1,5 +1,5 @@
-// The multipart/form-data body (RFC 7578) in which Cloudflare's clients send a value with its
-// metadata.
+// Parses the multipart/form-data body (RFC 7578) in which Cloudflare's clients send a value with
+// its metadata.
 #pragma once
 
 #include <string_view>

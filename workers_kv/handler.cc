@@ -13,8 +13,8 @@
 namespace holdfast::workers_kv {
 namespace {
 
-// Every response may quote keys or values. These keep browsers and shared caches away from them.
-// The HTTP server adds "X-Content-Type-Options: nosniff" to every response.
+// Any response may contain keys or values, and these headers keep browsers and shared caches away
+// from them. The HTTP server adds "X-Content-Type-Options: nosniff" to every response.
 void AddProtectiveHeaders(server::HttpResponse* response) {
   server::HttpHeaders& headers = response->headers;
   headers.emplace_back("Content-Security-Policy", "sandbox; default-src 'none'");

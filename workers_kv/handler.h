@@ -1,8 +1,9 @@
-// The Workers KV interface of a member or an agent (docs/internals/workers-kv.md).
+// The HTTP handler that serves Cloudflare's Workers KV interface, on a member or an agent
+// (docs/internals/workers-kv.md).
 //
-// Threads: Handle is called on an HTTP loop and never blocks. A request continues on the threads
-// that complete its calls, and on a pool of one thread for large bodies.
-// Limits: limits.h. A request that the client abandons runs to its end, within its timeouts.
+// Handle is called on an HTTP event loop and never blocks. A request continues on the threads that
+// complete its backend calls, and on a pool of one thread for large bodies. A request that the
+// client abandons still runs to its end, within its timeouts. limits.h lists the limits.
 #pragma once
 
 #include <cstddef>
@@ -20,9 +21,9 @@ namespace holdfast::workers_kv {
 class Handler {
  public:
   struct Options {
-    base::Runtime* runtime = nullptr;  // Outlives the backend's last call.
+    base::Runtime* runtime = nullptr;  // Must outlive the backend's last call.
     Backend backend;
-    // The handlers of one process share these two.
+    // All handlers of one process share the memory budget and the clock.
     std::shared_ptr<MemoryBudget> memory;
     std::shared_ptr<ExpiryClock> clock = std::make_shared<ExpiryClock>();
   };
@@ -32,8 +33,10 @@ class Handler {
   // Waits for the requests in progress, so stop the backend first.
   ~Handler();
 
+  // Returns true if the request belongs to the Workers KV interface.
   static bool Serves(const server::HttpRequest& request);
-  // For HttpServer::Options::data_body_bytes.
+  // Returns the size limit for the request's body, or 0 if this handler does not serve the request.
+  // It is meant for HttpServer::Options::data_body_bytes.
   static size_t BodyBytesMax(const server::HttpRequest& request);
 
   // Calls `respond` once, on any thread. REQUIRES: Serves(request).

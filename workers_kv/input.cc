@@ -18,13 +18,13 @@ namespace {
 
 constexpr std::string_view kCursorFormat = "1";
 
-// Programs look for these words of Cloudflare's.
+// Uses Cloudflare's wording, because programs match on it.
 std::string_view SubjectOf(std::string_view name) {
   if (name == "expiration_ttl") return "Expiration TTL";
   return name == "cache_ttl" || name == "cacheTtl" ? "Cache TTL" : "It";
 }
 
-// A fraction is cut off, as in Miniflare.
+// Truncates a fraction, as Miniflare does.
 Number NumberOf(std::string_view text, const char* name, int64_t min, int64_t max) {
   const size_t point = text.find_last_not_of("0123456789");
   const bool has_fraction = point != std::string_view::npos && text[point] == '.';
@@ -48,7 +48,7 @@ absl::Status MistakenExpiry(const char* name) {
 absl::Status SetExpiryOf(const Number& ttl, const Number& expires, Pair* pair) {
   if (!ttl.ok()) return ttl.status();
   pair->ttl = ttl->value_or(0);
-  // Next to a TTL it is ignored, whatever it is. workerd sends null as 0.
+  // With a TTL, `expires` is ignored even if it is invalid. workerd sends null as 0.
   if (pair->ttl != 0) return absl::OkStatus();
   if (!expires.ok()) return expires.status();
   pair->expires = expires->value_or(0);

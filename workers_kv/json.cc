@@ -82,7 +82,7 @@ size_t FindSurrogate(std::string_view text, size_t from) {
   return std::string_view::npos;
 }
 
-// Without the quotes.
+// Returns `text` as a JSON string, without the quotes.
 std::string Escaped(std::string_view text, bool ascii_only) {
   const std::string quoted = Json(text).dump(-1, ' ', ascii_only, Json::error_handler_t::replace);
   return quoted.substr(1, quoted.size() - 2);
@@ -170,7 +170,7 @@ class JsonBuilder final : public Json::json_sax_t {
   std::string problem_;
 };
 
-// The parser would take it for the end of the text.
+// The parser would treat a zero byte as the end of the text.
 bool HasNul(std::string_view text) { return text.find('\0') != std::string_view::npos; }
 
 }  // namespace
@@ -227,7 +227,8 @@ std::string MetadataAsJson(std::string_view metadata) {
   return json.ok() ? DumpExactly(*json) : Dump(metadata);
 }
 
-// Control characters can only be white space between tokens, and the others are inside strings.
+// In valid JSON, control characters occur only as white space between tokens, and non-ASCII
+// characters only inside strings.
 std::string AsAscii(std::string_view json) {
   const auto is_ascii = [](char c) { return static_cast<unsigned char>(c) < 0x7F; };
   std::string ascii;

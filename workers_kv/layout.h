@@ -1,4 +1,5 @@
-// Where namespaces and their values are stored (docs/internals/workers-kv.md).
+// Defines the keys under which Workers KV stores its namespaces and their values
+// (docs/internals/workers-kv.md).
 #pragma once
 
 #include <cstddef>
@@ -20,24 +21,26 @@ inline constexpr std::string_view kNamespacesPrefix = "/kv/ns/";
 inline constexpr std::string_view kTitlesPrefix = "/kv/title/";
 inline constexpr std::string_view kDataPrefix = protocol::kWorkersKvDataPrefix;
 
-// 32 lowercase hexadecimal digits, for a namespace or an upload.
+// Returns 32 random lowercase hexadecimal digits, as the id of a namespace or an upload.
 std::string RandomId();
 
 struct Namespace {
   std::string id;
   std::string title;
-  std::string prefix;  // Of its keys in the store.
+  std::string prefix;  // The prefix of the namespace's keys in the store.
   int64_t created = 0;
-  bool named_by_title = false;  // By the request. This is not stored.
+  bool named_by_title = false;  // The request used the title rather than the id. Not stored.
 
   static std::string DefaultPrefix(std::string_view id);
-  // Otherwise the prefix belongs to other programs: it has no parts, and outlasts the namespace.
+  // Returns false if the namespace exposes a prefix that belongs to other programs. Such a prefix
+  // has no values stored in parts, and its keys remain when the namespace is deleted.
   bool owns_prefix() const { return prefix == DefaultPrefix(id); }
 
   std::string RecordKey() const { return std::string(kNamespacesPrefix) + id; }
   std::string TitleKey() const { return std::string(kTitlesPrefix) + title; }
   std::string StoreKey(std::string_view key) const { return prefix + std::string(key); }
-  // The end of the range of keys. The parts lie behind it, because UTF-8 has no byte 0xFF.
+  // Returns the end of the namespace's key range. The parts of large values sort after it, because
+  // UTF-8 has no byte 0xFF.
   std::string KeysEnd() const { return prefix + '\xff'; }
 
   std::string Encode() const;

@@ -22,19 +22,20 @@ inline constexpr size_t kBulkBytesMax = size_t{100} << 20;
 
 inline constexpr int64_t kNamespacesMax = 10'000;
 using protocol::kPartBytes;
-// A bulk write may be an import of an older export, so it takes keys that expired this long ago. An
+// A bulk write may import an older export, so it accepts keys that expired up to this long ago. An
 // earlier time is a mistake, such as a TTL in the wrong field.
 inline constexpr int64_t kImportDelaySecondsMax = int64_t{30} * 24 * 3600;
-// Room for the metadata and the framing of a form, besides the value.
+// The bytes allowed for the metadata and the framing of a form, in addition to the value.
 inline constexpr size_t kFormOverheadBytesMax = size_t{256} << 10;
 // A page of a list ends early after this many records, if most of them have expired.
 inline constexpr int64_t kListRecordsMax = 10'000;
-// The bodies and large values of all requests in progress, and at most half of the process's memory
-// limit. Further writes get 429.
+// The memory limit for the bodies and large values of all requests in flight. It is lowered to half
+// of the process's memory limit if that is less. Further writes get 429.
 inline constexpr size_t kInFlightBytesMax = size_t{256} << 20;
-// A large read waits while half of that is in use, and gets 429 after this time.
+// A large read waits while half of that memory is in use, and gets 429 after this time.
 inline constexpr absl::Duration kMemoryWaitMax = absl::Seconds(30);
-// Each call to the store gets this long, plus the time that its bytes need on a slow link.
+// The timeout of each call to the store, to which the time to transfer its bytes over a slow
+// network is added.
 inline constexpr absl::Duration kCallTimeout = absl::Seconds(10);
 
 }  // namespace holdfast::workers_kv

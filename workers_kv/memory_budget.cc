@@ -29,7 +29,7 @@ bool MemoryBudget::Share::TakeIfFree(size_t bytes) {
 }
 
 void MemoryBudget::Share::Await(size_t bytes, std::function<void(bool)> done) {
-  // Once it is in the queue, this share may be gone.
+  // Copies the pointer, because this reservation may be destroyed as soon as it is queued.
   const std::shared_ptr<MemoryBudget> budget = budget_;
   std::unique_lock lock(budget->mutex_);
   budget->waiters_.push_back(

@@ -1,5 +1,6 @@
-// The memory that large requests and responses of Workers KV may take together in one process.
-// Reads wait for their turn, because they have not taken theirs yet. Threads: all.
+// Limits the memory that all large Workers KV requests and responses in one process may use
+// together. A read can wait for memory, in arrival order, because it has not allocated any yet.
+// Thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -18,12 +19,13 @@ namespace holdfast::workers_kv {
 
 class MemoryBudget {
  public:
-  // `process_bytes`: the limit of the whole process, if it has one.
+  // `process_bytes` is the memory limit of the whole process, if it has one.
   MemoryBudget(base::Runtime* runtime, std::optional<size_t> process_bytes);
 
   size_t bytes_max() const { return bytes_max_; }
 
-  // What one request has taken. A request that is alone gets any amount. Threads: one at a time.
+  // The memory that one request has reserved. A request may reserve any amount while no other
+  // request holds memory. Not thread-safe.
   class Share {
    public:
     explicit Share(std::shared_ptr<MemoryBudget> budget) : budget_(std::move(budget)) {}
@@ -32,12 +34,13 @@ class MemoryBudget {
     Share& operator=(const Share&) = delete;
 
     size_t bytes() const { return bytes_; }
-    // For memory that is in use already. Returns false if that exceeds the budget.
+    // Reserves memory that is already in use. Returns false if that exceeds the budget.
     bool Take(size_t bytes);
-    // Returns false if a read of this size has to wait.
+    // Reserves memory for a read. Returns false if a read of this size has to wait.
     bool TakeIfFree(size_t bytes);
-    // Calls `done` once and later, with false after kMemoryWaitMax. REQUIRES: this holds nothing,
-    // because requests would otherwise wait for each other.
+    // Waits in the queue for `bytes`. Calls `done` once and asynchronously: with true when they are
+    // reserved, or with false after kMemoryWaitMax. REQUIRES: this reservation is empty, because
+    // requests could otherwise deadlock.
     void Await(size_t bytes, std::function<void(bool)> done);
     void Release(size_t bytes);
 
@@ -56,7 +59,7 @@ class MemoryBudget {
   };
   // REQUIRES: mutex_ is held.
   bool Grant(Share* share, size_t bytes, size_t limit);
-  // Returns the time until the next waiter gives up.
+  // Grants memory to waiters in order, and returns the time until the next one times out.
   absl::Duration ServeWaiters();
 
   base::Runtime* const runtime_;
@@ -65,7 +68,8 @@ class MemoryBudget {
   std::mutex mutex_;
   size_t used_ = 0;
   std::deque<Waiter> waiters_;
-  base::Timer timer_{runtime_, [this] { return ServeWaiters(); }};  // It uses everything above.
+  // Declared last, because it uses the members above.
+  base::Timer timer_{runtime_, [this] { return ServeWaiters(); }};
 };
 
 }  // namespace holdfast::workers_kv

@@ -51,7 +51,7 @@ void DropFromCache(Store& store, const Namespace& space) {
   store.shared().namespaces.EraseIf([&](const Namespace& cached) { return cached.id == space.id; });
 }
 
-// The transaction fails unless the namespace still has this title.
+// Adds a compare that fails unless the namespace still has this title.
 void RequireTitle(const Namespace& space, TxnRequest* txn) {
   etcdserverpb::Compare* const compare = txn->add_compare();
   compare->set_key(space.TitleKey());
@@ -82,7 +82,7 @@ Task<absl::StatusOr<Namespace>> ReadNamespace(Store& store, const std::string& n
       if (!space.has_value()) {
         co_return HttpError(500, fmt::format("the record {} is malformed", base::Legible(key)));
       }
-      // It has been renamed between the two reads.
+      // The namespace was renamed between the two reads.
       if (by_title && space->title != name) co_return NoSuchNamespace(name);
       space->named_by_title = by_title;
       co_return *std::move(space);
@@ -102,7 +102,7 @@ Task<absl::StatusOr<Namespace>> FindNamespace(Store& store, const std::string& n
   ReadLevel level = ReadLevel::AnyAge();
   absl::StatusOr<Namespace> space = co_await ReadNamespace(store, name, level, timeout);
   if (HasCode(space.status(), ApiCode::kNamespaceNotFound)) {
-    // It may have been created through another member a moment ago.
+    // The namespace may have been created through another member a moment ago.
     level = ReadLevel::Linearizable();
     space = co_await ReadNamespace(store, name, level, timeout);
   }
@@ -215,7 +215,8 @@ Task<absl::Status> DeleteNamespace(Store& store, const Namespace& space) {
     const std::string next = records->ranges[0].kvs().rbegin()->key() + '\0';
     TxnRequest txn;
     AddDelete(step.key(), next, &txn);
-    // This branch is never taken, but a caller who may not finish is denied before any key goes.
+    // This branch never runs. It ensures that a caller who may not delete the namespace itself is
+    // denied before any key is deleted.
     for (const std::string& key : names) {
       txn.add_failure()->mutable_request_delete_range()->set_key(key);
     }

@@ -19,9 +19,9 @@ using etcdserverpb::RangeResponse;
 
 // A large value that is replaced while it is read is read again.
 constexpr int kReadAttemptsMax = 4;
-// So many values of kPartBytes fit the limit of a response.
+// This many values of kPartBytes fit within the size limit of a response.
 constexpr size_t kKeysPerRead = 25;
-// So few parts are read at once, so that a value is in memory only once.
+// Only a few parts are read at a time, so that a value is in memory only once.
 constexpr size_t kPartsPerRead = 2;
 
 using Verdict = ExpiryClock::Verdict;
@@ -165,7 +165,7 @@ Task<absl::StatusOr<Lookup>> Get(Store& store, const Namespace& space, const std
       lookup.pair->value = std::move(**value);
       co_return lookup;
     }
-    // The value may have been replaced just now. It is damaged only if it has not been.
+    // The value may just have been replaced. It is corrupt only if the same upload fails again.
     if (attempt > 1 && manifest->upload == failed_upload) co_return Damaged(key);
     failed_upload = manifest->upload;
     level = ReadLevel::Linearizable();

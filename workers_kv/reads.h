@@ -1,5 +1,5 @@
-// Reading the keys of a namespace. A key is hidden from the second in which it expires, even if the
-// store has not deleted it yet (Expiry E4).
+// Reads the keys of a Workers KV namespace. A key is hidden from the second in which it expires,
+// even if the store has not deleted it yet (Expiry E4).
 #pragma once
 
 #include <cstdint>
@@ -19,7 +19,8 @@ struct Lookup {
   std::optional<Pair> pair;
   CacheStatus cache_status = CacheStatus::kMiss;
 };
-// Without `with_value`, the value of the result is empty.
+// Reads one key. The result has no pair if the key is missing or expired. Unless `with_value` is
+// set, the pair's value is empty.
 Task<absl::StatusOr<Lookup>> Get(Store& store, const Namespace& space, const std::string& key,
                                  ReadLevel level, bool with_value);
 
@@ -32,7 +33,7 @@ struct BulkGet {
   static absl::StatusOr<BulkGet> Parse(std::string_view body);
 };
 struct BulkValues {
-  std::string json;  // An object with a member for each key.
+  std::string json;  // A JSON object with a member for each key.
   CacheStatus cache_status = CacheStatus::kHit;
 };
 Task<absl::StatusOr<BulkValues>> GetMany(Store& store, const Namespace& space,
@@ -43,10 +44,12 @@ struct Page {
   std::string cursor;      // Empty on the last page.
   CacheStatus cache_status = CacheStatus::kHit;
 
-  // An array of objects with a name, and perhaps an expiration and metadata.
+  // Returns a JSON array with each key's name, and its expiration and metadata if it has them. With
+  // `quotes_metadata`, the metadata is a string that contains JSON.
   std::string KeysAsJson(bool quotes_metadata) const;
 };
-// Takes `prefix`, `cursor` and the parameter `limit_name` from the request's query.
+// Returns one page of keys. It reads `prefix`, `cursor` and the page size from the request's query,
+// where the page size is called `limit_name`.
 Task<absl::StatusOr<Page>> List(Store& store, const Namespace& space,
                                 const server::HttpRequest& request, const char* limit_name,
                                 ReadLevel level);

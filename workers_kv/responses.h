@@ -1,4 +1,4 @@
-// The parts of a response that both protocols share.
+// Helpers for the HTTP responses of both Workers KV protocols: the binding and the REST API.
 #pragma once
 
 #include <string>
@@ -15,7 +15,7 @@ inline server::HttpResponse JsonResponse(std::string json) {
   return {.content_type = "application/json", .body = std::move(json)};
 }
 
-// Whatever a value holds, a browser saves it and does not display or run it.
+// Returns a value as an attachment, so that a browser saves it and never displays or runs it.
 inline server::HttpResponse ValueResponse(std::string value) {
   return {.content_type = "application/octet-stream",
           .body = std::move(value),

@@ -259,7 +259,8 @@ Task<RestResult> RouteRest(Store& store, HttpRequest& request) {
   if (!moved.ok()) co_return moved;
   if (name.empty()) co_return co_await ServeNamespaces(store, request);
   if (path->empty()) {
-    // Clients turn ID/values/.. into ID/, and so does a script with an empty variable.
+    // Clients normalize ID/values/.. to ID/, and a script with an empty variable produces the same
+    // path.
     if (request.raw_path.ends_with('/')) co_return BadRequest("the path ends with a slash");
     co_return co_await ServeNamespace(store, name, request);
   }

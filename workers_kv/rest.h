@@ -1,4 +1,4 @@
-// Cloudflare's REST API for Workers KV, which wrangler and the SDKs use. Its reads are
+// Implements Cloudflare's REST API for Workers KV, which wrangler and the SDKs use. Its reads are
 // linearizable. The account in the path is ignored.
 #pragma once
 
@@ -9,9 +9,10 @@
 
 namespace holdfast::workers_kv {
 
-// May take the request's body.
+// Handles one request. It may move the body out of `request`.
 Task<server::HttpResponse> ServeRest(Store& store, server::HttpRequest& request);
 
+// Converts an error of errors.h into a response of the REST API.
 server::HttpResponse RestError(const absl::Status& error);
 
 }  // namespace holdfast::workers_kv

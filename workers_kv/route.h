@@ -1,5 +1,5 @@
-// Which requests belong to the Workers KV interface, and what they name. A path is split first and
-// decoded afterwards, once, and it is never normalized: `a%2F..%2Fb` is a key.
+// Decides which HTTP requests belong to the Workers KV interface, and which protocol they use. A
+// path is split first and then decoded once. It is never normalized, so `a%2F..%2Fb` is a key.
 #pragma once
 
 #include <cstddef>
@@ -10,11 +10,14 @@
 
 namespace holdfast::workers_kv {
 
-// workerd adds it to each request. With it, every path is a key.
+// workerd, Cloudflare's Workers runtime, adds this header to each request of a binding. If it is
+// present, the whole path is a key.
 inline constexpr std::string_view kNamespaceHeader = "Holdfast-Namespace";
 inline constexpr std::string_view kPlainPath = "/kv/";
 inline constexpr std::string_view kRestPath = "/client/v4/";
 
+// kWorkerd is the binding's protocol with the namespace in a header, and kPlain is the same
+// protocol under kPlainPath. kRest is Cloudflare's REST API.
 enum class Dialect { kWorkerd, kPlain, kRest };
 
 // Returns nullopt for a request to another part of the server.
@@ -27,14 +30,15 @@ inline std::optional<Dialect> DialectOf(const server::HttpRequest& request) {
   return std::nullopt;
 }
 
-// workerd always sends this Host. A web page reaches a server under it only if the user's own
-// resolver points the name there.
+// workerd always sends this Host. A web page can reach a server under that name only if the user's
+// own resolver points the name there.
 inline bool IsFromWorkerd(const server::HttpRequest& request) {
   return request.Header("Host") == "fake-host" && DialectOf(request) == Dialect::kWorkerd;
 }
 
-// workerd sends a binding's requests with this header. Without a namespace, they would get a
-// refusal that says nothing to the Worker.
+// Returns an explanatory error for a request from a workerd binding that lacks kNamespaceHeader,
+// and nullopt for any other request. workerd marks such requests with CF-KV-FLPROD-405. They would
+// otherwise get an error that tells the Worker nothing.
 inline std::optional<server::HttpResponse> RefuseWithoutNamespace(
     const server::HttpRequest& request) {
   if (request.Header("CF-KV-FLPROD-405").empty() || DialectOf(request).has_value()) {

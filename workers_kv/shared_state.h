@@ -1,4 +1,5 @@
-// What the requests of one Workers KV handler share. Threads: all.
+// The state that all requests of one Workers KV handler share: the backend, the caches and a worker
+// thread. Thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -22,7 +23,7 @@
 
 namespace holdfast::workers_kv {
 
-// Remembers what the store has answered. When it is full, it drops an arbitrary entry.
+// Caches results from the store. When it is full, it evicts an arbitrary entry.
 template <class Value>
 class AnswerCache {
  public:
@@ -30,9 +31,10 @@ class AnswerCache {
 
   struct Hit {
     Value value;
-    bool refresh;  // This caller should ask the store again, and then call Put or Erase.
+    bool refresh;  // If true, the caller should query the store again, and then call Put or Erase.
   };
-  // `now` is a time since boot.
+  // Returns the cached value. Once it is `refresh_after` old, the hit asks the caller to refresh
+  // it. In all methods, `now` is a time since boot.
   std::optional<Hit> Find(const std::string& key, absl::Duration now,
                           absl::Duration refresh_after = absl::InfiniteDuration()) {
     const std::lock_guard lock(mutex_);
@@ -40,7 +42,8 @@ class AnswerCache {
     if (it == entries_.end()) return std::nullopt;
     const absl::Duration age = now - it->second.asked_at;
     const bool refresh = age >= refresh_after;
-    // After a long pause the value may be far out of date, so nobody uses it without asking.
+    // Normally one caller refreshes the value while the others keep using it. After a long idle
+    // time it may be far out of date, so every caller must refresh it.
     if (refresh && age < 2 * refresh_after) it->second.asked_at = now;
     return Hit{it->second.value, refresh};
   }
@@ -48,14 +51,14 @@ class AnswerCache {
     const std::lock_guard lock(mutex_);
     EntryOf(key) = {std::move(value), now};
   }
-  // Returns nullopt also if the entry is `life` old.
+  // Returns nullopt if the entry is missing, or at least `ttl` old.
   std::optional<Value> FindRecent(const std::string& key, absl::Duration now, absl::Duration life) {
     const std::lock_guard lock(mutex_);
     const auto it = entries_.find(key);
     if (it == entries_.end() || now - it->second.asked_at >= life) return std::nullopt;
     return it->second.value;
   }
-  // Keeps the larger value, unless the old one is `life` old.
+  // Stores `value`, unless the entry has a larger value and is less than `ttl` old.
   void Raise(const std::string& key, Value value, absl::Duration now, absl::Duration life) {
     const std::lock_guard lock(mutex_);
     Entry& entry = EntryOf(key);
@@ -93,12 +96,16 @@ struct SharedState {
 
   base::Runtime* const runtime;
   const Backend backend;
-  // A call that asks for the time may outlast the handler, and so may a response's memory.
+  // These are shared pointers because a query of the time may outlast the handler, and so may a
+  // response's memory reservation.
   const std::shared_ptr<ExpiryClock> clock;
   const std::shared_ptr<MemoryBudget> memory;
-  AnswerCache<std::string> tokens = {};    // By the digest of a user's name and password.
-  AnswerCache<Namespace> namespaces = {};  // By the caller's identity and the name that it used.
-  AnswerCache<int64_t> written = {};       // By a namespace's id: the revision of its last write.
+  // Login tokens, by the digest of a user's name and password.
+  AnswerCache<std::string> tokens = {};
+  // Namespaces, by the caller's identity and the name that it used.
+  AnswerCache<Namespace> namespaces = {};
+  // The revision of the last write to each namespace, by the namespace's id.
+  AnswerCache<int64_t> written = {};
   // Parses and assembles large bodies, which would delay the other users of a network thread.
   base::Pool worker{runtime, "hf-workers-kv", /*threads=*/1, kWaitingJobsMax};
 };

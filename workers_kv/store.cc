@@ -28,11 +28,12 @@ namespace pb = etcdserverpb;
 constexpr std::string_view kTxnMethod = "/etcdserverpb.KV/Txn";
 constexpr std::string_view kLoginMethod = "/etcdserverpb.Auth/Authenticate";
 
-// Older data is labeled STALE. The library draws the same line (Freshness W5).
+// Older data is labeled STALE. The client library uses the same threshold (Freshness W5).
 constexpr absl::Duration kRecentWithin = absl::Seconds(3);
-// For a call without which the request can still be answered.
+// The timeout of a call without which the request can still be served.
 constexpr absl::Duration kOptionalCallTimeout = absl::Seconds(2);
-// A mirror catches up in this time. The limit also ends the effect of a restore to lower revisions.
+// A mirror catches up within this time. The limit also ensures that a remembered revision is
+// forgotten after a restore to lower revisions.
 constexpr absl::Duration kRememberWritesFor = absl::Seconds(10);
 constexpr size_t kNetworkThreadBytesMax = size_t{64} << 10;
 
@@ -43,7 +44,7 @@ std::string DigestOf(std::string_view text) {
   return digest;
 }
 
-// Anything else is not valid gRPC metadata.
+// gRPC metadata may contain only these characters.
 bool IsPrintableAscii(std::string_view text) {
   return std::ranges::all_of(text, [](char c) { return c >= ' ' && c <= '~'; });
 }
@@ -111,7 +112,7 @@ absl::Status Store::ReadCredentials(const server::HttpRequest& request) {
   if (login_.has_value() && !(base::IsUtf8(login_->user) && base::IsUtf8(login_->password))) {
     return BadCredentials("the user or the password is not UTF-8");
   }
-  // The lengths keep different credentials from joining into the same text.
+  // The lengths ensure that different credentials never produce the same text.
   identity_ = DigestOf(
       login_.has_value()
           ? fmt::format("login {} {}{}", login_->user.size(), login_->user, login_->password)
@@ -180,7 +181,7 @@ Task<BackendReply> Store::Call(std::string_view method,
       const absl::Status error = co_await LogIn();
       if (!error.ok()) login_error_ = InContext("cannot log in", FromStoreError(error, false));
     }
-    // In an outage, an agent may let anybody read, so that the login is not needed.
+    // During an outage, an agent may let any client read, so a read is tried without the login.
     BackendReply reply;
     reply.status = login_error_;
     if (!login_error_.ok() && (is_write || HttpStatusOf(login_error_) != 503)) co_return reply;
@@ -211,7 +212,7 @@ Task<absl::StatusOr<Store::ReadResult>> Store::ReadOnce(const std::vector<pb::Ra
   const google::protobuf::MessageLite* request = &txn;
   if (single) request = &txn.success(0).request_range();
   const std::string_view method = single ? kRangeMethod : kTxnMethod;
-  // A response counts until the next one replaces it.
+  // A response stays charged to the budget until the next one replaces it.
   if (response_bytes_ > 0) share().Release(std::exchange(response_bytes_, 0));
   BackendReply reply = co_await Call(method, *request, timeout, extra, /*is_write=*/false);
   if (!reply.status.ok()) co_return reply.status;
@@ -219,7 +220,7 @@ Task<absl::StatusOr<Store::ReadResult>> Store::ReadOnce(const std::vector<pb::Ra
     const bool has_room = share().bytes() > 0 ? share().Take(bytes) : share().TakeIfFree(bytes);
     absl::Status room;
     if (!has_room) {
-      // It waits without the response, which it reads again afterwards.
+      // Drops the response while waiting for memory, and reads it again afterwards.
       reply.response.Clear();
       room = co_await AwaitMemory(bytes);
       if (!room.ok()) co_return room;
@@ -336,7 +337,8 @@ MemoryBudget::Share& Store::share() {
 }
 
 absl::Status Store::Reserve(size_t bytes) {
-  // Small requests are bounded by the number of connections, and are never refused for others.
+  // Small requests are bounded by the number of connections, so they are never rejected because of
+  // other requests.
   return bytes <= kNetworkThreadBytesMax || share().Take(bytes) ? absl::OkStatus() : TooBusy();
 }
 

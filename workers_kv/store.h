@@ -1,5 +1,6 @@
-// The store as one HTTP request sees it: with that request's credentials, and with errors in the
-// terms of errors.h. Threads: one at a time.
+// Store is the access of one Workers KV request to the key-value store. It calls the etcd API with
+// that request's credentials, accounts for its memory, and returns the HTTP errors of errors.h. Not
+// thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -17,16 +18,19 @@
 
 namespace holdfast::workers_kv {
 
-// A mirror's recent data, a member's recent data, or data that may be outdated.
+// The value of the CF-Cache-Status header. kHit is recent data from an agent's mirror, kMiss is
+// recent data from a member, and kStale is data that may be outdated.
 enum class CacheStatus { kHit, kMiss, kStale };
 std::string_view ToString(CacheStatus status);
 
-// How old a response may be while the cluster can do better (Workers KV C1 and C2).
+// How stale a read may be while the cluster can provide newer data. During an outage, a read may
+// return older data (Workers KV C1, C2).
 struct ReadLevel {
-  std::optional<absl::Duration> max_age;  // Without one, the read is linearizable.
+  std::optional<absl::Duration> max_age;  // If unset, the read is linearizable.
 
   static ReadLevel Linearizable() { return {}; }
-  // For records that never change. The caller's Holdfast-Max-Age-Ms does not apply to these.
+  // Accepts data of any age, for records that never change. The caller's Holdfast-Max-Age-Ms does
+  // not apply.
   static ReadLevel AnyAge() { return {absl::InfiniteDuration()}; }
   bool any_age() const { return max_age == absl::InfiniteDuration(); }
 };
@@ -47,32 +51,33 @@ class Store {
   Store(const Store&) = delete;
   Store& operator=(const Store&) = delete;
 
-  // Takes the credentials and the options from the request's headers. Call it first.
+  // Reads the credentials and the options from the request's headers. Call it first.
   absl::Status ActFor(const server::HttpRequest& request);
-  // A digest of the credentials.
+  // Returns a digest of the request's credentials.
   const std::string& identity() const { return identity_; }
   SharedState& shared() const { return *shared_; }
 
-  // From now on, reads include the writes to this namespace that this handler has acknowledged.
+  // Makes later reads include the writes to this namespace that this handler has acknowledged.
   void UseNamespace(const Namespace& space) { namespace_id_ = space.id; }
 
-  // Reads all ranges at one revision. `timeout` applies to each call that this takes.
+  // Reads all ranges at one revision. `timeout` applies to each backend call that this makes.
   Task<absl::StatusOr<Records>> Read(const std::vector<etcdserverpb::RangeRequest>& ranges,
                                      ReadLevel level, absl::Duration timeout);
   Task<absl::StatusOr<Records>> Read(const etcdserverpb::RangeRequest& range, ReadLevel level);
   Task<absl::StatusOr<etcdserverpb::TxnResponse>> Write(const etcdserverpb::TxnRequest& txn);
 
-  // As ExpiryClock::Read. Only if `may_wait` does it wait for the cluster's first response.
+  // Returns the time by which expired keys are hidden. If the cluster's time is not known yet, it
+  // waits for a response only if `may_wait` is set.
   Task<ExpiryClock::Reading> Now(bool may_wait);
 
-  // Counts so many bytes, which are in use already, against the memory budget until the request
-  // ends.
+  // Charges `bytes` that are already in use to the memory budget, until the request ends.
   absl::Status Reserve(size_t bytes);
-  // The same for bytes that are still to be read. It waits for them if it holds no others.
+  // Like Reserve, for bytes that have yet to be read. It waits for the memory only if the request
+  // holds none.
   Task<absl::Status> AwaitMemory(size_t bytes);
-  // Ends the request, and returns what keeps up to so many of its bytes reserved.
+  // Ends the request, and returns a handle that keeps up to `bytes` of its memory reserved.
   std::shared_ptr<void> TakeMemory(size_t bytes);
-  // Continues on the worker thread if work on so many bytes would delay a network thread.
+  // Moves the coroutine to the worker thread if processing `bytes` would delay a network thread.
   Task<absl::Status> LeaveNetworkThreadFor(size_t bytes);
 
  private:
@@ -92,8 +97,8 @@ class Store {
                        absl::Duration timeout) const;
   Task<BackendReply> Send(BackendCall call);
   Task<absl::Status> LogIn();
-  // Logs in first if that is needed, and again if a cached token has become invalid. The status of
-  // the reply is in the terms of errors.h.
+  // Makes one call. It logs in first if necessary, and again if a cached token has become invalid.
+  // The reply's status is an HTTP error of errors.h.
   Task<BackendReply> Call(std::string_view method, const google::protobuf::MessageLite& request,
                           absl::Duration timeout, const CallMetadata& extra, bool is_write);
   Task<absl::StatusOr<ReadResult>> ReadOnce(const std::vector<etcdserverpb::RangeRequest>& ranges,
@@ -104,15 +109,16 @@ class Store {
   std::string peer_;
   std::string certificate_name_;
   std::string identity_;
-  std::optional<std::string> token_;  // Empty if the caller has none; nullopt until it logs in.
+  // Empty if the caller has no token, and nullopt until it has logged in.
+  std::optional<std::string> token_;
   std::optional<Login> login_;
-  bool logged_in_ = false;  // It has tried to, during this request.
+  bool logged_in_ = false;  // A login was attempted during this request.
   absl::Status login_error_;
   std::string why_;
   std::string namespace_id_;
   absl::Duration age_limit_ = absl::InfiniteDuration();
   std::shared_ptr<MemoryBudget::Share> share_;  // Null until the request needs one.
-  size_t response_bytes_ = 0;                   // The part of it that is for the last read.
+  size_t response_bytes_ = 0;  // The part of the reservation that is for the last read.
 };
 
 }  // namespace holdfast::workers_kv

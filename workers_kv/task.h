@@ -89,14 +89,14 @@ class Completion {
   std::atomic<bool> other_has_arrived_ = false;
 };
 
-// Moves the coroutine to a pool. The result is false if the pool has too much to do.
+// Moves the coroutine to a thread pool. The result is false if the pool's queue is full.
 class ContinueOn {
  public:
   explicit ContinueOn(base::Pool* pool) : pool_(pool) {}
 
   bool await_ready() const { return false; }
   bool await_suspend(std::coroutine_handle<> waiting) {
-    // Once the job is posted, this object may be gone.
+    // Once the job is posted, this object may already be destroyed.
     if (pool_->TryPost([waiting] { waiting.resume(); }) == base::Pool::Verdict::kTaken) return true;
     moved_ = false;
     return false;

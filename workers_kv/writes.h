@@ -1,5 +1,6 @@
-// Writing and deleting the keys of a namespace. Each key changes in one transaction, together with
-// the removal of its old parts, so a reader sees the old value or the new one.
+// Writes and deletes the keys of a Workers KV namespace. Each key changes in one transaction, which
+// also removes the parts of a previous large value, so a reader sees either the old value or the
+// new one.
 #pragma once
 
 #include <cstddef>
@@ -14,13 +15,15 @@
 
 namespace holdfast::workers_kv {
 
-// The keys are written in order and in batches, until a batch fails (Workers KV C6).
+// The result of writing several keys. They are written in order and in batches, until a batch fails
+// (Workers KV C6).
 struct Written {
-  size_t count = 0;  // So many keys, from the first, are certainly written.
+  size_t count = 0;  // The first `count` keys have certainly been written.
   absl::Status status;
 };
 
-// Checks all pairs before it writes any. It may empty their values. REQUIRES: distinct keys.
+// Validates all pairs before it writes any. It may move the values out of `pairs`.
+// REQUIRES: the keys are distinct.
 Task<Written> Put(Store& store, const Namespace& space, std::vector<Pair>& pairs,
                   bool is_bulk = false);
 Task<Written> Delete(Store& store, const Namespace& space, const std::vector<std::string>& keys);

@@ -35,7 +35,7 @@ absl::Status AuditFile::Follow() {
     return absl::OkStatus();
   }
   Close();
-  // Non-blocking: a pipe whose reader stalls is like a full disk.
+  // With O_NONBLOCK, a pipe whose reader stalls fails a write as a full disk would.
   fd_ =
       open(path_.c_str(), O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | O_NONBLOCK | O_NOCTTY, 0600);
   if (fd_ < 0) return Failure("open");
@@ -71,7 +71,7 @@ absl::Status AuditFile::Sync() {
     errno = base::WriteLogAndWait("");
     return errno == 0 ? absl::OkStatus() : Failure("sync");
   }
-  // EINVAL: a pipe, a socket or a terminal.
+  // EINVAL means that the file is a pipe, a socket or a terminal, which cannot be synced.
   return fdatasync(fd_) == 0 || errno == EINVAL ? absl::OkStatus() : Failure("sync");
 }
 

@@ -1,6 +1,8 @@
-// Where the audit log's lines go: whole lines or none, to whatever file has the name now.
+// The output file of the audit log. It writes each line completely or not at all, and supports log
+// rotation by reopening the path when it refers to a different file.
 //
-// Threads: one at a time. Errors: ResourceExhausted for a full disk, else FailedPrecondition.
+// Not thread-safe. Methods return ResourceExhausted if the disk is full, and FailedPrecondition for
+// any other error.
 #pragma once
 
 #include <string>
@@ -20,19 +22,20 @@ class AuditFile {
   AuditFile(const AuditFile&) = delete;
   AuditFile& operator=(const AuditFile&) = delete;
 
-  // Opens it, unless the name still leads to the file that is open.
+  // Opens the path, unless it still refers to the file that is already open.
   absl::Status Follow();
-  // REQUIRES: Follow has succeeded. After an error the same line may be given again.
+  // Writes one line. After an error, the caller may retry with the same line.
+  // REQUIRES: EnsureOpen has succeeded.
   absl::Status Append(std::string_view line);
   absl::Status Sync();
 
  private:
   void Close();
-  absl::Status Failure(std::string_view verb) const;  // by errno
+  absl::Status Failure(std::string_view verb) const;  // Builds a status from errno.
 
   const std::string path_;
   int fd_ = -1;
-  bool torn_ = false;  // it ends within a line
+  bool torn_ = false;  // The file's last line is incomplete.
 };
 
 }  // namespace holdfast::server

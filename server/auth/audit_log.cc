@@ -17,7 +17,7 @@ absl::StatusOr<std::unique_ptr<AuditLog>> AuditLog::Open(base::Runtime* runtime,
   return log;
 }
 
-// A `start` without a `stop` before it shows that lines may be missing.
+// A `start` event that does not follow a `stop` event shows that lines may be missing.
 void AuditLog::Start() {
   Add(Rank::kAdministration, "start", {});
   ticker_.emplace(runtime_, kFlushInterval, [this] { Flush(); });
@@ -59,14 +59,15 @@ void AuditLog::Add(Rank rank, std::string_view event, const AuditFields& fields)
   queue_.push_back(std::move(line));
 }
 
-// A line leaves the queue only when it is written.
+// Removes a line from the queue only after it has been written.
 absl::Status AuditLog::WriteWaiting() {
   if (absl::Status status = file_.Follow(); !status.ok()) return status;
   std::unique_lock lock(mutex_);
   const uint64_t lost = lost_;
   if (queue_.empty() && lost == lost_told_ && !failing_) return absl::OkStatus();
   for (size_t left = queue_.size(); left > 0; --left) {
-    const std::string& line = queue_.front();  // stays in place while others are added
+    // The reference stays valid while other threads append to the deque.
+    const std::string& line = queue_.front();
     lock.unlock();
     if (absl::Status status = file_.Append(line); !status.ok()) return status;
     lock.lock();

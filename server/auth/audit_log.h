@@ -1,8 +1,9 @@
-// The audit log (docs/run/audit.md): one JSON object a line. Lines wait in a bounded queue, so a
-// disk that is slow or full holds up nobody; what does not fit is counted, and the log says so
-// (Audit A3).
+// The audit log records logins, denied calls and administrative calls, as one JSON object per line
+// (docs/run/audit.md). Lines wait in a bounded queue, so a slow or full disk never delays a
+// request. Lines that do not fit are dropped and counted, and the log reports their number in a
+// `lost` event (Audit A3).
 //
-// Threads: Add and the figures from all; Flush one at a time.
+// Add, failing() and lost() are thread-safe. Only one thread at a time may call Flush.
 #pragma once
 
 #include <atomic>
@@ -24,31 +25,41 @@
 
 namespace holdfast::server {
 
-// Values are any bytes; those that are empty are left out.
+// The names and values of a line's fields. A value may contain any bytes. Fields with an empty
+// value are omitted.
 using AuditFields = std::vector<std::pair<std::string_view, std::string>>;
 
 class AuditLog {
  public:
   static constexpr size_t kQueueBytesMax = size_t{16} << 20;
   static constexpr size_t kValueBytesMax = 128;
-  static constexpr int kRefusalsPerPeriod = 1000;  // of base::LogLimit, for each of the two ranks
+  // The limit per period of base::LogLimit. It applies to each of the two denial priorities.
+  static constexpr int kRefusalsPerPeriod = 1000;
   static constexpr absl::Duration kFlushInterval = absl::Milliseconds(100);
 
-  // Audit A4: what anybody can cause by the thousand never pushes out what an administrator did.
+  // Decides which lines are dropped first. Half of the queue is reserved for administrative events
+  // and denials are rate-limited, so a flood of calls cannot hide what an administrator did (Audit
+  // A4).
   enum class Rank { kAdministration, kLogin, kRefusalOfUser, kRefusalOfStranger };
 
-  // FailedPrecondition: the file cannot be opened. A full disk keeps no member from starting.
+  // Opens the log at `path`. `member` identifies this member in every line. Returns
+  // FailedPrecondition if the file cannot be opened. A full disk is not an error, so that it cannot
+  // prevent a member from starting.
   static absl::StatusOr<std::unique_ptr<AuditLog>> Open(base::Runtime* runtime,
                                                         const std::string& path,
                                                         std::string member);
   ~AuditLog();  // NOLINT(bugprone-exception-escape): see its definition
 
-  // From here on a timer calls Flush.
+  // Logs a `start` event, and starts a timer that calls Flush every kFlushInterval.
   void Start();
+  // Queues one line, or drops and counts it if a limit is reached.
   void Add(Rank rank, std::string_view event, const AuditFields& fields);
+  // Writes the queued lines and syncs the file.
   void Flush();
 
+  // Returns true if the last Flush failed.
   bool failing() const { return failing_; }
+  // Returns the number of lines dropped so far.
   uint64_t lost() const { return lost_; }
 
  private:
@@ -68,7 +79,7 @@ class AuditLog {
   std::deque<std::string> queue_;
   size_t queue_bytes_ = 0;
 
-  // Flush's.
+  // Only Flush uses these three members.
   AuditFile file_;
   uint64_t lost_told_ = 0;
   base::LogLimit complaints_{1, std::chrono::minutes(1)};

@@ -17,7 +17,7 @@ Auth::Auth(AuthHost host, const Options& options)
       deny_file_(options.data_dir),
       upkeep_(&host_, &errands_, options.root_hash),
       recovery_(&host_, &errands_, options.data_dir) {
-  LookAtDenyFile();  // before the first call
+  LookAtDenyFile();  // The deny list must be in effect before the first call.
   deny_ticker_.emplace(host_.runtime, kLookInterval, [this] {
     LookAtDenyFile();
     identities_.ReloadJwtKeys();

@@ -1,4 +1,6 @@
-// Who may do what (docs/internals/auth.md): the door before every service, logins, users and roles.
+// The component of a member that implements authentication and authorization
+// (docs/internals/auth.md). It owns the interceptor that checks every client call, the services for
+// logins, users and roles, and their background tasks.
 #pragma once
 
 #include <atomic>
@@ -27,15 +29,19 @@ class Auth : public Component {
     Identities::Options identities = {};
     int bcrypt_cost = base::kBcryptCostDefault;
     size_t password_min_length = 0;
-    absl::StatusOr<std::string> root_hash = std::string();  // for a host that founds
+    // The hash of the password in --root-password-file, or the error from reading that file. It is
+    // used only if the member bootstraps auth.
+    absl::StatusOr<std::string> root_hash = std::string();
   };
   Auth(AuthHost host, const Options& options);
   ~Auth() override { Auth::Stop(); }
 
   Door* door() { return &door_; }
-  // Not OK: why the door is still shut (Auth F1, T1).
+  // Returns an error while the member may not serve clients, because auth has yet to be
+  // bootstrapped or the token signing key is missing (Auth F1, T1).
   absl::Status CheckSetUp() const { return host_.CheckSetUp(*host_.machine->auth()); }
-  // What a timer does each kLookInterval, from OnServing on.
+  // Runs auth bootstrap, key rotation and root recovery if they are due. After OnServing, a timer
+  // calls this every kPollInterval.
   void RunErrands();
 
   std::vector<RpcService*> client_services() override { return {auth_.get(), access_.get()}; }
@@ -59,7 +65,8 @@ class Auth : public Component {
   Errands errands_{&host_};
   Upkeep upkeep_;
   RootRecovery recovery_;
-  // Two: deny-users must not wait for a leader.
+  // There are two timers because the background tasks may wait for a leader, which must not delay
+  // reloads of the deny-users file.
   std::optional<base::Ticker> deny_ticker_;
   std::optional<base::Ticker> errands_ticker_;
 };

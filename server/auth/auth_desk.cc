@@ -13,7 +13,8 @@
 namespace holdfast::server {
 namespace {
 
-// As holdfast-max-age-ms: an unknown age will do too. These calls have no field `serializable`.
+// This value of holdfast-max-age-ms also accepts an unknown age. It requests a stale read, because
+// these calls have no `serializable` field.
 constexpr absl::Duration kAnyAge = absl::Milliseconds(INT64_MAX);
 constexpr absl::Duration kYoungerClaimWait = absl::Milliseconds(500);
 
@@ -76,8 +77,9 @@ void AuthDesk::Submit(const Call& call, auth::v1::Change change) {
       });
 }
 
-// Auth G1, G3: older programs stop at these commands. So none is proposed below the level, and the
-// level is raised only for one that will change something.
+// Handles a change that may need a higher cluster version. Older binaries stop when they apply such
+// a command, so it is never proposed below that version. A dry run ensures that the version is
+// raised only for a change that has an effect (Auth G1, G3).
 void AuthDesk::SubmitFirst(const Call& call, auth::v1::Change change) {
   AuthTables trial = *host_.machine->auth();
   const Feature& feature = FeatureOf(change);
@@ -130,7 +132,7 @@ AuthDesk::Reactor* AuthDesk::Ask(CallContext* context, Question question, Header
 }
 
 void AuthDesk::Answer(const Call& call, const ReadTerms& terms, const Fill& fill) const {
-  // The claim before the tables, its age after the work.
+  // Takes the freshness proof before reading the tables, and computes its age after the work.
   const std::optional<raft::Claim> claim = host_.node->claim();
   absl::Status status = fill(host_.admission->RightsOf(call.context->caller(), *host_.machine));
   std::optional<absl::Duration> age;

@@ -1,7 +1,7 @@
-// The two ways of a call about users and roles: a change goes through the log, a question to the
-// tables. For the services Auth and Access.
+// Executes the calls that manage users and roles, for etcd's Auth service and Holdfast's Access
+// service. A change is proposed to the Raft log, and a query reads the auth tables in memory.
 //
-// Threads: all; nothing blocks.
+// Thread-safe. No call blocks.
 #pragma once
 
 #include <functional>
@@ -17,7 +17,7 @@
 
 namespace holdfast::server {
 
-// Whether it will do as a new one. `min_length`: in characters.
+// Returns OK if `password` is acceptable as a new password. `min_length` is in characters.
 absl::Status CheckPassword(const base::Secret& password, size_t min_length);
 
 class AuthDesk {
@@ -26,18 +26,24 @@ class AuthDesk {
   using Header = etcdserverpb::ResponseHeader;
   static constexpr size_t kListingsWaitingMax = 1024;
 
-  // Both outlive this. `password_min_length`: in characters.
+  // `host` and `pool` must outlive this object. `password_min_length` is in characters.
   AuthDesk(const AuthHost* host, PasswordPool* pool, size_t password_min_length)
       : host_(*host), pool_(pool), password_min_length_(password_min_length) {}
 
+  // Proposes `change` in the caller's name. Once it is applied, fills `header` and finishes the
+  // call.
   Reactor* Change(CallContext* context, auth::v1::Change change, Header* header);
-  // With the hash of `password`; if that is empty with `hash`; if that is too, with none.
+  // Like Change, but first sets the change's password hash. It hashes `password` if there is one,
+  // and otherwise uses `hash`. If both are empty, the change has no hash.
   Reactor* ChangeWithPassword(CallContext* context, auth::v1::Change change, base::Secret password,
                               const std::string& hash, Header* header);
 
-  // Linearizable; with holdfast-max-age-ms from this member's own data. `fill` judges the caller
-  // once more, by the tables that it shows (Auth P4).
+  // Serves a query: calls `fill` to build the response, and finishes the call with its status. The
+  // query is linearizable, unless its kind is kLocal or the call has the holdfast-max-age-ms
+  // metadata. In those cases it reads this member's local data. `fill` must authorize the caller
+  // again, against the same tables that it reads (Auth P4).
   using Fill = std::function<absl::Status(const Rights&)>;
+  // A listing can be large, so it runs on a worker thread.
   enum class Question { kShort, kListing, kOfOwnData };
   Reactor* Ask(CallContext* context, Question question, Header* header, Fill fill);
 

@@ -1,4 +1,5 @@
-// What the parts of this room need of the member. All of it outlives them.
+// The parts of the member that the classes in server/auth/ use, with a few helpers. Everything that
+// it refers to outlives those classes.
 #pragma once
 
 #include <functional>
@@ -19,28 +20,34 @@ namespace holdfast::server {
 struct AuthHost : MemberContext {
   using Done = absl::AnyInvocable<void(absl::Status) &&>;
 
-  // Auth G4: the store is being replayed, and may show a time before auth was on.
+  // Returns true while the member is still replaying its log. Its store may then show a state from
+  // before auth was enabled, so it must not serve clients (Auth G4).
   std::function<bool()> awaits_rights = [] { return false; };
-  AuditLog* audit = nullptr;       // null: none is kept
-  bool founds = false;             // Auth F1: it has --root-password-file
-  bool opens_member_list = false;  // Auth P9
-  // The store that this member belongs to.
+  AuditLog* audit = nullptr;  // Null if there is no audit log.
+  // True if the member has --root-password-file, and so enables auth in a new cluster (Auth F1).
+  bool founds = false;
+  // True with --auth-open-member-list, which lets clients list members without a login (Auth P9).
+  bool opens_member_list = false;
+  // Returns the id of the store that this member belongs to, which is one incarnation of a cluster.
   std::function<protocol::StoreId()> store = [] { return protocol::StoreId(); };
 
-  // Not OK: auth is still to be turned on, or lacks its key; until then no client is served.
+  // Returns an error if auth has yet to be bootstrapped, or has no token signing key. The member
+  // serves no clients until this returns OK.
   absl::Status CheckSetUp(const AuthTables& tables) const;
-  // In the member's own name.
+  // Proposes `change` in the member's own name rather than in a user's.
   void ProposeOwn(const auth::v1::Change& change, Done done) const;
-  // Of what the member itself did or saw.
+  // Records an event that the member itself caused or observed in the audit log, if there is one.
   void Audit(std::string_view event, const AuditFields& fields) const;
 
   void FillHeader(int64_t revision, etcdserverpb::ResponseHeader* header) const {
     FillClusterHeader(ids, node->status().term, header);
     header->set_revision(revision);
   }
+  // Adds the age of this member's data and the id of its store to the call's trailing metadata.
   void TellAge(CallContext* context, std::optional<absl::Duration> age) const {
     AddFreshness(context, age, node->status().role == raft::Role::kLeader);
-    // 0 too, so that an agent can tell a member without data from one of an earlier release.
+    // An unknown incarnation is sent as 0, so that an agent can distinguish a member without data
+    // from a member that runs an earlier release.
     const protocol::StoreId applied = machine->store_id();
     applied.known() ? AddStore(context, applied)
                     : context->AddTrailingMetadata(kIncarnationKey, "0");

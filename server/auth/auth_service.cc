@@ -16,7 +16,8 @@ using auth::v1::Change;
 using Question = AuthDesk::Question;
 using Reactor = AuthDesk::Reactor;
 
-// Anybody can make a login wait for its hash, and it holds its request so long.
+// Limits the size of a login request. Any client can make a login wait for its password hash, and
+// the request stays in memory during that time.
 constexpr size_t kLoginBytesMax = 4096;
 
 Change ChangeOf(Change::Kind kind, const std::string& user = "", const std::string& role = "") {
@@ -33,7 +34,8 @@ Change WithNewKey(Change::Kind kind) {
   return change;
 }
 
-// The request is this call's alone, and is freed without being cleansed.
+// Moves the password out of the request and wipes it there, because the request is freed without
+// being wiped. The const_cast is safe because only this call uses the request.
 template <class Request>
 base::Secret TakePassword(const Request* request) {
   base::Secret password(request->password());

@@ -1,5 +1,6 @@
-// etcd's Auth service, and Access, which is ours (docs/internals/auth.md): from their messages to
-// changes and questions. The door has let the caller in.
+// The gRPC services for logins, users and roles: etcd's Auth service and Holdfast's own Access
+// service (docs/internals/auth.md). They translate requests into changes and queries for
+// AuthHandler. The auth interceptor has already admitted each call that reaches them.
 #pragma once
 
 #include <memory>
@@ -10,7 +11,7 @@
 
 namespace holdfast::server {
 
-// What is pointed at outlives the service.
+// The arguments of both functions must outlive the returned service.
 std::unique_ptr<RpcService> NewAuthService(AuthDesk* desk, Logins* logins);
 std::unique_ptr<RpcService> NewAccessService(AuthDesk* desk);
 

@@ -19,8 +19,9 @@ namespace {
 using google::protobuf::FieldDescriptor;
 using google::protobuf::Message;
 
-// Audit A2: of a request only these fields are shown, so a new one is secret until it stands here.
-// The second name is the line's; none: a message to look into.
+// The request fields that may appear in the audit log. A new field stays secret until it is listed
+// here (Audit A2). Each pair holds the name in the request and the name in the log. An empty second
+// name marks a nested message whose fields are searched in turn.
 using ShownField = std::pair<std::string_view, std::string_view>;
 constexpr ShownField kShownFields[] = {
     {"name", "name"},
@@ -48,7 +49,7 @@ constexpr ShownField kShownFields[] = {
     {"version", "version"},
 };
 
-// Ids in hex, as the command lines have them.
+// Formats a field's value. `hex` is set for ids, which command-line tools show in hexadecimal.
 std::string ShownValue(const Message& message, const FieldDescriptor* field, bool hex) {
   const google::protobuf::Reflection& read = *message.GetReflection();
   const auto number = [hex](auto value) {
@@ -73,7 +74,7 @@ std::string ShownValue(const Message& message, const FieldDescriptor* field, boo
     case FieldDescriptor::CPPTYPE_BOOL:
       return read.GetBool(message, field) ? "true" : "";
     case FieldDescriptor::CPPTYPE_ENUM: {
-      // Not GetEnum, which keeps a descriptor of each unknown number for good.
+      // Avoids GetEnum, which would keep a descriptor for each unknown number forever.
       const auto* known = field->enum_type()->FindValueByNumber(read.GetEnumValue(message, field));
       return known != nullptr ? std::string(known->name()) : "";
     }
@@ -106,7 +107,7 @@ bool IsDenial(const absl::Status& status) {
   return status == ErrUserEmpty() || status == ErrAuthFailed() || status == ErrAuthOldRevision();
 }
 
-// An unknown outcome is never called a failure.
+// Returns the value of a line's `outcome` field. An unknown outcome is never reported as a failure.
 const char* OutcomeWord(const absl::Status& status, bool may_have_effect) {
   if (status.ok()) return "ok";
   if (IsDenial(status)) return "denied";
@@ -139,11 +140,12 @@ class CallAudit final : public Witness {
   Caller caller_;
   const bool logs_in_;
   const bool administers_;
-  const Message* unshown_ = nullptr;  // most calls get no line, and their request is never read
+  // The request, if its fields are not extracted yet. Most calls get no line, so this is deferred.
+  const Message* unshown_ = nullptr;
   AuditFields fields_;
 };
 
-// Names the caller now: the call may delete it.
+// Looks up the caller's name immediately, because the call may delete that user.
 CallAudit::CallAudit(const AuthHost& host, const RpcRight& method, const CallContext& context,
                      const Caller& caller, const Message* request, bool let_in)
     : host_(host),
@@ -156,17 +158,18 @@ CallAudit::CallAudit(const AuthHost& host, const RpcRight& method, const CallCon
   fields_ = {{"address", context.peer()},
              {"user", user != nullptr ? user->name() : ""},
              {"certificate", std::string(context.certificate_name())}};
-  if (logs_in_) return;  // its name may be a password in the wrong box
+  if (logs_in_) return;  // The user name of a login may be a password typed into the wrong field.
   fields_.emplace_back("token", Tokens::SerialOf(TokenOf(context)));
   const bool denied = caller.kind == Caller::Kind::kDeniedUser;
   if (denied) caller_.kind = Caller::Kind::kUser;
   unshown_ = request;
-  // A service may take the request apart.
+  // Extracts the fields immediately, because the service may move them out of the request.
   if (request != nullptr && (administers_ || denied))
     Show(*std::exchange(unshown_, nullptr), &fields_);
 }
 
-// Of a transaction, the first keys that its caller may not touch.
+// Adds the request's fields. For a transaction, it adds only the first key range that the caller
+// may not access.
 void CallAudit::Show(const Message& request, AuditFields* fields) const {
   const auto* const txn = dynamic_cast<const etcdserverpb::TxnRequest*>(&request);
   if (txn == nullptr) return ShowFields(request, fields);

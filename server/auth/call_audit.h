@@ -1,4 +1,5 @@
-// Which calls and handshakes get a line in the audit log, and what it shows of them (Audit A1, A2).
+// Decides which calls and TLS handshakes get a line in the audit log, and which of their fields the
+// line contains (Audit A1, A2).
 #pragma once
 
 #include <memory>
@@ -10,12 +11,14 @@
 
 namespace holdfast::server {
 
-// For a call that the door has judged. `request`: null for a stream. REQUIRES: host.audit.
+// Returns the audit hook for a call that the auth interceptor has admitted or denied. `request` is
+// null for a stream. REQUIRES: host.audit is not null.
 std::shared_ptr<Witness> AuditCall(const AuthHost& host, const RpcRight& method,
                                    const CallContext& context, const Caller& caller,
                                    const google::protobuf::Message* request, bool let_in);
 
-// Each certificate that `tls` refuses, unless that is null. `port`: a literal.
+// Logs every certificate that `tls` rejects. Does nothing if `tls` is null. `port` names the port
+// in the log, and must be a string literal.
 void AuditHandshakes(const char* port, TlsContext* tls, AuditLog* audit);
 
 }  // namespace holdfast::server

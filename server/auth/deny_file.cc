@@ -31,7 +31,8 @@ std::optional<std::set<std::string>> DenyFile::Look(const AuthTables& tables) {
     return std::nullopt;
   }
   std::set<std::string> names;
-  std::vector<size_t> unknown;  // by number: somebody may have pasted the leaked secret itself
+  // Holds line numbers rather than text, because an operator may have pasted a leaked secret.
+  std::vector<size_t> unknown;
   std::istringstream lines(absl::StrReplaceAll(*text_, {{"\r", "\n"}}));
   std::string line;
   size_t count = 0;
@@ -39,7 +40,7 @@ std::optional<std::set<std::string>> DenyFile::Look(const AuthTables& tables) {
     const std::string name(base::Trim(line));
     if (name.empty()) continue;
     ++count;
-    names.insert({name, line});  // a name can have blanks around it
+    names.insert({name, line});  // A user name can begin or end with white space.
     const bool known = tables.FindUser(name) != nullptr || tables.FindUser(line) != nullptr;
     if (!known && tables.enabled() && unknown.size() < kLinesToldMax) unknown.push_back(number);
   }

@@ -1,6 +1,7 @@
-// Auth O5: DATA-DIR/deny-users, a name a line. Whom it names, this member refuses, quorum or not.
+// Reads DATA-DIR/deny-users, in which an operator lists one user name per line. This member rejects
+// those users, whether or not the cluster has a quorum (Auth O5).
 //
-// Threads: one at a time.
+// Not thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -20,9 +21,11 @@ class DenyFile {
 
   explicit DenyFile(const std::string& data_dir) : path_(data_dir + "/deny-users") {}
 
-  // The names, if the file has changed; one that is gone names nobody. One that cannot be read
-  // changes nothing. The log tells of both, and of lines that are no user of `tables`.
+  // Returns the denied names if the file has changed since the last call, and nullopt otherwise. A
+  // missing file is an empty list. If the file cannot be read, it returns nullopt, so the previous
+  // list stays in effect. It logs changes, read errors, and lines that match no user in `tables`.
   std::optional<std::set<std::string>> Look(const AuthTables& tables);
+  // Returns true if the last attempt to read the file failed.
   bool failing() const { return !text_.ok(); }
 
  private:

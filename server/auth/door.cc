@@ -41,7 +41,8 @@ class MethodKeeper final : public Doorkeeper {
       done(ToGrpc(verdict));
     };
     if (needs_newest) return host_.pipeline->LinearizableRead(std::move(decide));
-    if (host_.awaits_rights()) return decide(ErrNoLeader());  // another member answers sooner
+    // Does not wait for the replay, because the client gets a response sooner from another member.
+    if (host_.awaits_rights()) return decide(ErrNoLeader());
     host_.admission->CatchUp(std::move(decide));
   }
 
@@ -69,7 +70,8 @@ class MethodKeeper final : public Doorkeeper {
     verdict.ok() ? context->set_witness(std::move(witness)) : witness->OnEnd(verdict);
   }
 
-  // `caught_up`: what Admission::CatchUp gave; nullopt: it was not asked yet.
+  // Identifies the caller, stores it in `found`, and checks its permissions. `caught_up` is the
+  // result of catching up with the leader, or nullopt if that has not been tried yet.
   absl::Status Judge(const CallContext& context, const Message* request,
                      const std::optional<absl::Status>& caught_up, Caller* found) const {
     if (Is(RpcRight::Manner::kHealth)) return absl::OkStatus();

@@ -1,6 +1,6 @@
-// Stands before every method of the client port: finds out who calls, and judges the call by its
-// row in rpc_rights.h. A yes may rest on what this member has; a no is given only after it has
-// asked its leader, if there is one (Auth P3).
+// Intercepts every gRPC method of the client port. It identifies the caller, and authorizes the
+// call by the method's entry in rpc_permissions.h. It may allow a call from local state, but
+// catches up with the leader, if there is one, before it denies a call (Auth P3).
 #pragma once
 
 #include <memory>
@@ -15,10 +15,12 @@ namespace holdfast::server {
 
 class Door {
  public:
-  // Both outlive this.
+  // `host` and `identities` must outlive this object.
   Door(const AuthHost* host, Identities* identities) : host_(host), identities_(identities) {}
 
-  // Before the service's first call; this outlives its last one. Internal: a method has no row.
+  // Installs the check on every method of `service`. Call it before the service gets its first
+  // call, and keep this object alive until after the last one. Returns Internal if a method has no
+  // entry in the permission table.
   absl::Status Guard(RpcService* service);
 
  private:

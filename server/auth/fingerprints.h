@@ -1,7 +1,5 @@
-// Remembering something about a password or a token without keeping it: by its SHA-256 or HMAC,
-// which also has one size whatever a stranger sends.
-//
-// Threads: one at a time.
+// A fingerprint is the SHA-256 or HMAC of a password or a token. It lets a member cache facts about
+// a secret without storing the secret, and has a fixed size whatever a client sends.
 #pragma once
 
 #include <array>
@@ -15,7 +13,8 @@ namespace holdfast::server {
 
 using Fingerprint = std::array<uint8_t, 32>;
 
-// At most `max` values: the one that was not asked for the longest makes room.
+// An LRU cache from fingerprints to values. It holds at most `max` values, and evicts the least
+// recently used one. Not thread-safe.
 template <class Value>
 class RecentByFingerprint {
  public:

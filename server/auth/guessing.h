@@ -1,10 +1,12 @@
-// What one address has tried as one user, and how long it waits for that (Auth L6).
+// Slows down password guessing. One object tracks the login attempts of one client address for one
+// user, and decides how long their responses are delayed (Auth L6).
 //
-// Holding answers back is not enough. A password that passed before is answered at once, so "no
-// quick yes" means "wrong", and a guesser need not wait to hear it. But a misconfigured client
-// repeats one password, and a guesser tries many: these are counted when they arrive.
+// Delaying responses is not enough. A cached correct password is accepted immediately, so the lack
+// of a quick response already tells an attacker that a guess is wrong. This class therefore also
+// counts distinct passwords as they arrive: a misconfigured client repeats one password, whereas an
+// attacker tries many.
 //
-// Threads: one at a time. `now` is of any clock that does not go back.
+// Not thread-safe. `now` may come from any monotonic clock.
 #pragma once
 
 #include <algorithm>
@@ -21,12 +23,14 @@ class Guessing {
   static constexpr int kHeldFromFailure = 5;
   static constexpr absl::Duration kHoldMin = absl::Seconds(1);
   static constexpr absl::Duration kHoldMax = absl::Seconds(30);
-  static constexpr absl::Duration kFailuresKeptFor = absl::Hours(1);  // after the last one
-  // Different passwords that have not passed.
+  // Counted from the last attempt.
+  static constexpr absl::Duration kFailuresKeptFor = absl::Hours(1);
+  // A client counts as guessing once it has tried this many distinct passwords without success.
   static constexpr size_t kGuessesMax = 16;
   static constexpr absl::Duration kOneGuessForgottenIn = absl::Minutes(1);
 
-  // True: nothing may be told sooner for a right password than for a wrong one.
+  // Returns true if the client has tried too many distinct passwords. A correct password must then
+  // get no faster response than a wrong one.
   bool TriesMany(absl::Duration now) {
     for (; !guesses_.empty() && now >= forget_at_; forget_at_ += kOneGuessForgottenIn) {
       guesses_.erase(guesses_.begin());
@@ -34,20 +38,22 @@ class Guessing {
     return guesses_.size() >= kGuessesMax;
   }
 
-  // REQUIRES: !TriesMany(now).
+  // Records an attempt when it arrives. REQUIRES: !IsGuessing(now).
   void Tries(const Fingerprint& password, absl::Duration now) {
     if (guesses_.empty()) forget_at_ = now + kOneGuessForgottenIn;
     if (std::ranges::count(guesses_, Short(password)) == 0) guesses_.push_back(Short(password));
   }
 
-  // Whoever tries many gets one hash in the time that an answer is held. False: not yet.
+  // Limits a guessing client to one password hash per delay. Returns false if it is too early for
+  // the next one.
   bool TakeTurn(absl::Duration now) {
     if (now < next_turn_) return false;
     next_turn_ = now + std::max(hold_, kHoldMin);
     return true;
   }
 
-  // How long to hold the answer back. Once one was held, a yes waits as long as a no would.
+  // Records the result of a password check, and returns how long to delay the response. Once
+  // responses are being delayed, a success is delayed as long as a failure would be.
   absl::Duration Judged(const Fingerprint& password, bool matches, absl::Duration now) {
     if (now - judged_at_ >= kFailuresKeptFor) EndRow();
     judged_at_ = now;
@@ -58,7 +64,8 @@ class Guessing {
     return hold;
   }
 
-  // The other guesses stay: a neighbour's login buys a guesser no new ones.
+  // Records a correct password. The other guesses are kept, so that a successful login from the
+  // same address gives an attacker no new attempts.
   void Passed(const Fingerprint& password) {
     std::erase(guesses_, Short(password));
     EndRow();
@@ -75,10 +82,10 @@ class Guessing {
     hold_ = absl::ZeroDuration();
   }
 
-  int failures_ = 0;  // in a row
+  int failures_ = 0;  // Counts consecutive failures.
   absl::Duration hold_;
   absl::Duration judged_at_;
-  std::vector<uint64_t> guesses_;  // the oldest first
+  std::vector<uint64_t> guesses_;  // Oldest first.
   absl::Duration forget_at_;
   absl::Duration next_turn_;
 };

@@ -19,26 +19,28 @@ std::string_view TokenOf(const CallContext& context) {
   return token;
 }
 
-// Logged time moves in steps: one more of them, or a token could end the moment after its use.
+// The time in the Raft log advances in steps, so the TTL is extended by one step. Otherwise a token
+// could expire right after it was used.
 Identities::Identities(const MemberContext& member, Options options)
     : options_(std::move(options)),
       member_(member),
       tokens_(options_.token_ttl + absl::Milliseconds(kSessionAdvanceMsMax)) {}
 
 TokenVerdict Identities::Find(const CallContext& context, const AuthTables& tables) {
-  const Caller& relayed = context.caller();  // Auth I3
+  const Caller& relayed = context.caller();  // Already set for an internal call (Auth I3).
   if (relayed.kind == Caller::Kind::kUser || relayed.kind == Caller::Kind::kMember)
     return {relayed};
   const std::string_view token = TokenOf(context);
   if (token.empty()) return {ByCertificate(context, tables)};
   if (tables.enabled() && !Tokens::LooksLikeOne(token)) return ByJwt(token, tables);
   TokenVerdict verdict = tokens_.Check(token, tables, member_.machine->logged_time_ms());
-  // It names nobody then, but may tell that auth was turned on a moment ago.
+  // With auth disabled, a token identifies no user. It may still show that auth was just enabled.
   if (!tables.enabled()) verdict.caller = {};
   return verdict;
 }
 
-// Also while auth is off: who has no login to repeat keeps his streams when it is turned on.
+// Also identifies the user while auth is disabled. A client with a certificate has no login to
+// repeat, and this lets it keep its streams when auth is enabled.
 Caller Identities::ByCertificate(const CallContext& context, const AuthTables& tables) const {
   if (!options_.by_certificate || context.certificate_name().empty()) return {};
   const UserRecord* const user = tables.FindUser(context.certificate_name());
@@ -65,7 +67,8 @@ bool Identities::IssuesSlowly() {
 
 absl::StatusOr<std::string> Identities::Issue(const AuthTables& tables, const UserRecord& user,
                                               const base::Secret& password) {
-  // The least revision that will do: a member that has missed others' changes takes it too.
+  // The JWT carries the lowest valid auth revision, so that a member that has missed changes to
+  // other users accepts it too.
   if (const std::shared_ptr<const JwtTokens> jwt = Jwt(); jwt != nullptr && jwt->can_sign()) {
     return jwt->Sign(user.name(), tables.PasswordId(user), UnixSeconds());
   }

@@ -1,7 +1,7 @@
-// Who is calling (Auth I1, I2), by a token of either kind or by a certificate; and the token that a
-// login gets.
+// Identifies the caller of an RPC by a Holdfast token, a JWT or a client certificate (Auth I1, I2),
+// and issues tokens for successful logins.
 //
-// Threads: all.
+// Thread-safe.
 #pragma once
 
 #include <atomic>
@@ -20,37 +20,41 @@
 
 namespace holdfast::server {
 
-// Empty: the call has none.
+// Returns the token in the call's `token` or `authorization` metadata, without a leading "Bearer ".
+// Returns an empty string if there is none.
 std::string_view TokenOf(const CallContext& context);
 
 class Identities {
  public:
-  // After key files could not be used, even if they have not changed.
+  // Unusable JWT key files are tried again after this time, even if they have not changed.
   static constexpr absl::Duration kOpenAgainAfter = absl::Minutes(1);
 
   struct Options {
-    std::string auth_token = {};  // the flag
+    std::string auth_token = {};  // The value of --auth-token.
     absl::Duration token_ttl = absl::Hours(24);
-    bool by_certificate = false;  // --client-cert-auth
+    bool by_certificate = false;  // The value of --client-cert-auth.
   };
   Identities(const MemberContext& member, Options options);
 
+  // Returns the caller of the RPC according to `tables`. It does not check any permissions.
   TokenVerdict Find(const CallContext& context, const AuthTables& tables);
-  // REQUIRES: auth is on, and the password is the user's.
+  // Returns a JWT if this member has a key to sign one, and a Holdfast token otherwise.
+  // REQUIRES: auth is enabled, and `password` is the user's password.
   absl::StatusOr<std::string> Issue(const AuthTables& tables, const UserRecord& user,
                                     const base::Secret& password);
-  // Whether Issue signs by a private key, which takes too long for a port's loop.
+  // Returns true if Issue signs with a private key, which is too slow to run on an event loop.
   bool IssuesSlowly();
-  // Takes the JWT keys from their files if those have changed and are usable (Auth T6).
+  // Reloads the JWT keys if their files have changed and are usable (Auth T6).
   void ReloadJwtKeys();
   bool jwt_keys_failing() const { return jwt_keys_failing_; }
 
  private:
-  // JWTs alone go by the date, as whoever else makes or checks them does.
+  // Only JWTs use the wall clock, because other programs that issue or verify them do.
   int64_t UnixSeconds() const { return absl::ToUnixSeconds(member_.runtime->WallTime()); }
   Caller ByCertificate(const CallContext& context, const AuthTables& tables) const;
   TokenVerdict ByJwt(std::string_view token, const AuthTables& tables);
-  // Opens the flag's files at the first need: without auth it has no effect. Null: no JWTs.
+  // Returns null if JWTs are not in use. Opens the key files on first use, so that --auth-token has
+  // no effect while auth is disabled.
   std::shared_ptr<const JwtTokens> Jwt();
   // REQUIRES: load_mutex_ is held.
   void LoadJwtKeys();
@@ -58,9 +62,12 @@ class Identities {
   const Options options_;
   const MemberContext member_;
   Tokens tokens_;
-  std::mutex load_mutex_;  // Held while files are read, so that no call waits for a disk.
-  std::optional<Fingerprint> jwt_keys_;  // Of the files when they were last tried.
-  absl::Duration open_jwt_at_ = absl::InfiniteDuration();  // By the steady clock.
+  // Held while the key files are read. It is separate so that no call waits for the disk.
+  std::mutex load_mutex_;
+  // The fingerprint of the key files at the last attempt to load them.
+  std::optional<Fingerprint> jwt_keys_;
+  // The time of the next retry, on the steady clock.
+  absl::Duration open_jwt_at_ = absl::InfiniteDuration();
   std::atomic<bool> jwt_needed_ = false;
   std::atomic<bool> jwt_keys_failing_ = false;
   std::mutex jwt_mutex_;

@@ -23,17 +23,17 @@ namespace holdfast::server {
 namespace {
 
 constexpr absl::Duration kJwtTtlMax = absl::Hours(24 * 365 * 100);
-// Up to here every reader of JSON has the same number.
+// Every JSON parser represents integers up to this value exactly.
 constexpr double kExactNumberMax = 0x1p53;
 
 absl::Status BadFlag(std::string_view why) {
   return absl::InvalidArgumentError(fmt::format("--auth-token: {}", why));
 }
 
-// What is not given is empty.
+// An option that is not given has an empty value.
 using JwtOptions = std::map<std::string_view, std::string_view>;
 
-// Errors name options by their number: somebody may have written a secret among them.
+// Errors identify an option by its position, because an operator may have put a secret among them.
 absl::StatusOr<JwtOptions> OptionsIn(const std::vector<std::string_view>& items) {
   JwtOptions options = {{"pub-key", ""}, {"priv-key", ""}, {"sign-method", ""}, {"ttl", ""}};
   for (size_t i = 1; i < items.size(); ++i) {
@@ -42,7 +42,7 @@ absl::StatusOr<JwtOptions> OptionsIn(const std::vector<std::string_view>& items)
       return BadFlag(fmt::format("option {} is not NAME=VALUE", i));
     }
     const auto option = options.find(base::Trim(items[i].substr(0, equals)));
-    if (option == options.end()) {  // etcd goes on, too
+    if (option == options.end()) {  // etcd also ignores unknown options.
       LOG_WARN(
           "--auth-token: ignoring option {}, which is not pub-key, priv-key, sign-method or ttl",
           i);
@@ -54,11 +54,12 @@ absl::StatusOr<JwtOptions> OptionsIn(const std::vector<std::string_view>& items)
   return options;
 }
 
-// Empty without a path. Errors leave the path out, which may be the secret itself by mistake.
+// Returns an empty secret if the option is not set. Errors omit the path, because it may be the
+// secret itself, given by mistake.
 absl::StatusOr<base::Secret> ReadKeyFile(const JwtOptions& options, std::string_view name) {
   const std::string path(options.at(name));
   if (path.empty()) return base::Secret();
-  // A pipe that nobody writes to must not stop the member.
+  // O_NONBLOCK keeps a pipe without a writer from blocking the member.
   const int fd = open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK);
   struct stat file = {};
   std::string bytes(JwtTokens::kKeyFileBytesMax + 1, '\0');
@@ -85,7 +86,7 @@ absl::StatusOr<base::Secret> ReadKeyFile(const JwtOptions& options, std::string_
 }
 
 Fingerprint Sha256Of(std::string_view bytes) {
-  // Looking the algorithm up takes longer than running it.
+  // Fetches the algorithm only once, because that takes longer than computing a digest.
   static const EVP_MD* const kSha256 = EVP_MD_fetch(nullptr, "SHA256", nullptr);
   Fingerprint print;
   CHECK(EVP_Digest(bytes.data(), bytes.size(), print.data(), nullptr, kSha256, nullptr) == 1);
@@ -153,7 +154,8 @@ absl::StatusOr<std::string> JwtTokens::Sign(std::string_view username, uint64_t 
       {"username", username}, {"revision", revision}, {"exp", now_unix_s + ttl_s_}};
   try {
     return key_.Sign(claims.dump());
-  } catch (const nlohmann::json::type_error&) {  // mended, it could be another user's name
+  // Replacing the invalid bytes could produce another user's name.
+  } catch (const nlohmann::json::type_error&) {
     return absl::InvalidArgumentError("holdfast: a JWT can only name a user whose name is UTF-8");
   }
 }
@@ -182,7 +184,7 @@ std::optional<JwtTokens::Verified> JwtTokens::Recall(std::string_view token) con
     if (const Verified* known = verified_.Find(print)) return *known;
   }
   std::optional<Verified> verified = Read(token);
-  // Only what was signed takes room: strangers push nothing out.
+  // Caches only tokens with a valid signature, so unauthenticated clients cannot evict entries.
   if (verified.has_value()) {
     const std::lock_guard lock(mutex_);
     verified_.FindOrAdd(print) = *verified;

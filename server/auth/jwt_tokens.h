@@ -1,6 +1,7 @@
-// etcd's JSON Web Tokens (Auth T6): --auth-token=jwt,pub-key=FILE,priv-key=FILE,sign-method=,ttl=.
+// Signs and verifies JSON Web Tokens that are compatible with etcd's (Auth T6). They are configured
+// with --auth-token=jwt,pub-key=FILE,priv-key=FILE,sign-method=METHOD,ttl=DURATION.
 //
-// Threads: all. Times are the wall clock's, as everywhere with JWTs. No error shows a key.
+// Thread-safe. Times are wall-clock times, as is usual for JWTs. No error message contains a key.
 #pragma once
 
 #include <cstdint>
@@ -18,9 +19,9 @@ namespace holdfast::server {
 
 class JwtTokens {
  public:
-  static constexpr int64_t kTtlDefaultSeconds = 300;  // etcd's
+  static constexpr int64_t kTtlDefaultSeconds = 300;  // The same as in etcd.
   static constexpr size_t kKeyFileBytesMax = 64 << 10;
-  static constexpr size_t kUsernameBytesMax = 1024;  // no user has a longer one
+  static constexpr size_t kUsernameBytesMax = 1024;  // No user has a longer name.
   static constexpr size_t kRememberedMax = 100'000;
 
   struct Claims {
@@ -29,21 +30,23 @@ class JwtTokens {
     int64_t expires_unix_s = 0;
   };
 
-  // Reads the keys' files. Null for "simple" and for nothing. InvalidArgument says what to mend.
+  // Parses the flag and reads its key files. Returns null if the flag is "simple" or empty. An
+  // InvalidArgument error says what to fix.
   static absl::StatusOr<std::unique_ptr<JwtTokens>> Open(std::string_view auth_token_flag);
 
-  // Changes when the content of the flag's files does. It logs nothing.
+  // Returns a value that changes when the content of the flag's key files changes. It logs nothing.
   static Fingerprint FingerprintOfKeys(std::string_view auth_token_flag);
 
   JwtTokens(base::JwtKey key, int64_t ttl_s) : key_(std::move(key)), ttl_s_(ttl_s) {}
 
   bool can_sign() const { return key_.can_sign(); }
-  // About a millisecond with RSA. FailedPrecondition unless can_sign(); InvalidArgument for a name
-  // that JSON cannot hold.
+  // Returns a new token, which takes about a millisecond with RSA. Fails with FailedPrecondition
+  // unless can_sign(), and with InvalidArgument for a name that JSON cannot represent.
   absl::StatusOr<std::string> Sign(std::string_view username, uint64_t revision,
                                    int64_t now_unix_s) const;
-  // nullopt: not signed by this key, without one of the three claims, or not valid now. A good
-  // token's signature is checked once; after that it costs one SHA-256.
+  // Returns nullopt if the token is not signed by this key, lacks one of the three claims, or is
+  // not valid at `now_unix_s`. A valid signature is verified once and cached, so later uses of the
+  // token cost one SHA-256.
   std::optional<Claims> Verify(std::string_view token, int64_t now_unix_s) const;
 
   size_t remembered() const;

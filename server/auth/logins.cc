@@ -8,7 +8,8 @@
 namespace holdfast::server {
 namespace {
 
-// etcd takes a longer password, and hashes its beginning. Our own hashes are $2b$.
+// etcd accepts a password that is too long for bcrypt and hashes its beginning, so the password is
+// truncated for etcd's $2a$ hashes. Holdfast's own hashes begin with $2b$.
 base::Secret AsItWasHashed(const base::Secret& password, const UserRecord& user) {
   if (!user.password_hash().starts_with("$2a$")) return password;
   return base::Secret(password.Reveal().substr(0, base::kPasswordBytesMax));
@@ -23,7 +24,8 @@ struct Logins::Login {
   base::Secret password;
   etcdserverpb::AuthenticateResponse* response;
   std::optional<absl::Status> caught_up = std::nullopt;
-  // The account and password that were tried last, with an id of 0 if there was none; and how.
+  // The user id and password id of the last check, with an id of 0 if there was no such user. The
+  // next two fields hold the result of that check.
   std::optional<Caller> tried = std::nullopt;
   bool matched = false;
   bool proven = false;
@@ -32,10 +34,12 @@ struct Logins::Login {
 UnaryReactor* Logins::Start(CallContext* context, const std::string& name, base::Secret password,
                             etcdserverpb::AuthenticateResponse* response) {
   const std::shared_ptr<Witness> witness = context->witness();
-  // Audit A2: any other name may be a password in the wrong box.
+  // Logs only the name of an existing user. Any other name may be a password typed into the wrong
+  // field (Audit A2).
   if (witness != nullptr && host_.machine->auth()->FindUser(name) != nullptr)
     witness->Note("user", name);
-  // Under an alarm and behind a fence too: whoever is to look at those has to log in.
+  // Logins also work during an alarm and on a fenced member, because an operator has to log in to
+  // investigate those.
   const absl::Status admitted = host_.admission->Admit(*context, Admission::Call::kLocal);
   if (!admitted.ok()) return FinishWith(context, ToGrpc(admitted));
   UnaryReactor* const reactor = context->DefaultReactor();
@@ -51,7 +55,8 @@ const UserRecord* Logins::Account(const AuthTables& tables, const std::string& n
   return absl::IsPermissionDenied(rights.AsUser()) ? nullptr : user;
 }
 
-// Comes here again after each wait, and hashes anew only if the account is another by then.
+// Runs again after each wait. It repeats the password check only if the user or its password has
+// changed in the meantime.
 void Logins::Try(const LoginPtr& login) {
   const std::shared_ptr<const AuthTables> tables = host_.machine->auth();
   if (!tables->enabled()) return Fail(login, ErrAuthNotEnabled());
@@ -85,7 +90,8 @@ void Logins::Try(const LoginPtr& login) {
 void Logins::Succeed(const LoginPtr& login) {
   if (login->context->IsCancelled()) return login->reactor->Finish(grpc::Status::CANCELLED);
   const Rights rights = host_.admission->RightsOf(login->tried.value_or(Caller()), *host_.machine);
-  // Auth O2. Only now: it tells that there is such a user.
+  // Checks the user's age limit (Auth O2) only after the password, because the error reveals that
+  // the user exists.
   if (absl::IsUnavailable(rights.AsUser())) return Fail(login, rights.AsUser());
   if (rights.user() == nullptr || !rights.AsUser().ok()) return Fail(login, ErrAuthFailed());
   absl::StatusOr<std::string> token =
@@ -102,7 +108,7 @@ void Logins::Succeed(const LoginPtr& login) {
   login->reactor->Finish(grpc::Status::OK);
 }
 
-// Auth L2.
+// Catches up with the leader and tries once more before it reports a failure (Auth L2).
 void Logins::Fail(const LoginPtr& login, const absl::Status& why) {
   if (!login->caught_up.has_value()) {
     return host_.admission->CatchUp([this, login](absl::Status caught_up) {

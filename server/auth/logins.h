@@ -1,6 +1,7 @@
-// Authenticate (Auth L1 to L3): by this member's own data, with no proposal and no quorum.
+// Implements the Authenticate RPC, which checks a password and returns a token. It uses only this
+// member's local data, so a login proposes nothing and needs no quorum (Auth L1 to L3).
 //
-// Threads: all; nothing blocks.
+// Thread-safe. No call blocks.
 #pragma once
 
 #include <memory>
@@ -22,15 +23,18 @@ class Logins {
   static constexpr size_t kSignaturesWaitingMax = 100'000;
 
   struct Counts {
-    base::Counter hashed;  // or remembered
+    base::Counter hashed;  // The password was checked with bcrypt, or found in the cache.
+    // An earlier token proved the password, so bcrypt was skipped.
     base::Counter proof;
     base::Counter failed;
   };
 
-  // All three outlive this.
+  // `host`, `identities` and `pool` must outlive this object.
   Logins(const AuthHost* host, Identities* identities, PasswordPool* pool)
       : host_(*host), identities_(identities), pool_(pool) {}
 
+  // Starts a login. The returned reactor finishes once `response` has a token or the login has
+  // failed.
   UnaryReactor* Start(CallContext* context, const std::string& name, base::Secret password,
                       etcdserverpb::AuthenticateResponse* response);
   const Counts& counts() const { return counts_; }
@@ -40,7 +44,7 @@ class Logins {
   struct Login;
   using LoginPtr = std::shared_ptr<Login>;
 
-  // Null: there is none, or it is denied here.
+  // Returns null if there is no such user, or if this member's deny list names it.
   const UserRecord* Account(const AuthTables& tables, const std::string& name) const;
   void Try(const LoginPtr& login);
   void Succeed(const LoginPtr& login);
@@ -50,7 +54,7 @@ class Logins {
   Identities* const identities_;
   PasswordPool* const pool_;
   Counts counts_;
-  ScanPool signer_{host_.runtime, 1, kSignaturesWaitingMax};  // of JWTs
+  ScanPool signer_{host_.runtime, 1, kSignaturesWaitingMax};  // Signs JWTs.
 };
 
 }  // namespace holdfast::server

@@ -1,4 +1,5 @@
-// The small files by which whoever runs a member tells it things.
+// Reads the small files through which an operator gives input to a member, such as deny-users and
+// the root password file.
 #pragma once
 
 #include <cstddef>
@@ -8,10 +9,12 @@
 
 namespace holdfast::server {
 
-// NotFound: there is none. Errors leave out the path.
+// Returns the content of a file of at most `bytes_max` bytes, or NotFound if it does not exist.
+// Error messages omit the path.
 absl::StatusOr<std::string> ReadOperatorsFile(const std::string& path, size_t bytes_max);
 
-// The hash of the password in --root-password-file, which is read as clients read theirs.
+// Returns the bcrypt hash of the password in --root-password-file. The file is parsed in the same
+// way as a client's password file. `min_length` is in characters.
 absl::StatusOr<std::string> HashRootPasswordFile(const std::string& path, int cost,
                                                  size_t min_length);
 

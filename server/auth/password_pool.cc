@@ -26,7 +26,7 @@ namespace {
 
 constexpr int kHashingNice = 10;
 constexpr int kCoresPerHashingThread = 4;
-// No host has this name.
+// The queue for hashing new passwords. No client address can have this name.
 constexpr char kLineOfNewPasswords[] = "new passwords";
 
 int HashingThreads() {
@@ -59,7 +59,7 @@ class PasswordPool::Impl {
     Checked done;
   };
   struct Line;
-  // One hash: of a new password, or of a check with all who wait for it.
+  // One bcrypt computation: either the hash of a new password, or a check with all its waiters.
   struct Job {
     base::Secret password;
     Hashed hashed;
@@ -67,12 +67,12 @@ class PasswordPool::Impl {
     Fingerprint print = {};
     std::list<Waiter> waiters;
     bool joinable = false;
-    Line* line = nullptr;  // null: it has begun
+    Line* line = nullptr;  // Null once the job has started.
   };
-  using Jobs = std::list<Job>;  // a job is spliced from list to list, and stays where it is
+  using Jobs = std::list<Job>;  // Jobs are spliced between lists, so their addresses never change.
   struct Line {
     std::string address;
-    Jobs jobs;  // never empty
+    Jobs jobs;  // Never empty.
   };
   struct Held {
     bool matches = false;
@@ -82,7 +82,8 @@ class PasswordPool::Impl {
   absl::Duration Now() const { return absl::Nanoseconds(runtime_->Sample().mono_ns); }
   Fingerprint PrintOf(std::initializer_list<std::string_view> parts) const;
 
-  // With the mutex. Admit gives the answer, or takes the waiter.
+  // These functions require mutex_. Admit either returns the result immediately, or takes over the
+  // waiter and returns nullopt.
   std::optional<absl::StatusOr<bool>> Admit(Attempt& attempt, const Fingerprint& print,
                                             Waiter& waiter);
   void Join(Jobs::iterator job, const std::string& address, Waiter waiter);
@@ -93,7 +94,7 @@ class PasswordPool::Impl {
   Jobs Overflow(const std::string& newest_address);
   absl::Duration UntilDue() const;
 
-  // Without it.
+  // These functions must be called without mutex_.
   template <class Done, class Answer>
   void Tell(Done& done, Answer answer) {
     --waiting_;
@@ -113,23 +114,24 @@ class PasswordPool::Impl {
   std::mutex mutex_;
   base::SteadyCondVar changed_;
   bool stopped_ = false;
-  std::list<Line> turns_;  // whose turn it is comes first
+  std::list<Line> turns_;  // In round-robin order. The front is served next.
   absl::flat_hash_map<std::string, std::list<Line>::iterator> lines_;
   absl::flat_hash_map<Fingerprint, Jobs::iterator> joinable_;
-  size_t queued_ = 0;   // jobs in lines
-  size_t callers_ = 0;  // waiters of jobs that are not closed
+  size_t queued_ = 0;  // The number of jobs in all queues.
+  size_t callers_ = 0;  // The number of waiters of jobs that are not closed.
   std::multimap<absl::Duration, Held> held_;
   RecentByFingerprint<absl::Duration> passed_until_{kPassedMax};
   RecentByFingerprint<Guessing> pairs_{kPairsMax};
-  std::list<base::Thread> threads_;  // from the first job on: a member without users has none
+  // Started with the first job, so a member without users has no hashing threads.
+  std::list<base::Thread> threads_;
 };
 
-// Under a key that nobody knows, so the time that looking one up takes tells nothing.
+// Uses an HMAC with a random secret key, so the duration of a cache lookup reveals nothing.
 Fingerprint PasswordPool::Impl::PrintOf(std::initializer_list<std::string_view> parts) const {
   size_t size = 0;
   for (const std::string_view part : parts) size += sizeof(uint64_t) + part.size();
   std::string text;
-  text.reserve(size);  // growing would leave copies behind
+  text.reserve(size);  // A reallocation would leave copies of the password in memory.
   for (const std::string_view part : parts) {
     base::AppendBigEndian64(text, part.size());
     text += part;
@@ -143,7 +145,7 @@ Fingerprint PasswordPool::Impl::PrintOf(std::initializer_list<std::string_view> 
 
 void PasswordPool::Impl::Check(Attempt attempt, Checked done) {
   ++waiting_;
-  // Neither ever matches, and the empty one takes no room.
+  // An invalid password never matches. Neither does the empty one, which takes no memory.
   if (!base::CheckNewPassword(attempt.password.Reveal()).ok()) attempt.password = base::Secret();
   if (attempt.hash.empty() || attempt.password.empty()) attempt.proven = false;
   if (attempt.hash.empty()) attempt.hash = base::UnmatchableHash(options_.cost);
@@ -195,7 +197,8 @@ std::optional<absl::StatusOr<bool>> PasswordPool::Impl::Admit(Attempt& attempt,
 void PasswordPool::Impl::Join(Jobs::iterator job, const std::string& address, Waiter waiter) {
   job->waiters.push_back(std::move(waiter));
   ++callers_;
-  // Nobody waits in a crowded line because somebody there has asked the same before.
+  // Moves the job to a new queue for this address, so that the caller does not wait in a long queue
+  // only because another address requested the same check first.
   if (job->line == nullptr || job == job->line->jobs.begin() || lines_.contains(address)) return;
   Line& own = LineOf(address);
   own.jobs.splice(own.jobs.end(), job->line->jobs, job);
@@ -245,7 +248,7 @@ void PasswordPool::Impl::TakeFromLine(Jobs::iterator job, Jobs& to) {
   if (line->jobs.empty()) turns_.erase(lines_.extract(line->address).mapped());
 }
 
-// Nobody joins it any more.
+// Prevents further callers from joining the job.
 void PasswordPool::Impl::Close(Job& job) {
   if (job.joinable) joinable_.erase(job.print);
   callers_ -= job.waiters.size();
@@ -272,7 +275,8 @@ void PasswordPool::Impl::Refuse(Jobs jobs, const absl::Status& why) {
 
 bool PasswordPool::Impl::CloseIfAllLeft(Job& job) {
   std::unique_lock lock(mutex_);
-  for (const Waiter& waiter : job.waiters) {  // more may come meanwhile, at the end
+  // More waiters may be appended while the mutex is released.
+  for (const Waiter& waiter : job.waiters) {
     lock.unlock();
     if (!waiter.abandoned || !waiter.abandoned()) return false;
     lock.lock();
@@ -288,10 +292,11 @@ void PasswordPool::Impl::Conclude(Job& job, bool matches) {
     Close(job);
     if (matches) passed_until_.FindOrAdd(job.print) = now + kPassedFor;
   }
-  // One check is one failure of a pair, however many of its callers have waited for it.
+  // A check counts as one failure per address and user, however many of their calls waited for it.
   absl::flat_hash_map<Fingerprint, absl::Duration> holds;
   for (Waiter& waiter : job.waiters) {
-    std::unique_lock lock(mutex_);  // anew for each: event loops wait for it
+    // Locks once per waiter, because event loops wait for this mutex.
+    std::unique_lock lock(mutex_);
     const auto [known, is_new] = holds.try_emplace(waiter.pair);
     absl::Duration& hold = known->second;
     if (is_new) hold = pairs_.FindOrAdd(waiter.pair).Judged(job.print, matches, now);
@@ -340,7 +345,7 @@ bool PasswordPool::Impl::Step() {
 }
 
 void PasswordPool::Impl::Work() {
-  // On Linux it is the thread's own.
+  // On Linux, nice() affects only the calling thread.
   if (nice(kHashingNice) < 0) LOG_DEBUG("cannot lower the priority of password hashing");
   std::unique_lock lock(mutex_);
   while (!stopped_) {

@@ -1,10 +1,12 @@
-// bcrypt, away from the threads that matter (Auth L4), as seldom as can be (L5), and slowly for
-// whoever guesses (L6).
+// Checks and hashes passwords with bcrypt on low-priority threads, so that logins do not slow down
+// other requests (Auth L4). It merges identical checks, caches correct passwords and serves client
+// addresses round-robin (L5). It also delays its responses to clients that guess passwords (L6).
 //
-// Threads: all, and none is blocked but by Stop(). Each `done` is called exactly once, with no lock
-// held: at once, or on a thread of the pool. Errors: ErrTooManyRequests, ErrStopped.
-// No queue can grow: jobs, their callers, held answers and both memories each have a limit below,
-// and nothing in them has a size that a caller chooses.
+// Thread-safe. Only Stop() blocks. Each `done` callback runs exactly once with no lock held, either
+// immediately or on a thread of the pool. It may get ErrTooManyRequests or ErrStopped.
+//
+// Memory use is bounded. The constants below limit the jobs, their callers, the delayed responses
+// and both caches, and no entry has a size that a caller can choose.
 #pragma once
 
 #include <cstdint>
@@ -23,33 +25,41 @@ namespace holdfast::server {
 
 class PasswordPool {
  public:
-  // Hashes to be computed; beyond it the newest of the longest line is refused.
+  // The limit on queued hashes. Beyond it, the newest job of the address with the longest queue is
+  // rejected.
   static constexpr size_t kJobsMax = 10'000;
-  // From so many callers of jobs on, nobody joins an equal check. A new job still has its one.
+  // Once this many callers are waiting for jobs, no caller may join an identical check. A new job
+  // still accepts its first caller.
   static constexpr size_t kCallersMax = 100'000;
+  // The size of the cache of correct passwords, and the lifetime of its entries.
   static constexpr size_t kPassedMax = 100'000;
   static constexpr absl::Duration kPassedFor = absl::Minutes(10);
-  // Of address and user: guessing.h has what is kept of each, and the waits.
+  // The limit on tracked pairs of address and user. login_throttle.h defines the state and the
+  // delays for each pair.
   static constexpr size_t kPairsMax = 100'000;
-  // Beyond it what would be held is refused, which tells nothing of the password.
+  // The limit on delayed responses. Beyond it, a response that would be delayed is replaced by an
+  // error, which reveals nothing about the password.
   static constexpr size_t kHeldMax = 100'000;
 
   struct Options {
-    int cost = base::kBcryptCostDefault;  // of new hashes, and of users that do not exist
-    bool threads = true;                  // false: nothing happens but in Step()
+    // The bcrypt cost for new hashes, and for checks of users that do not exist.
+    int cost = base::kBcryptCostDefault;
+    bool threads = true;  // If false, jobs run only in calls of Step().
   };
 
   struct Attempt {
-    std::string address = {};  // the host, without a port
+    std::string address = {};  // The client's host, without a port.
     std::string user = {};
     uint64_t password_id = 0;
-    // Empty: no such user, or no password. Always false then, at the same cost and the same waits.
+    // The stored hash, or empty if the user does not exist or has no password. The check then
+    // always returns false, with the same cost and delays as for a wrong password.
     std::string hash = {};
     base::Secret password = {};
-    // May be null. True: the caller has left, and the hash may be spared (ErrTooManyRequests).
-    // Called with no lock held, and never after `done`.
+    // Optional. Returns true if the caller has gone away, so that the pool may skip the hash and
+    // fail with ErrTooManyRequests. It is called with no lock held, and never after `done`.
     std::function<bool()> abandoned = {};
-    // An earlier token proves this password (Auth L3): as good as one that is remembered here.
+    // True if an earlier token proves this password (Auth L3). It is then treated like a cached
+    // correct password.
     bool proven = false;
   };
 
@@ -57,20 +67,22 @@ class PasswordPool {
   using Hashed = absl::AnyInvocable<void(absl::StatusOr<std::string>) &&>;
 
   PasswordPool(base::Runtime* runtime, Options options);
-  ~PasswordPool();  // stops
+  ~PasswordPool();  // Calls Stop().
 
+  // Calls `done` with true if the attempt's password matches its hash.
   void Check(Attempt attempt, Checked done);
-  // Also with the errors of base::HashPassword.
+  // Hashes a new password. `done` may also get the errors of base::HashPassword.
   void Hash(base::Secret password, Hashed done);
-  // Waits for the hashes that have begun. Then everybody has an answer. By the owner, as often as
-  // it likes, and not from within a `done`.
+  // Fails all queued jobs and waits for the hashes in progress. Every `done` has run when it
+  // returns. Only the owner may call it, any number of times, but not from a `done` callback.
   void Stop();
 
-  // Tells one held answer that is due, else does one job. False: there was nothing to do.
+  // Delivers one delayed response that is due, or else runs one job. Returns false if there was
+  // nothing to do.
   bool Step();
 
-  uint64_t hashes() const;  // computed so far
-  size_t waiting() const;   // callers without an answer
+  uint64_t hashes() const;  // The number of hashes computed so far.
+  size_t waiting() const;  // The number of callers that have no response yet.
 
  private:
   class Impl;

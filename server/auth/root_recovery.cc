@@ -43,7 +43,8 @@ void RootRecovery::TellOfRecovery() {
 void RootRecovery::TakeRequest() {
   const std::string path = fmt::format("{}/{}", data_dir_, protocol::kRecoveryRequestFile);
   const absl::StatusOr<std::string> file = ReadOperatorsFile(path, protocol::kRecoveryBytesMax);
-  if (absl::IsNotFound(file.status()) || unlink(path.c_str()) != 0) return;  // or withdrawn
+  // If unlink fails, the request may have been withdrawn.
+  if (absl::IsNotFound(file.status()) || unlink(path.c_str()) != 0) return;
   const absl::StatusOr<auth::v1::Change> vote = PrepareVote(file);
   const std::string answer =
       vote.ok() ? Cast(*vote) : AnswerOf(protocol::kRecoveryRefused, base::Message(vote.status()));
@@ -56,7 +57,7 @@ void RootRecovery::TakeRequest() {
   if (!told.ok()) LOG_ERROR("{}", base::Message(told));
 }
 
-// The date decides only whether this member votes: apply looks at none.
+// The wall clock decides only whether this member votes. Applying a vote never reads it.
 absl::Status RootRecovery::CheckOrigin(const protocol::RecoveryRequest& request) const {
   if (request.cluster_id != host_.ids.cluster_id) {
     return absl::FailedPreconditionError(fmt::format(
@@ -100,7 +101,7 @@ std::string RootRecovery::Cast(const auth::v1::Change& vote) {
     return AnswerOf(protocol::kRecoveryDone,
                     "root has this request's password already; nothing was changed");
   }
-  // Auth G3: a request that is refused raises no level.
+  // The dry run ensures that a rejected request does not raise the cluster version (Auth G3).
   absl::Status status = ChangeAuth(vote, 0, &trial).status();
   if (status.ok()) status = errands_.Require(kRootRecovery);
   if (!status.ok()) return AnswerOf(protocol::kRecoveryRefused, base::Message(status));

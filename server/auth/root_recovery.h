@@ -1,7 +1,8 @@
-// This member's part in giving root a new password (Auth R1 to R3): takes a request from the data
-// directory, votes, and answers there (protocol/recovery_request.h).
+// This member's part in resetting a lost root password, which takes the votes of a majority of the
+// members (Auth R1 to R3). It reads an operator's request from the data directory, votes for it
+// through the Raft log, and writes the result to the same directory (protocol/recovery_request.h).
 //
-// Threads: one at a time.
+// Not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -14,17 +15,20 @@ namespace holdfast::server {
 
 class RootRecovery {
  public:
-  // Both outlive this.
+  // `host` and `blocking_calls` must outlive this object.
   RootRecovery(const AuthHost* host, Errands* errands, std::string data_dir);
 
+  // If there is a request file, removes it, votes and writes the result. Blocks until the vote has
+  // a result.
   void TakeRequest();
-  // Of one that was applied since the last call, whoever brought it about.
+  // Writes to the log and the audit log if a recovery was applied since the last call, whichever
+  // member completed it.
   void TellOfRecovery();
 
  private:
   absl::Status CheckOrigin(const protocol::RecoveryRequest& request) const;
   absl::StatusOr<auth::v1::Change> PrepareVote(const absl::StatusOr<std::string>& file);
-  // The answer.
+  // Proposes the vote, and returns the text for the result file.
   std::string Cast(const auth::v1::Change& vote);
 
   const AuthHost& host_;

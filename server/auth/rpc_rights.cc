@@ -19,15 +19,16 @@ constexpr decltype(RpcRight::judge) kAnybody = nullptr;
 absl::Status AnyKnown(const Rights& rights, const Message*) { return rights.AsKnown(); }
 absl::Status AnyUser(const Rights& rights, const Message*) { return rights.AsUser(); }
 absl::Status RootOnly(const Rights& rights, const Message*) { return rights.AsRoot(); }
-// The service judges the keys, which the door cannot see.
+// The service checks the permissions on keys, because the interceptor cannot see those keys.
 constexpr auto kKeysInside = AnyUser;
 
-// Again when it is read or applied (Auth P3, P4).
+// The keys are checked again when the request is read or applied (Auth P3, P4).
 template <class Request>
 absl::Status ByKeys(const Rights& rights, const Message* request) {
   const auto& typed = As<Request>(request);
   if constexpr (requires { typed.key(); }) {
-    if (typed.key().empty()) return rights.AsUser();  // the service has better words for it
+    // The service has a better error for an empty key.
+    if (typed.key().empty()) return rights.AsUser();
   }
   return rights.Over(typed);
 }

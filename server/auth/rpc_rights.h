@@ -1,5 +1,5 @@
-// Auth P8: what each method of the client port needs. A member does not start with a method that is
-// not in this table.
+// The permission that one gRPC method of the client port requires. A single table lists all
+// methods, and a member does not start if a method is missing from it (Auth P8).
 #pragma once
 
 #include <google/protobuf/message.h>
@@ -12,29 +12,33 @@
 namespace holdfast::server {
 
 struct RpcRight {
+  // Special cases in how the auth interceptor treats a method.
   enum class Manner {
     kPlain,
-    // Tells nothing of the store, so it is served in any state.
+    // The method reveals nothing about the store, so it is served in any state.
     kHealth,
-    // Is never judged at apply, so a yes too needs the newest rights.
+    // The call is not authorized again when it is applied. Even allowing it therefore needs the
+    // newest permissions, which a ReadIndex provides.
     kAfterReadIndex,
-    // With a session's stamp it may have taken effect before: only apply can deny it (Auth P7).
+    // A write with a write session's request id may be a retry that has already taken effect, so
+    // only the state machine can deny it (Auth P7).
     kStampable,
-    // Opens for anybody, and refuses each request in its own way (Auth P6).
+    // Any client may open the stream, and the service denies individual requests (Auth P6).
     kRefusesInside,
-    // May be opened to callers who have not logged in (Auth P9).
+    // With --auth-open-member-list, callers need not be logged in (Auth P9).
     kMemberList,
   };
   std::string_view path;
-  // Null: open, and a token is not looked at. `request`: of the method's type; null for a stream.
+  // Returns OK if the caller may make the call. `request` has the method's request type, and is
+  // null for a stream. If `check` itself is null, the method is open to all and tokens are ignored.
   absl::Status (*judge)(const Rights& rights, const google::protobuf::Message* request);
   Manner manner = Manner::kPlain;
 
-  // Whether this request is for role root alone.
+  // Returns true if only the root role may send this request.
   bool Administers(const google::protobuf::Message* request) const;
 };
 
-// Null: it is not in the table.
+// Returns the table's entry for a path such as "/etcdserverpb.KV/Put", or null if there is none.
 const RpcRight* FindRpcRight(std::string_view path);
 
 }  // namespace holdfast::server

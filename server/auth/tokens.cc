@@ -17,10 +17,10 @@ namespace {
 
 constexpr std::string_view kTokenPrefix = "hf1.";
 constexpr size_t kTokenKeyBytes = 32;
-// Where the parts begin.
+// The byte offsets of the fields in a decoded token.
 constexpr size_t kUserAt = 4, kPasswordAt = 12, kIssuedAt = 20, kRandomAt = 28, kProofAt = 36,
                  kMacAt = 44, kTokenBytes = 60;
-// Of the text: a letter that stands for bits of the HMAC.
+// The position of a character of the encoded token that holds bits of the HMAC.
 constexpr size_t kShardLetter = 70;
 
 std::string DrawBytes(size_t count) {
@@ -29,7 +29,8 @@ std::string DrawBytes(size_t count) {
   return bytes;
 }
 
-// `purpose` keeps a proof, whose end a caller chooses, from ever being a token's HMAC.
+// `purpose` separates the two uses of the key. A password proof, whose input ends with bytes that
+// the caller chooses, can therefore never be a token's HMAC.
 std::string KeyedHash(const std::string& key, char purpose, std::string_view head,
                       std::string_view tail, size_t bytes) {
   std::string input(1, purpose);
@@ -77,7 +78,7 @@ struct DecodedToken {
         behind == 0 ? tables.state.token_key() : tables.state.previous_token_key();
     return behind <= 1 && !key.empty() && Has(kMacAt, MacFor(key, bytes));
   }
-  // Auth T7: whatever it says, nothing is younger than the end of its key.
+  // Whatever a token claims, it cannot have been issued after its key was replaced (Auth T7).
   uint64_t IssuedMs(const auth::v1::State& state) const {
     if (key_number() == state.token_key_number()) return Number(kIssuedAt);
     return std::min(Number(kIssuedAt), state.token_key_born_ms());
@@ -139,7 +140,7 @@ TokenVerdict Tokens::Check(std::string_view token, const AuthTables& tables, uin
                            decoded->Number(kPasswordAt)};
     known = shard.Add(text, {caller, decoded->key_number(), decoded->IssuedMs(tables.state)});
   }
-  // Another thread may have had newer tables.
+  // Another thread may have cached the token while it had newer tables.
   if (known->key_number > tables.state.token_key_number()) return {.from_the_future = true};
   if (known->key_number + tables.state.rotations() < tables.state.token_key_number()) return {};
   if (now_ms >= known->used_ms + ttl_ms_) return {};
@@ -147,7 +148,8 @@ TokenVerdict Tokens::Check(std::string_view token, const AuthTables& tables, uin
   return {known->caller, known->caller.password_id > tables.state.revision()};
 }
 
-// In pieces of 16, which OpenSSL compares by words and not by bytes. All have the same prefix.
+// Compares in pieces of 16 bytes, which OpenSSL handles by words rather than by bytes. It skips the
+// prefix, which all tokens share.
 bool Tokens::Text::operator==(const Text& other) const {
   constexpr size_t kPiece = 16;
   static_assert((kTextBytes - kTokenPrefix.size()) % kPiece == 0);

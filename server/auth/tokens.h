@@ -1,9 +1,17 @@
-// Our own tokens (Auth T1 to T5): any member makes one by itself, and every member can check it.
+// Holdfast's own login tokens (Auth T1 to T5). They are signed with a key that all members share,
+// so any member can issue or verify one without contacting the others.
 //
-//   "hf1." and base64url of: key's number (4) · user's id · password's id · logged time of issue ·
-//   random · proof of the password (8 each) · HMAC-SHA256 of all before (16)
+// A token is "hf1." followed by the base64url encoding of these fields:
 //
-// Times are the cluster's logged time. Threads: all.
+//   number of the signing key         4 bytes
+//   user id                           8 bytes
+//   password id                       8 bytes
+//   time of issue                     8 bytes
+//   random serial number              8 bytes
+//   keyed hash of the password        8 bytes
+//   HMAC-SHA256 of the fields above  16 bytes
+//
+// Times are logged time: the clock that the leader advances through the Raft log. Thread-safe.
 #pragma once
 
 #include <array>
@@ -23,39 +31,46 @@ namespace holdfast::server {
 
 struct TokenVerdict {
   Caller caller = {.kind = Caller::Kind::kBadToken};
-  // Auth T4: it names what the tables do not know yet. `caller` holds only if they are the newest.
+  // True if the token refers to a key or password that the tables do not contain yet. `caller` is
+  // then correct only if the tables are up to date (Auth T4).
   bool from_the_future = false;
 };
 
 class Tokens {
  public:
-  // About so many are remembered at least, and twice as many at most: those that were used last.
+  // The cache keeps the most recently used tokens: at least about this many, and at most twice as
+  // many.
   static constexpr size_t kRemembered = 100'000;
 
   explicit Tokens(absl::Duration ttl) : ttl_ms_(absl::ToInt64Milliseconds(ttl)) {}
 
+  // Returns a new random signing key.
   static std::string NewKey();
+  // Returns true if `text` has the prefix and the length of a token. It does not verify the token.
   static bool LooksLikeOne(std::string_view text);
-  // Its random number, in hex: names it in the audit log, and opens nothing. Empty: it is none.
+  // Returns the token's random serial number in hexadecimal, or an empty string if `text` is not a
+  // token. The number identifies the token in the audit log, and grants no access.
   static std::string SerialOf(std::string_view text);
-  // REQUIRES: there is a key, and the password is the user's.
+  // Returns a new token. REQUIRES: `tables` has a signing key, and `password` is the user's
+  // password.
   static std::string Issue(const AuthTables& tables, const UserRecord& user,
                            const base::Secret& password, uint64_t now_ms);
-  // Auth L3: whether it was issued under the present key for this password, which is still the
-  // user's.
+  // Returns true if `token` was issued under the current key for `password`, and that is still the
+  // user's password. A login with such a token can skip bcrypt (Auth L3).
   static bool Proves(std::string_view token, const AuthTables& tables, const UserRecord& user,
                      const base::Secret& password);
 
-  // Counts as a use. Whether the user and its password are still there, Rights says.
+  // Verifies the token's signature and TTL, and restarts the TTL on this member. CallerPermissions
+  // checks whether the user and its password are still current.
   TokenVerdict Check(std::string_view token, const AuthTables& tables, uint64_t now_ms);
 
  private:
   static constexpr size_t kTextBytes = 84;
-  static constexpr size_t kShards = 16;  // also keeps a map's growing short
+  static constexpr size_t kShards = 16;  // Sharding also keeps each rehash short.
 
   struct Text {
     std::array<char, kTextBytes> bytes;
-    bool operator==(const Text& other) const;  // takes as long wherever they differ
+    bool operator==(const Text& other) const;  // Runs in constant time.
     template <class H>
     friend H AbslHashValue(H state, const Text& text) {
       return H::combine_contiguous(std::move(state), text.bytes.data(), text.bytes.size());
@@ -72,7 +87,7 @@ class Tokens {
 
     std::mutex mutex;
     absl::flat_hash_map<Text, Known> recent;
-    absl::flat_hash_map<Text, Known> older;  // forgotten when `recent` is full
+    absl::flat_hash_map<Text, Known> older;  // Dropped when `recent` is full.
   };
 
   const uint64_t ttl_ms_;

@@ -43,7 +43,7 @@ void Upkeep::Step() {
 }
 
 absl::Status Upkeep::Found() {
-  // A member that joins has no users yet, though its cluster may.
+  // Catches up first, because a joining member has no users yet although its cluster may have some.
   absl::Status status = errands_.CatchUp();
   if (!status.ok() || !host_.machine->auth()->untouched()) return status;
   if (!root_hash_.ok()) return root_hash_.status();
@@ -63,7 +63,7 @@ absl::Status Upkeep::Found() {
 }
 
 absl::Status Upkeep::RotateKey(const AuthTables& tables) {
-  // Auth G3: no timer closes the way back to an older release.
+  // A timer must never raise the cluster version, which would prevent a downgrade (Auth G3).
   if (tables.state.level() < kTokenUpkeep.level) {
     if (reminders_.Pass()) {
       LOG_WARN(

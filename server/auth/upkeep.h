@@ -1,7 +1,8 @@
-// What a member proposes of its own accord: auth for a new cluster (Auth F1), and keys for tokens
-// (Auth T1, T7). Each proposal may be made twice, and by several members.
+// Proposes the auth changes that a member starts by itself: bootstrapping auth in a new cluster
+// (Auth F1), and creating or rotating the token signing key (Auth T1, T7). Each proposal is safe to
+// repeat, also from several members.
 //
-// Threads: one at a time.
+// Not thread-safe.
 #pragma once
 
 #include <chrono>
@@ -16,13 +17,16 @@ namespace holdfast::server {
 
 class Upkeep {
  public:
-  static constexpr uint64_t kKeyLifeMs = uint64_t{30} * 24 * 3600 * 1000;  // of logged time
+  // The leader rotates the key at this age, measured by the time in the Raft log.
+  static constexpr uint64_t kKeyLifeMs = uint64_t{30} * 24 * 3600 * 1000;
 
-  // Both outlive this. `root_hash`: for a host that founds, or why there is none.
+  // `host` and `blocking_calls` must outlive this object. `root_hash` is the hash of root's initial
+  // password, or the reason why there is none. It is used only if the member bootstraps auth.
   Upkeep(const AuthHost* host, Errands* errands, absl::StatusOr<std::string> root_hash)
       : host_(*host), errands_(*errands), root_hash_(std::move(root_hash)) {}
 
-  // Does what is due. Waits for a leader as long as clients wait for that.
+  // Makes the proposal that is due, if any. While clients cannot be served without that proposal,
+  // it blocks until there is a leader.
   void Step();
 
  private:
@@ -37,7 +41,7 @@ class Upkeep {
   base::LogLimit reminders_{1, std::chrono::hours(24)};
 };
 
-// 0 while there is none.
+// Returns the age of the token signing key by the time in the Raft log, or 0 if there is no key.
 uint64_t TokenKeyAgeMs(const KvStateMachine& machine);
 
 }  // namespace holdfast::server

@@ -1,6 +1,7 @@
-// The cluster's time, worked out from the wall clocks of its voters. No minority can move it.
+// Computes the cluster's time, by which keys expire, from the wall clocks of the voting members. A
+// minority of wrong clocks cannot shift it (Expiry E3).
 //
-// Pure: times come in. Threads: one at a time.
+// This class reads no clock: callers pass in all times. Not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -16,14 +17,17 @@ namespace holdfast::server {
 
 class ClockVotes {
  public:
-  // A reading outlasts a member's restart. In this time, clocks drift by a fraction of a second.
+  // A clock reading is used for this long, so that it outlasts a member's restart. Clocks drift by
+  // a fraction of a second in this time.
   static constexpr absl::Duration kReadingLife = absl::Hours(1);
 
-  // `uptime` is this machine's CLOCK_BOOTTIME when the member's clock showed `wall`, or just after.
+  // Records that the clock of `member` showed `wall`. `uptime` is this machine's CLOCK_BOOTTIME at
+  // that moment, or just after it.
   void Record(NodeId member, absl::Time wall, absl::Duration uptime);
-  // nullopt: no majority has been heard.
+  // Returns the cluster's time at `uptime`, or nullopt without recent readings from a majority.
   std::optional<ClusterTime> At(absl::Duration uptime, const raft::Membership& membership) const;
-  // What the member's clock shows now; nullopt: it has not been heard lately.
+  // Returns the member's last reading extrapolated to `uptime`, or nullopt if there is no recent
+  // one.
   std::optional<absl::Time> ClockOf(NodeId member, absl::Duration uptime) const;
 
  private:

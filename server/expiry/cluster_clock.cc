@@ -36,13 +36,13 @@ struct ClusterClock::State {
   // REQUIRES: `mutex` is held.
   bool IsSettled() { return UptimeNow() - first_asked_at >= kAskTimeout || IsCertain(); }
 
-  // Answers the waiters if their wait is over.
+  // Calls the waiters' callbacks if their wait is over.
   void Settle() {
     std::vector<Done> over;
     absl::Status status;
     {
       const std::lock_guard lock(mutex);
-      // Nothing was proposed, which ErrStopped would leave open.
+      // Uses ErrNoLeader because nothing was proposed. ErrStopped would leave that in doubt.
       if (stopped || membership == nullptr) status = ErrNoLeader();
       if (!status.ok() || IsSettled()) over.swap(waiting);
     }
@@ -53,7 +53,7 @@ struct ClusterClock::State {
   const NodeId self;
   std::mutex mutex;
   ClockVotes votes;
-  std::shared_ptr<const raft::Membership> membership;  // that was asked last
+  std::shared_ptr<const raft::Membership> membership;  // The membership at the last poll.
   absl::Duration asked_at = -absl::InfiniteDuration();
   absl::Duration first_asked_at = absl::InfiniteDuration();
   std::vector<Done> waiting;

@@ -1,7 +1,8 @@
-// Asks the voters for their wall clocks, and tells them this member's. It asks only once the store
-// has keys with attributes, so other clusters have no such traffic.
+// Tracks the cluster's time, by which keys expire. It polls the wall clocks of the voting members,
+// and responds to the polls of other members. It polls only once the store has keys with attributes
+// (an expiry or metadata), so other clusters have no such traffic.
 //
-// Threads: all.
+// Thread-safe.
 #pragma once
 
 #include <memory>
@@ -29,10 +30,10 @@ class ClusterClock {
   ClusterClock(const ClusterClock&) = delete;
   ClusterClock& operator=(const ClusterClock&) = delete;
 
-  // nullopt: no majority has been heard.
+  // Returns nullopt unless a majority of the voters has responded recently.
   std::optional<ClusterTime> Now() const;
-  // True once the time is certain enough for a TTL, or the voters have had kAskTimeout to answer
-  // this member's first question. It is not worth waiting longer than that.
+  // Returns true once the clocks agree closely enough to compute a TTL, or once kPollTimeout has
+  // passed since this member's first poll. Waiting any longer would not help.
   bool IsSettled() const;
   // Calls `done` once: with OK as soon as IsSettled(), or with an error if the member stops.
   using Done = absl::AnyInvocable<void(absl::Status) &&>;
@@ -42,14 +43,14 @@ class ClusterClock {
   void Stop();
 
  private:
-  struct State;  // shared with the answers, which may come after Stop
+  struct State;  // Shared with response callbacks, which may run after Stop.
 
   void Tick();
   void AskVoters();
 
   const MemberContext member_;
   const std::shared_ptr<State> state_;
-  base::Ticker ticker_;  // last: it uses everything above
+  base::Ticker ticker_;  // Declared last, because it uses the members above.
 };
 
 }  // namespace holdfast::server

@@ -15,9 +15,9 @@
 namespace holdfast::server {
 namespace {
 
-// The pause after a step, as a multiple of the time that the step took. Workers KV hides expired
-// keys anyway, so their deletion leaves most of the time to other writes. It hurries only while
-// keys are written faster than they are deleted, and even then lets slower members keep up.
+// The pause after a step, as a multiple of the step's duration. Workers KV hides expired keys
+// anyway, so deletion leaves most of the time to other writes. The shorter pause applies only while
+// keys are written faster than they are deleted, and still lets slower members keep up.
 constexpr double kPausePerStepTime = 6;
 constexpr double kHurriedPausePerStepTime = 0.5;
 
@@ -92,7 +92,8 @@ void Expiry::RegisterMetrics(MetricsRegistry* registry) {
       [this] {
         const std::optional<ClusterTime> now = clock_.Now();
         if (!now.has_value()) return 0.0;
-        // Between the two, no majority says that this clock is wrong.
+        // The offset is 0 between `earliest` and `latest`, where no majority contradicts this
+        // clock.
         const absl::Time wall = member_.runtime->WallTime();
         return absl::ToDoubleSeconds(wall - std::clamp(wall, now->earliest, now->latest));
       });
@@ -110,7 +111,8 @@ void Expiry::RegisterMetrics(MetricsRegistry* registry) {
 void Expiry::Open(const Caller& caller, const etcdserverpb::PutRequest* put,
                   const etcdserverpb::TxnRequest* txn, Done done) {
   if (member_.machine->has_attributes()) return clock_.WhenSettled(std::move(done));
-  // The new format cannot be taken back, so a write that will be denied must not cause it.
+  // The change of the store's format is irreversible, so a write that will be denied must not cause
+  // it.
   member_.admission->CatchUp(
       [=, this, done = std::move(done)](const absl::Status& caught_up) mutable {
         if (!caught_up.ok()) return std::move(done)(ErrNoLeader());

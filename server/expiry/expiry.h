@@ -1,7 +1,8 @@
-// Keys that expire (docs/internals/expiry.md): the first use of attributes, the time that a TTL
-// becomes, and the leader's proposals to delete what is due.
+// The component of a member that makes keys expire (docs/internals/expiry.md). It raises the
+// cluster version when a put first uses attributes (an expiry or metadata), and converts TTLs to
+// absolute times. On the leader, it proposes the deletion of expired keys.
 //
-// Threads: all.
+// Thread-safe.
 #pragma once
 
 #include <functional>
@@ -22,8 +23,11 @@
 
 namespace holdfast::server {
 
-// Replaces each TTL by a time, and removes protocol::kAttributesRequiredLease. Errors, only if
-// there is a TTL: ErrNoLeader without a time; FailedPrecondition beyond kClockDoubtMax.
+// Replaces each TTL in `command` with an absolute expiry time. It also removes
+// protocol::kAttributesRequiredLease, the invalid lease that makes older servers reject such a put.
+//
+// It can fail only if there is a TTL: with ErrNoLeader if `now` is nullopt, and with
+// FailedPrecondition if the members' clocks differ by more than kClockDoubtMax.
 absl::Status ResolveAttributes(const std::optional<ClusterTime>& now,
                                command::v1::Command* command);
 
@@ -48,7 +52,7 @@ class Expiry : public Component, public AttributeGate {
  private:
   // Returns the pause until the next step.
   absl::Duration Step();
-  // False: nothing is due, or the proposal failed.
+  // Proposes one deletion of expired keys. Returns false if none is due or the proposal failed.
   bool DeleteSome();
 
   const MemberContext member_;

@@ -21,10 +21,10 @@ using protocol::Upload;
 using storage::MvccStore;
 
 constexpr absl::Duration kSweepInterval = absl::Seconds(1);
-// Each of them may read a mebibyte.
+// Each step may read 1 MiB.
 constexpr int kScanStepsPerSweep = 100;
 
-// Deletions count too, until they are compacted.
+// Deletions count as writes too, until they are compacted.
 bool WasWrittenSince(const MvccStore::View& view, storage::KeySpan keys, int64_t revision) {
   bool found = false;
   const auto first = [&found](std::string_view /*key*/, int64_t /*revision*/) {
@@ -39,7 +39,7 @@ bool HasKeysOfWorkersKv(const MvccStore::View& view) {
   return WasWrittenSince(view, storage::KeySpan::Of(kWorkersKvDataPrefix, end), 0);
 }
 
-// Without its value.
+// Returns the first record in the range, without its value.
 absl::StatusOr<std::optional<storage::KeyValue>> FirstRecordIn(const MvccStore::View& view,
                                                                std::string begin, std::string end) {
   storage::RangeResult found;
@@ -53,7 +53,7 @@ absl::StatusOr<std::optional<storage::KeyValue>> FirstRecordIn(const MvccStore::
   return found.kvs.empty() ? std::nullopt : std::optional(std::move(found.kvs.front()));
 }
 
-// A rollback may be writing the same parts again.
+// Deletes the parts only if they are unchanged, because a rollback may be writing them again.
 void RemoveParts(const Upload& upload, int64_t seen_revision, etcdserverpb::TxnRequest* txn) {
   etcdserverpb::DeleteRangeRequest* const parts =
       txn->add_success()->mutable_request_delete_range();
@@ -67,7 +67,7 @@ void RemoveParts(const Upload& upload, int64_t seen_revision, etcdserverpb::TxnR
   unchanged->set_mod_revision(seen_revision + 1);
 }
 
-// Release 0.13.0 gives the parts the expiry of their key, which a renewal of the key leaves behind.
+// Release 0.13.0 gives parts the expiry of their key, and renewing the key does not extend it.
 void ClearExpiryOfParts(const Upload& upload, std::string_view manifest,
                         etcdserverpb::TxnRequest* txn) {
   const size_t parts = protocol::Manifest::Decode(manifest).value_or(protocol::Manifest()).parts();
@@ -110,7 +110,7 @@ void PartSweeper::OnEvent(const storage::EventView& event) {
 
 void PartSweeper::OnApplied(const storage::AppliedState& /*state*/, const ApplyEffects& /*effects*/,
                             bool events) {
-  // The batch began before this became active.
+  // The batch began before the sweeper became active.
   if (!events && is_active_) has_missed_events_ = true;
 }
 
@@ -124,7 +124,7 @@ void PartSweeper::Suspect(const Upload& upload, Due due, bool replaces) {
   if (replaces) entry->second = due;
 }
 
-// Returns whether it is active.
+// Activates or deactivates the sweeper, and returns true if it is active.
 bool PartSweeper::BeginOrEnd() {
   if (member_.node->status().role != raft::Role::kLeader || !member_.admission->CheckTrust().ok()) {
     is_active_ = false;
@@ -140,7 +140,7 @@ bool PartSweeper::BeginOrEnd() {
 void PartSweeper::Tick() {
   if (!BeginOrEnd()) return;
   if (scan_from_.empty() && has_missed_events_.exchange(false)) scan_from_ = kWorkersKvDataPrefix;
-  // After an error, the next sweep goes on at the same place.
+  // After an error, the next sweep continues at the same key.
   member_.StopIfDamaged(ScanSome());
   for (const Upload& upload : TakeDue()) {
     const absl::StatusOr<bool> again = Examine(upload, /*is_over=*/true);
@@ -202,7 +202,7 @@ absl::StatusOr<bool> PartSweeper::Examine(const Upload& upload, bool is_over) {
     const storage::KeyValue owner = found->value_or(storage::KeyValue());
     RequireUnchanged(upload.key, owner.mod_revision, command.mutable_txn());
     if (Upload::NamedBy(upload.key, owner.value) != upload) {
-      // A write of the key ends its earlier uploads (Workers KV C3).
+      // A write to the key ends its earlier uploads (Workers KV C3).
       const auto key = storage::KeySpan::Of(upload.key, "");
       if (!is_over && !WasWrittenSince(*view, key, part.mod_revision)) return true;
       RemoveParts(upload, view->applied().revision, command.mutable_txn());
@@ -217,7 +217,7 @@ absl::StatusOr<bool> PartSweeper::Examine(const Upload& upload, bool is_over) {
   command.set_note(Dated(note, member_.runtime->WallTime()));
   const absl::Status status = errand_.Propose(*member_.pipeline, std::move(command));
   if (!status.ok()) return status;
-  return true;  // Its compares may have failed.
+  return true;  // The transaction's compares may have failed.
 }
 
 }  // namespace holdfast::server

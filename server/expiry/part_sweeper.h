@@ -1,8 +1,9 @@
-// Removes the parts of large values that no key refers to (Workers KV C8). A key can lose its value
-// in many ways: by an expiry, a lease, a rollback, or a write of any etcd client. So the leader
-// looks at the events, and at all parts when its term begins.
+// Garbage collection for large Workers KV values. An upload stores such a value in parts under
+// separate keys, and this class deletes the parts that no key refers to (Workers KV C8). A key can
+// lose its value in many ways: through an expiry, a lease, a rollback, or a write by any etcd
+// client. The leader therefore follows all events, and scans all parts when its term begins.
 //
-// Threads: the apply thread tells it of events, and a timer does the rest.
+// The apply thread delivers the events, and a timer does all other work.
 #pragma once
 
 #include <atomic>
@@ -26,9 +27,10 @@ namespace holdfast::server {
 
 class PartSweeper : public Component, public ApplyListener {
  public:
-  // An upload that has written no part for this long has been given up.
+  // An upload that has written no part for this long is considered abandoned.
   static constexpr absl::Duration kUploadPauseMax = absl::Minutes(10);
-  // Beyond this many, it forgets them and looks at all parts again.
+  // The limit on uploads that wait to be examined. Further ones are not tracked, and another full
+  // scan finds them.
   static constexpr size_t kSuspectsMax = 100'000;
 
   explicit PartSweeper(const MemberContext& member);
@@ -42,7 +44,7 @@ class PartSweeper : public Component, public ApplyListener {
                  bool events) override;
 
  private:
-  // When an upload is to be looked at, and the revision that the look has to include.
+  // When to examine an upload, and the revision that must have been applied by then.
   struct Due {
     absl::Duration at;
     int64_t revision = 0;
@@ -52,19 +54,22 @@ class PartSweeper : public Component, public ApplyListener {
   bool BeginOrEnd();
   absl::Status ScanSome();
   std::vector<protocol::Upload> TakeDue();
-  // Returns whether the upload needs another look. Unless it `is_over`, it may be in progress.
+  // Deletes the upload's parts if no key refers to them, and returns true if it must be examined
+  // again. Unless `is_over` is set, the upload may still be in progress.
   absl::StatusOr<bool> Examine(const protocol::Upload& upload, bool is_over);
-  // `replaces`: also if the upload is a suspect already.
+  // Schedules the upload to be examined. If it is already scheduled, `due` takes effect only with
+  // `replaces`.
   void Suspect(const protocol::Upload& upload, Due due, bool replaces);
 
   const MemberContext member_;
-  std::atomic<bool> is_active_ = false;  // It leads, and the store has keys of Workers KV.
+  // True if this member is the leader and the store has Workers KV keys.
+  std::atomic<bool> is_active_ = false;
   std::atomic<bool> has_missed_events_ = false;
   std::string scan_from_;  // Empty if no scan is in progress. Only the timer uses it.
   std::mutex mutex_;
   std::map<protocol::Upload, Due> suspects_;
   Errand errand_;
-  base::Ticker ticker_;  // It uses everything above.
+  base::Ticker ticker_;  // Declared last, because it uses the members above.
 };
 
 }  // namespace holdfast::server

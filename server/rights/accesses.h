@@ -1,5 +1,6 @@
-// Auth P2: all that a request may touch, whichever branches it takes. The doors and apply ask these
-// functions; there is no second walk.
+// Enumerates every key range that a request may read or write, including both branches of a
+// transaction (Auth P2). The RPC layer and the state machine both use these functions for their
+// permission checks, so there is only one traversal.
 #pragma once
 
 #include <cstdint>
@@ -15,10 +16,10 @@ enum class Use { kRead, kWrite };
 struct KeyAccess {
   Use use = Use::kRead;
   storage::KeySpan keys;
-  int64_t lease = 0;  // that a put attaches its key to
+  int64_t lease = 0;  // The lease that a put attaches its key to, or 0.
 };
 
-// False ends the walk, which then returns false.
+// A visitor returns false to stop the traversal, which then returns false too.
 using AccessVisitor = absl::FunctionRef<bool(const KeyAccess&)>;
 
 bool VisitAccesses(const etcdserverpb::RangeRequest& request, AccessVisitor visit);
@@ -27,7 +28,7 @@ bool VisitAccesses(const etcdserverpb::DeleteRangeRequest& request, AccessVisito
 bool VisitAccesses(const etcdserverpb::TxnRequest& request, AccessVisitor visit);
 bool VisitAccesses(const etcdserverpb::WatchCreateRequest& request, AccessVisitor visit);
 
-// Each record that an answer of any type shows, as a read.
+// Visits each key-value record in a response of any type, as a read.
 bool VisitShownRecords(const google::protobuf::Message& answer, AccessVisitor visit);
 
 }  // namespace holdfast::server

@@ -1,5 +1,6 @@
-// Users and roles on their way into a backup and out of it (api/holdfast/backup.proto). Its
-// messages have no field for a key, a vote or an id (Auth T1).
+// Converts users and roles to and from the items of a backup (api/holdfast/backup.proto). Those
+// messages have no field for the token signing key, recovery votes or ids, so a backup never
+// contains them (Auth T1).
 #pragma once
 
 #include <cstddef>
@@ -18,7 +19,7 @@ namespace holdfast::server {
 class AuthExport {
  public:
   explicit AuthExport(std::shared_ptr<const AuthTables> tables);
-  // In a backup's order; nullopt behind the last.
+  // Returns the next item in backup order, or nullopt after the last one.
   std::optional<backup::v1::Auth::Item> Next();
 
  private:
@@ -27,23 +28,26 @@ class AuthExport {
   const std::vector<const UserRecord*> users_;
   bool begun_ = false;
   size_t roles_done_ = 0;
-  size_t permissions_done_ = 0;  // of the last of those
+  size_t permissions_done_ = 0;  // Counts within the role that was exported last.
   size_t users_done_ = 0;
 };
 
-// A function of its input alone: every member must come to the same records.
+// Builds auth tables from the items of a backup. The result depends only on the input, because
+// every member must arrive at the same records.
 class AuthImport {
  public:
-  // The auth revision leaps over all that the old cluster can have reached, so no JWT of it holds.
+  // A restore adds this to the auth revision. The result exceeds any revision that the old cluster
+  // can have reached, so none of that cluster's JWTs is valid.
   static constexpr uint64_t kRevisionLeap = 1'000'000'000;
 
-  // REQUIRES: in the order of protocol::BackupRules. A state begins anew: the last file counts.
-  // DataLoss: no cluster holds such a thing.
+  // Adds one item. A state item discards all earlier items, so the last backup file wins. Returns
+  // DataLoss for an item that no cluster could have contained.
+  // REQUIRES: items arrive in the order that protocol::BackupRules defines.
   absl::Status Take(const backup::v1::Auth::Item& item);
-  // And roles: as if there never were any.
+  // Discards all users and roles, as if there had never been any.
   void DropUsers();
-  // `root_hash`: unless empty, root's password; auth is on then. The tables have no key, and no
-  // level.
+  // Returns the tables, which have no token signing key and no cluster version. If `root_hash` is
+  // not empty, it becomes root's password hash and auth is enabled.
   absl::StatusOr<AuthTables> Finish(const std::string& root_hash) &&;
 
  private:
@@ -53,7 +57,7 @@ class AuthImport {
   AuthTables tables_;
   uint64_t revision_ = kRevisionLeap;
   uint64_t last_id_ = 1;
-  auth::v1::Role role_;  // whose permissions are coming
+  auth::v1::Role role_;  // The role whose permissions are being read.
   AuthRole::Permissions permissions_;
 };
 

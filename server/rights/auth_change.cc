@@ -26,7 +26,7 @@ absl::Status TooLong(std::string_view what, size_t most) {
       fmt::format("holdfast: {} can have at most {} bytes", what, most));
 }
 
-// An unset variable in a script must not lock everybody out.
+// Prevents an unset variable in a script from locking everyone out.
 absl::Status CheckRootCanLogIn(const UserRecord& root) {
   if (root.no_password() || !root.password_hash().empty()) return absl::OkStatus();
   return absl::FailedPreconditionError(
@@ -42,7 +42,7 @@ void AddGrant(std::string_view role, uint64_t revision, UserRecord* user) {
             [](const auto* a, const auto* b) { return a->role() < b->role(); });
 }
 
-// One change. Each method checks all before it touches anything.
+// Applies one change. Each method completes its checks before it modifies anything.
 class AuthEditor {
  public:
   AuthEditor(const Change& change, AuthTables* tables)
@@ -76,11 +76,12 @@ class AuthEditor {
   absl::Status RecoverRoot(uint64_t now_ms);
 
   void TakeKey(uint64_t now_ms);
-  // The user, without the change's role and without roles that were deleted.
+  // Returns a copy of the user without the change's role and without deleted roles.
   UserRecord UserWithoutRole() const;
-  // The role's, without that of the change's range; and where that one belongs.
+  // Returns the role's permissions except the one for the change's range, and the index at which
+  // that one belongs.
   std::pair<AuthRole::Permissions, ptrdiff_t> OtherPermissions() const;
-  // These end a change.
+  // Each change ends with one of these functions.
   absl::Status StoreRoot();
   absl::Status Store(UserRecord user);
   absl::Status Store(auth::v1::Role head, AuthRole::Permissions permissions);
@@ -89,7 +90,7 @@ class AuthEditor {
 
   const Change& change_;
   AuthTables& tables_;
-  const UserRecord* const user_;  // that the change names, if there is one
+  const UserRecord* const user_;  // The user that the change names, or null.
   const AuthRole* const role_;
   const uint64_t next_revision_;
   std::vector<MetaWrite> writes_;
@@ -153,7 +154,7 @@ absl::Status AuthEditor::Enable(uint64_t now_ms) {
   if (absl::Status status = CheckRootCanLogIn(*root); !status.ok()) return status;
   tables_.state.set_enabled(true);
   TakeKey(now_ms);
-  return StoreState();  // etcd does not count it
+  return StoreState();  // As in etcd, this does not raise the auth revision.
 }
 
 absl::Status AuthEditor::Disable() {
@@ -161,7 +162,8 @@ absl::Status AuthEditor::Disable() {
   tables_.state.set_enabled(false);
   tables_.state.clear_token_key();
   tables_.state.clear_previous_token_key();
-  tables_.state.clear_recovery_votes();  // logged time may stand still from here on
+  // The time in the Raft log may stop advancing, so the votes might never expire.
+  tables_.state.clear_recovery_votes();
   return CountRevision();
 }
 
@@ -355,7 +357,7 @@ absl::Status AuthEditor::StoreRoot() {
 }
 
 absl::Status AuthEditor::Store(UserRecord user) {
-  // Auth R3: their requests are out of date now.
+  // A new password id for root invalidates all recovery requests (Auth R3).
   if (user.name() == kRoot && user.password_id() == next_revision_)
     tables_.state.clear_recovery_votes();
   writes_.push_back({kMetaUserPrefix + user.name(), user.SerializeAsString()});

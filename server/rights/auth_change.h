@@ -1,5 +1,6 @@
-// What each change does to users and roles, and when it is refused: etcd's checks in etcd's order.
-// The same on every member. Who may make it is asked before (rights.h).
+// Applies changes to users and roles. It makes the same checks as etcd, in the same order, and is
+// deterministic, so every member gets the same result. The caller must have authorized the change
+// beforehand (caller_permissions.h).
 #pragma once
 
 #include <cstddef>
@@ -13,33 +14,38 @@
 
 namespace holdfast::server {
 
-// Part of the state machine: all members must have the same, so they are constants and no settings.
+// These limits are part of the state machine. They are constants rather than settings because all
+// members must use the same values.
 inline constexpr size_t kUsersMax = 200'000;
 inline constexpr size_t kRolesMax = 10'000;
 inline constexpr size_t kPermissionsOfRoleMax = 10'000;
 inline constexpr size_t kRolesOfUserMax = 1'000;
 inline constexpr size_t kAuthNameBytesMax = 1024;
-inline constexpr size_t kPermissionKeyBytesMax = 4096;  // of its key, and of its end
-//   A sound follower's rights are some heartbeats old.
+// Applies to a permission's key and to its range end.
+inline constexpr size_t kPermissionKeyBytesMax = 4096;
+// The lowest age limit that a user or role can have. Even on a healthy follower, permissions are a
+// few heartbeats old.
 inline constexpr uint64_t kAgeLimitMsMin = 1000;
 
 struct MetaWrite {
   std::string key;
-  std::optional<std::string> value;  // nullopt: deleted
+  std::optional<std::string> value;  // nullopt deletes the key.
 };
 
-// Changes `tables`, and returns the records that say the same; none: it was so already. An error is
-// the caller's answer, and nothing has changed. `now_ms`: logged time.
+// Applies `change` to `tables`, and returns the writes that make the same change in the store's
+// metadata. The list is empty if there was nothing to change. An error is meant for the client, and
+// leaves `tables` unchanged. `now_ms` is the time recorded in the Raft log.
 absl::StatusOr<std::vector<MetaWrite>> ChangeAuth(const auth::v1::Change& change, uint64_t now_ms,
                                                   AuthTables* tables);
 
-// What a grant demands of it.
+// Returns OK if the permission is valid and may be granted to a role.
 absl::Status CheckPermission(const auth::v1::Permission& given);
 
-// Turns auth on, with a user root that has this password and role root, whatever there was.
+// Enables auth, and ensures that the user root exists with this password and the root role,
+// whatever the tables contained before.
 void InstallRoot(const std::string& password_hash, AuthTables* tables);
 
-// Auth T1: no token of before holds under it.
+// Installs a new token signing key, under which no earlier token is valid (Auth T1).
 void ReplaceTokenKey(std::string key, auth::v1::State* state);
 
 }  // namespace holdfast::server

@@ -1,12 +1,15 @@
-// Users and roles in the store's meta records (api/holdfast/auth.proto): they travel with
-// checkpoints, and the members compare them. A store that never had a user or a role has none.
+// Stores users and roles as metadata records of the MVCC store (api/holdfast/auth.proto), so they
+// are part of checkpoints and of the consistency checks between members. A store that never had a
+// user or a role has none of these records.
 //
-//   auth/state                                         State
-//   auth/user/ + name                                  User
-//   auth/role/ + name                                  Role
-//   auth/permission/ + role's id, key's size, key, end Permission; numbers of 8 bytes, big endian
+//   Key                                                      Value
+//   auth/state                                               State
+//   auth/user/ + name                                        User
+//   auth/role/ + name                                        Role
+//   auth/permission/ + role id + key size + key + range end  Permission
 //
-// A record for each permission: a grant writes as much to a role of ten thousand as to a new one.
+// The role id and the key size are 8 bytes each, big endian. Each permission has its own record, so
+// a grant writes no more for a role with ten thousand permissions than for a new role.
 #pragma once
 
 #include <cstdint>
@@ -24,9 +27,11 @@ inline constexpr char kMetaUserPrefix[] = "auth/user/";
 inline constexpr char kMetaRolePrefix[] = "auth/role/";
 std::string PermissionMetaKey(uint64_t role_id, const auth::v1::Permission& permission);
 
-// Errors: the store's, and damage.
+// Loads all users and roles. Returns the store's error, or a corruption error if a record cannot be
+// parsed.
 absl::StatusOr<AuthTables> ReadAuthTables(const storage::MvccStore::View& view);
-// All of them, into a store that has none. Errors: those of `put`.
+// Writes all records through `put`, for a store that has none yet. Returns the first error of
+// `put`.
 absl::Status WriteAuthTables(
     const AuthTables& tables,
     absl::FunctionRef<absl::Status(const std::string& key, const std::string& value)> put);

@@ -46,7 +46,7 @@ std::vector<const AuthRole*> AuthTables::SortedRoles() const {
 }
 
 bool AuthTables::Counts(const UserRecord::Grant& grant, const AuthRole* role) const {
-  // Role root can be held without having been added.
+  // As a special case, the root role can be granted without having been created.
   if (grant.role() == kRoot) return grant.granted_at() > state.root_role_deleted_at();
   return role != nullptr && grant.granted_at() > role->record.id();
 }

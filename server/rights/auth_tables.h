@@ -1,5 +1,6 @@
-// All users and roles at one place of the log, in memory. A value: the apply thread changes its
-// own, and publishes copies, which are cheap and never change.
+// AuthTables holds all users and roles in memory, as of one position in the Raft log. It is a value
+// type: the apply thread modifies its own instance, and publishes immutable copies, which are
+// cheap.
 #pragma once
 
 #include <algorithm>
@@ -17,7 +18,8 @@
 
 namespace holdfast::server {
 
-// The user that auth cannot be on without, and the role that may do everything.
+// The name of the user that must exist while auth is enabled, and of the role that may do
+// everything.
 inline constexpr std::string_view kRoot = "root";
 
 using UserRecord = auth::v1::User;
@@ -27,12 +29,12 @@ struct KeyPermission {
   auto range() const { return std::tie(record.key(), record.range_end()); }
 
   const auth::v1::Permission record;
-  const std::string end;  // as KeyIntervals takes it
+  const std::string end;  // The exclusive end of the range, in the form that KeyIntervals expects.
 };
 
 struct AuthRole {
   using Permissions = std::vector<std::shared_ptr<const KeyPermission>>;
-  // REQUIRES: sorted by range.
+  // REQUIRES: `sorted` is sorted by range.
   AuthRole(auth::v1::Role head, Permissions sorted);
 
   const auth::v1::Role record;
@@ -43,14 +45,16 @@ struct AuthRole {
 
 class AuthTables {
  public:
-  AuthTables() { state.set_revision(1); }  // as etcd begins
+  AuthTables() { state.set_revision(1); }  // etcd also starts at 1.
 
   bool enabled() const { return state.enabled(); }
-  bool untouched() const { return state.revision() == 1; }  // there never was a user or a role
+  // Returns true if there has never been a user or a role.
+  bool untouched() const { return state.revision() == 1; }
   bool lacks_token_key() const {
     return enabled() && state.token_key().empty();
-  }  // after a restore
-  // What the user's tokens must name. Ending all tokens need not rewrite every user (Auth T8).
+  }  // This is true after a restore, until a leader has generated a token signing key.
+  // Returns the password id that the user's tokens must carry. Taking the maximum lets `auth
+  // end-tokens --all` invalidate all tokens without rewriting every user (Auth T8).
   uint64_t PasswordId(const UserRecord& user) const {
     return std::max(user.password_id(), state.tokens_ended_at());
   }
@@ -59,24 +63,25 @@ class AuthTables {
   const AuthRole* FindRole(std::string_view name) const { return roles_.Find(name); }
   const SharedMap<std::string_view, UserRecord>& users() const { return users_; }
   const SharedMap<std::string_view, AuthRole>& roles() const { return roles_; }
-  // By name.
+  // Both lists are sorted by name.
   std::vector<const UserRecord*> SortedUsers() const;
   std::vector<const AuthRole*> SortedRoles() const;
 
-  // Whether its role was not deleted since. `role`: FindRole of its name.
+  // Returns true unless the granted role has been deleted since the grant. `role` must be
+  // FindRole(grant.role()).
   bool Counts(const UserRecord::Grant& grant, const AuthRole* role) const;
-  // Sorted.
+  // Returns the names of the user's roles, sorted.
   std::vector<std::string> RolesOf(const UserRecord& user) const;
   bool Holds(const UserRecord& user, std::string_view role) const;
 
   void Put(UserRecord user);
   void Put(auth::v1::Role head, AuthRole::Permissions sorted);
-  // REQUIRES: there is one.
+  // REQUIRES: the user exists.
   void EraseUser(std::string_view name);
   void EraseRole(std::string_view name) { roles_.Erase(name); }
 
   auth::v1::State state;
-  Index since;  // of a published copy: it goes with the data from this index on
+  Index since;  // In a published copy, the first log index whose data these tables apply to.
 
  private:
   SharedMap<std::string_view, UserRecord> users_;

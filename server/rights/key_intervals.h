@@ -1,4 +1,5 @@
-// A union of half-open intervals of keys (Auth P1). It points into its maker's strings.
+// A union of half-open key intervals, such as the keys that a role may read (Auth P1). It stores
+// views, so the caller's strings must outlive it.
 #pragma once
 
 #include <algorithm>
@@ -10,14 +11,15 @@ namespace holdfast::server {
 
 class KeyIntervals {
  public:
-  // As an end: behind every key.
+  // As the end of an interval, this means that there is no upper bound.
   static constexpr std::string_view kOpen{};
 
   static std::string_view Later(std::string_view a, std::string_view b) {
     return a == kOpen || b == kOpen ? kOpen : std::max(a, b);
   }
 
-  // REQUIRES: `begin` is not below that of any earlier call.
+  // Adds [begin, end), and merges it with the last interval if they overlap or touch.
+  // REQUIRES: `begin` is not less than in any earlier call.
   void Append(std::string_view begin, std::string_view end) {
     if (intervals_.empty() || (intervals_.back().end != kOpen && intervals_.back().end < begin)) {
       intervals_.push_back({begin, end});
@@ -26,7 +28,7 @@ class KeyIntervals {
     }
   }
 
-  // The end of the interval that `key` lies in; nullopt: it lies in none.
+  // Returns the end of the interval that contains `key`, or nullopt if there is none.
   std::optional<std::string_view> EndAround(std::string_view key) const {
     const auto behind = FirstBehind(key);
     if (behind == intervals_.begin()) return std::nullopt;
@@ -34,7 +36,8 @@ class KeyIntervals {
     return end == kOpen || key < end ? std::optional(end) : std::nullopt;
   }
 
-  // Where the first interval behind `key` begins; kOpen: there is none.
+  // Returns the start of the first interval that begins after `key`, or kUnbounded if there is
+  // none.
   std::string_view BeginBehind(std::string_view key) const {
     const auto behind = FirstBehind(key);
     return behind == intervals_.end() ? kOpen : behind->begin;
@@ -65,7 +68,7 @@ class KeyIntervals {
     return std::ranges::upper_bound(intervals_, key, {}, &Interval::begin);
   }
 
-  std::vector<Interval> intervals_;  // ascending, with a gap between any two
+  std::vector<Interval> intervals_;  // Ascending, with a gap between any two.
 };
 
 }  // namespace holdfast::server

@@ -1,4 +1,6 @@
-// Auth R2, R3: the votes of members for a new password of root. `vote` is a change RECOVER_ROOT.
+// Records and counts the members' votes to reset a lost root password. The reset takes effect once
+// a majority of the voting members has voted for the same request (Auth R2, R3). In both functions,
+// `vote` is a change of kind RECOVER_ROOT.
 #pragma once
 
 #include <cstdint>
@@ -8,13 +10,14 @@
 
 namespace holdfast::server {
 
-inline constexpr uint64_t kVoteLifeMs = uint64_t{3600} * 1000;  // of logged time
+// Measured by the time in the Raft log.
+inline constexpr uint64_t kVoteLifeMs = uint64_t{3600} * 1000;
 
-// Puts it in the place of that member's earlier vote, and forgets those that are too old.
-// FailedPrecondition, and nothing has changed: it cannot count.
+// Records the vote in place of that member's earlier one, and drops expired votes. Returns
+// FailedPrecondition and changes nothing if the vote is not valid.
 absl::Status RecordVote(const auth::v1::Change& vote, uint64_t now_ms, AuthTables* tables);
 
-// For the same request, by those who are voters now.
+// The number of current voters that have voted for one request, and the number that is a majority.
 struct Tally {
   int votes = 0;
   int needed = 0;

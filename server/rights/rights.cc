@@ -60,7 +60,7 @@ void Rights::SetAge(std::optional<absl::Duration> age) {
 
 void Rights::Deny() { standing_ = ErrPermissionDenied(); }
 
-// Auth O3: never "denied", which means revoked.
+// Never reports "permission denied", which would mean that the permission was revoked (Auth O3).
 absl::Status Rights::TooOld() const {
   const std::string age = age_.has_value()
                               ? fmt::format("{} ms old", absl::ToInt64Milliseconds(*age_) + 1)
@@ -118,8 +118,8 @@ std::optional<std::string_view> Rights::Reach(Use use, std::string_view key,
   return reach;
 }
 
-// Auth P1: from the end of one role's interval into the next role's. An empty range ends with the
-// first step, so it counts as its first key.
+// Walks from the end of one role's interval into the next role's (Auth P1). An empty range ends at
+// the first step, so it is treated as its first key.
 bool Rights::Covers(Use use, storage::KeySpan keys, Counting counting) const {
   using Kind = storage::KeySpan::Kind;
   for (std::string_view at = keys.begin.empty() ? storage::KeySpan::kZero : keys.begin;;) {
@@ -155,8 +155,9 @@ void Rights::ForEachReadable(ReadableVisitor visit) const {
   }
 }
 
-// Looks only into the gaps between the caller's intervals, so what the lease has in them, or had,
-// costs nothing. Where there are many gaps, the lease's next key says which is worth a look.
+// Scans only the gaps between the permitted intervals, so the lease's current and deleted keys
+// inside those intervals cost nothing. If there are many gaps, it uses the lease's next key to skip
+// to the next gap that needs a scan.
 absl::Status Rights::OverEachKey(Use use, FirstKeyIn first_in) const {
   constexpr int kGapsOneByOne = 16;
   if (!standing_.ok() || everything_) return standing_;

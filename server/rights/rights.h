@@ -1,8 +1,9 @@
-// What one caller may do, by one state of the tables. Every yes and every no comes from here, at
-// the doors and at apply. While auth is off all is permitted.
+// The permissions of one caller, according to one version of the auth tables. Every authorization
+// decision is made here, both when a call arrives and when a write is applied. While auth is
+// disabled, everything is permitted.
 //
-// Each question is answered OK, or with what the caller is told. Cheap to make: a lookup for the
-// user, and one for each of its roles. Threads: one at a time.
+// Each Check method returns OK, or the error to send to the caller. Construction is cheap: one
+// lookup for the user, and one for each of its roles. Not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -24,36 +25,45 @@ namespace holdfast::server {
 
 class Rights {
  public:
-  // No limit on an age counts before SetAge: apply must come out alike on every member (Auth O2).
+  // Age limits have no effect until SetAge is called, because applying a write must give the same
+  // result on every member (Auth O2).
   Rights(std::shared_ptr<const AuthTables> tables, const Caller& caller);
 
-  // Whether the user or one of its roles has such a limit.
+  // Returns true if the user or one of its roles has an age limit, which restricts how stale a
+  // member's auth tables may be when they are used.
   bool limited() const { return limited_; }
-  // How old the tables are at most; nullopt: unknown.
+  // Sets an upper bound on how stale the tables are, or nullopt if that is unknown. Checks that
+  // depend on a user or role whose age limit is exceeded then fail with UNAVAILABLE.
   void SetAge(std::optional<absl::Duration> age);
-  // Auth O5: nothing is permitted.
+  // Denies everything, for a user on this member's deny list (Auth O5).
   void Deny();
 
   const AuthTables& tables() const { return *tables_; }
-  // Null: auth is off, or the caller is none.
+  // Returns null if auth is disabled or the caller is not a user.
   const UserRecord* user() const { return user_; }
-  // True: both give the same answer to every question.
+  // Returns true only if both objects give the same result for every check.
   bool SameAs(const Rights& other) const;
 
+  // Requires a valid user that is neither on the deny list nor beyond its age limit.
   const absl::Status& AsUser() const { return standing_; }
-  // A verified certificate is enough too, as in etcd: probes have one, and no user.
+  // Like CheckUser, but also accepts a verified certificate that matches no user, as etcd does.
+  // Monitoring probes often have only that.
   absl::Status AsKnown() const { return unknown_certificate_ ? absl::OkStatus() : standing_; }
+  // Requires the root role. The next two also accept the user `name`, or any user who has `role`.
   absl::Status AsRoot() const;
   absl::Status AsRootOrUser(std::string_view name) const;
   absl::Status AsRootOrHolder(std::string_view role) const;
 
+  // Requires that the user's roles together permit this access to the whole range.
   absl::Status OverKeys(Use use, storage::KeySpan keys) const;
   absl::Status ToReadPrefix(std::string_view prefix) const;
-  // What each of the user's roles lets it read, with that role's limit on the age; 0: none.
+  // ForEachReadable visits each interval that one of the user's roles may read, with that role's
+  // age limit, or 0 if it has none.
   using ReadableVisitor =
       absl::FunctionRef<void(std::string_view begin, std::string_view end, uint64_t max_age_ms)>;
   void ForEachReadable(ReadableVisitor visit) const;
-  // The keys that it names. What its leases hold, only a store knows.
+  // Checks all keys that the request names. It does not check the keys attached to the request's
+  // leases, which only the store knows: use CheckLease for those.
   template <class Request>
   absl::Status Over(const Request& request) const {
     absl::Status verdict = standing_;
@@ -64,7 +74,8 @@ class Rights {
     });
     return verdict;
   }
-  // All keys that are attached to it in `store`, a View or a Writer; or that one's error.
+  // Checks all keys attached to `lease` in `store`, which is a View or a Writer of the MVCC store.
+  // It may also return an error of the store.
   template <class Store>
   absl::Status OverLease(Use use, int64_t lease, const Store& store) const {
     return OverEachKey(use, [&](std::string_view from, std::string_view end, auto* first) {
@@ -77,7 +88,7 @@ class Rights {
 
  private:
   struct HeldRole {
-    const AuthRole* role = nullptr;  // null: root, which was never added
+    const AuthRole* role = nullptr;  // Null for the root role if that was never created.
     bool is_root = false;
     bool too_old = false;
     const KeyIntervals& keys(Use use) const {
@@ -90,11 +101,12 @@ class Rights {
                                                     std::optional<std::string>* first)>;
 
   absl::Status FindUser(const Caller& caller);
-  // What the roles permit: each by itself, or all as one once that has become cheaper.
-  // REQUIRES: root is not among those that count.
+  // Visits the intervals that the roles permit: one set per role, or their union once building it
+  // has become cheaper. REQUIRES: `filter` does not select the root role.
   template <class Visit>
   void ForEachIntervals(Use use, Counting counting, Visit visit) const;
-  // How far the right on `key` goes on at least; nullopt: there is none.
+  // Returns a key up to which access is permitted at least, starting at `key`. Returns nullopt if
+  // `key` itself is not permitted.
   std::optional<std::string_view> Reach(Use use, std::string_view key, Counting counting) const;
   bool Covers(Use use, storage::KeySpan keys, Counting counting) const;
   absl::Status OverEachKey(Use use, FirstKeyIn first_in) const;
@@ -103,11 +115,12 @@ class Rights {
   std::shared_ptr<const AuthTables> tables_;
   const UserRecord* user_ = nullptr;
   absl::InlinedVector<HeldRole, 4> roles_;
-  mutable int64_t lookups_before_union_ = 64;  // and one for each permission: about its price
+  // The constructor adds one for each permission, which approximates the cost of building a union.
+  mutable int64_t lookups_before_union_ = 64;
   mutable std::map<std::pair<Use, Counting>, KeyIntervals> unions_;
   absl::Status standing_;
   std::optional<absl::Duration> age_;
-  bool everything_ = false;  // if standing_ is OK
+  bool everything_ = false;  // Applies only if user_status_ is OK.
   bool limited_ = false;
   bool unknown_certificate_ = false;
 };

@@ -1,7 +1,7 @@
-// A hash map whose copies share all that neither has changed. A copy costs 64 pointers; a change
-// after it 64 more, and one 4,096th of the entries.
+// A copy-on-write hash map: copies share all entries that neither of them has changed. Making a
+// copy costs 64 pointers. A change after that copies 64 more pointers and 1/4096 of the entries.
 //
-// Threads: as a standard container; copies are independent of each other.
+// It is as thread-safe as a standard container, and copies are independent of each other.
 #pragma once
 
 #include <array>
@@ -14,7 +14,7 @@
 
 namespace holdfast::server {
 
-// A key may point into its value.
+// A key may be a view into its own value.
 template <class Key, class Value>
 class SharedMap {
  public:
@@ -35,7 +35,7 @@ class SharedMap {
   }
   void Erase(Key key) { size_ -= OwnLeaf(key).erase(key); }
 
-  // In an order that differs between processes.
+  // Visits all values, in an order that differs between processes.
   template <class Visit>
   void ForEach(Visit visit) const {
     for (const auto& branch : root_) {
@@ -52,7 +52,8 @@ class SharedMap {
   using Leaf = absl::flat_hash_map<Key, std::shared_ptr<const Value>>;
   using Branch = std::array<std::shared_ptr<Leaf>, kWays>;
 
-  // By the upper bits: a leaf goes by the lower ones.
+  // Chooses the branch and the leaf by the upper bits of the hash, because the leaf's own table
+  // uses the lower ones.
   static std::pair<size_t, size_t> PlaceOf(Key key) {
     const size_t bits = absl::Hash<Key>()(key) >> 40;
     return {bits / kWays % kWays, bits % kWays};
@@ -60,8 +61,8 @@ class SharedMap {
   template <class Node>
   static Node& Own(std::shared_ptr<Node>& node) {
     if (node == nullptr) node = std::make_shared<Node>();
-    // Counts by taking a share: unlike use_count alone, that orders what follows behind the last
-    // read of whoever has just let go.
+    // Takes a reference before it reads the count. Unlike use_count() alone, that orders the
+    // following writes after the last read by a thread that has just released the node.
     if (std::shared_ptr<Node>(node).use_count() > 2) node = std::make_shared<Node>(*node);
     return *node;
   }

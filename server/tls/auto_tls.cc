@@ -15,7 +15,7 @@ namespace {
 constexpr std::string_view kCertName = "cert.pem";
 constexpr std::string_view kKeyName = "key.pem";
 constexpr absl::Duration kYear = absl::Hours(24 * 365);
-// For clients whose clocks are behind.
+// A new certificate is backdated for clients whose clocks are behind.
 constexpr absl::Duration kBackdating = absl::Hours(24);
 
 }  // namespace
@@ -30,7 +30,7 @@ AutoTls::AutoTls(const Config& config, bool between_members)
        {between_members ? config.listen_peer_urls : config.ServedUrls(),
         between_members ? config.initial_advertise_peer_urls : config.advertise_client_urls}) {
     for (const Url& url : urls) {
-      const std::string host = url.host.substr(0, url.host.find('%'));  // without an IPv6 zone
+      const std::string host = url.host.substr(0, url.host.find('%'));  // Strips an IPv6 zone.
       if (!url.IsWildcard() && std::ranges::count(hosts_, host) == 0) hosts_.push_back(host);
     }
   }
@@ -41,7 +41,7 @@ std::string AutoTls::key_file() const { return fmt::format("{}/{}", dir_, kKeyNa
 
 absl::Status AutoTls::Renew(absl::Time now) const {
   if (PairServes(cert_file(), key_file(), hosts_, now, now + kRenewBefore)) return absl::OkStatus();
-  // A crash between the two files leaves a pair that does not match, which is made anew.
+  // A crash between the two writes leaves a mismatched pair, which the next call replaces.
   const auto keep = [this](std::string_view certificate, std::string_view key) {
     absl::Status status = DataDir::MakeDirectory(fixtures_);
     if (status.ok()) status = DataDir::MakeDirectory(dir_);

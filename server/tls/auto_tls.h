@@ -1,7 +1,7 @@
-// --auto-tls and --peer-auto-tls: the member's own certificate, in DATA-DIR/fixtures/client or peer
-// as etcd's is (TLS T7, T14).
+// Generates and renews the member's self-signed certificate for --auto-tls or --peer-auto-tls. As
+// in etcd, the files are in DATA-DIR/fixtures/client or DATA-DIR/fixtures/peer (TLS T7, T14).
 //
-// Threads: one at a time.
+// Not thread-safe.
 #pragma once
 
 #include <string>
@@ -19,8 +19,8 @@ class AutoTls {
 
   AutoTls(const Config& config, bool between_members);
 
-  // Makes a new pair unless the one that is there is good for the member's URLs and for
-  // kRenewBefore. REQUIRES: this process holds the data directory.
+  // Generates a new certificate and key, unless the existing pair covers the member's URLs and
+  // stays valid for kRenewBefore. REQUIRES: this process holds the lock on the data directory.
   absl::Status Renew(absl::Time now) const;
 
   std::string cert_file() const;

@@ -24,16 +24,18 @@ std::string NameOf(std::string_view authority) {
   return Small(name);
 }
 
-// Balancers and scrapers ask by names that no member knows, and learn no key.
+// Load balancers and metrics scrapers use host names that no member knows, and these paths reveal
+// no keys.
 bool IsProbe(const HttpRequest& request) {
   const std::string_view root = std::string_view(request.path).substr(0, request.path.find('/', 1));
   return (request.method == "GET" || request.method == "HEAD") &&
          std::ranges::count(kProbes, root) != 0;
 }
 
-// A plain request may have come through a proxy that ends TLS. If the proxy has also replaced Host,
-// the browser's own verdict is left. No script can set it, and browsers send it only over HTTPS and
-// to localhost, where a hostile name cannot be pointed at the proxy.
+// A plain HTTP request may have come through a proxy that terminates TLS. If the proxy has also
+// replaced Host, only the browser's Sec-Fetch-Site header remains. No script can set it, and
+// browsers send it only over HTTPS and to localhost, where an attacker's name cannot be pointed at
+// the proxy.
 bool IsOwnOrigin(const std::string& origin, const HttpRequest& request) {
   if (request.Header("Sec-Fetch-Site") == "same-origin") return true;
   const std::string host = Small(request.Header("Host"));
@@ -47,7 +49,7 @@ HttpResponse Preflight(const HttpRequest& request) {
       {"Access-Control-Allow-Methods",
        is_workers_kv ? "GET, HEAD, POST, PUT, DELETE, OPTIONS" : "GET, HEAD, POST, OPTIONS"},
       {"Access-Control-Max-Age", kPreflightSeconds}};
-  // Any may be metadata of a call.
+  // Allows all requested headers, because any of them may be metadata of a call.
   const std::string_view asked = request.Header("Access-Control-Request-Headers");
   if (!asked.empty()) {
     response.headers.emplace_back("Access-Control-Allow-Headers",
@@ -74,7 +76,7 @@ BrowserRules::BrowserRules(const Config& config)
 }
 
 bool BrowserRules::Knows(std::string_view authority) const {
-  // No browser leaves it out, and no name stands in brackets.
+  // A browser never omits Host, and brackets enclose an IPv6 address rather than a name.
   if (authority.empty() || authority.starts_with('[') || hosts_.contains("*")) return true;
   const std::string name = NameOf(authority);
   in_addr address{};
@@ -88,7 +90,7 @@ std::optional<HttpResponse> BrowserRules::Screen(
   // A browser sends Origin with every POST. A GET reaches the keys only through Workers KV.
   const bool is_workers_kv = workers_kv::DialectOf(request).has_value();
   const std::string origin = Small(request.Header("Origin"));
-  // Over TLS the browser has compared the name with our certificate.
+  // Over TLS, the browser has already checked the name against this member's certificate.
   const bool checks_host = !request.tls && (checks_every_host_ || !origin.empty() || is_workers_kv);
   const bool is_probe = !is_workers_kv && IsProbe(request);
   const bool exempt = is_probe || workers_kv::IsFromWorkerd(request);
@@ -101,7 +103,7 @@ std::optional<HttpResponse> BrowserRules::Screen(
   if (origin.empty() || IsOwnOrigin(origin, request)) return std::nullopt;
   if (origins_.contains(origin)) {
     answer_headers->emplace_back("Access-Control-Allow-Origin", origin);
-    // A client certificate is one.
+    // A client certificate counts as a credential.
     answer_headers->emplace_back("Access-Control-Allow-Credentials", "true");
   } else if (origins_.contains("*")) {
     answer_headers->emplace_back("Access-Control-Allow-Origin", "*");

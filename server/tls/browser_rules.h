@@ -1,8 +1,9 @@
-// Keeps web pages out of the store (TLS T8). A browser sends a page's requests wherever the page
-// says, with its user's certificate and from inside its user's network. It names the page in Origin
-// (CVE-2018-1098); a page whose own name was pointed at us shows in Host (CVE-2018-1099).
+// Protects the store from malicious web pages, and implements CORS (TLS T8). A browser sends
+// requests wherever a page tells it to, with its user's certificate and from inside its user's
+// network. The Origin header reveals such a cross-site request (CVE-2018-1098), and the Host header
+// reveals DNS rebinding (CVE-2018-1099).
 //
-// Immutable. Threads: all.
+// Immutable, and therefore thread-safe.
 #pragma once
 
 #include <optional>
@@ -21,7 +22,8 @@ class BrowserRules {
  public:
   explicit BrowserRules(const Config& config);
 
-  // As MemberTls::Screen.
+  // Returns the response to send if the request is rejected or is a CORS preflight, and nullopt if
+  // it may proceed. Headers appended to `response_headers` belong on the response in either case.
   std::optional<HttpResponse> Screen(
       const HttpRequest& request,
       std::vector<std::pair<std::string, std::string>>* answer_headers) const;
@@ -29,8 +31,8 @@ class BrowserRules {
  private:
   bool Knows(std::string_view authority) const;
 
-  // Programs have always been able to call a member without TLS by any name. There, the name is
-  // checked only for browsers, unless --host-whitelist is given.
+  // For compatibility, programs may call a member without TLS by any host name. Such a member
+  // checks Host only for browsers and Workers KV, unless --host-whitelist is given.
   const bool checks_every_host_;
   std::set<std::string> origins_;
   std::set<std::string> hosts_;

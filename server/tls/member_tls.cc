@@ -11,7 +11,7 @@
 namespace holdfast::server {
 namespace {
 
-// Empty: there is time.
+// Returns an empty string if the certificate is valid and does not expire soon.
 std::string DateWarning(const TlsContext::Validity& validity, absl::Time now) {
   const auto text = [&](std::string_view verb, absl::Time time, std::string_view advice) {
     return fmt::format("a certificate in {} {} at {}: {}", validity.file, verb,
@@ -32,7 +32,7 @@ TlsOptions PeerOptionsOf(const Config& config) {
   options.min_version = config.client_tls.min_version;
   options.max_version = config.client_tls.max_version;
   options.cipher_suites = config.client_tls.cipher_suites;
-  // Plain ones too: on the way to TLS the warning should come before `member update`.
+  // Includes http:// URLs, so that during a move to TLS the warning comes before `member update`.
   for (const Url& url : config.initial_advertise_peer_urls) options.own_hosts.push_back(url.host);
   return options;
 }
@@ -57,7 +57,7 @@ absl::StatusOr<std::unique_ptr<MemberTls>> MemberTls::Open(base::Runtime* runtim
   if (!status.ok()) return status;
   if (!tls->open_.empty()) {
     tls->Report(absl::OkStatus(), runtime->WallTime());
-    // The first tick comes at once, and the files have only just been read.
+    // Skips the first tick, which fires immediately, when the files have only just been read.
     tls->ticker_.emplace(runtime, kReloadInterval, [self = tls.get(), first = true]() mutable {
       if (!std::exchange(first, false)) self->Refresh(self->runtime_->WallTime());
     });

@@ -1,7 +1,8 @@
-// A member's TLS, for clients and between members (docs/internals/tls.md): opens the files, keeps
-// them fresh, says what ends soon and what lies open, and screens what browsers send.
+// Manages a member's TLS, for clients and between members (docs/internals/tls.md). It loads and
+// reloads the certificate files, warns about expiring certificates and unprotected ports, and
+// checks requests from browsers.
 //
-// Threads: all; beside an https:// URL also a timer, until it is destroyed.
+// Thread-safe. If the member has an https:// URL, a timer runs until this object is destroyed.
 #pragma once
 
 #include <array>
@@ -31,32 +32,36 @@ class MemberTls {
  public:
   static constexpr absl::Duration kReloadInterval = absl::Seconds(10);
   static constexpr absl::Duration kWarnBeforeEnd = absl::Hours(24 * 14);
-  // Of a line about something that has stayed wrong.
+  // A warning about a problem that persists is logged again after this time.
   static constexpr absl::Duration kRepeatInterval = absl::Hours(6);
 
-  // For every member, with TLS or without: after its ports are checked and BEFORE its data
-  // directory is opened, so that a bad file shows while the disk is untouched. Only --auto-tls and
-  // --peer-auto-tls write: they take the directory's lock for a moment.
+  // Every member calls this, with or without TLS. Call it after the ports are checked and before
+  // the data directory is opened, so that a bad file is reported while the disk is still untouched.
+  // Only --auto-tls and --peer-auto-tls write files, for which they briefly lock the directory.
   static absl::StatusOr<std::unique_ptr<MemberTls>> Open(base::Runtime* runtime,
                                                          const Config& config);
 
-  // nullptr unless Config::ServesTls().
+  // Returns the context for client ports, or nullptr unless Config::ServesTls().
   std::shared_ptr<TlsContext> context() const { return clients_.context; }
-  // nullptr unless Config::HasPeerTls(). One context knows both ends of a handshake.
+  // Return the context for incoming and outgoing peer connections, or nullptr unless
+  // Config::HasPeerTls(). One context serves both directions.
   std::shared_ptr<TlsContext> peer_accepting() const { return peers_.context; }
   std::shared_ptr<TlsContext> peer_dialing() const { return peers_.context; }
-  // This outlives the registry's last scrape.
+  // This object must outlive the registry's last scrape.
   void RegisterMetrics(MetricsRegistry* registry, std::function<bool()> auth_enabled);
-  // TLS T9. Once the store says whether auth is on.
+  // Logs a warning for each unprotected port (TLS T9). Call it once the store shows whether auth is
+  // enabled.
   void WarnOfExposures(bool auth_enabled) const;
 
-  // For each HTTP request, OPTIONS too; HTTP/2's :authority is its Host. A value is the answer.
-  // What is appended to `answer_headers` goes with whatever answer follows, that one too.
+  // Applies BrowserRules. Call it for every HTTP request, including OPTIONS, with HTTP/2's
+  // :authority as the Host. If it returns a response, send that instead of handling the request.
+  // Headers appended to `response_headers` belong on the response in either case.
   std::optional<HttpResponse> Screen(
       const HttpRequest& request,
       std::vector<std::pair<std::string, std::string>>* answer_headers) const;
 
-  // What its timer does each kReloadInterval.
+  // Renews self-signed certificates, reloads the files and logs problems. The timer calls this
+  // every kReloadInterval.
   void Refresh(absl::Time now);
 
  private:
@@ -67,20 +72,20 @@ class MemberTls {
 
   MemberTls(base::Runtime* runtime, const Config& config);
   absl::Status OpenSide(const Config& config, TlsOptions options, bool auto_tls, Side* side);
-  // Each file once, though both sides may use it.
+  // Returns one entry per file, even if both the client and the peer side use it.
   std::vector<TlsContext::Validity> validities() const;
   void Report(const absl::Status& reload, absl::Time now);
 
   base::Runtime* const runtime_;
-  const std::array<std::vector<Exposure>, 2> exposures_;  // with auth off, and on
+  const std::array<std::vector<Exposure>, 2> exposures_;  // Indexed by whether auth is enabled.
   const BrowserRules browsers_;
   Side clients_;
   Side peers_;
-  std::vector<const Side*> open_;  // those with a context
+  std::vector<const Side*> open_;  // The sides that have a context.
   std::atomic<bool> reload_failing_ = false;
   std::mutex refresh_mutex_;
-  std::map<std::string, absl::Time> said_;  // what is wrong now, and when that was last logged
-  std::optional<base::Ticker> ticker_;      // last: it uses all the others
+  std::map<std::string, absl::Time> said_;  // The current problems, and when each was last logged.
+  std::optional<base::Ticker> ticker_;  // Declared last, because it uses the members above.
 };
 
 }  // namespace holdfast::server

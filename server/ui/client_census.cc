@@ -16,10 +16,10 @@ namespace {
 
 using raft::v1::ClientCensus;
 
-// The tag and the length before an entry, or the mark of a cut.
+// The size of an entry's tag and length, or of the `cut` flag.
 constexpr size_t kEntryHeadBytes = 4;
 
-// The same in every process, as Abseil's hash is not.
+// Unlike Abseil's hash, this gives the same result in every process.
 uint64_t Fnv1a(std::string_view text) {
   constexpr uint64_t kBasis = 0xcbf29ce484222325;
   constexpr uint64_t kPrime = 0x100000001b3;
@@ -38,7 +38,7 @@ class CensusWriter {
  public:
   explicit CensusWriter(size_t bytes_max) : bytes_max_(bytes_max) {}
 
-  // Once one has not fitted, nobody is taken any more: those behind it matter less.
+  // Once a client does not fit, all later ones are ignored, because they are less important.
   void Add(const v1::ReportRequest& report, std::string_view peer, absl::Duration heard_ago) {
     if (census_.cut()) return;
     ClientCensus::Client client;
@@ -66,8 +66,8 @@ class CensusWriter {
     uint32_t index = 0;
     int sayers = 0;
   };
-  // Name, prefix, link, source, refused revision. Not the reason, which may differ in a detail for
-  // each client: a group shows one.
+  // The name, prefix, connection state, source and rejected revision. The reason is not part of the
+  // key, because its details may differ for each client and a group shows only one.
   using Key =
       std::tuple<std::string_view, std::string_view, std::string_view, std::string_view, uint64_t>;
 
@@ -93,11 +93,13 @@ class CensusWriter {
   const size_t bytes_max_;
   size_t bytes_ = kEntryHeadBytes;
   ClientCensus census_;
-  absl::flat_hash_map<Key, Known> known_;  // points into census_, until that is cut
+  // The keys point into census_, and are valid until that is truncated.
+  absl::flat_hash_map<Key, Known> known_;
   absl::flat_hash_set<uint64_t> taken_;
 };
 
-// In the order of the answer: whether it refuses nothing, name, prefix, link, source.
+// Sorts groups in the order of the response: those that reject an update first, then by name,
+// prefix, connection state and source.
 using GroupKey =
     std::tuple<bool, std::string_view, std::string_view, std::string_view, std::string_view>;
 
@@ -157,21 +159,22 @@ void GroupClients(absl::Span<const ClientCensus> censuses, v1::OverviewResponse*
     for (const ClientCensus::Client& client : census.clients()) {
       if (newest.at(client.id()) != &client) continue;
       for (int i = 0; i < std::min(client.sayings_size(), client.revisions_size()); ++i) {
-        // It came from another process.
+        // The index came from another process, so it may be out of range.
         if (std::cmp_greater_equal(client.sayings(i), census.sayings_size())) continue;
         const ClientCensus::Saying& saying = census.sayings(static_cast<int>(client.sayings(i)));
         const GroupKey key = {saying.refused_revision() == 0, saying.name(), saying.prefix(),
                               saying.link(), saying.source()};
         AddToGroup(client, saying, client.revisions(i), &groups[key]);
         if (std::ssize(groups) <= kClientGroupsMax) continue;
-        // The last one can never be among the first again, so those that stay are complete.
+        // The last group can never be among the first kClientGroupsMax again, so the remaining
+        // groups are complete.
         groups.erase(std::prev(groups.end()));
         cut = true;
       }
     }
   }
   for (auto& [key, group] : groups) {
-    // Else they would change places whenever one of them reports.
+    // Without sorting, the addresses would change places whenever one of the clients reports.
     std::sort(group.mutable_peers()->begin(), group.mutable_peers()->end());
     overview->mutable_clients()->Add(std::move(group));
   }

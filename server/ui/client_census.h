@@ -1,9 +1,10 @@
-// The clients of a whole cluster, in few lines. Each member writes down what its own clients have
-// said, briefly enough for one answer to another member; whoever was asked for the overview joins
-// these, and makes groups of the mirrors that say the same.
+// Summarizes the mirror clients of a whole cluster for the overview in the web UI. Each member
+// encodes the latest reports of its own clients as a census that fits into one response to another
+// member. The member that serves the overview merges the censuses, and groups the mirrors that
+// report the same state.
 //
-// Texts are passed on whole: they are as short, and as valid, as their source has made them.
-// Pure. Threads: any.
+// Strings are copied unchanged, so their source must limit their length and validate them. These
+// functions keep no state, and are thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -18,22 +19,23 @@
 
 namespace holdfast::server {
 
-// Encoded. A client takes some 25 bytes, and 5 for each further mirror, beside what it is the first
-// to say.
+// The limit on an encoded census. A client takes about 25 bytes, plus 5 for each further mirror,
+// plus any state that no earlier client has reported.
 inline constexpr size_t kCensusBytesMax = size_t{1000} << 10;
 inline constexpr int kClientGroupsMax = 500;
 inline constexpr int kGroupPeersMax = 5;
 
 using ClientVisitor = std::function<void(const v1::ReportRequest& report, std::string_view peer,
                                          absl::Duration heard_ago)>;
-// Shows each client of this member, the last heard first.
+// Calls the visitor for each client of this member, starting with the most recent report.
 using ClientSource = std::function<void(const ClientVisitor&)>;
 
-// What does not fit is left out, those that refuse something last.
+// Encodes the clients of `source`, and omits those that do not fit. Clients that have rejected an
+// update are the last to be omitted.
 raft::v1::ClientCensus TakeCensus(const ClientSource& source, size_t bytes_max = kCensusBytesMax);
 
-// Fills `clients` and `clients_cut`. Of a client that several members have heard, only the newest
-// word counts.
+// Fills `clients` and `clients_cut` in `overview`. If a client has reported to several members,
+// only its newest report is used.
 void GroupClients(absl::Span<const raft::v1::ClientCensus> censuses,
                   v1::OverviewResponse* overview);
 

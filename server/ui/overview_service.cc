@@ -58,7 +58,8 @@ UnaryReactor* OverviewService::Get(CallContext* context, const v1::OverviewReque
       !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }
-  // As Mirror.Clients: they name prefixes, and the reason of a refusal may quote a value.
+  // Requires root, as Mirror.Clients does. Client reports name prefixes, and the reason for a
+  // rejected update may quote a value.
   const bool denied =
       request->with_clients() &&
       !member_.admission->RightsOf(context->caller(), *member_.machine).AsRoot().ok();
@@ -82,7 +83,7 @@ SharedRounds::Result OverviewService::Round(bool with_clients) {
   auto replies =
       waits_.Await<absl::StatusOr<Peers::Replies<raft::v1::GlanceReply>>>([&](auto answer) {
         member_.peers->AskAll(kAskGlance, request, kAskTimeout, answer);
-        // Before the wait, so that all speak of the same moment.
+        // Reads the local status before waiting, so that all statuses describe the same moment.
         own = Glance(with_clients);
       });
   if (!replies.ok()) return replies.status();
@@ -140,7 +141,7 @@ void OverviewService::AnswerMember(const LinkCallRef& call,
 
 raft::v1::GlanceReply OverviewService::Glance(bool with_clients) const {
   v1::MemberState state;
-  // The age first: what is looked at after it is at least as new.
+  // Reads the age first, so that everything read afterwards is at least that fresh.
   if (const std::optional<absl::Duration> age = member_.admission->Age()) {
     state.set_age_ms(
         static_cast<uint64_t>(absl::ToInt64Milliseconds(absl::Ceil(*age, absl::Milliseconds(1)))));

@@ -1,9 +1,10 @@
-// holdfast.v1.Overview (api/holdfast/overview.proto): what every member says of itself, and of its
-// clients. This member asks the others over the peer port, all at once. Neither the log nor a
-// leader has a part in it, so the one survivor of three answers too (Page U1).
+// Implements holdfast.v1.Overview (api/holdfast/overview.proto), which returns the status of every
+// member and of its clients for the web UI. This member queries all others in parallel over the
+// peer port. It needs neither the Raft log nor a leader, so even the only survivor of three members
+// responds (Page U1).
 //
-// Threads: the port's; a timer each for the rounds with and without clients (shared_rounds.h); a
-// pool that answers the other members.
+// Calls arrive on the client port's threads. The queries with and without clients each run on their
+// own timer (shared_rounds.h), and a pool responds to the queries of other members.
 #pragma once
 
 #include <cstddef>
@@ -30,14 +31,14 @@
 
 namespace holdfast::server {
 
-// For MemberOverview.silent_why, from the end of the question to that member.
+// Returns the text for MemberOverview.silent_why, given the error of the query to that member.
 std::string WhySilent(const absl::Status& status);
 
 class OverviewService : public Component, public RpcService {
  public:
   static constexpr absl::Duration kAskTimeout = absl::Seconds(1);
   static constexpr absl::Duration kRoundSpacing = absl::Milliseconds(100);
-  // Each other member has two under way at most, and those it has given up.
+  // Each other member has at most two queries in flight, plus those that it has abandoned.
   static constexpr size_t kWaitingQuestionsMax = 256;
 
   struct Options {
@@ -54,7 +55,7 @@ class OverviewService : public Component, public RpcService {
  private:
   UnaryReactor* Get(CallContext* context, const v1::OverviewRequest* request,
                     v1::OverviewResponse* response);
-  // These block.
+  // These two functions block.
   SharedRounds::Result Round(bool with_clients);
   raft::v1::GlanceReply Glance(bool with_clients) const;
 
@@ -65,7 +66,7 @@ class OverviewService : public Component, public RpcService {
   const MemberContext member_;
 
   Errand waits_;
-  // Last: their work uses everything above.
+  // Declared last, because their work uses the members above.
   ScanPool answers_{member_.runtime, 1, kWaitingQuestionsMax};
   SharedRounds without_clients_{member_.runtime, kRoundSpacing, [this] { return Round(false); }};
   SharedRounds with_clients_{member_.runtime, kRoundSpacing, [this] { return Round(true); }};

@@ -1,4 +1,5 @@
-// The files of server/ui/page/, byte for byte. The build makes their source (page_bytes.cmake).
+// The contents of the web UI's files in server/ui/page/. The build generates the definitions
+// (page_bytes.cmake).
 #pragma once
 
 #include <string_view>

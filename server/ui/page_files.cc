@@ -27,7 +27,7 @@ constexpr PageFile kPageFiles[] = {
     {"/ui/rollouts.js", "text/javascript; charset=utf-8", &kPageRolloutsScript},
 };
 
-// Page U3.
+// The UI loads nothing from other origins, and cannot be embedded in a frame (Page U3).
 constexpr char kContentPolicy[] =
     "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; "
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
@@ -36,9 +36,9 @@ constexpr char kContentPolicy[] =
 HttpHeaders HeadersOfFiles() {
   return {{"Content-Security-Policy", kContentPolicy},
           {"X-Frame-Options", "DENY"},
-          // Under no-referrer a browser may send `Origin: null`, which TLS T8 refuses.
+          // With no-referrer, a browser may send `Origin: null`, which the member rejects (TLS T8).
           {"Referrer-Policy", "same-origin"},
-          // They are small, and a kept one could meet the others of a newer release.
+          // The files are small, and a cached one could be mixed with files of a newer release.
           {"Cache-Control", "no-store"}};
 }
 
@@ -53,7 +53,7 @@ std::optional<HttpResponse> AnswerForPage(const HttpRequest& request) {
     refusal.headers.emplace_back("Allow", "GET, HEAD");
     return refusal;
   }
-  // The page names its files relative to itself.
+  // Redirects to the path with a slash, because the HTML refers to its files by relative URLs.
   if (!is_file) {
     HttpResponse redirect = PlainError(kMovedForGood, kHome);
     redirect.headers.emplace_back("Location", kHome);

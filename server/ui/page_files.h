@@ -1,5 +1,5 @@
-// Serves the files of the operators' page (docs/internals/web-ui.md). They hold no data, so
-// everybody gets them, also with auth on (Page U2). Threads: all.
+// Serves the static files of the web UI (docs/internals/web-ui.md). They contain no data, so they
+// need no login even with auth enabled (Page U2). Thread-safe.
 #pragma once
 
 #include <optional>
@@ -8,7 +8,7 @@
 
 namespace holdfast::server {
 
-// nullopt: the path is none of the page's.
+// Returns nullopt if the request's path does not belong to the web UI.
 std::optional<HttpResponse> AnswerForPage(const HttpRequest& request);
 
 }  // namespace holdfast::server

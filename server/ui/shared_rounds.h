@@ -1,8 +1,9 @@
-// One piece of slow work for all who want its result. Whoever comes while a round is under way gets
-// that round's result, so the work does not grow with the number of open pages.
+// Shares one slow computation of the cluster overview, called a round, among all callers that want
+// its result. A caller that arrives while a round is running gets that round's result, so the work
+// does not grow with the number of open web UIs.
 //
-// Limits: kWaitingMax callers; one round at a time, and one in `spacing` at most.
-// Threads: all methods from any thread. The rounds run in a timer.
+// At most kWaitingMax callers can wait. Rounds run on a timer, one at a time and at most once per
+// `spacing`. Thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -24,15 +25,15 @@ class SharedRounds {
   using Result = absl::StatusOr<v1::OverviewResponse>;
   using Done = std::function<void(const Result&)>;
 
-  // `spacing`: from the begin of one round to that of the next.
+  // `spacing` is the minimum time from the start of one round to the start of the next.
   SharedRounds(base::Runtime* runtime, absl::Duration spacing, std::function<Result()> round)
       : runtime_(runtime), spacing_(spacing), round_(std::move(round)) {}
   ~SharedRounds() { Stop(); }
 
-  // Never blocks. `done` once: after a round, or at once with ErrTooManyRequests or
-  // ErrStopped.
+  // Requests a result without blocking. Calls `done` once: after a round, or immediately with
+  // ErrTooManyRequests or ErrStopped.
   void Join(Done done);
-  // Waits for the round under way; whoever waits for another is told ErrStopped. Idempotent.
+  // Waits for the running round. Callers that wait for a later one get ErrStopped. Idempotent.
   void Stop();
 
  private:
@@ -43,8 +44,8 @@ class SharedRounds {
   const absl::Duration spacing_;
   const std::function<Result()> round_;
   std::mutex mutex_;
-  bool stopping_ = false;      // under mutex_
-  std::vector<Done> waiting_;  // under mutex_
+  bool stopping_ = false;  // Guarded by mutex_.
+  std::vector<Done> waiting_;  // Guarded by mutex_.
   absl::Duration next_round_ = -absl::InfiniteDuration();
   base::Timer timer_{runtime_, [this] { return Run(); }};
 };
