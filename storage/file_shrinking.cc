@@ -11,11 +11,12 @@
 namespace holdfast::storage {
 namespace {
 
-// Between two steps the disk is the others' for so many times as long as the last one took.
+// After each step, the disk is left to others for this many times the duration of that step.
 constexpr int kPauseSteps = 3;
 
-// The kernel grants a write lease only to a file's one opener, of whatever process. Should another
-// come meanwhile (through /proc), the holder gets a signal: SIGIO would end the process.
+// The kernel grants a write lease only if no other descriptor in any process has the file open. If
+// the file is opened during the lease (through /proc), the holder gets a signal. That is set to
+// SIGURG, because the default SIGIO would kill the process.
 bool IsOnlyOpener(int fd) {
   return ::fcntl(fd, F_SETSIG, SIGURG) == 0 && ::fcntl(fd, F_SETLEASE, F_WRLCK) == 0 &&
          ::fcntl(fd, F_SETLEASE, F_UNLCK) == 0;

@@ -1,5 +1,6 @@
-// Frees a removed file's blocks a few at a time (Store D3). A file system that tells the disk of
-// them as they go (`discard`) keeps it busy for that long, and the log's next sync waits.
+// Frees the blocks of a deleted file a few at a time (Store D3). A file system that is mounted with
+// `discard` reports freed blocks to the disk. For a large file, that keeps the disk busy and delays
+// the next sync of the Raft log.
 #pragma once
 
 #include <chrono>
@@ -8,12 +9,14 @@
 namespace holdfast::storage {
 
 inline constexpr uint64_t kShrinkStepBytes = uint64_t{4} << 20;
-// For one file. Where each step is slow whatever its size, the rest goes at once.
+// The time limit for one file. If steps are slow regardless of their size, the rest is freed at
+// once.
 inline constexpr std::chrono::milliseconds kShrinkTimeMax{500};
 
-// Leaves the file as it is if it has a name, or if anybody has it open but through `fd`. Closing
-// that frees what is left, so nothing can fail.
-// REQUIRES: `fd` is open for writing, and no power cut can bring the file's name back.
+// Truncates a deleted file in steps, with pauses. Does nothing if the file still has a name, or is
+// open anywhere other than through `fd`. There is no error to report, because closing `fd` frees
+// whatever is left.
+// REQUIRES: `fd` is open for writing, and a power loss cannot bring the file's name back.
 void ShrinkRemovedFile(int fd);
 
 }  // namespace holdfast::storage

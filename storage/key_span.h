@@ -1,19 +1,20 @@
-// etcd's key and range_end: one reading for the store, for watches and for rights (Auth P1).
+// Interprets etcd's `key` and `range_end`. The store, watches and permission checks all use it, so
+// that they agree on which keys a request covers (Auth P1).
 #pragma once
 
 #include <string_view>
 
 namespace holdfast::storage {
 
-// Points into the strings it was made from.
+// It points into the strings that it was made from, which must outlive it.
 struct KeySpan {
   enum class Kind { kSingle, kBounded, kUnbounded };
-  // The least key there can be; as a range_end, no end.
+  // The smallest possible key. As a range_end, it means that the range has no end.
   static constexpr std::string_view kZero{"\0", 1};
 
   Kind kind = Kind::kSingle;
   std::string_view begin;
-  std::string_view end;  // of kBounded; excluded
+  std::string_view end;  // Exclusive. Only set for kBounded.
 
   static KeySpan Of(std::string_view key, std::string_view range_end) {
     if (range_end.empty()) return {Kind::kSingle, key, {}};

@@ -1,11 +1,11 @@
-// Certificates, keys and revocation lists for tests and measurements, made when they are needed.
+// Generates certificates, keys and revocation lists on demand, for tests and benchmarks.
 //
 //   const test::Authority ca(dir);
 //   const test::Credentials server = ca.Server("server"), alice = ca.Client("alice");
 //
-// Everything is a PEM file in the authority's folder, which is made if need be and is the caller's
-// to remove. A name that is used again replaces its files, each at once: that is a rotation.
-// Whatever fails stops the process.
+// Everything is stored as a PEM file in the authority's directory. The directory is created if
+// necessary, and the caller must remove it. Using a name again replaces each of its files
+// atomically, which is how a test rotates a certificate. Any failure aborts the process.
 #pragma once
 
 #include <string>
@@ -15,54 +15,58 @@
 
 namespace holdfast::test {
 
+// The paths of a certificate and its private key.
 struct Credentials {
-  std::string cert_file;  // DIR/NAME.crt; behind it the intermediates, if there are any
-  std::string key_file;   // DIR/NAME.key, mode 0600
+  std::string cert_file;  // DIR/NAME.crt, followed by any intermediate certificates.
+  std::string key_file;  // DIR/NAME.key, with mode 0600.
 };
 
 struct CertificateSpec {
   std::vector<std::string> hosts = {"localhost", "127.0.0.1", "::1"};
-  std::string usage = "serverAuth,clientAuth";  // empty: it is a CA's
-  absl::Duration begins = -absl::Hours(48);     // from now
+  std::string usage = "serverAuth,clientAuth";  // Empty for a CA certificate.
+  absl::Duration begins = -absl::Hours(48);  // Both times are relative to now.
   absl::Duration ends = absl::Hours(24 * 365);
-  int rsa_bits = 0;  // 0: P-256
+  int rsa_bits = 0;  // 0 selects a P-256 key instead of RSA.
 };
 
+// A certificate authority (CA) that writes its own files and those that it issues to one directory.
 class Authority {
  public:
-  // A new root. Another one, of whatever name, issues what this one does not trust.
+  // Creates a new root CA. Two roots never trust each other's certificates, even with the same
+  // name.
   explicit Authority(std::string dir, const std::string& name = "ca");
-  // One below `parent`, in the same folder.
+  // Creates an intermediate CA that `parent` signs, in the same directory.
   Authority(const Authority& parent, const std::string& name);
 
   const std::string& ca_file() const { return own_.cert_file; }
   const Credentials& credentials() const { return own_; }
 
-  // `name` is the common name too.
+  // Issues a certificate. `name` is both the file name and the common name.
   Credentials Issue(const std::string& name, const CertificateSpec& spec = {}) const;
-  // For localhost, 127.0.0.1 and ::1. As in most set-ups of etcd, a client may show it too.
+  // Issues a certificate for localhost, 127.0.0.1 and ::1. As in most etcd deployments, a client
+  // may present it too.
   Credentials Server(const std::string& name = "server") const;
-  // For the host `name`, and good for a client only.
+  // Issues a certificate for the host `name` that is valid only for client authentication.
   Credentials Client(const std::string& name = "client") const;
-  // As Server(), and it ended a day ago.
+  // Like Server(), but the certificate expired a day ago.
   Credentials Ended(const std::string& name = "ended") const;
 
-  // Writes DIR/NAME.crl, a list of exactly these, and returns its path.
+  // Writes the revocation list DIR/NAME.crl with exactly these certificates, and returns its path.
   std::string Revoke(const std::vector<Credentials>& revoked, const std::string& name = "revoked",
                      absl::Duration next_update = absl::Hours(24 * 365)) const;
 
  private:
   std::string dir_;
   Credentials own_;
-  // As PEM, so that it goes on issuing when its files have been replaced.
+  // The CA's PEM data is kept in memory, so that it can still issue after its files are replaced.
   std::string cert_;
   std::string key_;
   bool intermediate_ = false;
 };
 
-// For bundles, and for files that are wrong on purpose.
+// Returns a file's content. Tests use it to build bundles and deliberately invalid files.
 std::string ContentOf(const std::string& path);
-// By a rename, with mode 0600.
+// Replaces a file atomically, by a rename. The new file has mode 0600.
 void ReplaceContent(const std::string& path, const std::string& content);
 
 }  // namespace holdfast::test

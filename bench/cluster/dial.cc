@@ -15,7 +15,8 @@
 namespace holdfast::bench {
 namespace {
 
-// Bounded by the endpoints of a command line and the ports of this machine.
+// Entries are never removed. Their number is bounded by the endpoints on the command line and the
+// ports of this machine.
 struct KnownEndpoints {
   static KnownEndpoints& Get() {
     static auto* const known = new KnownEndpoints;
@@ -79,7 +80,7 @@ std::shared_ptr<grpc::Channel> Dial(const std::string& endpoint,
   const std::string address = endpoint.substr(kHttps.size());
   const auto credentials =
       internal::CredentialsFor({.name = address, .target = address, .tls = FilesOf(endpoint)});
-  CHECK(credentials.ok());  // SetTlsOf() keeps only files that were good once
+  CHECK(credentials.ok());  // SetTlsOf() registers only files that were valid once.
   return grpc::CreateCustomChannel(address, *credentials, arguments);
 }
 

@@ -1,8 +1,9 @@
-// Connections to an endpoint: "host:port" in plain text, "https://host:port" with TLS.
+// Opens gRPC channels to endpoints: "host:port" in plain text, or "https://host:port" with TLS.
 //
-// Whoever brings an endpoint into the process (the command line, a LocalCluster) says once which
-// files and which login go with it, so that loads and suites hand on nothing but its name.
-// Threads: all.
+// A process-wide registry holds the TLS files and the login of each endpoint. The code that
+// introduces an endpoint (the command line or a LocalCluster) registers them once, so load
+// generators and benchmark suites pass only the endpoint's name around. All functions are
+// thread-safe.
 #pragma once
 
 #include <grpcpp/channel.h>
@@ -21,27 +22,32 @@ namespace holdfast::bench {
 
 inline constexpr std::string_view kHttps = "https://";
 
-// InvalidArgument says what is wrong with the files. Without effect on a plain endpoint.
+// Registers the TLS files of `endpoint`. Returns InvalidArgument with the reason if the files are
+// unusable. Does nothing for a plain-text endpoint.
 absl::Status SetTlsOf(const std::string& endpoint, const TlsOptions& tls);
-// Nothing is given for a plain endpoint, or where nothing was set: the system's CAs hold then.
+// Returns the registered TLS files. The options are empty for a plain-text endpoint, and for one
+// without registered files, for which the system's CAs apply.
 TlsOptions TlsOf(const std::string& endpoint);
-// The same as flags of etcdctl, each behind `prefix`: --cacert=FILE, --cert=FILE, --key=FILE.
+// Returns the same files as etcdctl flags that start with `prefix`: --cacert=FILE, --cert=FILE and
+// --key=FILE.
 std::vector<std::string> TlsFlagsOf(const std::string& endpoint, const std::string& prefix = "--");
 
-// Who this process is to servers that have auth turned on.
+// The identity that this process presents to servers that have auth enabled.
 struct EndpointLogin {
-  Credentials credentials = {};  // for the client library, which logs in by itself
-  std::string token = {};        // for all other calls; empty: none
+  Credentials credentials = {};  // For the client library, which logs in by itself.
+  std::string token = {};  // For all other calls. Empty if there is no token.
 };
 void SetLoginOf(const std::vector<std::string>& endpoints, const EndpointLogin& login);
 EndpointLogin LoginOf(const std::string& endpoint);
 
-// By hand in each call: an interceptor would take processor time from what is measured.
+// Adds the auth token, if any, to a call. Each call does this explicitly, because an interceptor
+// would take CPU time from what is being measured.
 inline void ShowToken(const std::string& token, grpc::ClientContext& context) {
   if (!token.empty()) context.AddMetadata("token", token);
 }
 
-// With the files as they are now, else the last good ones.
+// Creates a channel with the current content of the endpoint's TLS files, or with their last valid
+// content if they have become invalid.
 std::shared_ptr<grpc::Channel> Dial(const std::string& endpoint,
                                     const grpc::ChannelArguments& arguments = {});
 

@@ -21,7 +21,7 @@ namespace {
 
 constexpr int kPieceBytes = 16 * 1024;
 
-// Files that cannot be read show as a handshake that fails.
+// Unreadable files are not reported here. They make the handshake fail.
 SSL* NewTlsClient(const TlsOptions& files) {
   SSL_CTX* const context = SSL_CTX_new(TLS_client_method());
   CHECK(context != nullptr);
@@ -121,7 +121,7 @@ bool MemberSocket::SendRecords(int64_t until_ns) {
 
 MemberSocket::Received MemberSocket::ExchangeRecords(int result, int64_t until_ns) {
   const int error = SSL_get_error(tls_, result);
-  ERR_clear_error();  // or gRPC takes them for its own, on this thread
+  ERR_clear_error();  // Otherwise gRPC on this thread would mistake these errors for its own.
   if (error == SSL_ERROR_ZERO_RETURN) return Received::kEnd;
   if (error != SSL_ERROR_WANT_READ || !SendRecords(until_ns)) return Received::kFailure;
   std::string records;

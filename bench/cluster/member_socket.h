@@ -1,5 +1,6 @@
-// Bytes to and from the client port of a member on this machine, for those who speak HTTP/1.1 by
-// themselves. With TLS if the endpoint says so (dial.h). Threads: one at a time.
+// A raw connection to the client port of a member on this machine, for callers that implement
+// HTTP/1.1 themselves. It uses TLS if the endpoint starts with "https://", with the files that are
+// registered in connect.h. Only one thread at a time may use it.
 #pragma once
 
 #include <openssl/types.h>
@@ -14,16 +15,18 @@ namespace holdfast::bench {
 
 class MemberSocket {
  public:
-  enum class Received { kBytes, kEnd, kFailure };  // a timeout is a failure; one may try again
+  // kEnd means that the peer has closed the connection. A timeout is a kFailure, and may be
+  // retried.
+  enum class Received { kBytes, kEnd, kFailure };
 
-  // Waits for nothing: if nobody is there, Send() fails.
+  // Starts to connect without waiting. If nothing listens on the port, Send() fails.
   explicit MemberSocket(const std::string& endpoint);
   ~MemberSocket();
   MemberSocket(const MemberSocket&) = delete;
   MemberSocket& operator=(const MemberSocket&) = delete;
 
   bool Send(std::string_view bytes, absl::Duration timeout);
-  // Appends what comes next.
+  // Waits for the next bytes and appends them to `bytes`.
   Received Receive(std::string* bytes, absl::Duration timeout);
 
  private:
@@ -31,11 +34,12 @@ class MemberSocket {
   bool SendRaw(std::string_view bytes, int64_t until_ns) const;
   Received ReceiveRaw(std::string* bytes, int64_t until_ns) const;
   bool SendRecords(int64_t until_ns);
-  // After a call of OpenSSL that gave `result`, no success: kBytes if it is worth repeating.
+  // Moves TLS records to and from the socket after an OpenSSL call has failed with `result`.
+  // Returns kBytes if that call should be retried.
   Received ExchangeRecords(int result, int64_t until_ns);
 
   const int fd_;
-  SSL* tls_ = nullptr;  // on buffers in memory: OpenSSL's own writes could raise SIGPIPE
+  SSL* tls_ = nullptr;  // Uses memory buffers, because OpenSSL's own writes could raise SIGPIPE.
 };
 
 }  // namespace holdfast::bench

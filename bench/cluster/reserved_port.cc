@@ -52,7 +52,8 @@ absl::StatusOr<ReservedPort> ReservedPort::Draw() {
     const std::string name = "holdfast-port-" + std::to_string(port);
     sockaddr_un address = {};
     address.sun_family = AF_UNIX;
-    std::copy(name.begin(), name.end(), address.sun_path + 1);  // a leading NUL: abstract
+    // The leading NUL selects the abstract namespace.
+    std::copy(name.begin(), name.end(), address.sun_path + 1);
     const auto length = socklen_t(offsetof(sockaddr_un, sun_path) + 1 + name.size());
     base::OwnedFd claim(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
     if (bind(claim.get(), reinterpret_cast<sockaddr*>(&address), length) == 0 && PortIsFree(port)) {

@@ -1,6 +1,7 @@
-// A loopback port that no other test or benchmark on this machine takes, even while nothing listens
-// on it. It lies below the range from which the kernel serves outgoing connections, and a socket in
-// the abstract Unix namespace is named after it. tests/peers/ports.py follows the same rules.
+// Reserves a loopback port, so that no other test or benchmark on this machine takes it, even while
+// nothing listens on it. The port is below the kernel's ephemeral range for outgoing connections.
+// The lock is a socket in the abstract Unix namespace that is named after the port.
+// tests/peers/ports.py follows the same rules.
 #pragma once
 
 #include <utility>
@@ -10,9 +11,10 @@
 
 namespace holdfast::bench {
 
-// The reservation ends with the object.
+// The port stays reserved until the object is destroyed.
 class ReservedPort {
  public:
+  // Reserves a random free port. Returns Unavailable if it finds none.
   static absl::StatusOr<ReservedPort> Draw();
   int number() const { return number_; }
 
@@ -23,7 +25,7 @@ class ReservedPort {
   base::OwnedFd claim_;
 };
 
-// For tests: a port that stays reserved until the process ends. Stops the process if there is none.
+// Reserves a port until the process exits, for tests. Aborts if there is no free port.
 int ReservePortUntilExit();
 
 }  // namespace holdfast::bench

@@ -31,8 +31,8 @@ absl::Status Failed(std::string_view what) {
       fmt::format("{}: {}", what, std::generic_category().message(errno)));
 }
 
-// Forks all servers. The signal at the parent's death (PR_SET_PDEATHSIG) is sent when the thread
-// that forked ends, so this one never does.
+// The thread that forks all servers. It never exits, because the kernel sends the parent-death
+// signal (PR_SET_PDEATHSIG) when the forking thread exits.
 class ForkingThread {
  public:
   static ForkingThread& Get() {
@@ -65,17 +65,18 @@ class ForkingThread {
 
   bool IsIdle() const ABSL_NO_THREAD_SAFETY_ANALYSIS { return job_ == nullptr; }
 
-  absl::Mutex turn_;  // one caller at a time
+  absl::Mutex turn_;  // Admits one caller at a time.
   absl::Mutex mu_;
   const std::function<void()>* job_ ABSL_GUARDED_BY(mu_) = nullptr;
 };
 
-// Only async-signal-safe calls between fork and exec: other threads may hold any lock.
+// Only async-signal-safe calls are allowed between fork and exec, because other threads may have
+// held any lock.
 [[noreturn]] void RunChild(pid_t parent, const char* binary, char* const* argv,
                            char* const* environment, int log_fd, int talk_fd) {
   prctl(PR_SET_PDEATHSIG, SIGKILL);
-  if (getppid() != parent) _exit(127);  // the parent died before the line above
-  setpgid(0, 0);                        // Ctrl-C is for the bench, which then ends its servers
+  if (getppid() != parent) _exit(127);  // The parent died before the prctl() call.
+  setpgid(0, 0);  // Ctrl-C must reach only the benchmark, which then stops its servers.
   sigset_t none;
   sigemptyset(&none);
   sigprocmask(SIG_SETMASK, &none, nullptr);
@@ -96,8 +97,8 @@ absl::StatusOr<pid_t> StartServer(const std::string& binary, std::vector<std::st
   std::vector<char*> argv = {const_cast<char*>(binary.c_str())};
   for (std::string& arg : args) argv.push_back(arg.data());
   argv.push_back(nullptr);
-  // Members are configured by their flags alone: what the environment says (for this process's own
-  // tests, say) is not meant for them.
+  // Members are configured only by their flags. Inherited HOLDFAST_ variables are meant for this
+  // process (for its tests, for example), so they are dropped.
   std::vector<char*> environment;
   for (char** variable = environ; *variable != nullptr; ++variable) {
     const std::string_view inherited = *variable;
@@ -121,7 +122,7 @@ absl::StatusOr<pid_t> StartServer(const std::string& binary, std::vector<std::st
 }
 
 bool WaitForEnd(pid_t pid, absl::Duration timeout) {
-  // By number: the header of glibc 2.36 declares the function without C linkage.
+  // Uses the raw system call, because glibc 2.36 declares the function without C linkage.
   const int fd = int(syscall(SYS_pidfd_open, pid, 0));
   if (fd < 0) return true;
   const int64_t deadline_ns = MonotonicNs() + absl::ToInt64Nanoseconds(timeout);

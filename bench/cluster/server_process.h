@@ -1,4 +1,4 @@
-// A server as a child process that ends with this one, whatever ends it.
+// Runs a server as a child process that is killed when this process exits, for whatever reason.
 #pragma once
 
 #include <sys/types.h>
@@ -11,17 +11,19 @@
 
 namespace holdfast::bench {
 
-// Its output is added to `log_file`. The caller reaps it. Any thread may start one and end before
-// it does. `variables` ("NAME=value") are set in its environment. `talk_fd`, if given, is its
-// standard input and output, and the log has its errors alone.
+// Starts `binary` and appends its output to `log_file`. The caller must reap the child. Any thread
+// may call this, and may exit before the child does. `variables` ("NAME=value") are added to the
+// child's environment. If `stdio_fd` is given, it becomes the child's standard input and output,
+// and only standard error goes to the log.
 absl::StatusOr<pid_t> StartServer(const std::string& binary, std::vector<std::string> args,
                                   const std::string& log_file,
                                   std::vector<std::string> variables = {}, int talk_fd = -1);
 
-// False if the process still runs after `timeout`. It is not reaped.
+// Waits for the process to exit, without reaping it. Returns false if it still runs after
+// `timeout`.
 bool WaitForEnd(pid_t pid, absl::Duration timeout);
 
-// Of a log, for messages; empty if there is none.
+// Returns the last line of a log file for use in error messages, or "" if there is none.
 std::string LastLineOf(const std::string& file);
 
 }  // namespace holdfast::bench

@@ -13,7 +13,7 @@
 namespace {
 
 std::atomic<int64_t> own_ahead{0};
-// The clock is read before any constructor has run.
+// This is constinit because the clock may be read before any constructor has run.
 constinit std::atomic<std::atomic<int64_t>*> ahead{&own_ahead};
 
 __attribute__((constructor)) void TakeFile() {

@@ -1,6 +1,6 @@
-// holdfast-demo-outage DIRECTORY: the second half of `./dev demo`. It plays the drill june-12 and
-// writes its plot into DIRECTORY. It is a program of its own so that the demo does not have to
-// compile the rest of holdfast-bench.
+// holdfast-demo-outage DIRECTORY is the second half of `./dev demo`. It runs the outage drill
+// june-12 and writes its plot into DIRECTORY. It is a separate program so that the demo does not
+// have to compile the rest of holdfast-bench.
 #include <fmt/format.h>
 
 #include <iostream>
@@ -28,7 +28,7 @@ int PlayOutage(const std::string& directory) {
   options.drill.out = directory;
   options.drill.length = absl::Seconds(kOutageSeconds);
   options.drill.correctness_only = true;
-  // The report prints this command, which does the same.
+  // The report prints this equivalent command.
   options.command_line =
       fmt::format("holdfast-bench drill {} --duration {}s --correctness-only --out {}",
                   kJune12Drill.name, kOutageSeconds, directory);

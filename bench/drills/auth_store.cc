@@ -74,7 +74,7 @@ void PlotServed(DrillRun& run, const std::string& title, const std::vector<const
 CallTally CallTally::Of(const Caller& caller, int64_t from_ns, int64_t to_ns) {
   CallTally tally;
   for (const Caller::Made& call : caller.Between(from_ns, to_ns)) {
-    // Of texts, a Caller keeps the last alone.
+    // A Caller keeps only the message of its last error.
     if (call.at_ns + call.took_ns < to_ns) tally.Count({call.code, caller.last_error().message()});
   }
   return tally;

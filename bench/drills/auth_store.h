@@ -1,4 +1,6 @@
-// What the drills with auth turned on share: their store, their clients, and counting.
+// Helpers for the outage drills that run with auth enabled: they start the cluster, act as its
+// clients, and count served calls. A drill injects a fault into a local cluster and checks what
+// clients see. Each check is a "goal" in its report.
 #pragma once
 
 #include <grpcpp/client_context.h>
@@ -17,51 +19,59 @@
 
 namespace holdfast::bench {
 
-// For what must happen, and has no goal of how soon.
+// The timeout for steps that must happen but have no speed goal.
 inline constexpr absl::Duration kAuthPatience = absl::Seconds(30);
 
-// It holds kConfigKey, and `users` may read and write kConfigPrefix. See SetUpAuth().
+// Starts a cluster that holds kConfigKey and has auth enabled. `users` may read and write
+// kConfigPrefix. See SetUpAuth().
 absl::StatusOr<std::unique_ptr<DrillStore>> StartAuthStore(const DrillRun& run,
                                                            const DrillStore::Terms& terms,
                                                            const std::vector<std::string>& users);
+// Returns a client of `endpoint` with root's token, which StartAuthStore() has registered.
 UserCalls RootAt(const std::string& endpoint);
 
-// A new client of the library, without a token or a copy, reads kConfigKey at any age.
+// Opens a new library client without a token or a mirror, which logs in as `user` and reads
+// kConfigKey, however stale it is.
 absl::Status StartAndRead(const std::vector<std::string>& endpoints, const std::string& user,
                           absl::Duration deadline);
 
-// --duration, else the drill's own.
+// Returns --duration if it was given, and otherwise `default_length`.
 absl::Duration LengthOr(const DrillRun& run, absl::Duration own);
-// A goal that shows the answer, and is met if it has this code and these words.
+// Adds a goal that shows `actual`. It is met if that status has `code` and its message contains
+// `expected_text`.
 void WantAnswer(DrillRun& run, const std::string& what, const absl::Status& answer,
                 absl::StatusCode code, const std::string& words = "");
-// The drill's figure: the share served of each track. REQUIRES: at most four.
+// Sets the drill's plot to the percentage of served calls over time, with one line for each track
+// (a series of calls). REQUIRES: at most four tracks.
 void PlotServed(DrillRun& run, const std::string& title, const std::vector<const Track*>& tracks);
 
-// Calls, counted one by one.
+// Counts calls and how many of them succeeded.
 struct CallTally {
   uint64_t calls = 0;
   uint64_t served = 0;
   absl::Status first_error = {};
 
-  // Of those that began and ended in [from, to).
+  // Counts the calls of `caller` that began and ended in [from_ns, to_ns).
   static CallTally Of(const Caller& caller, int64_t from_ns = 0, int64_t to_ns = INT64_MAX);
   void Count(const absl::Status& answer);
-  std::string Text() const;  // "100 % of 52"
+  std::string Text() const;  // For example "100 % of 52".
+  // Adds a goal that is met if there was at least one call and all calls succeeded.
   void WantAll(DrillRun& run, const std::string& what) const;
 };
 
-// A watch of kConfigKey that is never resumed. Threads: all.
+// A watch of kConfigKey that is not resumed if its stream ends. Thread-safe.
 class OpenWatch {
  public:
   explicit OpenWatch(const UserCalls& calls);
   ~OpenWatch();
 
-  // OK once it stands; else why it was refused.
+  // Waits for the watch to be created. Returns OK, or the reason why it was rejected.
   absl::Status AwaitCreated(const DrillRun& run) const;
   uint64_t events() const { return events_; }
-  int64_t ended_ns() const { return ended_ns_; }  // Timeline::Now(); 0: it goes on
-  // OK while it goes on; then its stream's status, or CANCELLED with the member's reason.
+  // When the watch ended, by Timeline::Now(). 0 while it is open.
+  int64_t ended_ns() const { return ended_ns_; }
+  // Returns OK while the watch is open. Afterwards returns the status of its stream, or CANCELLED
+  // with the member's reason.
   absl::Status status() const { return ended_ns_ == 0 ? absl::OkStatus() : end_; }
 
  private:
@@ -70,7 +80,7 @@ class OpenWatch {
   grpc::ClientContext context_;
   std::atomic<bool> created_{false};
   std::atomic<uint64_t> events_{0};
-  absl::Status end_;  // written once, before ended_ns_
+  absl::Status end_;  // Written once, before ended_ns_.
   std::atomic<int64_t> ended_ns_{0};
   std::thread thread_;
 };

@@ -1,5 +1,5 @@
-// Drill 20: the members' wall clocks are hours apart, and jump. Tokens that live for ten minutes
-// notice nothing (Auth T2).
+// Drill 20: the members' wall clocks are hours apart and jump. Tokens with a lifetime of ten
+// minutes must not be affected (Auth T2).
 #include <fmt/format.h>
 #include <unistd.h>
 
@@ -20,15 +20,16 @@ namespace {
 constexpr char kClockLibrary[] = "libholdfast_wall_clock.so";
 constexpr char kClockUser[] = "billing";
 constexpr double kClockReads = 20;
-// A leader tells the logged time every 10 s. All stages together must stay below the tokens' life.
+// Tokens use the logged time of the cluster, which a leader advances every 10 s. All stages
+// together must be shorter than the tokens' lifetime.
 constexpr absl::Duration kStageLength = absl::Seconds(11);
 constexpr absl::Duration kStageLengthMax = absl::Minutes(2);
 
-using HoursAhead = std::array<int64_t, 3>;  // by member
+using HoursAhead = std::array<int64_t, 3>;  // Indexed by member.
 struct ClockStage {
   const char* name;
   HoursAhead hours;
-  int leader;  // -1: none, and one member is left
+  int leader;  // -1 means that only one member is left, so there is no leader.
 };
 constexpr ClockStage kClockStages[] = {
     {"the leader's clock is behind", {-1, 0, 1}, 0},
@@ -46,7 +47,7 @@ class ClockDrill {
     if (!store.ok()) return store.status();
     store_ = *std::move(store);
     absl::Status status = RestartWithClocks();
-    // Each stage gets tokens that were never used: a use would renew their life (Auth T3).
+    // Each stage gets unused tokens, because using a token renews it (Auth T3).
     std::array<std::vector<std::string>, std::size(kClockStages)> tokens;
     for (std::vector<std::string>& of_stage : tokens) {
       for (const std::string& endpoint : store_->direct()) {
@@ -58,7 +59,7 @@ class ClockDrill {
     UserCalls once(store_->direct()[0]);
     if (status.ok()) status = once.LogIn(kClockUser);
     if (!status.ok()) return status;
-    // Without the password, it could not log in again unseen.
+    // This client has no password, so it cannot hide an expired token by logging in again.
     const auto client = Client::Open(
         {.endpoints = store_->direct(), .credentials = Credentials::Token(once.token())});
     if (!client.ok()) return client.status();
@@ -98,11 +99,12 @@ class ClockDrill {
           cluster.Restart(i, {},
                           {"LD_PRELOAD=" + BinaryBesideOwn(kClockLibrary),
                            fmt::format("{}={}", kWallAheadFile, ClockFile(size_t(i))),
-                           // A sanitizer of the member's wants to be the first of its libraries.
+                           // In a sanitized member, ASan would otherwise insist on being the first
+                           // library.
                            "ASAN_OPTIONS=verify_asan_link_order=0"});
     }
     if (status.ok()) status = cluster.WaitForLeader(kAuthPatience);
-    // The loader goes on without a library that it cannot preload, and the drill would pass.
+    // The loader ignores a library that it cannot preload, and the drill would then pass vacuously.
     for (const pid_t pid : cluster.Pids()) {
       std::ifstream maps(fmt::format("/proc/{}/maps", pid));
       if (std::string(std::istreambuf_iterator<char>(maps), {}).find(kClockLibrary) ==
@@ -132,7 +134,8 @@ class ClockDrill {
     run_.timeline().Begin(stage.name, !quorum);
     const absl::Duration length = std::min(LengthOr(run_, kStageLength), kStageLengthMax);
     absl::Status status = quorum ? LetLead(stage.leader) : store_->FailTwo();
-    if (status.ok()) status = SetClocks(stage.hours, std::ios::in);  // in place: it is mapped
+    // The members have mapped the files, so overwrite them in place.
+    if (status.ok()) status = SetClocks(stage.hours, std::ios::in);
     if (status.ok()) status = run_.Sleep(quorum ? length : length / 4);
     if (!status.ok()) return status;
     CallTally tally;

@@ -21,10 +21,10 @@
 namespace holdfast::bench {
 namespace {
 
-constexpr double kScriptReads = 10;  // a second
+constexpr double kScriptReads = 10;  // Per second.
 constexpr double kLibraryReads = 2;
-constexpr double kEtcdctlReads = 2;  // each is a process
-// Debian's packages of Python are for this one, whichever comes first in $PATH.
+constexpr double kEtcdctlReads = 2;  // Each read starts a process.
+// Debian's Python packages are installed for this interpreter, whichever one comes first in $PATH.
 constexpr char kDebianPython[] = "/usr/bin/python3";
 constexpr char kDebianEtcd3[] = "/usr/lib/python3/dist-packages/etcd3";
 
@@ -167,7 +167,7 @@ absl::Status AgentTown::StartScript(const std::string& language, const std::stri
   LineProcess& script = scripts_.emplace_back(fmt::format("the service in {}", language),
                                               store_.Directory(language + ".log"));
   args.push_back(std::to_string(agent_->port()));
-  // gRPC would take even loopback to the proxy of whoever runs the drill.
+  // gRPC would otherwise send even loopback traffic through the user's proxy.
   absl::Status status = script.Start(program, std::move(args), {"no_grpc_proxy=127.0.0.1"});
   if (!status.ok()) return status;
   return Add(language, "etcd3", /*tells_age=*/true, kScriptReads,
@@ -180,7 +180,7 @@ absl::Status AgentTown::StartScript(const std::string& language, const std::stri
 
 absl::Status AgentTown::Add(const std::string& language, const std::string& client, bool tells_age,
                             double per_second, Read read) {
-  // The start of an interpreter is no part of any phase.
+  // The first read waits for the interpreter to start, so it is not counted in any phase.
   if (const auto first = read(); !first.ok()) {
     return absl::UnavailableError(fmt::format("{} cannot read through the agent: {}", language,
                                               base::Message(first.status())));
@@ -197,7 +197,7 @@ absl::Status AgentTown::Add(const std::string& language, const std::string& clie
         const absl::StatusOr<AgentAnswer> answer = read();
         if (!answer.ok()) return answer.status();
         service.track->AddAge(due_ns, answer->age);
-        // To be linearizable is the stronger claim: an age of 0 at the moment of asking.
+        // A linearizable read makes the stronger promise: an age of 0 at the time of the request.
         const absl::Duration age = answer->linearizable ? absl::ZeroDuration() : answer->age;
         judge->Read(answer->mod_revision, asked_ns, age, Proof::kProven);
         service.claims.push_back({asked_ns, BootNs(), age});
@@ -220,7 +220,7 @@ std::vector<const Track*> AgentTown::tracks() const {
   return tracks;
 }
 
-// Nobody writes in the outage, so there the oracle would let any age pass.
+// There are no writes during the outage, so the oracle would accept any age in that period.
 void AgentTown::WantAgesToGrow(const Service& service, int64_t fault_ns, int64_t back_ns) const {
   uint64_t answers = 0, wrong = 0;
   for (const Claim& claim : service.claims) {

@@ -1,11 +1,15 @@
-// Rows of june-12: services in Node, Go and Python that read kConfigKey through one
-// holdfast-agent, by unmodified etcd clients and their default, linearizable reads.
+// Part of the drill june-12, which replays a long outage of the cluster. Services in Node, Go and
+// Python read kConfigKey through one holdfast-agent, with unmodified etcd clients and their default
+// linearizable reads. Each service is a row in the drill's report.
 //
-// Node and Python are the programs in services/. To a line with a key each answers with the line
-// "ok MOD_REVISION AGE_MS PROOF CONSISTENCY", the last three from the trailers of Agent R2 or "-";
-// any other line is an error. Go is etcdctl, which shows no trailers.
+// The Node and Python services are the programs in services/. For each input line with a key, they
+// print "ok MOD_REVISION AGE_MS PROOF CONSISTENCY". The last three fields come from the response's
+// trailers (Agent R2), or are "-". Any other line is an error. The Go service is etcdctl, which
+// does not show trailers.
 //
-// The library reads through the same agent, in each way that it has, for the oracle of ages.
+// The client library also reads through the same agent, with each of its kinds of read. The drill's
+// oracle compares every reported age (the upper bound on a read's staleness) with the times at
+// which writes were acknowledged.
 #pragma once
 
 #include <cstdint>
@@ -24,24 +28,26 @@
 
 namespace holdfast::bench {
 
-// What a client was shown.
+// What one read returned to a client.
 struct AgentAnswer {
   uint64_t mod_revision = 0;
-  absl::Duration age = absl::InfiniteDuration();  // unless a proven one was told
-  bool linearizable = false;                      // it was marked so
+  absl::Duration age = absl::InfiniteDuration();  // Infinite unless a proven age was reported.
+  bool linearizable = false;  // Whether the response was marked as linearizable.
 };
-// Pure. Unknown, with the line, if that tells of an error.
+// Parses a line from one of the services. Returns Unknown with the line if it reports an error.
+// This is a pure function.
 absl::StatusOr<AgentAnswer> ParseAgentAnswer(const std::string& line);
 
-// Threads: one.
+// Runs the agent and the services that read through it. Not thread-safe.
 class AgentTown {
  public:
-  // `history` is that of kConfigKey. All must live longer. A client that is not installed is left
-  // out, with a note.
+  // `history` records the writes to kConfigKey. All arguments must outlive the result. A client
+  // that is not installed is skipped, with a note in the report.
   static absl::StatusOr<std::unique_ptr<AgentTown>> Start(DrillRun& run, DrillStore& store,
                                                           const DrillOracle::History* history);
   void Stop();
-  // REQUIRES for both: Stop() was called, and the timeline has ended.
+  // Report() adds the goals for the outage from `fault_ns` to `back_ns`, and AddTable() adds the
+  // served reads by phase. REQUIRES for both: Stop() was called, and the timeline has ended.
   void Report(int64_t fault_ns, int64_t back_ns) const;
   void AddTable() const;
 
@@ -57,11 +63,11 @@ class AgentTown {
   struct Service {
     std::string client;
     bool tells_age = false;
-    bool is_library = false;  // It has goals, but no row in the table or the figure.
+    bool is_library = false;  // If set, it has goals but no row in the table or the plot.
     Track* track = nullptr;
-    std::vector<Claim> claims;       // one for each read: as many as the caller notes
-    DrillOracle oracle;              // its own, for a verdict on each client
-    std::unique_ptr<Caller> caller;  // last: its thread uses all above
+    std::vector<Claim> claims;  // One for each successful read that the caller records.
+    DrillOracle oracle;  // Each client has its own, to get a separate verdict.
+    std::unique_ptr<Caller> caller;  // Declared last, because its thread uses the fields above.
   };
 
   AgentTown(DrillRun& run, const DrillStore& store, const DrillOracle::History* history)
@@ -83,7 +89,7 @@ class AgentTown {
   std::list<LineProcess> scripts_;
   std::unique_ptr<Client> calling_;
   std::unique_ptr<Client> mirroring_;
-  std::list<Service> services_;  // last: their threads use all above
+  std::list<Service> services_;  // Declared last, because their threads use the fields above.
 };
 
 }  // namespace holdfast::bench

@@ -10,7 +10,7 @@ namespace {
 
 constexpr char kStartingService[] = "starting-service";
 
-// Asks each endpoint once, as an EtcdReader does.
+// Tries each endpoint once, as an EtcdReader does.
 absl::Status LogInToEtcd(const std::vector<std::string>& endpoints, bool serializable) {
   absl::Status status;
   for (const std::string& endpoint : endpoints) {
@@ -26,7 +26,8 @@ absl::Status LogInToEtcd(const std::vector<std::string>& endpoints, bool seriali
 
 absl::StatusOr<std::unique_ptr<LoginTown>> LoginTown::Start(DrillRun& run, bool etcd,
                                                             double calls_per_second) {
-  // etcd hashes at every login: at the usual cost that would take a core from the other rows.
+  // etcd hashes the password at every login. At the default bcrypt cost, that would take a core
+  // from the other rows.
   auto store = StartAuthStore(run, {.etcd = etcd, .args = {kCheapHashesFlag}}, {kStartingService});
   if (!store.ok()) return store.status();
   std::unique_ptr<LoginTown> town(new LoginTown());
@@ -40,7 +41,7 @@ absl::StatusOr<std::unique_ptr<LoginTown>> LoginTown::Start(DrillRun& run, bool 
           const bool before = restarted;
           const absl::Status status =
               StartAndRead(endpoints, kStartingService, EtcdReader::kDeadline);
-          // One that has waited for the members' return was not served in the outage.
+          // A call that waited for the members to restart was not served during the outage.
           return restarted == before ? status : absl::UnavailableError("all servers were down");
         });
     return town;

@@ -1,4 +1,5 @@
-// A row of june-12: services that start in the outage, log in to the store, and read a key.
+// Part of the drill june-12, which replays a long outage of the cluster: services start during the
+// outage, log in to the cluster and read a key. They are one row in the drill's report.
 #pragma once
 
 #include <atomic>
@@ -11,8 +12,9 @@
 
 namespace holdfast::bench {
 
-// It has a store of its own, with auth on, so that the other rows show what they would without
-// auth. Each call is a new client, without a token or a copy. Threads: one.
+// Runs those services against their own cluster (Holdfast or etcd) with auth enabled, so that auth
+// does not affect the drill's other rows. Each call uses a new client without a token or a mirror.
+// Not thread-safe.
 class LoginTown {
  public:
   static absl::StatusOr<std::unique_ptr<LoginTown>> Start(DrillRun& run, bool etcd,
@@ -21,12 +23,14 @@ class LoginTown {
 
   absl::Status FailTwo() { return store_->FailTwo(); }
   void FailAll() { store_->FailAll(); }
-  absl::Status Restart();  // all members; waits for none
+  absl::Status Restart();  // Restarts all members without waiting for them.
 
   std::string name() const { return linearizable_ == nullptr ? "Holdfast" : "etcd"; }
-  // By what is read after the login. REQUIRES for the second: etcd.
+  // The results over time, by the kind of read that follows the login: one that accepts stale data,
+  // or a linearizable one. REQUIRES for linearizable(): the cluster is etcd.
   const Track& of_any_age() const { return *any_age_track_; }
   const Track& linearizable() const { return *linearizable_track_; }
+  // Counts the logins with a stale read that began and ended in [from_ns, to_ns).
   CallTally Within(int64_t from_ns, int64_t to_ns) const {
     return CallTally::Of(*any_age_, from_ns, to_ns);
   }

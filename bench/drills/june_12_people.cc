@@ -12,11 +12,11 @@
 namespace holdfast::bench {
 namespace {
 
-// In life: the example's own.
+// The example service's own age limits, before the drill's speed-up.
 constexpr absl::Duration kPeopleBound = absl::Hours(24);
 constexpr absl::Duration kPeopleReduced = absl::Minutes(5);
-constexpr size_t kRegulars = 9;     // odd: each comes to both processes
-constexpr double kPeopleRate = 10;  // a second: of regulars, and of newcomers
+constexpr size_t kRegulars = 9;  // An odd number, so that each person reaches both processes.
+constexpr double kPeopleRate = 10;  // Logins per second, for regulars and for newcomers each.
 
 absl::Status CheckPasswordAtEtcd(EtcdReader& reader, const Person& person, bool serializable) {
   const std::string path = person.path();
@@ -34,9 +34,9 @@ absl::Status CheckPasswordAtEtcd(EtcdReader& reader, const Person& person, bool 
 absl::StatusOr<std::unique_ptr<PeopleTown>> PeopleTown::Start(DrillRun& run, DrillStore& store,
                                                               DrillStore* etcd,
                                                               absl::Duration outage) {
-  // With some to spare, for killing takes its time.
+  // Includes a margin, because killing the members takes time.
   const auto newcomers = size_t(kPeopleRate * absl::ToDoubleSeconds(outage + absl::Seconds(10)));
-  // At the usual cost the hashes would take both cores from the other rows.
+  // At the default bcrypt cost, hashing would take both cores from the other rows.
   auto site = LoginSite::Start(run, store,
                                {.people = kRegulars + newcomers,
                                 .cost = base::kBcryptCostMin,
@@ -53,7 +53,7 @@ absl::StatusOr<std::unique_ptr<PeopleTown>> PeopleTown::Start(DrillRun& run, Dri
 }
 
 absl::Status PeopleTown::StartOnEtcd(const DrillStore& etcd) {
-  // It remembers nobody, so the regulars are newcomers to it.
+  // The service on etcd caches nothing, so every login of a regular is like a first login.
   UserCalls filler(etcd.direct()[0], "", kAuthPatience);
   for (size_t i = 0; i < kRegulars; ++i) {
     const Person& person = site_->people()[i];
@@ -104,7 +104,7 @@ void PeopleTown::Report(int64_t fault_ns, int64_t back_ns) {
   all.WantAll(run_, "people log in, over the whole drill");
   WantAnswer(run_, "people log in after kill -9 of their service", after_crash_,
              absl::StatusCode::kOk);
-  // No more patience than the service on etcd is given.
+  // The time limit is the same as for the service on etcd.
   const double patience_s = absl::ToDoubleSeconds(EtcdReader::kDeadline);
   const double slowest_s = std::max(double(slowest_ns) * 1e-9, site_->first_answer_s());
   run_.AddSpeedGoal("longest wait for a login, including that restart", true,

@@ -1,4 +1,5 @@
-// The row "people log in" of june-12: a service's own users, by password.
+// Part of the drill june-12, which replays a long outage of the cluster: the users of a service log
+// in to it with their passwords. They are the row "people log in" in the drill's report.
 #pragma once
 
 #include <array>
@@ -10,27 +11,30 @@
 
 namespace holdfast::bench {
 
-// The accounts lie in the stores of the other rows. On etcd stands a service that reads the record
-// at each login and checks the password; no session is asked of it. Threads: one.
+// The accounts are stored in the same clusters that the other rows use. For comparison, a service
+// on etcd reads the user's record at each login and checks the password, but does not have to issue
+// a login session. Not thread-safe.
 class PeopleTown {
  public:
-  // `etcd` may be null. `outage`: as it is played.
+  // `etcd` may be null. `outage` is the length of the outage in the drill, after any speed-up.
   static absl::StatusOr<std::unique_ptr<PeopleTown>> Start(DrillRun& run, DrillStore& store,
                                                            DrillStore* etcd, absl::Duration outage);
-  // From now on also people come who have never logged in.
+  // Also starts logins by people who have never logged in. Must be called before Stop().
   void StartNewcomers();
+  // Kills and restarts the login service, and records the result of the first login after that.
   void Crash() { after_crash_ = site_->Crash(); }
   void Stop();
+  // Adds the goals for the outage from `fault_ns` to `back_ns` to the drill's report.
   void Report(int64_t fault_ns, int64_t back_ns);
 
   const Track& track() const { return *track_; }
-  // REQUIRES: etcd.
+  // Returns the results of the service on etcd. REQUIRES: `etcd` was not null.
   const Track& on_etcd(bool serializable) const { return *etcd_tracks_[serializable ? 1 : 0]; }
 
  private:
   explicit PeopleTown(DrillRun& run) : run_(run) {}
   absl::Status StartOnEtcd(const DrillStore& etcd);
-  // The people [first, end), one after the other.
+  // Starts a caller that logs in the people [first, end) in round-robin order.
   std::unique_ptr<Caller> Queue(size_t first, size_t end);
 
   DrillRun& run_;
@@ -38,7 +42,7 @@ class PeopleTown {
   absl::Status after_crash_ = absl::UnknownError("it was not killed");
   Track* track_ = nullptr;
   std::array<Track*, 2> etcd_tracks_ = {};
-  // Last: their threads use all above.
+  // Declared last, because their threads use the fields above.
   std::unique_ptr<Caller> regulars_, newcomers_;
   std::array<std::unique_ptr<Caller>, 2> etcd_callers_;
 };

@@ -25,7 +25,7 @@ namespace holdfast::bench {
 namespace {
 
 constexpr double kWorkerReads = 10;  // Per second.
-// Data is labeled STALE once it is 3 s old. The rest allows for writes that were in flight.
+// Data is labeled STALE once it is 3 s old. The extra time allows for writes that were in flight.
 constexpr int64_t kStaleAfterNs = 3'500'000'000;
 
 constexpr char kWorkerdConfig[] = R"(using Workerd = import "/workerd/workerd.capnp";
@@ -40,7 +40,7 @@ const config :Workerd.Config = (
   sockets = [(name = "http", address = "{}", http = (), service = "main")]);
 )";
 
-// Not the package's own command, which starts the program as a child of Node.
+// Prefers the real binary to the npm package's launcher, which would start it as a child of Node.
 std::optional<std::string> FindWorkerd() {
   for (const char* const platform : {"64", "arm64"}) {
     const std::string path = BinaryBesideOwn(fmt::format(

@@ -1,5 +1,6 @@
-// A row of june-12: an unmodified Worker in workerd reads kConfigKey through its KV binding, from
-// an agent of its own. That agent is killed and started again while every member is down.
+// Part of the drill june-12, which replays a long outage of the cluster. An unmodified Cloudflare
+// Worker in workerd reads kConfigKey through its KV binding, which points to a dedicated agent.
+// That agent is killed and restarted while all members are down.
 #pragma once
 
 #include <sys/types.h>
@@ -17,17 +18,17 @@
 
 namespace holdfast::bench {
 
-// Threads: one.
+// Runs workerd, its agent and the requests to the Worker. Not thread-safe.
 class WorkerService {
  public:
-  // NotFound if workerd is not installed. `run` and `store` must live longer.
+  // Returns NotFound if workerd is not installed. `run` and `store` must outlive the result.
   static absl::StatusOr<std::unique_ptr<WorkerService>> Start(DrillRun& run, DrillStore& store);
   ~WorkerService();
 
-  // The Worker gets no requests until the agent is ready again.
+  // Kills and restarts the agent. The Worker gets no requests until the agent is ready again.
   absl::Status RestartAgent();
   void Stop() { caller_->Stop(); }
-  // REQUIRES: Stop() was called.
+  // Adds the goals for the outage from `fault_ns` to `back_ns`. REQUIRES: Stop() was called.
   void Report(int64_t fault_ns, int64_t back_ns) const;
   const Track& track() const { return *track_; }
 

@@ -31,7 +31,7 @@ absl::Status LineProcess::Start(const std::string& program, std::vector<std::str
 }
 
 void LineProcess::Kill() {
-  // Before its input is closed, which would end it in good order.
+  // Kill the child before closing its input, which would let it shut down cleanly.
   if (pid_ != 0) {
     kill(pid_, SIGKILL);
     TEMP_FAILURE_RETRY(waitpid(pid_, nullptr, 0));
@@ -49,7 +49,7 @@ absl::StatusOr<std::string> LineProcess::Exchange(const std::string& line) {
     if (moved > 0) answer.append(part, size_t(moved));
     if (answer.ends_with('\n')) return answer;
   }
-  Kill();  // a late answer would be taken for that to the next request
+  Kill();  // A late response would be mistaken for the response to the next request.
   return absl::InternalError(
       fmt::format("{} does not respond; its log ends with: {}", name_, LastLineOf(log_file_)));
 }

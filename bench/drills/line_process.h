@@ -1,4 +1,4 @@
-// A child process that answers each line of its standard input with one line.
+// A child process that responds to each line on its standard input with one line of output.
 #pragma once
 
 #include <sys/types.h>
@@ -11,21 +11,23 @@
 
 namespace holdfast::bench {
 
-// Threads: one at a time.
+// Only one thread at a time may use it.
 class LineProcess {
  public:
-  // `name` is for messages; its standard error is added to `log_file`.
+  // `name` is used in error messages. The child's standard error is appended to `log_file`.
   LineProcess(std::string name, std::string log_file)
       : name_(std::move(name)), log_file_(std::move(log_file)) {}
   ~LineProcess() { Kill(); }
   LineProcess(const LineProcess&) = delete;
   LineProcess& operator=(const LineProcess&) = delete;
 
-  // REQUIRES: it does not run. It can be asked at once. `variables`: see StartServer().
+  // Starts the child. Exchange() may be called immediately. `variables` ("NAME=value") are added to
+  // its environment. REQUIRES: the child is not running.
   absl::Status Start(const std::string& program, std::vector<std::string> args,
                      std::vector<std::string> variables = {});
-  void Kill();  // SIGKILL, and waits for its end; nothing if it does not run
-  // Both lines with their newline. Internal: it ended, or was silent for 30 s and is killed.
+  void Kill();  // Sends SIGKILL and waits for the exit. Does nothing if it is not running.
+  // Sends `line` and returns the response. Both include their newline. Returns Internal if the
+  // child has exited, or if it prints nothing for 30 s, in which case it is killed.
   absl::StatusOr<std::string> Exchange(const std::string& line);
 
  private:

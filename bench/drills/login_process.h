@@ -1,4 +1,5 @@
-// client/examples/login_service.cc as a child process, asked as a person would ask it.
+// Runs the example login service (client/examples/login_service.cc) as a child process, and sends
+// it the requests that one of its users would send.
 #pragma once
 
 #include <string>
@@ -10,25 +11,28 @@
 
 namespace holdfast::bench {
 
-// Beside this program, or where the package has it. FailedPrecondition says how to get it.
+// Returns the program's path, which is next to this binary or where the package installs it.
+// Otherwise returns FailedPrecondition with instructions for getting it.
 absl::StatusOr<std::string> FindLoginService();
 
+// The service's response to a successful login.
 struct Welcome {
   std::string name = {};
-  bool admin = false;  // has kFreshScope
+  bool admin = false;  // Whether the scope kFreshScope, which needs fresh data, was granted.
   std::string session = {};
 };
 
-// Threads: one at a time.
+// Only one thread at a time may use it.
 class LoginProcess {
  public:
   LoginProcess(std::vector<std::string> args, std::string log_file)
       : args_(std::move(args)), process_("the login service", std::move(log_file)) {}
 
-  absl::Status Start();  // REQUIRES: it does not run. It can be asked at once.
+  // Send() may be called immediately afterwards. REQUIRES: the process is not running.
+  absl::Status Start();
   void Kill() { process_.Kill(); }
-  // Unauthenticated: it said "no". FailedPrecondition: "later". Internal: anything else, or
-  // nothing.
+  // Sends one request. Returns Unauthenticated if the service responds "no", FailedPrecondition if
+  // it responds "later", and Internal for any other failure or no response.
   absl::StatusOr<Welcome> Ask(const std::string& request);
 
  private:

@@ -15,7 +15,8 @@ std::string CacheOfLogins(const DrillStore& store, size_t process) {
   return store.Directory(fmt::format("login-{}", process));
 }
 
-// Whether or not it has passed a probation: a crash must not take it back either way.
+// Any intact cache file counts, whether or not it has passed probation, because a crash must not
+// undo the change in either case.
 bool HasCopy(const std::string& dir, const std::string& prefix, uint64_t revision) {
   const auto copies = internal::ListGenerations(dir, internal::Surroundings::OfThisMachine());
   return copies.ok() && std::ranges::any_of(*copies, [&](const auto& copy) {
@@ -58,7 +59,7 @@ absl::StatusOr<std::unique_ptr<LoginSite>> LoginSite::Start(DrillRun& run, Drill
 }
 
 absl::Status LoginSite::Dismiss(DrillStore& store, const Person& person) {
-  // Each way is used first, so that a process has something to remember of it.
+  // Use each login method first, so that the processes have cached results to invalidate.
   absl::StatusOr<Welcome> welcome;
   absl::Status status = run_.Await("a person logs in", kAuthPatience, [&] {
     welcome = LogIn(person, ByPassword(person));

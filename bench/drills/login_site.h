@@ -1,5 +1,6 @@
-// Where people log in: two processes of the example service, each with a copy of its own. All the
-// while it is tried by those who must stay out.
+// A login service for the outage drills. It consists of two processes of
+// client/examples/login_service.cc, each with its own mirror (local replica) of the accounts. In
+// the background, the drill keeps sending logins that must be rejected.
 #pragma once
 
 #include <array>
@@ -17,41 +18,46 @@
 
 namespace holdfast::bench {
 
-// Requests, as the service takes them.
+// These functions build login requests in the service's format.
 std::string ByPassword(const Person& person);
 std::string ByApiKey(const Person& person);
 std::string BySession(const Welcome& welcome);
 
-// Threads: LogIn, Ask and people from all; the rest from one.
+// LogIn(), Send() and people() are thread-safe. Only one thread may call the other methods.
 class LoginSite {
  public:
   static constexpr size_t kSiteProcesses = 2;
 
   struct Terms {
     size_t people = 1;
-    int cost = accounts::kCostDefault;  // bcrypt's
-    absl::Duration max_age = {};        // FailClosedAfter
-    absl::Duration fresh_age = {};      // ReducedAfter
-    double intrusions = 10;             // a second
+    int cost = accounts::kCostDefault;  // The bcrypt cost.
+    // Logins fail once the mirror is staler than this (FailClosedAfter).
+    absl::Duration max_age = {};
+    // The admin scope is withheld once the mirror is staler than this (ReducedAfter).
+    absl::Duration fresh_age = {};
+    double intrusions = 10;  // Bad logins per second.
   };
-  // Puts the people into `store`. One more logs in and is then disabled; returns when both
-  // processes have that on disk.
+  // Creates the accounts in `store` and starts the processes. One extra person logs in and is then
+  // disabled. Returns when both processes have that change in their disk caches.
   static absl::StatusOr<std::unique_ptr<LoginSite>> Start(DrillRun& run, DrillStore& store,
                                                           const Terms& terms);
 
   const std::vector<Person>& people() const { return people_; }
-  // At each process in turn. OK only if the other one accepts the session, as this person's; admin
-  // if either says so.
+  // Logs in at the two processes in round-robin order. Succeeds only if the other process accepts
+  // the resulting login session as this person's. The result has `admin` set if either process
+  // grants it.
   absl::StatusOr<Welcome> LogIn(const Person& person, const std::string& request);
+  // Sends a request to one process only.
   absl::StatusOr<Welcome> Ask(size_t process, const std::string& request);
-  // kill -9 of both between two requests, and a new start; requests wait meanwhile. What the first
-  // person's password then gets.
+  // Kills both processes with SIGKILL between two requests and restarts them, while other requests
+  // wait. Returns the result of the first person's password login after that.
   absl::Status Crash();
-  double first_answer_s() const { return first_answer_s_; }  // since the start, of the last Crash
+  // The seconds from the restart in the last Crash() to the result of its login.
+  double first_answer_s() const { return first_answer_s_; }
 
-  // Each way that must stay shut, at both processes. OK: every answer had this code.
+  // Sends every kind of bad login to both processes. Returns OK if all fail with `expected_code`.
   absl::Status TryAllIntrusions(absl::StatusCode refusal);
-  // Ends the intruders, and adds the goal that none of them got in.
+  // Stops the background bad logins, and adds the goal that none of them succeeded.
   void WantNoIntruder();
 
  private:
@@ -62,12 +68,12 @@ class LoginSite {
 
   DrillRun& run_;
   std::vector<Person> people_;
-  std::vector<std::string> intrusions_;  // requests
+  std::vector<std::string> intrusions_;  // Requests that must be rejected.
   double first_answer_s_ = 0;
   std::mutex mutex_;
-  std::array<std::unique_ptr<LoginProcess>, kSiteProcesses> processes_;  // guarded by mutex_
-  size_t logins_ = 0;                                                    // guarded by mutex_
-  std::unique_ptr<Caller> intruders_;  // last: its thread uses all above
+  std::array<std::unique_ptr<LoginProcess>, kSiteProcesses> processes_;  // Guarded by mutex_.
+  size_t logins_ = 0;  // Guarded by mutex_.
+  std::unique_ptr<Caller> intruders_;  // Declared last, because its thread uses the fields above.
 };
 
 }  // namespace holdfast::bench

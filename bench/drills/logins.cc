@@ -1,5 +1,5 @@
-// Drills 16 and 17: logins at the one member that is left, and after it has restarted alone
-// (Auth L1, T3).
+// Drills 16 and 17: clients log in at the only surviving member, and at a member that has restarted
+// alone (Auth L1, T3).
 #include <fmt/format.h>
 
 #include <list>
@@ -14,7 +14,7 @@ namespace {
 
 constexpr absl::Duration kLoginsFor = absl::Seconds(8);
 constexpr double kLoginsPerSecond = 10;
-// A user for each kind of client, so that each one's first login is a real check of its password.
+// Each kind of client has its own user, so that its first login really checks the password.
 constexpr char kEtcdctlUser[] = "etcdctl";
 constexpr char kGoUser[] = "Go-like";
 constexpr char kLibraryUser[] = "libholdfast";
@@ -64,7 +64,7 @@ class LoginDrill {
     uint64_t strangers = 0;
     if (!status.ok()) return status;
     status = run_.Await("the member responds to a login", kAuthPatience, [&] {
-      // While the log is replayed, the data is from before auth was turned on.
+      // During log replay, the member's data is from before auth was enabled.
       UserCalls calls(survivor_);
       const absl::Status read = calls.Get(kConfigKey);
       if (read.ok() || absl::IsNotFound(read)) ++strangers;
@@ -124,7 +124,7 @@ class LoginDrill {
     return status;
   }
 
-  // A member that let everybody in would have served all of the above, too.
+  // A member that admitted every client would also have passed the checks above.
   void WantStillLocked() {
     UserCalls stranger(survivor_);
     WantAnswer(run_, "a read without a login", stranger.Get(kConfigKey),
@@ -138,7 +138,7 @@ class LoginDrill {
   DrillRun& run_;
   std::unique_ptr<DrillStore> store_;
   std::string survivor_;
-  std::vector<std::string> tokens_;  // one of each member
+  std::vector<std::string> tokens_;  // One from each member.
   std::vector<const Track*> tracks_;
 };
 

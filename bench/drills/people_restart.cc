@@ -1,4 +1,4 @@
-// Drill 21: the service that logs people in is killed while every member is gone.
+// Drill 21: the login service is killed and restarted while all members are down.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -12,12 +12,13 @@
 namespace holdfast::bench {
 namespace {
 
-constexpr absl::Duration kPeopleLimit = absl::Seconds(18);  // what --duration changes
-// A healthy copy is up to a second old, and the checks need their time between the two limits.
+constexpr absl::Duration kPeopleLimit = absl::Seconds(18);  // --duration overrides it.
+// A healthy mirror is up to a second old, and the checks need time between the two limits.
 constexpr absl::Duration kAdminLimit = absl::Seconds(3);
 constexpr absl::Duration kPeopleLimitMin = absl::Seconds(10);
-constexpr absl::Duration kShownFor = absl::Seconds(1);  // of a state, for the figure
-constexpr double kPeopleLogins = 10;                    // a second
+// How long each state is held, for the plot.
+constexpr absl::Duration kShownFor = absl::Seconds(1);
+constexpr double kPeopleLogins = 10;  // Per second.
 constexpr double kFirstLoginGoal_s = 1;
 
 class PeopleDrill {
@@ -119,12 +120,13 @@ class PeopleDrill {
     return absl::OkStatus();
   }
 
-  // If the login fails, a request that fails too.
+  // Logs in and returns a request with the new login session. If the login fails, so does that
+  // request.
   std::string NewSession() {
     return BySession(site_->LogIn(ann(), ByPassword(ann())).value_or(Welcome()));
   }
 
-  // What both processes make of it, in words.
+  // Sends the request to both processes and describes their responses.
   std::string AnswerTo(const std::string& request) {
     const auto at = [&](size_t process) -> std::string {
       const auto welcome = site_->Ask(process, request);
@@ -167,9 +169,10 @@ class PeopleDrill {
   Track* const admin_track_ = run_.timeline().AddTrack("with admin");
   std::unique_ptr<DrillStore> store_;
   std::unique_ptr<LoginSite> site_;
-  std::map<std::string, std::string> ways_;  // ann's requests, by what she shows
+  std::map<std::string, std::string> ways_;  // ann's requests, by kind of credential.
   int64_t gone_ns_ = 0, back_ns_ = 0;
-  std::unique_ptr<Caller> logins_, admins_;  // last: their threads use all above
+  // Declared last, because their threads use the fields above.
+  std::unique_ptr<Caller> logins_, admins_;
 };
 
 }  // namespace

@@ -1,5 +1,5 @@
-// Drill 22: a bad set was taken, and one command takes it back; a set that guards hold is meant,
-// and one command lets it through (Changes K1).
+// Drill 22: mirrors have accepted a bad change, and one command rolls it back. Their guards then
+// reject an intended change, and one command approves it (Changes K1).
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -20,8 +20,10 @@ namespace {
 
 constexpr absl::Duration kWanted = absl::Seconds(5);
 constexpr absl::Duration kPatience = absl::Seconds(20);
-constexpr absl::Duration kAskedTwice = absl::Seconds(4);  // by every mirror that is held
-// For 2 s a member answers loads from its last scan: a newcomer would see the good file first.
+// Long enough for every mirror that rejects a change to poll twice for an approval.
+constexpr absl::Duration kAskedTwice = absl::Seconds(4);
+// A member serves mirror loads from its last scan for 2 s, so a new service would otherwise see the
+// good file first.
 constexpr absl::Duration kScanForgotten = absl::Seconds(3);
 constexpr int kEarlyServices = 4;
 constexpr int kLateServices = 2;
@@ -55,7 +57,7 @@ class RepairDrill {
     return AddServices(kEarlyServices, "good");
   }
 
-  // No guard looks at shrinking. Who starts now has never seen anything else.
+  // No guard rejects a value that shrinks. The services that start here never see another version.
   absl::Status Spoil() {
     run_.timeline().Begin("the file is truncated", true);
     if (absl::Status status = Write("cut", 0); !status.ok()) return status;
@@ -96,7 +98,8 @@ class RepairDrill {
     return WantHeld("after an accept of other keys: services that still reject it", "good");
   }
 
-  // On a busy prefix: the head that was accepted is gone before a mirror hears of it.
+  // The prefix stays busy, so the accepted revision is superseded before a mirror learns of the
+  // approval.
   absl::Status Accept() {
     run_.timeline().Begin("accept");
     return Mend({"accept", kFeaturePrefix, "--why", "meant"}, "larger",
@@ -110,7 +113,7 @@ class RepairDrill {
     return WantHeld("bad data right after an accept: services that reject it", "larger");
   }
 
-  // `name` is what services tell of the file.
+  // `name` is the label by which the services report which file they serve.
   absl::Status Write(const std::string& name, size_t bytes) {
     const auto put = store_->admin().Put(kFeatureKey, name + " " + std::string(bytes, 'x'));
     if (put.ok()) written_ = put->token.revision;
@@ -151,7 +154,8 @@ class RepairDrill {
     return said.status();
   }
 
-  // The time counts from before the command is started.
+  // Runs the command and times how long all services take to serve `file`, from before the command
+  // starts.
   absl::Status Mend(const std::vector<std::string>& command, const std::string& file,
                     const std::function<void()>& meanwhile) {
     const int64_t from_ns = Timeline::Now();
@@ -202,7 +206,7 @@ class RepairDrill {
   std::unique_ptr<DrillStore> store_;
   std::vector<std::unique_ptr<Service>> services_;
   std::vector<const Track*> tracks_;
-  uint64_t written_ = 0;  // the revision of the newest file
+  uint64_t written_ = 0;  // The revision of the newest file.
   uint64_t good_revision_ = 0;
 };
 

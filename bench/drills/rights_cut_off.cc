@@ -1,5 +1,5 @@
-// Drills 18 and 19: a member that is cut off hears of no revocation. There a user's access ends at
-// its limit (Auth O2, O3), or by the file deny-users (Auth O5).
+// Drills 18 and 19: a partitioned member learns of no revocation. On that member, a user's access
+// ends at the user's age limit (Auth O2, O3), or through the file deny-users (Auth O5).
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -20,11 +20,12 @@ constexpr char kStayer[] = "billing";
 constexpr absl::Duration kLimitInLife = absl::Hours(4);
 constexpr absl::Duration kLimitPlayed = absl::Seconds(6);
 constexpr absl::Duration kDenyWithin = absl::Seconds(5);
-constexpr absl::Duration kWatchGrace = absl::Seconds(2);  // idle watches are looked at now and then
+// Idle watches are only checked periodically.
+constexpr absl::Duration kWatchGrace = absl::Seconds(2);
 constexpr absl::Duration kSteadyFor = absl::Seconds(1);
 constexpr double kUserReads = 50;
 
-// Somebody who reads all the time, and has a watch open.
+// A user who reads continuously and has a watch open.
 struct Visitor {
   Visitor(DrillRun& run, const std::string& name, UserCalls logged_in)
       : calls(std::move(logged_in)),
@@ -123,7 +124,7 @@ class CutOffDrill {
     return absl::OkStatus();
   }
 
-  // Waits out an election, which a stall of either of the two members left brings about.
+  // Retries during an election, which a stall of either of the two connected members causes.
   absl::Status AsRoot(const char* method, const google::protobuf::MessageLite& request) {
     absl::Status answer;
     const absl::Status led = run_.Await("there is a leader", kAuthPatience, [&] {
@@ -159,12 +160,13 @@ class CutOffDrill {
 
   absl::Status WantShutOut(int64_t from_ns, absl::Duration reads_within,
                            absl::Duration watch_within) {
-    // If it never is, the goals say so.
+    // If the user never loses access, the goals below report that.
     run_.Await("the user loses access", reads_within + kAuthPatience,
                [&] { return leaver_->watch.ended_ns() != 0 && !leaver_->reader.last_error().ok(); })
         .IgnoreError();
     if (absl::Status status = run_.Sleep(kSteadyFor); !status.ok()) return status;
-    // By when it was sent: an answer that is slow to arrive was not given too late.
+    // Use the time at which a read was sent, because a response that arrives late was not
+    // necessarily served late.
     int64_t served_ns = from_ns;
     for (const Caller::Made& read : leaver_->reader.Between(from_ns, INT64_MAX)) {
       if (read.outcome == CallOutcome::kServed) served_ns = read.at_ns;
@@ -180,7 +182,8 @@ class CutOffDrill {
     return absl::OkStatus();
   }
 
-  // With a put that the member learns together with all it has missed.
+  // Heals the partition after a put, which the member receives together with everything that it
+  // missed.
   absl::Status Heal() {
     etcdserverpb::PutRequest put;
     put.set_key(kConfigKey);
@@ -201,16 +204,17 @@ class CutOffDrill {
 
   DrillRun& run_;
   std::unique_ptr<DrillStore> store_;
-  int member_ = 0;                // the one that is cut off
-  std::string cut_off_, leader_;  // endpoints
+  int member_ = 0;  // The partitioned member.
+  std::string cut_off_, leader_;  // Endpoints.
   std::unique_ptr<Visitor> stayer_, leaver_;
-  std::unique_ptr<Visitor> elsewhere_;  // the leaver, at the leader
+  std::unique_ptr<Visitor> elsewhere_;  // The revoked user's connection to the leader.
 };
 
 }  // namespace
 
 absl::Status RightsTooOld(DrillRun& run) {
-  // Not shorter: on a busy machine a follower's rights would be too old before the cut.
+  // A shorter limit is not allowed, because on a busy machine a follower's permissions would be too
+  // old even before the partition.
   const absl::Duration limit = std::max(LengthOr(run, kLimitPlayed), kLimitPlayed);
   const double factor = absl::FDivDuration(kLimitInLife, limit);
   run.SetFactor(factor, fmt::format("{:.0f}x speed: the user's 4 h age limit is {} here", factor,

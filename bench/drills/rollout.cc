@@ -1,4 +1,4 @@
-// Drill 23: what a change to a staged prefix does to a fleet of processes that mirror it.
+// Drill 23: measures how a change to a staged prefix affects a fleet of processes that mirror it.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -17,7 +17,7 @@
 namespace holdfast::bench {
 namespace {
 
-// Plays one part, with a cluster and a fleet of its own.
+// Runs one part of the drill, with its own cluster and fleet.
 class RolloutDrill {
  public:
   RolloutDrill(DrillRun& run, std::string name) : run_(run), name_(std::move(name)) {}
@@ -38,7 +38,7 @@ class RolloutDrill {
   static constexpr absl::Duration kWithdrawnWithin = absl::Seconds(70);
   static constexpr absl::Duration kDefaultStep = absl::Seconds(60);
   static constexpr int kDefaultStepCount = 3;
-  // A good change may take so much longer than its steps, which makes 4 minutes by default.
+  // A good change may take this much longer than its steps. By default, the total is 4 minutes.
   static constexpr absl::Duration kBeyondSteps = absl::Seconds(60);
   static constexpr int kCrashesMax = 2;
   static constexpr absl::Duration kGiveUp = absl::Minutes(2);
@@ -46,7 +46,7 @@ class RolloutDrill {
   static constexpr absl::Duration kAftermath = absl::Seconds(7);
   static constexpr absl::Duration kSupervisorPause = absl::Seconds(1);
   static constexpr absl::Duration kPollPause = absl::Milliseconds(50);
-  static constexpr double kReadsPerSecond = 5;  // so that the fleet fits on two cores
+  static constexpr double kReadsPerSecond = 5;  // Low enough for the fleet to fit on two cores.
   static constexpr const char* kOldFile = "v1";
   static constexpr const char* kNewFile = "v2";
 
@@ -75,7 +75,7 @@ class RolloutDrill {
       terms.reads_per_second = kReadsPerSecond;
       fleet_.push_back(std::make_unique<Service>(terms, nullptr, nullptr));
       if (absl::Status status = fleet_.back()->Start(); !status.ok()) return status;
-      // One at a time, because a process gives up if its first load takes too long.
+      // Start the processes one at a time, because each gives up if its first load takes too long.
       ServiceReport report;
       absl::Status waited = run_.Await(terms.name + " has loaded its mirror", kGiveUp, [&] {
         report = fleet_.back()->report();
@@ -133,7 +133,8 @@ class RolloutDrill {
 
   absl::Status ProposeGood() {
     if (absl::Status status = Propose(Poison::kNone); !status.ok()) return status;
-    // A count is taken before the state that shows whether it preceded the commit.
+    // Count before reading the rollout's state, which then shows whether the count preceded the
+    // commit.
     int64_t counted = 0;
     int64_t on_trial = 0;
     absl::Status status = Follow("all serve the change", [&] {
@@ -178,7 +179,8 @@ class RolloutDrill {
     return store_->admin().Propose({Op::Put(kFeatureKey, FeatureFile(kNewFile, poison))}).status();
   }
 
-  // Keeps rollout_ up to date, and supervises the fleet if the part asks for that, until `done`.
+  // Waits for `done`. Meanwhile it keeps rollout_ up to date, and restarts crashed processes if
+  // this part requires that.
   absl::Status Follow(const std::string& what, const std::function<bool()>& done) {
     absl::Status fault;
     absl::Status waited = run_.Await(name_ + ": " + what, kDefaultStepCount * step_ + kGiveUp, [&] {
@@ -215,7 +217,7 @@ class RolloutDrill {
   std::unique_ptr<DrillStore> store_;
   std::vector<std::unique_ptr<Service>> fleet_;
   v1::Rollout rollout_;
-  int64_t since_ns_ = 0;  // the proposal, or the loss of the quorum
+  int64_t since_ns_ = 0;  // The time of the proposal, or of the loss of the quorum.
 };
 
 }  // namespace

@@ -1,5 +1,5 @@
-// The texts of the programs in services/. They are built in, so that holdfast-bench needs no file
-// beside it.
+// The source code of the programs in services/, which the outage drills run as clients. It is
+// compiled in, so that holdfast-bench needs no separate files.
 #pragma once
 
 namespace holdfast::bench {

@@ -9,7 +9,7 @@
 namespace holdfast::bench {
 namespace {
 
-constexpr size_t kAccountPutsInTxn = 120;  // a member takes 128
+constexpr size_t kAccountPutsInTxn = 120;  // A member accepts up to 128.
 constexpr absl::Duration kAccountPutDeadline = absl::Seconds(30);
 
 }  // namespace

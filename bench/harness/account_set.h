@@ -1,4 +1,5 @@
-// Accounts of a service's own users (docs/use/accounts.md), made up for a drill or a measurement.
+// Generates accounts for the users of a service (docs/use/accounts.md), as test data for a drill or
+// a benchmark.
 #pragma once
 
 #include <cstddef>
@@ -12,24 +13,26 @@
 namespace holdfast::bench {
 
 inline constexpr char kAccountsPrefix[] = "/accounts/";
+// A scope that is granted only while the service's copy of the accounts is fresh.
 inline constexpr char kFreshScope[] = "admin";
 
 struct Person {
   std::string name = {};
-  std::string password = {};  // empty: none that anybody knows
+  std::string password = {};  // Empty if no password matches the record's hash.
   accounts::User record = {};
   accounts::MadeApiKey key = {};
 
   std::string path() const { return accounts::UserPath(kAccountsPrefix, name); }
 };
 
-// Each has an API key, two scopes and kFreshScope. Hashing is dear, so only the first
-// `with_password` have a password, each their own; the others' records are as long.
+// Generates `count` people, each with an API key, two ordinary scopes and kFreshScope. Hashing at
+// the bcrypt `cost` is expensive, so only the first `with_password` people get a password, each a
+// different one. The other records have the same size.
 absl::StatusOr<std::vector<Person>> MakePeople(size_t count, size_t with_password, int cost);
 
-// A new signer, and the first `count` of them with their keys.
+// Stores a new signer of login sessions, and the first `count` people with their API keys.
 absl::Status StorePeople(Client& client, const std::vector<Person>& people, size_t count);
-// The revision of the change.
+// Disables or enables the person's account, and returns the revision of that change.
 absl::StatusOr<uint64_t> SetDisabled(Client& client, const Person& person, bool disabled);
 
 }  // namespace holdfast::bench

@@ -1,4 +1,5 @@
-// holdfast-agent as a child process, with one or two prefixes and the defaults of all else.
+// Runs holdfast-agent as a child process, with one or two mirrored prefixes and otherwise default
+// settings.
 #pragma once
 
 #include <sys/types.h>
@@ -13,29 +14,30 @@
 
 namespace holdfast::bench {
 
-// FailedPrecondition, and how to get it, if there is no such program.
+// Returns FailedPrecondition, with instructions for getting it, if `program` does not exist.
 absl::Status HasAgent(const std::string& program);
 
-// Threads: one.
+// Not thread-safe.
 class AgentProcess {
  public:
   struct Terms {
     std::string program;
-    std::vector<std::string> endpoints;  // it talks to no other member
+    std::vector<std::string> endpoints;  // The agent connects to no other member.
     std::string prefix;
     std::string second_prefix = {};
-    std::string files = {};  // the field "files" of the first prefix, as JSON
+    std::string files = {};  // The "files" field of the first prefix, as JSON.
   };
-  // Returns when it has its copy. Its port and its files are among those of `cluster`, which must
-  // live longer. Unavailable, with the end of its log: it ended, or was not ready in a minute.
+  // Starts the agent and waits until it has loaded its mirror. It uses a port and the directory of
+  // `cluster`, which must outlive it. Returns Unavailable with the last line of its log if it exits
+  // or is not ready within a minute.
   static absl::StatusOr<std::unique_ptr<AgentProcess>> Start(const Terms& terms,
                                                              LocalCluster& cluster,
                                                              const std::atomic<bool>& cancelled);
-  ~AgentProcess();  // SIGKILL, and waits for its end
+  ~AgentProcess();  // Sends SIGKILL and waits for the exit.
   AgentProcess(const AgentProcess&) = delete;
   AgentProcess& operator=(const AgentProcess&) = delete;
 
-  // Kills it with SIGKILL, and starts it again on the same port and files. Errors as for Start.
+  // Kills the agent with SIGKILL and restarts it with the same port and files. Fails like Start().
   absl::Status Restart(const std::atomic<bool>& cancelled);
 
   pid_t pid() const { return pid_; }

@@ -1,4 +1,4 @@
-// Logins, users and roles by etcd's API, for Holdfast and etcd alike.
+// Logs in and manages users and roles through the etcd API, on both Holdfast and etcd.
 #pragma once
 
 #include <grpcpp/channel.h>
@@ -20,26 +20,29 @@ inline constexpr char kUserGrantRoleMethod[] = "/etcdserverpb.Auth/UserGrantRole
 inline constexpr char kKvRangeMethod[] = "/etcdserverpb.KV/Range";
 inline constexpr char kKvPutMethod[] = "/etcdserverpb.KV/Put";
 
-// Of all users of the clusters that the bench starts for itself, on loopback and for minutes.
+// The password of all users in the clusters that the benchmark starts itself. Those listen on
+// loopback and run for only minutes.
 inline constexpr char kBenchPassword[] = "holdfast-bench";
 inline constexpr char kBenchRole[] = "service";
-// For servers of both kinds, where the time of a hash is not what is measured.
+// A flag for both holdfastd and etcd, for runs that do not measure the time of password hashing.
 inline constexpr char kCheapHashesFlag[] = "--bcrypt-cost=4";
 
-// Somebody's calls to one member, on a connection of their own. Nothing is tried again and no login
-// renewed: errors are the member's, code and text. Threads: one, but for what is const.
+// Makes one user's calls to one member, on a dedicated connection. It never retries a call or
+// renews a login, so errors have the member's own code and message. Only the const methods are
+// thread-safe.
 class UserCalls {
  public:
   explicit UserCalls(const std::string& endpoint, std::string token = "",
                      absl::Duration timeout = absl::Seconds(20));
 
-  // Sends the token before along, as etcd's Go client does, and keeps the new one.
+  // Logs in and stores the new token. The request carries the previous token, as it does with
+  // etcd's Go client.
   absl::Status LogIn(const std::string& user, const std::string& password = kBenchPassword);
-  // NotFound if there is no such key.
+  // Returns NotFound if the key does not exist.
   absl::Status Get(const std::string& key, bool serializable = true) const;
   absl::Status Put(const std::string& key, const std::string& value) const;
   absl::Status SwitchAuth(bool on) const;
-  // `response` may be null.
+  // Makes a unary call to the full gRPC `method` name. `response` may be null.
   absl::Status Call(const char* method, const google::protobuf::MessageLite& request,
                     google::protobuf::MessageLite* response = nullptr) const;
 
@@ -52,16 +55,18 @@ class UserCalls {
   absl::Duration timeout_;
 };
 
-// Makes them the login of these endpoints (dial.h). Servers without auth are used without a token.
+// Logs in and registers the result as the login of these endpoints (bench/cluster/connect.h).
+// Servers without auth are used without a token.
 absl::Status LogInTo(const std::vector<std::string>& endpoints, const Credentials& credentials);
 
-// In a fresh cluster with all members up: root, kBenchRole, which may read and write `prefix`, and
-// `users` that hold it. Then auth is on, every member knows, and the endpoints' login is root's.
+// Creates root, the role kBenchRole that may read and write `prefix`, and `users` with that role,
+// and enables auth. On return, every member has applied this, and root is the registered login of
+// the endpoints. REQUIRES: the cluster is new, and all members are up.
 absl::Status SetUpAuth(const std::vector<std::string>& endpoints, const std::string& prefix,
                        const std::vector<std::string>& users);
 
-// Returns when each member has applied all that was acknowledged. The endpoints' login must be
-// allowed to read `key`, which need not exist.
+// Waits until each member has applied all acknowledged writes. The registered login of the
+// endpoints must be allowed to read `key`, which need not exist.
 absl::Status AwaitApplied(const std::vector<std::string>& endpoints, const std::string& key);
 
 }  // namespace holdfast::bench

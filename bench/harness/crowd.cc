@@ -24,13 +24,13 @@ namespace {
 
 constexpr int64_t kCrowdSilenceNs = 60'000'000'000;
 constexpr size_t kSpareDescriptors = 200;
-constexpr size_t kGrpcPrefixBytes = 5;  // "not compressed", and the length
+constexpr size_t kGrpcPrefixBytes = 5;  // The compression flag and the length.
 
 std::string_view TextOf(const uint8_t* bytes, size_t size) {
   return {reinterpret_cast<const char*>(bytes), size};
 }
 
-// nghttp2 copies both.
+// nghttp2 copies the name and the value.
 nghttp2_nv HeaderField(std::string_view name, std::string_view value) {
   const auto bytes = [](std::string_view text) {
     return reinterpret_cast<uint8_t*>(const_cast<char*>(text.data()));
@@ -38,7 +38,8 @@ nghttp2_nv HeaderField(std::string_view name, std::string_view value) {
   return {bytes(name), bytes(value), name.size(), value.size(), NGHTTP2_NV_FLAG_NONE};
 }
 
-// One client. It has one small call under way at a time, which bounds its buffers.
+// One client of the storm. It has only one small call in flight at a time, which bounds its
+// buffers.
 class Arrival {
  public:
   Arrival(const CrowdClient& client, const std::string& key)
@@ -72,7 +73,8 @@ class Arrival {
     if (fd_ < 0) return absl::ErrnoToStatus(errno, "a socket of the login storm");
     const int on = 1;
     setsockopt(fd_, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
-    // Ends with a reset: in TIME_WAIT one crowd would keep the ports that the next one needs.
+    // Close with a reset, because sockets in TIME_WAIT would hold the ports that the next storm
+    // needs.
     const linger reset = {.l_onoff = 1, .l_linger = 0};
     setsockopt(fd_, SOL_SOCKET, SO_LINGER, &reset, sizeof(reset));
     const sockaddr_in member = {AF_INET, htons(uint16_t(port)), {htonl(INADDR_LOOPBACK)}, {}};
@@ -80,12 +82,12 @@ class Arrival {
     const bool begun =
         connect(fd_, reinterpret_cast<const sockaddr*>(&member), sizeof(member)) == 0 ||
         errno == EINPROGRESS;
-    // It speaks at once: a member keeps only so many connections that have said nothing yet.
+    // Send immediately, because a member limits the connections that have not sent anything yet.
     if (begun && epoll_ctl(poller, EPOLL_CTL_ADD, fd_, &wanted) == 0) return Proceed();
     return absl::ErrnoToStatus(errno, "a connection of the login storm");
   }
 
-  // Does all that the socket allows now.
+  // Receives and sends as much as the socket allows without blocking.
   absl::Status Proceed() {
     std::array<uint8_t, 4096> bytes;
     ssize_t size = 0;
@@ -98,7 +100,7 @@ class Arrival {
       unsent_ += TextOf(next, size_t(size));
     if (unsent_.empty()) return status_;
     size = send(fd_, unsent_.data(), unsent_.size(), MSG_NOSIGNAL);
-    if (size > 0) unsent_.erase(0, size_t(size));  // of an error, the next recv() tells
+    if (size > 0) unsent_.erase(0, size_t(size));  // The next recv() reports any error.
     return status_;
   }
 
@@ -216,7 +218,7 @@ absl::StatusOr<LatencyHistogram> RunCrowd(const CrowdPlan& plan, std::atomic<boo
   while (status.ok() && waits.count() < count) {
     const int64_t now_ns = MonotonicNs();
     if (cancelled) return absl::CancelledError("interrupted");
-    if (waits.count() == arrivals.size()) heard_ns = now_ns;  // nobody waits
+    if (waits.count() == arrivals.size()) heard_ns = now_ns;  // No client is waiting.
     if (now_ns - heard_ns > kCrowdSilenceNs) {
       return absl::DeadlineExceededError(fmt::format(
           "the member stopped responding after {} of {} clients", waits.count(), count));

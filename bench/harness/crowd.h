@@ -1,7 +1,8 @@
-// Thousands of clients that come to one member of this machine, each on a connection of its own.
+// Simulates a storm of thousands of clients that connect to one member on this machine, each with
+// its own connection.
 //
-// They speak gRPC by nghttp2 on one thread. As channels of gRPC they would take the member's cores,
-// and hold up the calls of this process that are measured beside them.
+// The clients speak gRPC through nghttp2, on one thread. Real gRPC channels would take cores from
+// the member, and delay the calls that this process measures at the same time.
 #pragma once
 
 #include <atomic>
@@ -15,20 +16,21 @@
 namespace holdfast::bench {
 
 struct CrowdClient {
-  std::string user = {};   // logs in first, with kBenchPassword; empty: does not
-  std::string token = {};  // from before; goes with its first call
+  std::string user = {};  // If set, the client first logs in as this user with kBenchPassword.
+  std::string token = {};  // An earlier token, sent with the first call.
 };
 
 struct CrowdPlan {
-  int port = 0;  // on loopback, in plain text
+  int port = 0;  // A plain-text port on loopback.
   std::vector<CrowdClient> clients;
-  std::string key;        // which each reads, from the member's own state
-  absl::Duration spread;  // they arrive evenly over it, whatever the member does
+  std::string key;  // Each client makes one serializable read of this key.
+  absl::Duration spread;  // The clients arrive evenly over this time, however slow the member is.
 };
 
-// From the moment at which each was due to the answer of its read. `all_served` is set before the
-// connections are closed. The first call that fails ends it; so does a minute without an answer.
-// FailedPrecondition: this process may not have so many descriptors.
+// Runs the storm, and returns each client's time from its scheduled arrival to the response to its
+// read. Sets `all_served` before it closes the connections. Fails as soon as one call fails, or
+// after a minute without a response. Returns FailedPrecondition if this process may not open enough
+// file descriptors.
 absl::StatusOr<LatencyHistogram> RunCrowd(const CrowdPlan& plan, std::atomic<bool>& all_served,
                                           const std::atomic<bool>& cancelled);
 

@@ -27,7 +27,7 @@ std::string PathBesideCluster(const Servers& servers, const std::string& name) {
 }
 
 absl::Status WriteWholeFile(const std::string& path, const std::string& text) {
-  std::error_code ignored;  // The write fails then.
+  std::error_code ignored;  // An error here makes the write below fail.
   std::filesystem::create_directories(std::filesystem::path(path).parent_path(), ignored);
   const bool written = !(std::ofstream(path) << text << std::flush).fail();
   return written ? absl::OkStatus() : absl::UnavailableError("cannot write " + path);

@@ -1,4 +1,5 @@
-// The files that `changes --parts apply` and `agent --parts files` work on.
+// Generates directory trees and runs holdfastctl on them, for the benchmarks `changes --parts
+// apply` and `agent --parts files`.
 #pragma once
 
 #include <cstddef>
@@ -12,28 +13,31 @@
 
 namespace holdfast::bench {
 
-// With their keys, 10,000 such files fit one request of the default size.
+// 10,000 files of this size, with their keys, fit into one request under the default size limit.
 inline constexpr size_t kTreeFileBytes = 100;
 
-// A path for `name` among the files of the local cluster, which removes it at its end.
+// Returns a path for `name` in the local cluster's directory, which is removed with the cluster.
 std::string PathBesideCluster(const Servers& servers, const std::string& name);
 
-// Writes every `step`th of `files` files, a hundred in each subdirectory, full of `letter`.
+// Writes every `step`th file of a tree of `files` files, filled with `letter`. The tree has a
+// hundred files in each subdirectory.
 absl::Status WriteFileTree(const std::string& directory, uint32_t files, uint32_t step,
                            char letter);
 absl::Status WriteWholeFile(const std::string& path, const std::string& text);
 
-// Runs a command as RunProgram does, and returns its milliseconds. Internal: it has failed, or has
-// not printed `expected`.
+// Runs a command with RunProgram() and returns how many milliseconds it took. Returns Internal if
+// it fails or does not print `expected`.
 absl::StatusOr<double> TimeProgram(const Servers& servers, std::vector<std::string> command,
                                    const std::string& expected = "");
 
-// The command line of `holdfastctl apply`, in batches if one revision cannot hold so many files.
+// Returns the command line of `holdfastctl apply`. It uses batches if one revision cannot hold that
+// many files.
 std::vector<std::string> ApplyCommand(const Options& options, const Servers& servers,
                                       const std::string& prefix, const std::string& directory,
                                       uint32_t files);
 
-// False, with a note that the part is skipped, if there is no holdfastctl.
+// Returns false if holdfastctl is missing, and then adds a note to the run's results (`turn`) that
+// `part` was skipped.
 bool HasHoldfastctl(const Options& options, const char* part, Turn& turn);
 
 }  // namespace holdfast::bench

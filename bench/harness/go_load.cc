@@ -122,7 +122,7 @@ absl::StatusOr<std::vector<Metric>> GoLoad::Measure(const std::vector<pid_t>& se
 }
 
 absl::Status GoLoad::StillHolds() {
-  // It says nothing more but why it ends.
+  // After "ready", the process prints something only to say why it exits.
   pollfd output = {.fd = output_, .events = POLLIN, .revents = 0};
   return poll(&output, 1, 0) == 1 ? AwaitLine("ready").status() : absl::OkStatus();
 }

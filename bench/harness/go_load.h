@@ -1,4 +1,5 @@
-// The load of etcd's Go client (bench/go_load/main.go), as a child process. Threads: one.
+// Runs a load generator that uses etcd's Go client (bench/go_load/main.go) as a child process. Not
+// thread-safe.
 #pragma once
 
 #include <sys/types.h>
@@ -16,31 +17,35 @@
 
 namespace holdfast::bench {
 
-// FailedPrecondition, with how to get it, if the program of --go-load is not there.
+// Returns FailedPrecondition, with instructions for getting it, if the program that --go-load names
+// does not exist.
 absl::Status FindGoLoad(const Options& options);
 
 class GoLoad {
  public:
-  // `mode` is "put", "get" or "idle". Returns when the warm-up is over, or all idle connections
-  // stand. Unavailable, here and below: it has ended, with what it said. `cancelled` lives longer.
+  // Starts the load. `mode` is "put", "get" or "idle". Returns when the warm-up is over or all idle
+  // connections are open. `cancelled` must outlive the result. This and the methods below return
+  // Unavailable, with the last line of output, if the process has exited.
   static absl::StatusOr<std::unique_ptr<GoLoad>> Start(const Options& options,
                                                        const std::string& mode,
                                                        const std::vector<std::string>& endpoints,
                                                        uint32_t connections,
                                                        const std::atomic<bool>& cancelled);
-  ~GoLoad();  // kills it
+  ~GoLoad();  // Kills the process.
   GoLoad(const GoLoad&) = delete;
   GoLoad& operator=(const GoLoad&) = delete;
 
-  // Of puts or gets, right after Start(): waits for the end of the window. Throughput comes first.
+  // Waits for the end of the measured time and returns the metrics, throughput first. Call it right
+  // after Start() in the mode "put" or "get".
   absl::StatusOr<std::vector<Metric>> Measure(const std::vector<pid_t>& servers);
-  // Of idle connections: OK if none was lost.
+  // In the mode "idle", returns OK if no connection was lost.
   absl::Status StillHolds();
 
  private:
   GoLoad(pid_t pid, int output, absl::Duration patience, const std::atomic<bool>& cancelled)
       : pid_(pid), output_(output), patience_(patience), cancelled_(cancelled) {}
-  // The next line that begins so; others are the client's log.
+  // Returns the next line that starts with `prefix`. Other lines are the client's log, and are
+  // skipped.
   absl::StatusOr<std::string> AwaitLine(const std::string& begin);
 
   const pid_t pid_;

@@ -1,4 +1,4 @@
-// One HTTP/1.1 connection that stays open, to a server on this machine.
+// A minimal HTTP/1.1 client with one persistent connection to a server on this machine.
 #pragma once
 
 #include <string>
@@ -9,13 +9,13 @@
 
 namespace holdfast::bench {
 
-// Threads: one at a time.
+// Only one thread at a time may use it.
 class HttpClient {
  public:
   explicit HttpClient(const std::string& endpoint) : socket_(endpoint) {}
 
-  // Returns the body of a response with status 200, which must have a Content-Length. After any
-  // error but another status, the connection is of no further use.
+  // Returns the body of a response with status 200. The response must have a Content-Length. Any
+  // other HTTP status is an error. After any other kind of error, the connection is unusable.
   absl::StatusOr<std::string> Request(std::string_view method, std::string_view target,
                                       std::string_view body = "");
 
@@ -23,7 +23,8 @@ class HttpClient {
   MemberSocket socket_;
 };
 
-// Creates a Workers KV namespace. With an empty `prefix`, it gets one of its own.
+// Creates a Workers KV namespace whose keys are stored under `prefix`. If that is empty, the
+// namespace gets a prefix of its own.
 absl::Status CreateKvNamespace(const std::string& endpoint, const std::string& title,
                                const std::string& prefix = "");
 

@@ -1,4 +1,4 @@
-// What a server says of itself over HTTP: /metrics, and the like.
+// Fetches a server's HTTP status pages, such as /metrics, and parses Prometheus metrics.
 #pragma once
 
 #include <map>
@@ -9,12 +9,14 @@
 
 namespace holdfast::bench {
 
-// A page of a member on this machine, whole. Unavailable: nobody answers in time, or not with 200.
+// Returns the whole response, with its headers, to a GET at a member on this machine. Returns
+// Unavailable if there is no response in time, or if its status is not 200.
 absl::StatusOr<std::string> HttpGet(const std::string& endpoint, const std::string& path,
                                     absl::Duration timeout);
-// The sum of a metric's samples, whatever their labels, in the Prometheus text format.
+// Returns the sum of a metric's samples over all labels. `text` is in the Prometheus text format.
 double SumOfMetric(const std::string& text, const std::string& name);
-// A histogram without labels: by upper bound (the last is infinite), how many were at most that.
+// Parses a histogram that has no labels. Maps each bucket's upper bound to the number of
+// observations up to that bound. The last bound is infinite.
 std::map<double, double> BucketsOfMetric(const std::string& text, const std::string& name);
 
 }  // namespace holdfast::bench

@@ -18,7 +18,7 @@
 namespace holdfast::bench {
 namespace {
 
-constexpr int kNoSuchProgram = 127;  // env(1)
+constexpr int kNoSuchProgram = 127;  // The exit code of env(1).
 constexpr absl::Duration kProgramLimit = absl::Seconds(30);
 
 }  // namespace

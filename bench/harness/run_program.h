@@ -1,4 +1,4 @@
-// Other programs, as the clients of a drill or a benchmark.
+// Runs external programs as the clients of a drill or a benchmark.
 #pragma once
 
 #include <optional>
@@ -9,9 +9,10 @@
 
 namespace holdfast::bench {
 
-// Runs a command, as env(1) takes it, with no variable of this process but PATH, for 30 s
-// at most, and returns all that it printed; the file `output` holds that meanwhile. NotFound: it is
-// not installed. Unknown: it failed. Threads: all, each with a file of its own.
+// Runs `command`, given as arguments of env(1), for at most 30 s and returns everything that it
+// printed. The command inherits only PATH. Its output is collected in the file `output`. Returns
+// NotFound if the program is not installed, and Unknown if it fails. Thread-safe if each thread
+// uses its own file.
 absl::StatusOr<std::string> RunProgram(std::vector<std::string> command, const std::string& output);
 absl::StatusOr<std::string> RunEtcdctl(std::vector<std::string> args, const std::string& output);
 

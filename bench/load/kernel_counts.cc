@@ -62,8 +62,8 @@ absl::Status KernelCounter::Attach(uint32_t type, uint64_t config, const std::ve
   event.type = type;
   event.config = config;
   event.inherit = 1;
-  // The list is complete before the first is attached: a thread that has inherited a counter would
-  // count twice.
+  // List all threads before attaching to any, because a thread that has inherited a counter would
+  // be counted twice.
   for (const pid_t thread : ThreadsOf(pids)) {
     const int fd = int(syscall(SYS_perf_event_open, &event, thread, /*cpu=*/-1, /*group_fd=*/-1,
                                PERF_FLAG_FD_CLOEXEC));

@@ -1,7 +1,8 @@
-// Context switches and system calls of running processes, by perf_event_open(2). Linux only.
+// Counts the context switches and system calls of running processes with perf_event_open(2). Linux
+// only.
 //
-// While system calls are counted, each of the whole machine takes a little longer: measure no time
-// meanwhile. Threads: one.
+// While system calls are being counted, every system call on the machine is a little slower, so do
+// not measure times meanwhile. Not thread-safe.
 #pragma once
 
 #include <sys/types.h>
@@ -18,23 +19,24 @@ enum class KernelEvent { kContextSwitch, kSystemCall };
 
 class KernelCounter {
  public:
-  // Counts in all threads of `pids`, those that begin or end later too. Where the kernel refuses
-  // that, context switches are those that /proc has of the living threads; for system calls the
-  // error says what they need.
+  // Starts counting in all threads of `pids`, including those that start or exit later. If the
+  // kernel does not allow that, context switches fall back to the counts in /proc, which cover only
+  // live threads. For system calls, it returns an error that says what is required.
   static absl::StatusOr<std::unique_ptr<KernelCounter>> Open(KernelEvent event,
                                                              const std::vector<pid_t>& pids);
   ~KernelCounter();
   KernelCounter(const KernelCounter&) = delete;
   KernelCounter& operator=(const KernelCounter&) = delete;
 
-  // Only the difference of two readings means something.
+  // Returns the counter's value. Only the difference between two readings is meaningful.
   int64_t Read() const;
 
  private:
   KernelCounter() = default;
   absl::Status Attach(uint32_t type, uint64_t config, const std::vector<pid_t>& pids);
 
-  std::vector<int> fds_;  // one for each thread
+  std::vector<int> fds_;  // One for each thread.
+  // The processes whose counts are read from /proc instead.
   std::vector<pid_t> by_proc_;
 };
 

@@ -1,8 +1,9 @@
-// The two layouts of the history beside each other: segments:0 is store format 2, segments:1
-// format 3.
+// Compares the two layouts of the store's history: segments:0 is store format 2, and segments:1 is
+// store format 3.
 //
-// The store lies in the directory HOLDFAST_BENCH_DIR (default: the system's temporary directory).
-// Times of puts are the whole process's CPU time, flushes and compactions included.
+// The store is created in the directory HOLDFAST_BENCH_DIR (default: the system's temporary
+// directory). The times of puts are the CPU time of the whole process, including flushes and
+// compactions.
 #include <benchmark/benchmark.h>
 #include <unistd.h>
 
@@ -32,7 +33,7 @@ constexpr int64_t kBatch = 1024;
 constexpr int64_t kMeasuredBatches = 1500;
 constexpr int64_t kVersionsBack = 15;
 
-// All that the process has given to write(2), on every thread.
+// Returns the bytes that all threads of this process have passed to write(2).
 double BytesWritten() {
   std::ifstream io("/proc/self/io");
   std::string name;
@@ -42,7 +43,8 @@ double BytesWritten() {
   return bytes;
 }
 
-// Random puts of values that do not compress, as holdfast-bench's; nothing is compacted.
+// A store that receives random puts of incompressible values, like those of holdfast-bench. Its
+// history is never compacted.
 class BusyStore {
  public:
   explicit BusyStore(const benchmark::State& state)
@@ -77,7 +79,7 @@ class BusyStore {
       CHECK_OK(writer_->Commit(++index_, Term(1)));
     }
   }
-  // Twice kVersionsBack versions of each key, all in files.
+  // Writes about 2 * kVersionsBack versions of each key and flushes them to files.
   void Age() {
     PutBatches(2 * kVersionsBack * static_cast<int64_t>(keys_) / kBatch);
     CHECK_OK(store_->Flush().status());
@@ -132,7 +134,7 @@ BENCHMARK(BM_ReadVersionsBack)
     ->ArgsProduct({{0, 1}, {10'000}})
     ->Iterations(10'000);
 
-// A watcher that catches up: the time of one event.
+// Measures the time per event for a watcher that catches up.
 void BM_CatchUp(benchmark::State& state) {
   BusyStore busy(state);
   busy.Age();
@@ -151,7 +153,7 @@ BENCHMARK(BM_CatchUp)
 }  // namespace holdfast::storage
 
 int main(int argc, char** argv) {
-  // As in holdfastd.
+  // holdfastd disables deadlock detection too.
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
   benchmark::Initialize(&argc, argv);
   benchmark::RunSpecifiedBenchmarks();

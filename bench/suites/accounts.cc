@@ -16,8 +16,8 @@
 namespace holdfast::bench {
 namespace {
 
-constexpr size_t kKeysOfATurn = 1000;   // and as many sessions
-constexpr size_t kChangesOfATurn = 10;  // even: the person is enabled in the end
+constexpr size_t kKeysOfATurn = 1000;  // A run checks as many login sessions.
+constexpr size_t kChangesOfATurn = 10;  // An even number, so that the account ends up enabled.
 constexpr int64_t kChangePollNs = 50'000;
 constexpr absl::Duration kChangesApart = absl::Milliseconds(20);
 constexpr absl::Duration kAccountsPatience = absl::Seconds(60);
@@ -26,7 +26,7 @@ static_assert(kMinBenchAccounts >= kMaxAccountsRuns * kPasswordsOfATurn);
 
 double MillisecondsSince(int64_t begin_ns) { return double(MonotonicNs() - begin_ns) * 1e-6; }
 
-// A store with so many accounts, and a service that mirrors them.
+// Measures a cluster with a given number of accounts, and a service that mirrors them.
 class AccountsOfOneSize {
  public:
   AccountsOfOneSize(const Options& options, const std::atomic<bool>& cancelled,
@@ -49,7 +49,7 @@ class AccountsOfOneSize {
       add(turns[i], "passwords", TimePasswords(*accounts_, unseen));
       add(turns[i], "keys and sessions", TimeKeysAndSessions(*accounts_, KeyHolders(i)));
     }
-    // After all checks, which the writing of new copies would disturb.
+    // Changes come after all checks, which the writing of new cache files would disturb.
     for (size_t i = 0; status.ok() && i < turns.size(); ++i)
       add(turns[i], "a change", TimeChanges(people_[size_ * i / turns.size()]));
     AddMeasured({fmt::format("{}: once", size_),
@@ -79,7 +79,7 @@ class AccountsOfOneSize {
                        Policy::FailClosedAfter(absl::Hours(24)).StartupWait(kAccountsPatience)},
                       {accounts::SigningPrefixOf(kAccountsPrefix),
                        Policy::FailStatic().StartupWait(kAccountsPatience)}},
-         .disk_dir = servers_.cluster->data_dir(0) + "-service"});  // removed with the cluster
+         .disk_dir = servers_.cluster->data_dir(0) + "-service"});  // Removed with the cluster.
     if (!service.ok()) return service.status();
     service_ = *std::move(service);
     auto opened = Accounts::Open(service_.get(), kAccountsPrefix);
@@ -93,12 +93,13 @@ class AccountsOfOneSize {
     return SleepUntilQuiet(pids, kAccountsQuietLimit, cancelled_, kBrieflyQuiet).status();
   }
 
-  // From all over the set, and other ones in each turn; never the last, who was the first check.
+  // Picks people from across the set, and different ones in each run. It never picks the last
+  // person, whose key was used for the start-up check.
   std::vector<const Person*> KeyHolders(size_t turn) const {
     const size_t step = std::max<size_t>(options_.runs, size_ / kKeysOfATurn);
     std::vector<const Person*> holders;
     for (size_t n = turn; n + 1 < size_; n += step) holders.push_back(&people_[n]);
-    // Neighbours in the copy would find each other's memory in the processor's cache.
+    // Shuffle by the random id, because neighbors in the mirror would share CPU cache lines.
     std::ranges::sort(holders, {}, [](const Person* person) { return person->record.id; });
     return holders;
   }

@@ -1,4 +1,5 @@
-// holdfast-bench accounts: what the checks of holdfast::Accounts cost. See docs/internals/bench.md.
+// Runs `holdfast-bench accounts`, which measures what holdfast::Accounts takes to check passwords,
+// API keys and login sessions. See docs/internals/bench.md.
 #pragma once
 
 #include <atomic>

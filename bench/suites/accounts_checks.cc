@@ -15,13 +15,14 @@ namespace holdfast::bench {
 namespace {
 
 constexpr size_t kRememberedChecks = 10'000;
-constexpr size_t kRepeats = 3;  // of each key and session, once it is known
+constexpr size_t kRepeats = 3;  // Checks of each key and session after the first.
 
 class CheckTimer {
  public:
   using Check = std::function<bool(size_t number)>;
 
-  // Microseconds of the wall for each of the calls [0, count), by check. Who begins goes round.
+  // Runs each check for the numbers [0, count) in alternating slices, and returns its wall-clock
+  // microseconds per call. The check that goes first rotates.
   std::vector<double> InTurns(size_t count, const std::vector<Check>& checks, size_t threads = 1) {
     std::vector<double> us(checks.size());
     for (size_t slice = 0; slice < kCheckSlices; ++slice) {
@@ -100,7 +101,7 @@ absl::StatusOr<std::vector<Metric>> TimeKeysAndSessions(const Accounts& accounts
   for (size_t n = 0; n < count; ++n) who[n] = accounts.CheckApiKey(keys[n]).value_or(Identity());
   const auto sample = accounts.IssueSession(who[0], absl::Hours(2));
   if (!sample.ok()) return sample.status();
-  const std::string claims = sample->substr(0, sample->rfind('.'));  // what a signature covers
+  const std::string claims = sample->substr(0, sample->rfind('.'));  // The signed part.
   const auto issue = [&](size_t n) {
     sessions[n] = accounts.IssueSession(who[n], absl::Hours(1)).value_or("");
     return !sessions[n].empty();

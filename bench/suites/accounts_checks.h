@@ -1,5 +1,6 @@
-// One turn of timing the checks of holdfast::Accounts, in slices that alternate with slices of
-// libcrypt or OpenSSL alone. Internal: a check failed, so its time would mean nothing.
+// Times the credential checks of holdfast::Accounts for one benchmark run. Short intervals (slices)
+// of checks alternate with slices of a baseline that calls only libcrypt or OpenSSL. The functions
+// return Internal if a check fails, because its time would be meaningless.
 #pragma once
 
 #include <cstddef>
@@ -14,13 +15,15 @@
 namespace holdfast::bench {
 
 inline constexpr size_t kCheckSlices = 4;
-// A hash a slice and thread, with one thread and with two.
+// Each thread computes one hash per slice, first with one thread and then with two.
 inline constexpr size_t kPasswordsOfATurn = kCheckSlices * (1 + 2);
 
-// REQUIRES: kPasswordsOfATurn people, whose passwords `accounts` has never seen.
+// Times first and repeated password checks. REQUIRES: kPasswordsPerRun people whose passwords
+// `accounts` has never checked.
 absl::StatusOr<std::vector<Metric>> TimePasswords(const Accounts& accounts,
                                                   std::span<const Person> people);
-// REQUIRES: at least kCheckSlices people, whose keys it has never seen.
+// Times API key checks, and the issuing and checking of login sessions. REQUIRES: at least
+// kCheckSlices people whose keys `accounts` has never checked.
 absl::StatusOr<std::vector<Metric>> TimeKeysAndSessions(const Accounts& accounts,
                                                         const std::vector<const Person*>& people);
 

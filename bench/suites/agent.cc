@@ -36,13 +36,13 @@ absl::Status AwaitInTurn(const char* what, const std::atomic<bool>& cancelled,
   return absl::OkStatus();
 }
 
-// --- memory ---
+// --- The part "memory" ---
 
 constexpr char kEmptyTitle[] = "memory, one key";
 constexpr char kCopyTitle[] = "memory, a large copy";
 constexpr double kMegabyte = 1e6;
 constexpr double kMemoryGoalMb = 20;
-// Memory is that of an agent in use: so many gets and passed calls come first.
+// Memory is measured on an agent in use, after this many gets. Half of them are forwarded.
 constexpr uint64_t kCallsBeforeMemory = 1000;
 
 absl::Status UseAgent(const AgentSite& site, const AgentProcess& agent, const DataShape& shape,
@@ -69,7 +69,8 @@ absl::Status MeasureAgentMemory(const AgentSite& site, const char* title, const 
   if (!agent.ok()) return agent.status();
   absl::Status status = UseAgent(site, **agent, site.Shape(prefix), keys);
   if (!status.ok()) return status;
-  // Until the copy is on disk, and the agent has given back what its load needed: that takes 2 s.
+  // Wait until the mirror is on disk and the agent has released the memory used for loading it,
+  // which takes 2 s.
   status = SleepUntilQuiet({(*agent)->pid()}, kAgentSettleLimit, site.cancelled,
                            std::max(3 * site.options.warmup, kBrieflyQuiet))
                .status();
@@ -90,18 +91,19 @@ absl::Status MeasureAgentMemory(const AgentSite& site, const char* title, const 
   return absl::OkStatus();
 }
 
-// --- watches ---
+// --- The part "watches" ---
 
 constexpr char kWatchedPrefix[] = "watched/";
 constexpr uint64_t kWatchedKeys = 100;
 constexpr uint32_t kWatchConnectionsMax = 100;
-// A second: what this process reads with a fraction of a core. It sets the rate of the puts.
+// The events per second that this process can read with a fraction of a core. This determines the
+// rate of the puts.
 constexpr double kDeliveries = 20'000;
 constexpr double kWatchedPutsMax = 100;
 
 std::string WatchesTitle(uint32_t watches) { return fmt::format("{} watches", watches); }
 
-// Watches of the whole prefix: every put is for all of them.
+// Measures many watches of the whole prefix, so that every put is delivered to all of them.
 class WatchCrowd {
  public:
   WatchCrowd(const AgentSite& site, uint32_t watches)
@@ -110,7 +112,7 @@ class WatchCrowd {
         rate_(std::min(kDeliveries / watches, kWatchedPutsMax)),
         shape_(site.Shape(kWatchedPrefix)) {}
 
-  // Adds metrics whose names begin with `name`.
+  // Adds metrics whose names start with `name` to `table`.
   absl::Status Measure(const std::string& name, const std::string& endpoint, Table& table,
                        Turn& turn) const {
     const size_t streams = std::gcd(watches_, kWatchConnectionsMax);
@@ -151,7 +153,7 @@ class WatchCrowd {
   }
 
  private:
-  // Of all members.
+  // Returns the total number of watches on all members.
   absl::StatusOr<double> StoreWatches() const {
     double watches = 0;
     for (const std::string& endpoint : site_.servers.endpoints) {
@@ -176,7 +178,8 @@ class WatchCrowd {
     return plan;
   }
 
-  // To the member, whoever is watched. Returns when their events have come, or will not.
+  // Sends puts to the member, whether the watches are on it or on the agent. Returns when all
+  // events have arrived or the wait has timed out.
   absl::StatusOr<std::unique_ptr<PutLoad>> Put(Watchers& watchers) const {
     PutLoadOptions load = PutLoadOptionsOf(site_.options, {site_.member()});
     load.rate = rate_;
@@ -192,7 +195,7 @@ class WatchCrowd {
     if (made == 0) return absl::UnavailableError("no put was made within --duration");
     absl::Status all = AwaitInTurn("all events arrive", site_.cancelled,
                                    [&] { return watchers.events() >= made * watches_; });
-    if (absl::IsCancelled(all)) return all;  // Close() counts what is missing
+    if (absl::IsCancelled(all)) return all;  // After a timeout, Close() counts the missing events.
     return puts;
   }
 
@@ -207,7 +210,7 @@ absl::Status MeasureAgentWatches(const AgentSite& site, Turn& turn) {
     const WatchCrowd crowd(site, watches);
     Table table = {.title = WatchesTitle(watches), .metrics = {}};
     for (const bool through_agent : {site.run % 2 == 1, site.run % 2 == 0}) {
-      // Neither agents nor watches of what came before are counted.
+      // Agents and watches from earlier measurements must not be counted.
       if (absl::Status status = crowd.AwaitNoWatches(); !status.ok()) return status;
       absl::StatusOr<std::unique_ptr<AgentProcess>> agent = nullptr;
       if (through_agent) agent = site.StartAgent(kWatchedPrefix, kWatchedKeys);
@@ -217,7 +220,7 @@ absl::Status MeasureAgentWatches(const AgentSite& site, Turn& turn) {
                                 : crowd.Measure("member", site.member(), table, turn);
       if (!status.ok()) return status;
     }
-    // The same order in every turn.
+    // Every run must list the metrics in the same order.
     std::stable_partition(table.metrics.begin(), table.metrics.end(),
                           [](const Metric& metric) { return metric.name.starts_with("member"); });
     turn.tables.push_back(std::move(table));
@@ -225,7 +228,7 @@ absl::Status MeasureAgentWatches(const AgentSite& site, Turn& turn) {
   return absl::OkStatus();
 }
 
-// --- all of it ---
+// --- The whole benchmark ---
 
 bool HasAgentPart(const Options& options, std::string_view part) {
   return std::ranges::count(options.agent.parts, part) > 0;
@@ -248,7 +251,7 @@ absl::StatusOr<Turn> TakeAgentTurn(const Options& options, uint32_t run,
   if (status.ok() && HasAgentPart(options, "watches")) status = MeasureAgentWatches(site, turn);
   if (status.ok() && HasAgentPart(options, "http")) status = MeasureAgentHttp(site, turn);
   if (status.ok() && HasAgentPart(options, "files")) status = MeasureAgentFiles(site, turn);
-  // Last: the members go on working off its load.
+  // This part comes last, because the members keep working on its writes afterwards.
   if (status.ok() && HasAgentPart(options, "memory")) {
     status = MeasureAgentMemory(site, kEmptyTitle, "small/", 0, turn);
     if (status.ok()) {

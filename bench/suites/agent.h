@@ -1,7 +1,7 @@
-// holdfast-bench agent: what a call through holdfast-agent costs beside the same call to a member,
-// how much memory the agent takes, and what its watches cost the store.
+// `holdfast-bench agent` measures the cost of a call through holdfast-agent compared with the same
+// call to a member, the agent's memory use, and the cost of its watches to the cluster.
 //
-// The agent knows one member, the leader, and the client that goes without it talks to the same.
+// Both the agent and the client that bypasses it connect only to the leader.
 #pragma once
 
 #include <atomic>
@@ -17,13 +17,14 @@
 
 namespace holdfast::bench {
 
-// Not passed if a call failed or an event was not delivered once; a missed goal is a result.
-// Progress goes to stderr.
+// Runs the benchmark and logs progress to stderr. The report does not pass if a call failed or an
+// event was not delivered exactly once. A missed performance goal is only reported.
 absl::StatusOr<BenchReport> AgentBench(const Options& options, const std::atomic<bool>& cancelled);
 
-// --- of its parts ---
+// The rest of this file is shared by the benchmark's parts (--parts). Each part adds its tables to
+// a Turn, which holds the results of one run.
 
-// The cluster of one turn. Threads: one.
+// The cluster and the options of one run. Not thread-safe.
 struct AgentSite {
   const Options& options;
   const std::atomic<bool>& cancelled;
@@ -32,21 +33,22 @@ struct AgentSite {
   uint32_t run = 0;
 
   const std::string& member() const { return servers.cluster->endpoint(leader); }
+  // Returns the generator of keys and values under `prefix`.
   DataShape Shape(const std::string& prefix) const;
-  // Writes the first `keys` keys of that shape, and starts an agent with a copy of them.
+  // Writes the first `keys` keys of Shape(prefix), and starts an agent that mirrors them.
   absl::StatusOr<std::unique_ptr<AgentProcess>> StartAgent(const std::string& prefix,
                                                            uint64_t keys) const;
 };
 
-// The part "calls": a table for each kind of call, and the goals of those.
+// The part "calls" measures the latency of gets and puts, with one table for each kind of call.
 absl::Status MeasureAgentCalls(const AgentSite& site, Turn& turn);
 void AddAgentCallGoals(std::vector<SuiteGoal>& goals);
 
-// The part "http".
+// The part "http" measures Workers KV gets over HTTP.
 absl::Status MeasureAgentHttp(const AgentSite& site, Turn& turn);
 void AddAgentHttpGoals(std::vector<SuiteGoal>& goals);
 
-// The part "files".
+// The part "files" measures how long a put takes to reach nginx through the agent's files.
 absl::Status MeasureAgentFiles(const AgentSite& site, Turn& turn);
 void AddAgentFilesGoals(const Options& options, std::vector<SuiteGoal>& goals);
 

@@ -1,5 +1,5 @@
-// One client, one call at a time: to the member and through the agent in alternating slices, so
-// that whatever else the machine does hits both.
+// The part "calls" of `holdfast-bench agent`. One client makes one call at a time, to the member
+// and through the agent in alternating intervals, so that other load on the machine affects both.
 #include <fmt/format.h>
 
 #include <chrono>
@@ -20,14 +20,14 @@ constexpr char kOtherPrefix[] = "other/";
 constexpr uint64_t kCallKeys = 1000;
 
 enum class CallOp { kSerializable, kLinearizable, kPutOutside, kPutInside };
-// Of keys outside the agent's prefix, at the member.
+// When keys outside the agent's prefix are written directly at the member.
 enum class OtherWrites { kNone, kAtRate, kBeforeEach };
 
 struct CallKind {
   const char* title;
   CallOp op;
   OtherWrites others;
-  const char* goal_metric;  // null: it has no goal
+  const char* goal_metric;  // Null if this kind has no goal.
   double bound;
 
   bool reads() const { return op == CallOp::kSerializable || op == CallOp::kLinearizable; }
@@ -40,11 +40,11 @@ constexpr CallKind kCallKinds[] = {
     {"put outside the prefix", CallOp::kPutOutside, OtherWrites::kNone, "added", 0.2},
     {"put inside the prefix", CallOp::kPutInside, OtherWrites::kNone, nullptr, 0}};
 
-// To the member, or through the agent.
+// One path for calls, either to the member or through the agent, and its results.
 struct CallWay {
   std::unique_ptr<etcdserverpb::KV::Stub> stub;
   LatencyHistogram latency = {};
-  uint64_t from_copy = 0;  // reads that were marked as they should be
+  uint64_t from_copy = 0;  // Reads marked as served from the mirror at the requested consistency.
 };
 
 bool HasTrailer(const grpc::ClientContext& context, const char* name, const char* value) {
@@ -93,7 +93,7 @@ class CallPairs {
  private:
   absl::Status Slices(uint32_t pairs) {
     for (uint32_t i = 0; i < 2 * pairs; ++i) {
-      // Member, agent, agent, member: neither always comes first.
+      // The order is member, agent, agent, member, so that neither always comes first.
       CallWay& way = (i + 1) / 2 % 2 == 0 ? member_ : agent_;
       const int64_t end_ns = MonotonicNs() + absl::ToInt64Nanoseconds(site_.options.agent.slice);
       do {
@@ -128,7 +128,8 @@ class CallPairs {
     if (reply.kvs_size() != 1 || reply.kvs(0).value().size() != copied_.value_size()) {
       return Failure(way, "the response lacks " + request.key());
     }
-    // An answer that was passed on, or that nobody confirmed, is not the one to be measured.
+    // Do not count a response that was forwarded, or that the cluster did not confirm as
+    // linearizable.
     if (HasTrailer(context, "holdfast-source", "mirror") &&
         (request.serializable() || HasTrailer(context, "holdfast-consistency", "linearizable"))) {
       ++way.from_copy;

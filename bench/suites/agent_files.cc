@@ -1,5 +1,5 @@
-// How long a put takes to reach nginx through the agent's files, next to an edit and a reload by
-// hand.
+// The part "files" of `holdfast-bench agent`. It measures how long a put takes to reach nginx
+// through the agent's files, compared with a manual edit and reload.
 #include <fmt/format.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -44,7 +44,7 @@ std::optional<std::string> FindNginx() {
   return std::nullopt;
 }
 
-// Returns the milliseconds since `begin_ns`.
+// Waits for `done`, and returns the milliseconds since `begin_ns`.
 absl::StatusOr<double> TimeUntil(const AgentSite& site, int64_t begin_ns, const char* what,
                                  const std::function<bool()>& done) {
   while (!done()) {
@@ -56,7 +56,8 @@ absl::StatusOr<double> TimeUntil(const AgentSite& site, int64_t begin_ns, const 
   return static_cast<double>(MonotonicNs() - begin_ns) * 1e-6;
 }
 
-// It answers each request with the number of its configuration, and writes only to `home`.
+// An nginx that responds to each request with the number of its configuration, and writes only to
+// `home`.
 class NumberedNginx {
  public:
   NumberedNginx(std::string program, std::string home, int port)
@@ -139,7 +140,7 @@ class NginxChanges {
  private:
   absl::Status Start() {
     const std::string source = base_ + "/source";
-    std::error_code ignored;  // nginx fails then.
+    std::error_code ignored;  // An error here makes nginx fail.
     std::filesystem::create_directories(base_ + "/home", ignored);
     absl::Status status = WriteFileTree(source, files_ - 1, 1, 'a');
     status.Update(WriteWholeFile(source + "/nginx.conf", nginx_.Configuration(number_)));
@@ -193,7 +194,8 @@ class NginxChanges {
     return absl::OkStatus();
   }
 
-  // Until the agent has reloaded and removed its old files, and nginx has ended its old worker.
+  // Waits until the agent has reloaded nginx and removed its old files, and nginx has stopped its
+  // old worker.
   absl::Status Settle() const {
     const auto reloaded = TimeUntil(site_, MonotonicNs(), "the agent has reloaded nginx", [this] {
       return access((directory_ + "/..reload").c_str(), F_OK) != 0;

@@ -1,4 +1,5 @@
-// Gets of Workers KV over HTTP at a fixed rate, from the agent and from the member.
+// The part "http" of `holdfast-bench agent`. It sends Workers KV gets over HTTP at a fixed rate, to
+// the agent and to the member.
 #include <fmt/format.h>
 #include <sys/prctl.h>
 
@@ -27,7 +28,8 @@ struct HttpGets {
   absl::Status status;
 };
 
-// Latency counts from the time at which a get was due, so a slow one also delays those behind it.
+// Latency is measured from the time at which a get was due, so a slow get also delays those after
+// it.
 HttpGets GetAtRate(const AgentSite& site, const std::string& endpoint, int64_t connection,
                    int64_t begin_ns) {
   prctl(PR_SET_TIMERSLACK, 1);

@@ -14,7 +14,8 @@
 namespace holdfast::bench {
 
 absl::StatusOr<Servers> AuthRun::Start() {
-  // Of those who set things up. Users whose logins are measured bring their own hashes.
+  // Cheap hashes apply only to the users that set things up. The users whose logins are measured
+  // are created with their own hashes.
   Options cheap = options;
   cheap.holdfastd_args.emplace_back(kCheapHashesFlag);
   auto servers = OpenServers(cheap, Side::kHoldfast, cancelled);

@@ -1,5 +1,5 @@
-// holdfast-bench auth: what users and roles cost. docs/internals/bench.md, "auth", says what is
-// measured.
+// Runs `holdfast-bench auth`, which measures the cost of users, roles and logins. The section
+// "auth" of docs/internals/bench.md has the details.
 #pragma once
 
 #include <atomic>
@@ -16,31 +16,36 @@ namespace holdfast::bench {
 
 absl::StatusOr<BenchReport> AuthBench(const Options& options, const std::atomic<bool>& cancelled);
 
-// What the parts are given, and what they found. Threads: one.
+// The inputs and the collected results that the benchmark's parts share. A Turn holds the results
+// of one repetition. Not thread-safe.
 struct AuthRun {
   const Options& options;
   const std::atomic<bool>& cancelled;
-  std::vector<std::string> loads = {};  // what was done, a line for each part
+  std::vector<std::string> loads = {};  // A description of each part's load.
   std::vector<Turn> turns = {Turn()};
   std::vector<SuiteGoal> goals = {};
 
-  // A fresh cluster, with auth off.
+  // Starts a new cluster with auth disabled.
   absl::StatusOr<Servers> Start();
+  // Adds a table to the results of repetition number `turn`.
   void Add(size_t turn, Table table);
-  // Adds a note if other programs have taken the cores since `begin`.
+  // Adds a note to the report if processes other than `pids` and this one have used too much CPU
+  // since `begin`.
   void NoteDisturbance(const std::string& what, const CpuSample& begin,
                        const std::vector<pid_t>& pids);
-  // By the endpoints' login, --clients at a time.
+  // Makes the calls of `plan` with the endpoints' registered login, --clients at a time.
   absl::StatusOr<CallsResult> Call(const std::vector<std::string>& endpoints, CallPlan plan) const;
 };
 
-// The parts.
+// The parts of the benchmark: the CPU cost of auth per call, many clients that log in at once, and
+// the creation of many users.
 absl::Status MeasureAuthCost(AuthRun& run);
 absl::Status MeasureLoginStorms(AuthRun& run);
 absl::Status MeasureManyUsers(AuthRun& run);
 
 std::string NumberedUser(uint64_t number);
-// Adds the users [first, first + count), from one hash of kBenchPassword of that cost.
+// Returns the calls that add the users numbered [first, first + count). All share one hash of
+// kBenchPassword with the bcrypt `cost`.
 absl::StatusOr<CallPlan> UsersFromHash(uint64_t first, uint64_t count, int cost);
 
 }  // namespace holdfast::bench

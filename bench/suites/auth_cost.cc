@@ -1,8 +1,9 @@
-// The members' processor time for a call with auth on, over that with auth off.
+// Measures the members' CPU time per call with auth on, relative to that with auth off.
 //
 // A shared machine drifts by tens of percent within seconds, and two clusters differ by more than
-// is looked for. So the same processes are switched on and off between short slices, each slice is
-// set against its neighbour, and a third kind of slice, off as well, shows what noise is left.
+// the effect being measured. So the same processes switch auth on and off between short intervals
+// (slices), and each slice is compared with its neighbor. A third slice, also with auth off, shows
+// the remaining noise.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -19,7 +20,8 @@ namespace {
 constexpr char kCostUser[] = "ordinary";
 constexpr double kPutCostGoal = 1.03;
 constexpr double kGetCostGoal = 1.05;
-constexpr uint64_t kLeadInShare = 8;  // so much shorter than its slice
+// The unmeasured lead-in is this many times shorter than its slice.
+constexpr uint64_t kLeadInShare = 8;
 constexpr int kWarmUpSlices = 5;
 
 class CostPairs {
@@ -41,7 +43,7 @@ class CostPairs {
 
   absl::Status Measure(const Workload& workload, const std::string& title) {
     workload_ = workload;
-    // Slices are counted out, not timed: calls under way at an edge would blur them.
+    // A slice is a number of calls, not a time, because calls in flight at its edges would blur it.
     calls_ = load_.clients;
     for (int i = 0; i < kWarmUpSlices; ++i) {
       const auto warm = Calls(calls_);
@@ -64,7 +66,7 @@ class CostPairs {
  private:
   enum Kind : size_t { kOff, kOn, kControl };
 
-  // Medians, for a flush of the store falls into one slice alone.
+  // Returns medians, because a flush of the store affects only one slice.
   absl::StatusOr<std::vector<Metric>> Pair() {
     std::vector<std::vector<Metric>> rounds;
     for (uint32_t round = 0; round < load_.auth.slices; ++round) {
@@ -74,7 +76,7 @@ class CostPairs {
         if (!one.ok()) return one.status();
         us[kind] = *one;
       }
-      std::next_permutation(order_.begin(), order_.end());  // all six, round and round
+      std::next_permutation(order_.begin(), order_.end());  // Cycles through all six orders.
       rounds.push_back({{"on_to_off", "x", us[kOn] / us[kOff]},
                         {"off_to_off", "x", us[kControl] / us[kOff]},
                         {"server_cpu_off", "us/op", us[kOff]},
@@ -85,7 +87,7 @@ class CostPairs {
     return medians;
   }
 
-  // Microseconds of all members for a call.
+  // Returns the CPU microseconds of all members per call.
   absl::StatusOr<double> Slice(bool on) {
     absl::Status status = Switch(on);
     if (status.ok()) status = AwaitRest();
@@ -97,8 +99,8 @@ class CostPairs {
     return (TakeCpuSample(servers_.pids).servers - begin.servers) * 1e6 / double(calls_);
   }
 
-  // Always by way of off and on: members flush their store when auth is turned on, and every slice
-  // is to have the same work behind it.
+  // Always switches off and on first. Members flush their store when auth is enabled, and every
+  // slice must follow the same work.
   absl::Status Switch(bool on) {
     UserCalls root(servers_.endpoints[0]);
     absl::Status status = on_ ? root.LogIn("root") : absl::OkStatus();
@@ -115,7 +117,7 @@ class CostPairs {
     return status.ok() ? AwaitApplied(servers_.endpoints, load_.key_prefix) : status;
   }
 
-  // Until the compactions that a flush has begun are over.
+  // Waits until the compactions that a flush has started are finished.
   absl::Status AwaitRest() {
     constexpr absl::Duration kLook = absl::Milliseconds(10);
     constexpr int kLooksMax = 200;
@@ -137,10 +139,10 @@ class CostPairs {
 
   AuthRun& run_;
   const Servers& servers_;
-  Options load_;  // the session looks at it in each run
+  Options load_;  // The session reads it in each run.
   std::unique_ptr<Session> session_;
   Workload workload_;
-  uint64_t calls_ = 0;  // of a slice
+  uint64_t calls_ = 0;  // Calls per slice.
   uint32_t runs_ = 0;
   bool on_ = true;
   std::array<Kind, 3> order_ = {kOff, kOn, kControl};
@@ -165,7 +167,7 @@ absl::Status MeasureAuthCost(AuthRun& run) {
   if (!servers.ok()) return servers.status();
   CostPairs pairs(run, *servers);
   absl::Status status = pairs.Prepare();
-  // Gets first: what puts leave to be done would be counted as theirs.
+  // Gets come first, because the background work that puts leave behind would be counted as theirs.
   if (status.ok()) status = pairs.Measure(GetWorkload(), "gets");
   return status.ok() ? pairs.Measure(PutWorkload(), "puts") : status;
 }

@@ -1,5 +1,6 @@
-// A crowd fails over to the one member that is left: how many hashes it runs, and how the reads of
-// a client that was there already fare meanwhile.
+// Many clients fail over to the only surviving member. This part measures how many password hashes
+// the member computes, and the read latency of an already connected client (the bystander)
+// meanwhile.
 #include <fmt/format.h>
 
 #include <future>
@@ -17,10 +18,11 @@ namespace holdfast::bench {
 namespace {
 
 constexpr char kBystander[] = "bystander";
-constexpr int kStormMember = 0;  // the others are killed
+constexpr int kStormMember = 0;  // The other members are killed.
 constexpr int kTokenMember = 1;
 constexpr int64_t kReadPeriodNs = 1'000'000;
-constexpr int64_t kBystanderThreads = 32;  // by turns, so that a slow read holds up no other
+// They read in round-robin order, so that a slow read delays no other.
+constexpr int64_t kBystanderThreads = 32;
 constexpr int64_t kRestartLimitNs = 60'000'000'000;
 constexpr absl::Duration kRestartPoll = absl::Milliseconds(20);
 constexpr double kStormGoal = 2;
@@ -33,7 +35,7 @@ struct StormKind {
 
   bool auth() const { return has_token || logs_in; }
 };
-// The one without auth first: the others are set against it.
+// The storm without auth comes first, because the others are compared with it.
 constexpr StormKind kStormKinds[] = {
     {"storm, auth off", false, false, false},           {"one account, tokens", true, true, false},
     {"one account, logins", true, false, true},         {"many users, tokens", false, true, false},
@@ -42,7 +44,8 @@ constexpr StormKind kStormKinds[] = {
 
 double P99Ms(const LatencyHistogram& latency) { return double(latency.QuantileNs(0.99)) * 1e-6; }
 
-// One thread's reads that are due until `over` is set, each counted from that moment.
+// Makes one thread's scheduled reads until `stop` is set. Each latency is measured from the time at
+// which the read was due.
 absl::StatusOr<LatencyHistogram> ReadSteadily(const UserCalls& calls, const std::string& key,
                                               int64_t first_ns, const std::atomic<bool>& over) {
   LatencyHistogram latency;
@@ -80,7 +83,8 @@ class Storms {
     return absl::OkStatus();
   }
 
-  // A new process for each storm, which remembers no password and no token of the one before.
+  // Restarts the member for each storm, so that it has cached no password or token from the
+  // previous one.
   absl::Status Play(const StormKind& kind, uint32_t turn) {
     LocalCluster& cluster = *(kind.auth() ? guarded_ : open_).cluster;
     if (absl::Status status = cluster.Restart(kStormMember); !status.ok()) return status;
@@ -93,7 +97,7 @@ class Storms {
   }
 
  private:
-  // The many users are those below crowd_; the one account comes behind them.
+  // The "many users" have the numbers below storm_size_. The "one account" has the next number.
   std::string UserOf(uint64_t client) const { return NumberedUser(std::min(client, crowd_)); }
 
   absl::Status AddUsers() {
@@ -163,7 +167,8 @@ class Storms {
     return SumOfMetric(*page, "holdfast_auth_hashes_total");
   }
 
-  // The bystander's reads while `meanwhile` runs, which may end them sooner.
+  // Measures the bystander's reads while `meanwhile` runs. It can end the reads early by setting
+  // `stop`.
   absl::StatusOr<LatencyHistogram> ReadsBeside(
       const UserCalls& bystander,
       const std::function<absl::Status(std::atomic<bool>& over)>& meanwhile) const {
@@ -223,8 +228,8 @@ class Storms {
   const uint64_t crowd_;
   const std::string key_;
   Servers open_, guarded_;
-  std::vector<std::string> tokens_;  // by client, as for UserOf()
-  double p99_off_ms_ = 0;            // of this turn
+  std::vector<std::string> tokens_;  // Indexed by client, as in UserOf().
+  double p99_off_ms_ = 0;  // From the current run.
 };
 
 }  // namespace

@@ -1,4 +1,5 @@
-// How long applying is held up while many users are made from hashes, beside as many plain puts.
+// Measures how long the apply thread is busy with each batch while many users are created from
+// password hashes, compared with the same number of plain puts.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -17,9 +18,9 @@ constexpr char kUsersTable[] = "users from hashes";
 constexpr char kApplyTimes[] = "etcd_disk_backend_commit_duration_seconds";
 constexpr double kApplyGoalMs = 10;
 
-// Of all members together, since their start.
+// The apply times of all members together, since they started.
 struct ApplyTimes {
-  std::map<double, double> at_most;  // batches, by seconds
+  std::map<double, double> at_most;  // The number of batches up to each bound in seconds.
   double seconds = 0;
 };
 
@@ -87,7 +88,8 @@ absl::Status MeasureManyUsers(AuthRun& run) {
                        .at_least = false,
                        .turns = 1});
   auto plan =
-      UsersFromHash(0, options.auth.users - 1, base::kBcryptCostDefault);  // root is one of them
+      // The count includes root.
+      UsersFromHash(0, options.auth.users - 1, base::kBcryptCostDefault);
   if (!plan.ok()) return plan.status();
   if (absl::Status status = MeasureApplying(run, kUsersTable, *plan); !status.ok()) return status;
   const DataShape shape(options.key_prefix, options.key_size, options.value_size, options.seed);

@@ -1,5 +1,6 @@
-// What libcrypt and OpenSSL alone must do for a password, an API key and a session, with all that
-// can be prepared prepared. No code of Holdfast is in between. Each returns whether it succeeded.
+// Baselines for the accounts benchmark: the minimum work that libcrypt and OpenSSL must do to check
+// a password, an API key and a login session. They prepare everything possible in advance and use
+// no Holdfast code. Each function returns whether it succeeded.
 #pragma once
 
 #include <openssl/evp.h>
@@ -11,15 +12,15 @@
 
 namespace holdfast::bench {
 
-// Threads: all.
+// Thread-safe.
 bool BarePasswordCheck(const std::string& password, const std::string& hash);
 
-// Threads: one at a time.
+// Only one thread at a time may use it.
 class BareOpenSsl {
  public:
   bool Sha256(std::string_view text);
-  bool Sign(std::string_view text);    // Ed25519
-  bool Verify(std::string_view text);  // against the last signature made
+  bool Sign(std::string_view text);  // Uses Ed25519.
+  bool Verify(std::string_view text);  // Checks the last signature that Sign() made.
 
  private:
   template <class T>

@@ -19,9 +19,10 @@
 namespace holdfast::bench {
 namespace {
 
-// One in so many keys is changed.
+// One in this many keys is changed.
 constexpr uint64_t kChangedShare = 100;
-// One in so many is written elsewhere before the second look, and has to be read past.
+// Before the "much later" round, one unrelated key is written for every this many keys. The member
+// has to skip those events.
 constexpr uint64_t kLaterShare = 5;
 constexpr uint64_t kPutsOfATxn = 100;
 constexpr uint64_t kOtherKeys = 1000;
@@ -66,7 +67,7 @@ class Rollbacks {
     return Write(shape_, options_.changes.keys, 1);
   }
 
-  // New values for so many keys, `step` apart.
+  // Writes new values to `keys` keys that are `step` apart.
   absl::Status Write(const DataShape& shape, uint64_t keys, uint64_t step) {
     ++salt_;
     CallPlan plan;
@@ -84,7 +85,7 @@ class Rollbacks {
     return RunCalls(*channels_, plan, cancelled_).status();
   }
 
-  // Adds how long it took to `ms`.
+  // Makes one call and adds its duration to `ms`.
   template <class Request, class Response>
   absl::Status Call(const char* method, const Request& request, Response* response, double* ms) {
     CallPlan plan;
@@ -159,7 +160,7 @@ class Rollbacks {
     v1::RestoreResponse left;
     if (status.ok()) status = Call("Restore", show, &left, &unused);
     if (!status.ok()) return status;
-    // Two of the bench's values may be alike by chance.
+    // Allow some tolerance, because two generated values may be equal by chance.
     if (history.revisions().empty() || left.parts() != 0 ||
         uint64_t(shown.tally().changed()) < changed * 99 / 100) {
       return absl::InternalError(fmt::format("of {} changes, {} were found, and {} are left",

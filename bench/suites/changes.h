@@ -1,5 +1,6 @@
-// holdfast-bench changes: how long history and a rollback take in a large store, how other puts
-// fare meanwhile, how long an apply takes, and what the notes cost a put.
+// `holdfast-bench changes` measures how long a history query and a rollback take in a large store,
+// and the latency of other puts meanwhile. It also measures `holdfastctl apply`, and what revision
+// metadata (who made a change, when and why) adds to the cost of a put.
 #pragma once
 
 #include <atomic>
@@ -11,16 +12,18 @@
 
 namespace holdfast::bench {
 
-// Not passed if a call failed, or a rollback left a difference; a missed goal is a result. Progress
-// goes to stderr.
+// Runs the benchmark and logs progress to stderr. The report does not pass if a call failed or a
+// rollback left a difference. A missed performance goal is only reported.
 absl::StatusOr<BenchReport> ChangesBench(const Options& options,
                                          const std::atomic<bool>& cancelled);
 
-// The part "apply": a table in each of options.runs turns for each number of files, and its goals.
+// The part "apply". For each number of files, it adds a table to each of the first options.runs
+// elements of `turns`, which hold the results of one run each, and adds its goals.
 absl::Status MeasureApply(const Options& options, const std::atomic<bool>& cancelled,
                           std::vector<Turn>& turns, std::vector<SuiteGoal>& goals);
 
-// The part "notes": a turn for each pair of clusters, and its goals.
+// The part "notes", which measures revision metadata. It fills one element of `turns` for each pair
+// of clusters with and without that metadata, and adds its goals.
 absl::Status MeasureNotes(const Options& options, const std::atomic<bool>& cancelled,
                           std::vector<Turn>& turns, std::vector<SuiteGoal>& goals);
 

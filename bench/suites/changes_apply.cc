@@ -1,4 +1,5 @@
-// How long `holdfastctl apply` takes for a directory, next to a synced local copy of it.
+// Measures how long `holdfastctl apply` takes for a directory, compared with making a synced local
+// copy of it.
 #include <fmt/format.h>
 
 #include <array>
@@ -15,7 +16,7 @@ namespace {
 constexpr uint32_t kApplyGoalFiles = 10'000;
 constexpr double kFirstApplyGoalMs = 2000;
 constexpr double kUnchangedApplyGoalMs = 500;
-constexpr uint32_t kEditedShare = 100;  // One in so many files is edited.
+constexpr uint32_t kEditedShare = 100;  // One in this many files is edited.
 constexpr absl::Duration kApplySettleLimit = absl::Seconds(30);
 
 std::string ApplyTitle(uint32_t files) { return fmt::format("apply, {} files", files); }
@@ -31,7 +32,7 @@ absl::Status TimeApplies(const Options& options, const std::atomic<bool>& cancel
                                          tree};
   struct Step {
     const char* metric;
-    uint32_t written_share;  // Before it, one in so many files is written; 0: none.
+    uint32_t written_share;  // One in this many files is written before the step, or none if 0.
     const std::vector<std::string>& command;
     std::string expected;
   };

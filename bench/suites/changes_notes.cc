@@ -1,7 +1,9 @@
-// The members' processor time for a put, over that of a holdfastd without notes.
+// Measures the members' CPU time per put, relative to a holdfastd that stores no revision metadata
+// ("notes").
 //
-// A shared machine drifts within seconds, so both clusters run at once, and take short slices in
-// turn. Two clusters of one program differ by more than is looked for, so each pair is new.
+// A shared machine drifts within seconds, so both clusters run at the same time and alternate in
+// short intervals (slices). Even two clusters of the same binary differ by more than the effect
+// being measured, so each pair of clusters is new.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -22,7 +24,7 @@ struct NotedLoad {
   const char* title;
   Api api;
   uint32_t callers;
-  uint64_t puts;  // of a slice: about a tenth of a second
+  uint64_t puts;  // Per slice, which then takes about a tenth of a second.
 };
 constexpr std::array<NotedLoad, 2> kNotedLoads = {{{"notes, native puts", Api::kNative, 1000, 8000},
                                                    {"notes, unary puts", Api::kUnary, 100, 2000}}};
@@ -33,7 +35,7 @@ class NotedCluster {
       : load_(std::move(options)), cancelled_(cancelled) {
     load_.warmup = absl::ZeroDuration();
     load_.rate = 0;
-    load_.leader_only = true;  // else the luck of who leads would decide
+    load_.leader_only = true;  // Otherwise the result would depend on which member leads.
   }
 
   absl::Status Start(Side side) {
@@ -47,7 +49,7 @@ class NotedCluster {
   }
   const std::string& version() const { return servers_.version; }
 
-  // Microseconds of all members for a put.
+  // Returns the CPU microseconds of all members per put.
   absl::StatusOr<double> Slice(const NotedLoad& load) {
     load_.total = load.puts;
     const CpuSample begin = TakeCpuSample(servers_.pids);
@@ -62,14 +64,14 @@ class NotedCluster {
   }
 
  private:
-  Options load_;  // the session looks at it in each run
+  Options load_;  // The session reads it in each run.
   const std::atomic<bool>& cancelled_;
   Servers servers_;
   std::unique_ptr<Session> session_;
   uint32_t runs_ = 0;
 };
 
-// Medians, for a flush of the store falls into one slice alone.
+// Returns medians, because a flush of the store affects only one slice.
 absl::StatusOr<std::vector<Metric>> SlicesInTurn(const NotedLoad& load, uint32_t slices,
                                                  NotedCluster& with, NotedCluster& without) {
   std::vector<std::vector<Metric>> rounds;

@@ -22,9 +22,9 @@ std::vector<SuiteGoal> PortGoals(const Options& options) {
     return {{.table = kTlsShare, .metric = "puts", .bound = 0.8},
             {.table = kTlsShare, .metric = "gets", .bound = 0.8}};
   }
-  if (options.tls) return {};  // the others are goals of plain connections
+  if (options.tls) return {};  // The remaining goals apply only to plain-text connections.
   if (options.command == Command::kIdle) {
-    // "As many as without", less what two equal runs differ by.
+    // The goal is as many puts as without idle connections, less the noise between two equal runs.
     return {{.table = kIdleCost, .metric = "rss_each", .bound = 8, .at_least = false},
             {.table = kIdleCost, .metric = "puts_beside_to_without", .bound = 0.95}};
   }
@@ -37,8 +37,8 @@ std::vector<SuiteGoal> PortGoals(const Options& options) {
            .times_etcd = true}};
 }
 
-// One turn of one side. Where it compares two things, each has a fresh cluster, and they come first
-// by turns.
+// One run against one kind of server. If it compares two configurations, each gets a new cluster,
+// and their order alternates between runs.
 class PortTurn {
  public:
   PortTurn(Options options, Side side, uint32_t run, const std::atomic<bool>& cancelled)
@@ -55,7 +55,7 @@ class PortTurn {
   }
 
  private:
-  // Gets first: what puts leave to be done would be counted as theirs.
+  // Gets come first, because the background work that puts leave behind would be counted as theirs.
   absl::Status GetsAndPuts(const std::string& suffix) {
     const auto servers = OpenServers(options_, side_, cancelled_);
     if (!servers.ok()) return servers.status();
@@ -96,7 +96,8 @@ class PortTurn {
     return absl::OkStatus();
   }
 
-  // Memory is read before any put: what a load has freed would hold connections at no cost.
+  // Reads the memory before any put, because memory freed after a load would hold the connections
+  // at no visible cost.
   absl::Status BesideIdle(const Servers& servers, Table& cost) {
     const absl::StatusOr<int> leader = servers.cluster->Leader();
     if (!leader.ok()) return leader.status();

@@ -1,5 +1,6 @@
-// holdfast-bench go-client, tls and idle: the client port as etcd's Go client finds it.
-// docs/internals/bench.md, "The client port", says what is measured.
+// The `holdfast-bench` commands go-client, tls and idle measure the client port with etcd's Go
+// client: its throughput, the cost of TLS, and the cost of idle connections. The section "The
+// client port" of docs/internals/bench.md has the details.
 #pragma once
 
 #include <atomic>
@@ -10,7 +11,7 @@
 
 namespace holdfast::bench {
 
-// REQUIRES: UsesGoLoad(options.command).
+// Runs the command that `options` selects. REQUIRES: UsesGoLoad(options.command).
 absl::StatusOr<BenchReport> ClientPortBench(const Options& options,
                                             const std::atomic<bool>& cancelled);
 

@@ -26,7 +26,7 @@ constexpr absl::Duration kTtlSettleLimit = absl::Seconds(30);
 constexpr absl::Duration kTtlPoll = absl::Milliseconds(100);
 constexpr absl::Duration kTtlExpiryLimit = absl::Minutes(10);
 
-// One new cluster.
+// A new cluster for one measurement.
 class TtlCluster {
  public:
   TtlCluster(const Options& options, const std::atomic<bool>& cancelled)
@@ -67,8 +67,8 @@ class TtlCluster {
     return LargestMemory(servers_.pids);
   }
 
-  // Returns the CPU seconds of all members for each put, with the flushes and compactions it
-  // causes.
+  // Returns the CPU seconds of all members per put, including the flushes and compactions that the
+  // puts cause.
   absl::StatusOr<double> CostOfPuts(int64_t ttl) {
     CallPlan plan;
     plan.method = "/etcdserverpb.KV/Put";
@@ -86,7 +86,7 @@ class TtlCluster {
     return (TakeCpuSample(servers_.pids).servers - begin.servers) / double(plan.calls);
   }
 
-  // The other puts begin some time before the keys are due.
+  // Measures how fast the keys expire. Background puts start some time before the keys are due.
   absl::Status MeasureExpiry(absl::Time due, Turn& turn) {
     const absl::Duration lead = options_.warmup + options_.duration;
     if (absl::Now() > due - lead) {
@@ -136,7 +136,8 @@ class TtlCluster {
   std::unique_ptr<RawChannels> channels_;
 };
 
-// Each part has a new cluster. On a shared one, a compaction would count for whichever part it met.
+// Each measurement has a new cluster. On a shared one, a compaction would be charged to whichever
+// measurement it coincided with.
 absl::Status MeasureTtlCost(const Options& options, const std::atomic<bool>& cancelled,
                             Turn& turn) {
   std::array<double, 2> us = {};

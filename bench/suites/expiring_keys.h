@@ -1,4 +1,5 @@
-// holdfast-bench lease --ttl-keys: keys that expire without a lease, next to keys that do not.
+// `holdfast-bench lease --ttl-keys` compares keys that expire without a lease with keys that never
+// expire. It measures the CPU cost of puts, memory use, and how fast the keys are deleted.
 #pragma once
 
 #include <atomic>
@@ -9,7 +10,8 @@
 
 namespace holdfast::bench {
 
-// Not passed if a key went early or did not go. A missed goal is only a result.
+// The report does not pass if a key was deleted early or not at all. A missed performance goal is
+// only reported.
 absl::StatusOr<BenchReport> ExpiringKeysBench(const Options& options,
                                               const std::atomic<bool>& cancelled);
 

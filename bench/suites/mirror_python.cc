@@ -1,4 +1,4 @@
-// How soon a callback of the Python module hears of a put.
+// Measures how soon after a put the Python module calls a mirror's callback.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -22,7 +22,7 @@ namespace {
 constexpr char kPythonTitle[] = "python";
 constexpr double kCallbackGoalMs = 10;
 constexpr double kWorkersGoalMs = 100;
-// RunProgram allows 30 s in all.
+// RunProgram() allows 30 s in total.
 constexpr absl::Duration kPythonDurationMax = absl::Seconds(10);
 constexpr double kPythonPutsMax = 1000;
 constexpr char kMirrorPythonScript[] =

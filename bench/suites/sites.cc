@@ -26,7 +26,7 @@ bool IncludesTarget(const Options& options, Target target) {
   return std::ranges::count(options.compare.targets, target) > 0;
 }
 
-// One load at one site, and the metrics of it that the report shows.
+// One load at one site, and which of its metrics the report shows.
 struct SiteLoad {
   Api api = Api::kUnary;
   uint32_t clients = 0;
@@ -75,7 +75,7 @@ class SitesTurn {
   }
 
  private:
-  // Writes the keys before it adds the delays, which would only make that slow.
+  // Writes the keys before adding the delays, which would only slow that down.
   absl::Status Prepare() {
     const auto session = Session::Open(options_, servers_.endpoints, servers_.pids, cancelled_);
     if (!session.ok()) return session.status();

@@ -1,7 +1,8 @@
-// holdfast-bench compare --rtt: Holdfast and etcd with their three members at different sites.
+// `holdfast-bench compare --rtt` compares Holdfast and etcd with their three members at different
+// sites.
 //
-// A proxy delays the traffic between the members. The member at site A leads, and the clients of a
-// site call only its own member, without delay.
+// A proxy delays the traffic between the members. The member at site A leads. The clients of each
+// site call only the member at that site, without delay.
 #pragma once
 
 #include <atomic>
@@ -12,7 +13,7 @@
 
 namespace holdfast::bench {
 
-// Reports latency and throughput for each workload at each site. Only Cancelled is an error.
+// Reports latency and throughput for each workload at each site. The only error is Cancelled.
 // REQUIRES: options.compare.round_trips_ms has three values.
 absl::StatusOr<BenchReport> CompareAcrossSites(const Options& options,
                                                const std::atomic<bool>& cancelled);

@@ -22,10 +22,11 @@ namespace {
 constexpr absl::Duration kLoadedSettleLimit = absl::Seconds(10);
 constexpr absl::Duration kCountingWarmup = absl::Milliseconds(100);
 constexpr absl::Duration kLongestCounting = absl::Seconds(1);
-constexpr uint32_t kEtcdCallers = 1000;  // beside native ones: with more, it gets no cheaper
+// etcd's clients in the part "native". More would not make its puts cheaper.
+constexpr uint32_t kEtcdCallers = 1000;
 
 struct Part {
-  const char* name;  // in --parts
+  const char* name;  // The name in --parts.
   const char* title;
   const char* metric;
   double times_etcd;
@@ -40,7 +41,7 @@ bool Chosen(const Options& options, const Part& part) {
   return std::ranges::count(options.write_path.parts, std::string_view(part.name)) > 0;
 }
 
-// What the kernel counts of the members in a pass of its own, behind the one that is timed.
+// Counts the members' context switches and system calls in a separate pass, after the timed one.
 class CountingPass {
  public:
   explicit CountingPass(const std::vector<pid_t>& pids)
@@ -55,7 +56,8 @@ class CountingPass {
 
   bool Covers(int64_t ns) const { return begin_.ns <= ns && ns < end_.ns; }
 
-  // A table for each count: a turn may lack one, and the tables of one title must be alike.
+  // Adds a separate table for each count, because a run may lack one, and all tables with the same
+  // title must have the same metrics.
   void Report(const Part& part, uint64_t puts, Turn& turn) const {
     const auto add = [&](const char* name, const absl::Status& opened, int64_t count) {
       if (opened.ok() && puts > 0) {
@@ -105,7 +107,7 @@ class WriteTurn {
  private:
   absl::Duration CountingTime() const { return std::min(options_.duration, kLongestCounting); }
 
-  // As in compare, they share a cluster whose keys were loaded.
+  // As in `compare`, the closed-loop parts share one cluster with preloaded keys.
   absl::Status ClosedLoops() {
     const auto servers = OpenServers(options_, side_, cancelled_);
     if (!servers.ok()) return servers.status();
@@ -132,7 +134,7 @@ class WriteTurn {
     Options load = options_;
     load.rate = 0;
     load.clients = clients;
-    load.leader_only = clients == 1;  // else the luck of who leads would decide
+    load.leader_only = clients == 1;  // Otherwise the result would depend on which member leads.
     const auto timed = Put(servers, load, api, nullptr);
     if (!timed.ok()) return timed.status();
     if (timed->stats.ok() == 0) return absl::UnavailableError("no put was made within --duration");
@@ -184,7 +186,7 @@ class WriteTurn {
     return absl::OkStatus();
   }
 
-  // Of all that a load tells, the rate, two quantiles and the use of CPU.
+  // Keeps only the rate, two latency quantiles and the CPU use of a load's metrics.
   void Add(const Part& part, std::vector<Metric> metrics) {
     std::erase_if(metrics, [](const Metric& metric) {
       const std::string& name = metric.name;

@@ -1,7 +1,8 @@
-// holdfast-bench write-path: the three goals of a put beside etcd, and what a put costs in each.
+// `holdfast-bench write-path` compares puts with etcd's under several loads. It checks the goals
+// for latency, throughput and CPU time, and reports what a put costs under each load.
 //
-// The loads are those of compare (one unary client at the leader, many at all members) and of
-// watch.
+// The loads are those of the commands `compare` (one unary client at the leader, or many clients at
+// all members) and `watch`.
 #pragma once
 
 #include <atomic>
@@ -12,8 +13,8 @@
 
 namespace holdfast::bench {
 
-// Not passed if a turn failed or an event was not delivered once; a missed goal is a result.
-// Progress goes to stderr.
+// Runs the benchmark and logs progress to stderr. The report does not pass if a run failed or an
+// event was not delivered exactly once. A missed performance goal is only reported.
 absl::StatusOr<BenchReport> WritePathBench(const Options& options,
                                            const std::atomic<bool>& cancelled);
 

@@ -7,7 +7,7 @@
 namespace holdfast::storage::mvcc {
 namespace {
 
-// A larger buffer is given back after its commit.
+// A larger buffer is freed after its commit.
 constexpr size_t kPendingBytesKeptMax = size_t{4} << 20;
 
 }  // namespace
@@ -18,11 +18,13 @@ HistoryAppender::HistoryAppender(HistoryFiles* files, const MvccStore::SegmentOp
 
 uint64_t HistoryAppender::Place(ModRevision mod) {
   HistoryBlock& tail = end_.tail;
-  // A revision never spans segments, so that each is needed from its first revision on.
+  // A revision never spans segments, so a segment is needed only for revisions from its first one
+  // on.
   const bool begins = mod.sub == 0 && tail.end - end_.last.begin >= segment_bytes_max_;
   if (tail.begin < tail.end &&
       (begins || tail.end - tail.begin + saved_bytes_ >= options_.block_bytes)) {
-    // Behind a restart only the last revision is known, and no key lies between the two.
+    // After a restart, only the revision of the last event is known. The largest sub-revision works
+    // as the block's key, because no other key sorts between the two.
     blocks_.emplace_back(last_.value_or(ModRevision{mod.main - 1, UINT32_MAX}), tail);
     tail.begin = tail.end;
     saved_bytes_ = 0;

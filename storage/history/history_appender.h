@@ -1,7 +1,9 @@
-// The writer's end of the segments: gives each event its position, cuts segments and blocks, and
-// holds all of it back until the commit (Store S2, S3).
+// Appends events (puts and deletes) to the store's history, which is a sequence of segment files.
+// It assigns each event its position, a byte offset in the whole history. It decides where segments
+// end, and where blocks end, which are the runs of entries that RocksDB indexes with one key each.
+// Everything is buffered until the commit calls Write() (Store S2, S3).
 //
-// Threads: one.
+// Not thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -22,48 +24,54 @@ namespace holdfast::storage::mvcc {
 
 class HistoryAppender {
  public:
-  // A segment ends at this part (one in so many) of all of them, within the options' bounds: a
-  // compaction leaves no more than that behind, and a large history has large segments, in which
-  // most events find the one before.
+  // A segment is closed when it reaches the size of all segments divided by this, within the bounds
+  // in the options. So a compaction leaves at most that fraction behind, and a large history has
+  // large segments, in which most events can point to their key's previous event.
   static constexpr uint64_t kSegmentPart = 8;
-  // After so many entries in a row that LZ4 did nothing for, only one in so many is tried.
+  // After this many consecutive entries that LZ4 could not shrink, only one in this many is tried.
   static constexpr uint64_t kPackTries = 8;
 
-  // `end`: as it was committed last. `files` outlives this.
+  // `end` is the end of the history as of the last commit. `files` must outlive this object.
   HistoryAppender(HistoryFiles* files, const MvccStore::SegmentOptions& options,
                   const HistoryEnd& end);
 
-  // The position of the event that Append is given next.
+  // Returns the position of the next event, and starts a new block or segment if one is due. Call
+  // it before each Append().
   uint64_t Place(ModRevision mod);
-  // Whether the event that was placed last can point to the record at this position. Else Append
-  // copies that record.
+  // Returns whether the event that was last given a position can point to the record at
+  // `previous_position`, which must be in the same segment. Otherwise Append() copies that record.
   bool Reaches(uint64_t previous_position) const { return previous_position > end_.last.begin; }
-  // `previous`: the key's record before, or empty; `previous_position`: that record's, or 0.
+  // Buffers an event. `previous` is the key's previous record, or empty. `previous_position` is the
+  // position of that record, or 0.
   void Append(std::string_view key, std::string_view record, std::string_view previous,
               uint64_t previous_position);
 
-  // What the commit has to say of it: the blocks that are full, each with its last event.
+  // What the commit must store in RocksDB: the completed blocks, each with the revision of its last
+  // event, and the new end of the history.
   struct Written {
     std::vector<std::pair<ModRevision, HistoryBlock>> blocks;
     HistoryEnd end;
   };
-  // Into the files, not synced.
+  // Writes the buffered events to the files, without syncing them.
   absl::StatusOr<Written> Write();
 
  private:
   struct NewSegment {
-    size_t at = 0;  // in pending_
+    size_t at = 0;  // The offset in pending_.
     SegmentHeader header;
   };
 
   HistoryFiles* const files_;
   const MvccStore::SegmentOptions options_;
-  HistoryEnd end_;                   // with what is pending
-  uint64_t segment_bytes_max_ = 0;   // of the last one; 0: nothing may be added to it
-  std::optional<ModRevision> last_;  // the newest event, if it was placed here
-  uint64_t saved_bytes_ = 0;  // by packing, in the last block: its reader has to hold them too
-  uint64_t not_packed_ = 0;   // entries in a row that were long enough
-  std::string pending_;       // entries
+  HistoryEnd end_;  // Includes the pending entries.
+  // The limit of the last segment. 0 if nothing may be added to it.
+  uint64_t segment_bytes_max_ = 0;
+  std::optional<ModRevision> last_;  // The newest event, if this object gave it its position.
+  // The bytes that compression saved in the last block. They count toward the block's size, because
+  // a reader holds the entries uncompressed.
+  uint64_t saved_bytes_ = 0;
+  uint64_t not_packed_ = 0;  // Consecutive entries that were long enough but not compressed.
+  std::string pending_;  // Encoded entries that are not written yet.
   std::vector<NewSegment> new_segments_;
   std::vector<std::pair<ModRevision, HistoryBlock>> blocks_;
 };

@@ -15,12 +15,12 @@
 namespace holdfast::storage::mvcc {
 namespace {
 
-constexpr uint64_t kSegmentMagic = 0x4846'4849'5354'0001;  // "HFHIST", and 1
+constexpr uint64_t kSegmentMagic = 0x4846'4849'5354'0001;  // "HFHIST", then 1.
 constexpr size_t kCrcBytes = 4;
 constexpr size_t kNameDigits = 16;
 constexpr int kHex = 16;
 constexpr size_t kSavedPart = 8;
-constexpr uint64_t kPackRatioMax = 255;  // LZ4's
+constexpr uint64_t kPackRatioMax = 255;  // LZ4's maximum.
 
 std::string EncodeNumbers(std::initializer_list<uint64_t> numbers) {
   std::string out;
@@ -44,7 +44,7 @@ void AppendVarint(uint64_t value, std::string* out) {
   out->append(bytes.data(), EncodeVarint(value, bytes.data()));
 }
 
-// Empty: it does not pay.
+// Returns an empty string if compression saves too little.
 std::string Pack(std::string_view body) {
   if (body.size() > LZ4_MAX_INPUT_SIZE) return {};
   std::string packed(body.size() - body.size() / kSavedPart, '\0');

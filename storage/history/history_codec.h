@@ -1,17 +1,20 @@
-// The bytes of the history's segments (Store S1 to S3).
+// The on-disk format of the segment files, which hold the store's history: every put and delete, in
+// revision order (Store S1 to S3).
 //
-//   file:    header, then entries without a gap. Its name is the position at which it begins
-//   header:  magic, id, begin, first revision, the begin and id of the segment before, CRC32C
-//   entry:   CRC32C, length of the rest; then 0 and the body, or the body's length and an LZ4 block
-//            of it
-//   body:    key length, key, record length, record after the event, then how many bytes back the
-//            entry lies whose record came before it; or 0, and that record itself, or nothing
+//   file:    a header, then entries without gaps. The file is named after its starting position.
+//   header:  magic, id, starting position, first revision, the previous segment's starting position
+//            and id, CRC32C
+//   entry:   CRC32C and the length of the rest; then 0 and the body, or the body's length and the
+//            body as an LZ4 block
+//   body:    key length, key, record length, the key's record after the event; then the distance in
+//            bytes back to the entry with the previous record, or 0 followed by the previous record
+//            itself, if there is one
 //
-// A position counts the bytes of all segments that a store has ever had, headers included; so 0 is
-// no entry's. An entry's CRC begins with its segment's id and its position: bytes that were written
-// for another place do not pass.
+// A position is an offset into all segments that the store has ever had, including their headers,
+// so no entry is at position 0. An entry's CRC is seeded with its segment's id and its position, so
+// bytes that were written for another location fail the check.
 //
-// Pure functions. Decoders never read beyond what they are given.
+// All functions are pure. Decoders never read beyond their input.
 #pragma once
 
 #include <cstddef>
@@ -23,27 +26,29 @@
 
 namespace holdfast::storage::mvcc {
 
-// Which segment is meant: a crash or a copy may leave another file of the same name.
+// Identifies a segment. The starting position is not enough, because a crash or a copy may leave a
+// different file with the same name.
 struct SegmentName {
   uint64_t begin = 0;
-  uint64_t id = 0;  // random; 0: there is no such segment
+  uint64_t id = 0;  // Random. 0 means that there is no such segment.
   bool operator==(const SegmentName&) const = default;
 };
 
 std::string SegmentFileName(uint64_t begin);
-// nullopt: a file of another kind.
+// Returns the starting position, or nullopt if `name` is not that of a segment file.
 std::optional<uint64_t> ParseSegmentFileName(std::string_view name);
 
 struct SegmentHeader {
   SegmentName name;
-  int64_t first_revision = 0;  // all its events lie here or later
+  int64_t first_revision = 0;  // No event in the segment has a lower revision.
   SegmentName previous;
 };
 inline constexpr size_t kSegmentHeaderBytes = 6 * 8 + 4;
 std::string EncodeSegmentHeader(const SegmentHeader& header);
 std::optional<SegmentHeader> DecodeSegmentHeader(std::string_view bytes);
 
-// Entries in a row, of one segment: [begin, end).
+// The positions [begin, end) of consecutive entries in one segment. RocksDB indexes the history
+// with one key for each block.
 struct HistoryBlock {
   uint64_t begin = 0;
   uint64_t end = 0;
@@ -51,11 +56,11 @@ struct HistoryBlock {
 std::string EncodeHistoryBlock(const HistoryBlock& block);
 std::optional<HistoryBlock> DecodeHistoryBlock(std::string_view bytes);
 
-// How far the segments count. It is committed with the applied state.
+// Where the valid part of the segments ends. It is committed together with the applied state.
 struct HistoryEnd {
-  int64_t first_revision = 0;  // the events before it lie in RocksDB; 0: all do
+  int64_t first_revision = 0;  // Earlier events are stored in RocksDB. 0 means that all events are.
   SegmentName last;
-  HistoryBlock tail;  // behind the last block that has a key of its own; it ends the history
+  HistoryBlock tail;  // The entries after the last indexed block, up to the end of the history.
 };
 std::string EncodeHistoryEnd(const HistoryEnd& end);
 std::optional<HistoryEnd> DecodeHistoryEnd(std::string_view bytes);
@@ -63,19 +68,22 @@ std::optional<HistoryEnd> DecodeHistoryEnd(std::string_view bytes);
 struct SegmentEntry {
   std::string_view key;
   std::string_view record;
+  // The distance in bytes back to the entry with the key's previous record, or 0.
   uint64_t back = 0;
-  std::string_view previous = {};  // if `back` is 0
+  std::string_view previous = {};  // The previous record, if `back` is 0.
 };
-// LZ4 finds too little in a shorter body.
+// Shorter bodies are not compressed, because LZ4 saves too little on them.
 inline constexpr size_t kPackedBodyBytesMin = 512;
 size_t SegmentBodyBytes(const SegmentEntry& entry);
-// `pack`: if that saves an eighth. Returns whether it did.
+// Appends the encoded entry to `out`. If `compress` is set, it compresses the body, provided that
+// this saves an eighth. Returns whether the body was compressed.
 bool AppendSegmentEntry(uint64_t segment_id, uint64_t position, const SegmentEntry& entry,
                         bool pack, std::string* out);
-// What the entry that `bytes` begins with says of its size, unchecked. nullopt: it says nothing.
+// Returns the total size that the entry at the start of `bytes` declares, without verifying it.
+// Returns nullopt if no size can be read.
 std::optional<uint64_t> SegmentEntryBytes(std::string_view bytes);
-// `bytes`: exactly those. nullopt: no encoder made them for this place. The entry points into them,
-// or into `unpacked`.
+// Decodes `bytes`, which must be exactly one entry. Returns nullopt if they are corrupt or were
+// written for another location. The result points into `bytes` or into `decompressed`.
 std::optional<SegmentEntry> DecodeSegmentEntry(uint64_t segment_id, uint64_t position,
                                                std::string_view bytes, std::vector<char>* unpacked);
 

@@ -112,7 +112,7 @@ absl::Status HistoryFiles::Append(std::string_view bytes) {
   const std::shared_ptr<File> file = appending_;
   const uint64_t offset = segments_.back().file_bytes;
   const uint64_t size = offset + bytes.size();
-  // Whole steps: a page that is on its way to the disk may make the next write to it wait.
+  // Write back only whole chunks, because a page under write-back may block the next write to it.
   const uint64_t from = std::exchange(written_back_, size / kWriteBackBytes * kWriteBackBytes);
   const uint64_t to = written_back_;
   lock.unlock();
@@ -187,12 +187,13 @@ bool HistoryFiles::DropOldest(int64_t revision, bool gently) {
   const uint64_t begin = segments_.front().header.name.begin;
   bytes_ -= segments_.front().file_bytes;
   segments_.pop_front();
-  // Closed while it has its name: the last close of a removed file frees it all at once.
+  // Close the file before removing it, because the last close of a removed file frees all of it at
+  // once.
   std::erase_if(open_, [begin](const Handle& one) { return one.begin == begin; });
   lock.unlock();
   const std::string path = PathOf(begin);
   const absl::Status status = gently ? fs_->RemoveGently(path) : fs_->Remove(path);
-  // The next start removes it.
+  // The next start removes the file.
   if (!status.ok()) LOG_WARN("cannot free compacted history: {}", base::Message(status));
   return true;
 }

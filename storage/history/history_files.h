@@ -1,10 +1,13 @@
-// The segments of a store's history as files: which there are, what of them is synced, and when
-// they go (Store S4 to S7). What the bytes say is the business of history_appender.h and
-// history_reader.h.
+// Manages the segment files, which hold the store's history of puts and deletes. It tracks which
+// files exist, what is synced, and when files are deleted (Store S4 to S7). Data is addressed by
+// position, a byte offset into all segments that the store has ever had. history_appender.h and
+// history_reader.h interpret the content.
 //
-// Threads: Recover first and alone. Then Begin and Append from one at a time, the rest from any.
-// Errors: DataLoss with a Damage for what is missing, short, foreign or unreadable; else the file
-// system's. After a failed write or sync every later one fails.
+// Threads: call Recover() first, with no concurrent calls. After that, only one thread at a time
+// may call Begin() and Append(). The other methods are thread-safe.
+// Errors: DataLoss with a Damage payload if a segment is missing, truncated, unreadable or from
+// another store, and otherwise the file system's error. After a write or sync fails, all later ones
+// fail too.
 #pragma once
 
 #include <cstddef>
@@ -25,27 +28,30 @@ namespace holdfast::storage::mvcc {
 
 class HistoryFiles {
  public:
-  // Open for reading; who was not used for longest is closed.
+  // The maximum number of files open for reading. The least recently used one is closed first.
   static constexpr size_t kOpenMax = 16;
-  // Open until they are synced. With more, the writer syncs them itself.
+  // Written files stay open until they are synced. Beyond this many, the writer syncs them itself.
   static constexpr size_t kUnsyncedMax = 32;
-  // Those of a sync that is under way, and as many again behind it.
+  // Allows for the files of a sync in progress, and as many again that wait for the next one.
   static constexpr int kDescriptorsMax = kOpenMax + 2 * (kUnsyncedMax + 1);
-  // Bytes go to the disk as they come: all at a flush, they would stand before the log's syncs.
+  // Write-back starts in chunks of this size as a file grows. Writing everything at a flush would
+  // delay the syncs of the Raft log.
   static constexpr uint64_t kWriteBackBytes = uint64_t{512} << 10;
 
-  // `fs` outlives this.
+  // `fs` must outlive this object.
   HistoryFiles(FileSystem* fs, std::string dir) : fs_(fs), dir_(std::move(dir)) {}
 
-  // Takes up the segments from `end` back to the compact revision's, and removes all others: what
-  // lies behind is written anew by the replay. Nothing is removed if one is damaged.
+  // Checks and adopts the segments from `end` back to the one with the compact revision, and
+  // removes all others. Replaying the Raft log rewrites whatever came after `end`. Removes nothing
+  // if a segment is damaged.
   absl::Status Recover(const HistoryEnd& end, int64_t compact_revision);
 
-  // Append goes to the segment of the last Begin, never to a file that was found: that may be a
-  // checkpoint's too. REQUIRES: it begins at the end of the last one.
+  // Begin() starts a new segment, and Append() writes to the one that was last started. Append()
+  // never writes to a recovered file, because a checkpoint may share it.
+  // REQUIRES: the new segment begins where the last one ends.
   absl::Status Begin(const SegmentHeader& header);
   absl::Status Append(std::string_view bytes);
-  // All that was appended before the call survives a power cut.
+  // On success, everything that was appended before the call survives a power loss.
   absl::Status Sync();
 
   struct Piece {
@@ -53,29 +59,31 @@ class HistoryFiles {
     uint64_t segment_end = 0;
     std::string bytes;
   };
-  // So many bytes; fewer where their segment ends.
+  // Reads `bytes` bytes at `position`, or fewer if their segment ends earlier.
   absl::StatusOr<Piece> Read(uint64_t position, size_t bytes) const;
-  // DataLoss that names the file and the bytes of [begin, end).
+  // Returns a DataLoss error that names the file and the byte range of the positions [begin, end).
   absl::Status Damaged(SegmentName segment, uint64_t begin, uint64_t end, std::string what) const;
 
-  // Removes the oldest one if it holds nothing of this revision or a later one, and tells whether
-  // that was so. A failure only costs room.
+  // Removes the oldest segment if it has no events at or after `revision`, and returns whether that
+  // was the case. `gently` frees the file in steps, so that it does not delay syncs. A failed
+  // removal only wastes disk space.
   bool DropOldest(int64_t revision, bool gently);
 
-  // Where the entries lie that a store with this end and compact revision needs, segment by
-  // segment. REQUIRES: none of them is dropped meanwhile; so for the next.
+  // Returns the range of entries in each segment that a store with this end and compact revision
+  // needs. REQUIRES: none of those segments is dropped meanwhile. The same applies to CopyTo().
   std::vector<HistoryBlock> Needed(const HistoryEnd& end, int64_t compact_revision) const;
-  // Gives those to `dir`, synced: by link, and the last one, which may still grow, as a copy.
+  // Puts the needed segments into `dir` and syncs them. They are hard-linked, except that the last
+  // one is copied, because it may still grow.
   absl::Status CopyTo(const std::string& dir, const HistoryEnd& end,
                       int64_t compact_revision) const;
 
-  uint64_t bytes() const;  // of the files
+  uint64_t bytes() const;  // The total size of the files.
 
  private:
   struct Segment {
     SegmentHeader header;
     uint64_t end = 0;
-    uint64_t file_bytes = 0;  // more than it has, if a crash has left some behind its end
+    uint64_t file_bytes = 0;  // Exceeds the valid data if a crash has left bytes after `end`.
   };
   struct Handle {
     uint64_t begin = 0;
@@ -90,16 +98,18 @@ class HistoryFiles {
 
   FileSystem* const fs_;
   const std::string dir_;
-  std::mutex sync_mutex_;  // before mutex_; a Sync must not return while another does its work
+  // Locked before mutex_. It keeps a Sync() from returning while another one is still syncing its
+  // data.
+  std::mutex sync_mutex_;
   mutable std::mutex mutex_;
-  // All under mutex_.
+  // The fields below are guarded by mutex_.
   std::deque<Segment> segments_;
   uint64_t bytes_ = 0;
   std::shared_ptr<File> appending_;
-  uint64_t written_back_ = 0;  // of that file
+  uint64_t written_back_ = 0;  // The offset in appending_ up to which write-back was started.
   std::vector<std::shared_ptr<File>> unsynced_;
   bool names_unsynced_ = false;
-  mutable std::vector<Handle> open_;  // the last used at the end
+  mutable std::vector<Handle> open_;  // The most recently used is last.
   absl::Status failure_;
 };
 

@@ -9,13 +9,15 @@ namespace {
 
 constexpr size_t kVerifyBytes = size_t{1} << 20;
 
-// Its length is not to be trusted either, so the damage may reach as far as was read.
+// The entry's length cannot be trusted either, so the damage is reported up to the end of what was
+// read.
 absl::Status BadEntry(const HistoryFiles& files, SegmentName segment, uint64_t position,
                       uint64_t end) {
   return files.Damaged(segment, position, end, "an event of the history fails its checksum");
 }
 
-// Decodes the entry that `rest` begins with, and takes it off. nullopt: it is cut, or damaged.
+// Decodes the entry at the start of `rest` and removes it from `rest`. Returns nullopt if it is
+// incomplete or damaged.
 std::optional<SegmentEntry> TakeEntry(SegmentName segment, uint64_t position,
                                       std::string_view* rest, std::vector<char>* unpacked) {
   const std::optional<uint64_t> bytes = SegmentEntryBytes(*rest);
@@ -26,7 +28,7 @@ std::optional<SegmentEntry> TakeEntry(SegmentName segment, uint64_t position,
   return entry;
 }
 
-// At least so many bytes, and the whole of the first entry, as far as the segment has them.
+// Reads at least `bytes` bytes and the whole first entry, as far as the segment contains them.
 absl::StatusOr<HistoryFiles::Piece> ReadWholeEntry(const HistoryFiles& files, uint64_t position,
                                                    size_t bytes) {
   absl::StatusOr<HistoryFiles::Piece> piece = files.Read(position, bytes);
@@ -120,7 +122,8 @@ absl::Status VerifyEntries(const HistoryFiles& files, const HistoryBlock& entrie
     std::string_view rest = piece->bytes;
     while (TakeEntry(piece->segment, end - rest.size(), &rest, &unpacked).has_value()) {
     }
-    // One that is only cut is the first of the next read, and whole there.
+    // An entry that was only cut off by the read is the first of the next read, which gets all of
+    // it.
     if (end - rest.size() == position) return BadEntry(files, piece->segment, position, end);
     position = end - rest.size();
   }

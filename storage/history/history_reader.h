@@ -1,7 +1,8 @@
-// Events out of the segments: one by its position, or all of a block. Each entry's CRC is checked
-// whenever it is read.
+// Reads events (puts and deletes) from the segment files of the store's history, either one by its
+// position or a whole block of consecutive entries. Each entry's CRC is checked on every read.
 //
-// Threads: one at a time for each object. Errors: as HistoryFiles'.
+// Only one thread at a time may use an object. Errors are those of HistoryFiles: DataLoss for
+// damaged files, and otherwise the file system's error.
 #pragma once
 
 #include <array>
@@ -17,57 +18,60 @@
 
 namespace holdfast::storage::mvcc {
 
-// For a walk back through one key's events: the entry that was read for its record is the next
-// step's own, so a step is one read.
+// Reads single entries, for a walk back through the events of one key. It caches the entry that it
+// read to get the previous record. That is the next step's entry, so each step costs one read.
 class EntryReader {
  public:
-  // `entry` is valid until the next call.
+  // Reads the entry at `position` with its previous record. `entry` is valid until the next call.
   absl::Status Read(const HistoryFiles& files, uint64_t position, HistoryEntry* entry);
-  // Only the record of that entry; valid as long.
+  // Reads only the record of the entry at `position`. `record` is valid until the next call.
   absl::Status ReadRecord(const HistoryFiles& files, uint64_t position, std::string_view* record);
 
  private:
-  // Most entries are shorter; a longer one takes a second read.
+  // Most entries are shorter than this. A longer one takes a second read.
   static constexpr size_t kFirstReadBytes = 1024;
 
   struct Loaded {
     uint64_t position = 0;
     HistoryFiles::Piece piece;
     std::vector<char> unpacked;
-    SegmentEntry entry;  // points into one of the two
+    SegmentEntry entry;  // Points into `piece` or `decompressed`.
   };
   static absl::Status Load(const HistoryFiles& files, uint64_t position, Loaded* loaded);
 
   std::array<Loaded, 2> loaded_;
 };
 
-// The entries of one block, in memory.
+// Loads the entries of one block into memory.
 class BlockReader {
  public:
-  // `files` outlives this.
+  // `files` must outlive this object.
   explicit BlockReader(const HistoryFiles* files) : files_(files) {}
 
   absl::Status Load(const HistoryBlock& block);
   size_t size() const { return entries_.size(); }
-  // Without `previous`, unless that costs nothing. Valid until the next Load.
+  // Returns an entry, which is valid until the next Load(). Its `previous` is set only if the entry
+  // itself contains that record.
   HistoryEntry at(size_t index) const;
-  // Adds it to what `at` gave; valid until the next call.
+  // Fills in `previous` of an entry that at() returned. It is valid until the next call.
   absl::Status FindPrevious(size_t index, HistoryEntry* entry);
 
  private:
   struct Placed {
     uint64_t position = 0;
     SegmentEntry entry;
-    std::vector<char> unpacked;  // its bytes stay where they are when this moves
+    // A vector, so that the bytes keep their address when this struct moves.
+    std::vector<char> unpacked;
   };
 
   const HistoryFiles* const files_;
   HistoryFiles::Piece piece_;
   std::vector<Placed> entries_;
-  EntryReader before_;  // for what lies before the block
+  EntryReader before_;  // Reads previous records that are located before the block.
 };
 
-// Reads every entry of `entries`, which lie in one segment. Holds one of them, or a mebibyte.
+// Reads and checks every entry in `entries`, which must be in one segment. Holds at most one entry
+// or 1 MiB in memory.
 absl::Status VerifyEntries(const HistoryFiles& files, const HistoryBlock& entries);
 
 }  // namespace holdfast::storage::mvcc

@@ -15,8 +15,8 @@ std::string TagBytes(const SegmentSalt& salt) {
   return bytes;
 }
 
-// The first place in `bytes`, in steps of the alignment, where a frame's header may begin; else
-// the first that `bytes` are too short for.
+// Returns the first aligned offset in `bytes` at which a frame header may begin. If there is none,
+// returns the first aligned offset at which a header no longer fits.
 size_t FindTag(std::string_view bytes, std::string_view tag) {
   uint32_t wanted = 0;
   std::memcpy(&wanted, tag.data(), sizeof(wanted));
@@ -54,7 +54,7 @@ absl::StatusOr<Frame> SegmentScan::FrameAt(uint64_t offset) {
   absl::StatusOr<std::string_view> bytes = BytesAt(offset, kFrameHeaderBytes);
   if (!bytes.ok()) return bytes.status();
   Frame frame = ParseFrame(salt_, *bytes);
-  // A body that ends behind the block is not looked at yet.
+  // A body that extends past the block only looks torn, because it has not been read yet.
   if (frame.state != FrameState::kTornBody || frame.bytes <= bytes->size()) return frame;
   if (frame.bytes > bounds_.end - offset) return frame;
   bytes = BytesAt(offset, frame.bytes);
@@ -67,7 +67,7 @@ absl::StatusOr<std::optional<uint64_t>> SegmentScan::LaterFrame(uint64_t offset,
   while (offset < bounds_.written && offset + kFrameHeaderBytes <= bounds_.end) {
     const absl::StatusOr<std::string_view> bytes = BytesAt(offset, kFrameHeaderBytes);
     if (!bytes.ok()) return bytes.status();
-    if (bytes->size() < kFrameHeaderBytes) break;  // the file is shorter than it was
+    if (bytes->size() < kFrameHeaderBytes) break;  // The file has become shorter.
     const size_t skip = FindTag(*bytes, tag_);
     offset += skip;
     if (skip + kFrameHeaderBytes > bytes->size()) continue;

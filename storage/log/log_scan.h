@@ -1,8 +1,10 @@
-// Reads the frames of one segment in blocks, so that a start needs neither the memory nor the time
-// for a whole segment at once.
+// Reads the frames (the checksummed units of writing) of one Raft log segment during recovery. It
+// reads in blocks, so that start-up needs neither the memory nor the time to load a whole segment
+// at once.
 //
-// Threads: one. Ownership: the file must outlive the scan.
-// Errors: the disk's. What it does not give back counts as lost (RecoveryRow::kUnreadable).
+// Not thread-safe. The file must outlive the scan.
+// Errors are those of the disk. Recovery treats data that cannot be read as lost
+// (RecoveryRow::kUnreadable).
 #pragma once
 
 #include <cstddef>
@@ -19,35 +21,35 @@ namespace holdfast::storage {
 
 class SegmentScan {
  public:
-  // What one read asks for, unless a frame is larger. It fits the processor's cache.
+  // The size of one read, unless a frame is larger. It fits into the CPU cache.
   static constexpr size_t kBlockBytes = size_t{256} << 10;
 
   struct Bounds {
-    uint64_t end = 0;      // frames lie before it; what is behind it is never read
-    uint64_t written = 0;  // File::WrittenEnd
+    uint64_t end = 0;  // All frames are before this offset. Nothing after it is read.
+    uint64_t written = 0;  // Nothing was ever written from this offset on (File::WrittenEnd).
   };
-  // `block_bytes`: smaller for tests.
+  // Tests pass a smaller `block_bytes`.
   SegmentScan(const File* file, const SegmentSalt& salt, Bounds bounds,
               uint64_t block_bytes = kBlockBytes);
 
-  // What stands at `offset`, as ParseFrame. The body is valid until the next call.
+  // Parses the bytes at `offset` with ParseFrame(). The frame's body is valid until the next call.
   absl::StatusOr<Frame> FrameAt(uint64_t offset);
 
-  // Where, at or behind `offset`, the first whole frame with a number above `write_number` begins.
-  // Looks at everything that was ever written.
-  // REQUIRES: a frame may begin at `offset`, or it is at or behind the end.
+  // Returns the offset of the first intact frame at or after `offset` whose write number is above
+  // `write_number`, or nullopt. It searches everything that was ever written to the file.
+  // REQUIRES: `offset` is aligned for a frame, or is at or after the end.
   absl::StatusOr<std::optional<uint64_t>> LaterFrame(uint64_t offset, uint64_t write_number);
 
   const SegmentSalt& salt() const { return salt_; }
   uint64_t end() const { return bounds_.end; }
 
  private:
-  // The bytes from `offset` on, at least `n` if the segment has them.
+  // Returns the bytes from `offset` on: at least `n`, if the segment has that many.
   absl::StatusOr<std::string_view> BytesAt(uint64_t offset, uint64_t n);
 
   const File* const file_;
   const SegmentSalt salt_;
-  const std::string tag_;  // the first bytes of every frame
+  const std::string tag_;  // The first bytes of every frame.
   const Bounds bounds_;
   const uint64_t block_bytes_;
   std::string block_;

@@ -17,7 +17,7 @@ absl::Status PutBlock(const Database& database, std::string_view begin, const Co
   return ToStatus(batch->Put(database.meta(), key, block.Encode()), kBlocksFailed);
 }
 
-// Counts the span anew, in blocks of half the largest size. The first of them has the key `begin`.
+// Recounts [begin, end) into blocks of half the maximum size. The first block has the key `begin`.
 absl::Status PutNewBlocks(const Database& database, PrefixCursor& entries, std::string begin,
                           const std::optional<std::string>& end, rocksdb::WriteBatch* batch) {
   CountBlock block;

@@ -1,10 +1,11 @@
-// Counts of the keys in RocksDB, for blocks of a few hundred keys each (Store K2). A count of a
-// range adds up blocks, and reads the index of keys (key_index.h) only at its two ends.
+// Stores the number of keys for each block of a few hundred consecutive keys in RocksDB (Store K2).
+// Counting a range adds up its blocks, and reads the index of keys (key_index.h) only at the two
+// ends. The blocks are in the column family `meta`:
 //
-//   meta: kCountBlockPrefix + the block's first key -> live keys, entries, changed_at (varints)
+//   kCountBlockPrefix + the block's first key -> live keys, entries, changed_at (varints)
 //
-// A block reaches to the next one. Keys before the first block belong to a block with the empty
-// key.
+// A block extends to the start of the next one. Keys before the first block belong to a block that
+// starts at the empty key.
 #pragma once
 
 #include <cstdint>
@@ -23,18 +24,19 @@
 namespace holdfast::storage::mvcc {
 
 struct CountBlock {
-  // A block is cut into blocks of half this size when it exceeds it.
+  // A block that exceeds this size is split into blocks of half this size.
   static constexpr uint64_t kEntriesMax = 512;
 
   uint64_t live = 0;
-  uint64_t entries = 0;    // in the index of keys, deleted keys included; may be too high
-  int64_t changed_at = 0;  // `live` holds from this revision on
+  uint64_t entries = 0;  // Index entries, including deleted keys. May be too high.
+  int64_t changed_at = 0;  // `live` is correct from this revision on.
 
   std::string Encode() const;
   static std::optional<CountBlock> Decode(std::string_view bytes);
 };
 
-// The keys of the meta family that begin with one byte, without that byte.
+// Iterates over the keys in the column family `meta` that start with the byte `prefix`. Keys are
+// passed and returned without that byte.
 class PrefixCursor {
  public:
   // `snapshot` may be null.
@@ -43,7 +45,7 @@ class PrefixCursor {
   PrefixCursor& operator=(const PrefixCursor&) = delete;
 
   void Seek(std::string_view key) { it_->Seek(Prefixed(key)); }
-  // To the last key up to this one.
+  // Moves to the last key at or before `key`.
   void SeekBack(std::string_view key) { it_->SeekForPrev(Prefixed(key)); }
   void Next() { it_->Next(); }
   bool Valid() const { return it_->Valid(); }
@@ -65,13 +67,13 @@ class BlockCursor {
  public:
   BlockCursor(const Database& database, const rocksdb::Snapshot* snapshot);
 
-  // To the block that `key` belongs to.
+  // Moves to the block that contains `key`.
   absl::Status Seek(std::string_view key);
   // REQUIRES: end() has a value.
   absl::Status Next();
 
   const std::string& begin() const { return begin_; }
-  // nullopt for the last block.
+  // Returns the start of the next block, or nullopt for the last block.
   std::optional<std::string_view> end() const;
   CountBlock& block() { return block_; }
 
@@ -81,19 +83,20 @@ class BlockCursor {
   CountBlock block_;
 };
 
-// Updates the blocks for one fold. Threads: the fold's.
+// Updates the blocks during one fold, which writes a write buffer into RocksDB as one batch. Only
+// the folding thread may use it.
 class BlockUpdate {
  public:
-  // Both outlive this.
+  // Both arguments must outlive this object.
   BlockUpdate(Database& database, rocksdb::WriteBatch* batch)
       : database_(database), batch_(batch) {}
 
-  // For each key that was created or deleted, in key order. `revision` is that of the last such
-  // event.
+  // Call this for each key that was created or deleted, in key order. `revision` is that of the
+  // key's last creation or deletion.
   absl::Status Add(std::string_view key, bool existed, bool exists, int64_t revision);
-  // Before the batch is written.
+  // Adds the last changed block to the batch. Call it before the batch is written.
   absl::Status Finish();
-  // After it was written. A block that a crash leaves too large is still correct.
+  // Call this after the batch is written. A block that a crash leaves too large is still correct.
   absl::Status SplitLargeBlocks();
 
  private:
@@ -104,11 +107,11 @@ class BlockUpdate {
 
   Database& database_;
   rocksdb::WriteBatch* const batch_;
-  std::optional<BlockCursor> blocks_;  // at the block that is being changed
+  std::optional<BlockCursor> blocks_;  // At the block that is being changed.
   std::vector<Span> too_large_;
 };
 
-// Replaces all blocks with new ones, from the index of keys.
+// Replaces all blocks with new ones that are computed from the index of keys.
 absl::Status RebuildCountBlocks(Database& database);
 
 }  // namespace holdfast::storage::mvcc

@@ -13,10 +13,10 @@
 
 namespace holdfast::storage::mvcc {
 
-// The count is what RocksDB has, plus the creations and minus the deletions in the layers.
+// The count is that in RocksDB, plus the creations and minus the deletions in the write buffers.
 class KeyCounter {
  public:
-  // A missing end means that there is none.
+  // nullopt means that the range has no end.
   using End = std::optional<std::string_view>;
 
   KeyCounter(const RecordReader& reader, const KeySpan& span, int64_t revision)
@@ -43,7 +43,7 @@ class KeyCounter {
 
   absl::Status CountByIndex() {
     if (!reader_.Spend(4 * RecordReader::kLookupWork)) return RecordReader::StoppedByMeter();
-    // The writer has no snapshot, and a fold may happen meanwhile.
+    // The writer has no snapshot of its own, and a fold may change RocksDB during the count.
     std::optional<rocksdb::ManagedSnapshot> own;
     snapshot_ = sight_.snapshot;
     if (snapshot_ == nullptr) snapshot_ = own.emplace(sight_.database->db()).snapshot();
@@ -92,7 +92,7 @@ class KeyCounter {
     return entries.status();
   }
 
-  // The events after the revision `folded`.
+  // Counts the creations and deletions after the revision `folded`.
   absl::Status CountChanges(const LayerTable& table, int64_t folded) {
     constexpr size_t kVersionWork = 64;
     Record record;

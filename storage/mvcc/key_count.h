@@ -1,4 +1,4 @@
-// Counts the live keys of a span as of a revision (Store K1, K2).
+// Counts the keys that exist in a range as of a revision (Store K1, K2).
 #pragma once
 
 #include <cstdint>
@@ -9,8 +9,9 @@
 
 namespace holdfast::storage::mvcc {
 
-// With the index of keys, it reads a value only if its key was created or deleted after `revision`.
-// REQUIRES: the span is not a single key, and the reader can read that revision.
+// If the store has its index of keys, this reads a value only for keys that were created or deleted
+// after `revision`. Otherwise it reads every record in the range.
+// REQUIRES: `span` is not a single key, and `reader` can read that revision.
 absl::StatusOr<int64_t> CountKeys(const RecordReader& reader, const KeySpan& span,
                                   int64_t revision);
 

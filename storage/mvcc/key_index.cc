@@ -50,7 +50,7 @@ class IndexRebuild {
   }
 
   absl::Status Step() {
-    int order = HasEntry() ? 1 : -1;  // Negative: the record's key comes first.
+    int order = HasEntry() ? 1 : -1;  // Negative if the record's key comes first.
     if (HasEntry() && records_->Valid()) {
       order = records_->key().ToStringView().compare(entries_->key().ToStringView().substr(1));
     }
@@ -81,7 +81,8 @@ class IndexRebuild {
   rocksdb::WriteBatch batch_;
 };
 
-// The index is smaller than the records. A member whose disk is full must still be able to start.
+// Requires as much free space as the records take, which is more than the index needs. A member
+// whose disk is full must still be able to start.
 absl::Status CheckRoomForIndex(const Database& database) {
   uint64_t needed = 0;
   database.db()->GetIntProperty(database.current(), rocksdb::DB::Properties::kLiveSstFilesSize,
@@ -130,7 +131,7 @@ absl::StatusOr<int64_t> KeyIndexRevision(const Database& database,
   const rocksdb::Status found =
       database.db()->Get(options, database.meta(), kKeyIndexRevisionKey, &bytes);
   if (!found.ok() && !found.IsNotFound()) return ToStatus(found, "cannot read the index of keys");
-  // No entries at all are the index of an empty store.
+  // Without a stored revision there are no entries, which is the correct index for an empty store.
   if (bytes.size() != sizeof(uint64_t)) return AppliedState().revision;
   return static_cast<int64_t>(base::ReadBigEndian64(bytes));
 }
@@ -143,7 +144,7 @@ absl::Status OpenKeyIndex(Database& database, int64_t revision) {
     LOG_INFO("building the index of keys, which reads the whole store once");
     absl::Status status = IndexRebuild(database).Run();
     if (status.ok()) status = RebuildCountBlocks(database);
-    // Last, so that a rebuild that was interrupted is repeated.
+    // Store the revision last, so that an interrupted rebuild is repeated.
     rocksdb::WriteBatch batch;
     status.Update(ToStatus(PutKeyIndexRevision(database, revision, &batch), kRebuildFailed));
     if (status.ok()) status = database.Write(&batch);

@@ -1,9 +1,11 @@
-// The index of keys (Store K1 to K3): which keys exist, without their values, for counting.
+// The index of keys records which keys exist, without their values, so that counting is cheap
+// (Store K1 to K3). It is in the column family `meta`:
 //
-//   meta: kKeyIndexPrefix + key -> KeyIndexEntry, as one varint
+//   kKeyIndexPrefix + key -> KeyIndexEntry, as one varint
 //
-// Only folds write it. A release without the index ignores it and lets it go out of date, so each
-// fold also stores the revision that the index has reached.
+// The index is updated only by a fold, which writes a write buffer into RocksDB. A release without
+// the index ignores it and lets it go out of date, so each fold also stores the revision that the
+// index has reached.
 #pragma once
 
 #include <cstdint>
@@ -21,7 +23,7 @@ namespace holdfast::storage::mvcc {
 
 struct KeyIndexEntry {
   bool live = false;
-  int64_t since = 0;  // the revision at which the key was created, or else deleted
+  int64_t since = 0;  // The revision that created the key, or that deleted it if it is not live.
 
   static KeyIndexEntry Of(const Record& record) {
     return {record.live, record.live ? record.create_revision : record.mod.main};
@@ -35,13 +37,13 @@ rocksdb::Status PutKeyIndexEntry(const Database& database, std::string_view key,
 // Records that the index is complete up to `revision`.
 rocksdb::Status PutKeyIndexRevision(const Database& database, int64_t revision,
                                     rocksdb::WriteBatch* batch);
-// The revision that the index has reached in that snapshot, which may be null.
+// Returns the revision that the index has reached in `snapshot`, which may be null.
 absl::StatusOr<int64_t> KeyIndexRevision(const Database& database,
                                          const rocksdb::Snapshot* snapshot);
 
-// Brings the index and its counts up to `revision`, which is the store's, and turns it on. That
-// reads every record unless the index is up to date. After an error the store works without the
-// index. REQUIRES: nobody else uses the database yet.
+// Brings the index and its counts up to `revision`, the store's current revision, and enables the
+// index. This reads every record unless the index is already up to date. After an error, the store
+// works without the index. REQUIRES: nothing else uses the database yet.
 absl::Status OpenKeyIndex(Database& database, int64_t revision);
 
 }  // namespace holdfast::storage::mvcc

@@ -14,7 +14,7 @@ namespace {
 
 bool IsTable(const std::string& path) { return path.ends_with(".sst"); }
 
-// Also true if CURRENT cannot be read.
+// Also returns true for a manifest if CURRENT cannot be read.
 bool IsLiveManifest(const std::filesystem::path& path) {
   const std::string name = path.filename().string();
   if (!name.starts_with("MANIFEST-")) return false;
@@ -76,11 +76,11 @@ class StoreFileSystem : public rocksdb::FileSystemWrapper {
                                         rocksdb::IODebugContext* debug) override {
     *file = IsTable(path) ? OpenTableFile(path) : nullptr;
     if (*file != nullptr) return rocksdb::IOStatus::OK();
-    // RocksDB also says why a file cannot be opened, in the form that its callers look for.
+    // Let RocksDB retry, so that it reports the error in the form that its callers expect.
     return target()->NewRandomAccessFile(path, options, file, debug);
   }
 
-  // After a failed write of a new manifest, RocksDB 7.8 can take the live one for obsolete.
+  // After a failed write of a new manifest, RocksDB 7.8 can mistake the live one for obsolete.
   rocksdb::IOStatus DeleteFile(const std::string& path, const rocksdb::IOOptions& options,
                                rocksdb::IODebugContext* debug) override {
     if (IsLiveManifest(path))

@@ -1,9 +1,13 @@
-// RocksDB's file system, with two things changed:
-//   No table file is begun before the segments are synced (Store S4). A flush has sealed its
-//   memtables by then, so the applied state in them never reaches the disk before the history that
-//   it counts. A listener could not make the flush fail.
-//   Table files are read as mvcc_table_file.h says (Store D1).
-// It also works around two bugs of RocksDB (docs/internals/decisions/019-rocksdb-bugs.md).
+// The store's RocksDB environment. It is RocksDB's default file system with two changes:
+//
+//   - It syncs the segment files, which hold the store's history, before it creates any table file
+//     (Store S4). A flush has sealed its memtables by then, so the applied state in them never
+//     reaches the disk before the history that it refers to. A RocksDB event listener would not do,
+//     because it cannot make the flush fail.
+//   - It opens table files with mvcc_table_file.h, so that a lookup of many keys can request all
+//     their blocks from the disk at once (Store D1).
+//
+// It also works around two bugs in RocksDB (docs/internals/decisions/019-rocksdb-bugs.md).
 #pragma once
 
 #include <memory>
@@ -14,7 +18,7 @@
 
 namespace holdfast::storage::mvcc {
 
-// `segments` outlives it.
+// `segments` must outlive the result.
 std::unique_ptr<rocksdb::Env> NewStoreEnv(HistoryFiles* segments);
 
 }  // namespace holdfast::storage::mvcc

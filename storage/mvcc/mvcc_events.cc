@@ -53,7 +53,8 @@ bool EventScan::Fail(const absl::Status& status) {
 }
 
 bool EventScan::Visit(const EventView& event, bool wants_previous) {
-  const bool dropped = event.is_delete && !event.previous.has_value();  // Store S8
+  // The member may omit a deleted value to save disk space (Store S8).
+  const bool dropped = event.is_delete && !event.previous.has_value();
   if (wants_previous && dropped && event.revision > compact_revision_)
     return Fail(CompactedError());
   return visit_(event);
@@ -75,7 +76,7 @@ absl::Status EventScan::Backward() {
   const HistoryKey lowest = EncodeHistoryKey({first_, 0});
   FamilyCursor cursor(sight_, Family::kHistory, AsView(lowest), {});
   if (end_.first_revision != 0 && last_ >= end_.first_revision) {
-    // The block that ends behind `last_` may begin before it.
+    // The block that ends after `last_` may begin before it.
     cursor.Seek(AsView(EncodeHistoryKey({last_ + 1, 0})));
     if (!cursor.status().ok()) return ToStatus(cursor.status(), "cannot read the history");
     const bool go_on =

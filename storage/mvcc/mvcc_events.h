@@ -1,8 +1,9 @@
-// The events of a view in their order, or against it, wherever they lie (Store S3): the family
-// `history` holds the events themselves up to the first revision of the segments, and from there on
-// one key for each block of them.
+// Scans the events (puts and deletes) in the store's history, forward or backward, wherever they
+// are stored (Store S3). Older events are values in the RocksDB column family `history`. From the
+// first revision of the segment files on, events are in those files, and the column family has one
+// key for each block of them.
 //
-// Threads: one at a time.
+// Only one thread at a time may use a scan.
 #pragma once
 
 #include <cstdint>
@@ -20,18 +21,20 @@ class EventScan {
  public:
   using View = MvccStore::View;
 
-  // Of the events with a revision in [first, last]. All arguments outlive this.
+  // Prepares a scan that calls `visit` for the events with a revision in [first, last].
+  // `with_previous` selects the keys whose events need the previous value. All arguments must
+  // outlive this object.
   EventScan(const PinnedState& state, int64_t first, int64_t last, View::KeyFilter with_previous,
             View::EventVisitor visit);
 
-  // One of the two, once.
+  // Call only one of these two, and only once.
   absl::Status Forward();
   absl::Status Backward();
 
  private:
   enum class Way { kForward, kBackward };
 
-  // Each: false if the scan is over, perhaps with an error in status_.
+  // Each of these returns false if the scan is over. status_ then holds any error.
   bool VisitValue(const FamilyCursor& at, Way way);
   bool VisitBlock(const HistoryBlock& block, Way way);
   bool Visit(const EventView& event, bool wants_previous);
@@ -48,11 +51,11 @@ class EventScan {
   absl::Status status_;
 };
 
-// What the events from this revision on take in segments; to a block exact. An error is left to the
-// reads that need what it concerns.
+// Returns how many bytes the events from `from_revision` on take in segment files, accurate to one
+// block. It ignores errors, which the reads that need the affected data will report.
 uint64_t SegmentBytes(const PinnedState& state, int64_t from_revision);
 
-// False on bytes that no encoder made.
+// Returns false if the entry is malformed.
 bool DecodeEvent(const HistoryEntry& entry, EventView* event);
 
 }  // namespace holdfast::storage::mvcc

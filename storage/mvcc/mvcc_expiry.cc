@@ -1,4 +1,5 @@
-// The writer's part in the expiry of keys: it keeps the index, and deletes keys by it.
+// The writer's part of key expiry: it maintains the index of expiry times, and deletes the keys
+// that are due.
 #include <algorithm>
 #include <string>
 #include <utility>
@@ -12,8 +13,8 @@
 namespace holdfast::storage::mvcc {
 namespace {
 
-// How far beyond `until` a step looks for the next key. Keys that were overwritten have left
-// deleted entries in the index, and a step must not walk over all of those.
+// How far beyond `until` Expire() looks for the next key. Overwritten keys leave tombstones in the
+// index, and one call must not walk over all of them.
 constexpr int64_t kExpiryLookaheadSeconds = 60;
 
 int64_t SecondOfEntry(std::string_view entry) {
@@ -82,7 +83,7 @@ absl::StatusOr<int64_t> RocksWriter::Expire(int64_t until, size_t max_keys, size
     if (!*found || !record.live || record.expires != SecondOfEntry(entry)) {
       return DamagedData("", "the index of expiring keys does not match the keys");
     }
-    // Not the encoded size, which may differ between members.
+    // Do not use the encoded size, which may differ between members.
     bytes += key.key.size() + record.metadata.size() + record.value.size();
     Delete(key, record, previous_.bytes);
     ++deleted;

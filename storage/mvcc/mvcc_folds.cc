@@ -15,8 +15,8 @@
 namespace holdfast::storage::mvcc {
 namespace {
 
-// The commits (from, to] of one layer as one WriteBatch: of each key the last version, in key
-// order, which is how a memtable takes them fastest.
+// Writes the commits (from, to] of one write buffer as one WriteBatch. It adds the last version of
+// each key in key order, which is the fastest order for a memtable.
 class Fold {
  public:
   Fold(Database& database, const Layer& layer, const Committed& from, const Committed& to)
@@ -24,12 +24,12 @@ class Fold {
 
   absl::Status Write() {
     Collect(Family::kCurrent, {});
-    // The events of the compact revision itself stay: whoever was told that he is compacted goes on
-    // from there.
+    // Keep the events of the compact revision itself, because a client that gets a "compacted"
+    // error resumes from there.
     const HistoryKey kept = EncodeHistoryKey({to_.applied.compact_revision, 0});
     Collect(Family::kHistory, AsView(kept));
     if (from_.applied.compact_revision < to_.applied.compact_revision) {
-      // What lies before the last compaction has its own range delete: disjoint ones stay cheap.
+      // Earlier compactions have their own range deletes. Disjoint range deletes stay cheap.
       const HistoryKey begin = EncodeHistoryKey({from_.applied.compact_revision, 0});
       Note(batch_.DeleteRange(database_.history(), AsView(begin), AsView(kept)));
     }
@@ -45,7 +45,7 @@ class Fold {
     if (!status.ok()) status_.Update(ToStatus(status, "cannot build the batch for a flush"));
   }
 
-  // In groups, so that the CPU waits for the memory of many keys at once.
+  // Works in groups, so that the cache misses of many keys overlap.
   void Collect(Family family, std::string_view first_key) {
     constexpr size_t kGroup = 16;
     for (const auto* node = layer_[family].FirstFrom(first_key); node != nullptr;) {
@@ -85,7 +85,7 @@ class Fold {
     status_.Update(blocks_.Add(key, /*existed=*/!record.IsCreation(), entry.live, entry.since));
   }
 
-  // The oldest version of its key in this fold.
+  // Returns the oldest version of the same key in this fold.
   const Version* FirstOf(const Version* version) const {
     while (version->older != nullptr && version->older->commit > from_.number) {
       version = version->older;
@@ -111,7 +111,8 @@ class Fold {
     }
     if (to_.history_end.first_revision == 0) return;
     Note(batch_.Put(meta, kHistoryEndKey, EncodeHistoryEnd(to_.history_end)));
-    // With the first record that an older program could misread, at the latest.
+    // The new format must be stored no later than the first record that an older release could
+    // misread.
     if (from_.history_end.first_revision == 0 && !to_.expiry.uses_attributes) {
       Note(batch_.Put(meta, kFormatKey, EncodeFormat(kSegmentsFormatVersion)));
     }
@@ -149,7 +150,8 @@ Folds::Folds(Database& database, const AppliedState& applied, size_t layer_bytes
                       .history_end = database.history_end_at_open(),
                       .expiry = database.expiry_at_open()};
   progress_.folded = progress_.newest;
-  // It waits for RocksDB, whose threads are always real ones.
+  // Use a real thread even in a simulation, because it waits for RocksDB, whose threads are always
+  // real.
   thread_.Start(base::Runtime::System(), "hf-fold", [this] { Run(); });
 }
 
@@ -160,7 +162,7 @@ Folds::~Folds() {
     changed_.SignalAll();
   }
   thread_.Join();
-  // Only time is lost: the log is replayed.
+  // A failure only costs time, because the Raft log is replayed at the next start.
   if (const absl::Status status = FoldUpTo(progress().newest.number); !status.ok()) {
     LOG_WARN("closing the store: {}", base::Message(status));
   }
@@ -195,7 +197,7 @@ std::shared_ptr<const Layers> Folds::layers() const {
 absl::Status Folds::Commit(const Committed& commit, std::shared_ptr<const Layers>* layers) {
   const bool full = (*layers)->front()->bytes() >= layer_bytes_;
   std::shared_ptr<Layer> next = full ? std::make_shared<Layer>() : nullptr;
-  // Both go outside the lock: they may be the last to hold a layer.
+  // Both are released outside the lock, because they may hold the last reference to a buffer.
   const std::shared_ptr<const Layers> layers_before = *layers;
   std::shared_ptr<const PinnedState> pinned_before;
   absl::MutexLock lock(&mu_);
@@ -224,7 +226,7 @@ void Folds::Run() {
       if (stopping_) return;
       due = sealed_.front().number;
     }
-    // The next commit or flush tells of a failure.
+    // The next commit or flush reports a failure.
     if (!FoldUpTo(due).ok()) return;
   }
 }
@@ -249,13 +251,13 @@ absl::Status Folds::FoldOldestLayer() {
     absl::MutexLock lock(&mu_);
     layers = layers_;
     from = progress_.folded;
-    // One that is not sealed is folded as far as it is committed, and stays.
+    // A buffer that is not sealed is folded up to its last commit, and stays in use.
     to = sealed_.empty() ? progress_.newest : sealed_.front();
   }
   if (absl::Status status = Fold(database_, *layers->back(), from, to).Write(); !status.ok()) {
     return status;
   }
-  // What these and `layers` hold last goes outside the lock.
+  // These and `buffers` may hold last references, so they are released outside the lock.
   std::shared_ptr<const rocksdb::Snapshot> snapshot = TakeSnapshot();
   std::shared_ptr<const PinnedState> pinned_before;
   absl::MutexLock lock(&mu_);

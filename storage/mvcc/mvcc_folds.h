@@ -1,8 +1,10 @@
-// What is committed, and its way into RocksDB (Store F1 to F5): the writer fills a
-// layer; a full one is sealed, and a thread of this class folds it, which gives RocksDB each of its
-// keys once.
+// Publishes the store's commits to readers and moves them into RocksDB (Store F1 to F5).
 //
-// Threads: Commit from the writer's; the rest from any.
+// The store's single writer commits to an in-memory write buffer. A full buffer is sealed, and a
+// background thread then "folds" it: it writes the last version of each key to RocksDB in one
+// batch. A fold is not a flush, in which RocksDB writes its own memtables to disk.
+//
+// Only the writer's thread may call Commit(). The other methods are thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -24,21 +26,24 @@
 
 namespace holdfast::storage::mvcc {
 
-// All that a commit leaves beside its versions.
+// The state of the store after a commit, apart from the keys and values that it wrote.
 struct Committed {
   CommitNumber number = 0;
   AppliedState applied;
   HistoryEnd history_end;
   ExpiryState expiry = {};
-  // Since the store was opened: what went into layers, and of that into the family `history`.
+  // The bytes added to write buffers since the store was opened: in total, and for the column
+  // family `history`.
   uint64_t bytes = 0;
   uint64_t history_bytes = 0;
 };
 
-// One commit for all its views: keeps its layers and its snapshot, and holds the reclaim horizon.
+// The state of one commit, shared by all read views of that commit. It keeps the commit's write
+// buffers and RocksDB snapshot alive, and keeps compacted data that the views can still read from
+// being reclaimed.
 class PinnedState {
  public:
-  // `database` outlives this.
+  // `database` must outlive this object.
   PinnedState(Database& database, const Committed& committed, std::shared_ptr<const Layers> layers,
               std::shared_ptr<const rocksdb::Snapshot> snapshot);
   ~PinnedState();
@@ -55,30 +60,34 @@ class PinnedState {
   const std::shared_ptr<const rocksdb::Snapshot> snapshot_;
 };
 
+// Owns the write buffers and the thread that folds them.
 class Folds {
  public:
-  // Full layers that may wait for their fold; the writer of one more waits (Store F4).
+  // The maximum number of full buffers that wait for their fold. If the writer fills another, it
+  // waits (Store F4).
   static constexpr size_t kSealedMax = 2;
 
-  // `applied`: what `database` holds. That outlives this, and nobody else writes to it.
+  // `applied` is the state that `database` holds. `database` must outlive this object and have no
+  // other writer. A buffer is sealed when it reaches `buffer_bytes`.
   Folds(Database& database, const AppliedState& applied, size_t layer_bytes);
-  // Folds what is left.
+  // Folds all remaining commits.
   ~Folds();
   Folds(const Folds&) = delete;
   Folds& operator=(const Folds&) = delete;
 
   struct Progress {
     Committed newest;
-    Committed folded;  // what RocksDB has
+    Committed folded;  // The newest commit that is in RocksDB.
   };
   Progress progress() const;
+  // Returns the state of the newest commit, which stays readable while the pointer is held.
   std::shared_ptr<const PinnedState> Pin() const;
   std::shared_ptr<const Layers> layers() const;
 
-  // Shows the versions of this commit to the views that are made from now on. `layers` becomes
-  // what the writer goes on with. Fails only for what has failed before.
+  // Makes this commit visible to views that are created from now on. Sets `buffers` to the list
+  // that the writer must use next. Fails only if the database has already failed.
   absl::Status Commit(const Committed& commit, std::shared_ptr<const Layers>* layers);
-  // Gives RocksDB all commits up to this one, on the caller's thread; commits go on meanwhile.
+  // Folds all commits up to `number` on the caller's thread. New commits can continue meanwhile.
   absl::Status FoldUpTo(CommitNumber number);
 
  private:
@@ -88,19 +97,20 @@ class Folds {
 
   Database& database_;
   const size_t layer_bytes_;
-  absl::Mutex fold_mu_ ABSL_ACQUIRED_BEFORE(mu_);  // one fold at a time
-  mutable absl::Mutex mu_;                         // never held while RocksDB is written to
-  absl::CondVar changed_;                          // sealed_, or one of the two flags
+  absl::Mutex fold_mu_ ABSL_ACQUIRED_BEFORE(mu_);  // Allows one fold at a time.
+  mutable absl::Mutex mu_;  // Never held during a write to RocksDB.
+  absl::CondVar changed_;  // Signaled when sealed_, stopping_ or failed_ changes.
   Progress progress_ ABSL_GUARDED_BY(mu_);
-  // Hold every commit behind progress_.folded.
+  // These hold every commit after progress_.folded.
   std::shared_ptr<const Layers> layers_ ABSL_GUARDED_BY(mu_);
-  // The last commit of each layer but the newest; oldest first.
+  // The last commit of each buffer except the newest, oldest first.
   std::deque<Committed> sealed_ ABSL_GUARDED_BY(mu_);
-  std::shared_ptr<const rocksdb::Snapshot> snapshot_ ABSL_GUARDED_BY(mu_);  // of progress_.folded
-  // Of progress_.newest; null until a view asks for it.
+  // As of progress_.folded.
+  std::shared_ptr<const rocksdb::Snapshot> snapshot_ ABSL_GUARDED_BY(mu_);
+  // The state of progress_.newest. Null until a view asks for it.
   mutable std::shared_ptr<const PinnedState> pinned_ ABSL_GUARDED_BY(mu_);
   bool stopping_ ABSL_GUARDED_BY(mu_) = false;
-  bool failed_ ABSL_GUARDED_BY(mu_) = false;  // the database says why
+  bool failed_ ABSL_GUARDED_BY(mu_) = false;  // database_.failure() has the reason.
   base::Thread thread_;
 };
 

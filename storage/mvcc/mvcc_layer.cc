@@ -23,7 +23,7 @@ char* Arena::Allocate(size_t bytes) {
   bytes = (bytes + kAlignment - 1) / kAlignment * kAlignment;
   bytes_ += bytes;
   if (bytes > free_bytes_) {
-    // A block of its own; the rest of the current one stays in use.
+    // A large allocation gets its own block, and the rest of the current block stays in use.
     if (bytes > kBlockBytes / 8) return blocks_.emplace_back(new char[bytes]).get();
     free_ = blocks_.emplace_back(new char[kBlockBytes]).get();
     free_bytes_ = kBlockBytes;
@@ -50,7 +50,7 @@ LayerTable::Node* LayerTable::Lookup(const HashedKey& key) const {
 
 const LayerTable::Node* LayerTable::Find(const HashedKey& key) const { return Lookup(key); }
 
-// Each pass asks for the memory that the next one reads.
+// Each pass prefetches the memory that the next pass reads.
 void LayerTable::Prefetch(absl::Span<const HashedKey> keys) const {
   constexpr size_t kNodeBytes = 128;
   const Slots& slots = *slots_.load(std::memory_order_acquire);
@@ -78,7 +78,7 @@ void LayerTable::Node::Prefetch() const {
 
 void LayerTable::Descend(std::string_view key, Path* path) const {
   Node* at = head_;
-  const Node* beyond = nullptr;  // known not to be below `key`
+  const Node* beyond = nullptr;  // Known to be at or after `key`.
   for (size_t level = kHeightMax; level-- > 0;) {
     Node* next = at->next_[level].load(std::memory_order_acquire);
     while (next != nullptr && next != beyond && next->key_ < key) {
@@ -94,7 +94,7 @@ const LayerTable::Node* LayerTable::FirstFrom(std::string_view key) const {
   Path path{};
   Descend(key, &path);
   const Node* node = path[0]->Next();
-  // The writer may have put one in between since.
+  // The writer may have inserted a smaller key since the descent.
   while (node != nullptr && node->key_ < key) node = node->Next();
   return node;
 }
@@ -145,7 +145,7 @@ LayerTable::Node* LayerTable::FindOrAdd(const HashedKey& key) {
   if (key.key < path[0]->key_ || (behind != nullptr && behind->key_ < key.key)) {
     Descend(key.key, &path);
   }
-  // By the hash's high bits; its low ones choose the slot.
+  // The hash's high bits choose the height, because its low bits choose the slot.
   const auto zeros = static_cast<size_t>(std::countl_zero(key.hash));
   const size_t height = std::min(1 + zeros / 2, kHeightMax);
   Node* const node = NewNode(key.key, height);
@@ -185,7 +185,7 @@ const Version* LayerTable::Set(const HashedKey& key, CommitNumber commit, Versio
       newest->size != bytes.size()) {
     return PushOn(node, commit, kind, {bytes});
   }
-  // No reader looks at the bytes of what is not committed.
+  // Overwriting is safe, because no reader looks at the bytes of an uncommitted version.
   std::copy(bytes.begin(), bytes.end(), newest->memory());
   return newest;
 }

@@ -1,12 +1,14 @@
-// The commits that RocksDB has not got yet (Store F1): for each column family a table of keys, each
-// with the versions that were written of it, newest first. A key is found by its hash, and stands
-// in a skip list once, however often it is written.
+// An in-memory write buffer, which holds the store's commits until they are written to RocksDB in
+// one batch (a "fold", Store F1). It has a table of keys for each column family. Each key has a
+// list of the versions that were written to it, newest first. A hash table finds a key, and a skip
+// list keeps the keys in order, with one node per key however often it is written.
 //
-// A version carries the number of its commit. A reader passes over those above his own, so the
-// writer puts what he has not committed into the same table, and a commit copies nothing.
+// Each version carries the number of its commit, and a reader skips versions newer than the commit
+// that it reads. So the writer puts uncommitted versions into the same table, and a commit copies
+// nothing.
 //
-// Threads: one writer, and any number of readers beside him, without locks. Nothing is freed or
-// moved before the layer goes.
+// One writer and any number of readers may use a buffer concurrently, without locks. Nothing is
+// freed or moved until the buffer is destroyed.
 #pragma once
 
 #include <array>
@@ -22,23 +24,26 @@
 
 namespace holdfast::storage::mvcc {
 
-// Counts the commits since the store was opened, from 1.
+// Numbers the commits since the store was opened, starting at 1.
 using CommitNumber = uint64_t;
-// The writer's sight: also what he has not committed.
+// The writer reads at this commit number, so that it also sees its uncommitted versions.
 inline constexpr CommitNumber kEveryCommit = UINT64_MAX;
 
+// The store's RocksDB column families: the newest record of each key, the history of events (or its
+// index), and all other state.
 enum class Family : uint8_t { kCurrent, kHistory, kMeta };
 
-// Hashed once for all the tables that it is looked up in.
+// A key with its hash, which is computed once for all the tables that the key is looked up in.
 struct HashedKey {
   explicit HashedKey(std::string_view key);
   std::string_view key;
   size_t hash;
 };
 
+// A bump allocator that frees its memory only when it is destroyed.
 class Arena {
  public:
-  // Eight byte alignment.
+  // The result is aligned to eight bytes.
   char* Allocate(size_t bytes);
   size_t bytes() const { return bytes_; }
 
@@ -52,11 +57,13 @@ class Arena {
   size_t bytes_ = 0;
 };
 
-// Its bytes lie right behind it.
+// One value or deletion of a key. The value's bytes directly follow this struct in memory.
 struct Version {
   enum class Kind : uint8_t {
     kValue,
-    kFirstValue,  // of a key that had none: if it is deleted before the fold, nothing is written
+    // The key had no value before. If it is deleted again before the fold, nothing is written to
+    // RocksDB.
+    kFirstValue,
     kDeletion,
   };
 
@@ -69,18 +76,19 @@ struct Version {
   char* memory() { return reinterpret_cast<char*>(this + 1); }
 };
 
+// The keys and versions of one column family in a write buffer.
 class LayerTable {
  public:
   class Node {
    public:
     std::string_view key() const { return key_; }
-    // The newest version up to that commit; null: none.
+    // Returns the newest version at or before `commit`, or null if there is none.
     const Version* At(CommitNumber commit) const {
       const Version* version = newest_.load(std::memory_order_acquire);
       while (version != nullptr && version->commit > commit) version = version->older;
       return version;
     }
-    // Asks the CPU for the start of the newest version.
+    // Prefetches the start of the newest version into the CPU cache.
     void Prefetch() const;
     const Node* Next() const { return next_[0].load(std::memory_order_acquire); }
 
@@ -88,45 +96,51 @@ class LayerTable {
     friend class LayerTable;
     std::atomic<Version*> newest_ = nullptr;
     std::string_view key_;
-    std::atomic<Node*>* next_ = nullptr;  // one for each level that it stands in
+    std::atomic<Node*>* next_ = nullptr;  // One link for each skip list level of this node.
   };
 
   LayerTable();
   LayerTable(const LayerTable&) = delete;
   LayerTable& operator=(const LayerTable&) = delete;
 
-  // Each: null if there is none.
+  // These find `key` itself, the first key at or after it, and the last key before it. Each returns
+  // null if there is none.
   const Node* Find(const HashedKey& key) const;
   const Node* FirstFrom(std::string_view key) const;
   const Node* LastBefore(std::string_view key) const;
-  // Loads these keys and their newest versions into the CPU's cache, all at once. For a few dozen.
+  // Prefetches these keys and their newest versions into the CPU cache, all at once. It is meant
+  // for a few dozen keys.
   void Prefetch(absl::Span<const HashedKey> keys) const;
 
-  // The rest is the writer's. A new newest version, of these parts together.
-  // REQUIRES: `commit` is the one under way.
+  // Only the writer may call the methods from here on.
+  //
+  // Adds a new newest version, whose value is the concatenation of `parts`.
+  // REQUIRES: `commit` is the commit in progress.
   const Version* Push(const HashedKey& key, CommitNumber commit, Version::Kind kind,
                       std::initializer_list<std::string_view> parts);
-  // The same where only the last version of a commit counts: it may take the room of the one
-  // before.
+  // Like Push(), for keys where only the last version of a commit matters. It may overwrite the
+  // previous version of the same commit in place.
   const Version* Set(const HashedKey& key, CommitNumber commit, Version::Kind kind,
                      std::string_view bytes);
-  // Takes back all that was written for this commit.
+  // Discards everything that was written for `commit`.
   void Abandon(CommitNumber commit);
   size_t bytes() const { return nodes_.bytes() + versions_.bytes(); }
 
  private:
-  static constexpr size_t kHeightMax = 12;  // a quarter of the nodes of one level stand in the next
+  // A quarter of the nodes of each level are also in the next.
+  static constexpr size_t kHeightMax = 12;
   static constexpr size_t kSlotsMin = 64;
 
   struct Slot {
     std::atomic<Node*> node = nullptr;
-    size_t hash = 0;  // written before `node`, once
+    size_t hash = 0;  // Written once, before `node`.
   };
-  using Slots = std::vector<Slot>;  // open addressing; a power of two, at most half of them taken
+  // A hash table with open addressing. Its size is a power of two, and it is at most half full.
+  using Slots = std::vector<Slot>;
   using Path = std::array<Node*, kHeightMax>;
 
   Node* Lookup(const HashedKey& key) const;
-  // The last node of each level below `key`; head_ if there is none.
+  // Sets `path` to the last node before `key` on each level, or to head_ if there is none.
   void Descend(std::string_view key, Path* path) const;
   Node* NewNode(std::string_view key, size_t height);
   Node* FindOrAdd(const HashedKey& key);
@@ -134,12 +148,14 @@ class LayerTable {
   const Version* PushOn(Node* node, CommitNumber commit, Version::Kind kind,
                         std::initializer_list<std::string_view> parts);
 
-  Arena nodes_;  // apart from the values: a search stays within little memory
+  Arena nodes_;  // Separate from the values, so that a search touches little memory.
   Arena versions_;
   Node* const head_;
-  Path last_added_{};  // leads to the place behind it, where the next key often belongs
+  // The path to just after the last added key, where the next key often belongs.
+  Path last_added_{};
   size_t keys_ = 0;
-  // A reader may still be in a smaller one, which has all the keys that he may see.
+  // Old, smaller hash tables are kept, because a reader may still use one. It has all the keys that
+  // this reader may see.
   std::vector<std::unique_ptr<Slots>> all_slots_;
   std::atomic<Slots*> slots_ = nullptr;
 };
@@ -149,7 +165,7 @@ class Layer {
   LayerTable& operator[](Family family) { return tables_[static_cast<size_t>(family)]; }
   const LayerTable& operator[](Family family) const { return tables_[static_cast<size_t>(family)]; }
 
-  // The writer's.
+  // Discards everything that was written for `commit`. Only the writer may call it.
   void Abandon(CommitNumber commit);
   size_t bytes() const;
 
@@ -157,7 +173,7 @@ class Layer {
   std::array<LayerTable, 3> tables_;
 };
 
-// Newest first; the first is the one that is written to.
+// Newest first. The writer writes to the first one.
 using Layers = std::vector<std::shared_ptr<Layer>>;
 
 }  // namespace holdfast::storage::mvcc

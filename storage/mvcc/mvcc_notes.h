@@ -1,13 +1,17 @@
-// The notes of revisions (Changes H1): one record of the meta family for each commit.
+// The storage format of revision metadata (who made a change, when and why), which the store treats
+// as an opaque "note" on a revision (Changes H1). Each commit writes its notes as one record in the
+// column family `meta`:
 //
-//   key:    kNotesPrefix, then the commit's last noted revision, inverted (8 bytes, big endian)
-//   value:  runs in rising order: first revision, how many, length of the note, the note
+//   key:    kNotesPrefix, then the commit's last revision with a note, inverted (8 bytes, big
+//           endian)
+//   value:  runs of consecutive revisions with the same note, in ascending order. Each run has its
+//           first revision, the number of revisions, the note's length and the note.
 //
-// Inverted, so that new notes lie next to the meta records that every commit writes, and RocksDB's
-// compactions do not take the old ones along each time. A program that knows no notes never looks
-// at these keys, so they need no new format.
+// The revision is inverted so that new notes sort next to the meta records that every commit
+// writes. RocksDB's compactions then do not rewrite the old notes each time. A release without
+// revision metadata never reads these keys, so they need no new store format.
 //
-// Threads: one at a time.
+// Only one thread at a time may use a NoteRuns object.
 #pragma once
 
 #include <cstdint>
@@ -20,20 +24,22 @@
 namespace holdfast::storage::mvcc {
 
 std::string EncodeNotesKey(int64_t last_revision);
-// nullopt: a key of another kind.
+// Returns the last revision, or nullopt if `key` is not the key of a notes record.
 std::optional<int64_t> DecodeNotesKey(std::string_view key);
 
-// The first note from `revision` on. nullopt: none, or bytes that no encoder made.
+// Returns the first note at or after `revision` in a record's value. Returns nullopt if there is
+// none or the value is malformed.
 std::optional<RevisionNote> DecodeNote(std::string_view runs, int64_t revision);
 
-// Collects the value of one commit.
+// Builds the record value for one commit.
 class NoteRuns {
  public:
-  // REQUIRES: last() < first <= last.
+  // Gives the revisions [first, last] this note. REQUIRES: last() < first <= last.
   void Add(int64_t first, int64_t last, std::string_view note);
   bool empty() const { return last_ == 0; }
   int64_t last() const { return last_; }
-  // Valid until Clear, which is all that may follow. REQUIRES: !empty().
+  // Returns the encoded value. It is valid until Clear(), which must be the next call.
+  // REQUIRES: !empty().
   std::string_view Finish();
   void Clear();
 

@@ -20,12 +20,13 @@ std::string NameOf(const std::string& path) { return path.substr(path.rfind('/')
 FileRewriter::FileRewriter(rocksdb::DB* db, rocksdb::ColumnFamilyHandle* family,
                            const std::atomic<bool>* stop)
     : db_(db), family_(family), stop_(stop), last_level_(db->NumberLevels(family) - 1) {
-  options_.compression = rocksdb::kDisableCompressionOption;  // as the family's options say
+  // Means: use the column family's setting.
+  options_.compression = rocksdb::kDisableCompressionOption;
   options_.output_file_size_limit = db->GetOptions(family).target_file_size_base;
 }
 
 rocksdb::Status FileRewriter::Run(const rocksdb::Slice* last_key, bool last_level_too) {
-  // Files of the first level overlap: they move together.
+  // The files on level 0 overlap, so they must move together.
   const std::vector<std::string> newest = FilesOf(0, nullptr);
   if (!newest.empty() && !*stop_) {
     if (rocksdb::Status status = Rewrite(newest, 0, NextLevelWithFiles()); !status.ok()) {
@@ -76,7 +77,7 @@ rocksdb::Status FileRewriter::Rewrite(std::vector<std::string> files, int level,
     rocksdb::Status status =
         db_->CompactFiles(options_, family_, files, to_level, /*output_path_id=*/-1, &made);
     for (const std::string& file : made) written_.insert(NameOf(file));
-    // A file is in another compaction, or was: it is gone then.
+    // A file is in another compaction, or such a compaction has already removed it.
     const bool taken = status.IsAborted() || status.IsInvalidArgument();
     if (!taken) return status;
     AwaitOtherCompactions(files);

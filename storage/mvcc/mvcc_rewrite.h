@@ -1,9 +1,10 @@
-// Rewriting the files of a column family in place, to give back what deleted records still take.
+// Rewrites the table files of a RocksDB column family, to free the space that deleted records still
+// take.
 //
-// Not by CompactRange: that flushes first, and RocksDB 7.8 chooses the families to flush before it
-// waits for the write under way. With the WAL off a crash would then leave a part of that write.
-// The same holds for Checkpoint with a flush of its own (upstream pull request 11148). Nothing here
-// flushes.
+// It does not use CompactRange, because that flushes first, and RocksDB 7.8 chooses the column
+// families to flush before it waits for the write in progress. With the WAL off, a crash would then
+// leave only part of that write. The same applies to a Checkpoint that does its own flush (upstream
+// pull request 11148). Nothing here flushes.
 #pragma once
 
 #include <atomic>
@@ -15,17 +16,17 @@
 
 namespace holdfast::storage::mvcc {
 
-// One file after the other, on the calling thread: what writes need compacted goes on beside it.
-// What a compaction of RocksDB's own has taken meanwhile is left to that, and waited for: who
-// defragments looks at the files afterwards.
+// Rewrites one file after another on the calling thread, so RocksDB can still run the compactions
+// that writes need. If one of those has taken a file, the rewriter leaves the file to it and waits
+// for it, because the caller of a defragmentation inspects the files afterwards.
 class FileRewriter {
  public:
-  // `stop`, once set, ends it after the file at hand.
+  // Setting `stop` ends the rewrite after the current file.
   FileRewriter(rocksdb::DB* db, rocksdb::ColumnFamilyHandle* family, const std::atomic<bool>* stop);
 
-  // Files that begin at or before `last_key`; null: all. Moves everything to the last level, which
-  // is where deleted records go; then, with `last_level_too`, rewrites the files there that this
-  // did not write.
+  // Rewrites the files that begin at or before `last_key`, or all files if it is null. It moves
+  // their data to the last level, where RocksDB drops deleted records. With `last_level_too`, it
+  // then also rewrites the files on that level that it did not write itself.
   rocksdb::Status Run(const rocksdb::Slice* last_key, bool last_level_too);
 
  private:

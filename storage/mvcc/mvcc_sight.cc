@@ -36,7 +36,7 @@ absl::StatusOr<std::optional<std::string_view>> Sight::Get(Family family, std::s
 FamilyCursor::FamilyCursor(const Sight& sight, Family family, std::string_view begin,
                            std::string_view end, Access access)
     : commit_(sight.commit), begin_(begin), end_(end) {
-  // Without the bounds, a step beyond the last key would walk over all that was deleted there.
+  // Without the bounds, a step beyond the last key would walk over all tombstones there.
   rocksdb::ReadOptions options = sight.options();
   if (!begin.empty()) options.iterate_lower_bound = &begin_;
   if (!end.empty()) options.iterate_upper_bound = &end_;

@@ -1,7 +1,8 @@
-// The three column families as of one commit (Store F2): what the layers say of a key, and where
-// they say nothing, what RocksDB does.
+// Reads the store's three column families as of one commit (Store F2). Recent commits are in
+// in-memory write buffers until a "fold" writes them to RocksDB. So a read looks in the buffers
+// first, and falls back to RocksDB for keys that they do not have.
 //
-// Threads: a Sight any; a cursor one at a time.
+// A MergedView is thread-safe. Only one thread at a time may use a cursor.
 #pragma once
 
 #include <cstdint>
@@ -20,46 +21,49 @@
 
 namespace holdfast::storage::mvcc {
 
-// What is pointed at outlives it.
+// Everything that it points to must outlive it.
 struct Sight {
   const Database* database = nullptr;
-  // Of a commit that the layers reach back to. Null for the writer, whose layers cover whatever a
-  // fold may bring.
+  // A snapshot of a commit after which `buffers` has every write. It is null for the writer, whose
+  // buffers cover whatever a fold may add to RocksDB.
   const rocksdb::Snapshot* snapshot = nullptr;
   const Layers* layers = nullptr;
   CommitNumber commit = kEveryCommit;
 
   rocksdb::ReadOptions options() const;
-  // Null: RocksDB has to be asked.
+  // Returns the key's newest visible version in the buffers, or null if RocksDB must be asked.
   const Version* FindInLayers(Family family, const HashedKey& key) const;
-  // nullopt: there is none. The bytes lie in a layer, or in `pin`.
+  // Returns the key's value, or nullopt if it has none. The bytes are in a write buffer or in
+  // `pin`.
   absl::StatusOr<std::optional<std::string_view>> Get(Family family, std::string_view key,
                                                       rocksdb::PinnableSlice* pin) const;
 };
 
-// The keys of one family in [begin, end), in their order or against it. The writer may add versions
-// between two steps, at keys that the cursor has reached.
+// Iterates over the keys of one column family in [begin, end), forward or backward. Between two
+// steps, the writer may add versions to keys that the cursor has already reached.
 class FamilyCursor {
  public:
-  // kBulk reads table files in large pieces, and leaves the block cache to other readers.
+  // kBulk reads table files in large chunks, and leaves the block cache to other readers.
   enum class Access { kCached, kBulk };
 
-  // `end` empty: none. All arguments outlive this.
+  // An empty `end` means no upper bound. All arguments must outlive this object.
   FamilyCursor(const Sight& sight, Family family, std::string_view begin, std::string_view end,
                Access access = Access::kCached);
   FamilyCursor(const FamilyCursor&) = delete;
   FamilyCursor& operator=(const FamilyCursor&) = delete;
 
-  // To the first key from this one on; Step then goes up. REQUIRES: it is not below `begin`.
+  // Moves to the first key at or after `key`. Step() then moves forward. REQUIRES: `key` is not
+  // before `begin`.
   void Seek(std::string_view key);
-  // To the last key up to this one; Step then goes down. REQUIRES: it is below `end`.
+  // Moves to the last key at or before `key`. Step() then moves backward. REQUIRES: `key` is before
+  // `end`.
   void SeekBack(std::string_view key);
   void Step();
 
-  // False at the end, or on an error: see status().
+  // Returns false at the end and on an error. status() distinguishes the two.
   bool Valid() const { return valid_; }
   rocksdb::Status status() const { return base_->status(); }
-  // Valid until it moves.
+  // The key and the value are valid until the cursor moves.
   std::string_view key() const { return key_; }
   std::string_view value() const {
     return in_layer() ? version_->bytes() : base_->value().ToStringView();
@@ -67,16 +71,18 @@ class FamilyCursor {
   bool in_layer() const { return version_ != nullptr; }
 
  private:
+  // The cursor's position in one write buffer.
   struct Head {
     const LayerTable* table = nullptr;
-    const LayerTable::Node* node = nullptr;  // null: nothing more; else one that the sight has
+    // Null at the end. Otherwise it has a version that the view can see.
+    const LayerTable::Node* node = nullptr;
     const Version* version = nullptr;
   };
 
   const LayerTable::Node* Behind(const Head& head) const;
-  // To this node, or the first behind it that the sight has.
+  // Moves `head` to `node`, or to the first node after it that the view can see.
   void Place(Head* head, const LayerTable::Node* node) const;
-  // To the nearest key that is not deleted.
+  // Moves to the nearest key that is not deleted.
   void Settle();
   void LeaveKey();
 
@@ -84,12 +90,12 @@ class FamilyCursor {
   const rocksdb::Slice begin_;
   const rocksdb::Slice end_;
   std::unique_ptr<rocksdb::Iterator> base_;
-  absl::InlinedVector<Head, 4> heads_;  // oldest first
+  absl::InlinedVector<Head, 4> heads_;  // Oldest buffer first.
   bool up_ = true;
   bool valid_ = false;
   bool base_at_key_ = false;
   std::string_view key_;
-  const Version* version_ = nullptr;  // null: RocksDB's counts
+  const Version* version_ = nullptr;  // Null if the value comes from RocksDB.
 };
 
 }  // namespace holdfast::storage::mvcc

@@ -54,7 +54,7 @@ class TableFile : public rocksdb::FSRandomAccessFile {
     return IOStatus::OK();
   }
 
-  // Hints, both: whatever the system answers is fine.
+  // This and Hint() are only hints, so their errors are ignored.
   IOStatus Prefetch(uint64_t offset, size_t bytes, const IOOptions& /*options*/,
                     IODebugContext* /*debug*/) override {
     ::readahead(fd_.get(), static_cast<off_t>(offset), bytes);
@@ -68,7 +68,7 @@ class TableFile : public rocksdb::FSRandomAccessFile {
   }
 
  private:
-  // False: no answer. An error, too, is left to a plain read.
+  // Returns false if the request needs a plain read instead, which includes any error.
   bool ReadCached(rocksdb::FSReadRequest* request) const {
     const iovec into = {request->scratch, request->len};
     // Since Linux 5.9 this also starts the read of what is missing.

@@ -1,12 +1,12 @@
-// A table file as RocksDB reads it, which lets a lookup of many keys ask the disk for all their
-// blocks at once (Store D1). RocksDB's own would need io_uring for that, which Debian's lacks, and
-// does it within one file only.
+// A reader of RocksDB table files that lets a lookup of many keys request all their blocks from the
+// disk at once (Store D1). RocksDB's own reader needs io_uring for that, which Debian's build
+// lacks, and does it only within one file.
 //
-// A MultiRead with a timeout, however long, waits for nothing: a request that the system's cache
-// cannot serve is TimedOut, and on its way from the disk. Where the file system cannot tell, it
-// waits as every other read does.
+// A MultiRead with any timeout, however long, never waits. A request that the page cache cannot
+// serve returns TimedOut, and the kernel starts to read it from the disk. If the file system does
+// not support non-blocking reads, MultiRead waits like any other read.
 //
-// Threads: any. Errors: RocksDB's own texts, which mvcc::ToStatus goes by.
+// Thread-safe. Errors use RocksDB's own messages, because mvcc::ToStatus relies on them.
 #pragma once
 
 #include <chrono>
@@ -17,10 +17,10 @@
 
 namespace holdfast::storage::mvcc {
 
-// As ReadOptions::io_timeout.
+// Set ReadOptions::io_timeout to this for such a non-blocking read.
 inline constexpr std::chrono::microseconds kWithoutWaiting{1};
 
-// Null: it cannot be opened.
+// Returns null if the file cannot be opened.
 std::unique_ptr<rocksdb::FSRandomAccessFile> OpenTableFile(const std::string& path);
 
 }  // namespace holdfast::storage::mvcc

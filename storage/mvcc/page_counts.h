@@ -1,7 +1,8 @@
-// How many keys were left after the last pages that were read (Store K4). Every page of a list
-// reports that number, and counting it again each time would make the list's cost quadratic.
+// Caches how many keys remain after recently read pages of paginated range requests (Store K4).
+// Every page reports that number, and recounting it each time would make the cost of a list
+// quadratic.
 //
-// The keys of a revision never change, so an entry never becomes wrong. Threads: any.
+// The keys at a revision never change, so an entry never becomes wrong. Thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -19,7 +20,7 @@ class PageCounts {
   static constexpr size_t kListsMax = 256;
   static constexpr size_t kEntryBytesMax = 4096;
 
-  // At `revision`, no key lies between `last_key` and `next_key`, and `count` keys lie in the range
+  // At `revision`, there is no key between `last_key` and `next_key`, and there are `count` keys
   // from `next_key` to `range_end`.
   struct Rest {
     int64_t revision = 0;
@@ -29,14 +30,16 @@ class PageCounts {
     int64_t count = 0;
   };
 
-  // Forgets the oldest entry if there are too many.
+  // Evicts the oldest entry if the cache is full. Ignores an entry whose keys exceed
+  // kEntryBytesMax.
   void Add(Rest rest);
-  // Returns the number of keys in the range if it is the rest of a page, and forgets that entry.
+  // If the range is the remainder of a cached page, returns its number of keys and removes the
+  // entry.
   std::optional<int64_t> Take(int64_t revision, std::string_view key, std::string_view range_end);
 
  private:
   std::mutex mutex_;
-  std::deque<Rest> rests_;  // oldest first
+  std::deque<Rest> rests_;  // Oldest first.
 };
 
 }  // namespace holdfast::storage::mvcc

@@ -1,5 +1,5 @@
-// Opens a RocksDB database with every supported release. Older ones return a raw pointer, and newer
-// ones only a std::unique_ptr.
+// Opens a RocksDB database with any supported release of RocksDB. Older releases return a raw
+// pointer, and newer ones only a std::unique_ptr.
 #pragma once
 
 #include <rocksdb/db.h>
@@ -9,7 +9,8 @@
 
 namespace holdfast::storage::mvcc {
 
-// Calls `open` with the argument in which rocksdb::DB::Open and its variants return the database.
+// Calls `open` with the output argument that rocksdb::DB::Open and its variants expect, and stores
+// the opened database in `db`.
 template <class Open>
 rocksdb::Status OpenInto(std::unique_ptr<rocksdb::DB>* db, const Open& open) {
 #if ROCKSDB_MAJOR >= 10
