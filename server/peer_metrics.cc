@@ -38,7 +38,7 @@ void AddTopologyMetrics(const Config& config, const Replica* replica, MetricsReg
                        });
 }
 
-// With the names and labels that etcd's alerts and dashboard use.
+// Adds the peer traffic metrics, with the names and labels that etcd's alerts and dashboard use.
 void AddTrafficMetrics(const PeerTraffic* traffic, MetricsRegistry* registry) {
   const auto add = [&](const char* name, const char* help, const char* label,
                        uint64_t PeerTraffic::Totals::*total) {

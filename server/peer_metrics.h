@@ -1,4 +1,5 @@
-// The metrics of the connections to the other members, and of the sites.
+// Registers the metrics for the peer connections to the other members, and for the sites (data
+// centers) in which the members run.
 #pragma once
 
 #include "server/config/config.h"
@@ -7,7 +8,7 @@
 
 namespace holdfast::server {
 
-// `replica` and `messenger` outlive the registry's last scrape.
+// `replica` and `messenger` must outlive the registry's last scrape.
 void AddPeerMetrics(const Config& config, const Replica* replica, Messenger* messenger,
                     MetricsRegistry* registry);
 

@@ -21,7 +21,8 @@
 namespace holdfast::server {
 namespace {
 
-// The core counts time in ticks: fine enough to spread elections, coarse enough to cost nothing.
+// The Raft core counts time in ticks. They are fine enough to spread out election timeouts, and
+// coarse enough that their cost is negligible.
 constexpr int kTicksPerHeartbeat = 10;
 constexpr absl::Duration kReplayWaitMax = absl::Seconds(1);
 constexpr absl::Duration kReplayPoll = absl::Milliseconds(2);
@@ -194,7 +195,8 @@ absl::Status Replica::OpenTransport() {
     return published ? published->disk_id : 0;
   };
   options.program_level = kProgramLevel;
-  // Not the state machine's, which may rise a moment after a checkpoint has it.
+  // This does not use the state machine's cluster version, which may rise a moment after a
+  // checkpoint already contains the new version.
   options.data_level = [this] { return data_dir_->level(); };
   options.store_level = [this] { return machine_->store_level(); };
   options.on_level = std::bind_front(&Replica::RaiseLevel, this);
@@ -256,7 +258,7 @@ protocol::StoreId Replica::store() const {
 Index Replica::IndexOfRights() const {
   if (data_dir_->level() == 0) return Index();
   const raft::NodeStatus status = node_->status();
-  // What the log says to be committed lags a moment. The only voter will commit all that it has.
+  // The commit index in the log lags slightly. A sole voter will commit every entry that it has.
   const raft::Membership& members = *status.membership;
   const bool alone = !members.joint() && members.voters.size() == 1 && members.IsVoter(status.id);
   return std::max(identity_.joined_at, alone ? status.last : status.commit);
@@ -285,7 +287,8 @@ void Replica::WaitForReplay() const {
 
 bool Replica::awaits_rights() const {
   if (has_rights_.load()) return false;
-  // The node's index moves only when the state machine has published all of a batch, rights too.
+  // The node's applied index advances only after the state machine has published a whole batch,
+  // including its permission changes.
   if (node_->status().applied < rights_at_) return true;
   has_rights_.store(true);
   return false;
@@ -306,7 +309,7 @@ void Replica::HandOver(absl::Duration at_most) {
     wait->done.Signal();
   });
   absl::MutexLock lock(&wait->mutex);
-  // The node keeps the time; this is for a node that does not.
+  // The node enforces the timeout. This longer wait only guards against a node that fails to.
   if (!wait->done.WaitFor(&wait->mutex, 2 * at_most, [&] { return wait->result.has_value(); })) {
     return;
   }

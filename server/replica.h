@@ -1,6 +1,6 @@
-// One copy of the replicated state, with all that keeps it like the others': the data directory,
-// the log, the state machine, the Raft node and its transport; and the way to it, the pipeline
-// behind an admission.
+// A member's copy of the replicated state, with everything that keeps it in sync with the other
+// members: the data directory, the Raft log, the state machine, the Raft node and its transport. It
+// also owns admission control and the request pipeline, through which requests reach the Raft node.
 #pragma once
 
 #include <atomic>
@@ -35,34 +35,42 @@ class Replica {
   struct Options {
     base::Runtime* runtime = nullptr;
     Config config;
-    Messenger* messenger = nullptr;  // once this has run, stopped before it is destroyed
-    int store_files_max = 0;         // that RocksDB keeps open
+    // Once the replica has run, the messenger must be stopped before the replica is destroyed.
+    Messenger* messenger = nullptr;
+    int store_files_max = 0;  // The most files that RocksDB keeps open.
     std::optional<RestorePlan>
-        restore;  // what the data directory is to be filled from, if anything
+        restore;  // The backup to import into the data directory, if any.
     std::function<void()> on_removed;
     std::function<void(const protocol::StoreId& newer)> on_replaced;
     std::function<void(const absl::Status&)> on_fatal;
   };
-  // Finds out who this member is, and opens what it has. Nothing runs before Run(): whoever listens
-  // to the state machine says so until then. Errors: a text for the operator, perhaps with a
-  // storage::Damage; nothing is left open.
+  // Determines this member's identity and opens its data. Nothing runs until Run(), so listeners of
+  // the state machine must register before that call.
+  //
+  // An error has a message for the operator and may carry a storage::Damage. After an error,
+  // nothing is left open.
   static absl::StatusOr<std::unique_ptr<Replica>> Open(Options options);
   ~Replica() { Stop(); }
 
   void Run();
-  // Until the log is replayed up to what this member knew to be committed, so that its first
-  // answers are not older than its last ones. Bounded, because old answers (their age is told) are
-  // better than none.
+  // Blocks until the log is replayed up to the last commit index that this member knew, so that its
+  // first responses after a restart are not older than its last ones before it. The wait has a time
+  // limit, because stale responses, which report their age, are better than none.
   void WaitForReplay() const;
-  // The level was above 0 when this member started, and it has not yet applied what was committed
-  // when it joined, or what it knew to be committed before it restarted: its store may be of a time
-  // before auth was on, and is for no client's eyes. Once false, it stays so. Any thread, cheap.
+  // Returns true while the store may still be in a state from before auth was enabled, and so must
+  // not be served to clients. That is the case if the cluster version was above 0 when this member
+  // started, and the member has not yet applied what was committed when it joined, or what it knew
+  // to be committed before it restarted. Once the result is false, it stays false. Cheap and
+  // thread-safe.
   bool awaits_rights() const;
 
   MemberIds ids() const { return {.cluster_id = identity_.cluster_id, .self = identity_.self}; }
+  // Returns the id of the store (one incarnation of the cluster) that this member belongs to.
   protocol::StoreId store() const;
-  // True from the start of a restored member that replaces its source only by presumption, until
-  // EndWaitForSource. Meanwhile it names no store to its peers, so it stops nobody.
+  // Applies to a member restored from a backup that is only presumed to replace the backup's source
+  // cluster, because the operator has not said so. Returns true from startup until
+  // EndWaitForSource. In that time the member reports no store id to its peers, so it causes no
+  // member of the source cluster to stop.
   bool waits_for_source() const { return waits_for_source_; }
   void EndWaitForSource() { waits_for_source_ = false; }
   const Predecessor& predecessor() const { return identity_.predecessor; }
@@ -75,15 +83,16 @@ class Replica {
   RequestPipeline* pipeline() const { return pipeline_.get(); }
   Admission* admission() const { return admission_.get(); }
 
-  // So that a planned stop costs the cluster no election: looks for a successor, for `at_most`.
-  // Clients are served meanwhile: what they ask for waits for the successor, and goes on to it.
+  // If this member is the leader, tries for up to `timeout` to transfer leadership, so that a
+  // planned stop does not cause an election. Clients are still served in that time: their requests
+  // wait for the new leader and are forwarded to it.
   void HandOver(absl::Duration at_most);
   Topology topology() const { return transport_->topology(); }
   const PeerTraffic& peer_traffic() const { return *peer_traffic_; }
   NodeId NextHop(NodeId to) const { return transport_->NextHop(to); }
-  // Ends the peers' streams, before the messenger stops.
+  // Closes the Raft streams to the other members. Call it before the messenger stops.
   void LeavePeers() { transport_->Stop(); }
-  // After both ports are closed. Idempotent.
+  // Call this after the client port and the peer port are closed. Idempotent.
   void Stop();
 
  private:
@@ -99,14 +108,14 @@ class Replica {
   const Options options_;
   Identity identity_;
   SpaceLimits space_limits_;
-  Index rights_at_;  // what awaits_rights() waits for
+  Index rights_at_;  // The index that awaits_permissions() waits for.
   mutable std::atomic<bool> has_rights_{false};
-  // In the order of their creation; destroyed the other way round.
+  // These are declared in the order of their creation, and destroyed in reverse order.
   std::unique_ptr<DataDir> data_dir_;
   std::unique_ptr<RequestPipeline> pipeline_;
   std::unique_ptr<KvStateMachine> machine_;
   std::unique_ptr<storage::LogStore> log_;
-  Index known_commit_;  // as recovered; a hint
+  Index known_commit_;  // The commit index recovered from the log; only a hint.
   std::optional<OwnStore> own_store_;
   std::atomic<bool> waits_for_source_ = false;
   std::optional<HistoryCheck> history_;

@@ -20,7 +20,8 @@ using command::v1::Command;
 
 enum class Signer { kNone, kUser, kAdministrator };
 
-// No default: a new command does not compile before it is here.
+// The switch has no default, so that a new kind of command does not compile until it is listed
+// here.
 Signer SignerNeededBy(const Command& command) {
   switch (command.op_case()) {
     case Command::kPut:
@@ -39,7 +40,7 @@ Signer SignerNeededBy(const Command& command) {
     case Command::kRaiseRevision:
     case Command::kAuth:
       return Signer::kAdministrator;
-    // No call of a client becomes one of these.
+    // No client request turns into one of these commands.
     case Command::kMemberAttributes:
     case Command::kClusterBirth:
     case Command::kLeaseExpiry:
@@ -58,7 +59,7 @@ Signer SignerNeededBy(const Command& command) {
 bool VisitAccessesOf(const Command& command, AccessVisitor visit) {
   if (command.has_put()) return VisitAccesses(command.put(), visit);
   if (command.has_delete_range()) return VisitAccesses(command.delete_range(), visit);
-  return VisitAccesses(command.txn(), visit);  // of any other command it is empty
+  return VisitAccesses(command.txn(), visit);  // The txn is empty for any other command.
 }
 
 }  // namespace
@@ -85,7 +86,8 @@ absl::Status CheckRights(const Command& command, const Rights& rights,
   }
   absl::Status verdict;
   absl::flat_hash_set<int64_t> judged_leases;
-  // Changes M2: below the level it is judged as an older member judges it.
+  // Below that cluster version, the command must be authorized exactly as an older member would
+  // authorize it (Changes M2).
   const bool with_marks = command.with_marks() && rights.tables().state.level() >= kUserMarks.level;
   const bool of_rollout = with_marks && command.staging() != command::v1::NOT_STAGING;
   VisitAccessesOf(command, [&](const KeyAccess& access) {
@@ -103,7 +105,8 @@ absl::Status CheckRights(const Command& command, const Rights& rights,
   return verdict;
 }
 
-// The answer too: that the request is the one of before, only the caller's own digest says.
+// The stored response is checked as well as the request, because only the caller's own digest says
+// that this request is the same as the original one.
 bool MayShowAgain(const Command& command, const google::protobuf::Message& answer,
                   const Rights& rights) {
   if (!rights.tables().enabled()) return true;
@@ -141,7 +144,7 @@ absl::StatusOr<ApplyResult> ApplyAuthChange(const std::string& encoded, const Ap
 
 void ForgetTokens(uint64_t incarnation, const ApplyContext& context,
                   storage::MvccStore::Writer& writer) {
-  // Of no key none is derived: everybody knows the incarnation.
+  // An empty key stays empty. A key derived from the incarnation alone would not be secret.
   if (context.auth == nullptr || context.auth->state.token_key().empty()) return;
   auth::v1::State& state = context.auth->state;
   std::string key = state.token_key();

@@ -1,5 +1,7 @@
-// Auth P3: a command is judged where it is applied, by the rights at that place of the log. And the
-// commands that change those rights. Part of ApplyCommand; the errors are its.
+// Authorizes commands as they are applied, against the permissions at their position in the Raft
+// log (Auth P3), and applies the commands that change users and roles. A command's "signer" is the
+// caller that is recorded in it. These functions are part of ApplyCommand and report errors as it
+// does.
 #pragma once
 
 #include <cstdint>
@@ -11,27 +13,32 @@
 
 namespace holdfast::server {
 
-// Of whoever the command names; they point into `tables`, and last until those change.
+// Returns the permissions of the command's signer. The result points into `tables`, and is valid
+// until they change.
 Rights RightsOfSigner(const command::v1::Command& command, const AuthTables& tables);
 
-// Whether the command needs no user, or names one whose login still holds. A refusal is no stamp's
-// answer: the caller logs in, and sends the same again (Auth P7).
+// Returns OK if the command needs no user, or names a user whose login is still valid. An error is
+// not stored as the final result for the command's request id, because the caller logs in again and
+// resends the same request (Auth P7).
 absl::Status CheckSigner(const command::v1::Command& command, const Rights& rights);
 
-// After CheckSigner. OK, PermissionDenied, or the disk's error.
+// Checks that the signer may run the command. Call it after CheckSigner. Returns OK,
+// PermissionDenied or a disk error.
 absl::Status CheckRights(const command::v1::Command& command, const Rights& rights,
                          const storage::MvccStore::Writer& writer);
 
-// Auth P7: whether the answer that was kept for the command's stamp may be shown once more.
+// Returns whether the signer of a retried write may still see `response`, which the write session
+// stored for the command's request id (Auth P7).
 bool MayShowAgain(const command::v1::Command& command, const google::protobuf::Message& answer,
                   const Rights& rights);
 
-// Its answer is a ResponseHeader.
+// Applies an encoded change to users or roles. The response is a ResponseHeader.
 absl::StatusOr<ApplyResult> ApplyAuthChange(const std::string& encoded, const ApplyContext& context,
                                             storage::MvccStore::Writer& writer);
 
-// Auth T1: another incarnation may have lost the end of the log, and gives the ids in it to other
-// users. So no token of before holds in it.
+// Invalidates all tokens when a new incarnation of the cluster begins (Auth T1). The new
+// incarnation may have lost the end of the log, and would then give the user ids from those entries
+// to other users.
 void ForgetTokens(uint64_t incarnation, const ApplyContext& context,
                   storage::MvccStore::Writer& writer);
 

@@ -26,7 +26,8 @@ namespace {
 using command::v1::Command;
 using etcdserverpb::DeleteRangeRequest;
 
-// Protobuf's JSON differs between its releases, and all members must store the same bytes.
+// Encodes the record by hand, because Protobuf's JSON output differs between its releases and all
+// members must store the same bytes.
 std::string EncodeWaiting(const v1::Rollout& rollout) {
   const auto bytes = [](const std::string& text) { return absl::Base64Escape(text); };
   const nlohmann::ordered_json json = {{"id", std::to_string(rollout.id())},
@@ -45,8 +46,8 @@ std::string EncodeWaiting(const v1::Rollout& rollout) {
   return json.dump(-1, ' ', false, nlohmann::ordered_json::error_handler_t::replace);
 }
 
-// Every step before Write only reads, so a refusal leaves nothing behind. A step that returns false
-// has set either refusal_ or disk_.
+// Every step before Write only reads, so a rejected proposal changes nothing. A step that returns
+// false has set either rejection_ or disk_status_.
 class ProposalWriter {
  public:
   ProposalWriter(const Command& command, const Rights& rights, const v1::Rule& rule,
@@ -110,7 +111,8 @@ class ProposalWriter {
   int ranges_ = 0;
   int64_t keys_in_ranges_ = 0;  // A key counts once for each range that it is in.
   size_t answer_bytes_ = 0;
-  // Of the rollouts that come before this one. Read for the first deletion of a range.
+  // The changes of the rollouts that are ahead of this one. They are read at the first range
+  // deletion.
   std::optional<ChangeSet> proposed_;
   std::unique_ptr<google::protobuf::Message> response_;
   etcdserverpb::ResponseHeader* header_ = nullptr;
@@ -137,7 +139,8 @@ bool ProposalWriter::Describe() {
 
 bool ProposalWriter::FindWaiting() {
   waiting_ = GetRollout(WaitingKey(rule_.prefix()));
-  // A job that writes its keys one by one makes a single proposal.
+  // Plain writes by one user are merged, so that a job that writes its keys one by one makes a
+  // single proposal.
   joins_waiting_ = waiting_.has_value() && waiting_->plain() && record_.plain() &&
                    waiting_->proposer_id() == record_.proposer_id() &&
                    waiting_->incarnation() == record_.incarnation();
@@ -210,7 +213,8 @@ bool ProposalWriter::Add(const DeleteRangeRequest& request,
   return true;
 }
 
-// The range may have further keys by the time this proposal is tried.
+// Also deletes the keys in `range` that this or an earlier proposal would add, because they may
+// exist by the time this proposal is tried.
 bool ProposalWriter::DeleteProposedKeys(const DeleteRangeRequest& range) {
   if (!proposed_.has_value()) {
     proposed_.emplace();
@@ -232,14 +236,15 @@ bool ProposalWriter::DeleteProposedKeys(const DeleteRangeRequest& range) {
   return disk_.ok();
 }
 
-// A waiting proposal gives way only to one that would overwrite all of it anyway.
+// A new proposal replaces the waiting one only if it would overwrite all of that one's keys anyway.
 bool ProposalWriter::FindPlace() {
   if (!waiting_.has_value() || waiting_->incarnation() != record_.incarnation()) return true;
   if (joins_waiting_) {
     record_ = *waiting_;
     return true;
   }
-  // So a small request never makes apply read a large set.
+  // The sizes are compared first, so that a small request never makes the apply thread read a large
+  // change set.
   if (std::ssize(changes_) >= waiting_->keys()) {
     const absl::StatusOr<ChangeSet> set = ReadChangeSet(RangesOf(writer_), waiting_->id());
     if (!Check(set.status())) return false;

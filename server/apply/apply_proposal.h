@@ -1,5 +1,6 @@
-// Rollout S3: stores a write as the waiting proposal of its prefix. Part of ApplyCommand; the
-// errors are its.
+// Stores a write to a staged prefix as that prefix's waiting proposal, instead of executing it. A
+// staged rollout later tries the proposal on some mirrors and commits it (Rollout S3). This is part
+// of ApplyCommand and reports errors as it does.
 #pragma once
 
 #include "absl/status/statusor.h"
@@ -11,8 +12,8 @@
 
 namespace holdfast::server {
 
-// The response is that of the write, with the id of the rollout in its header.
-// REQUIRES: JudgeStaging has made the command a proposal under `rule`.
+// Returns the response that the write would have had, with the rollout's id in its header.
+// REQUIRES: CheckStaging has decided that the command is a proposal under `rule`.
 absl::StatusOr<ApplyResult> ApplyProposal(const command::v1::Command& command, const Rights& rights,
                                           const v1::Rule& rule, storage::MvccStore::Writer& writer);
 

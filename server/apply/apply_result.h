@@ -1,4 +1,5 @@
-// What applying commands gave, and who is told.
+// The results of applying commands to the state machine, and the interface through which they
+// return to the proposer.
 #pragma once
 
 #include <cstdint>
@@ -11,31 +12,35 @@
 
 namespace holdfast::server {
 
-// Of one command: a status with etcd's exact text (wire/etcd/etcd_errors.h) or one of the
-// responses (of the header, only the revision is filled).
+// The result of one command: either an error with etcd's exact text (wire/etcd/etcd_errors.h), or a
+// response. In the response's header, only the revision is filled in.
 struct ApplyResult {
   absl::Status status;
-  // Exactly one is set if status is ok and the command has an answer.
+  // Set if the status is OK and the command has a response.
   std::unique_ptr<google::protobuf::Message> response;
-  // Of a stamped write (server/apply/apply_session.h): whether this is what its stamp is answered
-  // for good (kFinal), and was answered before (kRepeated). kNone: of no stamp, or nothing is
-  // settled yet.
+  // Applies to a write in a write session, which carries a request id so that retries take effect
+  // once (server/apply/apply_session.h).
+  //   - kNone: the write has no request id, or its result is not final yet.
+  //   - kFinal: this is the final result for the request id.
+  //   - kRepeated: this is the final result, and it was already returned for an earlier attempt.
   enum class Stamp { kNone, kFinal, kRepeated } stamp = Stamp::kNone;
 };
 
+// A result, with the sequence number that the proposer gave its command.
 struct Completion {
   uint64_t sequence = 0;
   ApplyResult result;
 };
 
-// Who proposes this process's commands.
+// The component that proposes this process's commands to Raft and receives their results.
 class Proposer {
  public:
   virtual ~Proposer() = default;
-  // Stands in each of its commands.
+  // Returns the id that this proposer writes into each of its commands.
   virtual uint64_t origin() const = 0;
-  // From the state machine (apply thread), once a batch is committed to the store: the results of
-  // all commands of this process in it. Cheap: hands over and returns.
+  // Receives the results of all of this process's commands in one batch. The state machine calls it
+  // on the apply thread once the batch is committed to the store, so it must only hand the results
+  // over and return.
   virtual void Complete(std::vector<Completion> completions) = 0;
 };
 

@@ -19,7 +19,7 @@ bool IsPlainPut(const etcdserverpb::PutRequest& put) {
          !protocol::HasAttributes(put);
 }
 
-// Whether it consists of nothing but new values and deletions.
+// Returns whether the command consists only of plain puts and deletions.
 bool IsPlainWrite(const Command& command) {
   if (command.has_put()) return IsPlainPut(command.put());
   const auto plain = [](const etcdserverpb::RequestOp& op) {
@@ -36,7 +36,8 @@ bool LiesUnder(const storage::KeySpan& keys, std::string_view prefix) {
   return end == storage::KeySpan::kZero || (keys.kind == Kind::kBounded && keys.end <= end);
 }
 
-// Without rules these keys are empty, so a deletion of all keys works again.
+// Rejects a write to the reserved keys. Without rules those keys do not exist, so ranges are not
+// checked and a client can delete all keys again.
 absl::Status CheckNotReserved(const Command& command, const RuleTable& rules) {
   std::string_view reserved;
   bool in_range = false;
@@ -106,7 +107,7 @@ absl::Status MayPush(const Rights& rights) {
 absl::StatusOr<StagingVerdict> JudgeStaging(const Command& command, const Rights& rights,
                                             const RuleTable& rules) {
   StagingVerdict verdict;
-  // Members write rollouts, rollbacks and undos themselves, and none of these is staged.
+  // Members themselves write rollouts, rollbacks and undos, and none of these is staged.
   if (command.with_marks() || command.by_member()) {
     ForEachWrite(command, [&verdict](const storage::KeySpan& keys) {
       verdict.changes_rules |= keys.begin.starts_with(kRuleKeys);

@@ -1,5 +1,7 @@
-// Rollout S1, S2 and S11: what the rules of staged prefixes make of a write. Part of ApplyCommand,
-// and only from kStagedRollouts.level on.
+// Enforces the rules of staged prefixes on writes. A write to such a prefix is rejected, is stored
+// as a proposal for a staged rollout, or is a push: an emergency write that takes effect at once
+// (Rollout S1, S2 and S11). This is part of ApplyCommand, and applies only from the cluster version
+// of kStagedRollouts on.
 #pragma once
 
 #include <string>
@@ -12,24 +14,26 @@
 namespace holdfast::server {
 
 struct StagingVerdict {
-  // Not null: the write is stored as a proposal under this rule, instead of being executed.
+  // If not null, the write is stored as a proposal under this rule instead of being executed.
   const v1::Rule* proposal_under = nullptr;
   bool changes_rules = false;
-  bool changes_records = false;  // rules or rollouts
-  std::string note = {};         // an encoded Note, to be added to that of the command
+  bool changes_records = false;  // Whether it changes a rule or a rollout.
+  std::string note = {};  // Encoded revision metadata (a Note) to add to the command's own.
 };
 
-// Of a put, a delete or a transaction. An error is the refusal.
+// Decides how to handle a put, a delete or a transaction. An error means that the write is
+// rejected.
 absl::StatusOr<StagingVerdict> JudgeStaging(const command::v1::Command& command,
                                             const Rights& rights, const RuleTable& rules);
 
-// The keys that a put, a delete or any branch of a transaction could write.
+// Visits the keys that a put, a delete or any branch of a transaction could write.
 void ForEachWrite(const command::v1::Command& command,
                   absl::FunctionRef<void(const storage::KeySpan&)> visit);
-// Empty unless the command is a push.
+// Returns the reason given for a push, or an empty string if the command is not a push.
 const std::string& PushReason(const command::v1::Command& command);
 
-// OK, or PermissionDenied with what to grant.
+// Returns OK if the caller may push. Otherwise the PermissionDenied error names the permission to
+// grant.
 absl::Status MayPush(const Rights& rights);
 
 }  // namespace holdfast::server

@@ -9,7 +9,7 @@
 namespace holdfast::server {
 namespace {
 
-// Empty if the revision has no note.
+// Returns an empty Note if the revision has no metadata.
 absl::StatusOr<command::v1::Note> StoredNote(const storage::MvccStore::View& view,
                                              int64_t revision) {
   const auto found = view.FindNote(revision);

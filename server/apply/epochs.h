@@ -1,10 +1,11 @@
-// Epochs tell apart two histories that use the same revisions, as a store has after its disks were
-// put back to an earlier state (docs/internals/recovery.md).
+// Epochs distinguish two histories that use the same revision numbers, which happens after a
+// cluster's disks are restored to an earlier state (docs/internals/recovery.md).
 //
 // An epoch is the run of revisions that were written in one Raft term. Its id is a hash of the
-// command that wrote the first of them, and that command holds a number that each process draws at
-// its start. Every member therefore computes the same id, and a term that is used a second time
-// gets another one. The id is stored in the note of each revision, which earlier releases ignore.
+// command that wrote the first of them, and that command contains a random number that each process
+// picks at startup. Every member therefore computes the same id, and a term that is used a second
+// time gets a different one. The id is stored in each revision's metadata, where earlier releases
+// ignore it.
 #pragma once
 
 #include <cstdint>
@@ -18,17 +19,19 @@
 
 namespace holdfast::server {
 
-// 0: unknown, because the revision is compacted, in the future, or was applied by an earlier
-// release. Errors: the store's.
+// Returns the id of the epoch that `revision` belongs to. Returns 0 if it is unknown, because the
+// revision is compacted, is in the future, or was applied by an earlier release. Errors come from
+// the store.
 absl::StatusOr<uint64_t> EpochAt(const storage::MvccStore::View& view, int64_t revision);
 
-// The epoch of the newest revision. Threads: the apply thread.
+// Tracks the epoch of the newest revision. Only the apply thread may use it.
 class NewestEpoch {
  public:
   static absl::StatusOr<NewestEpoch> Of(const storage::MvccStore::View& view);
 
-  // Called when the entry at (`index`, `term`) has written the revisions from `first_revision` on.
-  // Returns the encoded Note fields that name their epoch; they are valid until the next call.
+  // Call this when the log entry at (`index`, `term`) has written the revisions from
+  // `first_revision` on. Returns the encoded fields of the revision metadata (a Note) that name
+  // their epoch. The result is valid until the next call.
   std::string_view Extend(const command::v1::Command& command, Index index, Term term,
                           int64_t first_revision);
 

@@ -1,6 +1,7 @@
-// The features that an older holdfastd cannot follow. Each needs a cluster version, or "level",
-// which says what the log may hold. Features::Require raises it once the members have agreed (Auth
-// G1). A test compares this table with the one in docs/run/upgrade.md.
+// Lists the features that an older holdfastd does not support. Each needs a minimum cluster
+// version, a number that determines which commands the Raft log may contain. Features::Require
+// raises the cluster version once the members have agreed (Auth G1). A test compares this table
+// with the one in docs/run/upgrade.md.
 #pragma once
 
 #include <algorithm>
@@ -10,25 +11,27 @@
 
 namespace holdfast::server {
 
-// Who has to agree. A member that responds, and does not support the feature, always prevents it.
+// Which members must agree before a feature is enabled. In both cases, a member that responds and
+// does not support the feature prevents it.
 enum class Consent : uint8_t { kAll, kMajority };
 
 struct Feature {
-  // Where the cluster records that it has the level.
+  // Where the cluster records that it has reached the feature's cluster version.
   enum class Record : uint8_t {
     kWithUsers,    // In the tables of users and roles, and in member.json (Auth G4).
     kStoreFormat,  // The store's format implies it.
-    kNowhere,      // It leaves nothing in the store, so the members are asked at each use.
+    kNowhere,  // The feature leaves nothing in the store, so the members are asked at each use.
   };
 
   uint32_t level = 0;
-  // The level that its first use sets, which may bring later features along.
+  // The cluster version that the feature's first use sets. It may enable later features too.
   uint32_t raises_to = level;
   Record record = Record::kWithUsers;
-  int store_format = 0;  // 0: it needs no particular one.
+  int store_format = 0;  // 0 if the feature needs no particular format.
   Consent consent = Consent::kAll;
-  std::string_view release = {};  // The first that supports it.
-  // Begins the error while members have not agreed. What the operator has to do follows.
+  std::string_view release = {};  // The first release that supports the feature.
+  // The start of the error message while the members have not agreed. Instructions for the operator
+  // are appended to it.
   std::string_view message = {};
 };
 
@@ -39,7 +42,7 @@ inline constexpr Feature kUsers = {
     .message =
         "holdfast: before the first use of users and roles, every member must confirm that its "
         "holdfastd supports them; nothing was changed"};
-// Signing keys that rotate, and ending tokens.
+// Rotation of token signing keys, and revocation of tokens.
 inline constexpr Feature kTokenUpkeep = {
     .level = 2,
     .raises_to = 3,
@@ -47,25 +50,28 @@ inline constexpr Feature kTokenUpkeep = {
     .message =
         "holdfast: before the first use of rollbacks without root, rotate-key, end-tokens or "
         "recover, every member must confirm that its holdfastd supports them; nothing was changed"};
-// Whoever has lost root's password cannot remove a dead member.
+// Resetting root's password. A majority is enough, because an operator who has lost that password
+// cannot remove a dead member.
 inline constexpr Feature kRootRecovery = {.level = 2,
                                           .raises_to = 3,
                                           .consent = Consent::kMajority,
                                           .release = "0.9.0",
                                           .message = kTokenUpkeep.message};
-// Marker keys in the transactions of any user (Changes M2).
+// Marker keys, which record rollbacks and acceptances, in the transactions of any user (Changes
+// M2).
 inline constexpr Feature kUserMarks = {
     .level = 3,
     .release = "0.11.0",
     .message =
         "holdfast: before the first use of rollbacks without root, every member must confirm that "
         "its holdfastd supports them; nothing was changed"};
-// --root-password-file (Auth F1). An older member that was passed over would go on showing its keys
-// to anybody, so a majority is enough only while there have been no keys.
+// Enabling auth with --root-password-file (Auth F1). An older member that was skipped would keep
+// serving its keys to any client, so a majority is enough only if the cluster has never held a key.
 inline constexpr Feature kAuthBootstrap = {
     .level = 3, .release = "0.11.0", .message = kUsers.message};
 inline constexpr Feature kAuthBootstrapWithoutKeys = {
     .level = 3, .consent = Consent::kMajority, .release = "0.11.0", .message = kUsers.message};
+// Store format 3, which keeps the history in segment files.
 inline constexpr Feature kSegments = {
     .level = 4,
     .record = Feature::Record::kStoreFormat,
@@ -78,6 +84,7 @@ inline constexpr Feature kRevisionRaise = {
     .release = "0.13.0",
     .message =
         "holdfast: every member must confirm that it can raise the revision; nothing was changed"};
+// Keys with an expiry time or metadata.
 inline constexpr Feature kKeyAttributes = {
     .level = 6,
     .record = Feature::Record::kStoreFormat,
@@ -93,21 +100,23 @@ inline constexpr Feature kStagedRollouts = {
         "holdfast: before the first rule, every member must confirm that its holdfastd supports "
         "staged rollouts; nothing was changed"};
 
-// In the order of their levels.
+// All features, in the order of their cluster versions.
 inline constexpr std::array kFeatures = {&kUsers,         &kTokenUpkeep,
                                          &kRootRecovery,  &kUserMarks,
                                          &kAuthBootstrap, &kAuthBootstrapWithoutKeys,
                                          &kSegments,      &kRevisionRaise,
                                          &kKeyAttributes, &kStagedRollouts};
+// The highest cluster version that this binary supports.
 inline constexpr uint32_t kProgramLevel = kFeatures.back()->level;
 
-// The highest level that a member lets the cluster rise to. With --store-format=2 it is that of the
-// last release without store format 3, so that a downgrade stays possible (Store V2).
+// Returns the highest cluster version that this member agrees to. With --store-format=2
+// (`use_segments` is false), it is that of the last release without store format 3, so that a
+// downgrade stays possible (Store V2).
 constexpr uint32_t AgreedLevel(bool use_segments) {
   return use_segments ? kProgramLevel : kSegments.level - 1;
 }
 
-// Whether this program knows a level that is recorded with users and roles.
+// Returns whether this binary knows a cluster version that is recorded with the users and roles.
 constexpr bool KnowsStoredLevel(uint32_t level) {
   return level == 0 || std::ranges::any_of(kFeatures, [level](const Feature* feature) {
            return feature->record == Feature::Record::kWithUsers && feature->level == level;

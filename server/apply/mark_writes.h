@@ -1,6 +1,7 @@
-// The operations on marks (Changes M1) that a member adds to a transaction.
+// Helpers with which a member builds its own transactions, such as those that write the marker keys
+// for rollbacks and acceptances (marker_keys.h, Changes M1).
 //
-// Threads: any.
+// All functions are thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -17,14 +18,15 @@ namespace holdfast::server {
 
 void AddPut(std::string_view key, std::string_view value, etcdserverpb::TxnRequest* txn);
 void AddDelete(std::string_view key, etcdserverpb::TxnRequest* txn);
-// `mod_revision` 0: there is no such key.
+// Adds a compare that holds while `key` has `mod_revision`. With 0, the key must be absent.
 void RequireUnchanged(std::string_view key, int64_t mod_revision, etcdserverpb::TxnRequest* txn);
-// The same, of whatever the key holds. Errors: the disk's.
+// Adds a compare that holds while `key` is as it is in `view`. Returns an error if the disk read
+// fails.
 absl::Status RequireAsInView(const storage::MvccStore::View& view, std::string_view key,
                              etcdserverpb::TxnRequest* txn);
 
-// Puts it under `key`, and deletes the oldest ones that are beyond kAcceptancesMax then. Errors:
-// the disk's.
+// Adds a put of `acceptance` under `key`, and deletes the oldest acceptances if there would be more
+// than kAcceptancesMax. Returns an error if the disk read fails.
 absl::Status AddAcceptance(const storage::MvccStore::View& view, const std::string& key,
                            const v1::Acceptance& acceptance, etcdserverpb::TxnRequest* txn);
 

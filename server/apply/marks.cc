@@ -16,11 +16,13 @@ constexpr std::string_view kAccepted = "holdfast/accepted/";
 constexpr std::string_view kAcceptedOnly = "holdfast/accepted-only/";
 constexpr std::string_view kRepair = "holdfast/repair/";
 
-// Of one kind of marks: twice what members write, should others have put keys there.
+// The limit for one kind of marker. It is twice what members write, in case clients have put keys
+// there.
 constexpr int64_t kReadKeysMax = 2 * kAcceptancesMax;
 constexpr size_t kReadBytesMax = size_t{16} << 20;
 
-// `take(record, mark)` for each value that a member wrote: those name their incarnation.
+// Calls `visit(record, marker)` for each value that a member wrote. Such values name their
+// incarnation.
 template <class Mark, class Take>
 absl::Status ReadMarks(const storage::MvccStore::View& view, std::string_view kind, Take take) {
   storage::RangeResult found;
@@ -30,7 +32,7 @@ absl::Status ReadMarks(const storage::MvccStore::View& view, std::string_view ki
                                     .page_bytes = kReadBytesMax},
                                    &found);
   google::protobuf::util::JsonParseOptions options;
-  options.ignore_unknown_fields = true;  // of a later release
+  options.ignore_unknown_fields = true;  // A later release may add fields.
   for (const storage::KeyValue& record : found.kvs) {
     Mark mark;
     if (google::protobuf::util::JsonStringToMessage(record.value, &mark, options).ok() &&
@@ -67,7 +69,7 @@ absl::StatusOr<std::vector<AcceptanceMark>> ReadAcceptances(const storage::MvccS
     const auto take = [&](const storage::KeyValue& record, v1::Acceptance& acceptance) {
       acceptance.set_last_revision(record.mod_revision);
       if (kind == kAccepted) {
-        // Who may write this key must not speak for another prefix.
+        // A user who may write this key must not be able to approve changes to another prefix.
         if (record.key != AcceptedKey(acceptance.prefix())) return;
       } else {
         acceptance.set_first_revision(record.mod_revision);

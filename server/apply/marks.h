@@ -1,12 +1,13 @@
-// What members remember of repairs (Changes M1): ordinary keys with JSON in them, so they are
-// replicated, backed up, and readable by any client and without a quorum.
+// Marker keys record acceptances and unfinished rollbacks (Changes M1). An acceptance is an
+// approval that lets changes pass the guards of mirrors. Markers are ordinary keys with JSON
+// values, so they are replicated, backed up, and readable by any client and without a quorum.
 //
-//   holdfast/accepted/PREFIX    an Acceptance of all that happened below PREFIX
+//   holdfast/accepted/PREFIX    an Acceptance of all changes so far under PREFIX
 //   holdfast/accepted-only/N    an Acceptance of one revision of a rollback or an undo
-//   holdfast/repair/PREFIX      a Repair: a rollback in parts that is not finished
+//   holdfast/repair/PREFIX      a Repair: the progress of an unfinished rollback in batches
 //
-// Nothing reserves these keys: a value that a member did not write is passed over.
-// Threads: any.
+// These keys are not reserved, so a value that a member did not write is ignored. All functions are
+// thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -23,9 +24,9 @@
 
 namespace holdfast::server {
 
-// The oldest goes when another comes.
+// At this limit, a new acceptance deletes the oldest one.
 inline constexpr size_t kAcceptancesMax = 256;
-// One more is refused.
+// At this limit, another rollback in batches is rejected.
 inline constexpr size_t kRepairsMax = 64;
 
 bool IsMarkKey(std::string_view key);
@@ -33,21 +34,22 @@ std::string AcceptedKey(std::string_view prefix);
 std::string AcceptedOnlyKey(int64_t planned_at_revision);
 std::string RepairKey(std::string_view prefix);
 
-// Without the revision that writes it, which its author cannot know: that is the key's.
+// Encodes a marker as JSON. The value cannot contain the revision that writes it, which is not
+// known yet, so readers take that from the key's mod_revision.
 std::string EncodeMark(const google::protobuf::Message& mark);
 
 struct AcceptanceMark {
   std::string key;
-  v1::Acceptance acceptance;  // its last revision is the key's mod_revision
+  v1::Acceptance acceptance;  // Its last revision is the key's mod_revision.
 };
-// Of every incarnation, the newest first. Errors: the disk's.
+// Returns the acceptances of every incarnation of the cluster, newest first, or a disk error.
 absl::StatusOr<std::vector<AcceptanceMark>> ReadAcceptances(const storage::MvccStore::View& view);
 
 struct RepairMark {
   int64_t mod_revision = 0;
-  v1::Repair repair;  // with `lost` and `first_revision`
+  v1::Repair repair;  // `lost` and `first_revision` are filled in.
 };
-// By prefix. `incarnation`: the cluster's.
+// Returns the unfinished rollbacks, sorted by prefix. `incarnation` is the cluster's current one.
 absl::StatusOr<std::vector<RepairMark>> ReadRepairs(const storage::MvccStore::View& view,
                                                     uint64_t incarnation);
 

@@ -1,4 +1,5 @@
-// Reads who has made a revision, when and why (Changes H1). Threads: any.
+// Reads the metadata of a revision: who made it, when and why (Changes H1). The API calls this
+// metadata a Note. The free functions are thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -11,21 +12,22 @@
 
 namespace holdfast::server {
 
-// nullopt: it has none. Errors: the disk's.
+// Returns nullopt if the revision has no metadata, or a disk error.
 absl::StatusOr<std::optional<command::v1::Note>> NoteAt(const storage::MvccStore::View& view,
                                                         int64_t revision);
 
-// Whether the change is a *decision*: a push, a revert, a rollback or an undo. Mirrors do not go
-// back past one.
+// Returns whether the revision is a "decision": a deliberate correction by a push (an emergency
+// write), a revert, a rollback or an undo. A mirror never falls back to data from before a
+// decision.
 bool IsDecision(const command::v1::Note& note);
 
-// Tells the decisions among the revisions of a history, with one lookup for each revision.
+// Finds out which revisions of a history are decisions, with one lookup for each revision.
 class DecisionReader {
  public:
   explicit DecisionReader(const storage::MvccStore::View* view) : view_(view) {}
 
   bool IsAt(int64_t revision);
-  // The first error of the disk.
+  // Returns the first disk error, or OK.
   const absl::Status& status() const { return status_; }
 
  private:
@@ -35,7 +37,8 @@ class DecisionReader {
   absl::Status status_;
 };
 
-// For messages: "at revision 7 by deploy from 10.0.0.5", as far as it is known.
+// Returns a text for messages, such as "at revision 7 by deploy from 10.0.0.5". Unknown parts are
+// left out.
 std::string DescribeRevision(const storage::MvccStore::View& view, int64_t revision);
 
 }  // namespace holdfast::server

@@ -1,5 +1,6 @@
-// The staged keys that some client mirrors as credentials, where a change may be a revocation and
-// must therefore be neither proposed nor reverted (Rollout S12). Pure.
+// Protects keys under a staged prefix that some client mirrors as credentials. A change to such a
+// key may revoke access and must take effect at once, so it must be neither staged as a proposal
+// nor reverted (Rollout S12). These are pure functions.
 #pragma once
 
 #include <cstddef>
@@ -12,13 +13,15 @@
 
 namespace holdfast::server {
 
-// For each mirrored prefix, the name of one such client.
+// Maps each prefix that is mirrored as credentials to the name of one client that mirrors it.
 using Revocations = std::map<std::string, std::string>;
 inline constexpr size_t kRevocationPrefixesMax = 1024;
 
 bool HoldsKey(const Revocations& held, std::string_view key);
+// Returns the part of an error message that names the client and the prefix, and says what to do.
 std::string RevocationsText(const Revocations::value_type& held);
-// FailedPrecondition if the put, deletion or transaction could write such a key, and is no push.
+// Returns FailedPrecondition if the put, deletion or transaction could write a credential key,
+// unless it is a push (an emergency write that skips the rollout).
 absl::Status CheckNoRevocation(const command::v1::Command& command, const Revocations& held);
 
 }  // namespace holdfast::server

@@ -1,10 +1,11 @@
-// The keys in which members keep rules and rollouts (Rollout R1). From cluster level 7 on, clients
-// can read them but not write them.
+// The keys in which members store the state of staged rollouts (Rollout R1). A rule makes a prefix
+// staged, so that changes to it are tried on some mirrors before they are committed. From cluster
+// version 7 on, clients can read these keys but not write them.
 //
 //   holdfast/rules/PREFIX       a Rule, as JSON
 //   holdfast/rollouts/PREFIX    the Rollout in progress, or the last one
 //   holdfast/waiting/PREFIX     the Rollout that comes next
-//   holdfast/sets/ID/KEY        what rollout ID does to KEY: "+" and the new value, or "-"
+//   holdfast/sets/ID/KEY        rollout ID's change to KEY: "+" and the new value, or "-" to delete
 #pragma once
 
 #include <cstdint>
@@ -23,7 +24,8 @@ using protocol::kSetKeys;
 using protocol::kStagingKeys;
 using protocol::kWaitingKeys;
 
-// Whoever may write this key may skip the steps of a rollout. The key itself is never written.
+// A user with permission to write this key may skip the steps of a rollout. The key itself is never
+// written.
 inline constexpr std::string_view kPushPermissionKey = "holdfast/push";
 
 inline std::string RuleKey(std::string_view prefix) {
@@ -39,7 +41,7 @@ inline std::string SetPrefix(int64_t rollout) {
   return std::string(kSetKeys) + std::to_string(rollout) + "/";
 }
 
-// Whether any key with the prefix can be among `keys`.
+// Returns whether `keys` can include a key that starts with `prefix`.
 inline bool TouchesPrefix(const storage::KeySpan& keys, std::string_view prefix) {
   using Kind = storage::KeySpan::Kind;
   if (keys.empty()) return false;

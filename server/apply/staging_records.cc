@@ -14,7 +14,7 @@ namespace {
 
 bool ParseStagingRecord(std::string_view json, google::protobuf::Message* record) {
   google::protobuf::util::JsonParseOptions options;
-  options.ignore_unknown_fields = true;  // of a later release
+  options.ignore_unknown_fields = true;  // A later release may add fields.
   return google::protobuf::util::JsonStringToMessage(std::string(json), record, options).ok();
 }
 

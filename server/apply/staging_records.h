@@ -1,4 +1,5 @@
-// Reads the values of the keys in staging_keys.h. Pure. Threads: any.
+// Decodes the records of staged rollouts (rules, rollouts and change sets), which are stored under
+// the keys in staging_keys.h. The functions are pure and thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -18,27 +19,29 @@
 namespace holdfast::server {
 
 inline constexpr size_t kRulesMax = 256;
-// Of one proposal. They are part of the state machine, so they are not settings.
+// The limits of one proposal. They are not configurable, because they are part of the state machine
+// and must be the same on all members.
 inline constexpr int64_t kProposalKeysMax = 10'000;
 inline constexpr int64_t kProposalBytesMax = int64_t{4} << 20;
 inline constexpr int kProposalRangesMax = 128;
 
-// nullopt: no member has written this value under this key.
+// Returns nullopt unless the value is a valid rule that a member would have written under this key.
 std::optional<v1::Rule> DecodeRule(std::string_view key, std::string_view value);
-// A record cannot name the revision that writes it, so that is filled in from `mod_revision`.
+// A record cannot contain the revision that writes it, so the revision of a commit or a revert is
+// filled in from `mod_revision`. Returns nullopt if the value is not a valid record.
 std::optional<v1::Rollout> DecodeRollout(std::string_view value, int64_t mod_revision);
 
 inline bool IsInProgress(const v1::Rollout& rollout) {
   return rollout.state() == v1::Rollout::TRYING || rollout.state() == v1::Rollout::WATCHING;
 }
-// Such as "rollout 47 of ann".
+// Returns a name for messages, such as "rollout 47 of ann".
 std::string NameOfRollout(const v1::Rollout& rollout);
 
-// The new value of each key; nullopt: it is deleted.
+// Maps each changed key to its new value, or to nullopt if the key is deleted.
 using ChangeSet = std::map<std::string, std::optional<std::string>, std::less<>>;
 std::string EncodeSetEntry(const std::optional<std::string>& value);
 
-// The Range method of a view or of a writer.
+// Calls the Range method of a store's view or writer. RangesOf creates one.
 using RangeReader =
     absl::FunctionRef<absl::Status(const storage::RangeOptions&, storage::RangeResult*)>;
 template <class Store>
@@ -48,18 +51,18 @@ auto RangesOf(const Store& store) {
   };
 }
 
-// Errors: the disk's.
+// Reads the changes of the rollout with the id `rollout`. Returns an error if the disk read fails.
 absl::StatusOr<ChangeSet> ReadChangeSet(RangeReader read, int64_t rollout);
 
-// The rules in force. They do not nest.
+// The current rules, by staged prefix. One rule's prefix never contains another's.
 class RuleTable {
  public:
   using Rules = std::map<std::string, v1::Rule, std::less<>>;
 
-  // Errors: the disk's.
+  // Returns an error if the disk read fails.
   static absl::StatusOr<RuleTable> Read(RangeReader read);
 
-  // The first rule that applies to any of the keys; null: none does.
+  // Returns the first rule that applies to any of the keys, or null if there is none.
   const v1::Rule* Find(const storage::KeySpan& keys) const;
   const Rules& rules() const { return rules_; }
 

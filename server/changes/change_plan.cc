@@ -23,9 +23,9 @@ namespace {
 using command::v1::Note;
 using protocol::Upload;
 
-// The tags and lengths of one key's compare and operation.
+// The Protobuf tags and lengths of one key's compare and operation.
 constexpr size_t kKeyOverheadBytes = 40;
-// Kubernetes keeps its objects here, and takes one revision to be one object.
+// Kubernetes keeps its objects here, and assumes that each revision changes one object.
 constexpr std::string_view kKubernetesPrefix = "/registry/";
 
 absl::Status MayChange(const Rights& rights, storage::KeySpan keys) {
@@ -58,14 +58,15 @@ bool HasExpired(const KeyState& state, absl::Time now) {
   return state.has_value() && state->expires != 0 && absl::FromUnixSeconds(state->expires) <= now;
 }
 
-// Its owner has only extended its life.
+// Returns whether the only change to the key is a later expiry time.
 bool WasRenewed(const ChangedKey& key) {
   return key.older.has_value() && key.now.has_value() && key.older->expires != 0 &&
          key.now->expires > key.older->expires && key.now->value == key.older->value &&
          key.now->metadata == key.older->metadata;
 }
 
-// Of the value that a key is to get back. nullopt unless that is stored in parts.
+// Returns the manifest of the value to restore, or nullopt unless that is a large value stored in
+// parts.
 std::optional<protocol::Manifest> ManifestOf(const ChangedKey& changed) {
   if (!changed.older.has_value() || !Upload::NamedBy(changed.key, changed.older->value))
     return std::nullopt;
@@ -91,9 +92,9 @@ class RestorePlanner {
   absl::Status ChooseResumed();
   bool LookAt(const ChangedKey& changed);
   absl::Status CheckUntouched(const ChangedKey& changed);
-  // Changes H11: the key gets a revision of its own.
+  // Returns whether the key must be written in a revision of its own (Changes H11).
   bool GoesAlone(std::string_view key) const;
-  // True: it belongs to the part that is being planned.
+  // Assigns the key to a batch. Returns true if that is the batch being planned.
   bool Place(const ChangedKey& changed);
   void AddWrite(const ChangedKey& changed);
   bool IsNeededPart(const ChangedKey& part, const Upload& upload);
@@ -101,7 +102,7 @@ class RestorePlanner {
   absl::Status TellOfTarget();
   absl::Status AddRepairMark();
   absl::Status AddOwnAcceptance();
-  // The unfinished one that this goes on with, or takes the place of.
+  // Returns the marker of the unfinished rollback that this one resumes or replaces, or null.
   const RepairMark* OwnMark() const;
 
   Search* const search_;
@@ -111,7 +112,7 @@ class RestorePlanner {
   const KeyScope scope_;
   DifferencePage page_;
   std::vector<RepairMark> repairs_;
-  v1::Repair task_;  // as it stands before this part
+  v1::Repair task_;  // The rollback's state before this batch.
   ChangePlan plan_;
   etcdserverpb::TxnRequest missing_parts_;  // Of large values. They are written first.
   size_t missing_bytes_ = 0;
@@ -121,8 +122,8 @@ class RestorePlanner {
   size_t part_bytes_ = 0;
   bool last_went_alone_ = false;
   bool first_went_alone_ = false;
-  std::string next_key_;               // the first of the second part
-  std::optional<std::string> common_;  // prefix of all keys that differ
+  std::string next_key_;  // The first key of the second batch.
+  std::optional<std::string> common_;  // The common prefix of all keys that differ.
 };
 
 absl::StatusOr<ChangePlan> RestorePlanner::Run() {
@@ -144,14 +145,14 @@ absl::StatusOr<ChangePlan> RestorePlanner::Run() {
       /*few=*/request_.resume() && GoesAlone(task_.next_key()));
   if (!status.ok()) return status;
   const RepairMark* const mark = OwnMark();
-  // Also if its first call is sent again.
+  // The same rollback keeps its first revision, even if its first call is sent again.
   if (mark != nullptr && !mark->repair.lost() && mark->repair.undo() == task_.undo() &&
       mark->repair.to_revision() == task_.to_revision()) {
     task_.set_first_revision(mark->repair.first_revision());
   }
   if (status = TellOfTarget(); !status.ok()) return status;
   if (request_.dry_run()) {
-    // The mark has to go, even if no key is left.
+    // The marker key has to be deleted even if no key is left to restore.
     response_->set_parts(std::max<int64_t>(parts_, mark != nullptr ? 1 : 0));
     return ChangePlan();
   }
@@ -178,10 +179,10 @@ absl::Status RestorePlanner::ChooseTask() {
   task_.set_why(request_.why());
   task_.set_force(request_.force());
   task_.set_incarnation(terms_.incarnation);
-  // A caller that cannot resume gets one revision, as it always has.
+  // A caller that cannot resume gets a single revision by default.
   const bool whole = request_.grouping() == v1::GROUPING_DEFAULT && !request_.in_parts();
   task_.set_grouping(whole ? v1::KEYS_TOGETHER : request_.grouping());
-  // An undo concerns the keys of its revision alone: those are judged one by one.
+  // An undo affects only the keys of its revision, so their permissions are checked one by one.
   if (request_.has_undo()) return ChooseUndo();
   if (absl::Status verdict = MayChange(*terms_.rights, scope_.span()); !verdict.ok()) {
     return verdict;
@@ -193,7 +194,8 @@ absl::Status RestorePlanner::ChooseTask() {
 }
 
 absl::Status RestorePlanner::ChooseUndo() {
-  // Else "denied" and "nothing to do" would spell out the names of keys, letter by letter.
+  // Without this check, a caller could discover key names letter by letter from the difference
+  // between "denied" and "nothing to do".
   if (!scope_.prefix().empty()) {
     absl::Status verdict = terms_.rights->OverKeys(Use::kRead, scope_.span());
     if (!verdict.ok()) return verdict;
@@ -232,7 +234,7 @@ absl::Status RestorePlanner::ChooseResumed() {
 }
 
 bool RestorePlanner::LookAt(const ChangedKey& changed) {
-  // First: nothing is told of a key that the caller may not read.
+  // This check comes first, so that nothing is revealed about a key that the caller may not read.
   if (task_.undo() &&
       !search_->Keep(MayChange(*terms_.rights, storage::KeySpan::Of(changed.key, "")))) {
     return false;
@@ -241,11 +243,12 @@ bool RestorePlanner::LookAt(const ChangedKey& changed) {
   while (!changed.key.starts_with(*common_)) common_->pop_back();
   if (ManifestOf(changed).has_value())
     common_->resize(std::min(common_->size(), protocol::NamespacePrefixOf(changed.key).size()));
-  if (SameContent(changed.now, changed.older)) return true;  // an undo finds it taken back
+  if (SameContent(changed.now, changed.older)) return true;  // The key is already undone.
   const std::optional<Upload> upload = Upload::OfPart(changed.key);
   if (upload.has_value() && !IsNeededPart(changed, *upload)) return search_->status().ok();
   v1::Tally* const tally = response_->mutable_tally();
-  // Changes H7: a dead session's lock must not come back, nor a live service's registration go.
+  // Leased keys are skipped, so that a dead client's lock does not come back and a live service's
+  // registration is not removed (Changes H7).
   if (WasRenewed(changed) || Leased(changed.now) || Leased(changed.older) ||
       Leased(changed.newer)) {
     if (request_.dry_run() || next_key_.empty()) tally->set_leased(tally->leased() + 1);
@@ -259,7 +262,8 @@ bool RestorePlanner::LookAt(const ChangedKey& changed) {
   } else if (in_this_part) {
     AddWrite(changed);
   }
-  // The first call looks at all parts: what would stop a later one is better known before any.
+  // The first call checks all batches, so that a problem in a later batch is found before anything
+  // is written.
   return in_this_part || request_.dry_run() || !request_.resume();
 }
 
@@ -274,7 +278,8 @@ absl::Status RestorePlanner::CheckUntouched(const ChangedKey& changed) {
     return absl::AbortedError(
         fmt::format("holdfast: {}, after the preview; {}: preview it again", who(), effect));
   }
-  // By content, so that revisions can be undone one after the other, the newest first.
+  // This compares content and not revisions, so that several revisions can be undone one after the
+  // other, newest first.
   if (!task_.undo() || SameContent(changed.now, changed.newer)) return absl::OkStatus();
   if (!request_.dry_run()) {
     if (task_.force()) return absl::OkStatus();
@@ -323,7 +328,8 @@ void RestorePlanner::AddWrite(const ChangedKey& changed) {
   RequireUnchanged(changed.key, changed.now.has_value() ? changed.now->mod_revision : 0,
                    &plan_.txn);
   if (request_.seen_revision() == 0 && (!task_.undo() || task_.force())) {
-    // Whatever it holds is to go, and a job that writes it without a pause must not prevent that.
+    // The key is overwritten whatever its value is, so that a job that keeps writing it cannot
+    // block the rollback.
     etcdserverpb::Compare& compare = *plan_.txn.mutable_compare()->rbegin();
     compare.set_target(etcdserverpb::Compare::LEASE);
     compare.set_lease(0);
@@ -341,7 +347,8 @@ void RestorePlanner::AddWrite(const ChangedKey& changed) {
   task_.set_keys_done(task_.keys_done() + 1);
 }
 
-// Changes H12: parts go with their key. One is restored by itself only to repair a present value.
+// The parts of a large value are restored together with their key. A part is restored by itself
+// only if the key's current value lacks it (Changes H12).
 bool RestorePlanner::IsNeededPart(const ChangedKey& part, const Upload& upload) {
   if (part.now.has_value()) return false;
   const absl::StatusOr<KeyState> owner = search_->view().Get(upload.key);
@@ -373,7 +380,7 @@ absl::Status RestorePlanner::TellOfTarget() {
   response_->mutable_tally();
   const auto note = NoteAt(search_->view(), task_.to_revision() + (task_.undo() ? 1 : 0));
   if (!note.ok() || !note->has_value()) return note.status();
-  // Author and reason are for those who may read what the revision changed.
+  // Only a caller who may read what the revision changed gets its author and reason.
   if (task_.undo() && common_.has_value()) {
     *response_->mutable_to_note() = **note;
   } else {
@@ -382,7 +389,8 @@ absl::Status RestorePlanner::TellOfTarget() {
   return absl::OkStatus();
 }
 
-// Changes H6: in the part's own transaction, so that no half is ever done unseen.
+// Records the progress in the batch's own transaction, so that a half-finished rollback is always
+// visible (Changes H6).
 absl::Status RestorePlanner::AddRepairMark() {
   if (!request_.in_parts() && !request_.resume()) {
     return absl::FailedPreconditionError(
@@ -394,7 +402,7 @@ absl::Status RestorePlanner::AddRepairMark() {
   if (request_.has_undo()) {
     task_.set_prefix(*common_);
     absl::Status verdict = MayChange(*terms_.rights, KeyScope(*common_, false).span());
-    if (!verdict.ok()) return verdict;  // it could not be resumed
+    if (!verdict.ok()) return verdict;  // The caller could not resume it.
   }
   const RepairMark* const mark = FindRepair(repairs_, task_.prefix());
   if (mark != OwnMark()) {
@@ -408,7 +416,8 @@ absl::Status RestorePlanner::AddRepairMark() {
         "holdfast: {} rollbacks are unfinished; nothing was written: resume or abandon some",
         repairs_.size()));
   }
-  // Keys that are done are not written twice, so an earlier key will do for a very long one.
+  // A very long key is truncated. Resuming from an earlier key is safe, because restored keys are
+  // not written twice.
   task_.set_next_key(next_key_.substr(0, kChangePrefixBytesMax));
   task_.set_at_ms(absl::ToUnixMillis(terms_.now));
   const std::string key = RepairKey(task_.prefix());
@@ -429,8 +438,8 @@ const RepairMark* RestorePlanner::OwnMark() const {
   return same ? mark : nullptr;
 }
 
-// Changes K1: of this revision alone. What came before it is what is being taken back, and what
-// others write meanwhile nobody has looked at.
+// Adds an acceptance of this revision only (Changes K1). Earlier changes are the ones being
+// reverted, and nobody has reviewed what other clients write in the meantime.
 absl::Status RestorePlanner::AddOwnAcceptance() {
   // One acceptance for each key would push out all others.
   const bool one_of_many = first_went_alone_ && !next_key_.empty();
@@ -439,7 +448,7 @@ absl::Status RestorePlanner::AddOwnAcceptance() {
   acceptance.set_incarnation(terms_.incarnation);
   acceptance.set_prefix(*common_);
   const std::string key = AcceptedOnlyKey(search_->state().revision);
-  // Two that begin at once take turns.
+  // If two rollbacks are planned at the same revision, this compare makes one of them plan again.
   const absl::Status status = RequireAsInView(search_->view(), key, &plan_.txn);
   return status.ok() ? AddAcceptance(search_->view(), key, acceptance, &plan_.txn) : status;
 }

@@ -1,8 +1,8 @@
-// A view in, a transaction out: what a rollback, an undo, an accept or an abandon has to write
-// (Changes H4 to H7, K1). Nothing is written here, and no clock is read.
+// Plans the transaction that a rollback, an undo, an accept or an abandon has to write, from one
+// view of the store (Changes H4 to H7, K1). These functions write nothing and read no clock.
 //
-// Errors: what the caller is told (api/holdfast/changes.proto), or the disk's.
-// Threads: one at a time.
+// An error is either one for the caller of the RPC (api/holdfast/changes.proto) or a disk error.
+// Only one thread at a time may use a HistorySearch.
 #pragma once
 
 #include <cstddef>
@@ -17,35 +17,42 @@
 
 namespace holdfast::server {
 
-// It stands in marks.
+// The prefix is limited because it is stored in marker keys.
 inline constexpr size_t kChangePrefixBytesMax = size_t{8} << 10;
-// Of a dry run's conflicts, so many are named.
+// A dry run lists at most this many conflicts.
 inline constexpr int kConflictsShownMax = 10;
 
-// What a plan depends on beside the data. The rights are those of the view's place in the log.
+// The inputs of a plan other than the data. The permissions are those at the view's position in the
+// Raft log.
 struct PlanTerms {
   const Rights* rights = nullptr;
   uint64_t incarnation = 0;
-  absl::Time now = {};           // by the wall clock
-  absl::Time cluster_time = {};  // by which keys expire
+  absl::Time now = {};  // This member's wall clock.
+  absl::Time cluster_time = {};  // The time by which keys expire.
 };
 
 struct ChangePlan {
-  // No operations: there is nothing to write. If its compares fail, the plan is made anew.
+  // The transaction has no operations if there is nothing to write. If its compares fail, the
+  // caller plans again.
   etcdserverpb::TxnRequest txn;
-  command::v1::Note note;  // kind, revision and reason
-  // It writes only parts that nothing refers to yet. Afterwards, the plan is made anew.
+  command::v1::Note note;  // The revision metadata: kind, revision and reason.
+  // If true, the transaction only writes parts of large values that no key refers to yet. The
+  // caller plans again afterwards.
   bool is_preparation = false;
 };
 
-// Fills `response` as it is once the transaction has succeeded, but for what FinishRestore adds.
+// Plans a rollback or an undo. Fills `response` as it will be once the transaction has succeeded,
+// except for the fields that FinishRestore adds.
 absl::StatusOr<ChangePlan> PlanRestore(Search* search, const PlanTerms& terms,
                                        const v1::RestoreRequest& request,
                                        v1::RestoreResponse* response);
+// Completes `response` with the revision that the transaction has written.
 void FinishRestore(int64_t written_revision, v1::RestoreResponse* response);
 
+// Plans the marker key that lets all changes so far under a prefix pass the guards of mirrors.
 absl::StatusOr<ChangePlan> PlanAccept(const Search& search, const PlanTerms& terms,
                                       const v1::AcceptRequest& request);
+// Plans the deletion of an unfinished rollback's marker key.
 absl::StatusOr<ChangePlan> PlanAbandon(const Search& search, const PlanTerms& terms,
                                        const v1::AbandonRequest& request);
 

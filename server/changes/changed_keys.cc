@@ -19,9 +19,11 @@ KeyState Copy(const std::optional<storage::KeyValueView>& kv) {
                            .metadata = std::string(kv->metadata)};
 }
 
-// Goes through some more of the prefix's keys, from `*from` on. False: there are no more.
+// Scans some more of the prefix's keys, and advances `*from` past them. Returns false if there are
+// no more.
 bool HasMoreKeys(Search* search, const KeyScope& scope, std::string* from) {
-  // So few for a round of events: counting is lost if the history wins.
+  // Fewer keys than events are scanned in each round, because this work is wasted if the history
+  // scan finishes first.
   constexpr size_t kEventsAKey = 4;
   size_t left = search->limits().events / kEventsAKey + 1;
   const std::string begin = *from;
@@ -34,8 +36,8 @@ bool HasMoreKeys(Search* search, const KeyScope& scope, std::string* from) {
   return left == 0;
 }
 
-// The keys of the events in (older, newer], sorted. nullopt: it is cheaper to go by the keys, or
-// there are too many to keep.
+// Returns the sorted keys of the events in (older, newer]. Returns nullopt if it is cheaper to scan
+// the prefix's keys, or if there are too many keys to keep in memory.
 std::optional<std::vector<std::string>> KeysByHistory(Search* search, const KeyScope& scope,
                                                       int64_t older, int64_t newer,
                                                       std::string_view start_key) {
@@ -70,7 +72,8 @@ ChangedKey ReadStates(Search* search, std::string_view key, int64_t older, int64
       if (!event.is_delete) states.now = Copy(event.kv);
       if (event.revision <= newer) states.newer = states.now;
     }
-    // Copied only if it may be the last word: the key did not exist, or this is old enough.
+    // The previous version is copied only if it can be the final result: the key did not exist, or
+    // the version is old enough.
     const int64_t before = event.previous.has_value() ? event.previous->mod_revision : 0;
     if (event.revision > newer && before <= newer) states.newer = Copy(event.previous);
     if (before <= older) states.older = Copy(event.previous);

@@ -1,7 +1,7 @@
-// The keys that differ between two revisions, with what they held: the engine of diff, rollback and
-// undo (Changes H3).
+// Finds the keys that differ between two revisions, with their contents at both. Diff, rollback and
+// undo are built on this (Changes H3).
 //
-// Threads: one at a time.
+// Only one thread at a time may use a HistorySearch.
 #pragma once
 
 #include <cstdint>
@@ -15,23 +15,27 @@
 
 namespace holdfast::server {
 
-// Without its key. nullopt: there is no such key.
+// A key's record at some revision, or nullopt if the key does not exist then. The `key` field is
+// left empty.
 using KeyState = std::optional<storage::KeyValue>;
 
-// Value, lease and attributes; revisions do not count.
+// Compares the value, lease, expiry and metadata, and ignores revisions.
 bool SameContent(const KeyState& a, const KeyState& b);
 
+// A key's state at the two compared revisions, and at the view's newest revision (`now`).
 struct ChangedKey {
   std::string_view key;
   KeyState older = {};
   KeyState newer = {};
   KeyState now = {};
-  int64_t last_revision = 0;  // of its newest event, which may be a delete
+  int64_t last_revision = 0;  // The revision of the key's newest event, which may be a delete.
 };
 
-// In key order, from `start_key` on, until `visit` returns false. Holds one key's values at a time,
-// and SearchLimits::kept_bytes of keys. REQUIRES: both revisions can be read, and older <= newer.
-// `few`: `visit` wants only the next few, so reading the history since `older` would not pay.
+// Visits the keys that differ between the revisions `older` and `newer`, in key order from
+// `start_key` on, until `visit` returns false. It keeps one key's values in memory at a time, and
+// up to SearchLimits::kept_bytes of keys. Set `only_a_few` if `visit` wants only the next few keys,
+// so that scanning the history since `older` would not pay off.
+// REQUIRES: both revisions are readable, and older <= newer.
 absl::Status ForEachChangedKey(Search* search, const KeyScope& scope, int64_t older, int64_t newer,
                                std::string_view start_key,
                                absl::FunctionRef<bool(const ChangedKey&)> visit, bool few = false);

@@ -34,7 +34,8 @@ absl::Status MayRead(const Rights& rights, const Request& request) {
   return rights.OverKeys(Use::kRead, KeyScope(request.prefix(), request.one_key()).span());
 }
 
-// Names the key of a plan that was written last since the plan was made.
+// Returns the error for a call that has run out of attempts. It names the key of the transaction
+// that was written most recently after the revision `since`.
 absl::Status Overtaken(const storage::MvccStore::View& view, const etcdserverpb::TxnRequest& txn,
                        int64_t since) {
   std::string who = "the keys keep changing";
@@ -64,12 +65,13 @@ struct ChangesService::Call {
   std::function<void(int64_t revision)> on_written;
   std::function<etcdserverpb::ResponseHeader*()> header;
   ReadTerms terms;
-  // The data was at most `age` old at `aged_from`; nullopt: unknown.
+  // The data was at most `age` old at the time `aged_from`. nullopt means that the age is unknown.
   base::ClockSample aged_from;
   std::optional<absl::Duration> age = absl::ZeroDuration();
-  std::optional<absl::Status> caught_up;  // of a serializable read that was denied at first
+  // The result of catching up with the leader, for a serializable read that was denied at first.
+  std::optional<absl::Status> caught_up;
   int attempts = 0;
-  int64_t planned_at = 0;  // the revision of the last attempt's view
+  int64_t planned_at = 0;  // The revision of the last attempt's view.
 };
 
 ChangesService::ChangesService(const MemberContext& member)
@@ -88,7 +90,7 @@ void ChangesService::Stop() {
   plans_.Stop();
 }
 
-// ---------------------------------------------------------------- the calls
+// ---------------------------------------------------------------- RPC handlers
 
 ChangesService::Reactor* ChangesService::History(CallContext* context,
                                                  const v1::HistoryRequest* request,
@@ -153,7 +155,7 @@ ChangesService::Reactor* ChangesService::Repairs(CallContext* context,
                });
 }
 
-// ---------------------------------------------------------------- their steps
+// ---------------------------------------------------------------- The steps of a call
 
 template <class Response>
 ChangesService::Reactor* ChangesService::Begin(CallContext* context, Manner manner,
@@ -213,12 +215,14 @@ void ChangesService::Evaluate(const CallPtr& call) {
       call->work(&search, {&reading.rights, member_.machine->incarnation(), now, cluster_time});
   if (!plan.ok()) return End(call, absl::IsCancelled(plan.status()) ? ErrStopped() : plan.status());
   if (plan->txn.success().empty()) return End(call, member_.admission->CheckTrust(), revision);
-  if (member_.machine->incarnation() == 0) return End(call, ErrNoLeader());  // a mark names one
+  // A marker key must name an incarnation.
+  if (member_.machine->incarnation() == 0) return End(call, ErrNoLeader());
   if (++call->attempts > kAttemptsMax) {
     return End(call, Overtaken(*reading.view, plan->txn, call->planned_at));
   }
   call->planned_at = revision;
-  // Changes M2: older members would judge the marks by the caller's rights, and deny it.
+  // Older members would check the caller's permissions on the marker keys, and deny the write
+  // (Changes M2).
   if (member_.features->IsEnabled(kUserMarks) || reading.rights.Over(plan->txn).ok()) {
     return Propose(call, *std::move(plan));
   }
@@ -244,7 +248,7 @@ void ChangesService::Propose(const CallPtr& call, ChangePlan plan) {
       std::move(command), [this, call, is_preparation](const ApplyResult& result) {
         if (!result.status.ok()) return End(call, result.status);
         const auto& answer = dynamic_cast<const etcdserverpb::TxnResponse&>(*result.response);
-        // What overtook it is applied here already.
+        // The conflicting write is already applied on this member, so there is no need to catch up.
         if (!answer.succeeded()) return Queue(call);
         if (is_preparation) {
           --call->attempts;
@@ -258,7 +262,8 @@ void ChangesService::Propose(const CallPtr& call, ChangePlan plan) {
 void ChangesService::End(const CallPtr& call, absl::Status status, int64_t revision) {
   member_.StopIfDamaged(status);
   if (call->manner == Manner::kSerializable && absl::IsPermissionDenied(status)) {
-    // Auth P3: newer rights could turn this no.
+    // Newer permissions might allow the call, so catch up with the leader before denying it (Auth
+    // P3).
     if (!call->caught_up.has_value()) {
       return member_.admission->CatchUp([this, call](absl::Status caught_up) {
         call->caught_up = std::move(caught_up);

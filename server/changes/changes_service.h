@@ -1,12 +1,13 @@
-// holdfast.v1.Changes (api/holdfast/changes.proto, docs/internals/changes.md): history,
-// differences, and taking changes back.
+// Implements holdfast.v1.Changes (api/holdfast/changes.proto, docs/internals/changes.md): history,
+// diff, rollback, undo and accept.
 //
-// A change is a transaction that this member writes in its caller's name: it waits for the newest
-// state, makes a plan on one view (change_plan.h), and proposes it like any other. If the compares
-// fail, it begins anew.
+// A write is a transaction that this member makes on behalf of the caller. The member waits until
+// it is up to date, plans the transaction on one view of the store (change_plan.h), and proposes it
+// like any other. If the compares fail, it plans again.
 //
-// Threads: the port's, the pipeline's responders, and two pools of its own, so that a long look at
-// the history never holds up a rollback.
+// Calls run on the client port's threads, the request pipeline's responder threads, and two pools
+// of this service. Reads and writes have separate pools, so that a long history scan never delays a
+// rollback.
 #pragma once
 
 #include <atomic>
@@ -32,9 +33,9 @@ namespace holdfast::server {
 
 class ChangesService : public Component, public RpcService {
  public:
-  // Plans for one call.
+  // The most plans that one call tries to write.
   static constexpr int kAttemptsMax = 5;
-  // Calls that wait for a thread of one pool; more are told to come again.
+  // The most calls that may wait for a thread of one pool. Further calls are told to retry.
   static constexpr size_t kWaitingMax = 256;
 
   explicit ChangesService(const MemberContext& member);
@@ -47,7 +48,8 @@ class ChangesService : public Component, public RpcService {
   using Reactor = UnaryReactor;
   struct Call;
   using CallPtr = std::shared_ptr<Call>;
-  // Fills the answer but for its header. What only reads has a plan without operations.
+  // Fills in the response except for its header. A read-only call returns a plan without
+  // operations.
   using Work = std::function<absl::StatusOr<ChangePlan>(Search* search, const PlanTerms& terms)>;
   enum class Manner { kSerializable, kLinearizable, kWrite };
 
@@ -63,7 +65,7 @@ class ChangesService : public Component, public RpcService {
   Reactor* Abandon(CallContext* context, const v1::AbandonRequest* request,
                    v1::AbandonResponse* response);
 
-  // The steps of a call. Each ends in the next one, or in End.
+  // The steps of a call. Each continues with the next one, or with End.
   template <class Response>
   Reactor* Begin(CallContext* context, Manner manner, Response* response, Work work,
                  std::function<void(int64_t revision)> on_written = nullptr);

@@ -1,6 +1,7 @@
-// Differences as callers get them: a page of them, and the count of all (Changes H3).
+// Builds the response to a diff: one page of the keys that differ between two revisions, and a
+// count of all of them (Changes H3).
 //
-// Threads: one at a time.
+// Not thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -19,15 +20,15 @@ class DifferencePage {
  public:
   static constexpr int64_t kDefaultLimit = 100;
   static constexpr int64_t kLimitMax = 10'000;
-  static constexpr size_t kBytesMax = size_t{8} << 20;  // and one more difference
+  static constexpr size_t kBytesMax = size_t{8} << 20;  // One difference may exceed it.
 
-  // InvalidArgument: numbers that no caller may send.
+  // Returns InvalidArgument if a request's numbers are out of range.
   static absl::Status Check(int64_t limit, int64_t max_value_bytes);
-  // `out` outlives this. REQUIRES: Check is OK.
+  // `out` must outlive this object. REQUIRES: Check returns OK for these numbers.
   DifferencePage(int64_t limit, int64_t max_value_bytes,
                  google::protobuf::RepeatedPtrField<v1::Difference>* out);
 
-  // False, and nothing is added: the page is full.
+  // Returns false, and adds nothing, if the page is full.
   bool Add(std::string_view key, const KeyState& before, const KeyState& after);
 
  private:
@@ -39,9 +40,10 @@ class DifferencePage {
   size_t bytes_ = 0;
 };
 
+// Counts one key in `tally` as added, removed or changed.
 void Count(const KeyState& before, const KeyState& after, v1::Tally* tally);
 
-// All but the header. `now`: by the wall clock.
+// Fills in all of `response` except its header. `now` is the wall clock time.
 absl::Status ListDifferences(Search* search, const v1::DiffRequest& request, absl::Time now,
                              v1::DiffResponse* response);
 

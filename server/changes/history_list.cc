@@ -16,15 +16,16 @@ namespace {
 
 using storage::EventView;
 
-// Of the events that it is given in any order, those of the newest `limit` revisions.
+// Receives events in any order, and keeps those of the newest `limit` revisions.
 class NewestRevisions {
  public:
   NewestRevisions(size_t limit, size_t keys) : limit_(limit), keys_(keys) {}
 
   size_t limit() const { return limit_; }
-  // No event up to this revision changes the list.
+  // Events up to this revision no longer change the list.
   int64_t floor() const { return passed_over_; }
-  // There is an event of this revision, and `limit` newer revisions.
+  // Drops this revision and all older ones. The caller knows that it has an event, and that there
+  // are `limit` newer revisions.
   void PassOver(int64_t revision) {
     passed_over_ = std::max(passed_over_, revision);
     while (!revisions_.empty() && revisions_.begin()->first <= revision) {
@@ -63,7 +64,7 @@ class NewestRevisions {
  private:
   struct Entry {
     int64_t count = 0;
-    std::map<std::string, v1::Revision::Key, std::less<>> keys;  // the first `keys_`
+    std::map<std::string, v1::Revision::Key, std::less<>> keys;  // The first `keys_` keys.
   };
 
   void Name(const EventView& event, Entry* entry) {
@@ -93,7 +94,7 @@ class NewestRevisions {
   size_t key_bytes_ = 0;
 };
 
-// Returns below which revision the rest has to be looked for; 0: there is no rest.
+// Returns the revision below which the search has to continue by keys, or 0 if it is complete.
 int64_t CollectFromHistory(Search* search, const KeyScope& scope, int64_t before,
                            NewestRevisions* newest) {
   Detour detour(search->limits());
@@ -105,7 +106,7 @@ int64_t CollectFromHistory(Search* search, const KeyScope& scope, int64_t before
       return newest->floor() == 0 && search->Step();
     }
     if (!detour.Add(event)) return search->Step();
-    newest->Forget(event.revision);  // it is seen in part
+    newest->Forget(event.revision);  // Only some of its events were seen.
     rest = event.revision + 1;
     return false;
   }));
@@ -119,9 +120,10 @@ void CollectFromKeys(Search* search, const KeyScope& scope, int64_t before,
     if (event.revision < before) newest->Add(event);
     return event.revision > newest->floor() && search->Step();
   };
-  // Keys wait by the revision of their last event: most are overtaken before they are looked up.
+  // Keys are queued by the revision of their last event, because newer revisions displace most of
+  // them before they have to be looked up.
   std::map<int64_t, std::vector<std::string>> waiting;
-  size_t revisions = 0;  // of those, below `before`
+  size_t revisions = 0;  // The number of queued revisions below `before`.
   size_t kept_bytes = 0;
   const auto look_up_all = [&] {
     for (auto it = waiting.rbegin(); it != waiting.rend(); ++it) {
@@ -150,12 +152,13 @@ void CollectFromKeys(Search* search, const KeyScope& scope, int64_t before,
   look_up_all();
 }
 
-// An accept, an abandon and a rule change no key of the prefix. Their marks stand for them.
+// An accept, an abandon and a rule change no key under the prefix, so they are listed as changes to
+// their marker keys.
 void CollectMarks(Search* search, const KeyScope& scope, int64_t before, NewestRevisions* newest) {
   const storage::MvccStore::View& view = search->view();
   const auto collect = [&](const std::string& marks, command::v1::Note::Kind kind) {
     const auto add = [&](const EventView& event) {
-      // The accept that pushes an old mark out is of another prefix.
+      // An accept that evicts an old marker belongs to another prefix.
       if (event.revision < before && !(event.is_delete && kind == command::v1::Note::ACCEPT) &&
           (event.is_delete || kind != command::v1::Note::ABANDON)) {
         const auto note = NoteAt(view, event.revision);

@@ -1,9 +1,10 @@
-// The newest revisions that changed keys of a prefix, deleted keys too (Changes H2).
+// Lists the newest revisions that changed or deleted keys under a prefix (Changes H2).
 //
-// No index is kept for this. Where the prefix is what gets written, they are the last events of the
-// history. Where it is not, each of its keys knows its newest event, and that the one before.
+// There is no index for this. If most writes go to the prefix, those revisions are found at the end
+// of the store's history. Otherwise the search goes through the prefix's keys, each of which links
+// to its newest event, and each event to the one before.
 //
-// Threads: one at a time.
+// Only one thread at a time may use a HistorySearch.
 #pragma once
 
 #include <cstddef>
@@ -19,10 +20,10 @@ inline constexpr int64_t kHistoryDefaultLimit = 50;
 inline constexpr int64_t kHistoryLimitMax = 1000;
 inline constexpr int64_t kHistoryDefaultKeys = 10;
 inline constexpr int64_t kHistoryKeysMax = 100;
-// Of the keys that one answer names. Beyond it they are only counted.
+// The total size of the keys that one response lists. Further keys are only counted.
 inline constexpr size_t kHistoryKeyBytesMax = size_t{16} << 20;
 
-// All but the header.
+// Fills in all of `response` except its header.
 absl::Status ListHistory(Search* search, const v1::HistoryRequest& request,
                          v1::HistoryResponse* response);
 

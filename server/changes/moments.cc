@@ -12,7 +12,7 @@ namespace {
 using command::v1::Note;
 using storage::MvccStore;
 
-// The caller's clock may be so far ahead of the member's.
+// The caller's clock may be this far ahead of the member's.
 constexpr absl::Duration kClockSlack = absl::Seconds(5);
 
 int64_t OldestReadable(const storage::AppliedState& state) {
@@ -23,15 +23,16 @@ std::string TimeText(int64_t unix_ms) {
   return absl::FormatTime("%Y-%m-%dT%H:%M:%SZ", absl::FromUnixMillis(unix_ms), absl::UTCTimeZone());
 }
 
-// 0: unknown.
+// Returns 0 if the time is unknown.
 absl::StatusOr<int64_t> TimeOf(const MvccStore::View& view, int64_t revision) {
   const auto note = NoteAt(view, revision);
   if (!note.ok()) return note.status();
   return note->has_value() ? (*note)->at_ms() : 0;
 }
 
-// The first revision that is, or is followed by, a note of a later time; one behind the newest if
-// there is none. Members' clocks differ, so there may be other such places: this is one of them.
+// Returns the first revision whose own or next available metadata has a time after `unix_ms`, or
+// the newest revision plus one if there is none. Members' clocks differ, so the times may cross
+// `unix_ms` more than once, and the search then finds one of those places.
 absl::StatusOr<int64_t> FirstAfter(const MvccStore::View& view, int64_t unix_ms) {
   int64_t low = OldestReadable(view.applied());
   int64_t high = view.applied().revision + 1;
@@ -53,7 +54,7 @@ absl::StatusOr<int64_t> RevisionAtTime(const MvccStore::View& view, int64_t unix
   const storage::AppliedState& state = view.applied();
   const absl::StatusOr<int64_t> after = FirstAfter(view, unix_ms);
   if (!after.ok()) return after.status();
-  // The empty store has been there at any time.
+  // Revision 1, the empty store, counts as having always existed.
   const int64_t revision = std::max<int64_t>(*after - 1, 1);
   const absl::StatusOr<int64_t> own = TimeOf(view, revision);
   if (!own.ok()) return own.status();

@@ -1,6 +1,7 @@
-// Revisions and their notes: who made one, and which one was the last at some time.
+// Resolves a revision or a time in a request (a Moment) to a revision that is still in the history.
+// Times are looked up in the revision metadata.
 //
-// Threads: any.
+// All functions are thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -15,11 +16,13 @@
 
 namespace holdfast::server {
 
-// OutOfRange, in words that say what there is, unless the state as of it can be read.
+// Returns OK if the store can be read at `revision`. Otherwise the OutOfRange error says which
+// revisions are available.
 absl::Status CheckReadable(const storage::AppliedState& state, int64_t revision);
 
-// A revision that can be read. `now`: by this member's wall clock. OutOfRange also for a time that
-// the notes do not settle.
+// Returns the readable revision that `moment` stands for. `now` is this member's wall clock time.
+// Returns OutOfRange if there is none, or if the revision metadata lacks the timestamps to resolve
+// a time.
 absl::StatusOr<int64_t> RevisionOf(const storage::MvccStore::View& view, const v1::Moment& moment,
                                    absl::Time now);
 

@@ -1,7 +1,7 @@
-// What every look into the past begins with: a view, the keys that are meant, and somebody who
-// waits for the answer.
+// The shared state of a search through the store's history: a view of the store, the keys to
+// search, the limits, and a way to cancel the search when its caller stops waiting.
 //
-// Threads: one at a time.
+// Not thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -19,7 +19,8 @@
 
 namespace holdfast::server {
 
-// A prefix, or one key. Marks are the members' own, and never among them (Changes M1).
+// The keys under a prefix, or a single key. It never contains the keys that members write for
+// themselves: marker keys and the records of staged rollouts (Changes M1).
 class KeyScope {
  public:
   KeyScope(std::string_view prefix, bool one_key)
@@ -27,7 +28,7 @@ class KeyScope {
 
   const std::string& prefix() const { return prefix_; }
   bool one_key() const { return end_.empty(); }
-  // Points into this.
+  // The result points into this object.
   storage::KeySpan span() const { return storage::KeySpan::Of(prefix_, end_); }
   bool Contains(std::string_view key) const {
     return (one_key() ? key == prefix_ : key.starts_with(prefix_)) && !IsMarkKey(key) &&
@@ -41,23 +42,25 @@ class KeyScope {
 
 inline constexpr size_t kKeptKeyOverhead = 64;
 
-// Tests make them small.
+// Tests use smaller limits.
 struct SearchLimits {
-  // The history is in the order of revisions and holds every key's events; the prefix's keys are
-  // all in one place, and most of them have not changed. A search by the history weighs the two
-  // anew after so many events, or bytes, of other keys.
+  // There are two ways to find changes. The history is in revision order, but holds the events of
+  // all keys. A prefix's keys are stored together, but most of them have not changed. A scan of the
+  // history reconsiders which way is cheaper after it has read this many events, or bytes, of
+  // unrelated keys.
   size_t events = 10'000;
   size_t bytes = size_t{8} << 20;
-  // Keys that a search keeps in memory, each counted as kKeptKeyOverhead more than its bytes.
+  // The memory for the keys that a search keeps. Each counts as its size plus kKeptKeyOverhead.
   size_t kept_bytes = size_t{16} << 20;
-  // Changes H6: of one transaction.
+  // The limits of one transaction of a rollback or an undo (Changes H6).
   int64_t part_keys = 10'000;
   size_t part_bytes = size_t{8} << 20;
 };
 
 class Search {
  public:
-  // `wanted`: whether anybody still waits; null: always. The view outlives this.
+  // `still_wanted` returns whether the caller is still waiting. If it is null, the search is never
+  // cancelled. The view must outlive this object.
   explicit Search(const storage::MvccStore::View* view, std::function<bool()> wanted = nullptr,
                   const SearchLimits& limits = {})
       : view_(view), wanted_(std::move(wanted)), limits_(limits) {}
@@ -66,14 +69,15 @@ class Search {
   const storage::AppliedState& state() const { return view_->applied(); }
   const SearchLimits& limits() const { return limits_; }
 
-  // For each step of a walk. False: it is to end, and status() says why.
+  // Call this for each step of a scan. Returns false if the scan must end, and status() then has
+  // the reason.
   bool Step() {
     if (++steps_ % kStepsPerLook == 0 && wanted_ && !wanted_()) {
       status_.Update(absl::CancelledError("holdfast: the request was cancelled"));
     }
     return status_.ok();
   }
-  // Keeps the first error. True: there is none.
+  // Records `status` if it is the first error. Returns true if there has been no error.
   bool Keep(const absl::Status& status) {
     status_.Update(status);
     return status_.ok();
@@ -90,12 +94,13 @@ class Search {
   absl::Status status_;
 };
 
-// What a search by the history has read in vain.
+// Counts the events of unrelated keys that a scan of the history has read.
 class Detour {
  public:
   explicit Detour(const SearchLimits& limits) : limits_(limits) {}
 
-  // True, and it begins anew: this event has filled a round.
+  // Returns true, and resets the counts, if this event exceeds SearchLimits::events or
+  // SearchLimits::bytes.
   bool Add(const storage::EventView& event) {
     bytes_ += event.kv.key.size() + event.kv.value.size() + event.kv.metadata.size() +
               (event.previous.has_value() ? event.previous->value.size() : 0);

@@ -1,4 +1,5 @@
-// etcd's Election and Lock services, with the calls that wait in them.
+// The server component for etcd's Election and Lock services. It also tracks the calls that are
+// blocked in them.
 #pragma once
 
 #include <memory>
@@ -15,18 +16,19 @@ namespace holdfast::server {
 
 class Coordination : public Component {
  public:
-  // How long calls may tidy up behind them.
+  // `grace` is how long Stop lets the blocked calls clean up.
   Coordination(const MemberContext& member, absl::Duration grace)
       : grace_(grace), calls_(std::make_shared<WaitingCalls>(member.runtime)) {}
   ~Coordination() override { Stop(); }
 
   std::vector<RpcService*> client_services() override { return {&election_, &lock_}; }
-  // They are clients of this very member.
+  // Both services are implemented as clients of this member.
   void OnServing(const std::vector<Url>& /*bound*/,
                  const std::shared_ptr<LocalChannel>& self) override {
     calls_->client().SetChannel(self);
   }
-  // What waits tidies up by calling the other services: before theirs.
+  // Blocked calls clean up by calling the other services, so this must run before those are
+  // stopped.
   void Stop() override;
 
  private:

@@ -30,7 +30,7 @@ absl::Status Bad(fmt::format_string<Args...> format, Args&&... args) {
   return absl::InvalidArgumentError(fmt::format(format, std::forward<Args>(args)...));
 }
 
-// The value of a StatusOr, or why there is none.
+// Stores the value of `found` in `out`, or returns its error.
 template <class T>
 absl::Status Take(absl::StatusOr<T> found, T* out) {
   if (!found.ok()) return found.status();
@@ -62,7 +62,7 @@ absl::Status SetSize(std::string_view text, uint64_t min, uint64_t max, uint64_t
   return Take(base::ParseSize<uint64_t>(text, min, max), out);
 }
 
-// Bytes a second; 0: no limit.
+// Parses a rate in bytes per second, where 0 means no limit.
 absl::Status SetRate(std::string_view text, uint64_t min, uint64_t max, uint64_t* out) {
   if (base::ParseSize<uint64_t>(text, 0, 0).ok()) {
     *out = 0;
@@ -72,12 +72,12 @@ absl::Status SetRate(std::string_view text, uint64_t min, uint64_t max, uint64_t
   return status.ok() ? status : Bad("{}, or 0 for no limit", base::Message(status));
 }
 
-// Below zero, etcd turns a limit off.
+// As in etcd, a negative size turns a limit off.
 absl::Status SetSignedSize(std::string_view text, int64_t* out) {
   return Take(base::ParseSize<int64_t>(text), out);
 }
 
-// As etcd's flags have them: "10m", "1h30m", "100ms".
+// Parses a duration in the format of etcd's flags: "10m", "1h30m", "100ms".
 absl::Status SetDuration(std::string_view text, absl::Duration* out) {
   absl::Duration duration;
   if (!base::ParseDuration(text, &duration)) {
@@ -88,7 +88,8 @@ absl::Status SetDuration(std::string_view text, absl::Duration* out) {
   return absl::OkStatus();
 }
 
-// etcd's flag has no unit; with one there is no doubt either.
+// etcd's flag takes a number without a unit. A duration with a unit is unambiguous, so it is
+// accepted too.
 absl::Status SetMilliseconds(std::string_view text, absl::Duration* out) {
   const absl::StatusOr<int64_t> ms = base::ParseWhole<int64_t>(text, 0, kMilliMax);
   if (ms.ok()) {
@@ -111,7 +112,7 @@ absl::Status SetUrls(std::string_view text, std::vector<Url>* out) {
 
 absl::StatusOr<std::string> AsWritten(std::string_view text) { return std::string(text); }
 
-// An empty one would let in every certificate that has none.
+// An empty name would admit every certificate that has no common name.
 absl::StatusOr<std::string> CommonNameIn(std::string_view text) {
   if (text.empty()) return Bad("a name is empty: write one comma between two names");
   return AsWritten(text);
@@ -121,7 +122,7 @@ absl::StatusOr<std::string> HostIn(std::string_view text) {
   const bool bare_ipv6 = std::ranges::count(text, ':') > 1 && !text.starts_with('[');
   const absl::StatusOr<Url> url =
       ParseUrl(bare_ipv6 ? fmt::format("http://[{}]:1", text) : fmt::format("http://{}:1", text));
-  // To OpenSSL a dot in front means every name below.
+  // OpenSSL would treat a leading dot as matching every subdomain.
   if (url.ok() && !text.starts_with('.')) return absl::AsciiStrToLower(url->host);
   return Bad("'{}' is not a host: write a full host name or an address, without scheme and port",
              base::Legible(text));
@@ -131,7 +132,8 @@ absl::StatusOr<std::string> HostOrAllIn(std::string_view text) {
   return text == "*" ? AsWritten(text) : HostIn(text);
 }
 
-// As a browser writes it: in small letters, and without the scheme's own port.
+// Normalizes an origin to the form that browsers send: lower case, and without the scheme's default
+// port.
 absl::StatusOr<std::string> OriginIn(std::string_view text) {
   if (text == "*") return AsWritten(text);
   std::string origin = absl::AsciiStrToLower(base::ToAbsl(text));
@@ -159,7 +161,7 @@ absl::Status SetCluster(std::string_view text, std::vector<ClusterMember>* out) 
   return Take(ParseInitialCluster(text), out);
 }
 
-// What a flag with a fixed set of values takes, and what each means.
+// One allowed value of a flag with a fixed set of values, and what it means.
 template <class T>
 using Word = std::pair<std::string_view, T>;
 constexpr Word<bool> kTruths[] = {{"true", true}, {"false", false}};
@@ -186,7 +188,7 @@ std::vector<std::string_view> NamesOf() {
   return names;
 }
 
-// One of at least two words, in any case.
+// Matches `text` against two or more choices, ignoring case.
 template <class T, size_t kCount, class Out>
 absl::Status SetWord(std::string_view text, const Word<T> (&words)[kCount], Out* out) {
   std::string known;
@@ -201,7 +203,7 @@ absl::Status SetWord(std::string_view text, const Word<T> (&words)[kCount], Out*
   return Bad("'{}' is unknown: write {}", base::Legible(text), known);
 }
 
-// Go's flags take 1, 0, t and f too.
+// Also accepts 1, 0, t and f, as Go's flags do.
 absl::Status SetBool(std::string_view text, bool* out) {
   bool ignored = false;
   if (SetWord<bool>(text, {{"1", true}, {"t", true}}, &ignored).ok()) text = "true";
@@ -209,7 +211,8 @@ absl::Status SetBool(std::string_view text, bool* out) {
   return SetWord(text, kTruths, out);
 }
 
-// Only its kind: the options name files, which are not opened until they are needed.
+// Validates only the token type. The options name files, which are not opened until they are
+// needed.
 absl::Status SetAuthToken(std::string_view text, std::string* out) {
   const std::string_view kind = base::Trim(text.substr(0, text.find(',')));
   if (kind == "simple") return SetText(kind, out);
@@ -297,7 +300,8 @@ constexpr Flag kFlags[] = {
      "basic or extensive. Accepted for compatibility with etcd; both export the same metrics "
      "(default: basic)",
      [](std::string_view v,
-        Config*) {  // Histograms of gRPC's latency, which extensive adds in etcd, are not kept.
+        // Holdfast does not keep the gRPC latency histograms that "extensive" adds in etcd.
+        Config*) {
        bool ignored = false;
        return SetWord(v, kMetricsLevels, &ignored);
      },
@@ -590,7 +594,7 @@ constexpr Flag kFlags[] = {
               }}),
 };
 
-// A name that ends in '-' stands for all that begin with it.
+// A name that ends in '-' matches every flag that begins with it.
 constexpr std::string_view kEtcdOnly[] = {
     "wal-dir",
     "strict-reconfig-check",
@@ -653,7 +657,7 @@ bool NeedsTls(std::string_view name) {
 }
 
 bool HasNoEffect(std::string_view name) {
-  // Some of `experimental-` mean something here.
+  // Some flags that begin with `experimental-` do have an effect here.
   return !HasValue(name) && std::ranges::any_of(kEtcdOnly, [name](std::string_view item) {
     return item.ends_with('-') ? name.starts_with(item) : name == item;
   });

@@ -1,7 +1,7 @@
-// holdfastd's flags: their names, what --help says of them, and how their values are read. The same
-// table serves the environment and the configuration file.
+// The table of holdfastd's flags: their names, their help texts, and how their values are parsed.
+// The same table is used for environment variables and the configuration file.
 //
-// Pure functions and constants.
+// This file has only pure functions and constants.
 #pragma once
 
 #include <string>
@@ -17,7 +17,7 @@ namespace holdfast::server {
 inline constexpr std::string_view kConfigFileFlag = "config-file";
 inline constexpr std::string_view kVariablePrefix = "HOLDFAST_";
 
-// Kinds of https:// URLs.
+// Selects the https:// URLs for clients, those for peers, or both.
 struct TlsSides {
   bool clients = false;
   bool peers = false;
@@ -25,43 +25,52 @@ struct TlsSides {
 
 struct Flag {
   std::string_view name;
-  std::string_view value;  // what --help shows in its place
+  std::string_view value;  // The placeholder that --help shows for the value.
   std::string_view help;
-  // InvalidArgument says what is wrong with the value, and not where it stood.
+  // Parses `text` into `config`. An InvalidArgument error says what is wrong with the value, but
+  // not where the value came from.
   absl::Status (*set)(std::string_view text, Config* config);
-  // What it may be, for completion in a shell; nullptr: not one of a few words.
+  // Returns the allowed values, for shell completion. Null unless the flag has a fixed set of
+  // values.
   std::vector<std::string_view> (*words)() = nullptr;
-  TlsSides needs_tls = {};  // it counts beside any of these; none: always
-  // Earlier releases took it without effect, so it stands in units in any form: a value that makes
-  // no sense is warned of, and the default counts.
+  // The flag takes effect only if the member has an https:// URL of one of these kinds. If none is
+  // set, it always takes effect.
+  TlsSides needs_tls = {};
+  // If true, an invalid value only causes a warning, and the default applies. Earlier releases
+  // accepted and ignored these flags, so existing service files may have any value for them.
   bool lenient = false;
 
-  // May stand without a value.
+  // A boolean flag may be given without a value.
   bool IsYesOrNo() const;
   bool IsList() const;
-  // Taken as it is: every other value loses the blanks and quotes around it.
+  // The value of a text flag is used as it is. Other values are stripped of surrounding whitespace
+  // and quotes.
   bool IsText() const;
 };
 
 absl::Span<const Flag> Flags();
-// nullptr: unknown, or --config-file.
+// Returns null for an unknown flag, and for --config-file.
 const Flag* FindFlag(std::string_view name);
+// Returns whether `name` is one of holdfastd's own flags, including --config-file.
 bool HasValue(std::string_view name);
-// It has an effect only beside an https:// URL (TLS T1, T10).
+// Returns whether the flag has an effect only with an https:// URL (TLS T1, T10).
 bool NeedsTls(std::string_view name);
-// etcd's flags that may be left out without harm: what they ask for is either always so here, or
-// not there yet.
+// Returns true for flags of etcd that can safely be ignored, because what they ask for is either
+// always the case here or not implemented yet.
 bool HasNoEffect(std::string_view name);
 
-// Without blanks around it, nor quotes: a file that no shell reads keeps them.
+// Strips surrounding whitespace and quotes. The quotes are still there if a value comes from a file
+// that no shell has parsed.
 std::string_view Unquoted(std::string_view text);
 
-// --some-flag is SOME_FLAG behind the prefix of its program, and some-flag in a file.
+// Turns some-flag into SOME_FLAG, the name of its environment variable without the program's
+// prefix. A configuration file spells it some-flag.
 std::string VariableOf(std::string_view flag);
-// The other way round, from any case, with '-' for '_'.
+// The inverse of VariableOf: converts to lower case and replaces '_' with '-'.
 std::string FlagLike(std::string_view name);
 
-// "did you mean --X?", or where to look. `dashes` as in the place where it was written.
+// Returns "did you mean --X?" for an unknown flag, or refers to --help. `dashes` is put before the
+// suggested name, and should match how the unknown flag was written.
 std::string Hint(std::string_view unknown, std::string_view dashes);
 
 }  // namespace holdfast::server

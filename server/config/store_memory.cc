@@ -10,15 +10,16 @@ namespace holdfast::server {
 namespace {
 
 constexpr uint64_t kMebibyte = uint64_t{1} << 20;
-// With this much, a member stays below the 1 GiB that the Kubernetes manifest requests.
+// With this budget, a member stays below the 1 GiB that the Kubernetes manifest requests.
 constexpr uint64_t kDefaultBudgetMax = 640 * kMebibyte;
-// Other programs may need the rest of the machine.
+// The store uses at most a quarter of the machine's memory, because other programs may need the
+// rest.
 constexpr uint64_t kMachinePart = 4;
 // A member needs this much for its code, the log's entries and its clients. The store gets half of
 // what a cgroup allows beyond that, and the other half is for peaks and the page cache.
 constexpr uint64_t kMemberBytes = 128 * kMebibyte;
 
-// A larger write buffer is slower to search, and saves little in a fold.
+// A larger write buffer is slower to search, and saves little work when it is flushed.
 constexpr uint64_t kWriteBufferPart = 16;
 constexpr uint64_t kWriteBufferBytesMax = 16 * kMebibyte;
 constexpr uint64_t kWriteBuffersHeld = 4;
@@ -26,9 +27,11 @@ constexpr uint64_t kWriteBuffersHeld = 4;
 constexpr uint64_t kMemtablePart = 8;
 constexpr uint64_t kMemtableBytesMax = 32 * kMebibyte;
 constexpr uint64_t kMemtablesHeld = 2;
-// Of what the buffers leave. The record cache gets more, because a hit there is ten times cheaper.
+// The block cache's share of what the buffers leave. The record cache gets more, because a hit
+// there is ten times cheaper.
 constexpr uint64_t kBlockCachePart = 8;
-// The indexes and filters of RocksDB's files are in the block cache too.
+// A small budget gives the block cache a larger share, because it also holds the indexes and
+// filters of RocksDB's files.
 constexpr uint64_t kBlockCachePartOfSmallBudget = 2;
 constexpr uint64_t kBlockCacheBytesEnough = 64 * kMebibyte;
 

@@ -18,7 +18,8 @@
 namespace holdfast::server {
 namespace {
 
-// With the id that `member remove` wants. One that never started has no name yet.
+// Returns a member's name with the id that `member remove` needs. A member that has never started
+// has no name yet.
 std::string NameOf(NodeId id, const raft::Membership& membership, const KvStateMachine& machine) {
   if (const std::optional<MemberAttributes> published = machine.member(id.value)) {
     return fmt::format("{} ({:x})", base::Legible(published->name), id.value);
@@ -28,7 +29,8 @@ std::string NameOf(NodeId id, const raft::Membership& membership, const KvStateM
   return fmt::format("{} ({:x})", fmt::join(urls->second, ","), id.value);
 }
 
-// It may be proposed twice, and by several members.
+// Returns the command that raises the cluster version. It is safe to propose it twice, and from
+// several members.
 command::v1::Command RaisingCommand(const Feature& feature) {
   command::v1::Command command;
   if (feature.store_format == kSegments.store_format) {
@@ -81,7 +83,8 @@ void Features::RunRound(const Feature& feature) {
 }
 
 absl::Status Features::Enable(const Feature& feature) {
-  // The read brings the newest membership, and perhaps another member's command.
+  // The read brings in the newest membership, and perhaps another member's command that enables the
+  // feature.
   absl::Status status = waits_.CatchUp(*member_.pipeline);
   if (!status.ok() || IsEnabled(feature)) return status;
   status = CheckConsent(feature);
@@ -100,7 +103,8 @@ absl::Status Features::CheckConsent(const Feature& feature) {
   own.set_level(agreed_level_);
   own.set_keeps_format(agreed_level_ < kProgramLevel);
 
-  // Read anew, because a member that was added during the round has not answered.
+  // The membership is read again, because a member that was added during the round has not
+  // responded.
   const std::shared_ptr<const raft::Membership> membership = member_.node->status().membership;
   std::vector<std::string> old;
   std::vector<std::string> flagged;

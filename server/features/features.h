@@ -1,12 +1,15 @@
-// Checks that the cluster can use a feature (server/apply/feature_table.h), and raises the cluster
-// version for it if the members agree (Auth G1). This also enforces --store-format=2 (Store V2).
+// Checks that the cluster can use a feature that older releases lack
+// (server/apply/feature_table.h), and raises the cluster version for it if the members agree (Auth
+// G1). This also enforces --store-format=2 (Store V2).
 //
-// No agreement is remembered: a member that said yes yesterday may run an older program today. Even
-// so the answer only keeps the cluster from shutting out members that it needs. What keeps the data
-// from an old program that comes a moment later is the transport (server/peers/peer_transport.h).
+// Agreement is never cached, because a member that agreed earlier may have been downgraded since.
+// The check only keeps the cluster from locking out members that it needs. An old binary that
+// starts a moment later is kept away from the data by the transport
+// (server/peers/peer_transport.h).
 //
-// Threads: all. Each feature has its own rounds, and whoever comes during one shares the next. A
-// round takes a linearizable read, `ask_timeout` at most, and a proposal.
+// Thread-safe. Each feature has its own rounds of asking the members, and all calls that arrive
+// during one round share the next. A round consists of a linearizable read, a wait of at most
+// `ask_timeout`, and a Raft proposal.
 #pragma once
 
 #include <cstddef>
@@ -28,28 +31,33 @@ namespace holdfast::server {
 
 class Features : public Component {
  public:
-  static constexpr size_t kWaitingMax = 10000;  // For the next round of one feature.
-  // To connect, and for PeerMemberService::kReadWaitMax; below the 5 s that etcdctl waits.
+  // The most calls that may wait for the next round of one feature.
+  static constexpr size_t kWaitingMax = 10000;
+  // Long enough to connect and for PeerMemberService::kReadWaitMax, and shorter than the 5 s that
+  // etcdctl waits.
   static constexpr absl::Duration kAskTimeout = absl::Seconds(3);
 
-  // `agreed_level` is this member's own answer: see AgreedLevel.
+  // `allowed_version` is the highest cluster version that this member agrees to: see
+  // AllowedClusterVersion.
   Features(const MemberContext& member, uint32_t agreed_level,
            absl::Duration ask_timeout = kAskTimeout)
       : member_(member), agreed_level_(agreed_level), ask_timeout_(ask_timeout) {}
   ~Features() override { Features::Stop(); }
 
-  // As far as this member has applied the log.
+  // Returns whether the feature is enabled, according to the entries that this member has applied.
   bool IsEnabled(const Feature& feature) const;
 
-  // Never blocks, and calls `done` once. `feature` is a row of the table.
-  // OK: the feature may be used. It was enabled already, or the members have agreed since this
-  // call and the cluster version has been raised.
-  // FailedPrecondition: names the members to upgrade, to start, or to restart without
-  // --store-format=2. Otherwise the error of the read or the proposal, such as ErrNoLeader.
+  // Enables `feature`, which must be a row of the feature table. Never blocks, and calls `done`
+  // once with one of these results:
+  //   - OK: the feature may be used. Either it was enabled already, or the members have agreed
+  //     since this call began and the cluster version has been raised.
+  //   - FailedPrecondition: the message names the members to upgrade, to start, or to restart
+  //     without --store-format=2.
+  //   - The error of the read or the proposal, such as ErrNoLeader.
   using Done = absl::AnyInvocable<void(absl::Status) &&>;
   void Require(const Feature& feature, Done done);
 
-  // Every `done` has been called when it returns. Not from a `done`.
+  // Returns after every `done` has been called. Must not be called from a `done`.
   void Stop() override;
 
  private:
@@ -61,9 +69,10 @@ class Features : public Component {
   const uint32_t agreed_level_;
   const absl::Duration ask_timeout_;
   std::mutex mutex_;
-  std::map<const Feature*, std::vector<Done>> waiting_;  // For the next round.
+  std::map<const Feature*, std::vector<Done>> waiting_;  // The calls that wait for the next round.
   Errand waits_;
-  // Each feature is one caller. It comes last, because its jobs use everything above.
+  // The pool treats each feature as one caller. It is declared last, because its jobs use all the
+  // fields above.
   ScanPool rounds_{member_.runtime, kFeatures.size(), 1, /*threads_per_caller=*/1};
 };
 

@@ -16,7 +16,8 @@ absl::Duration FormatRaiser::Try() {
   command::v1::Command use_segments;
   use_segments.set_by_member(true);
   use_segments.mutable_use_segments();
-  // A key with an expiry may have come first. That raises the level, but begins no segments.
+  // A key with an expiry may have been written first. That raises the cluster version, but does not
+  // switch the history to segment files.
   const absl::Status status =
       member_.features->IsEnabled(kSegments)
           ? waits_.Propose(*member_.pipeline, use_segments)

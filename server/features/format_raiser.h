@@ -1,4 +1,5 @@
-// Moves the cluster's stores to format 3 once every member agrees (Store V1). Only the leader asks.
+// Upgrades the stores of all members to format 3 once every member agrees (Store V1). It runs on a
+// timer and retries until that succeeds. Only the leader asks the other members.
 #pragma once
 
 #include "absl/status/status.h"
@@ -11,7 +12,8 @@ namespace holdfast::server {
 
 class FormatRaiser {
  public:
-  // Between two looks at whether this member leads, and at first between two rounds of asking.
+  // The interval between checks of whether this member is the leader, and the initial pause between
+  // attempts. That pause doubles up to kPauseMax.
   static constexpr absl::Duration kPauseMin = absl::Milliseconds(100);
   static constexpr absl::Duration kPauseMax = absl::Seconds(5);
 

@@ -24,10 +24,12 @@ DescriptorPlan PlanDescriptors(uint64_t limit, uint64_t clients_max) {
   plan.peer_connections = std::clamp(plan.limit / 16, DescriptorPlan::kPeerConnectionsMin,
                                      DescriptorPlan::kPeerConnectionsMax);
   const int own = std::min(quarter, DescriptorPlan::kOwnFiles);
-  // Never nothing: with next to no descriptors somebody must still be able to ask what is wrong.
+  // Even with very few descriptors some are left for connections, so that an operator can still ask
+  // what is wrong.
   plan.peers_end = std::max(plan.limit - plan.store_files - own, plan.limit / 3);
   const int left = std::max(plan.peers_end - plan.peer_connections, plan.limit / 4);
-  // Of the numbers below it the member has up to so many itself.
+  // The member's own files may also have numbers below clients_end, so they are added to the
+  // clients' allowance.
   const uint64_t wanted = clients_max + static_cast<uint64_t>(plan.store_files + own);
   plan.clients_end = static_cast<int>(std::min(static_cast<uint64_t>(left), wanted));
   return plan;

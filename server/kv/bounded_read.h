@@ -1,7 +1,9 @@
-// A serializable read whose caller says how old its data may be: what is older is not read, or not
-// answered; one attempt is made at a younger claim; then it is refused (TooStale).
+// Helpers for a bounded read: a serializable read whose caller limits how old the data may be. Data
+// that is too old is not read, or is not returned if it became too old during the read. The member
+// then tries once to get a newer freshness proof from the leader, and otherwise rejects the read
+// (TooStale).
 //
-// Threads: all.
+// All functions are thread-safe.
 #pragma once
 
 #include <algorithm>
@@ -19,16 +21,18 @@
 
 namespace holdfast::server {
 
-// A function that tells how old the state is at most, if it is read after this call
-// (RaftNode::claim). nullopt: unknown.
+// Returns a function that computes an upper bound on the age of any state that is read after this
+// call, or nullopt if the age is unknown. It uses the node's current freshness proof
+// (RaftNode::claim).
 inline auto AgeByClaim(const raft::RaftNode& node, base::Clock* clock) {
   return [clock, claim = node.claim()] {
     return claim.has_value() ? std::optional(claim->AgeAt(clock->Sample())) : std::nullopt;
   };
 }
 
-// `read` evaluates the request, and sets *past if the answer is of a past revision. `*age`: of the
-// answer. nullopt: too old for the caller.
+// Runs `read` if the data is within the caller's age limit. `read` evaluates the request, and sets
+// its bool argument if the response is for a past revision. Sets `*age` to the age of the response.
+// Returns nullopt if the data is too old for the caller.
 template <class AgeOf, class Read>
 std::optional<absl::Status> ReadWithin(const ReadTerms& terms, const AgeOf& age_of, Read read,
                                        std::optional<absl::Duration>* age) {
@@ -46,8 +50,9 @@ std::optional<absl::Status> ReadWithin(const ReadTerms& terms, const AgeOf& age_
   return status;
 }
 
-// Calls `then` when the claim is young enough, or can not be had in time. `left`: how long the
-// caller still waits. False: no longer, and `then` is not called.
+// Calls `then` once the freshness proof is at most `max_age` old, or when such a proof cannot be
+// obtained in time. `time_left` is how much longer the caller will wait. If no time is left,
+// returns false and does not call `then`.
 inline bool RefreshClaim(RequestPipeline* pipeline, absl::Duration max_age, absl::Duration left,
                          absl::AnyInvocable<void() &&> then) {
   const absl::Duration wait = std::min(left, KvService::kFreshClaimWait);

@@ -1,4 +1,5 @@
-// The batch stream judges each request as the door judges its unary twin (Auth P5).
+// Authorizes each request on the batch stream in the same way as the auth interceptor authorizes
+// the equivalent unary call (Auth P5).
 #include <utility>
 
 #include "server/kv/exchange_request.h"
@@ -34,7 +35,7 @@ void ExchangeStream::Judge(const BatchPtr& batch, const Slots& slots,
     const v1::ExchangeRequest& request = batch->request(slot);
     const bool write = IsWrite(request);
     Slots& kind = write ? writes : WantsSerializable(request) ? serializable : linearizable;
-    // A linearizable read is judged when it is read, which is after a ReadIndex anyway.
+    // A linearizable read is authorized when it is executed, which is after a ReadIndex anyway.
     const bool later = &kind == &linearizable && !rights.limited() && witness_ == nullptr;
     absl::Status verdict = later ? rights.AsUser() : JudgeKeys(rights, request);
     if (!verdict.ok() && !caught_up.has_value()) {
@@ -43,7 +44,8 @@ void ExchangeStream::Judge(const BatchPtr& batch, const Slots& slots,
     }
     if (caught_up.has_value()) verdict = Admission::Settled(std::move(verdict), *caught_up);
     if (!verdict.ok() && witness_ != nullptr) witness_->OnRefused(RequestIn(request), verdict);
-    // Auth P7: it may have taken effect before, and only apply knows.
+    // A denied write in a write session is still proposed, because an earlier attempt may have
+    // taken effect and only the state machine knows that (Auth P7).
     const bool stamp_only = write && request.has_session() && absl::IsPermissionDenied(verdict);
     if (verdict.ok() || stamp_only) verdict = Admit(request, stamp_only ? as_denied : caller_);
     if (verdict.ok()) {

@@ -1,4 +1,4 @@
-// The batch stream proposes its writes in the order in which they came (Wire W11).
+// Proposes the writes of a batch stream in the order in which they arrived (Wire W11).
 #include <algorithm>
 #include <string>
 #include <utility>
@@ -101,12 +101,13 @@ bool ExchangeStream::ProposeSome(Writes& writes, absl::Duration slice_end) {
 
 void ExchangeStream::OpenGate(Writes& writes) {
   const v1::ExchangeRequest& first = writes.batch->request(writes.slots[writes.next]);
-  // `writes` stays at the front of the queue until ProposeQueued goes on.
+  // `writes` stays at the front of the queue until ProposeQueued continues.
   auto go_on = [self = shared_from_this(), &writes](const absl::Status& status) {
     if (absl::IsPermissionDenied(status)) {
       self->AnswerError(writes.batch, writes.slots[writes.next++], status);
     } else if (!status.ok()) {
-      // Every other write with attributes would wait as long for the same answer.
+      // Fail the other writes with attributes too, because each would wait as long for the same
+      // error.
       const auto rest = writes.slots.begin() + static_cast<ptrdiff_t>(writes.next);
       const auto refuse = [&](uint32_t slot) {
         if (!IsAttributed(writes.batch->request(slot))) return false;
@@ -144,7 +145,7 @@ void ExchangeStream::ProposeNow(const BatchPtr& batch, const Slots& asked, const
     slots.push_back(slot);
   }
   if (commands.empty()) return;
-  // Of a caller that is denied already, the witness has heard.
+  // The audit hook has already recorded the denial of a caller that was denied on arrival.
   Witness* const witness = caller == caller_ ? witness_.get() : nullptr;
   host_->pipeline->ProposeBatch(
       commands, [self = shared_from_this(), batch, slots, witness,

@@ -1,5 +1,5 @@
-// Keys and values, with all that serves them: etcd's KV service, the batch stream beside it, and
-// the sessions of writes that take effect once.
+// The server component for reading and writing keys: etcd's KV service, the batch stream, and the
+// write sessions that make a retried write take effect once.
 #pragma once
 
 #include <memory>
@@ -37,7 +37,7 @@ class KeyValues : public Component {
 
  private:
   const std::unique_ptr<KvService> kv_;
-  const std::unique_ptr<ExchangeService> exchange_;  // reads by kv_
+  const std::unique_ptr<ExchangeService> exchange_;  // It reads through kv_.
   SessionService sessions_;
   SessionClock session_clock_;
 };

@@ -12,7 +12,8 @@
 namespace holdfast::server {
 namespace {
 
-// Reads of single keys at the newest revision, up to which a transaction is not examined.
+// A transaction is not examined if it makes at most this many reads, all of single keys at the
+// newest revision.
 constexpr size_t kFewReads = 8;
 
 // Calls `visit(key, range_end, revision)` for each read that applying the write may make, in both
@@ -63,7 +64,7 @@ bool WritePacer::Exceeds(Write write, size_t work) const {
   ForEachReadOf(write, [&](const std::string& key, const std::string& end, int64_t revision) {
     if (exceeded) return;
     storage::RangeResult unused;
-    // The write itself meets any error again.
+    // Errors are ignored here, because the write itself will run into them again.
     view->Range({.key = key,
                  .range_end = end,
                  .revision = revision,
@@ -88,7 +89,7 @@ void WritePacer::GiveTurn(Write write, Go go) {
         go, nullptr)(Turn(nullptr, [end](const void* /*nothing*/) { end(absl::OkStatus()); }));
   };
   waits_.Await(give_turn).IgnoreError();
-  if (go != nullptr) return std::move(go)(nullptr);  // This has been stopped.
+  if (go != nullptr) return std::move(go)(nullptr);  // The pacer has been stopped.
   if (pauses) waits_.Pause(std::min(kPauseFactor * (member_.runtime->Now() - begin), kPauseMax));
 }
 

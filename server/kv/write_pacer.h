@@ -1,9 +1,9 @@
-// Keeps one caller's costly writes from filling the apply thread, which all writes share (Wire
+// Keeps one caller's costly writes from monopolizing the apply thread, which all writes share (Wire
 // W11).
 //
-// A write is costly if it visits many records. That is found out by making its reads on a view. A
-// caller has one costly write under way at a time, and a pause after each that was very costly.
-// Threads: all methods from any thread.
+// A write is costly if it visits many records, which the pacer finds out by running the write's
+// reads on a view of the store. Each caller may have one costly write in flight, and must pause
+// after a very costly one. Thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -23,19 +23,19 @@ namespace holdfast::server {
 
 class WritePacer {
  public:
-  // In the units of storage::WorkMeter.
+  // In the units of storage::WorkMeter: about a nanosecond, or one byte read.
   static constexpr size_t kCostlyWork = size_t{256} << 10;
   static constexpr size_t kVeryCostlyWork = size_t{16} << 20;
   // The pause is this many times as long as the write took, up to a limit.
   static constexpr int kPauseFactor = 10;
   static constexpr absl::Duration kPauseMax = absl::Seconds(2);
 
-  // At most one of the two is set. Without either, the write is never costly.
+  // At most one of the two fields is set. If neither is, the write is never costly.
   struct Write {
     const etcdserverpb::TxnRequest* txn = nullptr;
     const etcdserverpb::DeleteRangeRequest* deletion = nullptr;
   };
-  // Hold it until the write has its result.
+  // The caller must hold the permit until the write has its result.
   using Turn = std::shared_ptr<const void>;
   using Go = absl::AnyInvocable<void(Turn) &&>;
 
@@ -44,13 +44,13 @@ class WritePacer {
   WritePacer(const WritePacer&) = delete;
   WritePacer& operator=(const WritePacer&) = delete;
 
-  // False for nearly all writes, without a look at the store.
+  // A quick test that does not read the store. It returns false for nearly all writes.
   static bool MayBeCostly(Write write);
   bool IsCostly(Write write) const { return MayBeCostly(write) && Exceeds(write, kCostlyWork); }
-  // Calls `go` on another thread when it is this write's turn. `write` must stay valid until then.
-  // Errors are those of ScanPool::Post, and `go` is then not called.
+  // Calls `start` on another thread when the write may proceed. `write` must stay valid until then.
+  // Errors are those of ScanPool::Post, and `start` is then not called.
   absl::Status Pace(Write write, std::string_view caller, Go go);
-  // Gives all waiting writes their turn at once. Idempotent.
+  // Lets all waiting writes proceed at once. Idempotent.
   void Stop();
 
  private:

@@ -1,5 +1,5 @@
-// Leases, with all their parts: their time with the leader, the way there from every member, and
-// etcd's Lease service.
+// The server component for leases: the lessor, which tracks their expiry on the leader, the router
+// that forwards lease requests from any member to the leader, and etcd's Lease service.
 #pragma once
 
 #include <memory>

@@ -7,12 +7,13 @@ namespace holdfast::server {
 
 namespace {
 
-// The history counts as free, or its own growth would lower its limit. nullopt: there is no limit.
+// Returns the space left for writes, or nullopt if there is no limit. The history counts as free
+// space, because its own growth would otherwise lower its limit.
 std::optional<uint64_t> RoomWithoutHistory(const SpaceLimits& limits,
                                            const std::optional<DiskSpace>& disk,
                                            uint64_t store_bytes, uint64_t history_bytes) {
   int64_t left = RoomLeft(limits, disk, store_bytes);
-  // A disk without a reserve runs full too.
+  // A disk can fill up even if no reserve is configured.
   if (disk.has_value()) left = std::min(left, static_cast<int64_t>(disk->free_bytes));
   if (left == Admission::kNoLimit) return std::nullopt;
   return std::max<int64_t>(left + static_cast<int64_t>(history_bytes), 0);
@@ -49,8 +50,8 @@ int64_t LeastCompaction(int64_t compacted, int64_t furthest, uint64_t bytes_max,
                         const std::function<uint64_t(int64_t)>& bytes_from) {
   if (furthest <= compacted) return furthest;
   if (bytes_from(compacted) <= bytes_max) return compacted;
-  // An estimate need not fall with every revision; one that fits, behind one that does not, will
-  // do.
+  // The estimate need not decrease with every revision. Any revision that fits and follows one that
+  // does not is good enough.
   int64_t too_much = compacted;
   int64_t enough = furthest;
   while (enough - too_much > 1) {
@@ -62,7 +63,7 @@ int64_t LeastCompaction(int64_t compacted, int64_t furthest, uint64_t bytes_max,
 
 int64_t SpareRepairs(int64_t furthest, const std::vector<RepairMark>& repairs, absl::Time now) {
   for (const RepairMark& mark : repairs) {
-    // Either way: another member's clock has dated it.
+    // The difference may be negative, because the timestamp comes from another member's clock.
     const absl::Duration idle = absl::AbsDuration(now - absl::FromUnixMillis(mark.repair.at_ms()));
     if (mark.repair.lost() || idle > kRepairHoldMax) continue;
     furthest = std::min(furthest, mark.repair.to_revision());

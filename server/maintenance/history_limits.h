@@ -1,7 +1,7 @@
-// What makes an automatic compaction go less far than its schedule would (Changes H10): room for
-// more history, and rollbacks that are not finished.
+// Computes how much history automatic compaction keeps beyond its schedule (Changes H10). It keeps
+// more while there is free space for it, and while an unfinished rollback still needs it.
 //
-// Pure. Threads: any.
+// All functions are pure and thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -15,34 +15,39 @@
 
 namespace holdfast::server {
 
-// The history takes no more than these parts (one in so many): of the disk, and of what would be
-// left for writes without it.
+// The history may use at most 1/20 of the disk, and 1/4 of the space that would be left for writes
+// without it.
 inline constexpr uint64_t kHistoryPartOfDisk = 20;
 inline constexpr uint64_t kHistoryPartOfRoom = 4;
-// A rollback that nobody has moved for so long is given up: history must not grow for ever.
+// A rollback that has made no progress for this long stops holding back compaction, so that the
+// history does not grow forever.
 inline constexpr absl::Duration kRepairHoldMax = absl::Hours(24);
 
-// What the history may take on this member, whatever was wished. `store_bytes`: as for RoomLeft,
-// `history_bytes` among them.
+// Returns the most bytes that the history may use on this member, regardless of the configured
+// size. `store_bytes` is the size of the store, as for RoomLeft, and includes `history_bytes`.
 uint64_t RoomForHistory(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
                         uint64_t store_bytes, uint64_t history_bytes);
 
-// History up to this size is never compacted for lack of space, because every write to a store that
-// is nearly full would otherwise cancel the watches. Only this much counts against a quota.
+// Returns the size up to which history is never compacted for lack of space. Without this floor,
+// every write to a nearly full store would cancel the watches. Only this much history counts
+// against a quota.
 uint64_t HistoryFloor(const SpaceLimits& limits);
 
-// Above this size, space is so short that even recent history has to go: seven eighths of what the
-// quota would leave without it, or half of what the disk would. A quota can be exceeded while the
-// compaction catches up, and a disk cannot. The arguments are those of RoomForHistory.
+// Returns the size above which space is so short that even recent history must be compacted. That
+// is 7/8 of what the quota would leave without the history, or half of what the disk would. The
+// disk has the larger margin, because a quota can be exceeded while compaction catches up and a
+// disk cannot. The arguments are those of SpaceForHistory.
 uint64_t HistoryCeiling(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
                         uint64_t store_bytes, uint64_t history_bytes);
 
-// The lowest revision from `compacted` to `furthest` from which on the history takes no more than
-// `bytes_max`; `furthest` if there is none. `bytes_from`: as MvccStore::history_bytes.
+// Returns the lowest revision in [`compacted`, `furthest`] at which a compaction leaves at most
+// `bytes_max` of history, or `furthest` if there is none. `bytes_from` estimates the size of the
+// history from a revision on, as MvccStore::history_bytes does.
 int64_t LeastCompaction(int64_t compacted, int64_t furthest, uint64_t bytes_max,
                         const std::function<uint64_t(int64_t)>& bytes_from);
 
-// `furthest`, or the oldest revision before it that one of these still has to read.
+// Returns `furthest`, or the oldest earlier revision that one of the unfinished rollbacks still has
+// to read.
 int64_t SpareRepairs(int64_t furthest, const std::vector<RepairMark>& repairs, absl::Time now);
 
 }  // namespace holdfast::server

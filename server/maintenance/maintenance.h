@@ -1,5 +1,5 @@
-// What keeps a member in order: space, compaction, the check of the members against each other, and
-// etcd's Maintenance service.
+// The server component for maintenance: space limits, automatic compaction, consistency checks
+// between the members, and etcd's Maintenance service.
 #pragma once
 
 #include <functional>
@@ -27,22 +27,25 @@ class Maintenance : public Component {
     SpaceLimits space;
     CompactionPolicy compaction;
     uint64_t history_bytes = 0;
-    std::function<int64_t()> needed_from = [] { return INT64_MAX; };  // as Compactor has it
+    // Returns the oldest revision that a staged rollout may still need. It must not block.
+    std::function<int64_t()> needed_from = [] { return INT64_MAX; };
   };
   Maintenance(const MemberContext& member, const Options& options);
   ~Maintenance() override { Stop(); }
 
   std::vector<RpcService*> client_services() override { return {&service_}; }
   void RegisterMetrics(MetricsRegistry* registry) override;
-  // The log is replayed: before that, the compactor's first sample would be of an old revision.
+  // Starts the compactor. This waits until the log is replayed, because the compactor's first
+  // sample would otherwise be of an old revision.
   void OnServing(const std::vector<Url>& bound, const std::shared_ptr<LocalChannel>& self) override;
   void Stop() override;
 
-  // As SpaceGuard::alarm_is_due.
+  // Returns true from the first write that is rejected for lack of space until the NOSPACE alarm is
+  // active. Thread-safe.
   bool space_alarm_is_due() const { return space_guard_.alarm_is_due(); }
 
-  // History before this revision is kept for people to go back to, not for mirrors to resume from
-  // (Changes H10). Any thread.
+  // History before the returned revision is kept only so that operators can roll back to it.
+  // Mirrors do not resume from it (Changes H10). Thread-safe.
   int64_t history_horizon() const { return history_.horizon; }
 
  private:
@@ -55,7 +58,7 @@ class Maintenance : public Component {
   PeerCheckService peer_checks_;
   HistoryFigures history_;
   SpaceGuard space_guard_;
-  std::unique_ptr<Compactor> compactor_;  // once clients can connect
+  std::unique_ptr<Compactor> compactor_;  // Created once clients can connect.
   MaintenanceService service_;
 };
 

@@ -12,15 +12,16 @@ using raft::v1::History;
 HistoryCheck::HistoryCheck(const storage::LogStore* log, const KvStateMachine* machine)
     : log_(log), machine_(machine), committed_at_start_(log->recovered().hard_state.commit) {}
 
-// The node's commit index will not do: it may name an entry that has not yet replaced another one
-// on the disk.
+// This does not use the node's commit index, which may refer to an entry that has not yet replaced
+// a conflicting one on the disk.
 Index HistoryCheck::KnownCommitted() const {
   return std::max(committed_at_start_, machine_->applied());
 }
 
 std::optional<History::Entry> HistoryCheck::EntryAt(Index index) const {
   const bool committed = index <= KnownCommitted();
-  // The log is reset only after a snapshot has been installed, and is outdated in between.
+  // The log is reset only after a snapshot has been installed, so its entries up to the snapshot
+  // may be outdated.
   const std::optional<storage::LogMark> snapshot = machine_->installed_mark();
   if (index <= (snapshot.has_value() ? snapshot->index : Index())) return std::nullopt;
   const auto entries = log_->Read(index, index, /*max_bytes=*/1);
@@ -36,7 +37,8 @@ std::optional<History::Entry> HistoryCheck::EntryAt(Index index) const {
 
 History HistoryCheck::Describe(Index last) const {
   History history;
-  // The entry that begins a term is empty, and so equal in both histories. The one before is not.
+  // The first entry of a term is empty, and so equal in both histories. The entry before the last
+  // committed one is therefore included too.
   const Index committed = KnownCommitted();
   const Index before(std::max<uint64_t>(committed.value, 1) - 1);
   for (const Index index : std::set{before, committed, last}) {

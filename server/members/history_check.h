@@ -1,11 +1,12 @@
-// Lets two members of one store find out, when they connect, whether they have the same history
+// Lets two members of one cluster find out, when they connect, whether they have the same history
 // (docs/internals/recovery.md, "A member from a lost history").
 //
-// Raft assumes that an index and a term identify an entry. That fails once a majority's disks have
-// been put back, because those members use the same terms again. So each member names a few places
-// of its history in its handshake, and whichever has reached the other's places compares them.
+// Raft assumes that an index and a term identify an entry. That no longer holds once a majority's
+// disks have been restored to an earlier state, because those members use the same terms again. So
+// each member describes a few points of its history in its handshake, and a member that has reached
+// the other's points compares them with its own.
 //
-// Threads: any. Both functions read a few entries from the disk.
+// Thread-safe. Describe and Contradicts each read a few entries from the disk.
 #pragma once
 
 #include <optional>
@@ -19,12 +20,15 @@ namespace holdfast::server {
 
 class HistoryCheck {
  public:
-  // Both outlive this, and nothing has been appended to `log` since it was opened.
+  // Both arguments must outlive this object. Nothing may have been appended to `log` since it was
+  // opened.
   HistoryCheck(const storage::LogStore* log, const KvStateMachine* machine);
 
-  // `last` is the end of this member's log.
+  // Returns the points of this member's history for its handshake. `last` is the last index of its
+  // log.
   raft::v1::History Describe(Index last) const;
-  // True only with proof. What has been compacted here, or cannot be read, proves nothing.
+  // Returns true only if the histories provably differ. Entries that are compacted here or cannot
+  // be read prove nothing.
   bool Contradicts(const raft::v1::History& theirs) const;
 
  private:

@@ -24,8 +24,8 @@ void Members::OnServing(const std::vector<Url>& bound,
   std::vector<Url> advertised = options_.advertise_client_urls;
   for (Url& url : advertised) {
     if (url.port != 0) continue;
-    // The system chose: tell the port of the listener that left it the choice, and of several
-    // one with the same scheme.
+    // The system chose the port. Advertise that of the listener that was configured with port 0,
+    // and prefer one with the same scheme if there are several.
     for (size_t i = 0; i < bound.size(); ++i) {
       const Url& listen = options_.listen_client_urls[i];
       if (listen.port == 0 && (url.port == 0 || listen.tls == url.tls)) url.port = bound[i].port;

@@ -1,4 +1,5 @@
-// Who belongs to the cluster, with all that tells and changes it.
+// The server component for cluster membership: the services that list and change the members, and
+// the publication of this member's attributes.
 #pragma once
 
 #include <memory>
@@ -27,14 +28,16 @@ class Members : public Component {
   struct Options {
     absl::Duration election_timeout = absl::Seconds(1);
     const DataDir* data_dir = nullptr;
-    // What this member tells the others of itself, once clients can connect.
+    // The attributes that this member publishes to the cluster once clients can connect.
     std::string name;
     uint64_t disk_id = 0;
-    std::vector<Url> listen_client_urls;  // as given: port 0 is the system's choice
+    std::vector<Url> listen_client_urls;  // As configured, so port 0 lets the system choose.
     std::vector<Url> advertise_client_urls;
-    bool peer_tls = false;                     // this member can dial https:// URLs
-    bool use_segments = true;                  // false: the cluster keeps store format 2 (Store V2)
-    std::function<protocol::StoreId()> store;  // The one that this member belongs to.
+    bool peer_tls = false;  // Whether this member can connect to https:// peer URLs.
+    bool use_segments = true;  // If false, the cluster keeps store format 2 (Store V2).
+    // Returns the id of the store (one incarnation of the cluster) that this member belongs to.
+    std::function<protocol::StoreId()> store;
+    // The store that this cluster replaces, if it was restored from a backup.
     Predecessor predecessor;
   };
   Members(const MemberContext& member, Options options);
@@ -54,8 +57,9 @@ class Members : public Component {
   ClusterService cluster_;
   MemberService members_;
   RevisionService revisions_;
-  std::unique_ptr<Publisher> publisher_;         // once clients can connect
-  std::unique_ptr<FormatRaiser> format_raiser_;  // likewise, if there is anything to raise
+  std::unique_ptr<Publisher> publisher_;  // Created once clients can connect.
+  // Created at the same time, if the store format needs an upgrade.
+  std::unique_ptr<FormatRaiser> format_raiser_;
 };
 
 }  // namespace holdfast::server

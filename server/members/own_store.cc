@@ -14,7 +14,7 @@ namespace {
 constexpr size_t kScanLogBytes = size_t{1} << 20;
 constexpr absl::Duration kGivenUpFor = absl::Hours(30 * 24);
 constexpr size_t kGivenUpUrlsMax = 64;
-// Releases up to 0.13.0 list the members that they gave up in this file, on the survivor alone.
+// Releases up to 0.13.0 list the abandoned members in this file, and only on the surviving member.
 constexpr char kGivenUpFile[] = "given-up";
 
 bool LogReachesArrival(NodeId self, const storage::RecoveredLog& log, Index limit) {
@@ -28,7 +28,8 @@ bool LogReachesArrival(NodeId self, const storage::RecoveredLog& log, Index limi
   });
 }
 
-// A force appends a membership and then two commands, so only those places have to be read.
+// --force-new-cluster appends a membership entry and then two commands, so only the two entries
+// after each membership entry have to be read.
 Index NextPlaceOfForce(const storage::RecoveredLog& log, Index from) {
   for (const storage::EntryRef& entry : log.config_entries) {
     if (entry->index + 2 >= from) return std::max(from, entry->index + 1);
@@ -46,7 +47,7 @@ absl::StatusOr<protocol::StoreId> StoreAt(Index limit, const storage::LogStore& 
     if (store.known()) next = NextPlaceOfForce(log.recovered(), next);
     if (next > limit) return store;
     const auto entries = log.Read(next, store.known() ? next : limit, kScanLogBytes);
-    // The log does not fit the data, which the start of the Raft node repairs or reports.
+    // The log does not match the state machine. The Raft node fixes or reports that when it starts.
     if (absl::IsOutOfRange(entries.status())) return store;
     if (!entries.ok()) return entries.status();
     for (const storage::EntryRef& entry : *entries) {

@@ -1,8 +1,9 @@
-// Which store a member belongs to, and the log entries that give a store its id
-// (docs/internals/recovery.md, "Replaced stores").
+// Determines which store a member belongs to, and builds the log entries that give a store its id.
+// A store is one incarnation of a cluster, and a restore or a forced recovery replaces it with a
+// new one (docs/internals/recovery.md, "Replaced stores").
 //
-// The state machine cannot answer the first question: while a member replays its log, the state
-// machine passes through the stores that its own has replaced.
+// The state machine alone cannot tell which store a member belongs to. While the member replays its
+// log, the state machine passes through the earlier stores that the current one has replaced.
 #pragma once
 
 #include <cstdint>
@@ -20,17 +21,17 @@
 
 namespace holdfast::server {
 
-// A member's store never changes while the member runs, except from unknown to known.
-// Threads: any.
+// The id of this member's store. It never changes while the member runs, except from unknown to
+// known. Thread-safe.
 class OwnStore {
  public:
-  // `bootstrap` and `joined` are what the data directory has recorded. Nothing has been appended
-  // to `log` since it was opened, and `machine` outlives the result.
+  // `bootstrap` and `joined` are the values recorded in the data directory. Nothing may have been
+  // appended to `log` since it was opened, and `machine` must outlive the result.
   static absl::StatusOr<OwnStore> Find(NodeId self, const raft::Membership& bootstrap,
                                        const protocol::StoreId& joined,
                                        const storage::LogStore& log, const KvStateMachine* machine);
 
-  // It is not known in the first moments of a cluster, and while a member that joined through an
+  // The id is unknown in the first moments of a cluster, and while a member that joined through an
   // earlier release catches up.
   protocol::StoreId Get() const;
 
@@ -40,7 +41,8 @@ class OwnStore {
   NodeId self_;
   const KvStateMachine* machine_;
   protocol::StoreId at_start_;
-  // The log reaches the member's own arrival, so it has no earlier store ahead of it.
+  // True if the log reaches the point at which this member joined. The member then passes through
+  // no earlier store as it catches up.
   bool arrived_ = false;
 };
 
@@ -48,17 +50,18 @@ class OwnStore {
 absl::StatusOr<protocol::StoreId> StoreAt(Index limit, const storage::LogStore& log,
                                           const KvStateMachine& machine);
 
-// The id for a store that replaces `predecessor` now, or for a first store if that is not known.
+// Returns the id for a new store that replaces `predecessor`, or for a first store if `predecessor`
+// is unknown.
 protocol::StoreId NewStoreId(base::Runtime* runtime, const protocol::StoreId& predecessor,
                              uint64_t cluster_id);
 
-// The commands that turn the incarnation `current` into `store`, in their order. `given_up` has the
-// peer URLs at which members of the replaced stores may return.
+// Returns the commands, in order, that replace the incarnation `current` with `store`.
+// `abandoned_urls` has the peer URLs at which members of the replaced stores may come back.
 std::vector<command::v1::Command> BirthCommands(const protocol::StoreId& store, uint64_t current,
                                                 const std::vector<std::string>& given_up);
 
-// Those URLs for the store that `machine` has now. After 30 days there are none, because an address
-// has probably gone to somebody else by then.
+// Returns those abandoned peer URLs for the current store of `machine`. Returns none after 30 days,
+// because the addresses have probably been reassigned by then.
 std::vector<std::string> GivenUpUrls(const KvStateMachine& machine, const std::string& data_dir,
                                      absl::Time now);
 

@@ -1,6 +1,8 @@
-// holdfast.v1.Revisions on the client port. It is here because every member has to agree first.
+// Implements holdfast.v1.Revisions on the client port, which raises the cluster's revision to a
+// given number. It belongs to the membership component because every member has to agree first.
 //
-// Threads: the port's; a call is answered on a responder or after the members have been asked.
+// Calls arrive on the client port's threads. They finish on a responder thread of the request
+// pipeline, or on the thread that has asked the members.
 #pragma once
 
 #include <cstdint>
@@ -17,7 +19,7 @@ namespace holdfast::server {
 
 class RevisionService final : public RpcService {
  public:
-  // Leaves room for more writes than any store will see.
+  // This leaves more revisions than any store will ever write.
   static constexpr int64_t kRaisedRevisionMax = INT64_MAX / 2;
 
   explicit RevisionService(const MemberContext& member);

@@ -24,7 +24,7 @@ using protocol::StoreId;
 constexpr std::string_view kReplacedFile = "replaced";
 constexpr std::string_view kSourceRunningWord = "source-is-running";
 
-// The first word of the marker; nullopt if there is none.
+// Returns the first word of the marker file, or nullopt if the file does not exist.
 std::optional<std::string> ReadMarkerWord(const std::string& data_dir) {
   const std::filesystem::path path = std::filesystem::path(data_dir) / kReplacedFile;
   if (std::error_code ignored; !std::filesystem::exists(path, ignored)) return std::nullopt;
@@ -51,7 +51,8 @@ std::string ReplacedAdvice(const std::string& data_dir, const StoreId& own, cons
       protocol::ReplacedBy(own, newer), data_dir);
 }
 
-// Earlier releases ignore `newer`, and stop if the other fields describe them.
+// Earlier releases ignore `newer`, and stop if the other fields match their own store and member
+// id.
 raft::v1::ReplacedRequest NoticeFor(NodeId to, const StoreId& older, const StoreId& newer) {
   raft::v1::ReplacedRequest request;
   request.set_cluster_id(older.cluster_id);
@@ -125,7 +126,8 @@ void Succession::NotifyGivenUp() {
   while (!options_.store().known() || member_.machine->store_id() != options_.store()) {
     if (!telling_.Pause(kTellEvery / 20)) return;
   }
-  // An old member that has stopped may be put back or forced, so its URL stays of interest.
+  // An old member that has stopped may be restored or forced into a new cluster, so its URL is
+  // still checked.
   std::set<std::string> strangers;
   do {
     const std::vector<std::string> given_up =
@@ -133,7 +135,8 @@ void Succession::NotifyGivenUp() {
     if (given_up.empty()) return;
     std::set<std::string> urls(given_up.begin(), given_up.end());
     for (const std::string& url : strangers) urls.erase(url);
-    // A member of an earlier release that has joined at such a URL names a past store for a while.
+    // Current members are skipped. One of an earlier release that has joined at such a URL reports
+    // a past store for a while.
     for (const std::string& url : member_.node->status().membership->AllPeerUrls()) urls.erase(url);
     NotifyOnce(urls, &strangers);
   } while (telling_.Pause(kTellEvery));
@@ -155,7 +158,8 @@ void Succession::NotifyOnce(const std::set<std::string>& urls, std::set<std::str
     if (lineage == Lineage::kUnrelated && theirs.known()) strangers->insert(url);
     if (lineage == Lineage::kNewer) StandDown(theirs);
     if (lineage != Lineage::kOlder) continue;
-    // Release 0.12.0 does not know the call. It is told when it dials the newer store.
+    // Release 0.12.0 does not have this call. Such a member finds out when it connects to the newer
+    // store.
     const auto notice = NoticeFor(NodeId(reply->member_id()), theirs, own);
     kTellReplaced.Ask(member_.peers->messenger(), {url}, notice, kTellTimeout)
         ->Wait()

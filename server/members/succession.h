@@ -1,12 +1,13 @@
-// Ends a replaced store as soon as it and the newer store can reach each other
-// (docs/internals/recovery.md, "Replaced stores").
+// Shuts down the members of a replaced store as soon as they and the newer store can reach each
+// other. A store is one incarnation of a cluster, and a restore or a forced recovery replaces it
+// with a new one (docs/internals/recovery.md, "Replaced stores").
 //
-// Every member of the newer store looks for old members at the peer URLs that were given up, and
-// notifies them. An old member also finds out in a handshake (server/peers/peer_stream.h). It then
-// refuses clients, writes the marker DIR/replaced, which prevents its next start, notifies its own
-// peers, and stops. The marker names the newer store.
+// Every member of the newer store looks for old members at the abandoned peer URLs, and notifies
+// them. An old member can also find out in a handshake (server/peers/peer_stream.h). It then
+// rejects clients, writes the marker file DIR/replaced, notifies its own peers, and stops. The
+// marker file names the newer store, and prevents the member from starting again.
 //
-// Threads: all. It has a thread of its own only while there may be somebody to notify.
+// Thread-safe. The component has a thread of its own only while there may be a member to notify.
 #pragma once
 
 #include <functional>
@@ -27,16 +28,17 @@
 
 namespace holdfast::server {
 
-// nullopt: there is no marker. The store is not known if an earlier release wrote the marker.
+// Returns the store that the marker file names, or nullopt if there is no such file. The returned
+// id is unknown if an earlier release wrote the file.
 std::optional<protocol::StoreId> ReadReplacedMarker(const std::string& data_dir);
 absl::Status RemoveReplacedMarker(const std::string& data_dir);
-// Writes the marker for a restored member that its source has called, and returns what
-// CheckNotReplaced says from now on.
+// Writes the marker file for a member that was restored from a backup, and has then been contacted
+// by the backup's source cluster. Returns the error that CheckNotReplaced returns from then on.
 absl::Status NoteSourceIsRunning(const std::string& data_dir);
-// FailedPrecondition, with what the operator can do, if there is a marker.
+// Returns FailedPrecondition, with instructions for the operator, if the marker file exists.
 absl::Status CheckNotReplaced(const std::string& data_dir);
 
-// The store of the member that sent `reply`, as far as its release can tell.
+// Returns the store of the member that sent `reply`, as far as that member's release reports it.
 protocol::StoreId StoreIn(const raft::v1::MembersReply& reply);
 
 class Succession : public Component {
@@ -46,30 +48,31 @@ class Succession : public Component {
 
   struct Options {
     std::string data_dir;
-    std::function<protocol::StoreId()> store;  // This member's.
+    std::function<protocol::StoreId()> store;  // Returns this member's store.
     std::function<void()> refuse_clients;
-    std::function<void()> stop;  // It must not block.
+    std::function<void()> stop;  // Stops the member. It must not block.
   };
-  // This outlives the messenger's Stop.
+  // This object must not be destroyed before the messenger is stopped.
   Succession(const MemberContext& member, Options options);
   ~Succession() override { Succession::Stop(); }
 
-  // `newer` has replaced this member's store; an earlier release does not say which store that is.
-  // Does not block, and only the first call counts.
+  // Shuts this member down because `newer` has replaced its store. `newer` is unknown if the notice
+  // came from an earlier release. Does not block, and only the first call has an effect.
   void StandDown(const protocol::StoreId& newer);
   void Stop() override;
 
  private:
   absl::Status OnNotice(const raft::v1::ReplacedRequest& request);
   void NotifyGivenUp();
-  // Adds the URLs at which an unrelated store responds to `strangers`.
+  // Notifies the old members at `urls` once. Adds the URLs at which an unrelated store responds to
+  // `unrelated_urls`.
   void NotifyOnce(const std::set<std::string>& urls, std::set<std::string>* strangers);
   void NotifyPeersAndStop(const protocol::StoreId& newer);
 
   const Options options_;
   const MemberContext member_;
   std::mutex mutex_;
-  bool ending_ = false;  // under mutex_: standing down or stopped
+  bool ending_ = false;  // Guarded by mutex_. True once ShutDownAsReplaced or Stop has been called.
   Errand telling_;
   Errand standing_down_;
 };

@@ -38,7 +38,7 @@ absl::Status Acceptances::Fill(const Caller& caller, const v1::ReportRequest& re
       refusing.push_back(&mirror);
     }
   }
-  // A member whose data is in doubt lifts no guard.
+  // A member whose data may be corrupt does not hand out acceptances.
   if (refusing.empty() || !member_.admission->CheckTrust().ok()) return absl::OkStatus();
   const absl::StatusOr<Marks> marks = Recent();
   if (!marks.ok()) return marks.status();

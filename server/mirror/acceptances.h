@@ -1,8 +1,9 @@
-// What a mirror that refuses a set is told in the answer to its report: the acceptances that may
-// release it (Changes K1). A fleet of them asks every second, so the marks are read at most once in
-// kReadEvery.
+// Supplies acceptances to mirrors whose guards have rejected an update. An acceptance is an
+// operator's approval that lets changes pass the guards (Changes K1). A mirror gets the relevant
+// ones in the response to its status report. A whole fleet may ask every second, so the marker keys
+// that store the acceptances are read at most once per kReadEvery.
 //
-// Threads: all.
+// Thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -26,7 +27,8 @@ class Acceptances {
 
   explicit Acceptances(const MemberContext& member) : member_(member) {}
 
-  // Of the prefixes that the caller may read. Errors: the disk's.
+  // Adds the acceptances that apply to the rejecting mirrors in `report`, for the prefixes that the
+  // caller may read. Returns an error if the disk read fails.
   absl::Status Fill(const Caller& caller, const v1::ReportRequest& report,
                     v1::ReportResponse* response);
 
@@ -36,7 +38,7 @@ class Acceptances {
 
   const MemberContext member_;
   std::mutex mutex_;
-  Marks marks_;  // under mutex_, as the next two
+  Marks marks_;  // This and the next two fields are guarded by mutex_.
   int64_t revision_ = 0;
   absl::Duration read_at_ = -absl::InfiniteDuration();
 };

@@ -1,7 +1,7 @@
-// Keeps the addresses of host names (wire/host_names.h) in the data directory, so that a member can
-// listen and find the others after a restart while DNS is down.
+// Saves the resolved addresses of host names (wire/host_names.h) in the data directory, so that a
+// member can listen and find the other members after a restart while DNS is down.
 //
-// Threads: one.
+// Not thread-safe.
 #pragma once
 
 #include <set>
@@ -14,13 +14,14 @@ namespace holdfast::server {
 
 class AddressFile {
  public:
-  // Before the first lookup. A missing or damaged file only means that nothing is remembered.
+  // Loads the saved addresses. Call it before the first lookup. A missing or damaged file only
+  // means that no address is remembered.
   static void Load(const std::string& data_dir);
 
   explicit AddressFile(std::string data_dir) : data_dir_(std::move(data_dir)) {}
 
-  // Looks up the hosts of `peer_urls` from time to time, because a member that is only ever dialed
-  // would never learn them. Then writes the file if anything has changed.
+  // Looks up the hosts of `peer_urls` from time to time, because a member that only accepts
+  // connections would never learn their addresses. Then writes the file if anything has changed.
   void Update(const std::set<std::string>& peer_urls, SteadyTime now);
 
  private:

@@ -1,6 +1,6 @@
-// The peer URLs of the other members, as this member last knew them. They are kept in a file of
-// their own, one in each line, because a member needs them most when its log and data cannot be
-// read: its flags may be from a time when it was alone.
+// Stores the last known peer URLs of the other members. They are kept in a file of their own, one
+// per line, because a member needs them most when its log and data are unreadable. Its flags are
+// not enough then, as they may date from when it was the only member.
 #pragma once
 
 #include <set>
@@ -10,9 +10,9 @@
 
 namespace holdfast::server {
 
-// Empty if the file is missing. If it cannot be read, that is logged.
+// Returns an empty set if the file is missing. A read error is logged.
 std::set<std::string> ReadKnownPeers(const std::string& data_dir);
-// Atomic and durable.
+// Replaces the file atomically and durably.
 absl::Status WriteKnownPeers(const std::string& data_dir, const std::set<std::string>& urls);
 
 }  // namespace holdfast::server

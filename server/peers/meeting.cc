@@ -10,8 +10,9 @@ namespace {
 
 using Consequence = Meeting::Consequence;
 
-// A sole voter has itself added every member that its cluster ever had. If one dials it that it has
-// never heard of, then it has lost that part of its log: its disk was wiped or put back.
+// A sole voter has itself added every member that its cluster ever had. If an unknown member
+// connects to it, it must have lost that part of its log, because its disk was wiped or restored to
+// an earlier state.
 bool ShowsSecondStore(const Meeting::Self& self, const raft::v1::Hello& hello) {
   const raft::Membership& membership = self.membership;
   const NodeId dialer(hello.from());
@@ -20,7 +21,8 @@ bool ShowsSecondStore(const Meeting::Self& self, const raft::v1::Hello& hello) {
   if (!sole || membership.Contains(dialer) || membership.Removed(dialer)) return false;
   if (hello.incarnation() == 0) return false;
   const bool same_store = self.store.incarnation == hello.incarnation();
-  // The dialer may have been removed long ago, or belong to a store that this member has left.
+  // The connecting member may have been removed long ago, or belong to a store that this member has
+  // left.
   if (!membership.removed.empty() &&
       (!same_store || membership.removed.size() >= raft::Membership::kMaxRemoved)) {
     return false;
@@ -30,7 +32,8 @@ bool ShowsSecondStore(const Meeting::Self& self, const raft::v1::Hello& hello) {
 }
 
 // Two majorities of the same voters have a member in common, so only one history can have a leader.
-// A leader of other voters, such as a member that was put back to when it was alone, shows nothing.
+// A leader of other voters proves nothing. An example is a member whose disk was restored to a time
+// when it was alone.
 bool PeerHasTheLeader(const Meeting::Self& self, const raft::v1::Hello& hello) {
   const std::set<NodeId>& voters = self.membership.voters;
   const auto shared = static_cast<size_t>(std::ranges::count_if(voters, [&hello](NodeId voter) {
@@ -53,21 +56,22 @@ Meeting Meet(const Meeting::Self& self, const raft::v1::Hello& hello, bool diale
   const bool same_cluster = theirs.cluster_id == self.store.cluster_id;
   const bool is_member = same_cluster && self.membership.Contains(peer);
   const protocol::Lineage lineage = protocol::Compare(theirs, self.store);
-  // An earlier release does not say whether it has a leader.
+  // An earlier release does not report whether it has a leader.
   if (!same_cluster && theirs.known() && (hello.led_voters_size() > 0 || !hello.has_history()) &&
       protocol::Compare(theirs, self.presumed_source) != protocol::Lineage::kUnrelated) {
     return {absl::FailedPreconditionError("a backup of that cluster was restored at this address"),
             Consequence::kSourceIsRunning};
   }
-  // A restored store has taken this one's place only where this one expects a member. That it calls
-  // here shows no more than that an address leads to the wrong place.
+  // A store restored from a backup counts as replacing this one only if it responds where this
+  // member expects a peer. An incoming connection from it only shows that an address leads to the
+  // wrong place.
   if (lineage == protocol::Lineage::kNewer && (same_cluster || dialed)) {
     return {
         absl::FailedPreconditionError(fmt::format("the store of member {:x} {}", self.self.value,
                                                   protocol::ReplacedBy(self.store, theirs))),
         Consequence::kReplaced};
   }
-  // One of our own members names a past store while it replays, if it runs an earlier release.
+  // A current member that runs an earlier release reports a past store while it replays its log.
   if (lineage == protocol::Lineage::kOlder && !dialed && (!is_member || !hello.store().empty())) {
     return {absl::PermissionDeniedError(fmt::format("{}{} or a restore, says member {:x}",
                                                     kRemovedText, kReplacedText, self.self.value))};
@@ -94,7 +98,7 @@ Meeting Meet(const Meeting::Self& self, const raft::v1::Hello& hello, bool diale
                 peer.value, self.self.value)),
             PeerHasTheLeader(self, hello) ? Consequence::kLostHistory : Consequence::kNone};
   }
-  // It may turn out to belong to a store that this one has replaced.
+  // The peer may turn out to belong to a store that this one has replaced.
   if (!dialed && !theirs.known() && self.store.since_ms != 0 && !is_member &&
       !self.membership.Removed(peer)) {
     return {absl::UnavailableError(

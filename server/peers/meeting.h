@@ -1,5 +1,6 @@
-// What follows when two members meet, from their stores and histories alone
-// (docs/internals/recovery.md, "Replaced stores"). Pure.
+// Decides in a peer handshake whether two members may exchange Raft messages, and what this member
+// learns about itself. The decision depends only on their stores (incarnations of a cluster) and
+// their histories (docs/internals/recovery.md, "Replaced stores"). These are pure functions.
 #pragma once
 
 #include <cstdint>
@@ -13,10 +14,11 @@
 
 namespace holdfast::server {
 
-// Begins the refusal of a member that was removed, which recognizes it by this text.
+// The start of the error that a removed member receives. That member recognizes the error by this
+// text.
 inline constexpr std::string_view kRemovedText = "this member was removed from the cluster";
-// Follows it for a member whose whole store was replaced, also by a restore. Releases up to 0.13.0
-// go by these texts.
+// Follows kRemovedText if the member's whole store was replaced, even if a restore replaced it.
+// Releases up to 0.13.0 depend on these exact texts.
 inline constexpr std::string_view kReplacedText = " by --force-new-cluster";
 
 struct Meeting {
@@ -25,26 +27,33 @@ struct Meeting {
     kNone,
     kReplaced,     // The peer's store has replaced this member's.
     kLostHistory,  // The cluster has continued with another history.
-    kSecondStore,  // It takes itself for the whole cluster, because its disk was wiped or put back.
-    kSourceIsRunning,  // It was restored at the address of a member of a running cluster.
+    // This member acts as the whole cluster, because its disk was wiped or restored to an earlier
+    // state.
+    kSecondStore,
+    // This member was restored from a backup at the address of a member of a running cluster.
+    kSourceIsRunning,
   };
+  // This member's side of the handshake.
   struct Self {
     NodeId self;
-    protocol::StoreId store;  // It always has the cluster id.
+    protocol::StoreId store;  // The cluster id is always set.
     const raft::Membership& membership;
     bool has_leader = false;
-    // While it is known, this member waits to see whether that store calls (decision 029).
+    // The source of the backup that this member was restored from. It is set only while the member
+    // waits to see whether that store is still running and connects to it (decision 029).
     protocol::StoreId presumed_source = {};
   };
 
-  absl::Status refusal;  // OK: the two may exchange Raft messages.
+  absl::Status refusal;  // OK if the two may exchange Raft messages.
   Consequence consequence = Consequence::kNone;
 };
 
+// Returns the store that a peer's handshake names.
 protocol::StoreId StoreIn(const raft::v1::Hello& hello);
 
-// `dialed`: this member has called one of its peer URLs. `contradicts`: one of the two has proof
-// that their histories differ.
+// Validates the peer that sent `hello`. `outgoing` is true if this member opened the connection, to
+// one of its peer URLs. `contradicts` is true if one of the two has proof that their histories
+// differ.
 Meeting Meet(const Meeting::Self& self, const raft::v1::Hello& hello, bool dialed,
              bool contradicts);
 

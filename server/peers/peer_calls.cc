@@ -6,7 +6,7 @@ namespace holdfast::server {
 
 absl::Status CheckProgramLevel(NodeId member, uint32_t program_level, uint32_t data_level) {
   if (program_level >= data_level) return absl::OkStatus();
-  // Release 0.5.0 shows 200 bytes of it.
+  // Release 0.5.0 shows only 200 bytes of this message.
   return absl::FailedPreconditionError(
       fmt::format("the holdfastd of {} is too old for this cluster (it supports level {}, the data "
                   "has level {}): upgrade it",

@@ -1,5 +1,5 @@
-// The calls of holdfast/raft.proto on a Messenger, and how to ask and answer those of one message
-// each way. Threads: all.
+// Defines the RPCs between members (holdfast/raft.proto) as calls on a Messenger, with helpers to
+// send and serve the unary ones. Thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -16,12 +16,13 @@
 
 namespace holdfast::server {
 
-// Spoken in Hello; members of different numbers refuse each other. 1: release 0.1, before members
-// could be changed.
+// The protocol version in the handshake (Hello). Members with different versions reject each other.
+// Version 1 was that of release 0.1, which had no membership changes.
 inline constexpr uint32_t kPeerProtocol = 2;
-// What a message may be longer than max_frame_bytes: a Hello, a snapshot chunk's header.
+// How far a message may exceed max_frame_bytes, to allow for a Hello or a snapshot chunk's header.
 inline constexpr size_t kFrameSlackBytes = size_t{64} << 10;
-// Of a question or its answer; the largest, about 10,000 leases, has a fifth of it.
+// The limit for a unary request or its reply. The largest one, with about 10,000 leases, needs a
+// fifth of it.
 inline constexpr size_t kQuestionBytesMax = size_t{1} << 20;
 
 inline constexpr std::string_view kStreamPath = "/holdfast.raft.v1.Peer/Stream";
@@ -29,13 +30,16 @@ inline constexpr std::string_view kEntriesPath = "/holdfast.raft.v1.Peer/Entries
 inline constexpr std::string_view kSnapshotPath = "/holdfast.raft.v1.Peer/InstallSnapshot";
 inline constexpr std::string_view kCensusPath = "/holdfast.raft.v1.PeerRollouts/Census";
 
-// FailedPrecondition, in words for the logs of both ends, if the program of `member` (0: of one
-// that has not said who it is) is too old for the cluster's data (Auth G2).
+// Returns FailedPrecondition if the binary of `member` is too old for the cluster version of the
+// data (Auth G2). The message suits the logs of both ends. `member` is 0 if the peer has not
+// identified itself.
 absl::Status CheckProgramLevel(NodeId member, uint32_t program_level, uint32_t data_level);
 
-// Blocks. False: no more will come; what does not parse cancels the call.
+// Blocks until the next message arrives. Returns false if there will be no more. A message that
+// cannot be parsed cancels the call.
 bool ReadMessage(LinkCall* call, google::protobuf::MessageLite* message);
 
+// A unary RPC between members, identified by its path.
 template <class Request, class Reply>
 struct PeerQuestion {
   std::string_view path;
@@ -46,7 +50,7 @@ struct PeerQuestion {
     call->WriteLast(request.SerializeAsString());
     return call;
   }
-  // Blocks until the call is over.
+  // Blocks until the call has ended, and returns its reply.
   static absl::StatusOr<Reply> Await(const LinkCallRef& call) {
     if (absl::Status status = call->Wait(); !status.ok()) return status;
     Reply reply;
@@ -54,7 +58,8 @@ struct PeerQuestion {
     return reply;
   }
 
-  // `handler` runs on the messenger's loop, and sees to it that the call is ended, then or later.
+  // Registers `handler` for this RPC. It runs on the messenger's event loop, and must end the call,
+  // either at once or later.
   void Serve(Messenger* messenger,
              const std::function<void(const LinkCallRef&, const Request&)>& handler) const {
     messenger->Serve({path, kQuestionBytesMax}, [handler](const LinkCallRef& call) {
@@ -68,7 +73,7 @@ struct PeerQuestion {
   static void Answer(const LinkCallRef& call, const absl::StatusOr<Reply>& reply) {
     reply.ok() ? call->WriteLast(reply->SerializeAsString()) : call->Finish(reply.status());
   }
-  // For a handler that blocks.
+  // Like Serve, but runs the handler on another thread, so that it may block.
   void ServeOnThread(
       Messenger* messenger,
       const std::function<absl::StatusOr<Reply>(const LinkCall&, const Request&)>& handler) const {

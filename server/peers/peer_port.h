@@ -1,4 +1,5 @@
-// The port for other members: accepts, shakes hands, and gives each connection to the messenger.
+// The listening port for other members. It accepts connections, performs the TLS handshake if there
+// is one, and hands each connection to the messenger.
 #pragma once
 
 #include <memory>
@@ -15,13 +16,13 @@ namespace holdfast::server {
 struct PeerPort {
   static constexpr std::string_view kFlag = "listen-peer-urls";
 
-  // `tls`: for the https:// URLs. Who gets the connections is filled into `accepting`. The
-  // messenger outlives the port. Errors as ListenSockets::Open.
+  // `tls` is used for the https:// URLs. Open fills in the connection handlers of `accepting`. The
+  // messenger must outlive the port. Errors are those of ListenSockets::Open.
   static absl::StatusOr<PeerPort> Open(std::vector<Url> urls, Messenger* messenger,
                                        const std::shared_ptr<const TlsContext>& tls = nullptr,
                                        ClientAcceptor::Options accepting = {});
 
-  std::vector<Url> bound;  // port 0 replaced
+  std::vector<Url> bound;  // The URLs, with the actual port in place of port 0.
   std::unique_ptr<ClientAcceptor> acceptor;
 };
 

@@ -1,7 +1,7 @@
-// Counts what this member exchanges with each of the others, for etcd's etcd_network_peer_*
+// Counts the traffic between this member and each of the others, for etcd's etcd_network_peer_*
 // metrics.
 //
-// Threads: any. Limits: it ignores an id that is not a member's.
+// Thread-safe. Ids that were not passed to SetPeers are ignored.
 #pragma once
 
 #include <cstdint>

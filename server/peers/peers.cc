@@ -12,7 +12,7 @@ constexpr PeerQuestion<raft::v1::RelayRequest, raft::v1::RelayedReply> kAskThrou
 constexpr std::array kRelayedPaths = {kAskMembers.path, kAskDigests.path, kAskFence.path,
                                       kAskTime.path,    kAskGlance.path,  kCensusPath};
 
-// REQUIRES: the call is over.
+// REQUIRES: the call has ended.
 absl::StatusOr<std::string> ReplyOf(LinkCall* call) {
   if (absl::Status status = call->Wait(); !status.ok()) return status;
   std::optional<std::string> reply = call->Read();
@@ -22,14 +22,15 @@ absl::StatusOr<std::string> ReplyOf(LinkCall* call) {
 
 }  // namespace
 
-// One question to one member, on all the routes that it has taken.
+// One request to one member, with its calls on all routes.
 struct Peers::Question {
   void OnEnd(size_t route) {
     const absl::StatusOr<std::string> reply = ReplyOf(calls[route].get());
     std::unique_lock lock(mutex);
     if (done == nullptr) return;
     const absl::Status status = reply.ok() ? accept(*reply) : reply.status();
-    // The relay's route is the last, and its error may be about the relay and not the member.
+    // The first route's error is the one reported. The relay's route comes last, and its error may
+    // be about the relay and not the member.
     if (route == 0) first_error = status;
     if (status.ok() || ++failed == calls.size()) Finish(lock, status.ok() ? status : first_error);
   }
@@ -54,7 +55,7 @@ struct Peers::Question {
   base::Runtime* runtime = nullptr;
   std::vector<LinkCallRef> calls;
   Accept accept;
-  std::mutex mutex;  // Guards the rest.
+  std::mutex mutex;  // Guards the fields below.
   std::function<void(const absl::Status&)> done;
   base::Runtime::Alarm timeout;
   size_t failed = 0;
@@ -102,7 +103,7 @@ void Peers::Send(std::string_view path, NodeId to, const std::string& request,
   {
     const std::lock_guard lock(question->mutex);
     question->done = std::move(done);
-    // The messenger's own deadlines are too coarse for a caller who waits.
+    // The messenger's own deadlines are too coarse for a waiting caller.
     question->timeout = question->runtime->RunAfter(timeout, [question] { question->OnTimeout(); });
   }
   for (size_t route = 0; route < question->calls.size(); ++route) {
@@ -120,7 +121,8 @@ void Peers::Relay(const LinkCallRef& call, const raft::v1::RelayRequest& request
   PassOn(call, *path, NodeId(request.to()), request.request());
 }
 
-// Without a URL the messenger dials nobody, so the request reaches the member directly or fails.
+// Without a URL the messenger opens no connection, so the request either uses the existing one or
+// fails.
 void Peers::PassOn(const LinkCallRef& call, std::string_view path, NodeId to,
                    std::string request) const {
   const LinkCallRef onward = messenger_->Call({"", to}, {path, kQuestionBytesMax}, call->timeout());

@@ -1,11 +1,12 @@
-// Asks the other members a question (Peers N11).
+// Sends unary requests to the other members (Peers N11).
 //
-// A question goes over the connection to the member if there is one. Otherwise it goes to all of
-// the member's URLs and through a relay at the same time, and the first reply counts. A member may
-// therefore get it twice, so it must be safe to repeat.
+// A request uses the peer connection to the member if there is one. Otherwise it goes to all of the
+// member's URLs and through a relay (a third member) at the same time, and the first reply is used.
+// A member may therefore receive a request twice, so requests must be safe to repeat.
 //
-// Threads: all, and nothing blocks. A callback is called exactly once, on any thread and perhaps
-// before the call returns. It must not block, and may outlive the component that asked.
+// Thread-safe, and no method blocks. A callback is called exactly once, on any thread and possibly
+// before the method returns. It must not block, and may outlive the component that sent the
+// request.
 #pragma once
 
 #include <functional>
@@ -29,21 +30,23 @@ class Peers {
  public:
   template <class Reply>
   using Replies = std::map<NodeId, absl::StatusOr<Reply>>;
-  // As PeerTransport::NextHop.
+  // Returns the member that relays to the given one, or the given member itself if no relay is
+  // needed (PeerTransport::NextHop).
   using NextHop = std::function<NodeId(NodeId)>;
 
-  // It also relays the questions of other members, until the messenger is stopped.
+  // The object also relays the requests of other members, until the messenger is stopped.
   Peers(const MemberIds& ids, const raft::RaftNode* node, Messenger* messenger,
         NextHop next_hop = std::identity());
 
   Messenger* messenger() const { return messenger_; }
   NodeId next_hop(NodeId to) const { return next_hop_(to); }
-  // Voters and learners, without this member.
+  // Returns all voters and learners except this member.
   std::vector<NodeId> Others() const;
 
-  // Calls `done` with an absl::StatusOr<Reply>, after `timeout` at the latest. Somebody else may
-  // have the member's address by now. So the request's `cluster_id` and `to` are set, if it has
-  // them, and the reply's `cluster_id` and `member_id` are checked.
+  // Sends `request` to one member, and calls `done` with an absl::StatusOr<Reply>, at the latest
+  // after `timeout`. The member's address may have been reassigned. So this sets the request's
+  // `cluster_id` and `to`, if it has those fields, and checks the reply's `cluster_id` and
+  // `member_id`.
   template <class Request, class Reply, class Done>
   void Ask(const PeerQuestion<Request, Reply>& question, NodeId to, Request request,
            absl::Duration timeout, Done done) const {
@@ -62,7 +65,7 @@ class Peers {
          });
   }
 
-  // Asks each of Others(), and calls `done` with their Replies.
+  // Sends `request` to each of Others(), and calls `done` with their Replies.
   template <class Request, class Reply, class Done>
   void AskAll(const PeerQuestion<Request, Reply>& question, const Request& request,
               absl::Duration timeout, Done done) const {
@@ -85,8 +88,8 @@ class Peers {
     }
   }
 
-  // Sends `request` on to a member that this one is connected to, and ends `call` with its reply.
-  // `path` is a constant.
+  // Forwards `request` to a member that this one is connected to, and ends `call` with its reply.
+  // `path` must refer to a constant.
   void PassOn(const LinkCallRef& call, std::string_view path, NodeId to, std::string request) const;
 
  private:

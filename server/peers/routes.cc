@@ -48,7 +48,8 @@ void Routes::Screen(absl::FunctionRef<bool(const Member&)> admit) {
   }
 }
 
-// Always the first, so that messages stay in order for as long as the route lasts.
+// Always picks the first suitable relay, so that messages stay in order for as long as the route
+// lasts.
 std::shared_ptr<PeerStream> Routes::RelayFor(NodeId to) const {
   const std::lock_guard lock(mutex_);
   for (const auto& [id, neighbor] : neighbors_) {

@@ -1,9 +1,9 @@
-// Carries Raft's messages around a cut between two members, through a third that is connected to
-// both (Peers N9).
+// Routes Raft messages around a broken connection between two members, through a third member (a
+// relay) that is connected to both (Peers N9).
 //
-// Threads: RelayFor and Screen from any, and the rest on the messenger's loop. Its lock is taken
-// before the streams' own.
-// Limits: a relayed message waits in the same queue as the relay's own, or is dropped.
+// RelayFor and FilterReachable may be called from any thread, and the other methods only on the
+// messenger's event loop. This object's lock is taken before the locks of the streams. A relayed
+// message waits in the same queue as the relay's own messages, or is dropped.
 #pragma once
 
 #include <map>
@@ -25,24 +25,27 @@ class Routes {
 
   explicit Routes(NodeId self) : self_(self) {}
 
-  // Both tell the peers which members they can now reach through this one.
+  // Both methods tell the peers which members they can now reach through this one.
   void OnOpened(const std::shared_ptr<PeerStream>& stream);
   void OnClosed(const PeerStream& stream);
-  // The members that the stream's peer is connected to. They count from the next Screen on.
+  // Records the members that the stream's peer is connected to. They take effect at the next call
+  // of FilterReachable.
   void SetAdvertised(const PeerStream& stream, std::vector<Member> members);
-  // Decides anew which of them this member talks to. `admit` is called under the lock.
+  // Recomputes which of the advertised members this member exchanges messages with. `admit` is
+  // called with the lock held.
   void Screen(absl::FunctionRef<bool(const Member&)> admit);
 
-  // The stream to a member that is connected to `to`, or null.
+  // Returns the stream to a member that is connected to `to`, or null if there is none.
   std::shared_ptr<PeerStream> RelayFor(NodeId to) const;
-  // Passes on what is meant for other members, and leaves in `messages` what this one may use.
+  // Forwards the messages that are addressed to other members, and leaves in `messages` only those
+  // that this member may process.
   void Relay(const PeerStream& from, std::vector<raft::Message>* messages) const;
 
  private:
   struct Neighbor {
     std::shared_ptr<PeerStream> stream;
     std::vector<Member> advertised;
-    std::set<NodeId> reaches;  // Those of them that are admitted.
+    std::set<NodeId> reaches;  // The advertised members that were admitted.
   };
 
   // REQUIRES: mutex_ is held.

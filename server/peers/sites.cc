@@ -6,7 +6,7 @@ namespace holdfast::server {
 
 std::optional<std::string> CriticalSite(const raft::Membership& membership,
                                         const std::map<NodeId, std::string>& sites) {
-  std::set<std::string> names;  // In order, so that all members name the same one.
+  std::set<std::string> names;  // Sorted, so that all members report the same site.
   for (const auto& [id, site] : sites) names.insert(site);
   for (const std::string& lost : names) {
     std::map<NodeId, bool> survives;

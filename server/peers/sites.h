@@ -1,4 +1,5 @@
-// Where the members run, as each one's --site names it.
+// The sites (providers or data centers) in which the members run, as each member's --site flag
+// names them.
 #pragma once
 
 #include <map>
@@ -11,15 +12,17 @@
 
 namespace holdfast::server {
 
-// What one member knows of the sites and distances in its cluster.
+// What one member knows about the sites and network distances in its cluster.
 struct Topology {
-  std::map<NodeId, std::string> sites;           // Of the members that have named one.
-  std::map<NodeId, absl::Duration> round_trips;  // To the members that are connected.
-  std::map<NodeId, NodeId> relays;  // For members that are reached only through another.
+  std::map<NodeId, std::string> sites;  // Only for members that have named a site.
+  std::map<NodeId, absl::Duration> round_trips;  // Only for connected members.
+  // The relay for each member that is reachable only through another one.
+  std::map<NodeId, NodeId> relays;
   std::optional<std::string> critical_site;
 };
 
-// A site whose loss would leave no quorum. A voter without a known site is taken to be elsewhere.
+// Returns a site whose loss would leave no quorum, if there is one. A voter without a known site is
+// assumed to be elsewhere.
 std::optional<std::string> CriticalSite(const raft::Membership& membership,
                                         const std::map<NodeId, std::string>& sites);
 

@@ -1,4 +1,4 @@
-// What the answers of all services have in common.
+// Response helpers that all RPC services share.
 #pragma once
 
 #include <grpcpp/support/status.h>
@@ -13,10 +13,11 @@
 
 namespace holdfast::server {
 
-// Cluster answers carry no revision, as etcd's.
+// Fills in the cluster id, member id and Raft term. It sets no revision, because the responses of
+// etcd's Cluster service have none.
 void FillClusterHeader(const MemberIds& ids, Term term, etcdserverpb::ResponseHeader* header);
 
-// A call that ends at once.
+// Finishes a call immediately with `status`, and returns its reactor.
 UnaryReactor* FinishWith(CallContext* context, const grpc::Status& status);
 
 }  // namespace holdfast::server

@@ -1,7 +1,8 @@
-// What a put with an expiry or metadata passes before it is proposed: the store must have format 4,
-// and a TTL must become a time. server/expiry/ implements it.
+// The checks that a put with attributes (an expiry or metadata) must pass before it is proposed.
+// The store must have format 4, in which case the gate is "open", and a TTL must be converted to an
+// absolute time. server/expiry/ implements this interface.
 //
-// Threads: all.
+// Thread-safe.
 #pragma once
 
 #include <optional>
@@ -16,7 +17,7 @@
 
 namespace holdfast::server {
 
-// Whether any put of the transaction has attributes, in whichever branch.
+// Returns whether any put in any branch of the transaction has attributes.
 bool HasAttributedPut(const etcdserverpb::TxnRequest& txn);
 
 class AttributeGate {
@@ -27,14 +28,16 @@ class AttributeGate {
   AttributeGate& operator=(const AttributeGate&) = delete;
 
   virtual bool IsOpen() const = 0;
-  // Opens the gate for this write, of which one of the two is set. Never blocks, and calls `done`
-  // once. After an error the write is not proposed, and the error does not claim that it may be.
+  // Opens the gate for a write. Exactly one of `put` and `txn` is set. Never blocks, and calls
+  // `done` once. After an error the write is not proposed, and the error never suggests that it
+  // might have taken effect.
   using Done = absl::AnyInvocable<void(absl::Status) &&>;
   virtual void Open(const Caller& caller, const etcdserverpb::PutRequest* put,
                     const etcdserverpb::TxnRequest* txn, Done done) = 0;
-  // Gives the command's puts the form that the log holds. REQUIRES: the gate has been open.
+  // Converts the command's puts to the form that is stored in the Raft log. REQUIRES: the gate has
+  // been opened.
   virtual absl::Status Resolve(command::v1::Command* command) const = 0;
-  // nullopt: no majority has been heard.
+  // Returns the cluster's time, or nullopt if the clocks of a majority are not known.
   virtual std::optional<ClusterTime> Now() const = 0;
 };
 

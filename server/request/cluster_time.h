@@ -1,17 +1,20 @@
-// The time that the wall clocks of the voters give together (Expiry E3).
+// The time that the voters' wall clocks give together, by which keys expire (Expiry E3).
 #pragma once
 
 #include "absl/time/time.h"
 
 namespace holdfast::server {
 
-// Clocks that differ by more than this disagree, so that a TTL cannot be counted.
+// Clocks that differ by more than this disagree, and a TTL then cannot be converted to an expiry
+// time.
 inline constexpr absl::Duration kClockDoubtMax = absl::Seconds(60);
 
-// The two are equal if every voter of an odd number has been heard.
+// The two bounds are equal if there is an odd number of voters and all of them have reported their
+// clocks.
 struct ClusterTime {
-  absl::Time earliest;  // A majority's clocks have passed it, so keys are deleted by it.
-  absl::Time latest;    // A majority's clocks have not passed it, so TTLs are counted from it.
+  // A majority's clocks have passed this time, so it decides when expired keys are deleted.
+  absl::Time earliest;
+  absl::Time latest;  // A majority's clocks have not passed this time, so TTLs are counted from it.
 
   bool IsAgreed() const { return latest - earliest <= kClockDoubtMax; }
 };

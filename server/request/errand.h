@@ -1,8 +1,9 @@
-// Waits that Stop can interrupt, for work that asks the cluster, waits for the answer, pauses and
-// asks again. The work runs on a thread that Start begins, or in a timer or a pool of the owner,
-// who stops that after this.
+// Provides blocking waits that Stop can interrupt, for background work that sends a request to the
+// cluster, waits for the response, pauses and tries again. The work runs either on the thread that
+// Start creates, or in a timer or pool of the owner. In the second case, the owner stops this
+// object first and then the timer or pool.
 //
-// Threads: all methods from any thread, but Stop not from the work.
+// Thread-safe, but the work itself must not call Stop.
 #pragma once
 
 #include <functional>
@@ -29,13 +30,15 @@ class Errand {
   void Start(base::Runtime* runtime, std::function<void()> run) {
     thread_.Start(runtime, "hf-errand", std::move(run));
   }
-  // Ends all waits, also later ones, and returns when `run` has. Idempotent.
+  // Interrupts all current and future waits, and blocks until the function passed to Start has
+  // returned. Idempotent.
   void Stop();
 
-  // False: stopped.
+  // Sleeps for `duration`. Returns false if the task has been stopped.
   bool Pause(absl::Duration duration);
-  // Calls `ask` with a function, which it has to call once with the Result, from any thread and
-  // also after Stop. Returns ErrStopped if Stop comes first, and then asks nothing any more.
+  // Runs an asynchronous operation and waits for its Result. `start` receives a callback, which
+  // must be called once with the Result. That may happen on any thread, and even after Stop.
+  // Returns ErrStopped if Stop comes first. Once the task is stopped, `start` is no longer called.
   template <class Result = absl::Status, class Ask>
   Result Await(Ask ask) {
     if (!Pause(absl::ZeroDuration())) return ErrStopped();
@@ -49,8 +52,9 @@ class Errand {
     state_->changed.Wait(&lock, [&] { return state_->stopping || answer->has_value(); });
     return std::move(*answer).value_or(Result(ErrStopped()));
   }
-  // Returns once this member has everything that was acknowledged before.
+  // Waits until this member has applied every write that was acknowledged before the call.
   absl::Status CatchUp(RequestPipeline& pipeline);
+  // Proposes `command` to Raft, and waits for the status of its result.
   absl::Status Propose(RequestPipeline& pipeline, command::v1::Command command);
 
  private:

@@ -53,7 +53,8 @@ absl::StatusOr<std::string> WhyOf(const CallContext& context) {
 
 command::v1::Note NoteOf(const CallContext& context, std::string_view why) {
   command::v1::Note note;
-  // Without the port, which tells nobody anything, and would keep equal notes apart.
+  // The port is left out. It is of no use to a reader, and would make otherwise equal metadata
+  // differ.
   const std::string peer = context.peer();
   note.set_from(peer.data(), std::min(peer.rfind(':'), peer.size()));
   if (!why.empty()) note.set_why(why.data(), why.size());

@@ -1,7 +1,7 @@
-// What a door says of a write for the history: when, from where, why (Changes H1). Who it was is
-// added where the command is applied.
+// Builds the revision metadata (a Note) that an RPC handler attaches to a write for the history:
+// when it arrived, from where and why (Changes H1). The user is added when the command is applied.
 //
-// Threads: any.
+// All functions are thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -16,20 +16,22 @@
 
 namespace holdfast::server {
 
-// Request metadata of a write: its reason, in UTF-8, percent-encoded.
+// The gRPC metadata key for the reason of a write. Its value is percent-encoded UTF-8.
 inline constexpr char kWhyKey[] = "holdfast-why";
 inline constexpr size_t kWhyBytesMax = 256;
 
-// InvalidArgument: too long, or no UTF-8.
+// Returns InvalidArgument if the reason is too long or is not UTF-8.
 absl::Status CheckWhy(std::string_view why);
-// Of kWhyKey; empty if there is none. A '%' without two hex digits is itself. Errors as CheckWhy.
+// Returns the decoded value of kWhyKey, or an empty string if there is none. A '%' that is not
+// followed by two hex digits is kept as it is. Errors are those of CheckWhy.
 absl::StatusOr<std::string> WhyOf(const CallContext& context);
 
-// Without a time. REQUIRES: CheckWhy(why).ok().
+// Returns the revision metadata for a call, without a time. REQUIRES: CheckWhy(why).ok().
 command::v1::Note NoteOf(const CallContext& context, std::string_view why = {});
 
-// For Command.note: encoded, with `now`, which is by this member's wall clock.
+// Encodes `note` for Command.note, with the time `now` from this member's wall clock.
 std::string Dated(const command::v1::Note& note, absl::Time now);
+// The same, for a command that revokes or expires a lease.
 std::string DatedLeaseEnd(command::v1::Note note, absl::Time now);
 
 }  // namespace holdfast::server

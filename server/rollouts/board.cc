@@ -82,7 +82,7 @@ RolloutBoard::State RolloutBoard::Recent() const {
 absl::StatusOr<RolloutBoard::State> RolloutBoard::Current() {
   if (member_.machine->level() < kStagedRollouts.level) return Recent();
   const std::lock_guard reading(reading_);
-  // The version first: what is read after it is at least as new.
+  // The version is read first, so that the data read after it is at least as new.
   const uint64_t version = member_.machine->staging_version();
   const State before = Recent();
   if (before->version == version) return before;

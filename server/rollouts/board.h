@@ -1,7 +1,8 @@
-// This member's rules and rollouts, decoded and in memory, for those who must not wait for the
-// disk.
+// An in-memory cache of this member's staging rules and rollouts, for code that must not wait for
+// the disk. A rule makes a prefix staged, and a rollout tries a change to that prefix on some
+// mirrors before it commits it.
 //
-// Threads: all; a timer follows the store.
+// Thread-safe. A timer keeps the cache in sync with the store.
 #pragma once
 
 #include <cstdint>
@@ -24,36 +25,39 @@
 
 namespace holdfast::server {
 
-// The records of one rule, each with the mod revision of its key, which is 0 if there is none.
+// The records of one staged prefix. Each comes with the mod revision of its key, which is 0 if the
+// key does not exist.
 struct StagedPrefix {
   v1::Rule rule;
   int64_t rule_revision = 0;
-  std::optional<v1::Rollout> current;  // in progress, or the last one
+  std::optional<v1::Rollout> current;  // The rollout in progress, or the last one.
   int64_t current_revision = 0;
   std::optional<v1::Rollout> waiting;
   int64_t waiting_revision = 0;
 
-  // These three only while `current` is in progress.
+  // The next three fields are set only while `current` is in progress. `chosen` has the ids of the
+  // mirrors that were chosen to try the change.
   std::shared_ptr<const ChangeSet> changes;
   std::vector<RolloutStep> steps;
   absl::flat_hash_set<uint64_t> chosen;
 
-  // Null: no rollout is being tried or watched.
+  // Returns null unless a rollout is being tried, or is being watched after its commit.
   const v1::Rollout* in_progress() const {
     return current.has_value() && IsInProgress(*current) ? &*current : nullptr;
   }
 };
 
 struct StagingState {
-  uint64_t version = UINT64_MAX;  // KvStateMachine::staging_version
-  int64_t revision = 0;           // that it was read at
+  uint64_t version = UINT64_MAX;  // The KvStateMachine::staging_version that it was read at.
+  int64_t revision = 0;  // The revision that it was read at.
   std::map<std::string, StagedPrefix, std::less<>> prefixes;
 
-  // Null: the key is under no rule.
+  // Returns the staged prefix that contains `key`, or null if there is none.
   const StagedPrefix* Find(std::string_view key) const;
 };
 
-// `before` saves reading changes again. Errors: the disk's.
+// Reads all rules and rollouts from `view`. Change sets that `before` already has are reused and
+// not read again. Returns an error if the disk read fails.
 absl::StatusOr<StagingState> ReadStagingState(const storage::MvccStore::View& view,
                                               const StagingState& before);
 
@@ -68,22 +72,24 @@ class RolloutBoard : public Component {
   void RegisterMetrics(MetricsRegistry* registry) override;
   void Stop() override { ticker_.Stop(); }
 
-  // At most kFollowEvery behind the store. Never blocks.
+  // Returns the cached state, which is at most kRefreshEvery behind the store. Never blocks.
   State Recent() const;
-  // As of this call. Errors: the disk's.
+  // Returns the state as of this call, and reads it from the store if necessary. Returns an error
+  // if the disk read fails.
   absl::StatusOr<State> Current();
 
-  // For WatchBookmark.rollouts.
+  // Returns the value of WatchBookmark.rollouts for a watch on `keys`. It is 0 unless a rollout in
+  // progress touches the keys, and it changes with that rollout's record.
   int64_t Announce(const storage::KeySpan& keys) const;
-  // The oldest revision that a revert may need; INT64_MAX: none.
+  // Returns the oldest revision that reverting a rollout may need, or INT64_MAX if none is needed.
   int64_t NeededFrom() const;
 
  private:
   const MemberContext member_;
   std::mutex reading_;
   mutable std::mutex mutex_;
-  State state_ = std::make_shared<StagingState>();  // under mutex_
-  base::Ticker ticker_;                             // last: it uses everything above
+  State state_ = std::make_shared<StagingState>();  // Guarded by mutex_.
+  base::Ticker ticker_;  // Declared last, because it uses all the fields above.
 };
 
 }  // namespace holdfast::server

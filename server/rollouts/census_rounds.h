@@ -1,6 +1,8 @@
-// Asks all members what mirrors have told them, and answers that question for this member.
+// Collects a census from every member, and serves this member's census to the others. A member's
+// census summarizes what mirrors have reported to it about a staged rollout, or which prefixes its
+// clients mirror as credentials.
 //
-// Threads: all; a pool answers the other members.
+// Thread-safe. The requests of other members are served on a thread pool.
 #pragma once
 
 #include <cstdint>
@@ -25,33 +27,35 @@ namespace holdfast::server {
 
 class CensusRounds {
  public:
-  // A large census takes several round trips.
+  // The timeout is long because a large census takes several round trips.
   static constexpr absl::Duration kAskTimeout = absl::Seconds(5);
   static constexpr size_t kWaitingQuestionsMax = 4 * kRulesMax;
 
-  // Those of this member's clients.
+  // Returns the prefixes that this member's clients mirror as credentials.
   using FindRevocations = std::function<Revocations()>;
-  // By the id of each member that has responded.
+  // The census of each member that has responded, by member id.
   using Censuses = std::map<uint64_t, v1::Census>;
 
   CensusRounds(const MemberContext& member, const RolloutBoard* board, const CheckIns* check_ins,
                FindRevocations find_revocations);
 
-  // Shared with the responses, which may come at any time.
+  // The state that Poll keeps between calls. It is shared with the response callbacks, which may
+  // run at any time.
   struct Open {
     std::set<NodeId> asked;  // Only Poll uses it.
     std::mutex mutex;
     Peers::Replies<v1::Census> arrived;
   };
-  // Never blocks. Returns this member's census and the responses that have arrived, and asks every
-  // member again that has no open question. So a silent member delays nothing.
+  // Returns this member's census and the responses that have arrived since the last call. Sends a
+  // new request to every member that has none in flight. Never blocks, so an unreachable member
+  // causes no delay.
   Censuses Poll(const v1::CensusRequest& question, const std::shared_ptr<Open>& open);
-  // Asks once, and waits for the responses for up to `patience`.
+  // Asks every member once, and waits up to `timeout` for the responses.
   Censuses Ask(const v1::CensusRequest& question, absl::Duration patience);
   void Stop() { answers_.Stop(); }
 
  private:
-  // With this member's own.
+  // Returns the successful replies together with this member's own census.
   Censuses Collect(const v1::CensusRequest& question, Peers::Replies<v1::Census> replies) const;
   v1::Census Answer(const v1::CensusRequest& question) const;
 
@@ -60,12 +64,15 @@ class CensusRounds {
   const CheckIns* const check_ins_;
   const FindRevocations find_revocations_;
   ScanPool answers_{member_.runtime, 1,
-                    kWaitingQuestionsMax};  // last: its jobs use everything above
+                    // Declared last, because its jobs use all the fields above.
+                    kWaitingQuestionsMax};
 };
 
+// Returns all credential prefixes that the censuses report.
 Revocations RevocationsIn(const CensusRounds::Censuses& censuses);
 
-// The staged keys that the clients of all members hold as credentials, as of the last second.
+// Holds the staged prefixes that the clients of any member mirror as credentials. The rollout
+// driver refreshes it every second. Thread-safe.
 class KnownRevocations {
  public:
   Revocations Get() const {

@@ -22,7 +22,7 @@ using Trial = v1::MirrorCheckIn::Trial;
 constexpr size_t kClientNameBytesMax = 64;
 constexpr int kTrialsPerMirrorMax = 32;
 constexpr absl::Duration kCheckInEveryMin = absl::Milliseconds(250);
-// So much of kOfferedBytesPerSecond may be used at once.
+// A burst may use this much time's worth of kOfferedBytesPerSecond at once.
 constexpr absl::Duration kOfferBurst = absl::Seconds(1);
 
 bool HasKeysOf(const v1::MirrorCheckIn& mirror, const ChangeSet& changes) {
@@ -32,7 +32,8 @@ bool HasKeysOf(const v1::MirrorCheckIn& mirror, const ChangeSet& changes) {
 
 bool IsCurrentTrial(const Trial& trial) { return trial.state() <= Trial::SERVING; }
 
-// Leaves out a predecessor's crash after which the mirror can try the change itself.
+// Returns the mirror's trial of `rollout`, or null. It skips a crash of the previous process after
+// which the mirror may try the change again.
 const Trial* FindTrial(const v1::MirrorCheckIn& mirror, int64_t rollout) {
   const auto found = std::ranges::find_if(mirror.trials(), [rollout](const Trial& trial) {
     return trial.rollout() == rollout && !trial.may_try_again();
@@ -42,7 +43,8 @@ const Trial* FindTrial(const v1::MirrorCheckIn& mirror, int64_t rollout) {
 
 uint32_t Clamped(uint64_t ms) { return static_cast<uint32_t>(std::min<uint64_t>(ms, UINT32_MAX)); }
 
-// Rollout G7. Numbers in a name usually tell the instances of one program apart.
+// Returns a hash that is the same for all instances of one program (Rollout G7). A name is cut at
+// its first digit, because numbers usually distinguish the instances.
 uint32_t KindOf(const v1::CheckInRequest& request, const v1::MirrorCheckIn& mirror) {
   const auto label = request.labels().find(std::string(protocol::kKindLabel));
   const std::string name =
@@ -53,7 +55,7 @@ uint32_t KindOf(const v1::CheckInRequest& request, const v1::MirrorCheckIn& mirr
 }
 
 bool HoldsRevocations(const v1::MirrorCheckIn& mirror) {
-  // Libraries up to 0.13.0 say it only in words.
+  // Libraries up to 0.13.0 report this only in the text of `unable`.
   return mirror.holds_revocations() || mirror.unable().starts_with("it holds credentials");
 }
 
@@ -62,7 +64,8 @@ void SetState(Heard::State state, std::string_view why, Heard* said) {
   said->set_why(base::Legible(why, CheckIns::kReasonBytesMax));
 }
 
-// Rollout G5. Returns false unless the mirror has failed on the committed change.
+// Returns true, and fills in `report`, if the mirror has failed on the committed change (Rollout
+// G5).
 bool FillFailureAfterCommit(const StagedPrefix& staged, const v1::Rollout& rollout,
                             const v1::MirrorCheckIn& mirror, Heard* said) {
   using Rejection = v1::MirrorCheckIn::Rejection;
@@ -83,7 +86,8 @@ bool FillFailureAfterCommit(const StagedPrefix& staged, const v1::Rollout& rollo
     SetState(Heard::CRASHED, rejection.why(), said);
     return true;
   }
-  // A guard judges the whole way from the served data, and an accepted change is about to pass it.
+  // A guard's rejection does not count in two cases. It checks all changes since the data that the
+  // mirror serves, which may be older than the rollout. And an accepted change is about to pass it.
   const bool is_at_start = mirror.revision() < rollout.id();
   if (rejection.kind() == Rejection::GUARD && (rollout.accept() || is_at_start)) return false;
   said->set_rejects_at_start(is_at_start);
@@ -230,7 +234,7 @@ void CheckIns::Record(const StagedPrefix& staged, Heard said, absl::Duration now
     entry = entries.try_emplace(said.id()).first;
     ++entries_;
   }
-  // A farewell or a failure stays, even if an earlier check-in arrives after it.
+  // An orderly exit or a failure is final, even if an earlier check-in arrives after it.
   const Heard::State before = entry->second.said.state();
   if (before >= Heard::REJECTED || (before == Heard::LEFT && said.state() < Heard::LEFT)) return;
   if (said.client() == 0) said.set_client(entry->second.said.client());
@@ -283,7 +287,7 @@ v1::Census CheckIns::TakeCensus(int64_t rollout, absl::Duration now) const {
     held->set_prefix(prefix);
     held->set_who(who);
   }
-  // Failed, silent, unable and chosen mirrors each get their share of the names.
+  // Failed, silent, unable and chosen mirrors each get an equal share of kNamedMax.
   std::array<size_t, 4> named = {};
   for (const auto& [id, entry] : found->second.entries) {
     const Heard::State state = entry.said.state();

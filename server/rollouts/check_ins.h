@@ -1,7 +1,9 @@
-// What mirrors tell this member during a rollout, and what they are offered in return (Rollout S5).
-// It is kept in memory until the rollout ends.
+// Handles the check-ins of mirrors during a staged rollout (Rollout S5). In a check-in, a mirror
+// reports its state to this member, and the response offers the proposed change if the mirror was
+// chosen to try it. The reports are kept in memory until the rollout ends, and the leader collects
+// them as a census.
 //
-// Threads: all methods from any thread.
+// Thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -24,33 +26,39 @@ namespace holdfast::server {
 
 class CheckIns {
  public:
-  // Of one rollout at one member, so that a census fits one message. Further mirrors take no part.
+  // The limit for one rollout at one member, so that a census fits into one message. Further
+  // mirrors do not take part.
   static constexpr size_t kMirrorsMax = 30'000;
-  // Of all rollouts together.
+  // The limit on stored reports for all rollouts together.
   static constexpr size_t kEntriesMax = 300'000;
   static constexpr int kMirrorsPerRequestMax = 1000;
   static constexpr size_t kReasonBytesMax = 400;
-  // Mirrors that a census names.
+  // A census includes a name and a reason for at most this many mirrors.
   static constexpr size_t kNamedMax = 60;
-  // Of changes sent to mirrors. A mirror that comes too soon gets them at its next check-in.
+  // The rate limit for changes sent to mirrors. A mirror that checks in while it is exceeded gets
+  // the changes at its next check-in.
   static constexpr double kOfferedBytesPerSecond = 64 << 20;
 
+  // The circumstances of one check-in call.
   struct Visit {
     absl::Duration now;
     std::string peer = {};
-    std::string site = {};  // of this member
-    // Of this member's data; nullopt: unknown, or the data is in doubt.
+    std::string site = {};  // This member's site.
+    // The age of this member's data, or nullopt if it is unknown or the data may be corrupt.
     std::optional<absl::Duration> age = absl::ZeroDuration();
     uint64_t incarnation = 0;
-    // Whether the caller may read a prefix.
+    // Returns OK if the caller may read the prefix.
     std::function<absl::Status(std::string_view prefix)> may_read = nullptr;
   };
-  // Fills in all of the response but `revision`. InvalidArgument: the request exceeds a limit.
+  // Records a check-in, and fills in all of the response except `revision`. Returns InvalidArgument
+  // if the request exceeds a limit.
   absl::Status Take(const StagingState& state, const v1::CheckInRequest& request,
                     const Visit& visit, v1::CheckInResponse* response);
 
+  // Returns the latest report of each mirror for the rollout with the id `rollout`.
   v1::Census TakeCensus(int64_t rollout, absl::Duration now) const;
-  // Notes when a rollout is committed, and forgets those that are no longer in progress.
+  // Records when a rollout is first seen as committed, and drops the reports of rollouts that are
+  // no longer in progress.
   void Follow(const StagingState& state, absl::Duration now);
 
  private:
@@ -73,10 +81,11 @@ class CheckIns {
              v1::CheckInResponse* response);
 
   mutable std::mutex mutex_;
-  std::map<int64_t, OfRollout> rollouts_;  // under mutex_, as the next two
+  std::map<int64_t, OfRollout> rollouts_;  // This and the next two fields are guarded by mutex_.
   size_t entries_ = 0;
   absl::Duration offers_paid_at_ =
-      -absl::InfiniteDuration();  // when the bytes sent are made up for
+      // The time at which the rate limit has caught up with the bytes sent so far.
+      -absl::InfiniteDuration();
 };
 
 }  // namespace holdfast::server

@@ -14,17 +14,18 @@ namespace {
 using Said = v1::Census::Mirror;
 using Action = RolloutDecision::Action;
 
-// What has become of the mirrors after the commit (Rollout G5).
+// The mirrors that have crashed or gone silent since the commit (Rollout G5).
 struct Casualties {
-  RollCall::Group crashed;  // One successor for each crash.
+  RollCall::Group crashed;  // One restarted process for each crash.
   RollCall::Group lost;
-  // A crash leaves a silent mirror, and may also be reported, so it must not be counted twice.
+  // The number of losses. A crash leaves a silent mirror and may also be reported by the next
+  // process, so it must not be counted twice.
   int64_t count = 0;
-  int64_t count_with_missed = 0;  // If the mirrors that are not lost yet stay silent.
+  int64_t count_with_missed = 0;  // What `count` becomes if the overdue mirrors stay silent.
 };
 
-// Clients that are silent together with their connection, as behind an agent that has stopped, are
-// one loss.
+// Clients that go silent together with their shared connection, as behind an agent that has
+// stopped, count as one loss.
 int64_t CountLosses(const RollCall& roll, const RollCall::Group& silent) {
   if (silent.empty()) return 0;
   std::set<uint32_t> working = {0};
@@ -58,13 +59,14 @@ Casualties CountCasualties(const v1::Rollout& rollout, const RollCall& roll,
   std::set<uint64_t> crashes;
   for (const auto& [kind, mirrors] : roll.kinds()) {
     if (std::ranges::none_of(mirrors, is_witness)) continue;
-    // With all of them gone, a young process is no short job, but takes the place of one.
+    // If all witnesses of this kind are overdue, a young process is probably the replacement for
+    // one of them and not a short job.
     const bool has_lost_all = std::ranges::all_of(mirrors, [&](const RollCall::Mirror* mirror) {
       return !is_witness(mirror) || roll.IsMissed(*mirror);
     });
     for (const RollCall::Mirror* const mirror : mirrors) {
       const Said& said = mirror->said;
-      // An older member does not tell the crashes apart.
+      // An older member does not report crash ids.
       const bool is_after_commit = said.crash() != 0 || (kind == 0 && !chosen.contains(said.id()));
       if (said.state() == Said::CRASHED && is_after_commit && !said.opts_out() &&
           crashes.insert(said.crash() != 0 ? said.crash() : said.id()).second) {
@@ -81,7 +83,8 @@ Casualties CountCasualties(const v1::Rollout& rollout, const RollCall& roll,
   return all;
 }
 
-// Rollout S12: members forget check-ins when they restart. Returns whether it has added any.
+// Copies the credential prefixes into the record, because members forget check-ins when they
+// restart (Rollout S12). Returns whether it has added any.
 bool AddCredentialPrefixes(const Revocations& held, v1::Rollout* record) {
   const std::set<std::string> known(record->credential_prefixes().begin(),
                                     record->credential_prefixes().end());
@@ -126,7 +129,7 @@ RolloutDecision JudgeWatch(const v1::Rollout& rollout, const ControllerRound& ro
 }
 
 void Prepare(const v1::Rollout& rollout, const ControllerRound& round, ControllerMemory* memory) {
-  // After a pause of this member, the mirrors need time to be heard again.
+  // After this member was paused, the mirrors need time to check in again.
   if (round.now - std::exchange(memory->last_round, round.now) > kHeardLately)
     memory->since = round.now;
   if (memory->state != rollout.state() || memory->step != rollout.step()) {

@@ -1,7 +1,9 @@
-// Decides what a rollout does next (Rollout S4 and the gates G1 to G8).
+// Decides what a staged rollout does next, from the reports of the mirrors. A rollout first tries a
+// change on more and more mirrors (the trial), then commits it, and then watches all mirrors for a
+// while and reverts the change if they fail (Rollout S4 and G1 to G8).
 //
-// Decide is a pure function: it uses no clock, thread, randomness or I/O, and everything that it
-// knows from earlier rounds is in the memory that it is given.
+// Decide is a pure function: it uses no clock, thread, randomness or I/O. Everything that it knows
+// from earlier rounds is in the ControllerMemory that it is given.
 #pragma once
 
 #include <cstdint>
@@ -15,32 +17,36 @@
 
 namespace holdfast::server {
 
-// What one leader knows of one rollout. A new leader begins with an empty one.
+// What one leader has learned about one rollout. A new leader begins with an empty memory.
 struct ControllerMemory {
   struct Mirror {
     v1::Census::Mirror said;
     absl::Duration heard_at;
-    uint64_t member = 0;  // that has heard it
+    uint64_t member = 0;  // The id of the member that received the report.
   };
   struct Member {
-    absl::Duration since = absl::ZeroDuration();  // It has responded without a break since then.
+    // The member has responded without a break since then.
+    absl::Duration since = absl::ZeroDuration();
     absl::Duration heard_at = -absl::InfiniteDuration();
   };
   std::map<uint64_t, Mirror> mirrors = {};
   std::map<uint64_t, Member> members = {};
   Revocations revocations = {};
-  // The first round, or the first after a pause of this member.
+  // The time of the first round, or of the first round after this member was paused.
   absl::Duration since = absl::ZeroDuration();
   absl::Duration last_round = -absl::InfiniteDuration();
-  // The state and the step of the last round, and since when they have been so.
+  // The rollout's state and step in the last round, and the time at which they last changed.
   v1::Rollout::State state = v1::Rollout::WAITING;
   int32_t step = 0;
   absl::Duration phase_since = absl::ZeroDuration();
 };
 
+// The inputs of one call of Decide.
 struct ControllerRound {
-  absl::Duration now;                            // from any origin
-  std::map<uint64_t, v1::Census> censuses = {};  // of the members that have responded
+  absl::Duration now;  // A monotonic time with any origin.
+  // What mirrors have reported to each member that has responded, by member id.
+  std::map<uint64_t, v1::Census> censuses = {};
+  // Whether the next proposal for the prefix is waiting.
   bool proposal_waits = false;
 };
 
@@ -51,12 +57,12 @@ struct RolloutDecision {
     kCommit,
     kHalt,
     kRevert,
-    kFinish,  // The watch is over.
+    kFinish,  // The watch time after the commit is over.
   };
   Action action = Action::kWait;
   v1::Rollout next = {};
-  std::string why = {};        // of kHalt and kRevert, and the caveat of kCommit
-  Blame blame = Blame::kNone;  // of kHalt
+  std::string why = {};  // The reason for kHalt or kRevert, or a caveat for kCommit.
+  Blame blame = Blame::kNone;  // For kHalt: whether the change itself is at fault.
   v1::RolloutProgress progress = {};
 };
 
@@ -64,7 +70,8 @@ struct RolloutDecision {
 RolloutDecision Decide(const v1::Rollout& rollout, const ControllerRound& round,
                        ControllerMemory* memory);
 
-// The counts of one round alone, for a member that does not lead. They lack `left_ms` of a watch.
+// Returns the progress counts from a single round, for a member that is not the leader. `left_ms`
+// is not set for a rollout that is being watched.
 v1::RolloutProgress ProgressOf(const v1::Rollout& rollout, const ControllerRound& round);
 
 }  // namespace holdfast::server

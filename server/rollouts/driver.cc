@@ -14,7 +14,7 @@
 namespace holdfast::server {
 namespace {
 
-// Rollout S8: without a password, so that changing it harms nothing.
+// The caller has no password id, so that a password change does not stop the rollout (Rollout S8).
 Caller ProposerOf(const v1::Rollout& rollout) {
   const uint64_t id = rollout.proposer_id();
   return {.kind = id != 0 ? Caller::Kind::kUser : Caller::Kind::kNobody, .user_id = id};
@@ -56,7 +56,7 @@ absl::Duration RolloutDriver::Round() {
     const absl::Status done =
         staged.in_progress() != nullptr ? Drive(staged) : StartWhenDue(staged);
     if (followed_.contains(prefix)) mirrors += std::ssize(followed_[prefix].memory.mirrors);
-    // The next round plans it again.
+    // After a conflict, the next round plans the write again.
     if (done.ok() || WasOvertaken(done)) continue;
     static base::LogLimit limit;
     if (const auto left_out = limit.Pass()) {
@@ -68,7 +68,7 @@ absl::Duration RolloutDriver::Round() {
   return kRoundPause + kRoundPausePerMirror * std::min<int64_t>(mirrors, CheckIns::kMirrorsMax);
 }
 
-// Every member does this, because any of them may have to refuse a write.
+// Every member does this, because any of them may have to reject a write.
 void RolloutDriver::FollowRevocations(const StagingState& state) {
   const absl::Duration now = parts_.runtime->Now();
   if (now < ask_for_revocations_at_ && !state.prefixes.empty()) return;
@@ -81,7 +81,8 @@ void RolloutDriver::FollowRevocations(const StagingState& state) {
   Revocations of_plain_writes;
   for (const auto& [prefix, who] : held) {
     const StagedPrefix* const staged = state.Find(prefix);
-    // The refusal comes before the check of permissions, so it names nobody.
+    // The client's name is left out, because the write is rejected before its permissions are
+    // checked.
     if (staged != nullptr && staged->rule.propose_plain_writes()) of_plain_writes[prefix] = "";
   }
   parts_.admission->SetRevocations(std::move(of_plain_writes));
@@ -103,13 +104,14 @@ absl::Status RolloutDriver::StartWhenDue(const StagedPrefix& staged) {
   if (!staged.waiting.has_value()) return absl::OkStatus();
   const absl::Duration now = parts_.runtime->Now();
   const Queued& queued = queued_[staged.rule.prefix()];
-  // Rollout S2: a job may still be writing.
+  // A job may still be adding plain writes to the proposal (Rollout S2).
   if (staged.waiting->plain() && now - queued.changed_at < kPlainWritesPause &&
       now - queued.since < kPlainWritesWaitMax) {
     return absl::OkStatus();
   }
   absl::Status status = parts_.log->StartWaiting(staged);
-  // Its proposer may be waiting for it, and the store may stay full for long.
+  // Drop the proposal, because its proposer may be waiting for it and the store may stay full for a
+  // long time.
   if (status != ErrNoSpace()) return status;
   return Write(staged, [](const RolloutPlanner& plan) { return plan.DropWaiting(kOutOfSpace); });
 }
@@ -180,7 +182,7 @@ absl::Status RolloutDriver::Carry(const StagedPrefix& staged, const RolloutDecis
       status = Commit(staged, decision.why);
       break;
   }
-  // A trial must not last for as long as the store is full.
+  // Halt the trial, which would otherwise last for as long as the store is full.
   if (status != ErrNoSpace() || staged.in_progress()->state() != v1::Rollout::TRYING) return status;
   return End(staged, v1::Rollout::HALTED, kOutOfSpace);
 }

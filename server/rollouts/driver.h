@@ -1,7 +1,8 @@
-// Runs the controller (controller.h) for every rollout while this member leads: it gathers what the
-// mirrors have said, and writes what was decided.
+// Drives all staged rollouts while this member is the leader. In each round it collects the reports
+// of the mirrors, lets the controller (controller.h) decide, and writes the decision through the
+// Raft log.
 //
-// Threads: a timer.
+// The rounds run on a timer.
 #pragma once
 
 #include <cstdint>
@@ -20,7 +21,7 @@
 
 namespace holdfast::server {
 
-// What the driver and the service share. All of it outlives them.
+// The objects that the driver and the RPC service share. They all outlive both.
 struct RolloutParts : MemberContext {
   RolloutBoard* board = nullptr;
   CheckIns* check_ins = nullptr;
@@ -31,16 +32,17 @@ struct RolloutParts : MemberContext {
 
 class RolloutDriver {
  public:
-  // Between two rounds. A large fleet makes a large census, and so gets fewer rounds.
+  // The pause between two rounds. It grows with the number of mirrors, because their reports take
+  // longer to collect.
   static constexpr absl::Duration kRoundPause = absl::Milliseconds(200);
   static constexpr absl::Duration kRoundPausePerMirror = absl::Microseconds(50);
-  // Between two looks at the keys of a change, which may be thousands.
+  // The interval between checks of a change's keys, of which there may be thousands.
   static constexpr absl::Duration kCheckKeysEvery = absl::Seconds(1);
 
   static constexpr absl::Duration kAskForRevocationsEvery = absl::Seconds(1);
 
   explicit RolloutDriver(const RolloutParts& parts) : parts_(parts) { timer_.Wake(); }
-  // REQUIRES: the log has been stopped.
+  // REQUIRES: the RolloutWriter has been stopped.
   void Stop() { timer_.Stop(); }
 
  private:
@@ -57,13 +59,13 @@ class RolloutDriver {
     absl::Duration changed_at;
   };
 
-  // Returns the pause until the next round.
+  // Runs one round, and returns the pause until the next one.
   absl::Duration Round();
   void FollowRevocations(const StagingState& state);
   void NoteWaiting(const StagedPrefix& staged);
   absl::Status StartWhenDue(const StagedPrefix& staged);
   absl::Status Drive(const StagedPrefix& staged);
-  // Why a change that is being tried must not go on; empty: it may.
+  // Returns the reason why a change on trial must be halted, or an empty string if it may continue.
   std::string Obstacle(const StagedPrefix& staged, Followed* followed) const;
   absl::Status Carry(const StagedPrefix& staged, const RolloutDecision& decision,
                      const Revocations& held);
@@ -76,7 +78,7 @@ class RolloutDriver {
   std::shared_ptr<CensusRounds::Open> revocation_questions_ =
       std::make_shared<CensusRounds::Open>();
   absl::Duration ask_for_revocations_at_ = -absl::InfiniteDuration();
-  // Of this member's current term as leader, by prefix.
+  // This member's current term as leader, and its state for each prefix in that term.
   Term term_;
   std::map<std::string, Followed> followed_;
   std::map<std::string, Queued> queued_;

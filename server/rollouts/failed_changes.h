@@ -1,5 +1,6 @@
-// The changes that have failed under a prefix, which its rollout record carries along so that they
-// are not tried again (Rollout S13). Pure.
+// Remembers the changes that have failed under a staged prefix, so that they are not tried again
+// (Rollout S13). Their digests are kept in the prefix's rollout record, and carried over from one
+// rollout to the next. These are pure functions.
 #pragma once
 
 #include <cstddef>
@@ -14,23 +15,26 @@ inline constexpr int kFailedChangesMax = 16;
 // A change with more keys is remembered only as a whole.
 inline constexpr size_t kFailedKeysMax = 64;
 
-// What the end of a rollout says about its change.
+// Whether a rollout's change is at fault for the way the rollout ended.
 enum class Blame {
   kNone,
-  kSuspected,  // It may have been an accident. The next trial of the change is allowed none.
+  // The failure may have been an accident. The next trial of the change tolerates no accident.
+  kSuspected,
   kFailed,     // The change is not tried again.
 };
 
-// Adds the change of `record` itself, and forgets the oldest one if there are too many. What it has
-// in common with an earlier failure counts as failed by itself from then on.
+// Records `changes`, the change of `record` itself, as failed, and drops the oldest entry if there
+// are too many. If the change overlaps an earlier failure, the overlap alone counts as failed from
+// then on.
 void RememberFailure(const ChangeSet& changes, v1::Rollout* record, Blame blame = Blame::kFailed);
 
-// The rollout whose change got this blame and is part of `changes`, or 0. A `record` that passes
-// the guards is always tried.
+// Returns the id of an earlier rollout whose change was recorded with `fault` and is contained in
+// `changes`, or 0 if there is none. Always returns 0 if `record` has `accept` set, because such a
+// change is always tried.
 int64_t FindFailure(const ChangeSet& changes, const v1::Rollout& record,
                     Blame blame = Blame::kFailed);
 
-// Forgets the failures that have a change in common with `changes`, or all if there is none.
+// Removes the failures that overlap `changes`, or all failures if none overlaps.
 void ForgetFailuresOf(const ChangeSet& changes, v1::Rollout* record);
 
 }  // namespace holdfast::server

@@ -13,7 +13,8 @@ namespace {
 
 using storage::MvccStore;
 
-// Newest first, until `visit` returns false. It gets no record for a deletion.
+// Visits the versions of a rollout record, newest first, until `visit` returns false. For a
+// deletion, `visit` gets nullopt.
 template <class Visit>
 absl::Status ForEachVersion(const MvccStore::View& view, const std::string& key, int64_t since,
                             Visit visit) {
@@ -24,7 +25,7 @@ absl::Status ForEachVersion(const MvccStore::View& view, const std::string& key,
   return absl::IsOutOfRange(status) ? absl::OkStatus() : status;
 }
 
-// Of a proposal that has never started.
+// Finds a proposal that has never started.
 absl::StatusOr<std::vector<v1::Rollout>> FindDropped(const MvccStore::View& view,
                                                      const StagedPrefix& staged, int64_t id) {
   std::vector<v1::Rollout> found;
@@ -36,7 +37,8 @@ absl::StatusOr<std::vector<v1::Rollout>> FindDropped(const MvccStore::View& view
       ended_at = revision;
       return true;
     }
-    // The view is newer than `staged` if nothing has followed it, and then it is still waiting.
+    // If no later version exists, the view is newer than `staged` and the proposal is still
+    // waiting.
     if (successor.has_value()) {
       version->set_state(v1::Rollout::REPLACED);
       version->set_outcome(fmt::format("{} changes the same keys", NameOfRollout(*successor)));
@@ -64,7 +66,7 @@ absl::StatusOr<std::vector<v1::Rollout>> ListRollouts(const MvccStore::View& vie
   if (past == 0) return all;
   const size_t wanted = all.size() + past;
   const auto add = [&](std::optional<v1::Rollout> version, int64_t /*revision*/) {
-    // A deletion is the removal of an earlier rule.
+    // A deletion means that an earlier rule was removed.
     if (!version.has_value()) return false;
     if (version->id() < all.back().id()) all.push_back(*std::move(version));
     return all.size() < wanted;

@@ -1,4 +1,5 @@
-// Finds the earlier rollouts of a prefix in the history of its records. Threads: any.
+// Finds the earlier rollouts of a staged prefix in the store's history of its rollout records.
+// Thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -11,12 +12,13 @@
 
 namespace holdfast::server {
 
-// The waiting rollout, the current one and up to `past` earlier ones, the newest first.
-// Errors: the disk's.
+// Returns the waiting rollout, the current one and up to `past` earlier ones, newest first. Returns
+// an error if the disk read fails.
 absl::StatusOr<std::vector<v1::Rollout>> ListRollouts(const storage::MvccStore::View& view,
                                                       const StagedPrefix& staged, size_t past);
 
-// Empty: the prefix has had no such rollout, or its history is compacted. Errors: the disk's.
+// Returns the rollout with this id. The result is empty if the prefix has had no such rollout, or
+// if its history is compacted. Returns an error if the disk read fails.
 absl::StatusOr<std::vector<v1::Rollout>> FindRollout(const storage::MvccStore::View& view,
                                                      const StagedPrefix& staged, int64_t id);
 

@@ -22,7 +22,7 @@ using command::v1::Note;
 using storage::MvccStore;
 using StoredRecord = std::optional<storage::KeyValue>;
 
-// The tags and lengths of one key's compare and operation.
+// The Protobuf tags and lengths of one key's compare and operation.
 constexpr size_t kRevertKeyOverhead = 40;
 
 // Calls `visit(key, proposed value, record)` for each key of the change.
@@ -57,7 +57,7 @@ void DeleteChangeSet(int64_t rollout, etcdserverpb::TxnRequest* txn) {
   range->set_range_end(base::PrefixEnd(range->key()));
 }
 
-// Cut between two characters.
+// Truncates `text` to the size limit of a reason, at a UTF-8 character boundary.
 std::string AsReason(std::string_view text) {
   if (text.size() <= kWhyBytesMax) return std::string(text);
   size_t end = kWhyBytesMax - 3;
@@ -140,7 +140,7 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
   } else if (record.keys() == 0) {
     plan = Conclude(record, v1::Rollout::UNCHANGED, "");
   } else if (!overtaken->empty()) {
-    // It must not undo a push or a rollback that its proposer did not know of.
+    // The rollout must not undo a push or a rollback that its proposer did not know about.
     plan = Conclude(record, v1::Rollout::HALTED, *overtaken + ", after it was proposed");
   } else if (failed_in != 0) {
     plan =
@@ -187,7 +187,7 @@ RolloutPlan RolloutPlanner::DropWaiting(std::string_view why) const {
 
 RolloutPlan RolloutPlanner::Update(const v1::Rollout& next) const {
   RolloutPlan plan = Store(next);
-  // What limits a revert must pass the NOSPACE alarm, as the revert does.
+  // An update that restricts a revert must pass the NOSPACE alarm, as the revert itself does.
   if (next.state() == v1::Rollout::WATCHING) plan.staging = command::v1::ROLLOUT_END;
   return plan;
 }
@@ -216,7 +216,8 @@ RolloutPlan RolloutPlanner::Release(const std::vector<std::string>& keys,
   return plan;
 }
 
-// Rollout S14: its author has taken the change back, as with `git revert`.
+// Fails if the waiting proposal restores a key of the change. Its author has then withdrawn the
+// change, as with `git revert` (Rollout S14).
 absl::Status RolloutPlanner::CheckNotRestored() const {
   if (!staged_.waiting.has_value()) return absl::OkStatus();
   const std::string set = SetPrefix(staged_.waiting->id());
@@ -272,7 +273,7 @@ absl::StatusOr<std::string> RolloutPlanner::DescribeChangeSince(const ChangeSet&
   return what;
 }
 
-// Changes K1.
+// Lets this revision pass the guards of mirrors (Changes K1).
 absl::Status RolloutPlanner::AddOwnAcceptance(RolloutPlan* plan) const {
   v1::Acceptance acceptance;
   acceptance.set_incarnation(incarnation_);
@@ -284,7 +285,7 @@ absl::Status RolloutPlanner::AddOwnAcceptance(RolloutPlan* plan) const {
 
 absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(std::string_view push_reason,
                                                    std::string_view caveat) const {
-  // A push is a later word than the waiting proposal.
+  // A push is more recent than the waiting proposal, so that proposal cannot block it.
   StagedPrefix checked = staged_;
   if (!push_reason.empty()) checked.waiting.reset();
   absl::Status keys = RolloutPlanner(view_, checked, incarnation_, now_ms_).CheckKeys();
@@ -327,7 +328,7 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Revert(std::string_view why, Blame b
     storage::RangeResult old;
     status.Update(view_.Range({.key = key, .range_end = "", .revision = committed - 1}, &old));
     const bool untouched = ModRevisionOf(now) == (value.has_value() ? committed : 0);
-    // Changes H7: a key must not come back without the lease that it had.
+    // A key must not be restored without the lease that it had (Changes H7).
     if (!status.ok() || !untouched || (!old.kvs.empty() && old.kvs.front().lease != 0)) {
       ++kept;
       return;

@@ -1,8 +1,8 @@
-// The transactions that set rules and move rollouts on (Rollout S3, S8). Nothing is written here,
-// and no clock is read. Each one compares the records that it was made from, so of two members that
-// plan the same step only one succeeds.
+// Builds the transactions that set the rules of staged prefixes and advance their rollouts (Rollout
+// S3, S8). This code writes nothing and reads no clock. Each transaction compares the records that
+// it was planned from, so if two members plan the same step, only one succeeds.
 //
-// Errors: what the caller is told, or the disk's. Threads: any.
+// An error is either one for the caller of the RPC or a disk error. Thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -21,46 +21,58 @@
 
 namespace holdfast::server {
 
-// Of the values that a change replaces, which a revert has to write in one revision.
+// The limit on the values that a change replaces, because a revert has to write them all in one
+// revision.
 inline constexpr size_t kRevertBytesMax = size_t{8} << 20;
 
+// A transaction to propose, with its revision metadata (`note`).
 struct RolloutPlan {
   etcdserverpb::TxnRequest txn;
   command::v1::Note note;
   command::v1::Staging staging = command::v1::ROLLOUT_STEP;
-  v1::Rollout record;  // that it stores, if any
+  v1::Rollout record;  // The rollout record that the transaction stores, if any.
 };
 
+// Plans the next transaction for one staged prefix.
 class RolloutPlanner {
  public:
-  // `view` is not older than `staged`. Both outlive this. `now_ms` is for people only.
+  // `view` must not be older than `staged`, and both must outlive this object. `now_ms` is used
+  // only for timestamps that people read.
   RolloutPlanner(const storage::MvccStore::View& view, const StagedPrefix& staged,
                  uint64_t incarnation, int64_t now_ms)
       : view_(view), staged_(staged), incarnation_(incarnation), now_ms_(now_ms) {}
 
-  // REQUIRES of these two: a proposal is waiting.
-  // It may also end the proposal at once. REQUIRES: no rollout is in progress.
+  // Starts the trial of the waiting proposal, or ends the proposal at once if it cannot or need not
+  // be tried. With `even_if_failed`, it also starts a change that has failed before.
+  // REQUIRES: a proposal is waiting, and no rollout is in progress.
   absl::StatusOr<RolloutPlan> Start(bool even_if_failed = false) const;
+  // Discards the waiting proposal. REQUIRES: a proposal is waiting.
   RolloutPlan DropWaiting(std::string_view why) const;
 
-  // REQUIRES: there is a record.
+  // Clears the record of earlier failures, so that `retried` can be tried again. REQUIRES: the
+  // prefix has a rollout record.
   RolloutPlan ForgetFailures(const ChangeSet& retried) const;
 
-  // REQUIRES of the rest: a rollout is in progress.
+  // This and all following methods require that a rollout is in progress.
+  //
+  // Stores `next` as the rollout's record.
   RolloutPlan Update(const v1::Rollout& next) const;
-  // `state` is HALTED, or COMMITTED for one that was being watched.
+  // Ends the rollout. `state` is HALTED, or COMMITTED for a rollout that was being watched after
+  // its commit.
   RolloutPlan End(v1::Rollout::State state, std::string_view outcome,
                   Blame blame = Blame::kNone) const;
-  // A push has its reason, and is not watched afterwards. Aborted: CheckKeys fails.
+  // Writes the change for all readers. A non-empty `push_reason` makes this a push, an emergency
+  // commit that is not watched afterwards. Returns Aborted if CheckKeys fails.
   absl::StatusOr<RolloutPlan> Commit(std::string_view push_reason = {},
                                      std::string_view caveat = {}) const;
-  // Keys that are `held`, that the record lists as credentials, or that were changed after the
-  // commit stay as they are. If the revert is impossible, the rollout ends as COMMITTED.
+  // Restores the values from before the commit. It skips keys that are under `credential_prefixes`,
+  // that the record lists as credentials, or that were changed after the commit. If the revert is
+  // impossible, the rollout ends as COMMITTED.
   absl::StatusOr<RolloutPlan> Revert(std::string_view why, Blame blame, Revocations held) const;
-  // Takes keys out of a committed change, so that a revert leaves them alone.
+  // Removes keys from a committed change, so that a revert leaves them alone.
   RolloutPlan Release(const std::vector<std::string>& keys, std::string_view why) const;
-  // Aborted, with the key and its author, if a key of the change was written since it started, or
-  // if the waiting proposal would restore one.
+  // Returns Aborted if a key of the change was written after the rollout started, or if the waiting
+  // proposal would restore one. The message names the key and its author.
   absl::Status CheckKeys() const;
 
  private:
@@ -69,7 +81,8 @@ class RolloutPlanner {
                        std::string_view outcome) const;
   absl::Status CheckNotRestored() const;
   absl::Status AddOwnAcceptance(RolloutPlan* plan) const;
-  // Names a write to one of the keys that no rollout has made. Empty: the history has none.
+  // Describes a write to one of the keys after the revision `since`, other than by a rollout.
+  // Returns an empty string if the history has none.
   absl::StatusOr<std::string> DescribeChangeSince(const ChangeSet& changes, int64_t since) const;
 
   const storage::MvccStore::View& view_;
@@ -78,11 +91,12 @@ class RolloutPlanner {
   const int64_t now_ms_;
 };
 
-// REQUIRES: `rule` is complete. `state` is of `view`, or older.
+// Plans the creation or replacement of a rule. The transaction fails if any rule is newer than
+// `state`. REQUIRES: `rule` is complete (see CompleteRule).
 absl::StatusOr<RolloutPlan> PlanSetRule(const StagingState& state, const v1::Rule& rule);
 RolloutPlan PlanRemoveRule(const StagedPrefix& staged);
-// Before the cluster level rises: FailedPrecondition if a client has stored a key where rules and
-// rollouts are kept.
+// Returns FailedPrecondition if a client has stored a key where rules and rollouts are kept. Call
+// it before raising the cluster version for staged rollouts.
 absl::Status CheckNoForeignKeys(const storage::MvccStore::View& view);
 
 }  // namespace holdfast::server

@@ -14,12 +14,13 @@ using Said = v1::Census::Mirror;
 
 constexpr int kProgressNotesMax = 10;
 
-// A failure outweighs a farewell, and neither is ever taken back.
+// A report of a failure overrides one of an orderly exit, and neither is replaced by an ordinary
+// report.
 int WeightOf(const Said& said) {
   return said.state() >= Said::REJECTED ? 2 : said.state() == Said::LEFT ? 1 : 0;
 }
 
-// A census names only some of its mirrors.
+// Prefers a report with a name, because a census names only some of its mirrors.
 const Said& BestNamed(const RollCall::Group& mirrors) {
   const auto named = std::ranges::find_if(
       mirrors, [](const RollCall::Mirror* mirror) { return !mirror->said.who().empty(); });
@@ -28,7 +29,7 @@ const Said& BestNamed(const RollCall::Group& mirrors) {
 
 }  // namespace
 
-// A mirror may move between members, so the newest report at any member counts.
+// A mirror may move between members, so the newest report at any member is used.
 void Remember(const ControllerRound& round, ControllerMemory* memory) {
   for (const auto& [id, census] : round.censuses) {
     ControllerMemory::Member& member = memory->members[id];

@@ -1,5 +1,6 @@
-// What the leader knows about the mirrors of one rollout in one round. The verdicts on a trial and
-// on a watch (controller.h) are both made from it. Pure.
+// The state of all mirrors of one staged rollout, as the leader sees it in one round: which are
+// alive, overdue or lost, and which have objected to the change. The controller (controller.h)
+// bases its decisions on this, both before and after the commit. This code is pure.
 #pragma once
 
 #include <cstdint>
@@ -14,10 +15,11 @@
 
 namespace holdfast::server {
 
-// Adds the censuses of a round to the memory.
+// Adds the mirrors' reports from the censuses of one round to `memory`.
 void Remember(const ControllerRound& round, ControllerMemory* memory);
 
 std::string DescribeMirror(const v1::Census::Mirror& said);
+// Returns a text such as "1 mirror" or "3 mirrors".
 std::string MirrorsText(int64_t count);
 
 class RollCall {
@@ -26,32 +28,37 @@ class RollCall {
   using Mirror = ControllerMemory::Mirror;
   using Group = std::vector<const Mirror*>;
 
-  // The arguments outlive it.
+  // The arguments must outlive this object.
   RollCall(const v1::Rollout& rollout, const ControllerMemory& memory, absl::Duration now);
 
   const Mirror* Find(uint64_t id) const;
   absl::Duration QuietFor(const Mirror& mirror) const { return now_ - mirror.heard_at; }
-  // It has neither left nor failed.
+  // Returns whether the mirror has neither exited nor failed.
   static bool IsRunning(const Mirror& mirror) { return mirror.said.state() < Said::LEFT; }
+  // Returns whether the mirror is running and has checked in recently.
   bool IsAlive(const Mirror& mirror) const;
+  // Returns whether the mirror is alive and able to try the change.
   bool IsAble(const Mirror& mirror) const {
     return IsAlive(mirror) && mirror.said.state() != Said::UNABLE;
   }
-  // It has run for so long that it is unlikely to be a short job.
+  // Returns whether the mirror's process has run for so long that it is unlikely to be a short job.
   bool IsSteady(const Mirror& mirror) const;
-  // Its member responds, and has not heard from it lately.
+  // Returns whether the mirror has not checked in recently, although its member is responding.
   bool IsMissed(const Mirror& mirror) const;
-  // It has been missed for so long that it is taken to have crashed or to hang. The time counts
-  // only while this leader and the mirror's member were able to hear it.
+  // Returns whether the mirror has been overdue for so long that it is assumed to have crashed or
+  // hung. Only the time in which both this leader and the mirror's member were responding is
+  // counted.
   bool IsLost(const Mirror& mirror) const;
 
-  // All mirrors but the canaries, by their kind.
+  // Returns all mirrors except the canaries, grouped by kind. Mirrors of one kind belong to the
+  // same program and have the same prefix.
   const std::map<uint32_t, Group>& kinds() const { return kinds_; }
-  // These have rejected the change, or have marked it bad.
+  // Returns the mirrors that have rejected the change, or have marked it bad.
   const Group& objectors() const { return objectors_; }
   std::string ObjectionText() const;
 
-  // Counts the mirrors that are alive, and describes those in `groups` and the unable ones.
+  // Counts the live mirrors in `progress`, and adds descriptions of those in `groups` and of those
+  // that cannot try the change.
   void Describe(const std::vector<Group>& groups, v1::RolloutProgress* progress) const;
 
  private:
@@ -62,13 +69,13 @@ class RollCall {
   Group objectors_;
 };
 
-// The same for all mirrors of one client, which are lost together.
+// Returns an id that is the same for all mirrors of one client, because those are lost together.
 inline uint64_t ClientOf(const v1::Census::Mirror& said) {
   return said.client() != 0 ? said.client() : said.id();
 }
 int64_t CountClients(const RollCall::Group& mirrors);
 
-// Why a rollout is stopped for these mirrors, which have crashed or are lost.
+// Returns the reason for stopping a rollout because these mirrors have crashed or are lost.
 std::string LossText(const RollCall::Group& mirrors);
 
 }  // namespace holdfast::server

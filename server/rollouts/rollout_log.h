@@ -1,6 +1,8 @@
-// Reads and writes through the Raft log for rules and rollouts, on threads that may wait.
+// Proposes the transactions for staging rules and rollouts through the Raft log, and waits for
+// their results.
 //
-// Threads: all methods from any thread that is not the port's or the pipeline's.
+// Thread-safe. The methods block, so they must not be called on the threads of the client port or
+// the request pipeline.
 #pragma once
 
 #include <cstdint>
@@ -18,7 +20,7 @@
 
 namespace holdfast::server {
 
-// A write has failed only because its compares did, so it can be planned again.
+// The error for a write that failed only because its compares did, and so can be planned again.
 absl::Status ErrOvertaken();
 inline bool WasOvertaken(const absl::Status& status) { return status == ErrOvertaken(); }
 
@@ -28,22 +30,24 @@ class RolloutLog {
 
   explicit RolloutLog(const MemberContext& member) : member_(member) {}
 
-  // Ends all waits with ErrStopped, also later ones.
+  // Makes all current and future waits return ErrStopped.
   void Stop() { waits_.Stop(); }
-  // As Features::Require.
+  // A blocking version of Features::Require, which raises the cluster version for a feature.
   absl::Status Require(const Feature& feature);
 
-  // Returns once this member has everything that was acknowledged before.
+  // Waits until this member has applied every write that was acknowledged before the call.
   absl::Status CatchUp();
-  // Returns the header of the response.
+  // Proposes `command` on behalf of `caller`, and returns the header of the response.
   absl::StatusOr<etcdserverpb::ResponseHeader> Propose(command::v1::Command command,
                                                        const Caller& caller);
-  // Returns the revision. See also WasOvertaken.
+  // Proposes the plan's transaction, and returns the revision that it wrote. Returns
+  // ErrPlanConflict if its compares fail.
   absl::StatusOr<int64_t> Write(RolloutPlan plan, const Caller& caller);
-  // Plans on the newest data.
+  // MakePlan calls such a function with a planner for the newest data.
   using Plan = absl::FunctionRef<absl::StatusOr<RolloutPlan>(const RolloutPlanner&)>;
   absl::StatusOr<RolloutPlan> MakePlan(const StagedPrefix& staged, Plan plan) const;
-  // REQUIRES: a proposal is waiting, and no rollout is in progress.
+  // Starts the rollout of the waiting proposal. REQUIRES: a proposal is waiting, and no rollout is
+  // in progress.
   absl::Status StartWaiting(const StagedPrefix& staged);
 
  private:

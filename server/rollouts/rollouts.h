@@ -1,4 +1,6 @@
-// Staged rollouts (docs/internals/rollouts.md): the service, and the leader's driver.
+// The server component for staged rollouts, which try a change on some mirrors before they commit
+// it for all readers (docs/internals/rollouts.md). It owns the RPC service, and the driver that
+// advances the rollouts on the leader.
 #pragma once
 
 #include <string>
@@ -12,7 +14,7 @@ namespace holdfast::server {
 
 class Rollouts : public Component {
  public:
-  // `site` is this member's, and `board` outlives this.
+  // `site` is this member's site. `cache` must outlive this object.
   Rollouts(const MemberContext& member, std::string site,
            CensusRounds::FindRevocations find_revocations, RolloutBoard* board)
       : censuses_(member, board, &check_ins_, std::move(find_revocations)),

@@ -59,7 +59,7 @@ absl::StatusOr<etcdserverpb::TxnRequest> ProposedWrites(const v1::ProposeRequest
   return txn;
 }
 
-// Adds up to `count` keys of a rollout that has not ended, with the values that it replaces.
+// Adds up to `count` keys of a rollout that has not ended, with their old and new values.
 absl::Status AddDifferences(const storage::MvccStore::View& view, int count, v1::Rollout* rollout) {
   const std::string set = SetPrefix(rollout->id());
   storage::RangeResult entries;
@@ -170,7 +170,7 @@ RolloutsService::Reactor* RolloutsService::CheckIn(CallContext* context,
                                                    v1::CheckInResponse* response) {
   absl::Status status = parts_.admission->Admit(*context, Admission::Call::kRead);
   if (!status.ok()) return FinishWith(context, ToGrpc(status));
-  // In this order: each of them holds for what is read after it.
+  // The order matters: each of these values is valid for whatever is read after it.
   const std::optional<absl::Duration> age = parts_.admission->Age();
   const int64_t revision = parts_.machine->applied_state().revision;
   const RolloutBoard::State state = parts_.board->Recent();
@@ -247,7 +247,8 @@ absl::Status RolloutsService::CheckNoRevocations(const std::string& prefix) cons
 
 absl::Status RolloutsService::RaiseLevel() const {
   absl::Status foreign = CheckNoForeignKeys(*parts_.machine->store()->NewView());
-  // After the look at the keys, which another member may have written at the new level.
+  // The cluster version is checked after the keys, because another member may have raised it and
+  // written them in the meantime.
   if (!foreign.ok() && !parts_.features->IsEnabled(kStagedRollouts)) return foreign;
   return parts_.log->Require(kStagedRollouts);
 }
@@ -290,7 +291,8 @@ absl::Status RolloutsService::Propose(CallContext& context, const v1::ProposeReq
   if (!state.ok()) return state.status();
   if (absl::Status verdict = RightsOf(context).Over(*writes); !verdict.ok()) return verdict;
   const std::string& key = request.changes(0).key();
-  // Without a rule the level may be too low, and then the writes would be executed.
+  // Without a rule the cluster version may be too low for proposals, and the writes would then be
+  // executed directly.
   const StagedPrefix* const staged = (*state)->Find(key);
   if (staged == nullptr) return NotStaged(key);
   command::v1::Command command;
@@ -310,7 +312,8 @@ absl::Status RolloutsService::Propose(CallContext& context, const v1::ProposeReq
     if (!forgot.ok()) return forgot;
   }
   auto header = parts_.log->Propose(command, context.caller());
-  // Of two proposals at the same moment, the first may not have left the waiting place yet.
+  // If two proposals arrive at the same moment, the first may still occupy the slot for the waiting
+  // proposal.
   if (absl::IsFailedPrecondition(header.status())) {
     StartIfIdle(key);
     header = parts_.log->Propose(command, context.caller());
@@ -355,7 +358,7 @@ absl::Status RolloutsService::Status(CallContext& context, const v1::RolloutStat
       }
       v1::Rollout* const told = shown.add_rollouts();
       *told = ForCallers(rollout);
-      // Its proposer sees the rollout anyway, but may not be allowed to read the old values.
+      // The proposer can always see the rollout, but may not be allowed to read the old values.
       const std::string end = rollout.keys() == 1 ? "" : base::PrefixEnd(rollout.scope());
       if (request.differences() == 0 || rollout.state() > v1::Rollout::WATCHING ||
           !reading.rights.OverKeys(Use::kRead, storage::KeySpan::Of(rollout.scope(), end)).ok()) {
@@ -376,7 +379,8 @@ absl::Status RolloutsService::Status(CallContext& context, const v1::RolloutStat
 
 v1::RolloutProgress RolloutsService::ProgressNow(const v1::Rollout& rollout,
                                                  absl::Duration give_up) const {
-  // Enough for members that respond, even if a silent one has used up the time.
+  // This leaves enough time for the members that respond, even if an unreachable one has used up
+  // the deadline.
   constexpr absl::Duration kPatienceMin = absl::Milliseconds(50);
   v1::CensusRequest question;
   question.set_rollout(rollout.id());
@@ -386,7 +390,7 @@ v1::RolloutProgress RolloutsService::ProgressNow(const v1::Rollout& rollout,
           parts_.censuses->Ask(question, std::max(give_up - parts_.runtime->Now(), kPatienceMin))};
   v1::RolloutProgress progress = ProgressOf(rollout, round);
   const int64_t elapsed_ms = absl::ToUnixMillis(parts_.runtime->WallTime()) - rollout.changed_ms();
-  // Until then it is no news that mirrors have not checked in.
+  // So early in a rollout, it is normal that mirrors have not checked in yet.
   if (elapsed_ms >= 0 && absl::Milliseconds(elapsed_ms) < kFirstCheckInsWithin &&
       !progress.awaits_approval()) {
     progress.clear_waiting_for();

@@ -1,7 +1,9 @@
-// holdfast.v1.Rollouts (api/holdfast/rollouts.proto, docs/internals/rollouts.md).
+// Implements holdfast.v1.Rollouts (api/holdfast/rollouts.proto, docs/internals/rollouts.md). Its
+// calls set the rules of staged prefixes, propose changes, steer and inspect rollouts, and receive
+// the check-ins of mirrors.
 //
-// Threads: the port's for check-ins. The other calls wait for the log, in three pools,
-// so that neither proposals nor status requests can hold up a halt.
+// Check-ins run on the client port's threads. The other calls wait for the Raft log, and run in
+// three separate pools, so that neither proposals nor status requests can delay a halt.
 #pragma once
 
 #include <cstddef>
@@ -21,18 +23,19 @@ namespace holdfast::server {
 
 class RolloutsService : public RpcService {
  public:
-  // Plans for one call.
+  // The most plans that one call tries to write.
   static constexpr int kAttemptsMax = 5;
-  // Calls of one caller that wait for one thread.
+  // The most calls of one caller that may wait for one thread.
   static constexpr size_t kWaitingMax = 64;
   static constexpr int kPastMax = 100;
   static constexpr int kDifferencesMax = 100;
   static constexpr size_t kValueBytesShown = size_t{16} << 10;
-  // How long a call waits for the other members' censuses.
+  // How long a call waits for the other members' censuses, which summarize what mirrors have
+  // reported to them.
   static constexpr absl::Duration kCensusPatience = absl::Milliseconds(900);
 
   RolloutsService(const RolloutParts& parts, std::string site);
-  // REQUIRES: the log has been stopped.
+  // REQUIRES: the RolloutWriter has been stopped.
   void Stop();
 
  private:
@@ -42,11 +45,11 @@ class RolloutsService : public RpcService {
                    v1::CheckInResponse* response);
   Reactor* MarkBad(CallContext* context, const v1::MarkBadRequest* request,
                    v1::MarkBadResponse* response);
-  // Serves `kWork` on a thread of `kPool`.
+  // Handles a call by running `kWork` on a thread of `kPool`.
   template <auto kWork, ScanPool RolloutsService::*kPool, class Request, class Response>
   Reactor* Queue(CallContext* context, const Request* request, Response* response);
 
-  // Each is called again if its write was overtaken.
+  // The RPC handlers. Each is called again if its write conflicts with another one.
   absl::Status SetRule(CallContext& context, const v1::SetRuleRequest& request,
                        v1::SetRuleResponse* response);
   absl::Status RemoveRule(CallContext& context, const v1::RemoveRuleRequest& request,
@@ -58,12 +61,14 @@ class RolloutsService : public RpcService {
   absl::Status Status(CallContext& context, const v1::RolloutStatusRequest& request,
                       v1::RolloutStatusResponse* response);
 
+  // Checks the caller's permission on the common prefix of the rollout's keys. Its proposer needs
+  // only a valid login.
   static absl::Status OverScope(const Rights& rights, Use use, const v1::Rollout& rollout);
   static absl::Status NotStaged(std::string_view key);
-  // Without what only members need.
+  // Returns the record without the fields that only members need.
   static v1::Rollout ForCallers(v1::Rollout rollout);
 
-  // Steer and the methods from here to Advance are in steering.cc.
+  // Steer, and the methods from here to Advance, are defined in steering.cc.
   absl::Status SteerOne(CallContext& context, v1::SteerRequest* order, v1::SteerResponse* response);
   absl::Status OverruleAfterPush(CallContext& context, v1::SteerRequest order,
                                  v1::SteerResponse* response);
@@ -71,13 +76,16 @@ class RolloutsService : public RpcService {
                               std::vector<v1::Rollout>* halted);
   absl::Status Overrule(CallContext& context, const v1::SteerRequest& order,
                         v1::SteerResponse* response);
-  // Plans, writes, and returns the record as the caller may see it.
+  // Makes a plan and writes it. Sets `written` to the stored record, as far as the caller may see
+  // it.
   absl::Status Carry(CallContext& context, const StagedPrefix& staged, RolloutLog::Plan plan,
                      etcdserverpb::ResponseHeader* header, v1::Rollout* written) const;
-  // Notes in `order` and `step` which rollout and which step it has found, and a push's keys.
+  // Makes one attempt to carry out `order`. Records in `order` and `step` which rollout and step it
+  // has found, and the keys of a push, so that a retry acts on the same ones.
   absl::Status TryToSteer(CallContext& context, v1::SteerRequest* order,
                           std::optional<int32_t>* step, v1::SteerResponse* response);
-  // Ends the watch that the waiting proposal waits for, or else starts the proposal.
+  // Moves the waiting proposal forward: ends the watch time of the previous rollout if there is
+  // one, and otherwise starts the proposal.
   absl::Status Advance(CallContext& context, const StagedPrefix& staged, bool is_push,
                        etcdserverpb::ResponseHeader* header) const;
 

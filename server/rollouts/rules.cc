@@ -15,7 +15,7 @@
 namespace holdfast::server {
 namespace {
 
-// Where the manual and `holdfastctl accounts` keep credentials.
+// The prefixes under which the manual and `holdfastctl accounts` keep credentials.
 constexpr std::array<std::string_view, 3> kRevocationPrefixes = {"/accounts/", "/accounts-signing/",
                                                                  "/auth/"};
 constexpr std::string_view kApprovalStep = "approval";

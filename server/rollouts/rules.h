@@ -1,4 +1,5 @@
-// What a rule may say: its prefix, its steps and its times (Rollout S1, S4, S12). Pure.
+// Parses and validates the rule of a staged prefix: the prefix, the steps in which a change reaches
+// more and more mirrors, and the times (Rollout S1, S4, S12). These are pure functions.
 #pragma once
 
 #include <cstddef>
@@ -23,23 +24,25 @@ inline constexpr absl::Duration kDefaultWatchTime = absl::Minutes(5);
 inline constexpr absl::Duration kDefaultGiveUpTime = absl::Minutes(10);
 
 struct RolloutStep {
-  std::string label;  // empty: any mirror
+  std::string label;  // Only mirrors with this label and value count. If it is empty, all do.
   std::string value;
   bool is_approval = false;  // The rollout waits for a person, and adds no mirror.
-  // Otherwise, exactly one is above 0.
+  // Unless the step is an approval, exactly one of these two is above 0.
   int64_t count = 0;
   double percent = 0;
 
-  // How many of the mirrors with the label serve the change by the end of this step.
+  // Returns how many of the `mirrors` with the label must serve the change by the end of this step.
   int64_t Target(int64_t mirrors) const;
   std::string ToString() const;
 };
 
-// Such as "canary=yes:1, site=fra1:5%, approval, 10%, all". "all" after other steps stands for the
-// commit, which follows in any case, and is left out. InvalidArgument names the step.
+// Parses a list such as "canary=yes:1, site=fra1:5%, approval, 10%, all". An "all" after other
+// steps is dropped, because it stands for the commit, which follows in any case. An InvalidArgument
+// error names the invalid step.
 absl::StatusOr<std::vector<RolloutStep>> ParseSteps(std::string_view text);
 
-// With the defaults filled in, and the steps in their usual spelling. InvalidArgument otherwise.
+// Returns the rule with its defaults filled in and its steps in canonical spelling, or
+// InvalidArgument if it is invalid.
 absl::StatusOr<v1::Rule> CompleteRule(v1::Rule rule);
 
 }  // namespace holdfast::server

@@ -1,4 +1,5 @@
-// An operator's orders to rollouts (Rollout S14).
+// Implements the Steer RPC, with which an operator halts, advances, pushes, confirms or overrules a
+// rollout (Rollout S14).
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -15,7 +16,8 @@
 namespace holdfast::server {
 namespace {
 
-// Rollout S13: a generator would write the same again, against the operator's word.
+// A halted change from plain writes counts as failed, because the job that wrote it would write it
+// again and so undo the operator's halt (Rollout S13).
 Blame BlameOfHalt(const v1::Rollout& rollout) {
   return rollout.plain() ? Blame::kFailed : Blame::kNone;
 }
@@ -38,7 +40,7 @@ absl::StatusOr<const v1::Rollout*> TargetOf(const StagedPrefix& staged, const St
                                             : "that is still being tried"));
 }
 
-// Such as "stopped by ann: error rate".
+// Returns a text such as "stopped by ann: error rate".
 std::string DoneBy(std::string_view verb, const Rights& rights, const command::v1::Note& note) {
   const std::string who = rights.user() != nullptr      ? base::Legible(rights.user()->name())
                           : !note.certificate().empty() ? note.certificate()
@@ -65,7 +67,7 @@ bool Includes(const storage::KeySpan& span, std::string_view key) {
                                     : span.kind != Kind::kBounded || key < span.end;
 }
 
-// The keys of `changes` that the order names.
+// Returns the keys of `changes` that the order names.
 std::vector<std::string> NamedKeys(const Steering& order, const ChangeSet& changes) {
   std::vector<std::string> named;
   for (const v1::KeyChange& range : order.keys()) {
@@ -86,7 +88,8 @@ bool NamesScopeOf(const Steering& order, const v1::Rollout& rollout) {
   });
 }
 
-// Whether the rollout's commit or its revert has changed a key of the order after its revision.
+// Returns whether the rollout's commit or revert has changed one of the order's keys after the
+// order's revision.
 absl::StatusOr<bool> CameInBetween(const storage::MvccStore::View& view, const Steering& order,
                                    const v1::Rollout& rollout) {
   if (std::max(rollout.committed_revision(), rollout.reverted_revision()) <= order.revision())
@@ -106,7 +109,7 @@ absl::StatusOr<bool> CameInBetween(const storage::MvccStore::View& view, const S
   return found;
 }
 
-// The proposal that was waiting at `revision`, if it has been dropped since.
+// Returns the proposal that was waiting at `revision`, if it has been dropped since.
 std::optional<v1::Rollout> DroppedSince(const storage::MvccStore::View& view,
                                         const StagedPrefix& staged, int64_t revision) {
   storage::RangeResult then;
@@ -155,8 +158,8 @@ absl::Status RolloutsService::Steer(CallContext& context, const Steering& reques
                                      base::Message(status), halted.front().id())};
 }
 
-// Without an id, a halt may be meant for either of two rollouts, so it stops both. The waiting one
-// goes first, because it would start otherwise.
+// A halt without an id may be meant for either of two rollouts, so it stops both. The waiting one
+// is halted first, because it would otherwise start.
 absl::Status RolloutsService::HaltWaitingToo(CallContext& context, Steering* order,
                                              std::vector<v1::Rollout>* halted) {
   const absl::StatusOr<RolloutBoard::State> state = NewestState();
@@ -177,7 +180,7 @@ absl::Status RolloutsService::HaltWaitingToo(CallContext& context, Steering* ord
   return status;
 }
 
-// Without an id, a push is the operator's last word on its keys, also for the waiting proposal.
+// A push without an id settles the values of its keys, so it also overrules the waiting proposal.
 absl::Status RolloutsService::OverruleAfterPush(CallContext& context, Steering order,
                                                 v1::SteerResponse* response) {
   order.set_revision(response->header().revision());
@@ -197,7 +200,7 @@ absl::Status RolloutsService::OverruleAfterPush(CallContext& context, Steering o
 
 absl::Status RolloutsService::SteerOne(CallContext& context, Steering* order,
                                        v1::SteerResponse* response) {
-  // Another attempt must not take the order to the next rollout, or to the next step.
+  // A retry must not apply the order to the next rollout or to the next step.
   std::optional<int32_t> step;
   for (int attempt = 0; attempt < kAttemptsMax && !context.IsCancelled(); ++attempt) {
     response->Clear();
@@ -256,7 +259,7 @@ absl::Status RolloutsService::TryToSteer(CallContext& context, Steering* order,
   }
   const std::string by = DoneBy(action == Steering::CONFIRM ? "confirmed" : "stopped", rights,
                                 NoteOf(context, order->why()));
-  // A person can propose the change again. A generator must not undo the halt by itself.
+  // A person can propose the change again, but a job must not undo the halt automatically.
   const auto plan = [&](const RolloutPlanner& planner) -> absl::StatusOr<RolloutPlan> {
     if (action == Steering::PUSH) return planner.Commit(order->why());
     if (action == Steering::NEXT) return PlanNext(planner, *staged, order->why());
@@ -307,7 +310,8 @@ absl::Status RolloutsService::Advance(CallContext& context, const StagedPrefix& 
   return plan.ok() ? Write(context, *std::move(plan), header) : plan.status();
 }
 
-// Whoever may write a key can stop its rollout anyway, with a rollback that changes the key.
+// Write permission on a key is enough for this, because such a user could stop the key's rollout
+// anyway, with a rollback that changes the key.
 absl::Status RolloutsService::Overrule(CallContext& context, const Steering& order,
                                        v1::SteerResponse* response) {
   const absl::StatusOr<RolloutBoard::State> state = NewestState();

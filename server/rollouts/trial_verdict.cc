@@ -22,11 +22,12 @@ using Mirror = RollCall::Mirror;
 using Group = RollCall::Group;
 using Action = RolloutDecision::Action;
 
-// Kinds that begin their trial together, until more than this many have passed it. This matters if
-// every process has a name of its own.
+// The most kinds of mirror that are on trial at once, until more than this many have passed. This
+// matters if every process has a name of its own.
 constexpr int64_t kKindsAtOnce = 8;
 
-// Each rollout draws anew, so it is not always the same processes that are put at risk.
+// Returns a pseudo-random rank that differs for each rollout, so that the same processes are not
+// always the ones at risk.
 uint64_t LotOf(uint64_t mirror, int64_t rollout) {
   uint64_t x = mirror ^ (static_cast<uint64_t>(rollout) * 0x9e3779b97f4a7c15);
   x = (x ^ (x >> 30)) * 0xbf58476d1ce4e5b9;
@@ -60,20 +61,20 @@ class TrialVerdict {
 
  private:
   enum class Standing { kPassed, kNotNeeded, kWaiting, kNeedsMirror };
-  // How one kind of reader has fared.
+  // The state of the trial for one kind of mirror.
   struct Kind {
-    Group candidates;  // Able, and not chosen yet.
+    Group candidates;  // Able to try the change, and not chosen yet.
     Group on_trial;
     Group lost;
-    Group quit;            // Steady mirrors that have exited in order during their step.
-    int64_t vanished = 0;  // Together with their member.
+    Group quit;  // Long-running mirrors that have exited in an orderly way during their step.
+    int64_t vanished = 0;  // Mirrors that became unreachable together with their member.
     bool has_passed = false;
   };
 
   const RolloutStep& step() const { return steps_[static_cast<size_t>(next_.step())]; }
   bool HasStep() const { return std::cmp_less(next_.step(), steps_.size()); }
   bool IsChosen(const Mirror& mirror) const { return chosen_.contains(mirror.said.id()); }
-  // A chosen mirror that has not dropped out, even if it has not been heard yet.
+  // Returns true for a chosen mirror that has not dropped out, even if it has not checked in yet.
   bool IsOnTrial(uint64_t id) const;
   bool IsLoss(const Mirror& mirror) const {
     return IsChosen(mirror) && (mirror.said.state() == Said::CRASHED ||
@@ -85,13 +86,15 @@ class TrialVerdict {
   }
   bool IsRequiredCheck(const Mirror& mirror) const;
   bool CountsForStep(const Mirror& mirror) const;
-  // How much longer it has to serve the change, or to survive its first use of it.
+  // Returns how much longer the mirror has to serve the change, or to survive after its first use
+  // of it.
   absl::Duration TimeLeftOf(const Said& said) const;
 
   void Count();
   bool HaltsForFailures();
   void Halt(std::string why, Blame blame);
-  // S13: a generator of plain writes cannot be asked whether it wants another try.
+  // A change from plain writes counts as failed at once, because the job that wrote it cannot be
+  // asked whether it wants another try (Rollout S13).
   void HaltForLoss(const Group& lost) {
     Halt(LossText(lost), rollout_.plain() ? Blame::kFailed : Blame::kSuspected);
   }
@@ -108,7 +111,7 @@ class TrialVerdict {
   Kind Assess(const Group& mirrors) const;
   Standing StandingOf(const Kind& kind);
   std::string Caveat() const;
-  // Adds up to `count` of the candidates to the chosen mirrors. Returns false if there was none.
+  // Adds up to `count` of the candidates to the chosen mirrors. Returns false if it added none.
   bool Choose(int64_t count, Group candidates, bool youngest_first = false);
   template <class Fits>
   Group Candidates(Fits fits) const;
@@ -124,15 +127,15 @@ class TrialVerdict {
   const absl::Duration step_time_;
   const absl::Duration patience_;
   const int64_t tolerated_;
-  const bool canaries_first_;  // Unless the rule itself says when they come.
+  const bool canaries_first_;  // True unless the rule has its own step for canaries.
   std::set<uint64_t> chosen_;
   RolloutDecision decision_;
   v1::Rollout& next_ = decision_.next;
   v1::RolloutProgress& progress_ = decision_.progress;
 
   Group losses_;
-  Group quits_;                   // Of the kind that has the most.
-  const Said* unable_ = nullptr;  // One of them.
+  Group quits_;  // The early exits of the kind that has the most.
+  const Said* unable_ = nullptr;  // One of the mirrors that cannot try the change.
   bool only_canaries_ = true;
 };
 
@@ -140,7 +143,8 @@ bool TrialVerdict::IsOnTrial(uint64_t id) const {
   const Mirror* const mirror = roll_.Find(id);
   if (mirror == nullptr) return now_ - memory_.since <= kMirrorLostAfter;
   if (mirror->said.state() > Said::SERVING || roll_.IsLost(*mirror)) return false;
-  // One that has vanished together with its member is replaced, but not held against the change.
+  // A mirror that became unreachable together with its member is replaced, but does not count
+  // against the change.
   return roll_.IsMissed(*mirror) || roll_.QuietFor(*mirror) <= kMirrorLostAfter;
 }
 
@@ -155,7 +159,7 @@ bool TrialVerdict::IsRequiredCheck(const Mirror& mirror) const {
 bool TrialVerdict::CountsForStep(const Mirror& mirror) const {
   if (!HasStep()) return true;
   if (step().label != protocol::kCheckLabel && IsRequiredCheck(mirror)) return false;
-  // A check program cannot stand in for a process that uses the data.
+  // A canary, which only runs a check, cannot stand in for a process that uses the data.
   if (canaries_first_ && step().label.empty() && mirror.said.canary() && !only_canaries_)
     return false;
   return ((mirror.said.steps() >> next_.step()) & 1) != 0;
@@ -196,7 +200,8 @@ void TrialVerdict::Count() {
   }
 }
 
-// S13: whatever the reason for the halt, a loss is remembered, and the second one is no accident.
+// Whatever the reason for the halt, a lost mirror is remembered, and a second loss is not treated
+// as an accident (Rollout S13).
 void TrialVerdict::Halt(std::string why, Blame blame) {
   const bool misses_one = std::ranges::any_of(memory_.mirrors, [this](const auto& entry) {
     return IsChosen(entry.second) && entry.second.said.state() != Said::UNABLE &&
@@ -220,7 +225,7 @@ bool TrialVerdict::HaltsForFailures() {
   } else if (CountClients(losses_) > tolerated_ + accidents) {
     Halt(LossText(losses_), Blame::kFailed);
   } else if (std::ssize(quits_) > tolerated_ + 2 + std::ssize(chosen_) / 10) {
-    // A process may also exit in order because of the change.
+    // The change may also cause a process to exit in an orderly way.
     const std::string& who = quits_.front()->said.who();
     Halt(fmt::format("{} stopped soon after getting the change, perhaps because of it{}",
                      MirrorsText(std::ssize(quits_)), who.empty() ? "" : ": " + who + ", ..."),
@@ -266,7 +271,8 @@ bool TrialVerdict::RunStep() {
   return AwaitStep(/*may_replace=*/kinds_have_passed) && kinds_have_passed;
 }
 
-// Before each step and before the commit, so that a canary that comes late is not left out.
+// This runs before each step and before the commit, so that a canary that appears late is not left
+// out.
 bool TrialVerdict::TryOnCanaries() {
   if (!canaries_first_ || next_.has_step_first()) return true;
   const auto goes_first = [this](const Mirror& mirror) {
@@ -308,7 +314,8 @@ bool TrialVerdict::ChooseForStep() {
   return !ChooseInStep(step().Target(mirrors) - on_trial);
 }
 
-// G7. During a step, this is about the mirrors with its label, and after the last one about all.
+// Tries the change on one mirror of each kind (Rollout G7). During a step, it considers the mirrors
+// with the step's label. After the last step, it considers all.
 bool TrialVerdict::TryOnEachKind() {
   if (rollout_.hurried()) return true;
   std::vector<Kind> untried;
@@ -323,7 +330,7 @@ bool TrialVerdict::TryOnEachKind() {
   }
   for (Kind& kind : untried) {
     if (waiting++ >= std::max(kKindsAtOnce, passed)) break;
-    // In a deployment, the youngest process is the one that will stay.
+    // During a deployment, the youngest process is the one that will keep running.
     Choose(1, std::move(kind.candidates), /*youngest_first=*/!kind.quit.empty());
   }
   return waiting == 0 && decision_.action != Action::kHalt;
@@ -381,7 +388,8 @@ TrialVerdict::Standing TrialVerdict::StandingOf(const Kind& kind) {
     progress_.set_waiting_for("processes that have only just started");
     return Standing::kWaiting;
   }
-  // G3: its restarted process may still come. One that has reported the crash would be here.
+  // The restarted process may still check in. One that has reported the crash would already be a
+  // candidate (Rollout G3).
   for (const Group* const dropouts : {&kind.lost, &kind.quit}) {
     for (const Mirror* const mirror : *dropouts) {
       if (mirror->said.state() == Said::CRASHED ||
@@ -408,7 +416,8 @@ bool TrialVerdict::AwaitStep(bool may_replace) {
   const bool adds_mirrors = next_.step_first() < next_.chosen_size();
   if (own.empty()) {
     if (!may_replace) return false;
-    // G3: all of its mirrors have dropped out, so the next one in the draw takes their place.
+    // All of the step's mirrors have dropped out, so the next candidate takes their place (Rollout
+    // G3).
     if (adds_mirrors && ChooseInStep(1)) return false;
     std::ranges::copy_if(earlier, std::back_inserter(own), [this](uint64_t id) {
       return roll_.Find(id) == nullptr || CountsForStep(*roll_.Find(id));
@@ -421,7 +430,7 @@ bool TrialVerdict::AwaitStep(bool may_replace) {
   return HaveServed(own, step_time_) && earlier_are_well;
 }
 
-// G4: the mirrors measure the time themselves, so one that has crashed never completes it.
+// The mirrors measure the time themselves, so one that has crashed never completes it (Rollout G4).
 bool TrialVerdict::HaveServed(const std::vector<uint64_t>& ids, absl::Duration time) {
   bool all = true;
   for (const uint64_t id : ids) {
@@ -444,9 +453,10 @@ bool TrialVerdict::HaveServed(const std::vector<uint64_t>& ids, absl::Duration t
   return all;
 }
 
-// Always returns false.
+// Reports that the step is waiting for a mirror. Always returns false.
 bool TrialVerdict::WaitForMirrors() {
-  // The kinds of reader have not decided it if the lost mirror is a canary, or after `next`.
+  // The check for each kind has not handled the loss if the lost mirror is a canary, or after
+  // `rollout next`.
   if (std::ssize(losses_) > tolerated_) HaltForLoss(losses_);
   const Said* const example = quits_.empty() ? unable_ : &quits_.front()->said;
   progress_.set_waiting_for(fmt::format(
@@ -458,7 +468,8 @@ bool TrialVerdict::WaitForMirrors() {
   return false;
 }
 
-// Time alone proves nothing, so the operator is told if that was all.
+// Serving a change that nothing reads proves nothing, so the operator is warned if that was all
+// that happened.
 std::string TrialVerdict::Caveat() const {
   const bool was_used = std::ranges::any_of(chosen_, [this](uint64_t id) {
     const Mirror* const mirror = roll_.Find(id);
@@ -477,7 +488,7 @@ Group TrialVerdict::Candidates(Fits fits) const {
   return candidates;
 }
 
-// S4: those come first whose trial says the most.
+// Prefers the mirrors whose trial is the most informative (Rollout S4).
 bool TrialVerdict::Choose(int64_t count, Group candidates, bool youngest_first) {
   std::ranges::sort(candidates, {}, [&](const Mirror* mirror) {
     const Said& said = mirror->said;

@@ -1,12 +1,13 @@
-// What happens next to a change that is being tried (Rollout S4, and the gates G1 to G4 and G6 to
-// G8). Pure.
+// Decides the next action for a staged change on trial, that is, one that chosen mirrors serve
+// before it is committed: wait, add mirrors, commit or halt (Rollout S4, G1 to G4, and G6 to G8).
+// This code is pure.
 #pragma once
 
 #include "server/rollouts/controller.h"
 
 namespace holdfast::server {
 
-// REQUIRES: the memory includes the round.
+// REQUIRES: the censuses of `round` have been merged into `memory`.
 RolloutDecision JudgeTrial(const v1::Rollout& rollout, const ControllerRound& round,
                            const ControllerMemory& memory);
 

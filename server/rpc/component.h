@@ -1,11 +1,14 @@
-// A job of the member that has a folder of its own, with all its parts: `KeyValues`, `Watching`,
-// `Leases` ... The server knows them by this interface alone: a new one is a line in its list.
+// The interface of a server component: one area of a member's work with its own source directory,
+// such as `KeyValues`, `Watching` or `Leases`. The server uses components only through this
+// interface, so adding one takes a single line in its list.
 //
-//   made      the node is there and does not run yet: what listens to the state machine says so
-//             now, and what answers other members tells the messenger
-//   served    both ports are open, first the peers' one
-//   stopped   in the reverse order of their making, while the ports still answer
-//   destroyed the ports are closed, and nothing is applied any more
+// A component goes through these stages:
+//   1. Construction. The Raft node exists but is not running yet. The component registers its state
+//      machine listeners, and its handlers for other members with the messenger.
+//   2. Serving. The peer port is opened, and then the client port.
+//   3. Stop. Components stop in the reverse order of their construction, while the ports are still
+//      open.
+//   4. Destruction. The ports are closed, and no more entries are applied.
 #pragma once
 
 #include <memory>
@@ -26,16 +29,18 @@ class Component {
   Component(const Component&) = delete;
   Component& operator=(const Component&) = delete;
 
-  // What it answers to clients. As long-lived as the component.
+  // Returns the RPC services that the component serves to clients. They live as long as the
+  // component.
   virtual std::vector<RpcService*> client_services() { return {}; }
-  // The component outlives the registry's last scrape.
+  // The component must outlive the registry's last scrape.
   virtual void RegisterMetrics(MetricsRegistry* /*registry*/) {}
 
-  // Clients can connect, to `bound` (port 0 replaced). `self`: a channel to this very member.
+  // Called once clients can connect. `bound` has the client URLs, with the actual port in place of
+  // port 0. `self` is a channel to this member.
   virtual void OnServing(const std::vector<Url>& /*bound*/,
                          const std::shared_ptr<LocalChannel>& /*self*/) {}
-  // Answers whoever waits here, refuses whoever comes, and stops its timers and pools, so that no
-  // call keeps a port from closing. Idempotent.
+  // Finishes all waiting calls, rejects new ones, and stops the component's timers and pools, so
+  // that no call keeps a port from closing. Idempotent.
   virtual void Stop() {}
 };
 

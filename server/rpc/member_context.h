@@ -1,5 +1,6 @@
-// What every component of a member works with. A component takes it as its first argument and keeps
-// a copy. Everything that it points at outlives the components.
+// The shared parts of a member that every server component works with. A component takes the
+// context as its first argument and keeps a copy. Everything that the context points to outlives
+// the components.
 #pragma once
 
 #include <cstdint>
@@ -39,7 +40,7 @@ struct MemberContext {
   // Stops the process, because the store cannot be read or written. It returns only in tests.
   std::function<void(const absl::Status&)> on_fatal = [](const absl::Status&) {};
 
-  // After a read has met damage, nobody knows what else is damaged.
+  // Stops the process if `status` reports corrupt data, because other data may then be corrupt too.
   void StopIfDamaged(const absl::Status& status) const {
     if (storage::DamageOf(status).has_value()) on_fatal(status);
   }

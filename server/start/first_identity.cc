@@ -17,7 +17,8 @@
 namespace holdfast::server {
 namespace {
 
-// The flags name the members of the first start; the cluster may have grown or moved since.
+// Adds the last known peers, because the flags list the members at the first start, and the cluster
+// may have grown or moved since.
 Config WithKnownPeers(Config config) {
   for (const std::string& text : ReadKnownPeers(config.data_dir)) {
     const absl::StatusOr<Url> url = ParseUrl(text);
@@ -31,8 +32,8 @@ bool IsWholeLog(const storage::Damage& damage, const std::string& data_dir) {
   return damage.file == data_dir && damage.first_index == Index(1);
 }
 
-// A restore or a member one directory further up means that --data-dir is not what the operator
-// meant. Directories below are found by DataDir::Open.
+// A restore or a member's data in the parent directory means that --data-dir is not what the
+// operator meant. DataDir::Open checks the subdirectories.
 absl::Status CheckNothingAbove(const std::string& data_dir) {
   std::error_code ignored;
   const std::filesystem::path above = std::filesystem::weakly_canonical(
@@ -45,7 +46,8 @@ absl::Status CheckNothingAbove(const std::string& data_dir) {
       data_dir, above.string(), restore ? "a restored backup" : "the data of a member"));
 }
 
-// Decision 029. Only the operator's explicit wish makes a restore look for the source's members.
+// Returns the store that a restored cluster replaces. The new cluster looks for the source's
+// members to stop them only if the operator has explicitly asked for that (decision 029).
 absl::StatusOr<Predecessor> PredecessorOf(Messenger* messenger, const RestorePlan& plan,
                                           uint64_t cluster_id) {
   if (!plan.source.known()) return Predecessor();
@@ -130,15 +132,16 @@ absl::Status CheckForDamage(const std::string& data_dir) {
 absl::Status RepairSelf(Messenger* messenger, const Config& flags, const storage::Damage& damage) {
   const Config config = WithKnownPeers(flags);
   absl::StatusOr<std::optional<DataDir::Owner>> owner = DataDir::ReadOwner(config.data_dir);
-  // Who it was, the others know.
+  // If the identity file is damaged, the other members know which member this was.
   if (storage::DamageOf(owner.status()).has_value()) owner = std::optional<DataDir::Owner>();
   if (!owner.ok()) return owner.status();
   const absl::StatusOr<std::optional<RepairPlan>> plan = ReadRepairPlan(config.data_dir);
   if (!plan.ok()) return plan.status();
   absl::StatusOr<Identity> self;
   if (owner->has_value()) {
-    // So that no later start can overlook it, should the disk read once more. A plan has the same
-    // effect, and with a plan the directory may already belong to the new, undamaged member.
+    // The marker file keeps a later start from overlooking the damage if the disk becomes readable
+    // again. A rebuild plan has the same effect, and with a plan the directory may already belong
+    // to the new, undamaged member.
     const absl::Status noted =
         plan->has_value()
             ? absl::OkStatus()
@@ -146,7 +149,8 @@ absl::Status RepairSelf(Messenger* messenger, const Config& flags, const storage
     if (!noted.ok()) {
       LOG_WARN("cannot record the damage in the data directory: {}", base::Message(noted));
     }
-    // A second store has the id of its flags. The real cluster may have replaced that one.
+    // A member that has run as a cluster of its own has the id that its flags give. The real
+    // cluster may have replaced that id.
     const bool second_store = IsWholeLog(damage, config.data_dir) && !plan->has_value();
     self = second_store ? FormerIdentity(messenger, config) : IdentityOf(flags, **owner);
   } else if (plan->has_value()) {

@@ -1,9 +1,9 @@
-// Who this member is, before anything of it is open, and what an earlier start or a dying process
-// has left to be done.
+// Startup steps that run before a member opens its data: determining its identity, and finishing a
+// rebuild that an earlier start or a failing process has left pending.
 //
-// A member that has data is who its data says; one that has none comes out of a backup, joins, or
-// is new in a new cluster. One whose data is damaged becomes somebody else (repair.h).
-// Threads: one, at start.
+// A member that has data takes its identity from that data. A member without data is restored from
+// a backup, joins a cluster, or bootstraps a new one. A member whose data is damaged is rebuilt
+// under a new id (repair.h). Only one thread calls these functions, at startup.
 #pragma once
 
 #include <optional>
@@ -19,19 +19,20 @@ namespace holdfast::server {
 
 class Messenger;
 
-// `restore`: what the data directory is to be filled from, if anything. Errors: a text for the
-// operator.
+// Returns this member's identity. `restore` is the backup to import into the data directory, if
+// any. An error has a message for the operator.
 absl::StatusOr<Identity> FindIdentity(Messenger* messenger, const Config& config,
                                       const std::optional<RestorePlan>& restore);
 
-// The damage of a member that runs as a cluster of its own, although `dialer` knows it as a member
-// of a larger one.
+// Returns the damage error for a member that runs as a cluster of its own, although
+// `connecting_member` knows it as a member of a larger one.
 absl::Status SecondStoreError(const std::string& data_dir, NodeId dialer);
 
-// A storage::DamageError: noticed earlier, and not repaired yet.
+// Returns a storage::DamageError if damage was detected earlier and the member has not been rebuilt
+// yet.
 absl::Status CheckForDamage(const std::string& data_dir);
-// OK: the directory is that of the new member that this one has become. REQUIRES: nothing of it is
-// open.
+// Rebuilds this member under a new id. On success, the data directory belongs to that new member.
+// REQUIRES: nothing in the directory is open.
 absl::Status RepairSelf(Messenger* messenger, const Config& flags, const storage::Damage& damage);
 
 }  // namespace holdfast::server

@@ -1,5 +1,6 @@
-// Auth P6: a watch ends when its right does. Whoever is about to deliver has its events first and
-// looks at the tables after that, so the rights are never older than an event.
+// Cancels a watch when its caller loses the permission to read it (Auth P6). A thread that delivers
+// events gets the events first and reads the auth tables afterwards, so the permissions are never
+// older than an event.
 #include <fmt/format.h>
 
 #include <utility>
@@ -68,7 +69,7 @@ void WatchHubImpl::ReviewStream(StreamState& stream, const Rights& rights) {
   const absl::Status& standing = rights.AsUser();
   if (absl::IsUnavailable(standing)) return Dismiss(stream, standing);
   if (!standing.ok() && !absl::IsPermissionDenied(standing)) {
-    // On UNAVAILABLE clients open another stream, log in for it, and resume without a gap.
+    // After UNAVAILABLE, clients open another stream, log in again, and resume without a gap.
     return Dismiss(stream, absl::UnavailableError("holdfast: this stream needs a new login"));
   }
   for (auto it = stream.watches.begin(); it != stream.watches.end();) {
@@ -84,8 +85,8 @@ void WatchHubImpl::ReviewStream(StreamState& stream, const Rights& rights) {
   }
 }
 
-// The sink hears of it at the next tick. Until then nothing may go out: an answer about progress
-// would speak for the watches that are gone.
+// The sink is notified at the next tick. Until then nothing may be sent, because a progress
+// response would appear to cover the watches that were removed.
 void WatchHubImpl::Dismiss(StreamState& stream, const absl::Status& why) {
   stream.outbox.Close();
   while (!stream.watches.empty()) Forget(stream, stream.watches.begin()->first);

@@ -1,4 +1,5 @@
-// Watching, with all its parts: the hub that follows what is applied, and etcd's Watch service.
+// The server component for watches: the hub, which matches applied events to watches, and etcd's
+// Watch service.
 #pragma once
 
 #include <memory>
