@@ -17,12 +17,14 @@
 namespace holdfast::agent {
 namespace {
 
-// For members, copies on disk, checks and a successor, whatever callers take.
+// File descriptors that callers cannot use up. They are reserved for connections to members, the
+// disk cache, check programs and a graceful reload.
 constexpr int kOwnDescriptors = 192;
-// Early enough for the predecessor to hear why.
+// Shorter than the reload's timeout, so that the old process still learns the reason of a failure.
 constexpr absl::Duration kCatchUpTimeMax = absl::Seconds(20);
 constexpr absl::Duration kLookAgainAfter = absl::Milliseconds(5);
-// For a connection that was accepted in the last moment: to say what it speaks, and to be read.
+// How long a connection that was accepted just before a shutdown gets to reveal its protocol, and
+// then to have its first request read.
 constexpr absl::Duration kGreetingTimeMax = absl::Seconds(1);
 constexpr absl::Duration kFirstRequestTime = absl::Milliseconds(100);
 constexpr absl::Duration kCallsTimeMax = absl::Seconds(10);
@@ -37,13 +39,15 @@ int DescriptorsForCallers() {
   return std::max(all - kOwnDescriptors, all / 2);
 }
 
-// What a load or a large answer has taken, glibc keeps by itself: twice the size of a copy.
+// Periodically returns free memory to the kernel. Otherwise glibc keeps what a full sync or a large
+// response has used, which is twice the size of a mirror.
 void GiveMemoryBack(internal::Scheduler* timers) {
   malloc_trim(0);
   timers->After(kTrimEvery, [timers] { GiveMemoryBack(timers); });
 }
 
-// Agent H2. Data of another store is not behind, only other.
+// Returns true if `mirror` has every change that the old process served (Agent H2). Data from a
+// different store cannot be compared, so it does not count as behind.
 bool Shows(const Copy& copy, const v1::AgentEstate::Ring& old) {
   if (old.changed_at() == 0) return true;
   const Position now = copy.position();
@@ -122,7 +126,8 @@ absl::Status Agent::AwaitCopies(const v1::AgentEstate& estate) {
               : "it is available neither from the disk cache nor from the store"));
     }
   }
-  // The predecessor has gone on meanwhile, unless the store is away.
+  // Catch up with the cluster, because the old process has continued to follow it meanwhile, unless
+  // the cluster is unreachable.
   std::mutex mutex;
   base::SteadyCondVar answered;
   size_t waiting = copies_.all().size();
@@ -168,7 +173,7 @@ uint32_t Agent::Callers() const {
 
 absl::StatusOr<pid_t> Agent::HandOver(Succession succession) {
   if (engine_.mirrors() != nullptr) engine_.mirrors()->WriteCopies();
-  copies_.KeepFiles(false);  // Two agents must not write them at once.
+  copies_.KeepFiles(false);  // Two agents must not write the files at once.
   succession.descriptors = listening_;
   if (directory_.lock().valid()) succession.descriptors.push_back(directory_.lock().get());
   absl::StatusOr<pid_t> successor = StartSuccessor(runtime_, succession, [this] {
@@ -182,7 +187,8 @@ absl::StatusOr<pid_t> Agent::HandOver(Succession succession) {
 }
 
 void Agent::Stop() {
-  // While the watches are still open, so that no client keeps a value that was on trial.
+  // End the trials of staged rollouts while the watches are still open, so that no client keeps an
+  // uncommitted value.
   if (engine_.mirrors() != nullptr) engine_.mirrors()->LeaveRollouts();
   for (const auto& listener : listeners_) listener->StopAccepting();
   const absl::Duration give_up = runtime_->Now() + kGreetingTimeMax;

@@ -1,8 +1,11 @@
-// One agent: the library's engine, the copies on it, and the listeners before them.
+// The top-level object of holdfast-agent, which serves the etcd API to the programs of one machine
+// from local mirrors (in-memory replicas of key prefixes). It owns the client library's engine, the
+// mirrors that run on that engine, and the listeners that serve them.
 //
-// It is never destroyed: calls of gRPC may be under way until the process ends, and nothing is lost
-// with them. What has to reach the disk, Stop writes.
-// Threads: the methods from one, which is none of its own. All block.
+// An Agent is never destroyed, because gRPC calls may be in flight until the process exits. No data
+// is lost with those calls: Stop writes everything that has to reach the disk.
+//
+// Call all methods from one thread, which must not be one of the agent's own. They all block.
 #pragma once
 
 #include <atomic>
@@ -23,17 +26,21 @@ namespace holdfast::agent {
 
 class Agent {
  public:
-  // Loads the copies. `sockets`: of each listener.
+  // Loads the mirrors from the disk cache. `sockets` has one entry for each configured listener.
   Agent(base::Runtime* runtime, Config config, Directory directory,
         std::vector<server::ListenSockets> sockets);
   ~Agent() = delete;
 
-  // Takes up what the predecessor has, or else what the last stop has left; then accepts.
+  // Restores the state of the previous agent process, and then starts to accept connections. The
+  // state comes from `predecessor` during a graceful reload, and otherwise from the files that the
+  // last shutdown left.
   absl::Status Serve(const Predecessor& predecessor);
 
-  // Agent H1. After OK, Stop is all that is left to do.
+  // Performs a graceful reload: starts a new agent process, passes it the sockets and this agent's
+  // state, and returns its pid (Agent H1). After success, the caller only has to call Stop.
   absl::StatusOr<pid_t> HandOver(Succession succession);
-  // Agent H3.
+  // Stops accepting connections, ends the watches, waits for the calls in flight, and saves the
+  // mirrors and their event buffers (Agent H3).
   void Stop();
 
  private:
@@ -47,10 +54,10 @@ class Agent {
   base::Runtime* const runtime_;
   const Config config_;
   Directory directory_;
-  std::vector<server::ListenSockets> sockets_;  // until they are accepted on
+  std::vector<server::ListenSockets> sockets_;  // Moved to the listeners by Serve.
   std::vector<int> listening_;
   std::vector<std::unique_ptr<Listener>> listeners_;
-  std::atomic<bool> has_listeners_ = false;  // and they stay as they are
+  std::atomic<bool> has_listeners_ = false;  // Once true, listeners_ no longer changes.
 
   RuntimeScheduler timers_{runtime_, "hf-timers"};
   internal::Engine engine_;

@@ -1,4 +1,5 @@
-// The flags of holdfast-agent. All settings are in the file (docs/reference/agent.md).
+// The command-line flags of holdfast-agent. All other settings are in its configuration file
+// (docs/reference/agent.md).
 #pragma once
 
 #include <string>
@@ -16,7 +17,7 @@ struct CommandLine {
   bool dump = false;
 };
 
-// `line` outlives `app`.
+// Registers the flags with `app`, which stores their values in `line`. `line` must outlive `app`.
 void Declare(CLI::App& app, CommandLine& line);
 
 }  // namespace holdfast::agent

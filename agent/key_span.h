@@ -1,4 +1,4 @@
-// The keys that a request names, as one half-open interval.
+// A range of keys, such as the one in a request, as a half-open interval [begin, end).
 #pragma once
 
 #include <algorithm>
@@ -12,9 +12,9 @@ namespace holdfast::agent {
 
 struct KeySpan {
   std::string begin;
-  std::string end;  // not included; empty: behind every key
+  std::string end;  // Exclusive. Empty means that there is no upper bound.
 
-  // From etcd's `key` and `range_end`.
+  // Converts etcd's `key` and `range_end` fields.
   static KeySpan Of(const std::string& key, const std::string& range_end) {
     if (range_end.empty()) return {key, key + '\0'};
     return {key, range_end == std::string_view("\0", 1) ? "" : range_end};
@@ -27,14 +27,15 @@ struct KeySpan {
     return end.size() == begin.size() + 1 && end.back() == '\0' && end.starts_with(begin);
   }
   bool Contains(std::string_view key) const { return key >= begin && (open() || key < end); }
-  // An empty span is where it begins.
+  // Returns true if `other` lies within this span. An empty span is treated as located at its
+  // `begin`.
   bool Contains(const KeySpan& other) const {
     return Contains(other.begin) && (open() || (!other.open() && other.end <= end));
   }
   bool Overlaps(const KeySpan& other) const {
     return Contains(other.begin) || other.Contains(begin);
   }
-  // The smallest that holds both.
+  // Returns the smallest span that contains both spans.
   KeySpan With(const KeySpan& other) const {
     return {std::min(begin, other.begin), open() || other.open() ? "" : std::max(end, other.end)};
   }

@@ -1,5 +1,5 @@
-// holdfast-agent: etcd's API for the programs of one machine, from its own copies
-// (docs/use/agent.md).
+// The entry point of holdfast-agent, which serves the etcd API to the programs of one machine from
+// local mirrors (docs/use/agent.md).
 #include <malloc.h>
 #include <unistd.h>
 
@@ -43,7 +43,7 @@ int Complain(const absl::Status& why, int exit_code) {
   return exit_code;
 }
 
-// --check-config and --dump.
+// Implements --check-config and --dump. Returns the exit code.
 int Inspect(const CommandLine& line) {
   const absl::StatusOr<Config> config = LoadConfig(line.config);
   if (!config.ok()) return Complain(config.status(), kExitUsage);
@@ -68,14 +68,15 @@ int Inspect(const CommandLine& line) {
   return 0;
 }
 
-// The life of the process. Signals are taken by its main thread alone.
+// Runs the agent process from startup to exit, including graceful reloads. Only the main thread
+// receives signals.
 class Life {
  public:
-  // REQUIRES: no other thread is there yet.
+  // REQUIRES: no other thread has been started.
   Life(CommandLine line, std::vector<std::string> command)
       : line_(std::move(line)), succession_{std::move(command), base::Environment(), {}} {
-    signal(SIGXFSZ, SIG_IGN);  // a file beyond its limit is an error of the disk's
-    signal(SIGCHLD, SIG_DFL);  // ignored, it would take a check's exit code along
+    signal(SIGXFSZ, SIG_IGN);  // Treat an exceeded file size limit as a disk error.
+    signal(SIGCHLD, SIG_DFL);  // Ignoring it would discard the exit codes of check programs.
     sigemptyset(&signals_);
     for (const int number : {SIGTERM, SIGINT, SIGHUP, SIGUSR1, SIGUSR2, SIGRTMIN})
       sigaddset(&signals_, number);
@@ -92,7 +93,8 @@ class Life {
       return CannotStart(status, kExitFailed);
     }
     serving_ = "serving on " + addresses;
-    // The manager first: it must not see the predecessor end as the main process.
+    // Notify the service manager first, so that it does not mistake the exit of the old process for
+    // the exit of the service's main process.
     manager_.Tell(fmt::format("READY=1\nMAINPID={}", getpid()), serving_);
     LOG_INFO("holdfast-agent {}, pid {}: ready to serve on {}", HOLDFAST_VERSION, getpid(),
              addresses);
@@ -102,9 +104,9 @@ class Life {
     if (successor != 0 && stands_in_) {
       return StandInFor(runtime_, successor, succession_.command, [this] { Stop(); });
     }
-    // Once more, and it ends where it stands: as safe as a kill.
+    // A second stop signal exits immediately, which is as safe as being killed.
     runtime_->Run("hf-signals", [this] {
-      // A signal to the process group comes twice: the first process passes it on too.
+      // A signal to the process group arrives twice, because the first process also forwards it.
       if (has_first_process_) DiscardSignalsFor(kEchoTime);
       while (!IsEnd(sigwaitinfo(&signals_, nullptr))) {
       }
@@ -154,7 +156,8 @@ class Life {
     return exit_code;
   }
 
-  // Returns when this process is to stop: its successor, or 0.
+  // Handles signals until this process should stop. Returns the pid of the new agent after a
+  // graceful reload, and 0 after a stop signal.
   pid_t AwaitEnd() {
     for (;;) {
       const int signal_number = sigwaitinfo(&signals_, nullptr);
@@ -177,8 +180,9 @@ class Life {
   }
 
   absl::StatusOr<pid_t> Reload() {
-    // The successor has the last word on the file: it may be of a release with more fields. But it
-    // would start without a check or a password that is not there.
+    // The new process decides whether the file is valid, because it may be a newer release with
+    // more fields. However, it would start even if a check program or a password file is missing,
+    // so check those here.
     const absl::StatusOr<Config> config = LoadConfig(line_.config);
     if (config.ok()) {
       if (absl::Status named = CheckNamedFiles(*config); !named.ok()) return named;
@@ -194,7 +198,8 @@ class Life {
     if (has_first_process_) TellFirstProcess(successor);
     LOG_INFO("handed over to pid {}", successor);
     if (stands_in_) return;
-    // What came during the hand-over was meant for the agent, whichever process that is.
+    // Forward the signals that arrived during the reload. They were meant for the agent, whichever
+    // process that is.
     const timespec no_wait = {};
     for (int pending = 0; (pending = sigtimedwait(&signals_, nullptr, &no_wait)) > 0;) {
       kill(successor, pending);
@@ -203,10 +208,11 @@ class Life {
 
   base::Runtime* const runtime_ = base::Runtime::System();
   const CommandLine line_;
-  // In this order: a successor gets the manager's variable, and none of this one's descriptors.
+  // The order of these members matters: a new process must inherit the service manager's
+  // environment variable, but not the variables that describe this process's descriptors.
   Inheritance inheritance_ = Inheritance::Take();
   const Succession succession_;
-  // systemd follows MAINPID, and needs no process to stand in.
+  // systemd follows MAINPID, so under systemd the first process need not stay as a supervisor.
   const bool has_first_process_ = inheritance_.predecessor.valid() && FirstProcess() != 0;
   const bool stands_in_ = !inheritance_.predecessor.valid() && getenv("NOTIFY_SOCKET") == nullptr;
   server::ServiceManager manager_;
@@ -235,14 +241,14 @@ int Main(int argc, char** argv) {
   if (const absl::Status status = base::SetUpLog(line.log_level, ""); !status.ok()) {
     return Complain(status, kExitUsage);
   }
-  // Debian's Abseil keeps a graph of all locks behind one global lock unless it is told not to.
+  // By default, Debian's Abseil tracks all mutexes in a graph that one global lock protects.
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
   const server::GrpcLog grpc_log;
   Life life(line, {argv, argv + argc});
   base::StartLogQueue();
   const int exit_code = life.Run();
   base::FlushLog();
-  _exit(exit_code);  // the agent's threads run until here
+  _exit(exit_code);  // The agent's threads are still running.
 }
 
 }  // namespace

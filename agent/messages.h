@@ -1,5 +1,5 @@
-// Between messages and their bytes. The agent holds bytes wherever it can, so that what it passes
-// on stays as it came.
+// Helpers that parse and serialize protobuf messages. The agent keeps messages as raw bytes
+// wherever it can, so that it forwards them unchanged.
 #pragma once
 
 #include <type_traits>
@@ -18,22 +18,25 @@ inline bool Decode(const grpc::ByteBuffer& bytes, google::protobuf::MessageLite*
   return base::ParseFromBuffer(bytes, message);
 }
 
-// The agent does not know the members' --max-txn-ops, so it allows more than their default.
+// The maximum number of fields in a request. The agent does not know the members' --max-txn-ops, so
+// it allows more than their default.
 inline constexpr size_t kAgentRequestFieldsMax = 2 * server::kRequestFieldsMax;
-// With the operations of a transaction. No request within a member's default size has more.
+// The same limit, but including the operations of a transaction. No request within a member's
+// default size limit has more fields.
 inline constexpr size_t kAgentTxnFieldsMax = size_t{1} << 20;
 
 inline grpc::ByteBuffer Encode(const google::protobuf::MessageLite& message) {
   return base::SerializeToBuffer(message);
 }
 
-// For the caller, if a member's bytes or its own are not of their type.
+// The errors that a caller gets if a member's response, or its own request, cannot be parsed.
 inline absl::Status Unreadable() {
   return absl::InternalError("holdfast: cannot parse the member's response");
 }
 inline absl::Status Malformed() { return absl::InternalError("grpc: error unmarshalling request"); }
 
-// Decodes what a caller has sent, at a bounded cost (Wire W9). The error is for that caller.
+// Parses a caller's request, and limits the number of fields so that the cost is bounded (Wire W9).
+// The error is meant to be returned to that caller.
 inline absl::Status DecodeRequest(const grpc::ByteBuffer& bytes,
                                   google::protobuf::Message* request) {
   grpc::Slice slice;
@@ -52,7 +55,8 @@ inline absl::Status DecodeRequest(const grpc::ByteBuffer& bytes,
   return Decode(bytes, request) ? absl::OkStatus() : Malformed();
 }
 
-// The answer to one of the library's calls, whichever way it came. False: it is of another type.
+// Extracts the response from a reply to the client library, whether it came from a unary call or
+// from the batch stream. Returns false if the response is not of type `Response`.
 template <class Response>
 bool TakeAnswer(internal::RpcReply& reply, Response* response) {
   if (reply.exchange == nullptr) return Decode(reply.body, response);

@@ -1,5 +1,7 @@
-// The library's Scheduler interface on the runtime. It holds no thread while it is idle.
-// Threads: all. It lives as long as the process, because its timers cannot be cancelled.
+// Implements the client library's Scheduler interface on top of base::Runtime. Tasks run one at a
+// time, and the scheduler occupies no thread while it is idle.
+//
+// It is thread-safe. It must live as long as the process, because its timers cannot be cancelled.
 #pragma once
 
 #include <cstdint>
@@ -14,7 +16,7 @@ namespace holdfast::agent {
 
 class RuntimeScheduler final : public internal::Scheduler {
  public:
-  // `name` is as for Runtime::Run.
+  // `name` is the thread name, as in Runtime::Run.
   RuntimeScheduler(base::Runtime* runtime, const char* name)
       : runtime_(runtime), pool_(runtime, name, /*threads=*/1, SIZE_MAX) {}
 

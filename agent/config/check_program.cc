@@ -21,7 +21,8 @@ namespace {
 
 constexpr size_t kInputPieceBytes = size_t{64} << 10;
 
-// A file in memory, not a pipe: a program that does not read holds nobody up.
+// Returns an in-memory file with the records. Unlike a pipe, it cannot block the agent if the
+// program does not read its input.
 absl::StatusOr<base::OwnedFd> InputOf(const MirrorSnapshot& records) {
   base::OwnedFd input(memfd_create("holdfast-check", MFD_CLOEXEC));
   if (!input.valid()) return absl::InternalError(strerror(errno));

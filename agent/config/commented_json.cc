@@ -13,17 +13,20 @@
 namespace holdfast::agent {
 namespace {
 
-// Far beyond any configuration: a path grows with its depth.
+// These limits are far above any real configuration. They bound the length of a path, which grows
+// with the nesting depth.
 constexpr size_t kDepthMax = 16;
 constexpr size_t kNameBytesMax = 256;
 
-// Follows the parser through the text, whose stream tells how far it has read.
+// A SAX handler that records the line of each value. It finds the line from the read position of
+// the parser's input stream.
 class LineFinder final : public nlohmann::json_sax<nlohmann::json> {
  public:
   LineFinder(const std::string& text, std::map<std::string, int>* lines)
       : text_(text), in_(text), lines_(*lines) {}
 
-  // Empty: the text is sound. Else what is wrong, in line().
+  // Returns an empty string if the text is valid. Otherwise returns the error, whose position is
+  // line().
   std::string Run() {
     nlohmann::json::sax_parse(in_, this, nlohmann::json::input_format_t::json, /*strict=*/true,
                               /*ignore_comments=*/true);
@@ -54,7 +57,8 @@ class LineFinder final : public nlohmann::json_sax<nlohmann::json> {
   bool parse_error(size_t, const std::string&, const nlohmann::json::exception& error) override {
     Advance();
     std::string_view what = error.what();
-    // Without the library's own prefix; and without what was read last, which may be a password.
+    // Remove the JSON library's prefix, and also the text that it read last, which may be a
+    // password.
     if (const size_t at = what.find(" - "); at != what.npos) what.remove_prefix(at + 3);
     fault_ = "invalid JSON: " + base::Legible(what.substr(0, what.find("; last read")));
     return false;
@@ -67,7 +71,7 @@ class LineFinder final : public nlohmann::json_sax<nlohmann::json> {
     size_t items = 0;
   };
 
-  // The line of the last character that was read.
+  // Returns the line of the last character that the parser has read.
   int Advance() {
     const auto read = static_cast<size_t>(in_.rdbuf()->pubseekoff(0, std::ios::cur, std::ios::in));
     for (; counted_ + 1 < std::min(read, text_.size()); ++counted_) {
@@ -100,7 +104,7 @@ class LineFinder final : public nlohmann::json_sax<nlohmann::json> {
   std::istringstream in_;
   std::map<std::string, int>& lines_;
   std::vector<Level> levels_;
-  std::string path_;  // of the value that comes now
+  std::string path_;  // The path of the next value.
   size_t counted_ = 0;
   int line_ = 1;
   std::string fault_;

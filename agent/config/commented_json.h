@@ -1,4 +1,5 @@
-// JSON with comments, and the line that each of its values stands in.
+// A parsed JSON file that may contain comments. It also records the line number of each value, for
+// error messages.
 #pragma once
 
 #include <map>
@@ -13,13 +14,15 @@ namespace holdfast::agent {
 
 struct CommentedJson {  // NOLINT(bugprone-exception-escape): of nlohmann's own destructor
   nlohmann::json root;
-  std::map<std::string, int> lines;  // by path, as in `prefixes[0].policy`
+  std::map<std::string, int> lines;  // Line numbers by path, such as `prefixes[0].policy`.
 
-  // Of that field; if it is missing, of the nearest value around it.
+  // Returns the line of the field at `path`. If the field is missing, returns the line of the
+  // nearest enclosing value.
   int LineOf(std::string path) const;
 
-  // `bytes`: a file as it was saved. InvalidArgument, as `NAME:LINE: what is wrong`; also for a
-  // field that stands twice, of which a parser would drop one in silence.
+  // Parses `bytes`, the raw content of the file called `name`. Errors are InvalidArgument, in the
+  // form `NAME:LINE: what is wrong`. A duplicate field is an error too, because a JSON parser would
+  // silently drop one of the two.
   static absl::StatusOr<CommentedJson> Parse(std::string_view bytes, const std::string& name);
 };
 

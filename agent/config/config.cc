@@ -42,7 +42,8 @@ constexpr mode_t kModeMax = 0777;
 constexpr absl::Duration kProgressIntervalMin = absl::Milliseconds(100);
 constexpr size_t kNameLookupBytes = size_t{64} << 10;
 
-// True if the field says `other`; `usual` is also what it means if it is left out.
+// Parses a field that has two possible values, and returns true if it is `other`. A missing field
+// means `usual`.
 bool Either(ConfigFields& fields, const char* name, std::string_view usual,
             std::string_view other) {
   std::string word(usual);
@@ -57,7 +58,8 @@ void RefuseField(ConfigFields& fields, const char* name, std::string_view why) {
   if (fields.Withdraw(name)) fields.Fail(name, why);
 }
 
-// A number, or a name that `find` (getpwnam_r or getgrnam_r) knows.
+// Parses a user or group, given as a numeric id or as a name that `find` (getpwnam_r or getgrnam_r)
+// can resolve.
 template <class Record, class Find>
 std::optional<uint32_t> IdOf(const json& value, Find find, uint32_t Record::*id) {
   if (value.is_number_unsigned() && value.get<uint64_t>() < UINT32_MAX)
@@ -216,7 +218,8 @@ PrefixTerms ParseTerms(ConfigFields& fields, const PrefixOptions& prefix,
   return terms;
 }
 
-// Each call would go round through the agent until its deadline.
+// Rejects an endpoint that is the agent's own listener. Each call would loop through the agent
+// until its deadline.
 absl::Status CheckNotOwnEndpoint(const std::vector<std::string>& endpoints,
                                  const ListenerConfig& listener) {
   for (size_t i = 0; i < endpoints.size() && !listener.is_unix() && !listener.health_only; ++i) {
@@ -287,7 +290,7 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
   if (!file.ok()) return file.status();
   Config config;
   const json* listen = nullptr;
-  std::vector<size_t> unbounded;  // copies whose size the file leaves open
+  std::vector<size_t> unbounded;  // The indexes of the mirrored prefixes without "max_bytes".
   const auto of_root = [&](ConfigFields& fields) {
     listen = fields.Find("listen");
     if (listen != nullptr &&
@@ -310,12 +313,12 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
     }
     config.terms.push_back(ParseTerms(fields, prefix, config.terms));
     if (config.terms.back().workers_kv) {
-      // Workers write and delete in any amount, and a guard would hold their logouts back.
+      // Workers write and delete any number of keys, and a guard would delay their logouts.
       if (!fields.Has("hold_if_deletes")) prefix.policy.HoldIfDeletes(1);
       if (!fields.Has("hold_if_grows")) prefix.policy.HoldIfGrows(HUGE_VAL);
     }
-    // The library takes a kill for a crash on the newest data. An agent interprets none, and is
-    // killed for its memory.
+    // Disable probation. The library would treat a kill as a crash caused by the newest data, but
+    // an agent does not interpret the data, and is killed for its memory use instead.
     prefix.policy.Probation(absl::ZeroDuration());
   };
   auto client = internal::ParseClientConfigTree(file->root, {of_root, of_prefix});

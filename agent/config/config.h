@@ -1,4 +1,5 @@
-// What an agent is told: its file (docs/reference/agent.md), read and judged. Threads: any.
+// Parses and validates the agent's configuration file (docs/reference/agent.md). These functions
+// are thread-safe.
 #pragma once
 
 #include <sys/types.h>
@@ -22,62 +23,70 @@ namespace holdfast::agent {
 inline constexpr size_t kConfigBytesMax = size_t{4} << 20;
 inline constexpr size_t kListenersMax = 8;
 
-// Whose name a call goes to the store in.
+// Selects whose credentials a forwarded call presents to the cluster.
 enum class Identity { kCaller, kAgent };
 
+// One entry of "listen": an address on which the agent accepts connections.
 struct ListenerConfig {
   static constexpr mode_t kDefaultMode = 0660;
 
-  std::string path;  // of a unix socket; empty: TCP, at `url`
+  std::string path;  // The path of a unix socket. If empty, the listener uses TCP at `url`.
   server::Url url;
   std::optional<mode_t> mode;
   std::optional<gid_t> group;
   std::optional<std::vector<uid_t>> allow_users;
-  server::TlsOptions tls;  // If url.tls.
+  server::TlsOptions tls;  // Used only if url.tls is set.
   Identity identity = Identity::kCaller;
+  // If true, a caller may read only the mirrored keys that its auth token permits.
   bool by_token = false;
   bool health_only = false;
 
   bool is_unix() const { return !path.empty(); }
-  // As the file has it, and as etcd's clients take it.
+  // The address as it is written in the configuration file, and as etcd clients expect it.
   std::string Address() const { return is_unix() ? "unix:" + path : url.Address(); }
   std::string ClientUrl() const { return is_unix() ? "unix://" + path : url.ToString(); }
 };
 
-// What a prefix has beside the library's policy.
+// The agent's settings for one prefix, in addition to the client library's Policy.
 struct PrefixTerms {
-  std::vector<std::string> check;  // a program and its arguments; empty: none
+  std::vector<std::string> check;  // A check program and its arguments, or empty.
+  // If true, a linearizable read fails when it cannot be confirmed, instead of returning stale
+  // data.
   bool strict = false;
+  // If true, keys with a lease are served even from old data, although they may have expired.
   bool keep_leased = false;
-  bool workers_kv = false;  // It holds keys of Workers KV, where a deletion may be a logout.
+  bool workers_kv = false;  // The prefix holds Workers KV keys, where a deletion may be a logout.
   std::optional<FileTerms> files;
 
   bool validates() const { return !check.empty() || files.has_value(); }
 };
 
 struct Config {
-  ClientOptions client;            // with a disk_dir, if any can be found; without the checks
-  std::vector<PrefixTerms> terms;  // of each of client.prefixes
-  std::vector<ListenerConfig> listeners;  // not empty
+  ClientOptions client;  // Has a disk_dir if one can be found. Excludes the check programs.
+  std::vector<PrefixTerms> terms;  // One for each of client.prefixes.
+  std::vector<ListenerConfig> listeners;  // Never empty.
   absl::Duration progress_notify_interval = absl::Minutes(10);
-  std::optional<size_t> memory;  // All that this process may use.
+  std::optional<size_t> memory;  // The memory limit of this process, in bytes.
 };
 
-// InvalidArgument, as `NAME:LINE: what is wrong`. `memory`: all that this process may use.
+// Parses `bytes`, the content of the file called `name`. `memory` is the memory limit of this
+// process. Errors are InvalidArgument, in the form `NAME:LINE: what is wrong`.
 absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& name,
                                    std::optional<size_t> memory = std::nullopt);
 absl::StatusOr<Config> LoadConfig(const std::string& path);
 
-// Whether the checks, certificates and passwords that it names can be used now. An agent starts
-// without them, from its disk.
+// Checks that the programs, certificates and password files in `config` are usable right now. This
+// is separate from parsing, because an agent can start from its disk cache without them, except for
+// a listener's own certificates.
 absl::Status CheckNamedFiles(const Config& config);
 
-// Reads the listener's certificates. Null: it has no TLS.
+// Reads the listener's certificates. Returns null if the listener does not use TLS.
 absl::StatusOr<std::shared_ptr<server::TlsContext>> OpenTls(const ListenerConfig& listener);
-// A message of TlsContext with the names of the file's fields in place of a member's flags.
+// Returns the message of a TlsContext error, with the server's flag names replaced by the field
+// names of the agent's configuration file.
 std::string InFieldNames(const absl::Status& of_tls);
 
-// For people; without secrets.
+// Returns a human-readable summary of `config`, which contains no secrets.
 std::string Describe(const Config& config);
 
 }  // namespace holdfast::agent

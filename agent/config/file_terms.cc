@@ -31,12 +31,13 @@ void ParseFileMode(internal::ConfigFields& files, mode_t* mode) {
   }
 }
 
-// An id, or a name for which `look_up` fills in an Account and returns its id.
+// Parses a user or group, given as a numeric id or as a name that `look_up` can resolve to an
+// Account.
 template <class Id, class Account>
 std::optional<Id> ParseFileOwner(internal::ConfigFields& files, const char* field,
                                  int (*look_up)(const char*, Account*, char*, size_t, Account**),
                                  Id Account::*id) {
-  constexpr size_t kAccountBytesMax = size_t{1} << 20;  // A group lists its members.
+  constexpr size_t kAccountBytesMax = size_t{1} << 20;  // A group's record lists all its members.
   const nlohmann::json* const value = files.Find(field);
   if (value == nullptr) return std::nullopt;
   const std::string name = value->is_string() ? value->get<std::string>() : value->dump();
@@ -75,7 +76,7 @@ void ParseFileDirectory(internal::ConfigFields& files, const std::vector<std::st
   }
 }
 
-// Empty: nothing.
+// Returns why the prefix cannot be kept as files, or an empty string if it can.
 std::string_view ObstacleToFiles(const PrefixOptions& prefix) {
   if (!prefix.prefix.ends_with('/')) return "needs a prefix that ends with a slash";
   if (prefix.policy.rule() != Policy::Rule::kFailStatic) {

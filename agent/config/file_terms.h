@@ -1,4 +1,5 @@
-// The field "files" of a prefix in the agent's configuration.
+// Parses the "files" field of a prefix in the agent's configuration. That field makes the agent
+// keep the prefix's keys as files in a directory.
 #pragma once
 
 #include <optional>
@@ -16,19 +17,20 @@ class ConfigFields;
 namespace holdfast::agent {
 
 struct FileTerms {
-  std::string directory;  // absolute, and without a slash at its end
-  // Each is a program and its arguments; empty: none.
+  std::string directory;  // An absolute path without a trailing slash.
+  // Each command is a program and its arguments, or empty. `check` validates new files before they
+  // are used, and `reload` runs after the files have changed.
   std::vector<std::string> check = {};
   std::vector<std::string> reload = {};
   key_files::FileAccess access = {};
   absl::Duration check_timeout = absl::Seconds(5);
   absl::Duration reload_timeout = absl::Seconds(10);
-  // The reload waits until no change has come for so long.
+  // The reload command waits until there has been no change for this long.
   absl::Duration reload_delay = absl::Milliseconds(200);
 };
 
-// nullopt: the field is absent. `fields` is told what is wrong with it. `taken` has the directories
-// of earlier prefixes.
+// Returns nullopt if the field is absent. Errors are recorded in `fields`. `taken` lists the
+// directories of earlier prefixes, which this one must not overlap.
 std::optional<FileTerms> ParseFileTerms(internal::ConfigFields& fields, const PrefixOptions& prefix,
                                         const std::vector<std::string>& taken);
 

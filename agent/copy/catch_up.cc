@@ -6,13 +6,16 @@
 namespace holdfast::agent {
 namespace {
 
-// One timer for all waiters: nearly all are done long before their time.
+// One periodic timer checks the deadlines of all waiters, because nearly all finish long before
+// theirs.
 constexpr absl::Duration kSweepEvery = absl::Milliseconds(10);
-// More than the beat of a mirror's marks, which show a quorum by themselves.
+// Longer than the interval of a mirror's freshness probes, which already prove that there is a
+// quorum.
 constexpr absl::Duration kAskWhenUnseenFor = absl::Seconds(2);
 
-// For a copy that the mirror has just published. At the same revision its epoch must not differ. It
-// may merely be out of date, which the next bookmark corrects.
+// Returns true if a position that the mirror has just published satisfies `target`. At the same
+// revision, the epochs must not differ. The mirror's epoch may merely be out of date, which the
+// next bookmark corrects.
 bool Satisfies(const Position& copy, const Position& target) {
   const bool differs = copy.revision == target.revision && copy.epoch != 0 && target.epoch != 0 &&
                        copy.epoch != target.epoch;
@@ -21,7 +24,8 @@ bool Satisfies(const Position& copy, const Position& target) {
 
 }  // namespace
 
-// Holds the lock, and does at its end what must not be done under it.
+// Holds the mutex, and collects the actions that must not run under it. The destructor unlocks the
+// mutex and runs them.
 class CatchUp::Turn {
  public:
   explicit Turn(CatchUp* owner) : owner_(*owner), lock_(owner->mutex_) {}
@@ -40,7 +44,7 @@ class CatchUp::Turn {
   Turn& operator=(const Turn&) = delete;
 
   void Tell(Done done, Verdict verdict) { told_.emplace_back(std::move(done), verdict); }
-  // Takes those out of `waiters` that `over` holds for.
+  // Removes the waiters for which `over` returns true, and completes them with `verdict`.
   template <class Over>
   void TellAll(std::vector<Waiter>& waiters, Verdict verdict, Over over) {
     std::erase_if(waiters, [&](Waiter& waiter) {
@@ -79,7 +83,8 @@ void CatchUp::Ask(Turn& turn) {
   copy_when_asked_ = copy_;
   asked_ = std::exchange(unasked_, {});
   turn.ask = true;
-  // Where a mark will be needed it goes with the question, and not a round trip later.
+  // If the mirror will probably need a freshness probe, send it together with the query, which
+  // saves a round trip.
   if (store_is_busy_ && !asked_.empty() && !turn.hurry.has_value()) turn.hurry = 0;
 }
 
@@ -90,8 +95,8 @@ void CatchUp::OnAnswer(std::optional<Position> store) {
     SawQuorum(turn.now);
     if (overdue_.has_value() && overdue_->origin != store->origin) overdue_.reset();
     store_is_busy_ = store->revision > std::exchange(last_answer_, store->revision);
-    // The copy holds only what was committed, so an answer behind it is from a store that was
-    // rolled back.
+    // The mirror holds only committed data, so a lower revision comes from a store that was rolled
+    // back.
     const bool comparable = copy_when_asked_.origin == store->origin;
     if (comparable && copy_when_asked_.revision > store->revision) {
       turn.hurry = 0;
@@ -100,7 +105,8 @@ void CatchUp::OnAnswer(std::optional<Position> store) {
     for (Waiter& waiter : std::exchange(asked_, {})) {
       waiter.target = *store;
       waiter.needs_same_epoch = comparable && copy_when_asked_.revision == store->revision;
-      // A copy that has to move forward does so on a connection whose history was checked.
+      // If the mirror has to advance, it does so on a connection whose history was checked, so the
+      // epoch need not be compared.
       if (!waiter.needs_same_epoch) waiter.target.epoch = 0;
       waiter.overdue_at = turn.now + ports_.follow_time_max;
       waiter.give_up = std::min(waiter.patient_until, waiter.overdue_at);
@@ -122,7 +128,8 @@ void CatchUp::AwaitWrite(int64_t revision, Done done) {
 }
 
 void CatchUp::Follow(Turn& turn, Waiter waiter) {
-  // A copy whose connection is broken may be from a lost history, even if its epoch is unknown.
+  // A mirror whose connection is broken may hold data from a lost history, even if its epoch is
+  // unknown.
   const bool doubtful = waiter.needs_same_epoch && copy_.epoch != waiter.target.epoch;
   if (copy_.Reaches(waiter.target) && !doubtful)
     return turn.Tell(std::move(waiter.done), Verdict::kCurrent);

@@ -1,10 +1,13 @@
-// Who waits until one copy is as far as the store: linearizable reads (Agent R1), and the answers
-// to writes (Agent R4).
+// Lets requests wait until one of the agent's mirrors has caught up with the cluster. A
+// linearizable read waits for the cluster's current revision (Agent R1). The response to a write
+// waits until the mirror includes that write (Agent R4).
 //
-// One question is under way at a time, and counts only for those who came before it was sent.
-// Why nothing grows: each waiter is a call, and has a deadline.
-// Threads: all. Callbacks run under no lock: inside the call, or on the thread of an answer, of the
-// mirror or of the scheduler.
+// To learn the current revision, CatchUp sends a revision query to the cluster. At most one query
+// is in flight, and its result applies only to the waiters that arrived before it was sent. Memory
+// use is bounded, because each waiter is a call and has a deadline.
+//
+// This class is thread-safe. Callbacks run without a lock held: inside the call, or on the thread
+// that delivers a query result, the mirror's thread or the scheduler's thread.
 #pragma once
 
 #include <cstdint>
@@ -26,34 +29,43 @@ class CatchUp {
   static constexpr absl::Duration kFollowTimeMax = absl::Seconds(1);
   static constexpr absl::Duration kWriteWaitMax = absl::Milliseconds(100);
   static constexpr absl::Duration kAskAgainAfter = absl::Seconds(1);
-  static constexpr absl::Duration kNoLeaderAfter = absl::Seconds(3);  // Agent W6
+  static constexpr absl::Duration kNoLeaderAfter = absl::Seconds(3);  // See HasNoLeader.
 
   enum class Verdict {
-    kCurrent,   // the copy shows every write that was acknowledged before the wait began
-    kNoQuorum,  // nobody has said how far the store is
-    kBehind,    // the store is further, and the copy does not follow
+    kCurrent,  // The mirror includes every write that was acknowledged before the wait began.
+    kNoQuorum,  // No member has reported the cluster's revision.
+    kBehind,  // The cluster is ahead, and the mirror has not caught up.
   };
   using Done = absl::AnyInvocable<void(Verdict) &&>;
 
   struct Ports {
-    internal::Scheduler* scheduler = nullptr;  // stopped before this goes
-    // Asks the store for its revision, linearizably. OnAnswer follows within kQuestionTimeMax.
+    internal::Scheduler* scheduler = nullptr;  // Must be stopped before CatchUp is destroyed.
+    // Sends a linearizable query for the cluster's revision. The owner must call OnQueryResult
+    // within kQueryTimeMax.
     std::function<void()> ask;
-    std::function<void(int64_t revision)> hurry;  // as MirrorImpl::Hurry
+    // Makes the mirror request watch bookmarks immediately, until it has reached `revision`. Zero
+    // requests a single bookmark.
+    std::function<void(int64_t revision)> hurry;
+    // How long the mirror may take to reach the revision that a query has returned.
     absl::Duration follow_time_max = kFollowTimeMax;
   };
   explicit CatchUp(Ports ports) : ports_(std::move(ports)) {}
 
-  // `patience`: for all of it. With an infinite one it waits for a question also while the quorum
-  // is missing.
+  // Calls `done` when the mirror is current, or when that cannot be confirmed. `timeout` covers
+  // both the query and the catching up. If it is infinite, the call waits for a query even while
+  // the quorum is known to be missing.
   void AwaitCurrent(absl::Duration patience, Done done);
-  // The store has acknowledged a write at this revision.
+  // Calls `done` when the mirror includes the write that the cluster has acknowledged at
+  // `revision`. It waits for at most kWriteWaitMax.
   void AwaitWrite(int64_t revision, Done done);
-  // True once nothing has shown a quorum for kNoLeaderAfter. Asks, if nothing has lately.
+  // Returns true if a query has failed and there has been no evidence of a quorum for
+  // kNoLeaderAfter (Agent W6). Sends a query if there is no recent evidence.
   bool HasNoLeader();
 
+  // Delivers the result of a revision query, which is nullopt if the query failed.
   void OnAnswer(std::optional<Position> store);
-  // `held`: a newer set was refused. `age`: proven; else infinite.
+  // Reports that the mirror serves a new version. `rejected` is true if it has rejected a newer
+  // update. `age` is its proven age, or infinite if it has none.
   void OnPublished(const Position& copy, bool held, absl::Duration age);
 
  private:
@@ -61,10 +73,11 @@ class CatchUp {
     absl::Duration give_up;
     Done done;
     absl::Duration patient_until = {};
-    // Once it follows. A short patience does not make the copy overdue.
+    // These apply once it waits for the mirror. `overdue_at` is separate from `deadline`, so that a
+    // waiter with a short timeout does not mark the mirror as overdue.
     Position target = {};
     absl::Duration overdue_at = absl::InfiniteDuration();
-    bool needs_same_epoch = false;  // The copy was at the store's revision already.
+    bool needs_same_epoch = false;  // The mirror was already at the cluster's revision.
   };
   class Turn;
 
@@ -78,16 +91,16 @@ class CatchUp {
   Position copy_;
   Position copy_when_asked_;
   bool held_ = false;
-  // The copy was waited for in vain: nobody waits again until it is there.
+  // A position that the mirror failed to reach in time. No request waits until it has reached it.
   std::optional<Position> overdue_;
   int64_t last_answer_ = 0;
-  bool store_is_busy_ = false;  // the last answer was beyond the one before
+  bool store_is_busy_ = false;  // The last query returned a higher revision than the one before.
 
   bool asking_ = false;
   absl::Duration asked_at_ = -absl::InfiniteDuration();
   absl::Duration quorum_seen_at_ = -absl::InfiniteDuration();
   std::optional<absl::Duration>
-      missing_since_;  // when a question failed; nothing has shown one since
+      missing_since_;  // When a query failed, unless a quorum has been seen since.
 
   std::vector<Waiter> unasked_;
   std::vector<Waiter> asked_;

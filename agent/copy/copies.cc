@@ -15,7 +15,8 @@
 namespace holdfast::agent {
 namespace {
 
-// Never reached by a check, which is killed sooner: it is for writing a large set to it.
+// The validator's time limit. A check program is killed sooner, so the rest of this time is for
+// writing a large snapshot to its input.
 constexpr absl::Duration kCheckBudget = absl::Minutes(1);
 
 class MirrorLog final : public Observer {
@@ -54,7 +55,7 @@ class MirrorLog final : public Observer {
 };
 
 Validator ValidatorOf(const Copy* copy) {
-  // Copies on disk are judged on the thread that opens the mirrors.
+  // Data from the disk cache is validated on the thread that opens the mirrors.
   return [copy, opener = std::this_thread::get_id()](const MirrorSnapshot& /*before*/,
                                                      const MirrorSnapshot& after) {
     const std::string& prefix = copy->prefix();
@@ -63,14 +64,15 @@ Validator ValidatorOf(const Copy* copy) {
         copy->files() != nullptr ? copy->files()->Check(after) : absl::OkStatus();
     if (verdict.ok() && !command.empty()) verdict = RunCheck(command, prefix, after);
     if (!absl::IsDeadlineExceeded(verdict) || std::this_thread::get_id() != opener) return verdict;
-    // A machine that is slow to boot must not come up without its configuration.
+    // The check timed out at startup. A machine that is slow to boot must not come up without its
+    // configuration.
     LOG_WARN("{}: serving the disk cache unchecked: {}", base::Legible(prefix),
              base::Message(verdict));
     return absl::OkStatus();
   };
 }
 
-// A limit of growth from here on turns the guard off.
+// A growth limit of at least this value means that the guard is off.
 constexpr double kGrowthWithoutGuard = 1e9;
 
 bool IsOverfull(const internal::MirrorImpl& mirror) {
@@ -113,7 +115,7 @@ bool Copy::Shields() const {
   if (terms_.validates()) return true;
   const MirrorStatus status = mirror_->status();
   if (status.overridden) return true;
-  // The size of the data is no reason to keep it from a caller.
+  // An update that was rejected only for its size is no reason to keep the data from a caller.
   return (status.refused_revision != 0 || status.fresh.superseded()) && !IsOverfull(*mirror_);
 }
 
@@ -134,7 +136,8 @@ bool Copy::HoldsBackDeletionIn(const KeySpan& keys) const {
   return is_deleted;
 }
 
-// The prefix itself is a key that the agent may read, and that costs a member one lookup.
+// Sends the revision query for CatchUp. It reads the prefix itself as a key, which the agent is
+// permitted to read and which costs a member one lookup.
 void Copy::AskStore() {
   internal::CallSpec spec;
   spec.what = {.verb = "Revision check of", .key = internal::ShortText(prefix())};
@@ -197,7 +200,7 @@ void Copy::OnPublished(const MirrorSnapshot& records, const internal::VersionInf
   hub_.OnPublished(topic_, records, info, fresh);
   if (files_ != nullptr && info.usable) files_->Offer(records, info.trial != nullptr);
   Position in_store = now;
-  in_store.origin.forks = 0;  // The store's answers do not count them.
+  in_store.origin.forks = 0;  // Responses from the cluster do not count forks.
   catch_up_.OnPublished(
       in_store, info.superseded,
       fresh.proof() == Proof::kProven ? fresh.MaxAge() : absl::InfiniteDuration());
@@ -252,7 +255,7 @@ std::optional<Read<MirrorSnapshot>> Copy::Kept(uint64_t incarnation, int64_t rev
   return std::nullopt;
 }
 
-// A version holds all that was replaced since.
+// Versions must expire, because each keeps all the data in memory that was replaced after it.
 void Copy::DropOldVersions() {
   const std::lock_guard lock(mutex_);
   while (!kept_.empty() && kept_.front().until <= scheduler_.Now()) kept_.pop_front();
@@ -282,7 +285,7 @@ Copies::Copies(base::Runtime* runtime, const Config& config, internal::Engine* e
   const auto tap_of = [this](std::string_view prefix) -> internal::MirrorTap* {
     return Holding(KeySpan::OfPrefix(std::string(prefix)));
   };
-  // With start_empty it has no error.
+  // OpenMirrors cannot fail with start_empty.
   engine
       ->OpenMirrors(options, {.start_empty = true, .tap_of = tap_of, .callers = std::move(callers)})
       .IgnoreError();

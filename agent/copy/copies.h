@@ -1,5 +1,10 @@
-// The agent's copies: for each mirrored prefix the library's mirror, with the ring that it feeds
-// and those who wait for it. Threads: all.
+// The agent's mirrors. A mirror is an in-memory replica of all keys under one prefix, which the
+// client library keeps up to date and checks with guards and validators. AgentMirror adds what the
+// agent needs to serve one mirror to other programs: the event buffer for its watches, the requests
+// that wait for it to catch up, and optionally its keys as files. AgentMirrors holds one for each
+// mirrored prefix.
+//
+// Both classes are thread-safe.
 #pragma once
 
 #include <atomic>
@@ -23,15 +28,17 @@
 
 namespace holdfast::agent {
 
+// How many versions RetainVersion keeps, and for how long.
 inline constexpr size_t kKeptVersions = 64;
 inline constexpr absl::Duration kKeptFor = absl::Seconds(30);
 
 class Copy final : public internal::MirrorTap {
  public:
-  // All outlive it.
+  // All arguments must outlive this object.
   Copy(base::Runtime* runtime, const PrefixOptions& options, const PrefixTerms& terms,
        internal::Engine* engine, internal::Scheduler* scheduler, WatchHub* hub);
-  // Once the engine's mirrors are open, and before anybody reads.
+  // Connects this object to the library's mirror. Call it after the engine has opened its mirrors,
+  // and before the first read.
   void Attach(internal::MirrorImpl* mirror);
 
   const std::string& prefix() const { return options_.prefix; }
@@ -39,27 +46,33 @@ class Copy final : public internal::MirrorTap {
   const PrefixTerms& terms() const { return terms_; }
   const internal::MirrorImpl& mirror() const { return *mirror_; }
   void MarkBad(std::string_view why) { mirror_->MarkBad(why); }
-  FileKeeper* files() const { return files_.get(); }  // null: it keeps none
+  FileKeeper* files() const { return files_.get(); }  // Null if the prefix is not kept as files.
   CatchUp& catch_up() { return catch_up_; }
   WatchHub::Topic* topic() const { return topic_; }
-  // Of what is served; revision 0: nothing of the store.
+  // Returns the position of the data being served. The revision is 0 if there is no data from the
+  // cluster yet.
   Position position() const;
-  // For Readers::Judge.
+  // Describes a read of `keys` from this mirror, for TokenAuthorizer::Authorize.
   Wanted Wants(KeySpan keys) const;
   StoreSeen store_seen() const;
   bool on_disk() const { return !options_.policy.memory_only(); }
 
-  // Agent R6: the store may have what nobody on this machine is to get.
+  // Returns true if reads must not be forwarded to a member, because the cluster may have data that
+  // no caller on this machine should get. That is the case with a check, an override or a rejected
+  // update (Agent R6).
   bool Shields() const;
-  // Agent R10: one of these keys is served although the store has deleted it.
+  // Returns true if the mirror still serves one of `keys` although the cluster has deleted it
+  // (Agent R10).
   bool HoldsBackDeletionIn(const KeySpan& keys) const;
 
-  // For a client that pages: it will ask for this revision again.
+  // Keeps `version` available to FindVersion, for a client that reads in pages and will request the
+  // same revision again.
   void Keep(const Read<MirrorSnapshot>& version);
   std::optional<Read<MirrorSnapshot>> Kept(uint64_t incarnation, int64_t revision);
 
   bool KeepsDeletions() const override { return keeps_deletions_; }
-  // A check of files depends on the machine too, for example on DNS or a certificate.
+  // The result of a check of files also depends on the machine, for example on DNS or a
+  // certificate, so it may change.
   bool RepeatsValidation() const override { return terms_.files && !terms_.files->check.empty(); }
   std::string Problem() const override { return files_ != nullptr ? files_->problem() : ""; }
   void OnLoaded(const v1::LoadHead& head) override;
@@ -87,29 +100,30 @@ class Copy final : public internal::MirrorTap {
   internal::MirrorImpl* mirror_ = nullptr;
   CatchUp catch_up_;
   std::unique_ptr<FileKeeper> files_;
-  // Of the store that the mirror has loaded from last.
-  std::atomic<uint64_t> forks_ = 0;  // as in Origin
+  // These two describe the store from which the mirror was last loaded.
+  std::atomic<uint64_t> forks_ = 0;  // See Origin::forks.
   std::atomic<uint64_t> loaded_incarnation_ = 0;
 
   mutable std::mutex mutex_;
   Position position_;
-  std::deque<KeptVersion> kept_;  // by `until`
-  bool dropping_ = false;         // a timer is set
+  std::deque<KeptVersion> kept_;  // Ordered by `until`.
+  bool dropping_ = false;  // True while a timer for DropOldVersions is set.
 };
 
 class Copies {
  public:
-  // Loads what is on disk and begins to follow the store, for which it does not wait (Agent R7).
-  // All outlive it.
+  // Loads the disk cache and starts to follow the cluster, without waiting for it (Agent R7). All
+  // arguments must outlive this object. `callers` returns the number of client connections.
   Copies(base::Runtime* runtime, const Config& config, internal::Engine* engine,
          internal::Scheduler* scheduler, std::function<uint32_t()> callers);
 
-  // The one that has all of these keys; null: none has.
+  // Returns the mirror that contains all of `keys`, or null if there is none.
   Copy* Holding(const KeySpan& keys) const;
+  // Returns true if `keys` overlaps a prefix with the never-stale policy, which has no mirror.
   bool NeverStale(const KeySpan& keys) const;
   const std::vector<std::unique_ptr<Copy>>& all() const { return copies_; }
   StoreSeen store_seen() const;
-  // As FileKeeper::Resume and Pause, for all prefixes.
+  // Resumes or pauses the writing of files for all prefixes. See FileKeeper::Resume and Pause.
   void KeepFiles(bool keep);
   WatchHub& hub() { return hub_; }
 

@@ -14,7 +14,8 @@ using etcdserverpb::RangeRequest;
 using etcdserverpb::RequestOp;
 using etcdserverpb::TxnRequest;
 
-// A member's default for --max-txn-ops, counted as it does. It judges what is beyond.
+// A member's default for --max-txn-ops, counted in the same way. Larger transactions are forwarded,
+// so that a member decides on them.
 constexpr int kTxnOpsMax = 128;
 constexpr int kTxnDepthMax = 8;
 
@@ -32,7 +33,7 @@ struct TxnSurvey {
 
   bool Add(const RequestOp& op, int ops_left, int depth) {
     if (op.has_request_txn()) return Add(op.request_txn(), ops_left, depth + 1);
-    const RangeRequest& range = op.request_range();  // of a write: one without a key
+    const RangeRequest& range = op.request_range();  // For a write, this is a range without a key.
     if (!CopyCanAnswer(range) || range.revision() > 0) return false;
     plan.spans.push_back(KeySpan::Of(range.key(), range.range_end()));
     ++ranges;

@@ -1,5 +1,6 @@
-// Ranges and transactions without writes, answered from one version of a copy as a member would
-// answer them. Pure.
+// Evaluates etcd Range requests and read-only transactions on one snapshot of a mirror (the agent's
+// local replica of a prefix), with the same results as a member. This code does no I/O and has no
+// shared state.
 #pragma once
 
 #include <cstddef>
@@ -17,13 +18,14 @@ namespace holdfast::agent {
 
 inline constexpr size_t kAnswerBytesMax = size_t{512} << 20;
 
-// What a request that a copy can answer looks at.
+// Describes what a request reads, if a mirror is able to serve it.
 struct ReadPlan {
-  std::vector<KeySpan> spans;  // not empty
+  std::vector<KeySpan> spans;  // Never empty.
   bool serializable = false;
-  int64_t revision = 0;  // 0: the newest
+  int64_t revision = 0;  // 0 means the newest revision.
 };
-// nullopt: only a member can answer it (Agent R3), or has the words for what is wrong with it.
+// Returns nullopt if the request has to be forwarded: either only a member can serve it (Agent R3),
+// or it is invalid and a member should produce the error message.
 std::optional<ReadPlan> PlanOf(const etcdserverpb::RangeRequest& request);
 std::optional<ReadPlan> PlanOf(const etcdserverpb::TxnRequest& request);
 
@@ -31,19 +33,21 @@ void FillKeyValue(const EntryView& record, mvccpb::KeyValue* out, bool keys_only
 
 class LocalRead {
  public:
-  // `records` outlives it. `revision`: for the headers inside a transaction.
+  // `records` must outlive this object. `revision` goes into the response headers inside a
+  // transaction. `bytes_max` limits the size of the response.
   LocalRead(const MirrorSnapshot& records, int64_t revision, size_t bytes_max = kAnswerBytesMax)
       : records_(records), revision_(revision), bytes_max_(bytes_max) {}
 
-  // REQUIRES: the request has a plan. ResourceExhausted: the answer is too large.
+  // Evaluates the request into `out`. Returns ResourceExhausted if the response is too large.
+  // REQUIRES: PlanRead returned a plan for the request.
   absl::Status Answer(const etcdserverpb::RangeRequest& request, etcdserverpb::RangeResponse* out);
   absl::Status Answer(const etcdserverpb::TxnRequest& request, etcdserverpb::TxnResponse* out);
 
-  // A key with a lease that the answer rests on; empty: there is none.
+  // Returns a key with a lease on which the response depends, or an empty string if there is none.
   const std::string& leased_key() const { return leased_key_; }
 
  private:
-  // `visit` returns false to stop.
+  // Calls `visit` for each record in `span`, until it returns false.
   void Walk(const KeySpan& span, absl::FunctionRef<bool(const EntryView&)> visit);
   bool Holds(const etcdserverpb::Compare& compare);
 

@@ -1,4 +1,5 @@
-// A place in a store's history.
+// Identifies a point in the history of a cluster, so that the agent can tell whether its data has
+// caught up with the cluster or with another agent process.
 #pragma once
 
 #include <cstdint>
@@ -7,10 +8,10 @@
 
 namespace holdfast::agent {
 
-// Revisions can be compared only within one (Freshness 7).
+// Identifies one history. Revisions are comparable only if they have the same origin (Freshness 7).
 struct Origin {
   protocol::StoreId store = {};
-  uint64_t forks = 0;  // How often the copy had found the store rolled back.
+  uint64_t forks = 0;  // How many times the mirror has found that the store was rolled back.
 
   bool operator==(const Origin&) const = default;
 };
@@ -18,7 +19,9 @@ struct Origin {
 struct Position {
   Origin origin;
   int64_t revision = 0;
-  uint64_t epoch = 0;  // Of `revision` (docs/internals/recovery.md); 0: unknown.
+  // The epoch of `revision`, or 0 if unknown. It tells apart revisions with the same number from
+  // before and after a rollback (docs/internals/recovery.md).
+  uint64_t epoch = 0;
 
   bool Reaches(const Position& other) const {
     return origin == other.origin && revision >= other.revision;

@@ -13,7 +13,7 @@
 namespace holdfast::agent {
 namespace {
 
-// What the objects of an event take beside its keys and values.
+// The memory overhead of an event, in addition to its keys and values.
 constexpr size_t kEventOwnBytes = 320;
 
 size_t BytesOf(const mvccpb::Event& event) {
@@ -42,13 +42,13 @@ v1::LoadHead::Override OverrideIn(const internal::VersionInfo& info) {
 
 void Ring::OnOpening(int64_t revision, const etcdserverpb::WatchResponse& response) {
   if (response.ByteSizeLong() + kEventOwnBytes * response.events_size() > bytes_max_) return;
-  if (!pending_after_.has_value() && revision != first_ - 1) return;  // The ring has them.
+  if (!pending_after_.has_value() && revision != first_ - 1) return;  // The buffer has them.
   opening_.assign(response.events().begin(), response.events().end());
   opening_at_ = revision;
 }
 
 const Ring::Events* Ring::opening() const {
-  // Its values are those of the set that was accepted, even if earlier ones are withheld.
+  // The base events have the values of the accepted snapshot, even if earlier events are withheld.
   const bool fits = usable_ && !pending_after_.has_value() && opening_at_ == first_ - 1;
   return fits && layer_ == nullptr && trial_ == nullptr && withheld_through_ <= opening_at_
              ? &opening_
@@ -94,7 +94,8 @@ bool Ring::Complete(Events& batch, const internal::StoreRecords& before) const {
       if (const auto was = before.Find(key)) FillKeyValue(*was, event.mutable_prev_kv());
       continue;
     }
-    // Agent W1: the earlier value stood in no set that was accepted, and may be what was refused.
+    // The earlier value was not part of any accepted update, and may be the one that was rejected
+    // (Agent W1).
     if (checked_ || held_) return false;
     if (earlier->type() == mvccpb::Event::PUT) *event.mutable_prev_kv() = earlier->kv();
   }
@@ -104,19 +105,19 @@ bool Ring::Complete(Events& batch, const internal::StoreRecords& before) const {
 Ring::Change Ring::OnPublished(const MirrorSnapshot& records, const internal::VersionInfo& info) {
   const Position now = PositionOf(info);
   const bool other_history = !info.usable || !usable_ || now.origin != origin_;
-  // The commit of a change that was on trial brings events like any other write.
+  // The commit of a change that was on trial produces events like any other write.
   const bool commits = info.trial == nullptr && internal::SameContent(records_, records);
   const bool distrusted = usable_ && now.revision > last_ && distrusted_revisions_ > 0;
   if (distrusted) --distrusted_revisions_;
   const bool voids_trial_keys = NoteVoids(info, commits, now.revision);
   const bool other_file = info.layer != layer_ || distrusted;
   const bool anew = other_file || (usable_ && other_history);
-  if (usable_ && !info.usable) OnLoaded(now);  // forgotten
+  if (usable_ && !info.usable) OnLoaded(now);  // The mirror has discarded its data.
 
   bool gap = other_history;
   Events batch;
   if (pending_after_.has_value() && !now.Reaches(*pending_after_)) {
-    gap = gap || now.revision != last_;  // a set from before the load
+    gap = gap || now.revision != last_;  // This version is from before the load.
   } else {
     gap = gap || (pending_after_.has_value() && pending_after_->revision > last_);
     pending_after_.reset();
@@ -206,7 +207,8 @@ Ring::Events::const_iterator Ring::From(int64_t revision) const {
 void Ring::Bequeath(v1::AgentEstate::Ring* out) const {
   out->set_cluster_id(origin_.store.cluster_id);
   out->set_incarnation(origin_.store.incarnation);
-  // The successor does not learn which keys the trials had.
+  // The next process does not learn which keys the trials had, so omit all events up to the last
+  // trial.
   const int64_t void_through = voids_.empty() ? 0 : voids_.back().through;
   const int64_t first = std::max(first_, void_through + 1);
   out->set_first(first);

@@ -1,9 +1,17 @@
-// The recent events of one prefix, as far as its readers have been given their effects.
+// EventBuffer holds the recent watch events of one mirrored prefix, from which the agent serves
+// watches. The mirror validates each update before it serves it, and events stay pending until
+// then. Watchers therefore never get data that readers cannot get.
 //
-//   the store's events ──► pending ──their set is accepted──► ring ──► watches
+//   events from the cluster --> pending --(update accepted)--> buffer --> watches
 //
-// It holds every event from first() to last(), or begins anew: there is never a hole (Agent W4).
-// Pure. Threads: one at a time.
+// The buffer has every event from revision first() to last(). If that cannot be maintained, it is
+// cleared and starts again, so it never has a hole (Agent W4).
+//
+// Two things change the served data without an event: an override, which is an operator's file that
+// replaces values on this machine, and a trial, in which the mirror serves an uncommitted change of
+// a staged rollout. Both invalidate what clients have read.
+//
+// This class does no I/O and is not thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -30,63 +38,73 @@ inline Position PositionOf(const internal::VersionInfo& info) {
       {info.store, info.forks}, info.usable ? static_cast<int64_t>(info.revision) : 0, info.epoch};
 }
 
-// For a mirror behind the agent. Its id is 0 if there is nothing to tell.
+// Describes the override and the withdrawn keys in `info`, for a client library that mirrors this
+// agent. The id is 0 if there are none.
 v1::LoadHead::Override OverrideIn(const internal::VersionInfo& info);
 
 class Ring {
  public:
-  // By revision; each has its prev_kv.
+  // Ordered by revision. Each event has its prev_kv.
   using Events = std::deque<mvccpb::Event>;
 
-  // `checked`: a program judges the sets. `bytes_max`: of the ring, and of what is pending.
+  // `checked` is true if a check program validates the updates. `bytes_max` limits the buffer and
+  // the pending events, each separately.
   explicit Ring(bool checked, size_t bytes_max = kRingBytes)
       : checked_(checked), bytes_max_(bytes_max) {}
 
-  // As MirrorTap has them.
+  // These receive the mirror's input. OnLoaded reports that the mirror jumped to `head` without
+  // events. OnEvents adds whole revisions that are not validated yet. OnBaseEvents supplies the
+  // events of the revision at which the mirror was loaded.
   void OnLoaded(const Position& head);
   void OnEvents(const etcdserverpb::WatchResponse& response);
   void OnOpening(int64_t revision, const etcdserverpb::WatchResponse& response);
   struct Change {
     enum Kind {
-      kEvents,  // `added` of them, at the end
-      kGap,     // nothing is known up to last()
-      kAnew,    // and what a client has read is void, whatever its revision
+      kEvents,  // `added` events were appended.
+      kGap,  // The events up to last() are unknown.
+      kAnew,  // Like kGap, and all earlier reads are invalid, whatever their revision.
     };
     Kind kind = kEvents;
     size_t added = 0;
-    // What a client has read of a trial's keys is void: see VoidThrough.
+    // Earlier reads of a trial's keys are invalid. See InvalidatedThrough.
     bool voids_trial_keys = false;
   };
+  // Reports that the mirror has accepted `records` and serves them. Moves their pending events into
+  // the buffer, and returns how the watches are affected.
   Change OnPublished(const MirrorSnapshot& records, const internal::VersionInfo& info);
-  // Drops the oldest revisions beyond the limit. Apart, so that all that was added can be seen.
+  // Drops the oldest revisions until the buffer is within its limit. This is separate from
+  // OnPublished, so that the caller can first see all the added events.
   void Trim();
 
-  // Agent W2: all events of the revision before first(), without prev_kv. Null: they are unknown,
-  // or may not be heard.
+  // Returns all events of the revision before first(), without prev_kv, for clients that resume at
+  // that revision (Agent W2). Returns null if they are unknown or must be withheld.
   const Events* opening() const;
-  // As in LoadHead; 0: no override is in force.
+  // The id of the active override, as in LoadHead, or 0 if there is none.
   uint64_t override_id() const { return override_id_; }
 
-  // False: the prefix has nothing of the store, and last() is 0.
+  // Returns false if the prefix has no data from the cluster. Then last() is 0.
   bool usable() const { return usable_; }
   const Origin& origin() const { return origin_; }
   int64_t first() const { return first_; }
   int64_t last() const { return last_; }
-  // The store has events up to here that no watcher may hear.
+  // Up to this revision, the cluster has events that no watcher may receive.
   int64_t withheld_through() const { return withheld_through_; }
   const Events& events() const { return events_; }
   Events::const_iterator From(int64_t revision) const;
 
-  // A trial cannot be told as events. A watch of these keys has to start after the revision that is
-  // returned, or 0 if no trial has concerned them.
+  // A trial cannot be expressed as events. Returns the revision after which a watch of `keys` has
+  // to start, or 0 if no trial has affected them.
   int64_t VoidThrough(const KeySpan& keys) const;
 
-  // Clients may hold values that an earlier process had on trial. So the next two revisions that
-  // are published void what they have read: the first may be the very one that they have read at.
+  // Call this if clients may hold values from a trial in an earlier agent process. The next two
+  // published revisions then invalidate all earlier reads. It takes two, because the first may be
+  // the very revision at which a client has read.
   void DistrustReads() { distrusted_revisions_ = 2; }
 
+  // Copies the buffer into the handoff state for the next agent process.
   void Bequeath(v1::AgentEstate::Ring* out) const;
-  // Puts a predecessor's events before its own, if they lead up to them.
+  // Prepends the events that the previous agent process saved, if they connect to this buffer's
+  // events without a gap.
   void Inherit(const v1::AgentEstate::Ring& old);
 
  private:
@@ -96,11 +114,12 @@ class Ring {
     int64_t through = 0;
   };
 
-  // Returns false if no trial begins, ends without a commit, or has just ended.
+  // Records the keys that a trial invalidates. Returns false unless a trial begins, ends without a
+  // commit, or has just ended.
   bool NoteVoids(const internal::VersionInfo& info, bool commits, int64_t revision);
   void DropThrough(int64_t revision);
   Events TakePending(int64_t through);
-  // Gives each its prev_kv. False: one of them may not be heard.
+  // Sets the prev_kv of each event. Returns false if one of the events must be withheld.
   bool Complete(Events& batch, const internal::StoreRecords& before) const;
   void BeginAnew(int64_t revision);
 
@@ -109,7 +128,7 @@ class Ring {
 
   Events pending_;
   size_t pending_bytes_ = 0;
-  // Where `pending_` begins, if that is not where the ring ends.
+  // The position after which `pending_` begins, if that is not the end of the buffer.
   std::optional<Position> pending_after_;
 
   Events events_;
@@ -117,11 +136,11 @@ class Ring {
   int64_t first_ = 1;
   int64_t last_ = 0;
   int64_t withheld_through_ = 0;
-  int64_t changed_at_ = 0;  // of the last event or load
+  int64_t changed_at_ = 0;  // The revision of the last event or load.
   Events opening_;
-  int64_t opening_at_ = 0;  // 0: there is none
+  int64_t opening_at_ = 0;  // The revision of base_events_, or 0 if there are none.
 
-  // What readers get.
+  // These describe the version that readers currently get.
   bool usable_ = false;
   bool held_ = false;
   Origin origin_;
@@ -132,7 +151,7 @@ class Ring {
   std::shared_ptr<const internal::HiddenRecords> beneath_trial_;
   uint64_t override_id_ = 0;
   int distrusted_revisions_ = 0;
-  std::deque<Void> voids_;  // By revision.
+  std::deque<Void> voids_;  // Ordered by revision.
   // The keys of trials that have ended at the newest revision.
   std::vector<std::shared_ptr<const std::vector<std::string>>> void_again_;
 };

@@ -12,11 +12,13 @@ namespace {
 using etcdserverpb::WatchCreateRequest;
 using etcdserverpb::WatchResponse;
 
-// A response is cut at the next revision. Who allows fragments gets one in parts of this size, if
-// it is as large as a member's would be by default.
+// A response that reaches kResponseBytes ends at the next revision boundary. If the client allows
+// fragments, a response is split into fragments of that size, once it is as large as one that a
+// member would split by default.
 constexpr size_t kResponseBytes = size_t{1} << 20;
 constexpr size_t kFragmentAbove = kResponseBytes * 3 / 2;
-// Unanswered, of a client that does not read. Further ones get no answer.
+// The limit on pending freshness probes of a client that does not read. Further probes get no
+// response.
 constexpr size_t kMarksPerWatch = 64;
 
 template <class Index, class Key, class Item>
@@ -26,7 +28,7 @@ void Unlist(Index& index, const Key& key, Item* item) {
   if (it->second.empty()) index.erase(it);
 }
 
-// The last of `queue` becomes several.
+// Splits the last response in `queue` into fragments.
 void Fragment(std::deque<WatchResponse>& queue) {
   google::protobuf::RepeatedPtrField<mvccpb::Event> events;
   events.Swap(queue.back().mutable_events());
@@ -140,7 +142,7 @@ size_t WatchHub::watches() {
   return watches_;
 }
 
-// --- what a stream is told ---
+// --- Requests to a stream ---
 
 WatchHub::Stream::~Stream() {
   const std::lock_guard lock(hub_.mutex_);
@@ -175,7 +177,7 @@ absl::Status WatchHub::Stream::Create(Topic* topic, int64_t id, const WatchCreat
   watch->fragment = request.fragment();
   watch->progress_notify = request.progress_notify();
   const KeySpan& span = watch->span;
-  // A member's texts; etcd's own have no prefix here.
+  // These are a member's error messages. Those that come from etcd have no prefix here.
   if (span.empty()) return absl::InvalidArgumentError("mvcc: watcher range is empty");
   if (request.start_revision() < 0) return server::ErrCompacted();
   if (watches_.size() >= kWatchesPerStream) {
@@ -191,10 +193,11 @@ absl::Status WatchHub::Stream::Create(Topic* topic, int64_t id, const WatchCreat
   ++hub_.watches_;
   key_bytes_ += span.begin.size() + span.end.size();
   (span.single() ? topic->by_key_[span.begin] : topic->by_span_[span]).insert(watch.get());
-  // Agent W2.
+  // A watch without a start revision begins after the mirror's revision (Agent W2).
   const int64_t now = topic->ring_.last();
   watch->next = request.start_revision() == 0 ? now + 1 : request.start_revision();
-  // Node's client resumes behind this revision. After a crash the copy may be older than that.
+  // The Node.js client resumes after the revision in this header, so it must not be too low. After
+  // a crash, the mirror may be older than the watch's start.
   if (!moved) Queue(*watch, std::max(now, watch->next - 1)).set_created(true);
   watch->lost = watch->next <= topic->ring_.VoidThrough(span);
   if (!watch->lost && watch->next == topic->ring_.first() - 1) QueueOpening(*watch);
@@ -223,7 +226,7 @@ void WatchHub::Stream::Mark(const etcdserverpb::WatchMark& mark) {
 void WatchHub::Stream::RequestProgress() { progress_owed_ = true; }
 
 void WatchHub::Stream::NotifyProgress() {
-  if (!queue_.empty()) return;  // it has not taken the last ones
+  if (!queue_.empty()) return;  // The client has not read the previous responses.
   const std::lock_guard lock(hub_.mutex_);
   for (const auto& [id, watch] : watches_) {
     const Ring& ring = watch->topic->ring_;
@@ -237,7 +240,8 @@ void WatchHub::Stream::NotifyProgress() {
 void WatchHub::Stream::SetShared(bool shared) { shared_ = shared; }
 
 void WatchHub::Stream::Push(WatchResponse response) {
-  // In turns: else a busy watch at a member would keep the queue from ever being empty.
+  // Alternate with the local watches. Otherwise a busy watch at a member would keep the queue from
+  // ever being empty.
   if (queue_.empty()) {
     const std::lock_guard lock(hub_.mutex_);
     if (!ready_.empty()) ServeNext();
@@ -251,7 +255,7 @@ std::vector<KeySpan> WatchHub::Stream::Spans() const {
   return {spans.begin(), spans.end()};
 }
 
-// --- what it tells ---
+// --- Responses of a stream ---
 
 bool WatchHub::Stream::Next(WatchResponse* out) {
   while (queue_.empty()) {
@@ -285,7 +289,8 @@ void WatchHub::Stream::ServeNext() {
     return Remove(watch);
   }
   if (watch.behind) QueueEvents(watch);
-  // Freshness W1: behind the events that it speaks for, and with an age only if those are all.
+  // A bookmark follows the events that it covers, and has an age only if the watch has received all
+  // events (Freshness W1).
   const int64_t delivered = watch.behind ? watch.next - 1 : ring.last();
   const Freshness& fresh = watch.topic->fresh_;
   for (const uint64_t nonce : std::exchange(watch.marks, {})) {
@@ -299,7 +304,7 @@ void WatchHub::Stream::ServeNext() {
     if (watch.behind || fresh.proof() == Proof::kUnknown) continue;
     const int64_t age_us =
         absl::ToInt64Microseconds(absl::Ceil(fresh.MaxAge(), absl::Microseconds(1)));
-    // Freshness W6: with an operator's values in it, the whole has no age.
+    // Data that includes an override has no age as a whole (Freshness W6).
     if (fresh.proof() == Proof::kProven && ring.override_id() == 0) {
       bookmark->set_age_us(age_us);
     } else {
@@ -333,7 +338,8 @@ void WatchHub::Stream::QueueEvents(Watch& watch) {
   if (watch.fragment && bytes > kFragmentAbove) Fragment(queue_);
 }
 
-// If the opening cannot give the watch all that a member would, the watch stays before the ring.
+// Queues the events of the revision just before the buffer. If they lack something that a member
+// would send, the watch's position stays before the buffer.
 void WatchHub::Stream::QueueOpening(Watch& watch) {
   const Ring::Events* const opening = watch.topic->ring_.opening();
   if (opening == nullptr) return;
@@ -349,8 +355,9 @@ void WatchHub::Stream::QueueOpening(Watch& watch) {
   if (watch.fragment && queue_.back().ByteSizeLong() > kFragmentAbove) Fragment(queue_);
 }
 
-// Agent W5. A client resumes behind the revision that it is told: one that is too low for a watch
-// would bring that watch's events again. REQUIRES: no watch is behind.
+// Queues progress notifications (Agent W5). A client resumes after the reported revision, so a
+// revision that is too low for a watch would repeat that watch's events.
+// REQUIRES: no watch is behind.
 void WatchHub::Stream::QueueProgress() {
   std::vector<const Watch*> told;
   std::set<int64_t> revisions;

@@ -1,11 +1,13 @@
-// The watches that the rings serve (Agent W1 to W5).
+// WatchHub serves etcd watches on the agent's mirrored prefixes. Each prefix has an EventBuffer
+// with its recent events, and the watches read from those buffers (Agent W1 to W5).
 //
-// A watch has no queue, only a place in its ring: its stream takes the next response when it can
-// send one. So a slow client costs no memory and nobody's time, and falls off the ring in the end.
-// A watch that is not `behind` has heard everything up to the ring's end, whatever that is: an
-// event costs work only for the watches that it is for.
+// A watch has no queue of its own, only a position in its buffer. Its stream fetches the next
+// response when it is able to send one. A slow client therefore costs no memory and delays no other
+// client, and its watch is cancelled once the buffer has dropped the events that it needs. A watch
+// that is not `behind` implicitly has all events up to the end of the buffer, so an event costs
+// work only for the watches that it matches.
 //
-// Threads: all. One lock, never held while a stream is woken.
+// This class is thread-safe. It has one mutex, which is never held while a stream is woken.
 #pragma once
 
 #include <cstddef>
@@ -32,7 +34,8 @@ namespace holdfast::agent {
 inline constexpr size_t kWatchesPerStream = 100'000;
 inline constexpr size_t kWatchesMax = 1'000'000;
 inline constexpr size_t kWatchKeyBytesPerStream = size_t{16} << 20;
-// Of a refusal, and of progress that is every watch's.
+// The watch id of a rejected create request, and of a progress notification for all watches of a
+// stream.
 inline constexpr int64_t kNoWatchId = -1;
 
 class WatchHub {
@@ -41,7 +44,7 @@ class WatchHub {
  public:
   class Stream;
 
-  // One prefix. Lives as long as the hub.
+  // The event buffer and the watches of one prefix. A topic lives as long as the hub.
   class Topic {
    public:
     Topic(bool checked, size_t ring_bytes) : ring_(checked, ring_bytes) {}
@@ -49,14 +52,15 @@ class WatchHub {
    private:
     friend class WatchHub;
     Ring ring_;
-    Freshness fresh_;       // of the ring's end
-    int64_t rollouts_ = 0;  // as in WatchBookmark
+    Freshness fresh_;  // The freshness at the end of the buffer.
+    int64_t rollouts_ = 0;  // The value for WatchBookmark.rollouts.
     std::unordered_map<std::string, std::set<Watch*>> by_key_;
     std::map<KeySpan, std::set<Watch*>> by_span_;
   };
   Topic* AddTopic(bool checked, size_t ring_bytes = kRingBytes);
 
-  // As Ring has them. `fresh`: of the store's records, beneath any override.
+  // These pass the mirror's updates to the topic's EventBuffer, which has methods of the same
+  // names. `fresh` is the freshness of the cluster's records, ignoring any override.
   void OnLoaded(Topic* topic, const Position& head);
   void OnEvents(Topic* topic, const etcdserverpb::WatchResponse& response);
   void OnOpening(Topic* topic, int64_t revision, const etcdserverpb::WatchResponse& events);
@@ -69,36 +73,46 @@ class WatchHub {
 
   size_t watches();
 
-  // The watches of one call. Threads: one at a time.
+  // The watches of one Watch RPC. Only one thread at a time may use a Stream.
   class Stream {
    public:
-    // `wake`: Next may have something now. It is not called for what the stream itself is told.
+    // The hub calls `wake` when Next may have a new response. It is not called for responses that
+    // result from calling the stream's own methods.
     Stream(WatchHub* hub, std::function<void()> wake) : hub_(*hub), wake_(std::move(wake)) {}
     ~Stream();
     Stream(const Stream&) = delete;
     Stream& operator=(const Stream&) = delete;
 
-    // Agent W3: whether the ring cannot serve such a start, and a member may.
+    // Returns true if the buffer cannot serve a watch from `start_revision`, but a member may
+    // (Agent W3).
     bool IsForMember(const Topic* topic, int64_t start_revision) const;
-    // Agent W2: whether the ring's opening serves such a start as well as a member would.
+    // Returns true if the watch starts at the revision just before the buffer, and the events that
+    // the buffer keeps for that revision serve it as well as a member would (Agent W2).
     bool StartsAtOpening(const Topic* topic, const etcdserverpb::WatchCreateRequest& request) const;
-    // Answers `created`. An error is the reason of a refusal, which is the caller's to send.
-    // REQUIRES: the keys are the topic's, and the id is free.
-    // `moved`: it comes from a member, which has answered that.
+    // Adds a watch and queues its `created` response. If `moved` is true, the watch is moving here
+    // from a member, which has already sent that response. An error is the reason for rejecting the
+    // watch, which the caller has to send to the client.
+    // REQUIRES: the keys are within the topic's prefix, and `id` is unused.
     absl::Status Create(Topic* topic, int64_t id, const etcdserverpb::WatchCreateRequest& request,
                         bool moved = false);
-    // Of an id that it does not have: nothing.
+    // Cancels a watch. An unknown id is ignored.
     void Cancel(int64_t id);
+    // Handles a freshness probe. The watch responds with a bookmark, which carries its revision and
+    // the mirror's age.
     void Mark(const etcdserverpb::WatchMark& mark);
     void RequestProgress();
-    // For those that asked for it, and have heard nothing since the last call.
+    // Queues a progress notification for each watch that requested them and has had no event since
+    // the previous call.
     void NotifyProgress();
-    // The call has watches that a member serves: no progress here is every watch's.
+    // Set this while the same RPC also has watches that a member serves. Progress is then reported
+    // for each watch, and never for the whole stream.
     void SetShared(bool shared);
-    // Takes its turn among what the watches have to tell.
+    // Queues a response from elsewhere, such as a member. It alternates with the responses of the
+    // stream's own watches.
     void Push(etcdserverpb::WatchResponse response);
 
-    // False: nothing until `wake`, or until the stream is told something.
+    // Fetches the next response to send. After it returns false, there is none until `wake` is
+    // called or another method queues one.
     bool Next(etcdserverpb::WatchResponse* out);
     size_t queued() const { return queue_.size(); }
     bool Has(int64_t id) const { return watches_.contains(id); }
@@ -107,9 +121,9 @@ class WatchHub {
 
    private:
     friend class WatchHub;
-    // All under the hub's lock.
+    // These require the hub's mutex.
     void MakeReady(Watch& watch);
-    void ServeNext();  // REQUIRES: one is ready
+    void ServeNext();  // REQUIRES: ready_ is not empty.
     void QueueEvents(Watch& watch);
     void QueueOpening(Watch& watch);
     void QueueProgress();
@@ -120,11 +134,11 @@ class WatchHub {
     const std::function<void()> wake_;
     std::map<int64_t, std::unique_ptr<Watch>> watches_;
     size_t key_bytes_ = 0;
-    // Never more than one response for each watch and each request.
+    // Holds at most one response for each watch and each request.
     std::deque<etcdserverpb::WatchResponse> queue_;
     bool progress_owed_ = false;
     bool shared_ = false;
-    std::list<Watch*> ready_;  // under the hub's lock: they may have something to tell
+    std::list<Watch*> ready_;  // Watches that may have a response. Guarded by the hub's mutex.
   };
 
  private:
@@ -144,10 +158,10 @@ struct WatchHub::Watch {
   bool fragment = false;
   bool progress_notify = false;
 
-  int64_t next = 0;     // it wants no event below
-  bool behind = false;  // there may be events for it from `next` on
-  bool lost = false;    // whatever its revision
-  bool quiet = true;    // since the last NotifyProgress
+  int64_t next = 0;  // The lowest revision that it still needs.
+  bool behind = false;  // The buffer may have events for it, from `next` on.
+  bool lost = false;  // It must be cancelled as compacted, whatever its revision.
+  bool quiet = true;  // It has had no event since the last NotifyProgress.
   std::vector<uint64_t> marks;
   std::optional<std::list<Watch*>::iterator> ready;
 

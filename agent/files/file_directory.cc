@@ -26,7 +26,7 @@ constexpr char kNextLink[] = "..data_tmp";  // Some programs watch for this name
 constexpr char kReloadMarker[] = "..reload";
 constexpr std::string_view kVersionStem = "..version-";
 constexpr std::string_view kCheckStem = "..check-";
-// Beyond so many, syncing the whole file system is faster than syncing each.
+// Above this many files, syncing the whole file system is faster than syncing each file.
 constexpr size_t kFilesSyncedOneByOne = 64;
 
 absl::Status FilesError(std::string_view action, const std::string& path, int error) {
@@ -49,7 +49,7 @@ std::vector<std::string> NamesIn(const std::string& directory) {
   return names;
 }
 
-// All that is below the directory, without following links.
+// Lists the directory recursively, without following symlinks.
 std::vector<std::filesystem::directory_entry> EntriesBelow(const std::string& directory) {
   std::vector<std::filesystem::directory_entry> entries;
   std::error_code error;
@@ -71,7 +71,8 @@ absl::Status SyncTree(const std::string& directory, const std::vector<std::strin
   return status;
 }
 
-// Another agent is at work there during a graceful reload.
+// Returns true if a running process owns this check directory. During a graceful reload, that can
+// be another agent.
 bool IsCheckOfLivingProcess(std::string_view name) {
   name.remove_prefix(kCheckStem.size());
   const auto pid = base::ParseWhole<int64_t>(name.substr(0, name.find('-')), 1, INT32_MAX);
@@ -119,7 +120,7 @@ bool FileDirectory::AdoptSettings() const {
   struct stat top = {};
   struct stat current = {};
   if (lstat(path_.c_str(), &top) != 0) return true;
-  // Any other mode is somebody's decision about who may enter.
+  // Any other mode was set on purpose to control access, so it is left alone.
   if ((access_.owner.has_value() || access_.group.has_value()) && top.st_uid == geteuid() &&
       top.st_mode == (S_IFDIR | S_IRWXU)) {
     key_files::SetDirectoryAccess(path_, access_).IgnoreError();
@@ -176,17 +177,17 @@ absl::StatusOr<std::string> FileDirectory::Write(const Files& files, const std::
 }
 
 absl::StatusOr<std::string> FileDirectory::WriteCopy(const Files& files) const {
-  // Without hard links, through which the files in use could be changed.
+  // Use no hard links, because a check could change the files in use through them.
   absl::StatusOr<std::string> copy =
       Write(files, fmt::format("{}{}-", kCheckStem, getpid()), "", nullptr);
-  // A check may run the program as its own user.
+  // A check may run the program as that program's own user.
   if (copy.ok()) key_files::SetDirectoryAccess(*copy, access_).IgnoreError();
   return copy;
 }
 
 absl::Status FileDirectory::Replace(const Files& files, bool shares) const {
   const std::vector<std::string> names = TopNames(files);
-  // An editor has saved these files of the agent in place of their links.
+  // Find the agent's symlinks that an editor has replaced with regular files.
   std::set<std::string> edited;
   for (const std::string& name : NamesIn(PathOf(kCurrentLink))) {
     struct stat info = {};

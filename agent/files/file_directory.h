@@ -1,10 +1,11 @@
-// A directory whose files are replaced together, as Kubernetes does it for a ConfigMap (Agent F1):
+// Manages a directory that holds the keys of a prefix as files. All files are replaced atomically,
+// in the way that Kubernetes updates a ConfigMap volume (Agent F1):
 //
-//   nginx.conf -> ..data/nginx.conf    a link for each name at the top
-//   ..data -> ..version-XXXXXX         the one link that is replaced
+//   nginx.conf -> ..data/nginx.conf    a symlink for each top-level name
+//   ..data -> ..version-XXXXXX         the one symlink that an update replaces
 //   ..version-XXXXXX/nginx.conf
 //
-// All that it knows is on disk. Threads: one may replace the files while others read or check.
+// All state is on disk. One thread may replace the files while other threads read or check them.
 #pragma once
 
 #include <string>
@@ -19,29 +20,33 @@ namespace holdfast::agent {
 
 class FileDirectory {
  public:
-  using Files = std::vector<key_files::KeyFile>;  // sorted by key
+  using Files = std::vector<key_files::KeyFile>;  // Sorted by key.
 
   FileDirectory(std::string path, std::string prefix, const key_files::FileAccess& access)
       : path_(std::move(path)), prefix_(std::move(prefix)), access_(access) {}
 
-  // InvalidArgument, with the key: it cannot be a file in such a directory.
+  // Returns InvalidArgument, naming the key, if a key cannot be a file in such a directory.
   absl::Status CheckKeys(const Files& files) const;
-  // Whether exactly these files are there now.
+  // Returns true if the directory currently has exactly these files.
   bool Holds(const Files& files) const;
   bool HasFiles() const;
   // The settings may have changed since the files were written. This lets their new owner or group
   // into the directory, and returns false if the files have a group that they should not have.
   bool AdoptSettings() const;
 
-  // Writes the files to another directory, and returns its path. The caller removes it.
+  // Writes the files to a temporary directory, and returns its path. The caller must remove it.
   absl::StatusOr<std::string> WriteCopy(const Files& files) const;
   static void Remove(const std::string& directory);
-  // After an error or a crash, either the old or the new files are there, and a reload is due if
-  // it is the new ones. With `shares`, the current files are known to be synced, and are reused.
+  // Replaces the current files with `files`. After an error or a crash, either the old or the new
+  // files are in place, and IsReloadDue is true if it is the new ones. Set `reuse_files` if the
+  // current files are known to be synced. Unchanged files then become hard links to them.
   absl::Status Replace(const Files& files, bool shares) const;
-  // Removes all versions but the current one, and the copies that dead processes have left.
+  // Removes all versions but the current one, and the temporary directories that dead processes
+  // have left.
   void RemoveOldVersions() const;
 
+  // Returns true if the files were replaced and MarkReloaded has not been called since. This
+  // survives a crash.
   bool IsReloadDue() const;
   void NoteReloaded() const;
 
@@ -49,11 +54,11 @@ class FileDirectory {
   std::string PathOf(std::string_view name) const { return path_ + "/" + std::string(name); }
   std::vector<std::string> TopNames(const Files& files) const;
   bool IsOwnLink(const std::string& name) const;
-  // The name of the current version; empty if there is none.
+  // Returns the name of the current version's directory, or an empty string if there is none.
   std::string Version() const;
   absl::Status SetLink(const std::string& name, const std::string& target) const;
-  // Returns the path of a new directory whose name begins with `stem`. For `earlier` and `created`,
-  // see WriteKeyFiles.
+  // Writes the files to a new directory whose name begins with `stem`, and returns its path. For
+  // `earlier` and `created`, see WriteKeyFiles.
   absl::StatusOr<std::string> Write(const Files& files, const std::string& stem,
                                     const std::string& earlier,
                                     std::vector<std::string>* created) const;

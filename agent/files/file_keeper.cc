@@ -49,7 +49,8 @@ FileKeeper::~FileKeeper() {
 absl::Status FileKeeper::Check(const MirrorSnapshot& records) {
   const FileDirectory::Files files = FilesOf(records);
   if (absl::Status status = directory_.CheckKeys(files); !status.ok()) return status;
-  // Agent F2: a check may fail after a reboot in an outage, for example without DNS.
+  // Do not check data that equals the current files (Agent F2). A check may fail after a reboot in
+  // an outage, for example without DNS.
   if (terms_.check.empty() || directory_.Holds(files)) return absl::OkStatus();
   {
     const std::lock_guard lock(mutex_);
@@ -96,14 +97,14 @@ void FileKeeper::Resume() {
 
 void FileKeeper::Pause() {
   std::unique_lock lock(mutex_);
-  // At most two updates: the one in progress, and the one that is offered now.
+  // This waits for at most two updates: the one in progress, and the one that is pending now.
   changed_.Wait(&lock,
                 [this, begun = updates_] { return paused_ || !is_new_ || updates_ != begun; });
   const bool was_active = !std::exchange(paused_, true);
   changed_.SignalAll();
   changed_.Wait(&lock, [this] { return !working_; });
   lock.unlock();
-  // The agent may be about to end. The next one, if there is one, writes nothing until now.
+  // The agent may be about to exit. Its successor, if there is one, has not written anything yet.
   if (was_active) directory_.RemoveOldVersions();
 }
 
@@ -162,7 +163,8 @@ void FileKeeper::SetProblem(const std::string& problem) {
   }
 }
 
-// Agent F5. Aborted: they are not restored yet.
+// Restores the files if they differ from the mirror (Agent F5). Returns Aborted if the restoration
+// is postponed.
 absl::Status FileKeeper::Inspect(const Wanted& wanted) {
   constexpr int kInspectionShare = 100;
   const absl::Duration began = runtime_.Now();
@@ -203,7 +205,7 @@ std::optional<FileKeeper::Wanted> FileKeeper::AwaitPause(absl::Duration limit) {
       changed_.SignalAll();
       return wanted_;
     }
-    // A check that is running is a change that is on its way.
+    // A running check means that another change is about to arrive.
     const bool checks = checks_ > 0;
     const absl::Duration until = checks ? limit : std::min(limit, active_at_ + terms_.reload_delay);
     if (runtime_.Now() >= until) break;
@@ -216,7 +218,7 @@ std::optional<FileKeeper::Wanted> FileKeeper::AwaitPause(absl::Duration limit) {
 absl::Status FileKeeper::WriteFiles(const Wanted& wanted) {
   const FileDirectory::Files files = FilesOf(wanted.records);
   has_served_keys_ |= !files.empty();
-  // Agent F3: without its disk cache, the mirror has no guard against an empty store.
+  // Without its disk cache, the mirror has no guard against an empty store (Agent F3).
   if (!has_served_keys_ && directory_.HasFiles()) {
     return absl::FailedPreconditionError(
         "the prefix has no keys, so the files of the last run are kept: write the keys again, or "
@@ -226,7 +228,7 @@ absl::Status FileKeeper::WriteFiles(const Wanted& wanted) {
   has_current_settings_ = has_current_settings_ || directory_.AdoptSettings();
   const bool replaces = !has_current_settings_ || !directory_.Holds(files) ||
                         (replace_failed_ && directory_.IsReloadDue());
-  // Changes that keep coming must not pile up versions.
+  // A steady stream of changes must not pile up old versions.
   if (replaces) directory_.RemoveOldVersions();
   absl::Status status =
       replaces ? directory_.Replace(files, /*shares=*/!replace_failed_) : absl::OkStatus();
@@ -235,7 +237,8 @@ absl::Status FileKeeper::WriteFiles(const Wanted& wanted) {
   replace_failed_ = !status.ok();
   has_current_settings_ |= status.ok();
   if (!status.ok()) {
-    // A trial must not pass as if it had been tried, but a full disk reverts no commit.
+    // Report the failure only for a trial, which must not pass without having been tried. A full
+    // disk must not revert a committed change.
     if (wanted.trial) Report(status);
     return status;
   }
@@ -247,11 +250,11 @@ absl::Status FileKeeper::WriteFiles(const Wanted& wanted) {
   return status;
 }
 
-// Agent F4.
+// Reports the outcome of an update to the mirror (Agent F4).
 void FileKeeper::Report(const absl::Status& health) {
   {
     const std::lock_guard lock(mutex_);
-    if (is_new_ && !health.ok()) return;  // The mirror would blame the data that it has by now.
+    if (is_new_ && !health.ok()) return;  // The mirror would blame its newer data.
   }
   report_(health);
 }

@@ -1,6 +1,9 @@
-// Keeps a directory equal to what one mirror serves (docs/run/files.md, Agent F1 to F5).
+// FileKeeper keeps the keys of one mirrored prefix as files in a directory, for programs that read
+// their configuration from disk. It rewrites the files when the data changes, runs the configured
+// reload command, and restores files that something else has modified (docs/run/files.md, Agent F1
+// to F5).
 //
-// Threads: all; one of its own writes the files and runs the reload command.
+// This class is thread-safe. Its own thread writes the files and runs the reload command.
 #pragma once
 
 #include <cstdint>
@@ -21,39 +24,43 @@ namespace holdfast::agent {
 
 class FileKeeper {
  public:
-  // Between attempts after a failure. The pause doubles.
+  // The pause between attempts after a failure, which doubles each time.
   static constexpr absl::Duration kRetryPauseMin = absl::Seconds(1);
   static constexpr absl::Duration kRetryPauseMax = absl::Seconds(30);
-  // A reader that is in the middle of the previous version has so long to finish.
+  // A program that is reading the previous version of the files has this long to finish.
   static constexpr absl::Duration kOldVersionKeptFor = absl::Seconds(1);
   // The files are compared with the mirror this often, unless that takes over 1 % of the time.
   static constexpr absl::Duration kInspectEvery = absl::Seconds(2);
   // Each restoration reloads the program. If something keeps changing the files, the pause between
   // two restorations doubles up to this.
   static constexpr absl::Duration kRestorePauseMax = absl::Hours(1);
-  // A reload that has run for longer is shown as a problem.
+  // A reload command that has run for longer than this is reported as a problem.
   static constexpr absl::Duration kSlowReload = absl::Seconds(10);
-  // Changes that keep coming put off the reload by at most so many times the reload delay.
+  // A steady stream of changes postpones the reload by at most this many times the reload delay.
   static constexpr int kReloadDelaysMax = 25;
 
-  // `terms` outlives this. `report` is told whether the files could be put to use, as in
-  // Mirror::ReportHealth. It writes nothing before Resume.
+  // `config` must outlive this object. `report` receives whether the files were written and
+  // reloaded successfully, as in Mirror::ReportHealth. Nothing is written until Resume is called.
   FileKeeper(base::Runtime* runtime, const std::string& prefix, const FileTerms& terms,
              std::function<void(const absl::Status&)> report);
   ~FileKeeper();
   FileKeeper(const FileKeeper&) = delete;
   FileKeeper& operator=(const FileKeeper&) = delete;
 
-  // The mirror's validator. DeadlineExceeded: it cannot tell for now.
+  // Validates an update before the mirror accepts it: the keys must be valid paths, and the check
+  // command must pass. Returns DeadlineExceeded if there is no verdict for now.
   absl::Status Check(const MirrorSnapshot& records);
-  // Never blocks. Of several calls during one update, only the last counts.
+  // Sets the data that the files should have. `trial` is true if it includes an uncommitted change
+  // of a staged rollout. This never blocks. If it is called several times during one update of the
+  // files, only the last call takes effect.
   void Offer(const MirrorSnapshot& records, bool trial);
 
   void Resume();
-  // Waits until what was offered has had one attempt, and then writes nothing more.
+  // Waits for one attempt to write the latest data, and then writes nothing until Resume.
   void Pause();
 
-  // Empty: the files are up to date, or are about to be.
+  // Describes the current problem. Returns an empty string if the files are up to date, or are
+  // about to be.
   std::string problem() const;
 
  private:
@@ -62,11 +69,11 @@ class FileKeeper {
     bool trial = false;
   };
   void Run();
-  // These three run without the lock.
+  // These three run without mutex_ held.
   absl::Status Update(Wanted wanted);
   absl::Status Inspect(const Wanted& wanted);
   absl::Status WriteFiles(const Wanted& wanted);
-  // Waits until the changes have paused. Returns the next one if it comes before `limit`.
+  // Waits until the changes have paused. Returns the next change if one arrives before `limit`.
   std::optional<Wanted> AwaitPause(absl::Duration limit);
   absl::Status Reload();
   void Report(const absl::Status& health);
@@ -79,7 +86,7 @@ class FileKeeper {
   const FileDirectory directory_;
   const std::function<void(const absl::Status&)> report_;
 
-  // These belong to its thread.
+  // Only the keeper's own thread uses these.
   bool has_served_keys_ = false;
   bool replace_failed_ = false;
   bool has_current_settings_ = false;
@@ -90,14 +97,15 @@ class FileKeeper {
 
   mutable std::mutex mutex_;
   base::SteadyCondVar changed_;
-  std::optional<Wanted> wanted_;  // under mutex_, as the rest
+  std::optional<Wanted> wanted_;  // This and the fields below are guarded by mutex_.
   bool is_new_ = false;
   bool working_ = false;
-  int checks_ = 0;                                        // that are running
-  absl::Duration active_at_ = -absl::InfiniteDuration();  // The last offer or check.
+  int checks_ = 0;  // The number of running checks.
+  absl::Duration active_at_ = -absl::InfiniteDuration();  // The last SetData or check.
   absl::Duration reloading_since_ = absl::InfiniteDuration();
-  std::string checked_copy_;  // It is removed after the reload, because that is slow.
-  uint64_t updates_ = 0;      // that have begun
+  // The directory of the last check. Removing it is slow, so that happens after the reload.
+  std::string checked_copy_;
+  uint64_t updates_ = 0;  // The number of updates that have begun.
   bool paused_ = true;
   bool ending_ = false;
   std::string problem_;

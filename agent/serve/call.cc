@@ -119,7 +119,7 @@ void Call::OnCancel() {
 
 void Call::OnDone() {
   const std::shared_ptr<Call> self = std::move(self_);
-  absl::AnyInvocable<void() &&> unused;  // may hold this call; goes outside the lock
+  absl::AnyInvocable<void() &&> unused;  // It may own this call, so destroy it after unlocking.
   const std::lock_guard lock(mutex_);
   unused.swap(on_gone_);
 }

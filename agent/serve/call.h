@@ -1,7 +1,11 @@
-// A caller's call, of any method, as bytes and callbacks.
+// An incoming gRPC call to the agent, for any method. Messages are raw bytes, and results are
+// delivered through callbacks.
 //
-// It outlives the port's own object: once it is finished, whatever is asked of it is dropped.
-// Threads: all, with one read and one write at a time. No callback runs inside a method.
+// A Call may outlive the server's own state for the RPC. Once it is finished, all further
+// operations on it are ignored.
+//
+// This class is thread-safe, but only one read and one write may be in flight at a time. Except for
+// SetCancelCallback, no method runs a callback inline.
 #pragma once
 
 #include <memory>
@@ -22,43 +26,46 @@ namespace holdfast::agent {
 
 class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer> {
  public:
-  // Somebody has to finish it. `listener` outlives it.
+  // Creates a call, which must eventually be finished. `listener` must outlive it.
   static std::shared_ptr<Call> Make(server::CallContext* context, std::string path,
                                     const ListenerConfig* listener);
 
   const std::string& path() const { return path_; }
   const ListenerConfig& listener() const { return listener_; }
-  // Only for whoever will finish the call, and until then.
+  // Only the code that will finish the call may use the context, and only until it does so.
   server::CallContext& context() const { return context_; }
   Envelope ToEnvelope(const base::Runtime& runtime) const {
     return Envelope::Of(path_, listener_.identity, context_, runtime);
   }
 
-  // Null: the caller sends no more, or is gone.
+  // Receives the next message, or null if the client has finished sending or has disconnected.
   using OnRead = absl::AnyInvocable<void(const grpc::ByteBuffer*) &&>;
   void Read(OnRead then);
-  // Of a method that takes one: it is carried out only once nothing follows it. Finishes a call
-  // that does not bring it.
+  // Reads the request of a method that takes exactly one. `then` runs only after the end of the
+  // request stream is confirmed. If the client does not send exactly one message, the call is
+  // finished with an error.
   static void ReadRequest(const std::shared_ptr<Call>& call,
                           absl::AnyInvocable<void(const grpc::ByteBuffer&) &&> then);
-  // False: the caller is gone.
+  // Sends a message. `then` receives false if the client has disconnected.
   void Write(const grpc::ByteBuffer& message, absl::AnyInvocable<void(bool) &&> then);
 
-  // Takes effect behind the write that is under way.
+  // Ends the call. If a write is in flight, this takes effect after it.
   void Finish(const grpc::Status& status, const Metadata& trailers = {});
-  // The last message, and OK. REQUIRES: no write is under way.
+  // Sends the last message and ends the call with OK.
+  // REQUIRES: no write is in flight.
   void Answer(const grpc::ByteBuffer& message, const Metadata& trailers);
   void Refuse(const absl::Status& why, const Metadata& trailers = {});
 
-  // Runs if the caller hangs up or its deadline passes; inside this, if it has. In place of the one
-  // before.
+  // Sets the callback that runs when the client disconnects or its deadline passes, and replaces
+  // any earlier one. If that has already happened, the callback runs inline.
   void OnGone(absl::AnyInvocable<void() &&> then);
   bool gone() const;
 
  private:
   Call(server::CallContext* context, std::string path, const ListenerConfig* listener)
       : context_(*context), path_(std::move(path)), listener_(*listener) {}
-  // False: it was finished before. REQUIRES: mutex_.
+  // Returns false if the call was already finished.
+  // REQUIRES: mutex_ is held.
   bool BeginFinish(const Metadata& trailers);
 
   void OnReadDone(bool ok) override;
@@ -69,13 +76,13 @@ class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer
   server::CallContext& context_;
   const std::string path_;
   const ListenerConfig& listener_;
-  std::shared_ptr<Call> self_;  // until OnDone
+  std::shared_ptr<Call> self_;  // Keeps this object alive until OnDone.
   grpc::ByteBuffer incoming_;
   grpc::ByteBuffer outgoing_;
 
   mutable std::mutex mutex_;
   OnRead on_read_;
-  absl::AnyInvocable<void(bool) &&> on_written_;  // not null: a write is under way
+  absl::AnyInvocable<void(bool) &&> on_written_;  // Not null while a write is in flight.
   absl::AnyInvocable<void() &&> on_gone_;
   std::optional<grpc::Status> after_write_;
   bool finished_ = false;

@@ -1,5 +1,5 @@
-// The streams that never end by themselves: watches, keep-alives, observers. A stop has to end them
-// (Agent H3). Threads: all.
+// Tracks the streams that never end by themselves: watches, lease keep-alives and election
+// observers. The agent has to end them when it stops (Agent H3). This class is thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -17,17 +17,18 @@ namespace holdfast::agent {
 
 class EndlessStreams {
  public:
-  // Their clients come back at once: not all in one instant.
+  // The streams are ended gradually over this time, because their clients reconnect immediately.
   static constexpr absl::Duration kSpread = absl::Seconds(2);
 
-  // `timers` outlives it, and runs the ends.
+  // `timers` runs the End callbacks, and must outlive this object.
   explicit EndlessStreams(internal::Scheduler* timers) : timers_(*timers) {}
 
-  // `end` may still be called after the entry has gone.
+  // Add registers a stream for as long as the returned Entry lives. Its `end` callback may still be
+  // called after the Entry is destroyed.
   using End = std::function<void(const grpc::Status&)>;
   using Entry = std::shared_ptr<const void>;
   Entry Add(End end);
-  // And those that come later.
+  // Ends all registered streams, and also those that are added later.
   void EndAll();
 
  private:

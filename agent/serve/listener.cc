@@ -36,12 +36,13 @@ constexpr int kForbidden = 403;
 constexpr int kNotFound = 404;
 constexpr int kNotAllowed = 405;
 
-// One method, whose messages are bytes and come as a stream: on the wire every method is such a
-// one.
+// A service with one method, which treats its messages as a bidirectional stream of bytes. On the
+// wire, every gRPC method has that form.
 class AnyMethod final : public server::RpcService {
  public:
   using Take = std::function<void(const std::shared_ptr<Call>&)>;
-  // `method`: as descriptors name it; empty: whatever a call of HTTP/2 names.
+  // `method` is a full name as in protobuf descriptors. If it is empty, the service handles
+  // whichever method an HTTP/2 call names.
   AnyMethod(std::string_view method, const ListenerConfig* listener, Take take)
       : RpcService(method.substr(0, method.rfind('.'))),
         named_(!method.empty()),
@@ -69,8 +70,8 @@ bool IsProbe(const HttpRequest& request) {
          request.path == "/version";
 }
 
-// Agent A3. A browser names the page in Origin; a page whose own name was pointed at loopback shows
-// in Host.
+// Returns true if the request may come from a web page (Agent A3). A browser names the page in the
+// Origin header. A page whose own host name resolves to loopback is revealed by the Host header.
 bool IsOfWebPage(const HttpRequest& request, const ListenerConfig& listener) {
   if (IsProbe(request)) return false;
   if (!request.Header("Origin").empty()) return true;
@@ -85,7 +86,7 @@ bool IsOfWebPage(const HttpRequest& request, const ListenerConfig& listener) {
 
 }  // namespace
 
-// The servers behind a listener. Not `open`: they refuse everything.
+// The HTTP/1.1 and HTTP/2 servers of a listener. If `allowed` is false, they reject every request.
 class Listener::Door {
  public:
   Door(const Options& options, bool open)
@@ -255,7 +256,7 @@ absl::Status Listener::Accept(server::ListenSockets sockets) {
   options.on_brief_http1 = std::bind_front(to_http1, /*brief=*/true);
   options.http2_connections = &door_->http2().ledger();
   options.close_idle_http1 = [this] {
-    // Whoever is refused keeps no room from those who are not.
+    // Close connections of rejected users first, so that they take no capacity from allowed users.
     if (closed_door_ != nullptr && closed_door_->http2().ledger().CloseIdlest()) return true;
     return door_->http1().CloseIdlest();
   };

@@ -1,9 +1,12 @@
-// One address of the agent, on the same wire as a member's client port.
+// A Listener serves one of the agent's addresses, with the same HTTP and gRPC stack as a member's
+// client port. Connections from users that "allow_users" does not list have all requests rejected.
+// The others are handled as follows:
 //
-//   accept ──► allow_users ──► HTTP/2 ──► gRPC ──► Route ◄── local calls ◄────────────────┐
-//                          │          └──┐                                                │
-//                          └──► HTTP/1.1 ┴──► /livez /readyz /metrics /version /dump /v3/...
-// Threads: its own. It lives as long as the process.
+//   - gRPC calls over HTTP/2 go to Route.
+//   - Plain HTTP/1.1 or HTTP/2 requests get /livez, /readyz, /metrics, /version and /dump.
+//   - The JSON gateway under /v3/ turns requests into in-process calls, which also go to Route.
+//
+// A listener runs on its own threads, and lives as long as the process.
 #pragma once
 
 #include <cstdint>
@@ -21,30 +24,31 @@ inline constexpr size_t kRequestBytesMax = size_t{16} << 20;
 
 class Listener {
  public:
-  // All outlive it. `all_callers`: of all listeners. Descriptors from `fds_end` on are not for
-  // callers.
+  // The referenced objects must outlive the listener. `all_callers` returns the number of
+  // connections of all listeners. File descriptors from `fds_end` upwards are not used for callers.
   struct Options {
     const Parts& parts;
     const ListenerConfig& config;
     std::function<uint32_t()> all_callers;
     int fds_end;
   };
-  // Nobody is accepted yet.
+  // Creates a listener, which accepts no connections until Accept is called.
   static absl::StatusOr<std::unique_ptr<Listener>> Make(const Options& options);
   ~Listener();
 
   absl::Status Accept(server::ListenSockets sockets);
   uint32_t callers() const;
 
-  // The steps of a stop (Agent H3). Those who were accepted are served, and new ones wait in the
-  // sockets for whoever else has them.
+  // This and the following methods are the steps of a shutdown (Agent H3). Accepted connections are
+  // still served. New ones wait in the sockets' backlog for any other process that has the sockets.
   void StopAccepting();
+  // Returns true if an accepted connection has not yet revealed which protocol it speaks.
   bool HasUndecided() const { return acceptor_ != nullptr && acceptor_->undecided() > 0; }
-  // Tells clients to begin no more calls.
+  // Tells HTTP/2 clients to start no more calls.
   void Drain();
-  // The same for HTTP/1.1, whose streams it cuts.
+  // Does the same for HTTP/1.1, and disconnects its streaming responses.
   void DrainHttp1();
-  // Blocks until the calls are over, or until `deadline` by Runtime::Now().
+  // Blocks until all calls have finished, or until Runtime::Now() reaches `deadline`.
   void AwaitCalls(absl::Duration deadline);
 
  private:
@@ -54,11 +58,12 @@ class Listener {
   Door& DoorFor(const server::Socket& socket) const;
 
   const Options options_;
-  std::shared_ptr<server::TlsContext> tls_;  // Null: plain text.
+  std::shared_ptr<server::TlsContext> tls_;  // Null without TLS.
   base::LogLimit tls_warnings_;
   server::ConnectionCounts counts_;
   std::unique_ptr<Door> door_;
-  std::unique_ptr<Door> closed_door_;  // for whom allow_users does not name; null without it
+  // Serves the users that allow_users does not list. Null if allow_users is not set.
+  std::unique_ptr<Door> closed_door_;
   std::unique_ptr<server::ClientAcceptor> acceptor_;
 };
 

@@ -20,9 +20,11 @@ namespace holdfast::agent {
 namespace {
 
 constexpr size_t kLoadPartBytes = size_t{1} << 20;
-// Well within the 5 s that a starting service waits for its data.
+// How long a load waits for the mirror to catch up. This is well within the 5 s that a starting
+// service waits for its data.
 constexpr absl::Duration kLoadPatience = absl::Seconds(1);
-// The version that is being sent keeps everything in memory that was replaced since.
+// A load is limited in time, because the version being sent keeps all data in memory that was
+// replaced after it.
 constexpr absl::Duration kLoadTimeMax = absl::Minutes(2);
 
 class Loading : public OnStrand<Loading> {
@@ -60,7 +62,7 @@ class Loading : public OnStrand<Loading> {
         all->info.store.incarnation != judged_incarnation_) {
       return Judge({keys_, all->info.store.incarnation});
     }
-    // Only the store can tell which of the two copies is the outdated one.
+    // Only the cluster can tell whether the caller's mirror or the agent's is the outdated one.
     const bool other_store = all.ok() && request_.incarnation() != all->info.store.incarnation;
     const bool ahead = all.ok() && !other_store && request_.revision() > all->info.revision;
     const bool in_doubt =
@@ -141,7 +143,7 @@ class Loading : public OnStrand<Loading> {
   const std::shared_ptr<Call> call_;
   const grpc::ByteBuffer bytes_;
   const v1::LoadRequest request_;
-  KeySpan keys_;  // that are left to send
+  KeySpan keys_;  // The keys that remain to be sent.
   Copy& copy_;
   uint64_t judged_incarnation_ = 0;
   std::optional<internal::StoreRecords> records_;

@@ -1,4 +1,6 @@
-// Mirror.Load, by which a library behind the agent gets its copy (Agent R8).
+// Serves the Mirror.Load RPC, with which a client library that connects through the agent gets a
+// full snapshot of a prefix. The snapshot comes from the agent's own mirror if possible, and
+// otherwise the call is forwarded to a member (Agent R8).
 #pragma once
 
 #include <memory>

@@ -25,7 +25,7 @@ void ServeMarkBad(const Parts& parts, const std::shared_ptr<Call>& call,
     call->Answer(Encode(response), {});
   };
   if (!call->listener().by_token) return mark(absl::OkStatus());
-  // It speaks for the whole mirror, so the caller must be able to read all of that.
+  // The report applies to the whole mirror, so the caller must be permitted to read all of it.
   parts.readers.Judge(TokenOf(call->context()), {copy->Wants(copy->span())}, mark);
 }
 

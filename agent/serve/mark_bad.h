@@ -1,4 +1,5 @@
-// Rollouts.MarkBad: a program that reads from the agent reports that the data harms it.
+// Serves the Rollouts.MarkBad RPC, with which a program that reads through the agent reports that
+// the current data harms it. The report applies to the whole mirror that holds the given prefix.
 #pragma once
 
 #include <memory>

@@ -1,4 +1,6 @@
-// The trailers that tell how old an answer of a copy is (Agent R2).
+// Builds the gRPC trailers of a response that the agent serves from a mirror. They report how stale
+// the data can be, how reliable that bound is, where the data came from, and which incarnation of
+// the cluster it belongs to (Agent R2).
 #pragma once
 
 #include <cstdint>

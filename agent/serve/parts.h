@@ -1,4 +1,4 @@
-// What serving a call takes.
+// The components of the agent that its request handlers share.
 #pragma once
 
 #include <atomic>
@@ -17,14 +17,15 @@
 
 namespace holdfast::agent {
 
-// Of reads that a copy has answered (Agent R2).
+// Counts the reads that were served from a mirror, by consistency (Agent R2). `held` counts those
+// that got the previous data because the mirror has rejected an update.
 struct ReadCounts {
   std::atomic<uint64_t> linearizable = 0;
   std::atomic<uint64_t> stale = 0;
   std::atomic<uint64_t> held = 0;
 };
 
-// All live as long as the process.
+// All of these live as long as the process.
 struct Parts {
   base::Runtime& runtime;
   const Config& config;

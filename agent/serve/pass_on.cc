@@ -10,7 +10,7 @@ namespace {
 
 constexpr char kDirectKey[] = "holdfast-direct";
 
-// Lives as long as its stream to the member.
+// Copies messages between a caller and a member. It lives as long as its stream to the member.
 class Pump : public OnStrand<Pump> {
  public:
   Pump(std::shared_ptr<Call> call, StreamTerms terms)
@@ -39,7 +39,8 @@ class Pump : public OnStrand<Pump> {
     if (!request.has_value()) return EndRequests();
     stream_->Write(*request, Step(&Pump::ReadRequest));
   }
-  // A caller that has vanished has not said that this was all.
+  // Half-closes the stream to the member, unless the caller disconnected without finishing its
+  // requests.
   void EndRequests() {
     if (!call_->gone()) stream_->EndWriting();
   }
@@ -78,7 +79,8 @@ void PassOn(const Parts& parts, const std::shared_ptr<Call>& call, Envelope enve
             const grpc::ByteBuffer& request, OnReply then) {
   const std::weak_ptr<MemberCall> onward =
       MemberCall::Start(&parts.members, std::move(envelope), request, std::move(then));
-  // A lock must not be taken for nobody.
+  // Cancel the forwarded call with the caller's, so that no lock is acquired for a caller that has
+  // left.
   call->OnGone([onward] {
     if (const auto present = onward.lock()) present->Cancel();
   });
@@ -100,7 +102,7 @@ void PassOnStream(const Parts& parts, const std::shared_ptr<Call>& call, Envelop
 
 void PointAt(const ListenerConfig& listener, etcdserverpb::MemberListResponse* list) {
   for (etcdserverpb::Member& member : *list->mutable_members()) {
-    if (member.clienturls().empty()) continue;  // it has not started yet
+    if (member.clienturls().empty()) continue;  // The member has not started yet.
     member.clear_clienturls();
     member.add_clienturls(listener.ClientUrl());
   }

@@ -1,4 +1,5 @@
-// Calls that a member answers (Agent R5). Threads: all.
+// Forwards calls that the agent does not serve itself to a member of the cluster (Agent R5). These
+// functions are thread-safe.
 #pragma once
 
 #include <memory>
@@ -9,27 +10,31 @@
 
 namespace holdfast::agent {
 
-// Finishes the call as the member has.
+// Finishes `call` with the member's status, response and trailers.
 void Relay(Call& call, const Reply& reply);
 
-// Of one request and one answer. `then` has to finish the call.
+// Forwards a unary call. `then` receives the member's reply and must finish the call. The overload
+// without `then` relays the reply.
 void PassOn(const Parts& parts, const std::shared_ptr<Call>& call, Envelope envelope,
             const grpc::ByteBuffer& request, OnReply then);
 void PassOn(const Parts& parts, const std::shared_ptr<Call>& call, const grpc::ByteBuffer& request);
 
 struct StreamTerms {
-  // The call's one request, if it has been read.
+  // The call's single request, if it has already been read.
   std::optional<grpc::ByteBuffer> request = std::nullopt;
+  // Set for a stream that never ends by itself, so that the agent ends it at shutdown.
   bool endless = false;
-  // Has to finish a call that has failed before any message went to its caller. Null: Relay.
+  // Runs if the stream fails before any message was sent to the caller, and must finish the call.
+  // If it is null, the failure is relayed.
   OnReply failed_early = nullptr;
 };
-// Of any method, a message at a time each way: a slow side holds up the other.
+// Forwards a call of any method as a stream. One message at a time is in flight in each direction,
+// so a slow side applies backpressure to the other.
 void PassOnStream(const Parts& parts, const std::shared_ptr<Call>& call, Envelope envelope,
                   StreamTerms terms);
 
-// Puts the listener in the place of each member's client URLs: a client that syncs its endpoints
-// would leave the agent.
+// Replaces each member's client URLs with the listener's URL. Otherwise a client that syncs its
+// endpoints would bypass the agent.
 void PointAt(const ListenerConfig& listener, etcdserverpb::MemberListResponse* list);
 void ServeMemberList(const Parts& parts, const std::shared_ptr<Call>& call,
                      const grpc::ByteBuffer& request);

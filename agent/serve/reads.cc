@@ -37,7 +37,8 @@ void CountAndLabel(const Parts& parts, bool confirmed, const Freshness& fresh, M
   marks->emplace_back(kConsistencyKey, confirmed ? "linearizable" : weaker);
 }
 
-// The ranges of a request, and whether any of its keys is never to be served stale (Agent R3).
+// Collects the serializable ranges of a request, and finds whether any of its keys must never be
+// served stale (Agent R3).
 struct StalenessSurvey {
   const Copies& copies;
   std::vector<RangeRequest*> serializable = {};
@@ -60,7 +61,8 @@ struct StalenessSurvey {
   }
 };
 
-// One read on its way. Each step is the last one's continuation: no two run at once.
+// One read in progress. Each step is the continuation of the previous one, so no two run
+// concurrently.
 class Reading : public std::enable_shared_from_this<Reading> {
  public:
   Reading(const Parts& parts, std::shared_ptr<Call> call, const grpc::ByteBuffer& bytes,
@@ -74,16 +76,17 @@ class Reading : public std::enable_shared_from_this<Reading> {
   void Start();
 
  private:
-  // Whether the caller may read these data, before Begin.
+  // Checks that the caller may read this data, and then calls Begin.
   void Judge(Wanted wanted);
   void Begin();
   void OnVerdict(Verdict verdict);
-  // What becomes of a read that the store has not confirmed.
+  // Handles a read that the cluster has not confirmed. A strict prefix fails with `if_strict`, and
+  // any other is served from the mirror.
   void WithoutStore(const absl::Status& if_strict);
-  // `or_copy`: a failure there is not the last word.
+  // If `or_mirror` is true, the read may fall back to the mirror when forwarding fails.
   void AskMember(bool or_copy);
   void AnswerFromCopy(bool confirmed);
-  // `now`: of the copy, which may be beyond the version.
+  // `now` is the mirror's current freshness, whose revision may be later than that of `version`.
   void Answer(Read<MirrorSnapshot> version, const Freshness& now, bool confirmed);
   absl::Status Evaluate(LocalRead& read, const Read<MirrorSnapshot>& version, int64_t newest);
   absl::Status CheckTerms(const Freshness& fresh) const;
@@ -95,7 +98,8 @@ class Reading : public std::enable_shared_from_this<Reading> {
   }
   bool strict() const { return copy_->terms().strict && !plan_.serializable; }
   bool is_of_workers_kv() const { return call_->context().Metadata(kWorkersKvKey).has_value(); }
-  // Finite: that is for a strict prefix.
+  // Returns how long to wait for the cluster. It is always finite, because an infinite timeout is
+  // reserved for strict prefixes.
   absl::Duration Patience() const {
     return std::min(call_->context().TimeLeft() / 2, absl::Hours(1));
   }
@@ -107,13 +111,13 @@ class Reading : public std::enable_shared_from_this<Reading> {
   const bool in_parts_;
   const base::ClockSample arrival_ = parts_.runtime.Sample();
   ReadPlan plan_;
-  KeySpan keys_;  // around all of the plan's
+  KeySpan keys_;  // Encloses all spans of the plan.
   Copy* copy_ = nullptr;
   uint64_t judged_incarnation_ = 0;
   server::ReadTerms terms_;
   grpc::ByteBuffer answer_;
-  // Of a stream: what its last part says, and what is left to send. It holds no version, for a
-  // caller may never read.
+  // The state of a RangeStream: the content of its last message, and what remains to be sent. It
+  // does not hold on to the version, because the caller may never read.
   struct Rest {
     RangeResponse end;
     KeySpan keys;
@@ -127,7 +131,7 @@ class Reading : public std::enable_shared_from_this<Reading> {
 
 void Reading::Start() {
   auto plan = std::visit([](const auto& request) { return PlanOf(request); }, request_);
-  // A member has the words for that: a stream is never sorted.
+  // A stream cannot be sorted. Forward the request, so that a member produces the error.
   if (in_parts_ && std::get<RangeRequest>(request_).sort_order() == RangeRequest::DESCEND)
     plan.reset();
   if (plan.has_value()) {
@@ -193,7 +197,8 @@ void Reading::Begin() {
       (!is_held || copy_->Shields())) {
     return Answer(*now, now->fresh, /*confirmed=*/false);
   }
-  // A serializable one too, if only a word from the store can make the copy good enough for it.
+  // A serializable read waits too, if the mirror satisfies it only after a confirmation from the
+  // cluster.
   copy_->catch_up().AwaitCurrent(strict() ? absl::InfiniteDuration() : Patience(),
                                  [self = shared_from_this()](Verdict v) { self->OnVerdict(v); });
 }
@@ -205,13 +210,14 @@ void Reading::OnVerdict(Verdict verdict) {
     if (server::WantsLeader(call_->context())) return call_->Refuse(server::ErrNoLeader());
     return WithoutStore(server::ErrNoLeader());
   }
-  // The store is up, and may have a logout that an overfull mirror lacks.
+  // The cluster is up, and may have a logout that a mirror over its size limit lacks.
   const bool needs_store = is_of_workers_kv() && copy_->mirror().fresh().superseded();
   if (!copy_->Shields()) return AskMember(/*or_copy=*/!strict() && !needs_store);
   const absl::Status held_back = absl::UnavailableError(
       fmt::format("holdfast: the store has newer data for {}, which this agent has not accepted",
                   base::Legible(copy_->prefix())));
-  // It has asked for no stale answer; a held one is what the check is for.
+  // The caller has asked not to get stale data. Serving the previous data after a rejection is
+  // allowed, because that is the purpose of the check.
   if (server::WantsLeader(call_->context()) && !copy_->mirror().fresh().superseded()) {
     return call_->Refuse(held_back);
   }
@@ -245,7 +251,7 @@ void Reading::AskMember(bool or_copy) {
 void Reading::AnswerFromCopy(bool confirmed) {
   const Result<MirrorSnapshot> now = Look();
   if (now.ok()) return Answer(*now, now->fresh, confirmed);
-  // The store is back, and the mirror has not heard of it yet.
+  // The cluster is reachable again, but the mirror has not noticed that yet.
   if (confirmed && !copy_->Shields()) return AskMember(/*or_copy=*/true);
   if (absl::IsDataLoss(now.status())) return call_->Refuse(NothingKnown());
   call_->Refuse({now.status().code(), fmt::format("holdfast: {}", base::Message(now.status()))},
@@ -254,7 +260,7 @@ void Reading::AnswerFromCopy(bool confirmed) {
 
 absl::Status Reading::NothingKnown() const {
   const MirrorStatus status = copy_->mirror().status();
-  // The reason of a refusal may quote any value of the prefix.
+  // The reason for a rejection may quote any value of the prefix.
   const bool refused = status.refused_revision != 0 && !call_->listener().by_token;
   const absl::Status& why = refused ? status.refused_why : status.denied;
   return absl::UnavailableError(fmt::format("holdfast: no data for {} yet{}{}",
@@ -290,7 +296,8 @@ absl::Status Reading::Evaluate(LocalRead& read, const Read<MirrorSnapshot>& vers
   absl::Status status = read.Answer(range, &response);
   *response.mutable_header() = header;
   const auto revision = static_cast<int64_t>(version.fresh.revision());
-  // A past one is not kept any longer: it holds all that was replaced since.
+  // Do not extend the life of a past version, because it keeps all data in memory that was replaced
+  // after it.
   if ((response.more() || in_parts_) && revision == newest) copy_->Keep(version);
   if (in_parts_) {
     response.set_more(limit > 0 && response.count() > limit);
@@ -304,19 +311,20 @@ absl::Status Reading::Evaluate(LocalRead& read, const Read<MirrorSnapshot>& vers
 void Reading::Answer(Read<MirrorSnapshot> version, const Freshness& now, bool confirmed) {
   if (call_->listener().by_token && version.incarnation != 0 &&
       version.incarnation != judged_incarnation_) {
-    return Judge({{}, version.incarnation});  // The copy was replaced meanwhile.
+    return Judge({{}, version.incarnation});  // The mirror's data was replaced meanwhile.
   }
   const auto newest = static_cast<int64_t>(now.revision());
   const bool past = std::cmp_not_equal(version.fresh.revision(), newest);
   const Source source = version.fresh.source();
-  // Rollout S6: a caller that insists on the leader gets what the store has.
+  // A caller that requires a leader gets the committed data, and not a trial (Rollout S6).
   if (confirmed && version.fresh.trial() && server::WantsLeader(call_->context())) {
     return AskMember(/*or_copy=*/false);
   }
   confirmed =
       confirmed && !version.fresh.trial() && (source == Source::kMirror || source == Source::kDisk);
   if (confirmed) {
-    // Freshness 5: the question was sent after the arrival.
+    // The revision query was sent after the read arrived, so the data is current as of the arrival
+    // (Freshness 5).
     internal::Claim claim = internal::FreshnessAccess::ToClaim(version.fresh);
     claim.at = arrival_;
     claim.extra = absl::ZeroDuration();
@@ -324,7 +332,7 @@ void Reading::Answer(Read<MirrorSnapshot> version, const Freshness& now, bool co
     const internal::Dispatcher& dispatcher = parts_.engine.dispatcher();
     version.fresh =
         internal::FreshnessAccess::Make(claim, dispatcher.clock(), dispatcher.max_clock_slow());
-    terms_.max_age.reset();  // it is as young as its caller's question
+    terms_.max_age.reset();  // The data is as recent as the request itself.
   }
   if (past && terms_.max_age.has_value()) return call_->Refuse(server::PastHasNoAge());
   const Freshness told =
@@ -333,7 +341,8 @@ void Reading::Answer(Read<MirrorSnapshot> version, const Freshness& now, bool co
   LocalRead read(version.value, newest);
   absl::Status status = past ? absl::OkStatus() : CheckTerms(told);
   if (status.ok()) status = Evaluate(read, version, newest);
-  // Agent R3: an expiry needs a quorum, so an old copy would show the dead for ever.
+  // A lease expires only with a quorum, so an old mirror would show expired keys forever (Agent
+  // R3).
   if (status.ok() && !read.leased_key().empty() && !copy_->terms().keep_leased && !confirmed &&
       !now.Within(kFreshWithin)) {
     status = absl::FailedPreconditionError(fmt::format(
@@ -347,7 +356,8 @@ void Reading::Answer(Read<MirrorSnapshot> version, const Freshness& now, bool co
   in_parts_ ? SendPart() : call_->Answer(answer_, marks_);
 }
 
-// Merged, the parts give the answer: header, more and count are in the last.
+// Sends the next message of a RangeStream. Merged together, the messages form the response. The
+// last one has `header`, `more` and `count`.
 void Reading::SendPart() {
   if (!rest_.has_value()) return;
   Rest& rest = *rest_;

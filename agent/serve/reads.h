@@ -1,5 +1,6 @@
-// Range, RangeStream and Txn without writes: from a copy where one can answer, else from a member
-// (Agent R1 to R3, R6, R7). Threads: all.
+// The agent's handlers for Range, RangeStream and read-only Txn. A read is served from a local
+// mirror if possible, and is otherwise forwarded to a member (Agent R1 to R3, R6, R7). These
+// functions are thread-safe.
 #pragma once
 
 #include <memory>
@@ -11,19 +12,20 @@
 
 namespace holdfast::agent {
 
-// The request metadata that marks a read of Workers KV, for which a deletion is a revocation.
+// The request metadata that marks a read by Workers KV. A deletion there can be a revocation, so
+// such a read avoids keys that the cluster has deleted.
 inline constexpr char kWorkersKvKey[] = "holdfast-workers-kv";
 
 void ServeRange(const Parts& parts, const std::shared_ptr<Call>& call,
                 const grpc::ByteBuffer& bytes);
 void ServeRangeStream(const Parts& parts, const std::shared_ptr<Call>& call,
                       const grpc::ByteBuffer& bytes);
-// `request`: what `bytes` say.
+// `request` is the parsed form of `bytes`.
 void ServeReadingTxn(const Parts& parts, const std::shared_ptr<Call>& call,
                      const grpc::ByteBuffer& bytes, etcdserverpb::TxnRequest request);
 
-// The reply to a serializable Range of one key, if a mirror has it without waiting for anything.
-// It checks no permissions. With nullopt, ServeRange has the answer.
+// Serves a serializable Range of one key, if a mirror can do so without waiting for anything. It
+// checks no permissions. Returns nullopt if the request has to go through ServeRange.
 std::optional<Reply> GetAtOnce(const Parts& parts, const grpc::ByteBuffer& bytes);
 
 }  // namespace holdfast::agent

@@ -34,8 +34,8 @@ constexpr std::string_view kEndlessPaths[] = {"/etcdserverpb.Lease/LeaseKeepAliv
                                               "/v3electionpb.Election/Observe"};
 constexpr int kServiceUnavailable = 503;
 
-// The methods that take one request. Any other goes through as a stream, which is right for all,
-// and slower.
+// Returns the handlers of the methods that take a single request. Any other method is forwarded as
+// a stream, which is correct for every method but slower.
 const std::unordered_map<std::string, ServeRequest>& OneRequestMethods() {
   static const auto& methods = *[] {
     auto* const table = new std::unordered_map<std::string, ServeRequest>{
@@ -63,7 +63,8 @@ const std::unordered_map<std::string, ServeRequest>& OneRequestMethods() {
   return methods;
 }
 
-// Empty: the prefix has no files, or they show the newest data that the agent has heard of.
+// Returns an empty string if the prefix has no files, or if they have the newest data that the
+// agent has received.
 std::string ProblemOfFiles(const Copy& copy) {
   if (copy.files() == nullptr) return "";
   if (std::string problem = copy.Problem(); !problem.empty()) return problem;
@@ -72,7 +73,8 @@ std::string ProblemOfFiles(const Copy& copy) {
   return copy.position().revision == 0 ? "there is no data for them yet" : "";
 }
 
-// These do not fail the probe: taking the agent out of service would not help its callers.
+// Returns the warnings for /readyz. They do not fail the probe, because taking the agent out of
+// service would not help its callers.
 std::string Warnings(const Parts& parts) {
   std::string text;
   for (const auto& copy : parts.copies.all()) {
@@ -179,7 +181,7 @@ void Route(const Parts& parts, const std::shared_ptr<Call>& call) {
                              });
   }
   if (path == kWatchPath) return ServeWatch(parts, call);
-  // What travels on the batch stream would go past the copies.
+  // Reject the batch stream, because its requests would bypass the mirrors.
   if (path == kExchangePath || !path.starts_with('/') ||
       !std::ranges::all_of(path, absl::ascii_isgraph)) {
     return call->Refuse(absl::UnimplementedError("unknown method " + base::Printable(path)));
@@ -200,7 +202,7 @@ std::optional<server::HttpResponse> PageOf(const Parts& parts, const ListenerCon
   if (path == "/version") {
     return server::HttpResponse{.content_type = "application/json", .body = server::VersionJson()};
   }
-  // The reason of a refusal may quote a value.
+  // The dump contains the reasons for rejections, which may quote values.
   if (path == "/dump" && !listener.by_token)
     return server::HttpResponse{.body = DumpText(parts, callers)};
   return std::nullopt;

@@ -1,4 +1,6 @@
-// Who answers which call, and the agent's own pages (docs/internals/agent.md). Threads: all.
+// Dispatches each gRPC call that the agent receives to its handler, and produces the agent's own
+// HTTP pages, such as /readyz and /metrics (docs/internals/agent.md). These functions are
+// thread-safe.
 #pragma once
 
 #include <memory>
@@ -11,10 +13,11 @@
 
 namespace holdfast::agent {
 
-// Finishes the call, sooner or later.
+// Serves the call locally or forwards it to a member. The call may be finished asynchronously.
 void Route(const Parts& parts, const std::shared_ptr<Call>& call);
 
-// The answer to a GET of `path`; nullopt: it is no page of this listener.
+// Returns the response to a GET of `path`, or nullopt if this listener has no such page. `callers`
+// is the number of open client connections.
 std::optional<server::HttpResponse> PageOf(const Parts& parts, const ListenerConfig& listener,
                                            const std::string& path, uint32_t callers);
 

@@ -1,5 +1,7 @@
-// The base class of a shared object whose methods run as steps of its own base::Strand. Callers,
-// members, the event buffer and timers may call it on their threads, and from inside each other.
+// A base class for an object that is owned by shared_ptr and whose methods must not run
+// concurrently. Its methods run as steps of a base::Strand, which executes one step at a time.
+// Callbacks from clients, members, the event buffer and timers can therefore arrive on any thread,
+// and even from inside each other.
 #pragma once
 
 #include <memory>
@@ -19,7 +21,7 @@ class OnStrand : public std::enable_shared_from_this<Self> {
   }
 
  protected:
-  // A callback that runs `method` as a step, and keeps the object alive.
+  // Returns a callback that runs `method` as a step. The callback keeps the object alive.
   template <class... Arguments>
   auto Step(void (Self::*method)(Arguments...)) {
     return [self = this->shared_from_this(), method](std::decay_t<Arguments>... arguments) {
@@ -28,7 +30,8 @@ class OnStrand : public std::enable_shared_from_this<Self> {
       });
     };
   }
-  // One that does not, and does nothing once the object is gone.
+  // Like Step, but the callback does not keep the object alive, and does nothing once it is
+  // destroyed.
   template <class... Arguments>
   auto WeakStep(void (Self::*method)(Arguments...)) {
     return [weak = this->weak_from_this(), method](std::decay_t<Arguments>... arguments) {

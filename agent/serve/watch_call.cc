@@ -23,15 +23,18 @@ using etcdserverpb::WatchCreateRequest;
 using etcdserverpb::WatchRequest;
 using etcdserverpb::WatchResponse;
 
-// Of the agent's own mark, which asks how far a member has served a watch of a copy.
+// The nonce of the agent's own freshness probe, which asks how far a member has served a watch of a
+// mirrored prefix.
 constexpr uint64_t kOwnNonce = UINT64_MAX;
 constexpr absl::Duration kReviewEvery = absl::Seconds(1);
 constexpr absl::Duration kCreateAgainAfter = absl::Milliseconds(500);
-// With so many responses unsent, neither the caller's requests nor the member's answers are read.
+// With this many unsent responses, the agent stops reading the caller's requests and the member's
+// responses, respectively.
 constexpr size_t kQueuedForRequests = 64;
 constexpr size_t kQueuedForMember = 1;
 
-// Requests are taken one after the other: clients match each `created` to the oldest create.
+// One Watch stream. Requests are handled one at a time, because clients match each `created`
+// response to their oldest pending create request.
 class WatchCall : public OnStrand<WatchCall> {
  public:
   WatchCall(const Parts& parts, std::shared_ptr<Call> call)
@@ -43,28 +46,30 @@ class WatchCall : public OnStrand<WatchCall> {
   void Start();
 
  private:
-  // A watch of a copy that a member serves, as far as the ring does not reach (Agent W3).
+  // A watch of a mirrored prefix that starts before the event buffer. A member serves it until it
+  // reaches the buffer (Agent W3).
   struct Early {
     WatchCreateRequest request;
     Copy* copy = nullptr;
     int64_t last_event = 0;
   };
-  // The stream to a member. Its ids are the member's choice.
+  // The stream to a member. The member chooses its own watch ids, so they are mapped in both
+  // directions.
   struct Onward {
     std::shared_ptr<MemberStream> stream;
     std::map<int64_t, int64_t> callers_id;
     std::map<int64_t, int64_t> members_id;
-    std::map<int64_t, Early> early;       // by the caller's id
-    std::deque<WatchRequest> unsent;      // one for each watch at most; the first is being written
-    etcdserverpb::ResponseHeader header;  // the last that came
+    std::map<int64_t, Early> early;  // Keyed by the caller's watch id.
+    std::deque<WatchRequest> unsent;  // At most one per watch. The first is being written.
+    etcdserverpb::ResponseHeader header;  // The last header received.
     bool open = false;
     bool reading = false;
   };
-  // The create that has no answer yet.
+  // The create request that has no response yet.
   struct Creating {
     WatchCreateRequest request;
     absl::Duration since;
-    Copy* copy = nullptr;  // null: its keys are of none
+    Copy* copy = nullptr;  // Null if no mirror contains its keys.
     bool at_member = false;
     uint64_t judged_incarnation = 0;
   };
@@ -86,13 +91,14 @@ class WatchCall : public OnStrand<WatchCall> {
 
   void CreateAtMember();
   void ToMember(const WatchRequest& request);
-  // Each with the number of the stream that it is of.
+  // `number` identifies the stream to the member that the callback belongs to.
   void OnOpened(uint64_t number);
   void OnSent(uint64_t number);
   void OnAnswer(uint64_t number, const grpc::ByteBuffer& bytes);
   void OnEnded(uint64_t number, const Reply& reply);
   void OnWatchAnswer(int64_t id, WatchResponse response);
-  // Takes out of the response what the ring is to tell; the revision from which it does, if any.
+  // Removes the events from `response` that the event buffer will deliver. Returns the revision at
+  // which the buffer takes over, if the watch has reached it.
   std::optional<int64_t> CutAtRing(Early& early, WatchResponse& response) const;
   void Cancel(int64_t id);
   void CancelAtMember(int64_t id);
@@ -112,14 +118,14 @@ class WatchCall : public OnStrand<WatchCall> {
   const std::shared_ptr<Call> call_;
   const Envelope envelope_;
   const bool wants_leader_;
-  std::optional<WatchHub::Stream> local_;  // until the end
+  std::optional<WatchHub::Stream> local_;  // Reset when the call ends.
   EndlessStreams::Entry endless_;
-  std::set<Copy*> copies_;  // that it has had a watch of
+  std::set<Copy*> copies_;  // The mirrors that this stream has ever watched.
   std::optional<Creating> creating_;
   int64_t next_id_ = 0;
   Onward onward_;
   uint64_t onward_number_ = 0;
-  bool reading_ = false;  // or the caller sends no more
+  bool reading_ = false;  // Also stays true once the caller has finished sending.
   bool writing_ = false;
   bool notifying_ = false;
 };
@@ -127,7 +133,7 @@ class WatchCall : public OnStrand<WatchCall> {
 void WatchCall::Start() {
   local_.emplace(&parts_.copies.hub(), WeakStep(&WatchCall::Pump));
   endless_ = parts_.endless.Add(WeakStep(&WatchCall::End));
-  call_->OnGone(Step(&WatchCall::OnGone));  // which keeps this alive as long as the call is
+  call_->OnGone(Step(&WatchCall::OnGone));  // This keeps the object alive as long as the call.
   if (wants_leader_ || call_->listener().by_token) OnReviewed(absl::OkStatus());
   Pump();
 }
@@ -157,7 +163,7 @@ void WatchCall::OnWritten(bool ok) {
 }
 
 void WatchCall::OnRequest(const std::optional<grpc::ByteBuffer>& bytes) {
-  if (ended() || !bytes.has_value()) return;  // the end of its requests is not that of its watches
+  if (ended() || !bytes.has_value()) return;  // Watches continue after the last request.
   reading_ = false;
   WatchRequest request;
   if (const absl::Status bad = DecodeRequest(*bytes, &request); !bad.ok()) {
@@ -184,7 +190,8 @@ void WatchCall::OnRequest(const std::optional<grpc::ByteBuffer>& bytes) {
   Pump();
 }
 
-// Answered here in either case: the id is free for the next request.
+// The agent responds itself even if a member serves the watch, so that the id is free for the next
+// request.
 void WatchCall::Cancel(int64_t id) {
   if (!onward_.members_id.contains(id)) return local_->Cancel(id);
   WatchResponse response;
@@ -203,7 +210,7 @@ void WatchCall::End(const grpc::Status& status) {
   call_->Finish(status);
 }
 
-// --- creating ---
+// --- Creating watches ---
 
 void WatchCall::Create() {
   if (ended() || !creating_.has_value()) return;
@@ -225,7 +232,7 @@ void WatchCall::Create() {
 void WatchCall::OnJudged(const absl::Status& verdict) {
   if (ended() || !creating_.has_value()) return;
   if (absl::IsUnavailable(verdict)) {
-    // Not at once: some clients come back without a pause.
+    // Delay the failure, because some clients reconnect without a pause.
     return parts_.timers.After(kCreateAgainAfter,
                                std::bind_front(WeakStep(&WatchCall::End), server::ToGrpc(verdict)));
   }
@@ -240,7 +247,7 @@ void WatchCall::CreateHere() {
   if (!creating_.has_value()) return;
   if (call_->listener().by_token &&
       creating_->copy->Wants({}).incarnation != creating_->judged_incarnation) {
-    return Create();  // The copy was replaced meanwhile.
+    return Create();  // The mirror's data was replaced meanwhile.
   }
   const absl::Status status =
       AddToRing(creating_->copy, NewId(), creating_->request, /*moved=*/false);
@@ -278,7 +285,7 @@ int64_t WatchCall::NewId() {
   return next_id_++;
 }
 
-// --- at a member ---
+// --- Watches that a member serves ---
 
 void WatchCall::CreateAtMember() {
   if (!creating_.has_value()) return;
@@ -301,7 +308,7 @@ void WatchCall::ToMember(const WatchRequest& request) {
   onward_.stream->Write(Encode(request), std::bind_front(Step(&WatchCall::OnSent), onward_number_));
 }
 
-// What the member still says of it finds no id.
+// Later responses of the member for this watch are dropped, because its id is no longer mapped.
 void WatchCall::CancelAtMember(int64_t id) {
   WatchRequest request;
   request.mutable_cancel_request()->set_watch_id(onward_.members_id[id]);
@@ -358,7 +365,8 @@ void WatchCall::OnWatchAnswer(int64_t id, WatchResponse response) {
   const std::optional<int64_t> from = CutAtRing(early->second, response);
   if (had_events ? response.events_size() > 0 : !own_mark) local_->Push(std::move(response));
   if (!from.has_value()) return;
-  // At the member it would hear what the guards refuse, and fall silent with the store.
+  // Move the watch to the event buffer. At the member, it would receive updates that the guards
+  // reject, and would stop working when the cluster is unreachable.
   Early moving = std::move(early->second);
   CancelAtMember(id);
   moving.request.set_start_revision(std::max(*from, moving.request.start_revision()));
@@ -405,7 +413,7 @@ void WatchCall::OnCreated(WatchResponse response) {
     }
     response.set_watch_id(id);
   } else if (creating_->copy != nullptr) {
-    return CreateHere();  // the member denies what the copy allows
+    return CreateHere();  // The member denies a watch that the mirror allows.
   } else {
     response.set_watch_id(kNoWatchId);
     if (envelope_.identity == Identity::kAgent &&
@@ -425,7 +433,7 @@ void WatchCall::OnLogin(const WatchResponse& refusal, bool again) {
   Pump();
 }
 
-// Agent W5: the member speaks only for the watches that it has.
+// A member's progress notification covers only the watches that the member serves (Agent W5).
 void WatchCall::OnProgress(WatchResponse response) {
   if (local_->empty()) return local_->Push(std::move(response));
   for (const auto& [id, members_id] : onward_.members_id) {
@@ -441,13 +449,13 @@ void WatchCall::OnEnded(uint64_t number, const Reply& reply) {
   DropOnward();
   if (!had_watches && creating_.has_value() && creating_->at_member) {
     creating_->at_member = false;
-    if (creating_->copy != nullptr) return CreateHere();  // Agent W3
-    // Agent W6.
+    if (creating_->copy != nullptr) return CreateHere();  // Fall back to the buffer (Agent W3).
+    // During an outage, a create request waits for a member (Agent W6).
     const bool patient =
         !wants_leader_ || parts_.runtime.Now() - creating_->since < CatchUp::kNoLeaderAfter;
     if (away && patient) return CreateLater();
   }
-  // A member that ends a stream of watches without an error has gone all the same.
+  // If a member ends a watch stream without an error, treat it as stopped anyway.
   grpc::Status status = reply.status.ok() ? server::ToGrpc(server::ErrStopped()) : reply.status;
   if (away && !reply.sent && wants_leader_) status = server::ToGrpc(server::ErrNoLeader());
   if (had_watches) return End(status);
@@ -464,7 +472,7 @@ void WatchCall::DropOnward() {
   ++onward_number_;
 }
 
-// --- in time ---
+// --- Periodic checks ---
 
 void WatchCall::Review() {
   if (ended()) return;
@@ -479,7 +487,8 @@ void WatchCall::Review() {
   parts_.readers.Judge(envelope_.token, std::move(wanted), Step(&WatchCall::OnReviewed));
 }
 
-// Agent A2. The client resumes, and hears then which of its watches is refused, and why.
+// Ends the stream if a permission was revoked (Agent A2). The client resumes, and then learns which
+// of its watches is rejected, and why.
 void WatchCall::OnReviewed(const absl::Status& verdict) {
   if (!verdict.ok()) return End({grpc::StatusCode::UNAVAILABLE, std::string(verdict.message())});
   parts_.timers.After(kReviewEvery, WeakStep(&WatchCall::Review));

@@ -1,5 +1,6 @@
-// One stream of watches: those of a copy from its ring, the others over one stream to a member
-// (Agent W3, W6). Threads: all.
+// Serves one etcd Watch stream. Watches within a mirrored prefix are served from that prefix's
+// event buffer. All others are forwarded over a single stream to a member (Agent W3, W6). This
+// function is thread-safe.
 #pragma once
 
 #include <memory>

@@ -22,7 +22,8 @@ workers_kv::Backend WorkersKvBackend(const Parts& parts, const ListenerConfig& l
   return
       [&parts, open = !listener.by_token, inner = workers_kv::ChannelBackend(std::move(channel))](
           workers_kv::BackendCall call, std::function<void(workers_kv::BackendReply)> done) {
-        // A local call would take most of the time of a get.
+        // Read the mirror directly if possible, because an in-process call would take most of the
+        // time of a get.
         if (open && call.method == workers_kv::kRangeMethod) {
           std::optional<Reply> reply = GetAtOnce(parts, call.request);
           if (reply.has_value()) return done(ToBackendReply(*std::move(reply)));
@@ -31,7 +32,8 @@ workers_kv::Backend WorkersKvBackend(const Parts& parts, const ListenerConfig& l
           call.terms.metadata.emplace_back(kWorkersKvKey, "true");
           return inner(std::move(call), std::move(done));
         }
-        // The agent asks as itself, because a reader may have no credentials.
+        // The agent asks for the cluster's time with its own identity, because a reader may have no
+        // credentials.
         MemberCall::Start(&parts.members,
                           {.path = std::string(call.method),
                            .identity = Identity::kAgent,

@@ -1,4 +1,5 @@
-// How a listener's Workers KV handler reaches the keys.
+// Connects a listener's Workers KV HTTP handler to the agent's etcd API, through which it reads and
+// writes keys.
 #pragma once
 
 #include <memory>
@@ -9,7 +10,7 @@
 
 namespace holdfast::agent {
 
-// `channel` leads to the listener's own services. `parts` outlives the result.
+// `channel` makes in-process calls to the listener's own services. `agent` must outlive the result.
 workers_kv::Backend WorkersKvBackend(const Parts& parts, const ListenerConfig& listener,
                                      std::shared_ptr<server::LocalChannel> channel);
 

@@ -23,7 +23,8 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-// Of a write in a session whose caller would wait longer: etcd's own time for a request.
+// The maximum timeout of a write in a write session, even if the caller would wait longer. It
+// equals etcd's request timeout.
 constexpr absl::Duration kSessionWriteTimeMax = absl::Seconds(7);
 
 void AddWritten(const pb::PutRequest& put, std::vector<KeySpan>* keys) {
@@ -44,7 +45,7 @@ void AddWritten(const pb::TxnRequest& txn, std::vector<KeySpan>* keys) {
   }
 }
 
-// The library's error in the words of a server.
+// Converts an error of the client library to the one that a server would return.
 grpc::Status AsServerWould(const absl::Status& error) {
   if (MaybeCommitted(error)) return server::ToGrpc(server::ErrTimeout());
   const auto code = static_cast<grpc::StatusCode>(error.code());
@@ -54,13 +55,14 @@ grpc::Status AsServerWould(const absl::Status& error) {
       return server::ToGrpc(server::ErrNoLeader());
     return NotSent(error.code(), base::Message(error)).status;
   }
-  // It took effect, and its answer is lost: to etcd's clients any other code would say that it had
-  // none.
+  // AlreadyExists means that the write took effect but its response was lost. To etcd clients, any
+  // code but UNAVAILABLE would mean that it had no effect.
   return {absl::IsAlreadyExists(error) ? grpc::StatusCode::UNAVAILABLE : code,
           fmt::format("holdfast: {}", base::Message(error))};
 }
 
-// Agent R5: exactly once, through a change of leader.
+// Sends the write in the agent's write session, so that it is applied exactly once even across a
+// change of leader (Agent R5).
 template <class Response>
 void WriteInSession(const Parts& parts, const Call& call, internal::Method method,
                     std::string&& body, OnReply then) {
@@ -90,10 +92,10 @@ void WriteInSession(const Parts& parts, const Call& call, internal::Method metho
 
 void AnswerWhenShown(const std::shared_ptr<Call>& call, const std::vector<Copy*>& changed,
                      const Reply& reply) {
-  pb::CompactionResponse head;  // every answer begins as this one, with its header
+  pb::CompactionResponse head;  // Every response begins with its header, like this type.
   if (changed.empty() || !reply.status.ok() || !Decode(reply.body, &head))
     return Relay(*call, reply);
-  // The last one to let go of it answers.
+  // The response is sent when the last reference is released.
   const std::shared_ptr<const void> answer(nullptr,
                                            [call, reply](const void*) { Relay(*call, reply); });
   for (Copy* const copy : changed) {
@@ -119,8 +121,8 @@ void Write(const Parts& parts, const std::shared_ptr<Call>& call, const grpc::By
   OnReply then = [call, changed = std::move(changed)](const Reply& reply) {
     AnswerWhenShown(call, changed, reply);
   };
-  // A caller with a stamp has a session of its own. A member has to hear of the stores that a
-  // caller has seen, and the agent's session would name only the agent's.
+  // A caller that sends a request id has its own write session. Also, a member has to learn which
+  // stores the caller has seen, and the agent's session would name only the agent's.
   const server::CallContext& context = call->context();
   if (call->listener().identity == Identity::kAgent && !context.Metadata(server::kSessionKey) &&
       !parts.members.stores().MayBeBehind(context.Metadata(protocol::kStoreKey).value_or(""))) {

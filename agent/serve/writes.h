@@ -1,5 +1,6 @@
-// Put, DeleteRange and Txn: carried out by a member, and answered once the copies that they change
-// show them (Agent R4). Threads: all.
+// The agent's handlers for Put, DeleteRange and Txn. A write is forwarded to a member. The response
+// then waits briefly until the affected local mirrors include the write, so that a caller reads its
+// own writes (Agent R4). These functions are thread-safe.
 #pragma once
 
 #include <memory>
@@ -12,7 +13,7 @@ namespace holdfast::agent {
 void ServePut(const Parts& parts, const std::shared_ptr<Call>& call, const grpc::ByteBuffer& bytes);
 void ServeDeleteRange(const Parts& parts, const std::shared_ptr<Call>& call,
                       const grpc::ByteBuffer& bytes);
-// One without writes goes to ServeReadingTxn.
+// A transaction without writes is passed to ServeReadOnlyTxn.
 void ServeTxn(const Parts& parts, const std::shared_ptr<Call>& call, const grpc::ByteBuffer& bytes);
 
 }  // namespace holdfast::agent

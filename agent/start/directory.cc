@@ -44,7 +44,7 @@ absl::StatusOr<Directory> Directory::Claim(const std::string& path, base::OwnedF
     directory.lock_ = std::move(inherited);
     return directory;
   }
-  internal::MakeDirectories(path).IgnoreError();  // the next step tells
+  internal::MakeDirectories(path).IgnoreError();  // Opening the lock file reports any failure.
   base::OwnedFd lock(
       open(file.c_str(), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, S_IRUSR | S_IWUSR));
   if (lock.valid() && flock(lock.get(), LOCK_EX | LOCK_NB) == 0) {

@@ -1,6 +1,8 @@
-// The agent's own two files beside the library's copies: the lock that makes the directory one
-// agent's, and the rings that an orderly stop leaves for the next start (Agent H3).
-// A disk that fails takes nothing from an agent but these. Threads: one.
+// Manages two files in the agent's disk cache directory: a lock that reserves the directory for one
+// agent, and the event buffers that a clean shutdown saves for the next start (Agent H3). If the
+// disk fails, the agent loses only these and keeps running.
+//
+// This class is not thread-safe.
 #pragma once
 
 #include <string>
@@ -13,19 +15,23 @@ namespace holdfast::agent {
 
 class Directory {
  public:
-  // An empty `path`: there is none. `inherited`: a predecessor's lock, maybe of another directory.
-  // FailedPrecondition: another agent has it.
+  // Locks the directory at `path`. An empty `path` means that the agent has no directory.
+  // `inherited` is the lock of the previous agent process, which is reused unless it belongs to
+  // another directory. Returns FailedPrecondition if another agent holds the lock.
   static absl::StatusOr<Directory> Claim(const std::string& path, base::OwnedFd inherited);
 
-  // Invalid: the directory cannot be written.
+  // The descriptor is invalid if the directory cannot be written.
   const base::OwnedFd& lock() const { return lock_; }
-  // For the text that another agent gives.
+  // Writes this process's pid into the lock file, for the error message of another agent that finds
+  // it locked.
   void SignLock() const;
-  // A successor has it too.
+  // Closes this process's descriptor of the lock. After a graceful reload, the new process still
+  // holds it.
   void LetGo() { lock_ = base::OwnedFd(); }
 
   void LeaveRings(const v1::AgentEstate& estate) const;
-  // Empty if there are none that can be read. The file is gone afterwards.
+  // Reads the saved event buffers and deletes their file. Returns an empty state if there are none
+  // that can be read.
   v1::AgentEstate TakeRings() const;
 
  private:

@@ -6,7 +6,7 @@
 namespace holdfast::agent {
 namespace {
 
-// A change that fields cannot express gets another number.
+// A change that protobuf fields cannot express needs a new version number.
 constexpr std::string_view kEstateFormat = "agent-estate 1";
 
 }  // namespace

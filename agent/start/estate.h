@@ -1,4 +1,6 @@
-// An AgentEstate as checked frames (docs/internals/agent.md): the same on a socket and in a file.
+// Reads and writes the handoff state (the AgentEstate message), which one agent process passes to
+// the next: its recent watch events and its cached token permissions. The encoding is a sequence of
+// checksummed frames, and is the same on a socket and in a file (docs/internals/agent.md).
 #pragma once
 
 #include "absl/status/statusor.h"
@@ -8,7 +10,8 @@
 namespace holdfast::agent {
 
 absl::Status WriteEstate(const v1::AgentEstate& estate, const base::FrameWriter::Sink& sink);
-// Reads no further than its end. DataLoss: cut, damaged, or of another format.
+// Reads one handoff state, and nothing after its end. Returns DataLoss if it is truncated, corrupt,
+// or in another format.
 absl::StatusOr<v1::AgentEstate> ReadEstate(base::FrameReader* frames);
 
 }  // namespace holdfast::agent

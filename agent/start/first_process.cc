@@ -21,7 +21,7 @@ namespace holdfast::agent {
 namespace {
 
 constexpr char kStandsInForVariable[] = "HOLDFAST_AGENT_STANDS_IN_FOR";
-constexpr int kKilledBySignal = 128;  // As shells report it.
+constexpr int kKilledBySignal = 128;  // Added to the signal number, as shells do.
 constexpr timespec kStandInStep = {.tv_sec = 0, .tv_nsec = 50'000'000};
 
 pid_t PidIn(const char* variable) {
@@ -30,9 +30,10 @@ pid_t PidIn(const char* variable) {
       base::ParseWhole<int64_t>(text != nullptr ? text : "", 1, INT32_MAX).value_or(0));
 }
 
-// Waits for one signal, or for `timeout` if it is given. Returns the agent's process id.
+// Waits for one signal and forwards it, or waits until `timeout` if that is given. Returns the pid
+// of the current agent process.
 pid_t PassSignalOn(pid_t agent, const timespec* timeout, bool wake_for_children) {
-  // A successor's id comes first: it is sent before the end of the one that sends it.
+  // Check for the pid of a new successor first. An agent process sends it before it exits.
   sigset_t signals;
   sigemptyset(&signals);
   sigaddset(&signals, SIGRTMIN);
@@ -100,7 +101,7 @@ int StandInFor(base::Runtime* runtime, pid_t successor, const std::vector<std::s
   for (char** entry = environ; *entry != nullptr; ++entry) {
     environment.insert(environment.end() - 1, *entry);
   }
-  // This very program, even if a package has replaced its file.
+  // Execute this same binary, even if a package upgrade has replaced its file.
   execve("/proc/self/exe", words.data(), environment.data());
   return AwaitLastSuccessor(successor);
 }

@@ -1,5 +1,7 @@
-// After a reload the process that was started first stays, and stands in for its successors (Agent
-// H5). An init, a wrapper script or a supervisor takes the end of that process for the agent's.
+// Keeps the agent's original pid alive across graceful reloads, each of which starts a new process.
+// An init system, a wrapper script or a supervisor would take the exit of the original process for
+// the exit of the agent. That "first process" therefore stays, forwards signals to the newest agent
+// process, and exits with its exit code (Agent H5).
 #pragma once
 
 #include <sys/types.h>
@@ -13,26 +15,27 @@
 
 namespace holdfast::agent {
 
-// For successors: the id of the first process.
+// The environment variable that passes the pid of the first process to its successors.
 inline constexpr char kFirstProcessVariable[] = "HOLDFAST_AGENT_FIRST_PID";
 
-// In the first process, before it starts a successor: orphans become its children. Returns the
-// entry for the successor's environment.
+// Makes this process a subreaper, so that orphaned successors become its children. The first
+// process calls it before it starts a successor. Returns the entry for the successor's environment.
 std::string BecomeFirstProcess();
 
-// Runs `stop` while it passes signals on to `successor`. Then it replaces the process, to free its
-// memory, and waits for the end of the last successor. Returns that one's exit code.
-// REQUIRES: the agent's signals and that of TellFirstProcess are blocked in all threads.
+// Runs `stop` while it forwards signals to `successor`. Then it re-executes this binary to free the
+// process's memory, and waits for the last successor to exit. Returns that successor's exit code.
+// REQUIRES: the agent's signals, and SIGRTMIN for NotifyFirstProcess, are blocked in all threads.
 int StandInFor(base::Runtime* runtime, pid_t successor, const std::vector<std::string>& command,
                const std::function<void()>& stop);
-// For the start of main. Absent: this process is not the replaced one of StandInFor.
+// Call this at the start of main. If SuperviseSuccessors has re-executed this process, it continues
+// to supervise and returns the exit code. Otherwise it returns nullopt.
 std::optional<int> ResumeStandingIn();
 
-// In a successor. 0: no first process stands in for this one.
+// In a successor, returns the pid of the first process, or 0 if none supervises this process.
 pid_t FirstProcess();
-// This process is killed when the first one is.
+// Arranges for this process to be killed when the first process is.
 void EndWithFirstProcess(base::Runtime* runtime);
-// This process has handed over.
+// Tells the first process that `successor` has replaced this process in a graceful reload.
 void TellFirstProcess(pid_t successor);
 
 }  // namespace holdfast::agent

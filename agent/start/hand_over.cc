@@ -25,12 +25,13 @@ constexpr std::string_view kReady = "R";
 constexpr std::string_view kFailed = "F";
 constexpr size_t kWordBytesMax = 4096;
 
-// The old one's end, with one deadline for all that is said.
+// The old process's end of the socket pair, with one deadline for the whole exchange.
 class Channel {
  public:
   Channel(base::Runtime* runtime, base::OwnedFd fd) : runtime_(runtime), fd_(std::move(fd)) {}
 
-  // Aborted: it has closed its end without a word.
+  // Waits for the message `letter`. Returns Aborted if the new process closed its end without a
+  // message.
   absl::Status Expect(std::string_view letter) const {
     if (absl::Status status = Await(POLLIN); !status.ok()) return status;
     std::array<char, kWordBytesMax> bytes{};
@@ -46,7 +47,7 @@ class Channel {
     while (!bytes.empty()) {
       if (absl::Status status = Await(POLLOUT); !status.ok()) return status;
       const ssize_t sent = send(fd_.get(), bytes.data(), bytes.size(), MSG_DONTWAIT | MSG_NOSIGNAL);
-      if (sent < 0 && errno != EAGAIN) return Expect(kReady);  // it may have said why
+      if (sent < 0 && errno != EAGAIN) return Expect(kReady);  // It may have sent a reason.
       if (sent > 0) bytes.remove_prefix(sent);
     }
     return absl::OkStatus();
@@ -111,7 +112,7 @@ absl::StatusOr<v1::AgentEstate> Predecessor::AskForEstate() const {
   return ReadEstate(&frames);
 }
 
-// One that has gone meanwhile needs no word.
+// Errors are ignored, because a process that has exited meanwhile needs no message.
 void Predecessor::SayReady() {
   if (exists())
     base::WriteAll(std::exchange(channel_, base::OwnedFd()).get(), kReady).IgnoreError();

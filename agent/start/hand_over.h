@@ -1,12 +1,16 @@
-// The two ends of a hand-over (Agent H1, H2, H4).
+// The protocol of a graceful reload, in which a running agent is replaced by a new process that
+// inherits its listening sockets (Agent H1, H2, H4). The two processes talk over a socket pair:
 //
-//   old one                              successor
-//   starts it, with the sockets  ──►     loads the copies
-//                                ◄──     'L'
-//   the estate                   ──►     catches up, accepts
-//   drains and ends              ◄──     'R'          or at any time: 'F', why, and its end
+//   old process (predecessor)             new process (successor)
+//   starts it, with the sockets    -->    loads its mirrors
+//                                  <--    'L' (loaded)
+//   sends the handoff state        -->    catches up, accepts connections
+//   drains its calls and exits     <--    'R' (ready)
 //
-// The two may be of different releases: the letters stay. Threads: one. All block.
+// At any point, the new process may instead send 'F' (failed) and a reason, and exit. The two
+// processes may be of different releases, so these letters must not change.
+//
+// All functions block, and are for use by one thread.
 #pragma once
 
 #include <sys/types.h>
@@ -29,19 +33,23 @@ inline constexpr absl::Duration kSuccessorTimeMax = absl::Seconds(30);
 struct Succession {
   std::vector<std::string> command;
   std::vector<std::string> environment;
-  std::vector<int> descriptors;  // the listening sockets and the lock
+  std::vector<int> descriptors;  // The listening sockets and the directory lock.
 };
-// The pid of a successor that accepts. After an error there is none any more.
+// Runs the old process's side of the protocol, and returns the pid of the new process once that
+// accepts connections. `state` is called to produce the handoff state. After an error, the new
+// process no longer exists.
 absl::StatusOr<pid_t> StartSuccessor(base::Runtime* runtime, const Succession& succession,
                                      absl::FunctionRef<v1::AgentEstate()> estate);
 
+// The new process's connection to the old one.
 class Predecessor {
  public:
-  // An invalid `channel`: there is none.
+  // An invalid `channel` means that there is no previous process.
   explicit Predecessor(base::OwnedFd channel) : channel_(std::move(channel)) {}
   bool exists() const { return channel_.valid(); }
 
-  // Once the copies are loaded: what it has by then reaches at least as far.
+  // Requests the handoff state. Call this after loading the mirrors, so that the old process's
+  // state reaches at least as far as they do.
   absl::StatusOr<v1::AgentEstate> AskForEstate() const;
   void SayReady();
   void SayFailed(std::string_view why);

@@ -12,7 +12,7 @@ namespace {
 
 constexpr int kFirstInherited = 3;
 
-// 0: it is not there, or no number.
+// Reads and unsets the variable. Returns 0 if it is missing or not a number.
 int TakeNumber(const char* variable) {
   const char* const text = getenv(variable);
   const int64_t number = base::ParseWhole<int64_t>(text ? text : "", 0, INT32_MAX).value_or(0);

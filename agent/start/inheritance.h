@@ -1,5 +1,5 @@
-// The descriptors that an agent is started with: by a service manager (sd_listen_fds(3)), or by its
-// predecessor (Agent H1).
+// Collects the file descriptors that an agent inherits at startup, either from a service manager
+// (sd_listen_fds(3)) or from the previous agent process in a graceful reload (Agent H1).
 #pragma once
 
 #include <vector>
@@ -8,19 +8,21 @@
 
 namespace holdfast::agent {
 
-// How many there are, from descriptor 3 on, which is the channel. Not LISTEN_FDS: that goes with
-// the child's own pid, which nobody knows before posix_spawn.
+// The environment variable with the number of descriptors that the previous agent passes. They
+// start at descriptor 3, which is the channel to that agent. LISTEN_FDS cannot be used, because it
+// requires the child's pid, which is unknown before posix_spawn.
 inline constexpr char kInheritsVariable[] = "HOLDFAST_AGENT_INHERITS";
-// Set along a line of successors whose first had sockets of a service manager.
+// This variable is set for all successors of an agent that got sockets from a service manager.
 inline constexpr char kManagedVariable[] = "HOLDFAST_AGENT_MANAGED";
 
 struct Inheritance {
   std::vector<base::OwnedFd> sockets;
-  bool managed = false;       // a service manager may have made them
-  base::OwnedFd predecessor;  // a channel; invalid: there is none
-  base::OwnedFd lock;         // of its directory
+  bool managed = false;  // A service manager may have created the sockets.
+  base::OwnedFd predecessor;  // The channel to the previous agent, if valid.
+  base::OwnedFd lock;  // The lock on the previous agent's directory.
 
-  // Takes the variables out of the environment. REQUIRES: no other thread is there yet.
+  // Takes ownership of the descriptors, and removes their variables from the environment.
+  // REQUIRES: no other thread has been started.
   static Inheritance Take();
 };
 

@@ -40,7 +40,7 @@ Address OfPath(const std::string& path) {
   return address;
 }
 
-// Where a socket listens, as a listener of the file would say it.
+// Converts a socket address to the form in which the configuration names a listener.
 ListenerConfig PlaceOf(const Address& address) {
   ListenerConfig place;
   if (address.storage.ss_family == AF_UNIX) {
@@ -88,7 +88,7 @@ bool IsFor(const ListenerConfig& place, const ListenerConfig& listener) {
   });
 }
 
-// Invalid: errno says why.
+// On failure, returns an invalid descriptor and sets errno.
 base::OwnedFd Connect(const Address& address) {
   base::OwnedFd socket_fd(socket(address.storage.ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0));
   setsockopt(socket_fd.get(), SOL_SOCKET, SO_RCVTIMEO, &kFetchTimeMax, sizeof(kFetchTimeMax));
@@ -114,7 +114,8 @@ absl::Status SetAccess(const ListenerConfig& listener, std::optional<mode_t> mod
   return absl::OkStatus();
 }
 
-// With the defaults too: what the file no longer says no longer holds.
+// Sets the socket's mode and group, including the defaults, so that a setting that was removed from
+// the configuration no longer applies.
 absl::Status SetAllAccess(const ListenerConfig& listener) {
   return SetAccess(listener, listener.mode.value_or(ListenerConfig::kDefaultMode),
                    listener.group.value_or(getegid()));
@@ -126,14 +127,14 @@ absl::StatusOr<server::ListenSockets> OpenUnix(const ListenerConfig& listener) {
     if (!S_ISSOCK(info.st_mode))
       return CannotListen(listener, "the path exists and is not a socket");
     if (Connect(address).valid()) return CannotListen(listener, "another process listens there");
-    if (errno == ECONNREFUSED) unlink(listener.path.c_str());  // of a process that has ended
+    if (errno == ECONNREFUSED) unlink(listener.path.c_str());  // Its process has exited.
   }
   base::OwnedFd socket_fd(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
   if (bind(socket_fd.get(), address.get(), address.size) != 0) {
     return CannotListen(listener,
                         errno == ENOENT ? "its directory does not exist" : strerror(errno));
   }
-  // Before anybody can connect.
+  // Set the permissions before any client can connect.
   absl::Status status = SetAllAccess(listener);
   if (!status.ok()) return status;
   if (listen(socket_fd.get(), SOMAXCONN) != 0) return CannotListen(listener, strerror(errno));
@@ -148,7 +149,8 @@ absl::StatusOr<server::ListenSockets> OpenTcp(const ListenerConfig& listener) {
                                                                    {{"--listen", "\"listen\""}}));
 }
 
-// A socket that a service manager has made is not.
+// Returns true if this user owns the listener's unix socket, which is not so if a service manager
+// created it.
 bool IsOwn(const ListenerConfig& listener) {
   struct stat info = {};
   return listener.is_unix() && stat(listener.path.c_str(), &info) == 0 && info.st_uid == geteuid();

@@ -1,4 +1,5 @@
-// The sockets of the listeners: taken over where there are any, else opened.
+// Sets up the listening sockets of the agent. Inherited sockets are reused, and the others are
+// opened.
 #pragma once
 
 #include <string>
@@ -11,13 +12,18 @@
 
 namespace holdfast::agent {
 
-// Of each listener. Of those `given`, a predecessor's that the file no longer names are
-// closed; a service manager's are an error, for its callers would wait for ever.
+// Returns the sockets of each listener. `given` are the inherited sockets, which come from the
+// previous agent process if `by_predecessor` is true, and otherwise from a service manager.
+// `managed` is true if a service manager may have created them originally.
+//
+// A socket of the previous agent that is no longer configured is closed. Such a socket from a
+// service manager is an error, because its callers would wait forever.
 absl::StatusOr<std::vector<server::ListenSockets>> OpenSockets(
     const std::vector<ListenerConfig>& listeners, std::vector<base::OwnedFd> given,
     bool by_predecessor, bool managed);
 
-// The body of the answer to GET `path`, from whoever listens there.
+// Sends an HTTP GET for `path` to whichever process listens on the listener's address, and returns
+// the body of the response.
 absl::StatusOr<std::string> FetchPage(const ListenerConfig& listener, const std::string& path);
 
 }  // namespace holdfast::agent

@@ -47,7 +47,8 @@ std::string_view TokenOf(const server::CallContext& context) {
   constexpr absl::string_view kScheme = "Bearer ";
   std::string_view token = context.Metadata("token").value_or("");
   if (token.empty()) token = context.Metadata("authorization").value_or("");
-  // Until a member would drop no more: what it took for no token would be the agent's certificate.
+  // Strip every scheme prefix that a member would strip. If the member ended up with no token, it
+  // would authenticate the call by the agent's certificate.
   while (absl::StartsWithIgnoreCase(base::ToAbsl(token), kScheme)) {
     token.remove_prefix(kScheme.size());
   }

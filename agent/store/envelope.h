@@ -1,4 +1,5 @@
-// What goes to a member beside a call's messages, and what comes back beside its answer.
+// The parts of a gRPC call other than its messages, for calls that the agent sends to a member.
+// Envelope describes the request, and Reply describes the outcome.
 #pragma once
 
 #include <optional>
@@ -21,12 +22,13 @@ namespace holdfast::agent {
 using Metadata = std::vector<std::pair<std::string, std::string>>;
 
 struct Envelope {
-  std::string path;  // /package.Service/Method
+  std::string path;  // In the form /package.Service/Method.
   Identity identity = Identity::kCaller;
-  std::string token = {};                              // the caller's; empty: it has none
-  Metadata metadata = {};                              // without a token
-  absl::Duration deadline = absl::InfiniteDuration();  // by Runtime::Now()
-  // The agent asks for itself: callers who take all places must not keep rights from ending.
+  std::string token = {};  // The caller's auth token, or empty.
+  Metadata metadata = {};  // Excludes the token.
+  absl::Duration deadline = absl::InfiniteDuration();  // On the clock of Runtime::Now().
+  // True if the agent makes the call for its own purposes. Such a call is exempt from the limits on
+  // forwarded calls, so that callers who exhaust them cannot delay the revocation of a permission.
   bool own = false;
 
   static Envelope Of(std::string path, Identity identity, const server::CallContext& context,
@@ -35,19 +37,21 @@ struct Envelope {
 
 struct Reply {
   grpc::Status status;
-  bool sent = true;            // false: no member has seen the call
-  grpc::ByteBuffer body = {};  // of a call with one answer, if it is OK
+  bool sent = true;  // False if no member has seen the call.
+  grpc::ByteBuffer body = {};  // The response of a successful unary call.
   Metadata trailers = {};
 };
 
 std::optional<std::string_view> Find(const Metadata& metadata, std::string_view key);
-// What the trailers of an answer say about its age.
+// Parses the trailers that report how stale a member's response can be.
 internal::AgeReport AgeIn(const Metadata& trailers);
 
-// Auth I1. Empty: there is none.
+// Returns the caller's auth token from the `token` or `authorization` metadata, or an empty string
+// if there is none (Auth I1).
 std::string_view TokenOf(const server::CallContext& context);
 
-// False for what belongs to one hop, and for what gRPC would end the process over.
+// Returns false for metadata that applies to only one hop, and for metadata that would make gRPC
+// abort the process.
 bool MayPassOn(std::string_view key, std::string_view value);
 
 }  // namespace holdfast::agent

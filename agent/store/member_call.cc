@@ -15,7 +15,7 @@ bool NeedsAgentsLogin(const Envelope& envelope, const grpc::Status& status) {
          internal::AuthWordOf(status) == internal::AuthWord::kNoLogin;
 }
 
-// A read may meet two silent members of five.
+// In a cluster of five, a read may try two unreachable members.
 constexpr int kResendsMax = 2;
 
 SilenceWatch::Kind KindOf(const Envelope& envelope) {
@@ -26,7 +26,8 @@ SilenceWatch::Kind KindOf(const Envelope& envelope) {
   return waits ? SilenceWatch::Kind::kWait : SilenceWatch::Kind::kRequest;
 }
 
-// Turns the cancellation of a call that was given up into a lost connection, and says if it did.
+// If the watchdog cancelled the call, changes its status to UNAVAILABLE, as for a lost connection,
+// and returns true.
 bool EndedInSilence(bool given_up, grpc::Status& status) {
   if (!given_up || status.error_code() != grpc::StatusCode::CANCELLED) return false;
   status = {
@@ -119,7 +120,7 @@ void MemberCall::OnEnd(Try& attempt) {
   if (!NeedsAgentsLogin(envelope_, reply.status) || std::exchange(logged_in_again_, true)) {
     return End(std::move(reply));
   }
-  // Refused before any effect.
+  // The call was rejected before it had any effect, so it can be sent again.
   members_.LogInAgain(attempt.way,
                       [self = shared_from_this(), reply = std::move(reply)](bool again) mutable {
                         again ? self->Find() : self->End(std::move(reply));
@@ -199,7 +200,7 @@ void MemberStream::Write(const grpc::ByteBuffer& message, absl::AnyInvocable<voi
     given_up_ = true;
     return context_.TryCancel();
   }
-  // A write that fails says no more than the read that follows.
+  // A failed write is not reported, because the next read reports the same failure.
   stream_->Write(message, Tag([self = shared_from_this(), then = std::move(then)](bool ok) mutable {
                    if (ok) std::move(then)();
                  }));
@@ -227,7 +228,7 @@ void MemberStream::OnFinished() {
   EndedInSilence(given_up_, status_);
   Reply reply = members_.Conclude(envelope_, way_, context_, status_);
   if (!NeedsAgentsLogin(envelope_, reply.status)) return End(std::move(reply));
-  // Its messages are gone: the caller has to send them again.
+  // The stream's messages are not kept, so the caller has to send them again.
   LogInAgain([self = shared_from_this(), reply = std::move(reply)](bool again) mutable {
     if (again) reply.status = LoggedInAgain();
     self->End(std::move(reply));

@@ -1,6 +1,10 @@
-// One call to a member, in bytes: sent once, on a connection that stands (Agent R5). Only a read
-// is sent again, if its member turns out to be silent, and any call that a replaced store refused.
-// Threads: all. Callbacks run inside Start or on the library's thread, and must not block.
+// gRPC calls from the agent to a member, with raw bytes as messages. A call is sent once, on an
+// established connection (Agent R5). There are two exceptions: a read is sent again if its member
+// turns out to be unreachable, and any call is sent again if it was rejected by a store that a
+// restore or a forced recovery has replaced.
+//
+// These classes are thread-safe. Callbacks run inside Start or on the client library's thread, and
+// must not block.
 #pragma once
 
 #include <atomic>
@@ -17,13 +21,14 @@ namespace holdfast::agent {
 
 using OnReply = absl::AnyInvocable<void(Reply) &&>;
 
-// How a stream ends that was refused for the agent's old token.
+// Returns the status for a stream that was rejected because the agent's token was outdated. It
+// tells the caller to retry.
 grpc::Status LoggedInAgain();
 
-// One request, one answer.
+// A unary call.
 class MemberCall : public std::enable_shared_from_this<MemberCall> {
  public:
-  // `done` runs exactly once. The handle may be dropped.
+  // Starts the call. `done` runs exactly once, even if the returned pointer is dropped.
   static std::shared_ptr<MemberCall> Start(Members* members, Envelope envelope,
                                            const grpc::ByteBuffer& request, OnReply done);
   void Cancel();
@@ -43,28 +48,30 @@ class MemberCall : public std::enable_shared_from_this<MemberCall> {
   OnReply done_;
   bool logged_in_again_ = false;
   int resends_ = 0;
-  internal::EndpointFlags replaced_;  // The endpoints that have refused it for that reason.
-  Reply refusal_;                     // The last of those refusals.
+  internal::EndpointFlags replaced_;  // The endpoints that rejected the call as replaced stores.
+  Reply refusal_;  // The last of those rejections.
 
   std::mutex mutex_;
   bool cancelled_ = false;
   std::weak_ptr<Try> try_;
 };
 
-// Any number of both. One read and one write at a time, and none before `opened`.
+// A bidirectional stream. At most one read and one write may be in flight, and none before `opened`
+// has run.
 class MemberStream : public std::enable_shared_from_this<MemberStream> {
  public:
-  // `ended` runs exactly once: without `opened`, if nothing was sent; else after a read has found
-  // the end, or after Cancel.
+  // Starts the stream. `ended` runs exactly once. If nothing was sent, it runs without `opened`.
+  // Otherwise it runs after a read has reached the end of the stream, or after Cancel.
   static std::shared_ptr<MemberStream> Start(Members* members, Envelope envelope,
                                              absl::AnyInvocable<void() &&> opened, OnReply ended);
 
-  // The callbacks are dropped once the stream is over.
+  // The callbacks of Read and Write are dropped once the stream has ended.
   void Read(absl::AnyInvocable<void(grpc::ByteBuffer) &&> then);
   void Write(const grpc::ByteBuffer& message, absl::AnyInvocable<void() &&> then);
   void EndWriting();
   void Cancel();
-  // The member has said inside the stream that it does not know the agent's token.
+  // Call this if a message in the stream says that the member does not accept the agent's token.
+  // `done` receives whether the agent has a new token.
   void LogInAgain(absl::AnyInvocable<void(bool) &&> done) {
     members_.LogInAgain(way_, std::move(done));
   }
@@ -73,7 +80,7 @@ class MemberStream : public std::enable_shared_from_this<MemberStream> {
   MemberStream(Members* members, Envelope envelope, OnReply ended)
       : members_(*members), envelope_(std::move(envelope)), ended_(std::move(ended)) {}
   void Open(Members::Way way, absl::AnyInvocable<void() &&> opened);
-  // What was under way is done. False: the stream is over.
+  // Handles the completion of the open or of a read. Returns false if the stream has ended.
   bool GoesOn(bool ok);
   void FinishLocked();
   void OnFinished();
@@ -89,11 +96,11 @@ class MemberStream : public std::enable_shared_from_this<MemberStream> {
   grpc::ByteBuffer incoming_;
   grpc::Status status_;
   SilenceWatch::Entry watched_;
-  uint64_t stores_version_ = 0;         // when it was opened
-  std::atomic<bool> given_up_ = false;  // for its member's silence
+  uint64_t stores_version_ = 0;  // The version of the known stores at the time of opening.
+  std::atomic<bool> given_up_ = false;  // The member is unreachable or was replaced.
 
   std::mutex mutex_;
-  bool busy_ = true;  // with opening or a read, whose end looks at `cancelled_`
+  bool busy_ = true;  // The open or a read is in flight. Its completion checks `cancelled_`.
   bool cancelled_ = false;
   bool finishing_ = false;
 };

@@ -17,9 +17,9 @@ namespace {
 
 using internal::Outcome;
 
-// What a channel allows itself for connecting, with TLS.
+// The time that a channel allows itself for connecting, including TLS.
 constexpr absl::Duration kConnectTimeMax = absl::Milliseconds(1500);
-// No store takes it, and none without auth minds it.
+// A placeholder token. A cluster with auth enabled rejects it, and one without auth ignores it.
 constexpr char kNobodysToken[] = "none";
 
 class Step final : public internal::Event {
@@ -67,7 +67,7 @@ struct Members::Search {
   Identity identity;
   Found found;
   internal::EndpointFlags tried = {};
-  absl::Duration give_up = {};  // on the endpoint that is being tried
+  absl::Duration give_up = {};  // For the endpoint that is being tried.
 };
 
 void Members::Find(Identity identity, Found found, internal::EndpointFlags refused) {
@@ -78,7 +78,8 @@ void Members::Find(Identity identity, Found found, internal::EndpointFlags refus
     return dispatcher_.monitor().AfterFirstChoice(
         [this, search = std::move(search)]() mutable { TryNext(std::move(search)); });
   }
-  // If that fails, the member or its absence says what is to be said.
+  // If the login fails, continue anyway. The member's response, or the failure to reach one, gives
+  // the right error.
   logins->Renew(0, std::nullopt, [this, search = std::move(search)](const absl::Status&) mutable {
     TryNext(std::move(search));
   });
@@ -133,12 +134,13 @@ void Members::Await(std::unique_ptr<Search> search, Way way) {
 
 void Members::Address(const Envelope& envelope, const Way& way,
                       grpc::ClientContext* context) const {
-  // Beyond what gRPC is told of, the caller's own end cancels the call.
+  // A deadline that is too distant is not passed to gRPC. The end of the caller's own call then
+  // cancels this one.
   if (const absl::Duration left = envelope.deadline - runtime_->Now();
       left < internal::kLongestWait) {
     context->set_deadline(internal::GrpcDeadlineIn(left));
   }
-  // The member has to be as new as what either the caller or the agent has seen.
+  // The member's store has to be at least as new as any that the caller or the agent has seen.
   std::string seen = dispatcher_.stores().Header();
   for (const auto& [key, value] : envelope.metadata) {
     if (key == protocol::kStoreKey) {
@@ -153,7 +155,8 @@ void Members::Address(const Envelope& envelope, const Way& way,
     const bool legal = MayPassOn("token", envelope.token);
     return context->AddMetadata("token", legal ? envelope.token : kNobodysToken);
   }
-  // Agent A1: a call without a token would be taken for whom the certificate names.
+  // A call without a token would be authenticated as the user in the agent's certificate (Agent
+  // A1).
   if (has_certificate_ && envelope.path != internal::PathOf(internal::Method::kAuthenticate)) {
     context->AddMetadata("token", kNobodysToken);
   }
@@ -165,10 +168,10 @@ Reply Members::Conclude(const Envelope& envelope, const Way& way,
   const bool writes = of_keys && !envelope.path.ends_with("/Range");
   const Outcome outcome = internal::Classify(status, {.write = writes});
   if (internal::Reached(outcome)) dispatcher_.monitor().OnHeard(way.endpoint);
-  // Callers hang up, and a lock may take as long as it likes: neither is the member's fault.
+  // Callers disconnect, and a lock may wait indefinitely. Neither is the member's fault.
   const bool tells = status.error_code() == grpc::StatusCode::UNAVAILABLE ||
                      (of_keys && status.error_code() != grpc::StatusCode::CANCELLED);
-  // Nor is it a fault that a caller names a store which the agent has never seen.
+  // Nor is it the member's fault if a caller names a store that the agent has never seen.
   const bool by_caller = outcome == Outcome::kReplaced &&
                          dispatcher_.stores().MayBeBehind(
                              agent::Find(envelope.metadata, protocol::kStoreKey).value_or(""));
@@ -176,7 +179,8 @@ Reply Members::Conclude(const Envelope& envelope, const Way& way,
     const bool answered = outcome == Outcome::kOk || outcome == Outcome::kRefused;
     dispatcher_.router().Report(way.endpoint, outcome, /*needs_quorum=*/writes || !answered);
   }
-  // The newer store was seen after the call began, or the member's release checks no requests.
+  // Reject a response from a replaced store. This happens if the newer store was seen after the
+  // call began, or if the member's release does not check requests.
   if (const absl::Status replaced = dispatcher_.stores().Admit(internal::StoreTold(context));
       !replaced.ok() && status.ok()) {
     dispatcher_.router().Report(way.endpoint, Outcome::kReplaced, /*needs_quorum=*/false);
@@ -187,14 +191,16 @@ Reply Members::Conclude(const Envelope& envelope, const Way& way,
   Reply reply = {.status = status};
   if (envelope.identity == Identity::kCaller && envelope.token.empty() &&
       status.error_message() == server::ErrInvalidAuthToken().message()) {
-    reply.status = server::ToGrpc(server::ErrUserEmpty());  // the token was not the caller's
+    // The invalid token was the placeholder.
+    reply.status = server::ToGrpc(server::ErrUserEmpty());
   }
   for (const auto& [key, value] : context.GetServerTrailingMetadata()) {
     const std::string_view name(key.data(), key.size());
     const std::string_view text(value.data(), value.size());
     if (MayPassOn(name, text)) reply.trailers.emplace_back(name, text);
   }
-  // A revocation must not wait because one member is silent or cut off.
+  // Avoid a member whose permission data is old, because a revocation must not wait for one member
+  // that is unreachable or partitioned.
   const bool outdated =
       status.ok() ? AgeIn(reply.trailers).age.value_or(absl::InfiniteDuration()) > kFreshWithin
                   : status.error_code() == grpc::StatusCode::DEADLINE_EXCEEDED;

@@ -1,7 +1,10 @@
-// The way to the store for calls that are passed on (Agent R5): which member, in whose name, and
-// how many at once. It shares connections, and what is known of each member's health, with the
+// MemberClient connects the calls that the agent forwards to the cluster (Agent R5). It chooses a
+// member, attaches the caller's or the agent's credentials, and limits how many calls are in
+// flight. It shares its connections, and its knowledge of each member's health, with the client
 // library's own calls.
-// Threads: all. Callbacks run inside the call or on the library's thread, and must not block.
+//
+// This class is thread-safe. Callbacks run inside the call or on the client library's thread, and
+// must not block.
 #pragma once
 
 #include <atomic>
@@ -25,43 +28,47 @@ namespace holdfast::agent {
 inline constexpr size_t kPassedCallsMax = 10'000;
 inline constexpr size_t kPassedBytesMax = size_t{64} << 20;
 
-// For gRPC's completion queue: runs `then` once, on the library's thread.
+// Returns a tag for gRPC's completion queue. It runs `then` once, on the client library's thread.
 void* Tag(absl::AnyInvocable<void(bool ok) &&> then);
 
-// "holdfast: not sent: WHY".
+// Returns the reply for a call that reached no member. Its message is "holdfast: not sent: WHY".
 Reply NotSent(absl::StatusCode code, std::string_view why);
 
 class Members {
  public:
-  // `dispatcher` outlives it. `has_certificate`: the agent's connections could name a user.
+  // `dispatcher` must outlive this object. `has_certificate` is true if the agent's connections
+  // present a client certificate, which could identify a user.
   Members(base::Runtime* runtime, internal::Dispatcher* dispatcher, bool has_certificate)
       : runtime_(runtime),
         dispatcher_(*dispatcher),
         has_certificate_(has_certificate),
         silence_(runtime, dispatcher) {}
 
-  // A place among the calls under way, until its last copy goes. Null: there is none.
+  // A Ticket counts one call and its bytes against the limits, until its last copy is destroyed.
+  // Admit returns null if a limit is reached, and OverloadedReply is the reply for that case.
   using Ticket = std::shared_ptr<const void>;
   Ticket Admit(size_t bytes);
   static Reply NoRoom();
 
-  // A connection that stands.
+  // An established connection to a member.
   struct Way {
     size_t endpoint = 0;
     std::shared_ptr<grpc::Channel> channel;
-    internal::Logins::Pass pass;  // with Identity::kAgent
+    internal::Logins::Pass pass;  // The agent's login. Set only with Identity::kAgent.
   };
-  // An error says why there is none; nothing has been sent.
+  // Receives a connection, or the reason why there is none. In that case nothing has been sent.
   using Found = absl::AnyInvocable<void(absl::StatusOr<Way>) &&>;
-  // Endpoints in `refused` are left out.
+  // Chooses a member and connects to it. The endpoints in `excluded` are not tried.
   void Find(Identity identity, Found found, internal::EndpointFlags refused = {});
 
-  // Gives a call its deadline, metadata and token.
+  // Sets the deadline, the metadata and the auth token of a call.
   void Address(const Envelope& envelope, const Way& way, grpc::ClientContext* context) const;
-  // How that call has ended; the next one is steered by it.
+  // Builds the reply for a call that has ended, and reports the outcome so that it affects the
+  // routing of later calls.
   Reply Conclude(const Envelope& envelope, const Way& way, const grpc::ClientContext& context,
                  const grpc::Status& status);
-  // A member did not know the agent's token. `done`: whether there is another now.
+  // Logs in again after a member has rejected the agent's token. `done` receives whether there is a
+  // new token.
   void LogInAgain(const Way& way, absl::AnyInvocable<void(bool) &&> done);
 
   grpc::CompletionQueue* queue() { return dispatcher_.loop().queue(); }

@@ -17,11 +17,12 @@ namespace {
 
 constexpr char kWhoAmIPath[] = "/holdfast.v1.Access/WhoAmI";
 constexpr absl::Duration kWhoAmITimeMax = absl::Seconds(2);
-// After a refusal, or no answer: a change is to count soon, and to cost the store little.
+// How soon a token is rechecked after a denial or a missing response. A change should take effect
+// quickly, at little cost to the cluster.
 constexpr absl::Duration kAskAgainAfter = absl::Milliseconds(250);
 constexpr absl::Duration kReadersTick = absl::Milliseconds(100);
 constexpr absl::Duration kPollEvery = absl::Seconds(1);
-// For an idle token that the auth version says nothing about.
+// How often an idle token is rechecked if the auth version does not show whether it is still valid.
 constexpr absl::Duration kRenewIdleEvery = absl::Seconds(30);
 constexpr size_t kRenewalsAtOnce = 16;
 
@@ -32,7 +33,7 @@ std::string DigestOf(std::string_view token) {
   return digest;
 }
 
-// A JWT ends by the wall clock (Auth T6).
+// A JWT expires by the wall clock (Auth T6).
 bool CanExpire(std::string_view token) { return !token.empty() && !token.starts_with("hf1"); }
 
 }  // namespace
@@ -49,7 +50,8 @@ void Readers::LoadFromDisk() { file_.Load(&table_); }
 
 void Readers::Inherit(const v1::AgentEstate& estate, const base::ClockSample& asked) {
   for (const v1::AgentEstate::Rights& record : estate.rights()) file_.Take(record, &table_);
-  // The predecessor has gone on while this process waited for its copies.
+  // Merge the file too, because the old process kept updating it while this one waited for its
+  // mirrors.
   RightsTable written([](const Reader*, const Era&, const Said*) {});
   if (!estate.rights().empty()) file_.Load(&written);
   for (const Reader& reader : written.readers()) {
@@ -62,7 +64,8 @@ void Readers::Inherit(const v1::AgentEstate& estate, const base::ClockSample& as
       }
     }
   }
-  // Earlier releases do not say which store has answered, and an empty one has auth off.
+  // Earlier releases do not record which store has responded, and an empty store has auth disabled,
+  // so such results are skipped.
   const Era of_copies = {store_seen_().incarnation};
   for (const v1::AgentEstate::Reader& reader : estate.readers()) {
     if (!reader.rights().auth_enabled()) continue;
@@ -94,15 +97,15 @@ void Readers::Close(bool for_successor) {
   file_.Close();
 }
 
-// --- judging ---
+// --- Authorizing reads ---
 
 bool Readers::IsCurrent(const Reader& reader, const Era& era, const Said& said) const {
-  if (era_.incarnation == 0) return false;  // Nobody has answered this process yet.
-  if (era != era_) return true;             // The store that could renew it is not there.
+  if (era_.incarnation == 0) return false;  // No member has responded to this process yet.
+  if (era != era_) return true;  // The store that could renew the result is absent.
   const absl::Duration now = runtime_->Now();
   const Said* const state = table_.StateOf(era);
   if (state != nullptr && said.version() != 0 && said.version() < state->version()) return false;
-  // An idle token may have expired, which changes no version.
+  // An idle token may have expired, which does not change the auth version.
   return now - reader.asked_at < kRightsStandFor;
 }
 
@@ -137,7 +140,8 @@ void Readers::Judge(std::string_view token, std::vector<Wanted> wanted, Done don
     const absl::Duration since = now - reader->asked_at;
     const bool in_doubt = verdict.status->ok() ? !verdict.current : since >= kAskAgainAfter;
     waits = in_doubt && !silent_;
-    // A token in use is asked about in any case, so that the member sees it used (Auth T3).
+    // A token in use is rechecked in any case, so that the member sees it used and does not expire
+    // it (Auth T3).
     due = waits || since >= kRightsStandFor;
   }
   const bool asks = due && asking_.try_emplace(digest).second;
@@ -147,7 +151,7 @@ void Readers::Judge(std::string_view token, std::vector<Wanted> wanted, Done don
   if (!waits) std::move(done)(verdict.status.value_or(absl::UnknownError("")));
 }
 
-// --- asking ---
+// --- Querying the cluster ---
 
 void Readers::Ask(std::optional<std::string> token) {
   v1::WhoAmIRequest request;
@@ -177,10 +181,10 @@ std::optional<std::pair<Era, Said>> Readers::Read(const Reply& reply,
   }
   const std::optional<std::string_view> told = Find(reply.trailers, server::kIncarnationKey);
   uint64_t incarnation = internal::ParseIncarnation(told);
-  if (told.has_value() && incarnation == 0) return std::nullopt;  // It has no cluster's data yet.
+  if (told.has_value() && incarnation == 0) return std::nullopt;  // The member has no data yet.
   if (incarnation == 0) {
-    // Members of 0.12.0 and before do not tell it. While the mirrors are not connected, an answer
-    // that opens everything may come from an empty store.
+    // Members of 0.12.0 and earlier do not report the incarnation. While the mirrors are not
+    // connected, a result that allows everything may come from an empty store.
     if (said.refusal.ok() && !said.rights.auth_enabled() && !seen.live) return std::nullopt;
     incarnation = seen.incarnation;
   }
@@ -222,7 +226,8 @@ void Readers::OnAnswer(const std::string& token, const base::ClockSample& asked,
                   "holdfast: this agent's mirror comes from a different store than the one that "
                   "responds now, and the caller's token was never verified with the original store")
             : said.refusal;
-    // What a store says that no copy is from would only push useful answers out.
+    // Do not cache a result from a store that no mirror's data is from. It would only evict useful
+    // results.
     const uint64_t incarnation = era.incarnation;
     const auto asks_for_it = [incarnation](const Waiter& waiter) {
       return std::ranges::any_of(waiter.wanted, [incarnation](const Wanted& one) {
@@ -253,7 +258,7 @@ void Readers::OnAnswer(const std::string& token, const base::ClockSample& asked,
   if (more) timers_.Post([this] { Renew(); });
 }
 
-// --- keeping idle tokens current ---
+// --- Keeping idle tokens current ---
 
 void Readers::PlanRenewals() {
   const absl::Duration now = runtime_->Now();
@@ -272,7 +277,7 @@ void Readers::PlanRenewals() {
     const bool unproven = version == 0 || said.version() == 0 || said.expires;
     const bool idle = now - reader.used_at > kReaderIdleMax;
     if (!idle && !outdated && !(unproven && now - reader.asked_at >= kRenewIdleEvery)) continue;
-    // What cannot be renewed may have been revoked.
+    // A result that cannot be renewed may have been revoked, so it is dropped.
     if (!reader.token.has_value() || idle) {
       lost.push_back(reader.digest);
     } else {
@@ -286,7 +291,7 @@ void Readers::Renew() {
   std::vector<std::string> tokens;
   {
     const std::lock_guard lock(mutex_);
-    // At least one, however many questions callers have caused.
+    // Renew at least one token, however many queries of callers are in flight.
     while (!silent_ && !to_renew_.empty() && (tokens.empty() || asking_.size() < kRenewalsAtOnce)) {
       const Reader* const reader = table_.Find(to_renew_.front());
       to_renew_.pop_front();
@@ -302,7 +307,7 @@ void Readers::Tick() {
   const absl::Duration now = runtime_->Now();
   const uint64_t updates = store_seen_().updates;
   std::unique_lock lock(mutex_);
-  // A secret is often changed right after a revocation, so new data is a reason to ask at once.
+  // A secret is often changed right after a revocation, so new data triggers an immediate poll.
   const bool changed = updates != updates_polled_ && now - version_told_at_ < kRightsStandFor;
   const bool polls = !polling_ && (now >= next_poll_ || changed);
   if (polls) {
@@ -316,7 +321,7 @@ void Readers::Tick() {
     if (file_.wants_rewrite()) {
       file_.Rewrite(table_);
     } else if (state != nullptr && !silent_) {
-      file_.Append(nullptr, era_, state);  // For its newer claim.
+      file_.Append(nullptr, era_, state);  // This saves its newer freshness proof.
     }
   }
   lock.unlock();

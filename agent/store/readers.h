@@ -1,6 +1,9 @@
-// Decides whether a caller's token may read a copy (Agent A2), and keeps the answers current: the
-// agent asks for the store's auth version each second, and asks about each token when it changes.
-// Threads: all. Callbacks run inside the call or on the library's thread.
+// TokenAuthorizer decides whether a caller's auth token may read keys from the agent's local
+// mirrors (Agent A2). It asks the cluster what each token may read, and caches the result, so that
+// known callers can still read during an outage. To keep the cache current, it polls the cluster's
+// auth version every second, and rechecks every token when that version changes.
+//
+// This class is thread-safe. Callbacks run inside the call or on the client library's thread.
 #pragma once
 
 #include <cstddef>
@@ -26,44 +29,54 @@
 
 namespace holdfast::agent {
 
+// A token whose cached result is this old is rechecked when it is used.
 inline constexpr absl::Duration kRightsStandFor = absl::Seconds(5);
-// The members' default for --auth-token-ttl.
+// A token is forgotten after it has been idle for this long, which is the members' default for
+// --auth-token-ttl.
 inline constexpr absl::Duration kReaderIdleMax = absl::Hours(24);
 
-// Keys of one copy that a caller wants to read.
+// The keys of one mirror that a caller wants to read.
 struct Wanted {
   KeySpan keys;
-  uint64_t incarnation = 0;   // Of the copy; 0: it has nothing of any store.
-  bool lost_history = false;  // The store was rolled back, and the copy is from before that.
+  uint64_t incarnation = 0;  // Of the mirror's data, or 0 if it has none from any store.
+  // The store was rolled back, and the mirror's data is from before that.
+  bool lost_history = false;
 };
 
-// What the mirrors have seen of the store.
+// What the mirrors know about the store. `live` is true if a mirror is connected to it and
+// following it.
 struct StoreSeen {
   uint64_t incarnation = 0;
   bool live = false;
-  uint64_t updates = 0;  // Grows with each change of a copy.
+  uint64_t updates = 0;  // Increases with each change of a mirror.
 };
 
 class Readers {
  public:
-  // `members` outlives it. `dir` is the agent's directory, or empty.
+  // `members` must outlive this object. `dir` is the agent's disk cache directory, or empty if it
+  // has none.
   Readers(base::Runtime* runtime, Members* members, const std::string& dir,
           std::function<StoreSeen()> store_seen);
 
-  // One of these two is called first.
+  // Fills the cache from the file of an earlier run. Call either this or Restore first.
   void LoadFromDisk();
-  // `asked`: from before the estate was asked for.
+  // Fills the cache from the handoff state of a graceful reload. `asked` is a clock reading from
+  // before that state was requested.
   void Inherit(const v1::AgentEstate& estate, const base::ClockSample& asked);
-  // No listener reads by token, so nothing would keep the file current. Start is not called.
+  // Call this instead of Start if no listener checks tokens. It removes the cache's file, which
+  // nothing would keep current.
   void Disable() { file_.Remove(); }
   void Start();
 
-  // Unavailable: nobody can say now.
+  // Authorize calls `done` with OK if `token` may read all of `access`. The status is Unavailable
+  // if that cannot be determined at the moment.
   using Done = absl::AnyInvocable<void(absl::Status) &&>;
   void Judge(std::string_view token, std::vector<Wanted> wanted, Done done);
 
+  // Adds the cache, including the tokens, to the handoff state for the next agent process.
   void Bequeath(v1::AgentEstate* out);
-  // Nothing is written afterwards. `for_successor`: the file is another process's already.
+  // Stops writing the file. If `for_successor` is true, the file already belongs to the new agent
+  // process, so there is no final write.
   void Close(bool for_successor);
   bool disk_failing() const { return file_.failing(); }
 
@@ -73,21 +86,22 @@ class Readers {
     Done done;
   };
   struct Verdict {
-    std::optional<absl::Status> status;  // Absent: the store has never said.
+    std::optional<absl::Status> status;  // Unset if the cluster has never returned a result.
     bool current = true;
   };
 
-  // These need the lock.
+  // These require mutex_.
   Verdict VerdictOf(const Reader* reader, const std::vector<Wanted>& wanted) const;
   bool IsCurrent(const Reader& reader, const Era& era, const Said& said) const;
-  // Absent: the reply is no answer.
+  // Returns nullopt if the reply contains no usable result.
   std::optional<std::pair<Era, Said>> Read(const Reply& reply, const base::ClockSample& asked,
                                            const StoreSeen& seen);
   void PlanRenewals();
 
   void Tick();
   void Renew();
-  // Without a token it asks in the agent's own name.
+  // Asks the cluster about `token`. Without a token, it polls the auth version with the agent's own
+  // identity.
   void Ask(std::optional<std::string> token);
   void OnOwnAnswer(const base::ClockSample& asked, const Reply& reply);
   void OnAnswer(const std::string& token, const base::ClockSample& asked, const Reply& reply);
@@ -98,20 +112,21 @@ class Readers {
   std::mutex mutex_;
   RightsFile file_;
   RightsTable table_;
-  // By digest: the tokens for which a question is under way.
+  // The tokens with a query in flight, by digest, and the reads that wait for each.
   std::unordered_map<std::string, std::vector<Waiter>> asking_;
-  std::deque<std::string> to_renew_;  // digests
+  std::deque<std::string> to_renew_;  // Token digests.
 
-  Era era_;               // of the store that answered last
-  bool silent_ = false;   // The agent's last question got no answer.
-  bool polling_ = false;  // Such a question is under way.
+  Era era_;  // The era of the store that responded last.
+  bool silent_ = false;  // The agent's last poll got no response.
+  bool polling_ = false;  // A poll is in flight.
   uint64_t updates_polled_ = 0;
   absl::Duration next_poll_ = -absl::InfiniteDuration();
   absl::Duration next_plan_ = -absl::InfiniteDuration();
   absl::Duration next_save_ = -absl::InfiniteDuration();
   absl::Duration version_told_at_ = -absl::InfiniteDuration();
   uint64_t version_planned_ = 0;
-  RuntimeScheduler timers_{runtime_, "hf-readers"};  // Its own, because it waits for the disk.
+  // A separate scheduler, because its tasks wait for the disk.
+  RuntimeScheduler timers_{runtime_, "hf-readers"};
 };
 
 }  // namespace holdfast::agent

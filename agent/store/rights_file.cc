@@ -15,7 +15,7 @@ constexpr size_t kAppendsBeforeRewriteMin = 1000;
 template <class Visit>
 void ForEachAnswer(RightsTable& table, Visit visit) {
   for (const auto& [era, state] : table.stores()) visit(nullptr, era, &state);
-  // Whoever reads them back then has the same order of use.
+  // Visit the least recently used first, so that loading the records restores the LRU order.
   for (auto reader = table.readers().rbegin(); reader != table.readers().rend(); ++reader) {
     for (const auto& [era, said] : reader->answers) visit(&*reader, era, &said);
   }
@@ -72,7 +72,7 @@ void RightsFile::Bequeath(RightsTable& table, v1::AgentEstate* out) const {
 void RightsFile::Load(RightsTable* table) {
   if (!kept_) return;
   const absl::StatusOr<internal::RecordLog::Content> content = log_.Read();
-  // The part that cannot be read may hold a revocation.
+  // Ignore the whole file, because the unreadable part may hold a revocation.
   if (!content.ok() || content->damaged) {
     LOG_WARN("ignoring agent.readers, so each token must first be verified with the store: {}",
              content.ok() ? "it is damaged" : base::Message(content.status()));

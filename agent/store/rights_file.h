@@ -1,6 +1,8 @@
-// Keeps a RightsTable in the file `agent.readers`, so that a restart in an outage locks nobody out
-// and lets nobody back in. The file has digests of tokens, never a token.
-// Threads: one at a time, except where noted.
+// Persists the agent's cache of token permissions in the file `agent.readers`. A restart during an
+// outage therefore neither locks out a known caller nor readmits a revoked one. The file contains
+// digests of tokens, and never the tokens themselves.
+//
+// Only one thread at a time may use this class, except where noted.
 #pragma once
 
 #include <atomic>
@@ -19,23 +21,27 @@ namespace holdfast::agent {
 
 class RightsFile {
  public:
-  // With an empty `dir` nothing is kept.
+  // If `dir` is empty, nothing is persisted.
   RightsFile(base::Runtime* runtime, const std::string& dir);
 
   void Load(RightsTable* table);
-  // Nothing is written before the first Rewrite, or after Close.
+  // Replaces the file with the content of `cache`. Nothing is written before the first Rewrite, or
+  // after Close.
   void Rewrite(RightsTable& table);
   void Close() { open_ = false; }
   void Remove();
-  // As RightsTable::Listener. If it cannot be written, the outdated file is removed.
+  // Appends one change, with the arguments of PermissionCache::Listener. If the write fails, the
+  // outdated file is removed.
   void Append(const Reader* reader, const Era& era, const Said* said);
-  // It has grown to several times the table's size, or could not be written.
+  // Returns true if the file has grown to several times the size of the cache, or could not be
+  // written.
   bool wants_rewrite() const;
-  // These two from any thread.
+  // Any thread may call these two.
   void SyncIfChanged();
   bool failing() const { return failing_; }
 
-  // For a hand-over, where the tokens go along.
+  // Adds `cache` to the handoff state of a graceful reload. Unlike the file, that state includes
+  // the tokens.
   void Bequeath(RightsTable& table, v1::AgentEstate* out) const;
   void Take(const v1::AgentEstate::Rights& record, RightsTable* table) const;
 
@@ -48,7 +54,7 @@ class RightsFile {
   const bool kept_;
   const internal::RecordLog log_;
   bool open_ = false;
-  size_t rewritten_ = 0;  // records
+  size_t rewritten_ = 0;  // The number of records in the last rewrite.
   size_t appended_ = 0;
   std::atomic<bool> changed_ = false;
   std::atomic<bool> failing_ = false;

@@ -8,7 +8,7 @@
 namespace holdfast::agent {
 namespace {
 
-// Two answers of healthy members differ in their age by about this much.
+// The results of two healthy members differ in their age by about this much.
 constexpr absl::Duration kAgeTolerance = absl::Milliseconds(250);
 
 bool IsBeyond(uint64_t limit_ms, absl::Duration age) {
@@ -32,13 +32,14 @@ absl::Duration ProvenAge(const internal::Claim& claim, const base::ClockSample& 
   return claim.extra + base::Elapsed(claim.at, now);
 }
 
-// Whether `said` includes every change that the store had made when `earlier` arrived.
+// Returns true if `result` includes every change that the store had made when `earlier` arrived.
 bool IsProvenLater(const Said& said, const Said& earlier) {
   return said.claim.proof == Proof::kProven &&
          absl::Nanoseconds(said.claim.at.boot_ns - earlier.arrival.boot_ns) > said.claim.extra;
 }
 
-// A member that lags or is cut off must not bring back a right that another one has ended.
+// Returns true if `result` should replace `known`. A lagging or partitioned member must not bring
+// back a permission that another member has reported as revoked.
 bool Supersedes(const Said& said, const Said& known) {
   if (!said.refusal.ok() || IsProvenLater(said, known)) return true;
   if (!known.refusal.ok()) return false;
@@ -90,7 +91,7 @@ Era RightsTable::NoteStore(uint64_t incarnation, const Said& said) {
 
 void RightsTable::NoteReader(const std::string& digest, const Era& era, Said said) {
   const Reader* const reader = Find(digest);
-  // Tokens that anybody can make up must not push out those of real callers.
+  // Invalid tokens, which any caller can make up, must not evict those of real callers.
   if (reader == nullptr && !said.refusal.ok()) return;
   said.rights.clear_header();
   if (said.rights.has_readable()) {

@@ -6,7 +6,7 @@
 namespace holdfast::agent {
 
 SilenceWatch::Entry SilenceWatch::Add(size_t endpoint, Kind kind, std::function<void()> give_up) {
-  if (members_.size() == 1) return nullptr;  // There is no other member to turn to.
+  if (members_.size() == 1) return nullptr;  // There is no other member to try.
   const std::lock_guard lock(mutex_);
   Calls& calls = kind == Kind::kWait ? members_[endpoint].waits : members_[endpoint].prompt;
   const auto added = calls.emplace_hint(

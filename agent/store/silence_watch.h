@@ -1,9 +1,12 @@
-// Watches the calls and streams that the agent has forwarded. It has a member probed that leaves a
-// call unanswered, and gives up whatever waits for a member that is silent (Agent R5). When the
-// agent sees a newer store, it also gives up the streams and waits that began before.
+// Monitors the calls and streams that the agent has forwarded to members. If a member leaves a call
+// without a response, the watchdog has it probed. If the member turns out to be unreachable, the
+// watchdog abandons everything that waits for it (Agent R5). When the agent sees a newer store, as
+// after a restore, the watchdog also abandons the streams and waits that began before.
 //
-// Why nothing grows: each entry is a forwarded call, and Members limits those.
-// Threads: all. Callbacks run on the loop's thread and under no lock.
+// Memory use is bounded, because each entry is a forwarded call and MemberClient limits those.
+//
+// This class is thread-safe. Callbacks run on the thread of the dispatcher's event loop, without a
+// lock held.
 #pragma once
 
 #include <cstddef>
@@ -22,20 +25,23 @@ namespace holdfast::agent {
 
 class SilenceWatch {
  public:
-  // Giving up anything but a read costs its caller something, so the member gets this much longer.
+  // Abandoning anything but a read has a cost for its caller, so the member gets this much extra
+  // time.
   static constexpr absl::Duration kGrace = absl::Milliseconds(300);
 
   enum class Kind {
-    kRead,     // It can be sent elsewhere.
-    kRequest,  // Any other call to which a prompt response is due.
-    kWait,     // A stream, a lock or an election, for which silence is normal.
+    kRead,  // A read, which can be sent to another member.
+    kRequest,  // Any other call that should get a prompt response.
+    kWait,  // A stream, a lock or an election, which may be idle for a long time.
   };
 
-  // `dispatcher` outlives this, and its loop runs no more once this is gone.
+  // `dispatcher` must outlive this object, and its event loop must be stopped before this object is
+  // destroyed.
   SilenceWatch(base::Runtime* runtime, internal::Dispatcher* dispatcher)
       : runtime_(runtime), dispatcher_(*dispatcher), members_(dispatcher->endpoints().size()) {}
 
-  // The call is watched while the result lives. `give_up` runs at most once, possibly just after.
+  // Add monitors a call for as long as the returned Entry lives. `abandon` runs at most once,
+  // possibly just after the Entry is destroyed.
   using Entry = std::shared_ptr<const void>;
   Entry Add(size_t endpoint, Kind kind, std::function<void()> give_up);
 
@@ -44,9 +50,9 @@ class SilenceWatch {
     Kind kind = Kind::kRead;
     absl::Duration since;
     uint64_t stores_version = 0;
-    std::function<void()> give_up;  // null: it has run
+    std::function<void()> give_up;  // Null once it has run.
   };
-  // By their ids, so the oldest comes first.
+  // Keyed by id, so the oldest call comes first.
   using Calls = std::map<uint64_t, Watched>;
   struct Member {
     Calls prompt;

@@ -77,7 +77,7 @@ void TimeKeeper::Save() const {
   const absl::Duration uptime = Uptime();
   const std::optional<absl::Time> now = clock_->AgreedTime(uptime);
   if (!now.has_value()) return;
-  // After a failure, the earlier file is still right. The mirrors report a disk that fails.
+  // After a failure, the earlier file is still correct. The mirrors report a failing disk.
   internal::RecordLog(path_)
       .Replace({fmt::format("{} {} {} {}", kTimeFileFormat, absl::ToUnixMillis(*now),
                             absl::ToInt64Milliseconds(uptime), boot_)})

@@ -1,5 +1,6 @@
-// Keeps the cluster's time on disk, so that an agent that restarts in an outage does not hide
-// expired keys by its own clock alone (Expiry E4). Threads: all.
+// Tracks the cluster's time, by which Workers KV hides expired keys, and saves it to disk. An agent
+// that restarts during an outage then does not have to rely on its own clock alone (Expiry E4).
+// This class is thread-safe.
 #pragma once
 
 #include <memory>
@@ -16,10 +17,11 @@ class TimeKeeper {
  public:
   static constexpr absl::Duration kInterval = absl::Seconds(30);
 
-  // With an empty `dir`, nothing is stored. It must outlive its calls to the members.
+  // If `dir` is empty, nothing is saved. This object must outlive its calls to the members.
   TimeKeeper(base::Runtime* runtime, Members* members, const std::string& dir);
 
-  // Loads the stored time. If it `asks`, it learns the time even while nobody reads.
+  // Loads the saved time. If `polls` is true, it asks the cluster for the time even while there are
+  // no reads.
   void Start(bool asks);
   void Stop() { timer_.Stop(); }
 
@@ -35,7 +37,7 @@ class TimeKeeper {
   base::Runtime* const runtime_;
   Members* const members_;
   const std::string path_;
-  const std::string boot_;  // Names the origin of Uptime. Empty if that is unknown.
+  const std::string boot_;  // Identifies the boot that Uptime counts from. Empty if unknown.
   const std::shared_ptr<workers_kv::ExpiryClock> clock_ =
       std::make_shared<workers_kv::ExpiryClock>();
   bool asks_ = false;

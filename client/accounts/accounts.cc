@@ -1,4 +1,5 @@
-// Accounts: proves secrets. What a proven one allows is the book's to say.
+// Implements Accounts, which verifies passwords, API keys and login sessions. AccountSnapshot
+// decides what a verified credential allows.
 #include "holdfast/accounts.h"
 
 #include <algorithm>
@@ -27,8 +28,8 @@ using internal::AccountBook;
 using internal::AccountGrant;
 using internal::MirrorImpl;
 
-// Shorter ones can be guessed from their plain hash; and a script that hashes a variable which is
-// not set makes a record for the empty one.
+// A shorter secret could be guessed from its unsalted hash. Also, a script that hashes an unset
+// variable would create a record for the empty secret.
 constexpr size_t kApiSecretLettersMin = 22;
 constexpr size_t kApiKeyBytesMax = 512;
 
@@ -54,7 +55,7 @@ absl::StatusOr<MirrorImpl*> OwnMirrorOf(const Client& client, std::string_view p
 
 class Accounts::Impl {
  public:
-  // What one call sees.
+  // The data that one call works on.
   struct View {
     AccountBook book;
     std::optional<internal::RefusedSet> held_back;
@@ -71,7 +72,8 @@ class Accounts::Impl {
   Impl(const MirrorImpl* records, absl::StatusOr<MirrorImpl*> keys)
       : mirror(records), signing(std::move(keys)) {}
 
-  // Or the store would get the blame.
+  // Adds to an error that the mirror has rejected an update, if it has. Otherwise the cluster would
+  // get the blame.
   absl::Status NamingTheHold(const absl::Status& status) const {
     if (!mirror->HeldBack().has_value()) return status;
     absl::Status named(status.code(),
@@ -89,7 +91,7 @@ class Accounts::Impl {
     if (read.ok() && read->fresh.superseded()) {
       withdrawn = mirror->Withdrawn();
       held_back = mirror->HeldBack();
-      if (!held_back.has_value()) read = mirror->Snapshot();  // it has just been let through
+      if (!held_back.has_value()) read = mirror->Snapshot();  // It was just accepted.
     }
     if (!read.ok()) return NamingTheHold(read.status());
     const internal::WallReading wall = machine.wall();
@@ -105,7 +107,7 @@ class Accounts::Impl {
                 machine.clock->Sample().boot_ns};
   }
 
-  // The one way to an Identity.
+  // Turns a verified credential into an Identity. Every Identity is created here.
   absl::StatusOr<Identity> Admit(const View& view, AccountGrant grant,
                                  const absl::StatusOr<internal::Standing>& standing) const {
     if (!standing.ok()) return standing.status();
@@ -114,7 +116,7 @@ class Accounts::Impl {
     absl::StatusOr<Identity> who = view.book.Admit(grant, *standing, young);
     if (!who.ok()) return who;
     if (view.held_back.has_value()) {
-      // Accounts U4: a set that is held back gives nothing, but it takes away.
+      // A rejected update grants nothing, but its revocations take effect (Accounts U4).
       const AccountBook later = view.Later();
       const auto then = later.Of(grant);
       if (!then.ok()) return then.status();
@@ -137,7 +139,8 @@ class Accounts::Impl {
   const absl::StatusOr<MirrorImpl*> signing;
   const internal::Surroundings machine = internal::SurroundingsOf(mirror->clock());
   const uint64_t id = ++accounts_opened;
-  // Apart, so that many sessions push out no password, which is 500 times as dear.
+  // These are separate caches, so that many login sessions cannot evict a password, which is 500
+  // times as expensive to check.
   internal::RememberedChecks passwords;
   internal::RememberedChecks signatures;
   internal::RecordMemos memos;
@@ -180,10 +183,11 @@ absl::StatusOr<Identity> Accounts::CheckPassword(std::string_view name,
   if (!view.ok()) return view.status();
   const auto standing = view->book.OfUser(name);
   const std::string hash = standing.ok() ? standing->user.hash : "";
-  // One byte too many is as wrong as a million.
+  // Truncate the password, because one excess byte already makes it wrong.
   const base::Secret secret(password.substr(0, base::kPasswordBytesMax + 1));
   const auto compute = [&] {
-    // Accounts U9: the same work for a name without a hash.
+    // Do the same work for a name without a hash, so that timing does not reveal names (Accounts
+    // U9).
     const std::string none = base::UnmatchableHash(view->book.UsualCost());
     return base::PasswordMatches(secret, hash.empty() ? none : hash);
   };
@@ -222,7 +226,7 @@ absl::StatusOr<Identity> Accounts::CheckSession(std::string_view token) const {
   const auto view = impl_->Look();
   if (!view.ok()) return view.status();
   const AccountBook& book = view->book;
-  const std::string_view header = token.substr(0, token.find('.') + 1);  // with its dot, or empty
+  const std::string_view header = token.substr(0, token.find('.') + 1);  // With its dot, or empty.
   const std::string id =
       *impl_->headers.Get(header, [&] { return internal::SignerNamedBy(header); });
   if (id.empty() || token.size() > base::JwtKey::kTokenBytesMax) {
@@ -266,7 +270,7 @@ absl::StatusOr<std::string> Accounts::IssueSession(const Identity& who, absl::Du
   const AccountBook& book = view->book;
   const absl::StatusOr<Identity> today = impl_->Admit(*view, *who.grant, book.Of(*who.grant));
   if (!today.ok()) return today.status();
-  // Accounts U6.
+  // A login session never gains scopes or lifetime (Accounts U6).
   AccountGrant grant = *today->grant;
   std::erase_if(*grant.scopes, [&](const std::string& scope) { return !who.Has(scope); });
   grant.expires = std::min(grant.expires, book.now + life);

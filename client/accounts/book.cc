@@ -17,7 +17,7 @@ namespace holdfast::internal {
 namespace {
 
 constexpr size_t kStampLetters = 32;
-constexpr int kCostSample = 32;  // users
+constexpr int kCostSample = 32;  // The number of users that UsualCost looks at.
 
 std::string AgeOfCopy(const Freshness& fresh) {
   const absl::Duration age = absl::Ceil(fresh.MaxAge(), absl::Seconds(1));
@@ -34,11 +34,12 @@ struct Found {
 template <class Record>
 absl::StatusOr<Record> RecordIn(const AccountBook& book, const EntryView& entry) {
   const auto parse = [&] { return accounts::Parse<Record>(entry); };
-  if (entry.lease != 0 || entry.expires != 0) return parse();  // flaws that are not in the bytes
+  if (entry.lease != 0 || entry.expires != 0) return parse();  // The cache sees only the value.
   return std::get<ParseMemo<Record>>(*book.memos).Get(entry.value, parse);
 }
 
-// What is unknown is not quoted: people type their password for their name.
+// Finds and parses a record. Errors do not quote an unknown name, because people type their
+// password in place of their name.
 template <class Record>
 absl::StatusOr<Found<Record>> LookUp(const AccountBook& book, const std::string& key,
                                      const char* what) {
@@ -54,7 +55,7 @@ absl::StatusOr<Found<Record>> LookUp(const AccountBook& book, const std::string&
     entry = book.records.Find(key);
   }
   if (!entry.has_value()) {
-    // Accounts U2.
+    // A missing record is a definite denial only if the data is recent (Accounts U2).
     if (book.fresh.Within(kFreshWithin) && !book.fresh.superseded()) {
       return book.No(fmt::format("there is no such {}", what));
     }
@@ -70,7 +71,8 @@ absl::StatusOr<Found<Record>> LookUp(const AccountBook& book, const std::string&
                   base::Message(record.status())));
 }
 
-// Accounts U5: whatever must end a session goes into the stamp, so no two clocks are compared.
+// Everything that must end a login session goes into the stamp, so no clocks have to be compared
+// (Accounts U5).
 Standing StandingOf(std::string name, Found<accounts::User> found,
                     std::optional<accounts::ApiKey> key) {
   accounts::User& user = found.record;
@@ -137,7 +139,7 @@ absl::StatusOr<Identity> AccountBook::Admit(const AccountGrant& grant, const Sta
         "the session was revoked: the user's password changed, the user was recreated, or its "
         "sessions were ended");
   }
-  // An issuer whose clock is years ahead must not make sessions for years.
+  // An issuer whose clock is years ahead must not create sessions that last for years.
   if (now < grant.begins - Accounts::kClockGrace) {
     return No("the session begins in the future: this machine's clock, or the issuer's, is wrong");
   }
@@ -157,7 +159,8 @@ absl::StatusOr<Identity> AccountBook::Admit(const AccountGrant& grant, const Sta
   std::sort(all.begin(), all.end());
   all.erase(std::unique(all.begin(), all.end()), all.end());
   for (std::string& scope : all) {
-    // Accounts U6, then U1.
+    // Intersect the scopes (Accounts U6), and then withhold the fresh scopes if the data is old
+    // (U1).
     if (grant.scopes.has_value() && !Among(*grant.scopes, scope)) continue;
     if (standing.key.has_value() && !Among(standing.key->scopes, scope)) continue;
     const bool granted = young || !Among(user.fresh_scopes, scope);

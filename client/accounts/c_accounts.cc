@@ -1,4 +1,4 @@
-// The C interface of Accounts: it only translates.
+// The C interface of Accounts. It only converts arguments and results.
 #include <memory>
 #include <string>
 #include <utility>

@@ -1,4 +1,4 @@
-// What Accounts takes from OpenSSL beside signatures. Threads: all.
+// The OpenSSL functions that Accounts uses, other than signatures. They are thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -10,11 +10,11 @@ namespace holdfast::internal {
 
 inline constexpr size_t kSha256Bytes = 32;
 
-// Of the lines, with a newline between each two.
+// Returns the SHA-256 of the lines joined by newlines, as raw bytes or in hex.
 std::string Sha256Of(std::initializer_list<std::string_view> lines);
 std::string Sha256Hex(std::initializer_list<std::string_view> lines);
 std::string RandomBytes(size_t size);
-// In a time that does not tell where they differ.
+// Compares two secrets in constant time, so that timing does not reveal where they differ.
 bool SameSecret(std::string_view a, std::string_view b);
 
 }  // namespace holdfast::internal

@@ -17,7 +17,7 @@ namespace {
 
 using JsonType = nlohmann::json::value_t;
 
-// The end of the year 9999. A date in milliseconds lies beyond, and would mean "never".
+// The end of the year 9999. A date in milliseconds is larger, and would in effect mean "never".
 constexpr uint64_t kUnixSecondsMax = 253'402'300'799;
 
 }  // namespace
@@ -34,7 +34,7 @@ Fields::Fields(std::string_view bytes) {
 
 std::string Fields::Read(const std::string& text) {
   if (base::Trim(text).empty()) return "it is empty";
-  // The parser would take it for the end.
+  // The parser would treat a zero byte as the end of the input.
   if (text.find('\0') != std::string::npos) return "it has a zero byte";
   if (!base::IsShallowJson(text)) return "it is nested too deeply";
   std::set<nlohmann::json> names;
@@ -49,7 +49,7 @@ std::string Fields::Read(const std::string& text) {
     nlohmann::json parsed = nlohmann::json::parse(text, note);
     if (!parsed.is_object()) return "it is not a JSON object: {...}";
     object_ = std::move(parsed);
-  } catch (const nlohmann::json::parse_error& error) {  // whose own text quotes the input
+  } catch (const nlohmann::json::parse_error& error) {  // Its message quotes the input.
     return base::IsUtf8(text) ? fmt::format("it has invalid JSON at byte {}", error.byte)
                               : "it is not UTF-8";
   } catch (const nlohmann::json::out_of_range&) {
@@ -116,7 +116,7 @@ void Fields::RefuseOthers() {
   for (const auto& field : object_.items()) {
     if (std::ranges::find(asked_, field.key()) != asked_.end()) continue;
     const std::string_view meant = base::Nearest(field.key(), asked_);
-    // Before any other flaw, which may be that the field it was meant to be is missing.
+    // This replaces any earlier error, which may only say that the intended field is missing.
     flaw_ =
         fmt::format("unknown field \"{}\": {}", base::Legible(field.key()),
                     meant.empty() ? fmt::format("the known fields are {}", fmt::join(asked_, ", "))

@@ -1,5 +1,6 @@
-// Reads the fields of one JSON object that a person may have written. Nothing is converted and
-// nothing passed over: what has two readings has none (Accounts U4). No flaw shows a value.
+// A strict reader for the fields of one JSON object, such as an account record, that may have been
+// written by hand. It converts no types and ignores nothing, so ambiguous input is an error
+// (Accounts U4). Error messages never include a value.
 #pragma once
 
 #include <cstddef>
@@ -12,22 +13,23 @@
 
 namespace holdfast::internal {
 
-// Keeps the first flaw; what is read is of no use if there is one.
+// Remembers the first error. If error() is not empty, the values that were read must not be used.
 class Fields {
  public:
   explicit Fields(std::string_view bytes);
 
   void Require(const char* name);
-  // A field that is missing is empty, or false.
+  // These return an empty value, or false, if the field is missing.
   std::string Text(const char* name);
   std::vector<std::string> Texts(const char* name);
   bool Flag(const char* name);
-  std::optional<int64_t> Number(const char* name);  // a count, or Unix seconds
+  std::optional<int64_t> Number(const char* name);  // A count, or Unix seconds.
+  // Decodes a required field, which must hold exactly `bytes` bytes.
   std::string Base64Url(const char* name, size_t bytes);
 
   bool Has(const char* name) const { return object_.contains(name); }
   void Fault(const char* name, std::string_view what);
-  // Every field that was not asked for is a flaw.
+  // Records an error if the object has a field that was not read. Call it last.
   void RefuseOthers();
   const std::string& flaw() const { return flaw_; }
 

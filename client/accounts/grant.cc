@@ -44,7 +44,7 @@ absl::StatusOr<AccountGrant> GrantOfClaims(std::string_view claims, std::string_
 }
 
 std::string SignerNamedBy(std::string_view token) {
-  constexpr size_t kHeaderBytesMax = 512;  // it is parsed before anything is proven
+  constexpr size_t kHeaderBytesMax = 512;  // The header is parsed before it is verified.
   const size_t dot = token.find('.');
   if (dot > kHeaderBytesMax) return "";
   Fields header(base::FromBase64Url(token.substr(0, dot)).value_or(""));

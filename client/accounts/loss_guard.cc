@@ -18,7 +18,7 @@
 namespace holdfast::internal {
 namespace {
 
-// One folder of the prefix, before and after.
+// The change to one folder of the prefix: either the users or the API keys.
 template <class Record>
 struct FolderChange {
   std::string_view prefix;
@@ -27,9 +27,10 @@ struct FolderChange {
   const Excused& excused;
   std::string folder;
   double share;
-  std::vector<EntryView> touched = {};  // as they were
+  std::vector<EntryView> touched = {};  // The changed records, in their old state.
 
-  // Counts no further than it must.
+  // Returns true if losing `lost` records exceeds the limit. It counts the existing records only as
+  // far as necessary.
   bool TooMany(size_t lost) const {
     size_t had = std::ranges::count_if(excused, [this](const auto& one) {
       return one.first.starts_with(folder) && one.second.bytes.has_value();
@@ -45,7 +46,8 @@ struct FolderChange {
     return (everybody || had >= Policy::kDeleteGuardFloor) && exceeds();
   }
 
-  // A service that was down may see an approval and a later accident as one change.
+  // Returns true if enough of the `approved` number of records are still valid. This is checked
+  // because a service that was down may see an approval and a later accident as one update.
   bool Approved(int64_t approved) const {
     const double needed = (1 - share) * static_cast<double>(approved);
     double sound = 0;
@@ -56,7 +58,8 @@ struct FolderChange {
     return sound >= needed;
   }
 
-  // `missed`: whether the deletion of this record is a loss. Empty: nothing speaks against it.
+  // Returns the reason for rejecting the change, or an empty string if it is acceptable. `missed`
+  // returns whether the deletion of a record counts as a loss.
   std::string Objection(std::optional<int64_t> approved,
                         absl::FunctionRef<bool(const EntryView&)> missed) const {
     if (!TooMany(touched.size()) || (approved.has_value() && Approved(*approved))) return "";
@@ -73,7 +76,8 @@ struct FolderChange {
       damage.Update(status);
       return !status.ok();
     });
-    // Those that are meant count along with others: shutting out a lost user must not end a hold.
+    // Intentional removals count if there are other losses too. Otherwise, locking out one of the
+    // lost users could lift the rejection.
     if (lost == meant || !TooMany(lost)) return "";
     return fmt::format(
         "{} records of \"{}\" were deleted{}", lost, folder,
@@ -81,7 +85,8 @@ struct FolderChange {
   }
 };
 
-// One that came with this change: an old one speaks of another.
+// Returns the approval that arrived with this update, if any. An older one refers to another
+// update.
 std::optional<accounts::Approval> NewApproval(const std::string& key, const MirrorSnapshot& before,
                                               const MirrorSnapshot& after) {
   const std::optional<EntryView> was = before.Find(key);
@@ -91,7 +96,7 @@ std::optional<accounts::Approval> NewApproval(const std::string& key, const Mirr
   if (!approval.ok()) return std::nullopt;
   if (!was.has_value()) return *approval;
   const auto last = accounts::Parse<accounts::Approval>(*was).value_or(accounts::Approval());
-  // By the date first: a store that was founded anew counts its revisions anew.
+  // Compare the dates first, because a cluster that was bootstrapped again restarts its revisions.
   const bool later =
       std::pair(approval->at, is->mod_revision) > std::pair(last.at, was->mod_revision);
   return later ? std::optional(*approval) : std::nullopt;
@@ -138,13 +143,14 @@ absl::Status CheckAccountLosses(std::string_view prefix, double share, const Mir
     const std::optional<EntryView> is = after.Find(key);
     if (!change.bytes.has_value() || (is.has_value() && is->mod_revision <= change.revision))
       continue;
-    // What it held when somebody looked is not kept: the served record stands for it, if any.
+    // The value at the time of the approval is not kept, so use the served record instead, if there
+    // is one.
     touch(before.Find(key).value_or(EntryView{.key = key}));
   }
   const auto approval = NewApproval(accounts::ApprovalPath(prefix), before, after);
   std::string why = users.Objection(approval ? std::optional(approval->users) : std::nullopt,
                                     [](const EntryView&) { return true; });
-  // Whoever is removed takes his keys along, however many of all they are.
+  // API keys that are removed with their user are not counted, however many they are.
   const auto user_stays = [&](const EntryView& was) {
     const auto key = accounts::Parse<accounts::ApiKey>(was);
     return key.ok() && after.Find(users.folder + key->user).has_value();

@@ -1,5 +1,6 @@
-// Accounts U4: a set in which too many users, or API keys, are gone or damaged at once is held
-// back.
+// The guards of the mirrors that hold account records. They reject an update that deletes or
+// invalidates too many users or API keys at once, because that is probably an accident (Accounts
+// U4).
 #pragma once
 
 #include <string_view>
@@ -10,16 +11,21 @@
 
 namespace holdfast::internal {
 
-// A Guard. `share`: Policy::HoldIfDeletes. Costs what has changed, not what there is.
-// REQUIRES: both are of one mirror, `before` the older one.
+// Returns an error if the update from `before` to `after` loses more than the fraction `share`
+// (Policy::HoldIfDeletes) of the users or of the API keys. `approved_changes` are the changes that
+// an operator has already accepted, which count as part of `before`. The cost is proportional to
+// the change, not to the size of the data.
+// REQUIRES: both snapshots are of the same mirror, and `before` is the older one.
 absl::Status CheckAccountLosses(std::string_view prefix, double share, const MirrorSnapshot& before,
                                 const MirrorSnapshot& after, const Excused& excused);
 
-// Of the signing prefix: an emptied one is held. A private key without its signer signs nothing.
+// The guard of the prefix with the private signing keys. It rejects only an update that empties the
+// prefix. A private key without its signer record cannot sign anything.
 absl::Status CheckSigningLosses(const MirrorSnapshot& before, const MirrorSnapshot& after,
                                 const Excused& excused);
 
-// Whether somebody has said, since `before`, that he removes the record at `key`.
+// Returns true if a tombstone for the record at `key` was written between `before` and `after`,
+// which marks its removal as intentional.
 bool RemovedOnPurpose(std::string_view prefix, std::string_view key, const MirrorSnapshot& before,
                       const MirrorSnapshot& after);
 

@@ -1,4 +1,5 @@
-// holdfast/account_records.h: new records, their places and their JSON.
+// Implements the part of holdfast/account_records.h that creates records: new values, their keys
+// and their JSON.
 #include <nlohmann/json.hpp>
 
 #include <fmt/format.h>
@@ -16,7 +17,7 @@ namespace {
 constexpr size_t kIdBytes = 8;
 constexpr size_t kApiSecretBytes = 32;
 
-// In hex, so that no command line takes it for an option.
+// Ids are in hex, so that no command line mistakes one for an option.
 std::string NewId() { return absl::BytesToHexString(internal::RandomBytes(kIdBytes)); }
 
 std::string WithoutDefaults(const nlohmann::json& fields) {

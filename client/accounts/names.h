@@ -1,5 +1,6 @@
-// What the names in records and tokens may be. Each gives a flaw in words that follow the name;
-// empty: there is none.
+// Validates the names in account records and tokens. Each function returns an empty string if the
+// name is valid. Otherwise it returns a phrase, such as "must have 1 to N bytes", that the caller
+// appends to a description of the name.
 #pragma once
 
 #include <string>
@@ -10,7 +11,7 @@ namespace holdfast::internal {
 std::string FlawOfUserName(std::string_view name);
 std::string FlawOfRecordId(std::string_view id);
 std::string FlawOfScope(std::string_view scope);
-// A whole sentence.
+// Checks the pair of prefixes. Unlike the others, it returns a complete sentence.
 std::string FlawOfPrefixes(std::string_view prefix, std::string_view signing_prefix);
 
 }  // namespace holdfast::internal

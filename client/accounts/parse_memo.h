@@ -1,7 +1,8 @@
-// What texts that were read lately say: parsing is most of a check. Entries are found by all of the
-// text's bytes, so none can be out of date.
+// A fixed-size cache of recent parse results, because parsing takes most of the time of a login
+// check. The key is the whole input text, so an entry can never be out of date.
 //
-// Threads: all, and forked children: whoever finds a slot busy does not wait, but parses.
+// This class is thread-safe, and also safe in a forked child. A thread that finds its slot busy
+// parses the text instead of waiting.
 #pragma once
 
 #include <atomic>
@@ -25,7 +26,8 @@ class ParseMemo {
   static constexpr size_t kEntriesMax = 8192;
   static constexpr size_t kTextBytesMax = 512;
 
-  // REQUIRES: what `parse` gives depends on `text` alone. Errors are not kept.
+  // Returns the cached result for `text`, or calls `parse`. Errors are not cached.
+  // REQUIRES: the result of `parse` depends only on `text`.
   absl::StatusOr<Parsed> Get(std::string_view text,
                              absl::FunctionRef<absl::StatusOr<Parsed>()> parse) {
     if (text.size() > kTextBytesMax) return parse();

@@ -1,4 +1,4 @@
-// holdfast/account_records.h: what a sound record is.
+// Implements the part of holdfast/account_records.h that parses and validates records.
 #include <fmt/format.h>
 
 #include "base/jwt.h"
@@ -77,7 +77,7 @@ void ReadFields(Fields& fields, ApiKey& key) {
 
 void ReadFields(Fields& fields, Signer& signer) {
   signer.public_key = fields.Base64Url("public_key", base::JwtKey::kEd25519Bytes);
-  // "AAAA...", as a template has it, is a point for which anybody can sign.
+  // A placeholder such as "AAAA..." from a template is a curve point for which anyone can sign.
   if (signer.public_key.find_first_not_of('\0', 1) == std::string::npos) {
     fields.Fault("public_key", "is a placeholder: create a key with `holdfastctl accounts signer`");
   }

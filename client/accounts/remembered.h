@@ -1,9 +1,10 @@
-// Dear checks that have passed lately (Accounts U9): "this secret fits that hash, or public key".
-// Such a fact never turns false, so nothing is ever to be taken back; whether the hash is still the
-// user's is asked anew at each check.
+// Caches expensive verifications that have recently succeeded: that a password matches a hash, or
+// that a token's signature matches a public key (Accounts U9). Such a fact never becomes false, so
+// entries need no invalidation. Each login check still looks up whether the hash is the user's
+// current one.
 //
-// Threads: all, and forked children: there is no lock. A race can only lose an entry, or keep it
-// for another's time.
+// This class is lock-free and thread-safe, and also safe in a forked child. A race can only lose an
+// entry, or give it the expiry time of another entry.
 #pragma once
 
 #include <atomic>
@@ -25,12 +26,14 @@ class RememberedChecks {
 
   RememberedChecks();
 
-  // What `check` says, or has said yes to. REQUIRES: every `against` has the same length.
+  // Returns true if `secret` has recently been verified for `against`, which is a hash or a public
+  // key. Otherwise returns the result of `check`, and caches it if it is true.
+  // REQUIRES: `against` has the same length in all calls.
   bool Passes(std::string_view against, std::string_view secret, int64_t now_ns,
               absl::FunctionRef<bool()> check);
 
  private:
-  // 128 bits of a digest under `salt_`.
+  // Holds 128 bits of a digest that is salted with `salt_`.
   struct Slot {
     std::atomic<uint64_t> low = 0;
     std::atomic<uint64_t> high = 0;

@@ -35,7 +35,7 @@ absl::StatusOr<std::string> SignSession(const AccountBook& book, const AccountBo
   absl::Status why = absl::NotFoundError("there is none");
   keys.Scan(signing_prefix, [&](const EntryView& entry) {
     const std::string_view id = entry.key.substr(signing_prefix.size());
-    // A renewal stays with its signer: it must not outlive the removal of a key that was stolen.
+    // A renewed session keeps its signer, so that it cannot outlive the removal of a stolen key.
     if (!FlawOfRecordId(id).empty() || (!grant.signer.empty() && id != grant.signer)) return true;
     auto signer = book.SignerOf(id);
     if (signer.ok()) signer = later.SignerOf(id);
@@ -46,7 +46,8 @@ absl::StatusOr<std::string> SignSession(const AccountBook& book, const AccountBo
     }
     return true;
   });
-  // The newest of those that are due; if none is, the one that has been known for longest.
+  // Prefer the newest signer whose `from` time has passed. If there is none, prefer the one that
+  // has been known for longest.
   std::ranges::sort(candidates, std::greater(), [&](const Candidate& one) {
     const int64_t from = one.signer.from.value_or(0);
     const bool due = absl::FromUnixSeconds(from) <= book.now;

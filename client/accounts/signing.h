@@ -1,4 +1,5 @@
-// Accounts U7: which signer signs a session.
+// Chooses a signer and signs a login session, which is a JWT (Accounts U7). A signer is a record
+// with a public key. Its private key is stored under a separate signing prefix.
 #pragma once
 
 #include <string>
@@ -10,11 +11,13 @@
 
 namespace holdfast::internal {
 
-// The private key in `entry`. INVALID_ARGUMENT: the record is bad, or not this signer's.
+// Returns the private key in `entry`. Returns INVALID_ARGUMENT if the record is invalid, or is not
+// the key of `signer`.
 absl::StatusOr<base::JwtKey> PrivateKeyOf(const accounts::Signer& signer, const EntryView& entry);
 
-// `later`: the book with what is held back, which must know the signer too.
-// `keys`: all of `signing_prefix`. FAILED_PRECONDITION: none of them may sign.
+// Returns a signed token for `grant`. `later` is `snapshot` combined with any update that the
+// mirror has rejected, and the signer must be valid in both. `keys` holds all records under
+// `signing_prefix`. Returns FAILED_PRECONDITION if none of them may sign.
 absl::StatusOr<std::string> SignSession(const AccountBook& book, const AccountBook& later,
                                         std::string_view signing_prefix, const MirrorSnapshot& keys,
                                         AccountGrant grant);

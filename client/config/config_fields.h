@@ -1,4 +1,5 @@
-// One object of a configuration in JSON, field by field: none is passed over in silence.
+// Reads one JSON object of a configuration, field by field. An unknown field is an error, so that
+// none is silently ignored.
 #pragma once
 
 #include <algorithm>
@@ -21,11 +22,12 @@
 
 namespace holdfast::internal {
 
-// Of an error's payload: the field that it is about, as in `prefixes[0].policy`.
+// The type URL of an error's payload that names the field in question, such as
+// `prefixes[0].policy`.
 inline constexpr char kConfigPathUrl[] = "holdfast/config-path";
 
-// The fields of one object, read once each; what was wrong first is what is told. `path` is of the
-// object, with a dot at its end.
+// Read each field once, and then call Status, which reports the first error. `path` is the path of
+// the object, with a trailing dot.
 class ConfigFields {
  public:
   using json = nlohmann::json;
@@ -39,7 +41,8 @@ class ConfigFields {
     status_.SetPayload(kConfigPathUrl, CordOf(path_.substr(0, path_.size() - 1)));
   }
 
-  // Each gives false, and leaves `*out` alone, if the field is not there.
+  // Each of these getters returns false, and leaves `*out` unchanged, if the field is missing. An
+  // invalid value records an error, and also returns false.
   bool Text(const char* name, std::string* out) {
     const json* const value = Find(name);
     if (value == nullptr) return false;
@@ -72,7 +75,7 @@ class ConfigFields {
     *out = static_cast<Integer>(value->get<uint64_t>());
     return true;
   }
-  // "250ms", "5m", "4h30m", "inf".
+  // Accepts values such as "250ms", "5m", "4h30m" and "inf".
   bool Duration(const char* name, absl::Duration* out) {
     const json* const value = Find(name);
     if (value == nullptr) return false;
@@ -112,13 +115,15 @@ class ConfigFields {
   }
 
   bool Has(const char* name) const { return object_.is_object() && object_.contains(name); }
-  // A field that has no place here after all. True: it is there.
+  // Removes `name` from the known fields, because it does not apply here. Returns true if the
+  // object has it.
   bool Withdraw(const char* name) {
     std::erase(known_, name);
     return Has(name);
   }
 
-  // False always, for the functions above.
+  // Records an error for the field, unless there is an earlier one. Always returns false, for the
+  // convenience of the getters.
   bool Fail(std::string_view name, std::string_view why) {
     if (status_.ok()) {
       status_ = absl::InvalidArgumentError(base::ToAbsl(
@@ -127,13 +132,13 @@ class ConfigFields {
     }
     return false;
   }
-  // The fields of `object`, which is the value of this object's field `name`.
+  // Returns a reader for `object`, which is the value of this object's field `name`.
   ConfigFields Inner(const json& object, std::string_view name) const {
     return {object, fmt::format("{}{}.", path_, name)};
   }
-  // Takes the error of such an inner object for its own.
+  // Records the error of such an inner reader as this object's own.
   void Adopt(const absl::Status& status) { status_.Update(status); }
-  // After all fields were read.
+  // Returns the first error, or one for an unknown field. Call it after all fields were read.
   absl::Status Status();
 
  private:

@@ -18,7 +18,8 @@ namespace {
 using base::FlawOfSecret;
 using base::TakeSecret;
 
-// Links are not followed: rotations replace them. What Validate refuses stays as it was written.
+// Makes the path absolute. Symlinks are not resolved, because a rotation of the secret replaces
+// them. A path that Validate rejects is left unchanged.
 std::string Anchored(std::string path) {
   if (!base::FlawOf(path).empty()) return path;
   std::error_code error;
@@ -65,7 +66,7 @@ Credentials Credentials::TokenFile(std::string path) {
   return made;
 }
 
-// In words that fit flags and JSON too.
+// The messages are worded so that they also fit flags and JSON configuration.
 absl::Status Credentials::Validate() const {
   if (!given()) return absl::OkStatus();
   const auto check = [](std::string_view what, const std::string& flaw) {

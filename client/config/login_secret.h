@@ -1,4 +1,5 @@
-// What Credentials stand for at this moment. Threads: any.
+// Resolves Credentials to the password or token that they currently refer to, which may be in a
+// file. These functions are thread-safe.
 #pragma once
 
 #include <memory>
@@ -12,16 +13,18 @@ namespace holdfast::internal {
 
 using base::kSecretBytesMax;
 
-// What a request says who makes it by; null: nothing. Each login gives another object.
+// The token that identifies the sender of a request, or null if there is none. Each login creates a
+// new object.
 using AuthToken = std::shared_ptr<const base::Secret>;
 
 struct LoginSecret {
-  std::string user;  // empty: `secret` is a token, fit to be sent as metadata
-  std::shared_ptr<const base::Secret> secret;  // not null
+  std::string user;  // If empty, `secret` is a token that is valid as gRPC metadata.
+  std::shared_ptr<const base::Secret> secret;  // Never null.
 };
 
-// Reads the file, if they name one. InvalidArgument says what is wrong, and shows nothing of the
-// secret. REQUIRES: credentials.given().
+// Returns the secret, and reads its file if `credentials` name one. Errors are InvalidArgument, and
+// never include any part of the secret.
+// REQUIRES: credentials.given().
 absl::StatusOr<LoginSecret> ReadLoginSecret(const Credentials& credentials);
 
 }  // namespace holdfast::internal

@@ -1,4 +1,5 @@
-// Reads a file that the options name, such as a certificate or a password file. Threads: any.
+// Reads a file that the options name, such as a certificate or a password file. This is
+// thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -9,8 +10,10 @@
 
 namespace holdfast::internal {
 
-// The file is read repeatedly, so it must be regular. It must also be non-empty and have at most
-// `max` bytes (whole MiB). The usual errors omit the path, and may advise naming `wanted` instead.
+// Returns the content of the file. It must be a regular file, because it is read repeatedly. It
+// must also be non-empty and have at most `max` bytes, which is a whole number of MiB. The common
+// errors omit the path. `wanted` describes the expected file, for an error that advises naming that
+// instead.
 absl::StatusOr<std::string> ReadNamedFile(const std::string& path, size_t max,
                                           std::string_view wanted);
 

@@ -31,7 +31,8 @@ using OwnedCertificate = std::unique_ptr<X509, FreedBy<X509_free>>;
 using OwnedKey = std::unique_ptr<EVP_PKEY, FreedBy<EVP_PKEY_free>>;
 using FileBytes = absl::StatusOr<std::string>;
 
-// What OpenSSL's security level 2, Debian's, asks of a key: RSA of 2048 bits.
+// The key strength that OpenSSL's security level 2, Debian's default, requires. It equals RSA with
+// 2048 bits.
 constexpr int kSecurityBitsMin = 112;
 
 absl::Status OfFile(std::string_view role, const std::string& path, const absl::Status& why) {
@@ -57,7 +58,8 @@ std::string WrittenBy(Write write) {
   return {memory->data, memory->length};
 }
 
-// A sequence whose length is in the long form, or in the short one and that of the rest.
+// Detects DER: an ASN.1 sequence whose length is in the long form, or is in the short form and
+// matches the remaining bytes.
 bool IsDer(const std::string& bytes) {
   if (bytes.size() < 2 || bytes[0] != 0x30) return false;
   const auto length = static_cast<unsigned char>(bytes[1]);
@@ -129,7 +131,7 @@ absl::Time DateOf(const ASN1_TIME* date) {
   return absl::FromTM(parts, absl::UTCTimeZone());
 }
 
-// This and the next leave `into` as it is if they fail.
+// This function and the next leave `into` unchanged if they fail.
 absl::Status TakeRoots(const TlsOptions& files, const FileBytes& ca, TlsMaterial& into) {
   if (files.ca_file.empty()) return absl::OkStatus();
   const auto roots = CertificatesIn(ca);
@@ -170,7 +172,7 @@ absl::Status TakeIdentity(const TlsOptions& files, const FileBytes& cert, const 
   return absl::OkStatus();
 }
 
-// Links are not followed: rotations replace them.
+// Symlinks are not resolved, because a certificate rotation replaces them.
 TlsOptions WithAbsolutePaths(TlsOptions options) {
   for (std::string* path : {&options.ca_file, &options.cert_file, &options.key_file}) {
     if (path->empty()) continue;
@@ -197,7 +199,7 @@ TlsFiles::State TlsFiles::Read() {
   // A client that is open at exit() may be in a handshake: OpenSSL must not free its tables then.
   OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr);
   TlsMaterial next = state.material != nullptr ? *state.material : TlsMaterial();
-  // The thread may be the service's, and its next use of OpenSSL would find our errors.
+  // This may be a thread of the application, whose next use of OpenSSL must not see our errors.
   ERR_set_mark();
   state.problem = TakeRoots(options_, bytes_[0], next);
   state.problem.Update(TakeIdentity(options_, bytes_[1], bytes_[2], next));
@@ -211,7 +213,8 @@ TlsFiles::State TlsFiles::Read() {
         OfFile("certificate", options_.cert_file, absl::InvalidArgumentError(base::ToAbsl(why))));
     next.identity = state.material->identity;
   }
-  // A CA file that was never read must not come to mean the system's roots.
+  // If the CA file has never been read successfully, the client must not fall back to the system's
+  // roots.
   if (state.material != nullptr ? next != *state.material : state.problem.ok()) {
     state.material = std::make_shared<const TlsMaterial>(std::move(next));
   }

@@ -1,9 +1,12 @@
-// The files of TlsOptions, read and checked; and the last good ones while they are being replaced.
+// Reads and validates the files that TlsOptions name. While they are being replaced, or are
+// invalid, it keeps the last valid content.
 //
-// No thread watches them: whoever is about to connect reads them. (gRPC's own watcher sleeps by the
-// wall clock, takes a key that is not the certificate's, and forgets what it had when a file is
-// missing for a moment.) Nothing of gRPC is kept here, so this may outlive it (call/grpc_use.h).
-// Threads: all methods from any thread.
+// No thread watches the files. Instead, they are read before each connection attempt. gRPC's own
+// watcher is not used, because it sleeps by the wall clock, accepts a key that does not match the
+// certificate, and forgets its data when a file is briefly missing. TlsFiles holds no gRPC objects,
+// so it may outlive the process's use of gRPC (call/grpc_use.h).
+//
+// All methods are thread-safe.
 #pragma once
 
 #include <array>
@@ -19,15 +22,16 @@
 
 namespace holdfast::internal {
 
-// A certificate and its key, as plain PEM whatever form the files have.
+// A certificate chain and its private key, as plain PEM regardless of the files' format.
 struct TlsIdentity {
   std::string chain;
   std::string key;
   absl::Time begins;
   absl::Time ends;
-  bool for_clients = true;  // by its key usages
+  bool for_clients = true;  // Its key usages allow client authentication.
 
-  // By the wall clock; negative once it has ended.
+  // Returns the time until the certificate expires, by the wall clock. It is negative after the
+  // expiry.
   absl::Duration Left() const;
   bool HasBegun() const { return Left() <= ends - begins; }
   bool IsValid() const { return HasBegun() && Left() > absl::ZeroDuration(); }
@@ -35,7 +39,7 @@ struct TlsIdentity {
 };
 
 struct TlsMaterial {
-  std::string roots;  // PEM; empty: the system's
+  std::string roots;  // The CA certificates in PEM. If empty, the system's are used.
   bool roots_share_a_name = false;
   std::optional<TlsIdentity> identity;
 
@@ -45,33 +49,39 @@ struct TlsMaterial {
 class TlsFiles {
  public:
   struct State {
-    // The same object until something has changed. Null: the files have never been usable.
+    // This stays the same object until the content changes. It is null if the files have never been
+    // usable.
     std::shared_ptr<const TlsMaterial> material;
-    // InvalidArgument: what is wrong with the files as they are. A certificate's dates count only
-    // while the one that it would replace is valid. Otherwise the server judges them.
+    // InvalidArgument if something is wrong with the current files. A certificate's dates are
+    // checked only while the certificate that it would replace is valid. Otherwise that is left to
+    // the server.
     absl::Status problem;
   };
 
-  // Reads nothing. A relative path is of today's working directory for good.
+  // Does not read the files. Relative paths are resolved once, against the current working
+  // directory.
   // REQUIRES: options.Validate() is OK.
   explicit TlsFiles(TlsOptions options);
 
-  // The CA and the pair are taken each by itself.
+  // Reads the files. The CA file, and the pair of certificate and key, are accepted or rejected
+  // independently.
   State Read();
-  // What the last Read() found; waits for no disk.
+  // Returns the result of the last Read, without waiting for the disk.
   State last() const;
   const TlsOptions& options() const { return options_; }
 
  private:
   const TlsOptions options_;
-  // Not Abseil's, which take a lock of the whole process even to end: options are checked in a
-  // forked child too, where its holder may be gone.
+  // Serializes Read. These are not Abseil mutexes, which take a process-wide lock even in their
+  // destructor. Options are also validated in a forked child, where the thread that held that lock
+  // may not exist.
   std::mutex reading_;
-  // Of CA, certificate and key: the same bytes are not parsed again.
+  // The contents of the CA, certificate and key files, so that unchanged files are not parsed
+  // again.
   std::array<absl::StatusOr<std::string>, 3> bytes_;
   bool waits_for_dates_ = false;  // The same bytes may be accepted later.
   mutable std::mutex mutex_;
-  State state_;  // under mutex_
+  State state_;  // Guarded by mutex_.
 };
 
 }  // namespace holdfast::internal

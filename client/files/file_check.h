@@ -1,4 +1,5 @@
-// Asks a program whether some files are good. Threads: any; it blocks.
+// Runs an external command on a directory that holds the keys of a prefix as files, for example to
+// validate them. RunOnFiles is thread-safe, and blocks until the command has exited.
 #pragma once
 
 #include <string>
@@ -10,15 +11,16 @@
 namespace holdfast::key_files {
 
 struct FileCommand {
-  std::string what;                  // for messages, such as "the check"
-  std::vector<std::string> command;  // {} stands for the directory
+  std::string what;  // Names it in messages, such as "the check".
+  std::vector<std::string> command;  // "{}" is replaced by the directory.
   std::string directory;
-  std::string prefix;  // whose keys the files are
+  std::string prefix;  // The prefix whose keys the files hold.
   absl::Duration time_max;
 };
 
-// Keys and values reach the program only as the files. FailedPrecondition, with its output in one
-// line: it has failed. DeadlineExceeded: it could not be started, or took too long.
+// Runs the command. Keys and values reach it only through the files. Returns FailedPrecondition,
+// with the command's output on one line, if it fails. Returns DeadlineExceeded if it could not be
+// started or took too long.
 absl::Status RunOnFiles(const FileCommand& run);
 
 }  // namespace holdfast::key_files

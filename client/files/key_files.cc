@@ -37,7 +37,7 @@ constexpr auto kSameGroup = static_cast<gid_t>(-1);
 
 bool SetFileAccess(int fd, const FileAccess& access) {
   const bool names_owners = access.owner.has_value() || access.group.has_value();
-  // In this order, because only its owner or root may change the mode of a file.
+  // Set the mode first, because only its owner or root may change the mode of a file.
   return fchmod(fd, access.mode) == 0 &&
          (!names_owners ||
           fchown(fd, access.owner.value_or(kSameOwner), access.group.value_or(kSameGroup)) == 0);
@@ -46,7 +46,8 @@ bool SetFileAccess(int fd, const FileAccess& access) {
 }  // namespace
 
 absl::StatusOr<std::string_view> PathOfKey(std::string_view prefix, std::string_view key) {
-  const std::string_view path = key.substr(prefix.rfind('/') + 1);  // All of it without a /.
+  // The whole key if there is no slash.
+  const std::string_view path = key.substr(prefix.rfind('/') + 1);
   if (path.size() > kFilePathBytesMax) {
     return NoFile(key, fmt::format("its path is longer than {} bytes", kFilePathBytesMax));
   }
@@ -86,7 +87,8 @@ mode_t DirectoryModeFor(const FileAccess& access) {
 absl::Status SetDirectoryAccess(const std::string& directory, const FileAccess& access) {
   const base::OwnedFd fd(open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
   struct stat info = {};
-  // The umask must not decide who can read them. With the setgid bit, the group is handed down.
+  // The umask must not decide who can read the files. Keep the setgid bit, which passes the group
+  // on to new files.
   const bool ok =
       fd.valid() && fstat(fd.get(), &info) == 0 &&
       SetFileAccess(fd.get(), {.mode = (info.st_mode & S_ISGID) | DirectoryModeFor(access),

@@ -1,5 +1,5 @@
-// The keys of a prefix as files in a directory. No key can lead outside that directory.
-// Threads: any.
+// Writes the keys of a prefix as files in a directory, and compares existing files with them. No
+// key can name a path outside that directory. These functions are thread-safe.
 #pragma once
 
 #include <sys/types.h>
@@ -15,53 +15,59 @@
 
 namespace holdfast::key_files {
 
-// Of one name in a path, and of a whole path below the directory.
+// The maximum length of one path component, and of a whole path relative to the directory.
 inline constexpr size_t kFileNameBytesMax = 255;
 inline constexpr size_t kFilePathBytesMax = 2048;
 
-// Both point into the caller's memory.
+// A key and its value. Both point into the caller's memory.
 struct KeyFile {
   std::string_view key;
   std::string_view value;
 };
 
-// What follows the last / of the prefix: "b/c" for the key "/a/b/c" under "/a/" or under "/a/b".
-// InvalidArgument, with the key: that is no plain relative path.
+// Returns the relative path for a key, which is the part after the prefix's last slash. For
+// example, the key "/a/b/c" has the path "b/c" under the prefix "/a/" or "/a/b". Returns
+// InvalidArgument, naming the key, if that is not a plain relative path.
 absl::StatusOr<std::string_view> PathOfKey(std::string_view prefix, std::string_view key);
 
-// InvalidArgument, with the key: it has no path, or it would be both a file and a directory.
+// Returns InvalidArgument, naming the key, if a key has no valid path or would be both a file and a
+// directory.
 // REQUIRES: `files` is sorted by key.
 absl::Status CheckKeyFiles(std::string_view prefix, const std::vector<KeyFile>& files);
 
-// Who may use the files. Without an owner or a group, they get those of any new file.
+// The mode and ownership of the files. An unset owner or group means the default for new files.
 struct FileAccess {
   mode_t mode = 0644;
   std::optional<uid_t> owner = std::nullopt;
   std::optional<gid_t> group = std::nullopt;
 };
 
-// Lets all who may read the files search the directory. It stays this process's, and nobody else
-// may change it, so the files' owner cannot lead a later write elsewhere.
+// Returns a directory mode that lets all who may read the files search the directory. The directory
+// stays owned by this process's user, and no other user may modify it, so the files' owner cannot
+// redirect a later write.
 mode_t DirectoryModeFor(const FileAccess& access);
 absl::Status SetDirectoryAccess(const std::string& directory, const FileAccess& access);
 
-// A directory of files, which may not exist.
+// Compares the files in a directory with expected values. The directory need not exist.
 class KeyFileReader {
  public:
   KeyFileReader(const std::string& directory, const FileAccess& access);
-  // Whether it has a regular file with exactly this content and access.
+  // Returns true if `path` is a regular file with exactly this content, and the expected mode and
+  // ownership.
   bool Has(const std::string& path, std::string_view value) const;
   int fd() const { return directory_.get(); }
 
  private:
   const base::OwnedFd directory_;
-  FileAccess access_;  // With an owner and a group.
+  FileAccess access_;  // The owner and the group are always set.
 };
 
-// Checks them, and creates them in `directory`, which must exist, be empty, and be writable by no
-// other user. Nothing is synced. A file that `earlier`, another such directory, has with the same
-// value and access becomes a hard link to that one, which is several times faster. `created` gets
-// the paths of the other files and of the directories.
+// Validates `files` and creates them in `directory`, which must exist, be empty, and be writable by
+// no other user. Nothing is synced.
+//
+// `earlier` may name a directory from a previous call. A file that it has with the same value and
+// access becomes a hard link, which is several times faster. `created` receives the paths of the
+// other files and of the directories.
 absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix,
                            const std::vector<KeyFile>& files, const FileAccess& access,
                            const std::string& earlier = "",
