@@ -23,7 +23,7 @@ HostAddresses AskResolver(const std::string& host, int flags) {
   addrinfo* found = nullptr;
   errno = 0;
   if (const int error = getaddrinfo(host.c_str(), nullptr, &hints, &found); error != 0) {
-    // A process that cannot open /etc/hosts is told that there is no such host.
+    // If the process cannot open /etc/hosts, getaddrinfo reports that the host does not exist.
     if (errno == EMFILE || errno == ENFILE) {
       return absl::ResourceExhaustedError("no file descriptors are left");
     }
@@ -59,7 +59,7 @@ struct AddressBook::Shared : std::enable_shared_from_this<Shared> {
     uint64_t last_use = 0;
   };
 
-  // REQUIRES, of these three: `mutex` is held.
+  // The next three functions require that `mutex` is held.
   std::shared_ptr<Lookup> StartOrJoin(const std::string& host) {
     std::shared_ptr<Lookup>& lookup = running[host];
     if (lookup != nullptr) return lookup;

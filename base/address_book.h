@@ -1,8 +1,10 @@
-// Looks up host names, and remembers the last answer for when DNS is down or slow.
+// Resolves host names, and remembers the last result for use when DNS is down or slow.
 //
-// An address may have a new owner by then, so the caller must still check whom it has reached.
-// Threads: all methods from any thread. A lookup runs on a detached thread, one for each name at a
-// time, because getaddrinfo cannot be interrupted. It may outlive the book.
+// A remembered address may have a new owner by then, so the caller must still verify which host it
+// has reached.
+//
+// All methods are thread-safe. Because getaddrinfo cannot be interrupted, each lookup runs on a
+// detached thread and may outlive the AddressBook. At most one lookup runs for each name.
 #pragma once
 
 #include <cstddef>
@@ -21,28 +23,33 @@ namespace holdfast::base {
 using HostAddresses = absl::StatusOr<std::vector<std::string>>;
 
 bool IsNumericHost(const std::string& host);
-// Asks the system's resolver. ResourceExhausted: no file descriptors. NotFound: any other failure.
+// Resolves `host` with the system's resolver. Returns ResourceExhausted if no file descriptors are
+// left, and NotFound for any other failure.
 HostAddresses LookUpHost(const std::string& host);
 
 class AddressBook {
  public:
-  // Beyond these, the name that was used least recently and the last addresses are forgotten.
+  // Beyond kNamesMax names, the least recently used one is forgotten. Only the first kAddressesMax
+  // addresses of a name are kept.
   static constexpr size_t kNamesMax = 256;
   static constexpr size_t kAddressesMax = 32;
 
   explicit AddressBook(std::function<HostAddresses(const std::string&)> look_up = LookUpHost);
 
-  // Returns the answer of a lookup. Returns the remembered addresses instead if the lookup fails,
-  // or has been running for `patience`. Without any, it waits for as long as the lookup takes.
+  // Looks up `host` and returns its addresses. Returns the remembered addresses instead if the
+  // lookup fails or has been running for `max_wait`. If none are remembered, it waits for as long
+  // as the lookup takes.
   HostAddresses Resolve(const std::string& host, absl::Duration patience);
   // Starts a lookup and does not wait for it.
   void Refresh(const std::string& host);
-  // Empty if there are none.
+  // Returns the remembered addresses of `host`, or an empty list if there are none.
   std::vector<std::string> Remembered(const std::string& host) const;
 
-  // One line for each name: the name and its addresses, separated by spaces.
+  // Returns the book as text, with one line for each name: the name and its addresses, separated by
+  // spaces.
   std::string Encode() const;
-  // Adds the names that have no addresses yet, and ignores what it cannot read.
+  // Reads the output of Encode, and adds the names that have no addresses yet. Ignores anything
+  // that it cannot parse.
   void Load(std::string_view text);
 
  private:

@@ -17,7 +17,7 @@ std::string TimeNamespace(const std::string& proc) {
   const ssize_t n = readlink((proc + "/self/ns/time").c_str(), link, sizeof(link));
   if (n <= 0) return "";
   std::string name(link, static_cast<size_t>(n));
-  // monotonic SECONDS NANOSECONDS, and the same for boottime.
+  // The file has a line "monotonic SECONDS NANOSECONDS", and a similar one for boottime.
   std::ifstream offsets(proc + "/self/timens_offsets");
   bool first = true;
   for (std::string line; std::getline(offsets, line); first = false) {

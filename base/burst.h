@@ -1,6 +1,8 @@
-// A stretch in which one thread takes many requests and waits for nothing, as a round of an event
-// loop. Whoever is called in it may gather, and hand all on at its end: batches without a timer.
-// Threads: each has its own.
+// A scope in which one thread handles many requests without blocking, such as one iteration of an
+// event loop. Code that runs inside the scope can collect work and submit all of it when the scope
+// ends, which forms batches without a timer.
+//
+// A Burst belongs to the thread that created it.
 #pragma once
 
 #include <utility>
@@ -20,8 +22,9 @@ class Burst {
   Burst(const Burst&) = delete;
   Burst& operator=(const Burst&) = delete;
 
-  // Null: this thread is in none.
+  // Returns the innermost Burst of this thread, or null if there is none.
   static Burst* Current() { return current_; }
+  // Runs `task` when this Burst is destroyed.
   void AtEnd(absl::AnyInvocable<void() &&> task) { at_end_.push_back(std::move(task)); }
 
  private:

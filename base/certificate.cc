@@ -24,7 +24,7 @@ absl::Status OpenSslFailure(const std::string& action) {
   return absl::InternalError("cannot " + action + ": " + (reason != nullptr ? reason : "unknown"));
 }
 
-// Null if the text holds no such object.
+// Returns null if the text contains no such object.
 template <class T>
 OpenSslPointer<T> FromPem(std::string_view text, T* (*read)(BIO*, T**, pem_password_cb*, void*),
                           void (*release)(T*)) {
@@ -39,7 +39,7 @@ OpenSslPointer<X509> CertificateFromPem(std::string_view text) {
   return FromPem(text, PEM_read_bio_X509, X509_free);
 }
 
-// Empty if OpenSSL fails.
+// Returns an empty Secret if OpenSSL fails.
 template <class Write, class... Args>
 Secret ToPem(Write write, Args... args) {
   const OpenSslPointer<BIO> out(BIO_new(BIO_s_secmem()), BIO_free_all);
@@ -86,7 +86,8 @@ bool AddExtensions(const CertificateRequest& request, X509* issuer, X509* certif
     return extension != nullptr && X509_add_ext(certificate, extension.get(), -1) == 1;
   };
   const bool is_ca = request.usage.empty();
-  // Clients trust a self-signed certificate as its own issuer, so its key usage stays open.
+  // Clients trust a self-signed certificate as its own issuer, so its key usage is left
+  // unrestricted.
   const char* const leaf_usage = issuer == certificate ? "" : "critical,digitalSignature";
   return add(NID_basic_constraints, is_ca ? "critical,CA:TRUE" : "critical,CA:FALSE") &&
          add(NID_key_usage, is_ca ? "critical,keyCertSign,cRLSign" : leaf_usage) &&

@@ -1,8 +1,8 @@
-// Issues X.509 certificates and revocation lists with OpenSSL. All text is PEM.
+// Issues X.509 certificates and revocation lists with OpenSSL. All certificates, keys and lists are
+// PEM text.
 //
-// Threads: all functions from any thread.
-// Errors: InvalidArgument for text that cannot be read or does not belong together, and Internal if
-// OpenSSL fails. No error shows a key.
+// All functions are thread-safe. They return InvalidArgument for input that cannot be parsed or
+// does not belong together, and Internal if OpenSSL fails. Error messages never contain a key.
 #pragma once
 
 #include <string>
@@ -42,11 +42,13 @@ absl::StatusOr<CertifiedKey> IssueCertificate(const CertificateRequest& request,
 // Describes the first certificate in the text.
 absl::StatusOr<CertificateFacts> DescribeCertificate(std::string_view certificate);
 
-// Whether the key of `issuer` signed the first argument. False if either cannot be read.
+// These return whether the key of `issuer` signed the first argument. They return false if either
+// argument cannot be parsed.
 bool WasIssuedBy(std::string_view certificate, std::string_view issuer);
 bool IsRevocationListOf(std::string_view list, std::string_view issuer);
 
-// Returns a list that holds the entries of `previous`, which may be empty, and `certificates`.
+// Returns a revocation list, signed by `issuer`, with `certificates` and the entries of the list
+// `previous`, which may be empty.
 absl::StatusOr<std::string> RevokeCertificates(const CertifiedKey& issuer,
                                                std::string_view previous,
                                                const std::vector<std::string>& certificates,

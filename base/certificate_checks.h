@@ -1,7 +1,8 @@
-// Two checks of certificates in which OpenSSL is stricter than Go, and so than etcd (TLS T15).
+// Replaces two certificate checks in which OpenSSL is stricter than Go, and therefore than etcd:
+// matching a host name, and finding the issuer (TLS T15).
 //
-// Threads: any. Linking: libcrypto. The functions are inline so that holdfast_base does not need
-// it.
+// The functions are thread-safe. They need libcrypto, and are inline so that holdfast_base does not
+// have to link it.
 #pragma once
 
 #include <openssl/err.h>
@@ -17,10 +18,11 @@
 
 namespace holdfast::base {
 
-// What X509_check_ip_asc returns for a host name.
+// X509_check_ip_asc returns this value if it is given a host name instead of an IP address.
 inline constexpr int kNotAnAddress = -2;
 
-// Whether a DNS name from a certificate covers `host`. A star stands for the whole first label.
+// Returns whether a DNS name from a certificate matches `host`. A leading "*" matches the whole
+// first label.
 inline bool NameCovers(std::string_view name, std::string_view host) {
   if (host.empty() || host.starts_with('.')) return false;
   if (name.starts_with("*.") && name.size() > 2) {
@@ -30,7 +32,8 @@ inline bool NameCovers(std::string_view name, std::string_view host) {
   return absl::EqualsIgnoreCase(ToAbsl(name), ToAbsl(host));
 }
 
-// Whether the subjectAltName has `host`, which is a name or an IP address.
+// Returns whether the certificate's subjectAltName matches `host`, which is a name or an IP
+// address.
 inline bool CertificateIsFor(X509* certificate, const std::string& host) {
   const int as_address = X509_check_ip_asc(certificate, host.c_str(), 0);
   if (as_address != kNotAnAddress) return as_address == 1;
@@ -49,9 +52,10 @@ inline bool CertificateIsFor(X509* certificate, const std::string& host) {
   return false;
 }
 
-// For X509_STORE_set_get_issuer. If a certificate has no authority key id, OpenSSL tries only the
-// first trusted CA with the right name. This finds the one whose key signed it, and prefers one
-// that is valid now. It uses only trusted keys, so a stranger cannot choose a costly one.
+// A callback for X509_STORE_set_get_issuer. If a certificate has no authority key id, OpenSSL tries
+// only the first trusted CA with the right name. This function finds the CA whose key signed the
+// certificate, and prefers one that is currently valid. It verifies only with trusted keys, so an
+// unauthenticated client cannot choose a key that is expensive to verify with.
 inline int FindTrustedIssuer(X509** issuer, X509_STORE_CTX* verification, X509* certificate) {
   STACK_OF(X509)* const named =
       X509_STORE_CTX_get1_certs(verification, X509_get_issuer_name(certificate));

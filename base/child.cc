@@ -36,7 +36,8 @@ std::vector<std::string> Environment() {
 }
 
 absl::StatusOr<pid_t> StartChild(const ChildTerms& terms) {
-  // Copies above all places, so that none is overwritten before it is given.
+  // Duplicate the descriptors above all target numbers, so that no dup2 overwrites one that is
+  // still needed.
   const int count = static_cast<int>(terms.descriptors.size());
   std::vector<OwnedFd> copies;
   for (const int fd : terms.descriptors) {

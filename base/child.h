@@ -1,4 +1,4 @@
-// Starts other programs. Threads: any.
+// Starts child processes. All functions are thread-safe.
 #pragma once
 
 #include <sys/types.h>
@@ -14,23 +14,25 @@
 
 namespace holdfast::base {
 
-// Blocks until all is written. Internal: with the system's words.
+// Blocks until all of `bytes` is written. On failure, returns Internal with the text of errno.
 absl::Status WriteAll(int fd, std::string_view bytes);
 
-// This process's, as NAME=value.
+// Returns the environment of this process, as NAME=value strings.
 std::vector<std::string> Environment();
 
 struct ChildTerms {
-  std::vector<std::string> command;  // the program is looked for in PATH
+  std::vector<std::string> command;  // The program, which is searched in PATH, and its arguments.
   std::vector<std::string> environment;
-  std::vector<int> descriptors;  // its 0, 1, 2 and so on; it has no others
-  bool own_group = false;        // so that it can be killed with all that it has started
+  // These become the child's descriptors 0, 1, 2 and so on. It inherits no others.
+  std::vector<int> descriptors;
+  // Puts the child in a new process group, so that it can be killed together with its descendants.
+  bool own_group = false;
 };
-// By posix_spawn, as gRPC does not survive a fork. No signal is blocked or ignored in the child.
-// Internal: with the system's words.
+// Starts a child and returns its pid. Uses posix_spawn, because gRPC does not survive a fork. No
+// signal is blocked or ignored in the child. On failure, returns Internal with the text of errno.
 absl::StatusOr<pid_t> StartChild(const ChildTerms& terms);
 
-// "ended with 3" or "was killed by signal 9", of what waitpid has told.
+// Describes a status from waitpid, such as "exited with code 3" or "was killed by signal 9".
 std::string HowItEnded(int wait_status);
 
 }  // namespace holdfast::base

@@ -1,4 +1,4 @@
-// Parses a command line with CLI11 so that no option can take the next option for its value.
+// Parses a command line with CLI11 so that no option can consume the next option as its value.
 //
 // CLI11 reads `--note= --expires-in=1h` and `--note --expires-in=1h` as a note with the text
 // "--expires-in=1h". Scripts produce both when a variable is empty. Here `--name=` means the same
@@ -15,7 +15,8 @@
 
 namespace holdfast::base {
 
-// The option of `command`, or of a command above it, that `word` names. Null: there is none.
+// Returns the option that `arg` names in `command` or one of its parent commands, or null if there
+// is none.
 inline const CLI::Option* OptionNamedBy(const CLI::App& command, const std::string& word) {
   if (!word.starts_with('-')) return nullptr;
   const std::string name = word.starts_with("--") ? word.substr(0, word.find('=')) : word;
@@ -25,7 +26,7 @@ inline const CLI::Option* OptionNamedBy(const CLI::App& command, const std::stri
   return nullptr;
 }
 
-// Returns `words` as CLI11 may see them. Throws CLI::ValidationError.
+// Rewrites `args` into a form that CLI11 cannot misread. Throws CLI::ValidationError.
 inline std::vector<std::string> SeparateValues(const CLI::App& app,
                                                const std::vector<std::string>& words) {
   std::vector<std::string> safe;
@@ -53,7 +54,7 @@ inline std::vector<std::string> SeparateValues(const CLI::App& app,
       const std::string other = value.substr(0, value.find('='));
       throw CLI::ValidationError(name, "it has no value, because " + other + " is an option");
     }
-    // CLI11 finds no item in a list of commas, and would go on to the next word.
+    // CLI11 finds no item in a list that has only commas, and would consume the next argument.
     if (value.find_first_not_of(option->get_delimiter()) == std::string::npos) value.clear();
     if (!needs_value && value.empty()) throw CLI::ValidationError(name, "the value is empty");
     if (joined && !value.empty()) {
@@ -66,11 +67,11 @@ inline std::vector<std::string> SeparateValues(const CLI::App& app,
   return safe;
 }
 
-// `words` does not include the program's name. Throws CLI::ParseError.
+// Parses `args`, which does not include the program's name. Throws CLI::ParseError.
 inline void ParseCommandLine(CLI::App& app, const std::vector<std::string>& words) {
   HelpText::UseFor(app);
   std::vector<std::string> safe = SeparateValues(app, words);
-  std::reverse(safe.begin(), safe.end());  // CLI11 takes them from the back.
+  std::reverse(safe.begin(), safe.end());  // CLI11 expects them in reverse order.
   app.parse(safe);
 }
 

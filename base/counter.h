@@ -1,4 +1,4 @@
-// What hot paths count: any thread, no lock.
+// A counter for metrics that is cheap enough for hot paths. It is thread-safe and lock-free.
 #pragma once
 
 #include <atomic>
@@ -6,7 +6,7 @@
 
 namespace holdfast::base {
 
-// Never falls.
+// The value never decreases.
 class Counter {
  public:
   void Add(uint64_t n = 1) { value_.fetch_add(n, std::memory_order_relaxed); }

@@ -1,6 +1,6 @@
 // Counts durations in buckets of 1, 2, 4 ... ms, as etcd's disk histograms do.
 //
-// Threads: any, without a lock.
+// All methods are thread-safe and lock-free.
 #pragma once
 
 #include <algorithm>
@@ -32,7 +32,7 @@ class DurationHistogram {
   };
   Values values() const {
     Values values;
-    // The total is made of the buckets that were read, so that it fits them.
+    // The total is computed from the buckets as they were read, so that it is consistent with them.
     values.total = counts_[kBuckets].load(std::memory_order_relaxed);
     for (int i = 0; i < kBuckets; ++i) {
       values.counts[i] = counts_[i].load(std::memory_order_relaxed);
@@ -43,7 +43,8 @@ class DurationHistogram {
   }
 
  private:
-  std::array<std::atomic<uint64_t>, kBuckets + 1> counts_{};  // The last has the slower ones.
+  // The last element counts the durations that exceed all buckets.
+  std::array<std::atomic<uint64_t>, kBuckets + 1> counts_{};
   std::atomic<uint64_t> sum_ns_ = 0;
 };
 

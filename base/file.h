@@ -1,9 +1,11 @@
-// Descriptor ownership, whole reads and writes, and durable replacement of a file.
+// File helpers: an owning file descriptor, complete reads and writes, and durable replacement of a
+// file.
 //
-// Threads: all functions from any thread; an OwnedFd from one at a time.
-// Errors: each program has its own status codes and hints, so the caller passes a FileErrorMapper.
-// A failed fsync is never retried: the kernel may have dropped the pages, and a second call would
-// succeed without them.
+// All functions are thread-safe, but only one thread at a time may use an OwnedFd.
+//
+// Each program has its own status codes and hints for file errors, so the caller passes a
+// FileErrorMapper. A failed fsync is never retried: the kernel may have dropped the pages, and a
+// second call would succeed without them.
 #pragma once
 
 #include <cstddef>
@@ -38,15 +40,18 @@ class OwnedFd {
 using FileErrorMapper = absl::Status (*)(std::string_view action, const std::string& path,
                                          int error);
 
-// The mapper of the client library, which adds a hint. ResourceExhausted: the disk or a quota is
-// full; PermissionDenied: no permission, or a read-only disk; NotFound: no such file; Internal:
-// anything else.
+// The FileErrorMapper of the client library. It adds a hint to the message, and returns:
+//   - ResourceExhausted if the disk or a quota is full;
+//   - PermissionDenied if permission is missing or the disk is read-only;
+//   - NotFound if there is no such file;
+//   - Internal for anything else.
 absl::Status DiskError(std::string_view action, const std::string& path, int error);
 
 // Returns the directory that contains `path`, which is "." for a bare name.
 std::string DirectoryOf(const std::string& path);
 
-// These three use `path` only in errors. ReadAll returns InvalidArgument beyond `bytes_max`.
+// These three use `path` only in error messages. ReadAll returns InvalidArgument if the file is
+// larger than `bytes_max`.
 absl::StatusOr<std::string> ReadAll(int fd, const std::string& path, size_t bytes_max,
                                     FileErrorMapper to_status);
 absl::Status WriteAll(int fd, const std::string& path, std::string_view bytes,

@@ -1,4 +1,4 @@
-// What the system refused, as an error that says what to do about it.
+// Turns a failed file operation of holdfastd into an error that tells the operator what to do.
 #pragma once
 
 #include <string_view>
@@ -7,7 +7,8 @@
 
 namespace holdfast::base {
 
-// Why `what` failed, from errno, for whoever runs a member.
+// Returns the status for the errno value `error`. The message begins with `what`, such as "cannot
+// open PATH", and ends with a hint if one is known.
 absl::Status ExplainFileError(int error, std::string_view what);
 
 }  // namespace holdfast::base

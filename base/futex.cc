@@ -14,7 +14,7 @@ namespace {
 
 static_assert(sizeof(std::atomic<int32_t>) == sizeof(int32_t));
 
-// Callers may be between an operation that failed and the look at its errno.
+// Preserves errno, because a caller may wait between a failed operation and reading its errno.
 class KeepErrno {
  public:
   ~KeepErrno() { errno = saved_; }
@@ -28,7 +28,7 @@ class KeepErrno {
 bool FutexWait(std::atomic<int32_t>* word, int32_t expected, absl::Duration deadline) {
   const KeepErrno keep;
   const timespec until = absl::ToTimespec(std::max(deadline, absl::ZeroDuration()));
-  // With BITSET the time is a point, not a duration; without FUTEX_CLOCK_REALTIME it is one of
+  // With FUTEX_WAIT_BITSET the timeout is absolute. Without FUTEX_CLOCK_REALTIME it refers to
   // CLOCK_MONOTONIC.
   const long result = syscall(SYS_futex, word, FUTEX_WAIT_BITSET | FUTEX_PRIVATE_FLAG, expected,
                               deadline == absl::InfiniteDuration() ? nullptr : &until, nullptr,

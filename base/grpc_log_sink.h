@@ -1,5 +1,5 @@
-// Takes over the log of gRPC, with every supported release. It is for our own programs only,
-// because the log belongs to the whole process.
+// Redirects the log of the gRPC library, in a way that works with every supported release. Only
+// Holdfast's own programs may use this, because the log is global to the process.
 #pragma once
 
 #include <string_view>
@@ -7,13 +7,13 @@
 namespace holdfast::base {
 
 struct GrpcLogLine {
-  std::string_view file;  // of gRPC's source
+  std::string_view file;  // The source file in gRPC.
   std::string_view text;
-  // Newer releases also report other lines without being asked to by GRPC_VERBOSITY.
+  // Newer releases also report lines that are not errors, even if GRPC_VERBOSITY is not set.
   bool is_error = false;
 };
 
-// The sink is called on any thread. Null gives the log back to gRPC.
+// The sink may be called on any thread. Setting a null sink restores gRPC's default logging.
 using GrpcLogSink = void (*)(const GrpcLogLine& line);
 void SetGrpcLogSink(GrpcLogSink sink);
 

@@ -1,5 +1,5 @@
-// The layout of --help. CLI11's own differs between releases, and newer ones reflow the footer,
-// which ruins the examples and tables in it.
+// Formats the output of --help. CLI11's own layout differs between releases, and newer ones reflow
+// the footer, which ruins the examples and tables in it.
 #pragma once
 
 #include <memory>
@@ -13,7 +13,8 @@
 
 namespace holdfast::base {
 
-// Newer releases of CLI11 also list the options that a command inherits from those above it.
+// Returns the options that `command` itself declares. Newer releases of CLI11 also list those that
+// it inherits from its parent commands.
 inline std::vector<const CLI::Option*> OwnOptions(const CLI::App& command) {
   std::vector<const CLI::Option*> options = command.get_options();
   if (const CLI::App* const parent = command.get_parent()) {
@@ -24,7 +25,7 @@ inline std::vector<const CLI::Option*> OwnOptions(const CLI::App& command) {
 
 class HelpText final : public CLI::FormatterBase {
  public:
-  // Call this after all commands have been declared.
+  // Installs this formatter in `app` and its subcommands. Call it after all commands are declared.
   static void UseFor(CLI::App& app) {
     app.formatter(std::make_shared<HelpText>());
     for (CLI::App* const command : app.get_subcommands({})) UseFor(*command);
@@ -85,7 +86,8 @@ class HelpText final : public CLI::FormatterBase {
     return option.get_required() ? name : "[" + name + "]";
   }
 
-  // The value that an option takes, and its relations to the environment and to other options.
+  // Describes the value that an option takes, its environment variable, and the options that it
+  // needs or excludes.
   static std::string Details(const CLI::Option& option) {
     if (!option.get_option_text().empty()) return " " + option.get_option_text();
     std::string text;

@@ -44,7 +44,7 @@ constexpr JwtMethod kMethods[] = {
     {"ES512", EVP_PKEY_EC, "EC P-521", "SHA512", "secp521r1"},
     {"EdDSA", EVP_PKEY_ED25519, "Ed25519"},
 };
-constexpr int kRsaBitsMin = 1024;  // Go's, and so etcd's
+constexpr int kRsaBitsMin = 1024;  // The same minimum as in Go, and therefore in etcd.
 
 template <class T, class Result>
 auto Own(T* object, Result (*release)(T*)) {
@@ -52,7 +52,8 @@ auto Own(T* object, Result (*release)(T*)) {
 }
 using SharedKey = std::shared_ptr<EVP_PKEY>;
 
-// An error left in the thread's queue would be taken for that of its next TLS connection.
+// Clears the thread's OpenSSL error queue at the end of a scope. An error that stayed there would
+// be attributed to the thread's next TLS connection.
 struct LeavesNoError {
   ~LeavesNoError() { ERR_clear_error(); }
 };
@@ -77,7 +78,7 @@ bool Suits(const EVP_PKEY* key, const JwtMethod& method) {
   return EVP_PKEY_get_group_name(key, curve, sizeof(curve), nullptr) == 1 && method.curve == curve;
 }
 
-// Null for no bytes. `half`: "public" or "private".
+// Returns null if `bytes` is empty. `half` is "public" or "private", for error messages.
 absl::StatusOr<SharedKey> ReadKey(std::string_view bytes, EVP_PKEY* (*read)(std::string_view),
                                   std::string_view half, const JwtMethod& method) {
   if (bytes.empty()) return SharedKey();
@@ -128,7 +129,7 @@ absl::StatusOr<SharedKey> KeyFor(const JwtMethod& method, std::string_view publi
   return signer;
 }
 
-// `init` is EVP_DigestSignInit_ex or EVP_DigestVerifyInit_ex. Null: it has failed.
+// `init` is EVP_DigestSignInit_ex or EVP_DigestVerifyInit_ex. Returns null on failure.
 auto Begin(decltype(EVP_DigestSignInit_ex)* init, const JwtMethod& method, EVP_PKEY* key,
            int pss_salt) {
   auto context = Own(EVP_MD_CTX_new(), EVP_MD_CTX_free);
@@ -145,7 +146,8 @@ auto Begin(decltype(EVP_DigestSignInit_ex)* init, const JwtMethod& method, EVP_P
 
 int NumberBytes(const EVP_PKEY* key) { return (EVP_PKEY_get_bits(key) + 7) / 8; }
 
-// OpenSSL has ECDSA's two numbers in DER, a token side by side (RFC 7518 3.4). Empty: malformed.
+// OpenSSL encodes the two numbers of an ECDSA signature in DER, whereas a token concatenates them
+// (RFC 7518 3.4). Both conversions return an empty string for malformed input.
 std::string SideBySide(std::string_view der, int each) {
   const uint8_t* at = In(der);
   const auto pair = Own(d2i_ECDSA_SIG(nullptr, &at, std::ssize(der)), ECDSA_SIG_free);
@@ -172,7 +174,7 @@ std::string InDer(std::string_view both, int each) {
 bool IsHeaderOf(const JwtMethod& method, const std::string& text) {
   if (!IsShallowJson(text)) return false;
   const auto header = nlohmann::json::parse(text, nullptr, /*allow_exceptions=*/false);
-  // RFC 7515 4.1.11: extensions that must be understood. None is.
+  // "crit" lists extensions that must be understood (RFC 7515 4.1.11), and we support none.
   if (!header.contains("alg") || header.contains("crit")) return false;
   return header["alg"] == std::string(method.name);
 }
@@ -181,7 +183,7 @@ bool IsHeaderOf(const JwtMethod& method, const std::string& text) {
 
 std::string ToBase64Url(std::string_view bytes) { return absl::WebSafeBase64Escape(ToAbsl(bytes)); }
 
-// Only the one spelling: Abseil alone takes blanks, padding and spare bits too.
+// Accepts only the canonical encoding. Abseil also accepts whitespace, padding and unused bits.
 std::optional<std::string> FromBase64Url(std::string_view text) {
   std::string bytes;
   if (!absl::WebSafeBase64Unescape(ToAbsl(text), &bytes)) return std::nullopt;
@@ -223,7 +225,7 @@ absl::StatusOr<JwtKey> JwtKey::Make(std::string_view method, std::string_view pu
   if (!key.ok()) return key.status();
   made.key_ = *std::move(key);
   made.can_sign_ = !private_key.empty();
-  // Better now than at the first login.
+  // Test the key here, so that a bad one does not first fail at a login.
   if (made.can_sign_ && !made.HasSigned("trial", made.SignatureOf("trial"))) {
     return absl::InvalidArgumentError(
         fmt::format("the private key is damaged, or too short for {}: create a new one", method));
@@ -252,7 +254,7 @@ bool JwtKey::HasSigned(std::string_view input, std::string_view signature) const
   }
   const std::string given =
       method_->curve.empty() ? std::string(signature) : InDer(signature, NumberBytes(key_.get()));
-  // Any length of salt, as etcd: older Go libraries sign with the longest.
+  // Accept any salt length, as etcd does, because older Go libraries sign with the longest.
   const auto context = Begin(EVP_DigestVerifyInit_ex, *method_, key_.get(), RSA_PSS_SALTLEN_AUTO);
   return context != nullptr &&
          EVP_DigestVerify(context.get(), In(given), given.size(), In(input), input.size()) == 1;

@@ -1,8 +1,8 @@
-// The envelope of a JSON Web Token: JWS in its compact form (RFC 7515), with the algorithms of
-// RFC 7518 section 3 and Ed25519 (RFC 8037). What the payload claims is the caller's to judge.
+// Signs and verifies JSON Web Tokens: JWS in its compact form (RFC 7515), with the algorithms of
+// RFC 7518 section 3 and Ed25519 (RFC 8037). The caller validates the claims in the payload.
 //
-// A key has one algorithm, and no token can choose another (Auth T6).
-// Threads: all; a key never changes. No error shows a key.
+// Each key has one algorithm, and a token cannot select a different one (Auth T6). A key is
+// immutable and therefore thread-safe. Error messages never contain a key.
 #pragma once
 
 #include <cstddef>
@@ -24,13 +24,15 @@ class JwtKey {
  public:
   static constexpr size_t kTokenBytesMax = 16 << 10;
 
-  // `method`: HS, RS, PS or ES with 256, 384 or 512, or EdDSA. For HS `private_key` is the shared
-  // secret, byte for byte. Else both are PEM, the public one perhaps a certificate, and one of them
-  // may be empty. InvalidArgument says which is wrong, and how.
+  // Creates a key. `method` is HS, RS, PS or ES followed by 256, 384 or 512, or it is EdDSA. For
+  // HS, `private_key` is the shared secret, byte for byte. Otherwise both keys are PEM, the public
+  // key may be a certificate, and one of the two may be empty. Returns InvalidArgument with a
+  // message that says which argument is wrong, and why.
   static absl::StatusOr<JwtKey> Make(std::string_view method, std::string_view public_key,
                                      const Secret& private_key);
 
-  // EdDSA from the bare bytes of RFC 8032, which OpenSSL reads far faster than PEM.
+  // These create EdDSA keys from the raw bytes of RFC 8032, which OpenSSL loads much faster than
+  // PEM.
   static constexpr size_t kEd25519Bytes = 32;
   static std::optional<JwtKey> Ed25519Public(std::string_view bytes) {
     return Ed25519(bytes, false);
@@ -38,19 +40,21 @@ class JwtKey {
   static std::optional<JwtKey> Ed25519Private(std::string_view bytes) {
     return Ed25519(bytes, true);
   }
-  std::string RawPublicKey() const;  // empty: it is of another method
+  std::string RawPublicKey() const;  // Empty if this is not an EdDSA key.
 
   bool can_sign() const { return can_sign_; }
-  // FailedPrecondition without a private key; InvalidArgument beyond kTokenBytesMax.
-  // REQUIRES: `key_id`, the header's kid, has nothing that JSON escapes.
+  // Returns a signed token for `payload`. Returns FailedPrecondition without a private key, and
+  // InvalidArgument if the token would exceed kTokenBytesMax.
+  // REQUIRES: `key_id`, which becomes the header's "kid", has no character that JSON must escape.
   absl::StatusOr<std::string> Sign(std::string_view payload, std::string_view key_id = {}) const;
-  // The payload, if this key has signed it. No JSON is read before that is known.
+  // Returns the payload if this key signed the token, and nullopt otherwise. No JSON is parsed
+  // before the signature is verified.
   std::optional<std::string> Verify(std::string_view token) const;
 
  private:
   JwtKey() = default;
   static std::optional<JwtKey> Ed25519(std::string_view bytes, bool is_private);
-  std::string SignatureOf(std::string_view input) const;  // empty: OpenSSL has failed
+  std::string SignatureOf(std::string_view input) const;  // Empty if OpenSSL fails.
   bool HasSigned(std::string_view input, std::string_view signature) const;
 
   const JwtMethod* method_ = nullptr;
@@ -58,11 +62,12 @@ class JwtKey {
   bool can_sign_ = false;
 };
 
-// Without padding, as in a token.
+// Convert to and from base64url without padding, as tokens use it.
 std::string ToBase64Url(std::string_view bytes);
 std::optional<std::string> FromBase64Url(std::string_view text);
 
-// Whether a header or a payload is nested no deeper than anybody needs. To be asked before parsing.
+// IsShallowJson returns whether a token's header or payload is nested at most kJwtDepthMax levels
+// deep. Call it before parsing the JSON.
 inline constexpr int kJwtDepthMax = 16;
 bool IsShallowJson(std::string_view json);
 

@@ -1,9 +1,10 @@
-// A bound on log lines that others can cause: whoever asks often must not fill the disk.
+// A rate limit for log lines that clients or peers can trigger, so that frequent requests cannot
+// fill the disk.
 //
 //   static LogLimit limit;
-//   if (const auto left_out = limit.Pass()) LOG_WARN("refused {}{}", who, LeftOut(*left_out));
+//   if (const auto count = limit.Allow()) LOG_WARN("refused {}{}", who, SuppressedSuffix(*count));
 //
-// Threads: all.
+// It is thread-safe.
 #pragma once
 
 #include <chrono>
@@ -20,11 +21,12 @@ class LogLimit {
   static constexpr int kLines = 10;
   static constexpr std::chrono::seconds kPeriod{10};
 
-  // At most `lines` in each `period`, which begins with its first line.
+  // Allows at most `lines` lines in each `period`. A period begins with its first line.
   explicit LogLimit(int lines = kLines, Clock::duration period = kPeriod)
       : lines_(lines), period_(period) {}
 
-  // A line may be written: how many were left out since the last one. Else nullopt.
+  // If a line may be written, returns the number of lines that were suppressed since the last one.
+  // Otherwise returns nullopt.
   std::optional<uint64_t> Pass(Clock::time_point now = Clock::now());
 
  private:
@@ -36,7 +38,7 @@ class LogLimit {
   uint64_t left_out_ = 0;
 };
 
-// " (and 7 more like it)", or nothing.
+// Returns a suffix such as " (and 7 more like it)", or an empty string if `lines` is 0.
 std::string LeftOut(uint64_t lines);
 
 }  // namespace holdfast::base

@@ -10,7 +10,7 @@
 namespace holdfast::base {
 
 int WriteStandardError(std::string_view text) {
-  // EINVAL: a pipe, a socket or a terminal.
+  // fdatasync fails with EINVAL on a pipe, a socket or a terminal.
   if (text.empty()) return fdatasync(STDERR_FILENO) == 0 || errno == EINVAL ? 0 : errno;
   while (!text.empty()) {
     const ssize_t written = write(STDERR_FILENO, text.data(), text.size());

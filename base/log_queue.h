@@ -24,7 +24,7 @@ namespace holdfast::base {
 // the signals that the program waits for, while no other thread logs.
 void StartLogQueue();
 
-// Lines that this process has dropped or failed to write.
+// Returns the number of lines that this process has dropped or failed to write.
 uint64_t DroppedLogLines();
 
 // Writes `text` unformatted to standard error, by LogQueue::AddAndWait() if there is a queue.
@@ -43,7 +43,7 @@ class LogQueue {
  public:
   static constexpr size_t kLinesMax = 10000;
   static constexpr size_t kBytesMax = size_t{4} << 20;  // The newest line may exceed it.
-  static constexpr size_t kLastLines = 20;              // Flush() never drops this many.
+  static constexpr size_t kLastLines = 20;  // Flush() always keeps this many lines.
   static constexpr std::chrono::milliseconds kPatience{1000};
 
   // Both run on the queue's thread. Write may block, and returns 0 or an errno value. Notice
@@ -52,23 +52,24 @@ class LogQueue {
   using Notice = std::function<std::string(uint64_t count)>;
 
   LogQueue(Write write, Notice notice, std::chrono::milliseconds patience = kPatience);
-  // Waits for the reader without a limit, so a program never destroys its queue.
+  // Waits without a time limit for the reader of the log, so programs never destroy their queue.
   ~LogQueue();
 
-  // Never waits for the reader.
+  // Queues a line. Never waits for the reader of the log.
   void Add(std::string text);
 
-  // For one thread that has a queue of its own, and must know the fate of each line. The line is
-  // never dropped. Waits up to `patience`, and returns the error of the write, or 0 if the line was
-  // written or is still queued. While it is queued, further lines are rejected with EAGAIN.
+  // Queues a line that is never dropped, and waits up to `max_wait` for it to be written. Returns
+  // the errno of the write, or 0 if the line was written or is still queued. While it is queued,
+  // further calls return EAGAIN. This is meant for a single thread that has a queue of its own and
+  // must know whether each line was written.
   int AddAndWait(std::string text);
 
-  // Waits until the lines added so far are written, and returns whether they are. After `patience`,
+  // Waits until the lines added so far are written, and returns whether they are. After `max_wait`,
   // it drops all but the last kLastLines so that a slow reader gets those, and waits as long again.
-  // It does not wait if the reader has taken nothing since an earlier call gave up.
+  // It does not wait if the reader has read nothing since an earlier call gave up.
   bool Flush();
 
-  // Waits up to `patience` for the lines added so far. It is safe in a signal handler.
+  // Waits up to `max_wait` for the lines added so far. It is safe in a signal handler.
   void FlushWithoutLocks() const;
 
   uint64_t dropped() const { return dropped_; }
@@ -95,7 +96,7 @@ class LogQueue {
   std::condition_variable progressed_;
   std::deque<Line> lines_;
   size_t bytes_ = 0;
-  uint64_t awaited_ = 0;  // The line of AddAndWait().
+  uint64_t awaited_ = 0;  // The number of the last line from AddAndWait().
   int awaited_error_ = 0;
   bool stopping_ = false;
   std::atomic<uint64_t> newest_ = 0;

@@ -13,7 +13,7 @@ std::optional<size_t> CgroupMemory(const std::string& root) {
     size_t bytes = 0;
     if (std::ifstream(root + file) >> bytes) lowest = std::min(lowest.value_or(bytes), bytes);
   };
-  // A container with version 1 sees its own group as the root, whatever /proc/self/cgroup says.
+  // With cgroup v1, a container sees its own group as the root, whatever /proc/self/cgroup says.
   look("/sys/fs/cgroup/memory/memory.limit_in_bytes");
   const auto look_upward = [&look](const std::string& mount, std::string path, const char* file) {
     for (;; path.resize(path.rfind('/'))) {

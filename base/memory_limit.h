@@ -1,4 +1,4 @@
-// How much memory this process may use before the kernel kills it.
+// Finds out how much memory this process may use before the kernel kills it.
 #pragma once
 
 #include <cstddef>
@@ -7,8 +7,8 @@
 
 namespace holdfast::base {
 
-// The lowest limit of this process's cgroup and of those above it. nullopt if there is none. Tests
-// give a directory as `root`, which then stands for the root of the file system.
+// Returns the lowest memory limit, in bytes, of this process's cgroup and its ancestors, or nullopt
+// if there is none. Tests pass a directory as `root`, which replaces the root of the file system.
 std::optional<size_t> CgroupMemory(const std::string& root = "");
 
 }  // namespace holdfast::base

@@ -16,16 +16,16 @@
 namespace holdfast::base {
 namespace {
 
-// "$2b$10$", 22 letters of salt, 31 of digest.
+// A hash consists of a prefix such as "$2b$10$", 22 characters of salt and 31 of digest.
 constexpr size_t kSaltAt = 7;
 constexpr size_t kDigestAt = 29;
 constexpr size_t kHashBytes = 60;
 constexpr std::string_view kLetters =
     "./ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
 
-// Empty: libcrypt has failed.
+// Returns an empty string if libcrypt fails.
 std::string Crypt(std::string_view password, const char* setting) {
-  const auto data = std::make_unique<crypt_data>();  // zeroes: they end the password
+  const auto data = std::make_unique<crypt_data>();  // Zeroed, which terminates the password.
   password.copy(data->input, kPasswordBytesMax);
   const char* made = crypt_rn(data->input, setting, data.get(), sizeof(crypt_data));
   std::string hash = made == nullptr ? "" : made;
@@ -74,7 +74,7 @@ absl::StatusOr<std::string> HashPassword(const Secret& password, int cost, std::
                     kBcryptCostMax, cost));
   }
   char setting[CRYPT_GENSALT_OUTPUT_SIZE];
-  // Given no random bytes, it asks the kernel.
+  // Without a seed, crypt_gensalt_rn gets random bytes from the kernel.
   if (crypt_gensalt_rn("$2b$", cost, seed.data(), static_cast<int>(seed.size()), setting,
                        sizeof(setting)) != nullptr) {
     if (std::string hash = Crypt(password.Reveal(), setting); !hash.empty()) return hash;
@@ -86,7 +86,8 @@ absl::StatusOr<std::string> HashPassword(const Secret& password, int cost, std::
 
 bool PasswordMatches(const Secret& password, std::string_view hash) {
   if (!BcryptCostOf(hash).has_value()) return false;
-  // What Go and OpenBSD call $2a$ is $2b$. libcrypt's own $2a$ differs for some bytes 0xFF.
+  // What Go and OpenBSD call $2a$ is $2b$ in libcrypt, whose own $2a$ differs for some passwords
+  // with 0xFF bytes.
   std::string setting(hash);
   setting[2] = 'b';
   const std::string made = Crypt(password.Reveal(), setting.c_str());
@@ -96,7 +97,7 @@ bool PasswordMatches(const Secret& password, std::string_view hash) {
 }
 
 std::string UnmatchableHash(int cost) {
-  // The two lowest bits of a digest's last letter are zero; those of '/' are not.
+  // The two lowest bits of a real digest's last character are zero, and those of '/' are not.
   return fmt::format("$2b${:02}${}", cost, std::string(kHashBytes - kSaltAt, '/'));
 }
 

@@ -1,10 +1,10 @@
 // Reads PEM text (RFC 7468): certificates, keys and revocation lists.
 //
 // OpenSSL silently skips a block whose BEGIN marker does not start its line, as happens when a file
-// is indented or joined by `cat`. SplitPem finds such blocks, and NormalizePem repairs the text.
+// is indented or joined by `cat`. SplitPem finds such blocks, and NormalizePem fixes the text.
 //
-// Threads: the functions from any thread; a PemReader from one at a time.
-// Linking: only PemReader needs libcrypto. It is inline so that holdfast_base does not.
+// The functions are thread-safe, but only one thread at a time may use a PemReader. Only PemReader
+// needs libcrypto. It is inline so that holdfast_base does not have to link it.
 #pragma once
 
 #include <openssl/pem.h>
@@ -20,7 +20,7 @@
 
 namespace holdfast::base {
 
-// The limit of a TLS file. It allows for a list of some 300,000 revoked certificates.
+// The maximum size of a TLS file. It allows for a list of about 300,000 revoked certificates.
 inline constexpr size_t kPemFileBytesMax = size_t{16} << 20;
 
 inline constexpr std::string_view kPemBegin = "-----BEGIN ";
@@ -28,7 +28,7 @@ inline constexpr std::string_view kPemBegin = "-----BEGIN ";
 // Both fields point into the text that was split.
 struct PemBlock {
   std::string_view label;
-  std::string_view base64;  // including header lines, if there are any
+  std::string_view base64;  // Includes the header lines, if there are any.
 };
 
 // Returns the blocks in order and ignores the text around them. Returns nullopt if a block lacks
@@ -36,7 +36,7 @@ struct PemBlock {
 std::optional<std::vector<PemBlock>> SplitPem(std::string_view text);
 
 // Starts each block on its own line, and removes byte order marks, indentation and empty lines.
-// InvalidArgument: the text is UTF-16.
+// Returns InvalidArgument if the text is UTF-16.
 absl::StatusOr<std::string> NormalizePem(std::string_view bytes);
 
 // Decodes one object after another with OpenSSL. It never prompts for a passphrase.

@@ -25,7 +25,7 @@ Pool::Verdict Pool::TryPost(Job&& job, std::string_view caller) {
   Queue& queue = *entry->second;
   if (queue.jobs.size() + queue.running >= jobs_per_caller_) return Verdict::kFull;
   queue.jobs.push_back(std::move(job));
-  // Otherwise a thread that finishes a job takes it.
+  // If no thread may be added, a thread that finishes its current job picks this one up.
   if (queue.running < threads_per_caller_ && threads_in_use_ < threads_) {
     ++threads_in_use_;
     Runtime* const runtime = runtime_;
@@ -39,7 +39,8 @@ Pool::Verdict Pool::TryPost(Job&& job, std::string_view caller) {
 void Pool::RunJobs() {
   std::unique_lock lock(mutex_);
   while (true) {
-    // It passes over callers only if they have a job running, so over fewer than there are threads.
+    // The search skips only callers that have a job running, so it skips fewer than there are
+    // threads.
     const auto queue = std::ranges::find_if(queues_, [this](const Queue& one) {
       return !one.jobs.empty() && one.running < threads_per_caller_;
     });

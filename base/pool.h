@@ -1,9 +1,11 @@
-// Runs jobs that may block or take long, a limited number at a time, on the runtime's workers. An
-// idle pool holds no thread.
+// A thread pool for jobs that may block or take long. It runs a limited number of jobs at a time on
+// the Runtime's worker threads, and holds no thread while it is idle.
 //
-// Callers take turns, and each has its own queue and uses only some of the threads. So one caller's
-// backlog neither delays nor displaces the jobs of another.
-// Threads: all methods from any thread, but Stop not from a job.
+// Each caller, identified by a string, has its own queue and may use only some of the threads. The
+// queues are served round-robin, so one caller's backlog neither delays nor displaces the jobs of
+// another.
+//
+// All methods are thread-safe. A job must not call Stop.
 #pragma once
 
 #include <climits>
@@ -25,17 +27,17 @@ class Pool {
   using Job = Runtime::Task;
   enum class Verdict : uint8_t { kTaken, kFull, kStopped };
 
-  // `name` is as for Runtime::Run. Each caller may have `max_waiting` jobs more than it may
-  // have threads.
+  // `name` is the thread name: a literal of at most 15 characters. Each caller may have as many
+  // jobs as it may have threads, plus `max_waiting`.
   Pool(Runtime* runtime, const char* name, int threads, size_t max_waiting,
        int threads_per_caller = INT_MAX);
   ~Pool() { Stop(); }
   Pool(const Pool&) = delete;
   Pool& operator=(const Pool&) = delete;
 
-  // A job that is taken runs exactly once. Any other is left untouched.
+  // Queues `job` for `caller`. An accepted job runs exactly once. A rejected job is not moved from.
   [[nodiscard]] Verdict TryPost(Job&& job, std::string_view caller = {});
-  // Takes no more jobs, and returns when those that were taken have run. Idempotent.
+  // Stops accepting jobs, and returns when all accepted jobs have run. It is idempotent.
   void Stop();
 
  private:
@@ -54,7 +56,7 @@ class Pool {
   const size_t jobs_per_caller_;
   const int threads_per_caller_;
   std::mutex mutex_;
-  Queues queues_;  // Of the callers that have a job, in the order of their turns.
+  Queues queues_;  // One queue for each caller that has a job, in round-robin order.
   absl::flat_hash_map<std::string, Queues::iterator> by_caller_;
   int threads_in_use_ = 0;
   bool stopped_ = false;

@@ -1,4 +1,4 @@
-// etcd's range_end for all keys with a prefix.
+// Computes etcd's range_end for all keys with a given prefix.
 #pragma once
 
 #include <string>
@@ -6,7 +6,8 @@
 
 namespace holdfast::base {
 
-// The smallest key greater than every key with this prefix; "\0" (no upper end) if there is none.
+// Returns the smallest key that is greater than every key with this prefix. If there is none,
+// returns "\0", which means that the range has no upper bound.
 inline std::string PrefixEnd(std::string_view prefix) {
   std::string end(prefix.substr(0, prefix.find_last_not_of('\xff') + 1));
   if (end.empty()) return std::string(1, '\0');

@@ -18,7 +18,8 @@
 namespace holdfast::base {
 namespace {
 
-// The end of its output is not that of the program: it may close it, or leave it to a child.
+// The program's exit is polled, because the end of its output does not show it: the program may
+// close its output early, or leave it open in a child.
 constexpr int kLookEveryMs = 20;
 constexpr int kLookSoonMs = 1;
 
@@ -40,12 +41,12 @@ ProgramEnd AwaitProgram(pid_t pid, OwnedFd output, absl::Duration time_max) {
   bool ended = false;
   while (!ended && SteadyNow() < give_up) {
     Listen(output.valid() ? kLookEveryMs : kLookSoonMs, &output, &end.said);
-    // Not reaped yet: until then no other process can have the group's number.
+    // Do not reap it yet. Until it is reaped, no other process can reuse the process group's id.
     siginfo_t info{};
     ended = waitid(P_PID, pid, &info, WEXITED | WNOHANG | WNOWAIT) != 0 || info.si_pid != 0;
   }
   kill(-pid, SIGKILL);
-  kill(pid, SIGKILL);  // it may have left the group
+  kill(pid, SIGKILL);  // It may have left the group.
   Listen(0, &output, &end.said);
   if (int status = 0; waitpid(pid, &status, 0) == pid && ended) end.wait_status = status;
   return end;

@@ -1,4 +1,4 @@
-// Runs another program to its end, with a time limit. Threads: any; it blocks.
+// Runs another program to completion, with a time limit, and captures the start of its output.
 #pragma once
 
 #include <cstddef>
@@ -13,25 +13,29 @@
 namespace holdfast::base {
 
 struct ProgramTerms {
-  std::vector<std::string> command;         // The program is looked for in PATH.
-  std::vector<std::string> variables = {};  // NAME=value, in addition to this process's
-  int input = -1;                           // a descriptor; -1: the input is empty
-  bool keep_output = false;                 // False: only standard error is kept.
+  std::vector<std::string> command;  // The program, which is searched in PATH, and its arguments.
+  // NAME=value strings that are added to this process's environment.
+  std::vector<std::string> variables = {};
+  int input = -1;  // The descriptor for standard input, or -1 for empty input.
+  // Whether to capture standard output too. Standard error is always captured.
+  bool keep_output = false;
   absl::Duration time_max;
 };
 
 struct ProgramEnd {
   static constexpr size_t kSaidBytesMax = 1024;
 
-  std::optional<int> wait_status;  // nullopt: it took too long, and was killed
-  std::string said;                // the beginning of what it has written
+  // The status from waitpid, or nullopt if the program timed out and was killed.
+  std::optional<int> wait_status;
+  std::string said;  // The first kOutputBytesMax bytes of its output.
 
   bool succeeded() const;
   std::string_view FirstLine() const;
 };
 
-// Nothing that the program has started in its process group outlives it.
-// Internal, with the system's words: it could not be started.
+// Blocks until the program exits or times out, and then kills everything that is left in its
+// process group. It is thread-safe. Returns Internal with the text of errno if the program cannot
+// be started.
 absl::StatusOr<ProgramEnd> RunProgram(const ProgramTerms& terms);
 
 }  // namespace holdfast::base

@@ -1,5 +1,5 @@
-// Protobuf messages to and from gRPC's buffers, through the public interfaces of both libraries.
-// This is only a header, so the code that includes it links them.
+// Converts Protobuf messages to and from gRPC's buffers, using only the public interfaces of both
+// libraries. This file is header-only, so the code that includes it must link them.
 #pragma once
 
 #include <google/protobuf/message_lite.h>
@@ -12,7 +12,8 @@
 
 namespace holdfast::base {
 
-// A copy of a buffer shares its bytes. Returns false if they are not such a message.
+// Returns false if `bytes` is not a valid message. Passing the buffer by value is cheap, because
+// the copy shares its bytes.
 inline bool ParseFromBuffer(grpc::ByteBuffer bytes, google::protobuf::MessageLite* message) {
   grpc::ProtoBufferReader reader(&bytes);
   return reader.status().ok() && message->ParseFromZeroCopyStream(&reader);
@@ -23,7 +24,7 @@ inline grpc::ByteBuffer SerializeToBuffer(const google::protobuf::MessageLite& m
   const size_t length = message.ByteSizeLong();
   if (length > INT_MAX) return {};
   grpc::Slice slice(length);
-  // Nobody shares the new slice yet.
+  // The cast is safe because the new slice is not shared yet.
   static_cast<void>(message.SerializeWithCachedSizesToArray(const_cast<uint8_t*>(slice.begin())));
   return {&slice, 1};
 }

@@ -67,9 +67,9 @@ void Runtime::Enqueue(Job job, absl::Duration patience) {
     idle_.pop_back();
     return;
   }
-  if (refusals_ > 0) return;  // The next try is planned already.
-  // The alarm thread starts all workers. A worker would inherit the priority of this thread, and an
-  // event loop would have to wait for its start.
+  if (refusals_ > 0) return;  // The next attempt is already scheduled.
+  // The alarm thread starts all workers. If this thread did, the worker would inherit its priority,
+  // and an event loop would have to wait for the thread's creation.
   if (patience == absl::ZeroDuration()) ++workers_wanted_;
   start_worker_at_ = std::min(start_worker_at_, Now() + patience);
   WakeAlarmThread(start_worker_at_);
@@ -86,7 +86,7 @@ void Runtime::StartWorker(std::unique_lock<std::mutex>& lock) {
   --workers_;
   if (jobs_.empty()) return;
   start_worker_at_ = Now() + kWorkerPatience;
-  // Tries are counted instead of time, which also passes while the process is paused.
+  // Count attempts instead of time, because time also passes while the process is paused.
   if (++refusals_ > kStarvedMax / kWorkerPatience) ExitForLackOfThreads();
   if (!std::exchange(warned_of_refusal_, true)) {
     LOG_WARN("cannot start another thread, so work waits for a free one: {}", kRaiseTaskLimit);
@@ -211,7 +211,7 @@ void Thread::Start(Runtime* runtime, const char* name, Runtime::Task body) {
     ended_.SignalAll();
   };
   if (runtime->Spawn(name, run)) return;
-  // The worker ends afterwards, because the body may have changed its priority.
+  // The worker exits afterwards, because the body may have changed its priority.
   runtime->Enqueue({name, run, /*ends_worker=*/true}, absl::ZeroDuration());
 }
 

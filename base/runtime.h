@@ -1,11 +1,12 @@
-// Everything that a member or an agent takes from the operating system in order to run: clocks,
-// randomness, threads and waits (docs/internals/decisions/031-one-runtime.md).
+// The interface to everything that a member or an agent needs from the operating system in order to
+// run: clocks, randomness, threads and waits (docs/internals/decisions/031-one-runtime.md).
 //
-// An implementation supplies only the virtual functions. Workers and alarms are built on them here,
-// and so are Thread, Timer, Pool and SteadyCondVar. A test can therefore replace the operating
-// system, and run all of these in virtual time and in an order that a seed decides.
+// An implementation supplies only the virtual functions. This class builds worker threads and
+// alarms (tasks that run after a delay) on them. Thread, Timer, Pool and SteadyCondVar are built on
+// them too. A test can therefore replace the operating system, and run all of these in virtual time
+// and in an order that a seed decides.
 //
-// Threads: all methods from any thread.
+// All methods are thread-safe.
 #pragma once
 
 #include <atomic>
@@ -23,55 +24,58 @@
 
 namespace holdfast::base {
 
-// As a Clock, it gives the samples by which the age of data is measured.
+// A Runtime is also the Clock whose samples measure the age of data.
 class Runtime : public Clock {
  public:
   using Task = absl::AnyInvocable<void() &&>;
-  // Identifies a task that waits for its time.
+  // Identifies a task that RunAfter has scheduled.
   using Alarm = std::pair<absl::Duration, uint64_t>;
 
-  // A worker ends when it has had no task for so long, unless it is the last one.
+  // A worker exits after it has been idle for this long, unless it is the last one.
   static constexpr absl::Duration kWorkerIdleMax = absl::Seconds(5);
-  // How long a timer that is due waits for a busy worker before another is started. Timers that are
-  // due together then share one. It is also the pause after the system has refused a thread.
+  // How long a timer that is due waits for a busy worker before another worker is started, so that
+  // timers that are due together share one. It is also the delay before a retry when a thread
+  // cannot be created.
   static constexpr absl::Duration kWorkerPatience = absl::Milliseconds(20);
-  // If the system refuses threads and no worker takes a task for so long, the workers may be
-  // waiting for the tasks behind them. The process then exits, so that it can be restarted.
+  // If no thread can be created and no worker starts a task for this long, the running tasks may be
+  // waiting for queued ones. The process then exits, so that it can be restarted.
   static constexpr absl::Duration kStarvedMax = absl::Seconds(30);
 
-  // The real one, which is never destroyed. Its threads do not survive a fork().
+  // Returns the real runtime, which is never destroyed. Its threads do not survive a fork().
   static Runtime* System();
 
-  // The monotonic clock, for deadlines and durations. Its origin means nothing.
+  // Reads the monotonic clock, for deadlines and durations. Its origin is arbitrary.
   virtual absl::Duration Now() const = 0;
-  // The wall clock, for dates only: it can be set, and differs between machines.
+  // Reads the wall clock. Use it only for dates, because it can be set and differs between
+  // machines.
   virtual absl::Time WallTime() const = 0;
-  // For ids and seeds. Keys and tokens come from OpenSSL instead.
+  // Returns a random number for ids and seeds. Keys and tokens must come from OpenSSL instead.
   virtual uint64_t Random() = 0;
   uint64_t RandomNonZero();
 
-  // Cannot be interrupted. What has to stop in time uses a Timer or a SteadyCondVar.
+  // Cannot be interrupted. Code that must stop promptly uses a Timer or a SteadyCondVar instead.
   void Sleep(absl::Duration duration);
 
   // Runs `task` on a worker, whose thread gets `name` (a literal of at most 15 characters). The
-  // task may block: a worker is started if none is idle. The number of tasks is therefore the
-  // caller's to limit, which Pool and Timer do. If the system refuses a thread, the task waits for
-  // the next free worker.
+  // task may block, because a new worker is started if none is idle. The caller must therefore
+  // limit the number of tasks, as Pool and Timer do. If no thread can be created, the task waits
+  // for the next free worker.
   void Run(const char* name, Task task);
   // Runs `task` after `delay`, on the one thread that runs all alarms. It must not block.
   Alarm RunAfter(absl::Duration delay, Task task);
-  // False if it is too late: the task has run, or is about to.
+  // Cancels a task from RunAfter. Returns false if the task has already run or is about to.
   bool Cancel(const Alarm& alarm);
 
  protected:
-  // Runs `body` on a new thread, which nobody joins. False if the system has no thread left.
+  // Runs `body` on a new detached thread. Returns false if the thread cannot be created.
   virtual bool StartThread(Task body) = 0;
-  // As FutexWait and FutexWake (base/futex.h), with a deadline by Now().
+  // Block sleeps while `*word` equals `expected`, and returns false once Now() reaches `deadline`.
+  // Unblock wakes up to `sleepers` threads. Both behave like the functions in base/futex.h.
   virtual bool Block(std::atomic<int32_t>* word, int32_t expected, absl::Duration deadline) = 0;
   virtual void Unblock(std::atomic<int32_t>* word, int32_t sleepers) = 0;
 
   // Drops the alarms that are not due, and waits until all tasks have run and the workers have
-  // ended. The destructor of an implementation calls it first.
+  // exited. The destructor of an implementation must call it first.
   void Drain();
   static void SetForThisThread(Runtime* runtime) { current_ = runtime; }
 
@@ -87,36 +91,38 @@ class Runtime : public Clock {
   };
 
   bool Spawn(const char* name, Task body);
-  // If no worker is idle, one is started after `patience`.
+  // Queues `job`. If no worker is idle, a new one is started after `start_delay`.
   void Enqueue(Job job, absl::Duration patience);
   void Work();
   void KeepTime();
-  // REQUIRES, of both: mutex_ is held.
+  // Both require that mutex_ is held.
   void WakeAlarmThread(absl::Duration at);
   void StartWorker(std::unique_lock<std::mutex>& lock);
 
-  // The runtime that started this thread, through which it waits. Null: it uses the kernel.
+  // The runtime that started this thread, which its waits go through. If it is null, they use the
+  // kernel directly.
   static inline thread_local Runtime* current_ = nullptr;
 
   std::mutex mutex_;
   std::deque<Job> jobs_;
-  // The last to become idle is woken first, so that the others can end.
+  // The most recently idle worker is woken first, so that the others can time out and exit.
   std::vector<SteadyCondVar*> idle_;
   int workers_ = 0;
-  size_t workers_wanted_ = 0;  // At once, for as many jobs.
+  size_t workers_wanted_ = 0;  // The number of workers to start without delay, one for each job.
   absl::Duration start_worker_at_ = absl::InfiniteDuration();
-  int refusals_ = 0;  // Of the system to start a worker, since a job last began.
+  int refusals_ = 0;  // Failed attempts to start a worker since a job last began.
   bool warned_of_refusal_ = false;
   std::map<Alarm, Task> alarms_;
   uint64_t alarms_set_ = 0;
   bool keeps_time_ = false;
-  absl::Duration wakes_at_ = absl::InfiniteDuration();  // Of the alarm thread.
+  absl::Duration wakes_at_ = absl::InfiniteDuration();  // When the alarm thread wakes next.
   SteadyCondVar earlier_alarm_;
   bool draining_ = false;
   SteadyCondVar thread_ended_;
 };
 
-// The operating system. Programs use Runtime::System(), and tests may override a clock.
+// The Runtime of the real operating system. Programs use Runtime::System(), and tests may derive
+// from this class to override a clock.
 class SystemRuntime : public Runtime {
  public:
   ~SystemRuntime() override { Drain(); }
@@ -132,8 +138,8 @@ class SystemRuntime : public Runtime {
   void Unblock(std::atomic<int32_t>* word, int32_t sleepers) override;
 };
 
-// A thread of its own, for a stage that requests pass through or that changes its priority. Other
-// work is a Timer or a job of a Pool, which hold no thread while they are idle.
+// A dedicated thread, for a pipeline stage that requests pass through or for work that changes its
+// priority. For other work, use a Timer or a Pool, which hold no thread while they are idle.
 class Thread {
  public:
   Thread() = default;
@@ -141,9 +147,11 @@ class Thread {
   Thread(const Thread&) = delete;
   Thread& operator=(const Thread&) = delete;
 
-  // REQUIRES: it is not running. If the system has no thread left, it takes a worker's.
+  // Runs `body` on a new thread, or takes over a worker if no thread can be created.
+  // REQUIRES: this Thread is not running.
   void Start(Runtime* runtime, const char* name, Runtime::Task body);
-  // Returns when the body has returned and is destroyed. Idempotent, and not from the body.
+  // Returns once the body has returned and been destroyed. It is idempotent. The body must not call
+  // it.
   void Join();
 
  private:

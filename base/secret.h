@@ -1,7 +1,8 @@
-// Text that is never printed: a password, a token, a key. It has no formatter and no conversion,
-// so it reaches a log only through Reveal(), and it leaves nothing behind in freed memory.
+// Secret holds a value that must never be printed, such as a password, a token or a key. It has no
+// formatter and no conversion, so it can reach a log only through Reveal(). It zeroes its memory
+// before freeing it.
 //
-// Threads: as a std::string.
+// It has the same thread safety as a std::string.
 #pragma once
 
 #include <cstring>
@@ -11,7 +12,7 @@
 
 namespace holdfast::base {
 
-// Leaves it empty, and zeroes all that it has room for: a longer text may have stood there.
+// Empties `text` and zeroes its whole capacity, because it may have held a longer value before.
 inline void Wipe(std::string* text) {
   text->resize(text->capacity());
   explicit_bzero(text->data(), text->size());
@@ -24,7 +25,7 @@ class Secret {
   explicit Secret(std::string_view text) : bytes_(text.begin(), text.end()) {}
   Secret(const Secret&) = default;
   Secret(Secret&&) noexcept = default;
-  // By value: what was here is wiped with `other`.
+  // Takes `other` by value, so that its destructor wipes the old content.
   Secret& operator=(Secret other) noexcept {
     bytes_.swap(other.bytes_);
     return *this;
@@ -33,14 +34,15 @@ class Secret {
     if (!empty()) explicit_bzero(bytes_.data(), bytes_.size());
   }
 
-  // No zero byte follows it.
+  // Returns the value, which is not null-terminated.
   std::string_view Reveal() const {
     return empty() ? "" : std::string_view(bytes_.data(), bytes_.size());
   }
   bool empty() const { return bytes_.empty(); }
 
  private:
-  std::vector<char> bytes_;  // a short std::string leaves a copy where it was moved from
+  // Not a std::string, because moving a short string leaves a copy of its bytes behind.
+  std::vector<char> bytes_;
 };
 
 }  // namespace holdfast::base

@@ -19,7 +19,7 @@ std::string FlawOfSecret(std::string_view secret, bool token) {
   if (secret.size() > kSecretBytesMax) {
     return fmt::format("is longer than {} bytes", kSecretBytesMax);
   }
-  // gRPC ends the process for such metadata.
+  // gRPC aborts the process if metadata contains such characters.
   if (token && std::ranges::any_of(secret, [](char c) { return c <= ' ' || c > '~'; })) {
     return "contains a space or another character that is invalid in a token: give only the token";
   }

@@ -1,5 +1,5 @@
-// What a password or a token may be, and how a file holds one: the same for clients and members.
-// No text shows anything of the secret.
+// Validates passwords and tokens, and reads them from files, with the same rules for clients and
+// members. Error messages never contain any part of the secret.
 #pragma once
 
 #include <cstddef>
@@ -11,17 +11,19 @@
 
 namespace holdfast::base {
 
-// Half of the 8 KiB of metadata that gRPC takes.
+// Half of the 8 KiB of metadata that gRPC accepts.
 inline constexpr size_t kSecretBytesMax = 4096;
 inline constexpr size_t kSecretFileBytesMax = size_t{1} << 20;
 
-// Wipes `text`.
+// Copies `text` into a Secret, and wipes `text`.
 Secret TakeSecret(std::string* text);
 
-// In words that follow "it". Empty: nothing.
+// Returns what is wrong with a password or token, as a phrase that follows "it", such as "is
+// empty". Returns an empty string if it is valid.
 std::string FlawOfSecret(std::string_view secret, bool token);
 
-// The one line of a file, without the blanks around it. Wipes `bytes`.
+// Returns the secret in `bytes`, the content of a file, without surrounding whitespace. Fails
+// unless the file has exactly one line with a valid secret. Wipes `bytes`.
 absl::StatusOr<Secret> SecretOfFile(std::string* bytes, bool token);
 
 }  // namespace holdfast::base

@@ -20,7 +20,8 @@ void TakeClosedPlaces() {
   for (const auto& [fd, mode] :
        {std::pair(STDIN_FILENO, O_WRONLY), {STDOUT_FILENO, O_RDONLY}, {STDERR_FILENO, O_RDONLY}}) {
     if (fcntl(fd, F_GETFD) >= 0) continue;
-    const int taken = open("/dev/null", mode);  // the lowest that is free: this one
+    // open returns the lowest free descriptor, which is `fd`.
+    const int taken = open("/dev/null", mode);
     if (taken >= 0 && taken != fd) close(taken);
   }
 }
@@ -67,7 +68,7 @@ bool StandardOutput::Write() {
     const ssize_t n = write(STDOUT_FILENO, rest.data(), rest.size());
     if (n >= 0) {
       rest.remove_prefix(static_cast<size_t>(n));
-    } else if (errno == EAGAIN) {  // another program has made the terminal so
+    } else if (errno == EAGAIN) {  // Another program has made the terminal non-blocking.
       pollfd ready = {STDOUT_FILENO, POLLOUT, 0};
       poll(&ready, 1, -1);
     } else if (errno != EINTR) {

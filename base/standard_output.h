@@ -1,8 +1,8 @@
-// What a program prints to std::cout, with the reason if it does not arrive. Our programs that
-// print results hold one around everything else in main(), and end with Finish(): so no command
-// has to look after each line.
+// Detects failed writes to std::cout, and reports their cause. A program that prints results keeps
+// a StandardOutput alive for all of main() and calls Finish() at the end, so that no command has to
+// check each line that it prints.
 //
-// Threads: std::cout may be used from any, as without it.
+// Any thread may use std::cout, just as without this class.
 #pragma once
 
 #include <mutex>
@@ -12,34 +12,35 @@
 
 namespace holdfast::base {
 
-// Standard input, output and error that are closed at the start (`2>&-`) would be the next files
-// that are opened, the store's own among them, and what is printed would go there. So their places
-// are taken, by what cannot be read or written. First in main(); StandardOutput does it too.
+// If standard input, output or error is closed at startup (`2>&-`), the next files that are opened
+// get those descriptors, and printed text could end up in the store's own files. This function
+// fills them with descriptors on which reading input or writing output fails. Call it first in
+// main(). The constructor of StandardOutput calls it too.
 void TakeClosedPlaces();
 
 class StandardOutput : public std::streambuf {
  public:
-  // `program`: stands before the text on standard error.
+  // `program` is the prefix of the message on standard error.
   explicit StandardOutput(std::string_view program);
   ~StandardOutput() override;
   StandardOutput(const StandardOutput&) = delete;
   StandardOutput& operator=(const StandardOutput&) = delete;
 
-  // False: not everything was written, and standard error says why. A reader that went away
-  // (`| head`) knows that itself, and is told nothing.
+  // Flushes the output. If not everything was written, prints the cause on standard error and
+  // returns false. It prints nothing if the reader has closed the pipe, as in `| head`.
   bool Finish();
 
  private:
   int_type overflow(int_type c) override;
   std::streamsize xsputn(const char* bytes, std::streamsize n) override;
   int sync() override;
-  bool Write();  // all of pending_
+  bool Write();  // Writes all of pending_.
 
   const std::string program_;
   std::streambuf* const before_;
   std::mutex mutex_;
   std::string pending_;
-  int error_ = 0;  // the first one; nothing is written after it
+  int error_ = 0;  // The first errno. Nothing is written after it.
 };
 
 }  // namespace holdfast::base

@@ -50,21 +50,22 @@ bool SteadyCondVar::WaitFor(std::unique_lock<std::mutex>* lock, absl::Duration t
       timeout, [lock] { lock->unlock(); }, [lock] { lock->lock(); });
 }
 
-// Whoever waits has counted itself under the mutex, so a signaller who held it since knows of him.
+// A waiter increments waiting_ under the mutex, so a signaller that has held the mutex since then
+// sees it.
 void SteadyCondVar::Signal() {
   if (waiting_.load(std::memory_order_relaxed) == 0) return;
   signals_.fetch_add(1, std::memory_order_relaxed);
   Wake(&signals_, 1);
 }
 
-// The analysis cannot follow a lock that is passed by pointer.
+// Thread safety analysis cannot follow a lock that is passed by pointer.
 void SteadyCondVar::ReleaseAndSignal(absl::ReleasableMutexLock* lock)
     ABSL_NO_THREAD_SAFETY_ANALYSIS {
   std::atomic<int32_t>* const word = &signals_;
   const bool sleeps = waiting_.load(std::memory_order_relaxed) > 0;
   word->fetch_add(1, std::memory_order_relaxed);
   lock->Release();
-  if (sleeps) Wake(word, 1);  // the kernel only uses the address
+  if (sleeps) Wake(word, 1);  // The kernel uses only the address.
 }
 
 void SteadyCondVar::SignalAll() {

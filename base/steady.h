@@ -1,15 +1,15 @@
-// Time for waits and for giving up: the kernel's monotonic clock, which nobody sets.
+// Waits and timeouts that use the kernel's monotonic clock, which cannot be set.
 //
-// Whoever waits by the wall clock stands still for an hour when it is set back by one, and does not
-// wait at all when it is set forward. All timeouts and deadlines of Abseil are such waits in
-// Debian's release, gRPC's timers with them; so no source of ours uses one
-// (tests/base/steady_waits_test.cc). What is there instead:
-//   - for a wait, a SteadyCondVar;
-//   - for "how long ago", Runtime::Now() or SteadyNow(). How old data is, base/clock.h measures and
-//     nothing else;
-//   - in the client library, timers of EventLoop and Scheduler, not gRPC's: it is a guest in its
-//     process. Our own programs mend Abseil's waits, and so gRPC's, for themselves
-//     (steady_absl.cc).
+// A wait on the wall clock stalls for an hour if the clock is set back by an hour, and returns at
+// once if it is set forward. In Debian's release, all of Abseil's timeouts and deadlines are such
+// waits, and so are gRPC's timers. Holdfast's code therefore never uses them, which
+// tests/base/steady_waits_test.cc enforces. Instead:
+//   - To wait, use a SteadyCondVar.
+//   - To measure elapsed time, use Runtime::Now() or SteadyNow(). The age of data is measured only
+//     with base/clock.h.
+//   - In the client library, use the timers of EventLoop and Scheduler instead of gRPC's, because
+//     the library does not control the process that it runs in. Holdfast's own programs replace
+//     Abseil's waits, and thereby gRPC's (steady_absl.cc).
 #pragma once
 
 #include <atomic>
@@ -22,15 +22,17 @@
 
 namespace holdfast::base {
 
-// From an origin that means nothing.
+// Reads the monotonic clock. Its origin is arbitrary.
 absl::Duration SteadyNow();
 
 // A condition variable for an absl::Mutex or a std::unique_lock, which is held when a wait begins
-// and when it ends. A thread waits through the runtime that started it (base/runtime.h).
-// Threads: all. It is destroyed only when nobody waits.
+// and when it returns. A thread waits through the Runtime that started it (base/runtime.h), so
+// tests can run it in virtual time.
+//
+// It is thread-safe, and must not be destroyed while a thread waits on it.
 class SteadyCondVar {
  public:
-  // These may return for no reason. False: `timeout` is over.
+  // These may wake up spuriously. WaitFor returns false if `timeout` has expired.
   bool WaitFor(absl::Mutex* mutex, absl::Duration timeout) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex);
   bool WaitFor(std::unique_lock<std::mutex>* lock, absl::Duration timeout);
   template <class Lock>
@@ -38,7 +40,7 @@ class SteadyCondVar {
     WaitFor(lock, absl::InfiniteDuration());
   }
 
-  // These wait until `done()` holds. The one with a timeout returns what it says at the end.
+  // These wait until `done()` is true. WaitFor returns the final value of `done()`.
   template <class Lock, class Done>
   void Wait(Lock* lock, Done done) ABSL_NO_THREAD_SAFETY_ANALYSIS {
     while (!done()) Wait(lock);
@@ -53,12 +55,12 @@ class SteadyCondVar {
     return done();
   }
 
-  // REQUIRES: the mutex is held, or was since what is waited for has changed.
+  // REQUIRES: the caller holds the mutex, or has held it since the awaited condition changed.
   void Signal();
   void SignalAll();
-  // Lets go of the mutex first: a sleeper that is woken under it takes the signaller's core, and
-  // then spins on the lock that the signaller cannot give back. Touches neither once the mutex is
-  // free.
+  // Releases the mutex before it wakes a waiter. A waiter that is woken under the mutex takes the
+  // signaller's core, and then spins on a lock that the signaller cannot release. Once the mutex is
+  // released, this function accesses neither the mutex nor the condition variable.
   void ReleaseAndSignal(absl::ReleasableMutexLock* lock);
 
  private:
@@ -67,7 +69,8 @@ class SteadyCondVar {
   template <class Unlock, class Lock>
   bool Sleep(absl::Duration timeout, Unlock unlock, Lock lock);
 
-  // A sleeper that has let go of the mutex and is not asleep yet finds another number here.
+  // Each signal increments this, so a waiter that has released the mutex but is not asleep yet
+  // notices the signal.
   std::atomic<int32_t> signals_{0};
   std::atomic<int32_t> waiting_{0};
 };

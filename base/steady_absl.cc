@@ -1,12 +1,12 @@
-// Makes every timed wait of Abseil's in this program one by the steady clock.
+// Makes all of Abseil's timed waits in this program use the monotonic clock.
 //
-// Abseil sleeps by the wall clock in Debian's release, whatever it was asked for, and gRPC's timers
-// (deadlines, keepalive, reconnecting, grpc::Alarm) are such waits: set the clock back by an hour,
-// and none of them fires for an hour. Abseil leaves two functions for a program to replace, the
-// semaphore that each thread has; everything else of it stands on them. Here a deadline is turned
-// into a duration when the wait begins, and what happens to the wall clock later does not count.
+// In Debian's release, Abseil always sleeps on the wall clock, and gRPC's timers (deadlines,
+// keepalive, reconnecting, grpc::Alarm) are such waits. If the clock is set back by an hour, none
+// of them fires for an hour. Abseil lets a program replace the two functions of its per-thread
+// semaphore, on which all its other waits are built. These replacements convert a deadline into a
+// duration when the wait begins, so later changes of the wall clock have no effect.
 //
-// Linked into programs of our own as an object: nothing refers to it by name.
+// Holdfast's own programs link this file as an object file, because nothing refers to it by name.
 #include <atomic>
 #include <cstdint>
 
@@ -29,8 +29,8 @@ using absl::synchronization_internal::Waiter;
 
 // This file replaces private functions of one release, and is compiled only for that one.
 static_assert(ABSL_LTS_RELEASE_VERSION == 20220623);
-// The place of its own semaphore is ours then. It begins with one number, at 0, and Abseil itself
-// only ever wakes whoever sleeps on that.
+// The replacements reuse the storage of Abseil's own semaphore. In futex mode, that is one integer
+// that starts at 0, and Abseil itself only ever wakes the threads that sleep on it.
 static_assert(ABSL_WAITER_MODE == ABSL_WAITER_MODE_FUTEX);
 static_assert(sizeof(Waiter) == sizeof(std::atomic<int32_t>));
 
@@ -64,7 +64,7 @@ void ABSL_INTERNAL_C_SYMBOL(AbslInternalPerThreadSemPost)(ThreadIdentity* thread
   if (posts->fetch_add(1, std::memory_order_release) == 0) holdfast::base::FutexWake(posts, 1);
 }
 
-// True: posted. False: the time is over.
+// Returns true if the semaphore was posted, and false on a timeout.
 bool ABSL_INTERNAL_C_SYMBOL(AbslInternalPerThreadSemWait)(KernelTimeout timeout) {
   std::atomic<int32_t>* const posts =
       PostsOf(absl::synchronization_internal::GetOrCreateCurrentThreadIdentity());

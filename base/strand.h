@@ -1,11 +1,12 @@
-// Runs steps one at a time, in the order in which they were posted, on whatever thread posts.
+// Runs functions ("steps") one at a time, in the order in which they were posted, on the threads
+// that post them.
 //
-// A state machine whose callbacks come from several threads posts each as a step, and is then
-// written as if it had one thread. No lock is held while a step runs or is destroyed, so a step may
-// start calls whose callbacks come at once.
+// A state machine whose callbacks arrive on several threads posts each one as a step, and can then
+// be written as if it were single-threaded. No lock is held while a step runs or is destroyed, so a
+// step may start calls whose callbacks run immediately.
 //
-// The queue cannot grow: every step is the callback of a call that an earlier step started, or one
-// of the few that the caller of the state machine makes.
+// The queue is bounded in practice: every step is either the callback of a call that an earlier
+// step started, or one of the few that the state machine's user posts.
 #pragma once
 
 #include <deque>
@@ -20,8 +21,8 @@ class Strand {
  public:
   using Step = absl::AnyInvocable<void() &&>;
 
-  // Runs `step` before it returns, or leaves it to the thread that is running one. The caller keeps
-  // the strand alive during the call. Steps must not block.
+  // Runs `step` before returning, unless a step is already running, in which case that thread runs
+  // it later. The caller must keep the strand alive during the call. Steps must not block.
   void Post(Step step) {
     std::unique_lock lock(mutex_);
     steps_.push_back(std::move(step));
@@ -38,8 +39,8 @@ class Strand {
 
  private:
   std::mutex mutex_;
-  std::deque<Step> steps_;  // under mutex_
-  bool running_ = false;    // under mutex_
+  std::deque<Step> steps_;  // Guarded by mutex_.
+  bool running_ = false;  // Guarded by mutex_.
 };
 
 }  // namespace holdfast::base

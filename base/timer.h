@@ -1,7 +1,8 @@
-// Work that is done again and again, at a time that it chooses or when something has happened. It
-// runs on the runtime's workers, so it may block, and it holds no thread in between.
+// Runs a function repeatedly, after a delay that the function chooses or when Wake is called. The
+// function runs on the Runtime's worker threads, so it may block. The timer holds no thread between
+// runs.
 //
-// Threads: all methods from any thread, but Stop not from the step.
+// All methods are thread-safe. The function must not call Stop.
 #pragma once
 
 #include <functional>
@@ -16,19 +17,21 @@ namespace holdfast::base {
 
 class Timer {
  public:
-  // Returns the time until its next run, or kUntilWoken. Runs never overlap.
+  // The function to run. It returns the delay until its next run, or kUntilWoken. Runs never
+  // overlap.
   using Step = std::function<absl::Duration()>;
   static constexpr absl::Duration kUntilWoken = absl::InfiniteDuration();
 
-  // The first run is after the first Wake.
+  // The timer does not run until the first call of Wake.
   Timer(Runtime* runtime, Step step) : runtime_(runtime), step_(std::move(step)) {}
   ~Timer() { Stop(); }
   Timer(const Timer&) = delete;
   Timer& operator=(const Timer&) = delete;
 
-  // A run begins after this call, as soon as the present one is over. Does nothing after Stop.
+  // Makes a new run begin after this call, as soon as the current run has finished. Does nothing
+  // after Stop.
   void Wake();
-  // Returns when the present run is over. Idempotent.
+  // Stops the timer, and returns when the current run has finished. It is idempotent.
   void Stop();
 
  private:
@@ -46,7 +49,7 @@ class Timer {
   std::optional<Runtime::Alarm> alarm_;
 };
 
-// Calls `tick` at once, and then `interval` after each call has returned.
+// Calls `tick` immediately, and then again `interval` after each call has returned.
 class Ticker : public Timer {
  public:
   Ticker(Runtime* runtime, absl::Duration interval, std::function<void()> tick)

@@ -24,13 +24,13 @@ absl::Status Bad(fmt::format_string<Args...> format, Args&&... args) {
   return absl::InvalidArgumentError(fmt::format(format, std::forward<Args>(args)...));
 }
 
-// A mark, or a first character of ASCII in two bytes.
+// Detects a byte order mark, or a first ASCII character that is encoded in two bytes.
 bool IsUtf16(std::string_view bytes) {
   return bytes.starts_with("\xFF\xFE") || bytes.starts_with("\xFE\xFF") ||
          (bytes.size() >= 2 && (bytes[0] == '\0') != (bytes[1] == '\0'));
 }
 
-// Digits, perhaps with a sign before them.
+// Returns whether `text` consists of digits with an optional sign.
 bool IsWhole(std::string_view text) {
   if (text.starts_with('+') || text.starts_with('-')) text.remove_prefix(1);
   return !text.empty() && text.find_first_not_of("0123456789") == std::string_view::npos;
@@ -38,10 +38,10 @@ bool IsWhole(std::string_view text) {
 
 struct Character {
   char32_t code = 0;
-  size_t bytes = 0;  // 0: no UTF-8
+  size_t bytes = 0;  // 0 if the input is not valid UTF-8.
 };
 
-// RFC 3629: no surrogates, nothing longer than need be.
+// Decodes the first character. Rejects surrogates and overlong encodings, as RFC 3629 requires.
 Character FirstOf(std::string_view text) {
   const auto lead = static_cast<unsigned char>(text[0]);
   if (lead < 0x80) return {lead, 1};
@@ -57,8 +57,8 @@ Character FirstOf(std::string_view text) {
   return {code, bytes};
 }
 
-// Controls, blanks other than the ordinary one, marks of direction, the byte order mark. The two
-// joiners (U+200C, U+200D) belong to the spelling of some languages.
+// Returns true for control characters, spaces other than U+0020, direction marks and the byte order
+// mark. The two joiners (U+200C, U+200D) are allowed, because some languages need them.
 bool IsHidden(char32_t c) {
   return c < 0x20 || (c >= 0x7F && c <= 0xA0) || c == 0xAD || c == 0x61C || c == 0x1680 ||
          (c >= 0x2000 && c <= 0x200B) || c == 0x200E || c == 0x200F ||

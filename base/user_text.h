@@ -1,6 +1,6 @@
-// What people type and save: the one reader of texts, lists, numbers and sizes, for flags,
-// variables, files and commands. Blanks around a value are nobody's intention; what has two
-// readings is refused with its cause.
+// Parses the text that people type or save: lists, numbers, sizes and durations in flags,
+// environment variables, files and commands. All programs share these functions. Whitespace around
+// a value is ignored, and ambiguous input is rejected with the reason.
 #pragma once
 
 #include <cstdint>
@@ -14,45 +14,49 @@
 
 namespace holdfast::base {
 
-// Without the blanks, tabs and line ends around it.
+// Returns `text` without the spaces, tabs and line breaks around it.
 std::string_view Trim(std::string_view text);
 
-// What stands between commas, trimmed. A comma at the end adds nothing; any other one too many
-// gives an empty item, for the caller to refuse.
+// Splits `text` at commas, and trims each item. A trailing comma is ignored. Any other extra comma
+// yields an empty item, which the caller should reject.
 std::vector<std::string_view> ListItems(std::string_view text);
 
-// The text of a file as the program's own files are: without a byte order mark, and with a bare
-// newline at the end of a line. InvalidArgument if it is UTF-16.
+// Normalizes the content of a text file: removes the byte order mark, and converts CRLF to LF.
+// Returns InvalidArgument if it is UTF-16.
 absl::StatusOr<std::string> DecodeText(std::string_view bytes);
 
-// For int64_t and uint64_t. InvalidArgument says what is wrong, and not where it stood.
+// Parses a decimal int64_t or uint64_t from `min` to `max`. The InvalidArgument error says what is
+// wrong, but not where the text came from.
 template <class Number>
 absl::StatusOr<Number> ParseWhole(std::string_view text,
                                   Number min = std::numeric_limits<Number>::min(),
                                   Number max = std::numeric_limits<Number>::max());
 
-// Bytes: a whole number, alone or with a unit: K, M, G or T, each also with B, i or iB behind it,
-// in any case. They are powers of 1024.
+// Parses a size in bytes: an integer with an optional unit K, M, G or T, which may be followed by
+// B, i or iB. Units are case-insensitive, and are powers of 1024.
 template <class Number>
 absl::StatusOr<Number> ParseSize(std::string_view text,
                                  Number min = std::numeric_limits<Number>::min(),
                                  Number max = std::numeric_limits<Number>::max());
 
-// As absl::ParseDuration ("250ms", "1h30m", "inf"), and also with weeks and days in front: "30d",
-// "1w2d12h". A day has 24 hours.
+// Like absl::ParseDuration ("250ms", "1h30m", "inf"), but also accepts leading weeks and days, as
+// in "30d" or "1w2d12h". A day has 24 hours.
 bool ParseDuration(std::string_view text, absl::Duration* duration);
 
 bool IsUtf8(std::string_view text);
 
-// For messages: letters of every script as they are; what nobody can see, or is no UTF-8, as \xNN.
-// So a text that comes back unchanged is UTF-8 and has nothing hidden. Cut at `max` bytes.
+// Prepares `text` for use in a message. Visible characters of every script stay as they are, and
+// invisible characters and invalid UTF-8 become \xNN. So a string that is returned unchanged is
+// valid UTF-8 without hidden characters. Input beyond `max` bytes is truncated.
 std::string Legible(std::string_view text, size_t max = 200);
 
-// What a path or a token holds by accident, in words that follow its name: a blank or a line end
-// around it, or a control character. Empty: nothing.
+// Detects characters that a path or token probably contains by accident: surrounding whitespace or
+// a control character. Returns a phrase that can follow the value's name, such as "ends with a
+// space or a line break", or an empty string if there are none.
 std::string FlawOf(std::string_view text);
 
-// The one of `known` that a misspelt word was meant to be; empty: none is near.
+// Returns the element of `known` that the misspelled `word` most likely means, or an empty string
+// if none is close.
 std::string_view Nearest(std::string_view word, const std::vector<std::string>& known);
 
 }  // namespace holdfast::base

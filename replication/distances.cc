@@ -6,7 +6,7 @@
 namespace holdfast::raft {
 namespace {
 
-// The value that `rank` others do not exceed.
+// Returns the element at index `rank` in ascending order.
 template <class Times>
 absl::Duration Ranked(const Times& times, size_t rank) {
   std::vector<absl::Duration> sorted(times.begin(), times.end());
@@ -69,7 +69,7 @@ absl::Duration Distances::ShortestRoundTrip(NodeId peer, absl::Duration now) con
 absl::Duration Distances::RoundTrip(NodeId peer, absl::Duration now) const {
   const Peer* const known = Measured(peer, now);
   if (known == nullptr) return absl::InfiniteDuration();
-  // The second longest, so that a single slow sample does not count.
+  // Use the second longest, so that a single slow sample has no effect.
   return Ranked(known->round_trips, std::max<size_t>(known->round_trips.size(), 2) - 2);
 }
 

@@ -1,6 +1,11 @@
-// How far the other members are from this one, and how fast its disk is (Placement M1 to M3).
+// Measures the round-trip times from this member to the others, and the time of a flush of its own
+// log. From these it estimates how long a write would take if this member were the leader
+// (Placement M1 to M3).
 //
-// It has no clock: `now` is the time since any fixed instant. Threads: one.
+// Round trips are measured with the reports that members exchange periodically: each report echoes
+// the number of the last one that its sender received.
+//
+// The class reads no clock: `now` is the time since any fixed instant. It is not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -20,37 +25,40 @@ class Distances {
  public:
   static constexpr size_t kRoundTripSamples = 10;
   static constexpr size_t kFlushSamples = 9;
-  // A member is silent after this many intervals without a report.
+  // A member counts as unreachable after this many intervals without a report.
   static constexpr int kSilentIntervals = 4;
 
-  // `boot` is random for each start, so that an echo from before a restart matches nothing.
+  // `interval` is the time between reports. `boot` must be random for each start of the process, so
+  // that an echo from before a restart matches no report.
   Distances(NodeId self, absl::Duration interval, uint64_t boot)
       : self_(self), silent_after_(kSilentIntervals * interval), next_number_((boot >> 1) + 1) {}
 
-  // Sets the number and the echo of a report that is sent now.
+  // Fills in the number and the echo of a report that is about to be sent to `to`.
   void Stamp(NodeId to, absl::Duration now, Report* report);
   void OnReport(NodeId from, const Report& report, absl::Duration now);
-  // At most one for each interval.
+  // Records the duration of a log flush. Call it at most once in each interval.
   void AddFlush(absl::Duration time);
-  // Forgets whoever is not in `members`.
+  // Forgets the peers that are not in `members`.
   void KeepOnly(const Membership& members);
 
-  // Null if the member is silent.
+  // Returns the latest report from `peer`, or null if the peer is unreachable.
   const Report* ReportOf(NodeId peer, absl::Duration now) const;
-  // Of the recent round trips: the shortest, and the 90th percentile, which shows packet loss.
-  // Infinite if there are none.
+  // ShortestRoundTrip returns the minimum of the recent round trips. RoundTrip returns their 90th
+  // percentile, which reflects packet loss. Both are infinite if there are no recent samples.
   absl::Duration ShortestRoundTrip(NodeId peer, absl::Duration now) const;
   absl::Duration RoundTrip(NodeId peer, absl::Duration now) const;
-  // The median of the last samples, however old they are.
+  // Returns the median of the last flush times, however old they are.
   absl::Duration flush() const { return flush_; }
-  // How long a write would take if this member led. Infinite if no majority answers.
+  // Returns how long a write would take if this member were the leader. It is infinite if no
+  // majority is reachable.
   absl::Duration Cost(const Membership& members, absl::Duration now) const;
 
  private:
   static constexpr size_t kUnansweredMax = 32;
 
   struct Peer {
-    std::deque<std::pair<uint64_t, absl::Duration>> unanswered;  // Numbers, and when they left.
+    // The numbers and send times of the reports that were not echoed yet.
+    std::deque<std::pair<uint64_t, absl::Duration>> unanswered;
     std::optional<Report> report;
     absl::Duration heard_at;
     std::deque<absl::Duration> round_trips;
@@ -63,7 +71,7 @@ class Distances {
   const absl::Duration silent_after_;
   uint64_t next_number_;
   std::map<NodeId, Peer> peers_;
-  // It starts with zeros, so that a few slow flushes do not count.
+  // It starts with zeros, so that a few slow flushes do not move the median.
   std::deque<absl::Duration> flushes_ = std::deque<absl::Duration>(kFlushSamples);
   absl::Duration flush_;
 };

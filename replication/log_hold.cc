@@ -9,9 +9,9 @@ Index LogHold::CutAt(Index wanted, Index mark, uint64_t log_bytes,
   const std::map<NodeId, uint64_t> before = std::exchange(log_bytes_max_, {});
   Index cut = wanted;
   for (const auto& [id, p] : members) {
-    // A snapshot that is on its way holds the log by itself.
+    // A snapshot in flight already prevents truncation by itself.
     if (p.state == ProgressState::kSnapshot || p.silent_ticks >= silent_ticks_) continue;
-    // After a snapshot nothing is acknowledged yet.
+    // Right after a snapshot, the member has not acknowledged any entry yet.
     const Index has = std::max(p.match_index, p.snapshot_index);
     if (has >= wanted || has < mark || has == Index(0)) continue;
     const auto known = before.find(id);

@@ -1,13 +1,16 @@
-// What a leader leaves in its log for members that are catching up.
+// Decides how much of its log a leader keeps for members that are catching up.
 //
-// A snapshot takes minutes to send and install, and the log that was written meanwhile is what its
-// receiver needs next. Cut before it was sent, the member would need another snapshot, and one more
-// after that, for as long as writes go on. Sending a part of the log is always cheaper.
+// A snapshot takes minutes to send and install, and its receiver then needs the entries that were
+// written meanwhile. If the leader truncated those before sending them, the member would need
+// another snapshot, and then another, for as long as writes continue. Sending part of the log is
+// always cheaper.
 //
-// Bounds: nothing is held for a member that is silent or that the log cannot serve any more; for
-// one that answers, the log may grow by `slack_bytes` over what it was when the member was first
-// found behind. A member that is slower than the writers gets a snapshot then.
-// Threads: none of its own.
+// Retention is bounded. Nothing is kept for a member that is unreachable, or whose next entries are
+// already truncated. For any other member, the log may grow by `slack_bytes` beyond its size when
+// the member was first found to be behind. A member that is slower than the writers then gets a
+// snapshot.
+//
+// The class starts no threads and does no locking.
 #pragma once
 
 #include <cstdint>
@@ -20,19 +23,20 @@ namespace holdfast::raft {
 
 class LogHold {
  public:
-  // `silent_ticks`: a member that has not answered for so long is away.
+  // A member counts as unreachable after `unreachable_ticks` ticks without a response.
   LogHold(uint64_t slack_bytes, uint32_t silent_ticks)
       : slack_bytes_(slack_bytes), silent_ticks_(silent_ticks) {}
 
-  // How far the log, which begins behind `mark` and takes `log_bytes`, may be cut: `wanted` or
-  // less.
+  // Returns the index up to which the log may be truncated, which is at most `wanted`. The log
+  // begins after `truncated_index`, and its size is `log_bytes`.
   Index CutAt(Index wanted, Index mark, uint64_t log_bytes,
               const std::map<NodeId, Progress>& members);
 
  private:
   const uint64_t slack_bytes_;
   const uint32_t silent_ticks_;
-  std::map<NodeId, uint64_t> log_bytes_max_;  // of the members that something is held for
+  // For each member that entries are kept for, the log size at which retention ends.
+  std::map<NodeId, uint64_t> log_bytes_max_;
 };
 
 }  // namespace holdfast::raft

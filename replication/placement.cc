@@ -9,7 +9,8 @@ bool Placement::IsSlow(absl::Duration cost, absl::Duration best) const {
   return cost > 2 * best && cost >= best + options_.margin;
 }
 
-// A voter between quick and slow neither gets leadership nor loses it, so noise moves nothing.
+// A voter that is neither quick nor slow neither gains nor loses leadership, so noise causes no
+// moves.
 bool Placement::IsQuick(absl::Duration cost, absl::Duration best) const {
   return cost < absl::InfiniteDuration() &&
          cost <= std::max(1.5 * best, best + options_.margin / 2);
@@ -34,7 +35,8 @@ NodeId Placement::Decide(const Voter& leader, std::span<const Voter> others, abs
     const absl::Duration since = known == before.end() ? now : known->second;
     qualified_since_[other.id] = since;
     due = due || now - since >= options_.hold;
-    // A better voter that qualified a little later would otherwise have to wait for the pause.
+    // Also consider voters that have qualified for half of the time. A better voter that qualified
+    // a little later would otherwise have to wait for the end of the pause.
     if (now - since < options_.hold / 2) continue;
     if (target == nullptr || other.priority > target->priority ||
         (other.priority == target->priority && other.cost < target->cost)) {

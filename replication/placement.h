@@ -1,7 +1,9 @@
-// Decides when the leader hands over to a voter that would be quicker, or that has a higher
-// priority (Placement D1 to D5).
+// Decides when the leader should transfer leadership to a voter that would commit writes faster, or
+// that has a higher priority (Placement D1 to D5). Such an automatic transfer is called a move. A
+// member's cost is the time that a write would take if it were the leader.
 //
-// It has no clock and no I/O: `now` is the time since any fixed instant. Threads: one.
+// The code reads no clock and does no I/O: `now` is the time since any fixed instant. It is not
+// thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -15,25 +17,29 @@
 namespace holdfast::raft {
 
 struct PlacementOptions {
-  uint64_t priority = 0;  // This member's. The highest is preferred.
+  uint64_t priority = 0;  // This member's leader priority. The highest is preferred.
   absl::Duration report_every = absl::Milliseconds(500);
-  // Smaller differences of cost are no reason to move.
+  // A smaller difference in cost does not cause a move.
   absl::Duration margin = absl::Milliseconds(20);
-  // How long a reason must last. It is twice as long as a slow sample is remembered.
+  // How long a voter must qualify without interruption before a move. It is twice as long as a slow
+  // sample is remembered.
   absl::Duration hold = absl::Seconds(10);
+  // The pause after a move, in which no other move happens. It doubles with each repeated move, up
+  // to `longest_pause`.
   absl::Duration first_pause = absl::Minutes(1);
   absl::Duration longest_pause = absl::Hours(1);
-  // A peer is distant if its round trip is at least so long, and at least so many flushes.
+  // A peer is distant if its round trip is at least `distant_from`, and at least `distant_flushes`
+  // times the leader's flush time.
   absl::Duration distant_from = absl::Milliseconds(5);
   int distant_flushes = 2;
 };
 
-// What operators can see of one member's placement.
+// The placement state of one member, as operators see it.
 struct PlacementStatus {
-  // How long a write would take if this member led (Placement M3).
+  // How long a write would take if this member were the leader (Placement M3).
   absl::Duration cost = absl::InfiniteDuration();
-  uint64_t moves = 0;   // How often it has handed leadership over by itself.
-  bool pinned = false;  // It leads because an operator chose it.
+  uint64_t moves = 0;  // How often it has transferred leadership automatically.
+  bool pinned = false;  // Whether it is the leader because an operator chose it.
   absl::Duration pause_left;
 };
 
@@ -45,31 +51,34 @@ class Placement {
     uint64_t priority = 0;
   };
   struct Move {
-    uint64_t number = 0;  // 0: there has been none.
+    uint64_t number = 0;  // 0 if there has been no move.
     absl::Duration at;
     absl::Duration pause;  // No other move follows for this long.
   };
 
   explicit Placement(const PlacementOptions& options) : options_(options) {}
 
-  // Whom `leader` should hand over to, or 0. `others` are the voters that could take over now. Call
-  // it regularly: a voter that is missing once has to qualify anew. The answer counts as a move.
+  // Returns the voter that `leader` should transfer leadership to, or 0. `others` are the voters
+  // that could take over now. Call it regularly: a voter that is missing from one call has to
+  // qualify again. A nonzero result is recorded as a move.
   NodeId Decide(const Voter& leader, std::span<const Voter> others, absl::Duration now);
-  // An operator has chosen this member, whose cost is `cost`, as the leader.
+  // Records that an operator has chosen this member, whose cost is `cost`, as the leader.
+  // Priorities are then ignored until Reset.
   void Pin(absl::Duration cost);
-  // This member's leadership has ended or begun.
+  // Call this when this member's leadership has ended or begun.
   void Reset();
 
   bool pinned() const { return pinned_cost_.has_value(); }
-  // How long it takes until the next move is allowed.
+  // Returns the time until the next move is allowed.
   absl::Duration PauseLeft(absl::Duration now) const;
 
-  // Members tell each other of moves, so that a new leader keeps the pause.
+  // Members report the last move to each other, so that a new leader observes the pause too.
   const Move& last_move() const { return last_move_; }
   void Learn(const Move& move);
 
  private:
-  // A move that comes within this many first pauses after the last pause has ended is a repetition.
+  // A move counts as repeated if it comes within this many times `first_pause` after the end of the
+  // last pause.
   static constexpr int kRepeatsWithinPauses = 10;
 
   bool IsSlow(absl::Duration cost, absl::Duration best) const;
@@ -78,7 +87,8 @@ class Placement {
 
   const PlacementOptions options_;
   std::map<NodeId, absl::Duration> qualified_since_;
-  std::optional<absl::Duration> pinned_cost_;  // The lowest since the operator's choice.
+  // Set while pinned: the lowest cost since the operator chose this member.
+  std::optional<absl::Duration> pinned_cost_;
   Move last_move_;
 };
 

@@ -50,7 +50,7 @@ std::vector<Message> PlacementDriver::OnReport(const Message& message, int64_t a
   const bool was_silent = distances_.ReportOf(message.from, arrived) == nullptr;
   distances_.OnReport(message.from, *report, arrived);
   placement_.Learn({report->move_number, arrived - report->move_age, report->move_pause});
-  // An immediate answer gives both members a round trip before the first election.
+  // Reply immediately, so that both members have measured a round trip before the first election.
   if (!was_silent) return {};
   return {ReportFor(message.from, absl::Nanoseconds(std::max(now_ns, arrived_ns)))};
 }
@@ -94,7 +94,7 @@ Message PlacementDriver::ReportFor(NodeId peer, absl::Duration now) {
   return message;
 }
 
-// A member that answers heartbeats and sends no reports runs an earlier release.
+// A member that responds to heartbeats but sends no reports runs an earlier release.
 bool PlacementDriver::EveryoneReports(absl::Duration now) const {
   return std::ranges::none_of(core_.progress(), [&](const auto& peer) {
     return peer.second.silent_ticks < core_.options().election_ticks &&

@@ -1,8 +1,9 @@
-// Connects Distances and Placement to the core: it exchanges reports, times the log's flushes,
-// tells the core which peers are distant, and begins a leadership transfer when Placement asks for
-// one.
+// Drives automatic leader placement for one Raft node. It exchanges reports with the other members
+// and times the log's flushes, feeds these measurements to Distances, tells the Raft core which
+// peers are distant, and starts a leadership transfer when Placement asks for one.
 //
-// Threads: whoever has the node's turn. Times are of the node's boot clock.
+// Only the thread that is running the node's Raft loop may call it. All times come from the node's
+// boot clock.
 #pragma once
 
 #include <cstdint>
@@ -19,23 +20,25 @@ namespace holdfast::raft {
 
 class PlacementDriver {
  public:
-  // `core` outlives this.
+  // `core` must outlive the driver. `boot` must be random for each start of the process.
   PlacementDriver(const PlacementOptions& options, uint64_t boot, RaftCore* core);
 
-  // These three return reports to send.
+  // These three return the reports that the caller must send.
   std::vector<Message> OnTick(int64_t now_ns);
   std::vector<Message> OnPeerConnected(NodeId peer, int64_t now_ns);
-  // `arrived_ns` leaves out the wait for the turn, which says nothing about the network.
+  // `arrived_ns` is when the message arrived. It excludes the wait for the Raft loop, which says
+  // nothing about the network.
   std::vector<Message> OnReport(const Message& message, int64_t arrived_ns, int64_t now_ns);
 
-  // The core's batches, when they are handed to the log and when they are durable.
+  // Call these when the core's batch `seq` is handed to the log, and when it is durable.
   void OnWrite(uint64_t seq, int64_t now_ns);
   void OnDurable(uint64_t seq, int64_t now_ns);
 
   PlacementStatus status() const;
 
  private:
-  // A voter is up to date if it has applied what the leader had committed so many intervals ago.
+  // A voter is up to date if it has applied what the leader had committed this many report
+  // intervals ago.
   static constexpr size_t kLagIntervals = 4;
 
   Message ReportFor(NodeId peer, absl::Duration now);
@@ -52,7 +55,7 @@ class PlacementDriver {
   absl::Duration pause_left_;
   uint64_t moves_ = 0;
   Term led_term_;
-  std::deque<Index> commits_;  // At the last intervals, oldest first.
+  std::deque<Index> commits_;  // The commit index at each of the last intervals, oldest first.
 
   // One batch is timed in each interval.
   uint64_t timed_seq_ = 0;

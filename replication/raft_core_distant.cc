@@ -1,4 +1,5 @@
-// One round trip at a distant follower (Freshness T1 to T5, which also have the proof).
+// Lets a distant follower commit and read after one round trip to the leader. Freshness T1 to T5
+// have the rules and the proof.
 #include <algorithm>
 #include <utility>
 
@@ -16,17 +17,18 @@ void RaftCore::SetDistant(std::set<NodeId> peers) {
   majority_is_distant_ = !distant_.empty() && CountVotes(membership_, near) != VoteOutcome::kWon;
 }
 
-// Only a settled membership is certain to be the one in force for every uncommitted entry.
+// Only a settled membership is certain to be in force for every uncommitted entry.
 bool RaftCore::FormsMajorityWith(NodeId peer) const {
   const std::set<NodeId>& voters = membership_.voters;
   return membership_settled() && voters.size() <= 3 && voters.contains(options_.id) &&
          voters.contains(peer) && peer != options_.id;
 }
 
-// T3: a follower may have committed anything that was announced.
+// Freshness T3: a follower may have committed any index that the leader has announced.
 Index RaftCore::read_index() const { return std::max(commit_, announced_); }
 
-// T1. The announcement travels behind the entries that it names.
+// Freshness T1: announces the leader's durable index. The announcement is sent after the entries
+// that it covers.
 void RaftCore::AnnounceDurable() {
   for (const NodeId peer : distant_) {
     if (!FormsMajorityWith(peer)) continue;
@@ -43,8 +45,8 @@ void RaftCore::AnnounceDurable() {
   }
 }
 
-// T2. An entry of the current term can only have come from its leader, so the two logs match up to
-// there. As at the leader, older entries commit only together with such an entry (C5).
+// Freshness T2. An entry of the current term can only have come from its leader, so the two logs
+// match up to there. As at the leader, older entries commit only together with such an entry (C5).
 void RaftCore::CommitWithLeader() {
   const Index on_both = std::min(announced_, log_.durable());
   if (on_both <= commit_ || log_.TermAt(on_both) != hard_state_.term) return;

@@ -1,5 +1,6 @@
-// What members tell each other twice a second, to measure distances and to place the leader
-// (docs/internals/placement.md). It is the only payload of a message of type kReport.
+// The status that members send each other twice a second, to measure round-trip times and to choose
+// the best leader (docs/internals/placement.md). It is the only payload of a message of type
+// kReport.
 #pragma once
 
 #include <cstdint>
@@ -13,24 +14,30 @@
 namespace holdfast::raft {
 
 struct Report {
+  // The sender's sequence number of this report.
   uint64_t number = 0;
-  // The newest report that the sender has from the receiver (0: none), and how long it has had it.
+  // The number of the newest report that the sender has received from the recipient (0 if none),
+  // and how long ago it received that report.
   uint64_t echo = 0;
   absl::Duration echo_held;
 
+  // The sender's log flush time, the time that a write would take if it were the leader, its leader
+  // priority and its applied index.
   absl::Duration flush;
   absl::Duration cost = absl::InfiniteDuration();
   uint64_t priority = 0;
   Index applied;
 
-  // The newest automatic move of the leader that the sender knows of. Number 0: none.
+  // The newest automatic leadership transfer that the sender knows of: its number (0 if none), its
+  // age, and the pause that follows it.
   uint64_t move_number = 0;
   absl::Duration move_age;
   absl::Duration move_pause;
 
   // Durations are rounded down to microseconds.
   std::string Encode() const;
-  // nullopt: too short. Further bytes are skipped, so that a later release can add fields.
+  // Returns nullopt if `bytes` is too short. Extra bytes are ignored, so that a later release can
+  // add fields.
   static std::optional<Report> Decode(std::string_view bytes);
 };
 

@@ -19,13 +19,13 @@ class StallWatch {
  public:
   static constexpr absl::Duration kInterval = absl::Seconds(1);
 
-  // Call it every kInterval. Any change of `progress` shows that the thread is not stuck.
+  // Call this every kInterval. Any change of `progress` shows that the thread is not stuck.
   void Check(bool has_work, uint64_t progress) {
     const bool moved = std::exchange(progress_, progress) != progress;
     stalled_checks_ = moved || !has_work || exempt_ ? 0 : stalled_checks_ + 1;
   }
 
-  // Until the result is destroyed, the thread does work whose duration has no limit.
+  // Suspends stall detection until the result is destroyed, for work whose duration has no limit.
   [[nodiscard]] auto Exempt() {
     exempt_ = true;
     return absl::MakeCleanup([this] { exempt_ = false; });

@@ -1,5 +1,6 @@
-// Who makes a call, as its doorkeeper has found (Auth I1, I2). Numbers and no name: a user that was
-// deleted and made anew is somebody else.
+// The identity of a call's sender, as the auth interceptor has determined it (Auth I1, I2). It
+// holds ids instead of a name, because a user that was deleted and created again is a different
+// user.
 #pragma once
 
 #include <compare>
@@ -11,15 +12,15 @@ struct Caller {
   enum class Kind : uint64_t {
     kNobody,
     kUser,
-    kUnknownCertificate,  // verified, and no user has its name
+    kUnknownCertificate,  // The certificate is verified, but no user has its name.
     kBadToken,
-    kDeniedUser,  // let in only to learn what became of a stamp (Auth P7)
-    kMember,      // this process, in nobody's name
-    kStranger,    // not logged in, and let in only to read the open member list (Auth P9)
+    kDeniedUser,  // Admitted only to learn the outcome of an earlier request id (Auth P7).
+    kMember,  // This process itself, acting for no user.
+    kStranger,  // Not logged in, and admitted only to read the open member list (Auth P9).
   };
   Kind kind = Kind::kNobody;
   uint64_t user_id = 0;
-  uint64_t password_id = 0;  // that it logged in with; 0: it came by certificate
+  uint64_t password_id = 0;  // The password that it logged in with, or 0 for a certificate.
 
   auto operator<=>(const Caller&) const = default;  // NOLINT(modernize-use-nullptr): no pointer
 };

@@ -12,11 +12,11 @@
 namespace holdfast::server {
 namespace {
 
-// So much of the preface cannot be anything else, for "PRI" is no method of HTTP/1.1.
+// This much of the preface is unambiguous, because "PRI" is not an HTTP/1.1 method.
 constexpr std::string_view kHttp2Begin = "PRI * HTTP/2";
-// The type of the record that a handshake begins with.
+// The type of the record that a TLS handshake begins with.
 constexpr char kTlsBegin = 0x16;
-// Go's words, which people search for.
+// These are the messages of Go's HTTP server, which people search for.
 constexpr std::string_view kPlainOnTls = "Client sent an HTTP request to an HTTPS server.";
 constexpr std::string_view kTlsOnPlain = "Client sent an HTTPS request to an HTTP server.";
 
@@ -36,7 +36,7 @@ std::string GoAwayFrame(int32_t last_stream, uint32_t error, std::string_view wh
   std::string frame;
   const auto length = static_cast<uint32_t>(sizeof(last_stream) + sizeof(error) + why.size());
   base::AppendBigEndian32(frame, length << 8 | NGHTTP2_GOAWAY);
-  frame.append(5, '\0');  // no flags, stream 0
+  frame.append(5, '\0');  // No flags, and stream 0.
   base::AppendBigEndian32(frame, static_cast<uint32_t>(last_stream));
   base::AppendBigEndian32(frame, error);
   return frame.append(why);
@@ -71,8 +71,8 @@ Greeting::State Greeting::LookAtFirstBytes() {
     return socket_.BeginTls(tls_, offers_http2_) ? State::kHandshake : State::kGone;
   }
   if (tls_ == nullptr) return decided;
-  // No SETTINGS before the GOAWAY: gRPC's clients would count the connection a success, and dial
-  // again without a pause.
+  // Send no SETTINGS before the GOAWAY. gRPC clients would count the connection as successful, and
+  // reconnect without a backoff.
   return Refuse(protocol == Protocol::kHttp2
                     ? GoAwayFrame(0, NGHTTP2_INADEQUATE_SECURITY, kPlainOnTls)
                     : BadRequest(kPlainOnTls),
@@ -82,7 +82,8 @@ Greeting::State Greeting::LookAtFirstBytes() {
 Greeting::State Greeting::Shake() {
   const absl::StatusOr<bool> done = socket_.Handshake();
   if (absl::IsCancelled(done.status())) return State::kGone;
-  if (!done.ok()) return Refuse("", base::Message(done.status()));  // the alert is sent
+  // OpenSSL has already sent the alert.
+  if (!done.ok()) return Refuse("", base::Message(done.status()));
   if (!*done) return State::kHandshake;
   if (socket_.protocol().empty()) return State::kSecured;
   return socket_.protocol() == "h2" ? State::kHttp2 : State::kHttp1;

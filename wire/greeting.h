@@ -1,9 +1,11 @@
-// A connection from its first byte until it is known what it speaks (Wire W3): the handshake of
-// TLS, if its port has that; then ALPN or the first bytes.
+// Handles a new connection from its first byte until its protocol is known (Wire W3). It performs
+// the TLS handshake if the port uses TLS, and then detects the protocol from ALPN or from the first
+// bytes.
 //
-// HTTP/2 begins with a fixed preface, "PRI * HTTP/2.0"; whatever begins otherwise is taken for
-// HTTP/1.1. The bytes are only looked at: the next owner reads them itself.
-// Threads: one at a time.
+// HTTP/2 begins with a fixed preface, "PRI * HTTP/2.0". Anything else is treated as HTTP/1.1. The
+// bytes are only peeked at, so the socket's next owner reads them itself.
+//
+// Only one thread at a time may use a ConnectionHandshake.
 #pragma once
 
 #include <cstdint>
@@ -17,30 +19,31 @@
 namespace holdfast::server {
 
 enum class Protocol { kUndecided, kHttp1, kHttp2 };
-// By the first bytes of a connection.
+// Detects the protocol from the first bytes of a connection.
 Protocol ProtocolOf(std::string_view first_bytes);
 
-// HTTP/2's last word (RFC 9113, 6.8), for where there is no session to say it.
+// Encodes an HTTP/2 GOAWAY frame (RFC 9113, 6.8), for cases in which no nghttp2 session can send
+// it.
 std::string GoAwayFrame(int32_t last_stream, uint32_t error, std::string_view why);
 
 class Greeting {
  public:
-  // `tls`: null on a plain port. `refusals` outlives it.
+  // `tls` is null on a plaintext port. `refusals` must outlive this object.
   Greeting(Socket socket, std::shared_ptr<const TlsContext> tls, bool offers_http2,
            Refusals* refusals);
 
   enum class State {
     kSilent,
     kHandshake,
-    kSecured,  // and silent since
-    kRefused,  // it was told why, and has not left yet
+    kSecured,  // The TLS handshake is done, but the protocol is not known yet.
+    kRefused,  // The client was sent the reason, and has not disconnected yet.
     kHttp1,
     kHttp2,
     kGone
   };
-  // Goes on as far as what has come allows.
+  // Advances as far as the received bytes allow, and returns the new state.
   State Step();
-  // It holds a session of TLS, which takes some 50 KiB.
+  // Returns whether it holds a TLS session, which takes about 50 KiB.
   bool in_handshake() const { return socket_.tls(); }
   const Remote& remote() const { return remote_; }
   Socket TakeSocket() { return std::move(socket_); }

@@ -8,7 +8,7 @@
 namespace holdfast::server {
 namespace {
 
-// A slower answer still updates the book, and serves the next attempt.
+// A slower DNS response still updates the cache, and is used by the next attempt.
 constexpr absl::Duration kDnsPatience = absl::Milliseconds(300);
 
 }  // namespace

@@ -1,6 +1,7 @@
-// The process's one address book, which listening and dialing share.
+// Returns the process-wide cache of DNS results, which is used both for listening and for
+// connecting.
 //
-// Threads: all.
+// The functions in this file are thread-safe.
 #pragma once
 
 #include <sys/socket.h>
@@ -15,8 +16,9 @@ namespace holdfast::server {
 
 base::AddressBook& KnownHosts();
 
-// The addresses of the URL's host, with its port. If addresses are remembered, this waits only
-// briefly for DNS. Otherwise it blocks for as long as the lookup takes. Errors as base::LookUpHost.
+// Resolves the URL's host, and returns its addresses with the URL's port. If addresses are cached,
+// this waits only briefly for DNS. Otherwise it blocks for as long as the lookup takes. Returns
+// ResourceExhausted if no file descriptors are left, and NotFound for any other failure.
 absl::StatusOr<std::vector<sockaddr_storage>> SocketAddressesOf(const Url& url);
 
 }  // namespace holdfast::server

@@ -1,11 +1,11 @@
-// Serves connections that speak HTTP/2: gRPC calls of all services (Wire W2), and HTTP beside them.
-// docs/internals/wire.md has its rules.
+// Serves HTTP/2 connections. One connection can carry gRPC calls to all services (Wire W2) as well
+// as plain HTTP requests. docs/internals/wire.md has the rules.
 //
-//   socket ──► http2/connection ──► grpc/call ──► grpc/binding ──► a service's reactor
-//                              └──► http2/http_stream ──► the handler of HTTP
+//   socket ---> http2/connection ---> grpc/call ---> grpc/binding ---> a service's reactor
+//                                +--> http2/http_stream ---> the HTTP handler
 //
-// Threads: a few loops, each with its share of the connections, and one for HTTP's handler. All
-// methods from any other thread.
+// The connections are spread over a few event loops, and the HTTP handler has a loop of its own.
+// The methods may be called from any thread other than these loops.
 #pragma once
 
 #include <atomic>
@@ -30,33 +30,36 @@ struct Http2Worker;
 
 class Http2Server {
  public:
-  // What is pointed to outlives the server.
+  // Everything that the options point to must outlive the server.
   struct Options {
     std::vector<RpcService*> services;
-    // Takes the calls that no service names. Null: they are UNIMPLEMENTED.
+    // Handles calls to methods that no service has. If it is null, they fail with UNIMPLEMENTED.
     const RpcMethod* other_methods = nullptr;
     CallRoutes::CountsOf counts_of;
-    // Its handlers, and the sizes of a body and of a stream's buffer.
+    // The HTTP handlers, and the size limits of a body and of a stream's buffer.
     HttpServer::Options http;
     Http2Limits limits;
-    Refusals* refusals = nullptr;  // required
+    Refusals* refusals = nullptr;  // Must not be null.
     size_t loops = 1;
     EventLoop::Factory start_loop = EventLoop::Start;
   };
   static absl::StatusOr<std::unique_ptr<Http2Server>> Start(const Options& options);
   ~Http2Server();
 
-  // Its bytes are unread. REQUIRES: before Drain and Cut.
+  // Starts serving a connection from which nothing has been read yet.
+  // REQUIRES: neither Drain nor CloseAll has been called.
   void Take(Socket socket);
   Ledger& ledger() { return ledger_; }
 
-  // Tells every client to begin no more calls; a connection closes behind its last one.
+  // Tells every client to start no more calls. Each connection closes after its last call.
   void Drain() { ledger_.TellAll(Ledger::Order::kDrain); }
   // Closes every connection, which cancels its calls.
   void Cut() { ledger_.TellAll(Ledger::Order::kCut); }
-  // False: connections or calls are left after that time.
+  // Waits until all connections and calls have ended. Returns false if some are left after
+  // `timeout`.
   bool AwaitEnd(std::chrono::milliseconds at_most) { return ledger_.AwaitNone(at_most); }
-  // Cuts, and blocks until the services have finished every call. Idempotent.
+  // Closes every connection, and blocks until the services have finished every call. It is
+  // idempotent.
   void Stop();
 
  private:

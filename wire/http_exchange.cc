@@ -30,7 +30,7 @@ void HttpExchange::Begin(HttpResponse head) {
 
 bool HttpExchange::Write(std::string chunk) {
   const bool full = buffered_.fetch_add(chunk.size()) + chunk.size() > stream_buffer_bytes_;
-  // Before the chunk is posted: its writing is what drains.
+  // Set this before the chunk is posted, because writing the chunk is what triggers on_drained.
   if (full) wants_drain_ = true;
   reach_([chunk = std::move(chunk)](HttpResponder& to) { to.Write(chunk); });
   return !full;
@@ -47,7 +47,7 @@ void HttpExchange::TellDrained(size_t bytes) {
 }
 
 void HttpExchange::TellBody(std::string_view piece, bool last) {
-  // Whoever takes no more of it has answered, or is about to.
+  // A handler that rejects the rest of the body has responded, or is about to.
   if (callbacks.on_body && !callbacks.on_body(piece, last)) callbacks.on_body = nullptr;
 }
 

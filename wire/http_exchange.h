@@ -1,4 +1,5 @@
-// One HTTP request under way, as its handler sees it: the same over HTTP/1.1 and HTTP/2.
+// The handler's view of one HTTP request in flight and its response. It is the same for HTTP/1.1
+// and HTTP/2.
 #pragma once
 
 #include <atomic>
@@ -12,53 +13,61 @@
 
 namespace holdfast::server {
 
-// In place of an answer for which there is no room. Its request was not refused.
+// The message that replaces a response for which no buffer space is left. The request itself was
+// not rejected.
 inline constexpr std::string_view kAnswerDropped =
     "too many responses are waiting for slow clients: the request may have taken effect";
 
-// Puts an answer into the words of its protocol. Threads: its connection's loop.
+// Encodes a response for one protocol, HTTP/1.1 or HTTP/2. It is used only on its connection's
+// event loop.
 class HttpResponder {
  public:
   virtual ~HttpResponder() = default;
-  // Send and Begin have no effect after Begin, Write and End none before it.
+  // Send and Begin have no effect after Begin. Write and End have no effect before it.
   virtual void Send(const HttpResponse& response) = 0;
   virtual void Begin(const HttpResponse& head) = 0;
   virtual void Write(std::string_view chunk) = 0;
   virtual void End() = 0;
 };
 
-// Its answer is either Send, or Begin, any number of Writes, and End. Forgotten unanswered, it is
-// answered 500. What is done after the client has gone has no effect. Threads: all.
+// A handler responds either with Send, or with Begin, any number of Writes, and End. If the
+// exchange is destroyed without a response, it sends status 500. Calls have no effect after the
+// client has disconnected. It is thread-safe.
 class HttpExchange {
  public:
   using Step = absl::AnyInvocable<void(HttpResponder&) &&>;
-  // `reach` takes a step to the responder, unless the answer is complete or the client gone.
+  // `dispatch` must run a step on the connection's responder, unless the response is complete or
+  // the client has disconnected.
   HttpExchange(std::function<void(Step)> reach, size_t stream_buffer_bytes)
       : reach_(std::move(reach)), stream_buffer_bytes_(stream_buffer_bytes) {}
   ~HttpExchange();
 
   void Send(HttpResponse response);
 
-  // A chunk at a time. False: so much waits for the client already that the caller should pause
-  // until on_drained is called.
+  // These stream a response in chunks. Write returns false if so much is buffered for the client
+  // that the caller should pause until on_drained is called.
   void Begin(HttpResponse head);
   bool Write(std::string chunk);
   void End();
 
-  // Set in the handler, not later. Called on the handler's thread, never after `on_closed` was.
+  // The handler must set these before it returns. They are called on the handler's thread, and
+  // never after `on_closed` was called.
   struct Callbacks {
     std::function<void()> on_drained;
-    // The client is gone, or the server stops: once, and only before the answer is complete.
+    // Called when the client disconnects or the server stops. It is called at most once, and only
+    // before the response is complete.
     std::function<void()> on_closed;
-    // Only if HttpServer::Options::streams_body chose the request: the body as it comes, then once
-    // with `last`. False: it is refused, and not read any further.
+    // Used only for requests that HttpServer::Options::streams_body selects. It is called with each
+    // piece of the body as it arrives, and then once with `last`. Returning false rejects the body,
+    // and no more of it is read.
     std::function<bool(std::string_view piece, bool last)> on_body;
   };
   Callbacks callbacks;
-  // Added to whatever the answer is. Set before the handler.
+  // Headers that are added to any response. They must be set before the handler runs.
   HttpHeaders answer_headers;
 
-  // For the connection, on the handler's thread. `bytes`: of chunks that the client has taken.
+  // The connection calls these on the handler's thread, to invoke the callbacks. `bytes` is the
+  // size of the chunks that the client has read.
   void TellDrained(size_t bytes);
   void TellBody(std::string_view piece, bool last);
   void TellClosed() const;
@@ -69,8 +78,8 @@ class HttpExchange {
   const std::function<void(Step)> reach_;
   const size_t stream_buffer_bytes_;
   std::atomic<bool> answered_ = false;
-  std::atomic<size_t> buffered_ = 0;       // streamed, and not yet taken by the client
-  std::atomic<bool> wants_drain_ = false;  // somebody waits for on_drained
+  std::atomic<size_t> buffered_ = 0;  // Streamed bytes that the client has not read yet.
+  std::atomic<bool> wants_drain_ = false;  // Whether the handler waits for on_drained.
 };
 
 }  // namespace holdfast::server

@@ -58,7 +58,7 @@ class HttpRequestParser::Syntax final : public beast::http::basic_parser<true> {
   }
   void on_field_impl(beast::http::field field, beast::string_view name, beast::string_view value,
                      beast::error_code& error) override {
-    if (is_header_done()) return;  // a trailer
+    if (is_header_done()) return;  // Ignore trailers.
     if (head.headers.size() == max_headers_) {
       error = beast::http::error::header_limit;
       return;
@@ -104,7 +104,7 @@ HttpRequestParser::Event HttpRequestParser::NextOfHead() {
   while (HasInput()) {
     const char first = unread().front();
     const bool skip = head_lines_.empty() && (first == '\r' || first == '\n');
-    // Another protocol is refused at once, because it may never send an empty line.
+    // Reject other protocols immediately, because they may never send an empty line.
     if (head_lines_.empty() && !skip && !absl::ascii_isupper(first)) {
       return Fail(kBadRequest, kBadMethod);
     }
@@ -133,7 +133,7 @@ HttpRequestParser::Event HttpRequestParser::ParseHead() {
   if (error) return Fail(kBadRequest, Explain(error));
   Head& head = syntax_->head;
   if (std::ranges::any_of(head.method, absl::ascii_islower)) return Fail(kBadRequest, kBadMethod);
-  // Beast would take the body for the next request (RFC 9112, section 6.3).
+  // Beast would treat the body as the next request (RFC 9112, section 6.3).
   if (syntax_->has_transfer_encoding && !syntax_->chunked()) {
     return Fail(kBadRequest, "the last transfer encoding is not chunked");
   }

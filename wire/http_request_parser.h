@@ -1,8 +1,10 @@
-// Turns the bytes of an HTTP/1.1 connection into requests. Boost.Beast does the syntax.
+// Parses the bytes of an HTTP/1.1 connection into requests, using Boost.Beast for the syntax. The
+// "head" of a request is its request line and headers.
 //
-// It holds what was added and not yet returned. That is at most the last Add and the limit on a
-// head, provided that the caller adds bytes only after Next has asked for more.
-// Threads: one at a time.
+// The parser buffers the bytes that were added and not yet returned. If the caller adds bytes only
+// after Next has returned kNeedMore, these are at most the last Add plus the size limit of a head.
+//
+// Only one thread at a time may use it.
 #pragma once
 
 #include <cstdint>
@@ -18,7 +20,7 @@ namespace holdfast::server {
 class HttpRequestParser {
  public:
   struct Limits {
-    size_t max_head_bytes = 0;  // also for the trailers, and for the line before a chunk
+    size_t max_head_bytes = 0;  // Also limits the trailers, and the size line of a chunk.
     size_t max_headers = 0;
   };
   struct Head {
@@ -27,9 +29,9 @@ class HttpRequestParser {
     HttpHeaders headers;
     bool is_http11 = false;
     bool keep_alive = false;
-    std::optional<uint64_t> body_bytes;  // nullopt: the body comes in chunks
+    std::optional<uint64_t> body_bytes;  // nullopt if the body is chunked.
   };
-  // A request is one kHead, any number of kBody, and one kEnd. Nothing follows kFault.
+  // A request consists of one kHead, any number of kBody, and one kEnd. Nothing follows kError.
   enum class Event { kNeedMore, kHead, kBody, kEnd, kFault };
 
   explicit HttpRequestParser(Limits limits);
@@ -39,11 +41,11 @@ class HttpRequestParser {
   bool HasInput() const { return !unread().empty(); }
   Event Next();
 
-  // After kHead.
+  // Returns the head. Call it after kHead.
   Head TakeHead();
-  // After kBody. It is valid until the next call of Add or Next.
+  // After kBody, returns the piece of the body. It is valid until the next call of Add or Next.
   std::string_view body() const { return body_; }
-  // After kFault: the response that explains it.
+  // After kError, returns the response that explains the error to the client.
   const HttpResponse& refusal() const { return refusal_; }
 
  private:
@@ -57,10 +59,10 @@ class HttpRequestParser {
 
   const Limits limits_;
   std::string input_;
-  size_t read_ = 0;                 // of input_
-  std::string head_lines_;          // the head so far, with CRLF after each line
-  size_t head_bytes_ = 0;           // as they were sent
-  std::unique_ptr<Syntax> syntax_;  // from a request's kHead to its kEnd
+  size_t read_ = 0;  // The consumed bytes of input_.
+  std::string head_lines_;  // The head so far, with CRLF after each line.
+  size_t head_bytes_ = 0;  // The size of the head as the client sent it.
+  std::unique_ptr<Syntax> syntax_;  // Exists from a request's kHead to its kEnd.
   std::string_view body_;
   HttpResponse refusal_;
 };

@@ -1,5 +1,8 @@
-// What an acceptor asks of whoever has its connections, when a new one needs a descriptor (Wire
-// W4). Idle is a connection without an open call: one with a silent watch is not. Threads: all.
+// The interface through which an acceptor evicts an idle connection when a new one needs a file
+// descriptor (Wire W4). The owner of the connections implements it. A connection is idle if it has
+// no open call, so one with a watch is not idle even if no events flow.
+//
+// All methods are thread-safe.
 #pragma once
 
 #include <chrono>
@@ -13,12 +16,13 @@ class IdleConnections {
   using Clock = std::chrono::steady_clock;
   virtual ~IdleConnections() = default;
 
-  // Since when the connection has been idle that CloseIdlest would close. It may have ended.
+  // Returns since when the connection that CloseIdlest would close has been idle, or nullopt if
+  // there is none. That connection may have closed already.
   virtual std::optional<Clock::time_point> idle_since() = 0;
-  // Closes the connection that has been idle longest; its descriptor is free soon after. False:
-  // every connection has a call.
+  // Closes the connection that has been idle longest. Its descriptor is free soon afterwards.
+  // Returns false if every connection has a call.
   virtual bool CloseIdlest() = 0;
-  // Those that are open, idle or not.
+  // Returns the number of open connections, idle or not.
   virtual size_t Count() = 0;
 };
 

@@ -1,5 +1,5 @@
-// What a port tells its operator of the clients that it sends away: a count for each reason, and a
-// bounded number of lines in the log. Threads: all.
+// Records the clients that a port rejects or disconnects, for the operator. It keeps a counter for
+// each reason, and writes a rate-limited number of log lines. It is thread-safe.
 #pragma once
 
 #include <array>
@@ -29,7 +29,7 @@ class Refusals {
   uint64_t count(Reason reason) const { return counts_[reason].value(); }
 
  private:
-  // One each: a flood of one kind hides no other.
+  // Each reason has its own rate limit, so that a flood of one kind does not hide the others.
   struct Lines {
     base::LogLimit limit{3};
   };

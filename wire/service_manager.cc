@@ -17,9 +17,9 @@ namespace holdfast::server {
 namespace {
 
 constexpr const char* kVariable = "NOTIFY_SOCKET";
-// systemd passes over what is larger than a page.
+// systemd ignores a message that is larger than a page.
 constexpr size_t kStatusMax = 1000;
-// For a manager that reads nothing.
+// The send timeout, in case the service manager does not read.
 constexpr timeval kSendMax = {.tv_sec = 5, .tv_usec = 0};
 
 std::string TakeVariable() {
@@ -29,14 +29,14 @@ std::string TakeVariable() {
   return socket;
 }
 
-// errno, or 0.
+// Returns an errno value, or 0.
 int Send(const std::string& socket_name, std::string_view text) {
   sockaddr_un address{};
   address.sun_family = AF_UNIX;
   if (socket_name[0] != '/' && socket_name[0] != '@') return EAFNOSUPPORT;
   if (socket_name.size() >= sizeof(address.sun_path)) return ENAMETOOLONG;
   std::copy(socket_name.begin(), socket_name.end(), address.sun_path);
-  // A name that is no file begins with a zero byte.
+  // The name of an abstract socket begins with a zero byte.
   if (socket_name[0] == '@') address.sun_path[0] = '\0';
   const auto size = static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + socket_name.size());
   const int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);

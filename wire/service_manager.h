@@ -1,10 +1,11 @@
-// What a service manager is told of this process: sd_notify's protocol, one datagram to the socket
-// that $NOTIFY_SOCKET names. systemd's library is not used: it would be a dependency for one
-// sendto.
+// Reports the state of this process to a service manager such as systemd. It uses the sd_notify
+// protocol: one datagram to the socket that $NOTIFY_SOCKET names. It does not use systemd's
+// library, which would add a dependency for a single sendto.
 //
-// Without the variable nothing happens. What cannot be told is logged once and changes nothing
-// else.
-// Threads: all.
+// If the variable is not set, nothing is sent. A failure to send is logged once and has no other
+// effect.
+//
+// It is thread-safe.
 #pragma once
 
 #include <atomic>
@@ -15,16 +16,16 @@ namespace holdfast::server {
 
 class ServiceManager {
  public:
-  // Takes the variable out of the environment: a child must not speak for this process.
-  // REQUIRES: no other thread is there yet.
+  // Removes the variable from the environment, so that a child cannot report for this process.
+  // REQUIRES: the process has no other thread yet.
   ServiceManager();
 
-  // `state`: an assignment as sd_notify(3) has them (READY=1), or nothing. `status`: one line for
-  // people, as `systemctl status` shows it.
+  // `state` is an assignment from sd_notify(3), such as READY=1, or empty. `status` is one line for
+  // people, which `systemctl status` shows.
   void Tell(std::string_view state, std::string_view status = "");
 
  private:
-  const std::string socket_;  // empty: nobody is to be told
+  const std::string socket_;  // Empty if there is no service manager to notify.
   std::atomic<bool> failed_ = false;
 };
 

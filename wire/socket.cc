@@ -23,7 +23,7 @@
 namespace holdfast::server {
 namespace {
 
-// In one go, so that whoever sends without end keeps nobody else waiting.
+// The limit for one call, so that a client that sends endlessly does not delay others.
 constexpr size_t kDiscardBytes = size_t{64} << 10;
 
 Socket::Moved AfterPlain(ssize_t result) {
@@ -122,7 +122,8 @@ int Socket::Release() {
 
 Socket::Moved Socket::AfterTls(int result) {
   if (result > 0) return static_cast<size_t>(result);
-  // Not SSL_get_error: it would blame this connection for errors that others left on the thread.
+  // SSL_get_error is not used, because it would attribute errors that other connections left on
+  // this thread to this one.
   if (result < 0 && (SSL_want_read(ssl_) || SSL_want_write(ssl_)) &&
       BIO_should_retry(SSL_get_rbio(ssl_))) {
     return 0;
@@ -139,8 +140,8 @@ Socket::Moved Socket::Read(std::span<char> into) {
   if (!tls()) return AfterPlain(recv(fd_, into.data(), into.size(), 0));
   errno = 0;
   const int result = SSL_read(ssl_, into.data(), AsInt(into.size()));
-  // OpenSSL asks for another read after half a record and after one without data alike; only the
-  // first has to wait for epoll.
+  // OpenSSL asks for another read both after half a record and after a record without data. Only
+  // the first case has to wait for epoll.
   starved_ = result < 0 && errno == EAGAIN;
   return AfterTls(result);
 }
@@ -196,7 +197,8 @@ bool Socket::BeginTlsTo(std::shared_ptr<const TlsContext> context, const std::st
 
 void Socket::Use(std::shared_ptr<const TlsContext> context) {
   context_ = std::move(context);
-  // Before the session is made: a list that comes during the handshake is looked at afterwards.
+  // Read the version before the session is created, so that a list that arrives during the
+  // handshake is checked afterwards.
   revocations_seen_ = context_->revocations_version();
 }
 
@@ -205,7 +207,7 @@ bool Socket::Attach(ssl_st* session) {
   if (ssl_ == nullptr) return false;
   SSL_set_mode(ssl_, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |
                          SSL_MODE_RELEASE_BUFFERS);
-  // Else one read goes on for as long as the other end sends records that hold no data.
+  // Otherwise one read would continue for as long as the other end sends records without data.
   SSL_clear_mode(ssl_, SSL_MODE_AUTO_RETRY);
   static const BIO_METHOD* const method = NewQuietMethod();
   BIO* const bio = BIO_new(method);

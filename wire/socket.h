@@ -1,8 +1,8 @@
-// One connection, plain or under TLS: what HTTP/1.1, HTTP/2 and the links between members read from
-// and write to.
+// A non-blocking connection, with or without TLS. HTTP/1.1, HTTP/2 and the peer connections between
+// members all read and write through it.
 //
-// Nothing blocks, and nothing raises a signal. Threads: any, one at a time. Reads may go on while a
-// write waits to be offered again.
+// No method blocks or raises a signal. Any thread may use a Socket, but only one at a time. Reads
+// may continue while a partial write waits to be retried.
 #pragma once
 
 #include <cstdint>
@@ -20,12 +20,13 @@ namespace holdfast::server {
 
 class TlsContext;
 
-// What the port that a connection came by is for.
+// Which requests the port that accepted a connection serves.
 enum class Serves { kAll, kGrpc, kHttp, kMetrics };
 
-// The other end of a connection.
+// The address of the other end of a connection.
 struct Remote {
-  std::string host;  // an IPv4 address, or an IPv6 one in brackets; empty: no TCP connection
+  // An IPv4 address, or an IPv6 address in brackets. It is empty if the connection is not TCP.
+  std::string host;
   uint16_t port = 0;
 
   static Remote Of(int fd);
@@ -35,7 +36,7 @@ struct Remote {
 class Socket {
  public:
   Socket() = default;
-  // Takes `fd`, which is non-blocking.
+  // Takes ownership of `fd`, which must be non-blocking.
   explicit Socket(int fd, Serves serves = Serves::kAll) : fd_(fd), serves_(serves) {}
   ~Socket();
   Socket(Socket&& other) noexcept { *this = std::move(other); }
@@ -43,44 +44,51 @@ class Socket {
 
   int fd() const { return fd_; }
   Serves serves() const { return serves_; }
-  // Gives the descriptor away. REQUIRES: plain.
+  // Returns the descriptor and gives up its ownership. REQUIRES: TLS is not in use.
   int Release();
 
-  // How many bytes; 0: none now, wait for epoll. nullopt: the connection has ended.
+  // The number of bytes transferred. 0 means that the caller must wait for epoll, and nullopt that
+  // the connection has ended.
   using Moved = std::optional<size_t>;
   Moved Read(std::span<char> into);
   Moved Peek(std::span<char> into);
-  // What it does not take must be offered again before anything else.
+  // Bytes that are not accepted must be passed again before any others.
   Moved Write(std::string_view bytes);
-  // OpenSSL's reason why a read or write found the connection ended; empty: it has none. In TLS 1.3
-  // a dialer hears only with its first read that its certificate is refused.
+  // Returns OpenSSL's reason why a read or write found the connection ended, or an empty string if
+  // it has none. In TLS 1.3, the connecting side learns only from its first read that its
+  // certificate was rejected.
   std::string_view failure() const { return failure_; }
-  // Bytes have left the kernel and were not read yet: epoll does not tell of them.
+  // Returns whether OpenSSL has buffered bytes that were not read yet. epoll does not report those.
   bool HasPending() const;
 
-  // Says that nothing more is written, and ends TLS. Only Discard may follow: closing with unread
-  // bytes would cut off the last ones that were written.
+  // Shuts down the writing side, and ends TLS. Only DiscardInput may follow. It is needed because
+  // closing a socket with unread input would drop the last bytes that were written.
   void EndWriting();
-  // Throws away what came. False: the connection has ended.
+  // Reads and discards input. Returns false if the connection has ended.
   bool Discard() const;
-  // The other end's kernel has everything that was written.
+  // Returns whether the other end's kernel has acknowledged everything that was written.
   bool Delivered() const;
 
-  // False: out of memory.
+  // Starts TLS as the server. Returns false if memory runs out.
   bool BeginTls(std::shared_ptr<const TlsContext> context, bool offers_http2);
-  // As the end that dialed `host`, a Url's. False: out of memory, or that is no host.
+  // Starts TLS as the client. `host` is the host of the URL that was connected to. Returns false if
+  // memory runs out or `host` is invalid.
   bool BeginTlsTo(std::shared_ptr<const TlsContext> context, const std::string& host);
-  // False: wait for epoll. Cancelled: the other end left. Else the cause of the alert.
+  // Continues the TLS handshake. Returns true when it is complete, and false if the caller must
+  // wait for epoll. Returns Cancelled if the other end has disconnected. Any other error gives the
+  // cause of the TLS alert.
   absl::StatusOr<bool> Handshake();
   bool tls() const { return ssl_ != nullptr; }
-  // What ALPN chose; empty: nothing.
+  // Returns the protocol that ALPN selected, or an empty string.
   std::string_view protocol() const;
-  // Auth I2: of the client's verified certificate the common name, else its only URI, else its only
-  // DNS name. Empty: there is none.
+  // Returns the name in the client's verified certificate: its common name, or else its only URI,
+  // or else its only DNS name (Auth I2). Returns an empty string if there is none.
   std::string CertificateName() const;
-  // Cheap unless the revocation lists have changed since the last call.
+  // Returns whether the other end's certificate has been revoked. It is cheap unless the revocation
+  // lists have changed since the last call.
   bool Revoked();
-  // Halves the system calls of TLS, for a reader that minds HasPending after every read.
+  // Enables OpenSSL's read-ahead, which halves the system calls. The reader must then check
+  // HasPending after every read.
   void ReadAhead();
 
  private:
@@ -90,11 +98,11 @@ class Socket {
 
   int fd_ = -1;
   Serves serves_ = Serves::kAll;
-  bool starved_ = false;  // the last read found the kernel empty
+  bool starved_ = false;  // Whether the last read found no data in the kernel.
   ssl_st* ssl_ = nullptr;
   std::shared_ptr<const TlsContext> context_;
   uint64_t revocations_seen_ = 0;
-  std::string_view failure_;  // a constant of OpenSSL
+  std::string_view failure_;  // Points to a string constant of OpenSSL.
 };
 
 }  // namespace holdfast::server

@@ -1,4 +1,5 @@
-// Points in time for deadlines: monotonic, since Abseil's move when the wall clock is set.
+// Time points for deadlines. They use the monotonic clock, because Abseil's times jump when the
+// wall clock is set.
 #pragma once
 
 #include <chrono>

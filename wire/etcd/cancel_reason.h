@@ -1,4 +1,5 @@
-// Why a watch is refused for its caller's rights, in the form that etcd's clients look for.
+// Formats the reason why a watch is cancelled for lack of permissions, in the form that etcd's
+// clients expect.
 #pragma once
 
 #include <string_view>
@@ -10,7 +11,8 @@
 
 namespace holdfast::server {
 
-// As Go prints a gRPC error: by this whole text etcd's clients know that they must log in again.
+// Formats `error` as Go prints a gRPC error. etcd's clients compare the whole string to decide that
+// they must log in again.
 inline absl::Status AsCancelReason(const absl::Status& refusal) {
   std::string_view code = "InvalidArgument";
   if (absl::IsPermissionDenied(refusal)) code = "PermissionDenied";

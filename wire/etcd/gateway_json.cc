@@ -18,7 +18,8 @@ using google::protobuf::EnumDescriptor;
 using google::protobuf::FieldDescriptor;
 using nlohmann::json;
 
-constexpr double kExactDoubles = 9007199254740992;  // 2^53: above it a double skips whole numbers
+// 2^53. Above it, a double cannot represent every integer.
+constexpr double kExactDoubles = 9007199254740992;
 
 bool IsBase64Digit(char c) {
   return (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '+' ||
@@ -29,7 +30,8 @@ absl::Status Wrong(const FieldDescriptor& field, std::string_view why) {
   return absl::InvalidArgumentError(fmt::format("{}: {}", field.name(), why));
 }
 
-// As etcd: padded, of the standard alphabet, with line breaks anywhere; here they are taken out.
+// Like etcd, accepts padded base64 in the standard alphabet, with line breaks anywhere. Removes the
+// line breaks.
 absl::Status CheckBytes(const FieldDescriptor& field, std::string& text) {
   std::erase_if(text, [](char c) { return c == '\r' || c == '\n'; });
   const size_t digits =
@@ -66,7 +68,8 @@ absl::Status CheckInteger(const FieldDescriptor& field, const json& value) {
 
 absl::Status CheckMessage(const Descriptor& type, json& object);
 
-// Of a repeated field, one element. What has another kind of JSON value is Protobuf's to refuse.
+// Checks one value, or one element of a repeated field. A value of the wrong JSON type is left for
+// Protobuf to reject.
 absl::Status CheckValue(const FieldDescriptor& field, json& value) {
   if (value.is_null()) return absl::OkStatus();
   switch (field.cpp_type()) {
@@ -80,7 +83,7 @@ absl::Status CheckValue(const FieldDescriptor& field, json& value) {
     case FieldDescriptor::CPPTYPE_UINT64:
       return CheckInteger(field, value);
     case FieldDescriptor::CPPTYPE_STRING:
-      // Auth L7: Protobuf's refusal would repeat the value.
+      // Protobuf's error message would repeat the password (Auth L7).
       if (field.name() == "password" && !value.is_string()) return Wrong(field, "put it in quotes");
       return field.type() == FieldDescriptor::TYPE_BYTES && value.is_string()
                  ? CheckBytes(field, value.get_ref<std::string&>())
@@ -113,7 +116,7 @@ absl::Status CheckMessage(const Descriptor& type, json& object) {
   return absl::OkStatus();
 }
 
-// Before it is parsed, because a parsed value takes many times the room of its text.
+// This runs before parsing, because a parsed value takes many times the memory of its text.
 absl::Status CheckDepthAndCount(const Descriptor& type, std::string_view text, size_t max_fields) {
   // No valid transaction is denser than its shortest operation, `{"requestTxn":{}},`, which counts
   // as three values in 18 bytes. So its size limits it, however it nests.

@@ -1,6 +1,6 @@
-// What the gateway asks of a caller's JSON before Protobuf reads it, whose parser guesses: an
-// enum's unknown name becomes the default, a text that is no base64 becomes other bytes, a number
-// beyond 2^53 loses digits.
+// Validates the JSON of a request to the gRPC gateway before Protobuf parses it. Protobuf's parser
+// is too lenient: an unknown enum name becomes the default, invalid base64 becomes other bytes, and
+// a number beyond 2^53 loses digits.
 #pragma once
 
 #include <string>
@@ -12,11 +12,11 @@
 
 namespace holdfast::server {
 
-// Deeper than any request; Protobuf's own limit.
+// Protobuf's own nesting limit, which is deeper than any request needs.
 inline constexpr int kJsonDepthMax = 100;
 
-// `json` for a message of this type, in a form that leaves nothing to guess. InvalidArgument: not
-// JSON, or a field holds what cannot be its value. Fields that the type does not have are left in.
+// Validates `json` as a message of `type`, and returns it in an unambiguous form. Returns
+// InvalidArgument if it is not JSON, or if a field has an invalid value. Unknown fields are kept.
 absl::StatusOr<std::string> StrictJson(const google::protobuf::Descriptor* type,
                                        std::string_view json,
                                        size_t max_fields = kRequestFieldsMax);

@@ -1,5 +1,7 @@
-// gRPC's health protocol (grpc.health.v1), as etcd answers it: the port serves, until it stops.
-// Whether the member is well is told by /health and /readyz. Threads: all.
+// Implements gRPC's health protocol (grpc.health.v1) as etcd does: it reports SERVING until the
+// port stops. It says nothing about the health of the member, which /health and /readyz report.
+//
+// It is thread-safe.
 #pragma once
 
 #include <mutex>
@@ -13,7 +15,8 @@ namespace holdfast::server {
 class GrpcHealth final : public RpcService {
  public:
   GrpcHealth();
-  // NOT_SERVING from now on; watchers hear it, and are ended. Idempotent.
+  // Reports NOT_SERVING from here on. Open watches are sent that status and then finished. It is
+  // idempotent.
   void Stop();
 
  private:
@@ -26,7 +29,8 @@ class GrpcHealth final : public RpcService {
 
   std::mutex mutex_;
   bool stopped_ = false;
-  std::unordered_set<Watcher*> waiting_;  // have their first answer; who takes one out ends it
+  // Watchers that have sent their first response. The code that removes one must finish it.
+  std::unordered_set<Watcher*> waiting_;
 };
 
 }  // namespace holdfast::server

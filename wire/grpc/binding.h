@@ -1,7 +1,8 @@
-// Connects a service's reactor to a call (Wire W1).
+// Connects a service's reactor, the object that handles one gRPC call, to the transport of that
+// call (Wire W1).
 //
-// A binding knows the message types of one method and holds the messages, so that the call knows
-// only bytes. It has no state of the call, and no lock.
+// A binding knows the message types of one method and owns the messages, so that the transport
+// handles only bytes. It has no call state and no lock.
 #pragma once
 
 #include <google/protobuf/message.h>
@@ -18,13 +19,16 @@
 
 namespace holdfast::server {
 
-// A call as its binding sees it. Threads: all, with one read and one write at a time. No reaction
-// is called from inside any of these, so they are safe under a lock.
+// The transport's side of a call, as the binding uses it. It is thread-safe, but allows only one
+// read and one write at a time. No reactor callback runs inside these methods, so they are safe to
+// call under a lock.
 class BoundCall : public CallContext {
  public:
+  // Sends the response headers, which gRPC calls initial metadata.
   virtual void SendHead() = 0;
   virtual void Read() = 0;
-  // Takes the message that the next Write or Finish sends; it is not looked at afterwards.
+  // Sets the message that the next Write or Finish sends. `message` is not accessed after Stage
+  // returns.
   virtual void Stage(const google::protobuf::MessageLite& message) = 0;
   virtual void Stage(const grpc::ByteBuffer& message) = 0;
   virtual void Write() = 0;
@@ -37,21 +41,22 @@ class BoundCall : public CallContext {
 class Binding {
  public:
   virtual ~Binding() = default;
-  // The one request, or what a read waits for. Returns the memory that it takes then, which can be
-  // thirty times its size, or the error for the client.
+  // Parses the call's single request, or the message that a read waits for. Returns the memory that
+  // the parsed message takes, which can be thirty times its encoded size, or the error for the
+  // client.
   virtual absl::StatusOr<size_t> Parse(std::string_view message, size_t max_fields) = 0;
-  // The one request; null if they come as a stream.
+  // Returns the call's single request, or null if the method takes a stream of requests.
   virtual const google::protobuf::Message* request() const { return nullptr; }
   // Calls the service, and returns its reactor.
   virtual ServerReactor* Start() = 0;
-  // These may come before Start has returned.
+  // The transport calls these when a read or write completes, possibly before Start has returned.
   void OnRead(bool ok) { reactor_->OnReadDone(ok); }
   void OnWritten(bool ok) { reactor_->OnWriteDone(ok); }
 
  protected:
   static absl::StatusOr<size_t> ParseInto(std::string_view bytes, size_t max_fields,
                                           google::protobuf::Message* message) {
-    constexpr size_t kFieldBytes = 80;  // about what an empty nested message takes
+    constexpr size_t kFieldBytes = 80;  // Roughly the size of an empty nested message.
     // Keeps the estimate for the densest transaction below Http2Limits::max_connection_bytes.
     constexpr size_t kChargedFieldsMax = 2'000'000;
     const absl::StatusOr<size_t> fields =
@@ -72,7 +77,7 @@ class Binding {
   ServerReactor* reactor_ = nullptr;
 };
 
-// `Arguments`: what the service's method takes after its context.
+// `Arguments` are the parameters of the service's method after its context.
 template <class Request, class Response, class Reactor, class... Arguments>
 class BindingOf : public Binding, private ServerReactor::Operations {
  public:
@@ -92,13 +97,13 @@ class BindingOf : public Binding, private ServerReactor::Operations {
   }
 
   BoundCall* const call_;
-  Request* wanted_ = nullptr;  // where the next request goes
+  Request* wanted_ = nullptr;  // The message that the next request is parsed into.
 
  private:
   void SendHead() final { call_->SendHead(); }
   void Read(void* request) final {
     wanted_ = static_cast<Request*>(request);
-    Request().Swap(wanted_);  // the one before is no longer charged
+    Request().Swap(wanted_);  // Free the previous request, whose memory is no longer counted.
     call_->Read();
   }
   void Write(const void* response) final {
@@ -129,7 +134,8 @@ class UnaryBinding final
   void Finish(const void* /*last_response*/, grpc::Status status) override {
     const bool ok = status.ok();
     if (ok) this->call_->Stage(response_);
-    Response().Swap(&response_);  // a slow reader holds its answer once, not twice
+    // Free the response, so that it is not held twice while a slow client reads it.
+    Response().Swap(&response_);
     this->call_->Finish(std::move(status), ok);
   }
 

@@ -20,17 +20,18 @@ namespace holdfast::server {
 namespace {
 
 constexpr std::string_view kBinarySuffix = "-bin";
-// Unpacking a message up to the limit is about the work of so many calls.
+// Decompressing a message up to the size limit costs about as much as this many calls.
 constexpr uint32_t kWasteOfUnpacking = 1000;
-// A call's part of a shared message grows as the others are done with it.
+// How often a call's share of a shared message is recomputed. The share grows as other calls finish
+// sending it.
 constexpr std::chrono::seconds kShareLook{1};
 
-// etcd's words, which clients know for "nothing was done, try again later".
+// This is etcd's message, which tells clients that nothing was done and that they can retry later.
 absl::Status NoRoomForCall() {
   return absl::ResourceExhaustedError("etcdserver: too many requests");
 }
 
-// Once a service has the call its outcome is unknown, and UNAVAILABLE is how clients hear that.
+// Once the service has the call, its outcome is unknown, which UNAVAILABLE tells the client.
 absl::Status NoRoomToGoOn() {
   return absl::UnavailableError(
       "too many bytes are in flight on this connection: the call was cut off, and may have taken "
@@ -53,7 +54,7 @@ class GrpcCall final : public Http2Stream,
         charge_(account_.get()),
         since_(worker_->loop->now()) {}
 
-  // Http2Stream.
+  // Overrides of Http2Stream.
   void OnHead() override;
   void OnData(std::string_view bytes) override;
   void OnRequestEnd() override;
@@ -61,7 +62,7 @@ class GrpcCall final : public Http2Stream,
   Time Look(Time now) override;
   void OnClosed(bool answered) override;
 
-  // CallContext.
+  // Overrides of CallContext.
   std::optional<std::string_view> MetadataAt(std::string_view key, size_t index) const override {
     return head_.Find(key, index);
   }
@@ -77,7 +78,7 @@ class GrpcCall final : public Http2Stream,
   void WaitForRoom(EventLoop::Task then) override;
   void TryCancel() override;
 
-  // BoundCall.
+  // Overrides of BoundCall.
   void SendHead() override { Ask<&GrpcCall::OnHeadWanted>(); }
   void Read() override { Ask<&GrpcCall::OnReadWanted>(); }
   void Stage(const google::protobuf::MessageLite& message) override;
@@ -86,7 +87,7 @@ class GrpcCall final : public Http2Stream,
   void Finish(grpc::Status status, bool with_message) override;
 
  private:
-  // From any thread to the loop.
+  // Posts `kStep` to the event loop. Any thread may call it.
   template <void (GrpcCall::*kStep)()>
   void Ask() {
     ++asked_;
@@ -96,7 +97,7 @@ class GrpcCall final : public Http2Stream,
       EndIfDone();
     });
   }
-  // Runs work that the client has asked for, in its connection's share of the loop's time.
+  // Runs work that the client has requested, within its connection's share of the loop's time.
   void RunInTurn(EventLoop::Task task) {
     worker_->fair_work->Run({shares_, &shares_->work}, std::move(task));
   }
@@ -116,17 +117,17 @@ class GrpcCall final : public Http2Stream,
   void SendWhatIsQueued();
   void End(grpc::Status status);
   void SendStatus();
-  // Ends the call over the head of its service.
+  // Ends the call without waiting for its service.
   void Abort(const absl::Status& why);
   void RefuseForRoom();
   void TellReactorOfEnd(bool cancelled);
   void EndIfDone();
   void StopSharing();
   void UpdateCharge();
-  // Messages still move.
+  // Returns whether messages can still be sent and received.
   bool open() const { return connection_ != nullptr && !status_.has_value(); }
 
-  // Constant once the service has the call.
+  // These are constant once the service has the call.
   const CallRoute route_;
   Http2Worker* const worker_;
   const int32_t id_;
@@ -135,41 +136,42 @@ class GrpcCall final : public Http2Stream,
   Http2Head head_;
   Time deadline_ = Time::max();
 
-  // The service's, until it asks for the step that takes them.
-  std::optional<Outgoing> staged_;  // nullopt: there was no room for it
+  // The service owns these until it posts the step that consumes them.
+  std::optional<Outgoing> staged_;  // nullopt if there was no memory for the message.
   Ledger::Charge staged_charge_;
   Http2Head trailers_;
   grpc::Status service_status_;
   bool finishes_with_message_ = false;
   size_t room_taken_ = 0;
 
-  std::atomic<int> asked_ = 0;  // steps on their way to the loop
+  std::atomic<int> asked_ = 0;  // Steps that are posted but have not run yet.
   std::atomic<bool> cancelled_ = false;
 
-  // The loop's.
-  Http2Connection* connection_;  // null: the stream is closed
+  // Only the event loop uses the rest.
+  Http2Connection* connection_;  // Null once the stream is closed.
   Ledger::Charge charge_;
-  Time since_;  // the request began; later, the client last took something of the answer
+  Time since_;  // When the request began, and later when the client last read part of the response.
   std::unique_ptr<Binding> binding_;
-  ServerReactor* reactor_ = nullptr;  // null: the service does not have the call
-  std::shared_ptr<GrpcCall> self_;    // while it has, or the doorkeeper
+  ServerReactor* reactor_ = nullptr;  // Null until the service has the call.
+  // Keeps the call alive while the service or the interceptor has it.
+  std::shared_ptr<GrpcCall> self_;
   bool reading_ = false;
   bool writing_ = false;
   bool finished_ = false;
-  bool delivering_ = false;  // the next message waits for its turn
+  bool delivering_ = false;  // Whether the delivery of the next message is queued.
   std::optional<ResponseRoom::Place> waiting_for_room_;
 
-  std::optional<MessageReader> in_;  // while open
-  size_t unconsumed_ = 0;            // bytes for which the window was not opened again
-  size_t request_bytes_ = 0;         // of the message that the service has
+  std::optional<MessageReader> in_;  // Set while the call is open.
+  size_t unconsumed_ = 0;  // Received bytes for which the flow-control window was not reopened yet.
+  size_t request_bytes_ = 0;  // The memory of the request that the service has.
   bool request_ended_ = false;
   const SteadyTime begun_ = SteadyNow();
 
   Outgoing out_;
   bool head_sent_ = false;
-  const void* shared_key_ = nullptr;  // under which it counts among the sharers
+  const void* shared_key_ = nullptr;  // This call's key in Http2Worker::sharers.
   size_t share_bytes_ = 0;
-  std::optional<grpc::Status> status_;  // goes out behind out_
+  std::optional<grpc::Status> status_;  // It is sent after out_.
 };
 
 absl::Status GrpcCall::ReadHead() {
@@ -239,7 +241,8 @@ void GrpcCall::OnData(std::string_view bytes) {
   if (route_.method->streams_requests) {
     unconsumed_ += bytes.size();
     Deliver();
-    // A stream whose service keeps up holds nothing: a lease lives on beside whatever is too much.
+    // A stream whose service keeps up buffers nothing, so a lease's keepalive stream survives when
+    // other calls exceed the memory limit.
     if (open() && in_->waiting() > kSmallAnswerBytes && account_->Full()) RefuseForRoom();
     return;
   }
@@ -252,7 +255,8 @@ void GrpcCall::OnData(std::string_view bytes) {
   }
 }
 
-// The one request of a call is carried out only now: a length that lies has shown by then.
+// A single request is executed only here, at the end of the stream, when a wrong length prefix has
+// been detected.
 void GrpcCall::OnRequestEnd() {
   request_ended_ = true;
   if (!open()) return;
@@ -264,7 +268,7 @@ void GrpcCall::OnRequestEnd() {
   });
 }
 
-// REQUIRES: a message is whole, or no more will come.
+// REQUIRES: a message is complete, or no more data will arrive.
 absl::Status GrpcCall::ParseNext() {
   if (in_->NextBytes().value_or(0) == 0) {
     return absl::InternalError("grpc: the request ends before its message does");
@@ -310,7 +314,8 @@ void GrpcCall::OnReadWanted() {
   Deliver();
 }
 
-// Wire W5: the window opens for what the service has taken, and for the message that it waits for.
+// Opens the flow-control window for the bytes that the service has read, and for the message that
+// it waits for (Wire W5).
 void GrpcCall::Deliver() {
   if (!reading_ || delivering_) return;
   const absl::StatusOr<size_t> whole = in_->NextBytes();
@@ -359,7 +364,7 @@ void GrpcCall::WaitForRoom(EventLoop::Task then) {
   });
 }
 
-// Not by Ask: it may come while OnDone runs.
+// This does not use PostStep, because it may be called while OnDone runs.
 void GrpcCall::TryCancel() {
   worker_->loop->Post([weak = weak_from_this()] {
     const auto self = weak.lock();
@@ -367,7 +372,8 @@ void GrpcCall::TryCancel() {
   });
 }
 
-// Charged here and not on the loop: thousands of answers may be made before that has its turn.
+// The memory is charged here instead of on the loop, because thousands of responses may be created
+// before the loop runs.
 void GrpcCall::Stage(const google::protobuf::MessageLite& message) {
   const size_t length = message.ByteSizeLong();
   if (length > kSmallAnswerBytes) {
@@ -443,7 +449,8 @@ void GrpcCall::End(grpc::Status status) {
   head_sent_ ? connection_->Resume(id_) : SendStatus();
 }
 
-// Without a message before it, in the one frame that gRPC calls trailers-only.
+// If nothing was sent before, the status goes out in a single frame, which gRPC calls
+// trailers-only.
 void GrpcCall::SendStatus() {
   Http2Fields fields;
   if (!head_sent_) fields = {{":status", "200"}, {"content-type", "application/grpc"}};
@@ -454,13 +461,13 @@ void GrpcCall::SendStatus() {
   if (status_->error_code() == grpc::StatusCode::UNIMPLEMENTED) {
     fields.push_back({"grpc-accept-encoding", "identity,deflate,gzip"});
   }
-  // Of a call that was aborted, the service may still be adding to them.
+  // Skip the trailers of an aborted call, because the service may still be adding to them.
   for (size_t i = 0; !cancelled_ && i < trailers_.size(); ++i) fields.push_back(trailers_[i]);
   if (head_sent_) return connection_->SendTrailers(id_, fields);
   connection_->SendHead(id_, fields, /*has_body=*/false);
 }
 
-// What is queued still goes out: a status cannot follow half a message.
+// Queued messages are still sent, because a status cannot follow half a message.
 void GrpcCall::Abort(const absl::Status& why) {
   TellReactorOfEnd(/*cancelled=*/true);
   End({static_cast<grpc::StatusCode>(why.code()), std::string(why.message())});
@@ -475,7 +482,7 @@ void GrpcCall::RefuseForRoom() {
 Http2Stream::Time GrpcCall::Look(Time now) {
   const Http2Limits& limits = worker_->limits;
   Time until = deadline_;
-  // Only what is finished has to be taken in time: a slow watcher loses nothing.
+  // The stall timeout applies only to finished calls, so a slow watcher loses nothing.
   if (!open()) until = since_ + limits.stall_max;
   if (open() && reactor_ == nullptr) until = std::min(until, since_ + limits.request_max);
   if (now >= until) {

@@ -1,9 +1,11 @@
-// A gRPC call on a stream of HTTP/2.
+// Implements one gRPC call on an HTTP/2 stream.
 //
-// It keeps the promises that gRPC makes to a reactor: each read and write is answered once,
-// OnCancel comes at most once and only if the status did not go out, OnDone comes last and only
-// after Finish. Threads: what a reactor starts is posted to the connection's loop, where all else
-// happens.
+// It follows gRPC's contract with a reactor: each read and write completes exactly once, OnCancel
+// is called at most once and only if the status was not sent, and OnDone is called last and only
+// after Finish.
+//
+// Operations that a reactor starts are posted to the connection's event loop, on which everything
+// else runs.
 #pragma once
 
 #include <cstdint>

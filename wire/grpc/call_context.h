@@ -1,7 +1,9 @@
-// What a service knows of a call beside its messages, whichever way the call came (Wire W1).
+// Gives a service everything about a call other than its messages, such as metadata, deadline and
+// caller. It is the same for calls from the network and from inside the process (Wire W1).
 //
-// Lives until the OnDone of the call's reactor has returned; with DefaultReactor, until Finish.
-// Threads: all, but AddTrailingMetadata one at a time.
+// It lives until the OnDone of the call's reactor has returned or, with DefaultReactor, until
+// Finish. All methods are thread-safe, except that only one thread at a time may call
+// AddTrailingMetadata.
 #pragma once
 
 #include <memory>
@@ -21,40 +23,44 @@ namespace holdfast::server {
 
 class CallContext {
  public:
-  // The values of a key as they were sent, the first at 0; of one that ends in -bin, decoded.
+  // Returns the value at `index`, counted from 0, among those that were sent for `key`. Values of
+  // keys that end in -bin are decoded.
   virtual std::optional<std::string_view> MetadataAt(std::string_view key, size_t index) const = 0;
   std::optional<std::string_view> Metadata(std::string_view key) const {
     return MetadataAt(key, 0);
   }
-  // All that was sent, as MetadataAt has it. HTTP/2's own fields may be among them.
+  // ForEachMetadata visits all metadata, decoded as by MetadataAt. It may include HTTP/2's own
+  // header fields.
   using MetadataVisitor = absl::FunctionRef<void(std::string_view key, std::string_view value)>;
   virtual void ForEachMetadata(MetadataVisitor visit) const = 0;
-  // How long the caller still waits; infinite without a deadline.
+  // Returns the time until the caller's deadline, which is infinite if there is none.
   virtual absl::Duration TimeLeft() const = 0;
-  // The call was broken off before its status went out.
+  // Returns whether the call was aborted before its status was sent.
   virtual bool IsCancelled() const = 0;
-  // HOST:PORT of the caller.
+  // Returns the caller's address as HOST:PORT.
   virtual std::string peer() const = 0;
-  // The name in the certificate that the caller's connection proved; empty: none.
+  // Returns the name in the verified client certificate of the caller's connection, or an empty
+  // string.
   virtual std::string_view certificate_name() const = 0;
-  // Set by the doorkeeper, before the service has the call.
+  // The auth interceptor sets the caller before the service gets the call.
   const Caller& caller() const { return caller_; }
   void set_caller(const Caller& caller) { caller_ = caller; }
-  // Likewise. Null: nobody listens.
+  // The auth interceptor also sets the audit hook. It is null if the call is not audited.
   const std::shared_ptr<Witness>& witness() const { return witness_; }
   void set_witness(std::shared_ptr<Witness> witness) { witness_ = std::move(witness); }
 
-  // Wire W10: false while the connection has so much to send that a response which may be large
-  // should not be made yet.
+  // Returns false while the connection has so much to send that the service should not yet create a
+  // response that may be large (Wire W10).
   virtual bool HasRoomForResponse() const { return true; }
-  // Calls `then` once, when there may be room or the call is cancelled. REQUIRES: there was none.
+  // Calls `then` once, when there may be capacity again or the call is cancelled.
+  // REQUIRES: HasSendCapacity has returned false.
   virtual void WaitForRoom(absl::AnyInvocable<void() &&> then) { std::move(then)(); }
 
-  // Before Finish.
+  // Must be called before Finish.
   virtual void AddTrailingMetadata(std::string_view key, std::string_view value) = 0;
-  // Breaks the call off. Its reactor still has to finish.
+  // Cancels the call. Its reactor must still call Finish.
   virtual void TryCancel() = 0;
-  // For a unary call that needs no reaction.
+  // Returns a reactor for a unary call that needs no callbacks.
   UnaryReactor* DefaultReactor() { return &plain_reactor_; }
 
  protected:

@@ -1,4 +1,5 @@
-// How many calls of one method started, and how they ended. Threads: all.
+// The metrics of one gRPC method: how many calls started, what they transferred, and how they
+// ended. It is thread-safe.
 #pragma once
 
 #include <array>
@@ -11,7 +12,7 @@
 namespace holdfast::server {
 
 struct CallCounts {
-  static constexpr int kCodes = 17;  // OK to UNAUTHENTICATED
+  static constexpr int kCodes = 17;  // The status codes from OK to UNAUTHENTICATED.
   static constexpr int kUnknownCode = 2;
 
   void CountReceived(size_t bytes) {
@@ -28,7 +29,7 @@ struct CallCounts {
   }
 
   base::Counter started;
-  base::Counter received;  // messages
+  base::Counter received;  // `received` and `sent` count messages.
   base::Counter sent;
   base::Counter received_bytes;
   base::Counter sent_bytes;

@@ -1,5 +1,5 @@
-// Finds the method that a call names, for calls from the network and local ones (Wire W1).
-// Threads: all.
+// Maps the path of a gRPC call to its method and its metrics, for calls from the network and from
+// inside the process (Wire W1). It is thread-safe.
 #pragma once
 
 #include <functional>
@@ -15,18 +15,19 @@ namespace holdfast::server {
 class RpcService;
 struct RpcMethod;
 
-// Both outlive the call.
+// Both pointers outlive the call.
 struct CallRoute {
-  const RpcMethod* method = nullptr;  // null: there is no such method
+  const RpcMethod* method = nullptr;  // Null if there is no such method.
   CallCounts* counts = nullptr;
 };
 
 class CallRoutes {
  public:
-  // Where the calls of a path are counted. With a null function or result, they are not counted.
+  // Returns the counters for the calls of a path. If the function or its result is null, the calls
+  // are not counted.
   using CountsOf = std::function<CallCounts*(std::string_view path)>;
 
-  // `other_methods` takes the calls that no service names, and may be null.
+  // `other_methods` handles calls to methods that no service has. It may be null.
   CallRoutes(const std::vector<RpcService*>& services, const CountsOf& counts_of,
              const RpcMethod* other_methods = nullptr);
 

@@ -26,9 +26,9 @@ struct FieldBudget {
   size_t seen = 0;
 };
 
-// Takes the fields off `exempt`, which belongs to the enclosing compare or operation, and then off
-// the allowance. Returns false if that runs out. It must see at least the fields that the parser
-// would, so it passes over what it does not understand.
+// Charges the fields first to `exempt`, which belongs to the enclosing compare or operation, and
+// then to the allowance. Returns false if that runs out. It must see at least the fields that the
+// parser would, so it skips over what it does not understand.
 // NOLINTNEXTLINE(misc-no-recursion): bounded by kParserDepthMax
 bool SpendOnFields(const Descriptor& type, std::string_view bytes, int depth, size_t* exempt,
                    FieldBudget* budget) {

@@ -1,5 +1,6 @@
-// Bounds the cost of parsing a request before it is parsed (Wire W9). Two bytes can stand for a
-// nested message of a hundred, so the size of a request says little about that cost.
+// Counts the fields of an encoded request, to bound the cost of parsing before it is parsed (Wire
+// W9). Two bytes can encode a nested message that takes a hundred bytes of memory, so the size of a
+// request says little about that cost.
 #pragma once
 
 #include <google/protobuf/descriptor.h>
@@ -12,7 +13,8 @@
 
 namespace holdfast::server {
 
-// Not counting the compares and operations of a transaction: see CountRequestFields.
+// The default limit. It excludes the compares and operations of a transaction: see
+// CountRequestFields.
 inline constexpr size_t kRequestFieldsMax = 65'536;
 
 // Returns the number of fields in an encoded message, nested and unknown ones included, or
@@ -28,7 +30,8 @@ absl::StatusOr<size_t> CountRequestFields(const google::protobuf::Descriptor& ty
 
 bool IsTxnRequest(const google::protobuf::Descriptor& type);
 
-// For a transaction, it is etcd's error for too many operations.
+// Returns the error for a request that exceeds `limit`. For a transaction, it is etcd's error for
+// too many operations.
 absl::Status TooManyFields(const google::protobuf::Descriptor& type, size_t limit);
 
 }  // namespace holdfast::server

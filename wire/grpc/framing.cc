@@ -17,11 +17,11 @@ namespace {
 
 constexpr size_t kTimeoutDigitsMax = 8;
 constexpr std::chrono::nanoseconds kTimeoutMax = std::chrono::years(100);
-// zlib's way to say: gzip or deflate, as the first bytes tell.
+// Makes zlib detect gzip or deflate from the first bytes.
 constexpr int kEitherFormat = MAX_WBITS + 32;
 constexpr size_t kUnpackStepBytes = size_t{16} << 10;
 
-// Stops at the limit, however much more would come out (Wire W6).
+// Stops at `max_bytes`, however much more the input would expand to (Wire W6).
 absl::Status Unpack(std::string_view packed, size_t max_bytes, std::string* out) {
   z_stream stream{};
   CHECK(inflateInit2(&stream, kEitherFormat) == Z_OK);
@@ -75,11 +75,11 @@ std::optional<std::chrono::nanoseconds> ParseGrpcTimeout(std::string_view text) 
 }
 
 std::string EscapeStatusText(std::string_view text) {
-  constexpr size_t kLetterBytesMax = 12;  // four bytes of UTF-8, escaped
+  constexpr size_t kLetterBytesMax = 12;  // Four bytes of UTF-8, escaped.
   std::string escaped;
   for (const char c : text) {
     const auto byte = static_cast<unsigned char>(c);
-    // Between two letters where it can: some clients throw at half of one.
+    // Truncate between characters if possible, because some clients throw on a partial one.
     const bool begins_letter = (byte & 0xc0) != 0x80;
     if (escaped.size() + (begins_letter ? kLetterBytesMax : 3) > kStatusTextBytesMax) break;
     if (byte < ' ' || byte > '~' || c == '%' || (c == ' ' && escaped.empty())) {
@@ -88,7 +88,7 @@ std::string EscapeStatusText(std::string_view text) {
       escaped += c;
     }
   }
-  // HTTP/2 allows no blank at either end of a value.
+  // HTTP/2 allows no space at either end of a value.
   if (escaped.ends_with(' ')) escaped.replace(escaped.size() - 1, 1, "%20");
   return escaped;
 }
@@ -115,7 +115,7 @@ absl::StatusOr<size_t> MessageReader::NextBytes() const {
   }
   const size_t length = base::ReadBigEndian32(rest.substr(1));
   if (length > max_bytes_) {
-    // The words of gRPC's core, by which clients know that nothing was done.
+    // This is the message of gRPC's core, which tells clients that nothing was done.
     return absl::ResourceExhaustedError(
         fmt::format("Received message larger than max ({} vs. {})", length, max_bytes_));
   }
@@ -134,7 +134,8 @@ absl::StatusOr<std::string_view> MessageReader::Take() {
 
 void MessageReader::Shrink() {
   std::string().swap(unpacked_);
-  // Not after each of many small messages: no byte is moved more than once in the mean.
+  // Do not compact after each of many small messages, so that a byte is moved at most once on
+  // average.
   if (taken_ < waiting()) return;
   buffer_.substr(taken_).swap(buffer_);
   taken_ = 0;

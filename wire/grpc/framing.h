@@ -1,5 +1,6 @@
-// What gRPC adds to HTTP/2 (its PROTOCOL-HTTP2.md): messages with their length in front, and the
-// forms of a few headers. No I/O. Threads: one at a time.
+// Implements the framing that gRPC adds to HTTP/2 (see gRPC's PROTOCOL-HTTP2.md): length-prefixed
+// messages, and the formats of a few headers. It does no I/O. Only one thread at a time may use a
+// MessageReader.
 #pragma once
 
 #include <chrono>
@@ -12,39 +13,46 @@
 
 namespace holdfast::server {
 
-// Before each message: whether it is packed, and its length.
+// Each message is preceded by a compression flag and its length.
 inline constexpr size_t kMessagePrefixBytes = 5;
-// Of `grpc-message`: clients refuse trailers of more than 8 KiB.
+// The limit for `grpc-message`, because clients reject trailers of more than 8 KiB.
 inline constexpr size_t kStatusTextBytesMax = 4096;
 
 std::string MessagePrefix(size_t length);
 bool IsGrpcContentType(std::string_view type);
-// Up to eight digits and one of H M S m u n; what is longer than a hundred years is that long.
+// Parses `grpc-timeout`: up to eight digits and one of the units H, M, S, m, u and n. The result is
+// capped at a hundred years.
 std::optional<std::chrono::nanoseconds> ParseGrpcTimeout(std::string_view text);
-// For `grpc-message`: percent-encoded, and cut at the limit.
+// Percent-encodes `text` for `grpc-message`, and truncates it to kStatusTextBytesMax.
 std::string EscapeStatusText(std::string_view text);
-// The values of metadata whose key ends in -bin: base64, with or without padding.
+// These convert the values of metadata whose key ends in -bin, which are base64 with or without
+// padding.
 std::optional<std::string> DecodeBinaryValue(std::string_view text);
 std::string EncodeBinaryValue(std::string_view bytes);
 
-// Cuts the body of a request into its messages. Holds what has come, never what a prefix promises.
+// Splits the body of a request into its messages. It allocates memory only for bytes that have
+// arrived, never for the length that a prefix announces.
 class MessageReader {
  public:
-  // `may_be_packed`: the request names gzip or deflate. The limit holds for both forms.
+  // `may_be_compressed` is true if the request declares gzip or deflate. `max_bytes` limits both
+  // the compressed and the decompressed size of a message.
   MessageReader(size_t max_bytes, bool may_be_packed)
       : max_bytes_(max_bytes), may_be_packed_(may_be_packed) {}
 
   void Add(std::string_view bytes);
-  // Bytes that have come and were not taken.
+  // Returns the number of bytes that were added and not yet taken.
   size_t waiting() const { return buffer_.size() - taken_; }
   size_t held_bytes() const { return buffer_.size(); }
 
-  // How many of those are the next message, if it is whole; else 0.
-  // ResourceExhausted: too large. Internal: no message. The texts are for the client.
+  // Returns the size of the next message with its prefix, or 0 if it is not complete yet. Returns
+  // ResourceExhausted if it is too large, and Internal if the prefix is invalid. The error messages
+  // are meant for the client.
   absl::StatusOr<size_t> NextBytes() const;
-  // Valid until the next change. REQUIRES: it is whole. Errors as above, of a packed one.
+  // Removes and returns the next message, which is valid until the reader is next modified. A
+  // compressed message can fail with the same errors as in NextMessageBytes.
+  // REQUIRES: the message is complete.
   absl::StatusOr<std::string_view> Take();
-  // Gives back the memory of what was taken.
+  // Frees the memory of the messages that were taken.
   void Shrink();
 
  private:

@@ -1,12 +1,12 @@
-// gRPC's own log lines, among the member's and not more of them than base/log_limit.h allows: what
-// clients send can cause them.
+// Redirects the log lines of the gRPC library into the member's log. Errors are rate-limited
+// (base/log_limit.h), because clients can trigger them.
 #pragma once
 
 namespace holdfast::server {
 
 class GrpcLog {
  public:
-  // From now on, until this is destroyed. One at a time.
+  // The redirection lasts until this object is destroyed. Only one may exist at a time.
   GrpcLog();
   ~GrpcLog();
   GrpcLog(const GrpcLog&) = delete;

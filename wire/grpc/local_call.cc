@@ -19,7 +19,7 @@ constexpr char kLocalThreadName[] = "hf-local";
 // More than one, so that a large response that is turned into JSON does not delay other calls.
 constexpr int kLocalThreads = 4;
 
-// These two have the texts of gRPC's library, as a gRPC client would report them.
+// These two use the same messages that a client of the gRPC library would report.
 grpc::Status LocalTimeout() { return {grpc::StatusCode::DEADLINE_EXCEEDED, "Deadline Exceeded"}; }
 grpc::Status MessageTooLarge(size_t bytes, size_t limit) {
   return {grpc::StatusCode::RESOURCE_EXHAUSTED,
@@ -49,7 +49,7 @@ class LocalChannel::Running final : public LocalCall,
     set_caller(terms_.caller);
   }
 
-  // LocalCall.
+  // Overrides of LocalCall.
   void Send(grpc::ByteBuffer request) override {
     unread_bytes_ += MemoryOfRequest(request);
     Post([this, request] {
@@ -67,7 +67,7 @@ class LocalChannel::Running final : public LocalCall,
     Post([this, why = std::move(why)] { Abort(why, /*by_caller=*/true); });
   }
 
-  // CallContext.
+  // Overrides of CallContext.
   std::optional<std::string_view> MetadataAt(std::string_view key, size_t index) const override {
     for (const auto& [name, value] : terms_.metadata) {
       if (name == key && index-- == 0) return value;
@@ -88,7 +88,7 @@ class LocalChannel::Running final : public LocalCall,
     Post([this] { Abort({grpc::StatusCode::CANCELLED, "Cancelled on the server side"}); });
   }
 
-  // BoundCall.
+  // Overrides of BoundCall.
   void SendHead() override {}
   void Read() override {
     Post([this] { reading_ = true; });
@@ -128,10 +128,10 @@ class LocalChannel::Running final : public LocalCall,
   void TellCaller(LocalReply reply);
   void Release();
   absl::Duration elapsed() const { return channel_->runtime_->Now() - begun_; }
-  // The caller has its status.
+  // Returns whether the caller has received its status.
   bool ended() const { return on_end_ == nullptr; }
 
-  // Constant once the call has started.
+  // These are constant once the call has started.
   const std::shared_ptr<LocalChannel> channel_;
   const CallRoute route_;
   const LocalTerms terms_;
@@ -141,7 +141,7 @@ class LocalChannel::Running final : public LocalCall,
   std::atomic<int> posted_ = 0;  // Steps that have not run yet.
   std::atomic<bool> cancelled_ = false;
   std::atomic<size_t> unread_bytes_ = 0;
-  grpc::ByteBuffer staged_;  // The service's, until it posts the step that takes it.
+  grpc::ByteBuffer staged_;  // The service owns it until it posts the step that consumes it.
   LocalReply reply_;         // The same holds for its trailers.
 
   // Only steps use the rest.
@@ -149,12 +149,13 @@ class LocalChannel::Running final : public LocalCall,
   OnEnd on_end_;
   std::optional<base::Runtime::Alarm> alarm_;
   std::deque<grpc::ByteBuffer> requests_;
-  std::optional<grpc::ByteBuffer> response_;  // It waits for the caller.
+  std::optional<grpc::ByteBuffer> response_;  // The response that waits for the caller.
   std::unique_ptr<Binding> binding_;
   ServerReactor* reactor_ = nullptr;
   bool requests_closed_ = false;
   bool caller_reads_ = true;
-  bool handed_on_ = false;  // The doorkeeper or the service has the call, and will conclude it.
+  // Whether the interceptor or the service has the call, and will conclude it.
+  bool handed_on_ = false;
   bool reading_ = false;
   bool writing_ = false;
   bool concluded_ = false;
@@ -169,7 +170,7 @@ void LocalChannel::Running::Post(base::Runtime::Task step) {
     self->Advance();
     if (--self->posted_ == 0 && self->concluded_ && self->ended()) self->Release();
   };
-  // The pool refuses a job only after Stop, when every call has been released.
+  // The pool rejects a job only after Stop, when every call has been released.
   static_cast<void>(channel_->pool_.TryPost(std::move(job), std::to_string(number_)));
 }
 
@@ -238,7 +239,7 @@ void LocalChannel::Running::AskDoorkeeper() {
   });
 }
 
-// The service also gets a call that was cancelled meanwhile, so that the witness hears of its end.
+// The service also gets a call that was cancelled meanwhile, so that the audit hook sees its end.
 void LocalChannel::Running::StartService() {
   reactor_ = binding_->Start();
   if (cancelled_) reactor_->OnCancel();
@@ -290,7 +291,7 @@ void LocalChannel::Running::TellCaller(LocalReply reply) {
   std::exchange(on_end_, nullptr)(std::move(reply));
 }
 
-// The caller may keep the call for longer than the services exist, so it keeps nothing of theirs.
+// The caller's handle may outlive the services, so this drops everything that belongs to them.
 void LocalChannel::Running::Release() {
   released_ = true;
   if (reactor_ != nullptr) reactor_->OnDone();
@@ -325,7 +326,7 @@ std::shared_ptr<LocalCall> LocalChannel::Open(std::string_view path, LocalTerms 
                                          std::move(on_response), std::move(on_end)));
 }
 
-// It posts under the lock, so that Begin comes before the step of Stop.
+// Posts under the lock, so that Begin runs before the step that Stop posts.
 std::shared_ptr<LocalCall> LocalChannel::Start(std::shared_ptr<Running> call) {
   const std::lock_guard lock(mutex_);
   if (stopped_) return nullptr;

@@ -1,10 +1,13 @@
-// Calls from this process to its own services (Wire W1). The JSON gateway, Workers KV, Election and
-// Lock make them. A local call passes its method's doorkeeper and is counted like any other.
+// Makes gRPC calls from this process to its own services, without a network (Wire W1). The JSON
+// gateway, Workers KV, Election and Lock use it. A local call passes its method's interceptor, and
+// is counted in the metrics like any other.
 //
-// Threads: all methods from any thread, and only Stop blocks. The service and the caller's
-// callbacks run on a pool, one step of a call at a time, and must not block. They never run inside
-// a method of these classes, so every method but Stop is safe under a lock and in a callback.
-// Why nothing grows: a call holds one response, and its caller limits the calls and their requests.
+// All methods are thread-safe, and only Stop blocks. The service and the caller's callbacks run on
+// a thread pool, one step of a call at a time, and must not block. They never run inside a method
+// of these classes, so every method except Stop is safe under a lock and in a callback.
+//
+// Memory is bounded because a call buffers only one response, and the caller limits the number of
+// calls and requests.
 #pragma once
 
 #include <grpcpp/support/byte_buffer.h>
@@ -33,7 +36,8 @@ namespace holdfast::server {
 using CallMetadata = std::vector<std::pair<std::string, std::string>>;
 
 struct LocalTerms {
-  // For whom the call is made (Auth I3). If the caller is nobody, the doorkeeper identifies it.
+  // The client that the call is made for (Auth I3). If `caller` is anonymous, the auth interceptor
+  // identifies it.
   Caller caller = {};
   std::string peer = {};
   std::string certificate_name = {};
@@ -45,16 +49,18 @@ struct LocalTerms {
 
 struct LocalReply {
   grpc::Status status;
-  bool cancelled = false;          // The status is the one that the caller gave to Cancel.
-  grpc::ByteBuffer response = {};  // Only of LocalChannel::Call. Not Valid() if there was none.
+  bool cancelled = false;  // Whether `status` is the one that the caller passed to Cancel.
+  // Set only by LocalChannel::Call. It is not Valid() if there was no response.
+  grpc::ByteBuffer response = {};
   CallMetadata trailers = {};
 };
 
-// The caller's end of a call. The call goes on without it, and ignores it once it has ended.
+// The caller's handle to a call. The call continues if the handle is dropped. Once the call has
+// ended, the methods have no effect.
 class LocalCall {
  public:
   virtual void Send(grpc::ByteBuffer request) = 0;
-  // The memory of the requests that the service has not read yet.
+  // Returns the memory of the requests that the service has not read yet.
   virtual size_t unread_bytes() const = 0;
   virtual void CloseRequests() = 0;
   // Asks for the next response or the status. Until then, the service's write waits (Wire W5).
@@ -66,27 +72,29 @@ class LocalCall {
   ~LocalCall() = default;
 };
 
-// Create it with make_shared. Its owner calls Stop before it lets go of it or of the services.
+// Starts local calls. Create it with make_shared. Its owner must call Stop before it releases the
+// channel or destroys the services.
 class LocalChannel : public std::enable_shared_from_this<LocalChannel> {
  public:
   using OnResponse = std::function<void(LocalCall& call, const grpc::ByteBuffer& response)>;
-  // Called once and last. It waits for Next only if the status is the service's.
+  // Called exactly once, after all other callbacks. A status from the service waits until the
+  // caller has called Next. Any other status is delivered without waiting.
   using OnEnd = std::function<void(LocalReply)>;
 
   // A request above `max_request_bytes` ends its call with RESOURCE_EXHAUSTED.
   LocalChannel(base::Runtime* runtime, const std::vector<RpcService*>& services,
                size_t max_request_bytes, const CallRoutes::CountsOf& counts_of = nullptr);
 
-  // Both return null after Stop, and then call nothing. `path` is /package.Service/Method.
-  // Call is for one request and one response.
+  // Starts a unary call. `path` is /package.Service/Method. After Stop, Call and Open return null
+  // and invoke no callback.
   std::shared_ptr<LocalCall> Call(std::string_view path, LocalTerms terms, grpc::ByteBuffer request,
                                   OnEnd on_end);
-  // Open is for streams, and asks for the first response.
+  // Starts a streaming call, and asks for the first response.
   std::shared_ptr<LocalCall> Open(std::string_view path, LocalTerms terms, OnResponse on_response,
                                   OnEnd on_end);
 
   // Ends every call with UNAVAILABLE, and returns when the services have finished them all and no
-  // callback runs any more. Idempotent.
+  // callback is running. It is idempotent.
   void Stop();
 
  private:
@@ -98,7 +106,7 @@ class LocalChannel : public std::enable_shared_from_this<LocalChannel> {
   const size_t max_request_bytes_;
   base::Pool pool_;
   std::mutex mutex_;
-  std::map<uint64_t, std::shared_ptr<Running>> calls_;  // By their numbers.
+  std::map<uint64_t, std::shared_ptr<Running>> calls_;  // Keyed by call number.
   uint64_t last_number_ = 0;
   bool stopped_ = false;
   base::SteadyCondVar no_calls_;

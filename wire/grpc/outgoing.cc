@@ -65,7 +65,7 @@ size_t Outgoing::Take(std::span<char> into) {
 }
 
 void Outgoing::Clear() {
-  std::string().swap(own_);  // assigning would keep its memory
+  std::string().swap(own_);  // An assignment would keep the memory.
   *this = Outgoing();
 }
 

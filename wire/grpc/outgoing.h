@@ -1,4 +1,6 @@
-// Messages on their way to a client, each with its prefix. Threads: one at a time.
+// Buffers the gRPC messages that wait to be sent to a client, each with its length prefix. Small
+// messages are copied into the buffer's own memory, and a large grpc::ByteBuffer is shared with its
+// other users. Only one thread at a time may use it.
 #pragma once
 
 #include <google/protobuf/message_lite.h>
@@ -13,33 +15,34 @@ namespace holdfast::server {
 
 class Outgoing {
  public:
-  // Up to this size messages are copied together, to share frames and system calls.
+  // Messages are copied together up to this size, so that they share frames and system calls.
   static constexpr size_t kGatherBytes = size_t{16} << 10;
 
   Outgoing() = default;
   // REQUIRES: `length` is what ByteSizeLong has just returned.
   Outgoing(const google::protobuf::MessageLite& message, size_t length);
-  // A large one is not copied: an event exists once, however many watchers wait for it.
+  // A large message is not copied, so an event exists only once, however many watchers wait for it.
   explicit Outgoing(const grpc::ByteBuffer& message);
 
   size_t size() const { return own_.size() - own_taken_ + shared_bytes_ - shared_taken_; }
-  // What it holds, until the last byte is taken.
+  // These return the copied and the shared memory, which is held until the last byte is taken.
   size_t own_bytes() const { return own_.size(); }
   size_t shared_bytes() const { return shared_bytes_; }
-  // The same for all that wait with the same event. Null: nothing is shared.
+  // Returns a key that is equal for all buffers that share the same message, or null if nothing is
+  // shared.
   const void* shared_key() const { return shared_.empty() ? nullptr : shared_.front().begin(); }
   bool HasRoom() const { return own_.size() < kGatherBytes && shared_bytes_ == 0; }
 
-  // REQUIRES: HasRoom().
+  // REQUIRES: CanAppend().
   void Append(Outgoing next);
-  // How many bytes it has moved there.
+  // Moves as many bytes as fit to `into`, and returns their number.
   size_t Take(std::span<char> into);
   void Clear();
 
  private:
   std::string own_;
   size_t own_taken_ = 0;
-  std::vector<grpc::Slice> shared_;  // behind own_; the next one last
+  std::vector<grpc::Slice> shared_;  // Sent after own_. The slices are in reverse order.
   size_t slice_taken_ = 0;
   size_t shared_bytes_ = 0;
   size_t shared_taken_ = 0;

@@ -1,11 +1,13 @@
-// The objects through which a service takes part in a call (Wire W1).
+// Reactors are the objects through which a service reads, writes and finishes a gRPC call (Wire
+// W1).
 //
-// They follow the contract of gRPC's callback API: each read and write is answered once, OnCancel
-// comes at most once, and OnDone comes last and only after Finish. They are our own classes because
-// gRPC offers no public way to drive its reactors from another transport.
+// They follow the contract of gRPC's callback API: each read and write completes exactly once,
+// OnCancel is called at most once, and OnDone is called last and only after Finish. Holdfast has
+// its own classes because gRPC offers no public way to drive its reactors from another transport.
 //
-// Threads: all, with one read and one write at a time. No reaction is called from inside a Start
-// method or Finish, so these are safe under a lock. They may be called from the constructor on.
+// They are thread-safe, but allow only one read and one write at a time. No callback runs inside a
+// Start method or Finish, so these are safe under a lock. They may already be called in the
+// constructor.
 #pragma once
 
 #include <grpcpp/support/status.h>
@@ -51,7 +53,7 @@ class ServerReactor {
   void FinishWith(const void* last_response, grpc::Status status);
 
  private:
-  // What was started before Bind.
+  // The operations that were started before Bind.
   struct Backlog {
     bool send_head = false;
     void* read = nullptr;
@@ -88,7 +90,7 @@ class BidiReactor : public WriteReactor<Response> {
   void StartRead(Request* request) { this->ReadInto(request); }
 };
 
-// For a unary call that needs no reaction. The call owns it.
+// A reactor for a unary call that needs no callbacks. The call owns it.
 class PlainReactor final : public UnaryReactor {
   void OnDone() override {}
 };

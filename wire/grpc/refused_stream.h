@@ -1,11 +1,12 @@
-// A server's stream that ends with a status before its first message; deletes itself.
+// A reactor that rejects a streaming call: it finishes with a status before any message, and then
+// deletes itself.
 #pragma once
 
 #include <grpcpp/support/status.h>
 
 namespace holdfast::server {
 
-// `Reactor`: what the method returns, such as BidiReactor<Request, Response>.
+// `Reactor` is the type that the method returns, such as BidiReactor<Request, Response>.
 template <class Reactor>
 class RefusedStream final : public Reactor {
  public:

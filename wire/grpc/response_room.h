@@ -1,5 +1,5 @@
-// The finished responses that one connection has not yet sent, and the calls that wait for them to
-// leave (Wire W10).
+// Limits the bytes of finished responses that one connection has not sent yet, and queues the calls
+// that wait for those bytes to be sent (Wire W10).
 #pragma once
 
 #include <algorithm>
@@ -19,9 +19,10 @@ class ResponseRoom {
 
   explicit ResponseRoom(size_t bytes) : limit_(bytes) {}
 
-  // These three are for any thread.
+  // HasCapacity, Acquire and Release are thread-safe.
   bool HasRoom() const { return unsent_.load() < limit_; }
-  // Returns what to give back. One large response does not stop the calls beside it.
+  // Counts a response of `bytes`, and returns the amount to pass to Release. A response counts as
+  // at most about a third of the limit, so that a single large one does not block the other calls.
   size_t Take(size_t bytes) {
     const size_t weight = std::min(bytes, limit_ / 3 + 1);
     unsent_ += weight;
@@ -29,16 +30,18 @@ class ResponseRoom {
   }
   void GiveBack(size_t weight) { unsent_ -= weight; }
 
-  // The rest is for the connection's loop.
+  // Only the connection's event loop may call the remaining methods. Wait queues `resume`, and
+  // Remove takes it out of the queue again.
   Place Wait(EventLoop::Task resume) { return waiting_.insert(waiting_.end(), std::move(resume)); }
   EventLoop::Task Remove(Place place) {
     EventLoop::Task resume = std::move(*place);
     waiting_.erase(place);
     return resume;
   }
-  // Resumes the calls that have waited longest, if there is room. It is called whenever a call ends
-  // or begins to wait. A resumed call does one of those in turn, so nobody is forgotten, and with
-  // two at a time the number of running calls grows until the room is used.
+  // Resumes the calls that have waited longest, if there is capacity. It is called whenever a call
+  // ends or begins to wait. A resumed call eventually does one of those too, so no waiter is
+  // forgotten. Resuming two at a time lets the number of running calls grow until the budget is
+  // used up.
   void ResumeSome() {
     for (int i = 0; i < 2 && !waiting_.empty() && HasRoom(); ++i) Remove(waiting_.begin())();
   }

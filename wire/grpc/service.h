@@ -1,10 +1,11 @@
-// A service for clients. It names its methods once, and both the client port and calls from inside
-// the process (local_call.h) can reach them (Wire W1):
+// The base class of gRPC services for clients. A service registers its methods once, and both the
+// client port and calls from inside the process (local_call.h) can reach them (Wire W1):
 //
 //   LockService() : RpcService("v3lockpb.Lock") { Serve("Lock", &LockService::Lock); }
 //   UnaryReactor* Lock(CallContext*, const LockRequest*, LockResponse*);
 //
-// Methods and reactions run on a loop that serves many connections: they must not block.
+// Methods and reactor callbacks run on an event loop that serves many connections, so they must not
+// block.
 #pragma once
 
 #include <deque>
@@ -20,14 +21,17 @@
 
 namespace holdfast::server {
 
-// Stands before one method, on both ways to it: the service gets no call that this has not let in.
-// `request`: null if the method takes a stream. Neither function blocks.
+// Decides whether a call may reach one method, for both network and local calls. The service gets
+// only the calls that its interceptor has allowed. `request` is null if the method takes a stream
+// of requests. Neither function may block.
 class Doorkeeper {
  public:
   virtual ~Doorkeeper() = default;
+  // Returns true if the call is allowed without waiting. Otherwise the caller must use CheckAsync.
   virtual bool LetsInAtOnce(CallContext* context,
                             const google::protobuf::Message* request) const = 0;
-  // For the other calls. `done` once, on any thread: OK, or the status that the call ends with.
+  // CheckAsync decides the calls that AllowsImmediately did not allow. It calls `done` once, on any
+  // thread, with OK or with the status that ends the call.
   using Verdict = std::function<void(grpc::Status)>;
   virtual void Consider(CallContext* context, const google::protobuf::Message* request,
                         Verdict done) const = 0;
@@ -37,7 +41,7 @@ struct RpcMethod {
   std::string path;  // /package.Service/Method
   bool streams_requests = false;
   std::function<std::unique_ptr<Binding>(BoundCall*)> bind;
-  const Doorkeeper* doorkeeper = nullptr;  // null: every call comes in
+  const Doorkeeper* doorkeeper = nullptr;  // If null, every call is allowed.
 };
 
 class RpcService {
@@ -45,13 +49,14 @@ class RpcService {
   virtual ~RpcService() = default;
 
   const std::deque<RpcMethod>& methods() const { return methods_; }
-  // Before the first call.
+  // Sets the interceptor of the method at this index in methods(). Call it before the first call
+  // arrives.
   void SetDoorkeeper(size_t method, const Doorkeeper* keeper) {
     methods_[method].doorkeeper = keeper;
   }
 
  protected:
-  // `name`: with its package, as the .proto file has it.
+  // `name` is the service's name with its package, as in the .proto file.
   explicit RpcService(std::string_view name) : name_(name) {}
 
   template <class Self, class Request, class Response>
@@ -64,7 +69,8 @@ class RpcService {
              WriteReactor<Response>* (Self::*method)(CallContext*, const Request*)) {
     Add<WriterBinding<Request, Response>>(name, /*streams_requests=*/false, method);
   }
-  // Either type may be grpc::ByteBuffer, for a service that codes its messages itself.
+  // Either message type may be grpc::ByteBuffer, for a service that encodes and decodes its
+  // messages itself.
   template <class Self, class Request, class Response>
   void Serve(std::string_view name, BidiReactor<Request, Response>* (Self::*method)(CallContext*)) {
     Add<BidiBinding<Request, Response>>(name, /*streams_requests=*/true, method);

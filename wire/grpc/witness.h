@@ -1,4 +1,5 @@
-// Hears what becomes of one call, whichever way the call came. The doorkeeper gives it one.
+// An audit hook observes the outcome of one gRPC call for the audit log, whether the call came from
+// the network or from inside the process. The auth interceptor attaches it to the call.
 #pragma once
 
 #include <string_view>
@@ -11,15 +12,18 @@ class Message;
 
 namespace holdfast::server {
 
-// Threads: all; nothing blocks.
+// All methods are thread-safe and must not block.
 class Witness {
  public:
   virtual ~Witness() = default;
-  // What only the service knows. Before it finishes; `field` is a literal.
+  // Records a detail that only the service knows. The service calls it before it finishes the call.
+  // `field` must be a string literal.
   virtual void Note(std::string_view field, std::string_view value) = 0;
-  // One request of a stream that goes on. May come after the call is gone.
+  // Reports that one request was rejected on a stream that stays open. It may be called after the
+  // call has been destroyed.
   virtual void OnRefused(const google::protobuf::Message& request, const absl::Status& why) = 0;
-  // What the service finished with, also if the caller has left. The request is still there.
+  // Reports the status that the service finished with, even if the client has disconnected. The
+  // request is still alive during this call.
   virtual void OnEnd(const absl::Status& status) = 0;
 };
 

@@ -13,25 +13,29 @@
 namespace holdfast::server {
 namespace {
 
-// A connection's share of one round.
+// The limits for one connection in one iteration of the loop.
 constexpr size_t kRoundReadBytes = size_t{32} << 10;
 constexpr size_t kWriteBytes = size_t{64} << 10;
 constexpr int kRoundWrites = 4;
-// Given back at once, so that a stream that waits stops no other: it only has to fill a long line.
+// The connection's window is reopened immediately, so that a waiting stream blocks no other. It
+// only has to be large enough to fill a high-latency network path.
 constexpr int32_t kConnectionWindowBytes = int32_t{16} << 20;
-// The few fields that answers repeat fit in.
+// The HPACK table only needs to hold the few fields that responses repeat.
 constexpr size_t kAnswerTableBytes = 512;
-// What a field counts beside its text (RFC 9113, 6.5.2).
+// The overhead that a header field counts in addition to its text (RFC 9113, 6.5.2).
 constexpr size_t kFieldBytes = 32;
-// A head that unpacks to so many times the limit is no mistake, and is not read to its end.
+// Headers that decompress to this many times the limit are no accident, and are not read to the
+// end.
 constexpr size_t kHeadExcessMax = 4;
-// As gRPC's servers.
+// The same limit as in gRPC's servers.
 constexpr int kEarlyPingsMax = 2;
 constexpr std::chrono::seconds kBusyLook{1};
-// A rest costs a few page faults: not between the beats of a mirror.
+// Waking a hibernated session costs a few page faults, so it should not hibernate between a
+// mirror's heartbeats.
 constexpr std::chrono::seconds kRestAfter{3};
 constexpr std::chrono::seconds kRevocationLook{10};
-// For calls that were on their way when the first GOAWAY left, if its ping is not answered.
+// How long to wait for calls that were in flight when the first GOAWAY was sent, if its ping is not
+// acknowledged.
 constexpr std::chrono::milliseconds kNoticeMax{200};
 constexpr std::chrono::seconds kLastWordMax{2};
 
@@ -84,8 +88,8 @@ struct Http2Connection::Callbacks {
     Of(user).OnFrame(*frame);
     return Verdict(user);
   }
-  // Go's gRPC client names one of its own streams in its last GOAWAY, which nghttp2 would answer as
-  // a protocol error. The first reason that is given for ending a session counts.
+  // Go's gRPC client names one of its own streams in its last GOAWAY, which nghttp2 would treat as
+  // a protocol error. nghttp2 keeps the first reason that is given for ending a session.
   static int InvalidFrame(nghttp2_session* session, const nghttp2_frame* frame, int, void*) {
     if (frame->hd.type == NGHTTP2_GOAWAY && frame->hd.stream_id == 0 &&
         frame->goaway.error_code == NGHTTP2_NO_ERROR) {
@@ -103,7 +107,7 @@ struct Http2Connection::Callbacks {
     Of(user).OnFrameSent(*frame);
     return 0;
   }
-  // An answer whose head cannot be sent would leave its stream open for ever.
+  // A response whose headers cannot be sent would leave its stream open forever.
   static int FrameNotSent(nghttp2_session*, const nghttp2_frame* frame, int error, void* user) {
     if (error == NGHTTP2_ERR_FRAME_SIZE_ERROR) Of(user).Reset(frame->hd.stream_id);
     return 0;
@@ -116,7 +120,7 @@ struct Http2Connection::Callbacks {
                          nghttp2_data_source*, void* user) {
     using Produced = Http2Stream::Produced;
     const auto stream = Of(user).Find(id);
-    if (stream == nullptr) return NGHTTP2_ERR_DEFERRED;  // its RST_STREAM is on the way
+    if (stream == nullptr) return NGHTTP2_ERR_DEFERRED;  // Its RST_STREAM is already queued.
     const Produced produced = stream->Produce({reinterpret_cast<char*>(into), room});
     if (produced.then == Produced::kMore && produced.bytes == 0) return NGHTTP2_ERR_DEFERRED;
     if (produced.then != Produced::kMore) *flags |= NGHTTP2_DATA_FLAG_EOF;
@@ -174,7 +178,7 @@ void Http2Connection::Open(Http2Worker* worker, Socket socket) {
 
 void Http2Connection::Start() {
   if (std::exchange(started_, true)) return;
-  // The loop's handler is what owns a connection.
+  // The loop's event handler owns the connection.
   if (!worker_->loop->Watch(socket_.fd(), EPOLLIN,
                             [self = shared_from_this()](uint32_t e) { self->OnEvents(e); })) {
     return;
@@ -185,8 +189,9 @@ void Http2Connection::Start() {
   nghttp2_option_set_no_auto_window_update(option, 1);
   nghttp2_option_set_no_closed_streams(option, 1);
   nghttp2_option_set_max_deflate_dynamic_table_size(option, kAnswerTableBytes);
-  nghttp2_option_set_no_http_messaging(option, 1);  // head_rules.h instead
-  // nghttp2's own guard stands behind CountWaste, which tells the client why.
+  nghttp2_option_set_no_http_messaging(option, 1);  // head_rules.h does these checks instead.
+  // nghttp2's own limits are set higher, so that CountWaste acts first and tells the client the
+  // reason.
   SetWasteLimits(option, uint64_t{2} * limits.resets_at_once,
                  uint64_t{2} * limits.resets_per_second);
   session_.emplace(Callbacks::All(), option, this);
@@ -195,7 +200,7 @@ void Http2Connection::Start() {
       {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, limits.max_streams},
       {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, limits.stream_window_bytes},
       {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, static_cast<uint32_t>(limits.max_head_bytes)},
-      // Else a client could keep the loop busy with rebuilding a tree of priorities.
+      // Otherwise a client could keep the loop busy with rebuilding the priority tree.
       {NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES, 1},
   }};
   nghttp2_submit_settings(session_->get(), NGHTTP2_FLAG_NONE, settings.data(), settings.size());
@@ -294,7 +299,7 @@ bool Http2Connection::Write(std::string_view bytes) {
 }
 
 void Http2Connection::LookAt(Time time) {
-  time = std::max(time, now() + Time::duration(1));  // not in the same sweep again
+  time = std::max(time, now() + Time::duration(1));  // Not again in the current sweep.
   if (time >= next_look_) return;
   worker_->looks.erase({next_look_, this});
   next_look_ = time;
@@ -308,7 +313,7 @@ void Http2Connection::Look() {
   if (socket_.Revoked()) {
     return Fail({Refusals::kRevoked, NGHTTP2_INADEQUATE_SECURITY, "certificate_revoked"});
   }
-  // While nothing is read, the rest of a head may lie in the socket.
+  // While reading is paused, the rest of the headers may be waiting in the socket.
   const Time until = unsent_.empty() ? head_until_ : last_moved_ + worker_->limits.stall_max;
   if (now() >= until) return Fail({Refusals::kTime, NGHTTP2_ENHANCE_YOUR_CALM, "too_slow"});
   if (now() >= state_until_) GoAway(NGHTTP2_NO_ERROR, "server_stops");
@@ -324,11 +329,12 @@ void Http2Connection::Look() {
 }
 
 void Http2Connection::Obey(Ledger::Order order) {
-  Start();  // it may still wait for its turn
+  Start();  // Its start may still be queued.
   if (!serving()) return order == Ledger::Order::kDrain ? void() : Close();
   switch (order) {
     case Ledger::Order::kMakeRoom:
-      // A call may have come since it was chosen, or its last answer be on the way.
+      // A call may have arrived since the connection was chosen, or its last response may be in
+      // flight.
       if (!streams_.empty() || !unsent_.empty() || !socket_.Delivered()) {
         return GoAway(NGHTTP2_NO_ERROR, "too_many_connections");
       }
@@ -339,7 +345,7 @@ void Http2Connection::Obey(Ledger::Order order) {
     case Ledger::Order::kDrain:
       for (const auto& stream : Streams()) stream->OnDrain();
       if (state_ != State::kOpen) return;
-      // Wire W6: once the ping is answered, no call is on its way any more.
+      // Once the ping is acknowledged, no new call can be in flight (Wire W6).
       state_ = State::kNoticed;
       state_until_ = now() + kNoticeMax;
       nghttp2_submit_shutdown_notice(session_->get());
@@ -398,11 +404,12 @@ void Http2Connection::OnHead(const nghttp2_headers& frame) {
     if (!ends || !AreWellFormedTrailers(head)) RefuseMalformed(id);
     return;
   }
-  // Wire W6: the client sends what GOAWAY did not name again, so it must not be carried out.
+  // The client retries streams that the GOAWAY did not cover, so they must not be executed (Wire
+  // W6).
   if (id > last_stream_) return;
   std::optional<uint64_t> content_length;
   if (!IsWellFormedHead(head, &content_length)) return RefuseMalformed(id);
-  // All answers in turn: a snapshot does not hold up the calls that came after it.
+  // Send all responses round-robin, so that a snapshot does not delay the calls that came after it.
   const nghttp2_extpri in_turn = {.urgency = NGHTTP2_EXTPRI_DEFAULT_URGENCY, .inc = 1};
   nghttp2_session_change_extpri_stream_priority(session_->get(), id, &in_turn, 1);
   const std::shared_ptr<Http2Stream> stream = worker_->new_stream(this, id, std::move(head));
@@ -412,7 +419,7 @@ void Http2Connection::OnHead(const nghttp2_headers& frame) {
   stream->OnHead();
 }
 
-// gRPC's rule and its very words, at which its clients slow their pings down (Wire W6).
+// Uses gRPC's rule and its exact message, which makes gRPC clients ping less often (Wire W6).
 void Http2Connection::OnPing(bool is_answer) {
   if (is_answer) {
     if (state_ == State::kNoticed) GoAway(NGHTTP2_NO_ERROR, "server_stops");
@@ -430,25 +437,26 @@ void Http2Connection::OnFrameSent(const nghttp2_frame& frame) {
   const int32_t id = frame.hd.stream_id;
   if (CarriesMessage(frame)) last_ping_.reset();
   if (EndsStream(frame)) {
-    // The rest of the request is of no use (RFC 9113, 8.1).
+    // The rest of the request is not needed (RFC 9113, 8.1).
     if (nghttp2_session_get_stream_remote_close(session_->get(), id) == 0) {
       nghttp2_submit_rst_stream(session_->get(), NGHTTP2_FLAG_NONE, id, NGHTTP2_NO_ERROR);
     }
     Detach(id, /*answered=*/true);
   } else if (frame.hd.type == NGHTTP2_GOAWAY) {
     const uint32_t error = frame.goaway.error_code;
-    if (error != NGHTTP2_NO_ERROR && state_ != State::kGoing) {  // nghttp2's own
+    // nghttp2 has sent this GOAWAY by itself.
+    if (error != NGHTTP2_NO_ERROR && state_ != State::kGoing) {
       worker_->refusals->Tell(Refusals::kProtocol, account_->remote(),
                               nghttp2_http2_strerror(error));
     } else if (state_ == State::kNoticed) {
-      // Not earlier: a ping overtakes whatever is queued.
+      // The ping cannot be submitted earlier, because it would overtake the queued GOAWAY.
       nghttp2_submit_ping(session_->get(), NGHTTP2_FLAG_NONE, nullptr);
     }
   }
 }
 
 void Http2Connection::OnStreamClosed(int32_t id) {
-  // The trailers of a stream that ends meanwhile are never complete.
+  // If a stream ends while its trailers are being received, they never complete.
   if (id == head_stream_) head_until_ = Time::max();
   if (Detach(id, /*answered=*/false)) CountWaste(1);
 }
@@ -534,7 +542,8 @@ void Http2Connection::Fail(const Fault& fault) {
   Linger(kLastWordMax);
 }
 
-// Past the session, which may be broken. Whoever does not read is not waited for.
+// Bypasses the nghttp2 session, which may be broken. It does not wait for a client that does not
+// read.
 void Http2Connection::SayLastWord(uint32_t error, std::string_view why) {
   const int32_t last = nghttp2_session_get_last_proc_stream_id(session_->get());
   socket_.Write(unsent_ + GoAwayFrame(std::min(last, last_stream_), error, why));

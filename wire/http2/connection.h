@@ -1,12 +1,15 @@
-// One HTTP/2 connection (RFC 9113) between its socket and its streams. nghttp2 does frames, HPACK
-// and windows; here are the bounds, and the ways in which a connection ends.
+// One server-side HTTP/2 connection (RFC 9113), which connects a socket to its streams. nghttp2
+// handles frames, HPACK and flow control. This class enforces the limits and shuts the connection
+// down, through these states:
 //
-//   open ──► noticed (a first GOAWAY) ──► going (no new streams) ──► lingering ──► closed
+//   open -> shutdown notified (first GOAWAY) -> draining (no new streams) -> lingering -> closed
 //
-// Why nothing can grow: frames are taken from the session only while the socket takes them, and
-// nothing is read while it does not (Wire W5); what streams and session hold is in the ledger.
-// Threads: its loop. Streams are called from inside nghttp2, so nothing that they call writes or
-// closes: it is done at the end of the round.
+// Memory is bounded: frames are taken from nghttp2 only while the socket accepts them, and nothing
+// is read while it does not (Wire W5). The memory of the streams and the session is charged to the
+// ConnectionTracker.
+//
+// It is used only on its event loop. Streams are called from inside nghttp2, so the methods that
+// they call never write or close directly. That is deferred to the end of the loop iteration.
 #pragma once
 
 #include <cstdint>
@@ -34,11 +37,11 @@ namespace holdfast::server {
 
 class Http2Connection;
 
-// What the connections of one loop share. Outlives them and their streams.
+// The state that the connections of one event loop share. It outlives them and their streams.
 struct Http2Worker {
-  // Lets every connection whose time has come look at its deadlines.
+  // Checks the deadlines of every connection whose scheduled check is due.
   void Sweep();
-  // A few of them; the rest as chores of the loop.
+  // Checks a few of those connections, and leaves the rest to a low-priority task of the loop.
   void SweepOn();
 
   Http2Limits limits;
@@ -46,16 +49,18 @@ struct Http2Worker {
   Refusals* refusals = nullptr;
   std::function<std::shared_ptr<Http2Stream>(Http2Connection*, int32_t id, Http2Head)> new_stream;
   std::shared_ptr<EventLoop> loop;
-  std::optional<FairWork> fair_work;  // of that loop
-  // Only who has a deadline is here: idle connections cost no time.
+  std::optional<FairWork> fair_work;  // Shares the time of `loop` between the connections.
+  // The next deadline check of each connection that has a deadline. Idle connections cost no time.
   std::set<std::pair<Http2Stream::Time, Http2Connection*>> looks;
-  std::optional<Http2Stream::Time> sweeping_until = std::nullopt;  // of a sweep under way
-  // How many calls wait with a message that exists once: each is charged its part.
+  // Set while a sweep is in progress, which covers the checks up to this time.
+  std::optional<Http2Stream::Time> sweeping_until = std::nullopt;
+  // For each shared message, the number of calls that wait to send it. Each is charged its share of
+  // the memory.
   absl::flat_hash_map<const void*, size_t> sharers;
-  std::string frames;  // of the one that writes now
+  std::string frames;  // A scratch buffer for the connection that is writing.
 };
 
-// What the calls of one connection share. They may outlive the connection.
+// The state that the calls of one connection share. The calls may outlive the connection.
 struct CallShares {
   explicit CallShares(const Http2Limits& limits) : room(limits.max_unsent_bytes) {}
   FairWork::Caller work;
@@ -66,27 +71,33 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
  public:
   using Time = Http2Stream::Time;
 
-  // Any thread. It lives until it has closed.
+  // Starts serving `socket` on the worker's loop. Any thread may call it. The connection keeps
+  // itself alive until it is closed.
   static void Open(Http2Worker* worker, Socket socket);
 
-  // For its streams.
+  // The remaining public methods are for the connection's streams. `id` is the stream id.
   Http2Worker* worker() const { return worker_; }
   const std::shared_ptr<Ledger::Account>& account() const { return account_; }
   const std::shared_ptr<CallShares>& shares() const { return shares_; }
   const Socket& socket() const { return socket_; }
-  // One copy for each request other than gRPC that is under way.
+  // A reference count of the connection's non-gRPC requests in flight: each holds one copy.
   std::weak_ptr<const void>& http_ticket() { return http_ticket_; }
-  // For a client that waits for a word before it sends its body.
+  // Sends "100 Continue" to a client that waits for it before it sends its body.
   void SendContinue(int32_t id);
   void SendHead(int32_t id, const Http2Fields& fields, bool has_body);
-  // From inside Produce.
+  // Must be called from inside Http2Stream::Produce.
   void SendTrailers(int32_t id, const Http2Fields& fields);
+  // Makes the connection call the stream's Produce again, because it has more to send.
   void Resume(int32_t id);
+  // Opens the stream's flow-control window by `bytes`.
   void Consume(int32_t id, size_t bytes);
-  // Breaks the stream off, and calls its OnClosed.
+  // Aborts the stream with RST_STREAM, and calls its OnClosed.
   void Reset(int32_t id, uint32_t error = NGHTTP2_CANCEL);
+  // Schedules a check of the connection's and its streams' deadlines for `time`, unless an earlier
+  // one is scheduled.
   void LookAt(Time time);
-  // Counts work that the client asked for in vain, in broken-off calls.
+  // Counts useless work that the client has caused, in units of reset streams. A client that
+  // exceeds the rate limit gets a GOAWAY.
   void CountWaste(uint32_t resets);
 
  private:
@@ -96,12 +107,12 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   struct Fault {
     Refusals::Reason reason;
     uint32_t error;
-    std::string_view why;  // a text that stays
+    std::string_view why;  // Must point to a string constant.
   };
 
   Http2Connection(Http2Worker* worker, Socket socket)
       : worker_(worker), socket_(std::move(socket)) {}
-  void Start();  // idempotent
+  void Start();  // It is idempotent.
   Time now() const { return worker_->loop->now(); }
   bool serving() const { return session_.has_value(); }
 
@@ -110,12 +121,12 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   void ReadSoon();
   void FlushSoon();
   void Flush();
-  // False: the socket is full, or the connection closed.
+  // Returns false if the socket is full or the connection has closed.
   bool Write(std::string_view bytes);
   void Look();
   void Obey(Ledger::Order order);
 
-  // From nghttp2. Those that find a fault keep it in `fault_`.
+  // nghttp2's callbacks call these. Those that detect an error store it in `error_`.
   void OnField(std::string_view name, std::string_view value);
   void OnFrame(const nghttp2_frame& frame);
   void OnHead(const nghttp2_headers& frame);
@@ -127,12 +138,12 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
 
   std::shared_ptr<Http2Stream> Find(int32_t id) const;
   std::vector<std::shared_ptr<Http2Stream>> Streams() const;
-  // False: there was none.
+  // Removes the stream and calls its OnClosed. Returns false if there is no such stream.
   bool Detach(int32_t id, bool answered);
 
-  // Streams that are open go on.
+  // Sends a GOAWAY, and lets the open streams continue.
   void GoAway(uint32_t error, std::string_view why);
-  // They do not.
+  // Sends a GOAWAY, and aborts the open streams.
   void Fail(const Fault& fault);
   void SayLastWord(uint32_t error, std::string_view why);
   void Linger(Time::duration at_most);
@@ -149,25 +160,25 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   std::weak_ptr<const void> http_ticket_;
   bool started_ = false;
   State state_ = State::kOpen;
-  Time state_until_ = Time::max();   // of kNoticed and kLingering
-  int32_t last_stream_ = INT32_MAX;  // as GOAWAY told it
+  Time state_until_ = Time::max();  // When kShutdownNotified or kLingering ends.
+  int32_t last_stream_ = INT32_MAX;  // The last stream id that was sent in a GOAWAY.
   std::optional<Fault> fault_;
 
-  // The head that is coming; the protocol allows one at a time.
+  // The header block that is being received. The protocol allows only one at a time.
   int32_t head_stream_ = 0;
   Http2Head head_;
   size_t head_bytes_ = 0;
-  Time head_until_ = Time::max();  // at first, of the preface
+  Time head_until_ = Time::max();  // Its deadline. Initially, the deadline of the preface.
 
-  std::string unsent_;  // what the socket did not take
+  std::string unsent_;  // The bytes that the socket did not accept.
   bool flush_due_ = false;
   bool read_due_ = false;
-  Time last_moved_;  // bytes, either way
+  Time last_moved_;  // When bytes were last read or written.
   Time next_look_ = Time::max();
 
-  std::optional<Time> last_ping_;  // since the client was last sent anything
+  std::optional<Time> last_ping_;  // The last ping since the client was last sent headers or data.
   int early_pings_ = 0;
-  Time waste_paid_at_;  // when, at the allowed rate, its resets are made up for
+  Time waste_paid_at_;  // When the counted resets will have been paid off at the allowed rate.
 };
 
 }  // namespace holdfast::server

@@ -1,9 +1,11 @@
-// Shares one event loop's time between its connections (Wire W9).
+// Shares one event loop's time fairly between its connections (Wire W9).
 //
-// Each connection is charged for the time that its requests take on the loop. While it uses little,
-// its work runs at once. Beyond that its work is queued, and all the queues together get one slice
-// of each round, in turn. So a modest caller waits for one slice, however many others are busy.
-// Threads: the loop's.
+// Each connection is a Caller, and is charged for the time that its requests take on the loop.
+// While it uses little time, its tasks run immediately. Beyond that they are queued, and all queues
+// together get one time slice in each loop iteration, round-robin. So a light caller waits for at
+// most one slice, however many others are busy.
+//
+// It is used only on the loop's thread.
 #pragma once
 
 #include <chrono>
@@ -20,30 +22,31 @@ namespace holdfast::server {
 class FairWork {
  public:
   using Time = EventLoop::Clock::time_point;
-  // A caller's work runs at once while it stays below one part in kShares of the loop's time, give
-  // or take a slice.
+  // A caller's tasks run immediately while it uses less than 1/kShares of the loop's time, give or
+  // take a slice. kSlice is the time for all queues in one iteration, and kQuantum is the time for
+  // one caller before the next is served.
   static constexpr int kShares = 8;
   static constexpr std::chrono::microseconds kSlice{1000};
   static constexpr std::chrono::microseconds kTurn{250};
-  // A caller that stops flooding is served at once again after this long.
+  // A caller that stops flooding the loop is served immediately again after this long.
   static constexpr std::chrono::milliseconds kDebtMax{250};
 
   class Caller {
    public:
-    // Its owner takes no more requests meanwhile, which bounds the queue.
+    // While this is true, the connection reads no more requests, which bounds the queue.
     bool has_backlog() const { return !backlog_.empty(); }
 
    private:
     friend class FairWork;
     std::list<EventLoop::Task> backlog_;
-    Time paid_at_;  // when its share has made up for the time that it has used
+    Time paid_at_;  // When its share will have paid off the time that it has used.
     bool in_line_ = false;
   };
 
-  // The loop must not run after this is gone.
+  // The loop must not run after this object is destroyed.
   FairWork(EventLoop* loop, std::function<Time()> clock) : loop_(loop), clock_(std::move(clock)) {}
 
-  // Runs the task now or in a later round, after the caller's earlier tasks.
+  // Runs the task now or in a later loop iteration, after the caller's earlier tasks.
   void Run(const std::shared_ptr<Caller>& caller, EventLoop::Task task);
 
  private:

@@ -58,7 +58,7 @@ bool IsWellFormedHead(const Http2Head& head, std::optional<uint64_t>* content_le
     const auto [end, error] = std::from_chars(text.begin(), text.end(), content_length->emplace());
     if (error != std::errc() || end != text.end()) return false;
   }
-  // Of one that is too large, which has a refusal of its own, they may be left out.
+  // Headers that are too large get their own error, and their pseudo-headers may have been dropped.
   return head.too_large || (seen & ~kAuthorityField) == (kMethodField | kSchemeField | kPathField);
 }
 

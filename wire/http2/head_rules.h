@@ -1,7 +1,9 @@
-// What makes a request malformed (RFC 9113, 8.1.1 to 8.3).
+// Checks whether the headers and trailers of an HTTP/2 request are well-formed (RFC 9113, 8.1.1 to
+// 8.3).
 //
-// nghttp2 has these checks, but only together with one of :authority that etcd's own client fails:
-// it sends whole URLs there. gRPC does not look at it; for HTTP it is checked as the Host.
+// nghttp2 has these checks, but only together with a check of :authority that etcd's own client
+// fails, because it sends whole URLs there. gRPC calls ignore :authority, and plain HTTP requests
+// validate it as the Host header.
 #pragma once
 
 #include <cstdint>
@@ -11,7 +13,7 @@
 
 namespace holdfast::server {
 
-// `content_length`: set if the head has one.
+// Also sets `content_length` if the request has that header.
 bool IsWellFormedHead(const Http2Head& head, std::optional<uint64_t>* content_length);
 bool AreWellFormedTrailers(const Http2Head& trailers);
 

@@ -47,7 +47,7 @@ class HttpStream final : public Http2Stream,
   void PassBodyOn();
   void SendFields(const HttpResponse& response, bool streamed);
   void UpdateCharge() { charge_.Set(kOwnBytes + 2 * head_.bytes() + body_.size() + out_.size()); }
-  // On the handler's loop, if the handler still has the exchange.
+  // Runs `task` on the handler's loop, if the handler still has the exchange.
   template <class Task>
   void TellHandler(Task task) {
     handling_->loop->Post([weak = exchange_, task = std::move(task)] {
@@ -57,25 +57,25 @@ class HttpStream final : public Http2Stream,
 
   const HttpHandling* const handling_;
   Http2Worker* const worker_;
-  Http2Connection* connection_;  // null: closed
+  Http2Connection* connection_;  // Null once the stream is closed.
   const int32_t id_;
   const Http2Head head_;
   const std::shared_ptr<Ledger::Account> account_;
   Ledger::Charge charge_;
   State state_ = State::kReading;
-  Time since_;  // the request began; later, the client last took something of the answer
+  Time since_;  // When the request began, and later when the client last read part of the response.
 
   HttpRequest request_;
-  std::string body_;            // not yet with the handler
-  size_t data_body_bytes_ = 0;  // HttpServer::Options::data_body_bytes
+  std::string body_;  // The part that was not passed to the handler yet.
+  size_t data_body_bytes_ = 0;  // From HttpServer::Options::data_body_bytes.
   bool streams_body_ = false;
-  bool passing_body_ = false;  // a piece of it is on the handler's loop
+  bool passing_body_ = false;  // Whether a piece of the body is on the handler's loop.
   bool end_to_pass_ = false;
   std::weak_ptr<HttpExchange> exchange_;
   std::shared_ptr<void> held_until_sent_;
 
   std::string out_;
-  size_t produced_ = 0;  // of out_
+  size_t produced_ = 0;  // The bytes of out_ that were handed to nghttp2.
 };
 
 std::optional<HttpResponse> HttpStream::ReadHead() {
@@ -135,14 +135,14 @@ void HttpStream::OnData(std::string_view bytes) {
 
 void HttpStream::OnRequestEnd() {
   if (state_ == State::kReading) {
-    request_.body.swap(body_);  // stays charged
+    request_.body.swap(body_);  // Its memory stays charged.
     return Handle();
   }
   end_to_pass_ = true;
   PassBodyOn();
 }
 
-// One piece at a time, of all that has come meanwhile.
+// Passes one piece at a time, which holds everything that has arrived since the last one.
 void HttpStream::PassBodyOn() {
   if (passing_body_ || state_ == State::kComplete || (body_.empty() && !end_to_pass_)) return;
   passing_body_ = true;
@@ -196,9 +196,9 @@ void HttpStream::SendFields(const HttpResponse& response, bool streamed) {
   Http2Fields fields = {{":status", status},
                         {"content-type", response.content_type},
                         {"date", date},
-                        {"x-content-type-options", "nosniff"}};  // Page U3
+                        {"x-content-type-options", "nosniff"}};  // Required by Page U3.
   if (!streamed) fields.push_back({"content-length", length});
-  // nghttp2 makes their letters small.
+  // nghttp2 converts the names to lowercase.
   for (const auto& [name, value] : response.headers) fields.push_back({name, value});
   connection_->SendHead(id_, fields, streamed || !out_.empty());
   state_ = streamed ? State::kStreaming : State::kComplete;

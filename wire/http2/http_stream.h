@@ -1,8 +1,10 @@
-// A request over HTTP/2 that is no gRPC: it gets the answer of its HTTP/1.1 twin (Wire W3).
+// Handles an HTTP/2 request that is not a gRPC call. It gets the same response as it would over
+// HTTP/1.1 (Wire W3).
 //
-// Its handler runs on a loop of its own, so that no page of metrics and no JSON holds up a call.
-// Why that loop's queue can not grow: a request keeps its tickets until its handler is done with
-// it, and the window of a streamed body opens when the handler has seen it.
+// The handler runs on a separate event loop, so that metrics scrapes and JSON never delay a gRPC
+// call. That loop's queue is bounded: a request counts toward the limits on concurrent requests
+// until its handler is done with it, and the flow-control window of a streamed body opens only
+// after the handler has seen the data.
 #pragma once
 
 #include <cstdint>
@@ -16,11 +18,11 @@ namespace holdfast::server {
 
 class Http2Connection;
 
-// Who answers such requests. Outlives the streams.
+// The handlers of such requests, and their event loop. It must outlive the streams.
 struct HttpHandling {
   HttpServer::Options options;
   std::shared_ptr<EventLoop> loop;
-  // One more copy for each request under way.
+  // A reference count of the requests in flight: each holds one more copy.
   std::shared_ptr<const void> ticket = std::make_shared<char>();
 };
 

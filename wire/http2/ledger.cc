@@ -6,9 +6,10 @@
 namespace holdfast::server {
 namespace {
 
-// While all together hold too much, whoever holds less than this is still served.
+// While the total is over the limit, a connection that holds less than this is still served.
 constexpr size_t kModestBytes = size_t{256} << 10;
-// Those that were shed need a moment to let go, and a search looks at every account.
+// Connections that were shed need a moment to release their memory, and each search visits every
+// account.
 constexpr std::chrono::milliseconds kShedPause{20};
 
 }  // namespace
@@ -41,7 +42,7 @@ void Ledger::Charge::Set(size_t bytes) {
   if (before == bytes) return;
   Ledger& ledger = *account_->ledger_;
   const size_t most = ledger.max_connection_bytes_ / 4;
-  // Unsigned: a difference below zero wraps, and so subtracts.
+  // The arithmetic is unsigned, so a negative difference wraps around and subtracts.
   account_->weight_ += std::min(bytes, most) - std::min(before, most);
   account_->bytes_ += bytes - before;
   ledger.bytes_ += bytes - before;
@@ -76,7 +77,7 @@ bool Ledger::CloseIdlest() {
   const std::lock_guard lock(mutex_);
   Account* const idlest = Idlest();
   if (idlest == nullptr) return false;
-  idlest->SetBusy();  // not chosen twice
+  idlest->SetBusy();  // So that it is not chosen twice.
   idlest->obey_(Order::kMakeRoom);
   return true;
 }
@@ -94,7 +95,8 @@ void Ledger::ShedIfOver(Clock::time_point now) {
   struct Holder {
     Account* account;
     size_t bytes;
-    size_t of_its_host;  // once all larger connections of that address are gone
+    // The total of its address, once all larger connections of that address are closed.
+    size_t of_its_host;
   };
   std::vector<Holder> holders;
   for (const auto& [number, account] : accounts_) {

@@ -1,9 +1,11 @@
-// Who holds how much of a port's memory, and who is idle: the bounds that no connection can keep by
-// itself (Wire W4).
+// Tracks the memory use and idle time of all connections of a port, and enforces the limits that no
+// connection can enforce by itself (Wire W4).
 //
-// Each connection has an account, and whatever holds bytes for it a Charge on that. An account
-// lives until the last call of its connection is over, so that cancelling frees nothing early.
-// Threads: all; a Charge one at a time.
+// Each connection has an Account, and everything that holds memory for the connection has a Charge
+// on that account. An account lives until the last call of its connection has ended, so that
+// cancelling a call does not release its charge early.
+//
+// It is thread-safe, but only one thread at a time may use a Charge.
 #pragma once
 
 #include <atomic>
@@ -26,17 +28,17 @@ namespace holdfast::server {
 
 class Ledger final : public IdleConnections {
  public:
-  // What a connection can be told from outside.
+  // What the tracker can tell a connection to do.
   enum class Order {
-    kMakeRoom,  // it was idle, and another needs its descriptor
-    kShed,      // it holds most of too much
-    kDrain,     // the port stops: no new calls
-    kCut,       // and no old ones
+    kMakeRoom,  // Close, because it was idle and another connection needs its descriptor.
+    kShed,  // Close, because the port is over its memory limit and this connection holds the most.
+    kDrain,  // Accept no new calls, because the port is stopping.
+    kCut,  // Close, and abort the open calls too.
   };
 
   class Account {
    public:
-    // `obey` is called under the ledger's lock: it only posts.
+    // `on_action` is called under the tracker's lock, so it must only post a task.
     Account(Ledger* ledger, Remote remote, std::string certificate_name,
             std::function<void(Order)> obey);
     ~Account();
@@ -45,7 +47,7 @@ class Ledger final : public IdleConnections {
 
     const Remote& remote() const { return remote_; }
     const std::string& certificate_name() const { return certificate_name_; }
-    // It may take no more.
+    // Returns whether the connection may take no more memory.
     bool Full() const;
     void SetIdle(Clock::time_point since) { idle_since_.store(since, std::memory_order_relaxed); }
     void SetBusy() { SetIdle(Clock::time_point::max()); }
@@ -59,16 +61,16 @@ class Ledger final : public IdleConnections {
     const std::function<void(Order)> obey_;
     uint64_t number_ = 0;
     std::atomic<size_t> bytes_ = 0;
-    // The same, but no charge counts for more than a quarter of the connection's limit: one large
-    // range does not stop the calls beside it.
+    // Like bytes_, but each charge counts as at most a quarter of the connection's limit, so that
+    // one large range response does not block the other calls.
     std::atomic<size_t> weight_ = 0;
     std::atomic<Clock::time_point> idle_since_ = Clock::time_point::max();
-    std::atomic<bool> closed_ = false;  // or told to close
+    std::atomic<bool> closed_ = false;  // Also true once it was told to close.
   };
 
   class Charge {
    public:
-    // `account` outlives it.
+    // `account` must outlive the charge.
     explicit Charge(Account* account) : account_(account) {}
     ~Charge() { Set(0); }
     Charge(const Charge&) = delete;
@@ -88,15 +90,18 @@ class Ledger final : public IdleConnections {
   size_t Count() override;
   size_t bytes() const { return bytes_.load(std::memory_order_relaxed); }
 
-  // If all together hold too much: sheds the largest connection of the address that holds most,
-  // and so on, until a quarter is free. Else next to no work.
+  // If the total exceeds `max_bytes`, closes connections until a quarter of that limit is free. It
+  // always picks the largest connection of the client address that holds the most. Below the limit,
+  // the call costs almost nothing.
   void ShedIfOver(Clock::time_point now);
+  // Sends `action` to every connection.
   void TellAll(Order order);
-  // False: there are still accounts after that time.
+  // Waits until no account is left. Returns false if some remain after `timeout`.
   bool AwaitNone(std::chrono::milliseconds at_most);
 
  private:
-  // REQUIRES: mutex_. Null: none is idle.
+  // Returns the account that has been idle longest, or null if none is idle.
+  // REQUIRES: mutex_ is held.
   Account* Idlest();
 
   const size_t max_connection_bytes_;
@@ -107,7 +112,8 @@ class Ledger final : public IdleConnections {
   std::condition_variable none_;
   std::unordered_map<uint64_t, Account*> accounts_;
   uint64_t last_number_ = 0;
-  // Who was idle at the last search and since when, the idlest last: one search serves a flood.
+  // The idle time and number of the accounts that were idle at the last search, the longest idle
+  // last. Caching them lets one search serve a flood of new connections.
   std::vector<std::pair<Clock::time_point, uint64_t>> idle_;
   Clock::time_point next_shed_;
 };

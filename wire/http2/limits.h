@@ -1,4 +1,5 @@
-// What clients of HTTP/2 may take (Wire W4). docs/internals/wire.md has the refusal of each.
+// The limits for HTTP/2 clients (Wire W4 in docs/internals/wire.md). docs/reference/limits.md
+// describes what happens when each is exceeded.
 #pragma once
 
 #include <chrono>
@@ -10,35 +11,41 @@
 namespace holdfast::server {
 
 struct Http2Limits {
-  // Of a connection; a client that has more calls waits in its own queue.
+  // For each connection. A client with more calls queues them on its own side.
   uint32_t max_streams = 10'000;
+  // The size and the number of a request's headers.
   size_t max_head_bytes = size_t{64} << 10;
   size_t max_headers = 128;
-  // Of a gRPC request, packed and unpacked.
+  // The size of a gRPC request, both compressed and decompressed.
   size_t max_message_bytes = size_t{2} << 20;
   size_t max_request_fields = kRequestFieldsMax;
-  // Reads wait while the finished responses of their connection hold this much (Wire W10).
+  // Reads wait while their connection has this many bytes of unsent responses (Wire W10).
   size_t max_unsent_bytes = size_t{16} << 20;
-  // What a client may send on a stream ahead of what its service has taken.
+  // How much a client may send on a stream beyond what the service has read.
   uint32_t stream_window_bytes = uint32_t{1} << 20;
-  // Under way: streams, heads, requests and unsent answers. All together is above what a member
-  // lets the answers of ranges take.
+  // The memory for streams, headers, requests and unsent responses, of one connection and of all
+  // together. The total is higher than a member's own limit for range responses.
   size_t max_connection_bytes = size_t{256} << 20;
   size_t max_bytes = size_t{1} << 30;
-  // Requests other than gRPC at once. The only one of a connection passes in any case if it is a
-  // GET: somebody must be able to ask how the member is.
+  // Concurrent non-gRPC requests, of one connection and of all together. A GET that is the only
+  // request of its connection is always admitted, so that health checks keep working.
   size_t max_connection_http_requests = 128;
   size_t max_http_requests = 512;
 
-  // Calls that a connection may break off: all that it can have twice over, then at this rate.
+  // How many calls a connection may reset: a burst of twice its maximum number of streams, and then
+  // this rate.
   uint32_t resets_at_once = 20'000;
   uint32_t resets_per_second = 2'000;
-  // Between pings while nothing is sent to the client: etcd's --grpc-keepalive-min-time.
+  // The minimum time between pings while nothing is sent to the client, like etcd's
+  // --grpc-keepalive-min-time.
   std::chrono::milliseconds ping_pause_min{5'000};
 
-  std::chrono::milliseconds head_max{10'000};     // for the preface, and for each head
-  std::chrono::milliseconds request_max{60'000};  // for a request that is no stream
-  std::chrono::milliseconds stall_max{60'000};    // the client takes nothing of a finished answer
+  // The timeout for the preface, and for each header block.
+  std::chrono::milliseconds head_max{10'000};
+  // The timeout for receiving a request that is not a stream.
+  std::chrono::milliseconds request_max{60'000};
+  // How long a client may read nothing of a finished response.
+  std::chrono::milliseconds stall_max{60'000};
 };
 
 }  // namespace holdfast::server

@@ -15,7 +15,7 @@
 namespace holdfast::server {
 namespace {
 
-// What does not fit in comes from the heap, and stays during a rest.
+// Anything that does not fit comes from the heap, and stays allocated during hibernation.
 constexpr size_t kFirstBytes = size_t{28} << 10;
 constexpr size_t kWordBytes = sizeof(uint64_t);
 constexpr size_t kWordsOfMask = 64;
@@ -44,11 +44,13 @@ Http2Session::Http2Session(const nghttp2_session_callbacks* callbacks, const ngh
                     void* self) { return kOf(self)->Reallocate(block, bytes); }};
   const auto page = static_cast<size_t>(sysconf(_SC_PAGESIZE));
   const size_t bytes = RoundUp(kFirstBytes, page);
-  // Not aligned_alloc: conda-forge's jemalloc replaces free() but leaves that one to the C library.
+  // aligned_alloc is not used, because conda-forge's jemalloc replaces free() but not
+  // aligned_alloc.
   void* block = nullptr;
   CHECK(posix_memalign(&block, page, bytes) == 0);
   pages_ = unused_ = {static_cast<char*>(block), bytes};
-  madvise(pages_.data(), bytes, MADV_DONTNEED);  // what others left there would be kept too
+  // Zero the pages, or Hibernate would also save what their previous user left there.
+  madvise(pages_.data(), bytes, MADV_DONTNEED);
   CHECK(nghttp2_session_server_new3(&session_, callbacks, user, option, &memory) == 0);
   unused_ = {};
 }
@@ -65,7 +67,7 @@ void* Http2Session::Allocate(size_t bytes) {
     return std::exchange(unused_, unused_.subspan(bytes)).data();
   }
   void* const block = malloc(bytes);
-  // As with `new`. So nothing that is submitted to a session fails for want of memory.
+  // Abort as `new` would, so that submitting to a session never fails for lack of memory.
   CHECK(block != nullptr);
   grown_bytes_ += malloc_usable_size(block);
   return block;
@@ -99,7 +101,7 @@ std::optional<std::string_view> Http2Session::NextFrame() {
 
 void Http2Session::Rest() {
   if (!kept_.empty() || !all_sent_) return;
-  // A frame that has been taken is never looked at again.
+  // A frame that has been sent is never read again, so the frame buffer need not be saved.
   const std::span<char> spent = Within(largest_, last_frame_) ? largest_ : std::span<char>();
   for (size_t begin = 0; begin < pages_.size(); begin += kWordsOfMask * kWordBytes) {
     const size_t mask = kept_.size();

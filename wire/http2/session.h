@@ -1,9 +1,12 @@
-// A session of nghttp2 whose memory is counted, and mostly given back while it has nothing to do.
+// Wraps an nghttp2 session, counts its memory, and returns most of that memory to the kernel while
+// the session is idle.
 //
-// A session begins with 25 KiB: a buffer for one frame, and tables that are nearly all zeros. Here
-// these lie on pages of their own. At rest the words that are not zero are kept aside, and the
-// kernel takes the pages back; it fills them with zeros when they are touched again. Threads: one
-// at a time.
+// A new session takes 25 KiB: a buffer for one frame, and tables that are nearly all zeros. This
+// class puts them on pages of their own. To hibernate, it copies out the nonzero 64-bit words and
+// releases the pages. The kernel fills them with zeros when they are next touched, and the words
+// are copied back.
+//
+// Only one thread at a time may use it.
 #pragma once
 
 #include <nghttp2/nghttp2.h>
@@ -25,17 +28,19 @@ class Http2Session {
   Http2Session(const Http2Session&) = delete;
   Http2Session& operator=(const Http2Session&) = delete;
 
-  // Ends a rest. Valid until the next.
+  // Returns the session, and wakes it if it hibernates. The pointer is valid until the next
+  // Hibernate.
   nghttp2_session* get() {
     if (!kept_.empty()) Wake();
     return session_;
   }
-  // The next frame, valid until the next call; empty: there is none. nullopt: the session is
-  // broken.
+  // Returns the next frame to send, which is valid until the next call. Returns an empty string if
+  // there is none, and nullopt if the session is broken.
   std::optional<std::string_view> NextFrame();
-  // What it has taken beyond what every session begins with.
+  // Returns the memory that the session has allocated beyond its initial pages.
   size_t grown_bytes() const { return grown_bytes_; }
-  // Without effect while frames wait to be taken. Not from inside the session.
+  // Releases the session's pages. It has no effect while frames wait to be sent, and must not be
+  // called from a callback of the session.
   void Rest();
 
  private:
@@ -46,9 +51,10 @@ class Http2Session {
 
   nghttp2_session* session_ = nullptr;
   std::span<char> pages_;
-  std::span<char> unused_;      // of those, while the session is being made
-  std::span<char> largest_;     // block among them
-  std::vector<uint64_t> kept_;  // at rest: for every 64 words a mask, then those that are not zero
+  std::span<char> unused_;  // The unallocated part of pages_, while the session is being created.
+  std::span<char> largest_;  // The largest block in pages_.
+  // While hibernating: for every 64 words, a bit mask followed by the nonzero words.
+  std::vector<uint64_t> kept_;
   size_t grown_bytes_ = 0;
   const char* last_frame_ = nullptr;
   bool all_sent_ = false;

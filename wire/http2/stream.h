@@ -1,6 +1,7 @@
-// One request on an HTTP/2 connection, and what the two ask of each other. There are two kinds: a
-// gRPC call (wire/grpc/call.h), and any other request (wire/http2/http_stream.h).
-// Threads: the connection's loop.
+// The interface between an HTTP/2 connection and one request on it. There are two kinds of stream:
+// a gRPC call (wire/grpc/call.h), and any other request (wire/http2/http_stream.h).
+//
+// Streams are used only on the connection's event loop.
 #pragma once
 
 #include <chrono>
@@ -16,12 +17,13 @@
 namespace holdfast::server {
 
 struct Http2Field {
-  std::string_view name;  // in small letters
+  std::string_view name;  // In lowercase.
   std::string_view value;
 };
 using Http2Fields = absl::InlinedVector<Http2Field, 12>;
 
-// The fields that a request begins with, without an allocation for each.
+// The header fields of a request (its "head"), stored in one buffer to avoid an allocation for
+// each.
 class Http2Head {
  public:
   void Add(std::string_view name, std::string_view value) {
@@ -39,7 +41,7 @@ class Http2Head {
     const auto [at, name, value] = places_[index];
     return {{text_.data() + at, name}, {text_.data() + at + name, value}};
   }
-  // The first of that name, behind `skip` others.
+  // Returns the value of the first field with this name, after skipping `skip` such fields.
   std::optional<std::string_view> Find(std::string_view name, size_t skip = 0) const {
     for (size_t i = 0; i < size(); ++i) {
       if ((*this)[i].name == name && skip-- == 0) return (*this)[i].value;
@@ -47,11 +49,11 @@ class Http2Head {
     return std::nullopt;
   }
 
-  // Fields were left out: the request is to be refused.
+  // Whether fields were dropped because of a limit. The request must then be rejected.
   bool too_large = false;
 
  private:
-  static constexpr size_t kUsualBytes = 447;  // with a token
+  static constexpr size_t kUsualBytes = 447;  // Enough for a request with a token.
   static constexpr size_t kUsualFields = 16;
   struct Place {
     uint32_t at, name_bytes, value_bytes;
@@ -63,37 +65,42 @@ class Http2Head {
 class Http2Stream {
  public:
   using Time = std::chrono::steady_clock::time_point;
-  // What a stream is charged beside its head and its messages: its own objects and its service's.
+  // The memory that a stream is charged in addition to its headers and messages, for its own
+  // objects and those of its service.
   static constexpr size_t kOwnBytes = 2048;
-  // An answer up to this size is sent however full its connection is.
+  // A response up to this size is sent even if its connection is over its memory limit.
   static constexpr size_t kSmallAnswerBytes = 4096;
 
   virtual ~Http2Stream() = default;
 
-  // The request. The client may send more once the stream has called Consume.
+  // These deliver the request. The client may send more data once the stream has called
+  // Http2Connection::Consume.
   virtual void OnHead() = 0;
   virtual void OnData(std::string_view bytes) = 0;
   virtual void OnRequestEnd() = 0;
 
-  // The body of the answer, as the client's window allows.
+  // Produce writes the next part of the response body to `into`. The connection calls it as the
+  // client's flow-control window allows.
   struct Produced {
-    enum Then { kMore, kEnd, kTrailers };  // kTrailers: SendTrailers was called
-    size_t bytes = 0;                      // none and kMore: not asked again before Resume
+    enum Then { kMore, kEnd, kTrailers };  // kTrailers means that SendTrailers was called.
+    // After 0 bytes with kMore, Produce is not called again until Http2Connection::Resume.
+    size_t bytes = 0;
     Then then = kMore;
   };
   virtual Produced Produce(std::span<char> into) = 0;
 
-  // Acts on deadlines that have passed, and returns the next; Time::max(): none. Also called once a
-  // second while the connection is busy.
+  // Acts on expired deadlines, and returns the next deadline, or Time::max() if there is none. It
+  // is also called once a second while the connection is busy.
   virtual Time Look(Time now) = 0;
-  // The port stops.
+  // Called when the port begins to stop.
   virtual void OnDrain() {}
-  // The last call, after which the connection must not be used. `answered`: to its end.
+  // The last call, after which the stream must not use the connection. `response_sent` is true if
+  // the whole response was sent.
   virtual void OnClosed(bool answered) = 0;
 
  private:
   friend class Http2Connection;
-  std::optional<uint64_t> bytes_to_come_;  // by its content-length
+  std::optional<uint64_t> bytes_to_come_;  // The remaining body bytes, according to content-length.
 };
 
 }  // namespace holdfast::server

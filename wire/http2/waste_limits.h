@@ -1,5 +1,6 @@
-// nghttp2's limits on frames that make work and achieve nothing. Which of them exist depends on the
-// release. Their defaults (1,000 frames, then 33 a second) are reached by well-behaved peers.
+// Sets nghttp2's rate limits on frames that cause work but achieve nothing. Which limits exist
+// depends on the release. Even well-behaved peers reach the defaults (1,000 frames, then 33 a
+// second).
 #pragma once
 
 #include <nghttp2/nghttp2.h>
@@ -8,8 +9,8 @@
 
 namespace holdfast::server {
 
-// Applies to streams that the peer resets. From nghttp2 1.67 on it also applies to frames that are
-// ignored, such as those that were in flight when a stream was reset or a GOAWAY was sent.
+// The limit applies to streams that the peer resets. From nghttp2 1.67 on it also applies to frames
+// that are ignored, such as those that were in flight when a stream was reset or a GOAWAY was sent.
 inline void SetWasteLimits(nghttp2_option* option, uint64_t at_once, uint64_t per_second) {
   nghttp2_option_set_stream_reset_rate_limit(option, at_once, per_second);
 #if NGHTTP2_VERSION_NUM >= 0x014300

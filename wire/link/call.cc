@@ -68,7 +68,8 @@ void PeerLink::Call::Finish(const absl::Status& status) {
 
 // --- reading ---
 
-// Each message is judged as it comes: by the time it is read, the call may have ended as OK.
+// Each message is validated on arrival, because the call may have ended with OK by the time that it
+// is read.
 void PeerLink::Call::OnData(std::string_view bytes) {
   in_.Add(bytes);
   uncredited_ += bytes.size();
@@ -90,7 +91,8 @@ void PeerLink::Call::OnWritesDone() {
   if (in_.waiting() > 0) BreakOff(absl::InternalError("the last message is truncated"));
 }
 
-// Only whole messages that nobody takes hold the sender back: one may be larger than the window.
+// Only complete, unread messages apply backpressure, because a single message may be larger than
+// the window.
 void PeerLink::Call::OpenWindow() {
   if (over_) return;
   const size_t withheld = HasMessage() ? std::min(uncredited_, unread_bytes_ + in_.waiting()) : 0;
@@ -106,7 +108,7 @@ std::string PeerLink::Call::TakeMessage() {
 }
 
 void PeerLink::Call::DropInput() {
-  std::exchange(in_, MessageReader(0, false));  // an assignment would keep the memory
+  std::exchange(in_, MessageReader(0, false));  // An assignment would keep the memory.
   unread_.clear();
   unread_bytes_ = 0;
 }
@@ -201,7 +203,8 @@ void PeerLink::Call::CheckDeadline(SteadyTime now) {
   if (!ours_ && !had_message_ && now - *since_ >= LinkLimits::kFirstMessage) {
     return BreakOff(absl::DeadlineExceededError("a call was opened, but no message arrived"));
   }
-  // The callee keeps no other deadline: it is cancelled, or its link falls silent.
+  // The callee enforces no other deadline. Either the caller cancels the call, or the connection
+  // times out.
   if (!ours_ || absl::FromChrono(now - *since_) < timeout_) return;
   BreakOff(absl::DeadlineExceededError(
       fmt::format("no answer within {}", absl::FormatDuration(timeout_))));

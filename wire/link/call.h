@@ -1,4 +1,5 @@
-// A call as its link keeps it. Everything in it is under the link's lock.
+// The implementation of PeerCall: the state of one call on a connection between two members. The
+// connection's mutex guards all of it.
 #pragma once
 
 #include <deque>
@@ -43,17 +44,19 @@ class PeerLink::Call final : public LinkCall, public std::enable_shared_from_thi
   const std::string& remote() const override { return link_->remote_; }
   std::string_view protocol() const override { return link_->facts().protocol; }
 
-  // For the link. REQUIRES: its lock is held, and a reference to the call.
-  // One of ours, once the link stands.
+  // The connection calls the remaining public methods. It must hold its mutex and a reference to
+  // the call.
+  //
+  // Begin starts an outgoing call, once the connection is established.
   void Begin();
-  // One of the other end's.
+  // Starts an incoming call, which the other end has opened.
   void Accept(uint32_t number, std::function<void(const LinkCallRef&)> handler);
   void OnData(std::string_view bytes);
   void OnWritesDone();
-  // What has come can still be read.
+  // Ends the call. Messages that have already arrived can still be read.
   void End(const absl::Status& status);
   void CheckDeadline(SteadyTime now);
-  // Tells its handler and its listener what is new, without the lock.
+  // Passes pending events to the call's handler and listener. Releases the lock while they run.
   void Deliver(Lock& lock);
   bool Is(uint32_t number) const { return begun_ && number_ == number; }
   NodeId member() const { return member_; }
@@ -75,24 +78,25 @@ class PeerLink::Call final : public LinkCall, public std::enable_shared_from_thi
   const std::shared_ptr<PeerLink> link_;
   const std::string_view path_;
   const absl::Duration timeout_;
-  std::optional<SteadyTime> since_;  // the first sweep that saw it
+  std::optional<SteadyTime> since_;  // The time of the first sweep that saw this call.
   bool ours_ = true;
   bool begun_ = false;
   uint32_t number_ = 0;
   NodeId member_;
 
-  std::vector<std::string> early_;  // written before the link stood
+  // Messages that were written before the connection was established.
+  std::vector<std::string> early_;
   bool writes_done_ = false;
-  MessageReader in_;  // the message that is not whole yet
+  MessageReader in_;  // Holds the message that is not complete yet.
   std::deque<std::string> unread_;
-  size_t unread_bytes_ = 0;  // with their prefixes
+  size_t unread_bytes_ = 0;  // Includes the length prefixes.
   size_t uncredited_ = 0;
   bool had_message_ = false;
   bool reads_done_ = false;
   bool over_ = false;
   absl::Status status_;
 
-  std::function<void(const LinkCallRef&)> handler_;  // until it is called
+  std::function<void(const LinkCallRef&)> handler_;  // Reset when it is called.
   std::unique_ptr<Listener> listener_;
   bool due_ = false;
 };

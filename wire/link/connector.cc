@@ -36,7 +36,7 @@ Connector::Addresses Connector::LookUp(const Url& url) {
 void Connector::Connect(const Url& url, Done done) {
   attempts_.push_back({url, std::move(done), loop_->now() + LinkLimits::kLookUp});
   if (base::IsNumericHost(url.host)) return OnAddresses(url, LookUp(url));
-  // A slow answer serves whichever attempt waits by then.
+  // The result of a slow lookup is used by whichever attempts are waiting when it arrives.
   if (!looking_up_.insert(url.ToString()).second) return;
   base::Runtime::System()->Run("hf-lookup", [this, loop = loop_, url] {
     loop->Post([this, url, addresses = LookUp(url)] { OnAddresses(url, addresses); });
@@ -92,7 +92,7 @@ void Connector::OnEvent(One one) {
   const absl::StatusOr<bool> done = socket.Handshake();
   if (!done.ok()) {
     const std::string why = fmt::format("TLS: {}", base::Message(done.status()));
-    // A proxy before a member that is gone just closes.
+    // A proxy in front of a member that is down just closes the connection.
     End(one, absl::IsCancelled(done.status()) ? absl::UnavailableError(why) : BarredError(why));
   } else if (*done) {
     End(one, absl::OkStatus());

@@ -1,7 +1,9 @@
-// From a URL to a connected socket: the name, each of its addresses in turn, TLS.
+// Opens an outgoing connection to a member's URL. It resolves the host name, tries each address in
+// order, and performs the TLS handshake.
 //
-// Threads: its loop's. A name is looked up on a thread of its own, one for each name at a time,
-// which nobody waits for at the end: getaddrinfo cannot be interrupted.
+// It is used only on its event loop. Because getaddrinfo cannot be interrupted, each name is
+// resolved on a separate thread, which shutdown does not wait for. At most one lookup runs for each
+// name.
 #pragma once
 
 #include <sys/socket.h>
@@ -22,21 +24,23 @@
 
 namespace holdfast::server {
 
-// Unavailable, where something listens at the URL and TLS, or the want of it, keeps the two apart.
-// So it does not show that the member there is gone.
+// Returns an Unavailable error for the case that something listens at the URL, but TLS fails or
+// only one side uses it. Such an error does not show that the member at that URL is down.
 absl::Status BarredError(std::string_view why);
 bool IsBarred(const absl::Status& status);
 
 class Connector {
  public:
-  // `tls`: for https:// URLs, or null. The loop is stopped before this is destroyed.
+  // `tls` is used for https:// URLs, and may be null. The loop must be stopped before the Connector
+  // is destroyed.
   Connector(std::shared_ptr<EventLoop> loop, std::shared_ptr<const TlsContext> tls)
       : loop_(std::move(loop)), tls_(std::move(tls)) {}
 
-  // `done` once, perhaps from within, unless the loop stops first. Errors: Unavailable, with why.
+  // Connect calls `done` once, possibly before it returns, unless the loop stops first. All errors
+  // are Unavailable, with the cause in the message.
   using Done = std::function<void(absl::StatusOr<Socket>)>;
   void Connect(const Url& url, Done done);
-  // Gives up what has run out of time (wire/link/limits.h).
+  // Times out the attempts that have exceeded their limit (wire/link/limits.h).
   void Sweep();
 
  private:
@@ -46,13 +50,13 @@ class Connector {
     Done done;
     SteadyTime give_up;
     std::vector<sockaddr_storage> untried = {};
-    Socket socket = {};  // none while the name is being looked up
+    Socket socket = {};  // It has no descriptor while the name is being resolved.
   };
   using One = std::list<Attempt>::iterator;
 
   static Addresses LookUp(const Url& url);
   void OnAddresses(const Url& url, const Addresses& addresses);
-  // `why`: the last address failed.
+  // Tries the next address. `why` is the reason why the previous one failed.
   void TryNext(One one, std::string why);
   void OnEvent(One one);
   void End(One one, const absl::Status& status);

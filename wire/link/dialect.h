@@ -1,7 +1,9 @@
-// How the calls of one link look as bytes: frames, or gRPC for members of an older release.
+// Encodes the calls of one connection between members as bytes. There are two implementations:
+// Holdfast's own frames, and gRPC for members of older releases.
 //
-// No I/O and no clock. Calls go by number; what is said of one that is over is ignored.
-// Threads: one at a time. The sink may call back.
+// A PeerProtocol does no I/O and reads no clock. Calls are identified by number, and operations on
+// a call that has ended are ignored. Only one thread at a time may use it. The sink may call back
+// into it.
 #pragma once
 
 #include <cstddef>
@@ -18,15 +20,16 @@ namespace holdfast::server {
 
 class Dialect {
  public:
-  // What the other end does.
+  // Receives the events that the other end causes.
   class Sink {
    public:
     virtual void OnOpen(uint32_t call, std::string_view path, absl::Duration timeout) = 0;
-    // The next bytes of its messages, each of which has gRPC's prefix (wire/grpc/framing.h).
+    // Delivers the next bytes of the call's messages. Each message has gRPC's length prefix
+    // (wire/grpc/framing.h).
     virtual void OnData(uint32_t call, std::string_view bytes) = 0;
     virtual void OnWritesDone(uint32_t call) = 0;
     virtual void OnEnd(uint32_t call, const absl::Status& status) = 0;
-    // One for each Ping, in order. Only frames report it.
+    // Called once for each Ping, in order. Only the frame protocol reports it.
     virtual void OnPong() = 0;
 
    protected:
@@ -35,27 +38,30 @@ class Dialect {
 
   virtual ~Dialect() = default;
 
-  // An error of either is the end of the link.
+  // Processes received bytes. An error from Feed or Produce must close the connection.
   virtual absl::Status Feed(std::string_view bytes) = 0;
-  // Appends what may be sent now, until `out` has about `bytes`.
+  // Appends the bytes that may be sent now, until `out` has about `bytes`.
   virtual absl::Status Produce(std::string* out, size_t bytes) = 0;
 
-  // As LinkCall's.
+  // Open starts a call and returns its number. The next four behave like the methods of PeerCall.
   virtual absl::StatusOr<uint32_t> Open(std::string_view path, absl::Duration timeout) = 0;
   virtual void Write(uint32_t call, std::string message) = 0;
   virtual void Finish(uint32_t call, const absl::Status& status) = 0;
   virtual void Cancel(uint32_t call, std::string_view why) = 0;
   virtual size_t unsent(uint32_t call) const = 0;
-  // Of all calls, also of those whose status waits behind their messages.
+  // Returns the unsent bytes of all calls, including finished calls whose status waits behind their
+  // messages.
   virtual size_t unsent() const = 0;
-  // Lets the other end send so many more.
+  // Opens the call's flow-control window by `bytes`.
   virtual void Consume(uint32_t call, size_t bytes) = 0;
-  // Makes the other end say something.
+  // Sends a ping, which the other end must respond to.
   virtual void Ping() = 0;
 };
 
-// Peers N1. What a dialer sends first is good HTTP/2: the preface, and SETTINGS with one setting of
-// ours. Whoever knows that answers kLinkWelcome; whoever does not goes on in HTTP/2.
+// The handshake that selects the protocol (Peers N1). The connecting member first sends
+// kHandshakeOffer, which is valid HTTP/2: the preface, and SETTINGS with one setting that Holdfast
+// defines. A member that knows this setting replies with kHandshakeAccept. Any other continues in
+// HTTP/2.
 inline constexpr int32_t kLinkSetting = 0xf486;
 inline constexpr std::string_view kLinkOffer{
     "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -64,29 +70,31 @@ inline constexpr std::string_view kLinkOffer{
     39};
 inline constexpr std::string_view kLinkWelcome = "holdfast links 1\n";
 
-// Fed with what follows the offer or the welcome.
+// Creates the frame protocol. Feed it the bytes that follow the handshake. `outgoing` is true on
+// the side that opened the connection.
 std::unique_ptr<Dialect> NewFrameDialect(bool dialed, Dialect::Sink* sink);
-// Fed from the first byte; a dialer has sent the offer. `authority`: the HOST:PORT dialed, empty
-// for an accepted link. Only the dialer opens calls.
+// Creates the gRPC protocol. Feed it everything from the first byte. The connecting side must
+// already have sent kHandshakeOffer, and only that side can open calls. `authority` is the
+// HOST:PORT that was connected to, or empty for an accepted connection.
 std::unique_ptr<Dialect> NewGrpcDialect(std::string authority, Dialect::Sink* sink);
 
-// The messages that one call has yet to send, as one run of bytes.
+// The messages that one call has yet to send, with their length prefixes, as one sequence of bytes.
 class MessageQueue {
  public:
   void Add(std::string message);
-  // REQUIRES: `count` is at most bytes().
+  // Moves the first `count` bytes to `into`. REQUIRES: `count` is at most bytes().
   void MoveTo(char* into, size_t count);
   size_t bytes() const { return bytes_; }
 
  private:
   std::deque<std::string> parts_;
-  size_t taken_ = 0;  // of the first
+  size_t taken_ = 0;  // The bytes of the first part that were already moved.
   size_t bytes_ = 0;
 };
 
-// For a call beyond LinkLimits::kCalls.
+// Returns the error for a call that exceeds PeerLimits::kMaxCalls.
 absl::Status TooManyCalls();
-// A status as the other end gave it, with a text that is safe in a line of the log.
+// Builds the status that the other end has sent, with a message that is safe to log.
 absl::Status StatusFromWire(uint32_t code, std::string_view text);
 
 }  // namespace holdfast::server

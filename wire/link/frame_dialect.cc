@@ -1,4 +1,4 @@
-// The frames of a link; docs/internals/peers.md has the format.
+// Holdfast's own frame protocol for peer connections. docs/internals/peers.md has the format.
 #include <algorithm>
 #include <map>
 #include <optional>
@@ -15,13 +15,14 @@ namespace {
 
 enum class FrameType : uint8_t { kOpen = 1, kData, kWritesDone, kEnd, kCredit, kPing, kPong };
 
-// Length and type, call, CRC of the body, CRC of these three. With a single CRC a damaged length
-// would make the reader wait for bytes that a quiet link takes minutes to bring.
+// A header has the length and type, the call number, the CRC of the body, and the CRC of these
+// three. With a single CRC, a corrupt length would make the reader wait for bytes that take minutes
+// to arrive on a quiet connection.
 constexpr size_t kHeadBytes = 16;
 constexpr size_t kNumberBytes = 4;
 constexpr uint32_t kNoTimeout = UINT32_MAX;
 
-// Fills in the head of the frame that begins at `at` and ends with `out`.
+// Fills in the header of the frame that begins at `at` and extends to the end of `out`.
 void Seal(std::string* out, size_t at, FrameType type, uint32_t call) {
   const std::string_view body = std::string_view(*out).substr(at + kHeadBytes);
   std::string head;
@@ -33,7 +34,7 @@ void Seal(std::string* out, size_t at, FrameType type, uint32_t call) {
   std::ranges::copy(crc, std::ranges::copy(head, out->data() + at).out);
 }
 
-// The body of every frame but kData is a number and a text.
+// The body of every frame except kData is a number and a string.
 void AppendControl(std::string* out, FrameType type, uint32_t call, uint32_t number = 0,
                    std::string_view text = {}) {
   const size_t at = out->size();
@@ -78,35 +79,35 @@ class FrameDialect final : public Dialect {
  private:
   struct Lane {
     MessageQueue queue;
-    std::optional<absl::Status> finish;  // to be sent behind the queue
+    std::optional<absl::Status> finish;  // It is sent after the queued messages.
     size_t may_send = LinkLimits::kWindowBytes;
     size_t may_come = LinkLimits::kWindowBytes;
-    size_t consumed = 0;  // and not credited yet
+    size_t consumed = 0;  // Consumed bytes that were not credited to the sender yet.
   };
 
-  // The dialer's calls have the odd numbers.
+  // The calls of the connecting member have the odd numbers.
   bool IsOurs(uint32_t call) const { return call % 2 == last_call_ % 2; }
   Lane* Find(uint32_t call) {
     const auto it = lanes_.find(call);
     return it == lanes_.end() ? nullptr : &it->second;
   }
-  // Takes the whole frames off the front.
+  // Processes and removes the complete frames at the front of `rest`.
   absl::Status TakeFrames(std::string_view* rest);
   absl::Status Take(FrameType type, uint32_t call, std::string_view body);
   absl::Status TakeOpen(uint32_t call, uint32_t timeout_ms, std::string_view path);
-  // False: it has nothing that may be sent.
+  // Returns false if the call has nothing that may be sent.
   bool ProducePiece(uint32_t call, Lane& lane, size_t piece_bytes, std::string* out);
 
   Sink* const sink_;
   uint32_t last_call_;
   uint32_t last_served_ = 0;
   std::map<uint32_t, Lane> lanes_;
-  std::string control_;  // frames that go before all data
-  std::string partial_;  // the beginning of a frame
+  std::string control_;  // Control frames, which are sent before all data.
+  std::string partial_;  // The beginning of an incomplete frame.
 };
 
 absl::Status FrameDialect::Feed(std::string_view bytes) {
-  // Only the frame that began in an earlier read is copied: first its head, and then its body.
+  // Only a frame that began in an earlier read is copied: first its header, and then its body.
   while (!partial_.empty() && !bytes.empty()) {
     const size_t body = partial_.size() < kHeadBytes ? 0 : base::ReadBigEndian32(partial_) >> 8;
     const std::string_view missing = bytes.substr(0, kHeadBytes + body - partial_.size());
@@ -127,7 +128,7 @@ absl::Status FrameDialect::TakeFrames(std::string_view* rest) {
     const auto word = [bytes](size_t i) {
       return base::ReadBigEndian32(bytes.substr(i * kNumberBytes));
     };
-    // Peers N2.
+    // No part of a frame is used before its checksum is verified (Peers N2).
     if (word(3) != base::Crc32c(bytes.substr(0, kHeadBytes - kNumberBytes))) {
       return absl::DataLossError("a frame header was damaged in transit");
     }
@@ -176,7 +177,7 @@ absl::Status FrameDialect::Take(FrameType type, uint32_t call, std::string_view 
     case FrameType::kPong:
       sink_->OnPong();
       break;
-    default:  // what a later release adds
+    default:  // Skip frame types that a later release adds.
       break;
   }
   return absl::OkStatus();
@@ -199,7 +200,8 @@ absl::Status FrameDialect::TakeOpen(uint32_t call, uint32_t timeout_ms, std::str
 
 absl::StatusOr<uint32_t> FrameDialect::Open(std::string_view path, absl::Duration timeout) {
   if (lanes_.size() >= LinkLimits::kCalls) return TooManyCalls();
-  // Numbers wrap: busy leases use them up in a week, while the first call still stands.
+  // Call numbers wrap around. Busy leases use them up in a week, while the first call is still
+  // open.
   do {
     last_call_ += 2;
   } while (!lanes_.try_emplace(last_call_).second);
@@ -221,7 +223,7 @@ absl::Status FrameDialect::Produce(std::string* out, size_t bytes) {
   out->append(control_);
   control_.clear();
   const size_t piece_bytes = std::min(bytes, LinkLimits::kPieceBytes);
-  // Peers N3: in turn, until a whole round has brought nothing.
+  // Serve the calls round-robin, until a whole round has produced nothing (Peers N3).
   for (size_t idle = 0; idle < lanes_.size() && out->size() < bytes;) {
     auto next = lanes_.upper_bound(last_served_);
     if (next == lanes_.end()) next = lanes_.begin();

@@ -1,5 +1,5 @@
-// The calls of a link as gRPC, for members of releases up to 0.7: as much of the protocol as those
-// use, so without metadata and compression.
+// Carries the calls of a peer connection as gRPC, for members of releases up to 0.7. It implements
+// only as much of gRPC as those use, so it has no metadata and no compression.
 #include <fmt/format.h>
 #include <nghttp2/nghttp2.h>
 
@@ -22,7 +22,7 @@ namespace holdfast::server {
 namespace {
 
 constexpr size_t kQueuedFramesMax = 8 * LinkLimits::kCalls;
-constexpr int64_t kTimeoutMsMax = 99'999'999;  // eight digits
+constexpr int64_t kTimeoutMsMax = 99'999'999;  // grpc-timeout allows eight digits.
 
 nghttp2_nv Field(std::string_view name, std::string_view value) {
   const auto bytes = [](std::string_view text) {
@@ -90,10 +90,10 @@ class GrpcDialect final : public Dialect {
  private:
   struct Stream {
     MessageQueue queue;
-    std::optional<absl::Status> finish;  // to be sent behind the queue
+    std::optional<absl::Status> finish;  // It is sent after the queued messages.
     bool had_turn = false;
   };
-  // Of the block of headers that is being read.
+  // The fields of the header block that is being read.
   struct Fields {
     std::string path;
     absl::Duration timeout = absl::InfiniteDuration();
@@ -139,13 +139,13 @@ const nghttp2_session_callbacks* GrpcDialect::Callbacks() {
   });
   nghttp2_session_callbacks_set_on_data_chunk_recv_callback(
       all, [](auto* session, uint8_t, int32_t call, auto* bytes, size_t size, void* self) {
-        nghttp2_session_consume_connection(session, size);  // only calls have windows
+        nghttp2_session_consume_connection(session, size);  // Only calls apply flow control.
         Of(self).sink_->OnData(call, AsText(bytes, size));
         return 0;
       });
   nghttp2_session_callbacks_set_on_frame_send_callback(
       all, [](auto* session, auto* frame, void* self) {
-        // Stops a caller that still writes behind the status (RFC 9113, 8.1).
+        // Stops a caller that is still writing after the status was sent (RFC 9113, 8.1).
         const int32_t call = frame->hd.stream_id;
         if (!Of(self).dialed() && EndsStream(*frame) &&
             nghttp2_session_get_stream_remote_close(session, call) == 0) {
@@ -177,7 +177,8 @@ GrpcDialect::GrpcDialect(std::string authority, Sink* sink)
   CHECK(make(&session_, callbacks, this, option) == 0);
   nghttp2_option_del(option);
   if (dialed()) {
-    // Has the session say what was sent already, so that it expects the acknowledgement.
+    // Makes the session produce the bytes that were already sent, so that it expects their
+    // acknowledgement.
     const nghttp2_settings_entry offer = {kLinkSetting, 1};
     nghttp2_submit_settings(session_, 0, &offer, 1);
     std::string said;
@@ -223,7 +224,7 @@ absl::StatusOr<uint32_t> GrpcDialect::Open(std::string_view path, absl::Duration
   const int32_t call =
       nghttp2_submit_request(session_, nullptr, fields.data(), count, &kProvider, nullptr);
   if (call < 0) {
-    // Its numbers are used up: only a new connection helps.
+    // The stream ids are used up, so a new connection is needed.
     nghttp2_session_terminate_session(session_, NGHTTP2_NO_ERROR);
     return Http2Failure(call);
   }
@@ -238,8 +239,9 @@ GrpcDialect::Stream* GrpcDialect::Resume(uint32_t call) {
   return &it->second;
 }
 
-// Each call sends one frame in a round, so that a snapshot does not hold up a heartbeat. Newer
-// releases of nghttp2 would send all data of the oldest call first. False: nobody sent in the last.
+// Each call sends one frame in a round, so that a snapshot does not delay a heartbeat. Newer
+// releases of nghttp2 would send all data of the oldest call first. Returns false if no call sent
+// anything in the last round.
 bool GrpcDialect::BeginRound() {
   bool any = false;
   for (auto& [call, stream] : streams_) {

@@ -1,4 +1,4 @@
-// The bounds of a link (docs/internals/peers.md).
+// The limits and timeouts of a connection between two members (docs/internals/peers.md).
 #pragma once
 
 #include <chrono>
@@ -7,32 +7,39 @@
 namespace holdfast::server {
 
 struct LinkLimits {
-  // Open on one link, of both ends together. A member needs some twenty.
+  // The open calls on one connection, from both ends together. A member needs about twenty.
   static constexpr size_t kCalls = 128;
-  // What one end of a call may send ahead of its reader. Both ends count on this number.
+  // The flow-control window: how much one end of a call may send ahead of its reader. Both ends
+  // must use the same value.
   static constexpr size_t kWindowBytes = size_t{4} << 20;
-  // Calls take turns in pieces of this size (Peers N3). Both ends count on this number.
+  // Calls send their data round-robin, in chunks of this size (Peers N3). Both ends must use the
+  // same value.
   static constexpr size_t kPieceBytes = size_t{32} << 10;
-  // Nothing can overtake bytes that wait in the kernel or in a link's batch. Each of the two holds
-  // what the connection delivers in kUnsentTime, within these bounds (Peers N7).
+  // Nothing can overtake bytes that are queued in the kernel or in the connection's write buffer.
+  // Each of the two therefore holds only what the connection delivers in kUnsentTime, within these
+  // bounds (Peers N7).
   static constexpr std::chrono::milliseconds kUnsentTime{25};
   static constexpr size_t kUnsentBytesMin = size_t{4} << 10;
   static constexpr size_t kUnsentBytesMax = size_t{128} << 10;
-  // Of answers to pings, credits and refusals, for an end that does not read.
+  // The limit for queued ping replies, flow-control credits and rejections, in case the other end
+  // does not read.
   static constexpr size_t kControlBytes = size_t{256} << 10;
-  // Of unread and unsent messages, on all links together that carry no member's stream. One that
-  // holds no more than kSmallBytes is not closed for what the others hold.
+  // The limit for unread and unsent messages on all unidentified connections together, which are
+  // those that carry no member's Raft stream. A connection that holds at most kSmallBytes is not
+  // closed for exceeding it.
   static constexpr size_t kStrangersBytes = size_t{64} << 20;
   static constexpr size_t kSmallBytes = size_t{64} << 10;
-  // For calls whose answer waits for a disk or for the log.
+  // The threads for calls whose response waits for a disk or for the log.
   static constexpr size_t kThreads = 64;
 
   static constexpr std::chrono::seconds kLookUp{3};
-  static constexpr std::chrono::seconds kConnect{1};  // to each address of a host
+  static constexpr std::chrono::seconds kConnect{1};  // For each address of a host.
   static constexpr std::chrono::seconds kHandshake{2};
   static constexpr std::chrono::seconds kGreeting{2};
-  static constexpr std::chrono::seconds kFirstMessage{30};  // of a call that the other end opens
-  // Without a call. The dialer's is the shorter one, so that none of its calls meets a close.
+  // The timeout for the first message of a call that the other end opens.
+  static constexpr std::chrono::seconds kFirstMessage{30};
+  // How long a connection without calls stays open. The connecting side's timeout is shorter, so
+  // that none of its calls races with a close by the other side.
   static constexpr std::chrono::seconds kIdleDialed{2};
   static constexpr std::chrono::seconds kIdleAccepted{60};
 };

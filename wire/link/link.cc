@@ -17,14 +17,15 @@
 namespace holdfast::server {
 namespace {
 
-// In one go: then the loop's other links have their turn.
+// The limits for one read event, after which the loop serves its other connections.
 constexpr size_t kLinkReadBytes = size_t{64} << 10;
 constexpr int kLinkReads = 8;
-// The shortest of so many is reported, so that one pause of a process does not show as distance.
+// The shortest of this many round trips is reported, so that one pause of a process does not look
+// like network distance.
 constexpr size_t kRoundTripsKept = 3;
 
 constexpr std::string_view kGrpcProtocol = "grpc";
-// Of HTTP/2's frames.
+// Byte offsets in an HTTP/2 frame.
 constexpr size_t kTypeAt = 3;
 constexpr size_t kGoAwayTextAt = 17;
 
@@ -89,11 +90,11 @@ void PeerLink::Begin(Socket socket) {
   };
   if (!loop_->Watch(socket_.fd(), EPOLLIN, on_event)) Fail("epoll rejects the connection");
   if (dialed()) batch_ = kLinkOffer;
-  Receive();  // TLS may hold the first bytes already
+  Receive();  // TLS may have buffered the first bytes already.
   Tend(lock);
 }
 
-// Peers N1.
+// Selects the protocol from the first bytes of the other end (Peers N1).
 void PeerLink::Greet() {
   const std::string_view first = first_bytes_;
   const std::string_view expected = dialed() ? kLinkWelcome : kLinkOffer;
@@ -141,7 +142,7 @@ void PeerLink::FailWithSocket() {
        /*barred=*/!why.empty());
 }
 
-// --- inwards ---
+// --- receiving ---
 
 void PeerLink::Receive() {
   std::array<char, kLinkReadBytes> bytes;
@@ -151,8 +152,8 @@ void PeerLink::Receive() {
     if (*count > 0) Feed({bytes.data(), *count});
     if (*count < bytes.size() && !socket_.HasPending()) return;
   }
-  // Comes back for what TLS has read ahead, of which epoll does not tell. Once, or each round of a
-  // busy link would be longer than the last.
+  // Come back later for the bytes that TLS has read ahead, which epoll does not report. Defer only
+  // one such task, or each loop iteration with a busy connection would take longer than the last.
   if (!failure_.ok() || !socket_.HasPending() || std::exchange(read_deferred_, true)) return;
   loop_->Defer([self = shared_from_this()] {
     Lock lock(self->mutex_);
@@ -203,7 +204,7 @@ void PeerLink::OnPong() {
   round_trips_.push_back(loop_->now() - pinged_);
 }
 
-// Peers N6.
+// Closes this connection if it is unidentified, and such connections buffer too much (Peers N6).
 void PeerLink::CountStrangersBytes() {
   size_t held = 0;
   if (failure_.ok() && !dialed() && !member()) {
@@ -219,9 +220,10 @@ void PeerLink::CountStrangersBytes() {
   counted_bytes_ = held;
 }
 
-// --- outwards ---
+// --- sending ---
 
-// Peers N7. TCP delivers one congestion window in each round trip.
+// Limits the unsent bytes to what TCP delivers in kUnsentTime (Peers N7). TCP delivers one
+// congestion window in each round trip.
 void PeerLink::LimitUnsentBytes() {
   tcp_info info{};
   socklen_t size = sizeof(info);
@@ -235,7 +237,7 @@ void PeerLink::LimitUnsentBytes() {
 }
 
 void PeerLink::Flush() {
-  // What listeners write leaves together, when the last has been told.
+  // Whatever the listeners write is sent together, after the last one has been notified.
   if (backlog_ || !failure_.ok() || socket_.fd() < 0 || InTending()) return;
   bool more = !batch_.empty();
   if (!more && dialect_ != nullptr) {
@@ -248,7 +250,7 @@ void PeerLink::Flush() {
   const Socket::Moved count = socket_.Write(std::string_view(batch_).substr(batch_sent_));
   if (!count.has_value()) {
     std::array<char, 1> byte;
-    socket_.Read(byte);  // an alert of TLS may lie there, and say why
+    socket_.Read(byte);  // The socket may hold a TLS alert that gives the reason.
     return FailWithSocket();
   }
   batch_sent_ += *count;
@@ -321,7 +323,7 @@ void PeerLink::Sweep() {
   Tend(lock);
 }
 
-// Peers N4.
+// Sends pings, and closes the connection if the other end does not respond (Peers N4).
 void PeerLink::KeepAlive(SteadyTime now) {
   young_ = now - begun_ < LinkLimits::kGreeting;
   if (dialect_ == nullptr) {
@@ -330,9 +332,9 @@ void PeerLink::KeepAlive(SteadyTime now) {
   }
   if (now - pinged_ < common_->keepalive) return;
   pinged_ = now;
-  // A client of gRPC's looks at its connection only while it has a call.
+  // A gRPC client reads from its connection only while it has a call.
   if (!can_call() && !busy()) return;
-  if (!heard_) Receive();  // it may be this process that stood still
+  if (!heard_) Receive();  // This process may be the one that was paused.
   if (!std::exchange(heard_, false)) return Fail("connection lost: no answer to a ping");
   ++pings_unanswered_;
   dialect_->Ping();

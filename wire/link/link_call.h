@@ -1,8 +1,11 @@
-// One call between two members: messages both ways, in order and at most once, then a status.
+// One call between two members. It carries messages in both directions, in order and at most once,
+// and ends with a status.
 //
-// Either end reads in one of two ways: it listens, and is told on the messenger's loop; or it has a
-// thread, and blocks in Read. Threads: all, but what blocks never on the loop. Only Listen ever
-// calls back from within, so the rest is safe under a lock.
+// Each end reads in one of two ways. It can register a listener, which is called on the Messenger's
+// event loop, or it can block in Read on its own thread.
+//
+// All methods are thread-safe, but those that block must not be called on the event loop. Only
+// Listen may invoke a callback before it returns, so the other methods are safe under a lock.
 #pragma once
 
 #include <cstddef>
@@ -26,59 +29,66 @@ class LinkCall {
  public:
   virtual ~LinkCall() = default;
 
-  // Never blocks, so the writer minds unsent(). False: the call is over.
+  // Queues a message. It never blocks, so the writer must watch unsent() to bound the queue.
+  // Returns false if the call has ended.
   virtual bool Write(std::string message) = 0;
-  // Blocks until the message has left the call's queue.
+  // Like Write, but blocks until the message has left the call's queue.
   virtual bool WriteAndWait(std::string message) = 0;
-  // Write and Finish, in one packet.
+  // Combines Write and Finish in one packet.
   virtual void WriteLast(std::string message) = 0;
+  // Returns the number of bytes in the call's send queue.
   virtual size_t unsent() const = 0;
-  // Follows what was written. The callee ends the call with `status`; the caller only says that it
-  // writes no more.
+  // Takes effect after the messages that were written. On the callee, it ends the call with
+  // `status`. On the caller, it only signals that no more messages follow.
   virtual void Finish(const absl::Status& status = absl::OkStatus()) = 0;
-  // Ends the call with `why`, and drops what waits either way. The other end sees Cancelled.
+  // Ends the call with `why`, and drops the queued messages in both directions. The other end sees
+  // Cancelled.
   virtual void Cancel(const absl::Status& why) = 0;
 
   struct Listener {
     absl::AnyInvocable<void(std::vector<std::string>)> on_messages =
-        nullptr;                                                     // null: Read has them
-    absl::AnyInvocable<void(const absl::Status&)> on_end = nullptr;  // once, and last
+        nullptr;  // If it is null, the messages are left for Read.
+    absl::AnyInvocable<void(const absl::Status&)> on_end = nullptr;  // Called once, and last.
   };
-  // Once. The listener is destroyed at the end, and so may own the call. On a messenger that has
-  // stopped it is told from within.
+  // Registers the listener. Call it at most once. The listener is destroyed when the call ends, so
+  // it may own the call. If the Messenger has stopped, the listener is called before Listen
+  // returns.
   virtual void Listen(Listener listener) = 0;
-  // Blocks. nullopt: no more will come.
+  // Blocks until a message arrives. Returns nullopt if no more will come.
   virtual std::optional<std::string> Read() = 0;
-  // Blocks until the call is over. Unavailable: the link failed. DeadlineExceeded. Else what one of
-  // the ends said.
+  // Blocks until the call has ended, and returns its status. That is Unavailable if the connection
+  // failed, DeadlineExceeded on a timeout, and otherwise the status that one of the two ends gave.
   virtual absl::Status Wait() = 0;
   virtual bool over() const = 0;
-  // False, once it is over: nothing of it has left this process (Peers N5).
+  // Returns whether the call may have been sent. If this is false after the call has ended, no part
+  // of it has left this process (Peers N5).
   virtual bool sent() const = 0;
 
-  // Says that the other end is `member`, for as long as this call lasts: its link carries the other
-  // calls to that member, and is never closed to make room.
+  // Declares that the other end is `member`, for as long as this call lasts. Its connection then
+  // carries the other calls to that member, and is never evicted.
   virtual void Vouch(NodeId member) = 0;
 
-  // Opens another call on the same link, without a deadline. REQUIRES: the protocol is not "grpc".
+  // Opens another call on the same connection, without a deadline.
+  // REQUIRES: the protocol is not "grpc".
   virtual std::shared_ptr<LinkCall> OpenOnSameLink(const LinkMethod& method) = 0;
-  // The member for which another call on this link has vouched, or 0.
+  // Returns the member that a call on this connection has declared with IdentifyMember, or 0.
   virtual NodeId vouched_member() const = 0;
-  // Of the link's recent pings; nullopt until the first is answered, and for "grpc".
+  // Returns the shortest round trip of the connection's recent pings. Returns nullopt until the
+  // first reply to a ping, and always for "grpc".
   virtual std::optional<absl::Duration> round_trip() const = 0;
 
-  // How long the caller waits.
+  // Returns the caller's timeout.
   virtual absl::Duration timeout() const = 0;
-  // The URL dialed, or the address that the link came from.
+  // Returns the URL that was connected to, or the address that an accepted connection came from.
   virtual const std::string& remote() const = 0;
-  // "frames", "tls" or "grpc"; empty until the link stands.
+  // Returns "frames", "tls" or "grpc", or an empty string until the connection is established.
   virtual std::string_view protocol() const = 0;
 };
 using LinkCallRef = std::shared_ptr<LinkCall>;
 
 struct LinkMethod {
-  std::string_view path;     // as gRPC names it; a constant
-  size_t message_bytes_max;  // of what this end takes
+  std::string_view path;  // The method's gRPC path. It must point to a string constant.
+  size_t message_bytes_max;  // The largest message that this end accepts.
 };
 
 }  // namespace holdfast::server

@@ -72,7 +72,7 @@ LinkCallRef Messenger::Call(const Destination& to, const LinkMethod& method,
   }
   if (to_url != nullptr) {
     LinkCallRef call = to_url->Open(method, timeout);
-    // The loop may have closed it as idle since the look above.
+    // The loop may have closed it as idle since the check above.
     if (!to_url->facts().closed || call->sent()) return call;
   }
   return NewLinkTo(to.url)->Open(method, timeout);
@@ -95,7 +95,7 @@ void Messenger::Stop() {
     const std::lock_guard lock(mutex_);
     if (loop_ == nullptr || std::exchange(stopping_, true)) return;
   }
-  // Each has the loop tend it once more.
+  // Each Close makes the loop process that connection once more.
   for (const Entry& entry : links()) entry.link->Close(kMessengerStops);
   loop_->Stop();
   connector_.reset();

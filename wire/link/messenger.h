@@ -1,7 +1,9 @@
-// All links of one member, on one loop: finds the link for a call, or dials one, and gives the
-// calls that come to whoever serves them (docs/internals/peers.md).
+// Manages all connections between this member and its peers, on one event loop. It finds or opens
+// the connection for an outgoing call, and dispatches incoming calls to their handlers
+// (docs/internals/peers.md).
 //
-// Threads: all. Handlers run on the loop and must not block; what has to, goes to RunOnThread.
+// All methods are thread-safe. Handlers run on the loop and must not block. They pass blocking work
+// to RunOnThread.
 #pragma once
 
 #include <functional>
@@ -25,45 +27,51 @@ namespace holdfast::server {
 class Messenger final : public IdleConnections {
  public:
   struct Options {
-    std::shared_ptr<const TlsContext> tls = nullptr;  // to dial https:// URLs
-    // One ping an interval, and one interval for its answer.
+    std::shared_ptr<const TlsContext> tls = nullptr;  // For connecting to https:// URLs.
+    // The interval between pings, which is also the timeout for a reply.
     absl::Duration keepalive = absl::Seconds(2);
     EventLoop::Factory start_loop = EventLoop::Start;
     base::Runtime* runtime = base::Runtime::System();
   };
-  // ResourceExhausted: no descriptors.
+  // Returns ResourceExhausted if no file descriptors are left.
   static absl::StatusOr<std::unique_ptr<Messenger>> Start(const Options& options);
   ~Messenger() override { Stop(); }
 
-  // The member's, also for the steps of its start, which come before its context.
+  // Returns the member's runtime. The startup steps that run before the member's context exists get
+  // it from here.
   base::Runtime* runtime() const { return runtime_; }
 
-  // For the links that begin afterwards. What the handler uses lives until Stop.
+  // Registers the handler of `method`, for the connections that begin afterwards. Everything that
+  // the handler uses must live until Stop.
   void Serve(const LinkMethod& method, std::function<void(const LinkCallRef&)> handler);
-  // A connection whose handshake, if any, is done.
+  // Takes over an accepted connection whose TLS handshake, if any, is complete.
   void Accept(Socket socket);
 
   struct Destination {
     std::string_view url;
-    NodeId member = {};  // 0: whoever is there
+    NodeId member = {};  // If 0, any member at the URL is accepted.
   };
-  // Over the link that is vouched for as the member's; else over the one to the URL, which is
-  // dialed if there is none. Never blocks: whatever goes wrong is the status of the call.
+  // Opens a call on the connection that is identified as the member's. Otherwise it uses the
+  // connection to the URL, and opens one if there is none. It never blocks, and reports any failure
+  // as the status of the call.
   LinkCallRef Call(const Destination& to, const LinkMethod& method, absl::Duration timeout);
-  // Over a new link, and without a deadline.
+  // Opens a call without a deadline, on a new connection.
   LinkCallRef Dial(std::string_view url, const LinkMethod& method);
 
-  // `work` ends the call, and may block until that is over. Beyond LinkLimits::kThreads the call is
-  // refused instead.
+  // Runs `work` on a pool thread. `work` must end the call, and may block until it has ended. If
+  // all PeerLimits::kThreads threads are busy, the call is rejected instead.
   void RunOnThread(const LinkCallRef& call, std::function<void()> work);
 
-  // Ends every call, and waits for the threads. Idempotent; not from the loop or such a thread.
+  // Ends every call, and waits for the threads of RunOnThread. It is idempotent, and must not be
+  // called from the loop or from one of those threads.
   void Stop();
 
-  // Links that are vouched for, and speak this (LinkCall::protocol).
+  // Returns the number of connections that are identified as a member's and use `protocol` (see
+  // PeerCall::protocol).
   size_t CountMembers(std::string_view protocol) const;
 
-  // Of accepted links. Any that nobody vouches for can go, those without a call first (Peers N6).
+  // These cover only accepted connections. Any connection that is not identified as a member's can
+  // be evicted, and those without a call go first (Peers N6).
   std::optional<Clock::time_point> idle_since() override;
   bool CloseIdlest() override;
   size_t Count() override;
@@ -84,13 +92,14 @@ class Messenger final : public IdleConnections {
 
   base::Runtime* const runtime_;
   PeerLink::Common common_;
-  Socket keeps_sweeping_;  // a loop that watches nothing has no deadlines either
+  // A dummy descriptor, because a loop that watches nothing does not check deadlines either.
+  Socket keeps_sweeping_;
   std::shared_ptr<EventLoop> loop_;
   std::unique_ptr<Connector> connector_;
 
-  mutable std::mutex mutex_;  // before a link's
+  mutable std::mutex mutex_;  // It is locked before a connection's mutex.
   bool stopping_ = false;
-  std::vector<Entry> links_;  // the oldest first
+  std::vector<Entry> links_;  // The oldest comes first.
   base::Pool threads_{runtime_, "hf-peer-call", LinkLimits::kThreads, /*max_waiting=*/0};
 };
 

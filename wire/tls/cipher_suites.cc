@@ -12,11 +12,11 @@
 namespace holdfast::server {
 namespace {
 
-// All that HTTP/2 allows (RFC 9113, 9.2.2): an ephemeral key, and AEAD.
+// These are the suites that HTTP/2 allows (RFC 9113, 9.2.2): those with an ephemeral key and AEAD.
 constexpr char kDefaultSuites[] =
     "ECDHE-ECDSA-AES128-GCM-SHA256:ECDHE-RSA-AES128-GCM-SHA256:ECDHE+AESGCM:ECDHE+CHACHA20";
 
-// OpenSSL knows more, among them some that encrypt nothing or prove nobody's identity.
+// The allowed suites. OpenSSL knows more, including some without encryption or authentication.
 constexpr std::string_view kFamilies[] = {
     "TLS_ECDHE_ECDSA_WITH_AES_", "TLS_ECDHE_ECDSA_WITH_CHACHA20_", "TLS_ECDHE_RSA_WITH_AES_",
     "TLS_ECDHE_RSA_WITH_CHACHA20_", "TLS_RSA_WITH_AES_"};
@@ -31,9 +31,9 @@ absl::StatusOr<std::string> Tls12Suites(const TlsOptions& options) {
   std::string list = options.cipher_suites.empty() ? kDefaultSuites : "";
   for (const std::string& given : options.cipher_suites) {
     std::string name = absl::AsciiStrToUpper(given);
-    if (name.ends_with("_POLY1305")) name += "_SHA256";  // Go's older names
+    if (name.ends_with("_POLY1305")) name += "_SHA256";  // Go's older names lack this suffix.
     const std::string_view translated = OPENSSL_cipher_name(name.c_str());
-    if (translated.starts_with("TLS_")) continue;  // of TLS 1.3
+    if (translated.starts_with("TLS_")) continue;  // It is a TLS 1.3 suite.
     const auto is_of = [&name](std::string_view family) { return name.starts_with(family); };
     if (translated == "(NONE)" || std::ranges::none_of(kFamilies, is_of)) {
       return absl::InvalidArgumentError(

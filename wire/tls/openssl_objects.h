@@ -1,4 +1,4 @@
-// Ownership of what OpenSSL makes, and the few questions that we ask of a certificate.
+// Smart pointers for OpenSSL objects, and helpers that read the fields of a certificate.
 #pragma once
 
 #include <openssl/err.h>
@@ -25,14 +25,14 @@ struct Free {
 template <class T>
 using Owned = std::unique_ptr<T, Free>;
 
-// The first cause in this thread's queue of errors, which is empty afterwards.
+// Returns the reason of the first error in this thread's OpenSSL error queue, and clears the queue.
 inline std::string TakeError() {
   const char* reason = ERR_reason_error_string(ERR_peek_error());
   ERR_clear_error();
   return reason == nullptr ? "OpenSSL gives no reason" : reason;
 }
 
-// What is no time is long ago.
+// Converts an ASN.1 time. An invalid one becomes the Unix epoch.
 inline absl::Time TimeOf(const ASN1_TIME* time) {
   tm parts{};
   return ASN1_TIME_to_tm(time, &parts) == 1 ? absl::FromTM(parts, absl::UTCTimeZone())
@@ -48,7 +48,7 @@ inline std::string Utf8Of(const ASN1_STRING* string) {
   return utf8;
 }
 
-// Of several the last, as etcd takes it.
+// Returns the subject's common name. If there are several, it returns the last, as etcd does.
 inline std::string CommonNameOf(const X509* certificate) {
   const X509_NAME* const subject = X509_get_subject_name(certificate);
   std::string name;
@@ -58,7 +58,7 @@ inline std::string CommonNameOf(const X509* certificate) {
   return name;
 }
 
-// A URL's host as a certificate names it: without an IPv6 zone, or the dot of the root.
+// Returns a URL's host in the form that a certificate uses: without an IPv6 zone or a trailing dot.
 inline std::string BareHost(const std::string& host) {
   std::string bare = host.substr(0, host.find('%'));
   if (bare.ends_with('.')) bare.pop_back();

@@ -1,4 +1,5 @@
-// Explains why OpenSSL rejects a certificate, where its own words do not say what to change.
+// Explains why OpenSSL rejects a certificate, for cases in which its own message does not say what
+// to change.
 #pragma once
 
 #include <string>
@@ -9,11 +10,11 @@ namespace holdfast::server {
 
 enum class TlsRole { kServer, kClient };
 
-// Which usage a certificate lacks for that role, as in "it needs the usage clientAuth". Empty if it
-// lacks none.
+// Returns which usage a certificate lacks for `role`, as in "it needs the usage clientAuth".
+// Returns an empty string if it lacks none.
 std::string MissingUsage(X509* certificate, TlsRole role);
 
-// OpenSSL's text for a verification that has failed, followed by the cause if more is known.
+// Returns OpenSSL's message for a failed verification, followed by the cause if more is known.
 std::string ReasonOfRefusal(X509_STORE_CTX* verification, TlsRole role);
 
 }  // namespace holdfast::server

@@ -14,7 +14,8 @@ namespace holdfast::server {
 absl::Status MakeSelfSigned(
     const std::vector<std::string>& hosts, absl::Time begin, absl::Time end,
     const std::function<absl::Status(std::string_view certificate, std::string_view key)>& keep) {
-  // A client that trusts the certificates of several members finds each by its name.
+  // The name is unique, because a client that trusts the certificates of several members finds each
+  // by its name.
   const std::string name = fmt::format("holdfastd {:016x}", base::RandomNonZero());
   const absl::StatusOr<base::CertifiedKey> made =
       base::IssueCertificate({name, hosts, "serverAuth,clientAuth", begin, end}, nullptr);

@@ -1,4 +1,4 @@
-// The certificate of --auto-tls and --peer-auto-tls (TLS T7): P-256, signed by its own key.
+// Creates and checks the self-signed P-256 certificate of --auto-tls and --peer-auto-tls (TLS T7).
 #pragma once
 
 #include <functional>
@@ -11,12 +11,14 @@
 
 namespace holdfast::server {
 
-// Hands both to `keep` as PEM, and wipes the key afterwards. `hosts`: names and addresses.
+// Creates a certificate and its key, passes both to `store` as PEM, and wipes the key afterwards.
+// `hosts` are DNS names and IP addresses.
 absl::Status MakeSelfSigned(
     const std::vector<std::string>& hosts, absl::Time begin, absl::Time end,
     const std::function<absl::Status(std::string_view certificate, std::string_view key)>& keep);
 
-// The two files belong together, are for all of `hosts`, and are valid from `begin` to `end`.
+// Returns whether the key matches the certificate, and the certificate covers all of `hosts` and is
+// valid from `begin` to `end`.
 bool PairServes(const std::string& cert_file, const std::string& key_file,
                 const std::vector<std::string>& hosts, absl::Time begin, absl::Time end);
 

@@ -19,12 +19,12 @@ namespace {
 using Certificates = std::vector<openssl::Owned<X509>>;
 using RevocationLists = std::vector<openssl::Owned<X509_CRL>>;
 
-// As ALPN writes them, the best first.
+// The protocol lists in ALPN's wire format, the preferred protocol first.
 constexpr std::string_view kWithHttp2 = "\2h2\10http/1.1\10http/1.0";
 constexpr std::string_view kWithoutHttp2 = kWithHttp2.substr(3);
 constexpr size_t kShownNameBytesMax = 256;
 
-// Where a session keeps which of the two it offers.
+// Returns the ex_data index under which a session stores the list that it offers.
 int ProtocolsSlot() {
   static const int slot = SSL_get_ex_new_index(0, nullptr, nullptr, nullptr, nullptr);
   return slot;
@@ -39,15 +39,15 @@ int ChooseProtocol(SSL* session, const unsigned char** chosen, unsigned char* ch
   return found == OPENSSL_NPN_NEGOTIATED ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_ALERT_FATAL;
 }
 
-// In printable ASCII, whatever a stranger wrote there.
+// Returns the name in printable ASCII, whatever an unauthenticated client has put there.
 std::string Shown(const X509_NAME* name) {
   char text[kShownNameBytesMax] = "";
   X509_NAME_oneline(name, text, sizeof(text));
   return text;
 }
 
-// TLS T4. Not OpenSSL's own check, which refuses everybody whose CA has no list or one that is
-// overdue.
+// Returns whether a certificate of the chain is revoked (TLS T4). OpenSSL's own check is not used,
+// because it rejects every certificate whose CA has no list or an expired one.
 bool AnyListed(const STACK_OF(X509) * chain, const RevocationLists& lists) {
   for (int i = 0; i < sk_X509_num(chain); ++i) {
     for (const auto& list : lists) {
@@ -58,7 +58,7 @@ bool AnyListed(const STACK_OF(X509) * chain, const RevocationLists& lists) {
   return false;
 }
 
-// What messages call things.
+// The names of the flags and of the other end, for use in messages.
 struct Wording {
   std::string_view other_end, cert, key, ca, cert_auth, crl, hostnames, auto_tls;
 };
@@ -89,7 +89,8 @@ struct IdentityFiles {
   std::string cert, key;
 };
 
-// One or two: the port shows the first, a dialer the last.
+// Returns one or two identities. The port presents the first, and outgoing connections present the
+// last.
 std::vector<IdentityFiles> IdentityFilesOf(const TlsOptions& options) {
   const Wording words = WordingOf(options);
   std::vector<IdentityFiles> files = {{words.cert, words.key, options.cert_file, options.key_file}};
@@ -100,7 +101,8 @@ std::vector<IdentityFiles> IdentityFilesOf(const TlsOptions& options) {
   return files;
 }
 
-// Whoever asks for a check that cannot be made must not get an open port (TLS T2, T11).
+// Rejects options that ask for a check that cannot be performed, because they must not result in an
+// unprotected port (TLS T2, T11).
 absl::Status CheckComplete(const TlsOptions& options) {
   const Wording words = WordingOf(options);
   if (options.cert_file.empty() || options.key_file.empty()) {
@@ -139,8 +141,9 @@ absl::Status CheckComplete(const TlsOptions& options) {
   return absl::OkStatus();
 }
 
-// Why a certificate is refused; empty: it is not. The error that is left in `verification` chooses
-// the alert. `dialed_name`: null unless this end has dialed a host name.
+// Returns why a certificate is rejected, or an empty string if it is accepted. The error that is
+// left in `verification` selects the alert. `server_name` is null unless this end has connected to
+// a host name.
 std::string Objection(X509_STORE_CTX* verification, const TlsOptions& options,
                       const RevocationLists& revocations, TlsRole role, const char* dialed_name) {
   if (X509_verify_cert(verification) != 1) return ReasonOfRefusal(verification, role);
@@ -170,7 +173,8 @@ std::string Objection(X509_STORE_CTX* verification, const TlsOptions& options,
   return "";
 }
 
-// What `context` would say of `certificate` with those `above` it, dates and usages aside.
+// Returns why `context` would reject `certificate` with the chain `intermediates`, ignoring dates
+// and usages.
 std::string ObjectionTo(X509* certificate, const Certificates& above, const SSL_CTX* context,
                         const TlsOptions& options, const RevocationLists& revocations) {
   STACK_OF(X509)* untrusted = sk_X509_new_null();
@@ -188,7 +192,8 @@ std::string ObjectionTo(X509* certificate, const Certificates& above, const SSL_
   return objection;
 }
 
-// OpenSSL checks an address. VerifyOtherEnd checks a name, because OpenSSL rejects some wildcards.
+// OpenSSL checks an IP address. VerifyOtherEnd checks a host name, because OpenSSL rejects some
+// wildcards.
 bool ExpectHost(SSL* session, const std::string& host) {
   if (host.empty() || host.starts_with('.')) return false;
   return X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(session), host.c_str()) == 1 ||
@@ -199,7 +204,7 @@ bool SetProtocol(SSL_CTX* context, const std::string& tls12_suites, TlsVersion m
   SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_TICKET | SSL_OP_NO_COMPRESSION |
                                    SSL_OP_CIPHER_SERVER_PREFERENCE);
   SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
-  // An idle connection keeps no buffers. The clients' CAs are no part of our own chain.
+  // An idle connection keeps no buffers. The clients' CAs must not be added to our own chain.
   SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
   SSL_CTX_set_alpn_select_cb(context, ChooseProtocol, nullptr);
   const int least = tls12_suites.empty() ? TLS1_3_VERSION : TLS1_2_VERSION;
@@ -226,7 +231,7 @@ bool DemandCertificates(SSL_CTX* context, const Certificates& authorities) {
   X509_STORE* store = SSL_CTX_get_cert_store(context);
   X509_STORE_set_get_issuer(store, base::FindTrustedIssuer);
   const bool named = authorities.size() <= TlsContext::kNamedAuthoritiesMax;
-  // As in Go, what stands in the file is trusted, be it a root or not.
+  // As in Go, every certificate in the file is trusted, whether or not it is a root.
   return X509_STORE_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN) == 1 &&
          std::ranges::all_of(authorities, [&](const auto& authority) {
            return X509_STORE_add_cert(store, authority.get()) == 1 &&
@@ -256,7 +261,8 @@ bool IsValidAt(const X509* certificate, absl::Time now) {
          now < openssl::TimeOf(X509_get0_notAfter(certificate));
 }
 
-// TLS T5: a certificate that is outside its dates does not replace one that works.
+// Returns the error for a certificate that is expired or not yet valid. Such a certificate does not
+// replace one that works (TLS T5).
 absl::Status OutsideItsDates(const TlsFile& file, const X509* certificate) {
   const auto text = [](const ASN1_TIME* time) {
     return absl::FormatTime("%Y-%m-%d %H:%M:%S UTC", openssl::TimeOf(time), absl::UTCTimeZone());
@@ -266,7 +272,7 @@ absl::Status OutsideItsDates(const TlsFile& file, const X509* certificate) {
       file.name(), text(X509_get0_notBefore(certificate)), text(X509_get0_notAfter(certificate))));
 }
 
-// What was read from a file, and by what to tell that the file is still the same.
+// The content that was read from a file, and a digest to detect whether the file has changed.
 template <class T>
 struct Loaded {
   std::shared_ptr<const T> all = std::make_shared<T>();
@@ -275,7 +281,7 @@ struct Loaded {
 
 struct OwnIdentity {
   IdentityFiles files;
-  Loaded<Certificates> chain;  // its digest is of the key's file too
+  Loaded<Certificates> chain;  // Its digest covers the key file too.
   std::shared_ptr<EVP_PKEY> key;
   bool others_may_read_key = false;
   std::shared_ptr<SSL_CTX> context;
@@ -283,7 +289,8 @@ struct OwnIdentity {
   X509* certificate() const { return chain.all->front().get(); }
 };
 
-// The members of a cluster are usually set up alike, so each can tell what the others will say.
+// The members of a cluster are usually configured alike, so each can predict whether the others
+// will reject its certificate.
 void WarnOfRefusalByMembers(const std::vector<OwnIdentity>& identities, const TlsOptions& options,
                             const RevocationLists& revocations,
                             std::vector<std::string>* warnings) {
@@ -307,9 +314,10 @@ void WarnOfRefusalByMembers(const std::vector<OwnIdentity>& identities, const Tl
 
 }  // namespace
 
-// Never changed once it is in use: a reload makes another, which shares what has stayed.
+// A State is immutable once it is in use. A reload creates a new one, which shares the unchanged
+// parts.
 struct TlsContext::State {
-  std::vector<OwnIdentity> identities;  // as IdentityFilesOf
+  std::vector<OwnIdentity> identities;  // In the order of IdentityFilesOf.
   Loaded<Certificates> authorities;
   Loaded<RevocationLists> revocations;
 };
@@ -352,7 +360,7 @@ ssl_st* TlsContext::NewSessionTo(const std::string& host) const {
   const bool made = session != nullptr && ExpectHost(session.get(), openssl::BareHost(host));
   ERR_clear_error();
   if (!made) return nullptr;
-  // Also without a CA, where nobody passes.
+  // Verify even without a CA, in which case every server is rejected.
   SSL_set_verify(session.get(), SSL_VERIFY_PEER, nullptr);
   SSL_set_connect_state(session.get());
   return session.release();
@@ -407,7 +415,7 @@ absl::Status TlsContext::LoadIdentity(size_t index, absl::Time now, State* state
         fmt::format("{} is not the key of {}: use a certificate and key that belong together",
                     key_file.name(), cert_file.name()));
   }
-  std::rotate(chain->begin(), own, own + 1);  // some write the CA first
+  std::rotate(chain->begin(), own, own + 1);  // Some tools write the CA first.
   if (identity.key != nullptr && IsValidAt(identity.certificate(), now) &&
       !IsValidAt(chain->front().get(), now)) {
     return OutsideItsDates(cert_file, chain->front().get());
@@ -440,7 +448,8 @@ absl::Status TlsContext::LoadRevocations(State* state) const {
   if (file.Digest() == state->revocations.digest) return absl::OkStatus();
   auto lists = file.RevocationLists();
   if (!lists.ok()) return lists.status();
-  // Else the first look-up sorts it, on a thread that serves, while others read it.
+  // Otherwise the first lookup would sort the list on a serving thread, while other threads read
+  // it.
   for (const auto& list : *lists) sk_X509_REVOKED_sort(X509_CRL_get_REVOKED(list.get()));
   state->revocations = {std::make_shared<RevocationLists>(*std::move(lists)), file.Digest()};
   return absl::OkStatus();

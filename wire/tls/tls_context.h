@@ -1,11 +1,13 @@
-// What a port or a dialing member shows in a TLS handshake, and whom it lets in
-// (docs/internals/tls.md).
+// The TLS configuration of a port, or of a member that connects to its peers: the certificate that
+// it presents, and the certificates that it accepts (docs/internals/tls.md).
 //
-// Everything is decided inside the handshake, so that a client is told why by an alert. No session
-// is resumed or renegotiated: each connection is verified once, in full (TLS T3).
+// All checks happen inside the handshake, so that a rejected client gets an alert with the reason.
+// Sessions are never resumed or renegotiated, so each connection is verified once, in full (TLS
+// T3).
 //
-// Threads: all. A session is one thread's at a time, and the context outlives its handshake.
-// Errors: InvalidArgument, with the flag, the file and what to do.
+// The context is thread-safe. Only one thread at a time may use a session, and the context must
+// outlive the session's handshake. Errors are InvalidArgument, and name the flag, the file and what
+// to do.
 #pragma once
 
 #include <atomic>
@@ -30,23 +32,27 @@ namespace holdfast::server {
 
 class TlsContext {
  public:
-  // What a stranger can make a handshake keep and verify.
+  // These limit how much an unauthenticated client can make a handshake store and verify.
   static constexpr int kClientChainBytesMax = 32 << 10;
   static constexpr int kIntermediatesMax = 8;
-  // Up to so many trusted CAs are named to a client, for it to choose its certificate by.
+  // If there are at most this many trusted CAs, their names are sent to the client, so that it can
+  // choose its certificate.
   static constexpr size_t kNamedAuthoritiesMax = 32;
 
   static absl::StatusOr<std::shared_ptr<TlsContext>> Open(const TlsOptions& options);
 
-  // In accept state and without a BIO; the caller frees it. nullptr: no memory. ALPN chooses h2 if
-  // both offer it, else http/1.1. The session's app data is the caller's.
+  // Returns a server session in accept state and without a BIO, or nullptr if memory runs out. The
+  // caller frees it, and may use its app data. ALPN selects h2 if both sides offer it, and http/1.1
+  // otherwise.
   ssl_st* NewSession(bool offers_http2) const;
-  // The same in connect state, without ALPN. The other end must pass what a client must, and be
-  // `host`. nullptr also if that is no host.
+  // Like NewSession, but returns a client session in connect state, without ALPN. The server must
+  // pass the same checks as a client, and its certificate must match `host`. Also returns nullptr
+  // if `host` is invalid.
   ssl_st* NewSessionTo(const std::string& host) const;
 
-  // Hears of each certificate that a handshake refuses, on that one's thread. Before the first
-  // session. `fd`: its connection, or -1.
+  // OnRefused sets a callback for each certificate that a handshake rejects. The callback runs on
+  // the handshake's thread, and must be set before the first session. `fd` is the connection's
+  // descriptor, or -1.
   struct Refused {
     int fd;
     std::string subject;
@@ -55,26 +61,27 @@ class TlsContext {
   };
   void OnRefused(std::function<void(const Refused&)> hear) { on_refused_ = std::move(hear); }
 
-  // Reads the files again. Certificate with key, CAs and revocation lists are taken each by
-  // themselves; of one that is bad the last good state stays, and the error says so (TLS T5).
+  // Reads the files again. The certificate with its key, the CAs and the revocation lists are
+  // updated independently. If one of them is bad, its last good version stays in use, and the error
+  // says so (TLS T5).
   absl::Status Reload(absl::Time now = absl::Now());
 
-  // Changes when the revocation lists do. One atomic load.
+  // Returns a number that changes when the revocation lists do. It costs one atomic load.
   uint64_t revocations_version() const { return revocations_version_.load(); }
-  // A certificate of the other end's chain is on the lists of now. Ask when the version has
-  // changed, and when a handshake ends during which it did.
+  // Returns whether a certificate in the other end's chain is on the current revocation lists. Call
+  // it when revocations_version() has changed, and after a handshake during which it changed.
   bool IsRevoked(const ssl_st* session) const;
 
-  // Of the certificates in use from one file: when all of them are valid.
+  // The period in which all certificates that are in use from one file are valid.
   struct Validity {
     std::string file;
     absl::Time begin = absl::InfinitePast();
     absl::Time end = absl::InfiniteFuture();
   };
   std::vector<Validity> validities() const;
-  // What is in use and looks like a mistake.
+  // Returns warnings about the parts of the current configuration that look like mistakes.
   std::vector<std::string> Warnings() const;
-  // Whoever has a certificate of some CA that `other` trusts gets in here too.
+  // Returns whether there is a CA that `other` trusts and whose clients this context accepts too.
   bool LetsInClientsOf(const TlsContext& other) const;
 
  private:
@@ -82,7 +89,7 @@ class TlsContext {
 
   TlsContext(TlsOptions options, std::string tls12_suites);
   std::shared_ptr<const State> state() const;
-  // Each leaves `state` as it was if it fails.
+  // Each of these leaves `state` unchanged if it fails.
   absl::Status LoadIdentity(size_t index, absl::Time now, State* state) const;
   absl::Status LoadAuthorities(absl::Time now, State* state) const;
   absl::Status LoadRevocations(State* state) const;
@@ -91,9 +98,10 @@ class TlsContext {
 
   const TlsOptions options_;
   const std::string tls12_suites_;
-  std::mutex reload_mutex_;  // held while files are read: no handshake waits for a disk
+  // Held while files are read. It is separate from mutex_, so that no handshake waits for a disk.
+  std::mutex reload_mutex_;
   mutable std::mutex mutex_;
-  std::shared_ptr<const State> state_;  // under mutex_
+  std::shared_ptr<const State> state_;  // Guarded by mutex_.
   std::atomic<uint64_t> revocations_version_ = 0;
   base::LogLimit refusals_;
   std::function<void(const Refused&)> on_refused_;

@@ -28,7 +28,7 @@ const unsigned char* BytesOf(std::string_view text) {
   return reinterpret_cast<const unsigned char*>(text.data());
 }
 
-// False unless all of `der` is such objects, one behind the other.
+// Returns false unless all of `der` is a sequence of such objects.
 template <class T, class Decode>
 bool AppendDecoded(std::string_view der, Decode decode, std::vector<openssl::Owned<T>>* objects) {
   const unsigned char* at = BytesOf(der);
@@ -51,7 +51,7 @@ bool Decodes(std::string_view der, Decode decode, Release release) {
   return decoded;
 }
 
-// Of a file without PEM that is not `what` in DER either.
+// Describes a file that has no PEM blocks and is not a `what` in DER either.
 std::string WhatItIsInstead(std::string_view bytes, std::string_view what) {
   if (base::Trim(bytes).empty()) return fmt::format("is empty: it must hold a {}", what);
   if (bytes.find(std::string_view("-\0-\0-\0-", 7)) != std::string_view::npos) {
@@ -61,13 +61,13 @@ std::string WhatItIsInstead(std::string_view bytes, std::string_view what) {
     return "is a PKCS #12 archive: unpack it with `openssl pkcs12 -in FILE -noenc -out NEW-FILE`";
   }
   if (Decodes(bytes, d2i_X509_SIG, X509_SIG_free)) return std::string(kEncrypted);
-  // "-----BEGIN", as a secret of Kubernetes shows it.
+  // This is "-----BEGIN" in base64, as a Kubernetes secret shows it.
   if (bytes.starts_with("LS0tLS1CRUdJT")) return "is PEM in base64: decode it with `base64 -d`";
   return fmt::format(
       "holds no {} in PEM or DER: check that it is the right file, and that it is complete", what);
 }
 
-// The key itself, pasted where the name of its file belongs, must not get into the log.
+// If a key was pasted in place of its file name, it must not get into the log.
 std::string ShownPath(const std::string& path) {
   return path.find(base::kPemBegin) == std::string::npos ? base::Legible(path)
                                                          : "(PEM content instead of a file name)";

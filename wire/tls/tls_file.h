@@ -1,8 +1,8 @@
-// A file of certificates, a key or revocation lists, as people save it: PEM with any line ends,
-// indentation and text around its blocks, or DER.
+// Reads a file of certificates, a key or revocation lists. It accepts DER, and PEM with any line
+// endings, indentation and text around its blocks.
 //
-// A file counts as a whole: one damaged block refuses it, because a list that is read by half would
-// let in whom its other half names. Errors are InvalidArgument, and begin with "--FLAG=PATH".
+// One damaged block makes the whole file invalid, because a half-read revocation list would admit
+// the certificates in its other half. Errors are InvalidArgument, and begin with "--FLAG=PATH".
 #pragma once
 
 #include <string>
@@ -16,18 +16,18 @@ namespace holdfast::server {
 
 class TlsFile {
  public:
-  // Reads it. If that fails, each of the three questions below says why.
+  // Reads the file. If that fails, Certificates, RevocationLists and Key return the error.
   TlsFile(std::string_view flag, const std::string& path);
-  ~TlsFile();  // wipes what was read
+  ~TlsFile();  // Wipes the content that was read.
   TlsFile(const TlsFile&) = delete;
   TlsFile& operator=(const TlsFile&) = delete;
 
-  // At least one each, in the order of the file.
+  // Each of these returns at least one object or an error. Objects are in the order of the file.
   absl::StatusOr<std::vector<openssl::Owned<X509>>> Certificates() const;
   absl::StatusOr<std::vector<openssl::Owned<X509_CRL>>> RevocationLists() const;
   absl::StatusOr<openssl::Owned<EVP_PKEY>> Key() const;
 
-  // Equal for equal content; never empty.
+  // Returns a digest that is equal for equal content. It is never empty.
   std::string Digest() const;
   const std::string& name() const { return name_; }  // --FLAG=PATH
   bool others_may_read() const { return others_may_read_; }

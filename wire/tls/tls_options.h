@@ -1,4 +1,4 @@
-// What a port that speaks TLS is told (docs/internals/tls.md). A plain value.
+// The TLS settings of a port (docs/internals/tls.md). This is a plain value type.
 #pragma once
 
 #include <string>
@@ -9,27 +9,33 @@ namespace holdfast::server {
 enum class TlsVersion { kTls12, kTls13 };
 
 struct TlsOptions {
-  std::string cert_file;  // the port's certificate, then those that lead to its CA
+  std::string cert_file;  // The port's certificate, followed by the chain to its CA.
   std::string key_file;
-  // Not empty: every client must show a certificate that leads to one in this file.
+  // If this is set, every client must present a certificate that chains to one in this file.
   std::string trusted_ca_file;
-  // These three need a trusted CA; the first only says that there must be one.
+  // These three require trusted_ca_file. `client_cert_auth` only asserts that it is set.
   bool client_cert_auth = false;
   std::string crl_file;
-  std::vector<std::string> allowed_hostnames;  // a client's certificate must be for one of them
+  // If it is not empty, a client's certificate must match one of these.
+  std::vector<std::string> allowed_hostnames;
 
   TlsVersion min_version = TlsVersion::kTls12;
   TlsVersion max_version = TlsVersion::kTls13;
-  std::vector<std::string> cipher_suites;  // of TLS 1.2, by Go's names; empty: our choice
+  // The TLS 1.2 suites, by their Go names. If it is empty, the defaults apply.
+  std::vector<std::string> cipher_suites;
 
-  // Between members (TLS T10): messages name the peer- flags, a trusted CA is compulsory, and what
-  // is asked of a client above is asked of a dialed member too. The rest is for members only.
+  // True for the peer port (TLS T10). Messages then name the --peer-* flags, a trusted CA is
+  // required, and the checks above also apply to the members that this one connects to. The
+  // remaining fields are only for the peer port.
   bool between_members = false;
-  std::string dialing_cert_file;  // both empty: the port's pair serves
+  // The certificate and key for outgoing connections. If both are empty, the port's pair is used.
+  std::string dialing_cert_file;
   std::string dialing_key_file;
   std::vector<std::string> allowed_common_names;
-  std::vector<std::string> own_hosts;  // by which others dial; only to warn
-  bool trusts_anybody = false;         // --peer-auto-tls, in place of a CA
+  // The hosts that other members use to reach this one. They are used only for warnings.
+  std::vector<std::string> own_hosts;
+  // Accepts any certificate instead of requiring a CA (--peer-auto-tls).
+  bool trusts_anybody = false;
 };
 
 }  // namespace holdfast::server
