@@ -1,5 +1,5 @@
-// All that runs for one client: its calls, its sessions and its mirrors. Client gives them a typed
-// face; the agent uses them as they are.
+// The runtime of one client: it owns the dispatcher of its calls, its write sessions and its
+// mirrors. Client wraps these in the typed public API, and the agent uses them directly.
 #pragma once
 
 #include <memory>
@@ -14,28 +14,29 @@
 
 namespace holdfast::internal {
 
-// Threads: OpenMirrors and Close once each, on no thread of its own; the rest from any thread.
+// Call OpenMirrors and Close once each, and not on one of the engine's threads. All other methods
+// are thread-safe.
 class Engine {
  public:
   // REQUIRES: options.Validate() and GrpcUse::Check() are OK.
   explicit Engine(const ClientOptions& options)
       : dispatcher_(options), sessions_(&dispatcher_, options.exactly_once) {}
 
-  // As Client::Open says.
+  // Loads and starts the mirrors of `options.prefixes`. Waits and fails as Client::Open does.
   absl::Status OpenMirrors(const ClientOptions& options, MirrorHosting hosting = {});
-  // Before the destructor.
+  // Stops everything. It must be called before the destructor.
   void Close();
 
   Dispatcher& dispatcher() { return dispatcher_; }
   WriteSessions& sessions() { return sessions_; }
-  // Null without prefixes.
+  // Returns null if the client mirrors no prefix.
   MirrorSet* mirrors() const { return mirrors_.get(); }
 
  private:
-  const GrpcUse grpc_;  // first: it goes last
+  const GrpcUse grpc_;  // Declared first, so that it is destroyed last.
   Dispatcher dispatcher_;
   WriteSessions sessions_;
-  std::shared_ptr<ThreadScheduler> scheduler_;  // null without mirrors
+  std::shared_ptr<ThreadScheduler> scheduler_;  // Null without mirrors.
   std::shared_ptr<MirrorSet> mirrors_;
 };
 

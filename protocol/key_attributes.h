@@ -1,4 +1,5 @@
-// The limits of a key's attributes, its expiry and its metadata. Clients and servers share them.
+// The limits and helpers for a key's attributes, which are its expiry and its metadata. Clients and
+// servers share them.
 #pragma once
 
 #include <cstddef>
@@ -9,23 +10,25 @@
 namespace holdfast::protocol {
 
 inline constexpr size_t kMetadataBytesMax = 1024;
-// The end of the year 9999, in Unix seconds. A time in milliseconds is above it.
+// The end of the year 9999, in Unix seconds. A time that was given in milliseconds by mistake
+// exceeds it.
 inline constexpr int64_t kExpiresMax = 253'402'300'799;
 inline constexpr int64_t kTtlSecondsMax = int64_t{100} * 365 * 24 * 3600;
 
 // A put with attributes may carry this lease together with `ignore_lease`. A server that does not
-// know attributes refuses that combination, where it would otherwise store a key that never
-// expires.
+// support attributes rejects that combination, instead of storing a key that never expires.
 inline constexpr int64_t kAttributesRequiredLease = -1;
 
-// Zero means that there is no TTL, or no expiry. InvalidArgument names the limit.
+// Checks the attributes against the limits. Zero means no TTL or no expiry. Returns InvalidArgument
+// with a message that names the limit.
 absl::Status CheckKeyAttributes(int64_t ttl_seconds, int64_t expires, size_t metadata_bytes);
 
-// For an etcdserverpb.PutRequest.
+// In these templates, `Put` is etcdserverpb::PutRequest.
 template <class Put>
 bool HasAttributes(const Put& put) {
   return put.holdfast_expires() != 0 || put.holdfast_ttl() != 0 || !put.holdfast_metadata().empty();
 }
+// Marks the put so that a server without support for attributes rejects it.
 // REQUIRES: the put has attributes and no lease.
 template <class Put>
 void RequireAttributes(Put* put) {

@@ -11,7 +11,7 @@
 namespace holdfast::protocol {
 namespace {
 
-// The first byte keeps it apart from every text.
+// The first byte, 0xFF, distinguishes a manifest from any UTF-8 text.
 constexpr std::string_view kManifestMagic = "\xffholdfast-parts ";
 constexpr char kManifestFormat[] = "1";
 constexpr size_t kManifestBytesMax = 128;

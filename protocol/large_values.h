@@ -1,5 +1,6 @@
-// How a value of Workers KV is stored in parts (docs/internals/workers-kv.md#large-values). All
-// keys here are keys of the store, with the prefix of their namespace. Pure.
+// The format in which Workers KV stores a large value: the value is split into parts under separate
+// keys, and its own key holds a manifest (docs/internals/workers-kv.md#large-values). All keys here
+// are full keys of the store, including the prefix of their namespace. The functions are pure.
 #pragma once
 
 #include <cstddef>
@@ -10,19 +11,22 @@
 
 namespace holdfast::protocol {
 
-// The id of a namespace and a slash follow. Only the keys behind that can have parts.
+// This prefix is followed by the id of a namespace and a slash. Only keys under such a prefix can
+// have parts.
 inline constexpr std::string_view kWorkersKvDataPrefix = "/kv/data/";
 inline constexpr size_t kIdDigits = 32;
 inline constexpr size_t kLargeValueBytesMax = size_t{25} << 20;
 // A larger value is stored in parts of this size, so that no log entry delays the heartbeats.
 inline constexpr size_t kPartBytes = size_t{1} << 20;
 
-// Whether this is the id of a namespace or of an upload: lowercase hexadecimal digits.
+// Returns true if `text` has the form of a namespace id or an upload id: kIdDigits lowercase
+// hexadecimal digits.
 bool IsId(std::string_view text);
-// Empty if the key belongs to no namespace that has the default prefix.
+// Returns the prefix of the key's namespace, or an empty string if the key belongs to no namespace
+// that has the default prefix.
 std::string_view NamespacePrefixOf(std::string_view key);
-// The common prefix of the parts of every upload of a key. It sorts behind all keys of the
-// namespace, because UTF-8 has no byte 0xFF.
+// Returns the common prefix of the parts of all uploads of a key. It sorts after all keys of the
+// namespace, because UTF-8 never contains the byte 0xFF.
 std::string PartsPrefixOf(std::string_view key);
 
 // One attempt to store a large value.
@@ -30,9 +34,9 @@ struct Upload {
   std::string key;
   std::string id;
 
-  // nullopt if the key is not that of a part.
+  // Returns the upload that a part belongs to, or nullopt if the key is not that of a part.
   static std::optional<Upload> OfPart(std::string_view part_key);
-  // nullopt if the record does not hold a manifest.
+  // Returns the upload that a record's manifest names, or nullopt if the record holds no manifest.
   static std::optional<Upload> NamedBy(std::string_view key, std::string_view value);
 
   std::string PartsPrefix() const { return PartsPrefixOf(key) + id; }
@@ -48,7 +52,8 @@ struct Manifest {
 
   size_t parts() const { return (bytes + kPartBytes - 1) / kPartBytes; }
 
-  // A user's value for which this is true is stored in parts, however short it is.
+  // Returns true if the value begins like a manifest. Such a user value is stored in parts, however
+  // short it is.
   static bool LooksLikeOne(std::string_view value);
   std::string Encode() const;
   static std::optional<Manifest> Decode(std::string_view value);

@@ -15,8 +15,8 @@ constexpr std::string_view kRequestMark = "holdfast-recover-root-1";
 
 }  // namespace
 
-// One line, to be carried by a clipboard too. Its checksum keeps a hash that was changed on the way
-// from becoming root's.
+// The request is one line, so that it can be copied and pasted. Its checksum prevents a hash that
+// was altered in transit from becoming root's.
 std::string RecoveryRequest::ToText() const {
   const std::string words = fmt::format("{} {:x} {} {} {}", kRequestMark, cluster_id, auth_revision,
                                         made_unix_s, password_hash);

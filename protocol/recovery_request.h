@@ -1,8 +1,9 @@
-// How `holdfastctl auth recover` and a member talk through the data directory (Auth R1).
+// The files through which `holdfastctl auth recover` asks a member to reset root's password. They
+// are exchanged in the member's data directory (Auth R1).
 //
-// The command removes an old answer, and gives the request its name by a rename. The member removes
-// it, votes, and gives the answer its name by a rename. So a request that the command can still
-// remove has had no effect.
+// The command removes any old response, and renames its request into place. The member removes the
+// request, votes for the reset, and renames its response into place. A request that the command can
+// still remove has therefore had no effect.
 #pragma once
 
 #include <cstddef>
@@ -16,14 +17,15 @@ namespace holdfast::protocol {
 
 inline constexpr char kRecoveryRequestFile[] = "recover-root";
 inline constexpr char kRecoveryAnswerFile[] = "recover-root.answer";
-inline constexpr size_t kRecoveryBytesMax = size_t{64} << 10;  // of either
+// For the request and for the response.
+inline constexpr size_t kRecoveryBytesMax = size_t{64} << 10;
 inline constexpr int64_t kRecoveryLifeSeconds = int64_t{24} * 3600;
 
-// An answer is one of these words, ": " and a line for people.
+// A response consists of one of these words, ": " and a human-readable line.
 inline constexpr std::string_view kRecoveryDone = "recovered";
-inline constexpr std::string_view kRecoveryCounted = "counted";  // more votes are needed
+inline constexpr std::string_view kRecoveryCounted = "counted";  // More votes are needed.
 inline constexpr std::string_view kRecoveryRefused = "refused";
-inline constexpr std::string_view kRecoveryUnknown = "unknown";  // the vote may have counted
+inline constexpr std::string_view kRecoveryUnknown = "unknown";  // The vote may have been counted.
 
 struct RecoveryRequest {
   uint64_t cluster_id = 0;
@@ -32,7 +34,8 @@ struct RecoveryRequest {
   std::string password_hash;
 
   std::string ToText() const;
-  // Of a file as it was saved. InvalidArgument says what is wrong, and shows nothing of it.
+  // Parses the contents of a request file. Returns InvalidArgument with the reason, which quotes
+  // nothing from the file.
   static absl::StatusOr<RecoveryRequest> Parse(std::string_view bytes);
 };
 

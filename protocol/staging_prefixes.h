@@ -1,4 +1,5 @@
-// The prefixes under which members keep rules and rollouts (server/apply/staging_keys.h).
+// The reserved key prefixes under which members store the rules, the state and the proposed changes
+// of staged rollouts (server/apply/staging_keys.h).
 #pragma once
 
 #include <algorithm>

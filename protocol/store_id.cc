@@ -26,7 +26,7 @@ bool IsGenerationsAhead(const StoreId& store, const StoreId& other) {
   return apart >= 1 && apart <= kGenerationsApartMax;
 }
 
-// Both belong to the same family.
+// REQUIRES: both stores belong to the same family.
 bool IsNewerStore(const StoreId& store, const StoreId& other) {
   if (store.since_ms == 0) {
     return store.cluster_id == other.cluster_id && IsGenerationsAhead(store, other);

@@ -1,5 +1,7 @@
-// The identity of a store, and the one comparison that members and clients use to decide between
-// two stores (docs/internals/decisions/029-order-of-stores.md).
+// The identity of a store, and the comparison by which members and clients decide which of two
+// stores is newer (docs/internals/decisions/029-order-of-stores.md). A store is one incarnation of
+// a cluster. A restore from a backup or a forced recovery creates a new store, which can replace
+// the old one.
 //
 // An incarnation has three parts, which earlier releases read in the same way:
 //
@@ -15,44 +17,45 @@
 
 namespace holdfast::protocol {
 
-// In a request: the newest stores that the client has seen, separated by commas. In the trailers
-// of a response: the store that responded, if it has replaced another one.
+// A gRPC metadata key. In a request, it lists the newest stores that the client has seen, separated
+// by commas. In the trailers of a response, it names the store that responded, if that has replaced
+// another one.
 inline constexpr char kStoreKey[] = "holdfast-store";
-// Begins the message of a member that refuses a request because of kStoreKey.
+// The start of the error message with which a member rejects a request because of kStoreKey.
 inline constexpr std::string_view kStoreReplacedText = "holdfast: STORE_REPLACED";
 
 struct StoreId {
   uint64_t cluster_id = 0;
-  uint64_t incarnation = 0;  // 0: not known yet, or the store is an etcd.
-  // When it replaced another store, in Unix milliseconds. 0: it replaced none, or an earlier
-  // release has created it or passed its id on.
+  uint64_t incarnation = 0;  // 0 if it is not known yet, or if the server is etcd.
+  // When this store replaced another one, in Unix milliseconds. It is 0 if the store replaced none,
+  // or if an earlier release created it or forwarded its id.
   uint64_t since_ms = 0;
 
   bool known() const { return incarnation != 0; }
-  // The time describes a store, but does not identify it.
+  // Ignores `since_ms`, which describes a store but does not identify it.
   bool operator==(const StoreId& other) const {
     return cluster_id == other.cluster_id && incarnation == other.incarnation;
   }
 
-  // "CLUSTER.INCARNATION.TIME", all three in hexadecimal.
+  // Returns "CLUSTER.INCARNATION.TIME", all three in hexadecimal.
   std::string ToText() const;
   static std::optional<StoreId> Parse(std::string_view text);
 };
 
 enum class Lineage : uint8_t { kSame, kNewer, kOlder, kUnrelated };
 
-// What `store` is in relation to `other`.
+// Returns how `store` relates to `other`: kNewer means that `store` is the newer one.
 Lineage Compare(const StoreId& store, const StoreId& other);
 
-// The id of a store that replaces `predecessor`. It is newer than that even if `now_ms` is wrong.
-// If the predecessor is not known, the result begins a new family.
+// Returns the id of a store that replaces `predecessor`. It compares as newer even if `now_ms` is
+// wrong. If the predecessor is not known, the result begins a new family.
 StoreId SuccessorOf(const StoreId& predecessor, uint64_t cluster_id, uint64_t now_ms,
                     uint64_t random);
 
-// The first store in `list`, a value of kStoreKey, that is newer than `store`.
+// Returns the first store in `list`, a value of kStoreKey, that is newer than `store`.
 std::optional<StoreId> FindNewer(std::string_view list, const StoreId& store);
 
-// For messages: "was replaced by a restore (store ...)".
+// Returns a phrase for error messages, such as "was replaced by a restore (store ...)".
 std::string ReplacedBy(const StoreId& older, const StoreId& newer);
 
 }  // namespace holdfast::protocol

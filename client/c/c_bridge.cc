@@ -35,7 +35,7 @@ uint64_t ToNs(absl::Duration age) {
 }
 
 absl::Duration FromMs(uint64_t ms) {
-  constexpr uint64_t kLongest = uint64_t{1} << 53;  // what is longer is for ever
+  constexpr uint64_t kLongest = uint64_t{1} << 53;  // Anything longer counts as infinite.
   return ms > kLongest ? absl::InfiniteDuration() : absl::Milliseconds(static_cast<int64_t>(ms));
 }
 

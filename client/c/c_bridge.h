@@ -1,4 +1,5 @@
-// What the sources of the C interface share: its objects, and the translation of plain values.
+// Internal definitions of the C API: the structs behind its opaque handles, and conversions between
+// C and C++ values.
 #pragma once
 
 #include <cstdint>
@@ -32,19 +33,21 @@ class MirrorImpl;
 }
 
 struct hf_client {
-  // They come first, because they outlive a retired client.
+  // The mirrors by prefix. They are declared first, because they outlive a retired client.
   std::map<std::string, std::shared_ptr<holdfast::internal::MirrorImpl>, std::less<>> mirrors;
-  uint64_t process = 0;                      // The ProcessGeneration that has opened it.
+  uint64_t process = 0;  // The ProcessGeneration that opened the client.
   std::unique_ptr<holdfast::Client> client;  // Null after hf_retire.
   std::mutex feeds_mutex = {};
-  // Of the mirrors that have been watched.
+  // One feed for each mirror that has been watched.
   std::map<holdfast::Mirror*, std::shared_ptr<holdfast::c_bridge::MirrorFeed>> feeds = {};
 };
 
 namespace holdfast::c_bridge {
 
 std::string_view View(hf_bytes bytes);
+// Returns the code of `status`. If `error` is not null, it receives a new hf_error.
 hf_code Fail(absl::Status status, hf_error** error);
+// Returns a null-terminated copy, allocated with malloc.
 char* Copy(std::string_view text);
 uint64_t ToNs(absl::Duration age);
 absl::Duration FromMs(uint64_t ms);
@@ -56,7 +59,7 @@ inline WriteOptions WriteOptionsOf(uint64_t deadline_ms) {
   return options;
 }
 
-// Of a WriteResult or a TxnResult.
+// Copies a WriteResult or a TxnResult to `out`, which may be null.
 template <class Written>
 void Fill(const Written& written, int64_t deleted, bool applied, hf_write_result* out) {
   if (out == nullptr) return;

@@ -1,4 +1,4 @@
-// The transactions of the C interface.
+// Implements the transactions of the C API.
 #include <string>
 #include <utility>
 #include <vector>
@@ -8,7 +8,7 @@
 namespace holdfast::c_bridge {
 namespace {
 
-// The most that the library reads in one page.
+// The maximum number of keys that the library reads in one page.
 constexpr int64_t kKeysOfTxnScanMax = 10'000;
 
 template <class Subject, class Value>

@@ -1,5 +1,5 @@
-// The watches of the C interface. A mirror cannot forget a callback, so all watches of one mirror
-// share one.
+// Implements the watches of the C API. A callback cannot be removed from a mirror, so all watches
+// of one mirror share one callback, through a MirrorFeed.
 #include <sys/eventfd.h>
 #include <unistd.h>
 
@@ -23,7 +23,7 @@
 #include "client/versions/version_store.h"
 
 struct hf_watch {
-  // What a key had at the last take, and what it has now.
+  // A key's entry at the last hf_watch_take, and its current entry.
   struct Change {
     std::optional<holdfast::Entry> before;
     std::optional<holdfast::Entry> after;
@@ -32,11 +32,12 @@ struct hf_watch {
   std::shared_ptr<holdfast::c_bridge::MirrorFeed> feed;
   std::string prefix;
   holdfast::base::OwnedFd event;
-  // Under the feed's mutex. There is one change for each key, so a watch that nobody reads takes at
-  // most twice the memory of its keys.
+  // Guarded by the feed's mutex. There is at most one change for each key, so a watch that is never
+  // read takes at most twice the memory of its keys.
   std::map<std::string, Change, std::less<>> changes = {};
   bool is_due = false;
-  // What the mirror of a retired client has served last, until the new mirror has told its data.
+  // The last data that the mirror of a retired client served. It is kept until the new mirror has
+  // delivered its data.
   std::optional<holdfast::MirrorSnapshot> moved_from = std::nullopt;
   uint64_t process = holdfast::internal::ProcessGeneration();
 };
@@ -76,7 +77,8 @@ class MirrorFeed {
     }
   }
 
-  // nullopt: nothing is due.
+  // Moves the pending changes to `changes`, and returns the served revision. Returns nullopt if the
+  // watch is not ready.
   std::optional<uint64_t> Take(hf_watch* watch, decltype(hf_watch::changes)* changes) {
     const std::lock_guard lock(mutex_);
     if (!std::exchange(watch->is_due, false)) return std::nullopt;
@@ -87,7 +89,8 @@ class MirrorFeed {
   }
 
  private:
-  // REQUIRES: something is served.
+  // Records all keys of the watch as changes, or only those that differ from `moved_from`.
+  // REQUIRES: the mirror has delivered data.
   void TellAll(hf_watch* watch) const {
     const MirrorSnapshot now = served_.value_or(MirrorSnapshot());
     const MirrorSnapshot old =
@@ -124,7 +127,7 @@ class MirrorFeed {
   }
 
   std::mutex mutex_;
-  std::optional<MirrorSnapshot> served_;  // under mutex_, as the next
+  std::optional<MirrorSnapshot> served_;  // This and watches_ are guarded by mutex_.
   std::set<hf_watch*> watches_;
 };
 
@@ -178,7 +181,8 @@ hf_code hf_watch_move(hf_watch* watch, hf_client* client, hf_error** error) {
   if (watch->process != holdfast::internal::ProcessGeneration()) {
     auto event = bridge::NewWatchEvent();
     if (!event.ok()) return bridge::Fail(event.status(), error);
-    // The child may have closed the old descriptor, and may use its number for something else.
+    // The forked child may have closed the old descriptor and reused its number, so it is not
+    // closed here.
     std::construct_at(&watch->event, *std::move(event));
     watch->is_due = false;
     watch->process = holdfast::internal::ProcessGeneration();

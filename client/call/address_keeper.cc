@@ -14,7 +14,8 @@
 namespace holdfast::internal {
 namespace {
 
-// Whoever gave this reply, if that can be told.
+// Returns the address and cluster id of the server that sent the reply, or nullopt if the reply
+// does not identify it.
 std::optional<KnownAddress> Identify(Method method, RpcReply& reply) {
   if (method == Method::kHealthCheck) {  // TLS has verified the name.
     if (!Reached(Classify(reply.status, {}))) return std::nullopt;
@@ -26,7 +27,7 @@ std::optional<KnownAddress> Identify(Method method, RpcReply& reply) {
   return KnownAddress{reply.peer, head.header().cluster_id()};
 }
 
-// A failure to connect has its own timeout, which is shorter than the question's deadline.
+// This relies on the connect timeout being shorter than kRpcDeadline.
 bool NameHasResolved(const RpcReply& reply) {
   return reply.sent || absl::StrContains(reply.status.error_message(), "failed to connect to all");
 }
@@ -115,7 +116,7 @@ void AddressKeeper::Update() {
     timer_ = loop_.After(next - now, [this] { OnTimer(); });
   } else if (next < timer_at_) {
     timer_at_ = next;
-    timer_->Cancel();  // It runs soon, and is set anew.
+    timer_->Cancel();  // Cancelling runs OnTimer soon, which sets the timer again.
   }
 }
 
@@ -143,8 +144,8 @@ void AddressKeeper::OnReply(size_t endpoint, Way way, Method method, RpcReply re
   bool changed = false;
   {
     const absl::MutexLock lock(&mutex_);
-    // AuthStatus is open to everybody, but needs a leader, and etcd 3.4 lacks it. MemberList needs
-    // no leader, but a Holdfast member with authentication enabled wants a user for it.
+    // AuthStatus needs no user, but it needs a leader, and etcd 3.4 lacks it. MemberList needs no
+    // leader, but a Holdfast member with authentication enabled requires a user for it.
     if (!closed_ && !found.has_value() && reply.sent && method == Method::kAuthStatus) {
       return Ask(endpoint, way, Method::kMemberList);
     }
@@ -170,7 +171,8 @@ void AddressKeeper::OnReply(size_t endpoint, Way way, Method method, RpcReply re
 
 bool AddressKeeper::EndByName(Name& name, const RpcReply& reply,
                               const std::optional<KnownAddress>& found) {
-  // Slow DNS that confirms the address is no reason to make callers wait for it.
+  // If a slow lookup only confirms the remembered address, callers keep using the address instead
+  // of waiting for DNS.
   const bool confirmed = name.address_was_quicker && found == name.known;
   name.gap = found.has_value() && !confirmed ? kGapMin : std::min(2 * name.gap, kGapMax);
   name.resolves = NameHasResolved(reply);
@@ -178,7 +180,7 @@ bool AddressKeeper::EndByName(Name& name, const RpcReply& reply,
     if (name.try_address_at != absl::InfiniteDuration()) name.try_address_at = base::SteadyNow();
     return false;
   }
-  // A fresh answer wins, even if nobody responds at the new address.
+  // A new DNS result takes precedence, even if no server responds at the new address.
   name.try_address_at = absl::InfiniteDuration();
   if (found.has_value() && IsIpTarget(found->target)) Remember(name, *found);
   return !confirmed && name.endpoint.detour->Set("");
@@ -196,7 +198,7 @@ void AddressKeeper::Remember(Name& name, const KnownAddress& address) {
   name.known = address;
   if (dir_.empty()) return;
   if (writer_ == nullptr) writer_ = std::make_unique<ThreadScheduler>();
-  // The mirrors report a failing disk, and the address is still remembered in memory.
+  // Errors are ignored: the mirrors report a failing disk, and the address stays in memory.
   writer_->Post([dir = dir_, endpoint = name.endpoint.name, address] {
     WriteAddressFile(dir, endpoint, address).IgnoreError();
   });

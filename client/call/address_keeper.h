@@ -1,11 +1,12 @@
-// Remembers the address at which each named endpoint responded, and sends new connections there
-// while the name does not resolve (docs/internals/client.md, "Remembered addresses").
+// Lets a client reach its endpoints while DNS is down. It remembers the IP address at which each
+// endpoint with a DNS name last responded, and sends new connections there while the name does not
+// resolve (docs/internals/client.md, "Remembered addresses").
 //
-// A check connects by name. If DNS fails or is slow, it also connects to the remembered address,
-// which is used only if the same server is still there: TLS verifies the name, and without TLS the
-// cluster id must match. A check sends no password and no token.
+// A check of an endpoint connects by name. If DNS fails or is slow, it also connects to the
+// remembered address. That address is used only if the same server is still there: TLS verifies the
+// name, and without TLS the cluster id must match. A check sends no password and no token.
 //
-// Threads: all methods from any thread.
+// All methods are thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -33,31 +34,34 @@ class AddressKeeper {
   // The remembered address is tried once the name has taken this long.
   static constexpr absl::Duration kHeadStart = absl::Milliseconds(500);
   static constexpr absl::Duration kQuestionDeadline = absl::Seconds(3);
-  // The pause between two checks of an endpoint doubles while it is not reached by name.
+  // The interval between two checks of an endpoint doubles while its name does not work.
   static constexpr absl::Duration kGapMin = absl::Seconds(1);
   static constexpr absl::Duration kGapMax = absl::Seconds(10);
-  // Without any trouble, this is how often a changed address is noticed.
+  // The interval between checks while the name works. They detect a changed address.
   static constexpr absl::Duration kRefreshEvery = absl::Minutes(10);
-  static constexpr absl::Duration kLearnEvery = absl::Minutes(1);  // while no address is known
+  // The interval between checks while no address is known.
+  static constexpr absl::Duration kLearnEvery = absl::Minutes(1);
 
-  // Whether the endpoint's host is a name that DNS resolves. Such an endpoint needs a Detour.
+  // Returns true if the endpoint's host is a DNS name. Such an endpoint needs a FallbackAddress.
   static bool NeedsDns(const Endpoint& endpoint);
 
-  // Looks after the endpoints that have a Detour, and calls `on_change` on the loop's thread after
-  // changing one. With an empty `dir` nothing is kept on disk. `loop` outlives this.
+  // Manages the endpoints that have a FallbackAddress, and calls `on_change` on the loop's thread
+  // after it changes one. If `dir` is empty, nothing is stored on disk. `loop` must outlive this
+  // object.
   AddressKeeper(const std::vector<Endpoint>& endpoints, EventLoop* loop, std::string dir,
                 std::function<void(size_t endpoint)> on_change);
 
-  // Checks the endpoint soon, because a connection to it has failed or is slow.
+  // Schedules an early check of the endpoint, because a connection to it has failed or is slow.
   void Check(size_t endpoint);
-  // Waits for the checks and the disk. Call it once before the loop stops, not on its thread.
+  // Waits for running checks and disk writes. Call it once before the loop stops, and not on the
+  // loop's thread.
   void Close();
 
  private:
-  // One connection of a check.
+  // One connection attempt of a check.
   struct Visit {
     std::shared_ptr<grpc::Channel> channel;
-    std::shared_ptr<Rpc> question;  // null: the visit is over
+    std::shared_ptr<Rpc> question;  // Null once the attempt has ended.
   };
   enum class Way { kByName, kByAddress };
   struct Name {
@@ -65,7 +69,7 @@ class AddressKeeper {
     std::optional<KnownAddress> known;
     Visit by_name;
     Visit by_address;
-    // What the current check has shown.
+    // The results of the current check.
     bool resolves = false;
     bool address_was_quicker = false;
     absl::Duration check_at;
@@ -79,11 +83,12 @@ class AddressKeeper {
 
   void OnTimer();
   void OnReply(size_t endpoint, Way way, Method method, RpcReply reply);
-  // Starts the visits that are due, and sets the timer.
+  // Starts the attempts that are due, and sets the timer.
   void Update() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Begin(size_t endpoint, Way way) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Ask(size_t endpoint, Way way, Method method) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  // `found` is whoever responded. These two return whether the detour has changed.
+  // These two handle the end of an attempt. `found` identifies the server that responded, if any.
+  // They return true if the FallbackAddress has changed.
   bool EndByName(Name& name, const RpcReply& reply, const std::optional<KnownAddress>& found)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   static bool EndByAddress(Name& name, const std::optional<KnownAddress>& found);
@@ -96,7 +101,8 @@ class AddressKeeper {
   absl::Mutex mutex_;
   absl::CondVar ended_;
   std::vector<Name> names_ ABSL_GUARDED_BY(mutex_);
-  // Started by the first change. Its queue grows by at most one write for each check.
+  // Writes the address files. It is started by the first change, and each check queues at most one
+  // write.
   std::unique_ptr<ThreadScheduler> writer_ ABSL_GUARDED_BY(mutex_);
   std::shared_ptr<EventLoop::Timer> timer_ ABSL_GUARDED_BY(mutex_);
   absl::Duration timer_at_ ABSL_GUARDED_BY(mutex_);

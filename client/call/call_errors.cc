@@ -14,9 +14,9 @@
 namespace holdfast::internal {
 namespace {
 
-constexpr size_t kSaidMax = 600;  // Bytes of a server's message, which may name several members.
+constexpr size_t kSaidMax = 600;  // Long enough for a server's message that names several members.
 
-// What helps against a refusal, by etcd's text.
+// Returns advice for a rejected request, chosen by etcd's error message.
 std::string_view WayOut(std::string_view said) {
   if (said.find("database space exceeded") != std::string_view::npos) {
     return "Free some space, clear the alarm (holdfastctl alarm disarm), then try again.";
@@ -46,7 +46,7 @@ std::string_view WhyInDoubt(RungEnd why) {
       return "no quorum";
     case RungEnd::kPushedBack:
       return "the servers are overloaded";
-    case RungEnd::kNoTime:  // GaveUp says how long it was
+    case RungEnd::kNoTime:  // GaveUp reports this case itself, with the deadline.
     case RungEnd::kNobodyLeft:
       break;
   }
@@ -68,7 +68,7 @@ std::string WhatItSaid(const RpcReply& reply, absl::Duration timeout) {
   if (reply.status.error_message().empty()) {
     return fmt::format("code {}", static_cast<int>(reply.status.error_code()));
   }
-  // gRPC wraps the one interesting fact in two lines of its own.
+  // gRPC wraps the cause in two lines of boilerplate, which are dropped here.
   constexpr std::string_view kConnect = "Failed to connect to remote host: ";
   const std::string& text = reply.status.error_message();
   const size_t at = text.rfind(kConnect);
@@ -89,7 +89,7 @@ std::string WhyNotReached(Dispatcher& dispatcher, size_t endpoint, const RpcRepl
   return cause.has_value() ? *cause : WhatItSaid(reply, timeout);
 }
 
-// ---------------------------------------------------------------- what is learned
+// ---------------------------------------------------------------- recording attempts
 
 void CallErrors::OnTry(size_t endpoint, Outcome outcome, bool sent, const std::string& said) {
   log_.resize(dispatcher_.endpoints().size());
@@ -114,7 +114,7 @@ void CallErrors::OnPushBack(absl::Duration retry_after) {
   retry_after_ = retry_after;
 }
 
-// ---------------------------------------------------------------- what is told
+// ---------------------------------------------------------------- building errors
 
 std::string CallErrors::What() const { return spec_.what.ToText(); }
 

@@ -1,5 +1,5 @@
-// The errors that a call ends with, in words that say what to do, and what it learned on its way
-// that they tell.
+// Builds the errors that the client's calls return. Each message names the call, lists what each
+// endpoint returned, and says what the user can do.
 #pragma once
 
 #include <cstddef>
@@ -24,73 +24,83 @@ class Dispatcher;
 struct CallSpec;
 struct RpcReply;
 
-// What a call is called in the texts of errors, which are rare: Get "/config/a".
+// Names a call in error messages, as in: Get "/config/a". It is formatted only when an error
+// occurs, which is rare.
 struct CallName {
-  std::string_view verb = {};  // of static storage
+  std::string_view verb = {};  // Must have static storage duration.
   ShortText key = {};
 
   std::string ToText() const;
 };
 
-// Why nothing more is tried for a rung.
+// Why a call makes no more attempts for one step (a Rung) of its fallback chain. A fallback chain
+// lists the consistency levels that a read accepts, in order. The budget is the client's retry
+// budget.
 enum class RungEnd {
   kNoTime,
-  kNobodyLeft,     // the attempts are spent, or another round would be answered as the last one
-  kNoBudget,       // for a round after the first, or for an endpoint that fails
-  kNoBudgetEarly,  // although a healthy endpoint was not asked yet
+  kNobodyLeft,  // The attempts are used up, or another round would get the same responses.
+  kNoBudget,  // No budget for a later round, or for a failing endpoint.
+  kNoBudgetEarly,  // No budget, although a healthy endpoint has not been tried yet.
   kNoQuorum,
   kPushedBack,
 };
 
-// What a try came to that was not good enough, for people.
+// Returns a readable description of why an attempt failed.
 std::string WhatItSaid(const RpcReply& reply, absl::Duration timeout);
-// The same of a try that no connection took. The cause of a failed handshake is remembered, and
-// told again by the tries that end with kResting.
+// The message of an attempt that was not made because the next reconnect is not due yet.
 inline constexpr char kResting[] =
     "it has been unreachable for a long time, and the next attempt is not due yet";
+// Like DescribeFailedAttempt, for an attempt that got no connection. The cause of a failed
+// handshake is remembered, and repeated for later attempts that end with kReconnectNotDue.
 std::string WhyNotReached(Dispatcher& dispatcher, size_t endpoint, const RpcReply& reply,
                           absl::Duration timeout);
 
-// Threads: one at a time, as for the call. No memory is taken before a try has failed.
+// Collects the results of one call's attempts, and turns them into the call's final error. It
+// allocates no memory until an attempt has failed. Like the call, it must be used by one thread at
+// a time.
 class CallErrors {
  public:
-  // Both outlive this.
+  // Both arguments must outlive this object.
   CallErrors(const CallSpec* spec, const Dispatcher* dispatcher)
       : spec_(*spec), dispatcher_(*dispatcher) {}
 
-  // A try ended, and others may follow. `sent`: it, or one before, may have left this process.
+  // Records an attempt that has failed. Others may follow. `sent` is true if this attempt or an
+  // earlier one may have left the process.
   void OnTry(size_t endpoint, Outcome outcome, bool sent, const std::string& said);
   void OnTooOld(const Freshness& fresh);
   void OnNoBudget(absl::Duration retry_after) { retry_after_ = retry_after; }
   void OnPushBack(absl::Duration retry_after);
 
-  // The last rung is over. `skipped`: the one above was left out.
+  // Returns the error for a call whose last fallback step has ended. `skipped` is true if the call
+  // skipped the linearizable step before it.
   absl::Status GaveUp(RungEnd why, int attempts, bool skipped) const;
   absl::Status Cancelled() const;
   absl::Status OutcomeUnknown(size_t endpoint, std::string_view said) const;
   absl::Status Refused(size_t endpoint, const grpc::Status& status, std::string_view said) const;
-  // By the session of a stamped write, with the word that is in its fate.
+  // Returns the error for a write that its write session has rejected. The reason is in
+  // `spec->fate`.
   absl::Status RefusedBySession(size_t endpoint, const grpc::Status& status) const;
-  // For want of a login. What an earlier try left in doubt stays so.
+  // These three return the errors for a call that could not log in. If an earlier attempt left the
+  // outcome of a write unknown, the error still reports it as unknown.
   absl::Status LoginFailed(const absl::Status& why) const;
   absl::Status LoginTooLate() const;
   absl::Status NoCredentials() const;
-  // Of answers that are no use.
+  // These return the errors for responses that cannot be used.
   absl::Status Unreadable(size_t endpoint) const;
   absl::Status OtherCluster(size_t endpoint, uint64_t cluster_id) const;
   absl::Status OtherIncarnation(size_t endpoint, uint64_t incarnation) const;
   absl::Status OlderStore(uint64_t revision, uint64_t min_revision) const;
 
  private:
-  // How far the tries got at most.
+  // The furthest that any attempt got.
   enum class Reach {
-    kNowhere,  // each ran out of time before it was sent
+    kNowhere,  // Each attempt timed out before it was sent.
     kTried,
-    kAnswered,  // by some member, if with an error
+    kAnswered,  // Some member responded, possibly with an error.
   };
-  // What one endpoint has answered so far.
+  // The failed attempts at one endpoint.
   struct Said {
-    std::string said;  // the last time
+    std::string said;  // From the last attempt.
     int times = 0;
   };
 
@@ -101,11 +111,11 @@ class CallErrors {
 
   const CallSpec& spec_;
   const Dispatcher& dispatcher_;
-  std::vector<Said> log_;  // by endpoint; or empty
+  std::vector<Said> log_;  // Indexed by endpoint. Empty until an attempt fails.
   Reach reach_ = Reach::kNowhere;
-  bool pushed_back_ = false;             // the last that was heard
-  absl::Duration retry_after_;           // as somebody said last; 0: nobody did
-  std::unique_ptr<Freshness> youngest_;  // of the answers that were too old
+  bool pushed_back_ = false;  // Whether the last response reported an overload.
+  absl::Duration retry_after_;  // The last delay that was requested, or zero.
+  std::unique_ptr<Freshness> youngest_;  // The best of the responses that were too old.
 };
 
 }  // namespace holdfast::internal

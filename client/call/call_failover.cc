@@ -1,6 +1,6 @@
-// How a Call goes on when its endpoint is silent or slow, and how it outlasts a failover without
-// exceeding the retry budget in an outage (docs/internals/client.md, "Second attempts" and
-// "Failovers").
+// The part of Call that handles an unresponsive or slow endpoint. It lets a call survive a failover
+// without exceeding the retry budget during an outage (docs/internals/client.md, "Second attempts"
+// and "Failovers").
 #include <algorithm>
 #include <utility>
 
@@ -10,9 +10,10 @@
 namespace holdfast::internal {
 namespace {
 
-// Two, because the leader may change again, or the first may go to a member that is cut off next.
+// Retries outside the budget. There are two, because the leader may change again, or the first
+// retry may go to a member that is partitioned next.
 constexpr int kFreeRetriesMax = 2;
-// How often a call without a token looks whether another call has been served.
+// How often a call without retry budget checks whether another call has been served.
 constexpr absl::Duration kLookForFailoverEvery = absl::Milliseconds(20);
 
 }  // namespace
@@ -43,7 +44,8 @@ bool Call::InspectTry(Try& of, Steady::time_point now) {
   const bool silent = monitor.Avoid(of.endpoint);
   if (of.channel->GetState(/*try_to_connect=*/false) == GRPC_CHANNEL_CONNECTING) {
     if (waited >= EndpointAdvice::kSlowConnect) monitor.OnNotConnected(of.endpoint);
-    // Its reply will show that it was not sent, so even a write without a stamp can go on.
+    // Its reply will show that it was not sent, so even a write without a request id can be
+    // retried.
     if (silent || monitor.AddressVersion(of.endpoint) != of.address_version) {
       Abandon(of);
       return false;
@@ -101,10 +103,11 @@ void Call::NoteFailover(bool silence) {
 }
 
 Router::Pay Call::Payment() {
-  // The rest between logins bounds these.
+  // The back-off between logins limits these retries.
   if (spec_.is_login() && !refusal_.ok()) return Router::Pay::kFree;
   if (AnyTry()) {
-    // Any member can serve such a read, and only the calls in flight meet a silent endpoint.
+    // Any member can serve a stale read, and only the calls that are already in flight run into an
+    // unresponsive endpoint. So one retry is free.
     if (!rung().linearizable && failover_.has_value() && failover_->silence && free_retries_ == 0) {
       ++free_retries_;
       return Router::Pay::kFree;
@@ -112,14 +115,14 @@ Router::Pay Call::Payment() {
     return Router::Pay::kToken;
   }
   if (!sent_rung_.has_value() && !progress_.swept) return Router::Pay::kFree;
-  // A ladder's next rung is what the caller falls back to in an outage: refusing its one request
-  // to save one would defeat the ladder. The gate keeps this rare.
+  // The next step of a fallback chain is what the caller relies on in an outage, so its one request
+  // is sent even without budget. FreshGate keeps this rare.
   return progress_.rung > 0 && sent_rung_ != progress_.rung ? Router::Pay::kDebt
                                                             : Router::Pay::kToken;
 }
 
-// The calls that have a token find out when a failover is over. The others wait for that, and then
-// follow for free. In an outage no call is served, so the budget alone decides.
+// The calls that have retry budget find out when a failover is over. The others wait for that, and
+// then retry outside the budget. In an outage no call is served, so only the budget applies.
 Call::MaybeVerdict Call::WithoutBudget(const Router::Choice& choice, const Instant& now) {
   Router& router = dispatcher_->router();
   bool awaits_failover = false;
@@ -133,19 +136,20 @@ Call::MaybeVerdict Call::WithoutBudget(const Router::Choice& choice, const Insta
     if (absl::FromChrono(now.steady - failover_->since) >= dispatcher_->policy().quorum_patience) {
       router.OnNoFailover();
     }
-    // A ladder does not wait, because it has a lower rung to go to.
+    // A read with a fallback chain does not wait, because it can go to its next step.
     awaits_failover = (IsLast(progress_.rung) || AnyTry()) && router.FailoverExpected();
   }
   if (!std::exchange(denied_, true)) dispatcher_->stats().budget_denials.Add();
   errors_.OnNoBudget(choice.retry_after);
   if (awaits_failover) return Pause(kLookForFailoverEvery + router.Jitter(0), RungEnd::kNoBudget);
   if ((spec_.in_doubt() || AnyTry()) && choice.retry_after < TimeLeft()) {
-    // What is in doubt is worth waiting for, and the budget is kept all the same. The jitter parts
-    // those that wait for the same token.
+    // A call whose outcome is unknown waits for the next token, which keeps it within the budget.
+    // The jitter spreads out the calls that wait for the same token.
     const absl::Duration until_token = std::max(choice.retry_after, absl::Milliseconds(1));
     return Pause(until_token + router.Jitter(progress_.waits++), RungEnd::kNoBudget);
   }
-  // After a whole round the answer is the store's, not the budget's.
+  // Once every endpoint has been tried, the error reports the store's responses instead of the
+  // budget.
   return RungOver(choice.healthy_left && !progress_.swept ? RungEnd::kNoBudgetEarly
                                                           : RungEnd::kNoBudget);
 }

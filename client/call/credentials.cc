@@ -24,7 +24,8 @@ std::shared_ptr<grpc::ChannelCredentials> Verifying(const TlsMaterial& material)
 
 namespace tls = grpc::experimental;
 
-// Only gRPC's experimental classes can replace its checks.
+// Returns credentials that verify the server with `verifier`. Only gRPC's experimental API can
+// replace the built-in checks.
 std::shared_ptr<grpc::ChannelCredentials> CheckedBy(
     std::shared_ptr<tls::CertificateVerifier> verifier, const TlsMaterial& material) {
   tls::TlsChannelCredentialsOptions options;
@@ -37,7 +38,7 @@ std::shared_ptr<grpc::ChannelCredentials> CheckedBy(
         {.private_key = material.identity->key, .certificate_chain = material.identity->chain}};
     options.watch_identity_key_cert_pairs();
   }
-  // Without any, gRPC would look for the system's roots, although it does not use them.
+  // Without root certificates, gRPC would look for the system's, although it does not use them.
   if (!material.roots.empty()) options.watch_root_certs();
   if (!pairs.empty() || !material.roots.empty()) {
     options.set_certificate_provider(
@@ -66,7 +67,7 @@ class ServerVerifier final : public tls::ExternalCertificateVerifier {
   const std::string host_;
 };
 
-// As a certificate names it.
+// Returns the endpoint's host in the form in which a certificate lists it.
 std::string CertifiedHostOf(const Endpoint& endpoint) {
   if (endpoint.target.starts_with("unix:")) return "localhost";
   std::string host = endpoint.name.substr(0, endpoint.name.rfind(':'));

@@ -1,4 +1,4 @@
-// How gRPC is told to secure a connection. Threads: any.
+// Creates the gRPC channel credentials for an endpoint. Both functions are thread-safe.
 #pragma once
 
 #include <memory>
@@ -12,11 +12,14 @@
 
 namespace holdfast::internal {
 
-// Plain text or TLS, as the endpoint says; with the files as they are now, else the last good ones.
-// A channel keeps what it was made with. InvalidArgument: the files have never been usable.
+// Returns plaintext or TLS credentials, as the endpoint requires. TLS uses the current contents of
+// the certificate files, or the last valid contents if they are unusable. A channel keeps the
+// credentials that it was created with. Returns InvalidArgument if the files have never been
+// usable.
 absl::StatusOr<std::shared_ptr<grpc::ChannelCredentials>> CredentialsFor(const Endpoint& endpoint);
 
-// The same for whoever keeps no Endpoint, and so no last good files. `endpoint`: as ParseEndpoint.
+// The same for a caller that keeps no Endpoint, and therefore has no earlier contents to fall back
+// on. `endpoint` has the format that ParseEndpoint accepts.
 absl::StatusOr<std::shared_ptr<grpc::ChannelCredentials>> CredentialsFor(std::string_view endpoint,
                                                                          const TlsOptions& tls);
 

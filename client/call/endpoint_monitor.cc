@@ -10,7 +10,7 @@
 namespace holdfast::internal {
 namespace {
 
-// The monitor looks this often for what no event announces: the first choice, and later moves.
+// No event signals that the first choice or a later move is due, so the monitor polls this often.
 constexpr absl::Duration kLookWhileChoosing = absl::Milliseconds(5);
 constexpr absl::Duration kLookEvery = absl::Seconds(1);
 constexpr absl::Duration kLeaderCheckHolds = absl::Seconds(3);
@@ -77,7 +77,7 @@ void EndpointMonitor::OnHeardAt(size_t endpoint, std::optional<absl::Duration> t
 void EndpointMonitor::OnWaiting(size_t endpoint, absl::Duration waited) {
   if (!probes() || waited < ProbeRecord::kQuietMin || IsSilent(endpoint)) return;
   const absl::Duration now = base::SteadyNow();
-  // Under overload every call waits, and none of them should need the lock for it.
+  // Under overload every call waits, so this check avoids taking the lock for each of them.
   if (now - absl::Nanoseconds(heard_ns_[endpoint].load()) < ProbeRecord::kQuietMin) return;
   const absl::MutexLock lock(&mutex_);
   TakeHeard(endpoint);
@@ -110,8 +110,8 @@ std::optional<size_t> EndpointMonitor::Nearer(size_t current) {
   return NearerWithLeader(current, base::SteadyNow());
 }
 
-// A member that is cut off from its leader responds to probes like any other. AuthStatus needs a
-// leader and no permission.
+// A member that is partitioned from its leader still responds to probes. The check therefore uses
+// AuthStatus, which needs a leader but no permission.
 std::optional<size_t> EndpointMonitor::NearerWithLeader(size_t current, absl::Duration now) {
   const std::optional<size_t> nearer = record_.Nearer(current, now);
   if (!nearer.has_value()) return std::nullopt;
@@ -132,7 +132,7 @@ std::optional<size_t> EndpointMonitor::NearerWithLeader(size_t current, absl::Du
 void EndpointMonitor::OnLeaderCheckEnd(size_t endpoint, const grpc::Status& status) {
   const absl::MutexLock lock(&mutex_);
   lines_[endpoint].leader_check = nullptr;
-  // A server that lacks the method, such as etcd 3.4, gets the benefit of the doubt.
+  // A server that lacks the method, such as etcd 3.4, is assumed to have a leader.
   if (MayDifferElsewhere(Classify(status, {}))) {
     record_.OnCutOff(endpoint, base::SteadyNow());
   } else {
@@ -187,7 +187,7 @@ void EndpointMonitor::Update() {
     timer_ = options_.loop->After(next - now, [this] { OnTimer(); });
   } else if (next < timer_at_) {
     timer_at_ = next;
-    timer_->Cancel();  // It runs soon, and is set anew.
+    timer_->Cancel();  // Cancelling runs OnTimer soon, which sets the timer again.
   }
 }
 
@@ -228,7 +228,7 @@ void EndpointMonitor::StartProbe(size_t endpoint) {
 
 void EndpointMonitor::OnProbeEnd(size_t endpoint, const base::ClockSample& sent,
                                  const grpc::Status& status) {
-  // A server without the health service responds with an error, which serves as well.
+  // A server without the health service returns an error, which also counts as a response.
   const bool responded = Reached(Classify(status, {}));
   std::optional<absl::Duration> round_trip;
   if (responded) {

@@ -1,11 +1,12 @@
-// Probes a client's endpoints, and steers its calls away from silent ones and towards near ones
-// (docs/internals/client.md, "Probes").
+// Sends health probes to a client's endpoints, and steers its calls away from silent endpoints and
+// towards near ones (docs/internals/client.md, "Probes"). An endpoint is silent if a probe times
+// out, as opposed to being refused.
 //
-// Probes have connections of their own. On the connection of the calls they would queue behind a
-// large request or response, and a member on a slow link would seem silent. A client with a single
-// endpoint has no choice to make, and sends none.
+// Probes use their own connections. On the connection of the calls they would queue behind a large
+// request or response, and a member on a slow network would seem silent. A client with a single
+// endpoint has no choice to make, and sends no probes.
 //
-// Threads: all methods from any thread. Its lock is taken after a call's and before the router's.
+// All methods are thread-safe. The lock order is: a call's lock, the monitor's, the router's.
 #pragma once
 
 #include <atomic>
@@ -39,29 +40,31 @@ class EndpointMonitor final : public EndpointAdvice {
  public:
   static constexpr absl::Duration kProbeDeadline = absl::Seconds(3);
 
-  // Everything that is pointed to outlives the monitor.
+  // The objects that these fields point to must outlive the monitor.
   struct Options {
     std::vector<Endpoint> endpoints;
     EventLoop* loop = nullptr;
     Router* router = nullptr;
     Connections* connections = nullptr;
-    std::shared_ptr<const base::Clock> clock;  // measures round trips
+    std::shared_ptr<const base::Clock> clock;  // Measures round trips.
     uint64_t seed = 0;
     bool prefer_nearest = true;
-    std::string address_dir;  // empty: addresses are remembered in memory only
+    std::string address_dir;  // If empty, addresses are remembered only in memory.
   };
   explicit EndpointMonitor(Options options);
 
   // Waits for the probes to end. Call it once before the loop stops, and not on the loop's thread.
   void Close();
 
-  // True until the endpoint to begin with is chosen (ProbeRecord::FirstChoice).
+  // Returns true until the initial endpoint has been chosen (ProbeRecord::FirstChoice).
   bool choosing() const { return choosing_; }
-  // Runs `then` once it is: inside this call, or later under no lock of the monitor's.
+  // Runs `then` once the initial endpoint has been chosen, either inside this call or later. The
+  // monitor holds no lock while it runs.
   void AfterFirstChoice(absl::AnyInvocable<void() &&> then);
 
   void OnHeard(size_t endpoint) override { OnHeardAt(endpoint, std::nullopt); }
-  // `time` is a base::SteadyNow() of a moment ago, or nullopt for now.
+  // Like OnResponse. `time` is a recent value of base::SteadyNow(), or nullopt for the current
+  // time.
   void OnHeardAt(size_t endpoint, std::optional<absl::Duration> time);
   void OnWaiting(size_t endpoint, absl::Duration waited) override;
   void OnNotConnected(size_t endpoint) override { addresses_.Check(endpoint); }
@@ -71,17 +74,17 @@ class EndpointMonitor final : public EndpointAdvice {
   uint64_t AddressVersion(size_t endpoint) const override;
 
   bool IsSilent(size_t endpoint) const { return EndpointFlags(silent_.load())[endpoint]; }
-  // Zero if the endpoint is not silent.
+  // Returns how long the endpoint has been silent, or zero if it is not.
   absl::Duration SilentFor(size_t endpoint) const;
   std::optional<absl::Duration> RoundTrip(size_t endpoint) const;
 
  private:
   struct Line {
-    std::shared_ptr<grpc::Channel> channel;  // null: the next probe connects anew
-    std::shared_ptr<Rpc> probe;              // null: none is under way
-    std::shared_ptr<Rpc> leader_check;       // the same
+    std::shared_ptr<grpc::Channel> channel;  // If null, the next probe opens a new connection.
+    std::shared_ptr<Rpc> probe;  // Null if no probe is in flight.
+    std::shared_ptr<Rpc> leader_check;  // Null if no leader check is in flight.
     absl::Duration has_leader_until;
-    bool moved = false;  // `probe` went to the previous address
+    bool moved = false;  // True if `probe` was sent to the endpoint's previous address.
   };
 
   bool probes() const { return options_.endpoints.size() > 1; }
@@ -91,7 +94,7 @@ class EndpointMonitor final : public EndpointAdvice {
   void OnAddressChanged(size_t endpoint);
   void TellChoice();
   void TakeHeard(size_t endpoint) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  // Starts the probes that are due, passes on what is known, and sets the timer.
+  // Starts the probes that are due, passes the results to the router, and sets the timer.
   void Update() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void StartProbe(size_t endpoint) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void SteerCalls(absl::Duration now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -100,8 +103,8 @@ class EndpointMonitor final : public EndpointAdvice {
   size_t Distance(size_t endpoint) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const Options options_;
-  std::vector<std::atomic<int64_t>> heard_ns_;  // by the steady clock
-  std::atomic<uint64_t> silent_ = 0;            // as EndpointFlags
+  std::vector<std::atomic<int64_t>> heard_ns_;  // For each endpoint, by the steady clock.
+  std::atomic<uint64_t> silent_ = 0;  // The bits of an EndpointFlags.
   std::atomic<bool> choosing_;
 
   mutable absl::Mutex mutex_;
@@ -109,15 +112,15 @@ class EndpointMonitor final : public EndpointAdvice {
   base::Rng rng_ ABSL_GUARDED_BY(mutex_);
   ProbeRecord record_ ABSL_GUARDED_BY(mutex_);
   std::vector<Line> lines_ ABSL_GUARDED_BY(mutex_);
-  size_t in_use_ ABSL_GUARDED_BY(mutex_) = 0;  // by the calls, when the monitor last looked
+  size_t in_use_ ABSL_GUARDED_BY(mutex_) = 0;  // The endpoint that calls used at the last update.
   ReturnTimer return_ ABSL_GUARDED_BY(mutex_);
-  // One for each call that starts within ProbeRecord::kFirstChoiceMax.
+  // One callback for each call that starts within ProbeRecord::kFirstChoiceMax.
   std::vector<absl::AnyInvocable<void() &&>> waiting_ ABSL_GUARDED_BY(mutex_);
   std::shared_ptr<EventLoop::Timer> timer_ ABSL_GUARDED_BY(mutex_);
   absl::Duration timer_at_ ABSL_GUARDED_BY(mutex_);
   bool closed_ ABSL_GUARDED_BY(mutex_) = false;
 
-  AddressKeeper addresses_;  // last: it calls back into everything above
+  AddressKeeper addresses_;  // Declared last, because its callback uses the members above.
 };
 
 }  // namespace holdfast::internal

@@ -42,8 +42,9 @@ bool PointsIntoGrpc(const void* pointer) {
          target.dli_fbase == library.dli_fbase;
 }
 
-// gRPC registers its wakeup descriptor with the address of one of its global variables. Each line
-// of the kernel's list is like "tfd: 4 events: 80000019 data: 7f52283a1c08 ...".
+// Recognizes gRPC's epoll instance by its wakeup descriptor, which gRPC registers with the address
+// of one of its global variables. Each line of the kernel's list looks like "tfd: 4 events:
+// 80000019 data: 7f52283a1c08 ...".
 std::optional<GrpcPoller> GrpcPollerAt(const std::string& epoll) {
   int number = -1;
   if (KindOfDescriptor(epoll) != "anon_inode:[eventpoll]" || !absl::SimpleAtoi(epoll, &number))
@@ -75,7 +76,7 @@ std::optional<GrpcPoller> FindGrpcPoller() {
   return std::nullopt;
 }
 
-// Returns false if the number is in use.
+// Opens a placeholder descriptor with this number. Returns false if the number is in use.
 bool OccupyDescriptor(int number) {
   const int some = eventfd(0, EFD_CLOEXEC);
   if (some == number) return true;
@@ -85,7 +86,8 @@ bool OccupyDescriptor(int number) {
   return copy == number;
 }
 
-// What gRPC kept when it last shut down, in this process or in an ancestor. It is never freed.
+// The descriptors that gRPC kept when it last shut down, in this process or in an ancestor. The
+// object is never freed.
 std::atomic<const GrpcPoller*> kept_poller = nullptr;
 
 }  // namespace

@@ -1,15 +1,18 @@
-// gRPC 1.51 keeps its epoll instance and its wakeup descriptor after it has shut down. A forked
-// child would share them with its parent and its siblings, would get their events, and would crash
-// on the pointers in them. Current releases close both, and then these functions do nothing.
+// Works around a problem of gRPC 1.51 with fork(). That release keeps its poller, an epoll instance
+// and a wakeup descriptor, open after it has shut down. A forked child would share them with its
+// parent and its siblings, receive their events, and crash on the pointers in those events. Current
+// releases close both descriptors, and then these functions do nothing.
 #pragma once
 
 namespace holdfast::internal {
 
-// Notes their numbers for the children of this process. REQUIRES: gRPC has shut down.
+// Records the numbers of the two descriptors for the children of this process.
+// REQUIRES: gRPC has shut down.
 void RememberGrpcPoller();
 
-// Puts new ones in their place, if this process has inherited them. Returns false if it has closed
-// them, as a daemon does, and has used one of their numbers again.
+// Replaces the descriptors with new ones under the same numbers, if this process has inherited
+// them. Returns false if the process has closed them, as a daemon does, and has reused one of their
+// numbers.
 // REQUIRES: gRPC is not running, and has not run in this process since the fork.
 bool ReplaceInheritedGrpcPoller();
 

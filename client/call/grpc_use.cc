@@ -34,25 +34,25 @@
 namespace holdfast::internal {
 namespace {
 
-// What a client says to the store at its end is given so long.
+// How long the requests that a client sends while it closes may take before they are cancelled.
 constexpr auto kLastWordsMax = std::chrono::milliseconds(250);
-// Calls that were cancelled end within moments. If one does not, gRPC lives on, and a child forked
-// later is refused.
+// How long to wait for cancelled calls, which normally end almost immediately. If one does not,
+// gRPC keeps running, and a child that is forked later cannot open a client.
 constexpr auto kCallsEndMax = std::chrono::seconds(2);
 
 // gRPC outlives the last client until its timers have fired and its threads have ended. That
 // usually takes at most 100 ms, and closing the client waits for it.
 constexpr auto kCloseWaitMax = std::chrono::milliseconds(250);
-// It can take longer: a connection's last timer runs for a second (client/call/rpc.cc), and a new
-// thread in the pool of gRPC 1.51 sleeps for another second. Only a fork needs to wait for that.
-// The limit is for a service that began to use gRPC itself while the client was open.
+// The shutdown can take longer: a connection's last timer runs for a second (client/call/rpc.cc),
+// and a new thread in the pool of gRPC 1.51 sleeps for another second. Only a fork needs to wait
+// for that. The limit is for a service that began to use gRPC itself while the client was open.
 constexpr auto kForkWaitMax = std::chrono::seconds(3);
 constexpr auto kShutdownPollInterval = std::chrono::milliseconds(1);
 
 using Steady = std::chrono::steady_clock;
 constexpr Steady::time_point kNoWait = Steady::time_point::min();
 
-// Until when a fork waits for gRPC to end. It is kNoWait while a client is open.
+// The time until which a fork waits for gRPC to shut down. It is kNoWait while a client is open.
 std::atomic<Steady::time_point> fork_waits_until = kNoWait;
 // Whether a client has been closed since the last fork at which gRPC was shut down.
 std::atomic<bool> has_run = false;
@@ -104,8 +104,8 @@ void FinishAbseilSetup() {
   mutex.AwaitWithDeadline(absl::Condition(&never), absl::InfinitePast());
 }
 
-// A channel that goes nowhere (gRPC makes one where there are no credentials), and the one call
-// that makes gRPC count it among those with callbacks.
+// Keeps gRPC's callback threads alive. It holds a channel that connects nowhere, which gRPC creates
+// when there are no credentials. One call on it makes gRPC count it as a user of callbacks.
 class CallbackThreads {
  public:
   CallbackThreads() : stub_(grpc::CreateChannel("", nullptr)) {
@@ -113,7 +113,7 @@ class CallbackThreads {
     stub_.async()->Range(&context_, &request_, &response_,
                          [this](const grpc::Status&) { done_.Notify(); });
   }
-  // REQUIRES: on none of these threads.
+  // REQUIRES: the caller is not one of the callback threads.
   ~CallbackThreads() { done_.WaitForNotification(); }
 
  private:
@@ -126,14 +126,16 @@ class CallbackThreads {
 
 const uint64_t loaded_in = ProcessGeneration();
 
-// What one process has of gRPC through this library. A child never touches its parent's, but for
-// `process` and `alive`: a thread that is not there may have held the lock.
+// The state of this library's use of gRPC in one process. A forked child reads only `process` and
+// `alive` of its parent's object, because the lock may be held by a thread that does not exist in
+// the child.
 class Life {
  public:
   const uint64_t process = ProcessGeneration();
   std::atomic<bool> alive = false;
 
-  // Before the first client. Returns false if gRPC cannot have its descriptors.
+  // Call this before opening a client. Returns false if gRPC's inherited descriptors cannot be
+  // replaced.
   bool Prepare() {
     const std::lock_guard lock(mutex_);
     is_prepared_ = is_prepared_ || process == loaded_in || grpc_is_initialized() != 0 ||
@@ -166,7 +168,8 @@ class Life {
     if (--clients_ > 0) return;
     has_run = true;
     if (channels_ == 0) threads_ = nullptr;
-    // In this call, and not on a thread of gRPC's own: whoever forks next finds nothing of it.
+    // Shuts down synchronously instead of on a gRPC thread, so that a later fork finds nothing
+    // running.
     grpc_shutdown_blocking();
     if (threads_ == nullptr) {
       const Steady::time_point now = Steady::now();
@@ -202,15 +205,17 @@ class Life {
   std::condition_variable calls_end_;
   int clients_ = 0;
   bool is_prepared_ = false;
-  bool shared_ = false;     // with others, since before the first client
+  bool shared_ = false;  // Other code was using gRPC before the first client opened.
   bool maybe_own_ = false;  // gRPC may only have been shutting down after an earlier client.
-  int channels_ = 0;        // whose calls end in callbacks
-  std::vector<std::weak_ptr<grpc::ClientContext>> calls_;  // at most twice those under way
+  int channels_ = 0;  // Counts the channels whose calls complete through callbacks.
+  // At most twice as many entries as there are calls in flight.
+  std::vector<std::weak_ptr<grpc::ClientContext>> calls_;
   size_t look_at_ = 1;
   std::unique_ptr<CallbackThreads> threads_;
 };
 
-// This process's; null: it inherited one that was alive. Never freed: threads may outlive main().
+// Returns the state of this process, or null if it was forked while gRPC was running. The object is
+// never freed, because threads may outlive main().
 Life* TheLife() {
   static std::atomic<Life*> newest = nullptr;
   Life* life = newest.load();
@@ -227,13 +232,13 @@ Life* TheLife() {
   has_run = false;
 });
 
-// Debian's Abseil looks for deadlocks under one lock of the whole process, at each use of any
-// mutex. If a thread holds it at a fork, the child would wait for it for good.
+// Debian's Abseil takes a process-wide lock for deadlock detection whenever any mutex is used. If a
+// thread holds that lock during a fork, the child would wait for it forever.
 [[maybe_unused]] const int spares_children = pthread_atfork(
     nullptr, nullptr, [] { absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore); });
 
-// Whether somebody else's gRPC (a server of the service's own, say) was alive at the fork that made
-// this process: it is then said to be there, and none of its threads is.
+// Returns true if other code, such as the service's own server, was using gRPC when this process
+// was forked. gRPC then reports that it is initialized, but none of its threads exists.
 bool InheritedFromOthers() {
   if (loaded_in == ProcessGeneration() || grpc_is_initialized() == 0) return false;
   std::error_code error;

@@ -1,14 +1,16 @@
-// gRPC in this process, for as long as a client needs it: from before a client's first channel
-// until the last client's end, which takes all of gRPC's threads with it.
+// Manages the lifetime of gRPC in this process. gRPC is initialized before the first client creates
+// a channel, and is shut down, with all its threads, when the last client is closed.
 //
-// Why it has an end: gRPC does not survive a fork(). Its threads stay in the parent, a lock may
-// stay locked, and the child's epoll instance is the parent's own: a child that uses it hangs or
-// aborts, and can make the parent abort. (gRPC's fork handlers ask that no thread be inside gRPC,
-// which those of a client always are.) So a process forked while gRPC was alive never gets a
-// client; one forked after the last client was closed does. If gRPC is still ending at that time,
-// the fork waits for it.
+// The shutdown is needed because gRPC does not survive a fork(). Its threads stay in the parent, a
+// lock may stay locked, and the child shares the parent's epoll instance. A child that uses it
+// hangs or aborts, and can make the parent abort. gRPC's own fork handlers do not help: they
+// require that no thread is inside gRPC, and a client's threads always are.
 //
-// Threads: all of it from any thread.
+// A process that was forked while gRPC was running therefore cannot open a client. One that was
+// forked after the last client was closed can. If gRPC is still shutting down at that time, fork()
+// waits for it.
+//
+// Everything here is thread-safe.
 #pragma once
 
 #include <memory>
@@ -20,10 +22,12 @@
 
 namespace holdfast::internal {
 
-// A client's share; its first member, so that it goes last.
+// Keeps gRPC running for one client. It must be the client's first member, so that it is destroyed
+// last.
 class GrpcUse {
  public:
-  // FAILED_PRECONDITION, and what to do: this process came of a fork() that gRPC did not survive.
+  // Returns FAILED_PRECONDITION, with advice, if this process was forked in a way that left gRPC
+  // unusable.
   static absl::Status Check();
 
   // REQUIRES: Check() is OK.
@@ -33,12 +37,14 @@ class GrpcUse {
   GrpcUse& operator=(const GrpcUse&) = delete;
 };
 
-// For a channel whose calls end in callbacks. gRPC 1.51 ends its callback threads with the
-// last channel that used them, and joins them on the thread that drops it: on one of themselves, if
-// a callback held the last reference. Here they live on until the last client has gone.
+// Wraps a channel whose calls complete through callbacks, and keeps gRPC's callback threads alive
+// until the last client is closed. Otherwise gRPC 1.51 would stop them with the last channel that
+// used them, and join them on the thread that releases that channel. If a callback held the last
+// reference, a thread would join itself.
 std::shared_ptr<grpc::Channel> WithCallbackThreads(std::shared_ptr<grpc::Channel> channel);
 
-// A call that nobody waits for: at the last client's end it is cancelled if it does not end soon.
+// Registers a call that no caller waits for. When the last client is closed, the call is cancelled
+// unless it finishes soon.
 void CancelAtEnd(const std::shared_ptr<grpc::ClientContext>& call);
 
 }  // namespace holdfast::internal

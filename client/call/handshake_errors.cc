@@ -73,7 +73,8 @@ std::optional<std::string> LikelyCause(const Endpoint& endpoint, const TlsMateri
                        WhyNotLetIn(files, material.identity));
   }
   if (!WasHungUpOn(said)) return std::nullopt;
-  // In TLS 1.3 a client's certificate is refused after the client has finished its handshake.
+  // In TLS 1.3, the server rejects a client certificate after the client has finished its
+  // handshake.
   return fmt::format(
       "the server closed the connection; {}. Or the port does not speak TLS: see the server's log",
       WhyNotLetIn(files, material.identity));

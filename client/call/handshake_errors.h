@@ -1,9 +1,11 @@
-// Why a connection that was made did not come into use, in words that say what to do.
+// Explains failed TLS and HTTP/2 handshakes, in messages that say what to do.
 //
-// gRPC tells little: not why a certificate was not trusted, and nothing of the alert by which a
-// server refuses ours. So the cause is the likely one, by its text and what is known of our own
-// files. Whether a request was sent is never judged by it (RpcReply::sent).
-// Threads: any; no file is read.
+// gRPC reports little: it does not say why it distrusted a certificate, or with which alert a
+// server rejected the client's. These functions therefore infer the likely cause from gRPC's
+// message and from the client's own certificate files. The result never decides whether a request
+// was sent (see RpcReply::sent).
+//
+// The functions are thread-safe, and read no file.
 #pragma once
 
 #include <optional>
@@ -14,10 +16,11 @@
 
 namespace holdfast::internal {
 
-// `said`: the text of a call that failed. nullopt: it is of something else.
+// `message` is the error message of a failed call. Returns nullopt if it is not about a handshake.
 std::optional<std::string> ExplainHandshake(const Endpoint& endpoint, std::string_view said);
 
-// Whether that is an explanation of a TLS handshake on which a server has spent work.
+// Returns true if `explained`, a result of ExplainHandshake, describes a TLS handshake on which a
+// server has spent work.
 bool IsFailedHandshake(std::string_view explained);
 
 }  // namespace holdfast::internal

@@ -48,7 +48,7 @@ bool Logins::has_secret() const {
 }
 
 void Logins::Renew(uint64_t refused, std::optional<size_t> first, Done done) {
-  // Before the lock, which every call takes.
+  // The file is read before taking the lock, because every call needs that lock.
   const absl::StatusOr<LoginSecret> read = ReadLoginSecret(credentials_);
   absl::ReleasableMutexLock lock(&mutex_);
   std::optional<absl::Status> answer;
@@ -72,7 +72,7 @@ bool Logins::TakeIfNew(const absl::StatusOr<LoginSecret>& read) {
   file_problem_ = read.status();
   if (!read.ok()) return false;
   if (tried_.secret != nullptr && tried_.secret->Reveal() == read->secret->Reveal()) return false;
-  // Nothing has been said against this one.
+  // Earlier failures do not apply to the new secret.
   tried_ = *read;
   failure_ = absl::OkStatus();
   rests_until_ = -absl::InfiniteDuration();
@@ -87,7 +87,8 @@ std::optional<absl::Status> Logins::AnswerNow(const absl::StatusOr<LoginSecret>&
   }
   if (Now() < rests_until_) return rests_for_;
   if (!tried_.user.empty()) return std::nullopt;
-  // Another object for the same token too: a stream from before auth was turned on is nobody's.
+  // Creates a new object even for the same token, because a stream that was opened before auth was
+  // enabled has no user and must be replaced.
   Succeed(std::make_shared<const base::Secret>(*tried_.secret));
   return absl::OkStatus();
 }
@@ -96,7 +97,8 @@ void Logins::Ask(const LoginSecret& login, std::optional<size_t> first) {
   CallSpec spec;
   spec.what = {.verb = "The login of", .key = ShortText(login.user)};
   spec.method = Method::kAuthenticate;
-  spec.rungs = {{.linearizable = false}};  // Auth L1: any member, with a leader or without
+  // Any member can serve a login, with or without a leader (Auth L1).
+  spec.rungs = {{.linearizable = false}};
   spec.deadline = kDeadline;
   spec.first_endpoint = first;
   spec.encode = [login](const Rung&) {
@@ -126,7 +128,7 @@ void Logins::OnAnswer(const absl::Status& status, AuthToken token) {
   if (status.ok() || SaysAuthIsOff(status)) {
     Succeed(std::move(token));
   } else if (TakeIfNew(read)) {
-    // Whoever came after the file was replaced must not fail for the password before it.
+    // A caller that arrived after the file was replaced must not fail because of the old password.
     ++failed_;
     lock.Release();
     return Ask(*read, std::nullopt);
@@ -134,10 +136,12 @@ void Logins::OnAnswer(const absl::Status& status, AuthToken token) {
              absl::IsPermissionDenied(status)) {
     Rest(absl::UnauthenticatedError(status.message()));
   } else if (absl::IsUnauthenticated(failure_)) {
-    // Servers hold back what they have refused before: silence takes no refusal back.
+    // Servers delay their response to a password that they have rejected before, so a missing
+    // response does not cancel the earlier rejection.
     Rest(failure_);
   } else if (absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status)) {
-    // An outage. The retry budget bounds the load; a rest would only hide its end.
+    // This is an outage. The retry budget limits the load, and a back-off would only delay the
+    // recovery.
     failure_ = status;
     ++failed_;
   } else {
@@ -151,7 +155,7 @@ void Logins::OnAnswer(const absl::Status& status, AuthToken token) {
 
 absl::Status Logins::OnUseless(const std::string& said) {
   const absl::MutexLock lock(&mutex_);
-  // A hundred calls that fail together are one failure.
+  // Calls that fail together count as one failure.
   if (Now() < rests_until_) return rests_for_;
   Rest(absl::UnauthenticatedError(fmt::format(
       "The store rejects the token: {}. {}", said,
@@ -172,7 +176,7 @@ void Logins::Rest(absl::Status why) {
                                    base::Message(why), base::Message(file_problem_)));
   }
   const absl::Duration now = Now();
-  // By time, and not by a login that works: its token may be refused again.
+  // Time resets the back-off. A successful login does not, because its token may be rejected again.
   if (now > rests_until_ + kRestMax) rests_ = 0;
   rests_until_ = now + FullJitter({.base = kRestFirst, .cap = kRestMax}, rests_++, rng_);
   failure_ = rests_for_ = std::move(why);

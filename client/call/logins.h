@@ -1,10 +1,13 @@
-// The token of one client, for all its calls, streams and mirrors (Auth C1 to C3).
+// Logs a client in, and holds the auth token that all its calls, streams and mirrors share (Auth C1
+// to C3).
 //
-// Nothing here runs by itself: whoever is refused asks for a new login, and all who ask meanwhile
-// share it. A refused token stays in use until there is another, for a refusal is no proof: when a
-// store that refused everybody is mended, calls work at once, however long the logins rest.
+// There is no background renewal. A caller whose token is rejected asks for a new login, and all
+// callers that ask in the meantime share that login. A rejected token stays in use until there is a
+// new one, because the rejection may be the store's fault. When a store that rejected every client
+// is fixed, calls thus work immediately, even while logins are backing off.
 //
-// Memory: who waits is kept until the login ends, within kDeadline. Threads: any.
+// A waiting callback is kept until the login ends, which takes at most kDeadline. All methods are
+// thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -29,32 +32,36 @@ class Dispatcher;
 
 class Logins {
  public:
-  // After a refusal the same secret is not tried for up to so long: doubling, full jitter.
+  // The back-off before a rejected secret is tried again. It doubles, with full jitter.
   static constexpr absl::Duration kRestFirst = absl::Seconds(1);
   static constexpr absl::Duration kRestMax = absl::Seconds(60);
-  // Of one login, over all endpoints: longer than a server holds back a refusal (Auth L6).
+  // The deadline of one login across all endpoints. It is longer than the time for which a server
+  // delays a rejection (Auth L6).
   static constexpr absl::Duration kDeadline = absl::Seconds(35);
 
   struct Pass {
-    // Null: the store has auth turned off. Before the first login it is one that no store takes:
-    // without any, this client would be taken for whom its certificate names.
+    // Null if the store has auth disabled. Before the first login it is a placeholder that no store
+    // accepts, because a request without a token would run as the user of the client certificate.
     AuthToken token = nullptr;
-    uint64_t number = 0;  // of the login that gave it; 0: none has yet
+    uint64_t number = 0;  // The number of the login that returned the token, or 0 before the first.
   };
-  // OK: there is a newer pass. UNAUTHENTICATED: these credentials give none. Else: nobody knows.
+  // Receives the result of Renew. OK means that there is a newer token, and UNAUTHENTICATED that
+  // these credentials cannot get one. Any other code leaves that question open.
   using Done = absl::AnyInvocable<void(const absl::Status&) &&>;
 
-  // `dispatcher` owns this. REQUIRES: credentials.given().
+  // `dispatcher` owns this object. REQUIRES: credentials.given().
   Logins(Dispatcher* dispatcher, Credentials credentials, uint64_t seed);
 
   Pass pass() const;
-  // Gets a pass in the place of number `refused`; asks the endpoint `first` first. `done` runs
-  // once: inside this, or on the loop's thread.
+  // Gets a token to replace the one whose number is `rejected`, and tries the endpoint `first`
+  // before the others. `done` runs once, either inside this call or on the event loop's thread.
   void Renew(uint64_t refused, std::optional<size_t> first, Done done);
-  // A pass that was just got was refused too: as a login that failed. Returns what to tell.
+  // Reports that the store has also rejected a token that was just obtained, which counts as a
+  // failed login. Returns the error for the caller.
   absl::Status OnUseless(const std::string& said);
-  absl::Status failure() const;  // of the last login
-  // False: the file was never readable, so no store has had a word on these credentials.
+  absl::Status failure() const;  // The error of the last login, or OK.
+  // Returns false if the secret's file has never been readable, so that no store has seen these
+  // credentials.
   bool has_secret() const;
 
   void DumpTo(std::string* out) const;
@@ -62,7 +69,7 @@ class Logins {
 
  private:
   bool TakeIfNew(const absl::StatusOr<LoginSecret>& read) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  // What Renew is answered without asking anybody; nullopt: it takes a login.
+  // Returns the result of Renew if it needs no request, or nullopt if it needs a login.
   std::optional<absl::Status> AnswerNow(const absl::StatusOr<LoginSecret>& read)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Ask(const LoginSecret& login, std::optional<size_t> first);
@@ -77,13 +84,13 @@ class Logins {
   mutable absl::Mutex mutex_;
   base::Rng rng_ ABSL_GUARDED_BY(mutex_);
   Pass pass_ ABSL_GUARDED_BY(mutex_);
-  std::vector<Done> waiting_ ABSL_GUARDED_BY(mutex_);  // not empty: a login is under way
-  LoginSecret tried_ ABSL_GUARDED_BY(mutex_);          // the last that could be read
+  std::vector<Done> waiting_ ABSL_GUARDED_BY(mutex_);  // Not empty while a login is in flight.
+  LoginSecret tried_ ABSL_GUARDED_BY(mutex_);  // The last secret that could be read.
   absl::Status file_problem_ ABSL_GUARDED_BY(mutex_);
   absl::Status failure_ ABSL_GUARDED_BY(mutex_);
   absl::Status rests_for_ ABSL_GUARDED_BY(mutex_);
   absl::Duration rests_until_ ABSL_GUARDED_BY(mutex_) = -absl::InfiniteDuration();
-  int rests_ ABSL_GUARDED_BY(mutex_) = 0;  // in a row
+  int rests_ ABSL_GUARDED_BY(mutex_) = 0;  // Counts consecutive back-offs.
   uint64_t failed_ ABSL_GUARDED_BY(mutex_) = 0;
 };
 

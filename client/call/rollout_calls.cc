@@ -59,7 +59,7 @@ void Overrule(Dispatcher& dispatcher, v1::SteerRequest order, const WriteOptions
   spec.deadline = options.deadline;
   auto finish = [written = std::move(written), done = std::move(done)](
                     const absl::StatusOr<v1::SteerResponse>& response) mutable {
-    // etcd and members up to release 0.13.0 do not know this order.
+    // etcd and members up to release 0.13.0 do not support this action.
     if (response.ok() || absl::IsUnimplemented(response.status()) ||
         absl::IsInvalidArgument(response.status())) {
       return std::move(done)(std::move(written));

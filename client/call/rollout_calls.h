@@ -1,5 +1,6 @@
-// The library's calls of the Rollouts service (docs/internals/rollouts.md). They need no write
-// session, because it does no harm to make one twice.
+// The library's calls to the Rollouts service, which tries a change on a few mirrors before it
+// commits it (docs/internals/rollouts.md). They need no write session, because they are safe to
+// repeat.
 #pragma once
 
 #include <cstdint>
@@ -10,12 +11,14 @@
 
 namespace holdfast::internal {
 
+// Proposes a change, and passes the id of its rollout to `done`.
 void Propose(Dispatcher& dispatcher, const std::vector<Op>& changes, const ProposeOptions& options,
              Done<uint64_t> done);
 
-// Rollout S14: a pushed deletion of a key that does not exist writes nothing, so it would not stop
-// a rollout that adds the key, or a revert that brings it back. These return a callback for the
-// pushed write, which stops such rollouts before it calls `done`.
+// These wrap the callback of a push, which is an emergency write that bypasses staging. Pushing the
+// deletion of a key that does not exist writes nothing, so it would not stop a rollout that adds
+// the key, or a revert that restores it. The returned callback stops such rollouts before it calls
+// `done` (Rollout S14).
 Done<WriteResult> ThenOverruleRollouts(Dispatcher& dispatcher, const RangeQuery& deleted,
                                        const WriteOptions& options, Done<WriteResult> done);
 Done<TxnResult> ThenOverruleRollouts(Dispatcher& dispatcher, const Txn& txn,

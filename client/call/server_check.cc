@@ -9,7 +9,7 @@
 namespace holdfast::internal {
 namespace {
 
-// Debian's level for TLS, which asks for RSA of 2048 bits and SHA-256.
+// Debian's OpenSSL security level for TLS, which requires 2048-bit RSA and SHA-256.
 constexpr int kSecurityLevel = 2;
 
 struct FreeChain {
@@ -46,8 +46,9 @@ bool LeadsToRoot(const Chain& chain, const Chain& roots) {
   return X509_verify_cert(verification.get()) == 1;
 }
 
-// It also accepts what gRPC does: a name with a final dot, an address that is listed as a name, and
-// the common name of a certificate that has no subjectAltName, unless `host` is an address.
+// Returns true if the certificate is valid for `host`. It also accepts what gRPC accepts: a name
+// with a final dot, an IP address that is listed as a name, and the common name of a certificate
+// without a subjectAltName, unless `host` is an IP address.
 bool IsServerFor(X509* certificate, const std::string& host) {
   const auto has_name = [&](unsigned rules) {
     return X509_check_host(certificate, host.data(), host.size(), rules, nullptr) == 1;
@@ -69,7 +70,7 @@ bool NeedsOwnServerCheck(const TlsMaterial& material, std::string_view host) {
 }
 
 absl::Status CheckServer(std::string_view roots, std::string_view chain, const std::string& host) {
-  ERR_set_mark();  // gRPC would take our errors for its own.
+  ERR_set_mark();  // Otherwise gRPC would mistake our OpenSSL errors for its own.
   const Chain shown = ChainIn(chain);
   absl::Status status;
   if (!LeadsToRoot(shown, ChainIn(roots))) {

@@ -1,7 +1,7 @@
-// Verifies a server's certificate in the two cases in which gRPC rejects what etcd's clients and
-// the members accept (TLS T15).
+// Verifies a server's TLS certificate with OpenSSL. It replaces gRPC's verification in the two
+// cases in which gRPC rejects a certificate that etcd's clients and the members accept (TLS T15).
 //
-// Threads: any.
+// The functions are thread-safe.
 #pragma once
 
 #include <string>
@@ -12,11 +12,13 @@
 
 namespace holdfast::internal {
 
-// True if two trusted CAs have one name, or if a wildcard such as `*.etcd` could cover `host`.
+// Returns true in those two cases: two trusted CAs have the same name, or a wildcard such as
+// `*.etcd` could cover `host`.
 bool NeedsOwnServerCheck(const TlsMaterial& material, std::string_view host);
 
-// `roots` and `chain` are PEM, with the server's own certificate first in `chain`. The errors have
-// gRPC's words, which handshake_errors.cc explains.
+// Checks that `chain` leads to one of `roots` and is valid for `host`. Both are PEM, with the
+// server's own certificate first in `chain`. The errors use gRPC's messages, so that
+// handshake_errors.cc can explain them.
 absl::Status CheckServer(std::string_view roots, std::string_view chain, const std::string& host);
 
 }  // namespace holdfast::internal

@@ -1,5 +1,5 @@
-// Owned bytes that need no allocation at the length of an ordinary key. With thousands of calls in
-// flight, each allocation that a call keeps costs a cache miss when the call ends.
+// An owned string that needs no allocation up to the length of a typical key. With thousands of
+// calls in flight, each allocation that a call keeps costs a cache miss when the call ends.
 #pragma once
 
 #include <array>
@@ -14,8 +14,8 @@ class ShortText {
  public:
   static constexpr size_t kInlineBytes = 48;
 
-  // Holds no text, not even an empty one. In a std::optional, GCC 12 would warn that long_ may be
-  // uninitialized.
+  // Creates an object without a value, which differs from an empty string. std::optional is not
+  // used for this, because GCC 12 would warn that long_ may be uninitialized.
   ShortText() = default;
   explicit ShortText(std::string_view text) : has_value_(true) {
     if (text.size() <= kInlineBytes) {
@@ -33,7 +33,7 @@ class ShortText {
  private:
   bool has_value_ = false;
   std::array<char, kInlineBytes> inline_ = {};
-  size_t size_ = 0;  // of inline_
+  size_t size_ = 0;  // The bytes used in inline_.
   std::shared_ptr<const std::string> long_;
 };
 

@@ -9,7 +9,7 @@ std::shared_ptr<SteadyTimers> SteadyTimers::Shared() {
   struct Place {
     absl::Mutex mutex;
     std::weak_ptr<SteadyTimers> timers ABSL_GUARDED_BY(mutex);
-    pid_t process ABSL_GUARDED_BY(mutex) = 0;  // a child has no thread of its parent's
+    pid_t process ABSL_GUARDED_BY(mutex) = 0;  // A forked child does not inherit the thread.
   };
   static auto* const place = new Place;
   absl::MutexLock lock(&place->mutex);
@@ -43,7 +43,7 @@ SteadyTimers::Id SteadyTimers::After(absl::Duration delay, Due due) {
 }
 
 bool SteadyTimers::Cancel(Id id) {
-  Due due;  // goes behind the lock: what it holds may call us
+  Due due;  // Destroyed after the lock is released, because its captures may call this class.
   absl::MutexLock lock(&mutex_);
   const auto it = timers_.find(id);
   if (it == timers_.end()) return false;

@@ -1,9 +1,10 @@
-// The timers of all clients of this process: one thread, which sleeps by the steady clock.
+// Runs the timers of all clients in this process on one thread, using the steady clock.
 //
-// gRPC's own timers do not fire for an hour when the wall clock is set back by one (base/steady.h),
-// and a library does not mend that for the whole process that it is a guest in. So whatever of ours
-// must happen in time is kept here, the deadlines of calls too.
-// Threads: all methods from any thread.
+// If the wall clock is set back by an hour, gRPC's own timers do not fire for an hour
+// (base/steady.h), and a library should not change that for the whole process. Everything in the
+// client that must happen on time therefore uses these timers, including the deadlines of calls.
+//
+// All methods are thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -23,20 +24,22 @@ namespace holdfast::internal {
 class SteadyTimers {
  public:
   using Due = absl::AnyInvocable<void() &&>;
-  using Id = std::pair<absl::Duration, uint64_t>;  // when, and which of those
+  using Id = std::pair<absl::Duration, uint64_t>;  // The due time and a sequence number.
 
-  // The thread lives for as long as anybody keeps this.
+  // Returns the process-wide instance. Its thread runs for as long as any reference exists.
   static std::shared_ptr<SteadyTimers> Shared();
 
   SteadyTimers();
-  ~SteadyTimers();  // REQUIRES: no timer is set; not on its thread
+  ~SteadyTimers();  // REQUIRES: no timer is pending, and the caller is not the timer thread.
   SteadyTimers(const SteadyTimers&) = delete;
   SteadyTimers& operator=(const SteadyTimers&) = delete;
 
-  // `due` runs once, on the timers' thread and under their lock: it is short, and calls nothing
-  // here. What it refers to is needed until Cancel() has returned, or it has run.
+  // Runs `callback` once after `delay`, on the timer thread and under its lock. The callback must
+  // be short, and must not call this class. Whatever it refers to must stay valid until it has run
+  // or Cancel() has returned.
   Id After(absl::Duration delay, Due due);
-  // True: it had not run, and will not. False: it has run to its end.
+  // Returns true if the callback has not run and will not run. Returns false if it has finished
+  // running.
   bool Cancel(Id id);
 
  private:
@@ -47,7 +50,7 @@ class SteadyTimers {
   bool stop_ ABSL_GUARDED_BY(mutex_) = false;
   uint64_t last_ ABSL_GUARDED_BY(mutex_) = 0;
   std::map<Id, Due> timers_ ABSL_GUARDED_BY(mutex_);
-  std::thread thread_;  // last: it uses everything above
+  std::thread thread_;  // Declared last, because the thread uses the members above.
 };
 
 }  // namespace holdfast::internal

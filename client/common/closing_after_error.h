@@ -1,12 +1,14 @@
-// Whether a client is being closed because its program has failed. It then says no farewell, so
-// that a rollout counts its mirrors as silent, like those of a crash (Rollout G3).
+// Indicates that a client is being closed because its program has failed. Such a client does not
+// report an orderly exit to the cluster, so a staged rollout counts its mirrors as unreachable, as
+// it does after a crash (Rollout G3).
 #pragma once
 
 #include <exception>
 
 namespace holdfast::internal {
 
-// True on a thread while it has one of these, and while an exception unwinds its stack.
+// OnThisThread() returns true while an instance exists on the calling thread, and while an
+// exception unwinds that thread's stack.
 class ClosingAfterError {
  public:
   ClosingAfterError() { ++Count(); }

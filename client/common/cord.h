@@ -1,4 +1,4 @@
-// Makes the payload of a status.
+// Creates the absl::Cord for a status payload.
 #pragma once
 
 #include <string_view>
@@ -8,8 +8,9 @@
 
 namespace holdfast::internal {
 
-// Cord's constructor for a temporary string is a template inside Abseil's library. Current clang
-// gives it another symbol name than gcc does, so calling it fails to link with an Abseil from gcc.
+// Use this instead of Cord's constructor for a temporary string, which is a template that is
+// instantiated inside Abseil's library. Current clang mangles its name differently from gcc, so a
+// call to it fails to link against an Abseil that gcc has built.
 inline absl::Cord CordOf(std::string_view text) { return absl::Cord(base::ToAbsl(text)); }
 
 }  // namespace holdfast::internal

@@ -17,17 +17,19 @@
 
 namespace holdfast::internal {
 
-// Of one descriptor. Never freed but used again: a child may be looking at any of them.
+// The registry entry of one descriptor. Slots are reused but never freed, because a forked child
+// may read any of them.
 struct Fd::Slot {
   std::atomic<int> fd = -1;
   std::atomic<bool> taken = true;
-  uint64_t process = 0;  // that opened it
-  Slot* next = nullptr;  // does not change once the slot is in the list
+  uint64_t process = 0;  // The ProcessGeneration that opened the descriptor.
+  Slot* next = nullptr;  // Does not change once the slot is in the list.
 };
 
 namespace {
 
-// A file is opened anew where a fork may have copied it; forks take milliseconds, and end.
+// Limits the attempts to reopen a file that a concurrent fork may have copied. A fork takes only
+// milliseconds.
 constexpr int kOpenTries = 10'000;
 
 std::atomic<Fd::Slot*> slots = nullptr;
@@ -36,7 +38,7 @@ std::atomic<uint64_t> forks_ended = 0;
 
 void BeforeFork() { ++forks_begun; }
 void AfterForkInParent() { ++forks_ended; }
-// Takes no lock: its holder may not be here.
+// Takes no lock, because the thread that holds it may not exist in the child.
 void AfterForkInChild() {
   forks_ended = forks_begun.load();
   for (Fd::Slot* slot = slots.load(); slot != nullptr; slot = slot->next) {
@@ -78,8 +80,8 @@ Fd Fd::Open(const std::string& path, int flags, mode_t mode) {
   bool copied = forks_begun != ended;
   Fd fd(open(path.c_str(), flags | O_CLOEXEC, mode));
   copied = copied || forks_begun != ended;
-  // A child that was forked between the opening and the note of it has the same open file. By the
-  // name under /proc the same file is opened once more, whatever became of its path.
+  // A child that was forked after open() but before the descriptor was registered shares the open
+  // file. Its name under /proc opens the same file again, even if its path has changed.
   const int again = (flags & ~(O_CREAT | O_EXCL | O_TRUNC | O_NOFOLLOW)) | O_CLOEXEC;
   for (int i = 0; copied && fd.valid() && i < kOpenTries; ++i) {
     sched_yield();
@@ -97,8 +99,8 @@ Fd Fd::Open(const std::string& path, int flags, mode_t mode) {
 Fd::~Fd() {
   if (slot_ == nullptr) return;
   const int fd = slot_->fd.load();
-  // A child forked from here on has the file, but no lock on it. (One that was made without fork's
-  // handlers must not take its parent's away.)
+  // Unlocks first, so that a child that is forked from here on gets the file without the lock. A
+  // child that was created without the fork handlers must not release its parent's lock.
   if (fd >= 0 && slot_->process == ProcessGeneration()) flock(fd, LOCK_UN);
   slot_->fd = -1;
   if (fd >= 0) close(fd);

@@ -1,10 +1,12 @@
-// File descriptors that stay in the process that opened them.
+// File descriptors that a forked child does not inherit.
 //
-// What a child gets by fork() is the same open file, with its flock(): a helper that outlives its
-// parent would keep the parent's part of a cache directory from its successor. O_CLOEXEC helps only
-// those that exec. So whatever is open here is closed in a child before fork() returns there.
+// After fork(), a child shares the parent's open files and their flock() locks. A child that
+// outlives its parent would thus keep the parent's locks in a cache directory, and block the
+// parent's successor. O_CLOEXEC helps only if the child calls exec. Every Fd is therefore closed in
+// the child before fork() returns there.
 //
-// Not in children made without fork's handlers (vfork, posix_spawn, a bare clone): these exec.
+// This does not apply to children that are created without the fork handlers (vfork, posix_spawn, a
+// bare clone), but those call exec.
 #pragma once
 
 #include <sys/types.h>
@@ -13,13 +15,13 @@
 
 namespace holdfast::internal {
 
-// Closed at the end of its life; invalid in a child that fork() made.
-// Threads: one at a time for each; a fork() on any other does not matter.
+// Owns a descriptor, and closes it in the destructor. In a forked child it is invalid. Only one
+// thread at a time may use an Fd, but other threads may fork at any time.
 class Fd {
  public:
   explicit Fd(int fd = -1);
-  // Close on exec. Invalid: errno says why. No child holds what is locked through it, not even one
-  // that is being forked meanwhile.
+  // Opens the file with O_CLOEXEC. If the result is invalid, errno has the reason. No child shares
+  // a lock that is taken through the descriptor, even if it is forked during this call.
   static Fd Open(const std::string& path, int flags, mode_t mode);
   ~Fd();
   Fd(Fd&& other) noexcept;

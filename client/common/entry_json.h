@@ -1,4 +1,5 @@
-// A record as JSON: what holdfastctl prints, and what the agent gives to a check.
+// The JSON form of a key-value record, which holdfastctl prints and the agent passes to a check
+// program.
 #pragma once
 
 #include <fmt/format.h>
@@ -9,7 +10,7 @@
 
 namespace holdfast::internal {
 
-// For an Entry or an EntryView.
+// `Record` is Entry or EntryView.
 template <class Record>
 nlohmann::json RecordJson(const Record& record, bool keys_only = false) {
   nlohmann::json out = {{"key", absl::Base64Escape({record.key.data(), record.key.size()})},

@@ -1,5 +1,9 @@
-// The newest decision (docs/internals/mirror.md, "Decisions") that any process of a cache directory
-// has begun to serve, until it has passed its probation. Threads: one at a time.
+// Stores the newest decision that any process of a disk cache directory has begun to serve, until
+// that decision has passed its probation. A decision is a write that deliberately corrects the
+// data: a push, the revert of a rollout, a rollback or an undo (docs/internals/mirror.md,
+// "Decisions").
+//
+// Only one thread at a time may use a DecisionFile.
 #pragma once
 
 #include <cstdint>
@@ -21,7 +25,7 @@ class DecisionFile {
   DecisionFile(const std::string& dir, std::string_view stem);
 
   Decision Read() const;
-  // Like a probation record, it is not synced.
+  // Does not sync the file, just as probation records are not synced.
   absl::Status Write(const Decision& decision) const;
   void Remove() const;
 

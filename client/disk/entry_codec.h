@@ -1,5 +1,5 @@
-// A record as the files of the disk cache hold it. `attributes` says whether the file's format has
-// a place for the expiry and the metadata.
+// Encodes and decodes a key-value record in the format of the disk cache's files. `attributes` says
+// whether the file's format includes the expiry and the metadata.
 #pragma once
 
 #include "client/disk/byte_codec.h"
@@ -7,7 +7,7 @@
 
 namespace holdfast::internal {
 
-// These two take an Entry or an EntryView.
+// In these two templates, `AnyEntry` is Entry or EntryView.
 template <class AnyEntry>
 bool HasAttributes(const AnyEntry& entry) {
   return entry.expires != 0 || !entry.metadata.empty();

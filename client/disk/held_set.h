@@ -1,5 +1,6 @@
-// The outline of a set of records that was served before (client/mirror/held_before.h), as a copy
-// on disk carries it too.
+// A summary of a snapshot that a mirror served earlier: its size and a sample of its keys. The
+// mirror's guards, which reject mass deletions and sudden growth, use the summaries to recognize a
+// revert (client/mirror/snapshot_history.h). Cache files store them too.
 #pragma once
 
 #include <cstddef>
@@ -10,20 +11,22 @@
 
 namespace holdfast::internal {
 
-// From when a set was served last: a bad change on Friday is still taken back on Monday.
+// How long a summary is kept after its snapshot was last served. A bad change on Friday can thus
+// still be reverted on Monday.
 inline constexpr absl::Duration kHeldBeforeFor = absl::Hours(72);
-// Outlines; the one that was served longest ago goes first.
+// The maximum number of summaries. The one that was served longest ago is dropped first.
 inline constexpr size_t kHeldBeforeMax = 8;
-// Keys that an outline tells apart. A set of more is judged by a sample, with an error of 2 %.
+// The maximum number of key hashes in a summary. A larger snapshot is compared by this sample, with
+// an error of 2 %.
 inline constexpr size_t kKeySampleMax = 512;
 struct HeldSet {
   size_t keys = 0;
-  size_t bytes = 0;  // of keys and values
-  // The smallest hashes of its keys, ascending; of all of them, up to kKeySampleMax.
+  size_t bytes = 0;  // The total size of keys and values.
+  // The smallest hashes of the snapshot's keys, at most kKeySampleMax, in ascending order.
   std::vector<uint64_t> sample = {};
-  // Past its probation, looked at by somebody, or the first there was.
+  // True if the snapshot passed its probation, was marked as good or accepted, or was the first.
   bool stood = false;
-  absl::Duration ago = {};  // how long it has no longer been served
+  absl::Duration ago = {};  // The time since it was last served.
 };
 
 }  // namespace holdfast::internal

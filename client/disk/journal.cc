@@ -14,7 +14,7 @@ namespace holdfast::internal {
 namespace {
 
 constexpr uint8_t kJournalFormat = 1;
-// For a change in which a record has an expiry or metadata.
+// Used for a change in which a record has an expiry or metadata.
 constexpr uint8_t kJournalFormatWithAttributes = 2;
 
 std::string EncodeChange(const JournalChange& change) {
@@ -55,7 +55,7 @@ std::optional<JournalChange> DecodeChange(std::string_view bytes) {
   return in.ok() ? std::optional(std::move(change)) : std::nullopt;
 }
 
-// The changes form a tree whose root is the generation. Returns the path to the newest set.
+// The changes form a tree whose root is the cache file. Returns the path to the newest snapshot.
 std::vector<JournalChange> PathFrom(const JournalPosition& generation,
                                     const std::vector<std::string>& records) {
   struct Node {
@@ -75,7 +75,7 @@ std::vector<JournalChange> PathFrom(const JournalPosition& generation,
       return change->after.store == at.store &&
              std::max(change->after.revision, change->refused_revision) > at.revision;
     };
-    // A digest can repeat: that of an empty set, and that of the same records in another store.
+    // A digest can repeat, for an empty snapshot or for the same records in another store.
     const JournalPosition& from = nodes[parent->second].change.after;
     const bool leads_elsewhere =
         change->after.store != from.store || change->after.digest != from.digest;
@@ -132,7 +132,7 @@ absl::Status Journal::Remove() {
 }
 
 void ApplyChanges(const std::vector<JournalChange>& changes, std::vector<Entry>* entries) {
-  std::map<std::string_view, const Entry*> newest;  // Null: the key is deleted.
+  std::map<std::string_view, const Entry*> newest;  // Null if the key is deleted.
   for (const JournalChange& change : changes) {
     for (const Entry& entry : change.put) newest[entry.key] = &entry;
     for (const std::string& key : change.deleted) newest[key] = nullptr;

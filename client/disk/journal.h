@@ -1,11 +1,12 @@
-// The changes that a mirror has served and that no generation holds yet
-// (docs/internals/disk-cache.md, "The journal"). Each is appended before it is served, so that a
-// crash cannot undo a revocation.
+// The journal of a disk cache holds the changes that a mirror has served but that are not in a
+// cache file yet (docs/internals/disk-cache.md, "The journal"). Each change is appended before it
+// is served, so that a crash cannot undo a revocation.
 //
-// A change names the digest of the set that it applies to. Processes that share the directory
-// can therefore append to one file, and a change is never applied to the wrong generation.
+// A change includes the digest of the snapshot that it applies to. Processes that share the
+// directory can therefore append to one file, and a change is never applied to the wrong cache
+// file.
 //
-// Threads: all.
+// Journal is thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -23,21 +24,21 @@
 
 namespace holdfast::internal {
 
-// Identifies a set of the store's records.
+// Identifies a snapshot of the store's records.
 struct JournalPosition {
   protocol::RecordDigest digest = {};
-  protocol::StoreId store = {};  // The file does not keep its time.
+  protocol::StoreId store = {};  // The journal does not store its `since_ms`.
   uint64_t revision = 0;
 };
 
 struct JournalChange {
   protocol::RecordDigest before = {};
   JournalPosition after = {};
-  bool other_history = false;  // The revisions before and after cannot be compared.
+  bool other_history = false;  // If true, the revisions before and after cannot be compared.
   std::vector<Entry> put = {};
   std::vector<std::string> deleted = {};
-  // Not 0: the set stays as it is, this revision was refused, and `withdrawn` adds to the keys
-  // that are no longer served.
+  // If this is not 0, the mirror rejected this revision. The records stay unchanged, and
+  // `withdrawn` lists further keys that the mirror no longer serves.
   uint64_t refused_revision = 0;
   std::vector<std::string> withdrawn = {};
 };
@@ -47,9 +48,9 @@ class Journal {
   Journal(const std::string& dir, std::string_view stem);
 
   absl::Status Append(const JournalChange& change);
-  // The changes that lead from `generation` to the newest set, in order.
+  // Returns the changes that lead from `cache_file` to the newest snapshot, in order.
   absl::StatusOr<std::vector<JournalChange>> ChangesAfter(const JournalPosition& generation);
-  // Keeps only those changes, and drops a damaged end.
+  // Keeps only the changes that ChangesAfter returns, and drops a damaged tail.
   absl::Status Trim(const JournalPosition& generation);
   absl::Status Remove();
 
@@ -58,7 +59,7 @@ class Journal {
   const RecordLog log_;
 };
 
-// REQUIRES: `entries` is sorted by key. It stays so.
+// Applies the changes to `entries`, which must be sorted by key and stays sorted.
 void ApplyChanges(const std::vector<JournalChange>& changes, std::vector<Entry>* entries);
 
 }  // namespace holdfast::internal

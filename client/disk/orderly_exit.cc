@@ -29,7 +29,7 @@ ExitActions& AllExitActions() {
 
 std::vector<std::function<void()>> TakeExitActions() {
   ExitActions& all = AllExitActions();
-  // In a forked child, the lock may belong to a thread that is not there.
+  // In a forked child, the lock may be held by a thread that does not exist there.
   for (int tries = 0; !all.mutex.try_lock(); absl::SleepFor(absl::Milliseconds(1))) {
     if (++tries == kExitLockTries) return {};
   }
@@ -60,7 +60,7 @@ AtOrderlyExit::~AtOrderlyExit() {
 }
 
 void PrepareOrderlyExit() {
-  // The files first, because a signal may end the process while an action waits.
+  // The files are removed first, because a signal may end the process while an action blocks.
   RemovedAtTermination::RemoveAll();
   for (const std::function<void()>& action : TakeExitActions()) action();
 }

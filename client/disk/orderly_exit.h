@@ -1,15 +1,16 @@
-// An exit with code 0 is no crash, even if a client is still open.
+// Detects an orderly exit, so that the disk cache does not mistake an exit with code 0 for a crash
+// when a client is still open.
 //
-// The library sees exit(), and a return from main(), by on_exit(). It cannot see _exit(), so a
-// program that calls that may call PrepareOrderlyExit first.
+// The library uses on_exit() to see exit() and a return from main(). It cannot see _exit(), so a
+// program may call PrepareOrderlyExit before that.
 #pragma once
 
 #include <functional>
 
 namespace holdfast::internal {
 
-// While this exists, an orderly exit of this process calls `action`, which must not wait for long.
-// A forked child does not call it. Threads: any.
+// While this object exists, an orderly exit of the process calls `action`, which must not block for
+// long. A forked child does not call it. The class is thread-safe.
 class AtOrderlyExit {
  public:
   explicit AtOrderlyExit(std::function<void()> action);
@@ -18,7 +19,8 @@ class AtOrderlyExit {
   AtOrderlyExit& operator=(const AtOrderlyExit&) = delete;
 };
 
-// Calls the actions, each only once, and removes the files of RemovedAtTermination.
+// Calls each registered action at most once, and removes the files that are registered with
+// RemovedAtTermination.
 void PrepareOrderlyExit();
 
 }  // namespace holdfast::internal

@@ -28,7 +28,7 @@ absl::StatusOr<RecordLog::Content> RecordLog::Read() const {
   const absl::StatusOr<Fd> fd = OpenFile(path_, O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
   if (absl::IsNotFound(fd.status())) return Content();
   if (!fd.ok()) return fd.status();
-  // Processes that append at the same moment may pass the limit together.
+  // Processes that append at the same moment may exceed the limit together.
   const auto bytes = base::ReadAll(fd->get(), path_, 2 * kRecordLogBytesMax, DiskError);
   if (!bytes.ok()) return bytes.status();
   Content content;
@@ -38,7 +38,7 @@ absl::StatusOr<RecordLog::Content> RecordLog::Read() const {
     const std::string_view record = in.Raw(size);
     content.whole = in.ok() && size > 0 && base::Crc32c(record) == crc;
     if (content.whole) content.records.emplace_back(record);
-    // After a power cut, an end that was not written yet may read as zeros.
+    // After a power failure, a tail that was not written yet may read as zeros.
     content.damaged = !content.whole && in.ok() && size > 0 && !in.at_end();
   }
   return content;

@@ -1,9 +1,11 @@
-// A small file of records that grows by appending and is rewritten to shrink.
+// A small append-only file of checksummed records, which is rewritten to shrink it.
 //
-// An append takes microseconds, because it goes only to the kernel's cache. It survives the end of
-// the process at once, and a power cut after Sync. Each record is `u32 length, u32 CRC32C, bytes`.
+// An append takes microseconds, because it only writes to the page cache. It survives a process
+// crash immediately, and a power failure after Sync. Each record is `u32 length, u32 CRC32C,
+// bytes`.
 //
-// Threads: the caller keeps Append, Replace and Remove apart. Errors: as in disk_file.h.
+// The caller must not run Append, Replace and Remove concurrently. The error codes are those of
+// disk_file.h.
 #pragma once
 
 #include <cstddef>
@@ -24,15 +26,16 @@ class RecordLog {
   explicit RecordLog(std::string path) : path_(std::move(path)) {}
 
   struct Content {
-    std::vector<std::string> records;  // Up to the first one that is cut off or damaged.
-    bool whole = true;                 // If not, no appended record is found until Replace.
-    bool damaged = false;              // More is wrong than an end that was cut off.
+    std::vector<std::string> records;  // The records before the first truncated or corrupt one.
+    // If false, records that are appended later cannot be read until Replace is called.
+    bool whole = true;
+    bool damaged = false;  // True if the file is corrupt, and not just truncated.
   };
-  // A missing file is empty.
+  // Reads all records. A missing file counts as empty.
   absl::StatusOr<Content> Read() const;
-  // ResourceExhausted also if the file would exceed kRecordLogBytesMax.
+  // Also returns ResourceExhausted if the file would exceed kRecordLogBytesMax.
   absl::Status Append(std::string_view record) const;
-  // Atomic. Without records it removes the file.
+  // Replaces the contents atomically. Without records, it removes the file.
   absl::Status Replace(const std::vector<std::string>& records) const;
   absl::Status Remove() const;
   absl::Status Sync() const;

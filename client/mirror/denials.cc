@@ -22,7 +22,7 @@ bool Denials::Meant() const {
     if (LongEnough(run)) due = std::max(due, std::optional(run->first + after_));
   }
   return due.has_value() && std::ranges::all_of(members_, [&](const std::optional<Run>& run) {
-           // Who was away an hour ago may be back.
+           // An unreachable member counts only if it was tried recently, because it may be back.
            return LongEnough(run) ||
                   (run.has_value() && run->said == Said::kNothing && run->last >= due);
          });

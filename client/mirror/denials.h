@@ -1,8 +1,11 @@
-// When a denial of one prefix counts as meant (Policy::ForgetWhenDenied): every member that can be
-// reached has said so by fresh rights, each time that it was asked, for the whole time.
+// Decides when a mirror should believe that its access to a prefix was really revoked, so that it
+// deletes its data (Policy::ForgetWhenDenied). That is the case once every reachable member has
+// denied every request, based on fresh permission data, for the whole duration `after`.
 //
-// Only what was heard counts. Time in which a member was away, or could not prove its rights, is
-// none of it: that member begins anew. Pure: time comes in. Threads: one.
+// Only received responses count. If a member was unreachable or could not prove that its permission
+// data was fresh, its duration starts again.
+//
+// The class reads no clock, and is not thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -16,23 +19,24 @@ namespace holdfast::internal {
 class Denials {
  public:
   enum class Said {
-    kNothing,  // it cannot be reached
-    kUnsure,   // by rights that may be old
+    kNothing,  // The member cannot be reached.
+    kUnsure,  // It rejected the request, but its permission data may be stale.
     kDenied,
   };
 
   Denials(size_t members, absl::Duration after) : after_(after), members_(members) {}
 
   void Note(size_t member, Said said, absl::Duration now);
-  // Any member's yes.
+  // Forgets all responses. Call it when any member grants access.
   void Clear();
 
+  // Returns true if the members have denied access for long enough.
   bool Meant() const;
-  // Whether more can be learned from the others now than from this one.
+  // Returns true if asking the other members would reveal more than asking this one again.
   bool WorthLeaving(size_t member) const;
 
  private:
-  struct Run {  // of the same answer
+  struct Run {  // Consecutive equal responses.
     Said said;
     absl::Duration first;
     absl::Duration last;
@@ -40,7 +44,7 @@ class Denials {
   bool LongEnough(const std::optional<Run>& run) const;
 
   absl::Duration after_;
-  std::vector<std::optional<Run>> members_;  // nullopt: not asked yet
+  std::vector<std::optional<Run>> members_;  // nullopt if the member has not been asked yet.
 };
 
 }  // namespace holdfast::internal

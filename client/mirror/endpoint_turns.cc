@@ -7,7 +7,7 @@ namespace holdfast::internal {
 namespace {
 
 constexpr int kDoublingsMax = 20;
-constexpr double kBeatJitter = 0.1;  // of the beat, either way
+constexpr double kBeatJitter = 0.1;  // A share of the interval, in either direction.
 
 absl::Duration Doubled(absl::Duration first, int times) {
   return first * (int64_t{1} << std::min(times, kDoublingsMax));
@@ -28,7 +28,7 @@ absl::Duration EndpointTurns::Pause() {
   }
   const absl::Duration grown = Doubled(timing_.first, pauses_++);
   if (grown < timing_.away) return Jittered(grown);
-  // The first whole one sets this client's own beat.
+  // The first pause of full length is random, which sets this client's phase.
   if (grown < 2 * timing_.away) return Jittered(timing_.away);
   return timing_.away * (1 - kBeatJitter) + Jittered(timing_.away * (2 * kBeatJitter));
 }
@@ -57,7 +57,7 @@ EndpointTurns::Turn EndpointTurns::After(size_t endpoint, End end, absl::Duratio
     at_once_ = rests_.size() - 1;
     pauses_ = 0;
   } else if (end != End::kNobody) {
-    // Only once in a row: all of them may be behind.
+    // Skips the pause only once in a row, because all members may be behind.
     if (end == End::kBehind && rest.troubles == 0) HurryOnce();
     ++rest.troubles;
     LeaveAlone(rest, now);
@@ -65,7 +65,7 @@ EndpointTurns::Turn EndpointTurns::After(size_t endpoint, End end, absl::Duratio
     rest = {};
   }
   const absl::Duration at = now + Pause();
-  // The first that may be asked by then, else the one that may be asked soonest.
+  // Picks the first endpoint that is available by then, or else the one that is available soonest.
   Turn turn{.endpoint = endpoint, .wait = absl::InfiniteDuration()};
   for (size_t i = 1; i <= rests_.size(); ++i) {
     const size_t other = (endpoint + i) % rests_.size();

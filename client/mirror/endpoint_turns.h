@@ -1,15 +1,15 @@
-// Which endpoint a client's mirrors try next when they have no connection, and when. Pure: no
-// clock.
+// Decides which endpoint a client's mirrors try next when they have no connection, and when. It
+// reads no clock.
 //
-// Where nobody listens, an attempt costs the network one packet and its refusal, less than the
-// marks of a mirror that is well (Freshness W1). So it is made again within `away`, however long
-// the outage lasts, and the outage's end is noticed within that time. Each client keeps a beat of
-// its own, so that all of them come back spread over `away`, and not at once.
+// A refused connection costs only one packet and its refusal, which is less than the freshness
+// probes of a healthy mirror (Freshness W1). Such an attempt is therefore repeated within
+// `interval`, however long the outage lasts, and the client notices the end of the outage within
+// that time. Each client has its own phase, so that the reconnects are spread over `interval`.
 //
-// Silence, an error, a connection that breaks soon: there may be somebody who has too much to do.
-// That endpoint is left alone for longer and longer, up to `trouble_max`; the others are not. If
-// all are in trouble, the store is: they are left alone together, so that it hears no more of a
-// client for having more members.
+// A timeout, an error or a connection that breaks soon may mean that the member is overloaded. The
+// client backs off from that endpoint for longer and longer, up to `backoff_max`, and keeps trying
+// the others. If all endpoints fail in this way, it backs off from all of them together, so that a
+// cluster with more members does not receive more attempts.
 #pragma once
 
 #include <cstddef>
@@ -21,38 +21,40 @@
 
 namespace holdfast::internal {
 
-// Threads: one.
+// Not thread-safe.
 class EndpointTurns {
  public:
   struct Timing {
-    absl::Duration first = absl::Milliseconds(50);  // before the second attempt; then it doubles
+    // The pause before the second attempt. It then doubles.
+    absl::Duration first = absl::Milliseconds(50);
     absl::Duration away = absl::Milliseconds(1850);
     absl::Duration trouble_max = absl::Seconds(30);
   };
   enum class End {
-    kNobody,   // refused at once
-    kBehind,   // it knows that another one has newer data: that one is asked at once
-    kTrouble,  // anything else that did not last
-    kWell,     // it had been healthy
+    kNobody,  // The connection was refused immediately.
+    kBehind,  // The member is behind another one, so the next is tried immediately.
+    kTrouble,  // Any other failure, or a connection that broke soon.
+    kWell,  // The connection was healthy before it ended.
   };
   struct Turn {
     size_t endpoint = 0;
     absl::Duration wait;
   };
 
-  // `rng` outlives this. REQUIRES: endpoints > 0.
+  // `rng` must outlive this object. REQUIRES: endpoints > 0.
   EndpointTurns(size_t endpoints, const Timing& timing, base::Rng* rng)
       : timing_(timing), rng_(*rng), rests_(endpoints), at_once_(endpoints) {}
 
-  // After an attempt or a connection to `endpoint` has ended at `now`. The endpoints in `avoided`
-  // get no turn. REQUIRES: those are not all.
+  // Returns the next attempt, after an attempt or a connection to `endpoint` has ended at `now`. It
+  // skips the endpoints in `avoided`. REQUIRES: not all endpoints are avoided.
   Turn After(size_t endpoint, End end, absl::Duration now, const EndpointFlags& avoided = {});
-  // The next turn does not wait: there was no trouble, another endpoint may only be better.
+  // Makes the next attempt immediate, for when nothing has failed but another endpoint may be
+  // better.
   void HurryOnce();
 
  private:
   struct Rest {
-    int troubles = 0;  // in a row
+    int troubles = 0;  // Consecutive failures.
     absl::Duration until;
   };
 
@@ -63,9 +65,9 @@ class EndpointTurns {
   const Timing timing_;
   base::Rng& rng_;
   std::vector<Rest> rests_;
-  // A dead member must not cost its clients their freshness: so many turns come at once.
+  // How many more attempts are immediate, so that one dead member does not make mirrors stale.
   size_t at_once_;
-  int pauses_ = 0;  // since then
+  int pauses_ = 0;  // Counts the pauses after the immediate attempts.
 };
 
 }  // namespace holdfast::internal

@@ -1,5 +1,6 @@
-// The changes that somebody has looked at and a mirror does not serve yet (Changes K1). Guards
-// judge the head against what is served with these laid over it.
+// The changes that an operator has approved, for example with `holdfastctl accept`, and that a
+// mirror does not serve yet (Changes K1). The mirror's guards, which reject mass deletions and
+// sudden growth, compare the newest data with the served data plus these changes.
 #pragma once
 
 #include <cstddef>
@@ -14,24 +15,25 @@
 
 namespace holdfast::internal {
 
-// What a key held after the newest of its changes that is excused.
+// The state of a key after its newest approved change.
 struct ExcusedChange {
   uint64_t revision = 0;
-  std::optional<size_t> bytes;  // of key and value; nullopt: it was deleted
+  // The size as BytesOf returns it, or nullopt if the key was deleted.
+  std::optional<size_t> bytes;
 };
 using Excused = std::map<std::string, ExcusedChange, std::less<>>;
 
-// As a Validator; `before` is to be taken with `excused` laid over it.
+// Checks an update like a Validator, but treats `before` as if `approved` were applied to it.
 using Guard = std::function<absl::Status(const MirrorSnapshot& before, const MirrorSnapshot& after,
                                          const Excused& excused)>;
 
-// Of key, value and metadata; nullopt: there is no such key.
+// Returns the size of the key, value and metadata, or nullopt if there is no entry.
 inline std::optional<size_t> BytesOf(const std::optional<EntryView>& entry) {
   if (!entry.has_value()) return std::nullopt;
   return entry->key.size() + entry->value.size() + entry->metadata.size();
 }
 
-// How many keys `set` has with `excused` laid over it.
+// Returns the number of keys that `snapshot` has once `approved` is applied to it.
 inline size_t KeysWith(const MirrorSnapshot& set, const Excused& excused) {
   size_t keys = set.size();
   for (const auto& [key, change] : excused) {

@@ -51,12 +51,13 @@ void Excuses::Settle(const MirrorSnapshot& served, const Version& head) {
   }
   if (!in_gap.empty()) ExcuseGap(in_gap, served, head.records);
   if (any) {
-    // Keys that came and went would add up.
+    // Drops keys that were created and deleted again, which would otherwise accumulate.
     std::erase_if(excused_, [&served](const auto& one) {
       return !one.second.bytes.has_value() && !served.Find(one.first).has_value();
     });
   }
-  // The gap ends at a head that was built: so a key's first event in the log tells its size there.
+  // Drops whole builds, so that the gap ends at a head that was built. A key's first event in the
+  // log then has the key's size at the end of the gap.
   while (log_bytes_ > log_bytes_max_) {
     const uint64_t build = log_.front().build;
     while (!log_.empty() && log_.front().build == build) DropOldest();
@@ -71,11 +72,11 @@ void Excuses::ExcuseLogged(const std::string& prefix, uint64_t first, uint64_t l
   }
 }
 
-// Nobody can tell which of the gap's changes were looked at. To excuse none would hold a busy
-// prefix in just those processes that were away.
+// It is unknown which of the gap's changes were approved, so all are treated as approved. Approving
+// none would block a busy prefix in exactly those processes that were disconnected.
 void Excuses::ExcuseGap(const std::vector<const Acceptance*>& acceptances,
                         const MirrorSnapshot& served, const MirrorSnapshot& head) {
-  // `changed`: the key's last change in the gap was then, or before.
+  // The key's last change in the gap was at or before the revision `changed`.
   const auto covered = [&acceptances](std::string_view key, uint64_t changed) {
     return std::ranges::any_of(acceptances, [&](const Acceptance* one) {
       return key.starts_with(one->prefix) && changed >= one->first;

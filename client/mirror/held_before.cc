@@ -11,12 +11,13 @@
 namespace holdfast::internal {
 namespace {
 
-// On disk, and so for ever the same: the content digest of the key without a value.
+// Returns the content digest of the key without a value. It is stored on disk, so it must never
+// change.
 uint64_t HashOf(std::string_view key) { return protocol::DigestOfContent(key, "").low; }
 
 HeldSet OutlineOf(const MirrorSnapshot& set) {
   HeldSet outline{.keys = set.size(), .bytes = set.bytes()};
-  std::vector<uint64_t>& heap = outline.sample;  // the largest on top
+  std::vector<uint64_t>& heap = outline.sample;  // A max-heap.
   set.Scan("", [&heap](const EntryView& entry) {
     const uint64_t hash = HashOf(entry.key);
     if (heap.size() == kKeySampleMax) {
@@ -32,7 +33,7 @@ HeldSet OutlineOf(const MirrorSnapshot& set) {
   return outline;
 }
 
-// Up to which hash the sample has every key of its set.
+// Returns the hash up to which the sample includes every key of its snapshot.
 uint64_t CompleteUpTo(const HeldSet& set) {
   return set.keys > set.sample.size() ? set.sample.back() : std::numeric_limits<uint64_t>::max();
 }
@@ -41,7 +42,7 @@ uint64_t CompleteUpTo(const HeldSet& set) {
 
 void HeldBefore::Remember(absl::Duration now, const MirrorSnapshot& set, bool stood) {
   Forget(now);
-  // Of an empty set there is no repair: whoever empties a prefix is asked.
+  // An empty snapshot is never the target of a revert: emptying a prefix needs an approval.
   if (set.size() == 0) return;
   if (set.size() > kKeySampleMax && now < next_outline_ && !known_.empty()) {
     Known& last = known_.back();

@@ -1,15 +1,16 @@
-// What a prefix held before, as far as the guards need it to know a repair
-// (docs/internals/mirror.md, "Repairs"): how large it was, and which keys it had.
+// Remembers the size and the keys of the snapshots that a mirror served recently, so that its
+// guards can recognize a revert (docs/internals/mirror.md, "Reverts").
 //
-// A guard looks at a change; a repair is the same change the other way round. So growth is judged
-// against the largest set that was served lately, and deletions are let through that lead back to
-// keys that were. Of each set that differs enough from the others to matter there is one outline, a
-// few KiB at most, on disk with every copy: a restart forgets nothing.
+// The guards reject mass deletions and sudden growth. A revert is a bad change in the opposite
+// direction, so it could trip a guard. Growth is therefore measured against the largest recent
+// snapshot, and deletions pass if they lead back to the keys of a recent snapshot. There is one
+// summary of at most a few KiB for each snapshot that differs enough from the others. Every cache
+// file stores the summaries, so they survive a restart.
 //
-// A set that did not stand its probation is a way back to itself, and no measure for growth beyond:
-// a poison that comes in steps can not prepare the way for the next one.
+// A snapshot that did not pass its probation allows a return to itself, but is no baseline for
+// further growth. Bad data that grows in steps thus cannot raise the limit for its next step.
 //
-// Threads: one at a time.
+// Only one thread at a time may use a history.
 #pragma once
 
 #include <cstddef>
@@ -25,35 +26,40 @@
 
 namespace holdfast::internal {
 
-// A larger set is looked through at most so often, if its size stays about the same.
+// A snapshot with more than kKeySampleMax keys is scanned at most this often while its size stays
+// about the same.
 inline constexpr absl::Duration kOutlineEvery = absl::Minutes(10);
-// How much larger than a set that did not stand its probation a repair of it may be.
+// The factor by which a revert may exceed a snapshot that did not pass its probation.
 inline constexpr double kRepairGrowth = 1.25;
 
 class HeldBefore {
  public:
   using Keys = std::set<std::string, std::less<>>;
 
-  // The terms of Policy::HoldIfGrows and HoldIfDeletes: sets within them of each other are one.
+  // The arguments are the limits of Policy::HoldIfGrows and HoldIfDeletes. Snapshots that are
+  // within these limits of each other share one summary.
   HeldBefore(double growth, double deletions) : growth_(growth), deletions_(deletions) {}
 
-  // `set` is served no longer. `stood`: it is past its probation, or somebody has looked at it.
+  // Records a snapshot that is no longer served. `trusted` is true if it passed its probation or
+  // was marked as good or accepted.
   void Remember(absl::Duration now, const MirrorSnapshot& set, bool stood);
 
-  // The size that growth is judged against, if the set served now is smaller; 0: nothing is known.
+  // Returns the size in bytes that growth is measured against if the served snapshot is smaller, or
+  // 0 if no snapshot is remembered.
   size_t MeasureOfGrowth(absl::Duration now) const;
-  // Whether the set has the keys of one that was served lately, but for the share of them that may
-  // go or come at once. Those in `ignored` count for nothing. Of an empty set: no.
+  // Returns true if `set` has the keys of a recently served snapshot, except for the share that the
+  // deletion guard allows to differ. Keys in `ignored` are not compared. Returns false for an empty
+  // snapshot.
   bool HadKeysOf(absl::Duration now, const MirrorSnapshot& set, const Keys& ignored) const;
 
-  // For the disk, and back.
+  // These export the summaries for a cache file, and restore them from one.
   std::vector<HeldSet> Sets(absl::Duration now) const;
   void Restore(absl::Duration now, std::vector<HeldSet> sets);
 
  private:
   struct Known {
     HeldSet set;
-    absl::Duration until;  // when it was served last
+    absl::Duration until;  // When the snapshot was last served.
   };
   void Forget(absl::Duration now);
   bool AlikeInSize(const HeldSet& a, size_t keys, size_t bytes) const;
@@ -61,7 +67,7 @@ class HeldBefore {
 
   const double growth_;
   const double deletions_;
-  std::vector<Known> known_;  // the one that was served last at the end
+  std::vector<Known> known_;  // The most recently served is last.
   absl::Duration next_outline_ = -absl::InfiniteDuration();
 };
 

@@ -1,4 +1,4 @@
-// Why a mirror holds an update back, and until when.
+// Describes why a mirror rejects an update and keeps serving its previous data, and until when.
 #pragma once
 
 #include <algorithm>
@@ -22,9 +22,10 @@ struct Hold {
 
   Reason reason = Reason::kValidator;
   absl::Status why = {};
-  // When the same update is checked again, by the scheduler's clock. Infinite: somebody has to act.
+  // When the same update is checked again, by the scheduler's clock. If it is infinite, the
+  // rejection lasts until the data changes or is approved.
   absl::Duration until = absl::InfiniteDuration();
-  // Of a quarantine: a key that it is about, if any, and the crash that has caused it, or 0.
+  // For a quarantine: a quarantined key, if any, and the id of the crash that caused it, or 0.
   std::string key = {};
   uint64_t crash = 0;
 
@@ -32,7 +33,8 @@ struct Hold {
   bool EndsByApproval() const {
     return reason == Reason::kGuard || reason == Reason::kReplacedStore;
   }
-  // Continues a sentence such as "It is rejected". Unlike `why`, it quotes no key or value.
+  // Returns a phrase that completes a sentence such as "It is rejected". Unlike `why`, it quotes no
+  // key or value.
   std::string DescribeEnd(absl::Duration now) const {
     if (until != absl::InfiniteDuration()) {
       const absl::Duration left = std::max(until - now, absl::ZeroDuration());

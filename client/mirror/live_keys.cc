@@ -22,7 +22,7 @@ std::vector<ParsedKey> LiveKeys::ToParse() {
 
 bool LiveKeys::Add(const std::shared_ptr<LiveSlot>& live, const MirrorSnapshot& served,
                    bool judging) {
-  // Those that nobody holds any more.
+  // Drops the slots that no user holds any more.
   if (!judging) std::erase_if(slots_, [](const auto& known) { return known.use_count() == 1; });
   live->of_store = ContentOf(served, live->key) == live->content;
   if (!live->of_store && live->default_value == nullptr) return false;

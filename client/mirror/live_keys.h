@@ -1,7 +1,9 @@
-// Keys of one mirror that are kept parsed, and what readers see of them.
+// The live values of one mirror. A live value is a key that the mirror keeps parsed with a parser
+// from the service, so that readers get the parsed object.
 //
-// A value is published with the records that it was parsed from, so that it and its age belong
-// together, however fast either changes. Threads: the engine's; Published and LiveValues: any.
+// A parsed value is published together with the records that it came from, so the value and its age
+// always match, however fast either changes. Published and LiveValues are thread-safe. Everything
+// else belongs to the mirror's scheduler thread.
 #pragma once
 
 #include <algorithm>
@@ -21,27 +23,31 @@
 
 namespace holdfast::internal {
 
+// The state of one live value.
 struct LiveSlot {
   LiveSlot(std::string_view k, ParseAny p, AnyValue first, protocol::RecordDigest c)
       : key(k), parse(std::move(p)), content(c), latest(first), value(std::move(first)) {}
   const std::string key;
   const ParseAny parse;
-  protocol::RecordDigest content;  // of what is parsed; the engine's
-  AnyValue latest;                 // the engine's
-  // The two above, from before the last trial that has named the key; the engine's.
+  protocol::RecordDigest content;  // The digest of the parsed record. Scheduler thread only.
+  AnyValue latest;  // Scheduler thread only.
+  // The two fields above as they were before the last trial of a proposed change to this key.
+  // Scheduler thread only.
   protocol::RecordDigest content_before_trial;
-  AnyValue before_trial;  // null: there was no such trial
-  // False: a default that stands in for the store's value, which is not parsed yet.
+  AnyValue before_trial;  // Null if there was no such trial.
+  // False while a default stands in for the store's value, which is not parsed yet.
   bool of_store = true;
   Published value;
-  AnyValue default_value;                                   // of FailOpenAfter; may be null
-  std::vector<absl::AnyInvocable<void(AnyValue)>> changed;  // the engine's
+  AnyValue default_value;  // The default of FailOpenAfter. May be null.
+  // Change callbacks. Scheduler thread only.
+  std::vector<absl::AnyInvocable<void(AnyValue)>> changed;
 };
 
+// The parsed values that are published with one version of the records.
 struct LiveValues {
-  std::vector<std::pair<const void*, AnyValue>> values;  // by slot, ascending
+  std::vector<std::pair<const void*, AnyValue>> values;  // Sorted by the address of the slot.
 
-  // Null: the record is not parsed yet.
+  // Returns the value of a slot, or null if its record is not parsed yet.
   AnyValue Of(const void* slot) const {
     const auto at = std::lower_bound(
         values.begin(), values.end(), slot,
@@ -50,30 +56,36 @@ struct LiveValues {
   }
 };
 
+// Holds all slots of a mirror, and keeps them in step with the served records.
 class LiveKeys {
  public:
-  // `records` have other content of one of them than is parsed.
+  // Returns true if `records` has content for a live key that differs from the parsed content.
   bool ChangedIn(const MirrorSnapshot& records) const;
   bool empty() const { return slots_.empty(); }
   void ForEachKey(absl::FunctionRef<void(std::string_view key)> visit) const {
     for (const auto& live : slots_) visit(live->key);
   }
-  // For the judge, which knows them by their place: none may go until its verdict is there.
+  // Returns the keys for a validation run, which identifies them by index. No slot may be removed
+  // until that run has returned its verdict.
   std::vector<ParsedKey> ToParse();
-  bool CameSince() const { return slots_.size() != judged_; }  // after ToParse
+  // Returns true if a slot was added after the last ToParse.
+  bool CameSince() const { return slots_.size() != judged_; }
 
-  // False: it is parsed from what is served no longer, and has no default to stand in.
-  // `judging`: the judge is at work.
+  // Adds a slot. Returns false if its value was parsed from data that is no longer served, and it
+  // has no default to use instead. `validating` says that a validation is running.
   bool Add(const std::shared_ptr<LiveSlot>& live, const MirrorSnapshot& served, bool judging);
-  // The judge's verdict on what is `served` now. Returned: whose users are to be told.
+  // Stores the values that a validation has parsed from `served`. Returns the slots whose callbacks
+  // must be called.
   std::vector<std::shared_ptr<LiveSlot>> Take(const std::vector<Verdict::Parsed>& parsed,
                                               const MirrorSnapshot& served);
-  // The store's values are gone from `served`: who has a default has that. Returned: as Take.
+  // Switches the slots that have a default to it, because `served` no longer has the store's
+  // values. Returns the slots whose callbacks must be called.
   std::vector<std::shared_ptr<LiveSlot>> Forget(const MirrorSnapshot& served);
   void RememberBeforeTrial(absl::FunctionRef<bool(std::string_view key)> is_named);
-  // The remembered values that fit `served` again, also those of keys that it does not have.
+  // Returns the values from before the trial that match `served` again, including those of keys
+  // that `served` does not have.
   std::vector<Verdict::Parsed> BeforeTrial(const MirrorSnapshot& served);
-  // As of the last Add or Take; null: there are none.
+  // Returns the values as of the last Add or StoreParsed, or null if there are none.
   const std::shared_ptr<const LiveValues>& values() const { return values_; }
 
  private:
@@ -81,7 +93,7 @@ class LiveKeys {
 
   std::vector<std::shared_ptr<LiveSlot>> slots_;
   std::shared_ptr<const LiveValues> values_;
-  bool of_store_ = true;  // none is a default's
+  bool of_store_ = true;  // True if no slot uses a default.
   size_t judged_ = 0;
 };
 

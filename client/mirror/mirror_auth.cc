@@ -1,10 +1,13 @@
-// MirrorSet and the store's auth: logging in, and being turned away.
+// The part of MirrorSet that handles auth: it logs in, and reacts when a member rejects a request.
 //
-//   not known   one login, and the same member again; if that does not help, all prefixes are
-//   denied denied      that prefix alone: it keeps what it has and asks again, while the others go
-//   on old rights  the same, but it is no denial
+//   - If the token is not accepted, it logs in once and tries the same member again. If that does
+//     not help, all prefixes count as denied.
+//   - If permission is denied for one prefix, that mirror keeps its data and asks again later. The
+//     other mirrors continue.
+//   - If the member's permission data is too old, it does the same, but that is not a denial.
 //
-// A member that gives none of the prefixes is left for the next, as one in any other trouble.
+// If a member serves none of the prefixes, the client moves to the next, as after any other
+// failure.
 #include <algorithm>
 #include <string>
 #include <utility>
@@ -25,7 +28,7 @@ AuthWord MirrorSet::WordOf(const absl::Status& status) {
   return AuthWordOf({static_cast<grpc::StatusCode>(status.code()), std::string(status.message())});
 }
 
-// Whatever comes of the login: the attempts find out, at their own pace, when the store is back.
+// Connects whether or not the login succeeds. The reconnect attempts detect when the store is back.
 void MirrorSet::FirstAttempt() {
   if (options_.logins == nullptr || feeds_.empty()) return Attempt();
   {
@@ -52,26 +55,28 @@ Logins::Pass MirrorSet::TakePass() {
   return pass;
 }
 
-// The end of a token ends no watch (Auth P5), so the connection stays.
+// An expired token does not end a watch (Auth P5), so the connection stays open.
 void MirrorSet::OnReportUnknown(uint64_t connection) {
   if (!current(connection) || options_.logins == nullptr) return;
   options_.logins->Renew(report_pass_, endpoint_, [](const absl::Status&) {});
   const absl::Duration now = scheduler_->Now();
-  if (now < repeat_report_from_) return;  // this was the repetition
+  if (now < repeat_report_from_) return;  // This report was already the retry.
   repeat_report_from_ = now + options_.timing.report_every / 2;
   next_report_ = now + kReportAfterLogin;
 }
 
 bool MirrorSet::OnTurnedAway(Feed* feed, AuthWord word, const LoadEnd& end) {
   if (word == AuthWord::kNone) return false;
-  // Auth was turned on, and the member took this client for nobody, or for its certificate's user.
+  // Auth was enabled in the meantime, and the member treated this client as anonymous or as the
+  // user of its certificate.
   const bool mistaken =
       word == AuthWord::kDenied && options_.logins != nullptr && pass_.token == nullptr;
   if (word == AuthWord::kNoLogin || mistaken) {
     OnNoLogin(end);
     return true;
   }
-  if (feed == nullptr) return false;  // the loads of the next connection tell which
+  // The loads of the next connection show which prefix is affected.
+  if (feed == nullptr) return false;
   OnFeedTurnedAway(*feed, word, end);
   return true;
 }
@@ -95,7 +100,7 @@ void MirrorSet::OnFeedTurnedAway(Feed& feed, AuthWord word, const LoadEnd& end) 
   const absl::Duration now = scheduler_->Now();
   LoadLater(feed, end);
   UpdateLinks(now, end.status);
-  // Not before this member has had its word on each of the others.
+  // Leaves this member only after it has responded for each of the other prefixes.
   const bool all_heard = std::ranges::all_of(feeds_, [this](const Feed& one) {
     return one.phase == Feed::Phase::kWatching || one.turned_away_on == connection_ ||
            one.load_after > scheduler_->Now();
@@ -130,7 +135,7 @@ void MirrorSet::OnNoLogin(const LoadEnd& end) {
                 });
 }
 
-// `age`: of the rights by which the member refused the token before.
+// `age` is the age of the permission data with which the member rejected the token.
 void MirrorSet::OnLogin(const absl::Status& status, std::optional<absl::Duration> age) {
   if (status.ok()) {
     Reconnect();
@@ -138,14 +143,14 @@ void MirrorSet::OnLogin(const absl::Status& status, std::optional<absl::Duration
     return;
   }
   if (absl::IsUnauthenticated(status)) {
-    // A file that cannot be read is no denial, and must not make a mirror forget.
+    // An unreadable secret file is not a denial, and must not make a mirror delete its data.
     if (options_.logins != nullptr && !options_.logins->has_secret()) age.reset();
     for (Feed& feed : feeds_) Deny(feed, status, age);
   }
   Break(status);
 }
 
-// A watch stream is of the token that it was opened with.
+// A watch stream keeps the token that it was opened with, so a new token needs a new stream.
 void MirrorSet::Reconnect() {
   Disconnect(absl::UnavailableError("the client has logged in again"));
   Attempt();
@@ -161,7 +166,7 @@ void MirrorSet::Deny(Feed& feed, const absl::Status& why, std::optional<absl::Du
 void MirrorSet::NoteSaid(Feed& feed, Denials::Said said) {
   if (!feed.denials.has_value()) return;
   feed.denials->Note(endpoint_, said, absl::Nanoseconds(options_.clock->Sample().boot_ns));
-  // Only in the face of a denial: never while the store is going away.
+  // Data is deleted only in response to a denial, and never because the store is unreachable.
   if (said == Denials::Said::kDenied && feed.denials->Meant()) feed.mirror->Forget();
 }
 

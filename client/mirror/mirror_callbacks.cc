@@ -58,10 +58,10 @@ void MirrorCallbacks::UpdateLiveValues(effect::LiveSource source, const MirrorSn
 std::vector<Verdict::Parsed> MirrorCallbacks::ParseAgain(const MirrorSnapshot& records) {
   std::vector<Verdict::Parsed> parsed = lives_.BeforeTrial(records);
   const bool differs = lives_.ChangedIn(records);
-  // Parsers are promised one call at a time.
+  // A parser must never be called concurrently.
   may_lag_ = differs && IsBusy();
   if (!differs || may_lag_) return parsed;
-  // Each runs by itself, so that one that fails does not keep the others at their trial values.
+  // Each parser runs separately, so that a failure does not leave the others at their trial values.
   for (const ParsedKey& key : lives_.ToParse()) {
     if (std::ranges::count(parsed, key.id, &Verdict::Parsed::id) > 0) continue;
     const Verdict verdict = Judge::Run(0, {}, {key}, {}, records);

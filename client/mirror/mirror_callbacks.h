@@ -1,5 +1,6 @@
-// The service's code that one mirror calls: validators, the parsers of live values, and the
-// callbacks for changes. All methods are for the scheduler's thread.
+// Calls the service's code for one mirror: its validators, the parsers of its live values (keys
+// that are kept parsed), and its change callbacks. All methods must be called on the scheduler's
+// thread.
 #pragma once
 
 #include <memory>
@@ -17,32 +18,34 @@ namespace holdfast::internal {
 
 class MirrorCallbacks {
  public:
-  // The policy outlives it.
+  // `policy` must outlive this object.
   MirrorCallbacks(const Policy* policy, std::shared_ptr<Scheduler> scheduler);
 
-  // A validator may still be running after its time is up.
+  // Returns true while a validator is running, which may be the case even after its timeout.
   bool IsBusy() const { return judge_.busy(); }
-  // Whether the request needs any of the service's code. If not, it has passed.
+  // Returns true if the request needs any of the service's code. If not, it counts as passed.
   bool IsNeededFor(const effect::Validate& request) const;
-  // `done` runs on the scheduler's thread, and has to call FinishValidation.
+  // Starts the validators and parsers. `done` runs on the scheduler's thread, and must call
+  // FinishValidation.
   void StartValidation(const effect::Validate& request, Judge::Done done);
   // Returns false if a live value was registered meanwhile, so that the verdict is incomplete.
   bool FinishValidation(std::vector<Verdict::Parsed> parsed);
 
-  // Brings the live values up to date with `records`, which are about to be published.
+  // Updates the live values from `records`, which are about to be published.
   void UpdateLiveValues(effect::LiveSource source, const MirrorSnapshot& records);
   const std::shared_ptr<const LiveValues>& live_values() const { return lives_.values(); }
-  // Whether some live values could not follow the published `records` earlier, and now can.
+  // Returns true if some live values could not be parsed from the published `records` earlier, and
+  // now can.
   bool CanCatchUp(const MirrorSnapshot& records);
   void RememberBeforeTrial(const ProposedChange& change);
-  // Returns false if the value was parsed from records that are no longer `published`.
-  // `from_callback` says that the mirror may be about to publish others.
+  // Adds a live value. Returns false if it was parsed from records that are no longer `published`.
+  // `from_callback` says that the mirror may be about to publish other records.
   bool Register(const std::shared_ptr<LiveSlot>& live, const MirrorSnapshot& published,
                 bool from_callback);
 
-  // Whether the service gets changes without reading them.
+  // Returns true if the service receives changes without reading the mirror.
   bool IsListening() const { return SeesAllKeys() || !lives_.empty(); }
-  // Notes the keys that its validators, parsers and callbacks get.
+  // Marks the keys that the validators, parsers and callbacks receive as used.
   void NoteUse(TrialUse* use) const;
 
   void Add(Mirror::Changed changed) { changed_.push_back(std::move(changed)); }
@@ -56,7 +59,8 @@ class MirrorCallbacks {
   Judge judge_;
   bool is_validating_ = false;
   LiveKeys lives_;
-  std::vector<Verdict::Parsed> parsed_;  // By the last validation, until they are published.
+  // The values from the last validation, until they are published.
+  std::vector<Verdict::Parsed> parsed_;
   bool may_lag_ = false;                 // Live values may show what is no longer served.
   std::vector<std::shared_ptr<LiveSlot>> to_notify_;
   std::vector<Mirror::Changed> changed_;

@@ -1,4 +1,5 @@
-// How a MirrorSet checks in with a member while a rollout is in progress (Rollout S5).
+// The part of MirrorSet that checks in with a member while a rollout is in progress (Rollout S5). A
+// farewell is a last check-in, which reports an orderly exit.
 #include <algorithm>
 #include <future>
 #include <memory>
@@ -12,7 +13,7 @@
 namespace holdfast::internal {
 namespace {
 
-// Unless the member asks for less.
+// The member may ask for a shorter pause.
 constexpr absl::Duration kCheckInPauseMax = absl::Seconds(5);
 constexpr absl::Duration kCheckInPauseMin = absl::Milliseconds(100);
 constexpr absl::Duration kCheckInRetryPause = absl::Seconds(1);
@@ -97,7 +98,8 @@ void MirrorSet::WatchForTermination() {
   });
 }
 
-// The wait has a limit, because the engine may be blocked in a callback, or be the one that exits.
+// The wait is limited, because the scheduler's thread may be blocked in a callback, or may be the
+// thread that exits.
 void MirrorSet::LeaveAtExit() {
   const auto heard = std::make_shared<std::promise<void>>();
   const std::future<void> farewell_heard = heard->get_future();

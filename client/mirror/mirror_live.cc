@@ -1,4 +1,5 @@
-// Live values of MirrorImpl: what their users hold.
+// The part of MirrorImpl that opens live values, and the handle through which the service reads
+// one.
 #include <memory>
 #include <optional>
 
@@ -48,7 +49,7 @@ class MirrorImpl::LiveImpl : public LiveCore {
     return now;
   }
 
-  // Of what Current() gives, whatever the policy makes of it.
+  // Returns the freshness of the value that Current() returns, without applying the policy.
   Freshness fresh() const override {
     Freshness fresh;
     mirror_->store_.Visit(slot_->key, [&](const EntryView* entry, const VersionInfo& info) {
@@ -89,7 +90,7 @@ absl::StatusOr<std::shared_ptr<LiveCore>> MirrorImpl::OpenLive(std::string_view 
       return absl::NotFoundError(base::ToAbsl(fmt::format(
           "\"{}\" does not exist, as of revision {}", base::Printable(key), read->revision())));
     }
-    // On the caller's thread: whatever it takes, the feed goes on.
+    // Parses on the caller's thread, so that a slow parser does not delay the mirror's updates.
     absl::StatusOr<AnyValue> value = parse(entry->value);
     if (!value.ok()) {
       return absl::Status(

@@ -1,5 +1,5 @@
-// How a MirrorSet follows the client's EndpointMonitor: away from an endpoint that is silent, and
-// to one that is nearer.
+// The part of MirrorSet that follows the client's EndpointMonitor: it leaves an endpoint that does
+// not respond, and moves to one that is nearer.
 #include <algorithm>
 #include <utility>
 
@@ -55,13 +55,14 @@ void MirrorSet::WatchOverdue() {
   Break(absl::UnavailableError("the member does not respond to probes; trying another member"));
 }
 
-// While access is denied, every member must get its full time to say otherwise (denials.h).
+// While access is denied, no member is avoided, because each must get its full time to grant access
+// again (denial_tracker.h).
 bool MirrorSet::Avoids(size_t endpoint) const {
   return options_.monitor != nullptr && options_.monitor->Avoid(endpoint) &&
          std::ranges::none_of(feeds_, [](const Feed& feed) { return feed.turned_away_on != 0; });
 }
 
-// A full sync is never interrupted for this. At the other member the mirrors resume.
+// This never interrupts a full sync. The mirrors resume their watches at the other member.
 void MirrorSet::MoveIfNearer(absl::Duration now) {
   const auto watching = [](const Feed& feed) { return feed.phase == Feed::Phase::kWatching; };
   if (options_.monitor == nullptr || !return_.Due(now) || !std::ranges::all_of(feeds_, watching)) {

@@ -1,5 +1,7 @@
-// The readers' side of a mirror: what may be served of the published records, and how old they are.
-// The public methods are for any thread, and reads never wait. MirrorImpl publishes.
+// The read path of a mirror, which is an in-memory copy of one prefix. It applies the prefix's
+// policy to the published records, and computes their age. MirrorImpl publishes the records.
+//
+// The public methods are thread-safe, and reads never block.
 #pragma once
 
 #include <atomic>
@@ -31,7 +33,7 @@ class MirrorReader {
   struct Options {
     std::string prefix;
     Policy policy = Policy::FailStatic();
-    std::shared_ptr<const base::Clock> clock;  // For ages.
+    std::shared_ptr<const base::Clock> clock;  // Measures ages.
     double max_clock_slow = base::kDefaultMaxClockSlow;
     std::shared_ptr<Observer> observer;  // May be null.
     std::shared_ptr<Scheduler> scheduler;
@@ -47,11 +49,13 @@ class MirrorReader {
   Result<std::optional<Entry>> Get(std::string_view key) const;
   Result<std::vector<Entry>> Scan(std::string_view prefix) const;
   Result<MirrorSnapshot> Snapshot() const;
-  // For a read of only the keys in [begin, end), where an empty end means no limit. An override of
-  // other keys does not affect its age. One overridden key is served whatever the policy says.
+  // Returns a snapshot for reading only the keys in [begin, end), where an empty end means no
+  // limit. An operator's override of other keys does not affect its age. A single overridden key is
+  // served regardless of the policy.
   Result<MirrorSnapshot> SnapshotFor(std::string_view begin, std::string_view end) const;
-  // For a mirror that is fed by this one: the store's records and their age, with the override and
-  // the withdrawn keys apart from them. Defaults count as DATA_LOSS.
+  // The data for a mirror that is fed from this one: the store's own records and their age. The
+  // override and the withdrawn keys are separate, in `info`. ExportRecords returns DATA_LOSS while
+  // only defaults are served.
   struct Export {
     StoreRecords records;
     VersionInfo info;
@@ -65,32 +69,35 @@ class MirrorReader {
   bool WaitServing(absl::Duration timeout) const;
   // If data has come from the store in this process, waits until it has an age.
   void WaitProven(absl::Duration timeout) const;
-  // Asks for bookmarks at once, until the head is at `revision`, because a write to other keys
-  // causes no event. Zero asks for one bookmark.
+  // Requests bookmarks (watch progress notifications) immediately, until the mirror has reached
+  // `revision`. This is needed because a write to other keys causes no event. Zero requests one
+  // bookmark.
   void Hurry(uint64_t revision) const;
 
-  // As Mirror::Heartbeat.
+  // Implements Mirror::Heartbeat.
   void Heartbeat(absl::Duration next_within);
   bool MissesHeartbeat() const;
 
   MirrorStatus status() const;
   std::string Dump() const;
   Freshness fresh() const;
-  // The age of the store's records, even while the defaults are served.
+  // Returns the age of the store's records, even while the defaults are served.
   Freshness RecordsFreshness() const { return FreshnessOf(Info()); }
-  bool has_data() const;                        // Data of any age, or defaults.
-  std::optional<absl::Status> expired() const;  // Why reads are refused now.
+  bool has_data() const;  // True with data of any age, or with defaults.
+  std::optional<absl::Status> expired() const;  // Why reads currently fail, if they do.
   Link link() const { return link_.load(std::memory_order_relaxed); }
   bool forgotten() const { return forgotten_; }
-  // Whether the last attempt to write the disk cache has failed.
+  // Returns true if the last attempt to write the disk cache has failed.
   bool disk_failing() const { return disk_failing_; }
   uint64_t trial_id() const { return gauges_.trial; }  // As MirrorStatus::trial.
-  // Why it rejects an update. `until` is the time that is left.
+  // Returns why the mirror rejects an update, if it does. `until` is the remaining time.
   std::optional<Hold> hold() const;
-  // For an adopted mirror, or one with a tap: the newest records, for at least as long as the
-  // served ones are superseded.
+  // Returns the newest records that the mirror has received, for at least as long as it serves
+  // older ones. They are available only if the mirror has a MirrorTap or is adopted, which means
+  // that a reader such as Accounts has replaced its guards.
   std::optional<RefusedSet> HeldBack() const;
-  // An adopted mirror's reads do not fail for withdrawn keys, so its reader must look. May be null.
+  // Returns the keys that must not be served because a rejected update has changed them, or null.
+  // Reads of an adopted mirror do not fail for these keys, so its reader must check them itself.
   std::shared_ptr<const WithdrawnKeys> Withdrawn() const { return Info().withdrawn; }
 
  private:
@@ -100,7 +107,8 @@ class MirrorReader {
     std::atomic<uint64_t> updates = 0, rejections = 0, loads = 0, resumes = 0, trial = 0;
     std::atomic<size_t> memory_total = 0, memory_retired = 0;  // As of the last tick.
   };
-  // Only the scheduler's thread writes these, so it may read them without the lock.
+  // The state that is reported to other threads. Only the scheduler's thread writes it, so that
+  // thread may read it without the lock.
   struct Told {
     std::mutex mutex;
     uint64_t refused_revision = 0;
@@ -108,7 +116,7 @@ class MirrorReader {
     absl::Status denied;
     RefusedSet held_back;
   };
-  // Signs that the service is alive. The times are the scheduler's, in nanoseconds.
+  // Signs that the service is alive. The times are in nanoseconds, by the scheduler's clock.
   struct Pulse {
     std::atomic<bool> was_read = false;  // Since the last tick.
     std::atomic<int64_t> heartbeat = INT64_MAX, heartbeat_due = INT64_MAX;
@@ -127,10 +135,10 @@ class MirrorReader {
   // `info` describes the version that the record is part of. It is null for a default.
   using Look = absl::FunctionRef<void(const EntryView* entry, const VersionInfo* info)>;
   absl::StatusOr<Freshness> VisitWith(std::string_view key, Look look) const;
-  // True if the records may be served, and false if the defaults are served in their place.
+  // Returns true if the records may be served, and false if the defaults are served instead.
   absl::StatusOr<bool> MayServe(const VersionInfo& info) const;
   absl::Status CheckLeased(const EntryView& entry, const VersionInfo& info) const;
-  // For the keys in [begin, end), where an empty end means no limit.
+  // Fails if a key in [begin, end) is withdrawn. An empty end means no limit.
   absl::Status CheckWithdrawn(std::string_view begin, std::string_view end,
                               const VersionInfo& info) const;
   // `trial` says whether the keys that are read include a proposed change.
@@ -138,9 +146,11 @@ class MirrorReader {
   Freshness FreshnessOf(const VersionInfo& info) const {
     return FreshnessOf(info, info.trial != nullptr);
   }
-  // For a value that is not in the store's newest revision, and so has no age (Freshness W6).
+  // Returns the freshness of a value that is not in the store's newest revision, and therefore has
+  // no age (Freshness W6).
   Freshness Ageless(Source source, const VersionInfo* info = nullptr) const;
-  // For all keys that begin with `prefix`. `defaults` says whether those are being served.
+  // Returns the freshness of all keys under `prefix`. `defaults` says whether the defaults are
+  // being served.
   Freshness FreshnessIn(std::string_view prefix, const VersionInfo& info, bool defaults) const;
   const MirrorSnapshot& DefaultsOf(const VersionInfo& info) const;
   absl::Status CheckMayWait(absl::Duration timeout) const;
@@ -150,7 +160,7 @@ class MirrorReader {
   void NoteRead() const {
     if (!pulse_.was_read.load(std::memory_order_relaxed)) pulse_.was_read = true;
   }
-  // There, no thread feeds the mirror.
+  // In a forked child, no thread updates the mirror.
   bool IsInForkedChild() const { return process_ != ProcessGeneration(); }
 
   const Options options_;

@@ -1,4 +1,5 @@
-// What a MirrorSet tells the store of its mirrors, and what it hears in answer.
+// The part of MirrorSet that reports the state of its mirrors to a member, and receives approvals
+// in the response.
 #include <algorithm>
 
 #include "client/mirror/mirror_set.h"
@@ -15,10 +16,10 @@ void MirrorSet::ReportIfDue(absl::Duration now) {
   for (const Feed& feed : feeds_) {
     refusals = refusals || feed.refusals_reported != feed.mirror->refusals_seen() ||
                feed.problem_reported != feed.mirror->problem();
-    // Rollout S12: members must soon know that these keys cannot be staged.
+    // Members must learn soon that these keys cannot be staged (Rollout S12).
     refusals =
         refusals || (feed.live && feed.mirror->keeps_revocations() && !feed.revocations_reported);
-    // Only a member that feeds it is asked: an outage adds no calls.
+    // Polls for an approval only while a member feeds the mirror, so that an outage adds no calls.
     if (feed.live && feed.mirror->awaits_acceptance())
       next_report_ = std::min(next_report_, next_ask_);
   }

@@ -11,7 +11,8 @@
 namespace holdfast::internal {
 namespace {
 
-// A copy on which this many processes have crashed is served only if there is nothing else at all.
+// A cache file on which this many processes have crashed is served only if there are no defaults
+// either.
 constexpr int kCrashesMax = 2;
 
 }  // namespace
@@ -98,9 +99,9 @@ void MirrorImpl::ReadOverrides() {
   core_.UseCache(own.value_or(std::nullopt).value_or(Override()), of_agent);
 }
 
-// A copy is validated as it would be served, so an override can correct it. If only the override is
-// invalid, the copy is served without it, and the first review reports why. `bare` gets the copy
-// without the override.
+// A cache file is validated as it would be served, so an override can correct it. If only the
+// override is invalid, the file is served without it, and the first review reports why. `bare`
+// receives the file's data without the override.
 absl::Status MirrorImpl::TryCopy(const Loaded& copy, Version* bare) {
   if (copy.crashes >= kCrashesMax && !policy().defaults().empty()) {
     return absl::FailedPreconditionError(

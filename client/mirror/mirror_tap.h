@@ -1,5 +1,5 @@
-// For a program that serves a mirror to others (the agent): what it needs beyond what a service
-// does.
+// Hooks and options for a program that serves a mirror to other programs, as the agent does. An
+// ordinary service needs none of them.
 #pragma once
 
 #include <cstdint>
@@ -14,38 +14,43 @@
 
 namespace holdfast::internal {
 
-// Sees all that goes into one mirror, and what comes out. Threads: that of the mirror's engine;
-// before that runs, the one that opens it. Must not block.
+// Observes the updates that one mirror receives, and the versions that it publishes. The methods
+// run on the mirror's scheduler thread, or on the thread that opens the mirror before that one
+// starts. They must not block.
 class MirrorTap {
  public:
   virtual ~MirrorTap() = default;
-  // The head is now the store's state at `head.revision`, by no events that led there.
+  // Called when the mirror has loaded the store's state at `head.revision`, without the events that
+  // led to it.
   virtual void OnLoaded(const v1::LoadHead& head) = 0;
-  // Whole revisions that follow those before. They are not judged yet.
+  // Called with the events of the next whole revisions, before they are validated.
   virtual void OnEvents(const etcdserverpb::WatchResponse& response) = 0;
-  // All events of the revision at which the mirror was loaded or started, without prev_kv. They
-  // are in the records already.
+  // Called with all events of the revision at which the mirror was loaded or started, without
+  // prev_kv. The records already include them.
   virtual void OnOpening(uint64_t /*revision*/, const etcdserverpb::WatchResponse& /*events*/) {}
-  // Whether a deletion must hold even in an outage after a crash or a rejection, as it does under a
-  // fail-closed policy. It is asked once.
+  // Returns true if a deletion must stay in effect even in an outage after a crash or a rejection,
+  // as it does under a fail-closed policy. It is called once.
   virtual bool KeepsDeletions() const { return false; }
-  // Whether a validator may change its mind, so that a rejected update is validated again after a
-  // growing pause. It is asked once.
+  // Returns true if a validator may give a different result later. A rejected update is then
+  // validated again after a growing pause. It is called once.
   virtual bool RepeatsValidation() const { return false; }
-  // Why the served records are not in use, for `holdfastctl clients`. Empty: they are.
+  // Returns why the served records are not in use, for `holdfastctl clients`. Returns an empty
+  // string if they are in use.
   virtual std::string Problem() const { return ""; }
-  // WatchBookmark.rollouts has changed.
+  // Called when WatchBookmark.rollouts has changed.
   virtual void OnRollouts(int64_t /*announced*/) {}
-  // Readers get this from now on. It shows every event up to `info.revision`, and no later one.
+  // Called with the records that readers get from now on. They include every event up to
+  // `info.revision`, and no later one.
   virtual void OnPublished(const MirrorSnapshot& records, const VersionInfo& info) = 0;
 };
 
 struct MirrorHosting {
-  // Opening waits for no store, and succeeds with nothing to serve.
+  // If true, opening does not wait for the store, and succeeds even without data to serve.
   bool start_empty = false;
-  // The taps outlive the mirrors. Null: there are none.
+  // Returns the tap for a prefix. The taps must outlive the mirrors. Null if there are no taps.
   std::function<MirrorTap*(std::string_view prefix)> tap_of = nullptr;
-  // For `holdfastctl clients`; called on the engine's thread. Null: this process serves nobody.
+  // Returns the number of callers, for `holdfastctl clients`. It runs on the scheduler's thread.
+  // Null if this process serves no other programs.
   std::function<uint32_t()> callers = nullptr;
 };
 

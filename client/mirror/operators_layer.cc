@@ -98,7 +98,8 @@ void Overlay::LayProposed(const Override& change, const MirrorSnapshot& head) {
 
 MirrorSnapshot Overlay::DefaultsUnder(const Override& file) {
   if (defaults_->empty() && !file.present) return {};
-  // Kept: what is left of a store that has ended costs readers time (client/versions).
+  // The store is reused, because snapshots that outlive their VersionStore slow readers down
+  // (client/versions).
   if (defaults_store_ == nullptr) defaults_store_ = std::make_unique<VersionStore>();
   defaults_store_->Clear();
   for (const Entry& entry : *defaults_) {

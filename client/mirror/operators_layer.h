@@ -1,7 +1,9 @@
-// An operator's file in one mirror (docs/internals/disk-cache.md, "The operator's override").
+// Applies an override to one mirror. An override is an operator's file that replaces some values on
+// this machine (docs/run/override.md).
 //
-// The head always holds the operator's values in the place of the store's own, which wait in the
-// Overlay until the file goes. Threads: those of the VersionStore that it writes to.
+// The mirror's newest version, the head, always holds the override's values instead of the store's.
+// The Overlay keeps the store's values, and restores them when the file is removed. Its threading
+// rules are those of the VersionStore that it writes to.
 #pragma once
 
 #include <functional>
@@ -20,47 +22,50 @@
 
 namespace holdfast::internal {
 
-// While a file is in force. Immutable; published with the records that it is part of.
+// An override that is in effect. It is immutable, and is published with the records that include
+// it.
 struct OperatorsLayer {
   Override file;
-  MirrorSnapshot defaults;  // the policy's, with the file's values in their place
+  MirrorSnapshot defaults;  // The policy's defaults, with the file's values applied.
 };
 
 class Overlay {
  public:
-  // Both outlive it. `defaults`: the policy's.
+  // Both arguments must outlive this object. `defaults` are the policy's defaults.
   Overlay(VersionStore* store, const std::vector<Entry>* defaults)
       : store_(store), defaults_(defaults) {}
 
-  // What the store sends.
+  // These apply changes from the store. A change of an overridden key stays hidden.
   void Put(const EntryView& entry);
   void Delete(std::string_view key);
   void Clear();
 
-  // This file takes the place of the one before; not present: none does. REQUIRES: `head` was built
-  // last, and nothing has changed since.
+  // Replaces the previous override with `file`, or removes it if `file.present` is false.
+  // REQUIRES: `head` is the version that was built last, and nothing has changed since.
   std::shared_ptr<const OperatorsLayer> Lay(const Override& file, const MirrorSnapshot& head);
-  // The same for the change of a rollout, whose keys are not an operator's.
+  // The same for the proposed change of a rollout. Its keys are not listed in keys().
   void LayProposed(const Override& change, const MirrorSnapshot& head);
-  // Keys of this file and of the one before: its changes are the operator's own.
+  // Returns the keys of the current and the previous override. Changes of these keys come from the
+  // operator.
   const std::set<std::string, std::less<>>& keys() const { return keys_; }
-  // As of now; null: no file is in force.
+  // Returns the store's current records at the overridden keys, or null if no override is in
+  // effect.
   std::shared_ptr<const HiddenRecords> hidden();
-  // The policy's, with the file's values in their place.
+  // Returns the policy's defaults, with the file's values applied.
   MirrorSnapshot DefaultsUnder(const Override& file);
 
  private:
   VersionStore* const store_;
   const std::vector<Entry>* const defaults_;
-  std::unique_ptr<VersionStore> defaults_store_;  // null: not needed yet
+  std::unique_ptr<VersionStore> defaults_store_;  // Null until it is needed.
   std::shared_ptr<const OperatorsLayer> layer_;
-  // The store's own in the place of which the head has the operator's values; nullopt: none.
+  // The store's records at the overridden keys, with nullopt where the store has no such key.
   HiddenRecords hidden_;
   std::shared_ptr<const HiddenRecords> hidden_copy_;  // Null after each change of hidden_.
   std::set<std::string, std::less<>> keys_;
 };
 
-// Both files as one. Where both name a key, `upper` counts.
+// Merges two overrides. Where both have a key, `upper` wins.
 Override Combine(const Override& lower, const Override& upper);
 
 }  // namespace holdfast::internal

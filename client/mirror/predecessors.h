@@ -1,6 +1,6 @@
-// A client that replaces a retired one, as around a fork, goes on from the data that the old one
-// has served. The disk cache may be older or missing, and the guards need something to compare
-// with.
+// Passes mirrors from a retired client to the client that replaces it, for example around a fork.
+// The new mirrors start from the data that the old ones served, because the disk cache may be older
+// or missing, and the guards need earlier data to compare an update with.
 #pragma once
 
 #include <functional>
@@ -13,7 +13,7 @@ namespace holdfast::internal {
 
 class MirrorImpl;
 
-// While this exists, a client that this thread opens succeeds these mirrors.
+// While this object exists, a client that this thread opens starts from these mirrors.
 class Predecessors {
  public:
   using ByPrefix = std::map<std::string, std::shared_ptr<MirrorImpl>, std::less<>>;
@@ -23,7 +23,7 @@ class Predecessors {
   Predecessors(const Predecessors&) = delete;
   Predecessors& operator=(const Predecessors&) = delete;
 
-  // Null if there is none.
+  // Returns the old mirror of the prefix, or null if there is none.
   static std::shared_ptr<const MirrorImpl> Of(std::string_view prefix) {
     if (current_ == nullptr) return nullptr;
     const auto found = current_->find(prefix);

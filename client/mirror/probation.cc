@@ -9,17 +9,17 @@
 namespace holdfast::internal {
 namespace {
 
-// A probation during which much changes is watched at so many points.
+// The number of snapshots that are tracked during one probation if the data changes often.
 constexpr int kCheckpoints = 10;
 
-// For so long, a service may still be counting the errors of data that it no longer has.
+// For this long, a service may still report errors that were caused by data it no longer has.
 constexpr absl::Duration kErrorsLast = absl::Minutes(1);
 constexpr absl::Duration kEchoLasts = absl::Seconds(10);
 constexpr absl::Duration kDistrustedFor = absl::Hours(1);
 
 Trial ChangesSince(const MirrorSnapshot& base, const Version& served) {
-  // An operator's values are not blamed: a successor that held them back would serve what they
-  // hide.
+  // An override's values are not blamed, because a successor that quarantined them would serve the
+  // values that they hide.
   const Override* file = served.file();
   // A crash on a proposed change is reported to its rollout, which decides what it means.
   const Override* proposed = served.trial != nullptr ? &served.trial->keys : nullptr;
@@ -31,7 +31,8 @@ Trial ChangesSince(const MirrorSnapshot& base, const Version& served) {
       [&](std::string_view key, const EntryView* before, const EntryView* after) {
         if (file != nullptr && file->Names(key)) return;
         if (proposed != nullptr && proposed->Names(key)) return;
-        // To blame a value that was only written again would quarantine the good file too.
+        // A key that was rewritten with the same value is not blamed, because that would quarantine
+        // the good cache file too.
         if (before != nullptr && after != nullptr && before->value == after->value) return;
         trial.changes.push_back(
             {std::string(key), after == nullptr ? protocol::RecordDigest()
@@ -46,7 +47,7 @@ Trial ChangesSince(const MirrorSnapshot& base, const Version& served) {
 void Probation::Begin(const Loaded& copy, const Version& version, absl::Duration now) {
   changed_at_ = now;
   good_ = version.records;
-  // An unproven copy is on trial by itself; what comes on top of it is another trial.
+  // An unproven cache file has its own probation. Later changes get a separate one.
   good_on_trial_ = noted_ = !copy.good;
   if (!copy.good) on_trial_.push_back({version.records, version.revision, now});
   checkpoint_build_ = version.build;
@@ -72,7 +73,7 @@ void Probation::NoteWithdrawal(absl::Duration now) {
 bool Probation::Distrust(absl::Duration now) {
   const bool follows_withdrawal = now < withdrawn_at_ + kErrorsLast;
   if (follows_withdrawal && changed_at_ == withdrawn_at_) return false;
-  // Such a mark may be about the data before, so it counts only while the marks go on.
+  // Such a mark may be about the previous data, so it counts only while the marks continue.
   const bool is_doubtful = follows_withdrawal || now < distrusted_replaced_at_ + kErrorsLast ||
                            (decided_.has_value() && now < changed_at_ + kErrorsLast);
   marked_at_ = now;
@@ -81,14 +82,15 @@ bool Probation::Distrust(absl::Duration now) {
 }
 
 void Probation::NoteServed(const Version& served) {
-  // Values of an override or a trial must not be returned to, so the decision waits for their end.
+  // The mirror must never return to the values of an override or a trial, so a decision is recorded
+  // only after they end.
   if (served.layer != nullptr || served.trial != nullptr) return;
   if (std::exchange(seen_decision_, served.last_decision) == served.last_decision) return;
   decided_ = served.last_decision != 0 ? std::optional(served.records) : std::nullopt;
 }
 
 std::optional<Trial> Probation::NextTrial(const Version& served) {
-  // With nothing good to go back to, the next start could only refuse everything.
+  // Without good data to go back to, a record could only make the next start reject everything.
   if (!good_.has_value()) return std::nullopt;
   const bool blames_nothing =
       cause_of_hang_.has_value() ? cause_of_hang_->empty() : IsBest(served.records);
@@ -122,7 +124,8 @@ void Probation::SetGood(MirrorSnapshot good) {
 
 std::optional<uint64_t> Probation::Advance(const Version& served, absl::Duration now) {
   if (served.layer != nullptr || served.trial != nullptr) {
-    // Other values prove nothing about the store's, whose time begins when those are gone.
+    // Serving other values proves nothing about the store's, whose probation begins when the
+    // override or the trial ends.
     StartOver();
     return std::nullopt;
   }

@@ -1,13 +1,15 @@
-// New data is on trial until a process has served it for Policy::Probation and lives. If the
-// process ends first, the next one knows what it may have died of, and holds that back.
+// Tracks the probation of a mirror's data. New data is in probation until the process has served it
+// for Policy::Probation. If the process dies before that, its successor knows which changes may
+// have caused the crash, and quarantines them.
 //
-//   served ──► on trial ──Policy::Probation──► good: what the next trial is measured against
-//                 └─ the process ends ──► its successors quarantine it (quarantine.h)
+//   served --> in probation --Policy::Probation--> good: the baseline for the next changes
+//                   `-- the process dies --> its successors quarantine it (quarantine.h)
 //
-// A decision (a push, a revert, a rollback or an undo) is in probation too, but MarkBad does not go
-// back past it.
+// A service can also call MarkBad to return to the last good data. A decision (a push, a revert, a
+// rollback or an undo) is in probation too, but MarkBad does not go back past it.
 //
-// What is returned is to be put on disk (client/disk/last_good.h). Threads: one at a time.
+// The caller writes the returned probation records, whose type is Trial, to disk
+// (client/disk/last_good.h). Only one thread at a time may use this class.
 #pragma once
 
 #include <algorithm>
@@ -21,57 +23,61 @@
 
 namespace holdfast::internal {
 
-// More changed keys than this are remembered as one set.
+// If more keys than this have changed, the record holds a digest of the whole snapshot instead.
 inline constexpr size_t kSuspectKeysMax = 64;
 
 class Probation {
  public:
   explicit Probation(absl::Duration length) : length_(length) {}
 
-  // This process begins with `copy`; `version` is what it holds.
+  // Starts from the cache file `copy`, whose data is `version`.
   void Begin(const Loaded& copy, const Version& version, absl::Duration now);
 
-  // --- MarkBad ---
-  // Gives up `served`, and returns the last good set, or the last decision if that is newer.
-  // `blame` gets what has changed since that. nullopt: there is nothing better than `served`.
+  // Handles MarkBad: gives up `served`, and returns the last good snapshot, or that of the last
+  // decision if it is newer. `blame` receives the changes since that snapshot. Returns nullopt if
+  // there is nothing better than `served`.
   std::optional<MirrorSnapshot> GoBack(const Version& served, absl::Duration now, Blame* blame);
-  // The mirror has gone back, or has withdrawn a proposed change.
+  // Records that the mirror has gone back to older data, or has withdrawn a proposed change.
   void NoteWithdrawal(absl::Duration now);
-  // Whether a mark is about that withdrawn data, because requests that used it are still failing.
+  // Returns true shortly after a withdrawal. A MarkBad is then assumed to be about the withdrawn
+  // data, because requests that used it are still failing.
   bool IsEcho(absl::Duration now) const { return now < echo_until_; }
   void EndEcho() { echo_until_ = -absl::InfiniteDuration(); }
-  // The service has marked the best set bad, so GoBack does not return to it. Returns false if the
-  // mark is taken to be about data that has just been withdrawn.
+  // Records that the service has marked the best snapshot as bad, so that GoBack does not return to
+  // it. Returns false if the mark is assumed to be about data that has just been withdrawn.
   bool Distrust(absl::Duration now);
 
-  // --- what this process serves ---
-  // Other keys or values, from now on.
+  // Records that the served keys or values have changed.
   void Change(absl::Duration now) {
     changed_at_ = now;
     first_change_at_ = std::min(first_change_at_, now);
   }
-  // To be called for each new version, before NextTrial.
+  // Call this for each new version, before NextRecord.
   void NoteServed(const Version& served);
-  // To be on disk before `served` is served: whatever it does to this process, the next one knows
-  // what it was. nullopt: as before.
+  // Returns the probation record that must be on disk before `served` is served, so that the next
+  // process knows which changes preceded a crash. Returns nullopt if the record on disk can stay.
   std::optional<Trial> NextTrial(const Version& served);
-  // A service that has missed its heartbeat will be killed. The mirror goes on meanwhile, so the
-  // blame is fixed now: later data, which may be the repair, cannot be the cause. Returns whether
-  // the hang has begun or ended.
+  // Records whether the service has missed its heartbeat, which will get it killed. The mirror
+  // keeps updating in the meantime, so the blamed changes are fixed at this point: later data
+  // cannot be the cause, and may be the fix. Returns true if the hang has begun or ended.
   bool NoteHang(const Version& served, bool hangs, absl::Duration last_heartbeat);
-  // Up to the revision returned, data is good from now on; nullopt: none has passed.
+  // Ends the probations that are over. Returns the revision up to which the data is good, or
+  // nullopt if no probation has ended.
   std::optional<uint64_t> Advance(const Version& served, absl::Duration now);
-  // Somebody says that it is good.
+  // Ends the probation of `served` immediately, because it was declared good.
   void Pass(const Version& served);
-  // What was on trial says nothing any more; what is served stays so since it changed.
+  // Discards the snapshots that are in probation. The time of the served data still counts from its
+  // last change.
   void StartOver();
-  // Lets go of every set, the good one too.
+  // Releases every snapshot, including the good one.
   void Clear();
 
   bool IsGood(const MirrorSnapshot& set) const { return IsBest(set) && !good_on_trial_; }
-  // There is nothing better to go back to: it is good, or a copy on trial with nothing before it.
+  // Returns true if there is nothing better than `set` to go back to: it is good, or it is a cache
+  // file in probation with nothing before it.
   bool IsBest(const MirrorSnapshot& set) const;
-  // `copy` has the content of the best set: no older version is kept from now on.
+  // Replaces the best snapshot with `copy`, which has the same content, so that no older version
+  // stays in memory.
   void Reroot(const MirrorSnapshot& copy);
 
  private:
@@ -90,16 +96,19 @@ class Probation {
   absl::Duration marked_at_ = -absl::InfiniteDuration();
   absl::Duration distrusted_replaced_at_ = -absl::InfiniteDuration();
 
-  std::optional<MirrorSnapshot> good_;     // the newest that is past its probation
-  std::optional<MirrorSnapshot> decided_;  // The last decision, while it is newer than `good_`.
+  std::optional<MirrorSnapshot> good_;  // The newest snapshot that has passed its probation.
+  // The snapshot of the last decision, while it is newer than `good_`.
+  std::optional<MirrorSnapshot> decided_;
   uint64_t seen_decision_ = 0;
-  bool good_on_trial_ = false;          // a copy on disk that was not: there is nothing better
-  bool noted_ = false;                  // there is a trial on disk
-  std::optional<Trial> cause_of_hang_;  // While the service hangs.
+  // `good_` is an unproven cache file, because there is nothing better.
+  bool good_on_trial_ = false;
+  bool noted_ = false;  // There is a probation record on disk.
+  std::optional<Trial> cause_of_hang_;  // Set while the service hangs.
   absl::Duration changed_at_;
   absl::Duration first_change_at_ = absl::InfiniteDuration();
-  std::deque<Checkpoint> on_trial_;  // oldest first; at most kCheckpoints
-  uint64_t checkpoint_build_ = 0;    // the newest that was among them
+  // The snapshots in probation, oldest first. At most kCheckpoints.
+  std::deque<Checkpoint> on_trial_;
+  uint64_t checkpoint_build_ = 0;  // The build number of the newest checkpoint.
 };
 
 }  // namespace holdfast::internal

@@ -27,7 +27,7 @@ Match MatchOf(const Blame& blame, const Version& head, const Version& served) {
   }
   Match match = {.all = true};
   for (const Suspect& suspect : blame.changes) {
-    // Somebody has looked at what an override names.
+    // An operator has reviewed the keys of an override, so they are not quarantined.
     const bool is_overridden = head.file() != nullptr && head.file()->Names(suspect.key);
     if (is_overridden || ContentOf(head.records, suspect.key) != suspect.content) {
       match.all = false;
@@ -56,8 +56,8 @@ void Quarantine::Add(Incident incident) {
   incidents_.push_back(std::move(incident));
 }
 
-// The time runs from the crash where the wall clock tells it, so that a service whose processes are
-// short gets the change too. A wrong clock cannot make it longer than from now.
+// The quarantine counts from the crash if the wall clock gives its time, so that a service with
+// short-lived processes gets the change too. A wrong clock cannot make it start later than now.
 void Quarantine::AddCrash(const Crash& crash, absl::Duration probation, absl::Duration now) {
   const absl::Duration noted_at = now - crash.age;
   Add({.blame = crash.blame,

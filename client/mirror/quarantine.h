@@ -1,13 +1,14 @@
-// What a mirror holds back because it may have crashed an earlier process, or because the service
-// has marked it bad. An incident names all changes that were in probation, and most of them may be
-// harmless. So a wrong guess has to be cheap:
+// Tracks the changes that a mirror rejects for a while, because they may have crashed an earlier
+// process or because the service has called MarkBad on them. Each such incident blames all changes
+// that were in probation, which means that they had been served only briefly. Most of them may be
+// harmless, so a wrong guess has to be cheap:
 //
-// - For a minute after an incident, each of its changes is held back.
-// - For an hour after MarkBad, data that has all of its changes is held back.
-// - For an hour after a repeat, data that has all changes common to both incidents is held back.
+// - For a minute after an incident, each of its changes is rejected.
+// - For an hour after MarkBad, data that has all of its changes is rejected.
+// - For an hour after a repeat, data that has all changes common to both incidents is rejected.
 // - A later decision (a push, a revert, a rollback or an undo) about one of its keys ends all this.
 //
-// It has no clock, thread or file.
+// The class has no clock, thread or file.
 #pragma once
 
 #include <algorithm>
@@ -28,33 +29,37 @@ inline constexpr absl::Duration kLongQuarantine = absl::Hours(1);
 
 class Quarantine {
  public:
-  // With `at_once`, each change of an incident is held back for an hour from when it is added.
+  // With `at_once`, each change of an incident is rejected for an hour from when it is added.
   explicit Quarantine(bool at_once) : at_once_(at_once) {}
 
-  // The crash has followed its record within the `probation`.
+  // Adds the crash of an earlier process, which happened within `probation` after that process
+  // recorded its changes.
   void AddCrash(const Crash& crash, absl::Duration probation, absl::Duration now);
-  // `served` is the data that the service has marked, and `blame` how it differs from the good
-  // data.
+  // Adds a MarkBad. `served` is the data that the service has marked, and `blame` is how it differs
+  // from the good data.
   void AddMark(const Blame& blame, const MirrorSnapshot& served, std::string_view why,
                absl::Duration now);
-  // Going back has not helped. From now on, a mark holds back only the very data that was marked.
-  // Returns false if that changes nothing.
+  // Call this when going back has not helped. From then on, each MarkBad rejects only the exact
+  // snapshot that was marked. Returns false if that changes nothing.
   bool NarrowMarks();
-  // The head has every change from before this time.
+  // Records that the mirror has received every change that was made before this time.
   void NoteCompleteAt(absl::Duration time) { complete_at_ = std::max(complete_at_, time); }
-  // A decision has changed this key.
+  // Ends the incidents that blame this key, because a decision has changed it.
   void Pardon(std::string_view key);
-  // Returns false if there has been no incident since the last call.
+  // Ends all incidents. Returns false if there has been none since the last call.
   bool Clear();
 
+  // Returns why `head`, the newest data received, must be rejected, or nullopt if it may pass.
   std::optional<Hold> Check(const Version& head, const Version& served, absl::Duration now) const;
 
  private:
   struct Incident {
     Blame blame;
-    absl::Duration noted_at;  // When the process recorded the changes, some time before it.
+    // When the process recorded the changes, some time before the incident.
+    absl::Duration noted_at;
     absl::Duration held_from;
-    // A decision that arrives before the head is complete at this time may be the crash's cause.
+    // A decision that arrives before the mirror has caught up to this time may have caused the
+    // crash, so it does not end the incident.
     absl::Duration before = -absl::InfiniteDuration();
     uint64_t crash = 0;
     std::optional<std::string> marked_why = {};  // Absent for a crash.
@@ -62,7 +67,8 @@ class Quarantine {
   };
 
   void Add(Incident incident);
-  // The end of the hold that this incident causes, which may be past. `key` gets a key to blame.
+  // Returns when this incident stops rejecting `head`, which may be in the past. `key` receives a
+  // key to blame.
   absl::Duration HeldUntil(const Incident& incident, const Version& head, const Version& served,
                            std::optional<std::string>* key) const;
 

@@ -1,4 +1,5 @@
-// What an adopted mirror has and does not serve, for a reader that must not miss a revocation.
+// The records that a mirror has received but rejected. They are passed to readers that must not
+// miss a revocation, which are Accounts and the agent.
 #pragma once
 
 #include <cstddef>
@@ -11,14 +12,14 @@
 namespace holdfast::internal {
 
 struct RefusedSet {
-  static constexpr size_t kMeantMax = 4096;  // they are copied at each change
+  static constexpr size_t kMeantMax = 4096;  // Limits `intended`, which is copied at each change.
 
-  MirrorSnapshot records = {};  // the newest set
-  // Keys that were changed or removed after the refusal, in steps that the guard would have let
-  // through by themselves: no part of the accident. May be null.
+  MirrorSnapshot records = {};  // The newest snapshot.
+  // The keys that were changed or removed after the rejection, in steps that would have passed the
+  // guard by themselves. They are assumed not to be part of the bad change. May be null.
   std::shared_ptr<const std::set<std::string>> meant = nullptr;
-  // For a mirror with a tap: the keys that the first rejected revision has deleted, if it has
-  // deleted several and was rejected by itself. May be null.
+  // For the agent's mirrors: the keys that the first rejected revision deleted, if it deleted
+  // several and was rejected by itself. May be null.
   std::shared_ptr<const std::set<std::string, std::less<>>> accident = nullptr;
 
   bool IsMeant(const std::string& key) const { return meant != nullptr && meant->contains(key); }

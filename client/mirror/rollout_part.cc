@@ -45,8 +45,8 @@ std::shared_ptr<const ProposedChange> ChangeOf(const v1::CheckInResponse::Offer&
       change->keys.deleted.push_back(one.key());
       continue;
     }
-    // Programs that cache by revision must see a newer one. The rollout began in this revision or
-    // later, so no other change of the key has it.
+    // Programs that cache by revision must see a newer one. The rollout began in revision base + 1
+    // or later, so no other change of the key has that revision.
     change->keys.put.push_back(
         {.key = one.key(),
          .value = one.value(),

@@ -1,5 +1,7 @@
-// One mirror's part in rollouts (docs/internals/rollouts.md): the change that it has on trial, and
-// the failures that it must keep reporting. Pure. Threads: one at a time.
+// One mirror's state in staged rollouts (docs/internals/rollouts.md). A rollout asks some mirrors
+// to validate and serve a proposed change before it is committed, which is called a trial.
+// RolloutParticipant holds the current trial, and the failures that the mirror must keep reporting
+// to the cluster. It has no clock and does no I/O. Only one thread at a time may use it.
 #pragma once
 
 #include <cstddef>
@@ -19,7 +21,8 @@
 
 namespace holdfast::internal {
 
-// Immutable; published with the records that it is part of.
+// The change that a trial applies. It is immutable, and is published with the records that include
+// it.
 struct ProposedChange {
   int64_t rollout = 0;
   bool accept = false;  // The guards do not apply.
@@ -28,17 +31,19 @@ struct ProposedChange {
 
 struct CurrentTrial {
   std::shared_ptr<const ProposedChange> change;
-  // The history that it was begun in, and what the store had at its keys then.
+  // The history in which the trial began, and the store's records at the change's keys at that
+  // time.
   Version origin;
-  absl::Duration until;  // unless it is renewed (Rollout S7)
+  absl::Duration until;  // The trial ends at this time unless a member renews it (Rollout S7).
   std::optional<absl::Duration> serving_since = std::nullopt;
-  // Not 0: the rollout is over. The trial ends once the mirror has reached this revision, for the
-  // commit may be on its way.
+  // If this is not 0, the rollout is over. The trial ends once the mirror has reached this
+  // revision, because the commit may still be in flight.
   uint64_t over_at = 0;
   bool touched = false;  // The store may have changed one of its keys.
-  // The mirror rejects the store's data. It only validates whether the change repairs that.
+  // True if the mirror rejects the store's data. It then only validates whether the change fixes
+  // that, and does not serve the change.
   bool is_repair = false;
-  // Not infinite: the service was failing before the trial, and has until then to recover.
+  // If this is finite, the service was failing before the trial, and must recover by this time.
   absl::Duration recover_by = absl::InfiniteDuration();
   size_t unused_keys = 0;
   std::optional<absl::Duration> used_since = std::nullopt;
@@ -46,10 +51,13 @@ struct CurrentTrial {
   bool WasBroken() const { return is_repair || recover_by != absl::InfiniteDuration(); }
 
   enum class Fate { kOpen, kCommitted, kOvertaken };
+  // Returns whether `head`, the newest data received, has left the change's keys untouched, has
+  // committed the change, or has superseded it.
   Fate FateIn(const Version& head) const;
 };
 
-// Null: the offer has no changes, or the mirror's `head` is not the data that they were made for.
+// Converts a member's offer to a change. Returns null if the offer has no changes, or if the
+// mirror's `head` is not the data that they were made for.
 std::shared_ptr<const ProposedChange> ChangeOf(const v1::CheckInResponse::Offer& offer,
                                                std::string_view prefix, const Version& head);
 
@@ -62,7 +70,7 @@ class RolloutPart {
   explicit RolloutPart(uint64_t id) : id_(id) {}
   uint64_t id() const { return id_; }
 
-  // Null: there is none.
+  // Returns null if there is no trial.
   CurrentTrial* trial() { return trial_.has_value() ? &*trial_ : nullptr; }
   const CurrentTrial* trial() const { return trial_.has_value() ? &*trial_ : nullptr; }
   void Begin(CurrentTrial trial);
@@ -71,27 +79,30 @@ class RolloutPart {
   // After a commit, the change may be served as a trial for a moment longer.
   void LingerUntil(absl::Duration until) { linger_until_ = until; }
   bool MayLinger(absl::Duration now) const { return now < linger_until_; }
-  // The mirror takes part in no further trial.
+  // Stops the mirror from taking part in further trials.
   void Leave() { has_left_ = true; }
   bool has_left() const { return has_left_; }
 
   // REQUIRES: there is a trial.
   void NoteFailure(Report::State state, std::string_view why);
   void NoteCrash(const RolloutMark& mark);
-  // The mirror accepts the stored data again, so it can try what it has rejected together with it.
+  // Call this when the mirror accepts the store's data again. It may then retry the changes that it
+  // rejected together with that data.
   void ForgetFailuresWhileBroken();
-  // One crash may have been an accident, so it does not count.
+  // Returns true if the mirror has failed on this rollout. A single crash does not count, because
+  // it may have been unrelated.
   bool HasFailed(int64_t rollout) const;
-  // Outside of a trial.
+  // Records that the service has marked this revision as bad outside of a trial.
   void NoteBad(uint64_t revision, std::string_view why);
 
-  // False: another member has already told of a later revision of this history.
+  // Records the revision of a check-in response. Returns false if another member has already
+  // reported a later revision of this history.
   bool TakeRevision(int64_t revision);
   void ForgetRevisions();
 
-  // Changes whenever there is something new to check in with.
+  // Returns a counter that changes whenever there is something new to report in a check-in.
   uint64_t news() const { return news_; }
-  // The service is known to have been alive until `alive_at`.
+  // Fills in a check-in. The service is known to have been alive until `alive_at`.
   void Fill(absl::Duration alive_at, v1::MirrorCheckIn* out) const;
 
  private:
@@ -101,7 +112,7 @@ class RolloutPart {
   std::optional<CurrentTrial> trial_;
   absl::Duration linger_until_;
   bool has_left_ = false;
-  std::deque<Report> failures_;  // the newest first
+  std::deque<Report> failures_;  // Newest first.
   uint64_t bad_revision_ = 0;
   std::string bad_why_;
   int64_t heard_revision_ = 0;

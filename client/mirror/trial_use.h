@@ -1,4 +1,6 @@
-// Which keys of the change on trial the service has used (Rollout G8). Any thread, without a lock.
+// Tracks which keys of a proposed change the service has used while its mirror tries that change
+// for a staged rollout. The trial counts only once all of them have been used (Rollout G8). The
+// class is thread-safe and lock-free.
 #pragma once
 
 #include <algorithm>
@@ -28,7 +30,7 @@ class TrialUse {
     const auto found = std::lower_bound(keys_.begin(), keys_.end(), key);
     if (found != keys_.end() && *found == key) Note(found);
   }
-  // The keys in [begin, end), where an empty end means no limit.
+  // Marks the keys in [begin, end) as used. An empty end means no limit.
   void NoteRange(std::string_view begin, std::string_view end) {
     for (auto key = std::lower_bound(keys_.begin(), keys_.end(), begin);
          unused() > 0 && key != keys_.end() && (end.empty() || *key < end); ++key) {

@@ -1,5 +1,6 @@
-// One set of records as a mirror goes about with it: the head, the one that is judged, the one that
-// is served.
+// A Version is one snapshot of a mirror's records, with its position in the store's history. A
+// mirror has up to three: the head, which has everything that the store has sent, the one that is
+// being validated, and the one that is served.
 #pragma once
 
 #include <cstdint>
@@ -20,30 +21,34 @@ inline protocol::StoreId StoreOf(const v1::LoadHead& head) {
 
 struct Version {
   MirrorSnapshot records;
-  uint64_t build = 0;  // which head it is, or was
-  // What they show. Up to this revision, which may be later than theirs, nothing else has changed.
-  uint64_t revision = 0;  // 0: nothing of the store
+  uint64_t build = 0;  // The sequence number that it got when it was built as the head.
+  // The records are current up to this revision, which may be later than their own because nothing
+  // has changed in between.
+  uint64_t revision = 0;  // 0 if there is no data from the store.
   protocol::StoreId store = {};
-  uint64_t epoch = 0;      // Of `revision`, as the member last told it; 0: unknown.
+  uint64_t epoch = 0;  // The epoch of `revision` as a member last reported it, or 0 if unknown.
   uint64_t forks = 0;      // How often this mirror had found the store rolled back.
-  bool from_disk = false;  // nothing of this run is in it
-  std::shared_ptr<const OperatorsLayer> layer = nullptr;  // null: no operator's file is in it
-  std::shared_ptr<const HiddenRecords> hidden = nullptr;  // Beneath `layer` or `trial`.
-  std::shared_ptr<const ProposedChange> trial = nullptr;  // Never together with `layer`.
-  // The revisions of the last two changes. After a whole copy both are its revision.
+  bool from_disk = false;  // True if all data comes from the disk cache.
+  // The operator's override that the records include, or null.
+  std::shared_ptr<const OperatorsLayer> layer = nullptr;
+  // The store's records that `layer` or `trial` hides.
+  std::shared_ptr<const HiddenRecords> hidden = nullptr;
+  // The proposed change of a rollout that the records include. Never set together with `layer`.
+  std::shared_ptr<const ProposedChange> trial = nullptr;
+  // The revisions of the last two changes. After a full sync, both are its revision.
   uint64_t last_change = 0;
   uint64_t change_before_last = 0;
   // The revision of the last push, revert, rollback or undo that it is known to include, or 0.
   uint64_t last_decision = 0;
 
   StoreRecords of_store() const { return {records, hidden}; }
-  // Whether their revisions can be compared.
+  // Returns true if the revisions of the two versions can be compared.
   bool SameHistory(const Version& other) const {
     return store == other.store && forks == other.forks;
   }
   const Override* file() const { return layer == nullptr ? nullptr : &layer->file; }
-  // What it comes to for who reads it, and so for who judges it: while there is nothing of the
-  // store, an operator's values stand among the defaults.
+  // Returns the records that readers and validators see. While there is no data from the store,
+  // these are the policy's defaults with the override applied.
   const MirrorSnapshot& shown() const {
     const OperatorsLayer* const over = layer.get();
     return revision == 0 && over != nullptr ? over->defaults : records;

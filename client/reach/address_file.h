@@ -1,5 +1,6 @@
-// The file in which a client remembers where an endpoint last responded
-// (docs/internals/disk-cache.md, "Remembered addresses"). Threads and processes: any.
+// Reads and writes the file in which a client remembers the IP address at which an endpoint last
+// responded, for use while DNS is down (docs/internals/disk-cache.md, "Remembered addresses").
+// Several threads and processes may call these functions at once.
 #pragma once
 
 #include <cstdint>
@@ -11,15 +12,15 @@
 namespace holdfast::internal {
 
 struct KnownAddress {
-  std::string target;       // for gRPC: "ipv4:10.0.0.1:2379" or "ipv6:..."
-  uint64_t cluster_id = 0;  // 0: unknown, so the address can be used only with TLS
+  std::string target;  // A gRPC target: "ipv4:10.0.0.1:2379" or "ipv6:...".
+  uint64_t cluster_id = 0;  // 0 if unknown. The address can then be used only with TLS.
 
   friend bool operator==(const KnownAddress&, const KnownAddress&) = default;
 };
 
 bool IsIpTarget(const std::string& target);
 
-// `name` is the endpoint's "host:port". A file that is missing or damaged gives nullopt.
+// `name` is the endpoint's "host:port". Returns nullopt if the file is missing or corrupt.
 std::optional<KnownAddress> ReadAddressFile(const std::string& dir, const std::string& name);
 // Replaces the file atomically. The errors are those of client/disk/disk_file.h.
 absl::Status WriteAddressFile(const std::string& dir, const std::string& name,

@@ -1,5 +1,6 @@
-// The remembered address that new connections to an endpoint use while its name does not resolve.
-// All copies of an Endpoint share one. AddressKeeper sets it. Threads: any.
+// The remembered IP address that new connections to an endpoint use while its DNS name does not
+// resolve. All copies of an Endpoint share one instance, which AddressKeeper sets. It is
+// thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -10,7 +11,8 @@ namespace holdfast::internal {
 
 class Detour {
  public:
-  // A gRPC target such as "ipv4:10.0.0.1:2379". Empty: connections use the name.
+  // Returns a gRPC target such as "ipv4:10.0.0.1:2379", or an empty string if connections use the
+  // name.
   std::string target() const {
     const std::lock_guard lock(mutex_);
     return target_;
@@ -19,7 +21,7 @@ class Detour {
     const std::lock_guard lock(mutex_);
     return version_;
   }
-  // Returns whether this is a change.
+  // Returns true if the target has changed, which also increases version().
   bool Set(const std::string& target) {
     const std::lock_guard lock(mutex_);
     if (target == target_) return false;

@@ -16,7 +16,7 @@ absl::Duration AsNearAs(absl::Duration best) {
   return best + std::max(absl::Milliseconds(2), best / 5);
 }
 
-// The limit for staying is wider than the one for choosing, so that noise moves nobody.
+// The limit for staying is wider than the one for choosing, so that noise does not move clients.
 absl::Duration NearEnoughToStay(absl::Duration best) {
   return best + std::max(absl::Milliseconds(5), best / 4);
 }
@@ -28,7 +28,8 @@ ProbeRecord::ProbeRecord(size_t endpoints, absl::Duration now, base::Rng* rng)
   for (Entry& entry : entries_) entry.since = entry.due = entry.measure_at = now;
 }
 
-// The last sample counts too, so that a link that has become slow is not found silent repeatedly.
+// The last sample counts too, so that an endpoint whose network has become slow is not marked as
+// silent repeatedly.
 absl::Duration ProbeRecord::Expected(const Entry& entry) {
   return std::max(entry.round_trip.value_or(kRoundTripAssumed), entry.last_sample);
 }
@@ -77,7 +78,8 @@ void ProbeRecord::OnCutOff(size_t endpoint, absl::Duration now) {
   entries_[endpoint].well_from = now + kWellFor;
 }
 
-// The other endpoints may be gone as well, and callers are about to turn to them.
+// The other endpoints are probed too, because they may also be down and callers are about to use
+// them.
 void ProbeRecord::OnSilence(Entry& entry, absl::Duration now) {
   if (entry.state == State::kSilent) return;
   Become(entry, State::kSilent, now);
@@ -119,7 +121,8 @@ void ProbeRecord::OnProbeEnd(size_t endpoint, std::optional<absl::Duration> roun
     OnSilence(entry, now);
     entry.due = now + std::clamp((now - entry.since) / 10, kProbeGapMin, kSilentGapMax);
   } else {
-    // Callers learn of a refusal at no cost, so these probes only serve a later return.
+    // A refused connection costs a caller no time, so these probes only detect when the client can
+    // move back.
     Become(entry, State::kRefuses, now);
     entry.due = now + std::clamp(now - entry.since, kRefusedGapMin, kMeasureEvery);
   }

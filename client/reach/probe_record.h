@@ -1,7 +1,8 @@
-// What a client's probes have shown about each endpoint, and when the next probe is due
-// (docs/internals/client.md, "Probes").
+// Records what a client's health probes have shown about each endpoint, and decides when the next
+// probe is due (docs/internals/client.md, "Probes"). An endpoint responds, refuses connections, or
+// is silent, which means that its probe is overdue or has timed out.
 //
-// Pure: time and randomness come in. Threads: one.
+// The class does no I/O, and the caller supplies time and randomness. It is not thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -16,14 +17,17 @@ namespace holdfast::internal {
 
 class ProbeRecord {
  public:
-  // An endpoint that owes a response and sends nothing for this long plus a round trip is probed.
+  // An endpoint with a pending request is probed if it sends nothing for this long plus a round
+  // trip.
   static constexpr absl::Duration kQuietMin = absl::Milliseconds(100);
   // A probe is overdue after this long plus three round trips, which covers one TCP retransmission.
   static constexpr absl::Duration kPatienceMin = absl::Milliseconds(250);
-  static constexpr absl::Duration kRoundTripAssumed = absl::Milliseconds(200);  // until measured
+  // Used until the round trip has been measured.
+  static constexpr absl::Duration kRoundTripAssumed = absl::Milliseconds(200);
   static constexpr absl::Duration kProbeGapMin = absl::Milliseconds(250);
   static constexpr absl::Duration kSilentGapMax = absl::Seconds(10);
-  // A measurement is the quickest of a few probes in a row.
+  // The interval between measurements of the round trip. Each uses the quickest of a few probes in
+  // a row.
   static constexpr absl::Duration kMeasureEvery = absl::Seconds(60);
   static constexpr int kProbesPerMeasurement = 3;
   // After a failure, an endpoint must respond for this long before a client returns to it.
@@ -32,22 +36,23 @@ class ProbeRecord {
 
   enum class State { kUnknown, kResponds, kRefuses, kSilent };
 
-  // Every endpoint is due at `now`. `rng` outlives this.
+  // The first probe of every endpoint is due at `now`. `rng` must outlive this object.
   ProbeRecord(size_t endpoints, absl::Duration now, base::Rng* rng);
 
-  // A request has been waiting for the endpoint since `since`.
+  // Reports that a request has been waiting for the endpoint since `since`.
   void OnOwed(size_t endpoint, absl::Duration since, absl::Duration now);
-  // The endpoint responded to something other than a probe at `at`. Repeating a time is harmless.
+  // Reports that the endpoint responded to something other than a probe at `at`. Reporting the same
+  // time twice is harmless.
   void OnHeard(size_t endpoint, absl::Duration at);
-  // The endpoint has another address now. Forgets its failures and any probe under way.
+  // Reports that the endpoint's address has changed. Forgets its failures and any probe in flight.
   void OnMoved(size_t endpoint, absl::Duration now);
-  // The endpoint responds but has no leader, so it is not offered for kWellFor.
+  // Reports that the endpoint responds but has no leader. FindNearer skips it for kHealthyFor.
   void OnCutOff(size_t endpoint, absl::Duration now);
   // Marks endpoints with an overdue probe as silent. Returns those whose probe must start now.
   EndpointFlags Advance(absl::Duration now);
-  // `round_trip` is nullopt if the probe failed. The next one then needs a new connection.
+  // `round_trip` is nullopt if the probe failed. The next probe then needs a new connection.
   void OnProbeEnd(size_t endpoint, std::optional<absl::Duration> round_trip, absl::Duration now);
-  // When Advance may next have something to do.
+  // Returns the next time at which Advance may have something to do.
   absl::Duration NextDue() const;
 
   State state(size_t endpoint) const { return entries_[endpoint].state; }
@@ -56,13 +61,14 @@ class ProbeRecord {
     return entries_[endpoint].round_trip;
   }
   EndpointFlags silent() const;
-  // How many endpoints are clearly nearer. One that does not respond comes after all that do.
+  // Returns how many endpoints are clearly nearer than this one. An endpoint that does not respond
+  // ranks after all that do.
   size_t Distance(size_t endpoint) const;
 
-  // The endpoint to begin with: the first in the client's order, unless another one responds much
-  // sooner. It is nullopt while that is undecided, for at most kFirstChoiceMax.
+  // Returns the endpoint to begin with: the first in the client's order, unless another one
+  // responds much sooner. Returns nullopt while that is undecided, for at most kFirstChoiceMax.
   std::optional<size_t> FirstChoice(absl::Duration now) const;
-  // An endpoint that is well and so much nearer than `current` that a move is worth it.
+  // Returns a healthy endpoint that is so much nearer than `current` that a move is worth it.
   std::optional<size_t> Nearer(size_t current, absl::Duration now) const;
 
  private:
@@ -74,13 +80,13 @@ class ProbeRecord {
     std::optional<absl::Duration> round_trip;
     absl::Duration last_sample;
 
-    bool connected = false;                     // the probes have a connection
-    std::optional<absl::Duration> probe_began;  // while one is under way
+    bool connected = false;  // Whether the probes have a connection.
+    std::optional<absl::Duration> probe_began;  // Set while a probe is in flight.
     absl::Duration probe_ended = -absl::InfiniteDuration();
     absl::Duration due;
 
     absl::Duration measure_at;
-    int samples = 0;  // of the measurement under way
+    int samples = 0;  // Counts the probes of the current measurement.
     absl::Duration quickest = absl::InfiniteDuration();
   };
   struct FirstResponse {

@@ -1,8 +1,8 @@
-// When the calls or the mirrors of a client may move to a nearer endpoint again, after they had to
-// leave one. A member that is cut off from its leader still responds to probes, so the wait doubles
-// while returns keep failing.
+// Decides when a client's calls or mirrors may move to a nearer endpoint again, after they had to
+// leave one. A member that is partitioned from its leader still responds to probes, so the wait
+// doubles while such moves keep failing.
 //
-// Pure: time and randomness come in. Threads: one.
+// The caller supplies time and randomness. The class is not thread-safe.
 #pragma once
 
 #include <algorithm>
@@ -14,9 +14,9 @@ namespace holdfast::internal {
 
 class ReturnTimer {
  public:
-  static constexpr absl::Duration kWaitMin = absl::Seconds(30);  // plus up to a half, at random
+  static constexpr absl::Duration kWaitMin = absl::Seconds(30);  // A random jitter adds up to 50 %.
   static constexpr int kDoublingsMax = 3;
-  // A move that lasted this long was a success.
+  // A move that has lasted this long counts as a success, which resets the wait.
   static constexpr absl::Duration kSettledAfter = absl::Minutes(10);
 
   bool Due(absl::Duration now) const { return now >= not_before_; }

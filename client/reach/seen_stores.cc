@@ -62,7 +62,8 @@ absl::Status SeenStores::Admit(const protocol::StoreId& store) {
 
 void SeenStores::Recall(const protocol::StoreId& store) {
   const std::lock_guard lock(mutex_);
-  // Without its time it would be ordered by generations, which a store with a time has overruled.
+  // Without its time, the store would be ordered by its generation number. A related store that has
+  // a time takes precedence over that order.
   const bool overruled = store.since_ms == 0 && std::ranges::any_of(stores_, [&](const Seen& seen) {
                            return seen.id.since_ms != 0 && protocol::Compare(store, seen.id) !=
                                                                protocol::Lineage::kUnrelated;
@@ -125,7 +126,8 @@ void SeenStores::Load() {
 
 void SeenStores::Save() {
   if (dir_.empty()) return;
-  // Other clients may have added to the file. What was seen last must not make room for that.
+  // Other clients may have added to the file. Merging their entries must not evict the newest
+  // store.
   const protocol::StoreId newest = stores_.back().id;
   Load();
   Add(newest);

@@ -1,12 +1,16 @@
-// The stores that a client has seen, and the one place where it decides whether it may use a store
-// (docs/internals/recovery.md, "Replaced stores"). Calls, mirrors, the agent and holdfastctl all
-// ask here before they use a response, and send Header() with each request, so that a member of a
-// replaced store refuses it.
+// Remembers the stores that a client has seen, and decides whether it may use a store. A store is
+// one incarnation of a cluster. A restore or a forced recovery replaces it with a new one, and a
+// client that has seen the new store must not use the old one again (docs/internals/recovery.md,
+// "Replaced stores").
+//
+// Calls, mirrors, the agent and holdfastctl all check here before they use a response. They also
+// send Header() with each request, so that a member of a replaced store rejects it.
 //
 // Once one store has replaced another, the list is also kept in the file DIR/stores. That is the
-// only time at which a call writes to the disk. If it fails, the list is kept in memory alone.
+// only time at which a call writes to the disk. If the write fails, the list is kept only in
+// memory.
 //
-// Threads: any.
+// All methods are thread-safe.
 #pragma once
 
 #include <atomic>
@@ -27,24 +31,26 @@ class SeenStores {
   // Beyond this many, replaced stores are forgotten first, and then the one seen longest ago.
   static constexpr size_t kStoresMax = 16;
 
-  // `dir` may be shared with other clients. Empty: nothing is kept on the disk.
+  // `dir` may be shared with other clients. If it is empty, nothing is stored on disk.
   explicit SeenStores(std::string dir = "");
 
-  // FailedPrecondition, with the reason, if a store that was seen has replaced this one.
+  // Returns FailedPrecondition, with the reason, if a store that was seen has replaced this one.
   absl::Status Check(const protocol::StoreId& store) const;
-  // The same, and the store counts as seen from now on, unless its cluster id is missing.
+  // Like Check, but also records the store as seen, unless its cluster id is missing.
   absl::Status Admit(const protocol::StoreId& store);
-  // For a store that a file of an earlier run names, perhaps without its time.
+  // Records a store that is named in a file of an earlier run, possibly without its `since_ms`.
   void Recall(const protocol::StoreId& store);
-  // Adds the cluster id and the time, which caches and earlier releases leave out, if they are
-  // known.
+  // Returns the id with its cluster id and `since_ms` filled in, if they are known. Caches and
+  // earlier releases omit them.
   protocol::StoreId Complete(const protocol::StoreId& store) const;
 
-  // The value for protocol::kStoreKey; empty if no store was seen.
+  // Returns the value for the request metadata protocol::kStoreKey, which is empty if no store was
+  // seen.
   std::string Header() const;
-  // Whether another client's header may name a store that is newer than all of these.
+  // Returns true if another client's header may name a store that is newer than all seen here.
   bool MayBeBehind(std::string_view header) const;
-  // Changes when a stream that was opened with an earlier header may lead to a replaced store.
+  // Returns a number that changes when a stream that was opened with an earlier header may lead to
+  // a replaced store.
   uint64_t version() const { return version_.load(std::memory_order_acquire); }
 
  private:
@@ -53,7 +59,7 @@ class SeenStores {
     bool replaced = false;
   };
 
-  // These require mutex_. Add returns whether the store may have replaced another one.
+  // These require mutex_. Add returns true if the store may have replaced another one.
   protocol::StoreId CompleteLocked(const protocol::StoreId& store) const;
   absl::Status CheckLocked(const protocol::StoreId& store) const;
   bool Add(const protocol::StoreId& store);

@@ -1,4 +1,5 @@
-// The users of a FakeStore, their tokens and their rights. Threads: under the world's mutex.
+// The users, tokens and permissions of a FakeStore, the in-process cluster for testing services.
+// The caller must hold the mutex of the fake store's shared state.
 #pragma once
 
 #include <functional>
@@ -16,7 +17,7 @@
 
 namespace holdfast::testing::internal {
 
-// What a request touches.
+// A key range that a request touches, and the access that it requires.
 struct Need {
   std::string key;
   std::string range_end;
@@ -31,21 +32,21 @@ class FakeUsers {
  public:
   struct User {
     std::string password;
-    std::map<std::string, FakeStore::Access> rights;  // by prefix
+    std::map<std::string, FakeStore::Access> rights;  // By prefix.
     absl::Duration max_age = absl::InfiniteDuration();
   };
-  // Who asks, and whom.
+  // The caller's token, and the state of the member that receives the request.
   struct Asking {
     std::optional<std::string_view> token;
-    absl::Duration age;     // of the member
-    bool refusing = false;  // FakeStore::RefuseEverybody
-    bool open = false;      // for a watch that exists: its token may have expired since
+    absl::Duration age;  // The age of the member's data.
+    bool refusing = false;  // Set by FakeStore::RefuseEverybody.
+    bool open = false;  // True for an existing watch, whose token may have expired since.
   };
 
   void set_enabled(bool enabled) { enabled_ = enabled; }
   void Set(std::string_view name, std::string_view password);
   void Delete(std::string_view name);
-  User& Named(std::string_view name);  // REQUIRES: it exists
+  User& Named(std::string_view name);  // REQUIRES: the user exists.
   std::string Issue(std::string_view name);
   void ExpireTokens();
 

@@ -1,5 +1,6 @@
-// The store's own records in a version, without the values of an operator's override.
-// Threads: immutable.
+// A view of the store's own records in one version of a mirror. It leaves out the values of an
+// override, which is an operator's file that replaces some values locally. The view is immutable,
+// so any thread may read it.
 #pragma once
 
 #include <functional>
@@ -16,18 +17,18 @@
 
 namespace holdfast::internal {
 
-// What the store has at each key that an override names; nullopt: it has no such key.
+// The store's record at each overridden key, or nullopt if the store has no such key.
 using HiddenRecords = std::map<std::string, std::optional<Entry>, std::less<>>;
 
 struct StoreRecords {
   MirrorSnapshot shown = {};
-  std::shared_ptr<const HiddenRecords> hidden = nullptr;  // Null: there is no override.
+  std::shared_ptr<const HiddenRecords> hidden = nullptr;  // Null if there is no override.
 
   std::optional<EntryView> Find(std::string_view key) const;
-  // In key order, until `visit` returns false.
+  // Visits the records from the key `from` on, in key order, until `visit` returns false.
   void ScanFrom(std::string_view from, absl::FunctionRef<bool(const EntryView&)> visit) const;
   bool IsEmpty() const;
-  // As VersionStore::RecordsDigest.
+  // Returns the digest of the store's records, computed as in VersionStore::RecordsDigest.
   protocol::RecordDigest Digest() const;
   // Visits each key whose record differs in `newer`, a later version of the same chain.
   void ForEachChangedKey(const StoreRecords& newer,

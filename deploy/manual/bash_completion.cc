@@ -13,7 +13,7 @@
 namespace holdfast::manual {
 namespace {
 
-// Behind it stand the cases; PROGRAM and FUNCTION are replaced.
+// The start of the script, which the cases follow. PROGRAM and FUNCTION are placeholders.
 constexpr char kHead[] = R"(# Completion of PROGRAM in bash, made from what its --help is made from.
 
 # Sets what may stand behind a command, or fails if there is no such command. An option that has a
@@ -101,7 +101,7 @@ std::string Array(const std::vector<std::string>& words) {
   return fmt::format("({})", fmt::join(quoted, " "));
 }
 
-// With those of the commands above it, where these may stand behind it too.
+// Returns the options of a command, including those of its parents that may also follow it.
 std::vector<std::string> OptionEntries(const CLI::App& command, const OptionWords& words) {
   std::vector<std::string> entries;
   const auto add = [&entries](std::string entry) {

@@ -1,8 +1,9 @@
-// A completion script for bash of what a program has declared to CLI11: commands, options, and
-// values that are one of a few words. Everywhere else bash completes file names.
+// Generates a bash completion script from a program's CLI11 definitions. The script completes
+// commands, options, and values that come from a fixed list. Everywhere else, bash completes file
+// names.
 //
-// The script needs bash 4.3 and nothing of the package bash-completion, which finds it by its name.
-// Pure functions. The same input gives the same bytes.
+// The script needs bash 4.3. It does not depend on the package bash-completion, although that
+// package finds it by its file name. The output depends only on the input.
 #pragma once
 
 #include <map>
@@ -13,10 +14,10 @@
 
 namespace holdfast::manual {
 
-// By "--option": what its value may be.
+// Maps "--option" to the values that it accepts.
 using OptionWords = std::map<std::string, std::vector<std::string>>;
 
-// `words`: of options whose type does not tell them.
+// Returns the script. `words` has the values of the options whose CLI11 type does not list them.
 std::string BashCompletion(const CLI::App& app, const OptionWords& words);
 
 }  // namespace holdfast::manual

@@ -1,7 +1,5 @@
-// What a program has declared to CLI11, as those who only read it see it: nothing is hidden, and
-// each thing has the names by which it is called.
-//
-// Pure functions.
+// Pure functions that list the commands and options that a program has declared to CLI11, for the
+// generators of man pages and completions. The lists leave out hidden items.
 #pragma once
 
 #include <string>
@@ -15,15 +13,17 @@ std::vector<const CLI::App*> CommandsOf(const CLI::App& command);
 std::vector<const CLI::Option*> OptionsOf(const CLI::App& command);
 std::vector<const CLI::Option*> PositionalsOf(const CLI::App& command);
 
-// "holdfastctl snapshot save".
+// Returns the command's full name, such as "holdfastctl snapshot save".
 std::string FullName(const CLI::App& command);
-// "-w", "--write-out".
+// Returns the option's names with their dashes, such as "-w" and "--write-out".
 std::vector<std::string> NamesOf(const CLI::Option& option);
 
 bool HasValue(const CLI::Option& option);
-// It may stand alone; a value is then given with = only, since a word behind it is none of its own.
+// Returns true if the option's value is optional. A value must then be attached with "=", because
+// the next word does not belong to the option.
 bool MayLackValue(const CLI::Option& option);
-// What its value may be, if its type tells: "TEXT:{simple,json}" or "json|text".
+// Returns the values that the option accepts, if its type lists them as in "TEXT:{simple,json}" or
+// "json|text".
 std::vector<std::string> WordsOf(const CLI::Option& option);
 
 }  // namespace holdfast::manual

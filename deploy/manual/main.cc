@@ -1,4 +1,4 @@
-// holdfast-manual DIR: the man pages and the completions in bash of the four programs, into
+// `holdfast-manual DIR` writes the man pages and the bash completions of the four programs to
 // DIR/man and DIR/completions. The build runs it.
 #include <filesystem>
 #include <fstream>

@@ -16,11 +16,13 @@
 namespace holdfast::manual {
 namespace {
 
-// A command says where its options are written out, and not the same again, if they are more.
+// If a command shares more options than this with an earlier one, it refers to that command instead
+// of repeating them.
 constexpr size_t kRepeatedMax = 5;
 
-// Text that groff prints as it is: no request, no escape, and none of the characters of which it
-// makes typographic ones, with which nothing can be found or pasted into a shell.
+// Escapes text so that groff prints it literally. The result contains no request or escape sequence
+// of the input, and no character that groff would make typographic, which would break searching and
+// pasting into a shell.
 std::string Escaped(std::string_view text) {
   static const std::map<char, std::string_view> kEscapes = {
       {'\\', "\\e"},  {'-', "\\-"},   {'\'', "\\(aq"}, {'"', "\\(dq"},
@@ -43,7 +45,7 @@ std::string Item(std::string_view tag, std::string_view text) {
 
 bool IsIndented(std::string_view line) { return line.starts_with(' '); }
 
-// "  0  done": a name, and behind at least two blanks what it is.
+// Splits a line such as "  0  done" into a name and, after at least two blanks, its description.
 std::pair<std::string_view, std::string_view> NameAndText(std::string_view line) {
   line = base::Trim(line);
   const size_t gap = line.find("  ");
@@ -51,7 +53,7 @@ std::pair<std::string_view, std::string_view> NameAndText(std::string_view line)
   return {line.substr(0, gap), base::Trim(line.substr(gap))};
 }
 
-// Lines that are set off: a list, if each is a name and a text, else as they stand.
+// Formats indented lines as a list if each has a name and a description, and otherwise verbatim.
 std::string SetOff(const std::vector<std::string>& lines) {
   const bool list = std::ranges::all_of(
       lines, [](std::string_view line) { return !NameAndText(line).first.empty(); });
@@ -70,7 +72,7 @@ std::string SetOff(const std::vector<std::string>& lines) {
   return page + ".fi\n";
 }
 
-// Text as it stands in --help: paragraphs, and lines that are set off by blanks before them.
+// Formats text from --help, which consists of paragraphs and indented lines.
 std::string Prose(const std::string& text) {
   const std::vector<std::string> lines = absl::StrSplit(text, '\n');
   std::string page;
@@ -97,11 +99,12 @@ std::string Prose(const std::string& text) {
 }
 
 struct Part {
-  std::string heading;  // "Exit codes:"; empty for what stands before the first
+  std::string heading;  // For example "Exit codes:". Empty for the text before the first heading.
   std::string text;
 };
 
-// A heading is a line that ends in a colon, over lines that are set off.
+// Splits a footer at its headings. A heading is a line that ends in a colon and is followed by
+// indented lines.
 std::vector<Part> PartsOf(const std::string& footer) {
   std::vector<Part> parts;
   const std::vector<std::string> lines = absl::StrSplit(footer, '\n');
@@ -126,12 +129,12 @@ std::string Section(std::string_view name, std::string_view text) {
 }
 
 std::string Joined(const std::set<CLI::Option*>& options) {
-  std::set<std::string> names;  // the set's own order is that of addresses
+  std::set<std::string> names;  // Sorts by name, because `options` is ordered by address.
   for (const CLI::Option* option : options) names.insert(option->get_name());
   return fmt::format("{}", fmt::join(names, ", "));
 }
 
-// What --help shows between the name and the text.
+// Returns the details that --help shows between an option's name and its description.
 std::string TermsOf(const CLI::Option& option) {
   std::vector<std::string> terms;
   const bool many = option.get_expected_max() >= CLI::detail::expected_max_vector_size;
@@ -167,7 +170,7 @@ std::string Entry(const CLI::Option& option) {
   return Item(tag, Escaped(option.get_description() + TermsOf(option)));
 }
 
-// "[OPTIONS] KEY", as --help has it behind the name.
+// Returns what --help shows after the command's name, such as "[OPTIONS] KEY".
 std::string UsageOf(const CLI::App& command) {
   const std::string usage = CLI::Formatter().make_usage(&command, "");
   return std::string(base::Trim(usage.substr(usage.find(':') + 1)));
@@ -192,7 +195,7 @@ class Commands {
     for (const CLI::Option* option : PositionalsOf(command)) page_ += Entry(*option);
     AddOptions(command, name);
     for (const Part& part : PartsOf(command.get_footer())) {
-      // Most commands end in what the program's own help ends in.
+      // Skips text that is already in the program's own footer, which most commands repeat.
       if (footer_.find(base::Trim(part.text)) != std::string::npos) continue;
       page_ += ".PP\n" + Prose(part.heading + "\n" + part.text);
     }
@@ -200,8 +203,10 @@ class Commands {
   }
 
   void AddOptions(const CLI::App& command, const std::string& name) {
-    std::map<std::string, std::vector<std::string>> elsewhere;  // by command: names, in bold
-    std::vector<std::pair<std::string, std::string>> entries;   // entry, where it is written out
+    // Maps an earlier command to the names of the shared options, in bold.
+    std::map<std::string, std::vector<std::string>> elsewhere;
+    // Each entry, and the first command that lists it.
+    std::vector<std::pair<std::string, std::string>> entries;
     for (const CLI::Option* option : OptionsOf(command)) {
       if (option == command.get_help_ptr()) continue;
       const std::string entry = Entry(*option);
@@ -220,7 +225,8 @@ class Commands {
 
   const CLI::App& app_;
   const std::string footer_;
-  std::map<std::string, std::string> written_;  // an option's entry: the command that has it
+  // Maps an option's entry to the first command that lists it.
+  std::map<std::string, std::string> written_;
   std::string page_;
 };
 
@@ -245,7 +251,7 @@ std::string ManPage(const CLI::App& app, const PageTerms& terms) {
   std::string page = fmt::format(
       ".\\\" Made from what {0} --help is made from.\n"
       ".TH {1} {2} \"\" \"Holdfast {3}\"\n"
-      ".nh\n.ad l\n",  // names are neither cut nor stretched
+      ".nh\n.ad l\n",  // Disables hyphenation and justification, so that names stay intact.
       name, Escaped(absl::AsciiStrToUpper(name)), terms.section, terms.version);
   page += Section("NAME", fmt::format("{} \\- {}\n", Escaped(name), Escaped(summary)));
   page += Section("SYNOPSIS", fmt::format("{} {}\n", Bold(name), Escaped(UsageOf(app))));

@@ -1,7 +1,5 @@
-// A man page of what a program has declared to CLI11: the same names, defaults and texts as in
-// --help.
-//
-// Pure functions. The same input gives the same bytes; no date is in them.
+// Generates a man page from a program's CLI11 definitions, with the same names, defaults and
+// descriptions as --help. The output depends only on the input, and contains no date.
 #pragma once
 
 #include <string>
@@ -12,12 +10,12 @@
 
 namespace holdfast::manual {
 
-// What --help does not tell.
+// The parts of a man page that --help does not have.
 struct PageTerms {
   int section = 1;
   std::string version;
-  std::vector<std::pair<std::string, std::string>> files;  // path, what it is
-  std::vector<std::string> see_also;                       // "holdfastd(8)"
+  std::vector<std::pair<std::string, std::string>> files;  // Pairs of path and description.
+  std::vector<std::string> see_also;  // For example "holdfastd(8)".
 };
 
 std::string ManPage(const CLI::App& app, const PageTerms& terms);

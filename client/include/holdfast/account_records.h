@@ -1,11 +1,13 @@
-// The records that holdfast::Accounts reads (docs/internals/accounts.md, Records), for programs
-// that write them: a sign-up page, an import, a test.
+// The records that holdfast::Accounts reads to check passwords, API keys and login sessions
+// (docs/internals/accounts.md, "Records"). Use this header in programs that write them, such as a
+// sign-up page, an import or a test.
 //
 //   accounts::User ann = *accounts::NewUser(password);
 //   ann.scopes = {"read"};
 //   client->Put(accounts::UserPath("/accounts/", "ann"), accounts::ToJson(ann));
 //
-// Threads: all. Times are Unix seconds. Errors are INVALID_ARGUMENT, and show no secret.
+// All functions are thread-safe. Times are Unix seconds. Errors are INVALID_ARGUMENT, and their
+// messages contain no secret.
 #pragma once
 
 #include <cstddef>
@@ -22,63 +24,69 @@ namespace holdfast::accounts {
 
 inline constexpr size_t kRecordBytesMax = 16 << 10;
 inline constexpr size_t kNameBytesMax = 256;
-inline constexpr size_t kScopesMax = 64;     // in one list
-inline constexpr size_t kWordBytesMax = 64;  // a scope, or the id of a key or a signer
-inline constexpr int kCostDefault = 10;      // bcrypt's; 4 to 16
+inline constexpr size_t kScopesMax = 64;  // In one list.
+inline constexpr size_t kWordBytesMax = 64;  // For a scope, or the id of an API key or a signer.
+inline constexpr int kCostDefault = 10;  // The bcrypt cost, which can be 4 to 16.
 
 struct User {
-  std::string id = {};    // tells him from an earlier user of his name
-  std::string hash = {};  // empty: no password opens the account
+  std::string id = {};  // Distinguishes this user from an earlier one with the same name.
+  std::string hash = {};  // The password hash. If empty, no password is accepted.
   std::vector<std::string> scopes = {};
   std::vector<std::string> fresh_scopes = {};
   bool disabled = false;
-  std::optional<int64_t> sessions_after = {};  // each change of it ends all his sessions
+  std::optional<int64_t> sessions_after = {};  // Changing it ends all of the user's login sessions.
   std::string note = {};
 };
 
 struct ApiKey {
-  std::string sha256 = {};  // of the text behind the dot, in hex
+  std::string sha256 = {};  // The hash of the API key's text after the dot, in hex.
   std::string user = {};
   std::string user_id = {};
-  std::vector<std::string> scopes = {};  // those of them count that the user has
+  std::vector<std::string> scopes = {};  // Only those that the user also has apply.
   std::optional<int64_t> expires = {};
   std::string note = {};
 };
 
+// The public half of a key pair that signs login sessions.
 struct Signer {
-  std::string public_key = {};        // Ed25519, 32 bytes
-  std::optional<int64_t> from = {};   // before, it signs only if no other can
-  std::optional<int64_t> until = {};  // then its sessions end
+  std::string public_key = {};  // Ed25519, 32 bytes.
+  std::optional<int64_t> from = {};  // Before this time, it signs only if no other signer can.
+  std::optional<int64_t> until = {};  // Its login sessions end at this time.
 };
 
 struct SigningKey {
-  std::string private_key = {};  // Ed25519, 32 bytes
+  std::string private_key = {};  // Ed25519, 32 bytes.
 };
 
-// An operator's word that so many sound records are all there should be (U4).
+// An operator's confirmation that these numbers of valid records are intended. Without it, services
+// reject an update that deletes many users or API keys at once (Accounts U4).
 struct Approval {
   int64_t users = 0;
   int64_t keys = 0;
-  std::optional<int64_t> at = {};  // an earlier one, as a backup brings it back, does not count
+  // When it was given. An earlier approval, such as one restored from a backup, does not apply.
+  std::optional<int64_t> at = {};
 };
 
-// Where they lie. A SigningKey lies at the signing prefix + its signer's id.
+// These return the key under which a record is stored. A SigningKey is stored at the signing prefix
+// followed by its signer's id.
 std::string UserPath(std::string_view prefix, std::string_view name);
 std::string ApiKeyPath(std::string_view prefix, std::string_view id);
 std::string SignerPath(std::string_view prefix, std::string_view id);
 std::string ApprovalPath(std::string_view prefix);
-// A key of any value, put along with the deletion of the record at `path`: it is meant (U4).
+// Returns a marker key. Write it, with any value, together with the deletion of the record at
+// `path`, to confirm that the deletion is intended (Accounts U4).
 std::string RemovalPath(std::string_view prefix, std::string_view path);
-std::string SigningPrefixOf(std::string_view prefix);  // "/accounts/": "/accounts-signing/"
+// Returns "/accounts-signing/" for "/accounts/".
+std::string SigningPrefixOf(std::string_view prefix);
 
 absl::StatusOr<std::string> HashPassword(std::string_view password, int cost = kCostDefault);
-User NewUser();  // with a new id, and no password
+User NewUser();  // Returns a user with a new id and no password.
 absl::StatusOr<User> NewUser(std::string_view password, int cost = kCostDefault);
 
 struct MadeApiKey {
   std::string id;
-  std::string text;  // "ID.SECRET", for CheckApiKey; no record holds it
-  ApiKey record;     // with the user's scopes, but not his fresh ones
+  std::string text;  // "ID.SECRET", as CheckApiKey expects it. No record stores it.
+  ApiKey record;  // Has the user's `scopes`, but not the `fresh_scopes`.
 };
 MadeApiKey NewApiKey(std::string_view name, const User& user);
 
@@ -89,17 +97,18 @@ struct MadeSigner {
 };
 MadeSigner NewSigner();
 
-// These check nothing: CheckRecord does.
+// These encode a record without validating it. Use CheckRecord for that.
 std::string ToJson(const User& user);
 std::string ToJson(const ApiKey& key);
 std::string ToJson(const Signer& signer);
 std::string ToJson(const SigningKey& key);
 std::string ToJson(const Approval& approval);
 
-// Record: one of the five above. The error names the entry's key and the cause.
+// Parses an entry. `Record` is one of the five types above. An error names the entry's key and the
+// cause.
 template <class Record>
 absl::StatusOr<Record> Parse(const EntryView& entry);
-// Whether this is a sound record in its place under `prefix`.
+// Checks that the entry is a valid record, and that its key is the right one under `prefix`.
 absl::Status CheckRecord(std::string_view prefix, const EntryView& entry);
 
 }  // namespace holdfast::accounts

@@ -1,4 +1,5 @@
-// Who a client is to a store that has auth turned on (docs/use/library.md, Logging in).
+// The credentials with which a client logs in to a cluster that has auth enabled
+// (docs/use/library.md, "Logging in").
 //
 //   .credentials = Credentials::PasswordFile("billing", "/run/secrets/holdfast")
 #pragma once
@@ -17,27 +18,28 @@ namespace internal {
 struct CredentialsAccess;
 }  // namespace internal
 
-// A file holds the secret as its one line; a byte order mark, and blanks and line ends around it,
-// are no part of it. It is read for each login, so it may be replaced at any time. A relative path
-// is of the working directory at the time of the call here.
-// Threads: immutable. Cheap to copy.
+// A password or token file holds the secret as its only line. A byte order mark and surrounding
+// blanks and line ends are ignored. The file is read for each login, so it may be replaced at any
+// time. A relative path refers to the working directory at the time of PasswordFile or TokenFile.
+//
+// The class is immutable, thread-safe and cheap to copy.
 class Credentials {
  public:
-  // Nobody; or whom the TLS certificate names.
+  // No login. The client is anonymous, or acts as the user that its TLS certificate names.
   Credentials() = default;
 
-  // The client logs in, and again whenever the store asks for it.
+  // The client logs in with the password, and logs in again whenever the store requires it.
   static Credentials Password(std::string user, std::string password);
   static Credentials PasswordFile(std::string user, std::string path);
-  // A token that somebody else got or signed. The client cannot renew it; it reads the file again
-  // when the store refuses the token.
+  // Uses a token that was obtained or signed elsewhere. The client cannot renew it, but reads the
+  // file again when the store rejects the token.
   static Credentials Token(std::string token);
   static Credentials TokenFile(std::string path);
 
   bool given() const { return kind_ != Kind::kNone; }
-  // Empty for a token.
+  // Returns the user's name, which is empty for a token.
   const std::string& user() const { return user_; }
-  // Opens no file.
+  // Checks the arguments, without opening the file.
   absl::Status Validate() const;
 
  private:
@@ -46,7 +48,7 @@ class Credentials {
 
   Kind kind_ = Kind::kNone;
   std::string user_;
-  std::shared_ptr<const base::Secret> secret_;  // null: it is in the file
+  std::shared_ptr<const base::Secret> secret_;  // Null if the secret is in the file.
   std::string path_;
 };
 

@@ -1,4 +1,5 @@
-// Which version of a mirror its disk cache holds, and whether a write is wanted.
+// Tracks which version of a mirror's data its disk cache holds, and whether a new cache file should
+// be written. A version is identified by its build number.
 #pragma once
 
 #include <algorithm>
@@ -13,19 +14,20 @@ namespace holdfast::internal {
 
 class CacheProgress {
  public:
-  // A write that has failed, or that another process was responsible for, is tried this often.
+  // A write that has failed, or that was left to another process, is retried this often.
   static constexpr absl::Duration kRetryEvery = absl::Seconds(30);
 
   bool Holds(const Version& version) const { return build_ == version.build; }
-  // The revision of the newest file.
+  // Returns the revision of the newest cache file.
   uint64_t revision() const { return revision_; }
-  // Whether the files hold it already, with times from which its age may still be estimated.
+  // Returns true if the version was loaded from the cache. The files then already hold it, with
+  // timestamps from which its age may still be estimated.
   bool WasLoaded(const Version& version) const {
     return version.from_disk && version.revision == loaded_revision_;
   }
 
   void NoteLoaded(const Loaded& copy, const Version& served) {
-    // A file that was passed over must not stay the newest, because its blame will be forgotten.
+    // A skipped file must not stay the newest, because its quarantine will be forgotten.
     if (!copy.has_journal && copy.passed_over.empty()) build_ = served.build;
     loaded_revision_ = served.revision;
     revision_ = copy.info.revision;
@@ -34,7 +36,7 @@ class CacheProgress {
     build_ = std::max(build_, build);
     revision_ = revision;
   }
-  // The new version has the same records of the store as the old one.
+  // Records that the version `new_build` has the same store records as `old_build`.
   void Renumber(uint64_t old_build, uint64_t new_build) {
     if (build_ == old_build) build_ = new_build;
   }

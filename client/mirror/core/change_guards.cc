@@ -12,12 +12,13 @@
 namespace holdfast::internal {
 namespace {
 
-// A member keeps 256 bytes of a rejection, and a prefix that was cut short names more keys.
+// A member keeps only 256 bytes of a rejection's message. A command with a truncated prefix would
+// apply to more keys, so a long prefix is replaced with a placeholder.
 constexpr size_t kReportedBytesMax = 256;
 constexpr size_t kPrefixInCommandMax = 64;
 constexpr std::string_view kPrefixPlaceholder = "PREFIX";
 
-// The prefix in a form that can be pasted into a shell.
+// Returns the prefix if it can be pasted into a shell, and otherwise a placeholder.
 std::string_view PrefixInCommand(std::string_view prefix) {
   const bool plain = prefix.size() <= kPrefixInCommandMax && !prefix.starts_with('-') &&
                      std::ranges::all_of(prefix, [](char c) {
@@ -27,10 +28,10 @@ std::string_view PrefixInCommand(std::string_view prefix) {
   return plain ? prefix : kPrefixPlaceholder;
 }
 
-// The safe action for a rejected `head`, as a sentence to append. Empty if there is none.
+// Returns the safe action for a rejected `head` as a sentence to append, or an empty string.
 std::string RevertAdvice(const Version& served, const Version& head, std::string_view prefix) {
   if (!head.SameHistory(served)) return ". Check that it is the right store";
-  // An etcd has no incarnation, and no rollback.
+  // etcd has no incarnation, and no rollback.
   if (head.store.incarnation == 0 || served.revision == 0 || head.last_change <= served.revision) {
     return "";
   }
@@ -57,7 +58,7 @@ absl::Status ChangeGuards::Ask(const Excused& excused, absl::Duration now) const
                        held_before_, now, excused, !head.SameHistory(served),
                        head.of_store().IsEmpty());
   }
-  // Only the override has changed, and an operator has looked at that.
+  // Only the override has changed, and an operator has reviewed that.
   if (head.layer != served.layer && head.revision == served.revision && head.SameHistory(served))
     return absl::OkStatus();
   return adopted_rule_(served.records, head.records, excused);
@@ -66,7 +67,8 @@ absl::Status ChangeGuards::Ask(const Excused& excused, absl::Duration now) const
 absl::Status ChangeGuards::Check(absl::Duration now) const {
   const Version& head = versions_->head();
   const Version& served = versions_->served();
-  // An approval never holds back what would pass without it.
+  // The first check ignores approvals, so that one never blocks an update that would pass without
+  // it.
   absl::Status status = Ask({}, now);
   if (!status.ok() && head.trial != nullptr && head.trial != served.trial) {
     if (!HeedsApprovals()) return status;

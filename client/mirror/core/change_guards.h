@@ -1,5 +1,7 @@
-// The guards of one mirror against large changes, with what lets a change pass them: a revert to
-// earlier data, an approval in the store (Changes K1), and the service's MarkAccepted.
+// The guards of one mirror, which reject an update that deletes too many keys or grows too much.
+// They compare the head, which is the newest data received, with the served version. A large change
+// still passes if it reverts to earlier data, if the store has an approval for it (Changes K1), or
+// if the service has called MarkAccepted.
 #pragma once
 
 #include <algorithm>
@@ -21,37 +23,41 @@ namespace holdfast::internal {
 
 class ChangeGuards {
  public:
-  // All arguments outlive it.
+  // All arguments must outlive this object.
   ChangeGuards(std::string_view prefix, const Policy* policy, const Versions* versions);
 
-  // Whether the head may follow the served version. The error tells the operator what to do.
+  // Checks whether the head may replace the served version. The error tells the operator what to
+  // do.
   absl::Status Check(absl::Duration now) const;
 
-  // A reader in this library replaces the policy's guards with its own rule, a pure function.
+  // Replaces the policy's guards with `rule`, a pure function. A reader in this library, such as
+  // Accounts, does this to adopt the mirror.
   void Adopt(Guard rule) { adopted_rule_ = std::move(rule); }
   const Guard& adopted_rule() const { return adopted_rule_; }
   bool is_adopted() const { return adopted_rule_ != nullptr; }
 
-  // Approvals. An etcd has no incarnation, and no approvals.
+  // Returns true if approvals apply to this mirror. They never do with etcd, which has no
+  // incarnation.
   bool HeedsApprovals() const {
     return !policy_->ignore_accept() && versions_->head().store.incarnation != 0;
   }
-  // Returns false if none is new. Call Settle afterwards.
+  // Adds the approvals of a response. Returns false if none is new. Call ResolveApprovals
+  // afterwards.
   bool TakeApprovals(const v1::ReportResponse& response);
-  // REQUIRES: the head is built.
+  // Matches the approvals with the changes in the head. REQUIRES: the head is built.
   void Settle() { excuses_.Settle(versions_->served().records, versions_->head()); }
   void OnEvent(const mvccpb::Event& event, const std::optional<EntryView>& entry);
   void OnLoaded(uint64_t revision) { excuses_.OnLoaded(revision); }
   void OnServed();
   void ForgetApprovals() { excuses_ = Excuses(); }
 
-  // MarkAccepted.
+  // Lets all changes up to `revision` pass, for MarkAccepted.
   void WaiveUpTo(uint64_t revision) { waived_to_ = std::max(waived_to_, revision); }
   bool IsWaived(uint64_t revision) const { return revision != 0 && revision <= waived_to_; }
-  // The head is now at this revision of another history.
+  // Forgets all approvals, because the head has moved to this revision of another history.
   void ForgetHistory(uint64_t revision);
 
-  // Reverts.
+  // Returns the summaries of recently served snapshots, by which the guards recognize a revert.
   HeldBefore& earlier_data() { return held_before_; }
 
  private:

@@ -1,5 +1,9 @@
-// The claims about the age of a mirror's versions (Freshness 1 and W4). A claim stays true while
-// the data moves forward in its history, and says nothing about older data or another history.
+// Tracks the freshness proofs of a mirror's versions (Freshness 1 and W4). A freshness proof, of
+// type Claim, bounds the age of the data. It stays true while the data moves forward in its
+// history, but says nothing about older data or another history.
+//
+// There is one proof each for the head (the newest data received), the candidate (the version that
+// is being validated), the served version, and the last good version.
 #pragma once
 
 #include <cstdint>
@@ -13,7 +17,7 @@
 
 namespace holdfast::internal {
 
-// Whether the policy serves data with this proof and this age.
+// Returns true if the policy serves data with this proof and this age.
 inline bool IsYoungEnough(const Policy& policy, Proof proof, absl::Duration age) {
   const bool has_limit =
       policy.rule() == Policy::Rule::kFailClosed || policy.rule() == Policy::Rule::kFailOpen;
@@ -34,28 +38,30 @@ class Claims {
     head_ = claim;
     head_build_ = head_build;
   }
-  // The head is being validated. Newer heads may arrive, with their own claims, before the verdict.
+  // Saves the head's proof when its validation begins, because newer heads may arrive with their
+  // own proofs before the verdict.
   void KeepForCandidate() { candidate_ = head_; }
-  // The newest claim that is true of the candidate with this build number.
+  // Returns the newest proof that is true of the candidate with this build number.
   const std::optional<Claim>& OfCandidate(uint64_t build) const {
     return head_.has_value() && head_build_ <= build ? head_ : candidate_;
   }
   void RenumberHead(uint64_t old_build, uint64_t new_build) {
     if (head_build_ == old_build) head_build_ = new_build;
   }
-  // The head is now of another history.
+  // Call this when the head has moved to another history.
   void ForgetHead() {
     head_.reset();
     good_.reset();
   }
 
-  // Keeps the better claim. For example, a member that has just started reports no age.
+  // Keeps the better of the two proofs. A newer one can be worse: for example, a member that has
+  // just started reports no age.
   void ImproveServed(const Claim& claim, const base::ClockSample& now) {
     const bool is_better = claim.proof != served_.proof ? claim.proof < served_.proof
                                                         : AgeOf(claim, now) <= AgeOf(served_, now);
     if (is_better) served_ = claim;
   }
-  // The served version is now of another history.
+  // Call this when the served version has moved to another history.
   void ForgetServed() {
     served_ = Claim();
     is_from_disk_ = false;
@@ -64,10 +70,12 @@ class Claims {
     served_ = claim;
     is_from_disk_ = true;
   }
-  // After a reboot, the wall clock may be synchronized only after the process has started.
+  // Returns true if the data is from the disk cache and its age is still unknown. After a reboot,
+  // the wall clock may be synchronized only after the process has started.
   bool AwaitsEstimate() const { return is_from_disk_ && served_.proof == Proof::kUnknown; }
 
-  // Claims about the last good version, to which MarkBad returns. It needs one of this history.
+  // These manage the proof of the last good version. MarkBad can return to that version only if
+  // there is a proof from the current history.
   bool CanGoBack() const { return good_.has_value(); }
   void KeepForGood() { good_ = served_; }
   void NoteGoodVersion() {
@@ -83,7 +91,7 @@ class Claims {
   Claim served_;
   bool is_from_disk_ = false;
   std::optional<Claim> head_;
-  uint64_t head_build_ = 0;  // The head that `head_` arrived for.
+  uint64_t head_build_ = 0;  // The build number of the head for which `head_` arrived.
   std::optional<Claim> candidate_;
   std::optional<Claim> good_;
 };

@@ -1,4 +1,4 @@
-// The core's decisions about probation and the disk cache (docs/internals/disk-cache.md).
+// The part of MirrorCore that handles probation and the disk cache (docs/internals/disk-cache.md).
 #include <utility>
 
 #include "base/check.h"
@@ -92,8 +92,8 @@ bool MirrorCore::JournalChangeTo(const Version& next) {
          Journal(JournalChangeBetween(served(), next));
 }
 
-// An override is never written. The records beneath it have not been tried, so they are written
-// only where an older copy could undo a revocation.
+// An override is never written to the cache. The records that it hides have not been served, so
+// they are written only if an older cache file could undo a revocation.
 bool MirrorCore::MayCacheServed() const {
   return has_cache_ && has_records() &&
          (served().layer == nullptr || KeepsRevocations() || KeepsDeletions());
@@ -112,14 +112,14 @@ std::optional<MirrorCore::CacheFile> MirrorCore::TakeCacheFile() {
   cache_.NoteAttempt(moment_.now);
   GenerationInfo info = DescribeServed();
   info.held_before = guards_.earlier_data().Sets(moment_.now);
-  // A trial holds up probation, but must not begin one where there is none.
+  // A trial pauses the probation, but must not start one for a mirror that has none.
   const bool is_good =
       probation_.IsGood(served().records) || (served().trial != nullptr && SkipsProbation());
   return CacheFile{served().build, served().of_store(), std::move(info),
                    !KeepsRevocations() && !is_good};
 }
 
-// The newest claim also describes the cache file, if that has the served records.
+// The newest freshness proof also applies to the cache file, if that has the served records.
 void MirrorCore::RecordClaim() {
   if (!MayCacheServed() || !cache_.Holds(served()) || claims_.served().proof == Proof::kUnknown)
     return;

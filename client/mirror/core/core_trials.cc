@@ -1,6 +1,6 @@
-// The core's decisions about rollouts and MarkBad (Rollout S6, S7 and S9). A proposed change lies
-// over the store's records and is validated like any update. Going back from it depends on no guard
-// and no validator.
+// The part of MirrorCore that handles rollouts and MarkBad (Rollout S6, S7 and S9). A proposed
+// change is an overlay on the store's records, and is validated like any update. Removing it
+// depends on no guard and no validator.
 #include <algorithm>
 #include <utility>
 
@@ -13,8 +13,8 @@
 namespace holdfast::internal {
 namespace {
 
-// How long a trial that is over may go on while the mirror catches up with the commit, or validates
-// what came with it.
+// How long a finished trial may continue while the mirror catches up with the commit, or validates
+// the changes that arrived with it.
 constexpr absl::Duration kTrialGrace = absl::Seconds(2);
 // How long a service that was failing before a trial may go on failing, before the trial is ended.
 constexpr absl::Duration kRecoveryTime = absl::Seconds(20);
@@ -41,12 +41,12 @@ void MirrorCore::FillCheckIn(v1::MirrorCheckIn* out) const {
   out->set_unable(WhyNoTrial());
   if (out->unable().empty()) {
     out->set_is_broken(rejection_.is_active() || health_.IsBroken(moment_.now));
-    // For members that know no repairs.
+    // Older members do not know that a rejecting mirror can test a fix, so they need this.
     if (rejection_.is_active())
       out->set_unable(fmt::format("it rejects revision {}", rejection_.revision()));
   }
   const Hold& hold = rejection_.hold();
-  // A validator that has run out of time is asked again.
+  // A timeout of a validator is not reported, because the validation is repeated.
   if (!rejection_.is_active() || hold.reason == Hold::Reason::kSlowValidator) return;
   Kind* const rejection = out->mutable_rejection();
   rejection->set_first_revision(static_cast<int64_t>(rejection_.first_revision()));
@@ -62,7 +62,7 @@ void MirrorCore::TakeCheckIn(const v1::CheckInResponse& response, absl::Duration
       !rollouts_.TakeRevision(response.revision())) {
     return;
   }
-  // The member sets the time, but never a longer one than the manual promises.
+  // The member sets the duration, but it never exceeds the documented maximum.
   const absl::Duration until =
       sent_at + std::min(absl::Milliseconds(response.valid_ms()), kTrialLeaseMax);
   const auto offer =
@@ -141,7 +141,7 @@ void MirrorCore::ReviewTrial() {
   } else if (fate == CurrentTrial::Fate::kOvertaken || is_over || KeepsRevocations()) {
     EndTrial();
   } else if (trial->recover_by != absl::InfiniteDuration() && health_.IsBroken(moment_.now)) {
-    // Its step time begins when the service has recovered.
+    // The step time begins when the service has recovered.
     if (trial->serving_since.has_value()) trial->serving_since = moment_.now;
     if (moment_.now < trial->recover_by) return;
     rollouts_.NoteFailure(RolloutPart::Report::REJECTED, "its service reports a failure");
@@ -185,7 +185,7 @@ bool MirrorCore::BlameTrial(const Version& version, const absl::Status& why) {
   return true;
 }
 
-// The served version has gone back from `before`.
+// Publishes the served version after it has gone back from `before` to older data.
 void MirrorCore::PublishOlder(const MirrorSnapshot& before) {
   validation_.Discard();
   probation_.NoteWithdrawal(moment_.now);
@@ -232,7 +232,7 @@ void MirrorCore::ReportHealth(const absl::Status& health) {
   Review();
 }
 
-// A failure that begins just after a withdrawal counts only if it outlasts that time.
+// A failure that begins just after a withdrawal is reported only if it outlasts that window.
 void MirrorCore::ReportFailure() {
   if (!has_records() || probation_.IsEcho(moment_.now)) return;
   if (const std::optional<std::string> why = health_.TakeWithheld())
@@ -240,8 +240,8 @@ void MirrorCore::ReportFailure() {
 }
 
 void MirrorCore::GoBackToGood(std::string_view why) {
-  // The clients of an agent must never see a revision fall. Older credentials could restore a
-  // right, and an operator has looked at an override.
+  // The clients of an agent must never see the revision decrease. Older credentials could restore a
+  // revoked permission, and an operator has reviewed an override.
   if (options_.serves_other_programs || KeepsRevocations() || HasOverride()) return;
   Blame blame;
   const std::optional<MirrorSnapshot> good =

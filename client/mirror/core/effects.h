@@ -1,5 +1,10 @@
-// What a mirror's core asks its shell to do. The shell carries out the effects in their order,
-// which the guarantees depend on (docs/internals/mirror.md, "Invariants").
+// The effects that MirrorCore returns. The core makes all decisions about a mirror's data but does
+// no I/O, so it asks its shell, MirrorImpl, to run validators, publish records and write files. The
+// shell must carry out the effects in order, because the guarantees depend on that
+// (docs/internals/mirror.md, "Invariants").
+//
+// A trial is the time in which a mirror serves the uncommitted change of a staged rollout. A live
+// value is a key that the mirror keeps parsed.
 #pragma once
 
 #include <cstdint>
@@ -19,21 +24,23 @@
 namespace holdfast::internal {
 namespace effect {
 
-// Run the service's validators and parsers. The answer is MirrorCore::OnVerdict.
+// Run the service's validators and parsers, and pass the result to MirrorCore::OnVerdict.
 struct Validate {
   MirrorSnapshot before;
   MirrorSnapshot records;
-  // As readers would see them: without data from the store, an override lies over the defaults.
+  // The records as readers would see them. Without data from the store, these are the defaults with
+  // the override applied.
   MirrorSnapshot shown;
-  bool runs_validators = false;  // Otherwise the content has passed them, and only parsers run.
-  // The store's records beneath a trial, which have to pass as well.
+  // If false, the content has already passed them, and only parsers run.
+  bool runs_validators = false;
+  // The store's records without the proposed change of a trial. They have to pass as well.
   std::optional<MirrorSnapshot> without_trial = std::nullopt;
 };
 
-// Where the live values of a publication come from.
+// Where the live values of a Publish come from.
 enum class LiveSource { kUnchanged, kVerdict, kParseAgain, kDefaults };
 
-// Readers get these records from now on.
+// Serve these records to readers from now on.
 struct Publish {
   MirrorSnapshot records;
   VersionInfo info;  // The shell adds the live values.
@@ -50,7 +57,7 @@ struct Notify {
 struct ShowRejection {
   uint64_t revision = 0;  // Zero ends the rejection.
   Hold hold = {};
-  bool is_new = false;  // The observer has not heard of this revision.
+  bool is_new = false;  // True if the observer has not been notified of this revision.
 };
 struct ShowHeldBack {
   RefusedSet set;
@@ -62,22 +69,22 @@ struct BeginTrial {
   std::shared_ptr<const ProposedChange> change;
   uint64_t mirror_id = 0;
 };
-// Tell the observer that the change is being served.
+// Notify the observer that the proposed change is being served.
 struct ShowTrial {
   uint64_t rollout = 0;
 };
-// Tell the observer, and remove the record.
+// Notify the observer that the trial has ended, and remove the rollout's record from disk.
 struct EndTrial {
   uint64_t rollout = 0;
   absl::Status why = {};
 };
 
-// Ask the member for bookmarks until the head is at this revision.
+// Request watch bookmarks from the member until the mirror has reached this revision.
 struct Hurry {
   uint64_t revision = 0;
 };
 
-// These three are on disk before the next effect begins.
+// These three effects must be written to disk before the next effect begins.
 struct RecordProbation {
   Trial trial = {};
 };
@@ -88,7 +95,7 @@ struct AppendToJournal {
   JournalChange change;
 };
 
-// These are handed to the disk's thread.
+// The remaining effects run asynchronously on the disk thread.
 struct RecordClaim {
   GenerationInfo info;
 };

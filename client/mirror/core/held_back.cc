@@ -10,7 +10,7 @@ namespace {
 
 using Keys = std::set<std::string, std::less<>>;
 
-// Null unless several values were deleted.
+// Returns the deleted keys, or null unless several values were deleted.
 std::shared_ptr<const Keys> MassDeletion(const MirrorSnapshot& before,
                                          const MirrorSnapshot& after) {
   auto deleted = std::make_shared<Keys>();

@@ -1,5 +1,7 @@
-// What a mirror has received and does not serve, for the two readers that must not miss a
-// revocation: the accounts reader and the agent. Each function returns the successor of `last`.
+// Computes the RejectedRecords of a mirror: the data that it has received but does not serve. Two
+// readers need them so that they do not miss a revocation: Accounts, which adopts its mirror with a
+// guard of its own, and the agent. Each function takes its previous result as `last`, and the
+// newest data received as `head`.
 #pragma once
 
 #include "client/mirror/excused.h"
@@ -8,9 +10,9 @@
 
 namespace holdfast::internal {
 
-// Notes the keys that have changed in a step that `rule` would have let through by itself.
+// Records the keys that have changed in a step that would have passed `rule` by itself.
 RefusedSet HeldBackForAdopter(const RefusedSet& last, const Version& head, const Guard& rule);
-// Notes the keys that the first rejected revision has deleted, until they are written again.
+// Records the keys that the first rejected revision has deleted, until they are written again.
 RefusedSet HeldBackForAgent(const RefusedSet& last, const Version& head, const Version& served);
 
 }  // namespace holdfast::internal

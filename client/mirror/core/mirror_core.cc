@@ -1,4 +1,5 @@
-// How an update gets from the store to a mirror's readers, or is rejected.
+// The part of MirrorCore that takes an update from the store to the mirror's readers, or rejects
+// it.
 #include "client/mirror/core/mirror_core.h"
 
 #include <algorithm>
@@ -50,7 +51,7 @@ void MirrorCore::Begin() {
 
 void MirrorCore::TakeSnapshot(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts) {
   Build();
-  guards_.Settle();  // Up to the last bookmark.
+  guards_.Settle();  // Covers the changes up to the last bookmark.
   guards_.OnLoaded(load.revision());
   versions_.ReplaceRecords(load, std::move(parts));
   TakeOrigin(load);
@@ -58,7 +59,7 @@ void MirrorCore::TakeSnapshot(const v1::LoadHead& load, std::vector<v1::LoadResp
   Review();
 }
 
-// Returns true if the head is now of another history.
+// Returns true if the head has moved to another history.
 bool MirrorCore::TakeOrigin(const v1::LoadHead& load) {
   if (CurrentTrial* const trial = rollouts_.trial()) trial->touched = true;
   if (!versions_.TakeOrigin(load)) return false;
@@ -95,7 +96,7 @@ void MirrorCore::TakeUnchanged(const v1::LoadHead& load) {
   ConfirmServed();
 }
 
-// The served records are the head's, so they take over its revision and history.
+// The served records equal the head's, so they take over its revision and history.
 void MirrorCore::ConfirmServed() {
   withdrawal_.EndAt(served(), head());
   versions_.Serve(head());
@@ -126,7 +127,7 @@ void MirrorCore::TakeClaim(uint64_t revision, uint64_t epoch, Claim claim) {
   quarantine_.NoteCompleteAt(moment_.now - claims_.AgeOf(claim, moment_.clock));
   const Version* const candidate = validation_.candidate();
   if (candidate != nullptr && candidate->build == head().build) claims_.KeepForCandidate();
-  // Freshness W4: the claim is not about the served version if a newer one is held back.
+  // The proof does not apply to the served version if a newer one is waiting (Freshness W4).
   if (!versions_.ServesHead() || !has_records()) return;
   versions_.Confirm();
   claims_.ImproveServed(claim, moment_.clock);
@@ -140,7 +141,7 @@ void MirrorCore::Review() {
   if (validation_.HasExamined(head()) || MustWait()) return;
   validation_.NoteExamined(head());
   const bool is_same = has_records() && SameContent(head().records, served().records);
-  // The revision of the records, because a bookmark may have raised that of the head.
+  // Uses the revision of the records, because a bookmark may have raised that of the head.
   const std::optional<Hold> hold =
       CheckHead(is_same || guards_.IsWaived(head().records.revision()));
   if (!hold.has_value()) return BeginValidation(is_same);
@@ -151,15 +152,16 @@ void MirrorCore::Review() {
 bool MirrorCore::MustWait() const {
   if (!validation_.is_idle() || moment_.validator_is_busy) return true;
   if (!has_records()) return false;
-  // After a visit to another store, the right one may respond through a member that lags.
+  // After the mirror was connected to another store, the right one may respond through a member
+  // that lags.
   if (head().SameHistory(served()) && head().revision < served().revision) return true;
-  // The grace gains nothing if the served records are too old to be read.
+  // The grace period gains nothing if the served records are too old to be read.
   const Claim& claim = claims_.served();
   return validation_.IsInGrace(moment_.now) &&
          IsYoungEnough(policy(), claim.proof, claims_.AgeOf(claim, moment_.clock));
 }
 
-// The checks that need no code of the service.
+// Runs the checks that need no code of the service.
 std::optional<Hold> MirrorCore::CheckHead(bool is_approved) const {
   if (absl::Status status = CheckSize(policy(), head().records); !status.ok())
     return Hold{Hold::Reason::kSize, std::move(status)};
@@ -193,7 +195,8 @@ void MirrorCore::BeginValidation(bool is_same) {
 void MirrorCore::OnVerdict(const absl::Status& status) {
   const std::optional<Version> candidate = validation_.Finish();
   if (candidate.has_value() && status.ok() && candidate->trial != nullptr && IsTryingRepair()) {
-    // It is not served, because the records beneath it could not be served when it ends.
+    // The change is not served, because the rejected records under it could not be served when the
+    // trial ends.
     rollouts_.NoteServing(moment_.now);
   } else if (candidate.has_value() && status.ok()) {
     Accept(*candidate);
@@ -213,7 +216,8 @@ void MirrorCore::OnNewParser() {
   Review();
 }
 
-// The reason for the rejection may be gone. A repair would keep the head from being served.
+// The reason for the rejection may be gone. A trial that tests a fix would keep the head from being
+// served, so it ends.
 void MirrorCore::ExamineAgain() {
   if (IsTryingRepair()) EndTrial();
   validation_.ExamineAgain();
@@ -232,7 +236,8 @@ void MirrorCore::Reject(const Version& version, const Hold& hold) {
 void MirrorCore::Reject(uint64_t revision, const Hold& hold) {
   const bool is_new = rejection_.Reject(revision, hold);
   if (is_new) ++counts_.rejections;
-  // Whoever sees the rejection also sees that the served records are superseded.
+  // Publishes first, so that a reader that sees the rejection also sees that the served records are
+  // superseded.
   if (has_records()) Publish();
   Emit(effect::ShowRejection{revision, hold, is_new});
 }
@@ -252,7 +257,7 @@ void MirrorCore::Accept(const Version& version) {
   const bool ends_trial = served().trial != nullptr && version.trial == nullptr;
   if (changes_content) RememberReplaced(version);
   const bool is_journaled = JournalChangeTo(version);
-  // A trial comes and goes without a new cache file.
+  // The start and the end of a trial need no new cache file.
   if (!is_another_history && (!changes_content || version.trial != nullptr) &&
       served().layer == nullptr && version.layer == nullptr &&
       served().of_store().Digest() == version.of_store().Digest()) {
@@ -293,7 +298,7 @@ void MirrorCore::RememberReplaced(const Version& next) {
   guards_.earlier_data().Remember(moment_.now, records, has_stood);
 }
 
-// The held-back records are shown for at least as long as the served ones are superseded.
+// The rejected records are available for at least as long as the served ones are superseded.
 void MirrorCore::Publish(effect::LiveSource lives) {
   guards_.OnServed();
   if (rejection_.is_active()) ShowHeldBack();
@@ -413,7 +418,8 @@ void MirrorCore::DropRecords() {
 }
 
 void MirrorCore::Tick() {
-  // A validator that has said no is not asked again at the cost of a repair's trial.
+  // A validator that has rejected the head is not run again while a trial tests a fix, because that
+  // would end the trial.
   const Hold& hold = rejection_.hold();
   const bool spares_repair = hold.reason == Hold::Reason::kValidator && IsTryingRepair();
   if (moment_.now >= hold.until && !moment_.validator_is_busy && !spares_repair) ExamineAgain();

@@ -1,15 +1,24 @@
-// The decisions of one mirror: which records it serves, with what age, and what it holds back.
+// The state machine of one mirror, which is an in-memory copy of a prefix. It decides which records
+// the mirror serves, with what age, and which updates it rejects.
 //
-//   store ──► head ──► guards ──► validators ──► served ──► probation ──► good
-//                         └───────────┴─► rejected: the served version stays, and its age grows
+//   store --> head --> guards --> validators --> served --> probation --> good
+//                         `-----------+--> rejected: the served version stays, and its age grows
 //
-// A rejected update is not dropped. Events go on changing the head, and each new head is compared
-// as a whole with the served version. A correction therefore brings along everything behind it.
+// The head has everything that the store has sent. Guards are built-in checks against mass
+// deletions and sudden growth, and validators are the service's own checks. New data is in
+// probation until the process has survived serving it for a while.
+//
+// A rejected update is not dropped. Events keep changing the head, and each new head is compared as
+// a whole with the served version. A correction therefore also delivers all changes that were
+// waiting.
+//
+// Two things can replace some of the store's values: an override, which is an operator's file, and
+// a trial, in which the mirror serves the uncommitted change of a staged rollout.
 //
 // The core has no thread, clock or file, and calls no code of the service. An event is a method
-// call, and its results are effects (effects.h), which MirrorImpl carries out. Each part of the
-// state has its own class, and only this class connects them. The invariants are listed in
-// docs/internals/mirror.md.
+// call, and its results are effects (effects.h), which MirrorImpl, the shell, carries out. Each
+// part of the state has its own class, and only this class connects them. docs/internals/mirror.md
+// lists the invariants.
 #pragma once
 
 #include <algorithm>
@@ -42,31 +51,32 @@
 
 namespace holdfast::internal {
 
-// While an update is rejected, old versions stay in memory with the served one. Beyond this size,
-// and that of the served records, they are freed.
+// While an update is rejected, the versions after the served one stay in memory. They are freed
+// once they exceed both this size and the size of the served records.
 inline constexpr size_t kRetiredBytesMax = size_t{64} << 20;
-// Rollout S7: a trial that no member renews ends after this time.
+// A trial that no member renews ends after this time (Rollout S7).
 inline constexpr absl::Duration kTrialLeaseMax = absl::Seconds(60);
 
 class MirrorCore {
  public:
   struct Options {
-    std::string_view prefix;  // The prefix, the policy and the store outlive the core.
+    std::string_view prefix;  // The prefix, the policy and the store must outlive the core.
     const Policy* policy = nullptr;
     VersionStore* store = nullptr;
     uint64_t id = 0;  // Identifies this mirror in rollouts.
     double max_clock_slow = base::kDefaultMaxClockSlow;
-    bool serves_other_programs = false;  // It is an agent's.
+    bool serves_other_programs = false;  // True for an agent's mirror.
     bool keeps_deletions = false;        // As MirrorTap::KeepsDeletions.
     bool repeats_validation = false;     // As MirrorTap::RepeatsValidation.
   };
 
-  // What the core knows of the world around it. It is set before each event.
+  // The clocks and other inputs from outside the core. The shell sets them before each event.
   struct Moment {
-    absl::Duration now = {};       // For waits.
-    base::ClockSample clock = {};  // For ages.
+    absl::Duration now = {};  // Measures waits.
+    base::ClockSample clock = {};  // Measures ages.
     bool validator_is_busy = false;
-    // The service's last heartbeat, if it gives any. Later time proves nothing about the data.
+    // The time of the service's last heartbeat, if it sends any. The time after it does not count
+    // as evidence that the data is good.
     absl::Duration heartbeat = absl::InfiniteDuration();
     bool misses_heartbeat = false;
   };
@@ -90,68 +100,71 @@ class MirrorCore {
   MirrorCore& operator=(const MirrorCore&) = delete;
 
   void SetMoment(const Moment& moment) { moment_ = moment; }
-  // The oldest effect that has not been taken. Further events may come between two calls.
+  // Removes and returns the oldest effect. Further events may occur between two calls.
   std::optional<Effect> TakeEffect();
   bool has_effects() const { return !effects_.empty(); }
-  // The file to write, if any. REQUIRES: all effects were carried out.
+  // Returns the cache file to write, if any. REQUIRES: all effects were carried out.
   std::optional<CacheFile> TakeCacheFile();
-  // Stops the process if the parts contradict each other.
+  // Aborts the process if the parts of the state contradict each other.
   void CheckInvariants() const;
 
-  // The start from the disk cache. The shell validates the head of each copy itself.
+  // These methods start the mirror from its disk cache. The shell validates each cache file itself.
 
   void UseCache(Override own_file, const v1::LoadHead::Override& of_agent);
   void NoteCrashedRollout(const RolloutMark& mark) { rollouts_.NoteCrash(mark); }
-  // The copy becomes the head and the served version, but is not published.
+  // Makes the cache file's data the head and the served version, but does not publish it.
   void TryCopy(const Loaded& copy);
-  // Lays the override over the head. Returns false if there is none.
+  // Applies the override to the head. Returns false if there is none.
   bool TryOverride();
   void ServeHead();
-  // `bare` is the copy without the override.
+  // Starts serving the cache file. `bare` is its data without the override.
   void StartWithCopy(const Loaded& copy, const Version& bare);
   void StartWithOverride() { Publish(); }
 
-  // Events of the connection.
+  // Events from the connection to the cluster.
 
   void Begin();
   void NoteOpened() { validation_.NoteOpened(moment_.now); }
   void EndGrace();
-  // Precedes the records of a load, and takes effect with them.
+  // Receives the override of the agent that feeds this mirror. It precedes the records of a load,
+  // and takes effect with them.
   void TakeOverrideOfAgent(const v1::LoadHead::Override& told);
   void TakeSnapshot(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts);
   void TakeUnchanged(const v1::LoadHead& load);
   void TakeTooLarge(const v1::LoadHead& load, size_t bytes);
   void NoteResumed(const v1::LoadHead& load);
-  // Events of whole revisions. They have no effect before the next Review.
+  // Applies the watch events of whole revisions. They produce no effects before the next Review.
   void Apply(const etcdserverpb::WatchResponse& response);
-  // Makes head() show everything that was applied. It has no effect.
+  // Makes head() include everything that was applied. It produces no effects.
   void Build();
-  // Accepts, rejects or begins to validate the head, if that is due.
+  // Accepts, rejects or begins to validate the head, unless it was examined already or must wait.
   void Review();
-  // Freshness W2: everything up to `revision` has been applied. `claim` and `epoch` describe that.
+  // Reports that everything up to `revision` has been applied. `claim` bounds the age of that
+  // revision, and `epoch` is its epoch (Freshness W2).
   void TakeClaim(uint64_t revision, uint64_t epoch, Claim claim);
   void TakeApprovals(const v1::ReportResponse& response);
   void TakeCheckIn(const v1::CheckInResponse& response, absl::Duration sent_at);
-  // Policy::ForgetWhenDenied. This does nothing during a validation, and the disk may fail, so it
-  // is to be called at each further denial.
+  // Deletes the data, for Policy::ForgetWhenDenied. Call it again at each further denial, because
+  // it does nothing during a validation, and removing the files may fail.
   void Forget();
   void Tick();
 
-  // Events of the service.
+  // Events from the service.
 
   void OnVerdict(const absl::Status& status);
-  // A live value was registered, and its parser has not seen the head.
+  // Reports that a live value was registered whose parser has not seen the head.
   void OnNewParser();
   void MarkGood(uint64_t revision);
   void MarkAccepted(uint64_t revision);
   void MarkBad(std::string_view why);
   void ReportHealth(const absl::Status& health);
   void NoteTrialUse(size_t unused_keys);
-  // The reader survives any data, and going back would restore rights, so probation ends for good.
+  // Lets a reader such as Accounts replace the guards with `rule`. This ends probation permanently,
+  // because that reader survives any data, and going back could restore revoked permissions.
   void Adopt(Guard rule);
   void EndTrialsForGood();
 
-  // Events of the disk.
+  // Events from the disk.
 
   void TakeOwnOverride(Override file);
   void TakeEstimatedAge(const Claim& claim);
@@ -171,11 +184,12 @@ class MirrorCore {
   uint64_t override_of_agent() const { return overrides_.id_of_agent(); }
   uint64_t rollout_news() const { return rollouts_.news() + rejection_.news(); }
   bool AwaitsEstimatedAge() const { return claims_.AwaitsEstimate(); }
-  // Changes K1: a guard holds the head back, and an approval would let it through.
+  // Returns true if a guard rejects the head, and an approval would let it pass (Changes K1).
   bool AwaitsApproval() const {
     return rejection_.hold().EndsByApproval() && guards_.HeedsApprovals();
   }
-  // Going back to older records could restore a right.
+  // Returns true if the mirror must never go back, because older records could restore a revoked
+  // permission.
   bool KeepsRevocations() const { return FailsClosed() || guards_.is_adopted(); }
   void FillCheckIn(v1::MirrorCheckIn* out) const;
 
@@ -185,7 +199,8 @@ class MirrorCore {
   const Policy& policy() const { return *options_.policy; }
   bool FailsClosed() const { return policy().rule() == Policy::Rule::kFailClosed; }
   bool KeepsDeletions() const { return FailsClosed() || options_.keeps_deletions; }
-  // An adopted mirror's reader decides for itself what counts of a rejected update.
+  // Returns true if the mirror stops serving the keys that a rejected update has changed. The
+  // reader of an adopted mirror decides that for itself.
   bool WithdrawsKeys() const { return KeepsDeletions() && !guards_.is_adopted() && has_records(); }
   bool SkipsProbation() const {
     return FailsClosed() || policy().probation() == absl::ZeroDuration();
@@ -200,7 +215,7 @@ class MirrorCore {
     effects_.emplace_back(std::forward<E>(effect));
   }
 
-  // Updates: mirror_core.cc.
+  // Updates, in mirror_core.cc.
   bool TakeOrigin(const v1::LoadHead& load);
   void ConfirmServed();
   bool MustWait() const;
@@ -218,23 +233,24 @@ class MirrorCore {
   void DropRecords();
   void FreeOldVersions();
 
-  // Trials and going back: core_trials.cc. None of these reviews the head afterwards.
-  std::string WhyNoTrial() const;  // Empty if it can begin one, or can try a repair.
+  // Trials and going back, in core_trials.cc. None of these reviews the head afterwards.
+  std::string WhyNoTrial() const;  // Empty if it can begin a trial, or can test a fix.
   void BeginTrial(const v1::CheckInResponse::Offer& offer, absl::Duration until);
   void LayTrial(std::shared_ptr<const ProposedChange> change);
   void NoteTrialServed();
   void ReviewTrial();
-  void LiftTrial(const absl::Status& why);      // Removes it from the head.
+  void LiftTrial(const absl::Status& why);  // Removes the trial from the head.
   void EndTrial(const absl::Status& why = {});  // Removes it from the served version too.
   // Returns true if the trial is to blame for rejecting `version`.
   bool BlameTrial(const Version& version, const absl::Status& why);
-  // Returns false if no trial is being served.
+  // Reports a pending failure of the service in the next check-in.
   void ReportFailure();
+  // Blames a failure of the service on the trial. Returns false if no trial is being served.
   bool FailTrial(std::string_view why);
   void GoBackToGood(std::string_view why);
   void PublishOlder(const MirrorSnapshot& before);
 
-  // Probation and the disk cache: core_cache.cc.
+  // Probation and the disk cache, in core_cache.cc.
   void RecordProbation();
   void RecordDecision();
   void EndProbation();
@@ -264,7 +280,7 @@ class MirrorCore {
   Quarantine quarantine_;
   RolloutPart rollouts_;
   ServiceHealth health_;
-  uint64_t first_revision_ = 0;  // Of the store, when this process first heard from it.
+  uint64_t first_revision_ = 0;  // The store's revision when this process first reached it.
   CacheProgress cache_;
 };
 

@@ -1,5 +1,6 @@
-// The two sources of a mirror's override: the file in its own cache directory, and the agent that
-// feeds it. The agent also passes on the keys that it has withdrawn.
+// Combines the two sources of a mirror's override, which replaces some values on an operator's
+// request: the file in the mirror's own cache directory, and the agent that feeds the mirror. The
+// agent also passes on the keys that it has withdrawn, which means that it no longer serves them.
 #pragma once
 
 #include <cstdint>
@@ -16,14 +17,15 @@ namespace holdfast::internal {
 
 class Overrides {
  public:
-  // Where both name a key, the mirror's own file counts.
+  // Returns both overrides merged. Where both have a key, the mirror's own file wins.
   Override Combined() const { return Combine(of_agent_, own_); }
   uint64_t id_of_agent() const { return id_of_agent_; }
-  // Null if there are none.
+  // Returns null if there are none.
   const std::shared_ptr<const WithdrawnKeys>& withdrawn_by_agent() const { return withdrawn_; }
 
   void TakeOwn(Override file) { own_ = std::move(file); }
-  // Takes the keys under `prefix`. Returns false if the agent had and has no values for them.
+  // Stores the part of the agent's override that is under `prefix`. Returns false if neither the
+  // previous nor the new override has keys there.
   bool TakeFromAgent(const v1::LoadHead::Override& told, std::string_view prefix);
 
  private:

@@ -1,5 +1,5 @@
-// Whether a mirror is rejecting an update. A rejection lasts until a head is accepted, and may
-// cover several revisions in a row.
+// Tracks whether a mirror is rejecting an update and serving older data instead. A rejection lasts
+// until the mirror accepts an update, and may cover several revisions in a row.
 #pragma once
 
 #include <cstdint>
@@ -11,16 +11,17 @@ namespace holdfast::internal {
 class Rejection {
  public:
   bool is_active() const { return revision_ != 0; }
-  // The newest and the first rejected revision, and the reason for the newest.
+  // These return the newest and the first rejected revision, and the cause for the newest.
   uint64_t revision() const { return revision_; }
   uint64_t first_revision() const { return first_revision_; }
   const Hold& hold() const { return hold_; }
-  // Counts the rejected revisions and the ends of rejections, which the cluster should hear of.
+  // Returns a counter of the rejected revisions and the ends of rejections, which are to be
+  // reported to the cluster.
   uint64_t news() const { return news_; }
-  // Whether nothing after this revision has been rejected, now or earlier.
+  // Returns true if no rejection is active, and no revision after this one has been rejected.
   bool IsOverAt(uint64_t revision) const { return !is_active() && revision >= newest_ever_; }
 
-  // Returns false if this revision was the rejected one already.
+  // Starts or extends the rejection. Returns false if this revision was already the rejected one.
   bool Reject(uint64_t revision, const Hold& hold) {
     const bool is_new = revision_ != revision;
     if (!is_active()) first_revision_ = revision;
@@ -29,7 +30,7 @@ class Rejection {
     if (is_new) ++news_;
     return is_new;
   }
-  // Returns false if there was none.
+  // Ends the rejection. Returns false if there was none.
   bool End() {
     hold_ = {};
     if (!is_active()) return false;

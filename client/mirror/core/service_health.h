@@ -1,5 +1,6 @@
-// What the service has said about its own health. Only a service that was well before a change can
-// testify against it (Rollout S9).
+// Tracks what a service has reported about its own health, through Mirror::MarkBad and
+// ReportHealth. A failure counts against a change in a staged rollout only if the service was
+// healthy before that change (Rollout S9).
 #pragma once
 
 #include <optional>
@@ -13,14 +14,14 @@ namespace holdfast::internal {
 
 class ServiceHealth {
  public:
-  // For this long after a call of MarkBad, further calls are about the same trouble.
+  // For this long after a call of MarkBad, further calls count as the same failure.
   static constexpr absl::Duration kMarksGoOnWithin = absl::Seconds(10);
 
   bool IsBroken(absl::Duration now) const {
     return report_ == Report::kFails || now < marked_at_ + kMarksGoOnWithin;
   }
 
-  // These return true if the trouble is new.
+  // These record a MarkBad and a ReportHealth. They return true if the failure is new.
   bool NoteMark(absl::Duration now) {
     const bool is_new = !IsBroken(now);
     marked_at_ = now;
@@ -35,7 +36,7 @@ class ServiceHealth {
   }
 
   bool IsFailing() const { return report_ == Report::kFails; }
-  // The beginning of a failure, until it is reported.
+  // These keep the reason for a new failure until the mirror reports it to the cluster.
   void Withhold(std::string_view why) { withheld_ = why; }
   std::optional<std::string> TakeWithheld() { return std::exchange(withheld_, std::nullopt); }
 

@@ -1,7 +1,8 @@
-// Which head a mirror has examined, and which one the service's code is validating.
+// Tracks the validation of a mirror's head, which is the newest data that it has received: which
+// head was examined last, and which one the service's validators and parsers are checking.
 //
-//   idle ──Begin──► running ──Finish──► idle
-//                      └──Discard──► discarded ──Finish──► idle, and the head is examined again
+//   idle --Begin--> running --Finish--> idle
+//                      `--Discard--> discarded --Finish--> idle, and the head is examined again
 #pragma once
 
 #include <algorithm>
@@ -15,8 +16,9 @@
 
 namespace holdfast::internal {
 
-// A mirror that starts from its disk cache accepts nothing new for this long after Client::Open.
-// Services register their live values then, and the parsers must see the first update.
+// A mirror that starts from its disk cache accepts no update for this long after Client::Open.
+// Services register their live values (keys that are kept parsed) in that time, and the parsers
+// must see the first update.
 inline constexpr absl::Duration kLiveGrace = absl::Seconds(1);
 // An update whose validation has timed out is validated again after a pause, which doubles.
 inline constexpr absl::Duration kRetryPauseFirst = absl::Seconds(1);
@@ -25,12 +27,13 @@ inline constexpr absl::Duration kRetryPauseMax = absl::Seconds(60);
 class Validation {
  public:
   bool is_idle() const { return state_ == State::kIdle; }
-  // Null unless a verdict is awaited and will count.
+  // Returns the version that is being validated, or null if there is none or it was discarded.
   const Version* candidate() const { return state_ == State::kRunning ? &candidate_ : nullptr; }
 
   bool HasExamined(const Version& head) const { return examined_build_ == head.build; }
   void NoteExamined(const Version& head) { examined_build_ = head.build; }
-  // The reason for rejecting the head may be gone. A running validation already decides that.
+  // Call this when the reason for rejecting the head may be gone. It does nothing during a
+  // validation, whose verdict decides that anyway.
   void ExamineAgain() {
     if (is_idle()) examined_build_ = 0;
   }
@@ -57,7 +60,8 @@ class Validation {
   }
   void ResetRetryPause() { retry_pause_ = kRetryPauseFirst; }
 
-  // The grace for live values begins without an end, which it gets when Client::Open returns.
+  // The grace period for live values has no end at first. NoteOpened sets its end when Client::Open
+  // returns.
   void BeginGrace() { grace_until_ = absl::InfiniteDuration(); }
   void NoteOpened(absl::Duration now) { grace_until_ = std::min(grace_until_, now + kLiveGrace); }
   void EndGrace() { grace_until_ = -absl::InfiniteDuration(); }

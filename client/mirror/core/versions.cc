@@ -119,7 +119,7 @@ void Versions::ExtendServed(uint64_t revision) {
 }
 
 void Versions::GoBackTo(const MirrorSnapshot& older) {
-  // If a restore has left the records as they were, their own revision is one of the old store.
+  // If a restore has left the records unchanged, their own revision belongs to the old store.
   served_.revision = std::min(served_.revision, std::max(older.revision(), history_served_from_));
   served_.epoch = 0;
   ServeInstead({older});

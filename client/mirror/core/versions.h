@@ -1,5 +1,9 @@
-// The two versions of a mirror's records: the head, which has everything that the store has sent,
-// and the served one. This class builds them. Whether the head may be served is decided elsewhere.
+// Builds the two versions of a mirror's records: the head, which has everything that the store has
+// sent, and the served version, which readers see. MirrorCore decides whether the head may be
+// served.
+//
+// The head may include an override, which is an operator's file, or a trial, which is the
+// uncommitted change of a staged rollout.
 #pragma once
 
 #include <cstdint>
@@ -21,53 +25,56 @@ namespace holdfast::internal {
 
 class Versions {
  public:
-  // Both arguments outlive it. It builds versions in `store`, but never publishes one.
+  // Both arguments must outlive this object. It builds versions in `store`, but never publishes
+  // one.
   Versions(VersionStore* store, const std::vector<Entry>* defaults);
 
   const Version& head() const { return head_; }
   const Version& served() const { return served_; }
   bool ServesHead() const { return served_.build == head_.build; }
-  // The keys of the override that is in the head, and of the one before it.
+  // Returns the keys of the override that is in the head, and of the previous override.
   const std::set<std::string, std::less<>>& overridden_keys() const { return overlay_.keys(); }
   VersionStore::Memory memory() const { return store_->memory(); }
 
-  // Changes of the head. Its records show them after the next Build.
+  // The following methods change the head. Its records include the changes after the next Build.
 
-  // The head becomes this copy from disk, without an override. An empty `copy` clears it.
+  // Replaces the head with the data of a cache file, without an override. An empty `copy` clears
+  // it.
   void BeginWith(const Loaded& copy);
   void ReplaceRecords(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts);
-  // The head is at the revision and in the history of `load`. Returns true if that is another
+  // Moves the head to the revision and the history of `load`. Returns true if that is another
   // history than before.
   bool TakeOrigin(const v1::LoadHead& load);
-  // Returns the new record, which is absent for a deletion and is valid as long as `event`.
+  // Applies a watch event. Returns the new record, which is valid for as long as `event`, or
+  // nullopt for a deletion.
   std::optional<EntryView> Apply(const mvccpb::Event& event);
-  // Nothing else has changed up to this revision.
+  // Records that nothing else has changed up to this revision.
   void Advance(uint64_t revision, uint64_t epoch);
   void SetEpoch(uint64_t epoch) { head_.epoch = epoch; }
-  // A member has confirmed the head, so it is no longer just a copy from disk.
+  // Records that a member has confirmed the head, so it no longer counts as data from disk.
   void Confirm() { head_.from_disk = false; }
   // These replace the override or the trial. REQUIRES: the head is built.
   void LayOverride(const Override& file);
   void LayTrial(std::shared_ptr<const ProposedChange> change);
-  // Returns false if nothing has changed since the last call.
+  // Builds the head. Returns false if nothing has changed since the last call.
   bool Build();
 
-  // The head's records without the trial. REQUIRES: the head is built, and has a trial.
+  // Returns the head's records without the trial. REQUIRES: the head is built, and has a trial.
   MirrorSnapshot BuildWithoutTrial();
 
-  // Changes of the served version.
+  // The following methods change the served version.
 
   void Serve(const Version& version) {
     if (!version.SameHistory(served_)) history_served_from_ = version.revision;
     served_ = version;
   }
-  // The served records are also those of this later revision.
+  // Records that the served records are still current at this later revision.
   void ExtendServed(uint64_t revision);
-  // Serves the store's records beneath the trial. REQUIRES: the head is built.
+  // Serves the store's records without the trial. REQUIRES: the head is built.
   void WithdrawTrial() { ServeInstead(served_.of_store()); }
   // Serves an older version of the same history. REQUIRES: the head is built.
   void GoBackTo(const MirrorSnapshot& older);
-  // Copies both versions, which frees all that lie between them. REQUIRES: the head is built.
+  // Copies both versions, which frees all versions between them. REQUIRES: the head is built.
   void Compact();
 
  private:

@@ -48,8 +48,8 @@ std::optional<JournalChange> Withdrawal::WithdrawChanges(const Version& served,
   return Add(std::move(change));
 }
 
-// The empty key stands for all keys, also new ones. The others are listed for older libraries,
-// behind an agent or in the same directory.
+// The empty key stands for all keys, including new ones. The individual keys are listed for older
+// libraries that read from an agent or share the directory.
 std::optional<JournalChange> Withdrawal::WithdrawAll(const Version& served, uint64_t revision) {
   if (Contains("")) {
     until_revision_ = revision;

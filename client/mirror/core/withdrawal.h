@@ -1,7 +1,9 @@
-// The keys that a fail-closed mirror no longer serves, because a change of them waits behind a
-// rejected update and may be a revocation (docs/internals/mirror.md, "Invariants").
+// Tracks the keys that a fail-closed mirror has withdrawn, which means that reads of them fail.
+// While the mirror rejects an update, later changes wait behind it. Such a change may revoke a
+// credential, so the key's old value must not be served (docs/internals/mirror.md, "Invariants").
 //
-// A method that withdraws keys returns the entry that must reach the journal first.
+// A method that withdraws keys returns an entry that must be written to the disk cache's journal
+// first.
 #pragma once
 
 #include <cstdint>
@@ -18,30 +20,33 @@
 
 namespace holdfast::internal {
 
-// The journal's entry for going from `served` to `next`. Absent if the store's records are equal.
+// Returns the journal entry that leads from `served` to `next`, or nullopt if the store's records
+// are equal.
 std::optional<JournalChange> JournalChangeBetween(const Version& served, const Version& next);
 
 class Withdrawal {
  public:
-  // Withdraws the keys that differ. If `is_the_cause`, then `rejected` is the very change that the
-  // service wants to be protected from, and its keys keep their old values until they change again.
+  // Withdraws the keys that differ. If `is_the_cause` is true, `rejected` is the bad change itself,
+  // and its keys keep their old values until they change again.
   std::optional<JournalChange> WithdrawChanges(const Version& served, const Version& rejected,
                                                bool is_the_cause);
-  // For a full sync that was too large to be examined.
+  // Withdraws all keys, after a full sync that was too large to be examined.
   std::optional<JournalChange> WithdrawAll(const Version& served, uint64_t revision);
   void Restore(const Loaded& copy);
-  // `next` is about to replace `served`.
+  // Call this when `next` is about to replace `served`. It ends the withdrawal if `next` includes
+  // the waiting changes or belongs to another history.
   void EndAt(const Version& served, const Version& next);
   // Returns false if no key was withdrawn.
   bool Clear();
 
-  // The journal has failed. A new cache file would then serve the keys again after a restart.
+  // Records that the journal could not be written. No new cache file may be written then, because
+  // it would serve the keys again after a restart.
   void NoteUnrecorded() { is_unrecorded_ = keys_ != nullptr; }
   bool ForbidsCacheFile() const { return is_unrecorded_; }
 
-  // Null if there are none.
+  // Returns the withdrawn keys, or null if there are none.
   const std::shared_ptr<const WithdrawnKeys>& keys() const { return keys_; }
-  // The same, together with those that an agent has withdrawn.
+  // The same, together with `others`, which an agent has withdrawn.
   std::shared_ptr<const WithdrawnKeys> KeysWith(
       const std::shared_ptr<const WithdrawnKeys>& others) const;
 
