@@ -1,7 +1,7 @@
-"""Puts the C library into the Python package (docs/use/c-and-python.md).
+"""Bundles the C library into the Python package (docs/use/c-and-python.md).
 
-It takes the file that $HOLDFAST_LIBRARY names, or builds the library from this checkout. If the
-tools for that are missing, the module is installed alone, and needs the package libholdfast0.5.
+It uses the file that $HOLDFAST_LIBRARY names, or builds the library from this checkout. If the
+build tools are missing, the module is installed alone, and needs the package libholdfast0.5.
 """
 
 import os
@@ -19,9 +19,10 @@ from setuptools.command.build_py import build_py  # type: ignore[import]
 
 SOURCE = Path(__file__).resolve().parent
 SONAME = "libholdfast.so.0.5"
-# Every system with Python has these, and OpenSSL should get that system's security updates.
+# These are not bundled. Every system with Python has them, and OpenSSL should get that system's
+# security updates.
 SYSTEM_LIBRARIES = re.compile(r"lib(c|m|dl|rt|pthread|gcc_s|stdc\+\+|z|crypt|ssl|crypto)\.so")
-# As a part of another project, Holdfast needs only the libraries of its client.
+# Builds Holdfast as a subproject, so that it needs only the client's dependencies.
 CLIENT_PROJECT = """cmake_minimum_required(VERSION 3.25)
 project(holdfast_wheel C CXX)
 add_subdirectory(${HOLDFAST_SOURCE} holdfast)
@@ -65,7 +66,7 @@ def bundle(library: Path, directory: Path) -> None:
         if not SYSTEM_LIBRARIES.match(name):
             shutil.copyfile(path, directory / name)
             copy_license(Path(path), directory)
-    # Unlike a RUNPATH, an RPATH also holds for the libraries that this one loads.
+    # Unlike a RUNPATH, an RPATH also applies to the libraries that this one loads.
     subprocess.run(["patchelf", "--force-rpath", "--set-rpath", "$ORIGIN", own], check=True)
 
 
@@ -84,7 +85,7 @@ class BuildWithLibrary(build_py):  # type: ignore[misc]
                 bundle(library, Path(self.build_lib, "holdfast", "lib"))
 
 
-# The checkout's own build/ is CMake's.
+# Builds in a temporary directory, because the checkout's build/ belongs to CMake.
 with tempfile.TemporaryDirectory() as build_directory:
     setup(cmdclass={"build_py": BuildWithLibrary},
           options={"build": {"build_base": build_directory},

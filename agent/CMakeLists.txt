@@ -1,7 +1,7 @@
-# holdfast-agent: the client library behind the wire of a member (docs/use/agent.md).
+# holdfast-agent serves a member's API from the client library's mirrors (docs/use/agent.md).
 include(GNUInstallDirs)
 
-# Apart, for the man page.
+# The flags are a separate library, so that the man page generator can link them.
 add_library(holdfast_agent_flags STATIC command_line.cc)
 target_compile_definitions(holdfast_agent_flags PUBLIC HOLDFAST_VERSION="${PROJECT_VERSION}")
 target_link_libraries(holdfast_agent_flags PUBLIC holdfast_base CLI11::CLI11)

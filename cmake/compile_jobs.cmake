@@ -4,7 +4,7 @@ set(holdfast_unit_mib 2560)
 execute_process(COMMAND nproc OUTPUT_VARIABLE holdfast_cores OUTPUT_STRIP_TRAILING_WHITESPACE
                 COMMAND_ERROR_IS_FATAL ANY)
 cmake_host_system_information(RESULT holdfast_memory_mib QUERY TOTAL_PHYSICAL_MEMORY)
-# A container's limit, with cgroups v2 or v1.
+# Applies a container's memory limit, from cgroups v2 or v1.
 foreach(limit /sys/fs/cgroup/memory.max /sys/fs/cgroup/memory/memory.limit_in_bytes)
   if(EXISTS ${limit})
     file(STRINGS ${limit} bytes REGEX "^[0-9]+$")

@@ -7,7 +7,7 @@ macro(holdfast_lacks what debian conda)
   string(APPEND holdfast_missing "  ${what} (Debian: ${debian}; conda-forge: ${conda})\n")
 endmacro()
 
-# The further arguments are those of find_package.
+# Finds a package, or records it as missing. The remaining arguments are passed to find_package.
 macro(holdfast_need_package debian conda name)
   find_package(${name} ${ARGN} QUIET)
   if(NOT ${name}_FOUND)
@@ -20,7 +20,7 @@ macro(holdfast_need_package debian conda name)
   endif()
 endmacro()
 
-# For a library without a CMake package. Defines the target holdfast_deps::NAME if it is found.
+# Finds a library that has no CMake package. Defines the target holdfast_deps::NAME if it is found.
 function(holdfast_find_library name header)
   find_path(HOLDFAST_${name}_INCLUDE_DIR ${header})
   find_library(HOLDFAST_${name}_LIBRARY ${name})
@@ -39,7 +39,7 @@ macro(holdfast_need_library debian conda name header)
   endif()
 endmacro()
 
-# For a library of which only the headers are used. Defines the target holdfast_deps::NAME.
+# Finds a library of which only the headers are used. Defines the target holdfast_deps::NAME.
 macro(holdfast_need_headers debian conda name header)
   find_path(HOLDFAST_${name}_INCLUDE_DIR ${header})
   if(HOLDFAST_${name}_INCLUDE_DIR)
@@ -52,7 +52,8 @@ endmacro()
 
 # The client library.
 find_package(Threads REQUIRED)
-# Only its own package knows what a newer Protobuf links with. Debian 12's has no such package.
+# Prefers Protobuf's own CMake package, because only that lists the dependencies of a newer
+# Protobuf. Debian 12's Protobuf has no such package.
 find_package(Protobuf CONFIG QUIET)
 if(NOT Protobuf_FOUND)
   holdfast_need_package(libprotobuf-dev libprotobuf Protobuf 3.21 MODULE)
@@ -103,7 +104,8 @@ if(PROJECT_IS_TOP_LEVEL)
   holdfast_need_library(libnghttp2-dev libnghttp2 nghttp2 nghttp2/nghttp2.h)
   holdfast_need_library(libxxhash-dev xxhash xxhash xxhash.h)
   holdfast_need_library(libyaml-dev yaml yaml yaml.h)
-  # Its own CMake package also requires what its pull and push parts need.
+  # prometheus-cpp's own CMake package would also require the dependencies of its pull and push
+  # libraries.
   holdfast_need_library(prometheus-cpp-dev prometheus-cpp prometheus-cpp-core
     prometheus/text_serializer.h)
   holdfast_need_library(libcairo2-dev cairo cairo cairo/cairo.h)
@@ -126,8 +128,9 @@ if(holdfast_missing)
     "`./dev --conda build` installs all of them itself: see docs/run/build.md.")
 endif()
 
-# A newer Abseil that was built with NDEBUG, such as conda-forge's, lacks a function that its headers
-# call without it. Our own checks do not depend on NDEBUG, and the definition ends with our folder.
+# A newer Abseil that was built with NDEBUG, such as conda-forge's, lacks a function that its
+# headers call when NDEBUG is not defined. Holdfast's own checks do not depend on NDEBUG, and the
+# definition applies only to Holdfast's directory.
 include(CheckCXXSourceCompiles)
 block()
   set(CMAKE_REQUIRED_LIBRARIES absl::synchronization)
@@ -143,8 +146,8 @@ if(NOT HOLDFAST_ABSL_LINKS_WITHOUT_NDEBUG)
 endif()
 
 # A libstdc++ that was configured for an old glibc, such as conda-forge's, times the waits of
-# std::condition_variable by the wall clock, so they would stall when it is set back. The better
-# code is entirely in its headers, and needs only the C library that we build with.
+# std::condition_variable by the wall clock, so they would stall when that is set back. The code for
+# the monotonic clock is entirely in its headers, and needs only the C library that we build with.
 block()
   set(CMAKE_REQUIRED_QUIET ON)
   check_cxx_source_compiles([[

@@ -1,8 +1,9 @@
 # Parses the headers of the standard library, Abseil, fmt and Protobuf once, instead of once for
 # each unit. None of our own headers is precompiled, so no edit causes that work to be repeated.
 #
-# It is off without HOLDFAST_UNITS, because that build is for clang-tidy, and must show a missing
-# #include. Other compilers than gcc have other rules for sharing such a header between targets.
+# Precompiling is off without HOLDFAST_UNITS, because that build is for clang-tidy, and must reveal
+# a missing #include. It is also off for compilers other than gcc, which have different rules for
+# sharing a precompiled header between targets.
 if(NOT HOLDFAST_UNITS OR NOT CMAKE_CXX_COMPILER_ID STREQUAL GNU)
   return()
 endif()
@@ -34,8 +35,8 @@ holdfast_precompile(holdfast_precompiled_for_tests <gmock/gmock.h> <gtest/gtest.
 target_link_libraries(holdfast_precompiled_for_tests PRIVATE GTest::gmock)
 target_compile_options(holdfast_precompiled_for_tests PRIVATE ${HOLDFAST_TEST_OPTIONS})
 
-# A precompiled header fits only the options and macros with which it was made. A target that has
-# others compiles without one: generated code, the drills, and the programs' main().
+# A precompiled header is valid only with the options and macros that it was built with. Targets
+# with different ones compile without it: generated code, the drills, and the programs' main().
 holdfast_compiled_targets(${PROJECT_SOURCE_DIR} targets)
 list(FILTER targets EXCLUDE REGEX "^holdfast_(precompiled|headers$)")
 foreach(target IN LISTS targets)

@@ -7,7 +7,7 @@ set(holdfast_costly_programs bench_tests client_tests empty_values_test manual_t
 # Of the real-time tests, it runs only these.
 set(holdfast_main_real_time_tests
   agent_reads_test auth_process_test ctl_files_test process_test tls_process_test)
-# What they start, and the programs of the main tests.
+# The target main_tests builds the tests that `./dev test` runs, and the programs that they start.
 add_custom_target(main_tests)
 add_dependencies(main_tests holdfastd holdfastctl holdfast-agent holdfast_c
   holdfast_example_edge_service)
@@ -41,7 +41,7 @@ function(holdfast_add_test name label timing program)
   if(main IN_LIST label AND TARGET ${program})
     add_dependencies(main_tests ${program})
   endif()
-  # The limit only ends a test that hangs. An instrumented test runs many times slower.
+  # The timeout only stops a test that hangs. A test with a sanitizer runs many times slower.
   set(seconds 900)
   if(HOLDFAST_SANITIZE)
     set(seconds 3600)

@@ -1,24 +1,27 @@
-# Compiles the sources of a target several at a time. Most of a compiler's work here is the headers
-# of gRPC, Protobuf and Abseil and what their templates make: a unit does that once for all its
-# sources. No unit holds two sources that declare the same name, so that files may go on calling
-# their own things kPoll; what is found is what stands in the first column.
+# Compiles several sources of a target together as one translation unit (a unity build). Most of the
+# compiler's time goes to the headers of gRPC, Protobuf and Abseil and to their templates, and a
+# unit does that work once for all its sources. Two sources that declare the same name never share a
+# unit, so several files can each have their own kPoll. Only declarations that start in the first
+# column are detected.
 #
-# Not CMake's UNITY_BUILD: that looks at no names, and refers to sources by their full path, by which
-# a compiler cache would know none of them again in another clone.
+# CMake's UNITY_BUILD is not used, because it does not check for clashing names. It also includes
+# sources by their absolute paths, so a compiler cache would miss all of them in another clone.
 option(HOLDFAST_UNITS "Compile several sources at a time; OFF: each by itself, as tools want it" ON)
 set(HOLDFAST_UNIT_SOURCES 48 CACHE STRING
   "Sources in one unit. More makes a whole build faster, and a rebuild after an edit slower")
 
-# The headers that cost the most, dearest first. Sources that need the same ones share units.
+# The headers that are slowest to compile, slowest first. Sources that need the same ones share
+# units.
 set(holdfast_costly_headers "^CLI/" "^nlohmann/json\\.hpp$" "\\.grpc\\.pb\\.h$|^grpcpp/[a-z_]+\\.h$")
 
-# Sets `result` to a bit for each of holdfast_costly_headers that the file includes, directly or
-# through our own headers. The dearest has the highest bit.
+# Sets `result` to a bit mask of the holdfast_costly_headers that the file includes, directly or
+# through Holdfast's own headers. The slowest header has the highest bit.
 function(holdfast_header_cost path result)
   get_property(cost GLOBAL PROPERTY holdfast_cost_${path})
   if("${cost}" STREQUAL "")
     set(cost 0)
-    set_property(GLOBAL PROPERTY holdfast_cost_${path} 0)  # in case headers include each other
+    # Stops the recursion if headers include each other.
+    set_property(GLOBAL PROPERTY holdfast_cost_${path} 0)
     file(STRINGS ${path} headers REGEX "^#include [<\"].*\\.h")
     list(TRANSFORM headers REPLACE "^#include .([^>\"]+).*" "\\1")
     foreach(header IN LISTS headers)
@@ -52,7 +55,8 @@ function(holdfast_declared_names path result)
   set(${result} ${names} PARENT_SCOPE)
 endfunction()
 
-# Generated sources, and those with the property SKIP_UNITY_BUILD_INCLUSION, stay by themselves.
+# Replaces the sources of `target` with units. Generated sources, and those with the property
+# SKIP_UNITY_BUILD_INCLUSION, are compiled separately.
 function(holdfast_unite target)
   get_target_property(sources ${target} SOURCES)
   get_target_property(folder ${target} SOURCE_DIR)
@@ -75,13 +79,13 @@ function(holdfast_unite target)
   list(TRANSFORM united REPLACE "^[0-9] " "")
   list(LENGTH united count)
   math(EXPR enough "(${count} + ${HOLDFAST_UNIT_SOURCES} - 1) / ${HOLDFAST_UNIT_SOURCES}")
-  set(units 0)  # unit N: its includes, its names, how many
+  set(units 0)  # The number of units. Unit N is described by includes_N, names_N and count_N.
   foreach(path IN LISTS united)
     holdfast_declared_names(${path} names)
-    # A name that is new may call for other units.
+    # Reconfigures when the source changes, because a new name may require different units.
     set_property(DIRECTORY ${PROJECT_SOURCE_DIR} APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${path})
     set(unit 0)
-    set(full "")  # a unit that has no room, but none of these names either
+    set(full "")  # A unit that is full, but has none of these names.
     while(unit LESS units)
       set(common ${names_${unit}})
       list(REMOVE_ITEM common "" ${names})
@@ -94,7 +98,7 @@ function(holdfast_unite target)
       endif()
       math(EXPR unit "${unit} + 1")
     endwhile()
-    # A few sources too many cost less than a unit for those few.
+    # Overfilling a unit by a few sources costs less than another unit for those few.
     if(unit EQUAL units AND units GREATER_EQUAL enough AND NOT full STREQUAL "")
       set(unit ${full})
     elseif(unit EQUAL units)
@@ -121,14 +125,14 @@ function(holdfast_unite target)
     math(EXPR unit "${unit} + 1")
   endwhile()
   set_property(TARGET ${target} PROPERTY SOURCES ${kept})
-  # It takes each class of an included file for one that other files know.
+  # gcc assumes that every class in an included file is also visible to other files.
   target_compile_options(${target} PRIVATE $<$<COMPILE_LANG_AND_ID:CXX,GNU>:-Wno-subobject-linkage>)
   # Most of what gcc allocates stays in use, so collecting garbage below 1 GiB only takes time.
   target_compile_options(${target} PRIVATE
     $<$<COMPILE_LANG_AND_ID:CXX,GNU>:--param=ggc-min-heapsize=1048576>)
 endfunction()
 
-# Lists the libraries and programs of a folder and of those below it.
+# Lists the libraries and programs of a directory and its subdirectories.
 function(holdfast_compiled_targets folder result)
   set(compiled "")
   get_property(targets DIRECTORY ${folder} PROPERTY BUILDSYSTEM_TARGETS)

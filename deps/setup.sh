@@ -1,17 +1,17 @@
 # Installs what the build and the tests need. This is a part of ./dev, which sources it.
 # shellcheck shell=bash
 
-# The packages of Debian and Ubuntu. One line of reason for each that is not obvious:
+# The packages for Debian and Ubuntu, each with its purpose unless that is obvious.
 PACKAGES=(
   build-essential cmake ninja-build ccache pkg-config git
   libgrpc++-dev libprotobuf-dev protobuf-compiler protobuf-compiler-grpc
   librocksdb-dev libabsl-dev
   libjemalloc-dev       # the server's allocator: faster, and gives memory back
   libboost-dev          # Beast parses HTTP/1.1, for health, metrics and the JSON gateway
-  libnghttp2-dev        # frames, HPACK and windows of HTTP/2 on the client port
-  zlib1g-dev            # gRPC requests that come packed
+  libnghttp2-dev        # HTTP/2 framing, HPACK and flow control on the client port
+  zlib1g-dev            # compressed gRPC requests
   prometheus-cpp-dev    # the text format of /metrics
-  liblz4-dev            # packs long entries of the history; RocksDB needs it too
+  liblz4-dev            # compresses long entries of the history; RocksDB needs it too
   libisal-dev           # CRC32C with hardware acceleration
   libssl-dev            # TLS; SHA-1 for member ids, SHA-256 for backups
   libcrypt-dev          # bcrypt, for passwords
@@ -22,21 +22,21 @@ PACKAGES=(
   libyaml-dev           # YAML for holdfastctl apply; its events keep scalars as they were written
   nlohmann-json3-dev    # -w json
   libgtest-dev libgmock-dev libbenchmark-dev
-  curl openssl          # clients of TLS that are not ours, and the certificates of the manual
-  strace                # shows that no write is answered before it is on the disk
+  curl openssl          # third-party TLS clients, and the manual's certificates
+  strace                # shows that no write is acknowledged before it is on the disk
   iproute2              # the networks of the machines on which the manual's examples run
   python3               # the Python example and its test, and ./dev mutants
   python3-pip python3-setuptools python3-wheel   # the test of `pip install`
   patchelf              # lets the wheel's library find the libraries beside it
   python3-yaml          # reads what deploy/ gives to Prometheus and Kubernetes
-  nginx git             # the manual's page on files configures one from the other
-  groff-base            # finds what is wrong in a man page
-  etcd-server etcd-client          # the reference for compatibility tests and side-by-side figures
-  curl python3-grpcio python3-protobuf   # clients that others wrote, for outside_clients_test
-  python3-etcd3         # one of them that logs in once, and never again
-  python3-jwt python3-cryptography       # the other side of our JWTs
+  nginx git             # the manual's page on files configures nginx from a git repository
+  groff-base            # checks the man pages for errors
+  etcd-server etcd-client          # the reference for compatibility tests and benchmarks
+  curl python3-grpcio python3-protobuf   # third-party clients, for outside_clients_test
+  python3-etcd3         # a third-party client that logs in once, and never again
+  python3-jwt python3-cryptography       # an independent implementation of JWTs
   publicsuffix ca-certificates tzdata   # the demo's real configuration
-  libcairo2-dev fonts-dejavu-core       # figures of the drills: SVG and PNG from one drawing
+  libcairo2-dev fonts-dejavu-core       # the drills' plots, as SVG and PNG from one drawing
 )
 
 conda_program() {
@@ -47,8 +47,8 @@ conda_program() {
   return 1
 }
 
-# Debian before 12 and Ubuntu before 24.04 have a gRPC that is too old. Debian's testing has no
-# number, and a derived distribution has numbers of its own.
+# Debian before 12 and Ubuntu before 24.04 have a gRPC that is too old. Debian testing has no
+# version number, and a derived distribution has its own numbering.
 has_usable_apt() (
   ID="" ID_LIKE="" VERSION_ID=""
   source "$1" 2>/dev/null || exit 1
@@ -60,8 +60,8 @@ has_usable_apt() (
   esac
 )
 
-# Prints where this machine gets its dependencies unless it is told: apt, conda or system.
-# A test passes another file in place of /etc/os-release.
+# Prints this machine's default source of dependencies: apt, conda or system. A test passes another
+# file in place of /etc/os-release.
 default_dependencies() {
   if has_usable_apt "${1:-/etc/os-release}"; then
     echo apt
@@ -90,7 +90,8 @@ missing_packages() {
   done
 }
 
-# Checks the alerts in deploy/. Only the program: Debian's package prometheus would start a server.
+# Installs promtool, which checks the alerts in deploy/. Only the binary is extracted, because
+# installing Debian's prometheus package would start a server.
 setup_promtool() {
   local dir sudo="" promtool=$BUILD/tools/promtool
   [ -x "$promtool" ] || command -v promtool >/dev/null && return 0
@@ -112,10 +113,10 @@ setup_promtool() {
   rm -rf "$dir"
 }
 
-# Node's client of etcd, for tests and drills, in the versions of the lock file.
+# Installs Node's etcd client for tests and drills, in the versions of the lock file.
 setup_etcd3() { setup_npm etcd3 tests/compat/clients node; }
 
-# The real clients of Workers KV. They take about 600 MB.
+# Installs the real Workers KV clients, which take about 600 MB.
 setup_workers() {
   # Debian 12 has Node 18, on which wrangler refuses to start.
   if ! node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)' 2>/dev/null; then
@@ -161,7 +162,7 @@ install_packages() {
   [ "$(id -u)" = 0 ] || sudo=sudo
   say "installing" $missing
   $sudo apt-get update -qq
-  # No service starts by itself: the etcd package would take ports 2379 and 2380.
+  # Keeps services from starting, because the etcd package would take ports 2379 and 2380.
   $sudo env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 \
     apt-get install -y -qq --no-install-recommends $missing >/dev/null
 }
@@ -186,7 +187,7 @@ setup_conda() {
     flock 8
     cmp -s deps/environment.yml "$CONDA_DIR/environment.yml" || create_conda_environment
   ) 8>"$CONDA_DIR.lock"
-  # Whatever was built with a previous environment is linked with libraries that are gone.
+  # Anything that was built in a previous environment links to libraries that no longer exist.
   if ! cmp -s deps/environment.yml "$BUILD/environment.yml"; then
     rm -f "$BUILD"/{build.ninja,CMakeCache.txt,.ninja_log}
     cp deps/environment.yml "$BUILD"
@@ -195,7 +196,7 @@ setup_conda() {
   export CMAKE_PREFIX_PATH=$CONDA_DIR
 }
 
-# CMake lists the missing libraries, once these programs are there to run it.
+# Checks for the programs that are needed to run CMake, which then lists any missing libraries.
 check_programs() {
   local program missing=()
   for program in cmake ninja "${CC:-cc}" "${CXX:-c++}" flock; do

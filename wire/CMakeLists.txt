@@ -1,4 +1,4 @@
-# What a service is written against (Wire W1).
+# The interfaces that RPC handlers are written against (Wire W1).
 add_library(holdfast_wire_service STATIC
   grpc/call_routes.cc grpc/field_count.cc grpc/grpc_log.cc grpc/grpc_status.cc grpc/local_call.cc
   grpc/reactor.cc)
@@ -6,7 +6,8 @@ target_link_libraries(holdfast_wire_service
   PUBLIC holdfast_base gRPC::grpc++ protobuf::libprotobuf absl::flat_hash_map
   PRIVATE holdfast_grpc_log)
 
-# Sockets, event loops, HTTP/1.1, HTTP/2 and gRPC on it: nothing of the store.
+# Sockets, event loops, HTTP/1.1, HTTP/2, and gRPC over HTTP/2. This library does not depend on the
+# store.
 add_library(holdfast_wire STATIC
   client_acceptor.cc event_loop.cc greeting.cc host_names.cc http_connection.cc
   http_exchange.cc http_message.cc http_server.cc http2_server.cc grpc/call.cc grpc/framing.cc
@@ -16,7 +17,7 @@ add_library(holdfast_wire STATIC
 target_link_libraries(holdfast_wire
   PUBLIC holdfast_wire_service holdfast_wire_tls absl::any_invocable absl::flat_hash_map
   PRIVATE holdfast_deps::beast holdfast_deps::nghttp2 OpenSSL::SSL ZLIB::ZLIB)
-# It sets a macro of Boost's, which must come before all of Boost's headers.
+# This file defines a Boost macro, which must come before all of Boost's headers.
 set_source_files_properties(http_request_parser.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 add_subdirectory(etcd)
 add_subdirectory(link)

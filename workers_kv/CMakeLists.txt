@@ -1,4 +1,4 @@
-# The Workers KV interface, for a member and for the agent.
+# The Workers KV API, which both a member and the agent serve.
 add_library(holdfast_workers_kv STATIC
   backend.cc binding.cc errors.cc expiry_clock.cc form.cc handler.cc input.cc json.cc layout.cc
   memory_budget.cc namespaces.cc reads.cc rest.cc store.cc writes.cc)

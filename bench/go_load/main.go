@@ -1,10 +1,10 @@
-// holdfast-go-load calls a cluster through etcd's own Go client, for holdfast-bench, which starts
-// it, reads its lines, and ends it (bench/harness/go_load.h).
+// holdfast-go-load generates load on a cluster through etcd's own Go client. holdfast-bench starts
+// it, reads its output, and stops it (bench/harness/go_load.h). The last argument selects the mode:
 //
 //	put, get   prints "ready" after the warm-up, "done" after the duration, then a line of JSON
 //	idle       prints "ready" when every connection has made one call, and holds them
 //
-// The first call that fails, and the first idle connection that is lost, end it with the reason.
+// The program exits with the reason as soon as a call fails or an idle connection is lost.
 package main
 
 import (
@@ -34,8 +34,8 @@ import (
 
 const (
 	connectTimeout = 20 * time.Second
-	idleDialers    = 16      // well below any server's bound on handshakes
-	valuePool      = 1 << 24 // values are cut from so many random bytes
+	idleDialers    = 16      // Well below any server's limit on concurrent handshakes.
+	valuePool      = 1 << 24 // Values are slices of a pool of this many random bytes.
 )
 
 var (
@@ -60,7 +60,7 @@ func check(err error, doing string) {
 	}
 }
 
-// tlsFor is nil for a plain endpoint.
+// tlsFor returns the TLS configuration for an endpoint, or nil if it is plaintext.
 func tlsFor(endpoint string) *tls.Config {
 	if !strings.HasPrefix(endpoint, "https://") {
 		return nil
@@ -71,7 +71,7 @@ func tlsFor(endpoint string) *tls.Config {
 	return config
 }
 
-// anyKey draws one of the keys that holdfast-bench loads.
+// anyKey picks at random one of the keys that holdfast-bench has loaded.
 func anyKey(random *rand.Rand) string {
 	return fmt.Sprintf("%s%0*d", *keyPrefix, *keySize-len(*keyPrefix), random.Int63n(*keySpace))
 }
@@ -91,14 +91,14 @@ func newPut() operation {
 
 func get(client *clientv3.Client, random *rand.Rand) {
 	key := anyKey(random)
-	answer, err := client.Get(context.Background(), key)
+	response, err := client.Get(context.Background(), key)
 	check(err, "get")
-	if len(answer.Kvs) != 1 || len(answer.Kvs[0].Value) != *valueSize {
+	if len(response.Kvs) != 1 || len(response.Kvs[0].Value) != *valueSize {
 		log.Fatalf("get: %s does not have a value of %d bytes", key, *valueSize)
 	}
 }
 
-// latencies are those of the calls that ended since the last reset.
+// latencies records the durations of the calls that have completed since the last reset.
 type latencies struct {
 	mutex sync.Mutex
 	all   []time.Duration
@@ -116,7 +116,7 @@ func (l *latencies) reset() {
 	l.all = nil
 }
 
-// token goes with each call, in the way that etcd's client sends the one of its own login.
+// token is an auth token that is sent with each call, as etcd's client does after its own login.
 type token string
 
 func (t token) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
@@ -128,7 +128,7 @@ func (token) RequireTransportSecurity() bool { return false }
 // connect makes a client for each connection, as etcd's own benchmark does.
 func connect(endpoints []string) []*clientv3.Client {
 	options := []grpc.DialOption{grpc.WithBlock()}
-	// Not a flag: everybody on the machine can read those.
+	// The token is not a flag, because every user on the machine can read a command line.
 	if given := os.Getenv("HOLDFAST_GO_LOAD_TOKEN"); given != "" {
 		options = append(options, grpc.WithPerRPCCredentials(token(given)))
 	}
@@ -164,7 +164,7 @@ func closedLoop(clients []*clientv3.Client, call operation) {
 	fmt.Println("ready")
 	time.Sleep(*duration)
 	fmt.Println("done")
-	ended.mutex.Lock() // for good: the callers stop here
+	ended.mutex.Lock() // Never unlocked, which stops the callers.
 	report(ended.all, time.Since(begin))
 }
 
@@ -181,7 +181,8 @@ func report(calls []time.Duration, window time.Duration) {
 	}), "reporting")
 }
 
-// heldConn must not end: gRPC would hide that, and a server that sheds connections look frugal.
+// heldConn is a connection that exits the program when it is closed. gRPC would hide the loss, and
+// a server that drops connections would appear to need few resources.
 type heldConn struct{ net.Conn }
 
 func (c heldConn) Close() error {
@@ -195,8 +196,8 @@ func dialHeld(ctx context.Context, address string) (net.Conn, error) {
 	return heldConn{conn}, nil
 }
 
-// openIdle uses gRPC without etcd's client around it, and small buffers: the server sees the same,
-// and this process needs a fraction of the memory.
+// openIdle opens one idle connection. It uses plain gRPC with small buffers instead of etcd's
+// client. The server sees no difference, and this process needs a fraction of the memory.
 func openIdle(endpoint string, security grpc.DialOption) {
 	ctx, cancel := context.WithTimeout(context.Background(), connectTimeout)
 	defer cancel()
@@ -224,13 +225,13 @@ func holdIdle(endpoint string) {
 		}(first)
 	}
 	dialers.Wait()
-	debug.SetGCPercent(-1) // a collection would take a core from what is measured next
+	debug.SetGCPercent(-1) // A collection would take a core from the next measurement.
 	fmt.Println("ready")
 }
 
 func main() {
 	log.SetFlags(0)
-	log.SetOutput(os.Stderr) // a package of etcd's has taken it over
+	log.SetOutput(os.Stderr) // One of etcd's packages has redirected the log.
 	clientv3.SetLogger(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard))
 	flag.Parse()
 	if *endpointList == "" || *connections < 1 || *keySpace < 1 {
@@ -247,7 +248,7 @@ func main() {
 	default:
 		log.Fatal("the last argument must be put, get or idle")
 	}
-	for { // holdfast-bench reads this process's CPU time, and then ends it
+	for { // holdfast-bench reads this process's CPU time, and then stops it.
 		time.Sleep(time.Hour)
 	}
 }

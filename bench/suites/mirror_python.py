@@ -1,10 +1,12 @@
 """The Python phase of `holdfast-bench mirror`.
 
 usage: mirror_python.py ENDPOINTS PREFIX KEY RATE PUTS
-Writes KEY, and prints for each put the nanoseconds to its callback: from the start of the put, and
-from the end of the mirror's validation, which is the last step before readers see the update. Then
-it forks workers, as gunicorn does with --preload, and the third number of each line is the time
-from a further put until all of them have the value.
+Writes KEY, and prints a line with three times in nanoseconds for each put:
+1. From the start of the put to its callback.
+2. From the end of the mirror's validation to the callback. Validation is the last step before
+   readers see the update.
+3. From the start of a separate, later put until all workers have its value. The workers are forked
+   as gunicorn does with --preload.
 """
 
 import os
@@ -14,32 +16,32 @@ import time
 
 import holdfast
 
-PATIENCE_SECONDS = 10
+TIMEOUT_SECONDS = 10
 WORKERS = 4
 
 
 def time_workers(client: holdfast.Client, key: str, puts: int) -> list[int]:
-    (answers, answer), (end, go_on) = os.pipe(), os.pipe()
+    (values_in, values_out), (end, keep_running) = os.pipe(), os.pipe()
     live = client.live(key, bytes)
     for _ in range(WORKERS):
         if os.fork() == 0:
-            os.close(go_on)
-            live.on_change(lambda value: os.write(answer, value + b"\n"))
+            os.close(keep_running)
+            live.on_change(lambda value: os.write(values_out, value + b"\n"))
             os.read(end, 1)
             os._exit(0)
-    os.close(answer)
-    client.get(key)  # The parent's client is open again.
+    os.close(values_out)
+    client.get(key)  # Waits until the parent's client has been reopened.
     times = []
-    with open(answers, "rb") as lines:
+    with open(values_in, "rb") as lines:
         for _ in range(WORKERS):
-            lines.readline()  # The value that is there.
+            lines.readline()  # Skips the initial value.
         for number in range(puts):
             value, begin = b"w%d" % number, time.monotonic_ns()
             client.put(key, value)
             if [lines.readline().strip() for _ in range(WORKERS)] != [value] * WORKERS:
                 sys.exit("a worker has missed a value")
             times.append(time.monotonic_ns() - begin)
-        os.close(go_on)
+        os.close(keep_running)
         for _ in range(WORKERS):
             os.wait()
     return times
@@ -57,13 +59,13 @@ def main() -> None:
                          prefixes=[{"prefix": prefix, "memory_only": True}]) as client:
         client.live(key, validate)
         subscription = client.on_change(key, lambda _: called.put(time.monotonic_ns()))
-        called.get(timeout=PATIENCE_SECONDS)  # The first call is for the value that is there.
+        called.get(timeout=TIMEOUT_SECONDS)  # The first call is for the initial value.
         times = []
         for number in range(int(puts)):
             time.sleep(1 / float(rate))
             value, begin = b"%d" % number, time.monotonic_ns()
             client.put(key, value)
-            end = called.get(timeout=PATIENCE_SECONDS)
+            end = called.get(timeout=TIMEOUT_SECONDS)
             times.append((end - begin, end - validated[value]))
         subscription.close()
         for alone, in_workers in zip(times, time_workers(client, key, int(puts))):

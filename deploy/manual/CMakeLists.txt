@@ -1,5 +1,5 @@
-# Man pages and completions in bash, from the same declarations as --help.
-include(GNUInstallDirs)  # its variables are known in the folder that includes it alone
+# Generates the man pages and the bash completions from the same declarations as --help.
+include(GNUInstallDirs)  # Its variables are visible only in the directory that includes it.
 
 add_library(holdfast_manual STATIC bash_completion.cc declared.cc man_page.cc)
 target_link_libraries(holdfast_manual PUBLIC holdfast_base CLI11::CLI11)

@@ -1,4 +1,5 @@
-# What makes holdfastd a service: cmake --install build --component holdfast_server --prefix DIR
+# Installs holdfastd as a systemd service:
+#   cmake --install build --component holdfast_server --prefix DIR
 include(GNUInstallDirs)
 install(TARGETS holdfastd RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT holdfast_server)
 install(FILES holdfast.sysusers RENAME holdfast.conf
@@ -6,7 +7,7 @@ install(FILES holdfast.sysusers RENAME holdfast.conf
 install(SCRIPT install_unit.cmake
         CODE "holdfast_install_unit(holdfastd.service holdfastd.toml)" COMPONENT holdfast_server)
 
-# The same for the agent, whose program agent/ installs: --component holdfast_agent
+# Does the same for the agent, with --component holdfast_agent. agent/ installs its binary.
 install(FILES holdfast-agent.sysusers RENAME holdfast-agent.conf
         DESTINATION lib/sysusers.d COMPONENT holdfast_agent)
 install(SCRIPT install_unit.cmake

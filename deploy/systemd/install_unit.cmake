@@ -1,5 +1,6 @@
-# A unit names full paths, and the prefix is known only when something is installed: below /usr the
-# settings are in /etc, below any other prefix in its own etc. Settings that are there already stay.
+# Installs a systemd unit and its settings file. A unit contains absolute paths, and the prefix is
+# known only at install time. With the prefix /usr the settings are in /etc, and with any other in
+# PREFIX/etc. An existing settings file is kept.
 function(holdfast_install_unit unit_name settings_name)
   set(here "${CMAKE_CURRENT_FUNCTION_LIST_DIR}")
   set(unit_file "${CMAKE_INSTALL_PREFIX}/lib/systemd/system/${unit_name}")

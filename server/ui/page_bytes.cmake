@@ -1,4 +1,5 @@
-# Writes the source that page_bytes.h declares:  cmake -DPAGE=FOLDER -DOUTPUT=FILE -P page_bytes.cmake
+# Generates the source file that embeds the web UI's files, as declared in page_bytes.h:
+#   cmake -DPAGE=FOLDER -DOUTPUT=FILE -P page_bytes.cmake
 set(names kPageHtml kPageCss kPageScript kPageRolloutsScript)
 set(files index.html ui.css ui.js rollouts.js)
 string(REPEAT "...." 24 line)
@@ -7,7 +8,7 @@ foreach(name file IN ZIP_LISTS names files)
   file(READ ${PAGE}/${file} hex HEX)
   string(LENGTH "${hex}" digits)
   math(EXPR size "${digits} / 2")
-  # Every byte as an escape, so that none can end the literal or lengthen the escape before it.
+  # Escapes every byte, so that none can end the literal or extend the escape before it.
   string(REGEX REPLACE "(..)" "\\\\x\\1" text "${hex}")
   string(REGEX REPLACE "(${line})" "\\1\"\n    \"" text "${text}")
   string(APPEND source "\nextern constinit const std::string_view ${name}(\n    \"${text}\", ${size});\n")

@@ -1,41 +1,43 @@
-// The types of page/*.js. They stand here so that the page does not carry them.
+// The types of the web UI's scripts in page/. They are in a separate file so that browsers do not
+// have to download them.
 
-type Bytes = string;  // one character a byte, as atob() gives them
+type Bytes = string;  // A binary string with one character per byte, as atob() returns it.
 type Child = Node | string | false | 0 | null | undefined | Child[];
 type Props = Record<string, string | boolean | undefined | (() => unknown)>;
 
-/** What the address says behind its #. Without `keys`, `key` or `rollouts`, it is the cluster. */
+/** The parsed URL fragment. Without `keys`, `key` or `rollouts`, it selects the Cluster tab. */
 interface Place {
-  keys?: Bytes;     // a prefix
-  from?: Bytes;     // the first key of the page
-  to?: Bytes;       // the end of a range that is no prefix
+  keys?: Bytes;     // The prefix whose keys are listed.
+  from?: Bytes;     // The first key of the current page.
+  to?: Bytes;       // The end of the range, if the range is not a prefix.
   key?: Bytes;
-  before?: string;  // the history below this revision
-  rollouts?: Bytes;  // a prefix; empty: all staged prefixes
+  before?: string;  // The history shows only revisions before this one.
+  rollouts?: Bytes;  // The prefix whose rollouts are shown, or empty for all staged prefixes.
 }
 
-/** What a preview adds to the dry run that it shows. */
+/** Optional additions to the dialog that previews a rollback or an undo. */
 interface PreviewOptions {
-  intro?: Child;     // shown above the plan
-  seen?: Int64;      // the revision at which `intro` was read: no later write is overwritten
-  consent?: string;  // the label of a box that must be ticked before anything is written
+  intro?: Child;     // Shown above the result of the dry run.
+  seen?: Int64;      // The revision at which `intro` was read. No later write is overwritten.
+  consent?: string;  // The label of a checkbox that must be selected before anything is written.
 }
 
-/** A button that steers a rollout. */
-interface Order {
+/** A command for a rollout, which is shown as a button. */
+interface Command {
   label: string;
   action: 'HALT' | 'NEXT' | 'PUSH' | 'CONFIRM';
-  effect: Child;  // shown before it is confirmed
+  effect: Child;  // Explains the command before the operator confirms it.
 }
 
 /** A line of a diff: ' ', '-' or '+', and its text. */
 type Line = [string, string];
 
-// The JSON of api/holdfast/*.proto and api/etcd/*.proto, as far as the page reads it.
+// The JSON form of the messages in api/holdfast/*.proto and api/etcd/*.proto. Only the fields that
+// the web UI uses are declared.
 type Base64 = string;
 type Int64 = string;
 
-interface Answer { header: {member_id: Int64, revision: Int64} }
+interface Reply { header: {member_id: Int64, revision: Int64} }
 interface Scope { prefix: Base64, one_key?: boolean }
 
 interface KeyValue {
@@ -44,13 +46,13 @@ interface KeyValue {
   holdfast_expires?: Int64,
   holdfast_metadata?: Base64,
 }
-interface RangeAnswer extends Answer { kvs?: KeyValue[], more?: boolean, count?: Int64 }
-interface TxnAnswer extends Answer {
-  succeeded?: boolean, responses: {response_range: RangeAnswer}[],
+interface RangeReply extends Reply { kvs?: KeyValue[], more?: boolean, count?: Int64 }
+interface TxnReply extends Reply {
+  succeeded?: boolean, responses: {response_range: RangeReply}[],
 }
 
 interface Interval { begin?: Base64, end?: Base64 }
-interface WhoAmI extends Answer { user?: string, readable?: {intervals?: Interval[]} }
+interface WhoAmI extends Reply { user?: string, readable?: {intervals?: Interval[]} }
 
 interface MemberState {
   version?: string, leader?: Int64, term?: Int64, revision?: Int64, age_ms?: Int64,
@@ -66,12 +68,13 @@ interface ClientGroup {
   refused_revision?: Int64, count: Int64, lowest_revision?: Int64, highest_revision?: Int64,
   peers?: string[], heard_ms_ago?: Int64,
 }
-interface Overview extends Answer {
+interface Overview extends Reply {
   members?: Member[], alarms?: {memberID?: Int64, alarm?: string}[], clients?: ClientGroup[],
   critical_site?: string,
   clients_cut?: boolean, clients_denied?: boolean,
 }
 
+/** The metadata of a revision: who made the change, when and why. */
 interface Note {
   kind?: string, at_ms?: Int64, from?: string, why?: string, user?: string, certificate?: string,
   revision?: Int64,
@@ -80,22 +83,24 @@ interface ChangedKey {
   key: Base64, deleted?: boolean, existed?: boolean, size?: Int64, size_before?: Int64,
 }
 interface Revision { revision: Int64, note?: Note, count: Int64, keys?: ChangedKey[] }
-interface HistoryAnswer extends Answer {
+interface HistoryReply extends Reply {
   revisions?: Revision[], more?: boolean, compact_revision?: Int64,
 }
 
+/** The state of a key before or after a change. */
 interface Side { value?: Base64, size?: Int64, lease?: Int64, expires?: Int64, metadata?: Base64 }
 interface Difference { key: Base64, before?: Side, after?: Side }
 interface Tally { added?: Int64, changed?: Int64, removed?: Int64, leased?: Int64 }
 interface Diff { differences?: Difference[], tally?: Tally }
 
+/** A rollback or an undo that is written in batches, and has not finished. */
 interface Repair {
   prefix?: Base64, to_revision: Int64, undo?: boolean, keys_done?: Int64, why?: string,
   at_ms?: Int64, lost?: boolean,
 }
-interface Repairs extends Answer { repairs?: Repair[] }
+interface Repairs extends Reply { repairs?: Repair[] }
 interface RestoreRequest extends Scope { to?: {revision: Int64}, undo?: Int64, resume?: boolean }
-interface Restored extends Answer, Diff {
+interface Restored extends Reply, Diff {
   to_revision: Int64, to_note?: Note, revision?: Int64, unfinished?: Repair, parts?: Int64,
   changed_since?: Int64, conflicts?: {key: Base64, revision: Int64, note?: Note}[],
 }
@@ -116,5 +121,5 @@ interface RolloutProgress {
   awaits_approval?: boolean,
 }
 interface StagedPrefix { rule: Rule, rollouts?: Rollout[], progress?: RolloutProgress }
-interface RolloutStatus extends Answer { prefixes?: StagedPrefix[] }
-interface Steered extends Answer { rollout: Rollout }
+interface RolloutStatus extends Reply { prefixes?: StagedPrefix[] }
+interface Steered extends Reply { rollout: Rollout }

@@ -1,4 +1,4 @@
-# What an etcd says on the wire, for a member and for the agent: errors, the terms of a read.
+# The parts of the etcd protocol that a member and the agent share: errors and read options.
 add_library(holdfast_wire_etcd STATIC call_terms.cc etcd_errors.cc)
 target_link_libraries(holdfast_wire_etcd PUBLIC holdfast_wire_service holdfast_protocol)
 
@@ -7,7 +7,8 @@ add_library(holdfast_wire_gateway STATIC
   gateway.cc gateway_codec.cc gateway_json.cc gateway_routes.cc gateway_stream.cc grpc_health.cc)
 target_link_libraries(holdfast_wire_gateway
   PUBLIC holdfast_wire holdfast_wire_etcd nlohmann_json::nlohmann_json)
-# Its messages are linked by whoever uses it: the client library has them inside.
+# Users of the gateway link the Protobuf messages themselves, because the client library already
+# contains them.
 target_include_directories(holdfast_wire_gateway SYSTEM PUBLIC
   $<TARGET_PROPERTY:holdfast_messages,INTERFACE_INCLUDE_DIRECTORIES>)
 add_dependencies(holdfast_wire_gateway holdfast_api_files)

@@ -1,7 +1,8 @@
-// The Node service of the drill june-12: etcd3 with its defaults, pointed at an agent.
+// The Node service of the drill june-12. It reads from an agent with etcd3's default settings.
 //
 // arguments: FOLDER_OF_ETCD3 PORT
-// Reads each key that is named on standard input, and answers as june_12_agent.h says.
+// Reads each key that is named on standard input, and prints "ok MOD_REVISION AGE_MS PROOF
+// CONSISTENCY" or an error (see june_12_agent.h).
 'use strict';
 
 const { createRequire } = require('node:module');
@@ -18,7 +19,7 @@ const { InterceptingCall, Metadata } = load('@grpc/grpc-js');
 let trailers = new Metadata();
 
 /**
- * Changes nothing of a call; get() would drop its trailers.
+ * Saves the trailers of each call, which get() would drop. The call itself is not changed.
  * @type {import('@grpc/grpc-js').Interceptor}
  */
 const keepTrailers = (options, nextCall) => new InterceptingCall(nextCall(options), {
@@ -37,16 +38,16 @@ async function main() {
     defaultCallOptions: { interceptors: [keepTrailers] },
   });
   for await (const key of createInterface({ input: process.stdin })) {
-    let answer;
+    let output;
     try {
       const { kvs } = await client.get(key).exec();
-      const marks = ['age-ms', 'proof', 'consistency'].map(
+      const fields = ['age-ms', 'proof', 'consistency'].map(
         (name) => trailers.get(`holdfast-${name}`)[0] || '-');
-      answer = `ok ${kvs[0].mod_revision} ${marks.join(' ')}`;
+      output = `ok ${kvs[0].mod_revision} ${fields.join(' ')}`;
     } catch (error) {
-      answer = String(error).replace(/\s+/g, ' ');
+      output = String(error).replace(/\s+/g, ' ');
     }
-    process.stdout.write(`${answer}\n`);
+    process.stdout.write(`${output}\n`);
   }
   client.close();
 }

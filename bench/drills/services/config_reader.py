@@ -1,7 +1,8 @@
-"""The Python service of the drill june-12: etcd3 with its defaults, pointed at an agent.
+"""The Python service of the drill june-12. It reads from an agent with etcd3's default settings.
 
 usage: config_reader.py PORT
-Reads each key that is named on standard input, and answers as june_12_agent.h says.
+Reads each key that is named on standard input, and prints "ok MOD_REVISION AGE_MS PROOF
+CONSISTENCY" or an error (see june_12_agent.h).
 """
 
 import sys
@@ -15,7 +16,7 @@ def main() -> None:
     plain_range = client.kvstub.Range
     trailers: dict[str, str] = {}
 
-    # The same call; get() would drop its trailers.
+    # Makes the same call as get(), but keeps the trailers, which get() would drop.
     def range_with_trailers(*args: Any, **kwargs: Any) -> Any:
         response, call = plain_range.with_call(*args, **kwargs)
         trailers.update(call.trailing_metadata())
@@ -25,10 +26,10 @@ def main() -> None:
     for line in sys.stdin:
         trailers.clear()
         try:
-            _, about = client.get(line.strip())
-            marks = [trailers.get(f"holdfast-{name}", "-")
-                     for name in ("age-ms", "proof", "consistency")]
-            print("ok", about.mod_revision, *marks, flush=True)
+            _, metadata = client.get(line.strip())
+            fields = [trailers.get(f"holdfast-{name}", "-")
+                      for name in ("age-ms", "proof", "consistency")]
+            print("ok", metadata.mod_revision, *fields, flush=True)
         except Exception as error:
             print(*repr(error).split(), flush=True)
 

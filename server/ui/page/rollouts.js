@@ -1,30 +1,30 @@
-// The Rollouts tab: the staged prefixes, their rollouts, and the buttons that steer them.
-// ui.js imports this file and runs after it, so only functions may use what is imported here.
+// The Rollouts tab shows the staged prefixes, their rollouts, and the buttons that control them.
+// ui.js imports this file and runs after it, so the imports may be used only inside functions.
 
 import {
-  DIFF, Dialog, Source, author, button, bytesOf, call, card, count, difference, differences, draw,
-  el, endOf, h, keyName, leaderless, link, notice, num, prefixLink, refusal, size, span, text, when,
-  writeButton,
+  DIFF, Dialog, Source, author, button, bytesOf, call, callError, card, count, difference,
+  differences, draw, el, endOf, h, keyName, leaderless, link, notice, num, prefixLink, size, span,
+  text, when, writeButton,
 } from './ui.js';
 
-// Earlier rollouts that are listed for each prefix: among all prefixes, and for one alone.
+// How many past rollouts are listed per prefix, when showing all prefixes and when showing one.
 const PAST_OF_ALL = 3;
 const PAST_OF_ONE = 30;
 
 // ---- State
 
-/** @param {Bytes} prefix only the rules that overlap it */
+/** @param {Bytes} prefix selects the rules that overlap it */
 export const rolloutSources = prefix => ({
   prefix,
   /** @type {Source<RolloutStatus>} */
   status: new Source('holdfast/rollout/status',
     {prefix: btoa(prefix), past: prefix ? PAST_OF_ONE : PAST_OF_ALL, serializable: true}),
-  /** @type {Map<Int64, {version: string, source: Source<Answer & Diff>}>} the open diffs */
+  /** @type {Map<Int64, {version: string, source: Source<Reply & Diff>}>} the open diffs */
   diffs: new Map(),
 });
 /** @typedef {ReturnType<typeof rolloutSources>} Rollouts */
 
-/** @returns {Source<RolloutStatus>} for the first page */
+/** @returns {Source<RolloutStatus>} for the Cluster tab */
 export const currentRollouts = () => new Source('holdfast/rollout/status', {serializable: true});
 
 /** @param {Rollout} rollout */
@@ -33,9 +33,9 @@ const stateOf = rollout => rollout.state ?? 'WAITING';
 /** @param {RolloutStatus} [status] */
 const allOf = status => status?.prefixes?.flatMap(staged => staged.rollouts ?? []) ?? [];
 
-/** @param {Rollouts} view @param {boolean} anew */
-export async function refreshRollouts(view, anew) {
-  await view.status.load(anew);
+/** @param {Rollouts} view @param {boolean} force */
+export async function refreshRollouts(view, force) {
+  await view.status.load(force);
   for (const rollout of allOf(view.status.data)) {
     const open = view.diffs.get(rollout.id);
     if (open && open.version !== versionOf(rollout)) openDiff(view, rollout);
@@ -45,7 +45,8 @@ export async function refreshRollouts(view, anew) {
 // ---- What a rollout changes
 
 /**
- * A waiting proposal can grow, and the state decides where the changes are read.
+ * An open diff is reloaded when this changes: a waiting proposal can grow, and the state decides
+ * where the changes are read from.
  * @param {Rollout} rollout
  */
 const versionOf = ({state, keys, bytes}) => `${state} ${keys} ${bytes}`;
@@ -53,30 +54,30 @@ const versionOf = ({state, keys, bytes}) => `${state} ${keys} ${bytes}`;
 /** @param {Rollouts} view @param {Rollout} rollout */
 function openDiff({diffs}, rollout) {
   const revision = rollout.committed_revision;
-  /** @type {Source<Answer & Diff>} */
+  /** @type {Source<Reply & Diff>} */
   const source = new Source('holdfast/change/diff', {prefix: rollout.scope, ...DIFF,
     from: {revision: num(revision) - 1}, to: {revision}, serializable: true});
-  if (!revision) source.ask = () => proposedDiff(rollout);
+  if (!revision) source.send = () => proposedDiff(rollout);
   diffs.set(rollout.id, {version: versionOf(rollout), source});
   source.load();
 }
 
 /**
  * Compares the first keys of an uncommitted change (server/apply/staging_keys.h) with the store.
- * @param {Rollout} rollout @returns {Promise<Answer & Diff>}
+ * @param {Rollout} rollout @returns {Promise<Reply & Diff>}
  */
 async function proposedDiff({id, state, base_revision: base}) {
   const set = `holdfast/sets/${id}/`;
   // A halt deletes the proposed values, so they are read from the history.
-  const terms = {revision: state === 'HALTED' ? base : undefined, serializable: true};
-  /** @type {RangeAnswer} */
+  const options = {revision: state === 'HALTED' ? base : undefined, serializable: true};
+  /** @type {RangeReply} */
   const {header, kvs = []} = await call('kv/range',
-    {key: btoa(set), range_end: btoa(endOf(set)), limit: DIFF.limit, ...terms});
+    {key: btoa(set), range_end: btoa(endOf(set)), limit: DIFF.limit, ...options});
   if (!kvs.length) return {header};
   const keys = kvs.map(kv => btoa(bytesOf(kv.key).slice(set.length)));
-  /** @type {TxnAnswer} */
+  /** @type {TxnReply} */
   const {responses} =
-    await call('kv/txn', {success: keys.map(key => ({request_range: {key, ...terms}}))});
+    await call('kv/txn', {success: keys.map(key => ({request_range: {key, ...options}}))});
   /** @type {(bytes: Bytes) => Side} */
   const side = bytes =>
     ({value: bytes.length > DIFF.max_value_bytes ? '' : btoa(bytes), size: String(bytes.length)});
@@ -90,25 +91,25 @@ async function proposedDiff({id, state, base_revision: base}) {
   })};
 }
 
-/** @param {Rollout} rollout @param {Source<Answer & Diff>} source */
+/** @param {Rollout} rollout @param {Source<Reply & Diff>} source */
 function changes({id, keys, committed_revision: committed}, source) {
   if (!committed && source.error?.denied) {
     return h('p.dim', 'To see a change that is not committed, you need permission to read ',
       h('code', `holdfast/sets/${id}/`), '.');
   }
-  if (!source.data) return source.trouble();
+  if (!source.data) return source.statusLine();
   if (committed) return differences(source.data);
   const shown = source.data.differences ?? [], rest = num(keys) - shown.length;
   return [shown.map(difference), rest > 0 && h('p.dim', `${count(rest, 'more key')} not shown.`)];
 }
 
-// ---- Words
+// ---- Descriptions
 
 /** @type {Record<string, string>} */
 const TONES = {TRYING: 'warn', WATCHING: 'warn', COMMITTED: 'good', HALTED: 'bad', REVERTED: 'bad'};
 
 /**
- * A setting is shown exactly, unlike an age.
+ * Formats a setting exactly, whereas an age is rounded.
  * @param {Int64} [ms]
  */
 function duration(ms) {
@@ -184,8 +185,8 @@ const proposalLines = ({why, keys, bytes, plain, accept, proposer, from, propose
 // ---- Steering
 
 /**
- * Explains an order, and sends it once the operator confirms it.
- * @param {Order} order @param {Rollout} rollout
+ * Explains a command, and sends it once the operator confirms it.
+ * @param {Command} command @param {Rollout} rollout
  */
 function steer({label, action, effect}, rollout) {
   const {id, prefix} = rollout;
@@ -193,7 +194,7 @@ function steer({label, action, effect}, rollout) {
   dialog.show(effect, proposalLines(rollout));
   dialog.confirm(label, async why => {
     if (action === 'PUSH' && !why.trim()) {
-      dialog.tell('warn', 'A push needs a reason.');
+      dialog.report('warn', 'A push needs a reason.');
       return null;
     }
     const step = stateOf(rollout) === 'TRYING' ? (rollout.step ?? 0) + 1 : 0;
@@ -202,9 +203,9 @@ function steer({label, action, effect}, rollout) {
     try {
       steered = await call('holdfast/rollout/steer', {prefix, id, action, why, step}, '');
     } catch (error) {
-      if (!refusal(error).unknown) throw error;
+      if (!callError(error).unknown) throw error;
       // It is not offered again, because a waiting rollout may have started meanwhile.
-      dialog.failed(refusal(error), null, 'the state of the rollout');
+      dialog.failed(callError(error), null, 'the state of the rollout');
       dialog.offer();
       return null;
     }
@@ -218,10 +219,10 @@ function steer({label, action, effect}, rollout) {
 }
 
 /**
- * What the member would accept in the rollout's state. The safe order comes first.
- * @param {Rollout} rollout @param {StagedPrefix} staged @returns {Order[]}
+ * Returns the commands that are valid in the rollout's state, with the safe one first.
+ * @param {Rollout} rollout @param {StagedPrefix} staged @returns {Command[]}
  */
-function ordersFor(rollout, staged) {
+function commandsFor(rollout, staged) {
   const state = stateOf(rollout), ahead = inProgress(staged);
   if (state === 'WATCHING') {
     return [{label: 'Revert', action: 'HALT', effect: h('p', 'The keys return to their previous ',
@@ -230,7 +231,7 @@ function ordersFor(rollout, staged) {
       effect: h('p', 'The watch ends now, so a failure no longer reverts the change.')}];
   }
   if (state !== 'WAITING' && state !== 'TRYING') return [];
-  /** @type {Order} */
+  /** @type {Command} */
   const halt = {label: 'Halt', action: 'HALT', effect: h('p', 'The change is dropped, and mirrors ',
     'that serve it return to the committed values. If it is committed before you confirm, and ',
     'still being watched, it is reverted.')};
@@ -264,10 +265,10 @@ function rolloutEntry(view, staged, rollout) {
       h(`span.pill.${TONES[state] ?? ''}`, String(state).toLowerCase()),
       h('small', when(rollout.changed_ms)),
       h('span.actions',
-        ordersFor(rollout, staged).map(order =>
-          writeButton(order.label, () => steer(order, rollout))),
+        commandsFor(rollout, staged).map(command =>
+          writeButton(command.label, () => steer(command, rollout))),
         rollout.keys && button('Diff', toggle, {'aria-expanded': String(!!diff)}))),
-    // In one element, so that an open diff is not patched into lines that come and go above it.
+    // The wrappers keep an open diff from being patched into lines that come and go above it.
     h('div', stateLines(rollout, staged)), h('div', proposalLines(rollout)),
     diff && h('div.stack', changes(rollout, diff.source)));
 }
@@ -304,7 +305,7 @@ export function rolloutsView(view) {
   return [
     view.prefix && el('nav.row', {'aria-label': 'Path'}, link({rollouts: ''}, 'All rollouts'),
       h('span.dim', '›'), keyName(view.prefix)),
-    view.status.trouble(),
+    view.status.statusLine(),
     leaderless() && data?.prefixes?.some(inProgress) && notice('warn', [
       'Rollouts do not advance without a leader, and the counts may be incomplete. Mirrors that ',
       'try a change return to the committed values after about a minute.']),

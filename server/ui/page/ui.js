@@ -1,5 +1,5 @@
-// The operators' page. Rules U1 to U4: docs/internals/web-ui.md. Types: server/ui/types.d.ts.
-// Answers are kept in Sources; draw() makes all that is shown from them, and patches it in.
+// The web UI (docs/internals/web-ui.md). server/ui/types.d.ts has the types. Each Source keeps its
+// last response. draw() renders the whole view from them, and patches the DOM.
 
 import {
   currentRollouts, progressCard, refreshRollouts, rolloutSources, rolloutsView,
@@ -7,9 +7,9 @@ import {
 
 // For rollouts.js.
 export {
-  DIFF, Dialog, Source, author, button, bytesOf, call, card, count, difference, differences, draw,
-  el, endOf, h, keyName, leaderless, link, notice, num, prefixLink, refusal, size, span, text, when,
-  writeButton,
+  DIFF, Dialog, Source, author, button, bytesOf, call, callError, card, count, difference,
+  differences, draw, el, endOf, h, keyName, leaderless, link, notice, num, prefixLink, size, span,
+  text, when, writeButton,
 };
 
 const POLL_MS = 2000;
@@ -19,7 +19,7 @@ const PAGE_KEYS = 200;
 const PAGE_REVISIONS = 20;
 const REJECTED_READ = 1000;
 const REJECTED_SHOWN = 10;
-// A Range counts, and a History reads, every key of the prefix: beyond this, only when asked.
+// Range and History scan the whole prefix, so one with more keys is reloaded only on request.
 const LIVE_KEYS = 5000;
 const VALUE_BYTES = 65536;
 const KEY_BYTES = 512;
@@ -41,7 +41,7 @@ const $ = id => /** @type {HTMLInputElement} */ (document.getElementById(id));
 const flat = child => Array.isArray(child) ? child.flatMap(flat) : child ? [child] : [];
 
 /**
- * Makes every element, of 'tag.class'. Strings become text nodes (Page U3).
+ * Creates an element from a name like 'tag.class'. Strings become text nodes (Page U3).
  * @param {string} name @param {Props} props @param {Child[]} children
  */
 function el(name, props, ...children) {
@@ -63,7 +63,7 @@ const h = (name, ...children) => el(name, {}, children);
 const identity = node => node.nodeName + (node instanceof HTMLElement ? node.dataset.id : '');
 
 /**
- * Changes only what differs, so that focus and selection stay. `data-id` tells siblings apart.
+ * Updates only the nodes that differ, to keep focus and selection. `data-id` identifies siblings.
  * @param {Node} parent @param {Child} children
  */
 function patch(parent, children) {
@@ -106,9 +106,9 @@ const notice = (tone, words, ...buttons) => h(`div.notice.row.${tone}`, h('p', w
 // ---- Bytes and text (Page U3)
 
 const DECODER = new TextDecoder('utf-8', {fatal: true, ignoreBOM: true});
-// What cannot be seen, looks like a space and is none, or moves other characters about.
-const ODD = /((?:(?! )[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}])+)/u;
-const ODD_IN_LINES = /((?:(?![ \t\n])[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}])+)/u;
+// Matches characters that are invisible, look like a space, or reorder other characters.
+const HIDDEN = /((?:(?! )[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}])+)/u;
+const HIDDEN_IN_LINES = /((?:(?![ \t\n])[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}])+)/u;
 
 /** @type {(base64?: Base64) => Bytes} */
 const bytesOf = (base64 = '') => atob(base64);
@@ -124,7 +124,7 @@ const hexEscaped = bytes => bytes.replace(/[^]/g, c => '\\x' + hex(c));
 /** @type {(all: string, digits: string) => Bytes} */
 const unhex = (_, digits) => String.fromCharCode(parseInt(digits, 16));
 
-/** @param {Bytes} bytes @returns {string | null} null: it is not UTF-8 */
+/** @param {Bytes} bytes @returns {string | null} null if it is not UTF-8 */
 function decode(bytes) {
   try {
     return DECODER.decode(octets(bytes));
@@ -137,9 +137,9 @@ function decode(bytes) {
 const escaped = run =>
   run.replace(/[^]/gu, c => c.length > 1 ? `\\u{${hex(c)}}` : '\\u' + hex(c, 4));
 
-/** Somebody's text. Escapes are marked, so that one that was typed looks different. */
-function text(string = '', odd = ODD, escape = escaped) {
-  const runs = string.split(odd).map((run, i) => i % 2 ? escape(run) : run);
+/** Renders untrusted text. Escapes are highlighted, so that they differ from typed ones. */
+function text(string = '', hidden = HIDDEN, escape = escaped) {
+  const runs = string.split(hidden).map((run, i) => i % 2 ? escape(run) : run);
   if (runs.length > 2 * MARKED_ESCAPES) return h('bdi.escape', runs.join(''));
   return h('bdi', runs.map((run, i) => i % 2 ? h('span.escape', run) : run));
 }
@@ -151,7 +151,7 @@ function keyText(bytes) {
 }
 
 /**
- * Cuts between characters.
+ * Truncates at a UTF-8 character boundary.
  * @param {Bytes} bytes @param {number} most
  */
 function cut(bytes, most) {
@@ -171,12 +171,12 @@ const keyName = key =>
   key ? h('code', partsOf(key).map(keyText), key.length > KEY_BYTES && '…') : 'all keys';
 
 /**
- * As it is typed into the prefix field.
+ * Formats a key as a user would type it into the prefix field.
  * @param {Bytes} bytes
  */
 function typed(bytes) {
   const safe = bytes.replace(/\\(?=x[0-9a-f]{2})/gi, hexEscaped);
-  const runs = decode(safe)?.split(ODD).map((run, i) => i % 2 ? hexEscaped(encode(run)) : run);
+  const runs = decode(safe)?.split(HIDDEN).map((run, i) => i % 2 ? hexEscaped(encode(run)) : run);
   return runs?.join('') ?? safe.replace(/[^ -~]/g, hexEscaped);
 }
 
@@ -185,7 +185,7 @@ const hexDump = bytes =>
   (bytes.match(/[^]{1,16}/g) ?? []).map(row => Array.from(row, c => hex(c)).join(' ')).join('\n');
 
 /**
- * The first key behind all that begin so; empty if there is none.
+ * Returns the first key after all keys with this prefix, or '' if there is none.
  * @param {Bytes} prefix
  */
 function endOf(prefix) {
@@ -209,7 +209,7 @@ function size(bytes) {
 }
 
 /**
- * An age is rounded up: it is a bound.
+ * Formats a duration. It rounds up by default, because an age is an upper bound.
  * @param {number} ms
  */
 function span(ms, round = Math.ceil) {
@@ -230,82 +230,83 @@ function when(ms) {
 
 // ---- Calls
 
-class Refusal extends Error {
-  /** @param {number} code gRPC's; 0: no answer came @param {string} message */
+class CallError extends Error {
+  /** @param {number} code the gRPC code, or 0 without a response @param {string} message */
   constructor(code, message) {
     const words = message.replace(/^(etcdserver|holdfast): /, '');
     super(code === 7 && !words.startsWith('permission denied: ') ? 'permission denied' : words);
     this.denied = code === 7;
-    // Whether a write may have taken effect all the same.
+    // Whether a write may have taken effect despite the error.
     this.unknown = [0, 1, 2, 4, 13, 14].includes(code) &&
       !/: no leader$|RIGHTS_TOO_OLD|login is newer|nothing was changed$/.test(message);
   }
 }
 
 /** @param {unknown} error */
-const refusal = error => error instanceof Refusal ? error : new Refusal(0, String(error));
+const callError = error => error instanceof CallError ? error : new CallError(0, String(error));
 
 /**
- * @param {string} path @param {object} request @param {string} [why] of a write
+ * Sends a request to the JSON gateway. Throws a CallError if it fails.
+ * @param {string} path @param {object} request @param {string} [why] the reason, for writes only
  * @returns {Promise<any>}
  */
 async function call(path, request, why) {
   const token = sessionStorage.getItem('token');  // Page U2
-  const patience = why === undefined ? READ_MS : WRITE_MS;
+  const timeout = why === undefined ? READ_MS : WRITE_MS;
   const headers = new Headers({'Content-Type': 'application/json'});
   if (token) headers.set('Authorization', token);
   if (why) headers.set('Grpc-Metadata-holdfast-why', percent(encode(why)));
-  const signal = /** @type {any} */ (AbortSignal).timeout(patience);
+  const signal = /** @type {any} */ (AbortSignal).timeout(timeout);
   let response, body;
   try {
     response = await fetch(`../v3/${path}`,
       {method: 'POST', headers, body: JSON.stringify(request), signal});
     body = await response.text();
   } catch {
-    throw new Refusal(0, signal.aborted ? `no response in ${span(patience)}` : 'no connection');
+    throw new CallError(0, signal.aborted ? `no response in ${span(timeout)}` : 'no connection');
   }
   if (response.ok) return JSON.parse(body);
   const {code, message} = body.startsWith('{') ? JSON.parse(body) :
     {code: 0, message: `HTTP ${response.status}: ${body.slice(0, 200)}`};
-  const nobody = code === 16 || /user name is empty|auth store is old/.test(message);
-  if (nobody && !loggedOut && token === sessionStorage.getItem('token')) {
+  const needsLogin = code === 16 || /user name is empty|auth store is old/.test(message);
+  if (needsLogin && !loggedOut && token === sessionStorage.getItem('token')) {
     logOut(token ? 'Your session has expired. Log in again.' : '');
   }
-  throw new Refusal(code, message);
+  throw new CallError(code, message);
 }
 
 /**
- * An answer that is kept while newer ones fail (Page U1).
- * @template {Answer} T
+ * Loads one request, and keeps the last response while newer attempts fail (Page U1).
+ * @template {Reply} T
  */
 class Source {
   /** @param {string} path @param {object} request */
   constructor(path, request) {
-    this.ask = () => call(path, request);
+    this.send = () => call(path, request);
     /** @type {T | undefined} */
     this.data = undefined;
-    /** @type {Refusal | undefined} */
+    /** @type {CallError | undefined} */
     this.error = undefined;
     this.at = 0;
     this.busy = this.again = false;
   }
 
-  /** @param {boolean} [anew] an answer that is on its way will not do */
-  async load(anew = false) {
-    this.again = this.again || anew;
+  /** @param {boolean} [force] load again even if a request is in flight */
+  async load(force = false) {
+    this.again = this.again || force;
     if (this.busy) return;
     this.busy = true;
     this.again = false;
     const slow = setTimeout(() => {
-      this.error = new Refusal(0, 'no response yet');
+      this.error = new CallError(0, 'no response yet');
       draw();
     }, POLL_MS);
     try {
-      this.data = await this.ask();
+      this.data = await this.send();
       this.error = undefined;
       this.at = Date.now();
     } catch (error) {
-      this.error = refusal(error);
+      this.error = callError(error);
       if (this.error.denied) this.data = undefined;
     }
     clearTimeout(slow);
@@ -314,7 +315,7 @@ class Source {
     draw();
   }
 
-  trouble() {
+  statusLine() {
     if (this.error?.denied) return h('p.dim', 'You do not have permission to read this.');
     if (!this.error) return !this.data && h('p.dim', 'Loading…');
     return h('p.warn', 'Loading failed: ', text(this.error.message), '.',
@@ -333,7 +334,10 @@ const clusterSources = () => ({
   repairs: new Source('holdfast/change/repairs', {}),
 });
 
-/** @param {Place} place */
+/**
+ * Creates the state of the Keys tab, or returns null if `place` is another tab.
+ * @param {Place} place
+ */
 function browse(place) {
   const one = place.key !== undefined;
   const prefix = place.key ?? place.keys;
@@ -345,12 +349,12 @@ function browse(place) {
   };
   return {
     place, prefix, scope,
-    /** @type {Source<RangeAnswer>} */
+    /** @type {Source<RangeReply>} */
     range: new Source('kv/range', {...range, serializable: true}),
-    /** @type {Source<HistoryAnswer>} */
+    /** @type {Source<HistoryReply>} */
     history: new Source('holdfast/change/history',
       {...scope, before: place.before, limit: PAGE_REVISIONS, keys: 5, serializable: true}),
-    /** @type {Map<Int64, Source<Answer & Diff>>} the revisions whose diff is open */
+    /** @type {Map<Int64, Source<Reply & Diff>>} the revisions whose diff is open */
     diffs: new Map(),
   };
 }
@@ -361,16 +365,17 @@ let cluster = clusterSources();
 let browser = null;
 /** @type {import('./rollouts.js').Rollouts | null} */
 let rollouts = null;
-/** @type {Source<RolloutStatus> | null} on the first page */
+/** @type {Source<RolloutStatus> | null} for the Cluster tab */
 let progress = null;
 let loggedOut = false;
 /** @type {{key: Base64, value: string} | null} an edit that was closed, and not saved */
 let draft = null;
-/** @type {Map<Bytes, Bytes | undefined>} where the page before a page begins */
+/** @type {Map<Bytes, Bytes | undefined>} maps a page's first key to the previous page's */
 const pageBefore = new Map();
 
 /** @param {Int64} [id] */
 const member = id => cluster.overview.data?.members?.find(one => one.id === id);
+/** The member that serves this page. */
 const me = () => member(cluster.overview.data?.header.member_id);
 const leaderless = () => !!me()?.state && !me()?.state?.leader;
 /** @param {Int64} [id] */
@@ -399,25 +404,25 @@ function navigate() {
   draw();
 }
 
-/** @param {boolean} [anew] all of it, whatever it costs */
-function refresh(anew = false) {
+/** @param {boolean} [force] reload everything, even a large prefix */
+function refresh(force = false) {
   if (loggedOut) return;
-  for (const source of Object.values(cluster)) source.load(anew);
-  if (rollouts) refreshRollouts(rollouts, anew);
-  progress?.load(anew);
+  for (const source of Object.values(cluster)) source.load(force);
+  if (rollouts) refreshRollouts(rollouts, force);
+  progress?.load(force);
   if (!browser) return;
   const newest = num(cluster.overview.data?.header.revision);
-  const live = follows(browser);
+  const live = isLive(browser);
   for (const source of [browser.range, browser.history]) {
-    // An open diff is being read: it is not to move.
+    // The history is not reloaded while a diff is open, so that the diff does not move.
     const behind = num(source.data?.header.revision) < newest &&
       (source === browser.range || !browser.diffs.size);
-    if (anew || (source.error ? !source.error.denied : live && behind)) source.load(anew);
+    if (force || (source.error ? !source.error.denied : live && behind)) source.load(force);
   }
 }
 
 /** @param {Browser} browser */
-const follows = ({range, place}) =>
+const isLive = ({range, place}) =>
   !!range.data && num(range.data.count) <= LIVE_KEYS && !place.from;
 
 /** @param {string} why */
@@ -441,14 +446,14 @@ async function logIn() {
     navigate();
     $('main').focus();
   } catch (error) {
-    patch($('refused'), ['Login failed: ', text(refusal(error).message)]);
+    patch($('refused'), ['Login failed: ', text(callError(error).message)]);
   }
 }
 
 // ---- Diffs
 
 /**
- * By the longest common subsequence.
+ * Diffs two lists of lines by their longest common subsequence.
  * @param {string[]} a @param {string[]} b
  */
 function compare(a, b) {
@@ -456,7 +461,7 @@ function compare(a, b) {
   while (head < n && head < m && a[head] === b[head]) head++;
   while (n > head && m > head && a[n - 1] === b[m - 1]) n--, m--;
   const width = m - head + 1, cells = (n - head + 1) * width;
-  // Too many lines to match: all of them go, and all come. That is longer, and as true.
+  // With too many lines, all are shown as removed and added, which is longer but still correct.
   const common = new Uint16Array(cells > DIFF_CELLS ? 0 : cells);
   /** @type {(i: number, j: number) => number} */
   const at = (i, j) => (i - head) * width + j - head;
@@ -485,18 +490,18 @@ function compare(a, b) {
 const toneOf = sign => ({'+': 'good', '-': 'bad', '~': 'warn'})[sign] ?? 'dim';
 
 /**
- * Marks where it differs: a value is often one long line.
- * @param {string} line @param {string} [other] the line in its place
+ * Highlights the part of a line that differs, because a value is often one long line.
+ * @param {string} line @param {string} [other] its counterpart on the other side
  */
 function lineText(line, other) {
-  if (!other) return text(line, ODD_IN_LINES);
+  if (!other) return text(line, HIDDEN_IN_LINES);
   const [a, b] = [line, other].map(one => one.split(/\b/));
   const most = Math.min(a.length, b.length);
   let head = 0, tail = 0;
   while (head < most && a[head] === b[head]) head++;
   while (head + tail < most && a[a.length - 1 - tail] === b[b.length - 1 - tail]) tail++;
-  const [start, middle, end] =
-    [a.splice(0, head), a.splice(0, a.length - tail), a].map(p => text(p.join(''), ODD_IN_LINES));
+  const [start, middle, end] = [a.splice(0, head), a.splice(0, a.length - tail), a]
+    .map(p => text(p.join(''), HIDDEN_IN_LINES));
   return h('span', start, head + tail > 0 ? h('mark', middle) : middle, end);
 }
 
@@ -510,12 +515,12 @@ function lineDiff(values) {
   const near = lines.map((_, i) => lines.slice(Math.max(0, i - 3), i + 4).some(l => l[0] !== ' '));
   const rows = lines.map((line, i) => near[i] ? line : near[i - 1] || !i ? [' ', '⋯'] : [])
     .filter(row => row.length);
-  // Where as many lines come as go, each has a partner.
+  // Pairs up the lines where a run of removed lines is followed by as many added ones.
   /** @type {string[]} */
   const partners = [];
   const signs = rows.map(([sign]) => sign).join('');
-  for (const {index = 0, 1: {length}, 2: come} of signs.matchAll(/(-+)(\+*)/g)) {
-    for (let i = index; length === come.length && i < index + length; i++) {
+  for (const {index = 0, 1: {length}, 2: added} of signs.matchAll(/(-+)(\+*)/g)) {
+    for (let i = index; length === added.length && i < index + length; i++) {
       [partners[i], partners[i + length]] = [rows[i + length][1], rows[i][1]];
     }
   }
@@ -535,7 +540,7 @@ function changeLine(name, before, after) {
     h('small', before ? size(before) : 'new', ' → ', after ? size(after) : 'deleted'));
 }
 
-/** @type {WeakMap<Difference, Node>} so that draw() does not compare again */
+/** @type {WeakMap<Difference, Node>} caches the rendered diffs for draw() */
 const compared = new WeakMap();
 
 /** @param {Difference} change */
@@ -567,7 +572,7 @@ function differences({differences: first = [], tally}) {
 }
 
 /**
- * Who, and when.
+ * Shows who made a change, and when.
  * @param {Note} [note]
  */
 function author(note) {
@@ -576,19 +581,19 @@ function author(note) {
   return parts.length ? parts.map((part, i) => [i > 0 && ' · ', part]) : 'author unknown';
 }
 
-// ---- Dialogs: whatever writes is shown first
+// ---- Dialogs, which preview every write
 
 /**
- * Stays until it is dismissed.
+ * Shows a message until the user dismisses it.
  * @param {string} tone @param {Child} words
  */
-function say(tone, words) {
+function toast(tone, words) {
   $('said').replaceChildren(notice(tone, words, button('Dismiss', () => patch($('said'), []))));
 }
 
 /** @type {(label: string, onclick: () => unknown, props?: Props) => HTMLElement} */
 const writeButton = (label, onclick, props) => !leaderless() ? button(label, onclick, props) :
-  button(label, () => say('warn', `“${label}” is unavailable while the cluster has no leader.`),
+  button(label, () => toast('warn', `“${label}” is unavailable while the cluster has no leader.`),
     {...props, 'aria-disabled': 'true', 'title': 'Requires a leader'});
 
 class Dialog {
@@ -610,7 +615,7 @@ class Dialog {
       event.preventDefault();
       if (!this.busy) this.next?.();
     };
-    // A key that is held down, or the second of a double click, confirms nothing.
+    // A held-down Enter key, or the second click of a double click, must not confirm a write.
     form.onkeydown = event => !(event.repeat && event.key === 'Enter');
     form.onclick = event => event.detail < 2;
     this.node.onclose = () => this.node.remove();
@@ -619,7 +624,10 @@ class Dialog {
     this.node.showModal();
   }
 
-  /** @param {string} [label] @param {() => unknown} [next] @param {Child} [other] a button */
+  /**
+   * Sets the buttons. The primary one has `label` and runs `next`.
+   * @param {string} [label] @param {() => unknown} [next] @param {Child} [other] another button
+   */
   offer(label, next, other) {
     this.next = next;
     this.reason.hidden = true;
@@ -636,30 +644,30 @@ class Dialog {
   }
 
   /** @param {string} tone @param {Child[]} words */
-  tell(tone, ...words) {
+  report(tone, ...words) {
     if (this.node.open) patch(this.status, notice(tone, words));
-    else say(tone, words);
+    else toast(tone, words);
   }
 
   /**
-   * Asks for a reason. `write` returns what was done, or nothing if the dialog goes on.
+   * Asks for a reason. `write` returns a success message, or nothing to keep the dialog open.
    * @param {string} label @param {(why: string) => Promise<Child>} write @param {Child} [other]
    */
   confirm(label, write, other) {
     this.offer(label, async () => {
       if (encode(this.why.value).length > WHY_BYTES) {
-        return this.tell('warn', `The reason is too long. Use at most ${WHY_BYTES} bytes.`);
+        return this.report('warn', `The reason is too long. Use at most ${WHY_BYTES} bytes.`);
       }
       this.busy = true;
-      this.tell('dim', 'Writing… Closing this dialog does not cancel the write.');
+      this.report('dim', 'Writing… Closing this dialog does not cancel the write.');
       try {
         const done = await write(this.why.value);
         if (done) {
           this.node.close();
-          say('good', done);
+          toast('good', done);
         }
       } catch (error) {
-        this.failed(refusal(error));
+        this.failed(callError(error));
       }
       this.busy = false;
       refresh(true);
@@ -669,18 +677,20 @@ class Dialog {
   }
 
   /**
-   * @param {Refusal} error @param {Child} [before] what is written already
+   * @param {CallError} error @param {Child} [before] describes what was already written
    * @param {string} [evidence] what shows whether the write was applied
    */
   failed({unknown, message}, before, evidence = 'the history') {
-    if (!unknown) return this.tell('bad', before, 'The request was rejected: ', text(message), '.');
-    this.tell('warn', before, 'The outcome is unknown (', text(message),
+    if (!unknown) {
+      return this.report('bad', before, 'The request was rejected: ', text(message), '.');
+    }
+    this.report('warn', before, 'The outcome is unknown (', text(message),
       `). The write may have been applied, or may still be applied. Check ${evidence}.`);
   }
 }
 
 /**
- * A rollback, an undo, or the rest of one.
+ * Opens the dialog for a rollback or an undo, or for resuming one.
  * @param {string} verb @param {RestoreRequest} what
  */
 function restore(verb, what) {
@@ -690,7 +700,7 @@ function restore(verb, what) {
 }
 
 /**
- * A rollback also speaks for the keys that it did not have to change (Rollout S14).
+ * Stops rollouts from overriding a rollback, even for keys that it left unchanged (Rollout S14).
  * @param {RestoreRequest} what @param {string} revision @param {string} why
  */
 function overruleRollouts({prefix = '', one_key: one}, revision, why) {
@@ -701,7 +711,7 @@ function overruleRollouts({prefix = '', one_key: one}, revision, why) {
 
 /** @param {unknown} error */
 const noPreview = error =>
-  notice('bad', ['The preview failed: ', text(refusal(error).message), '. Nothing was written.']);
+  notice('bad', ['The preview failed: ', text(callError(error).message), '. Nothing was written.']);
 
 /**
  * Shows a dry run, and writes once the operator confirms it.
@@ -736,29 +746,29 @@ async function preview(dialog, verb, what, again, {intro, seen, consent} = {}) {
   if (!parts) return;
   dialog.confirm(verb, async why => {
     if (box && !force.checked) {
-      dialog.tell('warn', `This would overwrite later changes. To continue, select “${box}”.`);
+      dialog.report('warn', `This would overwrite later changes. To continue, select “${box}”.`);
       force.focus();
       return null;
     }
-    // Nothing that came after the diff that was shown is overwritten.
-    const terms = {seen_revision: seen ?? plan.header.revision, resume_to: plan.to_revision,
+    // seen_revision protects any write that came after the preview from being overwritten.
+    const options = {seen_revision: seen ?? plan.header.revision, resume_to: plan.to_revision,
       in_parts: true, force: force.checked, why};
     let keys = 0, last = '', revision = '';
     const written = () => keys > 0 && `Written so far: ${count(keys, 'key')}. `;
     try {
       for (let request = what; ;) {
         /** @type {Restored} */
-        const part = await call('holdfast/change/restore', {...request, ...terms}, '');
+        const part = await call('holdfast/change/restore', {...request, ...options}, '');
         keys += total(part.tally);
         last = part.revision ?? last;
         revision = revision || part.header.revision;
         if (!part.unfinished) break;
-        dialog.tell('dim', written());
+        dialog.report('dim', written());
         request = {prefix: part.unfinished.prefix ?? '', resume: true};
       }
       if (what.to) await overruleRollouts(what, revision, why);
     } catch (error) {
-      dialog.failed(refusal(error), written());
+      dialog.failed(callError(error), written());
       dialog.offer('Preview again', () => {
         dialog.node.close();
         again();
@@ -781,10 +791,10 @@ const rejection = ({name, refused_why: why}) =>
  */
 async function undoRejected(group) {
   const {prefix = ''} = group;
-  // The highest reverts the least. Clients that serve an older one may need a second undo.
+  // The highest revision reverts the least. Clients that serve an older one may need a second undo.
   const served = num(group.highest_revision), rejected = num(group.refused_revision);
   const dialog = new Dialog('Undo the rejected changes in ', keyName(bytesOf(prefix)));
-  /** @type {HistoryAnswer} */
+  /** @type {HistoryReply} */
   let past;
   try {
     past = await call('holdfast/change/history', {prefix, limit: REJECTED_READ, keys: 1});
@@ -845,7 +855,7 @@ async function accept(group) {
   const dialog = new Dialog('Accept the changes in ', keyName(bytesOf(prefix)));
   const diff = revision && await call('holdfast/change/diff', {prefix, from: {revision}, ...DIFF})
     .then(differences,
-      error => h('p.warn', 'The diff is unavailable: ', text(refusal(error).message), '.'));
+      error => h('p.warn', 'The diff is unavailable: ', text(callError(error).message), '.'));
   dialog.show(rejection(group),
     h('p', 'Accept only if the changes are intended. Every mirror of this prefix will apply them ',
       'even though its guards reject them. Validators can still reject them.'),
@@ -886,13 +896,15 @@ function edit(base, original) {
   };
   const review = () => {
     const value = btoa(encode(area.value));
-    if (value === (base.value ?? '')) return dialog.tell('dim', 'You have not changed the value.');
+    if (value === (base.value ?? '')) {
+      return dialog.report('dim', 'You have not changed the value.');
+    }
     dialog.show(difference({key, before: side(base.value), after: side(value)}));
     dialog.confirm('Save', why => save(value, why), button('Back', compose));
   };
   /** @param {Base64} value @param {string} why */
   const save = async (value, why) => {
-    /** @type {TxnAnswer} */
+    /** @type {TxnReply} */
     const {succeeded, header, responses} = await call('kv/txn', {
       compare: [{key, target: 'MOD', result: 'EQUAL', mod_revision: base.mod_revision}],
       success: [{request_put: {key, value, lease: base.lease,
@@ -900,22 +912,22 @@ function edit(base, original) {
       failure: [{request_range: {key}}],
     }, why);
     const now = succeeded ? undefined : responses[0].response_range.kvs?.[0];
-    // A request that is sent again, also by the browser, finds what the first one wrote.
+    // A retry, which the browser may also send by itself, finds the value of the first attempt.
     if (succeeded || (now && (now.value ?? '') === value)) {
       draft = null;
       return `Saved in revision ${now?.mod_revision ?? header.revision}.`;
     }
     if (now) base = now;
     (now ? review : compose)();
-    dialog.tell('warn', 'Not saved: while you were editing, the key was ', !now ? 'deleted.' :
+    dialog.report('warn', 'Not saved: while you were editing, the key was ', !now ? 'deleted.' :
       `changed in revision ${now.mod_revision}. The diff now shows what you would overwrite.`);
     return null;
   };
   compose();
-  if (area.value !== original) dialog.tell('dim', 'Your unsaved draft was restored.');
+  if (area.value !== original) dialog.report('dim', 'Your unsaved draft was restored.');
 }
 
-// ---- The head
+// ---- The header
 
 function head() {
   const {overview, who} = cluster;
@@ -946,7 +958,7 @@ const ALARMS = {
 function notices() {
   const {overview, repairs} = cluster;
   const state = me()?.state;
-  const refusing = overview.data?.clients?.filter(group => group.refused_revision) ?? [];
+  const rejecting = overview.data?.clients?.filter(group => group.refused_revision) ?? [];
   return [
     overview.error && notice('bad', [h('b', 'Cannot load this member’s status: '),
       text(overview.error.message), '.',
@@ -960,8 +972,8 @@ function notices() {
       h('b', text(overview.data.critical_site)), ' failed.']),
     !overview.error && repairs.error && !repairs.error.denied &&
       notice('warn', ['Cannot check for unfinished rollbacks: ', text(repairs.error.message), '.']),
-    repairs.data?.repairs?.map(repairNotice),
-    browser && refusing.slice(0, 3).map(rejectionNotice),
+    repairs.data?.repairs?.map(rollbackNotice),
+    browser && rejecting.slice(0, 3).map(rejectionNotice),
   ];
 }
 
@@ -982,7 +994,7 @@ function rejectionNotice(group) {
 const prefixLink = prefix => link({keys: bytesOf(prefix)}, keyName(bytesOf(prefix)));
 
 /** @param {Repair} repair */
-function repairNotice({prefix = '', to_revision: to, undo, keys_done: done, why, lost}) {
+function rollbackNotice({prefix = '', to_revision: to, undo, keys_done: done, why, lost}) {
   const node = notice('warn', [h('b', `Unfinished ${undo ? 'undo' : 'rollback'}`), ' of ',
     prefixLink(prefix), ` to revision ${to}: ${count(done, 'key')} reverted so far. `,
     why && h('q', text(why)),
@@ -1007,10 +1019,10 @@ const table = (names, rows) => h('div.scroll',
 const row = (id, ...cells) => el('tr', {'data-id': id}, cells.map(cell => h('td', cell)));
 
 /**
- * Members say their URLs themselves: no other scheme becomes a link.
+ * Returns the URL of a member's web UI. Members report their own URLs, so only http(s) is linked.
  * @param {Member} one
  */
-function pageOf({client_urls: urls = []}) {
+function uiUrlOf({client_urls: urls = []}) {
   const origin = urls.map(url => /^https?:\/\/[\w.:[\]-]+(?=\/|$)/.exec(url)?.[0]).find(Boolean);
   return origin && `${origin}/ui/`;
 }
@@ -1018,7 +1030,7 @@ function pageOf({client_urls: urls = []}) {
 /** @param {Member} one */
 function memberRow(one) {
   const {id, state, role} = one;
-  const href = one !== me() && pageOf(one);
+  const href = one !== me() && uiUrlOf(one);
   const name = [h('b', href ? el('a', {href}, nameOf(id)) : nameOf(id)),
     one === me() && h('small', ' (this member)'),
     state?.site && h('p', h('small', 'at ', text(state.site)))];
@@ -1050,7 +1062,7 @@ function clientRow(group) {
   const {name, prefix, link: state, source, refused_revision: refused} = group;
   const [low, high] = [num(group.lowest_revision), num(group.highest_revision)];
   return row(JSON.stringify([name, prefix, state, source, !refused]),
-    h('p', h('b', text(name || 'unnamed')), el('small', {title: lastHeard(group)},
+    h('p', h('b', text(name || 'unnamed')), el('small', {title: lastReport(group)},
       ` ×\u00a0${group.count}`)),
     h('p', prefixLink(prefix)),
     [h(`span.pill.${state === 'live' ? 'good' : 'warn'}`, text(state)),
@@ -1063,18 +1075,18 @@ function clientRow(group) {
 }
 
 /** @param {ClientGroup} group */
-const lastHeard = ({peers = [], heard_ms_ago: ms}) =>
+const lastReport = ({peers = [], heard_ms_ago: ms}) =>
   `${peers.join(', ')}; last report ${span(num(ms))} ago`;
 
 function clusterView() {
   const {data} = cluster.overview;
   if (!data) return !cluster.overview.error && h('p.dim', 'Loading…');
   const {members = [], clients} = data;
-  const answer = members.filter(one => one.state).length;
+  const reachable = members.filter(one => one.state).length;
   return [
     progressCard(progress?.data),
     card('members',
-      [h('h2.grow', 'Members'), h('small', `${answer} of ${members.length} reachable`)],
+      [h('h2.grow', 'Members'), h('small', `${reachable} of ${members.length} reachable`)],
       table(['Name', 'Role', 'Data age', 'Revision', 'Store size', 'Disk free', 'Version',
         'Round trips'], members.map(memberRow))),
     card('clients', [h('h2.grow', 'Clients'), h('small', 'as reported by their mirrors')],
@@ -1089,7 +1101,8 @@ function clusterView() {
 // ---- Keys
 
 /**
- * Each part narrows to the prefix that it ends. Those that `above` has too are no tab stops.
+ * Links each part of a key to the prefix that ends with it. Parts that are shared with `above`, the
+ * previous key in the list, are not tab stops.
  * @param {Bytes} key @param {Bytes} prefix what is left out @param {Bytes} above
  */
 function keyLinks(key, prefix, above, last = /** @type {Place} */ ({key})) {
@@ -1107,7 +1120,7 @@ function keyLinks(key, prefix, above, last = /** @type {Place} */ ({key})) {
 }
 
 /**
- * What a user may read, for whom a wider prefix is denied (Page U2).
+ * Links to a range that the user may read. It is shown when a wider prefix is denied (Page U2).
  * @param {Interval} range
  */
 function readableLink(range) {
@@ -1124,7 +1137,7 @@ function keysCard({place, prefix, range}) {
   const last = keys[keys.length - 1] ?? '';
   const folder = last.slice(0, last.indexOf('/', prefix.length + 1) + 1);
   /** @type {(label: string, from: Bytes | undefined, title?: string) => Child} */
-  const turn = (label, from, title) => button(label, () => {
+  const pager = (label, from, title) => button(label, () => {
     if (from && from > (place.from ?? '')) pageBefore.set(from, place.from);
     location.hash = address({...place, from});
   }, {title});
@@ -1133,13 +1146,13 @@ function keysCard({place, prefix, range}) {
   return card('keys',
     [h('h2.grow',
       data ? [count(data.count, 'key'), from && h('small', ' from this page on')] : 'Keys'),
-      pageBefore.has(from) ? turn('Previous', pageBefore.get(from)) :
-        from && !place.to && turn('First', undefined),
-      (data?.more || (from && !data)) && turn('Next', data ? last + '\0' : from),
+      pageBefore.has(from) ? pager('Previous', pageBefore.get(from)) :
+        from && !place.to && pager('First', undefined),
+      (data?.more || (from && !data)) && pager('Next', data ? last + '\0' : from),
       data?.more && endOf(folder) &&
-        turn('Skip', endOf(folder), `Skip the rest of ${typed(folder)}`)],
+        pager('Skip', endOf(folder), `Skip the rest of ${typed(folder)}`)],
     readable ? [h('p.dim', 'You have permission to read only these keys:'),
-      h('ul.keys', readable.map(one => h('li', readableLink(one))))] : range.trouble(),
+      h('ul.keys', readable.map(one => h('li', readableLink(one))))] : range.statusLine(),
     data && (!keys.length ? h('p.dim', 'No keys found.') : h('ul.keys', keys.map((key, i) =>
       el('li', {'data-id': data.kvs?.[i].key}, keyLinks(key, prefix, keys[i - 1] ?? ''))))));
 }
@@ -1156,7 +1169,7 @@ function valueCard({range}) {
   const kv = range.data?.kvs?.[0];
   const title = h('h2.grow', 'Value');
   if (!kv) {
-    return card('value', title, range.trouble(), range.data && h('p.dim', 'Key not found.'));
+    return card('value', title, range.statusLine(), range.data && h('p.dim', 'Key not found.'));
   }
   const bytes = bytesOf(kv.value);
   const large = bytes.length > VALUE_BYTES;
@@ -1169,9 +1182,9 @@ function valueCard({range}) {
   return card('value',
     [title, button('Download', () => download(bytes)),
       !fixed && writeButton('Edit', () => edit(kv, string ?? ''))],
-    range.trouble(), fixed && h('p.dim', fixed, ' It cannot be edited here.'),
+    range.statusLine(), fixed && h('p.dim', fixed, ' It cannot be edited here.'),
     bytes && el('pre.value', {tabindex: '0'},
-      text(string ?? hexDump(shown), ODD_IN_LINES)),
+      text(string ?? hexDump(shown), HIDDEN_IN_LINES)),
     h('p', h('small', `${size(bytes.length)} · revision ${kv.mod_revision} · `,
       `version ${kv.version} · created in revision ${kv.create_revision}`,
       kv.lease && ` · lease ${BigInt(kv.lease).toString(16)}`,
@@ -1203,7 +1216,7 @@ const undoable = note => !note?.kind ||
 function historyEntry({scope, diffs}, {revision, note, count: all, keys = []}, newest) {
   const diff = diffs.get(revision);
   const kind = note?.kind;
-  const mark = ['ACCEPT', 'ABANDON', 'RULE'].includes(kind ?? '');  // it changes no key here
+  const keyless = ['ACCEPT', 'ABANDON', 'RULE'].includes(kind ?? '');  // It changes no key here.
   const toggle = () => {
     if (!diffs.delete(revision)) {
       diffs.set(revision, new Source('holdfast/change/diff', {
@@ -1221,14 +1234,14 @@ function historyEntry({scope, diffs}, {revision, note, count: all, keys = []}, n
         !newest &&
           writeButton('Roll back to here', () => restore('Roll back', {...scope, to: {revision}})),
         undoable(note) && writeButton('Undo', () => restore('Undo', {...scope, undo: revision})),
-        !mark && button('Diff', toggle, {'aria-expanded': String(!!diff)}))),
+        !keyless && button('Diff', toggle, {'aria-expanded': String(!!diff)}))),
     note?.why && h('p', text(note.why)),
     h('small', author(note)),
-    diff?.data?.differences ? differences(diff.data) : !mark && [
+    diff?.data?.differences ? differences(diff.data) : !keyless && [
       keys.map(one => changeLine(link({key: bytesOf(one.key)}, keyName(bytesOf(one.key))),
         one.existed && (one.size_before ?? '0'), !one.deleted && (one.size ?? '0'))),
       rest > 0 && h('small', `and ${count(rest, 'more key')}`),
-      diff?.data ? h('p.dim', 'No value changed.') : diff?.trouble()]);
+      diff?.data ? h('p.dim', 'No value changed.') : diff?.statusLine()]);
 }
 
 /** @param {Browser} browser */
@@ -1237,15 +1250,15 @@ function historyCard(browser) {
   const {more, compact_revision: compacted} = history.data ?? {};
   const revisions = history.data?.revisions ?? [];
   /** @type {(label: string, before?: Int64) => Child} */
-  const turn = (label, before) => button(label, () => {
+  const pager = (label, before) => button(label, () => {
     location.hash = address({...place, before});
   });
   return card('history',
     [h('h2.grow', 'History'), leaderless() && h('small', 'Undo and rollback require a leader'),
-      place.before && turn('Newest'),
+      place.before && pager('Newest'),
       (more || (place.before && !history.data)) &&
-        turn('Older', revisions[revisions.length - 1]?.revision ?? place.before)],
-    history.trouble(),
+        pager('Older', revisions[revisions.length - 1]?.revision ?? place.before)],
+    history.statusLine(),
     revisions.length > 0 && h('ul.list',
       revisions.map((entry, i) => historyEntry(browser, entry, !i && !place.before))),
     history.data && !more && (num(compacted) > 0 ?
@@ -1260,14 +1273,14 @@ function keysView(browser) {
     el('nav.row', {'aria-label': 'Path'},
       h('span.grow', link({keys: ''}, 'All keys'), prefix && [h('span.dim', ' › '),
         keyLinks(prefix, '', '', scope.one_key ? {key: prefix} : {keys: prefix})]),
-      range.data && !follows(browser) && h('small', `As of revision ${range.data.header.revision}`),
+      range.data && !isLive(browser) && h('small', `As of revision ${range.data.header.revision}`),
       button('Refresh', () => refresh(true))),
     h('div.columns', place.key === undefined ? keysCard(browser) : valueCard(browser),
       historyCard(browser)),
   ];
 }
 
-// ---- All together
+// ---- Rendering and event handlers
 
 function draw() {
   const focused = document.activeElement;
@@ -1284,10 +1297,10 @@ function draw() {
     (browser ? keysView(browser) : rollouts ? rolloutsView(rollouts) : clusterView()));
   document.title = `${leaderless() ? 'No leader · ' : ''}Holdfast`;
   if (focused instanceof HTMLElement && focused !== document.activeElement) {
-    // It was moved, or it is gone: then the keyboard goes on from near by.
+    // The focused element was moved or removed. Focus it again, or else an element nearby.
     const near = around?.isConnected && around.querySelector('button, a');
-    const heir = focused.isConnected ? focused : near instanceof HTMLElement ? near : $('main');
-    heir.focus({preventScroll: true});
+    const target = focused.isConnected ? focused : near instanceof HTMLElement ? near : $('main');
+    target.focus({preventScroll: true});
   }
 }
 

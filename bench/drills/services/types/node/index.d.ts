@@ -1,5 +1,5 @@
-// What the services use of Node. It stands in for npm's @types/node, whose syntax is too new for
-// Debian's TypeScript.
+// Declares the parts of Node that the services use. It replaces npm's @types/node, whose syntax is
+// too new for Debian's TypeScript.
 declare module 'node:module' {
   export function createRequire(path: string): (name: string) => any;
 }
