@@ -1,4 +1,5 @@
-// The queue between the log and standard error, with a reader that the test blocks and releases.
+// Tests the queue between the logger and standard error, with a reader that the test blocks and
+// releases.
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -120,7 +121,7 @@ class LogQueueDeathTest : public testing::Test {
  protected:
   LogQueueDeathTest() { GTEST_FLAG_SET(death_test_style, "threadsafe"); }
 
-  // Logs enough for the queue to be behind.
+  // Logs so many lines that the queue's thread falls behind.
   static void Flood() {
     CHECK_OK(SetUpLog("info", "m1"));
     StartLogQueue();

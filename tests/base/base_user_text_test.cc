@@ -85,9 +85,10 @@ TEST(UserText, AMessageShowsLettersOfEveryScriptAndWhatIsHidden) {
   EXPECT_FALSE(IsUtf8("n\xE9"));
   EXPECT_EQ(Legible("a\r"), "a\\x0d");
   EXPECT_EQ(Legible("a\u00A0b"), "a\\xc2\\xa0b");
-  EXPECT_EQ(Legible("\xd8\x9c"), "\\xd8\\x9c");  // Arabic's mark of direction
+  EXPECT_EQ(Legible("\xd8\x9c"), "\\xd8\\x9c");  // U+061C, the Arabic letter mark.
   EXPECT_EQ(Legible("\uFEFF"), "\\xef\\xbb\\xbf");
-  // No UTF-8: Latin-1, a torn character, one that is too long, a surrogate, one beyond the last.
+  // Invalid UTF-8: Latin-1 text, a truncated character, overlong encodings, a surrogate, and a code
+  // point above U+10FFFF.
   EXPECT_EQ(Legible("\xE9t\xE9"), "\\xe9t\\xe9");
   EXPECT_EQ(Legible("\xD1"), "\\xd1");
   EXPECT_EQ(Legible("\xC0\xAF"), "\\xc0\\xaf");

@@ -1,4 +1,5 @@
-// Real threads and waits, with an age clock that moves only when the test says so.
+// A runtime for tests that has real threads and waits, but a fake clock for the age of data. That
+// clock moves only when the test calls Advance.
 #pragma once
 
 #include "absl/time/time.h"

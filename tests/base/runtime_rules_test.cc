@@ -1,5 +1,5 @@
-// A member and an agent take time, randomness, threads and waits only from their runtime
-// (docs/internals/decisions/031-one-runtime.md). This reads their source files.
+// Scans the source files of the server and the agent, to check that they get time, randomness,
+// threads and waits only from base::Runtime (docs/internals/decisions/031-one-runtime.md).
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -15,7 +15,7 @@
 namespace holdfast {
 namespace {
 
-// Each rule is a list of what code that breaks it contains.
+// A rule is a list of substrings. A line of code that contains one of them breaks the rule.
 using Rule = std::vector<std::string>;
 const Rule kStartsAThread = {"std::thread(", "std::thread ", "std::thread>",
                              "std::thread&", "std::thread{", "std::thread,",
@@ -36,8 +36,8 @@ bool Breaks(const Rule& rule, const std::string& line) {
       rule, [&code](const std::string& text) { return code.find(text) != std::string::npos; });
 }
 
-// Fails for each line of code in `folders` that breaks `rule`, unless its file is in `exempt`, and
-// for each exemption that is not needed.
+// Fails for each line of code in `folders` that breaks `rule`, unless its file is in `exempt`,
+// which maps file names to reasons. Also fails for each exemption that is not needed.
 void ExpectNone(const std::vector<std::string>& folders, const Rule& rule,
                 const std::map<std::string, std::string>& exempt = {}) {
   namespace fs = std::filesystem;

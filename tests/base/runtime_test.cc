@@ -1,4 +1,5 @@
-// Workers, alarms, timers and pools in virtual time. Each case runs under many orders of threads.
+// Tests the runtime's workers, alarms, timers and pools in virtual time. Each case runs with many
+// different thread schedules.
 #include "base/runtime.h"
 
 #include <gmock/gmock.h>
@@ -43,7 +44,7 @@ TEST_P(RuntimeTest, ATaskThatBlocksHoldsUpNoOtherAndIdleWorkersEnd) {
   runtime_.Sleep(Seconds(2));
   EXPECT_EQ(times_, std::vector<int64_t>(20, 1000));
   EXPECT_EQ(runtime_.threads(), 21U);
-  // A steady trickle of work keeps one worker, and not all of them in turn.
+  // A steady trickle of work keeps one worker alive, instead of rotating through all of them.
   const Ticker ticker(&runtime_, Milliseconds(10), [] {});
   runtime_.Sleep(2 * Runtime::kWorkerIdleMax + Milliseconds(1));
   EXPECT_EQ(runtime_.threads(), 2U) << "a worker, and the alarm thread";

@@ -1,8 +1,9 @@
-// A runtime in virtual time. One thread runs at a time, threads switch only when one waits or ends,
-// the seed picks the next one, and time advances when all of them wait.
+// A base::Runtime for deterministic tests, which runs in virtual time. Only one thread runs at a
+// time. Threads switch only when one waits or ends, and the seed picks the next one. Time advances
+// when all threads wait.
 //
-// The thread that constructs it becomes one of its threads, and has to destroy it. No thread may
-// hold a mutex while it waits, except the one that the wait releases.
+// The thread that constructs the runtime becomes one of its threads, and must also destroy it. No
+// thread may hold a mutex while it waits, except the mutex that the wait releases.
 #pragma once
 
 #include <algorithm>
@@ -42,9 +43,9 @@ class SimulatedRuntime final : public Runtime {
   absl::Time WallTime() const override { return absl::FromUnixSeconds(1'800'000'000) + now_; }
   uint64_t Random() override { return rng_.Next(); }
 
-  // Without the one that constructed this.
+  // Returns the number of threads, not counting the one that constructed the runtime.
   size_t threads() const { return fibers_.size() - 1; }
-  // Beyond it the system refuses to start a thread.
+  // Makes the start of a thread fail while `threads` threads exist, like a system's thread limit.
   void LimitThreads(size_t threads) { threads_max_ = threads; }
 
  protected:
@@ -83,10 +84,11 @@ class SimulatedRuntime final : public Runtime {
  private:
   struct Fiber {
     std::condition_variable turn;
-    std::atomic<int32_t>* word = nullptr;  // Null: it can run.
+    std::atomic<int32_t>* word = nullptr;  // The futex that it waits on. Null if runnable.
     absl::Duration deadline;
   };
 
+  // Picks the next thread to run, and advances the time if all threads wait.
   // REQUIRES: mutex_ is held.
   void Switch() {
     const auto ready_at = [this](const Fiber& fiber) {
@@ -103,7 +105,7 @@ class SimulatedRuntime final : public Runtime {
     running_->turn.notify_one();
   }
 
-  // Only the running thread uses these. The mutex hands them over to the next one.
+  // Only the running thread uses these fields. The mutex makes its changes visible to the next one.
   std::mutex mutex_;
   Rng rng_;
   absl::Duration now_ = absl::Seconds(1);

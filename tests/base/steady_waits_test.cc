@@ -1,5 +1,6 @@
-// No source of the product waits, or gives up, by the wall clock: base/steady.h says what is there
-// instead. This reads every source file, as base_include_direction_test.cc does.
+// Checks that no source file of the product bases a wait or a deadline on the wall clock.
+// base/steady.h has the alternatives. Like base_include_direction_test.cc, this test scans every
+// source file.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -14,16 +15,17 @@
 namespace holdfast {
 namespace {
 
-// What a source that waits wrongly has in it: Abseil's timed waits, deadlines by the wall clock,
-// and the C library's.
-constexpr std::string_view kWallWaits[] = {"aitWithTimeout",  // Wait and Await
+// Substrings that reveal a wait on the wall clock: Abseil's timed waits, wall-clock deadlines, and
+// the C library's timed waits.
+constexpr std::string_view kWallWaits[] = {"aitWithTimeout",  // Matches both Wait and Await.
                                            "aitWithDeadline",          "LockWhenWithTimeout",
                                            "LockWhenWithDeadline",     "NotificationWithTimeout",
                                            "NotificationWithDeadline", "system_clock",
                                            "GPR_CLOCK_REALTIME",       "pthread_cond_timedwait",
                                            "pthread_mutex_timedlock",  "sem_timedwait"};
 
-// The wall clock's one use: the date of something, for people or for another machine.
+// Calls that read the wall clock. They are allowed only to get a date, for people or for another
+// machine, and only in the files that kDates lists.
 constexpr std::string_view kWallTimes[] = {"absl::Now()", "gettimeofday(", "time(nullptr)",
                                            "CLOCK_REALTIME"};
 const std::map<std::string, std::string> kDates = {
@@ -52,7 +54,7 @@ bool HasOneOf(std::string_view code, const Words& words) {
       words, [code](std::string_view word) { return code.find(word) != std::string_view::npos; });
 }
 
-// The infinite past is over whatever the clock says.
+// A deadline of absl::InfinitePast() is allowed, because it has passed whatever the clock shows.
 bool WaitsByTheWallClock(std::string_view code) {
   return HasOneOf(code, kWallWaits) && code.find("absl::InfinitePast()") == std::string_view::npos;
 }

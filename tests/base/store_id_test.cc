@@ -1,4 +1,5 @@
-// The order of stores (docs/internals/decisions/029-order-of-stores.md).
+// Tests how store ids are ordered, which decides whether one store has replaced another
+// (docs/internals/decisions/029-order-of-stores.md).
 #include "protocol/store_id.h"
 
 #include <gtest/gtest.h>
@@ -15,7 +16,8 @@ constexpr StoreId kFirstStore = {7, 0x1234'5678'9abc'def0};
 
 StoreId WithoutTime(const StoreId& store) { return {store.cluster_id, store.incarnation}; }
 
-// Each step forces or restores any store that has existed, as after a revert of the disks.
+// Each step does a forced recovery or a restore from any earlier store, as can happen after the
+// disks were reverted to a snapshot.
 TEST(StoreOrder, TheLatestDecisionWins) {
   for (uint64_t seed = 1; seed <= 200; ++seed) {
     base::Rng rng(seed);

@@ -1,5 +1,5 @@
-// The operator who revokes access (G6): of the user `guest`, and of the credentials that gateways
-// mirror.
+// Steps in which the operator revokes access (G6). They change the permissions of the user `guest`,
+// and the credentials that gateways mirror.
 #include "client/ctl/exit_code.h"
 #include "tests/simulation/data_clients.h"
 #include "tests/simulation/steps.h"
@@ -10,11 +10,12 @@ namespace {
 using Arguments = std::vector<std::string>;
 
 constexpr absl::Duration kLateEffectTime = absl::Seconds(40);
-// Too short for an election.
+// How long a member is kept from receiving a change. It is too short to cause an election.
 constexpr absl::Duration kLateTime = absl::Milliseconds(400);
 constexpr absl::Duration kAgeLimit = absl::Seconds(5);
 
-// Each of these may be repeated, and fails harmlessly if it has been done.
+// Returns the commands that grant the guest access. Each may be repeated, and fails harmlessly if
+// it has already been done.
 const std::vector<Arguments>& GrantCommands() {
   static const std::vector<Arguments> commands = {
       {"role", "add", "reader"},
@@ -26,7 +27,9 @@ const std::vector<Arguments>& GrantCommands() {
   return commands;
 }
 
-// A command that has timed out may still take effect, for example when a paused member continues.
+// Runs a command that changes the guest's access. If the command times out, it may still take
+// effect later, for example when a paused member resumes. The guest's access is then uncertain for
+// a while.
 CommandResult ChangeAccess(World& world, const Arguments& command) {
   CommandResult result = world.Run(command);
   if (!result.ok() && result.exit_code != ctl::kRefused)
@@ -46,7 +49,7 @@ void GrantGuest(World& world) {
   if (is_certain && store == world.cluster.store().number) world.guest.allowed_since = Now();
 }
 
-// Gives up if the faults go on.
+// Waits until the cluster is healthy. Gives up if the faults continue.
 void AwaitHealth(const World& world) {
   for (const Moment until = Now() + kHealingTime; Now() < until && !world.IsHealthy(Now(), Now());)
     Sleep(absl::Seconds(1));
@@ -57,8 +60,9 @@ void BeginRevocation(World& world) {
   world.guest.first_revoked_at = std::min(world.guest.first_revoked_at, Now());
 }
 
-// Runs a command while one member hears of it late, and then writes there as the guest at once.
-// Returns the status of that write, or nothing if something else may have affected it.
+// Runs a command while one member receives the change late, and then immediately writes to that
+// member as the guest. Returns the status of that write, or nullopt if something else may have
+// affected it.
 std::optional<absl::Status> WriteAfterLateChange(World& world, const Arguments& command,
                                                  Dice& dice) {
   const size_t disturbances = world.faults.count() + world.recoveries.count();
@@ -96,7 +100,8 @@ void SetUpAccess(World& world) {
   if (client.Put(put).ok()) world.guest.foreign_lease = put.lease();
 }
 
-// A write is judged by the permissions at its place in the log, whichever member takes it.
+// A write must be checked against the permissions at its position in the log, whichever member
+// receives it.
 void ChangeAccessBehindMember(World& world, Dice dice) {
   const Turn turn(world.granting);
   const Turn cutting(world.cutting);
@@ -117,7 +122,7 @@ void ChangeAccessBehindMember(World& world, Dice dice) {
   GrantGuest(world);
 }
 
-// A mirror keeps its data while a member that it reaches cannot prove the denial.
+// The guest's mirror must keep its data while the member that it reaches cannot prove the denial.
 void RevokeGuestInOutage(World& world, Dice dice) {
   const Turn turn(world.granting);
   const Turn cutting(world.cutting);
@@ -134,7 +139,7 @@ void RevokeGuestInOutage(World& world, Dice dice) {
   Isolate(world,
           dice.OneIn(2) ? world.cluster.Members() : std::vector{dice.Pick(world.cluster.Members())},
           dice.Seconds(15, 80));
-  // The time of the outage does not count as denied.
+  // The time of the outage must not count toward kForgetTime.
   Sleep(kForgetTime / 2);
   if (was_allowed && world.guest.forgot_at > began &&
       disturbances == world.faults.count() + world.recoveries.count())
@@ -164,13 +169,13 @@ void RevokeGuest(World& world, Dice dice) {
                             {"user", "passwd", "guest", "--new-user-password", "another"},
                             {"user", "delete", "guest"}});
   const bool is_certain = Now() > world.guest.uncertain_until;
-  // The limit goes with the user.
+  // Deleting the user also deletes its age limit.
   if (command[1] == "delete") world.guest.age_limit = kNever;
   if (ChangeAccess(world, command).ok() && is_certain && store == world.cluster.store().number &&
       !world.recovering) {
     world.guest.revoked_since = Now();
     world.guest.may_not_write = command[1] != "revoke-permission";
-    // A role with the name of a deleted one is another role, which nobody holds.
+    // A new role with the name of a deleted one is a different role, which no user holds.
     for (size_t i = 0; i < 2 && command[0] == "role" && command[1] == "delete"; ++i)
       ChangeAccess(world, GrantCommands()[i]);
   }
@@ -178,7 +183,8 @@ void RevokeGuest(World& world, Dice dice) {
   GrantGuest(world);
 }
 
-// Gateways reject a value that begins with "invalid", and then have to withdraw later changes.
+// Gateways reject a value that begins with "invalid". They must then stop serving the keys that
+// change later.
 void ChangeCredential(World& world, Dice dice) {
   const std::string key = fmt::format("{}k{}", kCredentials, dice.Below(kCredentialKeys));
   if (dice.OneIn(3)) {

@@ -1,4 +1,4 @@
-// The agent, and its service manager.
+// Steps that run the agent, and restart it as a service manager would.
 #include <fmt/ranges.h>
 
 #include <utility>
@@ -34,7 +34,7 @@ std::string AgentFile(const World& world) {
       kConfig, guards, kSessions, guards);
 }
 
-// What holdfast-agent's main() does, without signals and reloads.
+// Does what holdfast-agent's main() does, without signals and reloads.
 int RunAgent(World& world) {
   absl::StatusOr<agent::Config> config = agent::ParseConfig(AgentFile(world), "agent.json");
   if (!config.ok()) LOG_ERROR("{}", base::Message(config.status()));
@@ -67,7 +67,8 @@ void StartAgent(World& world, Dice dice) {
   });
 }
 
-// Its callers cannot tell this from a fault of the cluster.
+// This counts as a fault, because the agent's callers cannot distinguish it from a fault of the
+// cluster.
 void RestartAgent(World& world, Dice dice) {
   if (world.agent.process == nullptr) return;
   const Periods::Scope fault(world.faults);

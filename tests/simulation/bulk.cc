@@ -1,5 +1,6 @@
-// More data than the readers of a prefix can take, so that their watches fall behind and have to be
-// fed from the history. No event may be lost or torn (G3), and no age may be too small (G4).
+// A step that writes more data than the readers of a prefix can receive, so that their watches fall
+// behind and must be fed from the history. No event may be lost, no revision may arrive in part
+// (G3), and no reported age may be too small (G4).
 #include "holdfast/client.h"
 #include "tests/simulation/data_clients.h"
 #include "tests/simulation/steps.h"
@@ -49,7 +50,7 @@ void WatchBulk(World& world, const bool& done, Dice dice) {
   }
 }
 
-// The members' responses to the readers pile up for a while, again and again.
+// Repeatedly holds back the members' responses to the readers, so that they pile up.
 void ThrottleReaders(World& world, const Host* readers, const bool& done, Dice dice) {
   for (bool cut = true; !done; cut = !cut) {
     for (const Member& member : world.cluster.machines()) SetLinkCut(member.host, readers, cut);

@@ -1,5 +1,6 @@
-// A mirror of keys that change all the time, with a validator that takes its time. Each set that it
-// serves must be a state of the store (G5) with a true age (G4), and it has to keep up (G13).
+// A step that mirrors constantly changing keys with a slow validator. Each snapshot that the mirror
+// serves must be a state of the store (G5) with a correct age (G4), and the mirror must keep up
+// (G13).
 #include "holdfast/client.h"
 #include "tests/simulation/data_clients.h"
 #include "tests/simulation/steps.h"
@@ -24,7 +25,7 @@ Reading& Record(World& world, const MirrorSnapshot& snapshot, uint64_t revision)
   return reading;
 }
 
-// Up to `seconds` for each call, which is within its time limit.
+// Returns a validator that takes up to `seconds` for each call, which is within its time limit.
 Validator SlowValidator(double seconds, Dice dice) {
   return [seconds, dice](const MirrorSnapshot&, const MirrorSnapshot&) mutable {
     Sleep(dice.Seconds(0, seconds));

@@ -74,7 +74,8 @@ bool AwaitSocket(int fd, short events) {
   return poll(&wanted, 1, static_cast<int>(absl::ToInt64Milliseconds(kCallTimeout))) == 1;
 }
 
-// Returns all that the server sends before it closes the connection, or nothing.
+// Sends `request`, and returns everything that the server sends before it closes the connection.
+// Returns an empty string if sending fails or a wait times out.
 std::string ExchangeBytes(const std::string& address, std::string_view request) {
   const size_t colon = address.find(':');
   sockaddr_in target = {AF_INET, htons(std::stoi(address.substr(colon + 1))), {}, {}};

@@ -1,5 +1,5 @@
-// The ways in which the workload calls a member or an agent, apart from the client library: as a
-// plain etcd client, by HTTP, and with holdfastctl. All calls block the simulated thread.
+// The clients with which the simulation calls a member or an agent, apart from the client library:
+// a plain etcd client, an HTTP client, and holdfastctl. All calls block the simulated thread.
 #pragma once
 
 #include <map>
@@ -18,9 +18,10 @@ inline constexpr int kClientPort = 2379;
 inline constexpr int kPeerPort = 2380;
 inline constexpr int kAgentPort = 2479;
 inline constexpr int kAgentTokenPort = 2480;
-// Of every user.
+// The password of every user.
 inline constexpr char kPassword[] = "open-sesame";
 
+// The status, response and trailing metadata of a gRPC call.
 template <class Response>
 struct Answer {
   absl::Status status;
@@ -31,24 +32,26 @@ struct Answer {
   const Response* operator->() const { return &response; }
 };
 
+// A gRPC stream with one etcd watch.
 class WatchStream {
  public:
   virtual ~WatchStream() = default;
-  // False once the stream has ended.
+  // Waits for the next response. Returns false once the stream has ended.
   virtual bool Read(etcdserverpb::WatchResponse* response) = 0;
   virtual void RequestProgress() = 0;
+  // Returns the stream's final status.
   // REQUIRES: Read has returned false.
   virtual absl::Status Finish() = 0;
 };
 
-// A plain etcd client of one endpoint. It logs in as `user`, unless that is empty.
+// A plain etcd client for one endpoint. It logs in as `user`, unless that is empty.
 class EtcdClient {
  public:
   EtcdClient(const std::string& address, std::string user);
   ~EtcdClient();
 
   Answer<etcdserverpb::RangeResponse> Range(const etcdserverpb::RangeRequest& request);
-  // `request_id` is that of a write session.
+  // If `request_id` is not empty, it identifies the write within a write session.
   Answer<etcdserverpb::PutResponse> Put(const etcdserverpb::PutRequest& request,
                                         const std::string& request_id = "");
   Answer<etcdserverpb::TxnResponse> Txn(const etcdserverpb::TxnRequest& request);
@@ -58,11 +61,11 @@ class EtcdClient {
   Answer<etcdserverpb::HashKVResponse> Hash(int64_t revision);
   std::unique_ptr<WatchStream> Watch(const etcdserverpb::WatchCreateRequest& request,
                                      absl::Duration lifetime);
-  // Returns 0 if it fails.
+  // Opens a write session and returns its id, or 0 if the call fails.
   uint64_t OpenSession();
   void CloseSession(uint64_t session);
   bool LogIn(const std::string& password);
-  // The next call logs in again.
+  // Drops the auth token, so that the next call logs in again.
   void ForgetToken();
 
  private:
@@ -70,7 +73,8 @@ class EtcdClient {
   const std::unique_ptr<Impl> impl_;
 };
 
-// For a range as Timeline defines it.
+// Returns a range or watch request for `range`. An empty range means all keys, and one that ends
+// with a slash means all keys with that prefix. Any other range is a single key.
 template <class Request>
 Request RequestFor(const std::string& range) {
   Request request;
@@ -81,15 +85,17 @@ Request RequestFor(const std::string& range) {
 }
 
 struct HttpAnswer {
-  int status = 0;                              // 0: there was no response.
+  int status = 0;  // 0 if there was no response.
   std::map<std::string, std::string> headers;  // The names are in lower case.
   std::string body;
 };
 
-// `request` is the method and the path. `headers` are whole lines.
+// Sends one HTTP/1.1 request. `request` is the method and the path, such as "GET /readyz".
+// `headers` consists of complete lines, each with its line ending.
 HttpAnswer CallHttp(const std::string& address, const std::string& request,
                     const std::string& headers = "", const std::string& body = "");
 
+// The exit code, standard output and standard error of a holdfastctl command.
 struct CommandResult {
   int exit_code = 0;
   std::string output;

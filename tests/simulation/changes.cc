@@ -1,4 +1,4 @@
-// The operator who changes the configuration, makes mistakes, and tries to undo them.
+// Steps in which the operator changes the configuration, makes mistakes, and tries to undo them.
 #include <fmt/ranges.h>
 
 #include <filesystem>
@@ -14,7 +14,8 @@ namespace holdfast::simulation {
 namespace {
 
 constexpr uint64_t kAppKeys = 3;
-// The manual says about two seconds. A service may be restarting.
+// How long an approval may take to reach a mirror. The manual says about two seconds, but a service
+// may be restarting.
 constexpr absl::Duration kApprovalTime = absl::Seconds(8);
 
 const State kRuleRefused("a member with --store-format=2 prevents a rule");
@@ -70,7 +71,7 @@ const Command& Write(World& world, std::vector<std::string> arguments, Manner ma
                std::move(wishes));
 }
 
-// Applies the newest commit of the operator's repository.
+// Runs `holdfastctl apply` with the newest commit of the operator's repository.
 const Command& Apply(World& world, Manner manner) {
   const Values& values = world.repository.back();
   const std::string directory = "operator/" + world.NewValue("checkout");
@@ -82,7 +83,8 @@ const Command& Apply(World& world, Manner manner) {
                WishesFor(values));
 }
 
-// The first key is never deleted, so the deletion guard has no reason to object.
+// Changes or deletes one key, with `apply`, `put` or `del`. Callers never delete the first key, so
+// the deletion guard has no reason to reject the change.
 const Command& ChangeKey(World& world, const std::string& key,
                          const std::optional<std::string>& value, Manner manner, Dice& dice) {
   Values values = world.repository.back();
@@ -104,7 +106,8 @@ void RollBack(World& world, int64_t revision) {
     kRolledBack.Reach();
 }
 
-// The ways in which an operator takes back the change that `regretted` has made.
+// Reverts the change that the command `mistake` has made, in one of the ways that an operator
+// might.
 void TakeBack(World& world, const Command& regretted, int64_t revision_before, Dice& dice) {
   world.repository.push_back(world.repository[world.repository.size() - 2]);
   switch (dice.Below(world.is_staged ? 6 : 3)) {
@@ -139,7 +142,8 @@ bool IsRolloutInProgress(World& world) {
 }
 
 void AwaitEndOfRollouts(World& world) {
-  // One is in progress and one waits, and each may take most of the time that Await allows.
+  // One rollout may be in progress while another waits, and each may take most of the time that
+  // Await allows.
   for (const Moment until = Now() + kRecoveryTime; Now() < until && IsRolloutInProgress(world);)
     Sleep(absl::Seconds(1));
   world.Await("G13/rollout-never-ends", "the end of all rollouts",
@@ -198,7 +202,7 @@ void ChangeBadly(World& world, Dice dice) {
     world.has_approved = true;
     world.Run({"accept", kAppConfig});
   }
-  // A generator writes the same bytes again and again.
+  // This imitates a configuration generator that keeps writing the same value.
   for (int repeats = dice.OneIn(3) ? 3 : 0; repeats > 0; --repeats) {
     Sleep(dice.Seconds(5, 20));
     Write(world, {"put", key, value}, Manner::kWait, {{key, value}});
@@ -216,7 +220,7 @@ void ChangeMind(World& world, Dice dice) {
   TakeBack(world, command, revision_before, dice);
 }
 
-// The deletion guard has to keep this from the mirrors until the operator has rolled it back.
+// The deletion guard must keep this change from the mirrors until the operator has rolled it back.
 void DeleteEverything(World& world, Dice dice) {
   const Turn turn(world.configuring);
   if (world.is_staged) {
@@ -241,15 +245,15 @@ void DeleteEverything(World& world, Dice dice) {
   }
 }
 
-// The growth guard has to hold this back until the operator approves it, and no longer. A plan has
-// this step once, because the guard allows a return to an earlier size.
+// The growth guard must reject this change until the operator approves it, and no longer. A plan
+// has this step only once, because the guard allows a return to an earlier size.
 void GrowAndApprove(World& world, Dice dice) {
   const Turn turn(world.configuring);
   const Periods::Scope period(world.guarded);
   const Moment began = Now();
   const bool is_written = world.Run({"put", kLargeKey, LargeValue(world)}).ok();
   if (dice.OneIn(2)) world.Run({"accept", kFreeConfig});
-  // Mirrors that were away for a compaction have to load the whole prefix.
+  // Mirrors that were disconnected during a compaction must load the whole prefix again.
   if (dice.OneIn(4)) {
     RestartService(world, dice.Fork());
     CompactHistory(world, dice.Fork());
@@ -284,8 +288,8 @@ void GrowAndApprove(World& world, Dice dice) {
   });
 }
 
-// The guards apply to a trial too. A mirror that serves this one breaks G5, because no command has
-// it among its wishes.
+// The guards apply to a trial too. A mirror that serves this proposal violates G5, because no
+// recorded command has it among its desired values.
 void ProposeGrowth(World& world, Dice /*dice*/) {
   const Turn turn(world.configuring);
   if (!world.is_staged) return;
@@ -298,7 +302,7 @@ void ProposeGrowth(World& world, Dice /*dice*/) {
   });
 }
 
-// A trial has to end by itself when its cluster has lost the quorum.
+// A trial must end by itself when its cluster has lost the quorum.
 void ChangeBeforeOutage(World& world, Dice dice) {
   {
     const Turn turn(world.configuring);
@@ -314,7 +318,8 @@ void ChangeUnstagedKey(World& world, Dice dice) {
   Issue(world, Command::Kind::kWrite, {"put", key, value}, {{key, value}});
 }
 
-// These two are a colleague's commands, which do not wait for the operator's turn.
+// The next two steps are commands of a second operator, so they run concurrently with other
+// changes.
 void HaltRollout(World& world, Dice /*dice*/) {
   if (world.is_staged) Issue(world, Command::Kind::kHalt, {"rollout", "halt", kAppConfig});
 }

@@ -20,11 +20,11 @@ namespace holdfast::simulation {
 namespace {
 
 constexpr char kPasswordFile[] = "root-password";
-// Longer than the pauses and stalls that a member can meet while it stops.
+// This is longer than the pauses and stalls that a member can suffer while it stops.
 constexpr absl::Duration kStopTimeMax = absl::Seconds(90);
 constexpr absl::Duration kSignalPoll = absl::Milliseconds(250);
 
-// What holdfastd's main() does, with `asked_to_stop` in place of SIGTERM.
+// Does what holdfastd's main() does, with `asked_to_stop` in place of SIGTERM.
 int RunMember(const std::vector<std::string>& flags, Member* member) {
   const absl::StatusOr<server::CommandLine> line = server::ParseCommandLine(flags, {});
   if (!line.ok()) LOG_ERROR("{}", base::Message(line.status()));
@@ -122,8 +122,8 @@ void Cluster::Disable(Member* member) {
 }
 
 std::vector<std::string> Cluster::FlagsOf(const Member& member) const {
-  // RocksDB remembers the paths that this real process has locked, also for a member that was
-  // killed. So each start reaches the machine's directory by a link of its own.
+  // RocksDB remembers the paths that this real process has locked, even for a member that was
+  // killed. So each start reaches the machine's directory through its own symbolic link.
   const std::string link = fmt::format("{}-start{}", member.name(), launches_);
   std::filesystem::create_directory_symlink(member.name(), link);
   std::vector<std::string> flags = {

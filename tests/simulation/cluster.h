@@ -1,4 +1,5 @@
-// The members' machines, their service managers, and the stores that they have belonged to.
+// The simulated cluster: the members' machines, the service managers that restart them, and the
+// stores that they have belonged to. A store is one history of the cluster's data.
 #pragma once
 
 #include <deque>
@@ -14,73 +15,79 @@ namespace holdfast::simulation {
 inline constexpr uint64_t kSmallQuotaBytes = uint64_t{10} << 20;
 inline constexpr uint64_t kHistoryLimitBytes = uint64_t{1} << 20;
 
-// One history. A forced recovery, a restore and a revert of all disks each begin another.
+// One history of the cluster's data. A forced recovery, a restore and a revert of all disks each
+// begin a new store.
 struct Store {
   int number = 0;
-  // A store with a higher rank has replaced it. Reverted disks keep the rank.
+  // A store with a higher rank has replaced this one. A revert of the disks keeps the rank.
   int rank = 0;
   Timeline timeline;
-  // Since when none of its members has been running, because the operator has given it up.
+  // The time since which none of its members has been running, because the operator has abandoned
+  // it.
   Moment given_up_at = kNever;
   Moment began_at;
-  // Each time that its last member was stopped. The timeline may lack the last revisions then.
+  // The times at which its last member was stopped. The timeline may lack the last revisions before
+  // each of them.
   std::vector<Moment> stops;
 
   void GiveUp() { stops.push_back(given_up_at = Now()); }
 };
 
+// A machine that runs a member or is a spare for one, with the state of its service manager.
 struct Member {
   Host* host = nullptr;
-  Store* store = nullptr;  // That its disk belongs to, or that it is going to join.
+  Store* store = nullptr;  // The store that its disk belongs to, or that it is going to join.
   // Whether the operator counts it as a member of the newest store.
   bool in_cluster = false;
-  // The service manager starts it whenever it is down, unless it has exited with code 0.
+  // Whether the service manager starts it whenever it is down, unless it has exited with code 0.
   bool enabled = false;
-  // A fault or the operator has given it a reason to exit with an error.
+  // Whether a fault or the operator has given it a reason to exit with an error.
   bool may_fail = false;
   std::string initial_cluster;
   bool joins = false;
   bool forces_new_cluster = false;
-  // False while its disk may hold another history than that of its store.
+  // Whether its events go into the store's timeline. False while its disk may hold a different
+  // history than that of its store.
   bool is_recorded = true;
 
   Process* process = nullptr;
   bool asked_to_stop = false;
   Moment stopping_since = kNever;
-  // Since when it has been unable to reach any other member.
+  // The time since which it has been unable to reach any other member.
   Moment isolated_at = kNever;
 
   const std::string& name() const { return host->name; }
   bool running() const { return process != nullptr && process->alive(); }
   std::string PeerUrl() const;
   std::string DataDir() const { return name() + "/data"; }
-  // For the calling process.
+  // Returns the address at which the calling process reaches the member's client port.
   std::string Address() const;
 };
 
 class Cluster {
  public:
-  // Starts the first members. Each process of a member is followed by a watch of all keys, which
-  // fills the timeline of its store.
+  // Starts the initial members. Each process of a member gets a watch on all keys, which fills the
+  // timeline of its store.
   Cluster(const Settings& settings, Dice dice);
 
-  // Also those that are no members at present.
+  // Returns all machines, including those that are not members at present.
   std::deque<Member>& machines() { return machines_; }
   std::vector<Member*> Members();
   Member* FindSpare();
-  // Of all machines, for the calling process.
+  // Returns the client addresses of all machines, for use by the calling process.
   std::vector<std::string> Endpoints() const;
-  // The value of --initial-cluster that lists the present members.
+  // Returns the value of --initial-cluster that lists the present members.
   std::string MemberList();
 
   const std::deque<Store>& stores() const { return stores_; }
   Store& store() { return stores_.back(); }
-  // Kills all members, and returns the store that follows.
+  // Kills all members, and returns a new store that follows the current one. With `replaces`, the
+  // new store has a higher rank.
   Store* GiveUpStore(bool replaces);
 
-  // Keeps the member running from now on.
+  // Starts the member, and keeps it running from now on.
   void Enable(Member* member);
-  // Kills it, and does not start it again.
+  // Kills the member, and does not start it again.
   static void Disable(Member* member);
 
  private:

@@ -1,7 +1,7 @@
-// Compares every read, write and watch with the stores' timelines: G1, G3, G4, G5 and G8.
+// Compares every read, write and watch with the stores' timelines (G1, G3, G4, G5 and G8).
 //
-// A caller cannot always tell which store has answered. So an observation is wrong only if it fits
-// none of them. It stays unchecked if a timeline has a gap where it might fit.
+// A caller cannot always know which store has responded, so an observation is wrong only if it fits
+// none of them. An observation stays unchecked if a timeline has a gap in which it might fit.
 #include <fmt/ranges.h>
 
 #include <algorithm>
@@ -14,18 +14,19 @@
 namespace holdfast::simulation {
 namespace {
 
-// For how long before the stop of a store its calls may have got beyond its timeline. With faults,
-// the members that had the last revisions may have been down since much earlier.
+// For this long before a store stops, calls may have seen revisions that its timeline lacks. With
+// faults, the members that had the last revisions may have been down for much longer.
 constexpr absl::Duration kUnseenTime = absl::Seconds(5);
 constexpr absl::Duration kUnseenTimeWithFaults = absl::Seconds(60);
-// How many of those revisions a mirror may keep serving.
+// A mirror may keep serving a revision that is at most this far beyond the timeline.
 constexpr int64_t kUnseenRevisionsMax = 3;
 constexpr absl::Duration kWatchLag = absl::Seconds(1);
 
 const State kUnknownWriteApplied("a write with an unknown outcome has taken effect");
 const State kWriteLostByRecovery("a recovery loses an acknowledged write");
 
-// Whether a call in that period may have met a revision that the store's timeline lacks.
+// Returns whether a call from `began` to `ended` may have seen a revision that the store's timeline
+// lacks.
 bool MayHaveUnseen(const World& world, const Store& store, int64_t revision, Moment began,
                    Moment ended) {
   if (ended < store.began_at) return false;
@@ -47,7 +48,7 @@ bool MirrorMayHaveUnseen(const Store& store, int64_t revision) {
 // Remembers which stores each user has certainly used, and reports a return to an older one (G8).
 class StoreUses {
  public:
-  // `ranks` are those of all stores that the observation fits.
+  // `ranks` holds the ranks of all stores that the observation fits.
   void Add(const std::string& user, Moment began, Moment ended, const std::set<int>& ranks) {
     if (!user.empty() && !ranks.empty())
       uses_[user].push_back({began, ended, *ranks.begin(), *ranks.rbegin()});
@@ -96,7 +97,7 @@ bool Shows(const Reading& reading, const Timeline& timeline, int64_t revision) {
   return expected == shown;
 }
 
-// The newest revision of this store whose state the reading may show, or 0.
+// Returns the newest revision of this store whose state the read may show, or 0.
 int64_t RevisionShown(const World& world, const Reading& reading, const Timeline& timeline) {
   if (reading.revision != 0) {
     return timeline.Knows(reading.revision) && Shows(reading, timeline, reading.revision)
@@ -112,7 +113,8 @@ int64_t RevisionShown(const World& world, const Reading& reading, const Timeline
   return reading.values.empty() ? 1 : 0;
 }
 
-// A mirror's disk cache stays current when the store returns to the same values.
+// Returns the last revision, from `revision` to the end of the read, that has the values which the
+// read shows. A mirror's disk cache stays current when the store returns to the same values.
 int64_t LastReturn(const Reading& reading, const Timeline& timeline, int64_t revision) {
   for (const Version* change = timeline.NextChange(reading.range, revision);
        change != nullptr && change->seen_at <= reading.ended;
@@ -122,8 +124,8 @@ int64_t LastReturn(const Reading& reading, const Timeline& timeline, int64_t rev
   return revision;
 }
 
-// The first demand that the reading does not meet if it comes from this store. `revision` is 0
-// if the timeline lacks it.
+// Returns the first requirement that the read does not meet, assuming that it comes from this
+// store. `revision` is 0 if the timeline lacks the read's revision.
 std::optional<Reading::Demand> UnmetDemand(const Reading& reading, const Store& store,
                                            int64_t revision) {
   std::vector<Reading::Demand> demands = reading.demands;
@@ -202,7 +204,8 @@ void CheckAcknowledged(const World& world, const Writing& writing, StoreUses& us
     kWriteLostByRecovery.Reach();
 }
 
-// Workers KV names no revision. The key must have been as written at some time during the call.
+// Checks a write whose response has no revision, as in Workers KV. The key must have had the
+// written value at some time during the call.
 void CheckEffect(const World& world, const Writing& writing) {
   const Timeline& timeline = world.cluster.stores().front().timeline;
   if (world.cluster.stores().size() > 1 || timeline.HasGaps()) return;
@@ -214,8 +217,8 @@ void CheckEffect(const World& world, const Writing& writing) {
   Violate("G1/write-is-lost", "{} has had no effect", Describe(writing));
 }
 
-// Checks the versions of one key against the writes that may have caused them. A refusal after
-// `replaced_at` speaks for the store that has taken this one's place.
+// Checks the versions of one key against the writes that may have caused them. A rejection after
+// `replaced_at` may come from the next store, so it proves nothing about this one.
 void CheckVersions(const Timeline& timeline, Moment replaced_at, const std::string& key,
                    const std::vector<const Writing*>& writings) {
   std::map<std::string, const Writing*> unused;

@@ -1,5 +1,5 @@
-// Clients that write and read ordinary keys: with the library, and as plain etcd clients of
-// a member or of the agent.
+// Steps that write and read ordinary keys, with the library or as plain etcd clients of a member or
+// of the agent.
 #include "tests/simulation/data_clients.h"
 
 #include <algorithm>
@@ -15,7 +15,7 @@ namespace holdfast::simulation {
 namespace {
 
 constexpr uint64_t kDataKeys = 6;
-// More than the entries that a member keeps behind a cut of its log.
+// This is more than the number of entries that a member keeps when it truncates its log.
 constexpr int kBurstWrites = 5500;
 constexpr int kBurstWritesInFlight = 250;
 
@@ -154,7 +154,8 @@ class LibraryUser {
       reading.demands.push_back(
           {.violation = "G4/bound-is-exceeded", .time = began - options.max_age()});
     }
-    // Reverted disks reuse revisions within one incarnation, so a token cannot tell.
+    // Reverted disks reuse revisions within one incarnation, so a token cannot detect the new
+    // store.
     if (options.level() == ReadOptions::Level::kAtLeast &&
         token_store_ == world_.cluster.store().number && !world_.recovering) {
       reading.demands.push_back(
@@ -231,7 +232,7 @@ const Writing& PutAndRecord(World& world, const Endpoint& endpoint,
                                                .began = Now()});
   const auto answer = endpoint.client->Put(request);
   writing.ended = Now();
-  // What the table of errors in docs/run/recover.md calls certain.
+  // These are the errors for which docs/run/recover.md says that the write had no effect.
   const bool refused = answer.status.message() == "etcdserver: no leader" ||
                        absl::IsResourceExhausted(answer.status) ||
                        absl::IsFailedPrecondition(answer.status) ||

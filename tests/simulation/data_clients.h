@@ -1,4 +1,4 @@
-// Calls of plain etcd clients that are recorded for the checkers.
+// Helpers for steps that use plain etcd clients. They record each call for the checkers.
 #pragma once
 
 #include <functional>
@@ -10,28 +10,30 @@
 
 namespace holdfast::simulation {
 
+// A member or the agent, with a client that is connected to it.
 struct Endpoint {
   std::string name;
   std::shared_ptr<EtcdClient> client;
   bool is_agent = false;
 
-  // As in Reading::user.
+  // Returns the value for ObservedRead::user: the agent's name, or an empty string for a member.
   std::string User() const;
 };
 
-// One for each member's machine. On the agent's machine, as many again lead to the agent.
+// Returns one endpoint for each member's machine. If the caller runs on the agent's machine, the
+// same number of endpoints leads to the agent.
 std::vector<Endpoint> OpenEndpoints(World& world, const std::string& user,
                                     int agent_port = kAgentPort);
-// That of a present member.
+// Returns the endpoint of a random current member.
 const Endpoint& PickMember(World& world, const std::vector<Endpoint>& endpoints, Dice& dice);
-// Like World::StartClient, but on the agent's machine if there is one.
+// Starts a client process like World::StartClient, but on the agent's machine if there is one.
 void StartBesideAgent(World& world, std::string_view stem, Dice dice,
                       const std::function<void(Dice)>& body);
 
 const Writing& PutAndRecord(World& world, const Endpoint& endpoint,
                             const etcdserverpb::PutRequest& request);
-// Watches for some seconds, from the revision after `after`, or from now if that is 0. Returns the
-// revision up to which it has all events, or 0 if the watch was cancelled.
+// Watches `range` for some seconds, from the revision after `after`, or from now if that is 0.
+// Returns the revision up to which it has all events, or 0 if the watch was cancelled.
 int64_t WatchOnce(World& world, const Endpoint& endpoint, const std::string& range, int64_t after,
                   Dice& dice);
 absl::Status ReadAndRecord(World& world, const Endpoint& endpoint, const std::string& range,

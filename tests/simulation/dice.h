@@ -1,5 +1,5 @@
-// Random choices from a seed. Each step of a plan has its own, so removing one step leaves the
-// choices of the others as they were.
+// A seeded generator for the simulation's random choices. Each step of a plan has its own, so
+// removing one step does not change the choices of the others.
 #pragma once
 
 #include <cstdint>
@@ -15,8 +15,10 @@ class Dice : public base::Rng {
  public:
   using Rng::Rng;
 
+  // Returns an independent generator, which is seeded from this one.
   Dice Fork() { return Dice(Next()); }
 
+  // Returns a uniformly random duration between `from` and `to` seconds.
   absl::Duration Seconds(double from, double to) {
     constexpr uint64_t kPoints = 1'000'000;
     return absl::Seconds(from + (to - from) * static_cast<double>(Below(kPoints)) / kPoints);

@@ -10,7 +10,7 @@ constexpr size_t kGuardedKeysMin = 10;
 constexpr double kGrowthMax = 2;
 constexpr double kGrowthFromUnprovenMax = 1.25;
 constexpr size_t kGuardedBytesMin = 4096;
-// A mirror remembers more sets than this, if they are unlike each other.
+// A mirror remembers more snapshots than this if they differ enough from each other.
 constexpr size_t kSetsRemembered = 3;
 
 constexpr GuardVerdict kOpen = {.may_pass = true, .must_pass = false};
@@ -43,7 +43,8 @@ GuardVerdict Compare(const GuardModel& model, const Values& before, const Values
   return {.may_pass = keeps_keys && bytes(after) <= limit, .must_pass = must_pass};
 }
 
-// Adds the changes that an approval covers. `since` is 0 if `values` is from another store.
+// Adds the changes that an approval covers to `approved`. `since` is 0 if `values` is from another
+// store.
 void AddApproved(const Timeline& timeline, const std::string& prefix, const Approval& approval,
                  int64_t since, std::map<std::string, Version>& approved, const Values& values) {
   Values keys = timeline.ValuesAt(prefix, approval.last);
@@ -59,8 +60,8 @@ void AddApproved(const Timeline& timeline, const std::string& prefix, const Appr
   }
 }
 
-// Counts the approvals after revision `since`. One that arrives after a full sync covers all that
-// the sync has brought, up to `synced`.
+// Evaluates an update with the approvals after revision `since`. An approval that arrives after a
+// full sync covers everything that the sync has delivered, up to revision `synced`.
 GuardVerdict JudgeWithApprovals(const GuardModel& model, const Timeline& timeline, int64_t since,
                                 int64_t synced, int64_t revision) {
   Values base = model.served.back().values;
@@ -81,7 +82,7 @@ GuardVerdict JudgeWithApprovals(const GuardModel& model, const Timeline& timelin
   return Compare(model, base, timeline.ValuesAt(model.prefix, revision));
 }
 
-// `from`, and each later change of the prefix up to `to`.
+// Returns `from`, and the revision of each later change of the prefix up to `to`.
 std::vector<int64_t> RevisionsFrom(const Timeline& timeline, const std::string& prefix,
                                    int64_t from, int64_t to) {
   std::vector<int64_t> revisions = {from};
@@ -111,8 +112,8 @@ GuardVerdict GuardModel::Judge(const Timeline& timeline, int64_t revision, int64
   };
   const int64_t first = shows_served(before.revision) ? before.revision : 0;
   GuardVerdict verdict = {.may_pass = unapproved.may_pass, .must_pass = true};
-  // The mirror may have moved on unseen to a revision with the same values. Nor is it known at
-  // which revision it has had its full sync.
+  // The mirror may have advanced unnoticed to a revision with the same values, and the revision of
+  // its full sync is unknown too. So this tries all combinations.
   for (const int64_t since : RevisionsFrom(timeline, prefix, first, revision)) {
     if (since != first && !shows_served(since)) continue;
     for (const int64_t synced :

@@ -1,5 +1,7 @@
-// A plain model of a mirror's deletion guard and growth guard with their default limits, from "Bad
-// updates" in docs/use/mirrors.md.
+// A simple model of a mirror's deletion guard and growth guard, against which the simulation checks
+// real mirrors. The guards reject an update that deletes too many keys of a prefix or grows it too
+// much, until an operator approves it. The model has the default limits, from "Bad updates" in
+// docs/use/mirrors.md.
 #pragma once
 
 #include <cstdint>
@@ -11,23 +13,26 @@
 
 namespace holdfast::simulation {
 
+// A snapshot of the prefix that the mirror has served.
 struct ServedSet {
   Values values;
   int64_t revision = 0;
-  // It may have passed its probation, so that the prefix may grow to twice its size again.
+  // Whether the snapshot may have passed its probation, so that the prefix may grow to twice its
+  // size again.
   bool is_proven = true;
 };
 
-// Covers the changes under `prefix` from revision `first` to `last`.
+// An operator's approval of the changes under `prefix`, from revision `first` to `last`.
 struct Approval {
   std::string prefix;
   int64_t first = 0;
   int64_t last = 0;
-  // The mirror had it before its next full sync, which therefore cannot extend it.
+  // Whether the mirror received it before its next full sync, which therefore cannot extend it.
   bool is_received = false;
 };
 
-// Where the manual leaves the outcome open, `may_pass` is true and `must_pass` is not.
+// Whether the guards may or must let an update pass. Where the manual leaves the outcome open,
+// `may_pass` is true and `must_pass` is false.
 struct GuardVerdict {
   bool may_pass = false;
   bool must_pass = false;
@@ -35,14 +40,14 @@ struct GuardVerdict {
 
 struct GuardModel {
   std::string prefix;
-  // The full size of each value that was written, by its Brief.
+  // The full size in bytes of each value that was written, keyed by the abbreviated value.
   std::map<std::string, size_t> sizes = {};
   std::vector<ServedSet> served = {};  // The newest is last.
   std::vector<Approval> approvals = {};
 
   size_t BytesOf(const Values& values) const;
-  // Judges the step from the newest served set to that revision. The mirror has had no full sync
-  // after revision `loaded`.
+  // Evaluates the update from the newest served snapshot to `revision`. The mirror has had no full
+  // sync after revision `loaded`.
   GuardVerdict Judge(const Timeline& timeline, int64_t revision, int64_t loaded) const;
 };
 

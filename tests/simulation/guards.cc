@@ -1,5 +1,6 @@
-// An editor makes large and small changes to a table, approves some, and takes others back. The
-// table's mirror has to hold back what the guards' model holds back (G9), and nothing else (G11).
+// A step in which an editor makes large and small changes to the keys under /table/, approves some,
+// and reverts others. The table's mirror must reject what GuardModel rejects (G9), and nothing else
+// (G11).
 #include <algorithm>
 #include <deque>
 #include <utility>
@@ -15,13 +16,13 @@ namespace holdfast::simulation {
 namespace {
 
 constexpr char kTable[] = "/table/";
-// The reader has a live value of this key, whose parser checks it in place of the validator.
+// The reader opens this key as a Live value, so its parser checks it instead of the validator.
 constexpr char kParsedKey[] = "/table/a/parsed";
 constexpr int kKeysPerHalf = 20;
 constexpr size_t kValueBytes = 300;
 constexpr size_t kTableBytesMax = size_t{100} << 10;
 constexpr absl::Duration kPoll = absl::Milliseconds(200);
-// The manual says about two seconds for an approval, and one for a validator's second try.
+// The manual says about two seconds for an approval, and one second for a validator's retry.
 constexpr absl::Duration kArrivalTime = absl::Seconds(4);
 constexpr absl::Duration kWatchLag = absl::Seconds(1);
 
@@ -29,11 +30,11 @@ const State kGuardHolds("a guard holds back a change of the table");
 const State kApprovalArrives("an approval lets a change of the table pass");
 const State kValidatorOverruns("a validator exceeds its time limit");
 
-// What the editor and the reader share.
+// The state that the editor and the reader share.
 struct Table {
   GuardModel model = {.prefix = kTable};
-  // The sets that the mirror has served and the model has not judged yet, with their times. The
-  // first set of a process comes from its disk, and is not judged.
+  // A snapshot that the mirror has served and the model has not evaluated yet, with its time. The
+  // first snapshot of a process comes from its disk cache, and is not evaluated.
   struct Change {
     ServedSet set;
     Moment at;
@@ -166,7 +167,8 @@ class TableEditor {
     return Brief(value);
   }
 
-  // The approvals of a store count only there. One with an unknown outcome ends the checks.
+  // Updates the model if the store has changed, because approvals apply only in their own store. An
+  // approval with an unknown outcome ends the checks.
   void FollowStore() {
     if (std::exchange(store_, world_.cluster.store().number) == store_) return;
     has_old_approvals_ |= !table_.model.approvals.empty();
@@ -175,7 +177,8 @@ class TableEditor {
     is_certain_ = world_.cluster.store().rank == store_;
   }
 
-  // Whatever `change` does is in the timeline afterwards.
+  // Runs `change`, which returns whether its outcome is known. Returns true if the outcome is known
+  // and the timeline has caught up with it.
   bool Change(const std::function<bool()>& change) {
     const auto probe = RequestFor<etcdserverpb::RangeRequest>("/started");
     if (!Connect().Range(probe).ok()) {
@@ -251,7 +254,7 @@ class TableEditor {
       table_.model.approvals.push_back({.prefix = prefix, .last = timeline().last()});
   }
 
-  // These commands approve their own writes.
+  // Runs `rollback` or `undo`. These commands approve their own writes.
   void Revert() {
     const int64_t before = timeline().last();
     std::vector<int64_t> revisions;
@@ -272,7 +275,7 @@ class TableEditor {
           {.prefix = kTable, .first = own->revision, .last = own->revision});
   }
 
-  // The reader is stopped or cut off during some changes. After a compaction it needs a full sync.
+  // Stops or disconnects the reader during some changes. After a compaction, it needs a full sync.
   void KeepReaderAway() {
     const bool stops = dice_.OneIn(2);
     Tell("{} {}", stops ? "stops" : "cuts off", host_->name);
@@ -319,7 +322,8 @@ class TableEditor {
   void JudgeChanges() {
     for (; !table_.changes.empty(); table_.changes.pop_front()) {
       const Table::Change& change = table_.changes.front();
-      // After a change of the store, an old approval covers all that the full sync has brought.
+      // After a change of the store, an old approval covers everything that the full sync has
+      // delivered.
       const bool follows_other_store =
           std::exchange(changed_at_, change.at) < world_.cluster.store().began_at &&
           (has_old_approvals_ || !table_.model.approvals.empty());
@@ -335,7 +339,7 @@ class TableEditor {
     }
   }
 
-  // Waits until the mirror serves the stored table, or has had the time for it.
+  // Waits until the mirror serves the stored table, or has had enough time to do so.
   void AwaitMirror() {
     const Moment began = Now();
     const bool was_behind = table_.serving != Stored();
@@ -371,14 +375,14 @@ class TableEditor {
   std::map<std::string, std::string> full_values_;
   int store_ = 0;
   bool is_certain_ = true;
-  bool has_old_approvals_ = false;  // A replaced store that still runs may tell the reader of them.
+  bool has_old_approvals_ = false;  // A replaced store that still runs may send them to the reader.
   Moment changed_at_;
 };
 
 }  // namespace
 
 void EditTable(World& world, Dice dice) {
-  // The reader goes on after the step, and a plan has this step once.
+  // This is static because the reader outlives the step. A plan has this step only once.
   static Table table;
   TableEditor(world, table, dice).Run();
 }

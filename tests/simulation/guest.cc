@@ -1,4 +1,5 @@
-// The user `guest`, who must be allowed and denied as the operator has decided (G6, G13).
+// Clients of the user `guest`, whose calls must be allowed or denied as the operator has decided
+// (G6, G13).
 #include "holdfast/client.h"
 #include "tests/simulation/data_clients.h"
 #include "tests/simulation/steps.h"
@@ -21,7 +22,7 @@ void ReadAsGuest(World& world, const Endpoint& endpoint, Dice& dice) {
   request.set_serializable(dice.OneIn(2));
   const Moment began = Now();
   const absl::Status status = ReadAndRecord(world, endpoint, kData, request);
-  // Only a linearizable read at a member knows of the newest change.
+  // Only a linearizable read at a member is certain to see the newest permissions.
   const bool is_exact = !request.serializable() && !endpoint.is_agent && !world.recovering;
   const Moment settled =
       world.IsHealthy(began - kRevocationTime, Now()) ? began - kRevocationTime : -kNever;
@@ -47,7 +48,7 @@ void ReadAsGuest(World& world, const Endpoint& endpoint, Dice& dice) {
   if (!status.ok() && dice.OneIn(3)) endpoint.client->ForgetToken();
 }
 
-// One of the calls that the guest's role never allows.
+// Returns a random transaction that the guest's role never allows.
 etcdserverpb::TxnRequest ForbiddenCall(const World& world, Dice& dice) {
   etcdserverpb::TxnRequest call;
   etcdserverpb::TxnRequest* const inner =

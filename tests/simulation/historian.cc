@@ -62,7 +62,7 @@ void RecordHistory(const Process* member, const std::string& user, Timeline* tim
     request.set_start_revision(timeline->last() + 1);
     const auto watch = client.Watch(request, absl::InfiniteDuration());
     etcdserverpb::WatchResponse response;
-    // After a connection was lost, the next process on that machine may be the one that answers.
+    // After a lost connection, the response may come from the next process on that machine.
     while (watch->Read(&response) && !response.canceled() &&
            (member->alive() || !response.created())) {
       AddEvents(response, member, timeline);

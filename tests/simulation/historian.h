@@ -1,4 +1,5 @@
-// Fills a store's timeline from a member, as an ordinary etcd client that no fault affects.
+// Records the history of a store for the checkers. It watches a member as an ordinary etcd client
+// that no fault affects.
 #pragma once
 
 #include <string>
@@ -9,10 +10,11 @@
 
 namespace holdfast::simulation {
 
-// Watches all keys until the member's process has ended. All members of a store must show the same
-// events (G2).
+// Watches all keys at `member` and adds the events to `timeline`, until the member's process has
+// ended. Reports a violation unless all members of a store deliver the same events (G2).
 void RecordHistory(const Process* member, const std::string& user, Timeline* timeline);
 
+// Returns the keys of `response` with their abbreviated values.
 Values ValuesOf(const etcdserverpb::RangeResponse& response);
 
 }  // namespace holdfast::simulation

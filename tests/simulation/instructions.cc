@@ -1,7 +1,7 @@
 // The workloads whose instructions `./dev instructions` counts (tests/budget/instructions.py).
 //
-// They run in the simulation under callgrind, so every run is the same. Each figure counts only the
-// threads of one simulated process, which includes its calls of the simulated operating system.
+// They run in the simulation under callgrind, so every run is the same. Each count covers only the
+// threads of one simulated process, including their calls of the simulated operating system.
 #include <fmt/format.h>
 #include <spdlog/spdlog.h>
 #include <valgrind/callgrind.h>
@@ -68,10 +68,11 @@ void CountIfChosen(const Process* process) {
   CALLGRIND_TOGGLE_COLLECT;
 }
 
-// Counts what `process` does during `times` calls of `call`, which are `operations` in all.
+// Counts the instructions of `process` during `times` calls of `call`. Each call consists of
+// `operations_each` operations.
 void Count(const std::string& name, const Process* process, int times,
            const std::function<void(int)>& call, int operations_each = 1) {
-  call(0);  // The first call of a kind sets up much that later ones reuse.
+  call(0);  // Warms up: the first call sets up state that later ones reuse.
   counted = process;
   CountIfChosen(ThisProcess());
   for (int i = 0; i < times; ++i) call(i);
@@ -126,7 +127,7 @@ std::string AddressOf(const Process* member) {
   return AddressFor(ThisProcess(), member->host, kClientPort);
 }
 
-// Moves the leader to the front.
+// Moves the leader to the front of `members`.
 void FindLeader(std::vector<Process*>& members) {
   for (Process*& member : members) {
     auto answer =
@@ -209,7 +210,7 @@ void CountEverything() {
 }  // namespace
 }  // namespace holdfast::simulation
 
-// It writes the members' files into the current directory.
+// The program writes the members' files into the current directory.
 int main() {
   namespace simulation = holdfast::simulation;
   simulation::RunSimulation(/*seed=*/1, [] {

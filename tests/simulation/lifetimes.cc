@@ -1,5 +1,5 @@
-// Keys with a lease or an expiry, and the checker that none of them is deleted early (G7) or stays
-// for ever (G13).
+// Steps that write keys with a lease or an expiry, and the checker that none of these keys is
+// deleted early (G7) or stays forever (G13).
 #include <algorithm>
 
 #include "tests/simulation/data_clients.h"
@@ -10,9 +10,9 @@ namespace {
 
 constexpr char kLeased[] = "/leased/";
 constexpr char kExpiring[] = "/expiring/";
-// How much later than its time a healthy cluster may delete a key.
+// A healthy cluster may delete a key this much later than it is due.
 constexpr absl::Duration kDeletionTime = absl::Seconds(4);
-// Members read each other's clocks over the network.
+// Members read each other's clocks over the network, so those readings are inexact.
 constexpr absl::Duration kClockUncertainty = absl::Milliseconds(500);
 
 const State kLeaseExpires("a lease expires");
@@ -51,8 +51,8 @@ void HoldLease(World& world, const std::vector<Endpoint>& endpoints, Dice& dice)
   dice.Pick(endpoints).client->RevokeLease(lease->id());
 }
 
-// The deletion that follows directly on the key's version with this value, which is the element
-// before it. Null if there is none. No client deletes these keys.
+// Returns the deletion that directly follows the key's version with this value, or null if there is
+// none. That version is the vector element before the result. No client deletes these keys.
 const Version* DeletionOf(const Timeline& timeline, const std::string& key,
                           const std::optional<std::string>& value) {
   const std::vector<Version>& versions = timeline.VersionsOf(key);
@@ -64,7 +64,8 @@ const Version* DeletionOf(const Timeline& timeline, const std::string& key,
   return nullptr;
 }
 
-// A lease counts only the time in which it could have been renewed.
+// Returns the earliest time at which the lease may end. A lease counts only the time in which it
+// could have been renewed.
 Moment EndOfLease(const World& world, const LeaseUse& use) {
   Moment end = use.renewed_at + use.ttl;
   for (const auto& [from, to] : world.standstills) {
@@ -123,7 +124,7 @@ void SettleLifetimes(World& world) {
 }
 
 void CheckLifetimes(const World& world) {
-  // A renewal at one store says nothing about another.
+  // A renewal in one store proves nothing about another store.
   if (world.cluster.stores().size() > 1) return;
   const Timeline& timeline = world.cluster.stores().front().timeline;
   for (const LeaseUse& use : world.seen.leases) {

@@ -1,5 +1,6 @@
-// What the callers of a run have done and seen. The checkers know nothing else, except the
-// timelines, which callers have seen too, and the faults that the run has caused.
+// The records of what the clients and the operator have done and seen in a simulation run. The
+// checkers use only these records, the stores' timelines, which also come from clients, and the
+// faults that the run has caused. Ids such as G8 refer to docs/reference/guarantees.md.
 #pragma once
 
 #include <cstdint>
@@ -15,30 +16,31 @@
 
 namespace holdfast::simulation {
 
-// A successful read of a range, by any path.
+// A successful read of a range, through any kind of client.
 struct Reading {
-  // Whatever must not go back to an older store (G8). Empty for a plain etcd client.
+  // The library client, mirror or agent that must not return to an older store (G8). Empty for a
+  // plain etcd client.
   std::string user;
-  std::string path;  // For messages.
+  std::string path;  // Describes the reader or endpoint in messages.
   std::string range;
   Moment began;
   Moment ended;
-  int64_t revision = 0;  // 0: the answer names none.
+  int64_t revision = 0;  // 0 if the response has no revision.
   Values values = {};
-  // Keys that the answer marks as a trial or an override.
+  // The keys that the response marks as coming from a trial or an override.
   std::set<std::string> marked = {};
   bool from_mirror = false;
   bool linearizable = false;
-  // The age that the answer claims to have proven, at its end.
+  // The proven age that the response reports, as of `ended`. Infinite if there is none.
   absl::Duration age = absl::InfiniteDuration();
 
-  // One more reason for which it has to show a change: that it was seen by `time`, or that its
-  // revision is at most `revision`.
+  // An additional requirement: the read must show every change that was seen by `time`, or whose
+  // revision is at most `revision`. Otherwise the checker reports `violation`.
   struct Demand {
     std::string_view violation;
     Moment time = -absl::InfiniteDuration();
     int64_t revision = 0;
-    // A guard may hold back the other changes.
+    // Requires only deletions, because a guard may reject the other changes.
     bool only_deletions = false;
   };
   std::vector<Demand> demands = {};
@@ -50,16 +52,16 @@ struct Writing {
 
   std::string user;
   std::string key;
-  std::optional<std::string> value;  // Absent: a deletion.
+  std::optional<std::string> value;  // Absent for a deletion.
   std::optional<int64_t> if_modified_at = {};
   absl::Duration ttl = absl::ZeroDuration();
   Moment began;
   Moment ended = kNever;
   Outcome outcome = Outcome::kUnknown;
-  int64_t revision = 0;  // 0: the answer names none.
+  int64_t revision = 0;  // 0 if the response has no revision.
 };
 
-// One watch on one stream.
+// One watch on one stream, with the events that it has delivered.
 struct Watching {
   struct Event {
     int64_t revision = 0;
@@ -75,43 +77,46 @@ struct Watching {
   Moment began;
   Moment ended = kNever;
   int64_t after_revision = 0;
-  int64_t through_revision = 0;  // Of its last event or progress notification.
+  int64_t through_revision = 0;  // The revision of its last event or progress notification.
   std::vector<Event> events = {};
-  // It must have delivered what was seen by then.
+  // The watch must have delivered every change that was seen by this time.
   Moment current_at = -absl::InfiniteDuration();
 };
 
+// A lease with one key, which a client renews for a while.
 struct LeaseUse {
   std::string key;
   absl::Duration ttl;
-  // When the last grant or renewal that succeeded was sent, and when the last one of all ended.
+  // `renewed_at` is when the last successful grant or renewal was sent. `last_try_at` is when the
+  // last attempt ended, whether or not it succeeded.
   Moment renewed_at;
-  Moment confirmed_at = Now();  // When its response arrived.
+  Moment confirmed_at = Now();  // When the last successful response arrived.
   Moment last_try_at = kNever;
   Moment revoked_at = kNever;
 };
 
-// A key without a value is to be deleted.
+// The values that a command asks for, by key. A key without a value is to be deleted.
 using Wishes = std::map<std::string, std::optional<std::string>>;
 
-// A command of the operator that concerns /config/.
+// A holdfastctl command of the operator that concerns /config/.
 struct Command {
   enum class Kind { kWrite, kProposal, kHalt, kHurry, kRollback };
 
   Kind kind = Kind::kWrite;
   std::string text;
   Wishes wishes = {};
-  bool waits = true;  // Until the keys are as it wishes.
+  bool waits = true;  // Whether it waits until the keys have the desired values.
   Moment began;
   Moment ended = kNever;
   int exit_code = -1;
-  int64_t rollout = 0;  // That its output names.
+  int64_t rollout = 0;  // The id of the rollout that its output names.
+  // For a halt, the id of the rollout that the operator intends to stop.
   int64_t meant_rollout = 0;
 
   bool IsPush() const { return text.find("--push") != std::string::npos; }
 };
 
-// A harmful value has reached a process that it harms.
+// Records that a harmful value has reached a process that it harms.
 struct Harm {
   std::string value;
   int process = 0;
@@ -119,7 +124,7 @@ struct Harm {
   Moment at;
 };
 
-// The end of a service's process, or a pause, that no value has caused.
+// Records that a service's process has ended or paused for a reason other than a harmful value.
 struct Incident {
   enum class Kind { kRestart, kAccident, kExitWithoutClose, kFailedJob };
 
@@ -128,7 +133,8 @@ struct Incident {
   Moment at;
 };
 
-// References to the elements stay valid, so a caller can fill in the outcome later.
+// All records of a run. References to the elements of the deques stay valid, so a caller can fill
+// in the outcome later.
 struct Observations {
   std::deque<Reading> readings;
   std::deque<Writing> writings;
@@ -137,7 +143,8 @@ struct Observations {
   std::deque<Command> commands;
   std::vector<Harm> harms;
   std::vector<Incident> incidents;
-  // When an application read its configuration in a process that was too old to be a short job.
+  // The times at which an application read its configuration, in a process that had run for too
+  // long to be a short job.
   std::set<Moment> steady_reads;
   // When each key and value was first found in a disk cache of /config/.
   std::map<std::pair<std::string, std::string>, Moment> cached;

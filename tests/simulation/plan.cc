@@ -97,7 +97,7 @@ class Planner {
     s.probation = absl::Seconds(dice_.Pick({5, 60}));
   }
 
-  // Most kinds of fault are off in a run, so that the others happen often.
+  // Most kinds of fault are disabled in a run, so that the remaining ones happen often.
   void AddFaults() {
     const bool needs_calm = settings_.theme != Theme::kData && settings_.theme != Theme::kLifetimes;
     if (needs_calm ? !dice_.OneIn(settings_.theme == Theme::kRollouts ? 4 : 2) : dice_.OneIn(4))
@@ -130,7 +130,7 @@ class Planner {
   }
 
   void AddRecoveries() {
-    // A member that joins then needs several round trips for the log.
+    // A joining member then needs several round trips to receive the log.
     if (dice_.OneIn(4)) Start(STEP(OverwhelmReaders));
     Start(STEP(StartLibraryClient));
     for (int count = Count(1, 4); count > 0; --count) {

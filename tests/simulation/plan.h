@@ -1,4 +1,5 @@
-// What a seed decides before its run begins: the cluster's settings, and a list of steps.
+// The plan of a simulation run, which is drawn from the seed before the run begins. It consists of
+// the cluster's settings and a list of timed steps, such as faults and operator commands.
 #pragma once
 
 #include <array>
@@ -14,7 +15,7 @@ namespace holdfast::simulation {
 
 struct World;
 
-// The part of the product that a run is mostly about. Other parts join at random.
+// The part of the product that a run mostly exercises. Other parts are added at random.
 enum class Theme {
   kData,
   kRecovery,
@@ -30,25 +31,27 @@ enum class Theme {
 inline constexpr std::array kThemeNames = {"data",   "recovery", "mirrors", "rollouts", "lifetimes",
                                            "access", "space",    "guards",  "benchmark"};
 
-// The one way in which bad configuration harms the applications of a run.
+// How a bad configuration value harms the applications. Each run uses only one kind.
 enum class Poison { kCrash, kHang, kErrors, kInvalid };
 
 struct Settings {
   Theme theme = Theme::kData;
-  absl::Duration length;  // In which steps begin.
+  absl::Duration length;  // The period in which steps begin.
   int members = 3;
   bool has_spare_host = false;
+  // Whether hosts have network latencies of milliseconds instead of microseconds.
   bool distant = false;
   bool delays_threads = false;
   bool cuts_power = false;
   bool auth = false;
-  // The permissions of the user `guest` have an age limit.
+  // Whether the permissions of the user `guest` have an age limit.
   bool limits_guest = false;
-  // The first member has --store-format=2.
+  // Whether the first member has --store-format=2.
   bool keeps_format = false;
   bool small_log = false;
   bool small_quota = false;
   bool compacts_by_time = false;
+  // Whether the operator makes /config/app/ a staged prefix, whose changes need a rollout.
   bool staged = false;
   Poison poison = Poison::kCrash;
   absl::Duration probation;
@@ -56,8 +59,8 @@ struct Settings {
   std::string ToString() const;
 };
 
-// Runs on a thread of its own in the operator's process, and returns when it is over. A step that
-// starts a client returns at once.
+// The function of a step. It runs on its own thread in the operator's process, and returns when the
+// step is over. A step that starts a client returns at once.
 using Action = void (*)(World&, Dice);
 
 struct Step {
@@ -69,10 +72,11 @@ struct Step {
 
 struct Plan {
   Settings settings;
-  std::vector<Step> steps;  // In the order of their times.
+  std::vector<Step> steps;  // Sorted by time.
 };
 
-// With `benchmark`, the plan has three members, five mirrors, one writer and no fault.
+// Returns the plan for a seed. With `benchmark`, the plan has three members, five mirrors, one
+// writer and no faults.
 Plan DrawPlan(uint64_t seed, bool benchmark);
 
 }  // namespace holdfast::simulation

@@ -1,5 +1,6 @@
-// What a monitoring system asks the members: their readiness (G15), their store format (G12), and
-// at the end whether they have the same data (G2). It also reads the services' disk caches.
+// Steps and checks that act like a monitoring system. They check the members' readiness (G15),
+// their store format (G12), and at the end whether all members have the same data (G2). They also
+// read the services' disk caches.
 #include <set>
 
 #include <nlohmann/json.hpp>
@@ -51,7 +52,8 @@ void StartHealthProbe(World& world, Dice dice) {
   });
 }
 
-// A trial must never reach a disk cache, from which a service would serve it unmarked (G5).
+// A trial must never reach a disk cache, from which a service would serve it without marking it as
+// a trial (G5).
 void InspectCaches(World& world, Dice dice) {
   for (const Moment until = Now() + world.settings.length; Now() < until;
        Sleep(dice.Seconds(0, 2))) {
@@ -83,7 +85,7 @@ void CheckCaches(const World& world) {
 }
 
 void CompareMembers(World& world) {
-  // Calls that began before the end of the steps may take this long.
+  // Calls that began before the end of the steps may take this long to finish.
   Sleep(absl::Seconds(6));
   const std::vector<Endpoint> endpoints = OpenEndpoints(world, world.RootUser());
   const Timeline& timeline = world.cluster.store().timeline;

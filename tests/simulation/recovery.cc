@@ -1,5 +1,5 @@
-// The operator who looks after the members, with the procedures of docs/run/recover.md and
-// docs/run/backup.md. Other faults go on meanwhile, so every command may have to be repeated.
+// Steps in which the operator maintains the members, with the procedures of docs/run/recover.md and
+// docs/run/backup.md. Other faults continue meanwhile, so every command may have to be repeated.
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -19,7 +19,7 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// A member stops repairing itself after three repairs within an hour.
+// A member stops rebuilding itself after three rebuilds within an hour.
 constexpr int kDamagesMax = 2;
 
 const State kMemberRebuilt("a member is rebuilt after losing its disk");
@@ -31,7 +31,7 @@ const State kOldMajorityBack("an old majority runs beside the newer store");
 const State kBackupRestored("a backup is restored");
 const State kLostHistoryBack("a member returns from a lost history");
 
-// Holds the operator's turn, and marks the time as that of a recovery.
+// While this object exists, no other recovery can start, and the time counts as a recovery.
 struct Recovery {
   explicit Recovery(World& world) : turn(world.recovering), period(world.recoveries) {}
   const Turn turn;
@@ -44,7 +44,7 @@ struct ListedMember {
   std::string role;
 };
 
-// Empty unless a quorum has confirmed it.
+// Returns the member list, or an empty list unless a quorum has confirmed it.
 std::vector<ListedMember> ListMembers(World& world) {
   const CommandResult result = world.Ask({"member", "list"});
   std::vector<ListedMember> listed;
@@ -62,7 +62,8 @@ std::optional<ListedMember> FindListed(const std::vector<ListedMember>& listed,
   return found == listed.end() ? std::nullopt : std::optional(*found);
 }
 
-// Runs the command that `next` returns for the member list, until it returns none.
+// Repeatedly passes the member list to `next` and runs the command that it returns, until a command
+// succeeds or `next` returns none.
 void ChangeMembers(
     World& world, const std::string& what,
     const std::function<std::vector<std::string>(const std::vector<ListedMember>&)>& next) {
@@ -97,7 +98,7 @@ void StartEmpty(World& world, Member* member) {
   Cluster::Disable(member);
   fs::remove_all(member->DataDir());
   member->in_cluster = member->joins = true;
-  // It exits if it cannot reach the cluster yet, and its service manager starts it again.
+  // The member exits if it cannot reach the cluster yet, and its service manager starts it again.
   member->may_fail = true;
   member->store = &world.cluster.store();
   member->initial_cluster = world.cluster.MemberList();
@@ -132,7 +133,7 @@ void AddMember(World& world, Member* member, bool as_standby, Dice& dice) {
   AwaitAllVoters(world);
 }
 
-// Empty while the member does not answer linearizable reads.
+// Returns the member's incarnation, or an empty string while it does not serve linearizable reads.
 std::string IncarnationOf(const World& world, const Member* member) {
   EtcdClient client(member->Address(), world.RootUser());
   return client.Range(RequestFor<etcdserverpb::RangeRequest>("/started"))
@@ -151,7 +152,8 @@ void AwaitNewStore(World& world, const Member* member, const std::string& incarn
   if (world.cluster.store().rank >= 2) kForcedTwice.Reach();
 }
 
-// The lost machines come back with their data, perhaps at first unable to reach the newer store.
+// Restarts the lost machines with their old data. At first, they may be unable to reach the newer
+// store.
 void BringOldMembersBack(World& world, const std::vector<Member*>& old, Dice& dice) {
   Store* const old_store = old.front()->store;
   old_store->given_up_at = kNever;
@@ -191,7 +193,7 @@ void BringOldMembersBack(World& world, const std::vector<Member*>& old, Dice& di
   old_store->GiveUp();
 }
 
-// Steps 5 and 6 of "A majority is lost for good".
+// Follows steps 5 and 6 of "A majority is lost for good" in docs/run/recover.md.
 void GrowAgain(World& world, const std::vector<Member*>& old, Dice& dice) {
   if (dice.OneIn(2)) BringOldMembersBack(world, old, dice);
   for (Member* member : old) AddMember(world, member, /*as_standby=*/false, dice);
@@ -218,7 +220,7 @@ void CopySparseFile(const fs::path& from, const fs::path& to) {
   fs::resize_file(to, fs::file_size(from));
 }
 
-// Nothing in here waits, so the copy is of one instant.
+// This function never waits, so no other simulated thread runs and the copy is atomic.
 void CopyDirectory(const fs::path& from, const fs::path& to) {
   fs::create_directory(to, from);
   for (const fs::directory_entry& entry : fs::directory_iterator(from)) {
@@ -227,7 +229,7 @@ void CopyDirectory(const fs::path& from, const fs::path& to) {
   }
 }
 
-// A restore has to show the state that the source had at some time during the backup (G15).
+// A restored store must show a state that the source had at some time during the backup (G15).
 void CheckRestoredData(World& world, const Timeline& source, Moment began, Moment ended) {
   world.Require("a watch of the restored store",
                 [&] { return world.cluster.store().timeline.last() > 1; });
@@ -402,7 +404,8 @@ void RevertDisks(World& world, Dice dice) {
     fs::remove_all(member->name() + "/copy");
   }
   if (missed != nullptr) {
-    // Until the others have written something, it can bring the reverted writes back.
+    // Until the other members have written something, this member could bring the reverted writes
+    // back.
     world.Require("a write", [&] {
       return world.Run({"put", "/reverted", world.NewValue("yes")}).ok();
     });

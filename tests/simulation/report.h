@@ -1,5 +1,6 @@
-// What a run tells the program that started it: its story, the states that it reached, and the
-// guarantees that it saw broken. Each is a line on standard output, which runner.cc reads.
+// The output of a simulation run: its story (a readable log of what happened), the coverage states
+// that it reached, and the guarantees that it found violated. Each item is a line on standard
+// output, which runner.cc reads.
 #pragma once
 
 #include <fmt/format.h>
@@ -13,7 +14,7 @@
 
 namespace holdfast::simulation {
 
-// The first word of a line. A tab follows it.
+// The kinds of line. The kind is the first word of a line, and a tab follows it.
 inline constexpr std::string_view kStoryLine = "story";
 inline constexpr std::string_view kLogLine = "log";
 inline constexpr std::string_view kStateLine = "state";
@@ -21,8 +22,9 @@ inline constexpr std::string_view kCountLine = "count";
 inline constexpr std::string_view kViolationLine = "violation";
 inline constexpr std::string_view kEndLine = "end";
 
-// A situation that the simulation is meant to reach. Define it as a global constant. A long batch
-// fails if none of its runs has reached it.
+// A situation that the simulation is meant to cover, such as "a lease expires". Define it as a
+// global constant, and call Reach where it happens. A long batch of runs fails if none of them has
+// reached it.
 class State {
  public:
   explicit State(std::string_view name) : name_(name) { Names().push_back(name); }
@@ -36,20 +38,22 @@ class State {
 
 std::string SecondsText(absl::Duration duration);
 void WriteLine(std::string_view kind, std::string_view text);
-// Adds the time and the name of the calling process.
+// Writes a line like WriteLine, with the time and the name of the calling process before `text`.
 void WriteEvent(std::string_view kind, std::string_view text);
 void WriteViolation(std::string_view name, std::string_view text);
 
-// Adds one to a figure that a batch prints at its end.
+// Adds one to the counter with this name. A batch of runs prints the totals at its end.
 inline void Count(std::string_view figure) { WriteLine(kCountLine, figure); }
 
+// Adds a line to the run's story, in the name of the calling process.
 template <class... Arguments>
 void Tell(fmt::format_string<Arguments...> format, Arguments&&... arguments) {
   WriteEvent(kStoryLine, fmt::format(format, std::forward<Arguments>(arguments)...));
 }
 
-// `name` is the guarantee and the way in which it was broken, as in "G1/write-lost". Only the first
-// violation with each name is reported, and the run goes on.
+// Reports that a guarantee was violated. `name` is the guarantee's id from
+// docs/reference/guarantees.md and the kind of violation, as in "G1/write-is-lost". Only the first
+// violation with each name is reported, and the run continues.
 template <class... Arguments>
 void Violate(std::string_view name, fmt::format_string<Arguments...> format,
              Arguments&&... arguments) {

@@ -1,7 +1,7 @@
-// Judges what became of the operator's changes: G6, G9, G10, G11 and G15.
+// Checks the outcomes of the operator's configuration changes (G6, G9, G10, G11 and G15).
 //
-// These checks need one complete history, so they leave out runs with a recovery. A violation's
-// name includes its circumstances, so that an expected one does not hide a new one.
+// These checks need one complete history, so they skip runs with a recovery. A violation's name
+// includes its circumstances, so that an expected violation does not hide a new one.
 #include <algorithm>
 #include <set>
 
@@ -15,9 +15,9 @@ namespace {
 
 using End = RolloutRecord::End;
 
-// The most processes that one bad value may harm before its commit (G9).
+// The maximum number of processes that one bad value may harm before its commit (G9).
 constexpr size_t kHarmedOnTrialMax = 2;
-// For so long, an earlier event may still affect a rollout.
+// An earlier event may still affect a rollout for this long.
 constexpr absl::Duration kAftermath = absl::Seconds(90);
 // A watch shows a change within this time of its acknowledgement, if the cluster is healthy.
 constexpr absl::Duration kWatchLag = absl::Seconds(1);
@@ -52,7 +52,8 @@ class RolloutChecker {
   }
 
  private:
-  // Leaves out a value that the key had already.
+  // Returns a harmful value that the rollout introduces, or an empty string. Ignores a value that
+  // the key already had.
   std::string HarmfulValueOf(const RolloutRecord& rollout) const {
     for (const auto& [key, value] : rollout.changes) {
       if (value.has_value() && IsHarmful(*value) && value != timeline_.ValueAt(key, rollout.id))
@@ -91,7 +92,8 @@ class RolloutChecker {
     return processes;
   }
 
-  // Another bad value may have left the applications crashed, hanging or rejecting.
+  // Returns whether another bad value may have left the applications crashed, hanging or rejecting
+  // updates.
   bool FollowsHarm(const RolloutRecord& rollout, const std::string& own) const {
     return std::ranges::any_of(world_.seen.harms, [&](const Harm& harm) {
       return harm.at <= rollout.ended_at && (harm.value != own || harm.at < rollout.proposed_at);
@@ -106,7 +108,7 @@ class RolloutChecker {
   void CheckRecord(const RolloutRecord& rollout) const {
     if (rollout.committed_revision == 0) return;
     for (const auto& [key, value] : rollout.changes) {
-      // A large value is shortened in another way as part of a proposal.
+      // A large value is abbreviated differently when it is part of a proposal.
       if (timeline_.ValueAt(key, rollout.committed_revision) == value || key.ends_with("large"))
         continue;
       Violate("G15/committed-change-is-missing",
@@ -174,13 +176,14 @@ class RolloutChecker {
     }
   }
 
-  // A rollout that the operator has cut short has not failed. A part of a failed change is another
-  // change, because nobody knows which of the keys did the harm.
+  // Checks that a failed change does not keep harming processes when it is proposed again. A
+  // rollout that the operator has halted does not count as failed. A part of a failed change counts
+  // as a different change, because it is unknown which key did the harm.
   void CheckRepeatedHarm() const {
     std::map<decltype(RolloutRecord::changes), std::set<int>> harmed_by_change;
     for (const auto& [id, rollout] : rollouts_) {
       const std::string value = HarmfulValueOf(rollout);
-      // Members that restart forget the mirrors that have gone silent.
+      // Members that restart forget which mirrors have become unreachable.
       if (value.empty() || HasCommand(rollout, {Command::Kind::kHalt}) ||
           !world_.IsHealthy(rollout.proposed_at, rollout.ended_at))
         continue;
@@ -195,7 +198,8 @@ class RolloutChecker {
     }
   }
 
-  // A later proposal wants one of its keys to stay as it is.
+  // Returns whether a later proposal cancels this one, by asking that one of its keys keep its
+  // current value.
   bool IsTakenBack(const RolloutRecord& rollout) const {
     for (const auto& [id, later] : rollouts_) {
       if (id <= rollout.id || later.proposed_at > rollout.ended_at) continue;
@@ -215,7 +219,7 @@ class RolloutChecker {
     if (rollout.end == End::kHalted && IsTakenBack(rollout)) return;
     if (rollout.outcome.starts_with("overruled") && HasCommand(rollout, {Command::Kind::kHurry}))
       return;
-    // G6 comes first: a change for a fail-closed mirror has to be pushed.
+    // G6 takes precedence: a change for a fail-closed mirror must be pushed.
     const bool has_gateway =
         std::ranges::count(world_.services, Service::Kind::kGateway, &Service::kind) > 0;
     if (has_gateway && rollout.outcome.find("as credentials") != std::string::npos) return;
@@ -234,7 +238,8 @@ class RolloutChecker {
     if (world_.settings.poison == Poison::kHang && FollowsHarm(rollout, "") &&
         SteadyReadAfter(rollout.proposed_at) > rollout.ended_at)
       return;
-    // A bad value that the key had when it was proposed again has been reverted since.
+    // The proposal may repeat a bad value that the key had at that time, and that has been reverted
+    // since.
     const bool repeats_harm = std::ranges::any_of(
         rollout.changes, [](const auto& change) { return IsHarmful(change.second.value_or("")); });
     if (repeats_harm && rollout.outcome.starts_with("the same change has failed")) return;
@@ -250,7 +255,8 @@ class RolloutChecker {
             rollout.end == End::kHalted ? "halted" : "reverted", rollout.outcome);
   }
 
-  // A crash leaves a quarantine behind, so it counts however long ago it was.
+  // Returns the violation to report if this harmless rollout was stopped. A crash leaves a
+  // quarantine behind, so it counts however long ago it was.
   std::string_view ViolationIfStopped(const RolloutRecord& rollout) const {
     if (FollowsHarm(rollout, "")) return "G10/earlier-harm-stops-change";
     if (CountIncidents(rollout, Incident::Kind::kFailedJob) > 0)
@@ -260,7 +266,7 @@ class RolloutChecker {
     return MeetsIncident(rollout) ? "G10/restarts-stop-change" : "G10/harmless-change-fails";
   }
 
-  // A change that replaces every harmful value has to get through.
+  // A change that replaces every harmful value must be able to roll out.
   static void CheckRepair(const RolloutRecord& rollout, const Values& values) {
     if (std::ranges::all_of(values, [&](const auto& entry) {
           return !IsHarmful(entry.second) || rollout.changes.contains(entry.first);
@@ -290,7 +296,7 @@ class RolloutChecker {
             SecondsText(halt.ended), rollout.id);
   }
 
-  // At some time during the command, the keys were as it wished.
+  // Checks that the keys had the desired values at some time during the command.
   void CheckResult(const Command& command) const {
     const Moment until =
         world_.IsHealthy(command.began, command.ended) ? command.ended + kWatchLag : kNever;
@@ -320,7 +326,7 @@ class RolloutChecker {
     }
   }
 
-  // Nothing that was proposed before the command changes its keys afterwards.
+  // Checks that nothing that was proposed before the command changes its keys afterwards.
   void CheckLastWord(const Command& command) const {
     for (const auto& [id, rollout] : rollouts_) {
       if (rollout.proposed_at >= command.began || rollout.committed_revision == 0) continue;

@@ -33,7 +33,8 @@ RolloutRecord& RecordOf(Records& records, int64_t id, Moment seen_at) {
   return record;
 }
 
-// A record that the next one replaces, or that is deleted, has ended too.
+// Adds the rollout states that the versions of one key hold. A rollout has also ended if the next
+// one replaces its record, or if the record is deleted.
 void AddStates(Records& records, const std::vector<Version>& versions) {
   RolloutRecord* before = nullptr;
   for (const Version& version : versions) {
@@ -63,7 +64,7 @@ void AddStates(Records& records, const std::vector<Version>& versions) {
 
 Records RolloutsIn(const Timeline& timeline) {
   Records records;
-  // The waiting ones first, because the record of a rollout that has started is the newer one.
+  // Waiting rollouts come first, because the record of a rollout that has started is the newer one.
   for (const std::string_view kind : {"holdfast/waiting/", "holdfast/rollouts/"}) {
     for (const auto& [key, versions] : timeline.keys()) {
       if (key.starts_with(kind)) AddStates(records, versions);

@@ -1,4 +1,5 @@
-// The rollouts of a store, as any client can read them from its keys (Rollout R1).
+// Reconstructs the staged rollouts of a store for the checkers, from the reserved keys that any
+// client can read (Rollout R1).
 #pragma once
 
 #include <cstdint>
@@ -9,6 +10,8 @@
 
 namespace holdfast::simulation {
 
+// One proposed change and the outcome of its rollout. A revision is 0 if the change was not
+// committed or not reverted.
 struct RolloutRecord {
   enum class End { kNone, kCommitted, kHalted, kReverted, kDropped };
 
@@ -22,6 +25,7 @@ struct RolloutRecord {
   int64_t reverted_revision = 0;
 };
 
+// Returns all rollouts in the timeline, by id.
 std::map<int64_t, RolloutRecord> RolloutsIn(const Timeline& timeline);
 
 }  // namespace holdfast::simulation

@@ -1,5 +1,6 @@
-// Operators vote for requests to recover the root password. Only a majority of the members may
-// recover it, for one request that is newer than root's password (G6).
+// A step in which operators vote for requests to recover the root password. The password may be
+// recovered only by a majority of the members, and only for one request that is newer than root's
+// current password (G6).
 #include <array>
 #include <fstream>
 #include <set>
@@ -17,7 +18,7 @@ const State kRootRecovered("a majority recovers the root password");
 }  // namespace
 
 void RecoverRootPassword(World& world, Dice dice) {
-  // Everybody logs in as root, and has to log in again.
+  // This counts as a fault, because all clients log in as root and must log in again.
   const Periods::Scope fault(world.faults);
   const Turn turn(world.recovering);
   world.ends_tokens = true;

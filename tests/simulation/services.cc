@@ -1,7 +1,9 @@
-// Programs with a mirror, what happens to them, and the checks that they can make as they read.
+// Steps that run services with a mirror and disturb them, and the checks that those services make
+// as they read.
 //
-// An application uses /config/app/, and the run's kind of bad value harms it. An idle service and a
-// short job mirror the same prefix without using it. A gateway mirrors credentials, fail-closed.
+// There are four kinds of service. An application uses /config/app/, and the run's kind of bad
+// value harms it. An idle service and a short job mirror the same prefix without using it. A
+// gateway mirrors credentials with a fail-closed policy.
 #include <unistd.h>
 
 #include <algorithm>
@@ -20,18 +22,20 @@ namespace {
 constexpr absl::Duration kRequestInterval = absl::Milliseconds(250);
 // Reads that show nothing new are recorded only this often.
 constexpr absl::Duration kRecordInterval = absl::Seconds(2);
-// For how long after its last error a service keeps calling MarkBad.
+// A service keeps calling MarkBad for this long after its last error.
 constexpr absl::Duration kErrorMemory = absl::Seconds(5);
 constexpr absl::Duration kHeartbeatWithin = absl::Seconds(2);
 constexpr absl::Duration kHangNoticedAfter = absl::Seconds(60);
 constexpr absl::Duration kTrialAgeMax = absl::Seconds(75);
 constexpr absl::Duration kGatewayAgeMax = absl::Seconds(15);
-// The library waits this long for its farewell to leave, but not while another client is open.
+// The library waits this long to send its farewell, which reports an orderly exit. It does not wait
+// while another client is open.
 constexpr absl::Duration kFarewellTime = absl::Milliseconds(250);
-// The manual says that a rollout takes a younger process for a short job.
+// The manual says that a rollout treats a process that is younger than this as a short job.
 constexpr absl::Duration kShortJobMax = absl::Seconds(10);
 constexpr int kCacheFiles = 3;
-// A quarantined value is tried again after a minute, and when a change that came with it has gone.
+// A quarantined value is tried again after a minute, and also when a change that arrived with it
+// has been removed.
 constexpr absl::Duration kRetryAfter = absl::Seconds(55);
 constexpr int kRetriesMax = 3;
 constexpr int kCrashed = 134;
@@ -59,7 +63,7 @@ class ServiceProcess {
       service_.kind == Service::Kind::kGateway ? CheckCredential() : ReadConfiguration();
     }
     if (service_.order == Service::Order::kExitWithoutClose) {
-      // What exit(0) does. The real one would end all simulated processes.
+      // This imitates exit(0). The real call would end all simulated processes.
       internal::PrepareOrderlyExit();
       _exit(0);
     }
@@ -83,7 +87,7 @@ class ServiceProcess {
       const Policy closed = Policy::FailClosedAfter(kGatewayAgeMax, least_proof_);
       options.prefixes.push_back({kCredentials, Policy(closed).Validate(std::bind_front(
                                                     &ServiceProcess::Validate, this))});
-      // It has come too late for `rule set` to refuse the prefix.
+      // The gateway has started too late for `rule set` to reject the prefix.
       if (world_.is_staged) options.prefixes.push_back({kAppConfig, closed});
       return options;
     }
@@ -168,7 +172,8 @@ class ServiceProcess {
       UseConfiguration(reading);
   }
 
-  // A trial may show only what its rollout proposes.
+  // Marks the keys of the read that come from a trial. A trial may show only what its rollout
+  // proposes.
   void MarkTrial(const Mirror& mirror, Reading& reading) const {
     kTrialServed.Reach();
     world_.seen.trials.emplace(mirror.status().trial, Now());
@@ -195,7 +200,8 @@ class ServiceProcess {
     }
   }
 
-  // G5. Within one process and one store, only MarkBad is a reason to go back.
+  // Checks the read against the previous one. Within one process and one store, only MarkBad may
+  // make a mirror return to older data (G5).
   void CheckDirection(const Reading& reading) const {
     // After a full sync, an approval also covers the later changes that were compacted with it.
     const bool may_be_approved = world_.has_approved && world_.compactions.Overlap(-kNever, Now());
@@ -219,7 +225,8 @@ class ServiceProcess {
       if (!marked_bad_.contains(value) ||
           (previous_->values.contains(key) && previous_->values.at(key) == value))
         continue;
-      // A mark does not overrule the operator's rollback, so the mirror goes back to that.
+      // MarkBad does not override the operator's rollback, so the mirror may return to the
+      // rollback's data.
       const Version* const version = world_.cluster.store().timeline.Find(key, reading.revision);
       const auto has_written_it = [version](const Command& command) {
         return command.kind == Command::Kind::kRollback && version != nullptr &&
@@ -232,7 +239,8 @@ class ServiceProcess {
     }
   }
 
-  // A mirror that had to sync in full does not know which of the changes were pushed.
+  // Checks that the mirror has not gone back past a push. A mirror that needed a full sync is
+  // exempt, because it does not know which changes were pushed.
   void CheckPushesStay(const Reading& reading) const {
     if (client_->mirror(kConfig)->status().loads > loads_at_first_read_) return;
     for (const Command& command : world_.seen.commands) {
@@ -273,15 +281,15 @@ class ServiceProcess {
     const absl::Duration served_well =
         harmed_by_.empty() ? Now() - began_ - kRecordInterval : absl::ZeroDuration();
     service_.has_data = service_.has_data || served_well > absl::ZeroDuration();
-    // No data passes its probation beneath an override.
+    // No data passes its probation while an override is active.
     const absl::Duration proven = std::min(served_well, Now() - service_.override_cleared_at);
     service_.has_good_data = service_.has_good_data || (proven > world_.settings.probation &&
                                                         Now() < service_.overridden_since);
     if (Now() < errors_until_) client_->mirror(kConfig)->MarkBad("many requests fail");
   }
 
-  // The next process has to quarantine the value, unless there is no other data to serve. Before
-  // any data has passed its probation, it may try each of its cache files.
+  // After a crash, the next process must quarantine the value, unless there is no other data to
+  // serve. Before any data has passed its probation, it may try each of its cache files.
   void CheckCrashLoop(const std::string& key, const Reading& reading) const {
     const std::string& value = reading.values.at(key);
     const Version* const version = world_.cluster.store().timeline.Find(key, reading.revision);
@@ -290,7 +298,7 @@ class ServiceProcess {
     crashes.push_back(Now());
     const auto recent =
         std::ranges::count_if(crashes, [](Moment at) { return Now() - at < kRetryAfter; });
-    // The first crash on a decision does not count.
+    // The first crash on a push, a revert or a rollback does not count.
     const bool may_be_decided = world_.has_restored_deleted_keys ||
                                 std::ranges::any_of(world_.seen.commands, [](const Command& one) {
                                   return one.IsPush() || one.kind == Command::Kind::kRollback ||
@@ -376,7 +384,8 @@ void StartService(World& world, Service::Kind kind, std::string_view stem, Dice 
   });
 }
 
-// Null if the chosen service is not running.
+// Picks a random service, records an incident for it, and returns it. Returns null if that service
+// is not running.
 Service* BeginIncident(World& world, Dice& dice, Incident::Kind kind, std::string_view what) {
   if (world.services.empty()) return nullptr;
   Service& service = world.services[dice.Below(world.services.size())];
@@ -386,8 +395,8 @@ Service* BeginIncident(World& world, Dice& dice, Incident::Kind kind, std::strin
   return &service;
 }
 
-// What it means if this service does not get the store's harmless data. Empty: it has crashed
-// twice, and a long quarantine is right.
+// Returns the violation to report if this service does not receive the store's harmless data.
+// Returns an empty string if it has crashed twice, so that a long quarantine is correct.
 std::string_view ViolationIfBehind(const World& world, const Service& service) {
   const auto count = [&](Incident::Kind kind) {
     return std::ranges::count_if(world.seen.incidents, [&](const Incident& incident) {
@@ -396,7 +405,7 @@ std::string_view ViolationIfBehind(const World& world, const Service& service) {
   };
   if (service.kind == Service::Kind::kGateway) return "G13/mirror-stays-behind";
   if (count(Incident::Kind::kAccident) + std::ssize(service.harmed_by) > 1) return "";
-  // Its mirror has gone on, and has taken the repair for the cause when the process was killed.
+  // Its mirror kept updating during the hang, and quarantined the fix when the process was killed.
   if (!service.harmed_by.empty() && world.settings.poison == Poison::kHang)
     return "G9/hanging-service-passes";
   if (count(Incident::Kind::kAccident) == 1) return "G10/one-accident-quarantines-for-long";
@@ -436,7 +445,7 @@ void RebootService(World& world, Dice dice) {
       BeginIncident(world, dice, Incident::Kind::kAccident, "cuts the power of");
   if (service == nullptr) return;
   CutPower(service->host);
-  // The manual admits that a power cut loses a mirror's newest changes and its probation record.
+  // The manual documents that a power cut loses a mirror's newest changes and its probation record.
   service->crashes.clear();
   service->has_good_data = false;
   service->revision_served = 0;
@@ -451,7 +460,7 @@ void ExitWithoutClose(World& world, Dice dice) {
   }
 }
 
-// Its mirror moves to another member, which is no reason for anything to go wrong.
+// The service's mirror moves to another member, which must not cause any failure.
 void ResetServiceConnections(World& world, Dice dice) {
   if (world.services.empty()) return;
   const Host* const host = world.services[dice.Below(world.services.size())].host;
@@ -489,7 +498,7 @@ void SettleServices(World& world) {
              last->values == timeline.ValuesAt(last->range, timeline.last());
     };
     const std::string_view violation = ViolationIfBehind(world, service);
-    // Each try that CheckCrashLoop allows takes a minute if the service hangs.
+    // Each attempt that CheckCrashLoop allows takes a minute if the service hangs.
     const bool hangs = world.settings.poison == Poison::kHang && !service.harmed_by.empty();
     const Moment give_up = began + kRecoveryTime + kHangNoticedAfter * (hangs ? kCacheFiles : 0);
     while (!violation.empty() && !is_current() && Now() < give_up) Sleep(absl::Seconds(1));

@@ -1,4 +1,5 @@
-// Compaction, and the checker of the members' disk use (G14).
+// Steps that compact the history and rewrite a large value, and the checker of the members' disk
+// use (G14).
 #include <filesystem>
 
 #include "tests/simulation/data_clients.h"
@@ -10,7 +11,7 @@ namespace {
 constexpr size_t kLargeValueBytes = size_t{400} << 10;
 constexpr int kRewrites = 30;
 constexpr int kRewritesPerCompaction = 4;
-// For the live keys, RocksDB's own files, and the segment that is being written.
+// The allowance for the live keys, RocksDB's own files, and the segment that is being written.
 constexpr uint64_t kOverheadBytes = uint64_t{5} << 20;
 // While there is space, the default compaction keeps 15 minutes, and runs once a minute.
 constexpr absl::Duration kRecentHistoryTime = absl::Minutes(17);
@@ -45,7 +46,7 @@ void RewriteLargeValue(World& world, Dice dice) {
   const bool compacts = dice.OneIn(2);
   Tell("writes {} KiB to one key, {} times", kLargeValueBytes >> 10, kRewrites);
   world.rewrote_large_value = true;
-  // Only the default compaction looks at the size of the history.
+  // Only the default compaction takes the size of the history into account.
   const bool grows = !compacts && world.settings.compacts_by_time;
   world.may_lack_space = world.may_lack_space || (grows && world.settings.small_quota);
   const std::vector<Endpoint> endpoints = OpenEndpoints(world, world.RootUser());
@@ -53,7 +54,7 @@ void RewriteLargeValue(World& world, Dice dice) {
   put.set_key("/large");
   std::string& value = *put.mutable_value();
   for (int i = 1; i <= kRewrites; ++i) {
-    // Random bytes, so that nothing compresses them.
+    // The value consists of random bytes, so that it does not compress.
     for (value = world.NewValue("large") + "."; value.size() < kLargeValueBytes;) {
       const uint64_t word = dice.Next();
       value.append(reinterpret_cast<const char*>(&word), sizeof(word));

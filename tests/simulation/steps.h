@@ -1,4 +1,7 @@
-// The steps that a plan is made of (plan.h), and what ends a run.
+// The steps that the plan of a simulation run is made of (plan.h), and the functions that prepare,
+// end and check a run. Each step runs on its own simulated thread, and takes all random choices
+// from `dice`. The names of the steps appear in the output of a run. Ids such as G13 refer to
+// docs/reference/guarantees.md.
 #pragma once
 
 #include "tests/simulation/dice.h"
@@ -7,7 +10,7 @@ namespace holdfast::simulation {
 
 struct World;
 
-// faults.cc
+// faults.cc: faults of members, their machines and the network.
 void KillMember(World& world, Dice dice);
 void RestartMember(World& world, Dice dice);
 void PauseMember(World& world, Dice dice);
@@ -22,7 +25,7 @@ void StallDisk(World& world, Dice dice);
 void FillDisk(World& world, Dice dice);
 void SetClockWrong(World& world, Dice dice);
 
-// recovery.cc
+// recovery.cc: membership changes and the operator's recovery procedures.
 void MoveLeader(World& world, Dice dice);
 void LoseDisk(World& world, Dice dice);
 void DamageDisk(World& world, Dice dice);
@@ -30,65 +33,67 @@ void ReplaceMachine(World& world, Dice dice);
 void AddAndRemoveMember(World& world, Dice dice);
 void ForceNewCluster(World& world, Dice dice);
 void RestoreBackup(World& world, Dice dice);
+// Reverts the members' disks to earlier snapshots, sometimes except for one member.
 void RevertDisks(World& world, Dice dice);
 
-// data_clients.cc
+// data_clients.cc: clients that write and read ordinary keys.
 void StartLibraryClient(World& world, Dice dice);
 void StartEtcdClient(World& world, Dice dice);
 void WriteBurst(World& world, Dice dice);
 
-// write_sessions.cc
+// write_sessions.cc: a client that repeats and clones the requests of a write session.
 void StartSessionClient(World& world, Dice dice);
 
-// busy_mirror.cc
+// busy_mirror.cc: a mirror of constantly changing keys, with a slow validator.
 void StartBusyMirror(World& world, Dice dice);
 
-// guards.cc
+// guards.cc: large changes and approvals under one prefix, which test a mirror's guards.
 void EditTable(World& world, Dice dice);
 
-// watchers.cc
+// watchers.cc: a plain etcd client that watches a member or the agent.
 void StartWatcher(World& world, Dice dice);
 
-// bulk.cc
+// bulk.cc: more writes than the readers of a prefix can receive.
 void OverwhelmReaders(World& world, Dice dice);
 
-// lifetimes.cc
+// lifetimes.cc: clients that write keys with a lease or an expiry.
 void StartLeaseHolder(World& world, Dice dice);
 void StartExpiringWriter(World& world, Dice dice);
 
-// space.cc
+// space.cc: compaction and disk use.
 void CompactHistory(World& world, Dice dice);
 void RewriteLargeValue(World& world, Dice dice);
 
-// probes.cc
+// probes.cc: checks of the members' readiness and of the services' disk caches.
 void StartHealthProbe(World& world, Dice dice);
 void InspectCaches(World& world, Dice dice);
 
-// guest.cc
+// guest.cc: clients of the user `guest`, whose access the operator grants and revokes.
 void StartGuest(World& world, Dice dice);
 void StartGuestMirror(World& world, Dice dice);
 
-// root_recovery.cc
+// root_recovery.cc: votes to reset root's password.
 void RecoverRootPassword(World& world, Dice dice);
 
-// access.cc
+// access.cc: the operator revokes permissions, tokens and credentials.
 void ChangeAccessBehindMember(World& world, Dice dice);
 void RevokeGuestInOutage(World& world, Dice dice);
 void EndTokens(World& world, Dice dice);
 void RevokeGuest(World& world, Dice dice);
 void ChangeCredential(World& world, Dice dice);
 
-// agents.cc
+// agents.cc: the agent and its service manager.
 void StartAgent(World& world, Dice dice);
 void RestartAgent(World& world, Dice dice);
 
-// worker.cc
+// worker.cc: a client that keeps login sessions in Workers KV.
 void StartWorker(World& world, Dice dice);
 
-// services.cc
+// services.cc: services with a mirror, and what happens to them.
 void StartApplication(World& world, Dice dice);
 void StartIdleService(World& world, Dice dice);
 void StartFailingJob(World& world, Dice dice);
+// Starts a service that mirrors credentials with a fail-closed policy.
 void StartGateway(World& world, Dice dice);
 void RestartService(World& world, Dice dice);
 void KillService(World& world, Dice dice);
@@ -97,7 +102,8 @@ void ExitWithoutClose(World& world, Dice dice);
 void ResetServiceConnections(World& world, Dice dice);
 void OverrideValue(World& world, Dice dice);
 
-// changes.cc
+// changes.cc: the operator changes the configuration. ChangeWell writes a harmless value, and
+// ChangeBadly a harmful one.
 void ChangeWell(World& world, Dice dice);
 void ChangeBadly(World& world, Dice dice);
 void DeleteEverything(World& world, Dice dice);
@@ -105,16 +111,18 @@ void GrowAndApprove(World& world, Dice dice);
 void ProposeGrowth(World& world, Dice dice);
 void ChangeBeforeOutage(World& world, Dice dice);
 void ChangeUnstagedKey(World& world, Dice dice);
+// Makes a harmless change, and reverts it soon afterwards.
 void ChangeMind(World& world, Dice dice);
 void HaltRollout(World& world, Dice dice);
+// Runs `rollout next` or `rollout push`.
 void HurryRollout(World& world, Dice dice);
 
-// Before the steps.
+// These run before the steps.
 void SetUpConfiguration(World& world);
 void SetUpAccess(World& world);
 
-// After the steps, in this order. The operator repairs what the manual says needs an operator, and
-// these wait until everything has recovered (G13).
+// These run after the steps, in this order. They do the repairs that the manual leaves to an
+// operator, and wait until everything has recovered (G13).
 void SettleCluster(World& world);
 void SettleConfiguration(World& world);
 void SettleServices(World& world);
@@ -123,7 +131,7 @@ void SettleLifetimes(World& world);
 void SettleSpace(World& world);
 void CompareMembers(World& world);
 
-// The checkers of the whole run.
+// These run last, and check the records of the whole run.
 void CheckReadings(const World& world);
 void CheckWritings(const World& world);
 void CheckWatches(const World& world);

@@ -1,4 +1,5 @@
-// The checkers' model of one store: every version of every key, as watches have shown them.
+// The checkers' model of one history of the store: every version of every key, as watches have
+// delivered them.
 #pragma once
 
 #include <cstdint>
@@ -14,18 +15,20 @@ namespace holdfast::simulation {
 
 using Values = std::map<std::string, std::string>;
 
-// Shortens a large value to its beginning and a hash. Everything that is recorded goes through it.
+// Shortens a large value to its beginning, its size and a hash. Returns a small value unchanged.
+// Every value that the simulation records goes through this function.
 std::string Brief(std::string_view value);
 
+// One version of a key.
 struct Version {
   int64_t revision = 0;
-  std::optional<std::string> value;  // Absent: the key was deleted.
+  std::optional<std::string> value;  // Absent if the key was deleted.
   int64_t created = 0;
   int64_t count = 0;  // etcd's `version`.
   int64_t expires = 0;
-  // When a caller first saw it. It was committed no later than that.
+  // When a client first saw the version. It was committed no later than that.
   absl::Duration seen_at;
-  // It comes from a full read, and was not seen as an event.
+  // Whether the version comes from a read of all keys, and was not seen as an event.
   bool loaded = false;
 
   bool SameAs(const Version& other) const {
@@ -34,43 +37,48 @@ struct Version {
   }
 };
 
-// All changes of one revision, or all keys of a full read.
+// All changes of one revision, or the result of a read of all keys.
 using Versions = std::map<std::string, Version>;
 
+// The recorded history of one store. It has gaps where a watch had to continue from a read of all
+// keys, for example after a compaction.
 class Timeline {
  public:
-  // Takes the events of the next revision, or compares them with those that it has. Returns what
-  // contradicts the earlier ones, or nothing.
+  // Adds the events of the next revision, or compares those of an earlier revision with the
+  // recorded ones. Returns a description of any contradiction, or an empty string.
   std::string Add(int64_t revision, const Versions& events);
-  // Continues from a full read. The revisions that it skips stay unknown.
+  // Continues the timeline from a read of all keys at `revision`. The skipped revisions stay
+  // unknown.
   void Load(int64_t revision, const Versions& all, absl::Duration now);
 
   int64_t last() const { return last_; }
   bool Knows(int64_t revision) const { return revision == 1 || revisions_.contains(revision); }
-  // Whether the store may have had this revision, which a full read has skipped.
+  // Returns whether the store may have had this revision although Load has skipped it.
   bool InGap(int64_t revision) const;
-  // The same for any revision after `from`, up to `to`.
+  // Returns whether InGap holds for any revision after `from`, up to `to`.
   bool HasGapIn(int64_t from, int64_t to) const;
   bool HasGaps() const { return static_cast<int64_t>(revisions_.size()) != last_ - 1; }
-  // Whether it has the events of all revisions after `from`, up to `to`.
+  // Returns whether the timeline has the events of all revisions after `from`, up to `to`.
   bool HasEvents(int64_t from, int64_t to) const;
-  // The newest revision that was seen by then.
+  // Returns the newest revision that was seen by that time.
   int64_t RevisionAt(absl::Duration time) const;
 
   const std::map<std::string, std::vector<Version>>& keys() const { return keys_; }
   const std::vector<Version>& VersionsOf(const std::string& key) const;
-  // The version in force, which may be a deletion. Null if the key had never existed.
+  // Returns the key's version at that revision, which may be a deletion. Returns null if the key
+  // had never existed by then.
   const Version* Find(const std::string& key, int64_t revision) const;
   std::optional<std::string> ValueAt(const std::string& key, int64_t revision) const;
-  // A range is one key, or every key with that prefix if it ends with a slash or is empty.
+  // Returns the keys and values of `range` at that revision. A range is a prefix if it ends with a
+  // slash or is empty, and otherwise a single key.
   Values ValuesAt(const std::string& range, int64_t revision) const;
-  // The first change in the range after that revision. Null if there is none.
+  // Returns the first change in the range after that revision, or null if there is none.
   const Version* NextChange(const std::string& range, int64_t revision) const;
 
  private:
   struct Revision {
     absl::Duration seen_at;
-    size_t events = 0;  // 0: it was loaded.
+    size_t events = 0;  // 0 if the revision comes from Load.
   };
 
   template <class Visit>

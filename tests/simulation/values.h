@@ -1,4 +1,5 @@
-// The values of /config/. A value's first word says what it does to an application.
+// The configuration values that the simulation writes under /config/. The first word of a value
+// decides whether it harms the applications that read it.
 #pragma once
 
 #include <string>
@@ -11,7 +12,7 @@ namespace holdfast::simulation {
 
 inline constexpr char kLargeKey[] = "/config/large/value";
 
-// Of the rule of the staged prefix.
+// The duration of each step of a rollout, as set in the rule of the staged prefix.
 inline constexpr absl::Duration kStepTime = absl::Seconds(5);
 
 inline std::string_view HarmfulLabel(Poison poison) {
@@ -21,7 +22,7 @@ inline bool IsHarmful(std::string_view value) {
   return value.starts_with("bad") || value.starts_with("invalid");
 }
 
-// For the story.
+// Returns the values on one line, for the run's story.
 inline std::string Summary(const Values& values) {
   std::string text;
   for (const auto& [key, value] : values) text += (text.empty() ? "" : " ") + value;

@@ -1,4 +1,4 @@
-// Plain etcd clients that watch, at a member or at the agent (G3).
+// Plain etcd clients that watch a member or the agent (G3).
 #include <algorithm>
 #include <utility>
 
@@ -15,7 +15,7 @@ constexpr absl::Duration kDeliveryTime = absl::Seconds(3);
 const State kWatchCompacted("a watch is refused as compacted");
 const State kAgentWatchDelivers("the agent delivers a watch event");
 
-// Returns false if the watch was cancelled.
+// Records a watch response. Returns false if the watch was cancelled.
 bool TakeResponse(const etcdserverpb::WatchResponse& response, Watching& watching) {
   if (response.canceled()) return false;
   if (response.created() && watching.after_revision == 0) {
@@ -104,7 +104,8 @@ void StartWatcher(World& world, Dice dice) {
                                   : own.Pick<std::string>({kData, kFreeConfig, kFreeConfig});
     int64_t after = 0;
     for (int store = 0; !world.settling; Sleep(own.Seconds(0.1, 5))) {
-      // The manual has etcd clients restarted after a recovery, because their revisions are void.
+      // The manual says to restart etcd clients after a recovery, because their revisions are no
+      // longer valid.
       if (std::exchange(store, world.cluster.store().number) != store || world.recovering)
         after = 0;
       if (after > 1 && own.OneIn(4))

@@ -1,5 +1,5 @@
-// A Worker that keeps login sessions in Workers KV, through the agent and through members. A logout
-// has to arrive (G6), and an expired session must not be served as fresh (G7).
+// A client that keeps login sessions in Workers KV, through the agent and through members. A logout
+// must take effect (G6), and an expired session must not be served as fresh (G7).
 #include <utility>
 
 #include "absl/strings/escaping.h"
@@ -11,9 +11,9 @@
 namespace holdfast::simulation {
 namespace {
 
-// Above the size from which the growth guard applies.
+// This is above the size from which the growth guard applies.
 constexpr size_t kLargeSessionBytes = 6000;
-// Expiry times are whole seconds, by clocks that were read over the network.
+// Expiry times are whole seconds, and depend on clocks that were read over the network.
 constexpr absl::Duration kExpirySlack = absl::Seconds(2);
 
 const State kSessionFromMirror("the agent serves a Workers KV key from its mirror");
@@ -30,7 +30,7 @@ class Worker {
 
   void Run() {
     const std::string record = fmt::format(R"({{"title": "sessions", "prefix": "{}"}})", kSessions);
-    // 400 means that an earlier try has created it.
+    // Status 400 means that an earlier attempt has created the namespace.
     for (int status = 0; status != 200 && status != 400; Sleep(absl::Seconds(1))) {
       status = CallHttp(MemberAddress(), "POST /client/v4/accounts/any/storage/kv/namespaces",
                         login_ + "Content-Type: application/json\r\n", record)
@@ -55,7 +55,7 @@ class Worker {
   std::string MemberAddress() { return dice_.Pick(world_.cluster.Members())->Address(); }
   std::string AgentAddress() const { return LoopbackFor(ThisProcess(), kAgentPort); }
 
-  // With the etcd API, because Workers KV allows no TTL below a minute.
+  // Uses the etcd API, because Workers KV allows no TTL below a minute.
   void WriteExpiring(const std::string& key) {
     etcdserverpb::PutRequest put;
     put.set_key(kSessions + key);

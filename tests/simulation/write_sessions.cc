@@ -1,6 +1,6 @@
-// A client that speaks the protocol of write sessions itself, as if its network delivered old
-// requests again and its virtual machine were cloned. No write may take effect twice, and the
-// response to a request id never changes (G1, docs/internals/write-sessions.md).
+// A client that implements the protocol of write sessions itself. It behaves as if its network
+// delivered old requests again and its virtual machine were cloned. No write may take effect twice,
+// and the response to a request id must never change (G1, docs/internals/write-sessions.md).
 #include <algorithm>
 
 #include "tests/simulation/data_clients.h"
@@ -9,7 +9,7 @@
 namespace holdfast::simulation {
 namespace {
 
-// Less than the shortest --session-ttl of a run.
+// This is less than the shortest --session-ttl of a run.
 constexpr absl::Duration kSessionLifeMin = absl::Seconds(50);
 constexpr size_t kRequestsRepeated = 10;
 
@@ -22,7 +22,7 @@ class SessionClient {
   SessionClient(World& world, Dice dice) : world_(world), dice_(dice) {}
 
   void Run() {
-    // Some clients are waiting for one response, and send only that request again.
+    // Some clients keep waiting for one response, and only repeat that request.
     const bool only_repeats = dice_.OneIn(4);
     for (; !world_.settling; Sleep(dice_.Seconds(0, 0.6))) {
       const Store& store = world_.cluster.store();
@@ -137,7 +137,8 @@ class SessionClient {
     }
   }
 
-  // The clone uses the same number for another write, and acknowledges all before it.
+  // Sends a different write with the same sequence number, and acknowledges all earlier ones, as a
+  // cloned client would.
   void SendAsClone(const Request& original) {
     if (!original.response.has_value()) return;
     const Request clone = MakeRequest(original.sequence, original.sequence);

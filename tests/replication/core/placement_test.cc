@@ -1,5 +1,5 @@
-// Where the leader goes (docs/internals/placement.md): real cores and placement drivers at three
-// sites, in virtual time.
+// Tests leader placement (docs/internals/placement.md) with real Raft cores and placement drivers
+// at three sites, in virtual time.
 #include "replication/placement.h"
 
 #include <gtest/gtest.h>
@@ -18,8 +18,9 @@ namespace {
 constexpr uint64_t kA = 1, kB = 2, kC = 3;
 constexpr int64_t kNsPerMs = 1'000'000;
 
-// Time moves in ticks of 5 ms. Links behave like TCP: a lost packet is sent again after 200 ms and
-// a round trip, and everything behind it waits.
+// Three members at different sites, and the network between them. Time moves in ticks of 5 ms.
+// Connections behave like TCP: a lost packet is sent again after 200 ms plus a round trip, and all
+// later packets wait for it.
 class Sites {
  public:
   static constexpr int64_t kTickMs = 5;
@@ -53,7 +54,7 @@ class Sites {
     Run(1);
   }
 
-  // Returns the leader afterwards.
+  // Runs the cluster for this time, and returns the id of the leader afterwards, or 0.
   uint64_t Run(int64_t seconds) {
     for (const int64_t end = now_ms_ + seconds * 1000; now_ms_ < end; now_ms_ += kTickMs) {
       while (!network_.empty() && network_.begin()->first <= now_ms_) {
@@ -206,7 +207,7 @@ TEST(Placement, AVoterThatLagsDoesNotGetLeadership) {
   EXPECT_EQ(sites.Run(60), kA);
 }
 
-// As under an overload that makes whichever member leads the slowest.
+// This models an overload, in which the leader is always the slowest member.
 TEST(Placement, ThePauseDoublesAcrossLeadersWhileMovesRepeat) {
   Sites sites(kA);
   std::vector<int> moved_at;

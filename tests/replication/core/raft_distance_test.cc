@@ -1,4 +1,4 @@
-// Elections and probes between members whose answers take a long time.
+// Tests elections and replication between members with long round trips.
 #include <gtest/gtest.h>
 
 #include "member.h"
@@ -7,7 +7,7 @@ namespace holdfast::raft::test {
 namespace {
 
 Member PreCandidateOf(uint64_t id, uint64_t seed = 1, size_t voters = 3) {
-  CoreOptions options;  // The default timeouts.
+  CoreOptions options;  // Uses the default timeouts.
   options.id = NodeId(id);
   Member m(options, Past(MembersOf(voters)), seed);
   m->Campaign();
@@ -61,7 +61,7 @@ TEST(DistantElection, OfTwoPreCandidatesTheHigherIdGivesWay) {
   EXPECT_FALSE(GrantsPreVote(low, 2));
   EXPECT_EQ(low->role(), Role::kPreCandidate);
   EXPECT_TRUE(GrantsPreVote(high, 1));
-  high.Step(VoteReplyFrom(3, 1, false, true));  // Too late: it has given up this attempt.
+  high.Step(VoteReplyFrom(3, 1, false, true));  // Too late: `high` has abandoned its attempt.
   EXPECT_EQ(high->role(), Role::kFollower);
 }
 

@@ -1,4 +1,5 @@
-// A distant follower that forms a majority with the leader (Freshness T1 to T5).
+// Tests how a distant follower that forms a majority with the leader commits and reads in one round
+// trip (Freshness T1 to T5).
 #include <gtest/gtest.h>
 
 #include "member.h"
@@ -7,7 +8,8 @@
 namespace holdfast::raft::test {
 namespace {
 
-// Member 1 leads term 1, and all others have acknowledged its first entry.
+// Returns member 1 as the leader of term 1. All other members are distant, and have acknowledged
+// its first entry.
 Member DistantLeader(size_t voters = 3, size_t learners = 0) {
   Member leader(StoryOptions(1), Past(MembersOf(voters, learners)));
   leader.Lead();
@@ -20,7 +22,7 @@ Member DistantLeader(size_t voters = 3, size_t learners = 0) {
   return leader;
 }
 
-// The index that `sent` announces to the member, or 0.
+// Returns the highest index that the heartbeats in `sent` announce to member `to`, or 0.
 uint64_t Announced(const std::vector<Message>& sent, uint64_t to) {
   uint64_t index = 0;
   for (const Message& m : OfType(sent, MessageType::kHeartbeat)) {

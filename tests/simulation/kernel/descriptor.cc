@@ -1,4 +1,5 @@
-// The table of simulated descriptors, the calls that take any descriptor, eventfd, poll and epoll.
+// The table of simulated descriptors, the C library's functions that take any descriptor, and
+// eventfd, poll and epoll.
 #include "tests/simulation/kernel/descriptor.h"
 
 #include <fcntl.h>

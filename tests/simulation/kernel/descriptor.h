@@ -1,4 +1,5 @@
-// Descriptors that exist only in the simulation: sockets, eventfds and epoll instances.
+// File descriptors that exist only in the simulated operating system: sockets, eventfds and epoll
+// instances.
 #pragma once
 
 #include <sys/types.h>
@@ -12,17 +13,18 @@
 
 namespace holdfast::simulation::kernel {
 
-// Real files have the numbers below it.
+// The descriptors of real files are below this number.
 inline constexpr int kFirstSimulatedFd = 8192;
 
 struct EpollInterest;
 
-// Its methods return -1 and set errno, as system calls do. None of them waits.
+// The object behind a simulated file descriptor. On failure, its methods return -1 and set errno,
+// as system calls do. None of them waits.
 class Descriptor {
  public:
   virtual ~Descriptor() = default;
 
-  // The events of poll() and epoll, which have the same numbers.
+  // Returns the events that are ready, as a mask for poll() and epoll, which use the same bits.
   virtual uint32_t Ready() const { return 0; }
   virtual long Read(std::span<char> /*into*/, bool /*peek*/) { return Fail(EINVAL); }
   virtual long Write(std::span<const iovec> /*pieces*/) { return Fail(EINVAL); }
@@ -32,13 +34,15 @@ class Descriptor {
   // Wakes the threads that wait for one of these events.
   void Announce(uint32_t events);
 
+  // The registrations of this descriptor in epoll instances.
   std::vector<EpollInterest*> interests;
-  // The events that calls of poll() wait for, each under its key.
+  // For each waiting call of poll(), the key that wakes it and the events that it waits for.
   std::vector<std::pair<const void*, uint32_t>> polls;
 };
 
+// Adds the descriptor to the table of open ones, and returns its number.
 int AddDescriptor(std::shared_ptr<Descriptor> descriptor);
-// Null if it is not open, or is a real one.
+// Returns null if `fd` is not open, or belongs to a real file.
 Descriptor* FindDescriptor(int fd);
 
 }  // namespace holdfast::simulation::kernel

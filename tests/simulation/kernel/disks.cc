@@ -1,6 +1,6 @@
-// Disks. The files are real ones, in memory. What is simulated is the time of a sync, the free
-// space, and what a power cut loses: of each file, the later ones of its unsynced writes.
-// Creating, renaming, truncating and removing a file are durable at once.
+// Simulated disks. The files are real ones, in memory. The simulation adds the duration of a sync,
+// the free space, and the effect of a power cut, which loses the later ones of each file's unsynced
+// writes. Creating, renaming, truncating and removing a file are durable at once.
 #include <dirent.h>
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -27,7 +27,7 @@ constexpr uint64_t kDiskBytes = uint64_t{64} << 30;
 constexpr uint64_t kDiskBlockBytes = 4096;
 constexpr off_t kSectorBytes = 512;
 
-// The unsynced writes of one file, as what is needed to undo them.
+// The unsynced writes of one file, with the data that is needed to undo them.
 struct UnsyncedFile {
   struct Write {
     uint64_t number;
@@ -39,14 +39,14 @@ struct UnsyncedFile {
   ~UnsyncedFile() { Real(SYS_close, fd); }
 
   const Host* host = nullptr;
-  int fd = -1;  // Its own, which outlives the writer and can read.
+  int fd = -1;  // A separate descriptor, which outlives the writer and is open for reading too.
   std::vector<Write> writes;
 };
 
 struct Disks {
-  // The process of each real descriptor that came from open().
+  // The process that owns each real descriptor that came from open().
   std::vector<const Process*> owners = std::vector<const Process*>(kFirstSimulatedFd);
-  // Inode numbers differ between runs, so this is searched in the order of its entries instead.
+  // This is a vector and not a map, because the order of inode numbers differs between runs.
   std::vector<std::pair<ino_t, std::unique_ptr<UnsyncedFile>>> unsynced;
   uint64_t writes = 0;
 };
@@ -103,7 +103,7 @@ void MakeDurable(int fd, uint64_t last_write) {
   std::erase_if(file->writes, [&](const auto& write) { return write.number <= last_write; });
 }
 
-// Undoes the write from `kept` bytes on.
+// Undoes the write, except for its first `kept` bytes.
 void UndoWrite(const UnsyncedFile& file, const UnsyncedFile::Write& write, off_t kept) {
   const auto before = static_cast<off_t>(write.bytes_before.size());
   if (kept < before) {
@@ -128,7 +128,7 @@ int Extend(int fd, off_t end) {
   return Real(SYS_ftruncate, fd, end) == 0 ? 0 : errno;
 }
 
-// What the real kernel says in /proc differs between runs.
+// Redirects paths in /proc, whose real contents differ between runs.
 std::string SimulatedPath(const char* path) {
   const std::string_view name = path;
   if (!Simulating() || !name.starts_with("/proc/") || name.starts_with("/proc/self/cwd/"))
@@ -212,7 +212,7 @@ int openat(int directory, const char* path, int flags, ...) {
   return OpenFile(directory, path, flags, mode);
 }
 
-// The C library's version draws its names from the real clock.
+// The C library's version derives its file names from the real clock.
 int mkostemp(char* pattern, int flags) {
   constexpr size_t kRandomLetters = 6;
   char* const letters = pattern + std::strlen(pattern) - kRandomLetters;
@@ -226,7 +226,7 @@ FILE* fopen(const char* path, const char* mode) {
 }
 FILE* fopen64(const char* path, const char* mode) { return fopen(path, mode); }
 
-// These two close a descriptor without calling close().
+// These two functions close a descriptor without calling close().
 int fclose(FILE* file) {
   static auto* const original = Original<int(FILE*)>("fclose");
   Disown(fileno(file));

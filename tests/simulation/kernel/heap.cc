@@ -1,6 +1,6 @@
-// The allocator. Hash tables order their entries by address, so a run is repeatable only if its
-// addresses are, and the C library's allocator places its heap at random. Only one real thread runs
-// at a time, so there are no locks.
+// The simulation's memory allocator. Hash tables order their entries by address, so a run is
+// repeatable only if its addresses are, and the C library's allocator places its heap at random.
+// Only one real thread runs at a time, so there are no locks.
 #include <malloc.h>
 #include <sys/mman.h>
 
@@ -17,7 +17,7 @@ namespace {
 
 constexpr uintptr_t kHeapBegin = uintptr_t{0x2000} << 32;
 constexpr size_t kStartupHeapBytes = size_t{1} << 30;
-// A run that needs more has lost control of its memory. Killed processes never free theirs.
+// A run that needs more than this has runaway memory use. Killed processes never free their memory.
 constexpr size_t kRunHeapBytes = size_t{8} << 30;
 constexpr size_t kSmallBlockMax = 512;
 constexpr size_t kSizeClasses = 160;
@@ -25,7 +25,7 @@ constexpr size_t kSizeClasses = 160;
 struct alignas(16) BlockHeader {
   uint64_t block_bytes;
   uint32_t size_class;
-  uint32_t offset;  // Of the caller's bytes in the block.
+  uint32_t offset;  // The offset of the caller's bytes in the block.
 };
 
 struct Heap {
@@ -45,7 +45,8 @@ void MapHeap(uintptr_t address, size_t bytes) {
   heap = {.begin = begin, .unused = begin, .end = begin + bytes};
 }
 
-// Classes are 16 bytes apart at first, and then there are four for each power of two.
+// Size classes are 16 bytes apart for small blocks. Above that, there are four for each power of
+// two.
 BlockHeader ClassFor(size_t bytes) {
   const auto round_up = [bytes](size_t step) { return (bytes + step - 1) / step; };
   if (bytes <= kSmallBlockMax) return {round_up(16) * 16, static_cast<uint32_t>(round_up(16)), 0};

@@ -1,4 +1,5 @@
-// What the parts of the simulated operating system share.
+// The internal interface between the parts of the simulated operating system (kernel.h), which
+// replaces the C library's threads, clocks, sockets and file syncs.
 #pragma once
 
 #include <dlfcn.h>
@@ -17,19 +18,21 @@
 
 namespace holdfast::simulation::kernel {
 
-using Nanos = int64_t;  // Since the start of the run.
+using Nanos = int64_t;  // Virtual nanoseconds since the start of the run.
 inline constexpr Nanos kForever = std::numeric_limits<Nanos>::max();
 inline constexpr Nanos kMillisecond = 1'000'000;
 inline constexpr Nanos kSecond = 1'000'000'000;
 inline constexpr int kHostsMax = 64;
 
-// --- the real system ---
+// --- Access to the real operating system ---
 
+// Sets errno and returns -1, as a failed system call does.
 inline long Fail(int error) {
   errno = error;
   return -1;
 }
 
+// Makes a system call directly, without the C library, whose functions this program replaces.
 inline long RealCall(long number, long a = 0, long b = 0, long c = 0, long d = 0, long e = 0,
                      long f = 0) {
   long result = 0;
@@ -45,7 +48,7 @@ long Real(long number, Arguments... arguments) {
   return RealCall(number, (long)arguments...);
 }
 
-// The C library's own definition of a function that this program replaces.
+// Returns the C library's own definition of a function that this program replaces.
 template <class Function>
 Function* Original(const char* name) {
   return reinterpret_cast<Function*>(dlsym(RTLD_NEXT, name));
@@ -53,39 +56,42 @@ Function* Original(const char* name) {
 
 // --- heap.cc ---
 
-// From here on, addresses depend only on the allocations that follow.
+// Switches to a new heap, so that later addresses depend only on the allocations that follow.
 void BeginFreshHeap();
 
 // --- threads.cc ---
 
-// False in the program that starts the runs, whose calls go to the real system.
+// Returns false in the program that starts the runs, whose calls go to the real system.
 bool Simulating();
 Nanos Clock();
-// Takes a little time, so that a loop that waits for the clock ends.
+// Like Clock, but advances the time a little, so that a loop that polls the clock ends.
 Nanos ReadClock();
 uint64_t Random();
+// Adds a value to the hash that TraceDigest returns.
 void Mix(uint64_t value);
 
-// Waits until Wake is called with the same key. False if the deadline came first.
+// Waits until Wake is called with the same key. Returns false if the deadline came first.
 bool Wait(const void* key, Nanos deadline = kForever);
+// Wakes up to `threads` threads that wait for `key`, and returns how many it woke.
 int Wake(const void* key, int threads = std::numeric_limits<int>::max());
-// Runs `event` between two threads. It must not wait.
+// Runs `event` at that time, during a switch between threads. The event must not wait.
 void At(Nanos time, std::function<void()> event);
 
 pthread_t StartThread(Process* process, void* (*body)(void*), void* argument);
 void* JoinThread(pthread_t thread);
 void DetachThread(pthread_t thread);
-// Identifies the calling thread. It is never 0.
+// Returns a number that identifies the calling thread. It is never 0.
 int ThreadNumber();
-// While it does, the calling thread outlives its process.
+// Sets whether the calling thread works for other processes too. While it does, it keeps running
+// even if its own process ends.
 void ServeOthers(bool serves);
-// Leaves the calling thread, whose process has ended.
+// Switches away from the calling thread forever, because its process has ended.
 [[noreturn]] void AbandonThread();
 [[noreturn]] void RunThreads(uint64_t seed, const std::function<void()>& start);
 
 // --- processes.cc ---
 
-// Owns the threads of gRPC, which serve all processes, and is never killed.
+// Returns the process that owns gRPC's threads, which serve all processes. It is never killed.
 Process* SharedProcess();
 Process* FindProcess(int id);
 Host* FindHost(int number);
@@ -93,17 +99,19 @@ Host* FindHost(int number);
 // --- time_calls.cc ---
 
 Nanos ToNanos(const timespec& time);
-// When the calling process's `clock` will show `time`.
+// Returns the virtual time at which the calling process's `clock` will show `time`.
 Nanos DeadlineAt(clockid_t clock, const timespec& time);
 Nanos ClockValue(clockid_t clock);
 
 // --- network.cc ---
 
+// With `silently`, the peers are not notified, as in a power cut.
 void CloseSocketsOf(const Process* process, bool silently);
 
 // --- disks.cc ---
 
-long WriteToFile(int fd, const void* bytes, size_t size, off_t offset);  // -1: at its position.
+// An offset of -1 writes at the file's current position.
+long WriteToFile(int fd, const void* bytes, size_t size, off_t offset);
 long CloseFile(int fd);
 void CloseFilesOf(const Process* process);
 void LoseUnsyncedWrites(const Host* host);

@@ -25,19 +25,19 @@ struct Host {
   std::string name;
   int number = 0;
   bool up = true;
-  // A member's machine. Only here do the clocks that count from the boot restart with it, because
-  // the callbacks of all clients share gRPC's threads.
+  // Whether the machine runs a member. Only on such machines does a reboot reset the clocks that
+  // count from the boot, because the callbacks of all clients share gRPC's threads.
   bool runs_member = false;
   Moment booted_at;
   absl::Duration clock_error;
-  // A thread that becomes ready is now and then delayed by up to this.
+  // A thread that becomes ready is occasionally delayed by up to this time.
   absl::Duration thread_delay;
-  // What a packet takes between this machine and the middle of the network.
+  // The one-way latency between this machine and the center of the network.
   absl::Duration distance;
   absl::Duration sync_time;
   Moment disk_stalled_until;
   uint64_t free_bytes = uint64_t{50} << 30;
-  // Unsynced writes are recorded, so that a power cut can lose them.
+  // Whether unsynced writes are recorded, so that a power cut can lose them.
   bool may_lose_power = false;
 };
 
@@ -60,15 +60,16 @@ inline constexpr int kKilled = 137;
 [[noreturn]] void ExitSimulation(int code);
 
 Host* AddHost(const std::string& name);
-// Kills the host's processes without a word to their peers, and loses some unsynced writes.
+// Kills the host's processes without notifying their network peers, and loses some unsynced writes.
 void CutPower(Host* host);
 void Boot(Host* host);
 
-// The process ends when `main` returns, with all its threads. Processes are never freed.
+// Starts a process that runs `main`. When `main` returns, the process ends with all its threads.
+// Process objects are never freed.
 Process* StartProcess(Host* host, const std::string& name, std::function<int()> main);
 Process* ThisProcess();
-// Stops the threads for good where they wait, and closes the process's files and sockets. It does
-// not return to a thread of that process.
+// Stops the process's threads forever where they wait, and closes its files and sockets. If the
+// caller is a thread of that process, the call does not return.
 void Kill(Process* process, int exit_code = kKilled);
 void Pause(Process* process);
 void Resume(Process* process);
@@ -78,25 +79,28 @@ void ObserveSwitches(void (*observe)(const Process*));
 void Spawn(std::function<void()> body);
 
 Moment Now();
-// What a correct wall clock shows at that moment.
+// Returns what a correct wall clock shows at that moment.
 absl::Time TrueTime(Moment moment);
 void Sleep(absl::Duration duration);
 
-// While a link is cut, TCP keeps its packets and sends them again.
+// Cuts or restores the network in one direction. While it is cut, TCP keeps its packets and
+// retransmits them.
 void SetLinkCut(const Host* from, const Host* to, bool cut);
 void HealLinks();
 // Resets the established connections of the host, as a firewall that loses its state does.
 void ResetConnections(const Host* host);
-// The address with which `caller` reaches a port of `host`, or of its own loopback interface. It
-// names the caller too, because gRPC connects from threads that all processes share.
+// Returns the address at which `caller` reaches a port of `host`, or of its own loopback interface.
+// The address also encodes the caller, because gRPC connects from threads that all processes share.
 std::string AddressFor(const Process* caller, const Host* host, int port);
 std::string LoopbackFor(const Process* caller, int port);
 
-// To standard error. The second is for a process that hangs, and ends its waiting threads.
+// These print stack traces to standard error. The second is for a process that hangs, and also ends
+// its waiting threads.
 void PrintStack();
 void PrintStacksAndStop(const Process* process);
 
-// A hash of every thread switch, packet and added text. Two runs with the same digest were equal.
+// Returns a hash of every thread switch, every packet, and every text given to AddToTrace. Two runs
+// with the same digest behaved identically.
 uint64_t TraceDigest();
 void AddToTrace(std::string_view text);
 

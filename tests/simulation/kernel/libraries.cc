@@ -1,6 +1,6 @@
-// Replaces the functions of Debian 12's libraries that get time or randomness without the C
-// library, or that would share threads between simulated processes. They are named by their
-// symbols, because most are private.
+// Replaces those functions of Debian 12's libraries that get time or randomness without the C
+// library, or that would share threads between simulated processes. The code refers to them by
+// their symbol names, because most are private.
 #include <sys/random.h>
 #include <unistd.h>
 
@@ -22,7 +22,7 @@ extern const uintptr_t kAbseilHashSeed asm(
     "_ZN4absl7debian313hash_internal15MixingHashState5kSeedE");
 const uintptr_t kAbseilHashSeed = 0x5eed'0000'1000;
 
-// These read the processor's cycle counter.
+// Abseil's versions of these functions read the CPU's cycle counter.
 absl::Time AbseilNow() asm("_ZN4absl7debian33NowEv");
 int64_t AbseilNanos() asm("_ZN4absl7debian319GetCurrentTimeNanosEv");
 double AbseilCpuFrequency() asm("_ZN4absl7debian313base_internal19NominalCPUFrequencyEv");
@@ -35,7 +35,7 @@ int64_t AbseilNanos() {
   return ToNanos(now);
 }
 
-// These use the processor's random numbers.
+// The original versions of these functions use the CPU's random number generator.
 unsigned RandomDeviceValue(void*) asm("_ZNSt13random_device9_M_getvalEv");
 int OpenSslRandom(unsigned char* bytes, int size) asm("RAND_bytes");
 int OpenSslPrivateRandom(unsigned char* bytes, int size) asm("RAND_priv_bytes");
@@ -48,7 +48,8 @@ unsigned RandomDeviceValue(void*) {
 int OpenSslRandom(unsigned char* bytes, int size) { return getentropy(bytes, size) == 0 ? 1 : 0; }
 int OpenSslPrivateRandom(unsigned char* bytes, int size) { return OpenSslRandom(bytes, size); }
 
-// RocksDB's ids of files place their blocks in its cache, and are hashed from addresses too.
+// RocksDB's file ids decide where blocks go in its cache, and the original hashes addresses into
+// them.
 void RocksUniqueId(uint64_t* high, uint64_t* low,
                    bool) asm("_ZN7rocksdb19GenerateRawUniqueIdEPmS0_b");
 
@@ -57,8 +58,8 @@ void RocksUniqueId(uint64_t* high, uint64_t* low, bool) {
   *low = Random();
 }
 
-// Whichever thread waits for a completion queue may be the one that polls the sockets of all
-// clients. So it is stopped only once it has left gRPC.
+// Any thread that waits for a completion queue may be the one that polls the sockets of all
+// clients. So if its process is killed, the thread stops only once it has left gRPC.
 extern "C" grpc_event grpc_completion_queue_next(grpc_completion_queue* queue,
                                                  gpr_timespec deadline, void* reserved) {
   static auto* const original =
@@ -80,7 +81,7 @@ extern "C" grpc_event grpc_completion_queue_pluck(grpc_completion_queue* queue, 
 }
 
 // Each process has its own runtime, because the workers of a shared one would end with whichever
-// process had started them. The linker's option --wrap leads the calls here.
+// process had started them. The linker's --wrap option redirects the calls here.
 base::Runtime* RuntimeOfThisProcess() asm("__wrap__ZN8holdfast4base7Runtime6SystemEv");
 
 base::Runtime* RuntimeOfThisProcess() {
@@ -116,7 +117,8 @@ void FailAssertion(const char* text, const char* file, unsigned line, const char
   abort();
 }
 
-// Its one timer thread would only flush the info log.
+// These disable RocksDB's periodic tasks. Their single shared timer thread would only flush the
+// info log.
 rocksdb::Status RocksAddTask() asm(
     "_ZN7rocksdb21PeriodicTaskScheduler8RegisterENS_16PeriodicTaskTypeERKSt8functionIFvvEE");
 rocksdb::Status RocksRemoveTask() asm(

@@ -1,4 +1,4 @@
-// TCP over IPv4 between the simulated hosts. No real socket is ever opened.
+// Simulates TCP over IPv4 between the simulated hosts. No real socket is ever opened.
 #include <arpa/inet.h>
 #include <fmt/format.h>
 #include <linux/sockios.h>
@@ -23,7 +23,7 @@ namespace holdfast::simulation {
 namespace kernel {
 namespace {
 
-// What may be on its way or unread, in one direction of a connection.
+// The maximum number of bytes that are in flight or unread, in one direction of a connection.
 constexpr size_t kWindowBytes = size_t{512} << 10;
 constexpr Nanos kLoopbackTime = 20'000;
 constexpr Nanos kResendMin = 200 * kMillisecond;
@@ -80,7 +80,7 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
     return accepted;
   }
 
-  // The two middle bytes of the address may name the caller, as AddressFor writes them.
+  // The two middle bytes of the address may hold the caller's process id, as AddressFor writes it.
   int Connect(const sockaddr_in& address) {
     const uint32_t ip = ntohl(address.sin_addr.s_addr);
     if (const int caller = static_cast<int>(ip >> 8 & 0xffff)) owner_ = FindProcess(caller);
@@ -157,7 +157,8 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
     Break(ECONNRESET);
   }
 
-  // The machine is gone. The peer learns of it only when it sends to the one that has rebooted.
+  // Closes the socket because its machine has lost power. The peer notices only when it sends to
+  // the rebooted machine.
   void Vanish() {
     outbox_.clear();
     backlog_.clear();
@@ -206,12 +207,12 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
   void DeliverDue() {
     while (!outbox_.empty()) {
       if (outbox_.front().arrives_at > Clock()) return SendAt(outbox_.front().arrives_at);
-      // If only the way back is cut, one packet arrives, and the rest waits for its
+      // If only the return path is cut, one packet arrives, and the rest wait for its
       // acknowledgement.
       const bool awaits_ack = TheNetwork().cut[LinkOf(remote_host_, owner_->host)] &&
                               (lost_ack_ || outbox_.front().kind == Packet::kConnect);
       if (!remote_host_->up || TheNetwork().cut[LinkOf(owner_->host, remote_host_)] || awaits_ack) {
-        // Nobody waits any more for a connection that was closed before it was made.
+        // Stop retransmitting for a connection that was closed before it was established.
         if (state_ == State::kBroken && peer_ == nullptr) break;
         resend_after_ = std::clamp(2 * resend_after_, kResendMin, kResendMax);
         return SendAt(Clock() + resend_after_);
@@ -271,10 +272,10 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
   std::string inbox_;
   std::deque<Packet> outbox_;
   size_t unacknowledged_ = 0;
-  bool sending_ = false;  // DeliverDue is scheduled.
+  bool sending_ = false;  // Whether DeliverDue is scheduled.
   Nanos resend_after_ = 0;
   bool lost_ack_ = false;
-  bool done_ = false;  // This end sends no more.
+  bool done_ = false;  // Whether this end has finished sending.
   bool peer_done_ = false;
 };
 
@@ -292,7 +293,7 @@ int CopyOut(const Value& value, void* into, socklen_t* size) {
   return 0;
 }
 
-// A copy, because closing one socket can destroy others.
+// Returns a copy of the list, because closing one socket can destroy others.
 std::vector<std::shared_ptr<TcpSocket>> AllSockets() {
   std::vector<std::shared_ptr<TcpSocket>> all;
   for (const auto& [number, socket] : TheNetwork().sockets)
@@ -302,7 +303,7 @@ std::vector<std::shared_ptr<TcpSocket>> AllSockets() {
 
 }  // namespace
 
-// Their descriptors stay open, because gRPC's shared threads may still use them.
+// The sockets' descriptors stay open, because gRPC's shared threads may still use them.
 void CloseSocketsOf(const Process* process, bool silently) {
   for (const auto& socket : AllSockets()) {
     if (socket->owner() == process) silently ? socket->Vanish() : socket->Close();
@@ -317,7 +318,8 @@ int socket(int family, int type, int) noexcept {
   return AddDescriptor(std::make_shared<TcpSocket>(ThisProcess()));
 }
 
-// A name would be looked up by the real resolver, and other flags open a real netlink socket.
+// Allows only numeric addresses. A name would go to the real resolver, and other flags would open a
+// real netlink socket.
 int getaddrinfo(const char* host, const char* service, const addrinfo* hints, addrinfo** result) {
   static auto* const original = Original<decltype(getaddrinfo)>("getaddrinfo");
   addrinfo numeric = hints != nullptr ? *hints : addrinfo{};
@@ -362,7 +364,7 @@ int getpeername(int fd, sockaddr* address, socklen_t* size) noexcept {
   return socket->established() ? CopyOut(socket->remote(), address, size) : Fail(ENOTCONN);
 }
 
-// gRPC reads back the options that it has switched on, so they all report being on.
+// gRPC reads back the options that it has enabled, so getsockopt reports them all as enabled.
 int setsockopt(int fd, int level, int name, const void*, socklen_t) noexcept {
   if (level == IPPROTO_TCP && (name == TCP_INQ || name == TCP_USER_TIMEOUT))
     return Fail(ENOPROTOOPT);

@@ -1,4 +1,4 @@
-// Hosts and processes, and what a program can ask about them.
+// Simulated hosts and processes, and the C library's functions that describe them.
 #include <sched.h>
 #include <spawn.h>
 #include <sys/prctl.h>
@@ -72,7 +72,8 @@ void _exit(int code) {
 
 pid_t getpid() noexcept { return Simulating() ? ThisProcess()->id : Real(SYS_getpid); }
 
-// A simulated process id must never reach the real system, where it is somebody else's.
+// A simulated process id must never reach the real system, where it belongs to an unrelated
+// process.
 int kill(pid_t id, int signal_number) noexcept {
   return Simulating() ? Fail(EPERM) : Real(SYS_kill, id, signal_number);
 }
@@ -118,7 +119,7 @@ int getrlimit(__rlimit_resource_t resource, rlimit* limit) noexcept {
   return 0;
 }
 
-// These would change the one real thread that runs everything.
+// These functions would affect the one real thread that runs all simulated ones.
 int setrlimit(__rlimit_resource_t resource, const rlimit* limit) noexcept {
   return Simulating() ? 0 : Real(SYS_setrlimit, resource, limit);
 }

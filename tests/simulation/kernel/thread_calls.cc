@@ -1,5 +1,5 @@
-// POSIX threads and futexes. No thread is interrupted between two waits, so none of this needs an
-// atomic operation.
+// Simulates POSIX threads and futexes. No thread is interrupted between two waits, so none of this
+// needs an atomic operation.
 #include <link.h>
 #include <linux/futex.h>
 #include <pthread.h>
@@ -18,13 +18,14 @@ namespace holdfast::simulation::kernel {
 namespace {
 
 constexpr Nanos kYieldTime = 20'000;
-// How the C library marks a condition variable that uses the monotonic clock.
+// The bit with which the C library marks a condition variable that uses the monotonic clock.
 constexpr unsigned kMonotonicCondition = 2;
 constexpr int kMutexKindMask = 3;
 enum LockState : int { kUnlocked, kLocked, kContended };
 enum OnceState : int { kNotRun, kRunning, kDone };
 
-// gRPC has one set of threads for the whole real process. They must survive any simulated one.
+// gRPC has one set of threads for the whole real process. They must outlive every simulated
+// process.
 bool BelongsToGrpc(void* (*body)(void*)) {
   dl_find_object found = {};
   return _dl_find_object(reinterpret_cast<void*>(body), &found) == 0 &&

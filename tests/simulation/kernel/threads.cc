@@ -1,7 +1,8 @@
 // The scheduler. All simulated threads run on one real thread, which switches between their stacks.
 //
-// Each also has a real thread that sleeps from start to end. That one exists so that the C library
-// sets up and destroys thread-local storage, which the scheduler switches along with the stack.
+// Each simulated thread also has a real thread that sleeps from start to end. That thread exists so
+// that the C library sets up and destroys thread-local storage, which the scheduler switches along
+// with the stack.
 #include <asm/hwcap2.h>
 #include <asm/prctl.h>
 #include <cpuid.h>
@@ -63,9 +64,9 @@ struct SimulatedThread {
   void* argument = nullptr;
   void* result = nullptr;
   void* stack_pointer = nullptr;
-  pthread_t real = 0;  // It is also the address of the thread-local storage.
+  pthread_t real = 0;  // Also the address of the thread-local storage.
   std::atomic<int> stage = kCreated;
-  const void* key = nullptr;  // What it waits for.
+  const void* key = nullptr;  // The key that it waits for.
   SimulatedThread* next_waiting = nullptr;
   uint64_t timer = 0;  // The number of the only timer that may wake it.
   bool timed_out = false;
@@ -81,14 +82,15 @@ struct PendingTimer {
   Nanos at;
   uint64_t number;
   SimulatedThread* thread;
-  std::function<void()>* event;  // Owned, if there is no thread.
+  std::function<void()>* event;  // Owned. Set only if `thread` is null.
 
   bool operator<(const PendingTimer& other) const {
     return std::pair(at, number) > std::pair(other.at, other.number);
   }
 };
 
-// Under valgrind, the kernel allows the instruction but the emulated processor lacks it.
+// Returns whether the wrfsbase instruction is available. Under valgrind, the kernel allows it but
+// the emulated CPU lacks it.
 bool MayWriteFs() {
   unsigned features = 0;
   unsigned unused = 0;
@@ -106,7 +108,8 @@ struct Scheduler {
   SimulatedThread* running = nullptr;
   std::vector<SimulatedThread*> ready;
   std::vector<SimulatedThread*> paused;
-  // Linked lists, which allocate nothing: the address of a key in a library differs between runs.
+  // The waiting threads, by the hash of their key. Linked lists allocate nothing, which matters
+  // because the address of a key in a library differs between runs.
   std::array<SimulatedThread*, kWaitLists> waiting = {};
   std::priority_queue<PendingTimer> timers;
   uint64_t timers_set = 0;
@@ -128,7 +131,8 @@ SimulatedThread** WaitListOf(const void* key) {
   return &scheduler->waiting[reinterpret_cast<uintptr_t>(key) % kWaitLists];
 }
 
-// The pointer to `thread` in the list of `key`. For null, that is the end of the list.
+// Returns the link that points to `thread` in the wait list of `key`. If `thread` is null, that is
+// the end of the list.
 SimulatedThread** LinkTo(const SimulatedThread* thread, const void* key) {
   SimulatedThread** link = WaitListOf(key);
   while (*link != thread) link = &(*link)->next_waiting;
@@ -328,7 +332,8 @@ pthread_t StartThread(Process* process, void* (*body)(void*), void* argument) {
   CHECK(system_has_threads);
   pthread_attr_destroy(&attributes);
   AwaitStageAfter(thread, kCreated);
-  // What holdfast_switch_stack pops, and a null return address that ends a backtrace.
+  // Sets up the frame that holdfast_switch_stack pops, and a null return address that ends a
+  // backtrace.
   void** const frame = reinterpret_cast<void**>(real_stack) - kSavedRegisters - 2;
   std::fill_n(frame, kSavedRegisters + 2, nullptr);
   frame[kSavedRegisters] = reinterpret_cast<void*>(RunSimulatedThread);

@@ -1,4 +1,4 @@
-// Clocks, sleeps and random numbers.
+// Simulates clocks, sleeps and random numbers.
 #include <sys/random.h>
 #include <sys/time.h>
 #include <sys/timex.h>
@@ -81,7 +81,7 @@ int nanosleep(const timespec* duration, timespec* left) {
   return 0;
 }
 
-// No signal ever comes.
+// The simulation has no signals, so this always times out.
 int sigtimedwait(const sigset_t* signals, siginfo_t* info, const timespec* duration) {
   if (!Simulating()) return Real(SYS_rt_sigtimedwait, signals, info, duration, _NSIG / 8);
   SleepNanos(ToNanos(*duration));

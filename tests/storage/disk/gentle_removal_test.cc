@@ -1,4 +1,5 @@
-// Store D3: what a file goes through when it is removed, and who must not notice.
+// Tests that a large file is freed in steps when it is removed, and that its readers and other
+// links are not affected (Store D3).
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -18,7 +19,7 @@ namespace holdfast::storage {
 namespace {
 
 constexpr off_t kSynced = -1;
-// Of the test's thread: the sizes that files were cut to, and kSynced for each fsync.
+// Records the calls of the test's thread: the size for each ftruncate, and kSynced for each fsync.
 thread_local std::vector<off_t>* removal_calls = nullptr;
 
 }  // namespace
@@ -63,7 +64,7 @@ class GentleRemoval : public ::testing::Test {
 TEST_F(GentleRemoval, AFileShrinksStepByStepOnceItsNameIsGoneForGood) {
   Remove();
   using ::testing::ElementsAre;
-  // The second step is left out after kShrinkTimeMax.
+  // The second step is skipped if kShrinkTimeMax has passed.
   EXPECT_THAT(calls_, ::testing::AnyOf(ElementsAre(kSynced, kStep + 1, 1),
                                        ElementsAre(kSynced, kStep + 1)));
 }

@@ -1,4 +1,4 @@
-// RocksDB's info log on a full disk (docs/internals/decisions/019-rocksdb-bugs.md).
+// Tests RocksDB's info log on a full disk (docs/internals/decisions/019-rocksdb-bugs.md).
 #include <gtest/gtest.h>
 #include <sys/resource.h>
 

@@ -1,4 +1,5 @@
-// Store D1: lookups of many keys, on a system whose cache has what the test says.
+// Tests lookups of many keys at once (Store D1), with a fake page cache whose contents the test
+// controls.
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -35,9 +36,10 @@ struct Disk {
   bool broken = false;
   size_t reads = 0;
   std::set<std::pair<int, off_t>> asked_for;
-  std::string calls;  // 'a': asked for a block that is not cached; 'w': waited for such a one
+  // One letter for each call: 'a' requested an uncached block, and 'w' waited for such a block.
+  std::string calls;
 };
-// Of the test's thread; RocksDB's have the real one.
+// Applies only to the test's thread. RocksDB's own threads use the real disk.
 thread_local Disk* fake_disk = nullptr;
 
 }  // namespace
@@ -80,7 +82,8 @@ class TableReads : public ::testing::Test {
 
   static std::string Key(uint64_t number) { return fmt::format("k{:05}", number); }
 
-  // Each round is a file above the one before, so a key that is passed over shows its old value.
+  // Each round writes a table file that shadows the previous one, so a lookup that skips a file
+  // returns an old value.
   void Fill(int rounds) {
     MvccStore::Options options = {.dir = dir_.store()};
     options.block_cache_bytes = options.record_cache_bytes = 0;
@@ -100,13 +103,13 @@ class TableReads : public ::testing::Test {
       MustCommit(*writer, static_cast<uint64_t>(round) + 1);
       CHECK_OK(store_->Flush().status());
     }
-    // Else the layer would answer.
+    // Reopens the store, because otherwise the write buffer would serve the reads.
     writer.reset();
     store_.reset();
     store_ = MustOpen(options);
     fake_disk = &disk_;
   }
-  // One in each of some blocks that are no neighbours.
+  // Returns keys that are in different, non-adjacent blocks.
   static std::vector<std::string> FarApart() {
     std::vector<std::string> keys;
     for (uint64_t number = 0; number < kKeys; number += 100) keys.push_back(Key(number));
@@ -140,7 +143,8 @@ TEST_F(TableReads, TheAnswersDoNotDependOnWhatIsCached) {
   Fill(3);
   disk_.cached = [this] { return static_cast<Cached>(rng_.Below(4)); };
   for (int round = 0; round < 200 && !HasFailure(); ++round) {
-    // From keys that come twice and share blocks, to keys all over; some were never written.
+    // The batches range from duplicate keys in shared blocks to widely scattered keys. Some keys
+    // were never written.
     const uint64_t spread = uint64_t{1} << (2 + rng_.Below(11));
     const uint64_t first = rng_.Below(kKeys);
     std::vector<std::string> keys(1 + rng_.Below(300));
@@ -159,7 +163,7 @@ TEST_F(TableReads, AllBlocksAreAskedForBeforeOneIsWaitedFor) {
 }
 
 TEST_F(TableReads, ALongScanReadsInLargePiecesAndLeavesTheCacheToOthers) {
-  constexpr size_t kValueBytes = 4000;  // a block for each key
+  constexpr size_t kValueBytes = 4000;  // One block for each key.
   MvccStore::Options options = {.dir = dir_.store()};
   options.block_cache_bytes = kKeys * kValueBytes / 2;
   options.record_cache_bytes = 0;

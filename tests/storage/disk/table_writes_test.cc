@@ -1,4 +1,4 @@
-// Store D2 and D3: how RocksDB's tables reach the disk, and how they leave it.
+// Tests how RocksDB's table files are written to disk and how they are deleted (Store D2 and D3).
 #include <fcntl.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -21,7 +21,7 @@
 namespace holdfast::storage {
 namespace {
 
-// Of all threads, since RocksDB works on its own.
+// These count the calls of all threads, because RocksDB works on its own threads.
 std::atomic<int> pieces_that_waited = 0;
 std::atomic<int> tables_trashed = 0;
 
@@ -54,7 +54,7 @@ class TableWrites : public ::testing::Test {
     pieces_that_waited = tables_trashed = 0;
   }
 
-  // The same keys each time, with values that do not compress.
+  // Writes and flushes a table, with the same keys each time and values that do not compress.
   void WriteTable(int kibibytes) {
     for (int key = 0; key < kibibytes; ++key) {
       std::string value(1024, '\0');
@@ -100,7 +100,7 @@ TEST_F(TableWrites, TablesHaveTheFormatThatEverySupportedRocksDbReads) {
 }
 
 TEST_F(TableWrites, WhatRocksDbHasMergedGoesThroughTheTrash) {
-  // RocksDB stalls the writes long before so many tables lie unmerged.
+  // RocksDB stalls writes long before this many tables are waiting for a compaction.
   for (int table = 0; table < 200 && tables_trashed == 0; ++table) WriteTable(10);
   EXPECT_GT(tables_trashed, 0);
 }
@@ -108,7 +108,7 @@ TEST_F(TableWrites, WhatRocksDbHasMergedGoesThroughTheTrash) {
 TEST_F(TableWrites, ADefragmentationFreesAtOnce) {
   WriteTable(10);
   std::atomic<bool> stop = false;
-  // After a first one and a restart RocksDB has nothing of its own to merge.
+  // After one defragmentation and a restart, RocksDB has nothing to compact by itself.
   ASSERT_TRUE(store_->Defragment(&stop).ok());
   Open();
   ASSERT_TRUE(store_->Defragment(&stop).ok());

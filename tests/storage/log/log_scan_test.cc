@@ -1,4 +1,4 @@
-// A scan in small blocks sees what a look at the whole segment sees.
+// Tests that scanning a log segment in small blocks gives the same results as parsing it whole.
 #include "storage/log/log_scan.h"
 
 #include <gtest/gtest.h>
@@ -18,7 +18,8 @@ namespace {
 constexpr uint64_t kSeeds = 300;
 constexpr char kPath[] = "segment";
 
-// Frames, reserved bytes between and behind them, damage, and a rest of any length.
+// Returns a segment with frames, reserved bytes between and after them, flipped bits, and a tail of
+// random length.
 std::string RandomSegment(base::Rng& rng, const SegmentSalt& salt) {
   std::string bytes(kSegmentHeaderBytes, 'h');
   const uint64_t frames = 1 + rng.Below(8);

@@ -1,4 +1,4 @@
-// The store's index of expiring keys (Expiry E1 to E3).
+// Tests the store's index of expiring keys (Expiry E1 to E3).
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -92,7 +92,7 @@ TEST_F(StoreExpiry, RandomWritesAndRestartsAgreeWithAModel) {
     const std::string key = "key" + std::to_string(rng.Below(200));
     const uint64_t action = rng.Below(100);
     if (action < 65) {
-      // Some expire in the past, and some beyond what a step looks ahead.
+      // Some keys expire in the past, and some later than an expiry step looks ahead.
       model[key] = rng.Below(4) == 0 ? 0 : now - 20 + static_cast<int64_t>(rng.Below(200));
       Put(key, model[key], std::string(rng.Below(3) * 100, 'm'));
     } else if (action < 75) {

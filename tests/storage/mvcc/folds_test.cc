@@ -1,4 +1,5 @@
-// Layers and folds: who waits for whom, what RocksDB gets, and what readers see meanwhile.
+// Tests write buffers and folds, which write a buffer into RocksDB. The tests cover which threads
+// wait, what RocksDB receives, and what readers see during a fold.
 #include <algorithm>
 #include <atomic>
 #include <filesystem>
@@ -32,7 +33,7 @@ TEST(LayerTable, FindsAndOrdersAsAMapDoes) {
   base::Rng rng(TestSeed());
   LayerTable table;
   std::map<std::string, std::string> map;
-  // Runs of neighbours, as sessions and the history bring them, between random keys.
+  // Mixes random keys with runs of adjacent keys, such as write sessions and the history produce.
   for (uint64_t number = 0, commit = 1; commit <= 5000; ++commit) {
     number = rng.OneIn(3) ? rng.Below(3000) : number + 1;
     const std::string key = number == 0 ? "" : fmt::format("{:04}", number);
@@ -136,7 +137,8 @@ TEST_F(Folding, RocksDbGetsAKeyOnceAndNothingOfWhatCameAndWent) {
   FoldAll();
   EXPECT_EQ(EntriesIn(Family::kCurrent), 1);
   EXPECT_EQ(EntriesIn(Family::kMeta), 2) << "the last answer, and the applied state";
-  // The same layer again: only what is new, and the answer that RocksDB has by now must go.
+  // A second fold of the same buffer writes only what is new. It must delete the record that
+  // RocksDB got in the first fold.
   writer_->DeleteMeta("answer49");
   ASSERT_TRUE(Commit().ok());
   FoldAll();
@@ -149,7 +151,7 @@ TEST_F(Folding, AMetaRecordThatRocksDbHasGoesThoughItWasNewOnceMoreMeanwhile) {
   writer_->PutNewMeta("m", "1");
   ASSERT_TRUE(FillALayer('a').ok());
   FoldAll();
-  ASSERT_TRUE(Commit().ok());  // the writer goes without that layer
+  ASSERT_TRUE(Commit().ok());  // The writer stops using the folded buffer.
   EXPECT_EQ(writer_->GetMeta("m").value(), "1");
   writer_->DeleteMeta("m");
   writer_->PutNewMeta("m", "2");
@@ -224,7 +226,8 @@ TEST_F(Folding, CommitsAndReadsGoOnDuringAFoldUntilTooManyLayersWait) {
   EXPECT_EQ(ValueIn(view, "key"), "bbbbbbbbbb");
 }
 
-// The cache must not learn from him that RocksDB still has the record of before.
+// A read of an old revision must not make the record cache believe that RocksDB still has the
+// previous record.
 TEST_F(Folding, WhoReadsThroughALayerIntoThePastTeachesTheCacheNothing) {
   MustPut(*writer_, "key", "old");
   ASSERT_TRUE(Commit().ok());

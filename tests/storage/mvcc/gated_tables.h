@@ -1,4 +1,5 @@
-// Memtables that stop RocksDB in the middle of a write, and a look at who waits for that.
+// Test helpers that pause RocksDB in the middle of a write, by means of custom memtables, and that
+// detect when another thread is blocked by that write.
 #pragma once
 
 #include <sys/types.h>
@@ -21,7 +22,8 @@
 
 namespace holdfast::storage {
 
-// Stops a write before the first record of its last column family.
+// Pauses a RocksDB write before the first record of its last column family. StopTheNextWrite arms
+// the gate, AwaitWrite waits until a write has paused, and Open lets it continue.
 class Gate {
  public:
   static constexpr size_t kFamilies = 3;
@@ -40,7 +42,8 @@ class Gate {
     armed_ = false;
   }
 
-  // Before each record; `table` is the memtable that gets it.
+  // Called before each record is inserted into the memtable `table`. Blocks if the write must
+  // pause.
   void Pass(const void* table) {
     absl::MutexLock lock(&mu_);
     if (!armed_) return;
@@ -58,7 +61,7 @@ class Gate {
   std::set<const void*> written_ ABSL_GUARDED_BY(mu_);
 };
 
-// RocksDB's skip list behind the gate.
+// A memtable that wraps RocksDB's skip list, and calls the gate before each insert.
 class GatedTable : public rocksdb::MemTableRep {
  public:
   GatedTable(rocksdb::MemTableRep* table, rocksdb::Allocator* allocator, Gate* gate)
@@ -89,6 +92,7 @@ class GatedTable : public rocksdb::MemTableRep {
   Gate* const gate_;
 };
 
+// A factory of gated memtables, for MvccStore::Options::memtables.
 class GatedTables : public rocksdb::MemTableRepFactory {
  public:
   explicit GatedTables(Gate* gate) : gate_(gate) {}
@@ -108,7 +112,8 @@ class GatedTables : public rocksdb::MemTableRepFactory {
   Gate* const gate_;
 };
 
-// What the kernel tells of a thread of this process: whether it sleeps, and how often it did.
+// Returns the kernel's status lines for a thread of this process: whether it is sleeping, and how
+// often it has slept.
 inline std::string StateOf(pid_t thread) {
   std::ifstream file(fmt::format("/proc/self/task/{}/status", thread));
   std::string line, state;
@@ -118,9 +123,10 @@ inline std::string StateOf(pid_t thread) {
   return state;
 }
 
-// Returns its thread once that is done, or waits.
+// Runs `act` on a new thread, and returns that thread once it has finished or is blocked.
 inline std::thread StartUntilItWaits(const std::function<void()>& act) {
-  constexpr int kLooks = 20;  // at a thread that sleeps on, until it is taken to wait
+  // The thread counts as blocked once this many polls in a row find it in the same sleep.
+  constexpr int kLooks = 20;
   struct Seen {
     std::atomic<pid_t> thread = 0;
     std::atomic<bool> done = false;

@@ -1,4 +1,5 @@
-// Store K1 to K4: counting reads no values, and the count is right whoever wrote the store last.
+// Tests that counting keys reads no values, and that counts are correct whichever release wrote the
+// store last (Store K1 to K4).
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 #include <rocksdb/write_batch.h>
@@ -38,7 +39,7 @@ class KeyIndexTest : public testing::Test {
     store_.reset();
     store_ = MustOpen(options_);
   }
-  // Adds the work that it takes to `work_`.
+  // Reads a range, and adds the work that this takes to `work_`.
   RangeResult Read(const RangeOptions& options) {
     const auto view = store_->NewView();
     view->SetWorkMeter([this](size_t work) { return (work_ += work) > 0; });
@@ -47,7 +48,7 @@ class KeyIndexTest : public testing::Test {
   int64_t Count(int64_t revision = 0) {
     return Read({.key = "k", .range_end = "l", .revision = revision, .count_only = true}).count;
   }
-  // Writes as a release without the index does.
+  // Applies `change` as a release without the key index would.
   void WithoutIndex(const std::function<void(MvccStore::Writer&)>& change) {
     store_.reset();
     AppliedState applied;

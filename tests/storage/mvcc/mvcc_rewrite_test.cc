@@ -1,4 +1,4 @@
-// What a defragmentation leaves to the writes that go on beside it.
+// Tests that a defragmentation does not block the compactions that concurrent writes need.
 #include "storage/mvcc/mvcc_rewrite.h"
 
 #include <gtest/gtest.h>
@@ -24,10 +24,11 @@ namespace {
 
 constexpr char kRewritten[] = "rewritten";
 constexpr char kWritten[] = "written";
-// Where RocksDB sees pressure, long before it slows writes down (at 20).
+// Enough flushes for RocksDB to detect pressure, but far fewer than the 20 at which it slows
+// writes.
 constexpr int kFlushes = 10;
 
-// Holds a compaction in the middle of a file.
+// Pauses a compaction in the middle of a file.
 class HoldingFilter : public rocksdb::CompactionFilter {
  public:
   const char* Name() const override { return "HoldingFilter"; }

@@ -1,5 +1,6 @@
-// Commits, copies, defragmentations and kills at once, at random: what is found afterwards is whole
-// commits. The moments that matter most are held still in mvcc_torn_test.cc.
+// Runs commits, checkpoints and defragmentations concurrently, and kills the process at a random
+// point. The store and its checkpoints must contain only complete commits. mvcc_torn_test.cc tests
+// the most important interleavings deterministically.
 #include <signal.h>
 #include <unistd.h>
 
@@ -37,7 +38,7 @@ std::string FromEnvironment(const char* name) {
   return text == nullptr ? "" : text;
 }
 
-// Each odd commit writes all keys; an even one changes none.
+// Each odd commit writes all keys, and each even one changes none.
 void Commit(MvccStore::Writer& writer, uint64_t index) {
   if (index % 2 == 1) {
     const std::string value = std::to_string(index);
@@ -47,7 +48,8 @@ void Commit(MvccStore::Writer& writer, uint64_t index) {
   MustCommit(writer, index);
 }
 
-// Why the store is not as some commit left it; empty: it is.
+// Returns how the store differs from the state after a complete commit, or an empty string if it
+// does not.
 std::string WhatIsTorn(const std::string& dir) {
   const auto store = MvccStore::Open(StoreOptions(dir));
   if (!store.ok()) return store.status().ToString();
@@ -67,7 +69,8 @@ std::string WhatIsTorn(const std::string& dir) {
   return "";
 }
 
-// Ends by SIGKILL, after as many commits as the seed says; by exit code 3 if a copy was torn.
+// Ends with SIGKILL after a number of commits that the seed decides, or with exit code 3 if a
+// checkpoint was torn.
 void WorkUntilKilled() {
   const std::string dir = FromEnvironment(kDirVariable);
   const uint64_t seed = std::stoull(FromEnvironment(kSeedVariable));
@@ -92,7 +95,8 @@ void WorkUntilKilled() {
 }
 
 TEST(TornCommitDeathTest, IsFoundByNobodyWhateverHappensAtOnce) {
-  // Each round is a fresh process that begins this test anew (mvcc_durability_test.cc).
+  // Each round is a fresh process that runs this test from the start, as in
+  // mvcc_durability_test.cc.
   testing::FLAGS_gtest_death_test_style = "threadsafe";
   const bool is_child = std::getenv(kDirVariable) != nullptr;
   std::optional<ScratchDir> scratch;

@@ -1,5 +1,5 @@
-// What flushes the store must never flush a part of a commit: with the WAL off, each column
-// family's own files are all that is left of it after a crash, and all that a copy has.
+// Tests that no flush of the store writes only a part of a commit. The WAL is off, so each column
+// family's own files are all that remains of it after a crash, and all that a checkpoint contains.
 #include <atomic>
 #include <filesystem>
 #include <functional>
@@ -41,8 +41,8 @@ class TornCommit : public testing::Test {
     CHECK_OK(folds_->FoldUpTo(index));
   }
 
-  // Does it while half of commit 2 is written; the other half comes once it waits, or is done, and
-  // is told to stop.
+  // Runs `act` while half of commit 2 is written. Once `act` is blocked or has finished, this sets
+  // `stop_` and lets the other half be written.
   void BesideHalfACommit(const std::function<void()>& act) {
     gate_.StopTheNextWrite();
     std::thread commit([&] { Commit(2); });
@@ -54,7 +54,7 @@ class TornCommit : public testing::Test {
     actor.join();
   }
 
-  // All of one commit, and nothing of another.
+  // Expects that the store in `dir` has all of one commit, and nothing of a later one.
   static void ExpectWhole(const std::string& dir) {
     const auto store = MvccStore::Open(StoreOptions(dir));
     ASSERT_TRUE(store.ok()) << store.status();
@@ -88,7 +88,7 @@ TEST_F(TornCommit, IsInNoCopy) {
 
 TEST_F(TornCommit, IsNotLeftByACrashAfterADefragmentation) {
   BesideHalfACommit([&] { EXPECT_TRUE(database_->RewriteFiles(&stop_).ok()); });
-  // What a killed process leaves is what its files hold now.
+  // A copy of the files as they are at this moment is what a killed process would leave.
   CopyDirectoryInUse(dir_.store(), dir_.Sub("killed"));
   ExpectWhole(dir_.Sub("killed"));
 }

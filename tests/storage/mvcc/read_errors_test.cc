@@ -1,4 +1,5 @@
-// A scan that cannot read one block of a table returns an error, never a shorter answer.
+// Tests that a scan that cannot read a block of a table returns an error, and never a shorter
+// result.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 #include <rocksdb/db.h>
@@ -24,11 +25,11 @@ namespace {
 constexpr int kTablesPerLevel = 3;
 constexpr int kKeysPerTable = 12;
 constexpr size_t kLongValueBytes = 3000;
-// Less than any data block, so that each of them is hit.
+// This is smaller than any data block, so that each block gets a flipped bit.
 constexpr uint64_t kFlipEveryBytes = 2500;
 
-// Leaves several tables side by side in one level of both families: only between those does
-// RocksDB step from one file to the next.
+// Leaves several tables in one level of both column families, because only then does RocksDB step
+// from one file to the next.
 void FillLevels(const std::string& dir, int64_t compact_revision = 0) {
   {
     const auto store = MustOpen(dir);
@@ -182,7 +183,7 @@ TEST(MvccReadErrors, ADeletedValueThatWasDroppedIsCompactedAndNeverMissing) {
     for (const char* key : {"a", "b"}) MustPut(*writer, key, std::string(kLongValueBytes, 'v'));
     MustCommit(*writer, 1);
     if (segments) writer->UseSegments();
-    MustDelete(*writer, "a");  // revision 4; there is room for this one
+    MustDelete(*writer, "a");  // Revision 4. This value fits the limit for deleted values.
     MustDelete(*writer, "b");
     MustCommit(*writer, 2);
     ASSERT_TRUE(store->Flush().ok());

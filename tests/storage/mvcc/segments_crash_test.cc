@@ -1,5 +1,6 @@
-// A store whose segments lie on the file system that loses what was not synced. RocksDB's own files
-// lie on the real one, so all that it has flushed survives: the worst case for the segments.
+// Tests a store whose history segments are on a fake file system that loses unsynced data.
+// RocksDB's own files are on the real file system, so everything that it has flushed survives. That
+// is the worst case for the segments.
 #include <memory>
 #include <mutex>
 #include <string>
@@ -18,7 +19,8 @@
 namespace holdfast::storage {
 namespace {
 
-// FaultFileSystem is for one thread, and RocksDB's flushes sync from theirs.
+// Wraps FaultFileSystem in a mutex. It is not thread-safe, and RocksDB's flushes sync from their
+// own threads.
 class LockedFileSystem : public FileSystem {
  public:
   explicit LockedFileSystem(uint64_t seed) : inner_(seed) {}
@@ -110,12 +112,14 @@ TEST(SegmentReads, OnlyAnErrorOfTheDiskIsDamage) {
   EXPECT_TRUE(scan(absl::OkStatus()).ok());
 }
 
-// The entries of one seed are the log: after each crash they are replayed from what the store has.
+// A store that crashes repeatedly. The workload of one seed stands in for the Raft log: after each
+// crash, it is replayed from the store's applied index.
 class CrashingStore {
  public:
   explicit CrashingStore(uint64_t seed) : seed_(seed), rng_(seed + 1), fs_(seed) {}
 
-  // Opens it, holds it against the twin, and goes on until the nth operation fails so.
+  // Opens the store, compares it with the reference model (MvccTwin), and writes until the nth file
+  // operation fails with `fault`.
   void Live(uint64_t nth, Fault fault) {
     const auto opened = MvccStore::Open(SegmentedOptions(dir_.store(), &fs_));
     ASSERT_TRUE(opened.ok()) << opened.status();
@@ -142,7 +146,7 @@ class CrashingStore {
       while (store.FreeSpace(MvccStore::Pace::kGently)) {
       }
     }
-    // No failure of a write says that what lies on the disk is damaged.
+    // A failed write must never be reported as damage of the data on disk.
     EXPECT_FALSE(DamageOf(status).has_value()) << status;
     if (!status.ok()) {
       EXPECT_FALSE(store.Flush().ok());
@@ -161,15 +165,15 @@ class CrashingStore {
   base::Rng rng_;
   ScratchDir dir_;
   LockedFileSystem fs_;
-  uint64_t promised_ = 0;  // the log may be cut up to here
+  uint64_t promised_ = 0;  // The Raft log may be truncated up to this index.
 };
 
 void CrashAgainAndAgain(Fault fault) {
   const uint64_t seed = TestSeed();
   CrashingStore store(seed);
   base::Rng rng(seed);
-  // Few, for RocksDB waits a second after each flush that fails. The first steps behind a start are
-  // taken one by one.
+  // The test uses few crashes, because RocksDB waits a second after each failed flush. Every other
+  // crash hits the first operations after a start, one by one.
   constexpr uint64_t kFarEnough = 10 * CrashingStore::kSegmentsFrom;
   for (uint64_t life = 0; life < 100 && !::testing::Test::HasFailure(); ++life) {
     if (life >= 16 && store.promised() > kFarEnough) break;

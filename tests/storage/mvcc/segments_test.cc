@@ -1,4 +1,5 @@
-// The history in segments: its files, their room, copies, formats, and what damage is told as.
+// Tests the history's segment files: their disk space, checkpoints, formats, and how damage is
+// reported.
 #include <algorithm>
 #include <atomic>
 #include <filesystem>
@@ -60,7 +61,7 @@ class Segments : public ::testing::Test {
     store_.reset();
   }
   void Commit() { MustCommit(*writer_, ++index_); }
-  // Each value begins with its revision; the rest does not compress, unless `blank_`.
+  // Each value begins with its revision. The rest does not compress, unless `blank_` is set.
   void Write(int puts, int keys = 3, size_t bytes = 100) {
     for (int i = 0; i < puts; ++i) {
       std::string value = std::to_string(writer_->revision() + 1);
@@ -127,7 +128,7 @@ TEST_F(Segments, TheFormatRisesWithTheCommitThatBeginsThemAndNotBefore) {
   EXPECT_EQ(FormatOnDisk(), 3);
   Open();
   EXPECT_TRUE(store_->has_segments());
-  Write(1);  // nobody has to say it again
+  Write(1);  // UseSegments does not have to be called again.
   EXPECT_EQ(files().size(), 1);
   EXPECT_TRUE(ReadAll(*store_->NewView()).ok());
 }
@@ -194,7 +195,7 @@ TEST_F(Segments, HoweverManyThereAreTheyKeepWithinTheirDescriptors) {
     });
   };
   options_.segments.segment_bytes_max = options_.segments.segment_bytes_min;
-  options_.write_buffer_bytes = size_t{64} << 20;  // no flush syncs them
+  options_.write_buffer_bytes = size_t{64} << 20;  // So that no flush syncs the segments.
   Open();
   writer_->UseSegments();
   for (int i = 0; i < 30; ++i) {
@@ -207,7 +208,7 @@ TEST_F(Segments, HoweverManyThereAreTheyKeepWithinTheirDescriptors) {
   EXPECT_LE(open_segments(), 2) << "one that is removed and open keeps its room";
 }
 
-// A scan holds one block with all its entries unpacked.
+// A scan holds one block in memory, with all its entries decompressed.
 TEST_F(Segments, ABlockEndsByWhatItsEntriesTakeUnpacked) {
   mvcc::HistoryFiles files(PosixFileSystem(), dir_.store());
   const MvccStore::SegmentOptions options;
@@ -299,7 +300,7 @@ TEST_F(Segments, OneOfAnotherStoreWithTheSameEventsIsNotTaken) {
   ASSERT_EQ(stdfs::file_size(ours), stdfs::file_size(theirs));
   stdfs::copy_file(theirs, ours, stdfs::copy_options::overwrite_existing);
   EXPECT_THAT(DamageAtOpen().what, ::testing::HasSubstr("of another store"));
-  // Nor behind our own header.
+  // The other store's entries are also rejected if they follow this store's header.
   std::ofstream(ours, std::ios::binary) << header << BytesIn(theirs).substr(header.size());
   Open();
   EXPECT_EQ(DamageOf(ReadAll(*store_->NewView())).value().file, ours);
@@ -329,7 +330,7 @@ TEST_F(Segments, EveryFlippedBitIsToldWithItsFileAndPlace) {
     first.revision = 1;
     RangeResult result;
     expect_told(store_->NewView()->Range(first, &result), offset);
-    // Rot must not go along to other members.
+    // Corrupt data must not reach other members through a checkpoint.
     if (offset % 50 == 0) {
       expect_told(store_->Checkpoint(dir_.Sub(std::to_string(offset))).status(), offset);
     }
