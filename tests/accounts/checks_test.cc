@@ -1,4 +1,4 @@
-// Opening, passwords and API keys, while the store is there.
+// Tests Accounts::Open and the checks of passwords and API keys while the store is reachable.
 #include "client/accounts/book.h"
 #include "client/accounts/digests.h"
 #include "tests/accounts/service.h"
@@ -86,7 +86,7 @@ TEST_F(Checks, ANewUserOfTheNameInheritsNothingWithIdsOrWithout) {
     const auto make_anew = [&] {
       store.Delete("/a/users/ann");
       ann.id = ids ? NewUser().id : "";
-      Put("users/ann", ann);  // with the very same hash
+      Put("users/ann", ann);  // The password hash stays the same.
     };
     make_anew();
     key = NewApiKey("ann", ann);

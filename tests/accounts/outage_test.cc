@@ -1,4 +1,5 @@
-// Accounts U1, U2 and U4: a copy that grows old, because the store is gone or a set is held back.
+// Tests accounts whose mirror grows stale, because the store is down or the mirror has rejected an
+// update (Accounts U1, U2 and U4).
 #include <utility>
 
 #include "tests/accounts/service.h"
@@ -9,7 +10,7 @@ namespace {
 using Outage = Service;
 
 TEST_F(Outage, PeopleLogInAndNobodyRisesUntilThePolicyEndsIt) {
-  ann.scopes.emplace_back("admin");  // in both lists: the stricter one counts
+  ann.scopes.emplace_back("admin");  // A scope that is in both lists counts as a fresh scope.
   Put("users/ann", ann);
   const std::string before = Issue(Login());
   store.StopServing();
@@ -65,7 +66,7 @@ TEST_F(Outage, AWipeOfFewUsersAndOfThePrivateKeysIsHeldToo) {
 }
 
 struct Losses : Service {
-  // A hundred users, at once: growth is never held.
+  // Brings the number of users to 100 in two large steps. The guard never rejects growth.
   Losses() {
     Await(PutMany("users/x", 69, ToJson(ann)));
     Await(PutMany("users/y", 30, ToJson(ann)));
@@ -86,12 +87,13 @@ struct Losses : Service {
 };
 
 TEST_F(Losses, ThirtyPerCentPassAndMoreWaitForAnApprovalThatFits) {
-  Put("approved", Approval{.at = 2});  // of another day
+  Put("approved", Approval{.at = 2});  // Left from an earlier occasion.
   Await(store.DeletePrefix("/a/users/y"));
   ExpectHeld(store.DeletePrefix("/a/users/x"), "accounts approve");
   EXPECT_TRUE(Login("x1").ok());
   ExpectHeld(store.Put("/a/approved", ToJson(Approval{.users = 70, .at = 3})), "69 records");
-  ExpectHeld(store.Put("/a/approved", ToJson(Approval{.at = 1})), "69 records");  // of a backup
+  // An older approval, as a backup would bring it back.
+  ExpectHeld(store.Put("/a/approved", ToJson(Approval{.at = 1})), "69 records");
   Put("approved", Approval{.users = 1, .at = 3});
   EXPECT_TRUE(Refused(Login("x1"), "no such user"));
 }
@@ -135,7 +137,8 @@ TEST_F(Losses, AnAcceptanceLetsALossThroughAndNoneThatFollowsIt) {
   ExpectHeld(store.DeletePrefix("/a/users/x"), "`holdfastctl accept /a/`");
   const uint64_t second = store.DeletePrefix("/a/users/y1");
   store.Accept("/a/users/x");
-  // 11 of 100 would pass.
+  // The second deletion is compared with the users that are left. Out of the original 100, its 11
+  // users would pass the guard.
   ASSERT_TRUE(store.WaitUntil(
       [&] {
         return Says(client->mirror("/a/")->status().refused_why, Code::kFailedPrecondition,

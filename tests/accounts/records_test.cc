@@ -1,4 +1,5 @@
-// Records as people write them.
+// Tests how account records are validated, with the mistakes that people make when they write them
+// by hand. Also tests the caches of parsed records and of verified passwords.
 #include <utility>
 
 #include "base/password.h"

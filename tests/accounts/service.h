@@ -1,4 +1,6 @@
-// A service with Accounts on a fake store, by a clock that the test moves.
+// The fixture of the accounts tests. It plays a service that uses Accounts on a fake store, with a
+// clock that the test controls. The store starts with the user "ann", one API key of hers and one
+// signer of login sessions.
 #pragma once
 
 #include <gmock/gmock.h>
@@ -21,6 +23,7 @@ namespace holdfast::accounts {
 inline constexpr absl::Duration kPatience = absl::Seconds(60);
 inline constexpr char kPassword[] = "sesame";
 
+// Succeeds if `status` has `code`, and its message contains `substring` but not the password.
 inline ::testing::AssertionResult Says(const absl::Status& status, absl::StatusCode code,
                                        std::string_view words) {
   const std::string text(status.message());
@@ -50,6 +53,8 @@ struct Service : ::testing::Test {
     Start();
   }
 
+  // Opens a new client that mirrors the accounts in "/a/" with `policy`, and the private signing
+  // keys in "/a-signing/".
   void Connect(Policy policy) {
     accounts.reset();
     client = Client::Open({.endpoints = store.endpoints(),
@@ -60,6 +65,7 @@ struct Service : ::testing::Test {
                            .clock = clock.clock()})
                  .value();
   }
+  // Starts or restarts the service, and waits until its mirror is fresh.
   void Start(const Policy& policy =
                  Policy::FailClosedAfter(absl::Hours(24)).ReducedAfter(absl::Minutes(1))) {
     Connect(policy);
@@ -67,6 +73,7 @@ struct Service : ::testing::Test {
     ASSERT_TRUE(client->mirror("/a/")->WaitFresh(kFreshWithin, kPatience).ok());
   }
 
+  // Waits until the mirror of `prefix` serves `revision`. Does nothing before the first start.
   void Await(uint64_t revision, std::string_view prefix = "/a/") const {
     if (client == nullptr) return;
     ASSERT_EQ(client->mirror(prefix)->WaitFor({revision}, kPatience), absl::OkStatus());
@@ -83,12 +90,13 @@ struct Service : ::testing::Test {
   absl::StatusOr<Identity> Login(std::string_view name = "ann") const {
     return accounts->CheckPassword(name, kPassword);
   }
+  // Returns the token of a new login session.
   std::string Issue(const absl::StatusOr<Identity>& who,
                     absl::Duration life = absl::Hours(1)) const {
     return accounts->IssueSession(who.value(), life).value();
   }
   int64_t In(absl::Duration time) const { return absl::ToUnixSeconds(clock.wall() + time); }
-  // The wall clock alone, so that the copy stays fresh.
+  // Moves only the wall clock, so that the mirror stays fresh.
   void Shift(absl::Duration by) { clock.SetWall(clock.wall() + by); }
 
   testing::FakeClock clock;

@@ -1,4 +1,5 @@
-// Accounts U3 and U5 to U7. Tokens that others have made: process_test.py.
+// Tests login sessions (Accounts U3 and U5 to U7). process_test.py covers tokens that were made
+// elsewhere.
 #include "client/accounts/grant.h"
 #include "tests/accounts/service.h"
 

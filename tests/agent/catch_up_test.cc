@@ -1,4 +1,5 @@
-// Agent R1 and R4 in virtual time.
+// Tests in virtual time how reads and writes wait for the agent's mirror to catch up with the
+// cluster (Agent R1 and R4).
 #include "agent/copy/catch_up.h"
 
 #include <map>

@@ -1,4 +1,5 @@
-// The agent's file, its checks, and what it leaves to a successor.
+// Tests the agent's configuration file, its check programs, and the handoff state that it passes to
+// its successor in a graceful reload.
 #include "agent/config/config.h"
 
 #include <gmock/gmock.h>
@@ -15,7 +16,7 @@ using testing::HasSubstr;
 using testing::Not;
 using testing::StartsWith;
 
-// `fields` begin in line 3.
+// Parses a configuration file in which `fields` begin on line 3.
 absl::StatusOr<Config> Parsed(const std::string& fields, std::optional<size_t> memory = {}) {
   return ParseConfig("// one\n{\"endpoints\": [\"a:1\"], /* two */\n" + fields + "}", "f", memory);
 }

@@ -1,5 +1,6 @@
-// A library for LD_PRELOAD that shows a process another boot of the machine. The directory
-// $FAKE_MACHINE has the file boot_id, and the file synchronized while the clock is that.
+// A library for LD_PRELOAD that makes a process see a different boot of the machine. The process
+// reads its boot id from the file $FAKE_MACHINE/boot_id. Its clock counts as synchronized while the
+// file $FAKE_MACHINE/synchronized exists.
 #include <dlfcn.h>
 #include <sys/timex.h>
 #include <unistd.h>
@@ -33,7 +34,7 @@ extern "C" int adjtimex(timex* state) noexcept {
   return synchronized ? TIME_OK : TIME_ERROR;
 }
 
-// Which of the two libstdc++ calls depends on how it was built.
+// libstdc++ calls either fopen or fopen64, depending on how it was built.
 extern "C" FILE* fopen(const char* path, const char* mode) { return OpenWith("fopen", path, mode); }
 extern "C" FILE* fopen64(const char* path, const char* mode) {
   return OpenWith("fopen64", path, mode);

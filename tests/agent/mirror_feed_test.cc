@@ -1,4 +1,5 @@
-// What the agent needs of a mirror: marks on demand, no probation, and no belief in nonsense.
+// Tests the features of a mirror that the agent relies on: freshness probes on demand, running
+// without probation, and rejecting invalid data from a member.
 #include <fstream>
 #include <sstream>
 
@@ -69,7 +70,7 @@ TEST_F(MirrorFeed, WithoutProbationNothingIsEverOnTrial) {
   scheduler_->Advance(absl::Seconds(1));
   Event(line(), 1, "/a/k", "new", 11);
   scheduler_->Drain();
-  // What a kill at this instant would leave, before any tick.
+  // Looks at the files that a kill would leave at this instant, before the next tick.
   done_ = false;
   std::thread writer([this] {
     set_->WriteCopies();

@@ -1,4 +1,5 @@
-// In whose name a call goes on, what a token may read, and how much may be under way.
+// Tests which identity the agent uses for a forwarded call, which keys a token may read, and the
+// limits on calls in flight.
 #include <gmock/gmock.h>
 #include <grpcpp/test/client_context_test_peer.h>
 #include <gtest/gtest.h>
@@ -15,7 +16,7 @@ using testing::ElementsAre;
 using testing::IsEmpty;
 using testing::Pair;
 
-// Dials nobody.
+// These tests open no connections.
 class Passing : public testing::Test {
  protected:
   ~Passing() override { engine_.Close(); }

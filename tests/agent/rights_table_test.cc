@@ -1,4 +1,5 @@
-// Which of the store's answers about a token counts (Agent A2), and that the file keeps them.
+// Tests which of the cluster's responses about a token the agent's permission cache uses (Agent
+// A2), and that the permission file preserves them.
 #include "agent/store/rights_table.h"
 
 #include <gtest/gtest.h>
@@ -26,7 +27,7 @@ class RightsTableTest : public testing::Test {
   RightsTableTest() { file_.Rewrite(table_); }
   ~RightsTableTest() override { std::filesystem::remove_all(dir_); }
 
-  // From a member whose data is `age` seconds old.
+  // Returns the result from a member whose data is `age` seconds old.
   static Said Answer(int now, int age, uint64_t version, bool may_read) {
     Said said = {.claim = {At(now), absl::Seconds(age), Proof::kProven}, .arrival = At(now)};
     said.rights.set_auth_enabled(true);

@@ -1,4 +1,5 @@
-// Agent W1 to W5, rule by rule, and against a model.
+// Tests how the agent serves watches from its event buffers (Agent W1 to W5), first rule by rule
+// and then against a model.
 #include <cstdlib>
 #include <map>
 #include <optional>
@@ -19,7 +20,7 @@ using testing::IsEmpty;
 
 class Hub : public testing::Test {
  protected:
-  // Without its `created`.
+  // Creates a watch and consumes its `created` response.
   void Watch(const FakePrefix& prefix, int64_t id, const WatchCreateRequest& request) {
     ASSERT_TRUE(stream_.Create(prefix.topic(), id, request).ok());
     WatchResponse created;
@@ -264,7 +265,8 @@ TEST_F(Hub, ASuccessorMustReachTheLastChangeUnderAnOperatorsFileToo) {
   EXPECT_EQ(estate.changed_at(), 12);
 }
 
-// A client believes all that it is told: that it has every event up to each revision in a header.
+// The model client trusts every response: it assumes that it has all events up to the revision in
+// the response's header.
 TEST(HubModel, EachEventOnceAndInOrderOrTheWordToListAnew) {
   const char* const given = getenv("HOLDFAST_SEED");
   const uint64_t first_seed = given != nullptr ? strtoull(given, nullptr, 10) : base::RandomSeed();
@@ -276,9 +278,9 @@ TEST(HubModel, EachEventOnceAndInOrderOrTheWordToListAnew) {
     WatchHub hub;
     FakePrefix store(&hub, /*checked=*/rng.Below(4) == 0, /*ring_bytes=*/5000 + rng.Below(50'000));
     bool woken = false;
-    bool idle = true;  // Next has said false, and the stream was told nothing since
+    bool idle = true;  // Next has returned false, and the stream has had no request since.
     WatchHub::Stream stream(&hub, [&woken] { woken = true; });
-    std::map<int64_t, std::string> history;  // the key of each revision, sent or not
+    std::map<int64_t, std::string> history;  // The key of each revision, even if it was not sent.
     struct Client {
       std::string prefix;
       int64_t next;
@@ -324,7 +326,8 @@ TEST(HubModel, EachEventOnceAndInOrderOrTheWordToListAnew) {
         idle = false;
       } else if (WatchResponse response; !stream.Next(&response)) {
         for (const auto& [id, client] : clients) {
-          if (Client told = client; told.next <= accepted) believe(told, accepted);  // all is said
+          // No event may be outstanding.
+          if (Client told = client; told.next <= accepted) believe(told, accepted);
         }
         idle = true;
         woken = false;

@@ -1,5 +1,8 @@
-// One prefix as a mirror would show it to the hub, without a mirror: the test says what the store
-// has sent, and what of it is accepted.
+// Helpers for the tests of the agent's WatchHub, which serves watches from the events that its
+// mirrors receive.
+//
+// A FakePrefix stands in for the mirror of one prefix. The test decides what the store has sent,
+// and which of those updates the mirror accepts.
 #pragma once
 
 #include <memory>
@@ -17,7 +20,8 @@ namespace holdfast::agent {
 
 class FakePrefix {
  public:
-  // Loaded at revision 10, with nothing in it.
+  // Starts with an empty prefix, loaded at revision 10. `checked` says whether the prefix's updates
+  // are validated.
   explicit FakePrefix(WatchHub* hub, bool checked = false, size_t ring_bytes = kRingBytes)
       : hub_(*hub), topic_(hub->AddTopic(checked, ring_bytes)) {
     Load(10);
@@ -27,12 +31,13 @@ class FakePrefix {
   WatchHub::Topic* topic() const { return topic_; }
   int64_t head() const { return head_; }
 
+  // Reports a full sync at `revision` to the hub.
   void Load(int64_t revision, uint64_t incarnation = 1) {
     head_ = revision;
     info_.store.incarnation = incarnation;
     hub_.OnLoaded(topic_, {{0, incarnation}, revision});
   }
-  // One revision. An empty value deletes.
+  // Sends `changes` as one revision. An empty value deletes its key.
   void Send(const std::vector<std::pair<std::string, std::string>>& changes) {
     ++head_;
     etcdserverpb::WatchResponse response;
@@ -49,13 +54,14 @@ class FakePrefix {
     hub_.OnEvents(topic_, response);
   }
   void Send(const std::string& key, const std::string& value) { Send({{key, value}}); }
-  // The store has gone on with other keys, as a bookmark tells.
+  // Advances the revision without events, as a bookmark does after writes to other keys.
   void Skip(int64_t revisions) { head_ += revisions; }
 
   struct Set {
     MirrorSnapshot records;
     int64_t revision = 0;
   };
+  // Returns the newest data, which the test may pass to Accept later.
   Set Candidate() { return {store_.Build(head_), head_}; }
   void Accept(const Set& set, Freshness fresh = {}) {
     served_ = set.records;
@@ -65,10 +71,12 @@ class FakePrefix {
     hub_.OnPublished(topic_, served_, info_, std::move(fresh));
   }
   void Accept() { Accept(Candidate()); }
+  // Rejects the newest update and keeps serving the previous data.
   void Refuse() {
     info_.superseded = true;
     hub_.OnPublished(topic_, served_, info_, {});
   }
+  // Applies an override that deletes `key`, and accepts the newest data.
   void Override(const std::string& key) {
     auto layer = std::make_shared<internal::OperatorsLayer>();
     layer->file.deleted = {key};
@@ -93,7 +101,7 @@ inline etcdserverpb::WatchCreateRequest OfPrefix(const std::string& prefix, int6
   return request;
 }
 
-// "ID@REVISION", and what the response says.
+// Formats `response` as "WATCH_ID@REVISION", followed by its flags and its events.
 inline std::string TextOf(const etcdserverpb::WatchResponse& response) {
   std::string text = fmt::format("{}@{}", response.watch_id(), response.header().revision());
   if (response.created()) text += " created";
@@ -105,6 +113,7 @@ inline std::string TextOf(const etcdserverpb::WatchResponse& response) {
   return text;
 }
 
+// Takes all pending responses from `stream`, and returns them as text.
 inline std::vector<std::string> Heard(WatchHub::Stream& stream) {
   std::vector<std::string> heard;
   for (etcdserverpb::WatchResponse response; stream.Next(&response);)

@@ -1,5 +1,5 @@
-// The bench with TLS, and its suites of the client port. A script plays the Go load: no test needs
-// Go.
+// Tests holdfast-bench with TLS, and its suites that measure the client port. A shell script stands
+// in for the Go load generator, so that no test needs Go.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <sys/stat.h>
@@ -94,7 +94,8 @@ TEST(SuiteGoalsTest, MediansAreJudgedUnlessATurnHasFailed) {
   EXPECT_THAT(judged(2, true, true), HasSubstr(R"("verdict": "not measured")"));
 }
 
-// The load makes 1000 calls in 2 s, unless one of the shell's `cases` for its arguments says more.
+// Runs the bench with a fake load generator. It reports 1000 calls in 2 s, unless one of `cases`
+// changes that. These are branches of a shell `case` on its arguments.
 BenchReport WithPlayedLoad(const std::string& line, const std::string& cases) {
   const std::string script = testing::TempDir() + "played-load-" + std::to_string(getpid());
   test::ReplaceContent(script, "#!/bin/sh\ncalls=1000\ncase \"$*\" in " + cases + R"( esac

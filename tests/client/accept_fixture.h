@@ -1,4 +1,6 @@
-// A mirror in virtual time whose member answers reports with what was accepted (Changes K1).
+// A fixture for the tests of approvals, which let an intended change pass a mirror's guards
+// (Changes K1). `holdfastctl accept`, a rollback and an undo each create one. The mirror runs in
+// virtual time, and its fake member responds to each report of a rejection with the approvals.
 #pragma once
 
 #include <string>
@@ -8,7 +10,7 @@
 
 namespace holdfast::test {
 
-// After so long a held mirror has asked.
+// Within this time, a mirror that has rejected an update has polled for approvals.
 inline constexpr absl::Duration kAsked = absl::Seconds(2);
 
 class AcceptTest : public GuardedTest {
@@ -19,7 +21,7 @@ class AcceptTest : public GuardedTest {
       v1::ReportResponse response;
       for (const v1::PrefixReport& report : request.prefixes()) {
         for (const v1::Acceptance& one : accepted_) {
-          // Of whatever prefix: a client's mirrors share one answer.
+          // The prefix is not checked, because all mirrors of a client share one response.
           if (report.refused_revision() != 0 && one.last_revision() > report.revision()) {
             *response.add_accepted() = one;
           }
@@ -31,12 +33,14 @@ class AcceptTest : public GuardedTest {
     };
   }
 
-  // `holdfastctl accept`, which takes a revision. No time passes.
+  // Simulates `holdfastctl accept`, which uses up a revision. No time passes.
   void Accept(const std::string& prefix = "/a/") { Mark(prefix, 0, ++revision_); }
+  // Commits `changes`, and approves all revisions so far. No time passes.
   void Rollback(const Records& changes) {
     Commit(changes, absl::ZeroDuration());
     Mark("/a/", 0, revision_);
   }
+  // Commits `changes`, and approves only their revision. No time passes.
   void Undo(const Records& changes) {
     Commit(changes, absl::ZeroDuration());
     Mark("/a/", revision_, revision_);
@@ -50,7 +54,7 @@ class AcceptTest : public GuardedTest {
   }
 
   void Add(const Records& records) { store_.insert(records.begin(), records.end()); }
-  // The next load is of a whole copy.
+  // Breaks the connection and advances the revision, so that the mirror needs a full sync.
   void Reload() {
     ++revision_;
     Fail(line(), absl::UnavailableError("gone"));
@@ -61,6 +65,7 @@ class AcceptTest : public GuardedTest {
     return Taken();
   }
   std::string Why() { return std::string(mirror().status().refused_why.message()); }
+  // Lets `time` pass, and returns how many reports the mirror sent meanwhile.
   size_t ReportsIn(absl::Duration time) {
     const size_t before = line().reports.size();
     scheduler_->Advance(time);

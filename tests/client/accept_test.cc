@@ -1,4 +1,4 @@
-// Changes K1 in a mirror: what an acceptance lets past the guards, and what it does not.
+// Tests which changes an approval lets pass a mirror's guards, and which it does not (Changes K1).
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -215,7 +215,7 @@ TEST_F(AcceptTest, MaxBytesIsNotWaived) {
 }
 
 TEST_F(AcceptTest, AValidatorIsNotWaived) {
-  // It runs on a thread of its own.
+  // The validator runs on its own thread.
   const auto await = [this](const auto& done) {
     while (!done()) scheduler_->Drain();
   };
@@ -239,7 +239,7 @@ TEST_F(AcceptTest, ASuspectIsNotWaived) {
   Restart();
   scheduler_->Advance(kProven);
   Commit({{"/a/k", "deadly"}});
-  // A crash leaves the directory as it is at that moment.
+  // Simulates a crash by keeping a copy of the directory as it is at this moment.
   const std::string crashed = dir_ + ".crashed";
   fs::create_directory(crashed, dir_);
   for (const fs::directory_entry& file : fs::directory_iterator(dir_)) {

@@ -1,5 +1,6 @@
-// Remembered addresses. A name "resolves" by a target that holds the address, and DNS "fails" by a
-// target whose name server is a closed port of the loopback, so that no lookup leaves the machine.
+// Tests how a client remembers the addresses of its endpoints for use when DNS fails. No lookup
+// leaves the machine. To simulate a successful lookup, a test uses a gRPC target that holds the
+// address. To simulate a failure, it uses a target whose name server is a closed loopback port.
 #include "client/call/address_keeper.h"
 
 #include <atomic>
@@ -55,7 +56,7 @@ class AddressKeeperTest : public WithTlsFiles {
   }
 
   static std::string FailingDns() { return "dns://" + DeadEndpoint() + "/member.test:1"; }
-  // As a process that starts anew.
+  // Replaces the keeper, as a restart of the process would.
   void Restart(const std::string& target) {
     if (keeper_ != nullptr) keeper_->Close();
     endpoint_.target = target;

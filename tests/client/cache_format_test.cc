@@ -1,5 +1,5 @@
-// Copies on disk that other releases wrote (docs/internals/disk-cache.md): each opens in every
-// later one.
+// Tests that the cache files of each release can be opened by every later release
+// (docs/internals/disk-cache.md).
 #include <gtest/gtest.h>
 
 #include "absl/strings/escaping.h"
@@ -9,7 +9,8 @@
 namespace holdfast::test {
 namespace {
 
-// As written by the first release with format 1: /config/edge/limits = 100 at revision 2.
+// A cache file as the first release with format 1 wrote it. It holds /config/edge/limits = 100 at
+// revision 2.
 constexpr char kFirstRelease[] =
     "68666672616d6573000000e8d263454d347262a46c6173742d676f6f6400000001000000"
     "00000000010000000000000007000000000000000100000000000000020000000d2f636f"

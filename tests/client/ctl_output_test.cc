@@ -1,5 +1,6 @@
-// holdfastctl -w json: older fields are as scripts know them, and beside them stands the one form.
-// Ids are beyond 2^53, which a reader that rounds would not give back.
+// Tests the output of `holdfastctl -w json`. Older fields keep the form that scripts rely on, and
+// fields in the uniform format appear next to them. The ids are above 2^53, so a reader that rounds
+// numbers would change them.
 #include "client/ctl/output.h"
 
 #include <gtest/gtest.h>
@@ -88,7 +89,7 @@ TEST(CtlOutput, MembersHaveOldAndNewNames) {
   EXPECT_EQ(json::parse(MembersJson(list, {}))["members"], json::array({listed}));
 }
 
-// Two changes, of which the second deletes; the store is further already.
+// Returns a response with a put and then a delete. The store is already at a later revision.
 etcdserverpb::WatchResponse PutAndDelete() {
   etcdserverpb::WatchResponse response;
   *response.mutable_header() = HeaderAt(9);

@@ -1,4 +1,5 @@
-// holdfastctl as a shell starts it: what it takes, prints and returns, and what reaches the server.
+// Runs holdfastctl from a shell, and tests the arguments that it accepts, its output, its exit code
+// and the requests that reach the server.
 #include <string>
 
 #include <gmock/gmock.h>
@@ -36,7 +37,7 @@ TEST_F(CtlProgramTest, AResultThatCannotBeWrittenIsAnError) {
     EXPECT_EQ(end.exit_code, 5) << command;
     EXPECT_THAT(end.err, HasSubstr("standard output: it is closed")) << command;
   }
-  // The reader knows that it went away.
+  // A closed pipe needs no message, because the reader knows that it has exited.
   const auto gone =
       shell_.Run("trap '' PIPE; mkfifo p; { : <p; } & exec 3>p; wait $!; ctl get k >&3");
   EXPECT_EQ(gone.exit_code, 5);
@@ -121,7 +122,8 @@ TEST_F(CtlProgramTest, WrongUsageIsToldWhatToWrite) {
   EXPECT_EQ(server_.calls(), 0);
   EXPECT_EQ(shell_.Run("ctl put -- -key -value").out, "OK\n");
   EXPECT_EQ(server_.seen().back().put.key() + server_.seen().back().put.value(), "-key-value");
-  // The last one counts: `ctl` here, as an alias may, has a --timeout already.
+  // The last occurrence of an option applies. Here `ctl` already passes --timeout, as an alias
+  // might.
   EXPECT_EQ(shell_.Run("ctl put k v -w json --timeout 9s -w simple").out, "OK\n");
 }
 

@@ -1,4 +1,5 @@
-// Command lines with holdfastctl, as a shell runs them, in a directory of their own.
+// A test helper that runs shell command lines with holdfastctl in a temporary directory, and
+// captures their exit code and output.
 #pragma once
 
 #include <sys/wait.h>
@@ -35,7 +36,8 @@ class CtlShell {
     int exit_code = -1;
     std::string out, err;
   };
-  // In `line`, `ctl` stands for holdfastctl. In the directory, `full` is a disk without space.
+  // Runs `line`, in which `ctl` stands for holdfastctl with this shell's endpoint. The directory
+  // contains `full`, a link to /dev/full that simulates a disk without free space.
   End Run(const std::string& line) const {
     const std::string command = fmt::format(
         "cd '{}' && export HOLDFAST_ENDPOINTS={} && ctl() {{ '{}' --timeout 20s \"$@\"; }} && {{ "
@@ -44,6 +46,7 @@ class CtlShell {
     const int status = std::system(command.c_str());
     return {WIFEXITED(status) ? WEXITSTATUS(status) : -1, Read(".out"), Read(".err")};
   }
+  // Read and Write access files in the shell's directory.
   std::string Read(const std::string& name) const {
     std::ifstream in(dir_ / name, std::ios::binary);
     return {std::istreambuf_iterator<char>(in), {}};

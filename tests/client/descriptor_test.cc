@@ -1,5 +1,5 @@
-// What a process has locked is its own: a helper that it forked, and that outlives it, holds none
-// of it back from the successor.
+// Tests that file locks end with the process that took them. A helper process that it forked, and
+// that outlives it, must not keep any of them from its successor.
 #include "client/common/descriptor.h"
 
 #include <fcntl.h>
@@ -33,7 +33,7 @@ using test::Records;
 const Records kOld = {{"/config/a", "1"}};
 const Records kNew = {{"/config/a", "2"}};
 
-// Processes that live until this goes.
+// Manages helper processes that live until this object is destroyed.
 class Helpers {
  public:
   Helpers() { CHECK(pipe(lives_) == 0 && pipe(here_) == 0); }
@@ -43,7 +43,7 @@ class Helpers {
   Helpers(const Helpers&) = delete;
   Helpers& operator=(const Helpers&) = delete;
 
-  // In whatever process: forks one, without an exec.
+  // Forks a helper, without an exec. Any process may call this.
   void Fork() const {
     const pid_t pid = fork();
     CHECK(pid >= 0);
@@ -55,7 +55,7 @@ class Helpers {
     }
     _exit(0);
   }
-  // Until so many are past their fork().
+  // Waits until `count` helpers have returned from fork().
   void Await(int count) const {
     char byte;
     for (int i = 0; i < count; ++i) CHECK(read(here_[0], &byte, 1) == 1);
@@ -79,7 +79,7 @@ TEST_F(DescriptorTest, AWritersPartIsFreeThoughItsHelperLivesOn) {
               auto writer = Open();
               if (!Write(*writer, kOld, InfoAt(10)).ok() || !writer->writes()) return 1;
               helpers.Fork();
-              // Two live writers never both write.
+              // Of two running processes, only one may write.
               if (InChild([&] {
                     auto other = Open();
                     return Write(*other, kNew, InfoAt(15)).ok() && other->writes() ? 1 : 0;
@@ -114,7 +114,7 @@ TEST_F(DescriptorTest, ACrashShowsThoughAHelperLivesOn) {
   EXPECT_EQ(loaded->info.revision, 10U) << "what the process died of is begun with again";
 }
 
-// Files are opened and locked on one thread while another forks, at any moment of it.
+// One thread opens and locks files while another forks at arbitrary moments.
 TEST_F(DescriptorTest, NoChildHoldsWhatIsLockedWhileItIsForked) {
   constexpr int kForks = 100;
   constexpr int kFilesAFork = 6;
@@ -132,7 +132,7 @@ TEST_F(DescriptorTest, NoChildHoldsWhatIsLockedWhileItIsForked) {
               base::Rng rng(seed);
               std::vector<Fd> locked;
               while (locked.size() < size_t{kForks} * kFilesAFork) {
-                // A few for each fork, from its beginning on.
+                // Locks a few files for each fork, starting as soon as that fork begins.
                 const size_t due =
                     static_cast<size_t>(std::min(forks.load(), kForks)) * kFilesAFork;
                 if (locked.size() >= due) continue;

@@ -1,3 +1,4 @@
+// Tests which endpoint a client's mirrors try next after they lose their connection, and when.
 #include "client/mirror/endpoint_turns.h"
 
 #include <algorithm>
@@ -39,7 +40,7 @@ TEST(EndpointTurnsTest, OneInTroubleIsLeftAloneAndTheOthersAreNot) {
     now += turn.wait;
     endpoint = turn.endpoint;
   }
-  // 30 s with full jitter, and then until its turn comes.
+  // The backoff is 30 s with full jitter, plus the time until the rotation reaches this endpoint.
   EXPECT_NEAR(asked[1], 3600 / 17.5, 50);
   EXPECT_NEAR(asked[0] + asked[1] + asked[2], 3600 / absl::ToDoubleSeconds(kTiming.away), 40);
 }
@@ -97,7 +98,8 @@ TEST(EndpointTurnsTest, AnEndpointThatIsAloneIsAskedAgain) {
   }
 }
 
-// When the store is back, each client finds out by its own beat: nobody late, and no rush.
+// Each client notices the end of an outage on its own schedule, so that none is late and they do
+// not all reconnect at once.
 TEST(EndpointTurnsTest, AThousandClientsComeBackSpreadOverTheBeat) {
   for (const absl::Duration outage : {absl::Seconds(20), absl::Minutes(5), absl::Hours(3)}) {
     std::vector<absl::Duration> late;
@@ -115,7 +117,7 @@ TEST(EndpointTurnsTest, AThousandClientsComeBackSpreadOverTheBeat) {
     std::ranges::sort(late);
     EXPECT_LE(late.back(), 1.1 * kTiming.away);
     EXPECT_NEAR(absl::FDivDuration(late[500], kTiming.away), 0.5, 0.06);
-    // In any second no more than its share, and a quarter of that.
+    // No second may get more than 125 % of an even share of the clients.
     ptrdiff_t most = 0;
     for (auto begin = late.begin(); begin != late.end(); ++begin) {
       most = std::max(most, std::upper_bound(begin, late.end(), *begin + absl::Seconds(1)) - begin);

@@ -1,4 +1,5 @@
-// The log of a mirror's changes, and what acceptances make of it, against a list of all events.
+// Tests ApprovalTracker, which logs a mirror's changes and finds those that an approval covers. The
+// reference is a complete list of events.
 #include "client/mirror/excuses.h"
 
 #include <gtest/gtest.h>
@@ -14,16 +15,16 @@
 namespace holdfast::internal {
 namespace {
 
-constexpr size_t kSmallLog = 4096;  // some 40 events
+constexpr size_t kSmallLog = 4096;  // Holds about 40 events.
 
-// Bytes by key.
+// The size of each record in bytes, by key.
 using Sizes = std::map<std::string, size_t>;
 
 class ExcusedHead {
  public:
   explicit ExcusedHead(size_t log_bytes) : excuses(log_bytes) {}
 
-  // One revision. 0 deletes.
+  // Changes one key in a new revision. A size of 0 deletes the key.
   void Change(const std::string& key, size_t value_bytes) {
     const uint64_t revision = ++head_.revision;
     std::optional<size_t> bytes;
@@ -54,13 +55,13 @@ class ExcusedHead {
   }
   uint64_t revision() const { return head_.revision; }
 
-  // What the guards judge against.
+  // Returns the sizes that the guards compare an update with.
   Sizes Measure() const {
     Sizes sizes = Served();
     for (const auto& [key, change] : excuses.excused()) Set(sizes, key, change.bytes);
     return sizes;
   }
-  // And what it would be if every event were known.
+  // Returns what Baseline would return if the tracker knew every event.
   Sizes ExactMeasure() const {
     Sizes sizes = Served();
     for (const Event& event : events_) {
@@ -97,7 +98,8 @@ class ExcusedHead {
   std::vector<Excuses::Acceptance> accepted_;
 };
 
-// With a small log too: an acceptance of all up to a revision that the log still has is exact.
+// Even with a small log, an approval of everything up to a revision is exact if the log still has
+// that revision.
 TEST(ExcusesTest, WhatIsExcusedIsWhatAListOfAllEventsSays) {
   const char* text = std::getenv("HOLDFAST_SEEDS");
   const uint64_t seeds = text == nullptr ? 40 : std::strtoull(text, nullptr, 10);
@@ -114,7 +116,7 @@ TEST(ExcusesTest, WhatIsExcusedIsWhatAListOfAllEventsSays) {
       world.Build();
       if (rng.Below(60) == 0) world.Serve();
       if (rng.Below(20) == 0 && world.revision() > accepted_to + 10) {
-        // A little behind the head, or ahead of it.
+        // Picks a revision slightly before or after the newest one.
         accepted_to = world.revision() - 5 + rng.Below(10);
         world.Accept({.last = accepted_to,
                       .first = rng.Below(2) == 0 ? 0 : accepted_to - rng.Below(3),

@@ -1,4 +1,4 @@
-// What guards, probation, overrides and crashes may do to a fail-closed prefix
+// Tests how guards, probation, overrides and crashes affect a fail-closed prefix
 // (docs/use/mirrors.md).
 #include <gtest/gtest.h>
 
@@ -32,7 +32,7 @@ class FailClosedTest : public GuardedTest {
     scheduler_->Advance(absl::Seconds(12));
     WriteCopies();
   }
-  // For what a validator's or the disk's thread does. No virtual time passes.
+  // Waits for work on the validator's thread or the disk thread. No virtual time passes.
   template <class Holds>
   void RunUntil(Holds holds) {
     while (!holds()) scheduler_->Drain();
@@ -47,9 +47,10 @@ class FailClosedTest : public GuardedTest {
     writer.join();
     scheduler_->Drain();
   }
-  // No time passes, so no generation is written after WriteCopies.
+  // Commits `changes` without letting time pass, so no cache file is written after WriteCopies.
   void Change(const Records& changes) { Commit(changes, absl::ZeroDuration()); }
-  // The next process finds the files as they are now.
+  // Simulates a crash while the store is down. The next process finds the files as they are at this
+  // moment.
   void CrashInAnOutage() {
     const std::string left = dir_ + ".left";
     fs::create_directory(left);
@@ -247,7 +248,7 @@ TEST_F(FailClosedTest, KeysWithALeaseMayGoInAnyNumberUnlessTheStoreIsReplaced) {
     scheduler_->Advance(absl::Seconds(1));
   };
   add_leased();
-  Commit(Keys(0, 25, ""));  // What is left is no set that was served before.
+  Commit(Keys(0, 25, ""));  // The remaining keys match no data that was served before.
   EXPECT_TRUE(Taken());
   add_leased();
   ReplaceStore({{"/a/ann", "ok"}, {"/a/new", "ok"}});
@@ -276,7 +277,8 @@ TEST_F(FailClosedTest, TheJournalLeadsToTheNewestSetOfAnyProcess) {
   EXPECT_EQ(Replayed(journal, 1), "6");
   EXPECT_EQ(Replayed(journal, 2), "4");
   EXPECT_EQ(Replayed(journal, 7), "7");
-  // The same records in a restored store: once a generation has them, it keeps its age.
+  // A restored store has the same records. Once a cache file of that store holds them, the change
+  // is not replayed, so the file keeps its age.
   internal::JournalChange restored = Step(20, 20);
   restored.other_history = true;
   ASSERT_TRUE(journal.Append(restored).ok());

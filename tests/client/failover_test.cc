@@ -1,4 +1,4 @@
-// Calls while members are slow, distant, silent or without a leader.
+// Tests calls while members are slow, distant, unreachable or without a leader.
 #include <unistd.h>
 
 #include <array>
@@ -28,7 +28,7 @@ using test::Answer;
 using test::FakeServer;
 using testing::HasSubstr;
 
-// Three members behind a network that can delay or drop what they send.
+// Runs three fake members behind a proxy that can delay or drop what they send.
 class FailoverTest : public testing::Test {
  protected:
   static constexpr int kMembers = 3;
@@ -36,7 +36,8 @@ class FailoverTest : public testing::Test {
   static constexpr absl::Duration kPatient = absl::Minutes(1);
 
   FailoverTest() {
-    // The proxy applies rules only to ends that it knows, although nobody dials this one.
+    // The proxy applies rules only to parties that it knows. The client therefore gets a listener
+    // too, although nothing connects to it.
     EXPECT_TRUE(network_->Listen(kOwnEnd, bench::ReservePortUntilExit(), 1).ok());
     network_->SetProcess(kOwnEnd, [] { return getpid(); });
     for (int i = 0; i < kMembers; ++i) {
@@ -56,7 +57,8 @@ class FailoverTest : public testing::Test {
     const size_t line = dump.find("endpoint " + options_.endpoints[member % kMembers]);
     return dump.substr(line, dump.find('\n', line) - line).find(text) != std::string::npos;
   }
-  // Returns the member in use, once the client has a session and knows all round trips.
+  // Opens the client, and waits until it has a write session and has measured all round trips.
+  // Returns the member in use.
   int Open() {
     client_ = Client::Open(options_).value();
     EXPECT_TRUE(client_->Put("k", "v").ok());
@@ -123,7 +125,7 @@ TEST_F(FailoverTest, ARefusalBesideAnOverdueWriteLeavesItsOutcomeUnknown) {
 TEST_F(FailoverTest, ASilentMemberIsLeftAndGetsNoRequestUntilAProbeIsAnswered) {
   const int used = Open();
   Silence(used);
-  // Neither the deadline nor try_timeout ends the first try within this test's patience.
+  // Both the deadline and try_timeout are too long to end the first attempt during this test.
   ASSERT_TRUE(client_->Get("k", ReadOptions().Deadline(absl::Hours(1))).ok());
   EXPECT_TRUE(Shows(used, "no response to probes"));
   const int before = Member(used).calls();

@@ -1,6 +1,6 @@
-// fork(): what a child can do with a client of its parent's, and when it gets one of its own. Each
-// case is a service in a process of its own (this program, started anew), for the store of the test
-// is gRPC's too.
+// Tests what a child process can do with its parent's client after fork(), and when it can open a
+// client of its own. The test's fake store uses gRPC too, so each case starts this program again
+// and runs a service in that separate process.
 #include <gmock/gmock.h>
 #include <grpc/grpc.h>
 #include <gtest/gtest.h>
@@ -42,7 +42,7 @@ namespace {
 
 using ::testing::ElementsAre;
 
-// What hangs is ended, and seen by its signal.
+// An alarm kills a process that hangs, and the test sees the signal.
 constexpr unsigned kHangsAfterSeconds = 60;
 constexpr int kPrograms = 20;
 
@@ -63,9 +63,9 @@ struct Terms {
   }
 };
 
-// The service's lines: what the test compares.
+// Prints a line of the service's output, which the test compares.
 void Say(const std::string& text) { std::cout << text << std::endl; }
-// The code, and whether the text says what to do about the fork.
+// Prints the status code, and whether the message advises what to do about the fork.
 void Say(std::string_view what, const absl::Status& status) {
   const std::string text(base::Message(status));
   const bool advises = text.find("fork") != std::string::npos &&
@@ -80,7 +80,7 @@ void InChild(const std::function<void()>& body) {
   if (pid == 0) {
     alarm(kHangsAfterSeconds);
     body();
-    exit(0);  // with all that a program does at its end
+    exit(0);  // Runs the exit handlers and static destructors too.
   }
   int status = 0;
   CHECK(waitpid(pid, &status, 0) == pid);
@@ -97,9 +97,9 @@ void UseOwn(Terms terms, const std::string& who) {
   Say(who, shown);
 }
 
-// --- the services ---
+// The services, each of which runs in its own process.
 
-// As gunicorn does with preload_app: the client is there before the workers are.
+// Opens the client before it forks the workers, as gunicorn does with preload_app.
 void OpenAtTheFork(const Terms& terms) {
   static std::unique_ptr<Client> client = *terms.OpenMirrored();
   Say("parent", client->Put("/c/k", "1").status());
@@ -110,14 +110,14 @@ void OpenAtTheFork(const Terms& terms) {
     InChild([&] { Say("grandchild's own", terms.Open().status()); });
   });
   {
-    // As a thread of the client may, only all the time.
+    // Locks a mutex all the time, as a thread of the client may do occasionally.
     const std::jthread locking([](const std::stop_token& stop) {
       for (absl::Mutex mutex; !stop.stop_requested();) const absl::MutexLock lock(&mutex);
     });
     for (int i = 0; i < 50; ++i) InChild([] { CHECK(!client->Put("/c/k", "2").ok()); });
   }
   InChild([] { client.reset(); });
-  InChild([] {});  // ends with the client as it is
+  InChild([] {});  // Exits without closing the client.
   Say("parent", client->Put("/c/k", "3").status());
 }
 
@@ -143,7 +143,7 @@ std::string RefusingEndpoint() {
   return absl::StrCat("127.0.0.1:", ntohs(address.sin_port));
 }
 
-// gRPC keeps a connection that it means to try again.
+// In an outage, gRPC keeps a connection that it intends to retry.
 void ClosedInAnOutage(const Terms& terms) {
   {
     auto client =
@@ -212,7 +212,7 @@ void ClosedWhileAThreadEnds(const Terms& terms) {
   Say(ran_at_the_fork ? "ran at the fork" : "ended before the fork");
 }
 
-// The service begins to use gRPC after the client, and goes on using it.
+// The service starts to use gRPC after it has opened the client, and still uses it at the fork.
 void OthersAfterTheClient(const Terms& terms) {
   auto client = *terms.Open();
   const testing::FakeStore server;
@@ -220,7 +220,7 @@ void OthersAfterTheClient(const Terms& terms) {
   InChild([&] { Say("child's own", terms.Open().status()); });
 }
 
-// A server of the service's own.
+// The service runs its own gRPC server at the fork.
 void OthersAtTheFork(const Terms& terms) {
   const testing::FakeStore server;
   InChild([&] { Say("child's own", terms.Open().status()); });
@@ -248,7 +248,7 @@ void InC(const Terms& terms) {
   });
 }
 
-// What a service starts and does not share its memory with.
+// The service starts other programs, which do not share its memory.
 void RunsPrograms(const Terms& terms) {
   const char* const count = "exit $(ls /proc/self/fd | wc -l)";
   const int before = system(count);
@@ -275,7 +275,7 @@ void RunsPrograms(const Terms& terms) {
   Say(absl::StrCat(wrong, " with more descriptors"));
 }
 
-// The memory is there, what keeps it fresh is not.
+// The child inherits the mirror's memory, but not the threads that keep it fresh.
 void ReadsTheParentsCopy(const Terms& terms) {
   const auto clock = std::make_shared<base::FakeClock>();
   auto client = *terms.OpenMirrored(Policy::FailClosedAfter(absl::Minutes(10)), clock);
@@ -309,7 +309,7 @@ const std::map<std::string, void (*)(const Terms&)> services = {
     {"thread", ClosedWhileAThreadEnds},
 };
 
-// --- the test ---
+// The tests, which start the services and check their output.
 
 class ForkTest : public ::testing::Test {
  protected:
@@ -320,7 +320,7 @@ class ForkTest : public ::testing::Test {
   }
   ~ForkTest() override { std::filesystem::remove_all(dir_); }
 
-  // The lines that the service printed.
+  // Runs `service` in a new process, and returns the lines that it printed.
   std::vector<std::string> Run(const std::string& service) {
     const std::string command =
         absl::StrCat("exec ", std::filesystem::read_symlink("/proc/self/exe").string(), " service ",

@@ -1,4 +1,6 @@
-// A mirror of /a/ in virtual time, and a store whose keys the test changes revision by revision.
+// A fixture for the tests of a mirror's guards and of its other protections from bad changes. It
+// runs a mirror of /a/ in virtual time, against a fake store whose keys the test changes revision
+// by revision.
 #pragma once
 
 #include <map>
@@ -10,7 +12,8 @@
 
 namespace holdfast::test {
 
-inline constexpr absl::Duration kProven = absl::Seconds(70);  // past its probation
+// After this time, new data has passed its probation.
+inline constexpr absl::Duration kProven = absl::Seconds(70);
 
 class GuardedTest : public MirrorSetTest {
  protected:
@@ -27,6 +30,7 @@ class GuardedTest : public MirrorSetTest {
   }
   using Records = std::vector<std::pair<std::string, std::string>>;
 
+  // Opens the mirror and lets it run for 12 s.
   void Begin(Policy policy = Policy::FailStatic()) {
     Open({{"/a/", std::move(policy)}});
     ASSERT_TRUE(opened_.ok()) << opened_;
@@ -36,7 +40,8 @@ class GuardedTest : public MirrorSetTest {
     Close();
     Begin();
   }
-  // One revision. An empty value deletes.
+  // Commits `changes` as one revision, and then lets the time `then` pass. An empty value deletes
+  // its key.
   void Commit(const Records& changes, absl::Duration then = absl::Seconds(1)) {
     ++revision_;
     WatchResponse response;
@@ -57,12 +62,13 @@ class GuardedTest : public MirrorSetTest {
     line().sink.lock()->OnWatch(line().number, response);
     scheduler_->Advance(then);
   }
-  // The same as a push, a revert, a rollback or an undo.
+  // Commits `changes` as a decision, which means a push, a revert, a rollback or an undo.
   void Decide(const Records& changes) {
     is_decision_ = true;
     Commit(changes);
     is_decision_ = false;
   }
+  // Returns a record with `value` for each number in [from, to). Number 0 has the key "/a/1000".
   static Records Keys(int from, int to, const std::string& value) {
     Records records;
     for (int i = from; i < to; ++i) records.emplace_back("/a/" + std::to_string(1000 + i), value);
@@ -70,7 +76,7 @@ class GuardedTest : public MirrorSetTest {
   }
   static std::string File(size_t bytes) { return std::string(bytes, 'x'); }
 
-  // Whether the newest revision is what is served.
+  // Returns whether the mirror serves the store's newest data.
   bool Taken() {
     const auto served = mirror().Snapshot();
     if (!served.ok() || served->fresh.superseded()) return false;

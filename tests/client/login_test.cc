@@ -1,4 +1,5 @@
-// A whole client on a store with users (Auth C1 to C3). Rests and ages go by a clock that stands.
+// Tests a whole client against a fake store with authentication (Auth C1 to C3). Backoffs and ages
+// use a fake clock, which moves only when the test advances it.
 #include <stdlib.h>
 
 #include <condition_variable>
@@ -46,7 +47,8 @@ class States : public Observer {
     seen_.push_back(change);
     came_.notify_all();
   }
-  // For the next change of this kind, behind the one that was last waited for.
+  // Waits for the next state change with this target and cause, after the one that the previous
+  // call found.
   bool Await(Link to, absl::StatusCode why) {
     std::unique_lock lock(mutex_);
     return came_.wait_for(lock, absl::ToChronoSeconds(kPatience), [&] {
@@ -106,7 +108,7 @@ class LoginTest : public ::testing::Test {
     return mirror.WaitFor({.revision = store_.Put("/a/new", "v")}, kPatience);
   }
   int logins() const { return store_.calls("Authenticate"); }
-  // The one that has answered the reads so far.
+  // Returns the member that has served the reads so far.
   int MemberInUse() const {
     return store_.calls("Range", 0) > 0 ? 0 : store_.calls("Range", 1) > 0 ? 1 : 2;
   }
@@ -123,13 +125,13 @@ class LoginTest : public ::testing::Test {
   std::unique_ptr<Client> client_;
 };
 
-// --- calls ---
+// Tests of calls.
 
 TEST_F(LoginTest, CallsShareOneLoginAndTheNextBringsTheTokenAlong) {
   Open();
   EXPECT_EQ(store_.calls(), 0);
   for (int round = 1; round <= 2; ++round) {
-    constexpr int kCalls = 100;  // far beyond the retry budget
+    constexpr int kCalls = 100;  // Far more than the retry budget.
     std::latch done(kCalls);
     for (int i = 0; i < kCalls; ++i) {
       client_->Get("/a/k", {}, [&done](const auto& read) {
@@ -223,7 +225,8 @@ TEST_F(LoginTest, AStoreThatRefusesItsOwnTokensGetsNoLoginForEachCall) {
   store_.faults().Fail({.method = "Range"}, BadToken(), kForever);
   for (int i = 0; i < 20; ++i) ASSERT_TRUE(Says(Get(), kUnauthenticated, "invalid auth token"));
   EXPECT_EQ(logins(), 2);
-  EXPECT_EQ(store_.calls("Range"), 23);  // the first was repeated, and put to the others
+  // The first read was retried once, and then sent to the other two members.
+  EXPECT_EQ(store_.calls("Range"), 23);
 }
 
 TEST_F(LoginTest, OneMemberThatRefusesEverybodyIsLeft) {
@@ -302,7 +305,7 @@ TEST_F(LoginTest, WhoIsTakenForItsCertificateAfterAuthEnableLogsIn) {
   EXPECT_EQ(Get(), absl::OkStatus());
 }
 
-// --- files ---
+// Tests of password files and token files.
 
 TEST_F(LoginTest, ANewPasswordInTheFileEndsTheRestAndAMissingFileHarmsNobody) {
   options_.credentials = Credentials::PasswordFile("ann", Save("s3cret"));
@@ -383,7 +386,7 @@ TEST(CredentialsInJson, MistakesAreNamed) {
   }
 }
 
-// --- mirrors ---
+// Tests of mirrors.
 
 TEST_F(LoginTest, AReaderMirrorsAndReportsAlsoAfterItsTokenHasExpired) {
   const Mirror& mirror = OpenMirror(Policy::FailStatic().MaxBytes(100));
@@ -391,7 +394,7 @@ TEST_F(LoginTest, AReaderMirrorsAndReportsAlsoAfterItsTokenHasExpired) {
   EXPECT_EQ(Get(), absl::OkStatus());
   EXPECT_EQ(logins(), 1);
   store_.ExpireTokens();
-  // A refused set is reported soon.
+  // A mirror reports a rejected update promptly.
   const uint64_t refused = store_.Put("/a/k", std::string(200, 'x'));
   EXPECT_TRUE(store_.WaitUntil(
       [&] {
@@ -434,7 +437,7 @@ TEST_F(LoginTest, DrillA8MirrorsServeOnThroughA401StormFromAllMembers) {
   EXPECT_TRUE(Says(mirror.status().denied, kUnauthenticated, "authentication failed"));
   EXPECT_TRUE(Says(Put(), kUnauthenticated, "no effect"));
   EXPECT_LE(logins(), 1 + 3 * (kMinutes + 1));
-  // The logins still rest: it is the old token that works again.
+  // Logins are still backing off, so it is the old token that works again.
   store_.StopRefusing();
   EXPECT_EQ(Put(), absl::OkStatus());
   EXPECT_EQ(Follows(mirror), absl::OkStatus());
@@ -494,7 +497,7 @@ TEST_F(LoginTest, ADeletedUserForgetsAndLiveValuesFallBackToTheirDefaults) {
           .value();
   store_.DeleteUser("ann");
   ASSERT_TRUE(states_->Await(Link::kStale, kUnauthenticated));
-  // A watch's refusal has no age: a whole load must have been refused.
+  // The rejection of a watch carries no age, so the test waits until a load has been rejected too.
   ASSERT_TRUE(store_.WaitForCalls("Load", store_.calls("Load") + 2));
   EXPECT_EQ(**live, "1");
   clock_.Advance(absl::Hours(1));

@@ -1,4 +1,5 @@
-// An age belongs to this value at the newest revision, or there is none (Freshness W3, W4, W6).
+// Tests that a mirror reports an age only for a value that is part of the data at the revision to
+// which the age applies (Freshness W3, W4 and W6).
 #include <gtest/gtest.h>
 
 #include "absl/synchronization/notification.h"
@@ -29,7 +30,7 @@ class MirrorAgeTest : public MirrorSetTest {
   static std::string Text(const internal::AnyValue& value) {
     return *std::static_pointer_cast<const std::string>(value);
   }
-  // Lets the judge's own thread come to its verdict.
+  // Runs the scheduler until `condition` holds, so that the validator's thread can finish.
   template <class Condition>
   void Until(Condition condition) {
     while (!condition()) scheduler_->Drain();
@@ -73,13 +74,14 @@ TEST_F(MirrorAgeTest, ALiveValueWhoseKeyIsGoneHasNoAge) {
     EXPECT_TRUE(absl::IsNotFound(live->Read().status()));
   }
   EXPECT_TRUE(mirror().Get("/a/k")->fresh.Within(absl::Seconds(2))) << "that it is gone has one";
-  Event(line(), 1, "/a/k", "v", 13);  // the same again
+  Event(line(), 1, "/a/k", "v", 13);  // The same value as before.
   scheduler_->Advance(absl::Seconds(2));
   EXPECT_TRUE(live->fresh().Within(absl::Seconds(2)));
   EXPECT_EQ(Text(live->Read()->value), "v");
 }
 
-// Beyond its bound a fail-open prefix serves its defaults; what `*live` gives is the store's still.
+// Beyond its age limit, a fail-open prefix serves its defaults. `*live` still returns the value
+// from the store.
 TEST_F(MirrorAgeTest, ALiveValueBeyondItsBoundIsTheDefaultWithoutAnAge) {
   Serve();
   with_defaults_ = false;
@@ -106,7 +108,8 @@ absl::Status NoPoison(const MirrorSnapshot&, const MirrorSnapshot& after) {
                                                        : absl::OkStatus();
 }
 
-// W3: the copy's own age, told with it. The next revision is refused before any bookmark.
+// A snapshot arrives with its own age (Freshness W3). Here the mirror rejects the next revision
+// before any bookmark arrives.
 TEST_F(MirrorAgeTest, AFirstCopyHasAnAgeIfWhatComesNextIsRefused) {
   Serve();
   load_age_ = absl::Milliseconds(200);
@@ -130,7 +133,8 @@ TEST_F(MirrorAgeTest, AFirstCopyHasAnAgeIfWhatComesNextIsRefused) {
   EXPECT_EQ(mirror().Get("/a/k").status().code(), absl::StatusCode::kFailedPrecondition);
 }
 
-// A bookmark for the copy that is being judged, and then one for a newer head: the first counts.
+// One bookmark arrives for the snapshot that is being validated, and another for a newer revision.
+// The first one must determine the age.
 TEST_F(MirrorAgeTest, AClaimThatComesWhileItsSetIsJudgedIsKept) {
   Serve();
   uplinks_->on_request = nullptr;

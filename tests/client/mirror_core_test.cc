@@ -1,5 +1,6 @@
-// Random events against a mirror's core, without a thread or a disk. The test takes the shell's
-// place, and checks the invariants of docs/internals/mirror.md on the effects.
+// Feeds random events to MirrorCore, the pure state machine of a mirror, without threads or a disk.
+// The test receives the effects that MirrorImpl would carry out, and checks the invariants of
+// docs/internals/mirror.md on them.
 #include "client/mirror/core/mirror_core.h"
 
 #include <gtest/gtest.h>

@@ -1,4 +1,4 @@
-// Mirrors that the store denies, over hours of virtual time.
+// Tests mirrors to which the store denies access, over hours of virtual time.
 #include <fstream>
 #include <map>
 #include <string>
@@ -19,7 +19,7 @@ Policy Forgetful() { return Policy::FailStatic().ForgetWhenDenied(absl::Hours(1)
 
 class MirrorDeniedTest : public MirrorSetTest {
  protected:
-  // All is well; then all members deny "/a/".
+  // Opens the mirrors and lets them run normally. Then all members deny access to "/a/".
   void OpenAndRevoke(std::vector<PrefixOptions> prefixes) {
     Serve();
     uplinks_->on_load = [this, serve = uplinks_->on_load](Line& to, const Line::Load& load) {
@@ -43,7 +43,8 @@ class MirrorDeniedTest : public MirrorSetTest {
   }
   void Pass(int minutes) { scheduler_->Advance(absl::Minutes(minutes)); }
 
-  std::map<std::string, LoadEnd> says_;  // of "/a/", by member; none: it gives it
+  // How each member ends a load of "/a/". A member without an entry serves the prefix.
+  std::map<std::string, LoadEnd> says_;
 };
 
 TEST_F(MirrorDeniedTest, ItKeepsWhatItHasSaysWhyAndComesBack) {
@@ -78,7 +79,7 @@ TEST_F(MirrorDeniedTest, ItForgetsInMemoryAndOnDiskButForTheOperatorsValues) {
   KeepOnDisk();
   Serve();
   Open({{"/a/", Policy::FailStatic().Probation(absl::ZeroDuration())}, {"/b/"}});
-  Pass(2);  // what has passed its probation has another name on disk
+  Pass(2);  // A cache file that has passed its probation has a different name.
   Close();
   std::ofstream(internal::OverridePath(dir_, "/a/")) << R"({"put": {"/a/his": "x"}})";
   with_defaults_ = false;

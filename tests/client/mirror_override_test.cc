@@ -1,5 +1,5 @@
-// An operator's file in a mirror (docs/run/override.md): it is in force before
-// the first read, and its values have no age.
+// Tests a mirror's override file (docs/run/override.md). The override takes effect before the first
+// read, and its values have no age.
 #include <gtest/gtest.h>
 
 #include <fstream>
@@ -52,13 +52,14 @@ class OverrideTest : public MirrorSetTest {
     std::ofstream(path + ".new") << json;
     std::filesystem::rename(path + ".new", path);
   }
-  // Client::Open as its caller sees it: nothing of the engine has run yet when it returns.
+  // Opens the mirror as a caller of Client::Open sees it: when this returns, no background work has
+  // run yet.
   void OpenAndReadAtOnce(Policy policy = Policy::FailStatic()) {
     Make({{"/a/", std::move(policy)}});
     opened_ = set_->Open();
     ASSERT_TRUE(opened_.ok()) << opened_;
   }
-  // An earlier run, which left a copy.
+  // Simulates an earlier run that left a disk cache.
   void RunBefore(Policy policy = Policy::FailStatic()) {
     Serve();
     Open({{"/a/", std::move(policy)}});
@@ -96,14 +97,15 @@ TEST_F(OverrideTest, ItIsInForceWithNothingOnDiskAndAmongTheDefaults) {
   EXPECT_EQ(all->value.size(), 2u);
   EXPECT_EQ(all->fresh.source(), Source::kOverride);
   EXPECT_EQ(mirror().Scan("/a/d")->fresh.source(), Source::kDefault);
-  // The store's copy comes, and takes its place behind the file.
+  // The store's data arrives, and the override still takes precedence over it.
   Serve();
   scheduler_->Advance(absl::Seconds(40));
   EXPECT_EQ(Value("/a/k"), "mended");
   EXPECT_EQ(Value("/a/default"), "none");
 }
 
-// The value that processes die of, or that the service would refuse, is what the file is there for.
+// An override exists to replace a value that crashes processes or that the service would reject, so
+// the cache file is validated with the override applied.
 TEST_F(OverrideTest, ACopyIsJudgedAsItWillBeServed) {
   Serve();
   Open({{"/a/", Policy::FailStatic()}});
@@ -136,7 +138,7 @@ TEST_F(OverrideTest, AFileThatCannotBeReadIsTold) {
   EXPECT_NE(troubles_->told()[0].find(".override.json"), std::string::npos);
 }
 
-// Freshness W6: it stands in no revision of the store.
+// An overridden value is not part of any revision of the store (Freshness W6).
 TEST_F(OverrideTest, AnOperatorsValueHasNoAgeAndTheOthersKeepTheirs) {
   RunBefore();
   Override(R"({"put": {"/a/k": "mended"}, "delete": ["/a/gone"]})");
@@ -157,7 +159,8 @@ TEST_F(OverrideTest, AnOperatorsValueHasNoAgeAndTheOthersKeepTheirs) {
   }
 }
 
-// What the file put right is not good for that: its own time begins when the file goes.
+// A value does not pass probation while an override hides it. Its probation begins when the
+// override file is removed.
 TEST_F(OverrideTest, WhatLiesBeneathIsNotProvenByIt) {
   Serve();
   Open({{"/a/", Policy::FailStatic()}});
@@ -171,7 +174,7 @@ TEST_F(OverrideTest, WhatLiesBeneathIsNotProvenByIt) {
   scheduler_->Advance(absl::Minutes(10));
   std::filesystem::remove(internal::OverridePath(dir_, "/a/"));
   scheduler_->Advance(absl::Seconds(1));
-  while (mirror().status().overridden) scheduler_->Drain();  // the disk's thread looks for it
+  while (mirror().status().overridden) scheduler_->Drain();  // The disk thread checks for the file.
   EXPECT_EQ(Value("/a/k"), "bad");
   scheduler_->Advance(absl::Seconds(2));
   Close();
@@ -185,7 +188,7 @@ TEST_F(OverrideTest, WhatLiesBeneathIsNotProvenByIt) {
   EXPECT_FALSE(copies->front().good);
 }
 
-// What the store sends beneath a file waits for the day when no file names it.
+// The store's updates to an overridden key are kept until no override names that key.
 TEST(OverlayTest, EachKeyGetsBackWhatTheStoreSentLast) {
   internal::VersionStore store;
   const std::vector<Entry> defaults;

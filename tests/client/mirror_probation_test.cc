@@ -1,5 +1,5 @@
-// When data is past its probation, and what a crash before that is put down to. What processes make
-// of it: probation_test.cc.
+// Tests when data passes its probation, and which changes are blamed for a crash before then.
+// probation_test.cc tests the same with whole processes.
 #include <gtest/gtest.h>
 
 #include <string>
@@ -19,7 +19,8 @@ class TrialTest : public ::testing::Test {
     ++revision_;
     return {.records = store_.Build(revision_), .build = revision_, .revision = revision_};
   }
-  // Everything is served from the moment on at which it comes.
+  // Serves `version` from `now` on, as if it were served as soon as it arrived. Returns the new
+  // probation record, if it has changed.
   std::optional<Trial> Serve(const Version& version, absl::Duration now) {
     probation_.Change(now);
     return probation_.NextTrial(version);

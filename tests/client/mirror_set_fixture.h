@@ -1,4 +1,7 @@
-// A MirrorSet in virtual time, and a member that behaves until it is told otherwise.
+// The base fixture of the mirror tests. It runs a MirrorSet, which manages all mirrors of one
+// client, in virtual time and without a network. A scripted member responds to the loads (requests
+// for a snapshot of a prefix) and freshness probes. After Serve, it behaves like a healthy member
+// until the test changes that.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -35,15 +38,17 @@ class MirrorSetTest : public testing::Test {
     if (!dir_.empty()) std::filesystem::remove_all(dir_);
   }
 
-  // From now on, copies on disk.
+  // Gives the mirrors that are opened afterwards a disk cache in a temporary directory.
   void KeepOnDisk() {
     dir_ = testing::TempDir() + "mirrorsetXXXXXX";
     ASSERT_NE(mkdtemp(dir_.data()), nullptr);
   }
 
+  // Creates and opens the mirrors. The result is stored in `opened_`.
   void Open(std::vector<PrefixOptions> prefixes, int endpoints = 3) {
     Make(std::move(prefixes), endpoints);
-    // Open waits for what it posts; nothing else runs this scheduler.
+    // MirrorSet::Open waits for the tasks that it posts, and only this thread runs the scheduler.
+    // The call therefore needs another thread.
     done_ = false;
     std::thread opener([this] {
       opened_ = set_->Open();
@@ -91,11 +96,13 @@ class MirrorSetTest : public testing::Test {
     set_.reset();
   }
 
+  // Returns the client's most recent connection.
   Line& line() { return *uplinks_->lines.back(); }
   size_t connects() const { return uplinks_->lines.size(); }
   internal::MirrorImpl& mirror(std::string_view prefix = "/a/") { return *set_->Find(prefix); }
 
-  // --- a member that behaves ---
+  // Makes the member behave like a healthy one at `revision`. Each prefix holds one key, PREFIX +
+  // "k", with the value "v".
   void Serve(uint64_t revision = 10) {
     revision_ = revision;
     uplinks_->on_load = [this](Line& to, const Line::Load& load) {
@@ -158,12 +165,14 @@ class MirrorSetTest : public testing::Test {
     to.sink.lock()->OnWatch(to.number, response);
   }
   void Fail(Line& to, const absl::Status& why) { to.sink.lock()->OnWatchEnd(to.number, why); }
+  // Makes every load fail with UNAVAILABLE, and stops responding to freshness probes.
   void RefuseAll() {
     uplinks_->on_request = nullptr;
     uplinks_->on_load = [](Line& to, const Line::Load& load) {
       to.sink.lock()->OnLoadEnd(to.number, load.feed, {absl::UnavailableError("refused")});
     };
   }
+  // Returns the mirror's value of `key`, "none" if the key is absent, or "error" if the read fails.
   std::string Value(const std::string& key) {
     const auto read = mirror(key).Get(key);
     return !read.ok() ? std::string("error") : read->value ? read->value->value : "none";
@@ -177,9 +186,10 @@ class MirrorSetTest : public testing::Test {
   absl::Status opened_;
   std::atomic<bool> done_ = false;
   uint64_t revision_ = 10;
-  std::optional<uint64_t> written_at_;  // The mod revision in a snapshot, unless it is revision_.
+  // The mod revision of the keys in a snapshot. The default is revision_.
+  std::optional<uint64_t> written_at_;
   uint64_t incarnation_ = kIncarnation;
-  int64_t rollouts_ = 0;  // as in WatchBookmark
+  int64_t rollouts_ = 0;  // Sent as WatchBookmark.rollouts.
   std::optional<absl::Duration> age_ = absl::Milliseconds(100);
   std::optional<absl::Duration> load_age_;
   internal::MirrorTiming timing_;

@@ -1,4 +1,4 @@
-// A mirror's part in a rollout, in virtual time, with a member that the test plays.
+// Tests a mirror's part in a staged rollout, in virtual time. The test plays the member.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -23,7 +23,7 @@ using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 using TrialState = v1::MirrorCheckIn::Trial;
 
-// After so long, a mirror has had a bookmark and has checked in.
+// Within this time, a mirror has received a bookmark and has checked in.
 constexpr absl::Duration kCheckedIn = absl::Seconds(2);
 
 class MirrorTrial : public GuardedTest {
@@ -34,7 +34,7 @@ class MirrorTrial : public GuardedTest {
     scheduler_->StandStillWhile([this] { return mirror().validating(); });
   }
 
-  // The farewell needs the members of this class.
+  // Closing sends a last check-in, whose handler needs the fields of this class.
   void TearDown() override {
     if (set_ != nullptr) Close();
   }
@@ -48,7 +48,7 @@ class MirrorTrial : public GuardedTest {
     });
     scheduler_->Drain();
   }
-  // An empty value deletes.
+  // Starts a rollout that offers `changes` to the mirror. An empty value deletes its key.
   void Offer(const Records& changes, bool accept = false) {
     offer_.Clear();
     offer_.set_base_revision(static_cast<int64_t>(revision_));
@@ -84,7 +84,7 @@ class MirrorTrial : public GuardedTest {
     return response;
   }
   const TrialState& Said() const { return said_.mirrors(0).trials(0); }
-  // Goes on with the disk as it is now, as if the process had been killed.
+  // Restarts with the disk as it is at this moment, as if the process had been killed.
   void CrashAndRestart() {
     OnAnotherThread([this] { set_->WriteCopies(); });
     const std::string copy = dir_ + ".crashed";
@@ -97,11 +97,11 @@ class MirrorTrial : public GuardedTest {
     if (offer_.rollout() != 0) written_at_ = offer_.base_revision();
     GuardedTest::Begin();
   }
-  // For a call that waits for the scheduler.
+  // Runs a call that waits for the scheduler, while this thread runs the scheduler.
   template <class Call>
   auto OnAnotherThread(Call call) -> decltype(call()) {
     auto result = std::async(std::launch::async, call);
-    // No deadline: this only asks whether the call has ended.
+    // This is not a deadline. It only polls whether the call has ended.
     while (result.wait_for(std::chrono::seconds(0)) != std::future_status::ready)
       scheduler_->Drain();
     return result.get();
@@ -117,7 +117,7 @@ class MirrorTrial : public GuardedTest {
   bool member_is_stale_ = false;
   v1::CheckInRequest said_;
   int check_ins_ = 0;
-  std::vector<std::string> seen_;  // the values of /a/k
+  std::vector<std::string> seen_;  // The successive values of /a/k.
 };
 
 TEST_F(MirrorTrial, WithoutARolloutItNeverChecksIn) {
@@ -356,7 +356,8 @@ TEST_F(MirrorTrial, AServiceThatWasFailingBlamesNoChangeAndCountsOnlyIfItRecover
   EXPECT_GT(Said().served_ms(), 20'000U);
 }
 
-// An agent cancels its watches whenever it finds the mark.
+// An agent cancels its watches at every start at which it finds the record of a crash during a
+// trial, so that record must not outlive the rollout.
 TEST_F(MirrorTrial, WithoutProbationTheMarkOfACrashGoesWithTheRollout) {
   KeepOnDisk();
   Begin(Policy::FailStatic().Probation(absl::ZeroDuration()));

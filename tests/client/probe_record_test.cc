@@ -1,4 +1,5 @@
-// What probes make of a network, in virtual time.
+// Tests what a client concludes from the probes of its endpoints, on a simulated network in virtual
+// time.
 #include "client/reach/probe_record.h"
 
 #include <algorithm>
@@ -37,7 +38,8 @@ class ProbedNetwork {
   void Run(absl::Duration time) {
     for (const absl::Duration end = now + time; now < end;) Step();
   }
-  // How long it takes until the endpoint is silent, while a request waits for it.
+  // Returns how long it takes until the endpoint counts as unreachable, while a request waits for
+  // it.
   absl::Duration TimeToSilence(size_t endpoint) {
     const absl::Duration since = now;
     while (!record.silent()[endpoint] && now - since < Seconds(20)) {

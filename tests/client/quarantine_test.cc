@@ -1,4 +1,4 @@
-// What a mirror holds back after crashes and after MarkBad, and for how long.
+// Tests which changes a mirror quarantines after crashes and after MarkBad, and for how long.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -37,7 +37,8 @@ class QuarantineTest : public GuardedTest {
     writer.join();
     scheduler_->Drain();
   }
-  // So many processes die at once. The next one has run for 12 s when this returns.
+  // Simulates `processes` processes that crash at once. When this returns, the next process has run
+  // for 12 s.
   void Crash(int processes = 1) {
     namespace fs = std::filesystem;
     WriteCopies();
@@ -76,7 +77,7 @@ TEST_F(QuarantineTest, OneAccidentHoldsAChangeBackForAMinute) {
   EXPECT_EQ(Value("/a/k"), "good");
   Pass(absl::Seconds(2));
   EXPECT_TRUE(Taken());
-  // Once the change has passed its probation, the accident is forgotten.
+  // Once the change has passed its probation, the crash is forgotten.
   Pass(kProven);
   uplinks_->on_load = nullptr;
   Restart();
@@ -157,7 +158,7 @@ TEST_F(QuarantineTest, MarkBadDoesNotLeadBackToDataThatWasMarkedBad) {
   Commit({{"/a/k", "good"}});
   MarkBadFor(absl::Seconds(30));
   EXPECT_TRUE(Taken());
-  // The repair becomes the fallback.
+  // The fixed data becomes the fallback.
   Pass(kProven);
   Commit({{"/a/k", "bad again"}});
   MarkBadFor(absl::Seconds(1));
@@ -252,7 +253,7 @@ TEST_F(QuarantineTest, NorDoesAnAccidentAfterOtherWritesARestartOrAnEarlierCrash
     Crash();
     ASSERT_TRUE(Taken()) << value;
   }
-  // Once they have passed their probation, a crash counts again.
+  // Once these changes have passed their probation, a crash causes a quarantine again.
   Pass(kProven);
   Commit({{"/a/other", "deadly"}});
   Crash();

@@ -1,5 +1,6 @@
-// Guards and repairs (docs/internals/mirror.md): what leads back to a set that was served lately
-// is let through without anybody's word, also after a restart; what only looks like it is not.
+// Tests how a mirror's guards treat reverts (docs/internals/mirror.md). An update that leads back
+// to recently served data passes without an approval, even after a restart. An update that only
+// looks like a revert is rejected.
 #include <gtest/gtest.h>
 
 #include <atomic>
@@ -18,7 +19,7 @@ namespace {
 class RepairTest : public GuardedTest {
  protected:
   RepairTest() {
-    // Days pass here.
+    // These tests simulate days, so the timers run less often.
     timing_.tick = timing_.mark_every = absl::Seconds(5);
     timing_.jeopardy_after = absl::Seconds(20);
     timing_.lost_after = absl::Minutes(1);
@@ -63,7 +64,7 @@ TEST_F(RepairTest, KeysThatABadChangeAddedGoAgain) {
   }
 }
 
-// As a job does that runs every five minutes; then one revision takes it all back.
+// The keys are added as by a job that runs every five minutes. Then one revision reverts it all.
 TEST_F(RepairTest, KeysThatWereAddedInManyStepsGoAtOnceAlsoAfterARestart) {
   KeepOnDisk();
   const Records good = Keys(0, 12, "v");
@@ -76,7 +77,8 @@ TEST_F(RepairTest, KeysThatWereAddedInManyStepsGoAtOnceAlsoAfterARestart) {
   EXPECT_TRUE(Taken()) << mirror().Dump();
 }
 
-// A backup from before the bad change: other revisions, and the same keys.
+// The store is restored from a backup from before the bad change. It has other revisions but the
+// same keys.
 TEST_F(RepairTest, ARestoredStoreIsARepairToo) {
   const Records good = Keys(0, 12, "v");
   store_ = {good.begin(), good.end()};
@@ -90,14 +92,15 @@ TEST_F(RepairTest, ARestoredStoreIsARepairToo) {
   EXPECT_TRUE(Taken()) << mirror().Dump();
 }
 
-// 18 November 2025: the file doubled. No step before it makes room for that.
+// In the outage of 18 November 2025, a file doubled in size. No earlier sequence of updates may
+// make the guard allow that.
 TEST_F(RepairTest, GrowthBeyondWhatWasThereIsHeldHoweverItComes) {
   const std::vector<std::vector<size_t>> ways = {
-      {41'000},                        // at once
-      {5, 41'000},                     // cut first
-      {39'000, 20'000, 78'500},        // there and back
-      {39'000, 9'000, 78'500},         // and further back
-      {5, 20'000, 5, 20'000, 41'000},  // a writer that flaps
+      {41'000},  // It doubles at once.
+      {5, 41'000},  // It is truncated first.
+      {39'000, 20'000, 78'500},  // It grows and shrinks back first.
+      {39'000, 9'000, 78'500},  // It shrinks even further first.
+      {5, 20'000, 5, 20'000, 41'000},  // The writer flaps.
   };
   for (const std::vector<size_t>& way : ways) {
     store_ = {{"/a/file", File(20'000)}};
@@ -117,7 +120,7 @@ TEST_F(RepairTest, DeletionsThatLeadNowhereBackAreHeld) {
   store_ = {good.begin(), good.end()};
   Begin();
   Commit(Keys(12, 24, "v"), kProven);
-  Commit(Keys(0, 12, ""));  // as many keys as there were, and not the same
+  Commit(Keys(0, 12, ""));  // Leaves as many keys as before, but different ones.
   EXPECT_FALSE(Taken());
   Commit(Keys(0, 12, "v"));
   ASSERT_TRUE(Taken());
@@ -132,7 +135,7 @@ TEST_F(RepairTest, WhatWasThreeDaysAgoIsNoMeasure) {
   Commit(Keys(12, 24, "v"), internal::kHeldBeforeFor + absl::Seconds(1));
   Commit(Keys(12, 24, ""));
   EXPECT_FALSE(Taken());
-  // What it held until now counts, however long it had been there.
+  // Data that was served until just now counts as recent, however long it had been there.
   Commit(Keys(12, 24, "v"));
   ASSERT_TRUE(Taken());
   Commit(Keys(24, 48, "v"), kProven);
@@ -153,7 +156,8 @@ TEST_F(RepairTest, WhatSomebodyLookedAtIsAMeasureAtOnce) {
   EXPECT_TRUE(Taken()) << mirror().Dump();
 }
 
-// Of more keys than an outline tells apart: by a sample, from any seed.
+// The prefix has more keys than a summary can list, so it is recognized by a sample. This must work
+// for any seed.
 TEST(HeldBeforeTest, ALargeSetIsKnownAgainByASample) {
   const char* text = std::getenv("HOLDFAST_SEEDS");
   const uint64_t seeds = text == nullptr ? 20 : std::strtoull(text, nullptr, 10);
@@ -175,10 +179,10 @@ TEST(HeldBeforeTest, ALargeSetIsKnownAgainByASample) {
     held.Remember(absl::ZeroDuration(), before, /*stood=*/true);
     held.Remember(absl::Seconds(1), grown, /*stood=*/true);
     store.Clear();
-    put(300, 3100);  // 10 % less, some new
+    put(300, 3100);  // Lacks 10 % of the keys, and has some new ones.
     EXPECT_TRUE(held.HadKeysOf(absl::Seconds(2), store.Build(3), {}));
     store.Clear();
-    put(1500, 4500);  // half of it
+    put(1500, 4500);  // Has only half of the keys.
     EXPECT_FALSE(held.HadKeysOf(absl::Seconds(2), store.Build(4), {}));
   }
 }

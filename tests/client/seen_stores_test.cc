@@ -1,4 +1,5 @@
-// What a client remembers of the stores that it has seen.
+// Tests what a client remembers of the stores that it has seen, so that it never returns to one
+// that was replaced.
 #include "client/reach/seen_stores.h"
 
 #include <gmock/gmock.h>

@@ -1,4 +1,5 @@
-// A CA and a client's three files, in a folder of the test's own.
+// A fixture for the client's TLS tests. It creates a CA and a client certificate with its key in a
+// temporary directory, and `tls_` names those three files.
 #pragma once
 
 #include <unistd.h>
@@ -19,7 +20,7 @@ class WithTlsFiles : public ::testing::Test {
 
   const std::string dir_ = ::testing::TempDir() + "holdfast-client-tls-" + std::to_string(getpid());
   const Authority ca_{dir_};
-  // Whatever is issued as "client" takes its place.
+  // A certificate that a test issues under the name "client" overwrites these files.
   const Credentials own_ = ca_.Client("client");
   TlsOptions tls_{.ca_file = ca_.ca_file(), .cert_file = own_.cert_file, .key_file = own_.key_file};
 };

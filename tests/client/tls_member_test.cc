@@ -1,4 +1,5 @@
-// The library, holdfastctl and Python (so the C interface) on members that ask for a certificate.
+// Tests the library, holdfastctl and the Python binding (and with it the C interface) against real
+// members that require a client certificate.
 #include <gmock/gmock.h>
 
 #include "holdfast/client.h"
@@ -12,7 +13,8 @@ using ::testing::HasSubstr;
 
 constexpr absl::Duration kPatience = absl::Seconds(60);
 
-// Members that keep and publish their plain address, and speak TLS on a second one.
+// A cluster whose members keep and advertise their plain-text address, and serve TLS on a second
+// address.
 class TwoFaced {
  public:
   explicit TwoFaced(const Authority& ca, int members = 1)
@@ -107,11 +109,11 @@ TEST_F(TlsMemberTest, EveryCommandGetsInOrSaysWhyNot) {
       "backup dir",   "member add d --learner --peer-urls " + store_.http()};
   shell_.Write("script", "\nput a b\n");
   for (const std::string& command : commands) Expect("ctl " + command, 0);
-  // It ends at the first event that it cannot print.
+  // The watch exits at the first event that it cannot print.
   Expect("ctl watch k --rev 1 > full", 5, "standard output");
   Expect(
       "export GRPC_DEFAULT_SSL_ROOTS_FILE_PATH=$HOLDFAST_CACERT; unset HOLDFAST_CACERT; ctl get a",
-      0, "b");  // as one of the system's CAs
+      0, "b");  // The CA is trusted as one of the system's CAs.
   Expect("unset HOLDFAST_CACERT; ctl --insecure-skip-tls-verify get a", 0, "b");
 
   ca_.Ended("client");
@@ -129,7 +131,7 @@ TEST_F(TlsMemberTest, ACommandThatRunsOnTakesNewFiles) {
   Expect("ctl put k v", 0);
   const Credentials next = ca_.Client("next");
   ca_.Ended("client");
-  // The files are replaced once it has said that it was refused.
+  // The files are replaced once holdfastctl has reported that it was rejected.
   Expect(fmt::format("ctl watch k --rev 1 2>&1 > full | {{ read -r refused; mv '{}' '{}'; mv '{}' "
                      "'{}'; cat; }}",
                      next.cert_file, tls_.cert_file, next.key_file, tls_.key_file),

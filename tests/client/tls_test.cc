@@ -1,4 +1,4 @@
-// The library's TLS: its files, and its calls to a server in this process.
+// Tests the library's TLS: how it reads its files, and its calls to a server in this process.
 #include <sys/stat.h>
 
 #include <gmock/gmock.h>
@@ -140,7 +140,7 @@ TEST_F(TlsFilesTest, TheOwnCheckOfAServerAcceptsShortWildcardsAndNothingElseNew)
   EXPECT_FALSE(internal::CheckServer(ContentOf(ca_.ca_file()), "", "localhost").ok());
 }
 
-// With the batch stream, and without.
+// The parameter selects whether the client uses the batch stream.
 class TlsCallTest : public WithTlsFiles, public ::testing::WithParamInterface<bool> {
  protected:
   void Serve(const Credentials& as) {
@@ -161,7 +161,7 @@ class TlsCallTest : public WithTlsFiles, public ::testing::WithParamInterface<bo
         .value();
   }
   static absl::Status Write(Client& client) { return client.Put("k", "v").status(); }
-  // Of a write that must be known to have had no effect.
+  // Sends a write that must fail with the certainty that it had no effect, and returns the error.
   std::string Refusal(Client& client) {
     const absl::Status status = Write(client);
     EXPECT_TRUE(absl::IsUnavailable(status)) << status;
@@ -235,7 +235,7 @@ TEST_P(TlsCallTest, ARenewalEndsALongOutageAtOnce) {
   EXPECT_THAT(Refusal(*client), HasSubstr("renew it"));
   clock_->Advance(absl::Hours(1));
   EXPECT_THAT(Refusal(*client), HasSubstr("renew it"));
-  EXPECT_THAT(Refusal(*client), HasSubstr("renew it"));  // while the endpoint rests
+  EXPECT_THAT(Refusal(*client), HasSubstr("renew it"));  // During the endpoint's backoff.
   EXPECT_THAT(client->Dump(), HasSubstr("renew it"));
   EXPECT_THAT(client->Metrics(), HasSubstr("holdfast_client_tls_expiry_seconds -"));
   ca_.Client("client");
@@ -257,7 +257,7 @@ TEST_P(TlsCallTest, ANewCaIsTakenBesideHalfOfANewPair) {
 
 TEST_P(TlsCallTest, AWriteThatWasSentStaysUnknown) {
   Serve(ca_.Server());
-  // As a proxy would say it, after the write had left.
+  // A proxy could return this error after the write had been sent.
   server_->Always(Answer::Error(grpc::StatusCode::UNAVAILABLE,
                                 "failed to connect to all addresses; Socket closed"));
   EXPECT_TRUE(MaybeCommitted(Write(*Open())));

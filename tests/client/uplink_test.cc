@@ -1,3 +1,4 @@
+// Tests how the connection of a client's mirrors tells a member's error from a refused connection.
 #include "client/mirror/uplink.h"
 
 #include <memory>
@@ -11,7 +12,7 @@
 namespace holdfast::internal {
 namespace {
 
-// Asks an endpoint for a prefix, and keeps how that ended.
+// Records how the load of one prefix from an endpoint ends.
 class OneLoad : public UplinkSink {
  public:
   void OnLoadPart(uint64_t, size_t, v1::LoadResponse) override {}
@@ -42,7 +43,8 @@ std::shared_ptr<OneLoad> LoadFrom(const std::string& endpoint) {
   return sink;
 }
 
-// Where nobody listens it costs nothing to ask again soon; who says no may have too much to do.
+// The two need different backoffs. Retrying a closed port soon costs nothing, but a member that
+// returns an error may be overloaded.
 TEST(Uplink, AnErrorIsAnAnswerAndARefusedConnectionIsNone) {
   test::FakeServer server;
   server.Always(test::Answer::NoLeader());

@@ -1,5 +1,6 @@
-// Clients that others wrote, each with an HTTP/2 of its own, against a real holdfastd: in plain
-// text, and with TLS and a client certificate. What Node and Python check is in clients/.
+// Runs third-party clients, each with its own HTTP/2 implementation, against a real holdfastd. Each
+// runs in plain text, and with TLS and a client certificate. The checks for Node and Python are in
+// clients/.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -37,7 +38,7 @@ Words Joined(Words first, const Words& second) {
   return first;
 }
 
-// No two parts of it are alike.
+// Returns a value of about 1 MiB in which no two parts are alike.
 std::string Megabyte() {
   std::string value;
   while (value.size() < (size_t{1} << 20)) value += std::to_string(value.size()) + ",";
@@ -62,7 +63,7 @@ std::string NextLine(Program& program) {
 class OutsideClientsTest : public testing::TestWithParam<bool> {
  protected:
   void SetUp() override {
-    std::signal(SIGPIPE, SIG_IGN);  // a client may end before it has read its input
+    std::signal(SIGPIPE, SIG_IGN);  // A client may exit before it has read its input.
     bench::LocalClusterOptions options;
     options.binary = bench::BinaryBesideOwn("holdfastd");
     options.members = 1;
@@ -93,7 +94,7 @@ class OutsideClientsTest : public testing::TestWithParam<bool> {
     EXPECT_THAT(OutputOf(Joined(command, bench::TlsFlagsOf(url_))), HasSubstr("\nOK\n"));
   }
 
-  // Behind the body it prints " STATUS VERSION".
+  // Returns a curl command that prints " STATUS VERSION" after the body.
   Words Curl(const std::string& protocol, const std::string& path, bool certificate = true) const {
     Words words = {
         "curl",   "-q",       "-sSN", "--noproxy", "*", "-w", " %{http_code} %{http_version}",
@@ -137,7 +138,8 @@ class OutsideClientsTest : public testing::TestWithParam<bool> {
                 Not(HasSubstr("true")));
   }
 
-  // Ann may read and write key k. With TLS the certificate names a user who does not exist.
+  // Enables auth, with a user "ann" who may read and write the key "k". With TLS, the client
+  // certificate names a user who does not exist.
   void EnableAuth() const {
     for (const char* line :
          {"user add root:root-pw", "user add ann:ann-pw", "role add app",
@@ -161,7 +163,7 @@ TEST_P(OutsideClientsTest, Etcdctl) {
     EXPECT_EQ(NextLine(watch), "k");
     EXPECT_TRUE(NextLine(watch) == value);
   }
-  // For this call it sends the whole URL as its :authority, which HTTP/2 does not allow.
+  // For this call, etcdctl sends the whole URL as its :authority, which HTTP/2 does not allow.
   EXPECT_THAT(OutputOf(Etcdctl({"endpoint", "status"})), HasSubstr(", true, false, "));
   const std::string lease = SplitCommand(OutputOf(Etcdctl({"lease", "grant", "600"}))).at(1);
   Program keeper(Etcdctl({"lease", "keep-alive", lease}));
@@ -177,7 +179,7 @@ TEST_P(OutsideClientsTest, NodesEtcd3) {
 }
 
 TEST_P(OutsideClientsTest, PythonsGrpcio) {
-  // Debian's own Python: python3-grpcio belongs to it.
+  // This must be Debian's own Python, for which python3-grpcio is installed.
   ExpectScriptPasses({kPythonPath, "-B", SourcePath("tests/compat/clients/python_client.py")});
 }
 
@@ -192,7 +194,8 @@ TEST_P(OutsideClientsTest, EtcdctlLogsIn) {
   Program watch(Etcdctl({"--user=ann:ann-pw", "watch", "k", "--rev=1"}));
   ASSERT_EQ(OutputOf(Etcdctl({"--user=ann:ann-pw", "put", "k", "v"})), "OK\n");
   for (const char* line : {"PUT", "k", "v"}) ASSERT_EQ(NextLine(watch), line);
-  // That ends the watch's token and its stream: etcdctl logs in again, and misses nothing.
+  // Changing the password ends the watch's token and its stream. etcdctl then logs in again and
+  // misses no event.
   OutputOf(Etcdctl({"--user=root:root-pw", "user", "passwd", "ann", "--interactive=false"}),
            "ann-pw\n");
   OutputOf(Etcdctl({"--user=ann:ann-pw", "put", "k", "w"}));

@@ -1,4 +1,4 @@
-// The order and the count that the users of a backup must have.
+// Tests the rules for the order and the count of the auth records in a backup.
 #include <string>
 
 #include <google/protobuf/text_format.h>
@@ -16,7 +16,8 @@ bool IsSoundAuth(const std::string& items, uint32_t format = kBackupFormatWithAu
   EXPECT_TRUE(google::protobuf::TextFormat::ParseFromString("items: [" + items + "]", &all));
   BackupRules rules;
   absl::Status status = rules.OnHeader({format, 7, 0});
-  for (const auto& item : all.items()) {  // a frame each: the order holds across them
+  // Each item gets its own frame, because the order must hold across frames.
+  for (const auto& item : all.items()) {
     backup::v1::Auth one;
     *one.add_items() = item;
     status.Update(rules.OnAuth(one));

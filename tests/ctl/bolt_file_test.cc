@@ -1,4 +1,5 @@
-// bbolt files made by hand; migrate_users_test.py reads those of a real etcd.
+// Tests the reader of bbolt files, etcd's database format, with files that the test builds itself.
+// migrate_users_test.py reads the files of a real etcd.
 #include "client/ctl/migrate/bolt_file.h"
 
 #include <sys/mman.h>
@@ -44,7 +45,8 @@ std::string Branch(uint64_t id, const std::vector<uint64_t>& children) {
   return page;
 }
 
-// Bucket "b" is inline under root 2; under root 3 it is a tree with a page of double length.
+// A bbolt file with two roots. Under root 2, bucket "b" is inline. Under root 3, it is a tree that
+// includes a page of double length.
 struct Sample {
   explicit Sample(size_t size = 512) : page_bytes(size), bytes(8 * size, '\0') {
     SetMeta(0, 2, 10);
@@ -76,7 +78,7 @@ struct Sample {
   std::string bytes;
 };
 
-// The entries, or the error.
+// Returns the entries of `bucket` as text, or the error.
 std::string BucketIn(const std::string& bytes, const char* bucket = "b") {
   const int fd = memfd_create("bolt", MFD_CLOEXEC);
   EXPECT_TRUE(WriteAll(fd, "bolt", bytes).ok());
@@ -112,7 +114,8 @@ TEST(BoltFile, TheNewerSoundMetaPageCountsAtAnyPageSize) {
 TEST(BoltFile, EveryCutIsTold) {
   const std::string whole = Sample().WithHash();
   for (size_t size = 0; size < whole.size(); ++size) {
-    if (size == whole.size() - 32) continue;  // as a member has it
+    // The file is valid if only its hash is missing, because a member stores it that way.
+    if (size == whole.size() - 32) continue;
     ASSERT_THAT(BucketIn(whole.substr(0, size)),
                 HasSubstr(size < 20 ? "not an etcd snapshot" : "truncated"))
         << size;
@@ -131,7 +134,7 @@ TEST(BoltFile, PagesThatAreNoTreeAreTold) {
     sample.Set(4, page);
     EXPECT_THAT(BucketIn(sample.bytes), HasSubstr(words));
   }
-  Sample wide;  // no key repeats, it is not deep, and each level multiplies the work
+  Sample wide;  // This tree is shallow and repeats no key, but each level multiplies the work.
   wide.Set(4, Branch(4, std::vector<uint64_t>(30, 5)));
   wide.Set(5, Leaf(5, {}));
   EXPECT_THAT(BucketIn(wide.bytes), HasSubstr("cycle"));

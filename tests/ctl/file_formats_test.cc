@@ -1,4 +1,4 @@
-// The formats of holdfastctl apply and export.
+// Tests the file formats of `holdfastctl apply` and `holdfastctl export`.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-// The diff of two texts: right whatever they are, and of a bounded cost.
+// Tests that the diff of two texts is correct for any input, and that its cost is bounded.
 #include "client/ctl/changes/line_diff.h"
 
 #include <algorithm>
@@ -25,7 +25,7 @@ Texts LinesOf(const std::string& text) {
   return lines;
 }
 
-// As patch does it, but every line and every number must fit.
+// Applies `diff` as patch does, but requires every line and line number to match exactly.
 Texts Patched(const Texts& old, const std::string& diff) {
   Texts out;
   size_t at = 0, old_end = 0, new_end = 0;
@@ -114,13 +114,14 @@ TEST_F(LineDiff, TheWorstTextsCostLittleAndComeOutRight) {
   std::string sparse(200'000, '\n');
   for (size_t i = 1; i < sparse.size(); i += 100) sparse[i] = 'x';
   const std::vector<std::pair<std::string, std::string>> pairs = {
-      {RandomText(200'000, 2), RandomText(200'000, 2)},       // too many edits
-      {sparse, "x\n" + std::string(200'000, '\n') + "x\n"}};  // long runs on every diagonal
+      {RandomText(200'000, 2), RandomText(200'000, 2)},  // Needs too many edits.
+      // Has long runs of equal lines on every diagonal.
+      {sparse, "x\n" + std::string(200'000, '\n') + "x\n"}};
   for (const auto& [before, after] : pairs) {
     const std::clock_t began = std::clock();
     const std::string diff = UnifiedDiff(before, after);
     EXPECT_LT(std::clock() - began,
-              20 * CLOCKS_PER_SEC);  // unbounded, it takes minutes and gigabytes
+              20 * CLOCKS_PER_SEC);  // Without a bound, this would take minutes and gigabytes.
     EXPECT_TRUE(Patched(LinesOf(before), diff) == LinesOf(after));
   }
 }

@@ -1,4 +1,4 @@
-// Revisions and times as people type them.
+// Tests how holdfastctl parses revisions and times as people type them.
 #include "client/ctl/changes/moment.h"
 
 #include <string>

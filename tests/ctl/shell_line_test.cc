@@ -1,4 +1,5 @@
-// changes_test.py has a real shell read such lines.
+// Tests how holdfastctl quotes the commands that it prints. changes_test.py passes such lines to a
+// real shell.
 #include "client/ctl/shell_line.h"
 
 #include <gtest/gtest.h>

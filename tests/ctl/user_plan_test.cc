@@ -1,3 +1,4 @@
+// Tests how `holdfastctl migrate` plans the changes to the target's users and roles.
 #include "client/ctl/migrate/user_plan.h"
 
 #include <gmock/gmock.h>
@@ -27,7 +28,7 @@ TEST(UserPlan, WhatItMadeFollowsTheSourceAndTheTargetsOwnStay) {
   EXPECT_TRUE(first.enable);
   UserSet target = first.wanted;
   target.users["own"] = {"o", {"app"}};
-  target.users["ann"].max_age_ms = 5000;  // of which an etcd says nothing
+  target.users["ann"].max_age_ms = 5000;  // etcd has no such setting.
   EXPECT_EQ(PlanUsers(source, target, first.made).value().wanted, target);
   source.users.erase("ann");
   source.roles.clear();

@@ -1,4 +1,5 @@
-// The reason of a write, from the library to the wire. changes_test.py finds it in the history.
+// Tests that the library sends the reason for a write to the server. changes_test.py checks that it
+// reaches the history.
 #include <memory>
 #include <set>
 #include <string>
@@ -15,7 +16,8 @@ namespace {
 
 class WhyTest : public testing::Test {
  protected:
-  // Of each write that came; "none" if it had no such metadata.
+  // Returns the metadata value for `key` of each write that arrived, or "none" for a write without
+  // it.
   std::vector<std::string> Sent(const std::string& key) const {
     std::vector<std::string> all;
     for (const test::Seen& seen : server_.seen()) {

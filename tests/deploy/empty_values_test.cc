@@ -18,12 +18,14 @@ namespace {
 
 using Words = std::vector<std::string>;
 
-// The ways in which `NAME "$UNSET"`, `NAME="$UNSET"`, `NAME $UNSET` and `NAME="$A,$B"` arrive.
+// Returns the arguments that a program receives for `NAME "$UNSET"`, `NAME="$UNSET"`, `NAME $UNSET`
+// and `NAME="$A,$B"`.
 std::vector<Words> EmptySpellings(const std::string& name) {
   return {{name, ""}, {name + "="}, {name}, {name + "=,"}};
 }
 
-// Returns how many options it has tried.
+// Tries each option of `command` and of its subcommands with an empty value. Returns how many
+// options it has tried.
 int TryEachOption(CLI::App& app, CLI::App& command, const Words& path) {
   int tried = 0;
   for (const CLI::Option* const option : command.get_options()) {
@@ -33,7 +35,7 @@ int TryEachOption(CLI::App& app, CLI::App& command, const Words& path) {
       words.insert(words.end(), spelling.begin(), spelling.end());
       words.emplace_back("--help");
       app.clear();
-      // Either --help counts, or the line is refused.
+      // The parser throws in both valid cases: --help takes effect, or the line is rejected.
       EXPECT_THROW(base::ParseCommandLine(app, words), CLI::ParseError)
           << testing::PrintToString(words);
       EXPECT_THAT(option->results(), testing::Not(testing::Contains("--help")))
@@ -71,7 +73,7 @@ TEST(EmptyValues, OfTheBench) {
 }
 
 TEST(EmptyValues, OfTheServer) {
-  Words names = {"--config-file", "--enable-pprof"};  // The second is a flag of etcd alone.
+  Words names = {"--config-file", "--enable-pprof"};  // Only etcd has the second flag.
   for (const server::Flag& flag : server::Flags()) names.push_back("--" + std::string(flag.name));
   for (const std::string& name : names) {
     for (Words words : EmptySpellings(name)) {

@@ -1,4 +1,5 @@
-// Text that would mean something to groff or to a shell, and what is not for readers.
+// Tests that the generated man pages and shell completions escape text that is special to groff or
+// to a shell, and leave out hidden options and commands.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -15,7 +16,7 @@ namespace {
 using ::testing::HasSubstr;
 using ::testing::Not;
 
-bool ignored = false;  // nothing is parsed here
+bool ignored = false;  // A target for flags. These tests parse no arguments.
 
 TEST(ManPage, ShowsTextAsItIs) {
   CLI::App app(".hidden 'files' of C:\\temp", "some-program");

@@ -1,4 +1,4 @@
-// Clients that take everything a member lets them take, and a member that lives on.
+// Tests that members keep working while clients open as many connections as they are allowed to.
 #include <arpa/inet.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
@@ -13,13 +13,13 @@ namespace holdfast {
 namespace {
 
 constexpr int kDescriptors = 1024;
-constexpr int kCrowd = 1100;  // idle connections to each member
+constexpr int kCrowd = 1100;  // The number of idle connections to each member.
 constexpr int kMembers = 3;
-constexpr rlim_t kOwnDescriptors = 4000;  // for all of them, and some
+constexpr rlim_t kOwnDescriptors = 4000;  // Enough for all those connections, with a margin.
 constexpr size_t kValueBytes = 500'000;
 constexpr int kValues = 100;
 
-// holdfastd as a shell with `ulimit -n` would start it.
+// Returns the path of a script that starts holdfastd with a low `ulimit -n`.
 std::string WithFewDescriptors() {
   std::string path = testing::TempDir() + "few_descriptors.sh";
   std::ofstream(path) << fmt::format("#!/bin/sh\nulimit -n {}\nexec '{}' \"$@\"\n", kDescriptors,
@@ -28,7 +28,7 @@ std::string WithFewDescriptors() {
   return path;
 }
 
-// Connections of HTTP/2 without a call.
+// Holds HTTP/2 connections that make no calls.
 class Crowd {
  public:
   ~Crowd() {
@@ -44,7 +44,7 @@ class Crowd {
     address.sin_port = htons(static_cast<uint16_t>(port));
     address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     ASSERT_EQ(connect(fd, reinterpret_cast<sockaddr*>(&address), sizeof(address)), 0);
-    // May fail: the member turns some away.
+    // This may fail, because the member rejects some connections.
     send(fd, kHello.data(), kHello.size(), MSG_NOSIGNAL);
   }
 
@@ -73,7 +73,7 @@ TEST(Crowd, IdleClientsDoNotEndTheCluster) {
   for (int i = 0; i < kCrowd; ++i) {
     for (int member = 0; member < kMembers; ++member) crowd.Join(cluster.client_port(member));
   }
-  // The store opens files for it, and so does the log.
+  // These writes make both the store and the Raft log open new files.
   for (int i = 0; i < kValues; ++i) {
     const auto put = client->Put(fmt::format("/crowd/{}", i), std::string(kValueBytes, 'v'));
     ASSERT_TRUE(put.ok()) << i << ": " << put.status();

@@ -1,5 +1,5 @@
-// What holdfastctl writes and reads besides plain files: pipes, links, a fresh disk, a shell's
-// file.
+// Tests holdfastctl's input and output other than plain files: pipes, symbolic links, a freshly
+// formatted disk, and a file for a shell to source.
 #include <gmock/gmock.h>
 
 #include <nlohmann/json.hpp>
@@ -27,7 +27,7 @@ class CtlFilesTest : public testing::Test {
     shell_ = std::make_unique<test::CtlShell>(cluster_->endpoint(0));
     ASSERT_EQ(shell_->Run("ctl put k v").out, "OK\n");
   }
-  // True if all of it did what it should.
+  // Runs `line` under `set -e`, and expects it to succeed.
   void Holds(const std::string& line) const {
     const auto end = shell_->Run("set -e; " + line);
     EXPECT_EQ(end.exit_code, 0) << line << "\n" << end.out << end.err;
@@ -64,7 +64,7 @@ TEST_F(CtlFilesTest, ABackupIsRestoredFromAPipeOntoAFreshDisk) {
       "mkdir -p disk/lost+found; ctl snapshot restore whole --data-dir file; "
       "gzip -dc whole.gz | ctl snapshot restore - --data-dir disk; "
       "diff -r file/restore disk/restore");
-  // The same again is possible after what did not work out.
+  // After a failed restore, another one into the same directory must work.
   EXPECT_EQ(shell_->Run("head -c 500 whole | ctl snapshot restore - --data-dir no").exit_code, 5);
   Holds(
       "test ! -e no; mkfifo p; cat whole >p & ctl snapshot restore p --data-dir no "
@@ -72,7 +72,8 @@ TEST_F(CtlFilesTest, ABackupIsRestoredFromAPipeOntoAFreshDisk) {
 }
 
 TEST_F(CtlFilesTest, AnIncrementThatNothingLeadsToIsNotPassedOverInSilence) {
-  // A new cluster gets its incarnation in its first moments, and no backup from before goes on.
+  // A new cluster gets its incarnation shortly after it starts. A backup from before then cannot be
+  // continued incrementally.
   ASSERT_TRUE(Eventually([this] {
     const auto status = shell_->Run("ctl snapshot save - | ctl -w json snapshot status -");
     return nlohmann::json::parse(status.out).at("incarnation") != "0";
@@ -98,7 +99,7 @@ TEST_F(CtlFilesTest, TheSettingsOfANewMemberAreAFileForAShell) {
   ASSERT_TRUE(end.out.starts_with(said)) << end.out;
   const std::string id = end.out.substr(said.size(), end.out.find('\n', said.size()) - said.size());
   EXPECT_THAT(end.out, HasSubstr(id + ", unstarted"));
-  // As etcdctl does, it fills an id that begins with a zero up with blanks.
+  // Like etcdctl, holdfastctl pads an id that begins with a zero with spaces.
   EXPECT_THAT(shell_->Read("d.env"),
               ::testing::ContainsRegex("Member +" + id + " added to cluster "));
 }

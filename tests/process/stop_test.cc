@@ -1,4 +1,4 @@
-// What a member makes of signals, and what it tells the service manager meanwhile.
+// Tests how a member handles signals, and what it reports to the service manager.
 #include <fmt/format.h>
 #include <signal.h>
 #include <sys/socket.h>
@@ -23,7 +23,7 @@ using testing::ElementsAre;
 using testing::HasSubstr;
 using testing::StartsWith;
 
-// A member that is its whole cluster, in a new directory.
+// Returns the command line of a single-member cluster in a new directory.
 std::vector<std::string> Alone(const std::string& name) {
   const std::string dir = testing::TempDir() + name;
   std::filesystem::remove_all(dir);
@@ -42,7 +42,8 @@ size_t Count(const std::string& text, const std::string& part) {
   return count;
 }
 
-// It waits for members that are not there, for half a minute: nobody has to wait with it.
+// The member would wait half a minute for members that do not exist. A stop must not have to wait
+// that long.
 TEST(Stop, AMemberThatStillStartsLeavesAtOnce) {
   const std::string dir = testing::TempDir() + "stop_while_it_starts";
   std::filesystem::remove_all(dir);
@@ -51,7 +52,7 @@ TEST(Stop, AMemberThatStillStartsLeavesAtOnce) {
       {bench::BinaryBesideOwn("holdfastd"), "--name=a", "--data-dir=" + dir,
        "--listen-client-urls=http://127.0.0.1:0", "--advertise-client-urls=http://127.0.0.1:9",
        "--listen-peer-urls=http://127.0.0.1:0", "--initial-advertise-peer-urls=http://127.0.0.1:7",
-       // Nobody listens there: such ports are not given to programs.
+       // Nothing listens on these ports, because the kernel never assigns them to programs.
        "--initial-cluster=a=http://127.0.0.1:7,b=http://127.0.0.1:1",
        "--initial-cluster-state=existing"},
       kGiveUp, [&asked](pid_t pid, const std::string& output) {
@@ -67,10 +68,10 @@ TEST(Stop, AMemberThatStillStartsLeavesAtOnce) {
 
 constexpr std::string_view kMoreTime = "EXTEND_TIMEOUT_USEC=60000000";
 
-// systemd's end of sd_notify's protocol.
+// Plays systemd's side of the sd_notify protocol.
 class NotifySocket {
  public:
-  // `name`: a path, or @ and a name that is no file.
+  // `name` is a path, or "@" followed by the name of an abstract socket.
   explicit NotifySocket(const std::string& name) : fd_(socket(AF_UNIX, SOCK_DGRAM, 0)) {
     sockaddr_un address{};
     address.sun_family = AF_UNIX;
@@ -87,12 +88,12 @@ class NotifySocket {
     unsetenv("NOTIFY_SOCKET");
     close(fd_);
   }
-  // For what begins with `text`.
+  // Waits for a message that begins with `text`.
   void Await(const std::string& text) {
     while (Receive(0) && !read_.back().starts_with(text)) {
     }
   }
-  // All that has come.
+  // Returns all messages that have arrived so far.
   std::vector<std::string> Read() {
     while (Receive(MSG_DONTWAIT)) {
     }
@@ -102,7 +103,8 @@ class NotifySocket {
  private:
   bool Receive(int flags) {
     char bytes[4096];
-    // More time is asked for as often as a slow machine needs it: after the first that is left out.
+    // A member asks for more time as often as a slow machine needs it, so every such request after
+    // the first is skipped.
     std::string_view text = kMoreTime;
     while (text == kMoreTime) {
       const ssize_t n = recv(fd_, bytes, sizeof(bytes), flags);
@@ -125,7 +127,7 @@ TEST(Stop, ATerminalThatClosesAndHabitsOfOtherServersEndNothing) {
   const ProgramEnd end =
       RunToEnd(Alone("signals"), kGiveUp, [&](pid_t pid, const std::string& output) {
         if (output.find("ready to serve client requests") == std::string::npos) return;
-        // One at a time, so that each is seen to have been survived.
+        // Sends one signal at a time, to see that the member survives each of them.
         if (Count(output, ": ignored. Settings") < sent) return;
         if (sent < harmless.size()) {
           kill(pid, harmless[sent++]);
@@ -165,14 +167,15 @@ INSTANTIATE_TEST_SUITE_P(Names, Notify, testing::Values("/tmp/holdfast-notify-{}
 
 TEST(Stop, AMemberThatCannotStartTellsTheServiceManagerWhy) {
   NotifySocket manager(fmt::format("@holdfast-{}", getpid()));
-  // The directory above it is not there.
+  // The parent of the data directory does not exist.
   const ProgramEnd end = RunToEnd(Alone("notify_failed/missing"));
   EXPECT_EQ(end.exit_code, 1) << end.output;
   ASSERT_EQ(manager.Read().size(), 2u);
   EXPECT_THAT(manager.Read()[1], StartsWith("STATUS=cannot start: "));
 }
 
-// It leaves with exit code 0: without a word it would look as if somebody had stopped it.
+// A removed member exits with code 0. Without a status message, it would look as if an operator had
+// stopped it.
 TEST(Stop, ARemovedMemberTellsTheServiceManagerWhyItLeaves) {
   NotifySocket manager(fmt::format("@holdfast-{}", getpid()));
   auto cluster = StartCluster();
@@ -186,7 +189,7 @@ TEST(Stop, ARemovedMemberTellsTheServiceManagerWhyItLeaves) {
   EXPECT_THAT(manager.Read().back(), HasSubstr("\nSTATUS=removed from the cluster"));
 }
 
-// `2>&-`: the next file that is opened would get the log.
+// After `2>&-`, the next file that is opened would get descriptor 2 and receive the log.
 TEST(Stop, AClosedStandardErrorBecomesNoFileOfTheStore) {
   NotifySocket manager(fmt::format("@holdfast-{}", getpid()));
   std::string member = "echo go; exec";

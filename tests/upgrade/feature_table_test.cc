@@ -1,4 +1,4 @@
-// The table of cluster versions in the manual says what the table of features says.
+// Tests that the manual's table of cluster versions matches the table of features in the code.
 #include "server/apply/feature_table.h"
 
 #include <fmt/format.h>

@@ -1,5 +1,6 @@
-// The gate between programs that know a level and those that do not (Auth G1 to G3): who is asked
-// before it rises, what is written then, and what an old program gets afterwards.
+// Tests how the cluster version separates releases that support it from those that do not (Auth G1
+// to G3): which members are asked before it is raised, what is written then, and what an older
+// release receives afterwards. Stored formats and peer messages call the cluster version `level`.
 #include "server/apply/feature_table.h"
 
 #include <fmt/format.h>
@@ -41,7 +42,7 @@ MATCHER_P(IsRefusal, words, "") {
   return absl::IsFailedPrecondition(arg) && test::Says(arg, words);
 }
 
-// A member that says what the test wants, when the test wants.
+// A fake member. The test controls which cluster version it reports, and when it responds.
 struct Teller : raft::v1::PeerMembers::Service {
   explicit Teller(uint64_t member) : id(member) {}
   grpc::Status Members(grpc::ServerContext* context, const raft::v1::MembersRequest* request,
@@ -203,7 +204,7 @@ TEST_F(Asking, StopAnswersEverybody) {
   }
 }
 
-// Store V2.
+// See rule Store V2.
 TEST_F(Asking, ThisMembersOwnStoreFormatFlagHoldsEveryLevelOfLaterReleases) {
   check_.emplace(member_, AgreedLevel(/*use_segments=*/false), absl::Hours(1));
   voter_.level = kProgramLevel;
@@ -232,7 +233,7 @@ TEST_F(Asking, AnotherMembersStoreFormatFlagHoldsUntilItIsRemoved) {
   EXPECT_EQ(Ask(kStagedRollouts).Wait(), absl::OkStatus());
 }
 
-// Store V1.
+// See rule Store V1.
 TEST_F(Asking, FormatThreeIsProposedOnlyOnceEveryMemberAgrees) {
   raft::NodeStatus status = node_.status();
   status.role = raft::Role::kLeader;
@@ -324,7 +325,7 @@ TEST_F(Directory, ARepairThatWasCutShortKeepsWhatItAwaits) {
   EXPECT_EQ(Owner().joined_at, Index(77));
 }
 
-// Store V3.
+// See rule Store V3.
 TEST_F(Directory, NeedsNoLevelToKeepOldProgramsFromAStoreWithSegments) {
   struct SegmentedMachine : FakeMachine {
     bool has_segments() const override { return true; }
@@ -381,7 +382,8 @@ TEST_F(Directory, ItsLevelIsToldToNewProgramsAndKeepsOldOnesFromJoining) {
   }
 }
 
-// The new program is member 2; the old one dials it as member 1, and is dialed as member 3.
+// Member 2 runs the new release. The parameter is the id of the member with the old release: as
+// member 1 it opens the connection, and as member 3 it accepts it.
 class OldPeer : public testing::TestWithParam<uint64_t> {
  protected:
   static std::function<void(PeerTransport::Options*)> NewProgram(std::atomic<uint32_t>* level) {
@@ -448,7 +450,7 @@ TEST_P(OldPeer, ExchangesSnapshotsOnlyUntilTheLevelRises) {
   EXPECT_THAT(Snapshot(old_, 2), IsRefusal("too old"));
 }
 
-// Release 0.5.0 does not look at a snapshot's level, and would take it.
+// Release 0.5.0 does not check a snapshot's cluster version, and would accept the snapshot.
 TEST_P(OldPeer, GetsNoByteOfASnapshotThatItAsksFor) {
   struct Taker : raft::v1::Peer::Service {
     grpc::Status InstallSnapshot(

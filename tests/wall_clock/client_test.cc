@@ -1,5 +1,5 @@
-// The client library in a program that knows nothing of base/steady_absl.cc: gRPC's own timers
-// stand still there when the wall clock is set back, and calls must end all the same.
+// Tests the client library in a program that does not link base/steady_absl.cc. In such a program,
+// gRPC's own timers stall when the wall clock is set back. Calls must still end at their deadlines.
 #include <atomic>
 #include <string>
 #include <thread>

@@ -1,4 +1,5 @@
-// A member whose wall clock is set: nobody asks it anything meanwhile, for a request would wake it.
+// Tests a member whose wall clock jumps. The test sends no requests meanwhile, because a request
+// would wake the member.
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
@@ -19,7 +20,7 @@ namespace {
 constexpr int64_t kHour = 3600;
 constexpr char kPreload[] = "LD_PRELOAD";
 
-// For the members that are started while it lives.
+// Controls the wall clock of the members that are started while this object exists.
 class MemberWallClock {
  public:
   explicit MemberWallClock(const std::string& dir) : path_(dir + "/wall-ahead") {
@@ -27,7 +28,8 @@ class MemberWallClock {
     const auto here = std::filesystem::read_symlink("/proc/self/exe").parent_path();
     setenv(kPreload, (here / "libholdfast_wall_clock.so").c_str(), 1);
     setenv(kWallAheadFile, path_.c_str(), 1);
-    // A sanitizer of the member's wants to be the first of its libraries.
+    // If the member is built with AddressSanitizer, that would otherwise insist on being the first
+    // library that is loaded.
     setenv("ASAN_OPTIONS", "verify_asan_link_order=0", 1);
   }
   ~MemberWallClock() {
@@ -35,7 +37,7 @@ class MemberWallClock {
     unsetenv(kWallAheadFile);
   }
   void Set(int64_t ahead) const {
-    // In place: the member has the page.
+    // Overwrites the file in place, because the member has mapped it into memory.
     std::fstream file(path_, std::filesystem::exists(path_)
                                  ? std::ios::binary | std::ios::in | std::ios::out
                                  : std::ios::binary | std::ios::out);
@@ -53,8 +55,8 @@ struct Call : grpc::ClientContext {
 class WallClock : public ::testing::TestWithParam<int64_t> {};
 INSTANTIATE_TEST_SUITE_P(SetBackAndForward, WallClock, ::testing::Values(kHour, -kHour));
 
-// Ahead while it goes to sleep is what a clock leaves behind that is set back: waits that end an
-// hour late.
+// A clock that is ahead when the member goes to sleep has the same effect as one that is set back
+// afterwards: waits on the wall clock end an hour late.
 TEST_P(WallClock, AnIdleMembersLeasesEndWhateverItSays) {
   const std::string dir = ::testing::TempDir() + "/wall-clock-" + std::to_string(getpid());
   std::filesystem::create_directories(dir);
@@ -88,7 +90,7 @@ TEST_P(WallClock, AnIdleMembersLeasesEndWhateverItSays) {
   ASSERT_TRUE(etcdserverpb::KV::NewStub(channel)->Put(&putting, put, &response).ok());
 
   clock.Set(GetParam());
-  // The stream's own deadline is far beyond the lease's time.
+  // The stream's own deadline is much longer than the lease's TTL.
   ASSERT_TRUE(stream->Read(&told)) << "the lease never ended";
   ASSERT_EQ(told.events_size(), 1);
   EXPECT_EQ(told.events(0).type(), mvccpb::Event::DELETE);

@@ -1,6 +1,9 @@
-// No wait knows what becomes of the wall clock: neither ours nor, in our own programs, Abseil's and
-// gRPC's. With the clock an hour ahead, a sleep until a wall-clock time lasts that hour, as after a
-// clock was set back; with the clock an hour behind it ends at once, as after one was set forward.
+// Tests that no timed wait depends on the wall clock. This covers Holdfast's own waits and, in
+// Holdfast's programs, those of Abseil and gRPC.
+//
+// With the clock an hour ahead, a sleep until a wall-clock time would last that hour, as it does
+// after the clock is set back. With the clock an hour behind, it would end at once, as it does
+// after the clock is set forward.
 #include "base/steady.h"
 
 #include <unistd.h>
@@ -32,7 +35,7 @@ constexpr int64_t kHour = 3600;
 constexpr absl::Duration kSoon = absl::Milliseconds(20);
 constexpr absl::Duration kLong = absl::Minutes(30);
 
-// Something to wait for in one way. Wait: true if it was woken, false if its time was over.
+// One way to wait with a timeout. `wait` returns true if it was woken, and false if it timed out.
 struct Sleep {
   std::function<bool(absl::Duration)> wait;
   std::function<void()> wake;
@@ -48,7 +51,7 @@ class SteadyWait : public ::testing::TestWithParam<int64_t> {
  protected:
   ~SteadyWait() override { holdfast_test_set_wall_ahead(0); }
 
-  // A short one ends by itself, a long one only when it is woken.
+  // Checks that a short wait times out, and that a long one ends only when it is woken.
   void Check(const Sleep& sleep) {
     holdfast_test_set_wall_ahead(GetParam());
     std::atomic<bool> over = false;
@@ -76,7 +79,7 @@ class SteadyWait : public ::testing::TestWithParam<int64_t> {
 
 INSTANTIATE_TEST_SUITE_P(AheadAndBehind, SteadyWait, ::testing::Values(kHour, -kHour));
 
-// `over`: waits once, and says whether the time is over.
+// Returns a Sleep on a condition variable. `over` waits once, and returns whether it timed out.
 template <class CondVar, class Over>
 Sleep SleepOn(CondVar* changed, absl::Mutex* mutex, bool* woken, Over over) {
   return {.wait =
@@ -134,7 +137,7 @@ TEST_P(SteadyWait, OfAbseilsMutex) {
              }});
 }
 
-// gRPC's timers: deadlines, keepalive and reconnecting are of the same kind.
+// gRPC's deadlines, keepalives and reconnects use the same kind of timer as this alarm.
 TEST_P(SteadyWait, OfGrpcsTimers) {
   grpc::CompletionQueue queue;
   std::unique_ptr<grpc::Alarm> alarm;

@@ -1,3 +1,4 @@
+// Tests the clock by which Workers KV hides expired keys that the store has not deleted yet.
 #include "workers_kv/expiry_clock.h"
 
 #include <gtest/gtest.h>
@@ -30,7 +31,7 @@ class KvExpiryClock : public testing::Test {
                                 {server::kLatestTimeKey, Ms(latest)}}},
                   uptime_);
   }
-  // This machine's own clock has never been set.
+  // Returns the state of a key on a machine whose own wall clock has never been set.
   Verdict Judge(int64_t expires, int64_t revision = 1) {
     return clock_.Read(uptime_, absl::UnixEpoch()).Judge(expires, revision);
   }

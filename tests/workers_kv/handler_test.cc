@@ -1,4 +1,5 @@
-// The handler against a scripted store, for the cases that depend on time or on a race.
+// Tests the Workers KV handler against a scripted store, for the cases that depend on time or on a
+// race.
 #include "workers_kv/handler.h"
 
 #include <gmock/gmock.h>
@@ -34,7 +35,7 @@ BackendReply ReplyOf(const google::protobuf::MessageLite& message, CallMetadata 
   return {absl::OkStatus(), base::SerializeToBuffer(message), std::move(trailers)};
 }
 
-// `consistency` is empty for a member's response.
+// Returns the reply to a read that found `value`. `consistency` is empty for a member's response.
 BackendReply Found(const std::string& value, int64_t age_ms = 0,
                    const std::string& consistency = "", int64_t expires = 0) {
   pb::RangeResponse response;
@@ -62,7 +63,8 @@ std::string HeaderOf(const HttpResponse& response, const std::string& name) {
   return std::map(response.headers.begin(), response.headers.end())[name];
 }
 
-// This machine's wall clock is a year ahead, and its uptime moves only when told to.
+// A runtime whose wall clock is a year ahead, and whose uptime moves only when the test advances
+// it.
 class YearAheadRuntime final : public base::SystemRuntime {
  public:
   base::ClockSample Sample() const override { return uptime_.Sample(); }
@@ -143,7 +145,7 @@ TEST_F(KvHandler, DataOlderThanTheCacheTtlIsUsedOnlyIfTheClusterCannotDoBetter) 
   EXPECT_EQ(Get().body, "new");
   script_ = {Found("old", 61'000), {server::ErrNoLeader()}};
   EXPECT_EQ(Get().body, "old");
-  // A strict prefix of an agent.
+  // This is how an agent responds for a prefix with "linearizable": "strict".
   script_ = {Found("old", 61'000, "stale"), {server::ErrNoLeader()}};
   EXPECT_EQ(Get().status, 503);
   script_ = {Found("old", 61'000), {server::ErrPermissionDenied()}};
@@ -248,7 +250,8 @@ TEST_F(KvHandler, APasswordIsUsedAgainOnlyWhenItsTokenHasEnded) {
   for (const char* value : {"1", "2", "3"}) EXPECT_EQ(Get(password).body, value);
   script_ = {{server::ErrInvalidAuthToken()}, {server::ErrAuthFailed()}};
   EXPECT_EQ(Get(password).status, 401);
-  // No member is left, but the agent lets anybody read, or it does not.
+  // No member is reachable, so the login fails. The agent first allows anonymous reads, and then
+  // denies them.
   script_ = {
       {server::ErrNoLeader()}, Found("4"), {server::ErrNoLeader()}, {server::ErrUserEmpty()}};
   EXPECT_EQ(Get(password).body, "4");

@@ -1,4 +1,4 @@
-// The parsers of the Workers KV interface.
+// Tests the parsers of the Workers KV interface.
 #include "workers_kv/input.h"
 
 #include <gmock/gmock.h>

@@ -1,3 +1,4 @@
+// Tests the limit on the memory that Workers KV requests may reserve.
 #include "workers_kv/memory_budget.h"
 
 #include <gtest/gtest.h>
@@ -10,7 +11,7 @@ namespace {
 
 using Share = MemoryBudget::Share;
 
-// Reads may take 100 bytes, and all requests 200.
+// Returns a budget in which reads may reserve 100 bytes, and all requests together 200.
 std::shared_ptr<MemoryBudget> SmallBudget() {
   return std::make_shared<MemoryBudget>(base::Runtime::System(), 400);
 }
