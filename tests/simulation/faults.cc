@@ -1,4 +1,5 @@
-// What happens to members, their machines and the network. Each fault ends by itself.
+// The steps that cause faults in members, their machines and the network. Each fault ends by
+// itself.
 #include <utility>
 
 #include "tests/simulation/steps.h"
@@ -7,13 +8,13 @@
 namespace holdfast::simulation {
 namespace {
 
-// A leader goes on counting the time of its leases for an election timeout.
+// A leader that has lost its quorum keeps counting the time of its leases for an election timeout.
 constexpr absl::Duration kQuorumLossNoticed = absl::Milliseconds(1500);
 
 const State kAllMembersDown("all members go down at once");
 const State kDiskFull("a member's disk is full");
 
-// One member, or now and then several.
+// Picks one member, or occasionally several.
 std::vector<Member*> PickVictims(World& world, Dice& dice) {
   std::vector<Member*> members = world.cluster.Members();
   const size_t count = dice.OneIn(4) ? 1 + dice.Below(members.size()) : 1;
@@ -30,11 +31,11 @@ void CutBothWays(const Host* a, const Host* b, bool cut) {
   SetLinkCut(b, a, cut);
 }
 
-// The machines come back one by one.
+// Cuts the power of all victims at once, and boots them again one at a time.
 void CutPowerOf(World& world, std::vector<Member*> victims, absl::Duration interval, Dice& dice) {
   const Periods::Scope fault(world.faults);
   std::erase_if(victims, [](const Member* member) { return !member->host->up; });
-  // Some writes are then still waiting for their sync.
+  // Stalling the disks first leaves some writes waiting for their sync when the power fails.
   for (const Member* member : victims) member->host->disk_stalled_until = Now() + absl::Seconds(1);
   Sleep(dice.OneIn(2) ? dice.Seconds(0, 1) : absl::ZeroDuration());
   for (const Member* member : victims) {
@@ -68,7 +69,8 @@ void RestartMember(World& world, Dice dice) {
   if (!member->running()) return;
   Tell("restarts {}", member->name());
   member->asked_to_stop = true;
-  // A start may wait for other members. The real program would exit at once then.
+  // A member that is still starting may be waiting for other members. The real program would exit
+  // at once then, so this one is killed.
   Process* const process = member->process;
   Sleep(absl::Seconds(5));
   if (process->alive() && member->stopping_since == kNever) Kill(process);
@@ -84,7 +86,7 @@ void PauseMember(World& world, Dice dice) {
   Pause(process);
   const Moment paused_at = Now();
   Sleep(length);
-  // If it was killed meanwhile, its successor has gone on earlier.
+  // If the process was killed during the pause, its successor has ended the outage earlier.
   if (world.settings.members == 1 && process->alive())
     world.standstills.emplace_back(paused_at, Now());
   Resume(process);
@@ -199,7 +201,7 @@ void FillDisk(World& world, Dice dice) {
   world.Run({"alarm", "disarm"});
 }
 
-// One wrong clock is no reason for anything to go wrong, so it does not count as a fault.
+// The store must tolerate one wrong clock, so this does not count as a fault.
 void SetClockWrong(World& world, Dice dice) {
   const Member* const member = dice.Pick(world.cluster.Members());
   const absl::Duration error = dice.Pick({-24.0, -24.0, -1.0, -1.0, 1.0, 24.0}) * absl::Hours(1);

@@ -1,6 +1,7 @@
-// holdfast-store-sim: the whole store in virtual time, from seeds (README.md in this directory).
+// holdfast-store-sim runs the whole store in virtual time, from seeds. README.md in this directory
+// describes it.
 //
-// Exit codes: 0 no violation but the expected ones; 1 a violation; 2 wrong arguments.
+// It exits with 0 if it found no violation, with 1 if it found one, and with 2 for wrong arguments.
 #include <fmt/ranges.h>
 
 #include <CLI/CLI.hpp>
@@ -24,7 +25,7 @@ namespace {
 constexpr int kExitViolation = 1;
 constexpr int kExitUsage = 2;
 constexpr uint64_t kFreshSeedsEnd = 1'000'000'000;
-// A batch of so many seeds has to reach every state.
+// A batch of at least this many seeds has to reach every state.
 constexpr uint64_t kLongBatchSeeds = 1000;
 constexpr char kReplayDiffers[] = "replay-differs";
 
@@ -81,7 +82,7 @@ class Batch {
   struct Finding {
     uint64_t runs = 0;
     uint64_t first_seed = 0;
-    double cpu_seconds = 0;  // Of the batch, when it was first found.
+    double cpu_seconds = 0;  // The batch's CPU time when this was first found.
   };
 
   bool IsLong() const {
@@ -173,7 +174,7 @@ class Batch {
   std::map<std::string, uint64_t> states_;
   std::map<std::string, uint64_t> counts_;
   std::map<std::string, Finding> findings_;
-  std::map<uint64_t, uint64_t> digests_;  // Of the seeds that are to be replayed.
+  std::map<uint64_t, uint64_t> digests_;  // The trace digests of the seeds that are to be replayed.
   std::deque<uint64_t> replays_;
   std::optional<RunResult> failure_;
 };
@@ -209,7 +210,7 @@ void DeclareOptions(CLI::App& app, Options& options) {
   app.add_flag("--in-this-process", options.in_this_process)->needs(seed)->group("");
 }
 
-// False if `text` does not list steps of the plan in their order.
+// Returns false if `text` does not list steps of the plan in rising order.
 bool ParseSteps(const std::string& text, RunRequest& request) {
   const size_t count = DrawPlan(request.seed, request.benchmark).steps.size();
   std::vector<size_t>& steps = request.steps.emplace();

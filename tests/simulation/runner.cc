@@ -27,12 +27,13 @@ namespace {
 constexpr char kReportFile[] = "report";
 constexpr char kMemoryDirectory[] = "/dev/shm";
 constexpr uint64_t kScratchBytesMin = uint64_t{1} << 30;
-// Shrinking stops after so much processor time, with what it has reached.
+// Shrinking stops after this much CPU time, and returns the smallest run so far.
 constexpr double kShrinkCpuSecondsMax = 90;
 
 volatile std::sig_atomic_t ending_signal = 0;
 
-// In memory if there is room, because a run syncs thousands of times only in virtual time.
+// Prefers a directory in memory, because a run syncs thousands of times, and only the virtual time
+// of a sync matters.
 std::string MakeScratchDirectory() {
   struct statfs disk = {};
   const bool has_room =
@@ -106,7 +107,7 @@ void Runner::KillAll() {
   }
 }
 
-// A new program and not a fork, so that nothing that this process has done can affect the run.
+// Starts a new program instead of forking, so that the state of this process cannot affect the run.
 void Runner::Start(const RunRequest& request) {
   const std::string directory = MakeScratchDirectory();
   std::vector<std::string> words = request.Arguments();
@@ -200,7 +201,7 @@ void RunInThisProcess(const RunRequest& request) {
   rlimit files = {};
   getrlimit(RLIMIT_NOFILE, &files);
   files.rlim_cur = files.rlim_max;
-  // These only fail where the limits are lower already.
+  // These calls fail only where the limits are already lower.
   setrlimit(RLIMIT_CPU, &cpu);
   setrlimit(RLIMIT_CORE, &no_core);
   setrlimit(RLIMIT_NOFILE, &files);

@@ -1,4 +1,4 @@
-// Runs seeds, each in a real process of its own, and reads what they report.
+// Runs seeds of the simulation, each in a real process of its own, and reads their reports.
 #pragma once
 
 #include <sys/types.h>
@@ -12,12 +12,12 @@
 
 namespace holdfast::simulation {
 
-// A process that has used this much processor time is taken to hang.
+// A run that has used this much CPU time is considered to hang.
 inline constexpr int kRunCpuSecondsMax = 60;
 
 struct RunRequest {
   uint64_t seed = 0;
-  // The numbers of the plan's steps that are run. Absent: all of them.
+  // The numbers of the plan's steps to run. If it is absent, all steps run.
   std::optional<std::vector<size_t>> steps;
   bool benchmark = false;
 
@@ -26,7 +26,7 @@ struct RunRequest {
 
 struct RunResult {
   RunRequest request;
-  // Their names and descriptions. A crash of the process is the violation "crash".
+  // Maps each violation's name to its description. A crash of the process is the violation "crash".
   std::map<std::string, std::string> violations;
   std::vector<std::string> states;
   std::vector<std::string> counts;
@@ -51,8 +51,8 @@ class Runner {
 
   void Start(const RunRequest& request);
   size_t running() const { return running_.size(); }
-  // Waits for any run. After a signal that asks this program to end, it kills them all and returns
-  // nothing. REQUIRES: one is running.
+  // Waits until any run ends, and returns its result. After a signal that asks this program to
+  // exit, it kills all runs and returns nullopt. REQUIRES: at least one run is in progress.
   std::optional<RunResult> Finish();
 
  private:
@@ -68,9 +68,9 @@ class Runner {
 
 void ExitIfInterrupted();
 RunResult RunOnce(const RunRequest& request);
-// Removes steps for as long as the run still ends in that violation.
+// Removes steps from a failed run for as long as it still ends in `violation`.
 RunResult Shrink(RunResult failed, const std::string& violation);
-// What the process of one run does, in the current directory.
+// The main function of a run's process. It works in the current directory.
 [[noreturn]] void RunInThisProcess(const RunRequest& request);
 
 }  // namespace holdfast::simulation

@@ -27,7 +27,8 @@ const State kSnapshotInstalled("a member installs a snapshot");
 const State kRelayUsed("a member is reached only through a relay");
 const State kTornWriteCutOff("a member cuts a torn write off its log");
 
-// The programs' logs go into the trace. They also show some states, but no checker reads them.
+// Copies the programs' logs into the trace. Some lines also mark a state as reached, but no checker
+// reads them.
 class TraceSink final : public spdlog::sinks::base_sink<spdlog::details::null_mutex> {
   void sink_it_(const spdlog::details::log_msg& message) override {
     const std::string_view text(message.payload.data(), message.payload.size());
@@ -169,7 +170,7 @@ void World::Require(const std::string& what, const std::function<bool()>& holds)
   const auto with_space = [&] {
     if (holds()) return true;
     if (may_lack_space && Ask({"alarm", "list"}).output.find("NOSPACE") != std::string::npos) {
-      // "Recover from NOSPACE" in docs/run/maintain.md.
+      // These are the steps of "Recover from NOSPACE" in docs/run/maintain.md.
       const Periods::Scope compaction(compactions);
       Run({"compact", "--all"});
       Run({"defrag"});

@@ -1,5 +1,6 @@
-// Everything that the steps of a run share. Only one simulated thread runs at a time, so none of it
-// needs a lock.
+// The state that the steps of one simulated run share: the cluster, the clients, and what the
+// checkers need to know about past faults and commands. Only one simulated thread runs at a time,
+// so none of it needs a lock.
 #pragma once
 
 #include <deque>
@@ -18,7 +19,8 @@
 
 namespace holdfast::simulation {
 
-// The keys of the workload. Applications mirror kConfig, of which only kAppConfig may be staged.
+// The key prefixes of the workload. Applications mirror kConfig. Within it, only kAppConfig may
+// have a rule that requires rollouts.
 inline constexpr char kData[] = "/data/";
 inline constexpr char kBulk[] = "/bulk/";
 inline constexpr char kConfig[] = "/config/";
@@ -39,10 +41,10 @@ inline constexpr absl::Duration kRevocationTime = absl::Seconds(10);
 // Without faults, each step of a recovery has to succeed within this time (G13).
 inline constexpr absl::Duration kRecoveryTime = absl::Seconds(100);
 
-// The periods in which something was wrong.
+// A list of the periods in which a condition, such as a fault, was present.
 class Periods {
  public:
-  // The period lasts as long as this object.
+  // Records a period that lasts as long as this object.
   class Scope {
    public:
     explicit Scope(Periods& periods) : end_(&periods.all_.emplace_back(Now(), kNever).second) {}
@@ -61,7 +63,8 @@ class Periods {
   std::deque<std::pair<Moment, Moment>> all_;
 };
 
-// Lets one thread at a time do a kind of work, as a single operator would.
+// A scoped lock that lets only one simulated thread at a time do a kind of work, as a single
+// operator would. The constructor waits until `taken` is false.
 class Turn {
  public:
   explicit Turn(bool& taken);
@@ -73,7 +76,7 @@ class Turn {
   bool& taken_;
 };
 
-// A program with a mirror, and its service manager.
+// A simulated program that has a mirror, together with the service manager that restarts it.
 struct Service {
   enum class Kind { kApplication, kIdle, kJob, kGateway };
   enum class Order { kNone, kStop, kExitWithoutClose };
@@ -89,13 +92,13 @@ struct Service {
   Moment overridden_since = kNever;
   Moment override_cleared_at = -kNever;
   std::set<std::string> harmed_by;
-  bool has_data = false;       // On its disk, and without a harmful value.
-  bool has_good_data = false;  // The same, past its probation.
+  bool has_data = false;  // Whether its disk cache has data without a harmful value.
+  bool has_good_data = false;  // Whether that data has also passed its probation.
   std::map<int64_t, std::vector<Moment>>
-      crashes;  // By the revision of the value that has caused them.
-  // What its mirror has served last, in this process or an earlier one.
+      crashes;  // The times of its crashes, by the revision of the value that caused them.
+  // The data that its mirror served last, in this process or an earlier one.
   const Reading* last_reading = nullptr;
-  // Of a gateway: the newest revision that any of its processes has served.
+  // For a gateway, the newest revision that any of its processes has served.
   int64_t revision_served = 0;
 };
 
@@ -103,23 +106,25 @@ struct AgentMachine {
   Host* host = nullptr;
   Process* process = nullptr;
   bool asked_to_stop = false;
-  // Its guards for Workers KV are as the manual recommends, or else the defaults.
+  // If true, its guards for Workers KV are as the manual recommends. Otherwise they are the
+  // defaults.
   bool guards_off = false;
 };
 
 // What the operator has decided about the user `guest`.
 struct Guest {
-  // The last word. kNever: it is not certain that way.
+  // Since when the user has certainly been allowed, or certainly revoked. kNever means that this is
+  // not certain.
   Moment allowed_since = kNever;
   Moment revoked_since = kNever;
-  bool may_not_write = false;  // The revocation includes that.
+  bool may_not_write = false;  // Whether the revocation includes writing.
   Moment uncertain_until;
-  Moment first_revoked_at = kNever;  // When the first attempt began.
-  // The newest `auth end-tokens` that has succeeded.
+  Moment first_revoked_at = kNever;  // When the first attempt to revoke began.
+  // When the newest successful `auth end-tokens` began and ended.
   Moment tokens_ending_at = -kNever;
   Moment tokens_ended_at = kNever;
   absl::Duration age_limit = kNever;
-  // A lease of root that has a key, or 0.
+  // The id of a lease that belongs to root and has a key, or 0.
   int64_t foreign_lease = 0;
   // When its mirror last deleted its data.
   Moment forgot_at;
@@ -136,7 +141,7 @@ struct World {
   Periods recoveries;
   Periods compactions;
   Periods overrides;
-  // The guards are holding back an update of /config/.
+  // The periods in which the guards are rejecting an update of /config/.
   Periods guarded;
   // When the operator began to approve the value that trips the growth guard.
   Moment growth_approved_at = kNever;
@@ -146,21 +151,21 @@ struct World {
   bool has_restored_deleted_keys = false;
   bool rewrote_large_value = false;
   bool compacted_large_value = false;
-  // The steps are over. Clients stop writing.
+  // True once the steps are over. Clients then stop writing.
   bool settling = false;
-  // The newest timeline has every revision of its store.
+  // True if the newest timeline has every revision of its store.
   bool history_is_complete = false;
 
-  bool recovering = false;   // A Turn of the operator who looks after the members.
-  bool configuring = false;  // The same for /config/.
-  bool granting = false;     // The same for users and roles.
-  bool cutting = false;      // The same for faults of links.
-  bool filling = false;      // The same for full disks.
+  bool recovering = false;  // The OperatorLock for work on the members.
+  bool configuring = false;  // The OperatorLock for changes of /config/.
+  bool granting = false;  // The OperatorLock for changes of users and roles.
+  bool cutting = false;  // The OperatorLock for network faults.
+  bool filling = false;  // The OperatorLock for full disks.
 
   std::deque<Service> services;
   AgentMachine agent;
   std::vector<Host*> client_hosts;
-  // The operator's repository of kAppConfig, with its earlier commits.
+  // The commits of the operator's repository for kAppConfig.
   std::vector<Values> repository;
   bool is_staged = false;
   Guest guest;
@@ -170,30 +175,31 @@ struct World {
   std::vector<std::pair<Moment, Moment>> standstills;
   int values_made = 0;
 
-  // No fault or recovery has affected this period, or the time just before it.
+  // Returns true if no fault or recovery overlaps this period or the kHealingTime before it.
   bool IsHealthy(Moment from, Moment to) const;
-  // A value that no other write has, such as "good-17".
+  // Returns a value that no other write has, such as "good-17".
   std::string NewValue(std::string_view label);
   std::string RootUser() const { return settings.auth ? "root" : ""; }
   Host* AddClientHost(std::string_view stem, Dice& dice);
   // Starts a process on a new machine, and calls `body` in it.
   void StartClient(std::string_view stem, Dice dice, const std::function<void(Dice)>& body);
-  // For the calling process.
+  // Returns the client library's options for the calling process.
   ClientOptions LibraryOptions() const;
 
-  // Runs holdfastctl against the present members. `Run` also adds it to the story.
+  // Both run holdfastctl against the present members. Run also adds the command to the run's story.
   CommandResult Ask(std::vector<std::string> arguments);
   CommandResult Run(const std::vector<std::string>& arguments);
-  // Polls until `holds`. If that takes kRecoveryTime without a fault, it reports `violation` and
-  // returns false.
+  // Polls until `holds` returns true. If that takes kRecoveryTime without a fault, it reports
+  // `violation` and returns false.
   bool Await(std::string_view violation, const std::string& what,
              const std::function<bool()>& holds);
-  // Like Await, but the run cannot go on without it, and ends with the checks.
+  // Like Await, but for a condition without which the run cannot continue. If it fails, the
+  // checkers run and the process exits.
   void Require(const std::string& what, const std::function<bool()>& holds);
 };
 
-// Cuts each of these members off from all others, and returns when the links are healed.
-// REQUIRES: the Turn `cutting`.
+// Disconnects each of these members from all others for `length`, and returns when the network is
+// healed. REQUIRES: the caller holds the OperatorLock of `cutting`.
 void Isolate(World& world, const std::vector<Member*>& members, absl::Duration length);
 
 // Runs the plan in the calling real process, and exits.

@@ -1,4 +1,4 @@
-// The etcd that a member and the agent speak like.
+// The etcd version that members and agents report to clients.
 #pragma once
 
 #include <string>
@@ -6,11 +6,11 @@
 
 namespace holdfast::server {
 
-// The level of the etcd API that is answered; clients decide by it which features to use.
+// The version of the etcd API that is implemented. Clients use it to decide which features to use.
 inline constexpr std::string_view kEtcdApiVersion = "3.5.17";
 inline constexpr std::string_view kEtcdClusterVersion = "3.5";
 
-// The body of /version.
+// Returns the response body of /version.
 inline std::string VersionJson() {
   return R"({"etcdserver":")" + std::string(kEtcdApiVersion) + R"(","etcdcluster":")" +
          std::string(kEtcdClusterVersion) + R"(.0"})";
