@@ -1,4 +1,5 @@
-// Waiting for what a test can only see by looking again: the state of other threads and processes.
+// Polling for conditions that a test cannot be notified of, such as the state of other threads and
+// processes.
 #pragma once
 
 #include <sys/wait.h>
@@ -16,14 +17,16 @@
 
 namespace holdfast {
 
-// A child process that has ended without anybody asking how: what a test waits for may have been
-// its to do. 0: none. It stays as it is for whoever reaps it.
+// Returns a child process that has exited and has not been reaped, or a si_pid of 0 if there is
+// none. The test may be waiting for something that this child should have done. The child is left
+// unreaped for its owner.
 inline siginfo_t EndedChild() {
   siginfo_t info{};
   if (waitid(P_ALL, 0, &info, WEXITED | WNOHANG | WNOWAIT) != 0) info.si_pid = 0;
   return info;
 }
 
+// Returns the child's pid, its name, and its exit code or signal, for a failure message.
 inline std::string Describe(const siginfo_t& ended) {
   std::string name;
   std::getline(std::ifstream(fmt::format("/proc/{}/comm", ended.si_pid)), name);
@@ -31,12 +34,13 @@ inline std::string Describe(const siginfo_t& ended) {
                      ended.si_code == CLD_EXITED ? "exit code" : "signal", ended.si_status);
 }
 
-// Looks until it holds. False, and the test fails at once with the reason, when a child process is
-// gone that nobody reaps; false after `give_up`, which is far beyond what is expected.
+// Polls until `condition` is true. Returns false after `timeout`, which should be far longer than
+// the expected wait. If a child process exits and is not reaped within a second, fails the test
+// with that reason and returns false without waiting for the timeout.
 inline bool Eventually(const std::function<bool()>& condition,
                        absl::Duration give_up = absl::Seconds(60)) {
   using Clock = std::chrono::steady_clock;
-  constexpr std::chrono::seconds kReapedBy(1);  // another thread may be about to
+  constexpr std::chrono::seconds kReapedBy(1);  // Another thread may be about to reap the child.
   const auto begin = Clock::now();
   pid_t gone = 0;
   Clock::time_point gone_since;

@@ -1,5 +1,5 @@
-// Deadlines of gRPC calls by the steady clock (base/steady.h): as a time of day they would move
-// when somebody sets the clock.
+// Deadlines for gRPC calls on the monotonic clock (see base/steady.h). A wall-clock deadline would
+// move if the system clock were set during a test.
 #pragma once
 
 #include <grpc/support/time.h>
@@ -8,7 +8,7 @@
 
 namespace holdfast::server {
 
-// For ClientContext::set_deadline and all else that takes one.
+// Returns a deadline for ClientContext::set_deadline or any other gRPC function that takes one.
 inline gpr_timespec GrpcDeadline(absl::Duration from_now) {
   if (from_now == absl::InfiniteDuration()) return gpr_inf_future(GPR_CLOCK_MONOTONIC);
   return gpr_time_add(gpr_now(GPR_CLOCK_MONOTONIC),

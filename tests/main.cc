@@ -1,8 +1,8 @@
-// The main() of all test programs: GoogleTest's, with one more option.
+// The main() of all test programs. It is GoogleTest's, with one more option:
 //
 //   --sources=a_test.cc,b_test.cc   runs only the cases that these files define
 //
-// That is how several tests of ctest share one program. --gtest_filter narrows the choice further.
+// This lets several ctest tests share one program. --gtest_filter narrows the selection further.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -14,7 +14,8 @@ namespace {
 
 constexpr std::string_view kSourcesOption = "--sources=";
 
-// Adds every case of another file to the negative part of the filter. False if no case is left.
+// Excludes the cases of all other files, by adding them to the negative part of the filter. Returns
+// false if `sources` define no case.
 bool SelectSources(std::string_view sources) {
   const std::string wanted = "," + std::string(sources) + ",";
   const testing::UnitTest& all = *testing::UnitTest::GetInstance();

@@ -1,5 +1,5 @@
-// The paths of the programs that tests use and that others wrote, as CMake found them.
-// If one was not found, no file has its path.
+// The paths of the third-party programs that tests run, as CMake found them. If CMake did not find
+// a program, its path names no existing file.
 #pragma once
 
 namespace holdfast {

@@ -1,5 +1,6 @@
-// Where the project's own files lie, for tests that read them. In a source of its own, the only one
-// that another clone has to compile anew.
+// Returns the absolute path of a file in the source tree, for tests that read such files. The
+// function has its own source file, so that only that file must be recompiled in a clone at another
+// path.
 #pragma once
 
 #include <string>

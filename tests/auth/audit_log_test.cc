@@ -16,7 +16,7 @@ class AuditLogTest : public ::testing::Test {
  protected:
   using Rank = AuditLog::Rank;
 
-  // Each from its event on.
+  // Returns the lines of the log file, each without the text before the event's name.
   std::vector<std::string> Lines(const std::string& suffix = "") const {
     std::vector<std::string> lines;
     std::ifstream in(path_ + suffix);

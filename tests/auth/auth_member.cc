@@ -51,7 +51,7 @@ void TextCall::Write(const std::string& request) {
   stream_->Write(grpc::ByteBuffer(&bytes, 1), this);
   Await();
   if (method_->client_streaming()) return;
-  stream_->WritesDone(this);  // The server starts such a call only at the end of its request.
+  stream_->WritesDone(this);  // The server waits for the half-close before it starts the call.
   Await();
 }
 
@@ -113,7 +113,8 @@ AuthMember::AuthMember()
                                    mirrors_->service(), watches_->service()});
   for (RpcService* service : services) CHECK_OK(auth_->door()->Guard(service));
   server_ = std::make_unique<TestServer>(services);
-  // A small and fixed window keeps the member close behind a test that reads a stream.
+  // A small, fixed flow-control window keeps the member from sending far ahead of a test that reads
+  // a stream.
   grpc::ChannelArguments arguments;
   arguments.SetInt(GRPC_ARG_HTTP2_BDP_PROBE, 0);
   arguments.SetInt(GRPC_ARG_HTTP2_STREAM_LOOKAHEAD_BYTES, 64 << 10);

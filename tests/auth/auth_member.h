@@ -1,5 +1,6 @@
-// A member without Raft, with its door: the test says what is applied when, whether there is a
-// leader, and how old the data is. Requests and answers are protobuf's text.
+// A test fixture for auth: one member with its real services and auth interceptor, and a fake Raft
+// node. The test decides which entries are applied and when, whether there is a leader, and how old
+// the data is. Requests and responses are strings in protobuf text format.
 #pragma once
 
 #include <gmock/gmock.h>
@@ -26,22 +27,24 @@ namespace holdfast::server::testing {
 
 using Metadata = std::map<std::string, std::string>;
 
+// Common errors, as TextCall::Read returns them: the gRPC status code and the message.
 inline constexpr char kDenied[] = "7 etcdserver: permission denied";
 inline constexpr char kNoName[] = "3 etcdserver: user name is empty";
 inline constexpr char kBadToken[] = "16 etcdserver: invalid auth token";
 inline constexpr char kLoginFailed[] =
     "3 etcdserver: authentication failed, invalid user ID or password";
 
-// A call of any shape.
+// A unary or streaming gRPC call whose messages are in protobuf text format.
 class TextCall {
  public:
-  // `method`: as "KV.Range".
+  // `method` is the service and the method without their package, such as "KV.Range".
   TextCall(const std::shared_ptr<grpc::Channel>& channel, const std::string& method,
            const Metadata& metadata);
   ~TextCall();
 
   void Write(const std::string& request);
-  // "OK" and the next message without its header; at the end, the code and its text.
+  // Returns "OK" followed by the next message, without its response header. When the call has
+  // ended, returns its status code and message.
   std::string Read();
 
  private:
@@ -53,14 +56,15 @@ class TextCall {
   std::unique_ptr<grpc::GenericClientAsyncReaderWriter> stream_;
 };
 
-// Entries that the cluster has committed come to this one only when it asks, or proposes.
+// A fake Raft node that lags behind the cluster. It applies the entries that the cluster has
+// committed only when the member requests a read index or makes a proposal.
 class LaggingNode : public FakeNode {
  public:
   using FakeNode::FakeNode;
   void Propose(std::string payload, absl::AnyInvocable<void(absl::Status) &&> refused) override;
   void ReadIndex(absl::Duration timeout, ReadDone done) override;
 
-  std::function<void()> catch_up;  // is run once
+  std::function<void()> catch_up;  // Runs once, before the next Propose or ReadIndex.
 };
 
 class AuthMember : public ::testing::Test {
@@ -68,22 +72,29 @@ class AuthMember : public ::testing::Test {
   AuthMember();
   ~AuthMember() override;
 
-  // Makes root, and ann with role r, which may read and write [a, c); turns auth on; logs both in.
+  // Creates the users root and ann, enables auth, and logs both in (root_, ann_). Ann has the role
+  // r, which may read and write the keys in [a, c).
   void TurnOn();
-  // The token as metadata; under "refused", why there is none.
+  // Logs in, and returns the token as call metadata. If the login fails, the result has the error
+  // under the key "refused" instead.
   Metadata Login(const std::string& user, const std::string& password, const Metadata& with = {});
+  // Starts a call with `who` as its metadata, and sends `request`.
   std::unique_ptr<TextCall> Open(const Metadata& who, const std::string& method,
                                  const std::string& request);
+  // Like Open, but returns the first result of TextCall::Read.
   std::string Ask(const Metadata& who, const std::string& method, const std::string& request = "");
-  // A call of Auth by root, which must succeed.
+  // Calls a method of the Auth service as root, and expects it to succeed.
   void Admin(const std::string& method, const std::string& request = "");
-  // Commands of root as one batch; one that begins with "kind:" is an auth.v1.Change.
+  // Applies commands as root in one batch, to `to` or else to this member. A command that begins
+  // with "kind:" is an auth.v1.Change.
   void Apply(const std::vector<std::string>& commands, KvStateMachine* to = nullptr);
+  // Applies the commands when the member next requests a read index or makes a proposal.
   void ApplyWhenAsked(const std::vector<std::string>& commands);
-  // Whether this member lets the cluster version rise.
+  // Sets whether this member allows the cluster version to be raised.
   void AgreeToRaise(bool agrees) { features_.emplace(member_, agrees ? kProgramLevel : 0); }
+  // Leaves the member without a leader, with data of the given age.
   void LoseQuorum(absl::Duration age);
-  // All that the hub's threads would do.
+  // Does all pending work of the watch hub, which has no threads in this fixture.
   void Dispatch();
 
   TempDir dir_;

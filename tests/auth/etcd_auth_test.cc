@@ -1,4 +1,4 @@
-// What etcd's clients expect of users, roles and logins, and what becomes of it without a quorum.
+// Tests what etcd's clients expect of users, roles and logins, with and without a quorum.
 #include <fstream>
 #include <future>
 
@@ -197,7 +197,7 @@ TEST_F(EtcdAuth, StrangersHoldNeitherManyStreamsNorMuchMemory) {
   }
   EXPECT_EQ(Ask({}, "Watch.Watch", "create_request {}"), kNoName);
   EXPECT_EQ(Ask(ann_, "Watch.Watch", "create_request { key: 'a' }"), "OK created: true");
-  node_.set_reads(FakeNode::Mode::kHold);  // any other login that fails would wait
+  node_.set_reads(FakeNode::Mode::kHold);  // Any other failed login would wait for the leader.
   EXPECT_EQ(Login(std::string(5000, 'n'), "pw")["refused"], kLoginFailed);
 }
 
@@ -276,7 +276,7 @@ TEST_F(EtcdAuth, OnlyRootAndMembersCompact) {
   }
 }
 
-// Tokens live a minute here, and a step of logged time.
+// In this fixture, a token lives for one minute plus one step of the logged time.
 TEST_F(WithoutQuorum, DrillA6ThreeHoursLogNobodyOut) {
   TurnOn();
   const std::string twenty_seconds = "session_time { term: 3 advance_ms: 20000 }";
@@ -292,7 +292,7 @@ TEST_F(WithoutQuorum, DrillA6ThreeHoursLogNobodyOut) {
   lister[kMaxAgeKey] = "14400000";
   EXPECT_EQ(Ask(lister, "Auth.UserList"), "OK users: 'ann' users: 'root'");
 
-  Apply({twenty_seconds});  // the quorum is back, and with it time
+  Apply({twenty_seconds});  // The quorum is back, so the logged time advances.
   EXPECT_EQ(Ask(root_, "KV.Range", kStaleGet), kBadToken) << "was never used";
   EXPECT_EQ(Ask(ann_, "KV.Range", kStaleGet), "OK");
 }

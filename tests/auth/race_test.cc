@@ -1,4 +1,4 @@
-// Rights that change while a call is under way, each at the worst moment.
+// Tests permissions that change while a call is in flight, each at the worst possible moment.
 #include <atomic>
 #include <thread>
 
@@ -185,7 +185,7 @@ TEST_F(AuthRace, RevokeThenSecretWhileAWatcherReadsTheHistory) {
   Apply({"put { key: 'b' }"});
   Dispatch();
   const auto watch = Watch(ann_, "start_revision: 1");
-  ASSERT_TRUE(hub_->StepCatchUp());  // plans its pass
+  ASSERT_TRUE(hub_->StepCatchUp());  // This step only plans the pass over the history.
   Apply({kRevoke, kPutSecret});
   while (hub_->StepCatchUp()) {
   }
@@ -195,14 +195,14 @@ TEST_F(AuthRace, RevokeThenSecretWhileAWatcherReadsTheHistory) {
 TEST_F(AuthRace, ANewPasswordEndsAWatchWithNoWordOfProgress) {
   const auto watch = Watch(ann_);
   Apply({NewPassword("new"), kPutSecret});
-  // The second is read only when the first has been handled.
+  // The server reads the second request only after it has handled the first.
   for (int i = 0; i < 2; ++i) watch->Write("progress_request {}");
   Dispatch();
   EXPECT_EQ(watch->Read(), "14 holdfast: this stream needs a new login");
 }
 
 TEST_F(AuthRace, RevokeBetweenTheParts) {
-  const std::string value(256 << 10, 'v');  // A part is larger than the stream's window.
+  const std::string value(256 << 10, 'v');  // Each response is larger than the stream's window.
   for (int i = 0; i < 20; ++i) Apply({fmt::format("put {{ key: 'a{}' value: '{}' }}", i, value)});
   for (const auto& [method, request] :
        {std::pair{"Mirror.Load", "prefix: 'a'"}, {"KV.RangeStream", "key: 'a' range_end: 'b'"}}) {
@@ -217,7 +217,8 @@ TEST_F(AuthRace, RevokeBetweenTheParts) {
   EXPECT_EQ(Ask(ann_, "Mirror.Load", "prefix: ''"), kDenied);
 }
 
-// At every place of the log ann either has her role, or the secret is there. Snapshots come too.
+// At every log index, either ann has her role or the secret exists, but never both. Some changes
+// arrive as snapshots.
 TEST_F(AuthRace, DataAndRightsAreOfOneInstant) {
   const auto other =
       KvStateMachine::Open({.dir = dir_ / "other", .cluster_id = 11, .store = {}}).value();

@@ -1,4 +1,4 @@
-// Users, roles and what they permit, without a member.
+// Tests users, roles and permission checks, without a member.
 #include "server/rights/rights.h"
 
 #include <gmock/gmock.h>
@@ -18,7 +18,8 @@ namespace {
 using auth::v1::Change;
 using storage::KeySpan;
 
-// Auth is on; ann holds the roles r0, r1 and r2, which permit nothing yet.
+// Auth tables in which auth is enabled. Ann has the roles r0, r1 and r2, which have no permissions
+// yet.
 struct Directory {
   Directory() {
     Do("kind: ADD_USER user: 'root' password_hash: 'h'");
@@ -70,7 +71,8 @@ std::vector<std::string> KeysUpTo(size_t length) {
   return {keys.begin() + 1, keys.end()};
 }
 
-// Against a set of single keys, one byte longer than any bound so that every gap holds one.
+// Compares the range checks with a model that is a set of single keys. The keys are up to one byte
+// longer than any bound, so every gap between two bounds contains one.
 TEST(Rights, ARangeIsPermittedIfEachOfItsKeysIs) {
   base::Rng rng = SeededRng();
   const std::vector<std::string> bounds = KeysUpTo(2), all = KeysUpTo(3);
@@ -103,7 +105,8 @@ TEST(Rights, ARangeIsPermittedIfEachOfItsKeysIs) {
   EXPECT_GT(std::min(verdicts[true], verdicts[false]), 3000);
 }
 
-// A field that etcd adds must be put into one of the two lists, and so be thought about.
+// A field that etcd adds fails this test until it is put into one of the two lists. That forces a
+// decision on whether it needs a permission check.
 TEST(Rights, EveryFieldOfARequestIsVisitedOrHarmless) {
   const std::set<std::string> visited = {
       "key",        "range_end", "prev_kv",       "lease",       "compare",
@@ -277,7 +280,7 @@ TEST(AuthTables, EachLimitIsReachedAndRefusesTheNext) {
   EXPECT_EQ(fill("kind: ADD_USER", user), kUsersMax - 2);
   EXPECT_EQ(fill("kind: ADD_ROLE", role), kRolesMax - 3);
   EXPECT_EQ(fill("kind: GRANT_ROLE user: 'ann'", role), kRolesOfUserMax - 3);
-  // Most of them at once: each grant copies the role.
+  // Adds most of the permissions at once, because each grant copies the role.
   AuthRole::Permissions most;
   while (most.size() < kPermissionsOfRoleMax - 5) {
     most.push_back(std::make_shared<KeyPermission>(

@@ -28,7 +28,8 @@ class TokensTest : public ::testing::Test {
 };
 
 TEST_F(TokensTest, NamesItsUserAndPassword) {
-  const TokenVerdict verdict = tokens_.Check(token_, tables_, 0);  // on a member whose time lags
+  // As on a member whose time lags.
+  const TokenVerdict verdict = tokens_.Check(token_, tables_, 0);
   EXPECT_EQ(verdict.caller, (Caller{Caller::Kind::kUser, 5, 7}));
   EXPECT_FALSE(verdict.from_the_future);
   EXPECT_NE(Tokens::Issue(tables_, user_, password_, 1000), token_);

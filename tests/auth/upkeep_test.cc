@@ -1,4 +1,4 @@
-// What keeps auth running for years: keys that rotate, tokens that end, a root that is recovered.
+// Tests the long-term maintenance of auth: key rotation, token invalidation and root recovery.
 #include "server/auth/upkeep.h"
 
 #include "server/rights/auth_backup.h"
@@ -94,12 +94,13 @@ TEST_F(AuthUpkeep, EndedTokensTakeTheirStreamsAlongAndPasswordsStay) {
 
 TEST_F(AuthUpkeep, WithoutAKeyNobodyIsServedAndNoneIsDerived) {
   TurnOn();
-  Apply({"kind: END_ALL_TOKENS", "cluster_birth { incarnation: 2 replaces: 1 }"});  // as restored
+  // As after a restore.
+  Apply({"kind: END_ALL_TOKENS", "cluster_birth { incarnation: 2 replaces: 1 }"});
   EXPECT_THAT(Login("ann", "pw-ann")["refused"], ::testing::HasSubstr("needs a leader"));
   auth_->RunErrands();
   EXPECT_EQ(Get(Login("ann", "pw-ann")), "OK");
 
-  // To HMAC, no key and a key of zeroes are the same.
+  // HMAC treats an empty key and a key of zero bytes as the same key.
   AuthTables keyless = *machine_->auth();
   keyless.state.set_token_key_number(key_number() - 1);
   keyless.state.set_token_key(std::string(1, '\0'));
@@ -124,7 +125,8 @@ class FoundedTables : public ::testing::Test {
     return ChangeAuth(Parse<auth::v1::Change>(change), now_ms_, &tables_).status();
   }
   void Make(const std::string& change) { EXPECT_EQ(Try(change), absl::OkStatus()) << change; }
-  // Root's hash afterwards, or why it was refused.
+  // Casts a member's vote to reset root's password. Returns root's password hash afterwards, or the
+  // error message.
   std::string Vote(int member, const char* hash = "new") {
     const absl::Status status =
         Try(fmt::format("kind: RECOVER_ROOT password_hash: '{}' recovery {{ member: {} voters: "

@@ -1,4 +1,5 @@
-// Dialing, choosing a link, making room, and all that takes threads.
+// Tests how the messenger connects, chooses a connection and evicts connections, and everything
+// that needs real threads.
 #include "wire/link/messenger.h"
 
 #include <netinet/in.h>
@@ -69,7 +70,7 @@ class SteppedMessenger : public LinkFixture {
 
 TEST_F(SteppedMessenger, AnAddressHasItsTime) {
   const LoopbackPort port;
-  // The first connection fills the queue, and the kernel does not answer the next.
+  // The first connection fills the listen queue, so the kernel does not respond to the next one.
   ASSERT_EQ(listen(port.fd(), 0), 0);
   Dial(port.url);
   RunUntil([&] {
@@ -94,7 +95,7 @@ TEST_F(SteppedMessenger, ALookUpHasItsTimeAndTheNextOneConnects) {
   url.port = 0;
   const ListenSockets sockets = ListenSockets::Open("test", &url).value();
   const LinkCallRef late = Dial(url);
-  loop_->Turn(LinkLimits::kLookUp);  // sweeps before it takes the answer
+  loop_->Turn(LinkLimits::kLookUp);  // The loop checks timeouts before it handles the DNS response.
   EXPECT_EQ(Outcome(late), "UNAVAILABLE: cannot look up localhost in time");
   Dial(url);
   RunUntil([&] {
@@ -145,7 +146,7 @@ TEST(MessengerAlone, WhatCannotBeDialedIsTheStatusOfACallThatWasNotSent) {
   }
 }
 
-// Members 1 and 2 with their stream, on real threads and TCP.
+// Members 1 and 2 with the stream that identifies them to each other, on real threads and TCP.
 class TwoMessengers : public LinkFixture, public testing::WithParamInterface<std::string> {
  protected:
   TwoMessengers() {
@@ -188,7 +189,7 @@ class TwoMessengers : public LinkFixture, public testing::WithParamInterface<std
 };
 
 TEST_P(TwoMessengers, OneLinkCarriesTheCallsOfManyThreadsBothWays) {
-  constexpr int kMessages = 24;  // of 1 byte to two windows
+  constexpr int kMessages = 24;  // Their sizes range from 1 byte to two flow-control windows.
   std::vector<std::jthread> threads;
   for (int t = 0; t < 4; ++t) {
     const LinkCallRef call = t % 2 == 0 ? ToOne() : ToTwo();

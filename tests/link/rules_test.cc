@@ -1,4 +1,4 @@
-// The rules and limits of one link (docs/internals/peers.md), in virtual time.
+// Tests the rules and limits of one peer connection (docs/internals/peers.md), in virtual time.
 #include "absl/strings/escaping.h"
 #include "tests/link/link_fixture.h"
 #include "tests/wire/frames.h"
@@ -14,7 +14,7 @@ enum : uint8_t { kOpen = 1, kData, kWritesDone, kEnd, kCredit, kPing, kPong };
 
 std::string OpenFrame(uint32_t call) { return LinkFrame(kOpen, call, Number(1) + "/t/Large"); }
 
-// A dialer with one call, whose other end is the test.
+// The connecting end of a connection, with one open call. The test plays the other end.
 struct Dialed : SteppedLink {
   explicit Dialed(std::string_view greeting = kLinkWelcome) : SteppedLink(true) {
     Begin();
@@ -197,7 +197,7 @@ class LinkRules : public LinkTls, public testing::WithParamInterface<std::string
  protected:
   LinkRules() { Connect(*this, GetParam()); }
 
-  // The caller's end and the callee's.
+  // Opens a call, and returns the caller's end and the callee's end.
   std::pair<LinkCallRef, LinkCallRef> Call(const LinkMethod& method = kLargeMethod,
                                            absl::Duration timeout = kNoDeadline) {
     const LinkCallRef call = dialer.link->Open(method, timeout);
@@ -271,7 +271,7 @@ TEST_P(LinkRules, PingsKeepAQuietLinkAndEndASilentOne) {
   caller->Write("one");
   Pass(2 * LinkLimits::kIdleAccepted);
   for (SteppedLink* end : {&dialer, &acceptor}) {
-    end->Run(std::chrono::hours(1));  // a process that stood still asks first
+    end->Run(std::chrono::hours(1));  // After a long pause, a process pings before it gives up.
     EXPECT_FALSE(end->closed());
     end->Run(kTestKeepalive);
   }
@@ -354,7 +354,8 @@ TEST_P(LinkRules, OneCallTooManyIsNotSentAndEveryEndGivesItsPlaceBack) {
 
 // Peers N6.
 TEST_P(LinkRules, StrangersShareABudgetFromWhichSmallOnesAndMembersAreFree) {
-  const size_t& all = acceptor.common.strangers_bytes = LinkLimits::kStrangersBytes;  // of others
+  // As if other connections had used up the whole budget.
+  const size_t& all = acceptor.common.strangers_bytes = LinkLimits::kStrangersBytes;
   const LinkCallRef caller = Call().first;
   caller->Write(std::string(LinkLimits::kSmallBytes - 100, 'x'));
   const LinkCallRef stream = Call().second;

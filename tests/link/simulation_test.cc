@@ -1,5 +1,6 @@
-// Random calls from both ends of a link, over a network that delays, cuts and damages, in virtual
-// time. HOLDFAST_SEED repeats one run; HOLDFAST_SEEDS says how many there are.
+// Makes random calls from both ends of a peer connection, in virtual time, over a network that
+// delays, disconnects and corrupts. HOLDFAST_SEED replays one run, and HOLDFAST_SEEDS sets the
+// number of runs.
 #include <fmt/format.h>
 
 #include <array>
@@ -14,7 +15,7 @@ namespace {
 
 constexpr size_t kLongestMessage = LinkLimits::kWindowBytes * 5 / 4;
 
-// Every message is a part of this.
+// Returns fixed random bytes. Every message is a substring of them.
 std::string_view Noise() {
   static const std::vector<uint64_t> words = [] {
     std::vector<uint64_t> all(kLongestMessage / 4);
@@ -48,7 +49,7 @@ class Schedule {
   struct Party {
     LinkCallRef call;
     std::vector<std::string_view> wrote;
-    std::shared_ptr<Told> told;  // null: it does not read yet
+    std::shared_ptr<Told> told;  // Null until this end starts to read.
     bool finished = false;
   };
   struct Talk {
@@ -56,7 +57,7 @@ class Schedule {
     Party callee;
     absl::Status answer;
     bool cancelled = false;
-    bool heard_out = false;  // the callee finished last
+    bool heard_out = false;  // The callee finished after the caller.
   };
 
   size_t Below(size_t end) { return random_() % end; }
@@ -70,7 +71,7 @@ class Schedule {
     } else if (what < 55) {
       End(end).loop->Turn();
     } else if (what < 58) {
-      // Without a fault no delay is so long that the link may end for it.
+      // Unless a fault was injected, no delay may be long enough to time the connection out.
       if (faulty_ || ++sweeps_[end] < kTestKeepalive / kSweep) End(end).loop->Turn(kSweep);
     } else if (what < 59) {
       Settle();
@@ -83,7 +84,8 @@ class Schedule {
   }
 
   void Open(size_t end) {
-    if (end == 1 && End(end).link->facts().protocol.empty()) return;  // nobody could vouch yet
+    // Before the handshake, the acceptor cannot have identified a member to call.
+    if (end == 1 && End(end).link->facts().protocol.empty()) return;
     const auto timeout = absl::Milliseconds((Below(5) == 0 ? 200 : 1'000'000) + talks_.size());
     Talk& talk = talks_[timeout];
     talk.caller.call = End(end).link->Open(kLargeMethod, timeout);
@@ -118,19 +120,21 @@ class Schedule {
   void Fault() {
     const size_t end = Below(2);
     faulty_ = true;
-    // gRPC has no checksums.
+    // Bytes are not corrupted under gRPC, which has no checksums.
     const size_t what = Below(grpc_ ? 4 : 7);
     if (what == 0) End(end).far = Socket();
     if (what == 1) End(end).link->Close("closed");
     if (what == 2) mute_[end] = true;
     if (what == 3) mute_ = {true, true};
     if (what < 4) return;
-    // A damaged offer is no fault: it may lead to gRPC.
+    // Corrupts a byte only after the handshake. A corrupt protocol offer would not be a fault,
+    // because it may just select gRPC.
     faulty_ = !pair_.acceptor.link->facts().protocol.empty() &&
               End(end).CarryTo(End(1 - end), 1, Below(8));
   }
 
-  // The callee knows a call by its timeout.
+  // Pairs the calls that have arrived with their callers. Each call has a unique timeout, which
+  // identifies it.
   void Meet() {
     for (const size_t end : {0, 1}) {
       for (const LinkCallRef& call : std::exchange(End(end).served, {})) {
@@ -165,7 +169,8 @@ class Schedule {
       Finish(talk, talk.callee);
     }
     Settle();
-    // A client of gRPC's without a call is not pinged.
+    // A gRPC client without an open call is not pinged, so only the idle timeout closes its
+    // connection.
     if (faulty_ && grpc_ && pair_.acceptor.link->facts().idle)
       pair_.acceptor.Run(LinkLimits::kIdleAccepted);
     for (const size_t end : {0, 1}) EXPECT_EQ(End(end).closed(), faulty_);
@@ -191,7 +196,7 @@ class Schedule {
         << status;
     JudgeReader(talk.caller, talk.callee, answered);
     if (talk.callee.call == nullptr && !answered) return;
-    EXPECT_TRUE(call.sent());  // Peers N5
+    EXPECT_TRUE(call.sent());  // Peers N5.
     JudgeReader(talk.callee, talk.caller, answered && talk.heard_out);
   }
 

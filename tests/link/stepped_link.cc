@@ -12,7 +12,8 @@
 namespace holdfast::server {
 namespace {
 
-constexpr int kSocketBytes = 48 << 10;  // less than a batch, and the same on every machine
+// Smaller than one batch of writes, and the same on every machine.
+constexpr int kSocketBytes = 48 << 10;
 constexpr int kTurnsMax = 10'000;
 
 }  // namespace

@@ -1,5 +1,6 @@
-// Shows ThreadSanitizer the order that Abseil's Mutex, CondVar, Notification and BlockingCounter
-// give, and the reference count of a Status. gRPC's locks are Abseil's, so they become visible too.
+// Makes the synchronization in Abseil visible to ThreadSanitizer: Mutex, CondVar, Notification,
+// BlockingCounter and the reference count of a Status. gRPC uses Abseil's locks, so they become
+// visible too.
 #include <atomic>
 #include <cstdint>
 
@@ -18,8 +19,8 @@ using holdfast::sanitize::Original;
 using holdfast::sanitize::Release;
 using synchronization_internal::KernelTimeout;
 
-// Readers release an address of their own, which only writers acquire. Two readers thus stay
-// unordered, and a write under a reader's lock is reported.
+// Readers release a separate address, which only writers acquire. Two readers therefore stay
+// unordered, and a write under a reader lock is reported as a race.
 const void* ReadersOf(const Mutex* mutex) { return reinterpret_cast<const char*>(mutex) + 1; }
 
 void AcquireAsWriter(const Mutex* mutex) {
@@ -93,7 +94,8 @@ bool CondVar::WaitCommon(Mutex* mutex, KernelTimeout t) {
   return timed_out;
 }
 
-// The address is that of the flag, because the inline HasBeenNotified acquires it by itself.
+// Annotates the address of the flag, because the inline HasBeenNotified acquires that address
+// itself.
 void Notification::Notify() {
   static const auto original =
       Original<void(Notification*)>("_ZN4absl7debian312Notification6NotifyEv");
@@ -130,7 +132,8 @@ void BlockingCounter::Wait() {
   Acquire(&count_);
 }
 
-// Counts down as Abseil does, but visibly, and leaves the last reference to Abseil.
+// Decrements the reference count as Abseil does, but in instrumented code. Abseil still drops the
+// last reference.
 void Status::UnrefNonInlined(uintptr_t rep) {
   static const auto original =
       Original<void(uintptr_t)>("_ZN4absl7debian36Status15UnrefNonInlinedEm");

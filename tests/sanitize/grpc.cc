@@ -1,5 +1,5 @@
-// Shows ThreadSanitizer the order that gRPC promises for an operation: what came before its start
-// happens before its completion is delivered. gRPC keeps that promise with lock-free queues.
+// Tells ThreadSanitizer the ordering that gRPC guarantees for an operation: everything before its
+// start happens before the delivery of its completion. gRPC implements this with lock-free queues.
 #include <grpc/grpc.h>
 #include <grpc/slice.h>
 
@@ -43,7 +43,7 @@ grpc_event grpc_completion_queue_next(grpc_completion_queue* cq, gpr_timespec de
   return event;
 }
 
-// A slice that owns memory of ours frees it on whichever thread drops the last reference.
+// A slice that owns the program's memory frees it on whichever thread drops the last reference.
 grpc_slice grpc_slice_new_with_user_data(void* p, size_t len, void (*destroy)(void*),
                                          void* user_data) {
   static const auto original =

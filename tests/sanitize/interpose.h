@@ -1,6 +1,7 @@
-// Tools for telling ThreadSanitizer about synchronization inside a library that is not
-// instrumented. A program that defines a function of a shared library takes its place, for the
-// library's own calls too. The replacement annotates what the function promises and calls it.
+// Helpers that tell ThreadSanitizer about synchronization inside a library that is not
+// instrumented. A function that the program defines replaces the shared library's function of the
+// same name, even for the library's own calls. Each replacement annotates the ordering that the
+// function guarantees, and calls the original.
 #pragma once
 
 #include <dlfcn.h>
@@ -22,7 +23,8 @@ namespace holdfast::sanitize {
 inline void Release(const void* address) { AnnotateHappensBefore(__FILE__, __LINE__, address); }
 inline void Acquire(const void* address) { AnnotateHappensAfter(__FILE__, __LINE__, address); }
 
-// The library's definition of `symbol`. A member function takes `this` as its first argument.
+// Returns the library's own definition of `symbol`. A member function takes `this` as its first
+// argument.
 template <class Signature>
 Signature* Original(const char* symbol) {
   void* const function = dlsym(RTLD_NEXT, symbol);

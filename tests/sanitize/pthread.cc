@@ -1,6 +1,7 @@
-// Keeps the locks of the libraries in thread.supp visible. `called_from_lib` makes ThreadSanitizer
-// ignore every call that comes directly from such a library, pthread_mutex_lock included. These
-// functions only pass the call on, so that it comes from the program instead.
+// Keeps the locks of the libraries listed in thread.supp visible to ThreadSanitizer.
+// `called_from_lib` makes it ignore every call that comes directly from such a library, including
+// pthread_mutex_lock. These functions only forward each call, so that it comes from the program
+// instead.
 #include <pthread.h>
 
 #include "tests/sanitize/interpose.h"

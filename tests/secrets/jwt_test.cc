@@ -1,4 +1,5 @@
-// Auth T6, against the RFCs' examples and PyJWT (other_jwt.py).
+// Tests JSON Web Tokens (Auth T6) against the examples in the RFCs and against PyJWT
+// (other_jwt.py).
 #include "base/jwt.h"
 
 #include <fmt/format.h>
@@ -40,7 +41,7 @@ class Jwt : public testing::Test {
   }
   static void SetUpTestSuite() { CHECK(PyJwt("sign") == 0); }
 
-  // '@' stands for the folder.
+  // Each '@' in `flag` is replaced by the directory of the key files.
   static auto TryOpen(const std::string& flag) {
     return JwtTokens::Open(absl::StrReplaceAll(flag, {{"@", Files().Path("")}}));
   }
@@ -94,7 +95,7 @@ TEST_F(Jwt, EveryMethodWorksBothWaysWithPyJwt) {
 TEST_F(Jwt, TheAlgorithmIsTheFlagsAndNeverTheTokens) {
   for (const std::string method : kAllMethods) {
     const auto tokens = Signer(method);
-    for (const std::string other : kAllMethods) {  // RS and PS have one key
+    for (const std::string other : kAllMethods) {  // The RS and PS methods share one key.
       EXPECT_EQ(tokens->Verify(Theirs(other), kSignedAt).has_value(), other == method)
           << method << other;
     }
@@ -142,7 +143,8 @@ TEST_F(Jwt, ARememberedTokenStillBeginsAndEnds) {
 
 TEST_F(Jwt, ASignatureMendsNoClaims) {
   const auto tokens = Signer("HS256");
-  const auto with = [](const std::string& more) {  // of two equal names the last one counts
+  // If a claim appears twice, the last one applies.
+  const auto with = [](const std::string& more) {
     return WithPayload(R"({"username":"a","revision":1,"exp":9,)" + more + "}").value();
   };
   const auto nested = [](int depth) {
@@ -222,7 +224,7 @@ TEST_F(Jwt, AMistakeInTheFlagIsNamedAndNoSecretWithIt) {
   }
 }
 
-// Enough signatures that some of ECDSA's numbers begin with a zero byte.
+// Makes enough signatures that some of ECDSA's numbers begin with a zero byte.
 TEST_F(Jwt, ThreadsShareOneKey) {
   const auto tokens = Signer("ES256");
   std::vector<std::jthread> threads(4);

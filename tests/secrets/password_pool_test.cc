@@ -1,4 +1,5 @@
-// Auth L4 to L6, step by step in virtual time; the last tests have the pool's own threads.
+// Tests the pool that checks and throttles passwords (Auth L4 to L6), step by step in virtual time.
+// The last tests use the pool's own threads.
 #include "server/auth/password_pool.h"
 
 #include <gmock/gmock.h>
@@ -35,7 +36,7 @@ class Passwords : public testing::Test {
     return attempt;
   }
 
-  // Empty until there is an answer.
+  // Submits a login attempt. The returned string stays empty until the pool responds.
   const std::string& Ask(Attempt attempt) {
     std::string& answer = answers_.emplace_back();
     pool_.Check(std::move(attempt), [&answer](const absl::StatusOr<bool>& result) {
@@ -49,7 +50,7 @@ class Passwords : public testing::Test {
     while (pool_.Step()) {
     }
   }
-  // The answer, and after how many seconds it came.
+  // Submits a login attempt, and returns the result followed by the number of seconds that it took.
   std::string Await(Attempt attempt) {
     const std::string& answer = Ask(std::move(attempt));
     int seconds = 0;
@@ -107,7 +108,7 @@ TEST_F(Passwords, ARememberedPasswordEndsWithItsChange) {
   old.password_id = 2;
   old.hash = base::HashPassword(base::Secret("new"), 4).value();
   EXPECT_EQ(Await(old), "no 0");
-  old.password_id = 1;  // after a restore the numbers may come again
+  old.password_id = 1;  // After a restore, password ids may repeat.
   EXPECT_EQ(Await(old), "no 0");
 }
 
@@ -209,7 +210,8 @@ TEST_F(Passwords, AHashIsSparedOnlyIfAllHaveLeft) {
   EXPECT_EQ(pool_.hashes(), 0u);
   EXPECT_EQ(Count(kBusy), 3u);
   Attempt leaves = Ann("right");
-  leaves.abandoned = [this] { return Ask(Ann("right")).empty(); };  // one comes at the last moment
+  // Another caller arrives at the last moment.
+  leaves.abandoned = [this] { return Ask(Ann("right")).empty(); };
   Await(leaves);
   EXPECT_EQ(Count("yes"), 2u);
   EXPECT_EQ(pool_.hashes(), 1u);

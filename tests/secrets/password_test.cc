@@ -8,7 +8,7 @@
 namespace holdfast::base {
 namespace {
 
-// Of "pässword", from the database of an etcd 3.4.23.
+// The hash of "pässword", taken from the database of an etcd 3.4.23.
 constexpr char kOfEtcd[] = "$2a$04$RODXTWrIaTNSC3LDCgdz7emROpzZD6um5DGEzHBaTNqvLJeeymWs6";
 
 static_assert(!fmt::is_formattable<Secret>::value);
@@ -38,11 +38,11 @@ TEST(Secret, WipeReachesBehindTheEnd) {
 TEST(Password, HashesOfOthersVerify) {
   const std::pair<std::string, std::string> known[] = {
       {"pässword", kOfEtcd},
-      // The tests of Go's bcrypt, and of Openwall's.
+      // Test vectors from Go's bcrypt and from Openwall's.
       {"allmine", "$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga"},
       {"U*U", "$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW"},
       {"\xff\xff\xa3", "$2y$05$/OK.fbVrR/bpIqNJ5ianF.CE5elHaaO4EbggVDjb8P19RukzXSM3e"},
-      // The last one under the name that Go gives it.
+      // The previous hash again, with the version prefix that Go uses.
       {"\xff\xff\xa3", "$2a$05$/OK.fbVrR/bpIqNJ5ianF.CE5elHaaO4EbggVDjb8P19RukzXSM3e"}};
   for (auto [password, hash] : known) {
     EXPECT_TRUE(PasswordMatches(Secret(password), hash)) << hash;

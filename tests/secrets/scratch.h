@@ -1,4 +1,4 @@
-// A folder for a test's files, which goes with it.
+// A temporary directory for a test's files. The destructor deletes it with its contents.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -23,6 +23,7 @@ class Scratch {
 
   std::string Path(const std::string& name) const { return path_ + "/" + name; }
   std::string Read(const std::string& name) const { return ContentOf(Path(name)); }
+  // Creates or replaces the file `name`, and returns its path.
   std::string Write(const std::string& name, const std::string& content) const {
     ReplaceContent(Path(name), content);
     return Path(name);

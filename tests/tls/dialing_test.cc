@@ -1,4 +1,5 @@
-// TLS T11 and T12: a socket that dials and one that accepts, as two members have them.
+// Tests TLS between two members, with one socket that connects and one that accepts (TLS T11 and
+// T12).
 #include <sys/socket.h>
 
 #include <array>
@@ -26,7 +27,8 @@ class Dialing : public TlsFixture, public testing::WithParamInterface<TlsVersion
     return options;
   }
 
-  // "in" if a byte gets through each way; else who gave up first, and why.
+  // Returns "in" if one byte gets through in each direction. Otherwise returns which end failed
+  // first, and why.
   std::string Dial(const TlsOptions& from, const TlsOptions& to,
                    const std::string& host = "localhost") {
     from_ = TlsContext::Open(from).value();

@@ -1,4 +1,4 @@
-// TLS T1: the flags of TLS, beside an https:// URL and without one.
+// Tests the TLS flags, with and without an https:// URL (TLS T1).
 #include "server/config/flags.h"
 
 #include "absl/strings/str_cat.h"
@@ -67,7 +67,8 @@ TEST_F(TlsFlags, BesideHttpsTheyCountWhereverItStands) {
   }
 }
 
-// Earlier releases ignored these on a plain member, so they stand in units in any form.
+// Earlier releases ignored these flags on a member without TLS, so existing service units may
+// contain them in any form.
 TEST_F(TlsFlags, AMistakeInTheRulesForBrowsersIsAWarningAndAllowsNothing) {
   const std::pair<const char*, const char*> cases[] = {
       {"--host-whitelist=b,a:80", "without scheme and port"},

@@ -1,4 +1,5 @@
-// TLS T2 to T6: whom a handshake lets in, what the others are told, and which files are taken.
+// Tests which clients a TLS handshake admits, which alerts the others get, and which certificate
+// and key files are accepted (TLS T2 to T6).
 #include <openssl/pem.h>
 #include <openssl/pkcs12.h>
 #include <sys/stat.h>

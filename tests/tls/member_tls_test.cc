@@ -1,4 +1,4 @@
-// TLS T7 to T14, and what a member says of its certificates.
+// Tests a member's TLS setup (TLS T7 to T14), and the logs and metrics about its certificates.
 #include "server/tls/member_tls.h"
 
 #include "absl/time/clock.h"
@@ -34,7 +34,7 @@ class TlsOfMember : public TlsFixture {
     args.insert(args.end(), {"--cert-file", server_.cert_file, "--key-file", server_.key_file});
     CHECK_OK(Start(std::move(args)));
   }
-  // What the start logs.
+  // Starts with TLS on the peer port, and returns what the start logs.
   std::string StartAsPeer(const test::Credentials& own, std::vector<std::string> args = {}) {
     args.insert(args.begin(), {kPeerHttps, "--peer-cert-file", own.cert_file, "--peer-key-file",
                                own.key_file, "--peer-trusted-ca-file", ca_.ca_file()});
@@ -59,7 +59,8 @@ class TlsOfMember : public TlsFixture {
     base::FlushLog();
     return testing::internal::GetCapturedStderr();
   }
-  // Status 0: it is passed on.
+  // Checks a request against the rules for browsers. A status of 0 means that the request is
+  // allowed through.
   HttpResponse Ask(const std::string& method, const std::string& host,
                    const std::string& origin = "", bool tls = false,
                    const std::string& path = "/v3/kv/put") const {
@@ -141,7 +142,7 @@ TEST_F(TlsOfMember, AutoTlsKeepsItsCertificateWhileItServes) {
   ASSERT_TRUE(Start({"--auto-tls"}).ok());
   ASSERT_TRUE(Start({"--auto-tls", "--advertise-client-urls=https://a.example:1"}).ok());
   EXPECT_EQ(Shake(*tls_->context(), {.trusts = own_, .host = "a.example"}).outcome, "in");
-  test::ReplaceContent(own_, first);  // as after a crash between the two files
+  test::ReplaceContent(own_, first);  // As after a crash between the writes of the two files.
   ASSERT_TRUE(Start({"--auto-tls"}).ok());
   EXPECT_EQ(Shake(*tls_->context(), {.trusts = own_, .host = "127.0.0.1"}).outcome, "in");
 }

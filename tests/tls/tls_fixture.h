@@ -1,4 +1,5 @@
-// A folder with a CA and a server's certificate, and handshakes in memory.
+// A fixture for TLS tests. It has a temporary directory with a CA and a server certificate, and
+// runs handshakes in memory.
 #pragma once
 
 #include <gmock/gmock.h>
@@ -15,20 +16,22 @@
 
 namespace holdfast::server {
 
+// The settings of the TLS client in a test handshake.
 struct Caller {
+  // The certificate and key that the client presents. By default it presents none.
   test::Credentials shows = {};
   int version = TLS1_3_VERSION;
   std::string alpn = {};
-  std::string suites = "ALL";  // of TLS 1.2
-  std::string trusts = {};     // empty: the fixture's CA
+  std::string suites = "ALL";  // The cipher suites for TLS 1.2.
+  std::string trusts = {};  // The CA file that the client trusts. If empty, the fixture's CA.
   std::string host = "localhost";
-  bool http2_offered = true;  // by the server
+  bool http2_offered = true;  // Whether the server offers HTTP/2.
 };
 
 struct Handshake {
   openssl::Owned<SSL> client;
   openssl::Owned<SSL> server;
-  std::string outcome;  // "in", or the client's error
+  std::string outcome;  // "in" if the client was admitted, or else the client's error.
 };
 
 class TlsFixture : public testing::Test {
@@ -38,6 +41,7 @@ class TlsFixture : public testing::Test {
     std::filesystem::remove_all(dir_, ignored);
   }
 
+  // Runs a handshake between a server with `context` and the client that `caller` describes.
   Handshake Shake(const TlsContext& context, const Caller& caller = {}) const {
     Handshake shake{ClientOf(caller), openssl::Owned<SSL>(context.NewSession(caller.http2_offered)),
                     ""};
@@ -46,7 +50,7 @@ class TlsFixture : public testing::Test {
     CHECK(BIO_new_bio_pair(&near, 0, &far, 0) == 1);
     SSL_set_bio(shake.client.get(), near, near);
     SSL_set_bio(shake.server.get(), far, far);
-    // A client of TLS 1.3 hears of its refusal only when it reads.
+    // A TLS 1.3 client learns that it was rejected only when it reads.
     constexpr int kFlightsMax = 10;
     for (int flight = 0; flight < kFlightsMax && shake.outcome.empty(); ++flight) {
       char byte = 0;
@@ -75,7 +79,8 @@ class TlsFixture : public testing::Test {
     CHECK(SSL_CTX_load_verify_file(context.get(), trusts.c_str()) == 1);
     openssl::Owned<SSL> owned(SSL_new(context.get()));
     SSL* client = owned.get();
-    SSL_set_security_level(client, 0);  // what is refused, the server refuses
+    // The client allows everything, so any rejection is the server's.
+    SSL_set_security_level(client, 0);
     SSL_set_verify(client, SSL_VERIFY_PEER, nullptr);
     SSL_set1_host(client, caller.host.c_str());
     SSL_set_min_proto_version(client, caller.version);

@@ -1,4 +1,5 @@
-// Wire W4: every bound is refused in the protocol's words, and a flood costs the flooder.
+// Tests the limits of the client port (Wire W4). Exceeding a limit causes the protocol's proper
+// error, and a flood harms only the client that sends it.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -21,7 +22,8 @@ TEST(Bounds, WhatBreaksTheProtocolEndsItsConnectionAlone) {
   const std::string open_head = Frame(NGHTTP2_HEADERS, 0, 1, "\x82");
   std::string endless_head = open_head;
   for (int i = 0; i < 100; ++i) endless_head += Frame(NGHTTP2_CONTINUATION, 0, 1);
-  // One field of 4,000 bytes goes into the table, and is named 10,000 times by a byte each.
+  // Adds one field of 4,000 bytes to the HPACK table, and refers to it 10,000 times with one byte
+  // each.
   const std::string swelling =
       '\x40' + Literal("a") + Literal(std::string(4000, 'b')) + std::string(10'000, '\xbe');
   const std::vector<std::pair<std::string, std::string>> cases = {
@@ -66,7 +68,7 @@ TEST(Bounds, AnIgnoredWindowIsAFlowControlError) {
   if (nghttp2_version(0x014300) == nullptr) {
     EXPECT_EQ(client.streams[1].reset, NGHTTP2_FLOW_CONTROL_ERROR);
     EXPECT_TRUE(client.IsServed(3));
-  } else {  // From 1.67 on, nghttp2 ends the connection.
+  } else {  // Since version 1.67, nghttp2 closes the whole connection.
     EXPECT_THAT(client.goaway, HasSubstr("FLOW_CONTROL_ERROR"));
   }
   EXPECT_TRUE(Client(&port).IsServed(1));
@@ -181,7 +183,7 @@ TEST(Bounds, ARequestIsChargedAsItLiesInMemory) {
 
 TEST(Bounds, WhoMakesRoomStillGetsItsLastAnswer) {
   SteppedPort port;
-  // One of these sizes ends just behind what the kernel takes.
+  // One of these sizes is just larger than what the kernel's socket buffer accepts.
   for (size_t bytes = 100'000; bytes < 500'000; bytes += 20'000) {
     Client slow(&port);
     slow.reads = false;

@@ -1,4 +1,4 @@
-// What clients rely on (Wire W1, W3, W5, W6), frame by frame.
+// Tests the behavior that clients rely on, frame by frame (Wire W1, W3, W5, W6).
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <zlib.h>
@@ -170,7 +170,7 @@ TEST_F(Calls, ASlowReaderHoldsItsWriterBackAndLosesNothing) {
 }
 
 TEST_F(Calls, ALongAnswerDoesNotHoldUpALaterOne) {
-  // The connection's window is what it begins with, 64 KiB.
+  // Omits the WINDOW_UPDATE, so the connection keeps its initial window of 64 KiB.
   const std::string hello = Hello();
   Client narrow(&port_, hello.substr(0, hello.size() - Window(0, 1).size()));
   narrow.Send(Say(1, std::string(1'000'000, 'v')));
@@ -198,7 +198,7 @@ TEST_F(Calls, ACallThatIsBrokenOffLivesUntilItsServiceFinishes) {
   EXPECT_EQ(port_.seen.done, 4);
 }
 
-// A lock that was won is given back then.
+// This lets a service release a lock that the call has acquired.
 TEST_F(Calls, AnAnswerThatNeverWentOutCountsAsCancelled) {
   Client deaf(&port_, Hello(0));
   deaf.Send(Say(1, "won"));
@@ -235,7 +235,7 @@ TEST_F(Calls, PingsAreAnsweredUntilTheyAreTooMany) {
     client_.Wait(5s);
     client_.Send(Ping());
   }
-  // As clients do that measure the line.
+  // Some clients ping like this to measure the network.
   for (int id = 1; id < 20; id += 2) client_.Send(Ping() + Say(id, ""));
   client_.Send(Ping() + Ping() + Ping());
   EXPECT_EQ(client_.pings, 23);

@@ -1,4 +1,5 @@
-// Wire W9 and W10: a caller is charged for its work, and is slowed down instead of refused.
+// Tests that a caller is charged for its work, and is slowed down instead of rejected (Wire W9 and
+// W10).
 #include <gmock/gmock.h>
 #include <google/protobuf/struct.pb.h>
 #include <gtest/gtest.h>
@@ -102,7 +103,7 @@ TEST(FieldCount, CountsNestedAndUnknownFieldsButNotWhatLooksLikeThemInAValue) {
   EXPECT_FALSE(CountFields(type, bytes, 6).ok());
 }
 
-// The parser reads all of them before it finds that the message is cut short.
+// The parser would read all these fields before it noticed that the message is truncated.
 TEST(FieldCount, ALengthThatIsTooLargeHidesNoFields) {
   std::string bytes = "\n\xff\x7f\x32\xff\x7f";
   for (int i = 0; i < 100; ++i) bytes += {'\n', '\0'};

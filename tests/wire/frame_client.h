@@ -1,4 +1,6 @@
-// A connection in HTTP/2 to a SteppedPort. When a method returns, the port has done all it can.
+// A raw HTTP/2 client for tests, connected to a SteppedPort (a server without threads). It sends
+// the bytes that the test gives it, and decodes the server's frames into the fields of its base
+// class. When a method returns, the server has done all the work that it can.
 #pragma once
 
 #include <array>
@@ -19,7 +21,7 @@ class Client : public Heard {
     Send(hello);
   }
 
-  // False: the port did not take all of it.
+  // Returns false if the server did not accept all the bytes.
   bool Send(std::string_view bytes) {
     while (!bytes.empty()) {
       const size_t count = socket_.Write(bytes).value_or(0);
@@ -29,6 +31,7 @@ class Client : public Heard {
     }
     return true;
   }
+  // Advances the server's time, and reads what the server has sent.
   void Wait(std::chrono::milliseconds time) {
     port_->Run(time);
     std::array<char, kFrameBytesMax> bytes;
@@ -40,21 +43,25 @@ class Client : public Heard {
       port_->Run();
     }
   }
+  // Lets the server continue the calls that it holds, and reads their responses.
   void Release() {
     port_->Release();
     Wait({});
   }
+  // Closes the socket without a GOAWAY.
   void Vanish() {
     socket_ = Socket();
     port_->Run();
   }
-  // A call on that stream gets its answer.
+  // Makes an echo call on the given stream, and returns whether it succeeded.
   bool IsServed(int stream) {
     Send(Say(stream, "there?"));
     return streams[stream].body == Message("there?") && streams[stream].status() == "0 ";
   }
 
+  // Set this to false to simulate a client that does not read.
   bool reads = true;
+  // Whether the server has closed the connection.
   bool closed = false;
 
  private:

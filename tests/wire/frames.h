@@ -1,4 +1,5 @@
-// HTTP/2 frame by frame, for a client that says exactly what the test says.
+// Functions that build raw HTTP/2 frames, and a decoder for the server's frames. With them, a test
+// controls every byte that its client sends.
 #pragma once
 
 #include <google/protobuf/wrappers.pb.h>
@@ -21,6 +22,7 @@ namespace holdfast::server::frames {
 
 inline constexpr size_t kFrameBytesMax = 16'384;
 
+// Encodes a 32-bit big-endian integer.
 inline std::string Number(uint32_t value) {
   std::string bytes;
   base::AppendBigEndian32(bytes, value);
@@ -40,14 +42,15 @@ inline std::string Cancel(int stream) {
 }
 inline std::string Ping(int flags = 0) { return Frame(NGHTTP2_PING, flags, 0, "12345678"); }
 
-// `window`: what the client takes of each stream.
+// Returns all that a client sends first: the preface, its settings, a settings acknowledgement and
+// a large connection window. `window` is the initial flow-control window of each stream.
 inline std::string Hello(uint32_t window = 1 << 30) {
   return NGHTTP2_CLIENT_MAGIC +
          Frame(NGHTTP2_SETTINGS, 0, 0, std::string("\0\4", 2) + Number(window)) +
          Frame(NGHTTP2_SETTINGS, NGHTTP2_FLAG_ACK, 0) + Window(0, 1 << 30);
 }
 
-// A string of HPACK, without Huffman's code.
+// Encodes an HPACK string literal, without Huffman coding.
 inline std::string Literal(const std::string& text) {
   std::string length(1, static_cast<char>(std::min<size_t>(text.size(), 127)));
   if (text.size() >= 127) {
@@ -58,6 +61,7 @@ inline std::string Literal(const std::string& text) {
   return length + text;
 }
 
+// Returns a HEADERS frame with exactly these fields. `ends` sets END_STREAM.
 inline std::string Fields(int stream, const HttpHeaders& fields, bool ends) {
   std::string block;
   for (const auto& [name, value] : fields) block += '\0' + Literal(name) + Literal(value);
@@ -65,6 +69,7 @@ inline std::string Fields(int stream, const HttpHeaders& fields, bool ends) {
   return Frame(NGHTTP2_HEADERS, flags, stream, block);
 }
 
+// Returns the HEADERS frame of an HTTP request. It ends the stream unless the method is POST.
 inline std::string Head(int stream, const std::string& method, const std::string& path,
                         HttpHeaders fields = {}) {
   fields.insert(fields.begin(),
@@ -72,6 +77,7 @@ inline std::string Head(int stream, const std::string& method, const std::string
   return Fields(stream, fields, method != "POST");
 }
 
+// Returns `bytes` as one or more DATA frames. `ends` sets END_STREAM on the last one.
 inline std::string Data(int stream, std::string_view bytes, bool ends = true) {
   std::string all;
   for (; bytes.size() > kFrameBytesMax; bytes.remove_prefix(kFrameBytesMax)) {
@@ -80,35 +86,40 @@ inline std::string Data(int stream, std::string_view bytes, bool ends = true) {
   return all + Frame(NGHTTP2_DATA, ends ? NGHTTP2_FLAG_END_STREAM : 0, stream, bytes);
 }
 
+// Returns a length-prefixed gRPC message that holds `value` as a BytesValue.
 inline std::string Message(const std::string& value) {
   google::protobuf::BytesValue message;
   message.set_value(value);
   return MessagePrefix(message.ByteSizeLong()) + message.SerializeAsString();
 }
 
+// Returns the HEADERS frame that starts a gRPC call of /t/`method`.
 inline std::string Call(int stream, const std::string& method, HttpHeaders metadata = {}) {
   metadata.insert(metadata.begin(), {"content-type", "application/grpc"});
   return Head(stream, "POST", "/t/" + method, metadata);
 }
 
+// Returns a complete request to /t/Say, the test service's unary echo method.
 inline std::string Say(int stream, const std::string& value, const HttpHeaders& metadata = {}) {
   return Call(stream, "Say", metadata) + Data(stream, Message(value));
 }
 
-// Everything that a server has said.
+// Decodes and records everything that a server has sent on one connection.
 class Heard {
  public:
   struct Stream {
-    std::map<std::string, std::string> fields;  // head and trailers
+    std::map<std::string, std::string> fields;  // Headers and trailers.
+    // The number of HEADERS frames.
     int heads = 0;
     std::string body;
-    size_t window = 0;  // what it was opened by
+    size_t window = 0;  // The sum of its WINDOW_UPDATE increments.
     bool ended = false;
+    // The error code of its RST_STREAM frame, if there was one.
     std::optional<uint32_t> reset;
     std::string status() { return fields["grpc-status"] + " " + fields["grpc-message"]; }
   };
   std::map<int, Stream> streams;
-  std::string goaway;  // the last one: "LAST-STREAM ERROR TEXT"
+  std::string goaway;  // The last GOAWAY, as "LAST-STREAM ERROR TEXT".
   int pings = 0;
 
   Heard() { CHECK(nghttp2_hd_inflate_new(&inflater_) == 0); }

@@ -1,4 +1,5 @@
-// Wire W3: from the first byte to a protocol, on a port with TLS and on one without.
+// Tests how a connection gets from its first byte to a protocol, on ports with and without TLS
+// (Wire W3).
 #include <arpa/inet.h>
 #include <fcntl.h>
 #include <gmock/gmock.h>
@@ -27,7 +28,8 @@ using ::testing::HasSubstr;
 constexpr std::string_view kGet = "GET /a HTTP/1.1\r\nHost: x\r\n\r\n";
 constexpr std::string_view kHalfAHello = "\x16\x03\x01\x02\x01\x01";
 
-// Over TCP on this machine, where bytes may take a moment: it waits for what it expects.
+// A client that connects over loopback TCP. Bytes may take a moment to arrive, so it polls for what
+// it expects.
 class Dialer {
  public:
   Dialer(SteppedPort* port, uint16_t number, uint32_t from = INADDR_LOOPBACK)
@@ -43,7 +45,8 @@ class Dialer {
   Dialer(const Dialer&) = delete;
   Dialer& operator=(const Dialer&) = delete;
 
-  // Sends the first message of a handshake. `alpn`: names, each behind its length.
+  // Sends the first message of a TLS handshake. `alpn` is a list of protocol names, each prefixed
+  // with its length.
   void Secure(const test::Credentials& as, std::string_view alpn) {
     SSL_CTX* const context = SSL_CTX_new(TLS_client_method());
     SSL_CTX_use_certificate_chain_file(context, as.cert_file.c_str());
@@ -61,7 +64,8 @@ class Dialer {
       return over;
     }));
   }
-  // What came until `mark`, or until the end and then the alert.
+  // Reads until `marker` arrives or the connection closes. Returns the bytes, followed by the TLS
+  // alert if there was one.
   std::string ReadUntil(std::string_view mark = "nothing but the end") {
     std::string text;
     EXPECT_TRUE(Eventually([&] {

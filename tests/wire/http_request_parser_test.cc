@@ -1,5 +1,5 @@
-// The parser of HTTP/1.1 must give the same result with every release of Boost.Beast, however the
-// bytes are cut into pieces.
+// The HTTP/1.1 parser must give the same result with every release of Boost.Beast, however the
+// input is split into pieces.
 #include "wire/http_request_parser.h"
 
 #include <fmt/format.h>
@@ -13,7 +13,7 @@ namespace {
 
 constexpr HttpRequestParser::Limits kParserLimits = {.max_head_bytes = 200, .max_headers = 4};
 
-// Describes the requests in `input` as "METHOD target name=value [body]", up to the first fault.
+// Describes the requests in `input` as "METHOD target name=value [body]", up to the first error.
 std::string ParseInPieces(std::string_view input, size_t piece) {
   using Event = HttpRequestParser::Event;
   HttpRequestParser parser(kParserLimits);

@@ -1,5 +1,5 @@
-// Local calls keep the promises of reactor.h to the service, and those of local_call.h to the
-// caller.
+// Tests that in-process calls give a service the guarantees of reactor.h, and give the caller those
+// of local_call.h.
 #include "wire/grpc/local_call.h"
 
 #include <google/protobuf/wrappers.pb.h>
@@ -27,7 +27,7 @@ namespace {
 
 using google::protobuf::StringValue;
 
-// Hands values from the pool to the test, in order.
+// A blocking queue that passes values from the pool's threads to the test, in order.
 template <class T>
 class Mailbox {
  public:
@@ -61,14 +61,15 @@ std::string TextOfBytes(const grpc::ByteBuffer& bytes) {
   return base::ParseFromBuffer(bytes, &message) ? message.value() : "";
 }
 
-// Its clock stands still until the test moves it.
+// A runtime whose clock moves only when the test advances it.
 class HeldRuntime final : public base::SystemRuntime {
  public:
   ~HeldRuntime() override { Drain(); }
   absl::Duration Now() const override { return absl::Nanoseconds(now_ns_.load()); }
   void Advance(absl::Duration time) {
     now_ns_ += absl::ToInt64Nanoseconds(time);
-    RunAfter(-absl::Hours(24), [] {});  // An earlier alarm has the others looked at.
+    // An earlier alarm makes the runtime check the others again.
+    RunAfter(-absl::Hours(24), [] {});
   }
 
  protected:

@@ -120,7 +120,7 @@ class TestService final : public RpcService {
 SteppedPort::SteppedPort(const Http2Limits& limits)
     : service_(std::make_unique<TestService>(&seen)) {
   base::SilenceLog();
-  std::signal(SIGPIPE, SIG_IGN);  // as on the thread of a loop
+  std::signal(SIGPIPE, SIG_IGN);  // As on the thread of a real event loop.
   Http2Server::Options options;
   options.services = {service_.get()};
   options.counts_of = [this](std::string_view) { return &calls; };

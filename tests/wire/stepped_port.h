@@ -1,14 +1,21 @@
-// A whole port without threads and in virtual time, for tests and fuzzers. Its reactors CHECK what
-// gRPC promises them, and its end CHECKs that nothing is left.
+// A complete client port (gRPC, HTTP/2 and HTTP/1.1) for tests and fuzzers, which runs without
+// threads and in virtual time. Its reactors CHECK the guarantees that gRPC gives them, and its
+// destructor CHECKs that no call or connection is left.
 //
-// gRPC, with google.protobuf.BytesValue:   /t/Say   answers with its request
-//                                          /t/Flood sends its request again and again
-//                                          /t/Chat  answers each message with itself
-// Metadata: `hold` (nothing is done before Release), and for Say `fail` (its request is the text of
-// an error), `large` (the answer has kLargeBytes), `x-bin` (comes back as a trailer),
-// `patient` (it waits for room before it answers, as reads do).
-// With `large`, Chat begins with a message that all such calls share.
-// HTTP: /hold waits for Release, /chat streams its body back, any other path tells its request.
+// It serves these gRPC methods, whose messages are google.protobuf.BytesValue:
+//   /t/Say     Returns its request.
+//   /t/Flood   Streams its request back many times.
+//   /t/Chat    Echoes each message of a bidirectional stream.
+//
+// These keys in a call's metadata change the behavior:
+//   hold       The method does nothing until Release is called.
+//   fail       Say fails, with its request as the error message.
+//   large      Say returns kLargeBytes. Chat begins with a message that all such calls share.
+//   x-bin      Say returns the value as a trailer.
+//   patient    Say waits for send capacity before it responds, as reads do.
+//
+// Over HTTP, /hold waits for Release, /chat streams its body back, and any other path returns a
+// description of its request.
 #pragma once
 
 #include <chrono>
@@ -26,29 +33,35 @@ namespace holdfast::server {
 class SteppedPort {
  public:
   static constexpr size_t kLargeBytes = 100'000;
-  // What the services have seen.
+  // What the services have observed: counts of calls and writes, and details of the latest call.
   struct Seen {
     int begun = 0;
     int cancelled = 0;
     int done = 0;
     int written = 0;
     std::string certificate_name;
+    // The work that waits for Release.
     std::vector<std::function<void()>> held;
+    // Cancels the latest gRPC call from the server's side.
     std::function<void()> cancel_last;
   };
 
   explicit SteppedPort(const Http2Limits& limits = {});
   ~SteppedPort();
 
-  // The client's end of a connection that has passed the acceptor.
+  // Adds a connection that skips the acceptor's protocol detection. Returns the file descriptor of
+  // the client's end.
   int Connect(Protocol protocol, Serves serves = Serves::kAll);
-  // An acceptor in front, on 127.0.0.1. Returns its port.
+  // Starts an acceptor on 127.0.0.1 in front of the servers. Returns its port number.
   uint16_t Listen(ClientAcceptor::Options options, std::shared_ptr<const TlsContext> tls);
-  // Until nothing is left to do.
+  // Advances time by `passed`, and runs the event loops until they are idle.
   void Run(std::chrono::milliseconds passed = {});
+  // Continues all held calls and HTTP requests.
   void Release();
 
   Http2Server& http2() { return *http2_; }
+  // Returns the number of accepted connections whose protocol is not known yet. REQUIRES: Listen
+  // was called.
   size_t undecided() const { return acceptor_->undecided(); }
   uint64_t refused(Refusals::Reason reason) const { return counts_.refusals.count(reason); }
 

@@ -1,4 +1,5 @@
-// Serves RpcServices on a loopback port, with the server that members and agents use.
+// A gRPC server for tests. It serves RpcServices on a loopback port, with the same HTTP/2 server
+// that members and agents use.
 #pragma once
 
 #include <grpc/grpc.h>
@@ -23,7 +24,7 @@ namespace holdfast::server {
 
 class TestServer {
  public:
-  // The services outlive it.
+  // The services must outlive the server.
   explicit TestServer(const std::vector<RpcService*>& services) {
     Http2Server::Options options;
     options.services = services;
@@ -37,14 +38,14 @@ class TestServer {
     acceptor_ = ClientAcceptor::Start({.on_http2 = take}, std::move(ports)).value();
   }
 
-  // Each channel has a connection of its own.
+  // Returns a new channel, which has its own connection.
   std::shared_ptr<grpc::Channel> Connect(grpc::ChannelArguments arguments = {}) const {
     arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
     return grpc::CreateCustomChannel("127.0.0.1:" + std::to_string(url_.port),
                                      grpc::InsecureChannelCredentials(), arguments);
   }
 
-  // Cuts the calls that are left after `grace`, and waits for the services to finish them.
+  // Aborts the calls that are still open after `grace`, and waits for the services to finish them.
   // Idempotent.
   void Shutdown(absl::Duration grace = absl::ZeroDuration()) {
     acceptor_->Stop();

@@ -1,6 +1,7 @@
-// Random puts, deletes, leases, compactions, rollbacks and undos, against a plain list of states.
-// The limits are drawn too, so that every answer is found by the history and by the keys, and
-// rollbacks go in parts.
+// Runs random puts, deletes, leases, compactions, rollbacks and undos, and compares the results
+// with a model that is a plain list of states. The search limits are random too, so that results
+// come both from a scan of the history and from a scan of the keys, and some rollbacks run in
+// batches.
 //
 // HOLDFAST_SEED=N replays one run.
 #include <algorithm>
@@ -80,7 +81,7 @@ class ModelRun {
   };
   struct State {
     Contents contents;
-    std::set<std::string> written;  // by the revision that led to it
+    std::set<std::string> written;  // The keys that this state's revision wrote.
   };
 
   int64_t newest() const { return std::ssize(states_) - 1; }
@@ -96,7 +97,8 @@ class ModelRun {
            static_cast<int64_t>(rng_.Below(std::min<int64_t>(newest() - oldest + 1, 25)));
   }
 
-  // The store has made one revision of it, or none.
+  // Adds the store's new state to the model. The last operation must have created at most one
+  // revision.
   void Record(std::set<std::string> written = {}) {
     if (world_.revision() == newest()) return;
     ASSERT_EQ(world_.revision(), newest() + 1);
@@ -140,7 +142,8 @@ class ModelRun {
     }
   }
 
-  // Shows it, does all its parts, and holds both against `wanted`. Returns the last revision.
+  // Previews the request, runs all its batches, and checks both against `wanted`. Returns the last
+  // revision.
   int64_t Restore(v1::RestoreRequest request, const Contents& wanted) {
     const int64_t before = newest();
     const auto differing = std::count_if(keys_.begin(), keys_.end(), [&](const std::string& key) {
@@ -185,7 +188,7 @@ class ModelRun {
     auto request = scope.As<v1::RestoreRequest>();
     request.mutable_to()->set_revision(to);
     if (Restore(request, wanted) != before + 1 || rng_.OneIn(2)) return;
-    // The undo of an undo changes nothing.
+    // An undo followed by the undo of that undo leaves the data unchanged.
     v1::RestoreRequest undo;
     undo.set_undo(newest());
     if (Restore(undo, Contents(states_[before].contents)) != before + 2) return;
@@ -259,7 +262,7 @@ class ModelRun {
     named->set_leased(HasLease(was) || HasLease(is));
   }
 
-  // Its pages, laid over the one state, give the other.
+  // Checks that the pages of a diff, applied to its first state, produce its second state.
   void CheckDiff() {
     const Scope scope = SomeScope();
     const int64_t from = SomeRevision(oldest_);
@@ -293,7 +296,7 @@ class ModelRun {
   base::Rng rng_;
   ChangeWorld world_;
   std::set<std::string> keys_;
-  std::vector<State> states_ = std::vector<State>(2);  // by revision
+  std::vector<State> states_ = std::vector<State>(2);  // Indexed by revision.
   int64_t oldest_ = 1;
   int64_t lease_ = 0;
   std::atomic<bool> never_ = false;

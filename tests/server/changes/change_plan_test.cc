@@ -1,4 +1,5 @@
-// What the model does not draw: refusals, races, rights, marks, and limits.
+// Tests what the random model in change_model_test.cc does not cover: errors, races, permissions,
+// marker keys and limits.
 #include <string>
 #include <vector>
 
@@ -37,7 +38,7 @@ class ChangePlans : public ::testing::Test, protected testing::ChangeWorld {
     v1::RestoreResponse response;
     return Plan(Parse<v1::RestoreRequest>(request), &response).value();
   }
-  // "prefix first..last", the newest first.
+  // Returns each acceptance as "prefix first..last", newest first.
   std::vector<std::string> Accepted() const {
     std::vector<std::string> all;
     const auto marks = ReadAcceptances(*view());
@@ -49,7 +50,7 @@ class ChangePlans : public ::testing::Test, protected testing::ChangeWorld {
     return all;
   }
   std::vector<RepairMark> Repairs() const { return ReadRepairs(*view(), kIncarnation).value(); }
-  // Three keys in revision 2, and parts of one.
+  // Writes three keys in revision 2, and limits each batch to one key.
   void PutThree() {
     Run("txn { success { request_put { key: 'a/1' } } success { request_put { key: 'a/2' } } "
         "success { request_put { key: 'a/3' } } }");
@@ -128,7 +129,7 @@ TEST_F(ChangePlans, AnUndoNamesWhatWasChangedSince) {
   EXPECT_TRUE(Restore("undo: 4").ok());
   EXPECT_TRUE(Restore("undo: 3").ok());
   EXPECT_EQ(contents().at("a/k").first, "1");
-  EXPECT_EQ(Restore("undo: 3").value().revision(), 0);  // as after an unknown outcome
+  EXPECT_EQ(Restore("undo: 3").value().revision(), 0);  // As in a retry after an unknown outcome.
 }
 
 TEST_F(ChangePlans, AnAcceptSpeaksForItsPrefixAndARollbackOnlyForItself) {
@@ -138,7 +139,7 @@ TEST_F(ChangePlans, AnAcceptSpeaksForItsPrefixAndARollbackOnlyForItself) {
   ASSERT_TRUE(Restore("prefix: 'a/' to { revision: 3 }").ok());
   ASSERT_TRUE(Accept("b/").ok());
   EXPECT_THAT(Accepted(), ElementsAre("b/ 0..6", "a/x/1 5..5", "a/x/1 4..4"));
-  // Marks are never taken back.
+  // A rollback never reverts marker keys.
   ASSERT_TRUE(Restore("to { revision: 1 }").ok());
   EXPECT_EQ(Accepted().size(), 4);
 }
@@ -177,7 +178,7 @@ TEST_F(ChangePlans, PartsNeedConsentAndExcuseNothingBetweenThem) {
   ExpectNothingDone("undo: 2", StatusCode::kFailedPrecondition, "this takes 3 revisions");
   ASSERT_EQ(Restore("undo: 2 in_parts: true why: 'typo'").value().unfinished().prefix(), "a/");
   EXPECT_EQ(Repairs().at(0).repair.next_key(), "a/2");
-  // Two who resume at once do not both write.
+  // If two callers resume at the same time, only one of them writes.
   const ChangePlan second = Planned("prefix: 'a/' resume: true");
   EXPECT_TRUE(Write(second).value());
   EXPECT_FALSE(Write(second).value());

@@ -1,4 +1,5 @@
-// A real store, the real apply, and the real plans between them: a member without Raft and gRPC.
+// A test harness for history, diff, rollback and accept. It has a real store, the real code that
+// applies commands, and the real code that plans rollbacks, but neither Raft nor gRPC.
 #pragma once
 
 #include <cstdint>
@@ -15,31 +16,39 @@
 
 namespace holdfast::server::testing {
 
-// Value and lease by key, without marks.
+// Maps each key to its value and lease id. Marker keys, in which the server records acceptances and
+// unfinished rollbacks, are left out.
 using Contents = std::map<std::string, std::pair<std::string, int64_t>>;
 
 class ChangeWorld {
  public:
   static constexpr uint64_t kIncarnation = 77;
   static constexpr int64_t kBeginMs = 1'000'000'000'000;
-  // The clock moves by a second with each command.
+  // Each command advances the clock (`now_ms`) by one second.
   static constexpr int64_t kStepMs = 1000;
 
   ChangeWorld();
 
-  // In the name of `user`, and with a note unless it is of an old release.
+  // Applies a command as `user`. It gets `metadata` and the time as its revision metadata, unless
+  // `old_release` is set.
   ApplyResult Apply(command::v1::Command command, command::v1::Note note = {});
-  // Of the text of a Command. Returns the revision. REQUIRES: it is not refused.
+  // Applies a Command given in protobuf text format, and returns the store's revision. REQUIRES:
+  // the command succeeds.
   int64_t Run(const std::string& text);
   int64_t Put(const std::string& key, const std::string& value, int64_t lease = 0);
   int64_t Delete(const std::string& key);
-  // Users: root, and `a` and `b`, who may read and write below their names. Then auth is on.
+  // Raises the cluster version, creates the users root, `a` and `b`, and enables auth. `a` may read
+  // and write under "a/", and `b` under "b/".
   void EnableAuth(uint32_t level);
+  // Applies an auth.v1.Change, given in protobuf text format, as root.
   void RunAuth(const std::string& change);
 
+  // Plans a rollback or an undo without applying it.
   absl::StatusOr<ChangePlan> Plan(const v1::RestoreRequest& request, v1::RestoreResponse* response);
-  // False: its compares failed.
+  // Applies the plan's transaction. Returns false if its compares failed.
   absl::StatusOr<bool> Write(const ChangePlan& plan);
+  // These do the work of the RPCs with the same names. Restore also takes its request in text
+  // format.
   absl::StatusOr<v1::RestoreResponse> Restore(const v1::RestoreRequest& request);
   absl::StatusOr<v1::RestoreResponse> Restore(const std::string& request);
   absl::Status Accept(const std::string& prefix);
@@ -53,7 +62,8 @@ class ChangeWorld {
   std::unique_ptr<storage::MvccStore::View> view() const { return store_->NewView(); }
 
   SearchLimits limits;
-  std::string user;  // empty: nobody
+  std::string user;  // The user that commands run as. Empty for an anonymous caller.
+  // If set, commands carry no revision metadata, like those of an older release.
   bool old_release = false;
   int64_t now_ms = kBeginMs;
   AlarmSet alarms;

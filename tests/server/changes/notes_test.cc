@@ -1,4 +1,5 @@
-// Notes in the store, and the times that they tell (Changes H1).
+// Tests the storage of revision metadata, and the lookup of revisions by its timestamps (Changes
+// H1).
 #include <atomic>
 #include <string>
 
@@ -72,7 +73,7 @@ TEST(Notes, CompactionGivesTheirRoomBackButNotThatOfTheOldestState) {
 
 class Times : public ::testing::Test, protected testing::ChangeWorld {
  protected:
-  // The revision so many milliseconds after the begin, or the refusal.
+  // Returns the revision at `ms` milliseconds after kBeginMs, or the error message.
   std::string At(int64_t ms) const {
     v1::Moment moment;
     moment.set_unix_ms(kBeginMs + ms);

@@ -1,4 +1,5 @@
-// Lets Election and Lock, which make local calls, run over a store in another process.
+// Services that forward calls to a store in another process. They let the Election and Lock
+// services, which make in-process calls, run on top of that store.
 #include <grpcpp/client_context.h>
 #include <grpcpp/generic/generic_stub.h>
 
@@ -18,7 +19,8 @@ namespace {
 
 using Bytes = grpc::ByteBuffer;
 
-// The call to the store. Its hold lasts until a read fails, after which nothing more is started.
+// The outgoing call to the store. It keeps its gRPC hold (AddHold) until a read fails, and starts
+// no operation after that.
 class Upstream final : public grpc::ClientBidiReactor<Bytes, Bytes> {
  public:
   explicit Upstream(BidiReactor<Bytes, Bytes>* caller) : caller_(caller) {}

@@ -1,5 +1,5 @@
-// Clients may not take the file descriptors that a member lives on: what makes room for a new
-// connection, and who is turned away.
+// Clients must not use up the file descriptors that a member needs for itself. Tests which
+// connection is evicted for a new one, and when a new one is rejected.
 #include <fcntl.h>
 #include <gmock/gmock.h>
 #include <grpcpp/grpcpp.h>
@@ -23,12 +23,13 @@ namespace {
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-// HTTP/2's preface, empty settings, and how a server says that it has read those.
+// The HTTP/2 preface, an empty SETTINGS frame, and the server's acknowledgement of that frame.
 constexpr std::string_view kPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 constexpr std::string_view kSettings("\0\0\0\4\0\0\0\0\0", 9);
 constexpr std::string_view kSettingsRead("\0\0\0\4\1\0\0\0\0", 9);
 
-// Far above what a test has open, so that only what it opens itself counts.
+// The limit for clients' descriptor numbers. It is far above what a test process has open, so only
+// the descriptors that the test itself opens matter.
 constexpr int kEnd = 900;
 
 TEST(DescriptorPlanTest, EveryPartFitsAtAnyLimit) {
@@ -54,7 +55,7 @@ TEST(DescriptorPlanTest, EveryPartFitsAtAnyLimit) {
       << "the operator's limit, and what a member has open itself";
 }
 
-// The watch says that it is there, then nothing.
+// A Watch service that confirms each watch, and then sends nothing.
 class SilentWatch : public RpcService {
  public:
   SilentWatch() : RpcService("etcdserverpb.Watch") { Serve("Watch", &SilentWatch::Watch); }
@@ -99,7 +100,7 @@ class ConnectionsTest : public testing::Test {
   }
   ~ConnectionsTest() override { LeaveFree(kEnd); }
 
-  // A connection of gRPC's, and no call.
+  // Opens a gRPC connection without a call.
   std::unique_ptr<RawClient> Idle() {
     auto client = std::make_unique<RawClient>(port_->bound().front().port);
     client->Say(kPreface);
@@ -110,14 +111,14 @@ class ConnectionsTest : public testing::Test {
     client->Say(kSettings);
     EXPECT_THAT(client->ReadUntil(kSettingsRead), HasSubstr(std::string(kSettingsRead)));
   }
-  // Uses up descriptors until `count` are left below the clients' end.
+  // Uses up descriptors until only `count` are free below the clients' limit.
   void LeaveFree(int count) {
     for (const int fd : fillers_) close(fd);
     fillers_.clear();
     std::vector<int> free;
     while (free.empty() || free.back() < kEnd)
       free.push_back(open("/dev/null", O_RDONLY | O_CLOEXEC));
-    // The last ones stay free: the lowest numbers go first.
+    // Leaves the highest ones free. The kernel allocates the lowest numbers first.
     const size_t used = free.size() - 1 - std::min(free.size() - 1, static_cast<size_t>(count));
     fillers_.assign(free.begin(), free.begin() + static_cast<std::ptrdiff_t>(used));
     for (size_t i = used; i < free.size(); ++i) close(free[i]);
@@ -156,7 +157,8 @@ class Watcher {
 };
 
 TEST_F(ConnectionsTest, ANewOneTakesThePlaceOfTheOneThatWasIdleLongest) {
-  // The oldest of all, on each address; silent, and not idle.
+  // These are the oldest connections, one on each address. They are quiet, but not idle, because
+  // each has an open watch.
   Watcher first(port_->bound()[0].Address());
   Watcher second(port_->bound()[1].Address());
   ASSERT_TRUE(first.Answers());
@@ -168,7 +170,7 @@ TEST_F(ConnectionsTest, ANewOneTakesThePlaceOfTheOneThatWasIdleLongest) {
 
   LeaveFree(0);
   const auto next = Idle();
-  oldest->ReadAll();  // ends: it was closed
+  oldest->ReadAll();  // Returns because the server has closed the connection.
   EXPECT_EQ(counts_.made_room.value(), 1u);
   LeaveFree(0);
   const auto after = Idle();
@@ -190,7 +192,7 @@ TEST_F(ConnectionsTest, WhereNobodyIsIdleANewOneIsTurnedAway) {
   EXPECT_THAT(refused.ReadAll(), HasSubstr("too_many_connections"));
   EXPECT_EQ(counts_.turned_away.value(), 1u);
   EXPECT_TRUE(watcher.Answers());
-  // Whoever looks after the member gets through.
+  // Monitoring requests are still served.
   for (const Url& url : {port_->metrics_bound()[0], port_->bound()[0]}) {
     RawClient probe(url.port);
     probe.Say("GET /version HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");

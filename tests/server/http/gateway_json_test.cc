@@ -1,4 +1,5 @@
-// What the JSON gateway refuses rather than guess, and what it takes because etcd does.
+// Tests which input the JSON gateway rejects instead of guessing its meaning, and which it accepts
+// because etcd does.
 #include "wire/etcd/gateway_json.h"
 
 #include <gmock/gmock.h>
@@ -133,7 +134,8 @@ TEST(RequestFields, EmptyComparesAndOperationsAreLimitedAtAnyDepth) {
   for (int i = 0; i < 100; ++i) {
     compares.add_compare();
     operations.add_success();
-    outer.add_compare()->set_key("k");  // What these leave unused is of no help to the others.
+    // These non-empty compares do not raise the limit for the empty ones.
+    outer.add_compare()->set_key("k");
   }
   *outer.add_success()->mutable_request_txn() = compares;
   EXPECT_FALSE(FieldsOf(compares, 50).ok());

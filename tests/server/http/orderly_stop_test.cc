@@ -1,5 +1,5 @@
-// The end of the client port: whoever is stopped has no callers left, and whoever calls late is
-// told so.
+// Tests the shutdown of the client port. A service is stopped only when it has no callers left, and
+// a call that arrives too late gets an error that says so.
 #include <fcntl.h>
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -27,7 +27,7 @@ using ::testing::StartsWith;
 constexpr absl::Duration kPatience = absl::Seconds(20);
 constexpr std::string_view kRange = R"({"key":"Zm9v"})";
 
-// Answers every key with itself.
+// A KV service whose Range returns the requested key.
 class EchoKv : public RpcService {
  public:
   EchoKv() : RpcService("etcdserverpb.KV") { Serve("Range", &EchoKv::Range); }
@@ -95,7 +95,8 @@ TEST_F(StoppedChannelTest, TheServersOwnCallsAfterItHasStoppedEndForGood) {
   EXPECT_EQ(ends, 3);
 }
 
-// A request is half there when the stop begins; the rest comes once nobody is let in any more.
+// Half of a request has arrived when the shutdown begins. The rest arrives after the port has
+// stopped accepting connections.
 TEST(ClientPortStopTest, ARequestUnderWayIsAnsweredByServicesThatStillStand) {
   EchoKv kv;
   ClientPort::Options options;

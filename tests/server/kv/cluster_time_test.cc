@@ -1,4 +1,4 @@
-// The time by which keys expire, and from which TTLs count (Expiry E3).
+// Tests the cluster time, by which keys expire and from which TTLs count (Expiry E3).
 #include <gtest/gtest.h>
 
 #include <map>
@@ -18,7 +18,7 @@ raft::Membership VotersOf(std::initializer_list<uint64_t> ids) {
   return membership;
 }
 
-// `ahead` has the error of each member's clock, in seconds.
+// `ahead` maps each member to the error of its clock, in seconds.
 std::optional<ClusterTime> TimeOfClocks(const std::map<uint64_t, int64_t>& ahead,
                                         const raft::Membership& membership,
                                         absl::Duration later = absl::ZeroDuration()) {

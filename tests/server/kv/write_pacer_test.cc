@@ -1,4 +1,4 @@
-// Wire W11: a caller has one costly write under way at a time, and other writes pass it.
+// Each caller has at most one costly write in flight, and other writes overtake it (Wire W11).
 #include "server/kv/write_pacer.h"
 
 #include <fmt/format.h>

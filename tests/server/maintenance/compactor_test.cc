@@ -1,5 +1,5 @@
-// The compactor on a real store (Changes H10); Raft is a fake, and the period is short. When what
-// is due, compaction_schedule_test.cc says.
+// Tests the compactor on a real store, with a fake Raft node and a short period (Changes H10).
+// compaction_schedule_test.cc tests when each compaction is due.
 #include "server/maintenance/compactor.h"
 
 #include <gtest/gtest.h>
@@ -66,7 +66,7 @@ class CompactorTest : public ::testing::Test, protected testing::TestMember {
   }
   uint64_t bytes() const { return machine_->store()->disk_bytes(); }
   void Start(const CompactionPolicy& policy, uint64_t history_bytes, int64_t quota_bytes = 0) {
-    // No disk is known, so that of the test's machine does not count.
+    // Without a data directory, the free space on the test machine's disk has no effect.
     compactor_.emplace(MemberContext{.runtime = base::Runtime::System(),
                                      .node = node_.get(),
                                      .machine = machine_.get(),
@@ -79,7 +79,8 @@ class CompactorTest : public ::testing::Test, protected testing::TestMember {
                        &figures_);
   }
   int64_t compacted() const { return machine_->applied_state().compact_revision; }
-  // The horizon follows the first compaction that was due.
+  // Waits until the first compaction was due, which sets the horizon. Then stops the compactor and
+  // returns the compacted revision.
   int64_t CompactedAfterItsTime() {
     EXPECT_TRUE(Eventually([this] { return figures_.horizon == kFurthest; }));
     compactor_->Stop();
@@ -121,7 +122,7 @@ TEST_F(CompactorTest, TheNumberOfRevisionsDoesNotLiftTheLimit) {
 
 TEST_F(CompactorTest, RecentHistoryStaysWhileThereIsSpace) {
   Start({}, 1, /*quota_bytes=*/100'000'000);
-  ASSERT_TRUE(Eventually([this] { return figures_.bytes > 0; }));  // It has looked.
+  ASSERT_TRUE(Eventually([this] { return figures_.bytes > 0; }));  // The compactor has run once.
   compactor_->Stop();
   EXPECT_EQ(compacted(), 0);
 }
@@ -160,7 +161,7 @@ TEST_F(CompactorTest, SegmentsThatAReaderKeptGoSoonAfterHim) {
   CompactAll();
   CHECK_OK(machine_->Flush().status());
   Start({.mode = CompactionPolicy::Mode::kOff}, 0);
-  ASSERT_TRUE(Eventually([this] { return figures_.bytes > 0; }));  // it has looked
+  ASSERT_TRUE(Eventually([this] { return figures_.bytes > 0; }));  // The compactor has run once.
   EXPECT_GT(bytes(), 10'000'000U);
   view.reset();
   EXPECT_TRUE(Eventually([this] { return bytes() < 5'000'000; }));
@@ -186,7 +187,7 @@ TEST_F(CompactorTest, AFollowerLeavesTheFlagToTheLeader) {
 }
 
 TEST_F(CompactorTest, AFollowerThatIsShortOfRoomCompacts) {
-  Follow(-absl::Hours(1));  // still young on the slowest machine
+  Follow(-absl::Hours(1));  // The data stays fresh even on the slowest machine.
   Start(kShort, 3'000'000, /*quota_bytes=*/1);
   EXPECT_TRUE(ComesTo(kNewest));
 }

@@ -1,4 +1,5 @@
-// What restrains automatic compaction (Changes H10): the arithmetic, and the estimate it rests on.
+// Tests the limits on automatic compaction (Changes H10): their arithmetic, and the estimate of the
+// history's size on which it depends.
 #include "server/maintenance/history_limits.h"
 
 #include <gtest/gtest.h>
@@ -81,12 +82,13 @@ TEST(HistoryBytes, OfFilesIsCloseToWhatWasWritten) {
     storage::MustPut(*writer, "k" + std::to_string(i % 10), value);
     if (i % 100 == 0) storage::MustCommit(*writer, static_cast<uint64_t>(i));
   }
-  // An entry has the value, and the one before it.
+  // Each history entry holds the new value and the previous one.
   const auto share = [&](int64_t from) {
     return static_cast<double>(store->history_bytes(from)) /
            static_cast<double>(2 * kValueBytes * (kRevisions - from));
   };
-  // In memory it is a guess from the levels of a skip list, but never more than is there.
+  // While the data is in memory, its size is estimated from the levels of a skip list. The estimate
+  // never exceeds the actual size.
   EXPECT_LT(share(0), 1.2);
   ASSERT_TRUE(store->Flush().ok());
   for (int64_t from = 0; from < kRevisions; from += kRevisions / 10) {

@@ -1,4 +1,5 @@
-// Who stops, and who is refused, when members of different stores or histories meet.
+// Tests which member stops and which is rejected when members of different stores or histories
+// connect.
 #include "server/peers/meeting.h"
 
 #include <gtest/gtest.h>

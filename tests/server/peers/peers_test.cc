@@ -1,4 +1,4 @@
-// Peers N11: one question to a member, over real transports.
+// Tests a single request from one member to another, over real transports (Peers N11).
 #include "server/peers/peers.h"
 
 #include <gmock/gmock.h>
@@ -22,7 +22,7 @@ namespace {
 
 using raft::v1::TimeReply;
 
-// A member whose clock shows its id.
+// A member that reports its id as the time of its clock.
 class Asked {
  public:
   explicit Asked(uint64_t id) : member_(id) {

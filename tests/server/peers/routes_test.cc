@@ -1,4 +1,5 @@
-// Peers N9: real transports, of which two have no URL for each other.
+// Tests relaying through a third member (Peers N9), with real transports of which two have no URL
+// for each other.
 #include <gtest/gtest.h>
 
 #include <atomic>
@@ -8,7 +9,7 @@
 namespace holdfast::server::test {
 namespace {
 
-// Each member dials only those beside it in the row.
+// Each member connects only to its neighbors in `row`.
 void ConnectInARow(const std::vector<TestMember*>& row) {
   for (size_t i = 0; i < row.size(); ++i) {
     std::map<uint64_t, std::vector<std::string>> urls;
@@ -72,7 +73,8 @@ TEST(Routes, AMemberThatLostItsDataIsNotHeardThroughARelayThatDoesNotKnow) {
   ASSERT_TRUE(GoesThrough(one, 3, 2));
   ASSERT_TRUE(GoesThrough(one, 4, 2));
   ASSERT_TRUE(GoesThrough(four, 1, 2));
-  // Once the second has arrived, the relay has passed on the first, and its own comes behind that.
+  // Once the second heartbeat has arrived, the relay has forwarded the first. The relay's own
+  // heartbeat arrives after that one.
   one.Send(Heartbeat(1, 3, 1));
   one.Send(Heartbeat(1, 4, 1));
   ASSERT_TRUE(four.node().WaitReceived(1, 1));

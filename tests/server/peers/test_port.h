@@ -1,4 +1,4 @@
-// A messenger behind a peer port on loopback.
+// A peer port on loopback for tests, with the Messenger that serves its calls between members.
 #pragma once
 
 #include <grpcpp/grpcpp.h>
@@ -13,8 +13,8 @@ namespace holdfast::server {
 
 class TestPort {
  public:
-  // `prepare` runs before the port opens, as in a member: a link knows the calls that were served
-  // when it began.
+  // A `number` of 0 picks a free port. `prepare` registers methods before the port opens, as a
+  // member does, because a connection knows only the methods that were registered when it started.
   explicit TestPort(uint16_t number = 0, const Messenger::Options& options = {},
                     const std::function<void(Messenger*)>& prepare = nullptr)
       : messenger_(Messenger::Start(options).value()) {
@@ -25,7 +25,8 @@ class TestPort {
   Messenger* messenger() const { return messenger_.get(); }
   uint16_t number() const { return port_.bound.front().port; }
   std::string url() const { return port_.bound.front().ToString(); }
-  // As a member of an older release comes: with gRPC's own client, on a connection of its own.
+  // Returns a channel that connects like a member of an older release: with gRPC's own client, on a
+  // separate connection.
   std::shared_ptr<grpc::Channel> OldChannel() const {
     grpc::ChannelArguments arguments;
     arguments.SetMaxReceiveMessageSize(-1);

@@ -1,4 +1,4 @@
-// What a member offers to the mirrors that check in, and whom it does not listen to.
+// Tests what a member offers to the mirrors that check in, and which mirrors it ignores.
 #include "server/rollouts/check_ins.h"
 
 #include <gmock/gmock.h>

@@ -1,4 +1,4 @@
-// The steps and gates of a rollout, in virtual time.
+// Tests the steps of a rollout and the conditions for each, in virtual time.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -499,7 +499,8 @@ TEST_F(WatchedRollout, AWaitingProposalShortensTheWatch) {
   EXPECT_EQ(world_.state(), Rollout::COMMITTED);
 }
 
-// Leaders change, members fail for a while, and processes come, leave and move.
+// Injects random events: leaders change, members fail for a while, and processes start, exit and
+// move to other members.
 void Disturb(FleetWorld* world, const FleetProcess& like) {
   base::Rng& rng = world->rng();
   if (rng.Below(300) == 0) world->ChangeLeader();

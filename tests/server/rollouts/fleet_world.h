@@ -1,5 +1,5 @@
-// One rollout in virtual time: the real controller, the real check-in tables of three members, and
-// a fleet of simulated processes with one mirror each.
+// A simulation of one staged rollout in virtual time. It has the real rollout controller, the real
+// check-in tables of three members, and a fleet of simulated processes with one mirror each.
 #pragma once
 
 #include <array>
@@ -18,7 +18,7 @@
 namespace holdfast::server::testing {
 
 struct FleetProcess {
-  // What the change does to it.
+  // How the process reacts when it gets the change.
   enum class Reaction { kServes, kRejects, kDies, kDiesAndRestarts };
 
   uint64_t id = 0;
@@ -26,15 +26,17 @@ struct FleetProcess {
   std::map<std::string, std::string> labels = {};
   Reaction reaction = Reaction::kServes;
   std::string name = "service";
-  std::optional<absl::Duration> started_at = std::nullopt;  // Absent: an older library.
-  uint64_t agent = 0;  // Not 0: it shares the connection of this agent.
+  // Unset for an older library, which does not report its uptime.
+  std::optional<absl::Duration> started_at = std::nullopt;
+  uint64_t agent = 0;  // If not 0, the process shares this agent's connection.
+  // How long the process serves the change before it dies, if that is its reaction.
   absl::Duration dies_after = absl::ZeroDuration();
   bool alive = true;
   bool got_change = false;
   bool crashed = false;
   std::optional<absl::Duration> serving_since = std::nullopt;
   absl::Duration next_check_in = absl::ZeroDuration();
-  v1::MirrorCheckIn says = {};  // in addition to its id and its current trial
+  v1::MirrorCheckIn says = {};  // What it reports, besides its id and its current trial.
 };
 
 class FleetWorld {
@@ -44,25 +46,31 @@ class FleetWorld {
   static constexpr uint64_t kIncarnation = 7;
   static constexpr absl::Duration kTick = absl::Milliseconds(200);
 
-  // `rule` is the text of a Rule, without its prefix.
+  // `rule` is a v1::Rule in protobuf text format, without its prefix.
   FleetWorld(uint64_t seed, const std::string& rule);
 
+  // Adds `count` copies of `like`, each with a random id and member.
   void Add(int count, const FleetProcess& like = {});
+  // Advances time by kTick, and runs every live process and then the controller.
   void Tick();
   void Pass(absl::Duration time);
-  // Returns the time that it took.
+  // Ticks until the rollout leaves `state`, and returns the time that this took.
   absl::Duration RunWhile(v1::Rollout::State state);
+  // Discards the controller's in-memory state, as a leader change does.
   void ChangeLeader() { memory_ = {}; }
-  // All members and processes stand still.
+  // Advances time while all members and processes are paused.
   void Pause(absl::Duration time) { now_ += time; }
+  // Moves the rollout to its next step, as an operator's approval does.
   void Approve();
-  // An earlier trial of the change has lost a mirror.
+  // Records that a mirror was lost in an earlier trial of the same change.
   void Suspect() { rollout_.set_is_suspected(true); }
+  // Makes the process exit cleanly, with a last check-in.
   void Leave(FleetProcess* process);
 
   int Count(const std::function<bool(const FleetProcess&)>& fits) const;
+  // Returns the number of processes that have received the change.
   int Exposed() const { return Count(&FleetProcess::got_change); }
-  // REQUIRES: there is one.
+  // Returns the first process that has received the change. REQUIRES: there is one.
   FleetProcess& FirstExposed();
   v1::Rollout::State state() const { return rollout_.state(); }
   const v1::Rollout& rollout() const { return rollout_; }
@@ -72,8 +80,9 @@ class FleetWorld {
 
   std::list<FleetProcess> processes;
   std::array<bool, 3> member_is_up = {true, true, true};
+  // Whether another proposal is waiting for this rollout to end.
   bool proposal_waits = false;
-  Blame blame = Blame::kNone;  // As of the last decision.
+  Blame blame = Blame::kNone;  // Whether the last decision blamed the change.
 
  private:
   void Store(const v1::Rollout& rollout);

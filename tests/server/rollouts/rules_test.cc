@@ -12,7 +12,7 @@
 namespace holdfast::server::testing {
 namespace {
 
-// The complete rule, or the reason why it is refused.
+// Returns the rule with its defaults filled in, or the reason why it is rejected.
 std::string Completed(const std::string& text) {
   const auto rule = CompleteRule(Parse<v1::Rule>(text));
   return rule.ok() ? Text(*rule) : std::string(rule.status().message());

@@ -1,4 +1,4 @@
-// Rules and proposals at apply, and the transactions of a rollout, on a real store.
+// Tests how rules and proposals are applied, and the transactions of a rollout, on a real store.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -44,7 +44,8 @@ class StagedStore : public ::testing::Test, protected ChangeWorld {
     return values;
   }
 
-  // "ok", or the refusal, which has written nothing.
+  // Applies the command, and returns "ok" or the error message. Checks that a rejected command has
+  // written nothing.
   std::string Try(const command::v1::Command& command) {
     const int64_t before = revision();
     const absl::Status status = Apply(command).status;
@@ -53,7 +54,7 @@ class StagedStore : public ::testing::Test, protected ChangeWorld {
     return std::string(status.message());
   }
   std::string Try(const std::string& text) { return Try(Parse<command::v1::Command>(text)); }
-  // False: its compares have failed.
+  // Applies the plan's transaction. Returns false if its compares failed.
   bool Write(const RolloutPlan& plan) {
     command::v1::Command command;
     *command.mutable_txn() = plan.txn;
@@ -81,7 +82,7 @@ class StagedStore : public ::testing::Test, protected ChangeWorld {
   void Start(uint64_t incarnation = kIncarnation) {
     CHECK(Write(Plan([](const auto& planner) { return planner.Start(); }, incarnation).value()));
   }
-  // Replaces everything under the prefix.
+  // Starts a rollout that replaces everything under the prefix.
   void StartAChange() {
     CHECK(Propose("success { request_delete_range { key: 'a/' range_end: 'a0' } }" +
                   PutOf("a/k", "new") + PutOf("a/added", "new")) == "ok");

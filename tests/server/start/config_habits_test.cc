@@ -1,5 +1,5 @@
-// Settings as people type and save them: what has one reading works, the rest is refused with its
-// cause, and nothing opens an empty store in silence.
+// Tests settings as people really type and save them. Unambiguous input works, other input is
+// rejected with its cause, and no mistake silently opens an empty store.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <sys/resource.h>
@@ -54,7 +54,7 @@ class ConfigHabits : public testing::Test {
     return {"--config-file=" + path};
   }
   std::string Path(const std::string& name) const { return (root_ / name).string(); }
-  // As a member's first start leaves it.
+  // Creates a data directory as a member's first start leaves it.
   void Found(const std::string& name) const {
     fs::create_directories(root_ / name / "log");
     std::ofstream(root_ / name / "member.json") << "{}";
@@ -99,7 +99,8 @@ TEST_F(ConfigHabits, ANameMayBeOfAnyScript) {
     EXPECT_EQ(config.data_dir, std::string(name) + ".holdfast");
   }
   EXPECT_THAT(Refusal({"--name=b", "--initial-cluster=узел=http://h:1"}), HasSubstr("has узел"));
-  // What Protobuf and JSON refuse, and what looks like another name.
+  // Names that Protobuf and JSON cannot encode are rejected, and so are names that look like
+  // others.
   EXPECT_THAT(Refusal({"--name=n\xE9"}), HasSubstr("--name=n\\xe9 contains invalid UTF-8"));
   EXPECT_THAT(Refusal({"--name=a\u200B"}), HasSubstr("invisible characters"));
 }
@@ -141,7 +142,7 @@ TEST_F(ConfigHabits, AnEnvironmentFileMayHaveQuotesAndWindowsLineEnds) {
   EXPECT_EQ(line.config.log_level, "error");
   EXPECT_EQ(line.config.repair, RepairMode::kAuto);
   EXPECT_THAT(line.warnings, IsEmpty());
-  // Members of this name are there.
+  // The quotes are kept, because existing members may have such a name.
   const CommandLine quoted = Read({}, {"HOLDFAST_NAME=\"a\""});
   EXPECT_EQ(quoted.config.name, "\"a\"");
   EXPECT_THAT(quoted.warnings, ElementsAre(HasSubstr("the quotes are part of the value")));
@@ -158,7 +159,7 @@ TEST_F(ConfigHabits, ADataDirectoryIsNotFoundedUnderANameThatHidesSomething) {
       const Args environment = given.empty() ? Args{"HOLDFAST_DATA_DIR=" + Path(name)} : Args{};
       EXPECT_THAT(Refusal(given, environment), HasSubstr(flaw));
     }
-    // What a creation cut short leaves is no store yet.
+    // A directory that an interrupted first start has left does not count as a store.
     fs::create_directories(root_ / name / "log");
     EXPECT_THAT(Refusal({"--data-dir=" + Path(name)}), HasSubstr(flaw));
     Found(name);
@@ -181,7 +182,7 @@ TEST_F(ConfigHabits, ATokenThatHidesSomethingFoundsNoCluster) {
                     HasSubstr("write t, or --initial-cluster-state=existing")));
   EXPECT_THAT(Read({dir, "--initial-cluster-state=existing"}, {token}).warnings,
               ElementsAre(HasSubstr("carriage return")));
-  // A member that was founded with it starts as before.
+  // A member that was bootstrapped with this token still starts.
   Found("data");
   const CommandLine line = Read({dir}, {token});
   EXPECT_EQ(line.config.initial_cluster_token, "t\r");

@@ -1,4 +1,5 @@
-// What a member knows of its store and its history, however much of its log it has applied.
+// Tests what a member knows about its store and its history, regardless of how much of its log it
+// has applied.
 #include "server/members/own_store.h"
 
 #include <gmock/gmock.h>
@@ -17,7 +18,7 @@
 namespace holdfast::server {
 namespace {
 
-// The log and the state machine of a member, as they are at a start.
+// The log and the state machine of a member that has just started.
 class StartedDisk {
  public:
   StartedDisk(const std::vector<storage::EntryRef>& entries, size_t committed, size_t applied) {
@@ -70,10 +71,10 @@ class LogStory : public testing::Test {
       Append(storage::EntryType::kNormal, command.SerializeAsString());
     }
   }
-  // Member 1 founds a store and is forced. Then member 2 joins.
+  // Member 1 bootstraps a store and goes through a forced recovery. Then member 2 joins.
   void ForceAndGrow() {
     Birth(first_, 0);
-    Birth({7, 22}, 0);  // The next leader has proposed one too.
+    Birth({7, 22}, 0);  // The next leader has also proposed a new store.
     Put(1);
     Append(storage::EntryType::kConfig, MembershipOf(1).Encode());
     Birth(forced_, first_.incarnation);
@@ -107,7 +108,7 @@ TEST_F(LogStory, AJoinerNeverNamesAStoreThatItOnlyReplays) {
           ->Get();
     };
     EXPECT_EQ(own(forced_).ToText(), forced_.ToText());
-    // An earlier release has not told it which store it joins.
+    // A member of an earlier release does not tell the joining member which store it joins.
     EXPECT_EQ(own({}).incarnation, received == entries_.size() ? forced_.incarnation : 0);
   }
 }
@@ -147,7 +148,8 @@ TEST_F(LogStory, ALostHistoryIsFoundWhateverItsTermItsLengthAndItsReplay) {
       }
     }
   }
-  // What Raft itself produces: a member that lags, and a former leader's uncommitted entries.
+  // Normal Raft operation causes no contradiction: neither a lagging member nor a former leader's
+  // uncommitted entries.
   EXPECT_FALSE(EitherFindsAContradiction(sound, StartedDisk(history(3, 100, 1), 3, 2)));
   EXPECT_FALSE(EitherFindsAContradiction(sound, StartedDisk(history(2, 200, 6), 1, 1)));
 }

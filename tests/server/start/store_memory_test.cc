@@ -29,7 +29,7 @@ TEST(StoreMemoryTest, TheDefaultLeavesRoomInAContainer) {
   EXPECT_EQ(DefaultMebibytes(65536, 256), 64);
   EXPECT_EQ(DefaultMebibytes(65536, 1024), 448);
   EXPECT_EQ(DefaultMebibytes(1024, 65536), 256);
-  // This is how cgroups version 1 says that there is no limit.
+  // This is how cgroups version 1 reports that there is no limit.
   EXPECT_EQ(DefaultStoreMemory(1024 * kOneMebibyte, INT64_MAX), 256 * kOneMebibyte);
 }
 
@@ -71,7 +71,7 @@ TEST(StoreMemoryTest, ThePartsAddUpToAnyBudget) {
     EXPECT_GE(memory.block_cache, Config::kCacheBytesMin);
     EXPECT_GE(memory.record_cache, memory.block_cache);
     EXPECT_LE(memory.record_cache, budget);
-    // More would count toward the quota, and might not fit into the disk reserve.
+    // Larger memtables would count toward the quota, and might not fit into the disk reserve.
     EXPECT_LE(memory.memtables, 32 * kOneMebibyte);
   }
 }

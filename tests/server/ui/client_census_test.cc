@@ -1,4 +1,5 @@
-// From what clients told each member to the groups of the overview.
+// Tests how the reports that clients send to each member become the client groups of the cluster
+// overview.
 #include "server/ui/client_census.h"
 
 #include <fmt/format.h>
@@ -17,7 +18,7 @@ namespace {
 using raft::v1::ClientCensus;
 using ::testing::ElementsAre;
 
-// The clients of one member.
+// The reports that one member has received from its clients.
 class Told {
  public:
   Told& By(const std::string& id, const std::string& report, int64_t ms_ago = 0) {
@@ -25,7 +26,7 @@ class Told {
     clients_.back().first.set_client_id(id);
     return *this;
   }
-  // As another member gets it.
+  // Returns the member's census as another member receives it, after serialization.
   ClientCensus Census(size_t bytes_max = kCensusBytesMax) const {
     const auto source = [this](const ClientVisitor& visit) {
       for (const auto& [report, ms_ago] : clients_) {

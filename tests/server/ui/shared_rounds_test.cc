@@ -1,4 +1,4 @@
-// Many callers, few rounds.
+// Tests that many callers share a few rounds of collecting the cluster overview.
 #include "server/ui/shared_rounds.h"
 
 #include <gtest/gtest.h>
@@ -14,7 +14,7 @@
 namespace holdfast::server {
 namespace {
 
-// The result of a round has its number as the revision. The first lasts until the test ends it.
+// Each round returns its number as the revision. The first round blocks until the test lets it end.
 class SharedRoundsTest : public ::testing::Test {
  protected:
   SharedRounds::Result Round() {

@@ -1,5 +1,6 @@
-// A libFuzzer target for each parser of wire/; HOLDFAST_FUZZ names the one to run, as its folder
-// in seeds/ is called. Beside the sanitizers, each CHECKs what must hold for any input.
+// A libFuzzer target for each parser in wire/. HOLDFAST_FUZZ selects the target, by the name of its
+// directory in seeds/. In addition to the sanitizers' checks, each target CHECKs invariants that
+// must hold for any input.
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -27,12 +28,12 @@
 namespace holdfast::server {
 namespace {
 
-// In the input of a connection: what came before is sent by itself, and the next byte says what
-// happens then.
+// A separator in a connection's input. The bytes before it are sent separately, and the byte after
+// it selects the event that happens next.
 constexpr std::string_view kPause = "~~";
 
 void Converse(Protocol protocol, std::string_view input) {
-  // So small that short inputs reach them.
+  // The limits are small enough for short inputs to reach them.
   SteppedPort port({.max_streams = 8,
                     .max_head_bytes = 1024,
                     .max_message_bytes = 32'768,
@@ -59,8 +60,9 @@ void Converse(Protocol protocol, std::string_view input) {
   }
 }
 
-// The first bytes choose the dialect, as in life. After the event 'f' come a type, a call and a
-// body, which get their checksums here: no fuzzer would find those.
+// The first bytes select the peer protocol, as in production. The event 'f' is followed by a
+// frame's type, call number and body. This function adds the frame's checksums, which a fuzzer
+// would never find.
 void ConverseOnLink(std::string_view input) {
   for (const bool dialed : {false, true}) {
     size_t open = 0;
@@ -95,7 +97,7 @@ void ConverseOnLink(std::string_view input) {
       end.Tell(seals ? LinkFrame(bytes[0], bytes[1], bytes.substr(2)) : bytes);
       CHECK(end.link->facts().protocol.empty() || open <= LinkLimits::kCalls);
     }
-    // Whatever was said, silence ends everything.
+    // After any input, the timeouts must end every call and close the connection.
     for (int i = 0; i < 3; ++i) end.Run(LinkLimits::kIdleAccepted);
     CHECK(end.closed() && open == 0 && end.common.strangers_bytes == 0);
   }
@@ -125,7 +127,7 @@ void Greet(std::string_view input) {
     for (const auto half : {input.substr(0, input.size() / 2), input.substr(input.size() / 2)}) {
       client.Write(half);
       const Greeting::State state = greeting.Step();
-      // Who does not listen cannot finish a handshake.
+      // This client never reads, so it cannot complete a TLS handshake.
       CHECK(!secured || (state != Greeting::State::kHttp1 && state != Greeting::State::kHttp2));
     }
   }
