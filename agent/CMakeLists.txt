@@ -7,13 +7,13 @@ target_compile_definitions(holdfast_agent_flags PUBLIC HOLDFAST_VERSION="${PROJE
 target_link_libraries(holdfast_agent_flags PUBLIC holdfast_base CLI11::CLI11)
 
 add_library(holdfast_agent STATIC
-  config/check_program.cc config/commented_json.cc config/config.cc config/file_terms.cc
+  config/check_program.cc config/commented_json.cc config/config.cc config/files_config.cc
   files/file_directory.cc files/file_keeper.cc
-  start/directory.cc start/estate.cc start/hand_over.cc start/inheritance.cc
-  copy/catch_up.cc copy/copies.cc copy/local_read.cc copy/ring.cc copy/watch_hub.cc
-  store/envelope.cc store/member_call.cc store/members.cc store/readers.cc store/time_keeper.cc
-  store/rights_file.cc store/rights_table.cc store/silence_watch.cc serve/load.cc start/first_process.cc
-  serve/call.cc serve/endless_streams.cc serve/pass_on.cc serve/reads.cc serve/routes.cc
+  start/directory.cc start/handoff_state.cc start/graceful_reload.cc start/inheritance.cc
+  copy/catch_up.cc copy/agent_mirror.cc copy/local_read.cc copy/event_buffer.cc copy/watch_hub.cc
+  store/envelope.cc store/member_call.cc store/member_client.cc store/token_authorizer.cc store/time_keeper.cc
+  store/permission_file.cc store/permission_cache.cc store/forward_watchdog.cc serve/load.cc start/first_process.cc
+  serve/call.cc serve/endless_streams.cc serve/forward.cc serve/reads.cc serve/routes.cc
   serve/mark_bad.cc serve/watch_call.cc serve/writes.cc
   serve/workers_kv_backend.cc serve/listener.cc start/sockets.cc agent.cc)
 target_compile_definitions(holdfast_agent PRIVATE HOLDFAST_VERSION="${PROJECT_VERSION}")

@@ -15,10 +15,10 @@
 #include "absl/status/status.h"
 #include "agent/config/config.h"
 #include "agent/runtime_scheduler.h"
+#include "agent/serve/agent_context.h"
 #include "agent/serve/listener.h"
-#include "agent/serve/parts.h"
 #include "agent/start/directory.h"
-#include "agent/start/hand_over.h"
+#include "agent/start/graceful_reload.h"
 #include "base/runtime.h"
 #include "wire/listen_socket.h"
 

@@ -13,7 +13,7 @@ target_link_libraries(holdfast_reserved_port PUBLIC holdfast_base)
 
 # Servers as child processes: for the bench, the process tests and the drills.
 add_library(holdfast_local_cluster STATIC
-  cluster/dial.cc
+  cluster/connect.cc
   cluster/endpoint.cc
   cluster/local_cluster.cc
   cluster/member_socket.cc
@@ -40,7 +40,7 @@ target_link_libraries(holdfast_bench_core
 add_library(holdfast_bench_lib STATIC
   load/grpc_transport.cc load/kernel_counts.cc load/native_transport.cc load/runner.cc
   load/schedule.cc load/thread_usage.cc
-  harness/crowd.cc harness/file_tree.cc harness/go_load.cc harness/goals.cc harness/html_report.cc
+  harness/client_storm.cc harness/file_tree.cc harness/go_load.cc harness/goals.cc harness/html_report.cc
   harness/lease_streams.cc harness/options.cc harness/options_check.cc harness/put_load.cc
   harness/session.cc harness/side_by_side.cc harness/watch_message.cc harness/watchers.cc
   suites/accounts.cc suites/accounts_checks.cc suites/agent.cc suites/agent_calls.cc suites/auth.cc
@@ -81,7 +81,7 @@ add_library(holdfast_drills_core STATIC
   drills/etcd_reader.cc drills/june_12.cc drills/june_12_agent.cc drills/june_12_etcd.cc
   drills/june_12_logins.cc drills/june_12_people.cc drills/june_12_report.cc
   drills/june_12_worker.cc drills/line_process.cc drills/load.cc drills/login_process.cc
-  drills/login_site.cc drills/request_rate.cc drills/standard.cc drills/store.cc drills/timeline.cc
+  drills/login_service_pair.cc drills/request_rate.cc drills/standard.cc drills/store.cc drills/timeline.cc
   ${CMAKE_CURRENT_BINARY_DIR}/service_scripts.cc)
 target_link_libraries(holdfast_drills_core PUBLIC holdfast_bench_core)
 add_library(holdfast_drills STATIC
@@ -90,7 +90,7 @@ add_library(holdfast_drills STATIC
   drills/generations.cc drills/half_open.cc drills/herd.cc drills/leader_killed.cc drills/logins.cc
   drills/november_18.cc drills/paused.cc drills/people_restart.cc drills/quorum_lost.cc
   drills/reboot.cc drills/registry.cc drills/repair.cc drills/restore.cc drills/revoked.cc
-  drills/rights_cut_off.cc drills/rollout.cc drills/server_view.cc drills/service.cc
+  drills/partitioned_auth.cc drills/rollout.cc drills/server_view.cc drills/service.cc
   drills/service_process.cc drills/unavailable.cc)
 target_link_libraries(holdfast_drills PUBLIC holdfast_drills_core holdfast_bench_lib)
 # The drills mostly wait. Not -O0: the linker would give its slow copies of templates to the load.

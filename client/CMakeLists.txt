@@ -5,9 +5,9 @@ include(CMakePackageConfigHelpers)
 # Objects of their own, never in a unit with others: a program that links the archive by hand needs
 # libcrypt only if it uses Accounts.
 add_library(holdfast_accounts OBJECT
-  accounts/book.cc accounts/digests.cc accounts/fields.cc accounts/grant.cc accounts/loss_guard.cc
+  accounts/account_snapshot.cc accounts/digests.cc accounts/fields.cc accounts/grant.cc accounts/loss_guard.cc
   accounts/make_records.cc accounts/names.cc accounts/read_records.cc accounts/accounts.cc
-  accounts/c_accounts.cc accounts/remembered.cc accounts/signing.cc)
+  accounts/c_accounts.cc accounts/verification_cache.cc accounts/signing.cc)
 target_include_directories(holdfast_accounts PRIVATE include)
 target_link_libraries(holdfast_accounts PRIVATE
   holdfast_base holdfast_messages OpenSSL::Crypto nlohmann_json::nlohmann_json)
@@ -40,14 +40,14 @@ add_library(holdfast_client STATIC
   disk/generation_file.cc disk/last_good.cc disk/last_good_snapshot.cc disk/override_file.cc
   disk/scheduler.cc disk/slot_file.cc disk/stored_claim.cc disk/surroundings.cc
   disk/termination.cc disk/trial_file.cc disk/journal.cc disk/record_log.cc
-  mirror/endpoint_turns.cc mirror/guards.cc mirror/held_before.cc mirror/judge.cc mirror/live_keys.cc
+  mirror/reconnect_schedule.cc mirror/guards.cc mirror/snapshot_history.cc mirror/judge.cc mirror/live_keys.cc
   mirror/mirror_disk.cc mirror/mirror_impl.cc mirror/mirror_live.cc mirror/mirror_read.cc
-  mirror/mirror_set.cc mirror/operators_layer.cc mirror/probation.cc mirror/published.cc
-  mirror/uplink.cc mirror/denials.cc mirror/mirror_auth.cc mirror/excuses.cc
+  mirror/mirror_set.cc mirror/override_layer.cc mirror/probation.cc mirror/published.cc
+  mirror/uplink.cc mirror/denial_tracker.cc mirror/mirror_auth.cc mirror/approval_tracker.cc
   mirror/mirror_callbacks.cc mirror/mirror_report.cc mirror/mirror_start.cc mirror/mirror_moves.cc
-  mirror/mirror_check_in.cc mirror/rollout_part.cc mirror/quarantine.cc
+  mirror/mirror_check_in.cc mirror/rollout_participant.cc mirror/quarantine.cc
   mirror/core/change_guards.cc mirror/core/core_cache.cc mirror/core/core_trials.cc
-  mirror/core/held_back.cc mirror/core/mirror_core.cc mirror/core/overrides.cc
+  mirror/core/track_rejected.cc mirror/core/mirror_core.cc mirror/core/overrides.cc
   mirror/core/versions.cc mirror/core/withdrawal.cc
   disk/decision_file.cc disk/orderly_exit.cc
   versions/store_records.cc

@@ -22,7 +22,7 @@
 #include "base/strings.h"
 #include "base/timer.h"
 #include "replication/freshness_record.h"
-#include "replication/log_hold.h"
+#include "replication/log_retention.h"
 #include "replication/member_queue.h"
 #include "replication/placement_driver.h"
 #include "replication/proposal_queue.h"

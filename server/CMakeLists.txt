@@ -24,30 +24,30 @@ add_custom_command(
 # folder may include which (ARCHITECTURE.md).
 add_library(holdfast_server STATIC
   rights/accesses.cc rights/auth_backup.cc rights/auth_change.cc rights/auth_records.cc
-  rights/auth_tables.cc rights/recovery_votes.cc rights/rights.cc
+  rights/auth_tables.cc rights/recovery_votes.cc rights/caller_permissions.cc
   apply/alarm_set.cc apply/apply_auth.cc apply/apply_check.cc apply/apply_command.cc
   apply/apply_lease.cc apply/apply_session.cc apply/command_keys.cc apply/db_directory.cc
-  apply/epochs.cc  apply/kv_codec.cc apply/kv_validate.cc apply/lease_record.cc apply/marks.cc apply/session_table.cc
+  apply/epochs.cc  apply/kv_codec.cc apply/kv_validate.cc apply/lease_record.cc apply/marker_keys.cc apply/session_table.cc
   apply/state_machine.cc apply/txn_execution.cc
   peers/address_file.cc
-  peers/known_peers.cc peers/meeting.cc
+  peers/known_peers.cc peers/peer_validation.cc
   peers/peers.cc peers/routes.cc peers/sites.cc
   peers/peer_calls.cc peers/peer_codec.cc peers/peer_disks.cc peers/peer_port.cc
   peers/peer_snapshot_assembler.cc peers/peer_snapshot_partials.cc peers/peer_snapshot_receiver.cc
   peers/peer_snapshot_sender.cc peers/peer_stream.cc peers/peer_transport.cc
-  request/admission.cc request/answer.cc request/errand.cc request/note.cc request/request_pipeline.cc
+  request/admission.cc request/response_helpers.cc request/background_task.cc request/write_metadata.cc request/request_pipeline.cc
   request/responders.cc
   features/features.cc features/format_raiser.cc
   metrics/measured_storage.cc metrics/metrics.cc metrics/process_metrics.cc metrics/rpc_metrics.cc
   metrics/server_metrics.cc
-  kv/exchange_codec.cc kv/exchange_request.cc kv/exchange_rights.cc kv/exchange_service.cc
+  kv/exchange_codec.cc kv/exchange_request.cc kv/exchange_permissions.cc kv/exchange_service.cc
   kv/exchange_stream.cc kv/key_values.cc kv/kv_reads.cc kv/kv_service.cc kv/range_stream.cc
   kv/session_clock.cc kv/session_service.cc kv/session_stamp.cc
   kv/exchange_writes.cc kv/write_pacer.cc
   expiry/clock_votes.cc expiry/cluster_clock.cc expiry/expiry.cc expiry/part_sweeper.cc
   request/attribute_gate.cc
   watch/watch_catch_up.cc watch/watch_codec.cc watch/watch_hub.cc watch/watch_index.cc
-  watch/watch_rights.cc watch/watch_service.cc watch/watch_stream.cc watch/watching.cc
+  watch/watch_permissions.cc watch/watch_service.cc watch/watch_stream.cc watch/watching.cc
   lease/lease_clock.cc lease/lease_router.cc lease/lease_service.cc lease/lease_stream.cc
   lease/lease_table.cc lease/leases.cc lease/lessor.cc lease/lessor_core.cc
   lease/peer_lease_service.cc
@@ -56,7 +56,7 @@ add_library(holdfast_server STATIC
   members/cluster_service.cc
   members/member_answer.cc members/member_changer.cc members/member_rules.cc
   members/member_service.cc members/members.cc members/peer_member_service.cc members/publisher.cc
-  members/history_check.cc members/own_store.cc members/revision_service.cc members/succession.cc
+  members/history_check.cc members/own_store.cc members/revision_service.cc members/store_replacement.cc
   maintenance/compactor.cc maintenance/divergence.cc maintenance/divergence_checker.cc
   maintenance/downgrade.cc maintenance/history_limits.cc maintenance/maintenance.cc
   maintenance/maintenance_service.cc maintenance/snapshot_export.cc maintenance/snapshot_stream.cc
@@ -65,18 +65,18 @@ add_library(holdfast_server STATIC
   concurrency/election_service.cc concurrency/inner_client.cc
   concurrency/lock_service.cc concurrency/observation.cc concurrency/queue_wait.cc
   concurrency/retry_pause.cc concurrency/waiting_calls.cc
-  auth/audit_file.cc auth/audit_log.cc auth/auth.cc auth/auth_desk.cc auth/auth_host.cc
-  auth/auth_service.cc auth/call_audit.cc auth/deny_file.cc auth/door.cc auth/identities.cc
+  auth/audit_file.cc auth/audit_log.cc auth/auth.cc auth/auth_handler.cc auth/auth_host.cc
+  auth/auth_service.cc auth/call_audit.cc auth/deny_file.cc auth/auth_interceptor.cc auth/identities.cc
   auth/jwt_tokens.cc auth/logins.cc auth/operator_files.cc auth/password_pool.cc
-  auth/root_recovery.cc auth/rpc_rights.cc auth/tokens.cc auth/upkeep.cc
+  auth/root_recovery.cc auth/rpc_permissions.cc auth/tokens.cc auth/auth_maintenance.cc
   changes/change_plan.cc changes/changed_keys.cc changes/changes_service.cc changes/differences.cc
-  changes/history_list.cc changes/moments.cc
-  apply/apply_proposal.cc apply/apply_staging.cc apply/mark_writes.cc apply/revision_notes.cc
-  apply/revocations.cc rollouts/failed_changes.cc rollouts/roll_call.cc rollouts/steering.cc
-  rollouts/trial_verdict.cc
+  changes/history_list.cc changes/revision_lookup.cc
+  apply/apply_proposal.cc apply/apply_staging.cc apply/marker_writes.cc apply/revision_metadata.cc
+  apply/credential_prefixes.cc rollouts/failed_changes.cc rollouts/fleet_status.cc rollouts/steering.cc
+  rollouts/trial_decision.cc
   apply/staging_records.cc
-  rollouts/board.cc rollouts/census_rounds.cc rollouts/check_ins.cc rollouts/controller.cc
-  rollouts/driver.cc rollouts/past_rollouts.cc rollouts/plans.cc rollouts/rollout_log.cc
+  rollouts/rollout_cache.cc rollouts/census_rounds.cc rollouts/check_ins.cc rollouts/controller.cc
+  rollouts/driver.cc rollouts/past_rollouts.cc rollouts/plans.cc rollouts/rollout_writer.cc
   rollouts/rollouts_service.cc rollouts/rules.cc
   tls/auto_tls.cc tls/browser_rules.cc tls/exposure.cc tls/member_tls.cc
   http/client_port.cc http/descriptor_plan.cc http/health.cc

@@ -12,7 +12,7 @@
 #include "base/strings.h"
 #include "server/apply/feature_table.h"
 #include "server/config/store_memory.h"
-#include "server/members/succession.h"
+#include "server/members/store_replacement.h"
 #include "server/start/first_identity.h"
 #include "server/start/force_new_cluster.h"
 #include "storage/damage.h"

@@ -22,8 +22,8 @@
 #include "server/peers/peer_transport.h"
 #include "server/request/admission.h"
 #include "server/request/alarm_watch.h"
-#include "server/request/answer.h"
 #include "server/request/request_pipeline.h"
+#include "server/request/response_helpers.h"
 #include "server/start/identity.h"
 #include "server/start/restore_import.h"
 #include "storage/log_store.h"
@@ -37,9 +37,8 @@ class Replica {
     Config config;
     // Once the replica has run, the messenger must be stopped before the replica is destroyed.
     Messenger* messenger = nullptr;
-    int store_files_max = 0;  // The most files that RocksDB keeps open.
-    std::optional<RestorePlan>
-        restore;  // The backup to import into the data directory, if any.
+    int store_files_max = 0;             // The most files that RocksDB keeps open.
+    std::optional<RestorePlan> restore;  // The backup to import into the data directory, if any.
     std::function<void()> on_removed;
     std::function<void(const protocol::StoreId& newer)> on_replaced;
     std::function<void(const absl::Status&)> on_fatal;

@@ -27,7 +27,7 @@
 #include "server/lease/leases.h"
 #include "server/maintenance/maintenance.h"
 #include "server/members/members.h"
-#include "server/members/succession.h"
+#include "server/members/store_replacement.h"
 #include "server/metrics/server_metrics.h"
 #include "server/mirror/mirror_service.h"
 #include "server/peer_metrics.h"

@@ -9,10 +9,10 @@ target_link_libraries(holdfast_wire_service
 # Sockets, event loops, HTTP/1.1, HTTP/2, and gRPC over HTTP/2. This library does not depend on the
 # store.
 add_library(holdfast_wire STATIC
-  client_acceptor.cc event_loop.cc greeting.cc host_names.cc http_connection.cc
+  client_acceptor.cc event_loop.cc connection_handshake.cc host_names.cc http_connection.cc
   http_exchange.cc http_message.cc http_server.cc http2_server.cc grpc/call.cc grpc/framing.cc
-  grpc/outgoing.cc http2/connection.cc http2/http_stream.cc http2/ledger.cc http2/session.cc
-  http2/fair_work.cc http2/head_rules.cc http_request_parser.cc
+  grpc/outgoing.cc http2/connection.cc http2/http_stream.cc http2/connection_tracker.cc http2/session.cc
+  http2/fair_scheduler.cc http2/head_rules.cc http_request_parser.cc
   listen_socket.cc service_manager.cc socket.cc url.cc)
 target_link_libraries(holdfast_wire
   PUBLIC holdfast_wire_service holdfast_wire_tls absl::any_invocable absl::flat_hash_map

@@ -1,4 +1,4 @@
-// Accepts connections, and gives each to whoever speaks its protocol (wire/greeting.h).
+// Accepts connections, and gives each to whoever speaks its protocol (wire/connection_handshake.h).
 //
 // One loop accepts on all sockets, shakes hands and waits for the first bytes: a connection that
 // has not said anything costs no thread, and no handshake holds up a call.
@@ -23,8 +23,8 @@
 #include "absl/status/status.h"
 #include "base/counter.h"
 #include "base/log_limit.h"
+#include "wire/connection_handshake.h"
 #include "wire/event_loop.h"
-#include "wire/greeting.h"
 #include "wire/idle_connections.h"
 #include "wire/listen_socket.h"
 

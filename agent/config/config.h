@@ -13,7 +13,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
-#include "agent/config/file_terms.h"
+#include "agent/config/files_config.h"
 #include "holdfast/options.h"
 #include "wire/tls/tls_context.h"
 #include "wire/url.h"
@@ -63,7 +63,7 @@ struct PrefixTerms {
 
 struct Config {
   ClientOptions client;  // Has a disk_dir if one can be found. Excludes the check programs.
-  std::vector<PrefixTerms> terms;  // One for each of client.prefixes.
+  std::vector<PrefixTerms> terms;         // One for each of client.prefixes.
   std::vector<ListenerConfig> listeners;  // Never empty.
   absl::Duration progress_notify_interval = absl::Minutes(10);
   std::optional<size_t> memory;  // The memory limit of this process, in bytes.

@@ -25,7 +25,7 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "agent/copy/ring.h"
+#include "agent/copy/event_buffer.h"
 #include "agent/key_span.h"
 #include "holdfast/freshness.h"
 
@@ -52,7 +52,7 @@ class WatchHub {
    private:
     friend class WatchHub;
     Ring ring_;
-    Freshness fresh_;  // The freshness at the end of the buffer.
+    Freshness fresh_;       // The freshness at the end of the buffer.
     int64_t rollouts_ = 0;  // The value for WatchBookmark.rollouts.
     std::unordered_map<std::string, std::set<Watch*>> by_key_;
     std::map<KeySpan, std::set<Watch*>> by_span_;
@@ -158,10 +158,10 @@ struct WatchHub::Watch {
   bool fragment = false;
   bool progress_notify = false;
 
-  int64_t next = 0;  // The lowest revision that it still needs.
+  int64_t next = 0;     // The lowest revision that it still needs.
   bool behind = false;  // The buffer may have events for it, from `next` on.
-  bool lost = false;  // It must be cancelled as compacted, whatever its revision.
-  bool quiet = true;  // It has had no event since the last NotifyProgress.
+  bool lost = false;    // It must be cancelled as compacted, whatever its revision.
+  bool quiet = true;    // It has had no event since the last NotifyProgress.
   std::vector<uint64_t> marks;
   std::optional<std::list<Watch*>::iterator> ready;
 

@@ -9,9 +9,9 @@
 
 #include "agent/copy/local_read.h"
 #include "agent/messages.h"
-#include "agent/serve/marks.h"
-#include "agent/serve/pass_on.h"
+#include "agent/serve/forward.h"
 #include "agent/serve/strand.h"
+#include "agent/serve/trailers.h"
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "holdfast/client.pb.h"

@@ -7,8 +7,8 @@
 
 #include <grpcpp/support/byte_buffer.h>
 
+#include "agent/serve/agent_context.h"
 #include "agent/serve/call.h"
-#include "agent/serve/parts.h"
 
 namespace holdfast::agent {
 

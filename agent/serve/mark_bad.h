@@ -4,8 +4,8 @@
 
 #include <memory>
 
+#include "agent/serve/agent_context.h"
 #include "agent/serve/call.h"
-#include "agent/serve/parts.h"
 
 namespace holdfast::agent {
 

@@ -6,8 +6,8 @@
 #include <memory>
 #include <optional>
 
+#include "agent/serve/agent_context.h"
 #include "agent/serve/call.h"
-#include "agent/serve/parts.h"
 #include "etcd/rpc.pb.h"
 
 namespace holdfast::agent {

@@ -10,9 +10,9 @@
 #include <google/protobuf/descriptor.h>
 
 #include "absl/strings/ascii.h"
+#include "agent/serve/forward.h"
 #include "agent/serve/load.h"
 #include "agent/serve/mark_bad.h"
-#include "agent/serve/pass_on.h"
 #include "agent/serve/reads.h"
 #include "agent/serve/watch_call.h"
 #include "agent/serve/writes.h"

@@ -7,8 +7,8 @@
 #include <optional>
 #include <string>
 
+#include "agent/serve/agent_context.h"
 #include "agent/serve/call.h"
-#include "agent/serve/parts.h"
 #include "wire/http_message.h"
 
 namespace holdfast::agent {

@@ -5,8 +5,8 @@
 
 #include <memory>
 
+#include "agent/serve/agent_context.h"
 #include "agent/serve/call.h"
-#include "agent/serve/parts.h"
 
 namespace holdfast::agent {
 

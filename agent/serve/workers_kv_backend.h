@@ -5,7 +5,7 @@
 #include <memory>
 
 #include "agent/config/config.h"
-#include "agent/serve/parts.h"
+#include "agent/serve/agent_context.h"
 #include "workers_kv/backend.h"
 
 namespace holdfast::agent {

@@ -9,9 +9,9 @@
 
 #include "absl/strings/match.h"
 #include "agent/messages.h"
-#include "agent/serve/marks.h"
-#include "agent/serve/pass_on.h"
+#include "agent/serve/forward.h"
 #include "agent/serve/reads.h"
+#include "agent/serve/trailers.h"
 #include "base/strings.h"
 #include "client/common/claim.h"
 #include "holdfast/error.h"

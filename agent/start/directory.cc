@@ -11,7 +11,7 @@
 
 #include <fmt/format.h>
 
-#include "agent/start/estate.h"
+#include "agent/start/handoff_state.h"
 #include "base/log.h"
 #include "base/strings.h"
 #include "client/disk/disk_file.h"

@@ -15,7 +15,7 @@
 #include <grpcpp/generic/generic_stub.h>
 
 #include "absl/functional/any_invocable.h"
-#include "agent/store/members.h"
+#include "agent/store/member_client.h"
 
 namespace holdfast::agent {
 
@@ -49,7 +49,7 @@ class MemberCall : public std::enable_shared_from_this<MemberCall> {
   bool logged_in_again_ = false;
   int resends_ = 0;
   internal::EndpointFlags replaced_;  // The endpoints that rejected the call as replaced stores.
-  Reply refusal_;  // The last of those rejections.
+  Reply refusal_;                     // The last of those rejections.
 
   std::mutex mutex_;
   bool cancelled_ = false;
@@ -96,7 +96,7 @@ class MemberStream : public std::enable_shared_from_this<MemberStream> {
   grpc::ByteBuffer incoming_;
   grpc::Status status_;
   SilenceWatch::Entry watched_;
-  uint64_t stores_version_ = 0;  // The version of the known stores at the time of opening.
+  uint64_t stores_version_ = 0;         // The version of the known stores at the time of opening.
   std::atomic<bool> given_up_ = false;  // The member is unreachable or was replaced.
 
   std::mutex mutex_;

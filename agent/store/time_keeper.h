@@ -6,7 +6,7 @@
 #include <memory>
 #include <string>
 
-#include "agent/store/members.h"
+#include "agent/store/member_client.h"
 #include "base/runtime.h"
 #include "base/timer.h"
 #include "workers_kv/expiry_clock.h"

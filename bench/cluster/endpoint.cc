@@ -10,7 +10,7 @@
 #include "absl/strings/str_split.h"
 #include "base/endpoint.h"
 #include "base/strings.h"
-#include "bench/cluster/dial.h"
+#include "bench/cluster/connect.h"
 #include "etcd/rpc.grpc.pb.h"
 
 namespace holdfast::bench {

@@ -29,7 +29,7 @@
 #include "base/check.h"
 #include "base/rng.h"
 #include "bench/cluster/certificates.h"
-#include "bench/cluster/dial.h"
+#include "bench/cluster/connect.h"
 #include "bench/cluster/endpoint.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/cluster/server_process.h"

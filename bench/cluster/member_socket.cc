@@ -13,7 +13,7 @@
 #include <cstdlib>
 
 #include "base/check.h"
-#include "bench/cluster/dial.h"
+#include "bench/cluster/connect.h"
 #include "bench/cluster/monotonic.h"
 
 namespace holdfast::bench {

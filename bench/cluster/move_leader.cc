@@ -5,7 +5,7 @@
 
 #include <chrono>
 
-#include "bench/cluster/dial.h"
+#include "bench/cluster/connect.h"
 #include "bench/cluster/endpoint.h"
 #include "etcd/rpc.grpc.pb.h"
 

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "absl/strings/match.h"
-#include "bench/cluster/dial.h"
+#include "bench/cluster/connect.h"
 #include "bench/drills/standard.h"
 #include "etcd/rpc.grpc.pb.h"
 

@@ -7,7 +7,7 @@
 #include <memory>
 
 #include "absl/status/statusor.h"
-#include "bench/drills/login_site.h"
+#include "bench/drills/login_service_pair.h"
 
 namespace holdfast::bench {
 

@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "bench/drills/all.h"
-#include "bench/drills/login_site.h"
+#include "bench/drills/login_service_pair.h"
 #include "bench/drills/standard.h"
 
 namespace holdfast::bench {

@@ -6,7 +6,7 @@
 #include <map>
 
 #include "base/strings.h"
-#include "bench/cluster/dial.h"
+#include "bench/cluster/connect.h"
 #include "holdfast/client.grpc.pb.h"
 #include "holdfast/rollouts.grpc.pb.h"
 

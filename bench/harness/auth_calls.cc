@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/prefix_end.h"
 #include "base/strings.h"
-#include "bench/cluster/dial.h"
+#include "bench/cluster/connect.h"
 #include "bench/harness/raw_calls.h"
 #include "client/config/login_secret.h"
 #include "etcd/auth.pb.h"

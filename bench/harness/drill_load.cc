@@ -11,7 +11,7 @@
 #include "base/check.h"
 #include "base/rng.h"
 #include "base/strings.h"
-#include "bench/cluster/dial.h"
+#include "bench/cluster/connect.h"
 #include "bench/cluster/monotonic.h"
 
 namespace holdfast::bench {

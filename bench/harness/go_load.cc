@@ -12,7 +12,7 @@
 #include <utility>
 
 #include "absl/strings/str_join.h"
-#include "bench/cluster/dial.h"
+#include "bench/cluster/connect.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/cluster/server_process.h"
 #include "bench/harness/side_by_side.h"

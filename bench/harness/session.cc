@@ -7,7 +7,7 @@
 #include <utility>
 
 #include "base/strings.h"
-#include "bench/cluster/dial.h"
+#include "bench/cluster/connect.h"
 #include "bench/cluster/endpoint.h"
 #include "bench/harness/auth_calls.h"
 

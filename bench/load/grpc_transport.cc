@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "base/check.h"
-#include "bench/cluster/dial.h"
+#include "bench/cluster/connect.h"
 #include "bench/cluster/monotonic.h"
 
 namespace holdfast::bench {

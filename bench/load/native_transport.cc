@@ -10,7 +10,7 @@
 
 #include "base/check.h"
 #include "base/strings.h"
-#include "bench/cluster/dial.h"
+#include "bench/cluster/connect.h"
 #include "bench/cluster/monotonic.h"
 #include "holdfast/client.h"
 

@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "absl/time/time.h"
-#include "client/mirror/endpoint_turns.h"
+#include "client/mirror/reconnect_schedule.h"
 #include "server/mirror/load_admission.h"
 
 namespace holdfast::bench {

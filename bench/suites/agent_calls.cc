@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "base/rng.h"
-#include "bench/cluster/dial.h"
+#include "bench/cluster/connect.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/harness/put_load.h"
 #include "bench/suites/agent.h"

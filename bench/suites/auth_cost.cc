@@ -10,7 +10,7 @@
 #include <array>
 #include <memory>
 
-#include "bench/cluster/dial.h"
+#include "bench/cluster/connect.h"
 #include "bench/harness/auth_calls.h"
 #include "bench/suites/auth.h"
 

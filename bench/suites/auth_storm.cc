@@ -9,7 +9,7 @@
 #include "base/password.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/harness/auth_calls.h"
-#include "bench/harness/crowd.h"
+#include "bench/harness/client_storm.h"
 #include "bench/harness/metrics_page.h"
 #include "bench/suites/auth.h"
 #include "etcd/auth.pb.h"
@@ -229,7 +229,7 @@ class Storms {
   const std::string key_;
   Servers open_, guarded_;
   std::vector<std::string> tokens_;  // Indexed by client, as in UserOf().
-  double p99_off_ms_ = 0;  // From the current run.
+  double p99_off_ms_ = 0;            // From the current run.
 };
 
 }  // namespace

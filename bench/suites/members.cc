@@ -11,7 +11,7 @@
 
 #include "absl/time/clock.h"
 #include "base/strings.h"
-#include "bench/cluster/dial.h"
+#include "bench/cluster/connect.h"
 #include "bench/cluster/local_cluster.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/harness/drill_load.h"

@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "base/strings.h"
-#include "bench/cluster/dial.h"
+#include "bench/cluster/connect.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/harness/put_load.h"
 #include "bench/harness/session.h"

@@ -15,7 +15,7 @@
 
 #include "absl/time/clock.h"
 #include "base/strings.h"
-#include "bench/cluster/dial.h"
+#include "bench/cluster/connect.h"
 #include "bench/cluster/monotonic.h"
 #include "bench/harness/raw_calls.h"
 #include "bench/harness/session.h"

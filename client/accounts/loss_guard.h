@@ -6,7 +6,7 @@
 #include <string_view>
 
 #include "absl/status/status.h"
-#include "client/mirror/excused.h"
+#include "client/mirror/approved_changes.h"
 #include "holdfast/snapshot.h"
 
 namespace holdfast::internal {

@@ -7,7 +7,7 @@
 
 #include "absl/status/statusor.h"
 #include "base/jwt.h"
-#include "client/accounts/book.h"
+#include "client/accounts/account_snapshot.h"
 
 namespace holdfast::internal {
 

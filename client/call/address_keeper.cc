@@ -9,7 +9,7 @@
 #include "base/steady.h"
 #include "client/call/outcome.h"
 #include "client/config/tls_files.h"
-#include "client/reach/detour.h"
+#include "client/reach/fallback_address.h"
 
 namespace holdfast::internal {
 namespace {

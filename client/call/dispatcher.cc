@@ -14,7 +14,7 @@
 #include "client/common/claim.h"
 #include "client/common/process.h"
 #include "client/config/tls_files.h"
-#include "client/reach/detour.h"
+#include "client/reach/fallback_address.h"
 
 namespace holdfast::internal {
 namespace {

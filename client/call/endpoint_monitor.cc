@@ -5,7 +5,7 @@
 
 #include "base/steady.h"
 #include "client/call/outcome.h"
-#include "client/reach/detour.h"
+#include "client/reach/fallback_address.h"
 
 namespace holdfast::internal {
 namespace {

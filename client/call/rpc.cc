@@ -8,7 +8,7 @@
 
 #include "client/call/credentials.h"
 #include "client/call/grpc_time.h"
-#include "client/reach/detour.h"
+#include "client/reach/fallback_address.h"
 
 namespace holdfast::internal {
 namespace {

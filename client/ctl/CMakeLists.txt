@@ -36,14 +36,14 @@ add_library(holdfast_ctl STATIC
   changes/changes_options.cc
   changes/changes_remote.cc
   changes/changes_text.cc
-  changes/last_words.cc
+  changes/interrupt_message.cc
   changes/line_diff.cc
   changes/moment.cc
   changes/plan_warnings.cc
-  changes/revivals.cc
+  changes/restored_access.cc
   changes/secrets.cc
   shell_line.cc
-  changes/take_back.cc
+  changes/revert_command.cc
   # apply, export
   files/apply_command.cc
   files/apply_plan.cc
@@ -74,11 +74,11 @@ add_library(holdfast_ctl STATIC
   migrate/user_plan.cc
   migrate/user_set.cc
   accounts/accounts_command.cc
-  accounts/accounts_desk.cc
+  accounts/accounts_handler.cc
   accounts/accounts_import.cc
   accounts/accounts_options.cc
   accounts/accounts_signers.cc
-  accounts/accounts_survey.cc
+  accounts/accounts_scan.cc
   accounts/accounts_users.cc)
 target_compile_definitions(holdfast_ctl PRIVATE HOLDFAST_VERSION="${PROJECT_VERSION}")
 target_include_directories(holdfast_ctl PUBLIC ${PROJECT_SOURCE_DIR})

@@ -8,8 +8,8 @@
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
-#include "client/mirror/excused.h"
-#include "client/mirror/held_before.h"
+#include "client/mirror/approved_changes.h"
+#include "client/mirror/snapshot_history.h"
 #include "holdfast/policy.h"
 #include "holdfast/snapshot.h"
 

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "client/mirror/rollout_part.h"
+#include "client/mirror/rollout_participant.h"
 #include "client/mirror/trial_use.h"
 
 namespace holdfast::internal {

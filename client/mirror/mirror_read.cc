@@ -8,10 +8,10 @@
 #include "base/prefix_end.h"
 #include "base/strings.h"
 #include "client/common/claim.h"
-#include "client/mirror/core/claims.h"
+#include "client/mirror/core/freshness_proofs.h"
 #include "client/mirror/mirror_impl.h"
-#include "client/mirror/operators_layer.h"
-#include "client/mirror/rollout_part.h"
+#include "client/mirror/override_layer.h"
+#include "client/mirror/rollout_participant.h"
 #include "client/mirror/trial_use.h"
 
 namespace holdfast::internal {

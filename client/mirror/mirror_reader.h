@@ -18,9 +18,9 @@
 #include "base/clock.h"
 #include "client/common/process.h"
 #include "client/disk/scheduler.h"
-#include "client/mirror/hold.h"
 #include "client/mirror/mirror_tap.h"
-#include "client/mirror/refused_set.h"
+#include "client/mirror/rejected_records.h"
+#include "client/mirror/rejection_cause.h"
 #include "client/versions/version_store.h"
 #include "holdfast/mirror.h"
 #include "holdfast/observer.h"
@@ -83,7 +83,7 @@ class MirrorReader {
   Freshness fresh() const;
   // Returns the age of the store's records, even while the defaults are served.
   Freshness RecordsFreshness() const { return FreshnessOf(Info()); }
-  bool has_data() const;  // True with data of any age, or with defaults.
+  bool has_data() const;                        // True with data of any age, or with defaults.
   std::optional<absl::Status> expired() const;  // Why reads currently fail, if they do.
   Link link() const { return link_.load(std::memory_order_relaxed); }
   bool forgotten() const { return forgotten_; }

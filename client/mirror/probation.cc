@@ -3,7 +3,7 @@
 #include <string>
 #include <utility>
 
-#include "client/mirror/rollout_part.h"
+#include "client/mirror/rollout_participant.h"
 #include "client/versions/version_store.h"
 
 namespace holdfast::internal {

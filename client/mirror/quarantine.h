@@ -20,7 +20,7 @@
 
 #include "absl/time/time.h"
 #include "client/disk/last_good.h"
-#include "client/mirror/hold.h"
+#include "client/mirror/rejection_cause.h"
 #include "client/mirror/version.h"
 
 namespace holdfast::internal {

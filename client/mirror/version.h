@@ -6,7 +6,7 @@
 #include <cstdint>
 #include <memory>
 
-#include "client/mirror/operators_layer.h"
+#include "client/mirror/override_layer.h"
 #include "holdfast/client.pb.h"
 #include "holdfast/snapshot.h"
 #include "protocol/store_id.h"
@@ -26,7 +26,7 @@ struct Version {
   // has changed in between.
   uint64_t revision = 0;  // 0 if there is no data from the store.
   protocol::StoreId store = {};
-  uint64_t epoch = 0;  // The epoch of `revision` as a member last reported it, or 0 if unknown.
+  uint64_t epoch = 0;      // The epoch of `revision` as a member last reported it, or 0 if unknown.
   uint64_t forks = 0;      // How often this mirror had found the store rolled back.
   bool from_disk = false;  // True if all data comes from the disk cache.
   // The operator's override that the records include, or null.

@@ -7,7 +7,7 @@
 #include "base/strings.h"
 #include "server/apply/apply_session.h"
 #include "server/apply/feature_table.h"
-#include "server/apply/marks.h"
+#include "server/apply/marker_keys.h"
 #include "server/apply/staging_keys.h"
 #include "server/rights/auth_change.h"
 #include "server/rights/auth_records.h"

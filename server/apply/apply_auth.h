@@ -9,7 +9,7 @@
 #include "absl/status/statusor.h"
 #include "holdfast/command.pb.h"
 #include "server/apply/apply_command.h"
-#include "server/rights/rights.h"
+#include "server/rights/caller_permissions.h"
 
 namespace holdfast::server {
 

@@ -18,7 +18,7 @@
 #include "server/apply/kv_codec.h"
 #include "server/apply/kv_validate.h"
 #include "server/apply/lease_record.h"
-#include "server/apply/revision_notes.h"
+#include "server/apply/revision_metadata.h"
 #include "server/apply/txn_execution.h"
 #include "wire/etcd/etcd_errors.h"
 

@@ -7,7 +7,7 @@
 #include "holdfast/command.pb.h"
 #include "holdfast/rollouts.pb.h"
 #include "server/apply/apply_result.h"
-#include "server/rights/rights.h"
+#include "server/rights/caller_permissions.h"
 #include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {

@@ -10,7 +10,7 @@
 #include "absl/status/statusor.h"
 #include "holdfast/command.pb.h"
 #include "server/apply/apply_command.h"
-#include "server/rights/rights.h"
+#include "server/rights/caller_permissions.h"
 #include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {

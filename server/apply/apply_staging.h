@@ -9,7 +9,7 @@
 #include "absl/status/statusor.h"
 #include "holdfast/command.pb.h"
 #include "server/apply/staging_records.h"
-#include "server/rights/rights.h"
+#include "server/rights/caller_permissions.h"
 
 namespace holdfast::server {
 
@@ -18,7 +18,7 @@ struct StagingVerdict {
   const v1::Rule* proposal_under = nullptr;
   bool changes_rules = false;
   bool changes_records = false;  // Whether it changes a rule or a rollout.
-  std::string note = {};  // Encoded revision metadata (a Note) to add to the command's own.
+  std::string note = {};         // Encoded revision metadata (a Note) to add to the command's own.
 };
 
 // Decides how to handle a put, a delete or a transaction. An error means that the write is

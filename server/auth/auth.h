@@ -10,12 +10,12 @@
 #include <vector>
 
 #include "base/timer.h"
-#include "server/auth/auth_desk.h"
+#include "server/auth/auth_handler.h"
+#include "server/auth/auth_interceptor.h"
+#include "server/auth/auth_maintenance.h"
 #include "server/auth/deny_file.h"
-#include "server/auth/door.h"
 #include "server/auth/logins.h"
 #include "server/auth/root_recovery.h"
-#include "server/auth/upkeep.h"
 #include "server/rpc/component.h"
 
 namespace holdfast::server {

@@ -11,8 +11,8 @@
 #include "server/auth/audit_log.h"
 #include "server/features/features.h"
 #include "server/request/admission.h"
-#include "server/request/answer.h"
 #include "server/request/request_pipeline.h"
+#include "server/request/response_helpers.h"
 #include "wire/etcd/call_terms.h"
 
 namespace holdfast::server {

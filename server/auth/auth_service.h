@@ -5,7 +5,7 @@
 
 #include <memory>
 
-#include "server/auth/auth_desk.h"
+#include "server/auth/auth_handler.h"
 #include "server/auth/logins.h"
 #include "wire/grpc/service.h"
 

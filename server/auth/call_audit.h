@@ -5,8 +5,8 @@
 #include <memory>
 
 #include "server/auth/auth_host.h"
-#include "server/auth/rpc_rights.h"
-#include "wire/grpc/witness.h"
+#include "server/auth/rpc_permissions.h"
+#include "wire/grpc/audit_hook.h"
 #include "wire/tls/tls_context.h"
 
 namespace holdfast::server {

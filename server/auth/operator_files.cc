@@ -10,7 +10,7 @@
 #include "base/secret_text.h"
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "server/auth/auth_desk.h"
+#include "server/auth/auth_handler.h"
 
 namespace holdfast::server {
 namespace {

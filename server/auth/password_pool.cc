@@ -18,7 +18,7 @@
 #include "base/steady.h"
 #include "base/strings.h"
 #include "server/auth/fingerprints.h"
-#include "server/auth/guessing.h"
+#include "server/auth/login_throttle.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {
@@ -117,7 +117,7 @@ class PasswordPool::Impl {
   std::list<Line> turns_;  // In round-robin order. The front is served next.
   absl::flat_hash_map<std::string, std::list<Line>::iterator> lines_;
   absl::flat_hash_map<Fingerprint, Jobs::iterator> joinable_;
-  size_t queued_ = 0;  // The number of jobs in all queues.
+  size_t queued_ = 0;   // The number of jobs in all queues.
   size_t callers_ = 0;  // The number of waiters of jobs that are not closed.
   std::multimap<absl::Duration, Held> held_;
   RecentByFingerprint<absl::Duration> passed_until_{kPassedMax};

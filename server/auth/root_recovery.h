@@ -9,7 +9,7 @@
 #include <string>
 
 #include "protocol/recovery_request.h"
-#include "server/auth/errands.h"
+#include "server/auth/blocking_calls.h"
 
 namespace holdfast::server {
 

@@ -10,12 +10,12 @@
 
 #include "base/user_text.h"
 #include "protocol/large_values.h"
-#include "server/apply/mark_writes.h"
-#include "server/apply/marks.h"
+#include "server/apply/marker_keys.h"
+#include "server/apply/marker_writes.h"
 #include "server/changes/changed_keys.h"
 #include "server/changes/differences.h"
-#include "server/changes/moments.h"
-#include "server/request/note.h"
+#include "server/changes/revision_lookup.h"
+#include "server/request/write_metadata.h"
 
 namespace holdfast::server {
 namespace {
@@ -122,7 +122,7 @@ class RestorePlanner {
   size_t part_bytes_ = 0;
   bool last_went_alone_ = false;
   bool first_went_alone_ = false;
-  std::string next_key_;  // The first key of the second batch.
+  std::string next_key_;               // The first key of the second batch.
   std::optional<std::string> common_;  // The common prefix of all keys that differ.
 };
 

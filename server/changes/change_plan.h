@@ -13,7 +13,7 @@
 #include "etcd/rpc.pb.h"
 #include "holdfast/changes.pb.h"
 #include "server/changes/search.h"
-#include "server/rights/rights.h"
+#include "server/rights/caller_permissions.h"
 
 namespace holdfast::server {
 
@@ -27,7 +27,7 @@ inline constexpr int kConflictsShownMax = 10;
 struct PlanTerms {
   const Rights* rights = nullptr;
   uint64_t incarnation = 0;
-  absl::Time now = {};  // This member's wall clock.
+  absl::Time now = {};           // This member's wall clock.
   absl::Time cluster_time = {};  // The time by which keys expire.
 };
 

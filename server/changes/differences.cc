@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <string>
 
-#include "server/changes/moments.h"
+#include "server/changes/revision_lookup.h"
 
 namespace holdfast::server {
 

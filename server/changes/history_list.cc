@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "server/apply/staging_keys.h"
-#include "server/changes/moments.h"
+#include "server/changes/revision_lookup.h"
 
 namespace holdfast::server {
 namespace {

@@ -13,7 +13,7 @@
 
 #include "absl/status/status.h"
 #include "base/prefix_end.h"
-#include "server/apply/marks.h"
+#include "server/apply/marker_keys.h"
 #include "server/apply/staging_keys.h"
 #include "storage/mvcc/mvcc_store.h"
 

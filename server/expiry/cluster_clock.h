@@ -15,7 +15,7 @@
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/expiry/clock_votes.h"
-#include "server/request/answer.h"
+#include "server/request/response_helpers.h"
 
 namespace holdfast::server {
 

@@ -9,7 +9,7 @@
 #include "protocol/key_attributes.h"
 #include "server/features/features.h"
 #include "server/metrics/metrics.h"
-#include "server/request/note.h"
+#include "server/request/write_metadata.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {

@@ -16,7 +16,7 @@
 #include "server/expiry/cluster_clock.h"
 #include "server/request/admission.h"
 #include "server/request/attribute_gate.h"
-#include "server/request/errand.h"
+#include "server/request/background_task.h"
 #include "server/request/request_pipeline.h"
 #include "server/rpc/component.h"
 #include "server/rpc/member_context.h"

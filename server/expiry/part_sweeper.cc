@@ -9,9 +9,9 @@
 #include "base/prefix_end.h"
 #include "base/strings.h"
 #include "replication/raft_node.h"
-#include "server/apply/mark_writes.h"
+#include "server/apply/marker_writes.h"
 #include "server/request/admission.h"
-#include "server/request/note.h"
+#include "server/request/write_metadata.h"
 
 namespace holdfast::server {
 namespace {

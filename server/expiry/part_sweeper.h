@@ -19,7 +19,7 @@
 #include "base/timer.h"
 #include "protocol/large_values.h"
 #include "server/apply/state_machine.h"
-#include "server/request/errand.h"
+#include "server/request/background_task.h"
 #include "server/rpc/component.h"
 #include "server/rpc/member_context.h"
 

@@ -22,7 +22,7 @@
 #include "absl/status/status.h"
 #include "absl/time/time.h"
 #include "server/apply/feature_table.h"
-#include "server/request/errand.h"
+#include "server/request/background_task.h"
 #include "server/request/scan_pool.h"
 #include "server/rpc/component.h"
 #include "server/rpc/member_context.h"

@@ -5,7 +5,7 @@
 #include "absl/status/status.h"
 #include "absl/time/time.h"
 #include "base/timer.h"
-#include "server/request/errand.h"
+#include "server/request/background_task.h"
 #include "server/rpc/member_context.h"
 
 namespace holdfast::server {

@@ -24,7 +24,7 @@
 #include "holdfast/exchange.pb.h"
 #include "server/kv/exchange_codec.h"
 #include "server/kv/exchange_service.h"
-#include "server/request/note.h"
+#include "server/request/write_metadata.h"
 #include "wire/grpc/call_context.h"
 
 namespace holdfast::server {

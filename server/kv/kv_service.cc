@@ -16,8 +16,8 @@
 #include "server/kv/bounded_read.h"
 #include "server/kv/range_stream.h"
 #include "server/kv/session_stamp.h"
-#include "server/request/answer.h"
-#include "server/request/note.h"
+#include "server/request/response_helpers.h"
+#include "server/request/write_metadata.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/service.h"
 

@@ -21,7 +21,7 @@
 //   holdfast-min-revision  all reads: not below this revision, or FAILED_PRECONDITION at once
 //   hasleader: true        all calls: "etcdserver: no leader" if this member knows none (etcd's)
 //
-// Writes obey holdfast-why (server/request/note.h).
+// Writes obey holdfast-why (server/request/write_metadata.h).
 //
 // Sessions (docs/internals/write-sessions.md): Put, DeleteRange and a Txn that writes obey request
 // metadata

@@ -15,8 +15,8 @@
 #include "base/timer.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
-#include "server/request/answer.h"
 #include "server/request/request_pipeline.h"
+#include "server/request/response_helpers.h"
 
 namespace holdfast::server {
 

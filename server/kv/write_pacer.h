@@ -15,7 +15,7 @@
 #include "absl/time/time.h"
 #include "etcd/rpc.pb.h"
 #include "server/apply/state_machine.h"
-#include "server/request/errand.h"
+#include "server/request/background_task.h"
 #include "server/request/scan_pool.h"
 #include "server/rpc/member_context.h"
 

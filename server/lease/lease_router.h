@@ -20,7 +20,7 @@
 #include "absl/time/time.h"
 #include "replication/raft_node.h"
 #include "server/lease/lessor.h"
-#include "server/request/answer.h"
+#include "server/request/response_helpers.h"
 
 namespace holdfast::server {
 

@@ -16,7 +16,7 @@
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/lease/lease_router.h"
-#include "server/request/answer.h"
+#include "server/request/response_helpers.h"
 #include "wire/grpc/reactor.h"
 
 namespace holdfast::server {

@@ -12,8 +12,8 @@
 #include "server/lease/lessor.h"
 #include "server/lease/peer_lease_service.h"
 #include "server/request/admission.h"
-#include "server/request/answer.h"
 #include "server/request/request_pipeline.h"
+#include "server/request/response_helpers.h"
 #include "server/rpc/component.h"
 
 namespace holdfast::server {

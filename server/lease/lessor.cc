@@ -9,7 +9,7 @@
 #include "base/steady.h"
 #include "base/strings.h"
 #include "server/apply/lease_record.h"
-#include "server/request/note.h"
+#include "server/request/write_metadata.h"
 #include "wire/etcd/etcd_errors.h"
 
 namespace holdfast::server {

@@ -6,8 +6,8 @@
 #pragma once
 
 #include "server/lease/lessor.h"
-#include "server/request/answer.h"
-#include "wire/link/link_call.h"
+#include "server/request/response_helpers.h"
+#include "wire/link/peer_call.h"
 
 namespace holdfast::server {
 

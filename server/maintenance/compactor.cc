@@ -9,7 +9,7 @@
 #include "base/log_limit.h"
 #include "base/strings.h"
 #include "base/timer.h"
-#include "server/apply/marks.h"
+#include "server/apply/marker_keys.h"
 #include "server/maintenance/history_limits.h"
 #include "wire/etcd/etcd_errors.h"
 

@@ -26,8 +26,8 @@
 #include "server/apply/state_machine.h"
 #include "server/config/compaction_policy.h"
 #include "server/maintenance/space_guard.h"
-#include "server/request/answer.h"
 #include "server/request/request_pipeline.h"
+#include "server/request/response_helpers.h"
 
 namespace holdfast::server {
 

@@ -12,7 +12,7 @@
 #include "base/strings.h"
 #include "base/timer.h"
 #include "server/peers/peers.h"
-#include "server/request/errand.h"
+#include "server/request/background_task.h"
 #include "storage/damage.h"
 
 namespace holdfast::server {

@@ -23,8 +23,8 @@
 #include "server/apply/state_machine.h"
 #include "server/maintenance/divergence.h"
 #include "server/request/admission.h"
-#include "server/request/answer.h"
 #include "server/request/request_pipeline.h"
+#include "server/request/response_helpers.h"
 
 namespace holdfast::server {
 

@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "absl/time/time.h"
-#include "server/apply/marks.h"
+#include "server/apply/marker_keys.h"
 #include "server/maintenance/space_guard.h"
 
 namespace holdfast::server {

@@ -14,8 +14,8 @@
 #include "server/maintenance/maintenance_service.h"
 #include "server/maintenance/space_guard.h"
 #include "server/request/admission.h"
-#include "server/request/answer.h"
 #include "server/request/request_pipeline.h"
+#include "server/request/response_helpers.h"
 #include "server/rpc/component.h"
 
 namespace holdfast::server {

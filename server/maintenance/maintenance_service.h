@@ -13,8 +13,8 @@
 #include "server/apply/state_machine.h"
 #include "server/maintenance/snapshot_stream.h"
 #include "server/request/admission.h"
-#include "server/request/answer.h"
 #include "server/request/request_pipeline.h"
+#include "server/request/response_helpers.h"
 #include "server/request/scan_pool.h"
 #include "wire/grpc/service.h"
 

@@ -7,7 +7,7 @@
 #include "server/apply/state_machine.h"
 #include "server/members/member_changer.h"
 #include "server/request/admission.h"
-#include "server/request/answer.h"
+#include "server/request/response_helpers.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/grpc/call_context.h"
 #include "wire/grpc/grpc_status.h"

@@ -21,8 +21,8 @@
 #include "absl/time/time.h"
 #include "replication/member_change.h"
 #include "replication/raft_node.h"
-#include "server/request/answer.h"
-#include "server/request/errand.h"
+#include "server/request/background_task.h"
+#include "server/request/response_helpers.h"
 #include "server/request/scan_pool.h"
 
 namespace holdfast::server {

@@ -17,8 +17,8 @@
 #include "server/members/publisher.h"
 #include "server/members/revision_service.h"
 #include "server/request/admission.h"
-#include "server/request/answer.h"
 #include "server/request/request_pipeline.h"
+#include "server/request/response_helpers.h"
 #include "server/rpc/component.h"
 
 namespace holdfast::server {
@@ -33,7 +33,7 @@ class Members : public Component {
     uint64_t disk_id = 0;
     std::vector<Url> listen_client_urls;  // As configured, so port 0 lets the system choose.
     std::vector<Url> advertise_client_urls;
-    bool peer_tls = false;  // Whether this member can connect to https:// peer URLs.
+    bool peer_tls = false;     // Whether this member can connect to https:// peer URLs.
     bool use_segments = true;  // If false, the cluster keeps store format 2 (Store V2).
     // Returns the id of the store (one incarnation of the cluster) that this member belongs to.
     std::function<protocol::StoreId()> store;

@@ -13,7 +13,7 @@
 #include "base/strings.h"
 #include "server/apply/feature_table.h"
 #include "server/peers/peers.h"
-#include "server/request/errand.h"
+#include "server/request/background_task.h"
 
 namespace holdfast::server {
 

@@ -14,8 +14,8 @@
 #include "server/apply/state_machine.h"
 #include "server/config/data_dir.h"
 #include "server/members/member_changer.h"
-#include "server/request/answer.h"
-#include "wire/link/link_call.h"
+#include "server/request/response_helpers.h"
+#include "wire/link/peer_call.h"
 
 namespace holdfast::server {
 

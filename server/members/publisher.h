@@ -10,9 +10,9 @@
 #include "absl/time/time.h"
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
-#include "server/request/answer.h"
-#include "server/request/errand.h"
+#include "server/request/background_task.h"
 #include "server/request/request_pipeline.h"
+#include "server/request/response_helpers.h"
 
 namespace holdfast::server {
 

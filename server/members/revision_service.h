@@ -11,8 +11,8 @@
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/request/admission.h"
-#include "server/request/answer.h"
 #include "server/request/request_pipeline.h"
+#include "server/request/response_helpers.h"
 #include "wire/grpc/service.h"
 
 namespace holdfast::server {

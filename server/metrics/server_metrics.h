@@ -11,7 +11,7 @@
 #include "server/metrics/measured_storage.h"
 #include "server/metrics/metrics.h"
 #include "server/metrics/rpc_metrics.h"
-#include "server/request/answer.h"
+#include "server/request/response_helpers.h"
 #include "storage/log_store.h"
 #include "wire/client_acceptor.h"
 

@@ -14,7 +14,7 @@
 #include "absl/status/status.h"
 #include "absl/time/time.h"
 #include "holdfast/client.pb.h"
-#include "server/apply/marks.h"
+#include "server/apply/marker_keys.h"
 #include "server/apply/state_machine.h"
 #include "server/request/admission.h"
 #include "server/rpc/member_context.h"

@@ -22,7 +22,7 @@
 #include "absl/time/time.h"
 #include "base/clock.h"
 #include "holdfast/client.pb.h"
-#include "server/apply/revocations.h"
+#include "server/apply/credential_prefixes.h"
 
 namespace holdfast::server {
 

@@ -25,7 +25,7 @@
 #include "server/mirror/mirror_service.h"
 #include "server/mirror/prefix_summaries.h"
 #include "server/request/admission.h"
-#include "server/request/answer.h"
+#include "server/request/response_helpers.h"
 #include "server/request/scan_pool.h"
 #include "wire/grpc/call_context.h"
 

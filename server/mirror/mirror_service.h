@@ -34,7 +34,7 @@
 #include "server/mirror/load_admission.h"
 #include "server/mirror/prefix_summaries.h"
 #include "server/request/admission.h"
-#include "server/request/answer.h"
+#include "server/request/response_helpers.h"
 #include "server/rpc/component.h"
 #include "wire/grpc/service.h"
 

@@ -23,7 +23,7 @@
 #include "holdfast/raft.pb.h"
 #include "server/peers/peer_snapshot_partials.h"
 #include "server/peers/peer_transport.h"
-#include "wire/link/link_call.h"
+#include "wire/link/peer_call.h"
 
 namespace holdfast::server {
 

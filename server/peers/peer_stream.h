@@ -23,7 +23,7 @@
 #include "replication/messages.h"
 #include "server/peers/peer_codec.h"
 #include "server/peers/peer_transport.h"
-#include "wire/link/link_call.h"
+#include "wire/link/peer_call.h"
 #include "wire/steady_time.h"
 
 namespace holdfast::server {

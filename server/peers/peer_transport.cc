@@ -35,12 +35,12 @@
 #include "base/timer.h"
 #include "server/peers/address_file.h"
 #include "server/peers/known_peers.h"
-#include "server/peers/meeting.h"
 #include "server/peers/peer_calls.h"
 #include "server/peers/peer_disks.h"
 #include "server/peers/peer_snapshot_receiver.h"
 #include "server/peers/peer_snapshot_sender.h"
 #include "server/peers/peer_stream.h"
+#include "server/peers/peer_validation.h"
 #include "server/peers/routes.h"
 
 namespace holdfast::server {

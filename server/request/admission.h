@@ -18,12 +18,12 @@
 
 #include "absl/status/status.h"
 #include "replication/raft_node.h"
-#include "server/apply/revocations.h"
+#include "server/apply/credential_prefixes.h"
 #include "server/apply/state_machine.h"
 #include "server/request/alarm_watch.h"
 #include "server/request/attribute_gate.h"
 #include "server/request/request_pipeline.h"
-#include "server/rights/rights.h"
+#include "server/rights/caller_permissions.h"
 #include "wire/grpc/call_context.h"
 
 namespace holdfast::server {

@@ -18,8 +18,8 @@
 #include "holdfast/rollouts.pb.h"
 #include "replication/raft_node.h"
 #include "server/peers/peers.h"
-#include "server/request/answer.h"
-#include "server/request/errand.h"
+#include "server/request/background_task.h"
+#include "server/request/response_helpers.h"
 #include "server/request/scan_pool.h"
 #include "server/rollouts/check_ins.h"
 

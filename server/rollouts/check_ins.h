@@ -19,8 +19,8 @@
 #include "absl/status/status.h"
 #include "absl/time/time.h"
 #include "holdfast/rollouts.pb.h"
-#include "server/apply/revocations.h"
-#include "server/rollouts/board.h"
+#include "server/apply/credential_prefixes.h"
+#include "server/rollouts/rollout_cache.h"
 
 namespace holdfast::server {
 

@@ -4,9 +4,9 @@
 #include <set>
 #include <utility>
 
-#include "server/rollouts/roll_call.h"
+#include "server/rollouts/fleet_status.h"
 #include "server/rollouts/timing.h"
-#include "server/rollouts/trial_verdict.h"
+#include "server/rollouts/trial_decision.h"
 
 namespace holdfast::server {
 namespace {

@@ -12,7 +12,7 @@
 
 #include "absl/time/time.h"
 #include "holdfast/rollouts.pb.h"
-#include "server/apply/revocations.h"
+#include "server/apply/credential_prefixes.h"
 #include "server/rollouts/failed_changes.h"
 
 namespace holdfast::server {
@@ -61,7 +61,7 @@ struct RolloutDecision {
   };
   Action action = Action::kWait;
   v1::Rollout next = {};
-  std::string why = {};  // The reason for kHalt or kRevert, or a caveat for kCommit.
+  std::string why = {};        // The reason for kHalt or kRevert, or a caveat for kCommit.
   Blame blame = Blame::kNone;  // For kHalt: whether the change itself is at fault.
   v1::RolloutProgress progress = {};
 };

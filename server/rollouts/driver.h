@@ -13,11 +13,11 @@
 #include "base/timer.h"
 #include "replication/raft_node.h"
 #include "server/request/admission.h"
-#include "server/rollouts/board.h"
 #include "server/rollouts/census_rounds.h"
 #include "server/rollouts/check_ins.h"
 #include "server/rollouts/controller.h"
-#include "server/rollouts/rollout_log.h"
+#include "server/rollouts/rollout_cache.h"
+#include "server/rollouts/rollout_writer.h"
 
 namespace holdfast::server {
 

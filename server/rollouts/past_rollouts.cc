@@ -6,7 +6,7 @@
 #include <string>
 #include <utility>
 
-#include "server/apply/revision_notes.h"
+#include "server/apply/revision_metadata.h"
 
 namespace holdfast::server {
 namespace {

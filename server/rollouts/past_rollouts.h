@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
-#include "server/rollouts/board.h"
+#include "server/rollouts/rollout_cache.h"
 #include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {

@@ -10,10 +10,10 @@
 #include "base/user_text.h"
 #include "protocol/large_values.h"
 #include "protocol/record_digest.h"
-#include "server/apply/mark_writes.h"
-#include "server/apply/marks.h"
-#include "server/apply/revision_notes.h"
-#include "server/request/note.h"
+#include "server/apply/marker_keys.h"
+#include "server/apply/marker_writes.h"
+#include "server/apply/revision_metadata.h"
+#include "server/request/write_metadata.h"
 
 namespace holdfast::server {
 namespace {

@@ -14,9 +14,9 @@
 #include "absl/status/statusor.h"
 #include "etcd/rpc.pb.h"
 #include "holdfast/command.pb.h"
-#include "server/apply/revocations.h"
-#include "server/rollouts/board.h"
+#include "server/apply/credential_prefixes.h"
 #include "server/rollouts/failed_changes.h"
+#include "server/rollouts/rollout_cache.h"
 #include "storage/mvcc/mvcc_store.h"
 
 namespace holdfast::server {

@@ -13,7 +13,7 @@
 #include "holdfast/auth.pb.h"
 #include "server/apply/apply_staging.h"
 #include "server/features/features.h"
-#include "server/request/note.h"
+#include "server/request/write_metadata.h"
 #include "server/rollouts/past_rollouts.h"
 #include "server/rollouts/timing.h"
 #include "wire/etcd/call_terms.h"

@@ -14,7 +14,7 @@
 
 #include "absl/status/status.h"
 #include "holdfast/rollouts.pb.h"
-#include "server/request/answer.h"
+#include "server/request/response_helpers.h"
 #include "server/request/scan_pool.h"
 #include "server/rollouts/driver.h"
 #include "wire/grpc/service.h"

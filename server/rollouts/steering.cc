@@ -9,7 +9,7 @@
 #include "base/strings.h"
 #include "base/user_text.h"
 #include "server/apply/apply_staging.h"
-#include "server/request/note.h"
+#include "server/request/write_metadata.h"
 #include "server/rollouts/past_rollouts.h"
 #include "server/rollouts/rollouts_service.h"
 

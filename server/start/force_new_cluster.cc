@@ -17,7 +17,7 @@
 #include "replication/recovery.h"
 #include "server/config/data_dir.h"
 #include "server/members/own_store.h"
-#include "server/members/succession.h"
+#include "server/members/store_replacement.h"
 #include "server/start/join.h"
 #include "wire/link/messenger.h"
 

@@ -4,8 +4,8 @@
 // and the commands that give the store its new id. So a crash leaves the old cluster or the new
 // one, and nothing between. The cluster id and the member's own id stay; the others' ids are
 // removed for good, and members of the old incarnation stand down when they come back
-// (server/members/succession.h). The new store is also newer than the one in DIR/replaced, so this
-// is the way to go back to a replaced store on purpose.
+// (server/members/store_replacement.h). The new store is also newer than the one in DIR/replaced,
+// so this is the way to go back to a replaced store on purpose.
 //
 // DIR/forced-new-cluster says that it was done: the flag may stay on by mistake, it is carried out
 // once. A start without the flag removes the file, so that it can be used again another day.

@@ -11,7 +11,7 @@
 #include "base/log.h"
 #include "base/strings.h"
 #include "server/apply/feature_table.h"
-#include "server/members/succession.h"
+#include "server/members/store_replacement.h"
 #include "server/peers/peer_calls.h"
 #include "storage/damage.h"
 

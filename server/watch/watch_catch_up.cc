@@ -3,7 +3,7 @@
 
 #include "base/check.h"
 #include "base/strings.h"
-#include "server/apply/revision_notes.h"
+#include "server/apply/revision_metadata.h"
 #include "server/watch/watch_hub_impl.h"
 #include "wire/etcd/etcd_errors.h"
 

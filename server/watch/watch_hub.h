@@ -43,7 +43,7 @@
 #include "replication/raft_node.h"
 #include "server/apply/apply_listener.h"
 #include "server/apply/state_machine.h"
-#include "server/request/answer.h"
+#include "server/request/response_helpers.h"
 #include "server/watch/watch_codec.h"
 
 namespace holdfast::server {

@@ -8,7 +8,7 @@
 #include "replication/raft_node.h"
 #include "server/apply/state_machine.h"
 #include "server/request/admission.h"
-#include "server/request/answer.h"
+#include "server/request/response_helpers.h"
 #include "server/rpc/component.h"
 #include "server/watch/watch_hub.h"
 #include "server/watch/watch_service.h"

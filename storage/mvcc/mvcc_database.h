@@ -20,9 +20,9 @@
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
 #include "storage/history/history_files.h"
-#include "storage/mvcc/mvcc_layer.h"
 #include "storage/mvcc/mvcc_record_cache.h"
 #include "storage/mvcc/mvcc_store.h"
+#include "storage/mvcc/mvcc_write_buffer.h"
 #include "storage/mvcc/page_counts.h"
 
 namespace holdfast::storage::mvcc {

@@ -20,9 +20,9 @@
 #include "base/runtime.h"
 #include "storage/history/history_codec.h"
 #include "storage/mvcc/mvcc_database.h"
-#include "storage/mvcc/mvcc_layer.h"
-#include "storage/mvcc/mvcc_sight.h"
+#include "storage/mvcc/mvcc_merged_view.h"
 #include "storage/mvcc/mvcc_store.h"
+#include "storage/mvcc/mvcc_write_buffer.h"
 
 namespace holdfast::storage::mvcc {
 
@@ -98,7 +98,7 @@ class Folds {
   Database& database_;
   const size_t layer_bytes_;
   absl::Mutex fold_mu_ ABSL_ACQUIRED_BEFORE(mu_);  // Allows one fold at a time.
-  mutable absl::Mutex mu_;  // Never held during a write to RocksDB.
+  mutable absl::Mutex mu_;                         // Never held during a write to RocksDB.
   absl::CondVar changed_;  // Signaled when sealed_, stopping_ or failed_ changes.
   Progress progress_ ABSL_GUARDED_BY(mu_);
   // These hold every commit after progress_.folded.

@@ -26,7 +26,7 @@
 #include "storage/history/history_reader.h"
 #include "storage/key_span.h"
 #include "storage/mvcc/mvcc_codec.h"
-#include "storage/mvcc/mvcc_sight.h"
+#include "storage/mvcc/mvcc_merged_view.h"
 
 namespace holdfast::storage::mvcc {
 

@@ -25,7 +25,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/container/flat_hash_set.h"
 #include "absl/synchronization/mutex.h"
-#include "storage/mvcc/mvcc_layer.h"
+#include "storage/mvcc/mvcc_write_buffer.h"
 
 namespace holdfast::storage::mvcc {
 

@@ -92,7 +92,7 @@ struct EventView {
   KeyValueView kv = {};
   // What the key held before; nullopt: nothing, or it was deleted.
   std::optional<KeyValueView> previous = std::nullopt;
-  bool is_decision = false;  // The store never sets it: see server/apply/revision_notes.h.
+  bool is_decision = false;  // The store never sets it: see server/apply/revision_metadata.h.
 };
 
 // What the state machine has said of a revision (Writer::NoteRevisions).

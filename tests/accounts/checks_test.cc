@@ -1,5 +1,5 @@
 // Tests Accounts::Open and the checks of passwords and API keys while the store is reachable.
-#include "client/accounts/book.h"
+#include "client/accounts/account_snapshot.h"
 #include "client/accounts/digests.h"
 #include "tests/accounts/service.h"
 

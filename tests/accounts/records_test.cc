@@ -4,7 +4,7 @@
 
 #include "base/password.h"
 #include "client/accounts/parse_memo.h"
-#include "client/accounts/remembered.h"
+#include "client/accounts/verification_cache.h"
 #include "tests/accounts/service.h"
 
 namespace holdfast::accounts {

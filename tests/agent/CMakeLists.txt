@@ -1,5 +1,5 @@
 holdfast_test(agent_test unit
-  DETERMINISTIC catch_up_test.cc config_test.cc mirror_feed_test.cc names_test.cc rights_table_test.cc
+  DETERMINISTIC catch_up_test.cc config_test.cc mirror_feed_test.cc names_test.cc permission_cache_test.cc
     watch_hub_test.cc
   LIBS holdfast_agent)
 

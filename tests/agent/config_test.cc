@@ -6,7 +6,7 @@
 #include <gtest/gtest.h>
 
 #include "agent/config/check_program.h"
-#include "agent/start/estate.h"
+#include "agent/start/handoff_state.h"
 #include "client/versions/version_store.h"
 
 namespace holdfast::agent {

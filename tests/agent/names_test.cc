@@ -5,8 +5,8 @@
 #include <gtest/gtest.h>
 
 #include "agent/copy/local_read.h"
-#include "agent/serve/pass_on.h"
-#include "agent/store/readers.h"
+#include "agent/serve/forward.h"
+#include "agent/store/token_authorizer.h"
 #include "base/runtime.h"
 
 namespace holdfast::agent {

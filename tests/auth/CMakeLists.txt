@@ -1,8 +1,8 @@
 holdfast_test(auth_rights_test unit PROGRAM auth_tests
-  DETERMINISTIC rights_test.cc tokens_test.cc LIBS holdfast_server)
+  DETERMINISTIC permissions_test.cc tokens_test.cc LIBS holdfast_server)
 holdfast_test(auth_member_test server PROGRAM auth_tests
   DETERMINISTIC audit_log_test.cc
-  REAL_TIME auth_member.cc etcd_auth_test.cc race_test.cc upkeep_test.cc
+  REAL_TIME auth_member.cc etcd_auth_test.cc race_test.cc auth_maintenance_test.cc
   LIBS holdfast_server)
 
 # Debian's Python: they need its grpcio.

@@ -10,7 +10,7 @@
 
 #include "absl/strings/str_split.h"
 #include "bench/cluster/certificates.h"
-#include "bench/cluster/dial.h"
+#include "bench/cluster/connect.h"
 #include "bench/cluster/endpoint.h"
 #include "bench/harness/metrics_page.h"
 #include "bench/harness/session.h"

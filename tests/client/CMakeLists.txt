@@ -31,9 +31,9 @@ holdfast_test(client_testing_test client
 
 # Mirrors: the engine in virtual time, and the whole client on a store in this process.
 holdfast_test(mirror_test client PROGRAM mirror_tests
-  DETERMINISTIC endpoint_turns_test.cc mirror_age_test.cc mirror_model_test.cc
-    mirror_override_test.cc mirror_probation_test.cc mirror_set_test.cc repairs_test.cc
-    accept_test.cc excuses_test.cc fail_closed_test.cc mirror_trial_test.cc quarantine_test.cc
+  DETERMINISTIC reconnect_schedule_test.cc mirror_age_test.cc mirror_model_test.cc
+    mirror_override_test.cc mirror_probation_test.cc mirror_set_test.cc guard_revert_test.cc
+    accept_test.cc approval_tracker_test.cc fail_closed_test.cc mirror_trial_test.cc quarantine_test.cc
     mirror_core_test.cc
   REAL_TIME mirror_client_test.cc
   LIBS holdfast_testing holdfast_client holdfast_base holdfast_api holdfast_warnings)

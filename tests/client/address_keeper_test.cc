@@ -14,7 +14,7 @@
 #include <gtest/gtest.h>
 
 #include "client/config/tls_files.h"
-#include "client/reach/detour.h"
+#include "client/reach/fallback_address.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "tests/client/fake_server.h"
 #include "tests/client/tls_fixture.h"

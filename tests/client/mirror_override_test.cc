@@ -5,7 +5,7 @@
 #include <fstream>
 #include <mutex>
 
-#include "client/mirror/operators_layer.h"
+#include "client/mirror/override_layer.h"
 #include "tests/client/mirror_set_fixture.h"
 
 namespace holdfast::test {

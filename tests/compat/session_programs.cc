@@ -12,7 +12,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "absl/time/clock.h"
-#include "bench/cluster/dial.h"
+#include "bench/cluster/connect.h"
 #include "session.h"
 
 namespace holdfast::compat {

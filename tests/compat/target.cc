@@ -4,7 +4,7 @@
 #include <chrono>
 
 #include "absl/time/clock.h"
-#include "bench/cluster/dial.h"
+#include "bench/cluster/connect.h"
 #include "etcd/rpc.grpc.pb.h"
 #include "session.h"
 

@@ -65,7 +65,7 @@ class Labels(unittest.TestCase):
         self.assertIn("eventually_test.cc: Eventually",
                       uses_of_real_time(SOURCE / "tests/base/eventually_test.cc"))
         self.assertIn("auth_member.cc: TestServer>",
-                      uses_of_real_time(SOURCE / "tests/auth/upkeep_test.cc"))
+                      uses_of_real_time(SOURCE / "tests/auth/auth_maintenance_test.cc"))
 
 
 if __name__ == "__main__":

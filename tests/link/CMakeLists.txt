@@ -1,4 +1,4 @@
-add_library(holdfast_stepped_link STATIC stepped_link.cc)
+add_library(holdfast_stepped_link STATIC stepped_peer_connection.cc)
 holdfast_as_test(holdfast_stepped_link holdfast_wire_link)
 
 holdfast_test(link_test server

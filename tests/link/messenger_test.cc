@@ -11,7 +11,7 @@
 #include <thread>
 
 #include "tests/eventually.h"
-#include "tests/link/link_fixture.h"
+#include "tests/link/peer_connection_fixture.h"
 #include "wire/listen_socket.h"
 
 namespace holdfast::server {

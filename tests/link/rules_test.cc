@@ -1,6 +1,6 @@
 // Tests the rules and limits of one peer connection (docs/internals/peers.md), in virtual time.
 #include "absl/strings/escaping.h"
-#include "tests/link/link_fixture.h"
+#include "tests/link/peer_connection_fixture.h"
 #include "tests/wire/frames.h"
 
 namespace holdfast::server {

@@ -8,7 +8,7 @@
 #include <map>
 #include <random>
 
-#include "tests/link/link_fixture.h"
+#include "tests/link/peer_connection_fixture.h"
 
 namespace holdfast::server {
 namespace {

@@ -35,7 +35,7 @@ holdfast_test(exchange_storm_test process PROGRAM process_tests
   REAL_TIME exchange_storm_test.cc
   LIBS holdfast_process_testing holdfast_door_testing)
 holdfast_test(crowd_process_test process PROGRAM process_tests
-  REAL_TIME crowd_test.cc stop_test.cc LIBS holdfast_process_testing)
+  REAL_TIME idle_connections_test.cc stop_test.cc LIBS holdfast_process_testing)
 holdfast_test(maint_process_test process PROGRAM process_tests
   REAL_TIME divergence_process_test.cc maint_calls.cc maint_kill_test.cc space_process_test.cc
   LIBS holdfast_process_testing holdfast_local_cluster holdfast_mvcc holdfast_api holdfast::holdfast)

@@ -10,7 +10,7 @@
 #include <latch>
 #include <thread>
 
-#include "server/auth/guessing.h"
+#include "server/auth/login_throttle.h"
 #include "tests/base/fake_clock_runtime.h"
 
 namespace holdfast::server {

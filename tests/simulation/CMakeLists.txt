@@ -14,7 +14,7 @@ target_link_libraries(holdfast_simulated_kernel PUBLIC holdfast_base holdfast_mv
 # Optimized like the code that it runs, unlike other tests.
 add_library(holdfast_simulated_world STATIC
   access.cc agents.cc bulk.cc busy_mirror.cc callers.cc changes.cc cluster.cc data_checks.cc
-  data_clients.cc faults.cc guard_model.cc guards.cc guest.cc historian.cc lifetimes.cc
+  data_clients.cc faults.cc guard_model.cc guards.cc guest.cc history_recorder.cc lifetimes.cc
   plan.cc probes.cc recovery.cc report.cc rollout_checks.cc rollout_records.cc root_recovery.cc
   runner.cc services.cc space.cc timeline.cc watchers.cc worker.cc world.cc write_sessions.cc)
 target_link_libraries(holdfast_simulated_world PUBLIC holdfast_agent holdfast_ctl holdfast_server)

@@ -13,7 +13,7 @@
 #include "server/config/flags.h"
 #include "server/server.h"
 #include "tests/simulation/callers.h"
-#include "tests/simulation/historian.h"
+#include "tests/simulation/history_recorder.h"
 #include "tests/simulation/report.h"
 
 namespace holdfast::simulation {

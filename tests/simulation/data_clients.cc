@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/strings.h"
 #include "holdfast/client.h"
-#include "tests/simulation/historian.h"
+#include "tests/simulation/history_recorder.h"
 #include "tests/simulation/steps.h"
 
 namespace holdfast::simulation {

@@ -1,5 +1,5 @@
 holdfast_test(tls_test server
-  DETERMINISTIC dialing_test.cc flags_test.cc
+  DETERMINISTIC peer_tls_sockets_test.cc flags_test.cc
   REAL_TIME handshake_test.cc member_tls_test.cc
   LIBS holdfast_server holdfast_test_certificates)
 

@@ -1,4 +1,4 @@
-holdfast_test(upgrade_test server DETERMINISTIC feature_table_test.cc REAL_TIME level_test.cc
+holdfast_test(upgrade_test server DETERMINISTIC feature_table_test.cc REAL_TIME cluster_version_test.cc
   LIBS holdfast_server holdfast_peer_test_util)
 
 holdfast_python_test(auth_upgrade_test process REAL_TIME auth_upgrade_test.py ${CMAKE_BINARY_DIR})

@@ -10,7 +10,7 @@
 
 #include "tests/wire/frame_client.h"
 #include "wire/grpc/field_count.h"
-#include "wire/http2/fair_work.h"
+#include "wire/http2/fair_scheduler.h"
 
 namespace holdfast::server::frames {
 namespace {

@@ -16,8 +16,8 @@
 #include "absl/functional/function_ref.h"
 #include "absl/time/time.h"
 #include "wire/caller.h"
+#include "wire/grpc/audit_hook.h"
 #include "wire/grpc/reactor.h"
-#include "wire/grpc/witness.h"
 
 namespace holdfast::server {
 

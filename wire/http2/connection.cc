@@ -6,7 +6,7 @@
 #include <array>
 
 #include "base/check.h"
-#include "wire/greeting.h"
+#include "wire/connection_handshake.h"
 #include "wire/http2/head_rules.h"
 #include "wire/http2/waste_limits.h"
 

@@ -24,9 +24,9 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "wire/event_loop.h"
-#include "wire/grpc/response_room.h"
-#include "wire/http2/fair_work.h"
-#include "wire/http2/ledger.h"
+#include "wire/grpc/response_budget.h"
+#include "wire/http2/connection_tracker.h"
+#include "wire/http2/fair_scheduler.h"
 #include "wire/http2/limits.h"
 #include "wire/http2/session.h"
 #include "wire/http2/stream.h"
@@ -160,7 +160,7 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   std::weak_ptr<const void> http_ticket_;
   bool started_ = false;
   State state_ = State::kOpen;
-  Time state_until_ = Time::max();  // When kShutdownNotified or kLingering ends.
+  Time state_until_ = Time::max();   // When kShutdownNotified or kLingering ends.
   int32_t last_stream_ = INT32_MAX;  // The last stream id that was sent in a GOAWAY.
   std::optional<Fault> fault_;
 

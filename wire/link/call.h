@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "wire/grpc/framing.h"
-#include "wire/link/link.h"
+#include "wire/link/peer_connection.h"
 
 namespace holdfast::server {
 

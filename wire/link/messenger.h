@@ -19,8 +19,8 @@
 #include "wire/idle_connections.h"
 #include "wire/link/connector.h"
 #include "wire/link/limits.h"
-#include "wire/link/link.h"
-#include "wire/link/link_call.h"
+#include "wire/link/peer_call.h"
+#include "wire/link/peer_connection.h"
 
 namespace holdfast::server {
 

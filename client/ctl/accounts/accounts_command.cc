@@ -4,7 +4,7 @@
 
 #include "base/strings.h"
 #include "client/accounts/names.h"
-#include "client/ctl/accounts/accounts_desk.h"
+#include "client/ctl/accounts/accounts_handler.h"
 #include "client/ctl/json_fields.h"
 #include "client/ctl/passwords.h"
 #include "client/disk/last_good.h"

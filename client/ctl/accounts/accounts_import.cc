@@ -8,7 +8,7 @@
 #include <fmt/format.h>
 
 #include "base/user_text.h"
-#include "client/ctl/accounts/accounts_desk.h"
+#include "client/ctl/accounts/accounts_handler.h"
 
 namespace holdfast::ctl::accounts_desk {
 namespace {

@@ -3,7 +3,7 @@
 #include <fmt/format.h>
 
 #include "base/jwt.h"
-#include "client/ctl/accounts/accounts_desk.h"
+#include "client/ctl/accounts/accounts_handler.h"
 #include "client/ctl/json_fields.h"
 
 namespace holdfast::ctl::accounts_desk {

@@ -6,7 +6,7 @@
 
 #include "base/strings.h"
 #include "base/user_text.h"
-#include "client/ctl/accounts/accounts_desk.h"
+#include "client/ctl/accounts/accounts_handler.h"
 
 namespace holdfast::ctl::accounts_desk {
 namespace {

@@ -21,7 +21,7 @@
 #include "client/ctl/backup/backup_directory.h"
 #include "client/ctl/backup/backup_users.h"
 #include "client/ctl/backup/snapshot_commands.h"
-#include "client/ctl/changes/revivals.h"
+#include "client/ctl/changes/restored_access.h"
 #include "client/ctl/json_fields.h"
 #include "client/ctl/passwords.h"
 

@@ -20,7 +20,7 @@
 #include "client/ctl/changes/changes_json.h"
 #include "client/ctl/changes/changes_remote.h"
 #include "client/ctl/changes/changes_text.h"
-#include "client/ctl/changes/last_words.h"
+#include "client/ctl/changes/interrupt_message.h"
 #include "client/ctl/changes/secrets.h"
 #include "client/ctl/files/apply_plan.h"
 #include "client/ctl/files/directory_tree.h"

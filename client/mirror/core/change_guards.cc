@@ -7,7 +7,7 @@
 #include "absl/strings/ascii.h"
 #include "base/strings.h"
 #include "client/mirror/guards.h"
-#include "client/mirror/rollout_part.h"
+#include "client/mirror/rollout_participant.h"
 
 namespace holdfast::internal {
 namespace {

@@ -13,9 +13,9 @@
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
+#include "client/mirror/approval_tracker.h"
 #include "client/mirror/core/versions.h"
-#include "client/mirror/excuses.h"
-#include "client/mirror/held_before.h"
+#include "client/mirror/snapshot_history.h"
 #include "holdfast/client.pb.h"
 #include "holdfast/policy.h"
 

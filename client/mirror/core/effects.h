@@ -16,8 +16,8 @@
 #include "client/disk/journal.h"
 #include "client/disk/last_good.h"
 #include "client/disk/trial_file.h"
-#include "client/mirror/hold.h"
-#include "client/mirror/refused_set.h"
+#include "client/mirror/rejected_records.h"
+#include "client/mirror/rejection_cause.h"
 #include "client/versions/version_store.h"
 #include "holdfast/snapshot.h"
 

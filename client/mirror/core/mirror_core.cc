@@ -8,7 +8,7 @@
 #include <fmt/format.h>
 
 #include "base/check.h"
-#include "client/mirror/core/held_back.h"
+#include "client/mirror/core/track_rejected.h"
 #include "client/mirror/guards.h"
 
 namespace holdfast::internal {

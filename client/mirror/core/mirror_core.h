@@ -36,8 +36,8 @@
 #include "base/clock.h"
 #include "client/mirror/core/cache_progress.h"
 #include "client/mirror/core/change_guards.h"
-#include "client/mirror/core/claims.h"
 #include "client/mirror/core/effects.h"
+#include "client/mirror/core/freshness_proofs.h"
 #include "client/mirror/core/overrides.h"
 #include "client/mirror/core/rejection.h"
 #include "client/mirror/core/service_health.h"
@@ -46,7 +46,7 @@
 #include "client/mirror/core/withdrawal.h"
 #include "client/mirror/probation.h"
 #include "client/mirror/quarantine.h"
-#include "client/mirror/rollout_part.h"
+#include "client/mirror/rollout_participant.h"
 #include "holdfast/policy.h"
 
 namespace holdfast::internal {
@@ -72,7 +72,7 @@ class MirrorCore {
 
   // The clocks and other inputs from outside the core. The shell sets them before each event.
   struct Moment {
-    absl::Duration now = {};  // Measures waits.
+    absl::Duration now = {};       // Measures waits.
     base::ClockSample clock = {};  // Measures ages.
     bool validator_is_busy = false;
     // The time of the service's last heartbeat, if it sends any. The time after it does not count
@@ -239,7 +239,7 @@ class MirrorCore {
   void LayTrial(std::shared_ptr<const ProposedChange> change);
   void NoteTrialServed();
   void ReviewTrial();
-  void LiftTrial(const absl::Status& why);  // Removes the trial from the head.
+  void LiftTrial(const absl::Status& why);      // Removes the trial from the head.
   void EndTrial(const absl::Status& why = {});  // Removes it from the served version too.
   // Returns true if the trial is to blame for rejecting `version`.
   bool BlameTrial(const Version& version, const absl::Status& why);

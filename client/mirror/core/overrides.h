@@ -9,7 +9,7 @@
 #include <utility>
 
 #include "client/disk/override_file.h"
-#include "client/mirror/operators_layer.h"
+#include "client/mirror/override_layer.h"
 #include "client/versions/version_store.h"
 #include "holdfast/client.pb.h"
 

@@ -4,7 +4,7 @@
 
 #include <cstdint>
 
-#include "client/mirror/hold.h"
+#include "client/mirror/rejection_cause.h"
 
 namespace holdfast::internal {
 

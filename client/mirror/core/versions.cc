@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "base/check.h"
-#include "client/mirror/rollout_part.h"
+#include "client/mirror/rollout_participant.h"
 
 namespace holdfast::internal {
 namespace {

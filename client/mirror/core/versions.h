@@ -15,7 +15,7 @@
 #include <vector>
 
 #include "client/disk/last_good.h"
-#include "client/mirror/operators_layer.h"
+#include "client/mirror/override_layer.h"
 #include "client/mirror/version.h"
 #include "client/versions/version_store.h"
 #include "etcd/rpc.pb.h"

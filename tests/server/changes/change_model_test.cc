@@ -14,7 +14,7 @@
 #include <gtest/gtest.h>
 
 #include "base/rng.h"
-#include "server/apply/marks.h"
+#include "server/apply/marker_keys.h"
 #include "tests/server/changes/change_world.h"
 
 namespace holdfast::server {

@@ -7,7 +7,7 @@
 #include <gtest/gtest.h>
 
 #include "server/apply/feature_table.h"
-#include "server/apply/marks.h"
+#include "server/apply/marker_keys.h"
 #include "server/changes/differences.h"
 #include "server/changes/history_list.h"
 #include "tests/server/changes/change_world.h"

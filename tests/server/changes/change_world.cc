@@ -1,6 +1,6 @@
 #include "tests/server/changes/change_world.h"
 
-#include "server/apply/marks.h"
+#include "server/apply/marker_keys.h"
 #include "server/changes/differences.h"
 #include "server/changes/history_list.h"
 #include "server/request/admission.h"

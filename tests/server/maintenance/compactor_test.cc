@@ -12,7 +12,7 @@
 
 #include "absl/time/clock.h"
 #include "base/rng.h"
-#include "server/apply/marks.h"
+#include "server/apply/marker_keys.h"
 #include "tests/eventually.h"
 #include "tests/server/kv/kv_test_member.h"
 #include "tests/storage/mvcc/mvcc_test_util.h"

@@ -9,7 +9,7 @@
 #include <fmt/format.h>
 
 #include "server/apply/feature_table.h"
-#include "server/apply/revision_notes.h"
+#include "server/apply/revision_metadata.h"
 #include "server/rollouts/past_rollouts.h"
 #include "server/rollouts/plans.h"
 #include "tests/server/changes/change_world.h"

@@ -17,7 +17,7 @@
 #include "base/check.h"
 #include "base/strings.h"
 #include "bench/cluster/certificates.h"
-#include "tests/link/stepped_link.h"
+#include "tests/link/stepped_peer_connection.h"
 #include "tests/wire/stepped_port.h"
 #include "wire/grpc/framing.h"
 #include "wire/http_request_parser.h"

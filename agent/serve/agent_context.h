@@ -1,0 +1,43 @@
+// The components of the agent that its request handlers share.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <memory>
+
+#include "agent/config/config.h"
+#include "agent/copy/agent_mirror.h"
+#include "agent/serve/endless_streams.h"
+#include "agent/store/member_client.h"
+#include "agent/store/time_keeper.h"
+#include "agent/store/token_authorizer.h"
+#include "base/runtime.h"
+#include "client/engine.h"
+#include "workers_kv/memory_budget.h"
+
+namespace holdfast::agent {
+
+// Counts the reads that were served from a mirror, by consistency (Agent R2). `held` counts those
+// that got the previous data because the mirror has rejected an update.
+struct ReadCounts {
+  std::atomic<uint64_t> linearizable = 0;
+  std::atomic<uint64_t> stale = 0;
+  std::atomic<uint64_t> held = 0;
+};
+
+// All of these live as long as the process.
+struct Parts {
+  base::Runtime& runtime;
+  const Config& config;
+  internal::Engine& engine;
+  internal::Scheduler& timers;
+  Copies& copies;
+  Members& members;
+  Readers& readers;
+  EndlessStreams& endless;
+  ReadCounts& reads;
+  TimeKeeper& time;
+  std::shared_ptr<workers_kv::MemoryBudget> workers_kv_memory;
+};
+
+}  // namespace holdfast::agent

@@ -1,0 +1,132 @@
+// TokenAuthorizer decides whether a caller's auth token may read keys from the agent's local
+// mirrors (Agent A2). It asks the cluster what each token may read, and caches the result, so that
+// known callers can still read during an outage. To keep the cache current, it polls the cluster's
+// auth version every second, and rechecks every token when that version changes.
+//
+// This class is thread-safe. Callbacks run inside the call or on the client library's thread.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <deque>
+#include <functional>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <unordered_map>
+#include <vector>
+
+#include "absl/functional/any_invocable.h"
+#include "absl/status/status.h"
+#include "agent/key_span.h"
+#include "agent/runtime_scheduler.h"
+#include "agent/store/member_client.h"
+#include "agent/store/permission_cache.h"
+#include "agent/store/permission_file.h"
+#include "base/runtime.h"
+#include "holdfast/agent.pb.h"
+
+namespace holdfast::agent {
+
+// A token whose cached result is this old is rechecked when it is used.
+inline constexpr absl::Duration kRightsStandFor = absl::Seconds(5);
+// A token is forgotten after it has been idle for this long, which is the members' default for
+// --auth-token-ttl.
+inline constexpr absl::Duration kReaderIdleMax = absl::Hours(24);
+
+// The keys of one mirror that a caller wants to read.
+struct Wanted {
+  KeySpan keys;
+  uint64_t incarnation = 0;  // Of the mirror's data, or 0 if it has none from any store.
+  // The store was rolled back, and the mirror's data is from before that.
+  bool lost_history = false;
+};
+
+// What the mirrors know about the store. `live` is true if a mirror is connected to it and
+// following it.
+struct StoreSeen {
+  uint64_t incarnation = 0;
+  bool live = false;
+  uint64_t updates = 0;  // Increases with each change of a mirror.
+};
+
+class Readers {
+ public:
+  // `members` must outlive this object. `dir` is the agent's disk cache directory, or empty if it
+  // has none.
+  Readers(base::Runtime* runtime, Members* members, const std::string& dir,
+          std::function<StoreSeen()> store_seen);
+
+  // Fills the cache from the file of an earlier run. Call either this or Restore first.
+  void LoadFromDisk();
+  // Fills the cache from the handoff state of a graceful reload. `asked` is a clock reading from
+  // before that state was requested.
+  void Inherit(const v1::AgentEstate& estate, const base::ClockSample& asked);
+  // Call this instead of Start if no listener checks tokens. It removes the cache's file, which
+  // nothing would keep current.
+  void Disable() { file_.Remove(); }
+  void Start();
+
+  // Authorize calls `done` with OK if `token` may read all of `access`. The status is Unavailable
+  // if that cannot be determined at the moment.
+  using Done = absl::AnyInvocable<void(absl::Status) &&>;
+  void Judge(std::string_view token, std::vector<Wanted> wanted, Done done);
+
+  // Adds the cache, including the tokens, to the handoff state for the next agent process.
+  void Bequeath(v1::AgentEstate* out);
+  // Stops writing the file. If `for_successor` is true, the file already belongs to the new agent
+  // process, so there is no final write.
+  void Close(bool for_successor);
+  bool disk_failing() const { return file_.failing(); }
+
+ private:
+  struct Waiter {
+    std::vector<Wanted> wanted;
+    Done done;
+  };
+  struct Verdict {
+    std::optional<absl::Status> status;  // Unset if the cluster has never returned a result.
+    bool current = true;
+  };
+
+  // These require mutex_.
+  Verdict VerdictOf(const Reader* reader, const std::vector<Wanted>& wanted) const;
+  bool IsCurrent(const Reader& reader, const Era& era, const Said& said) const;
+  // Returns nullopt if the reply contains no usable result.
+  std::optional<std::pair<Era, Said>> Read(const Reply& reply, const base::ClockSample& asked,
+                                           const StoreSeen& seen);
+  void PlanRenewals();
+
+  void Tick();
+  void Renew();
+  // Asks the cluster about `token`. Without a token, it polls the auth version with the agent's own
+  // identity.
+  void Ask(std::optional<std::string> token);
+  void OnOwnAnswer(const base::ClockSample& asked, const Reply& reply);
+  void OnAnswer(const std::string& token, const base::ClockSample& asked, const Reply& reply);
+
+  base::Runtime* const runtime_;
+  Members& members_;
+  const std::function<StoreSeen()> store_seen_;
+  std::mutex mutex_;
+  RightsFile file_;
+  RightsTable table_;
+  // The tokens with a query in flight, by digest, and the reads that wait for each.
+  std::unordered_map<std::string, std::vector<Waiter>> asking_;
+  std::deque<std::string> to_renew_;  // Token digests.
+
+  Era era_;               // The era of the store that responded last.
+  bool silent_ = false;   // The agent's last poll got no response.
+  bool polling_ = false;  // A poll is in flight.
+  uint64_t updates_polled_ = 0;
+  absl::Duration next_poll_ = -absl::InfiniteDuration();
+  absl::Duration next_plan_ = -absl::InfiniteDuration();
+  absl::Duration next_save_ = -absl::InfiniteDuration();
+  absl::Duration version_told_at_ = -absl::InfiniteDuration();
+  uint64_t version_planned_ = 0;
+  // A separate scheduler, because its tasks wait for the disk.
+  RuntimeScheduler timers_{runtime_, "hf-readers"};
+};
+
+}  // namespace holdfast::agent

@@ -1,0 +1,79 @@
+// AccountSnapshot gives one login check a view of the account records (users, API keys and session
+// signers) at one revision. It looks up records, and decides what a caller with a verified secret
+// is allowed.
+//
+// Every record is parsed and validated where it is used, because data from the disk cache, an
+// operator's override file or the defaults passes through no other validation.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <tuple>
+
+#include "absl/status/statusor.h"
+#include "absl/time/time.h"
+#include "client/accounts/grant.h"
+#include "client/accounts/parse_memo.h"
+#include "client/mirror/rejected_records.h"
+#include "client/versions/version_store.h"
+#include "holdfast/account_records.h"
+#include "holdfast/accounts.h"
+#include "holdfast/snapshot.h"
+
+namespace holdfast::internal {
+
+// The records that one credential depends on. `stamp` is a digest of them, which changes whenever
+// the user's login sessions must end.
+struct Standing {
+  std::string name;
+  accounts::User user;
+  std::optional<accounts::ApiKey> key;
+  std::string stamp;
+};
+
+using RecordMemos =
+    std::tuple<ParseMemo<accounts::User>, ParseMemo<accounts::ApiKey>, ParseMemo<accounts::Signer>>;
+
+// The methods return the errors that holdfast/accounts.h documents.
+struct AccountBook {
+  std::string_view prefix;
+  MirrorSnapshot records;
+  Freshness fresh;
+  absl::Time now;
+  RecordMemos* memos;
+  // An update that the mirror has rejected, if any. Its valid records and its intentional changes
+  // take precedence over `records`.
+  RefusedSet newer = {};
+  // Keys with a change that an agent has not accepted, which cannot be used. May be null.
+  std::shared_ptr<const WithdrawnKeys> withdrawn = nullptr;
+
+  absl::StatusOr<Standing> OfUser(std::string_view name) const;
+  absl::StatusOr<Standing> OfKey(std::string_view id) const;
+  absl::StatusOr<Standing> Of(const AccountGrant& grant) const;
+  // Returns the signer with this id, unless it is retired.
+  absl::StatusOr<accounts::Signer> SignerOf(std::string_view id) const;
+
+  // Checks that `grant` is still valid, and returns an Identity with its name, scopes and expiry.
+  // The user's fresh scopes, which require recent data, are granted only if `is_fresh` is true.
+  absl::StatusOr<Identity> Admit(const AccountGrant& grant, const Standing& standing,
+                                 bool young) const;
+
+  // Returns the most common bcrypt cost in a sample of the users.
+  int UsualCost() const;
+  // Returns an UNAUTHENTICATED error, whose message includes the age of the data.
+  absl::Status No(std::string_view why) const;
+};
+
+// Returns true if the API key was created for this user, and not for an earlier user with the same
+// name. Hand-written records may have no ids, and then their create revisions decide.
+inline bool IsKeyOf(const accounts::ApiKey& key, uint64_t key_created, const accounts::User& user,
+                    uint64_t user_created) {
+  return key.user_id.empty() ? key_created >= user_created : key.user_id == user.id;
+}
+
+// Converts an optional expiry time. Returns InfiniteFuture if there is none.
+absl::Time EndAt(std::optional<int64_t> unix_seconds);
+
+}  // namespace holdfast::internal

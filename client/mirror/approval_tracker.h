@@ -1,0 +1,99 @@
+// Tracks which of the changes that a mirror has received but does not serve yet are approved, so
+// that its guards ignore them (Changes K1; docs/internals/mirror.md, "Approvals"). An approval
+// comes from `holdfastctl accept`, a rollback or an undo, and covers a prefix and a range of
+// revisions. The head is the newest data that the mirror has received.
+//
+//   served                 log_from_                                   head
+//     |------ the gap ---------|-------------- the log ------------------|
+//      no events are known:     each event's revision, key and size
+//      a full sync, or too many
+//
+// An approval is resolved once, as soon as the head has reached its revisions. The changes that it
+// covers are then recorded by key. Otherwise, if the gap later grew to include its revisions, it
+// would also approve all changes that followed it.
+//
+// Only one thread at a time may use a tracker.
+#pragma once
+
+#include <compare>
+#include <cstddef>
+#include <cstdint>
+#include <deque>
+#include <map>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "client/mirror/approved_changes.h"
+#include "client/mirror/version.h"
+#include "holdfast/snapshot.h"
+
+namespace holdfast::internal {
+
+// Beyond this size, the oldest events become part of the gap. It is enough for about 80,000 events
+// with keys of 20 bytes.
+inline constexpr size_t kChangeLogBytesMax = size_t{8} << 20;
+// Beyond this number, the oldest approvals are dropped and not accepted again. A member sends up to
+// 256 for a prefix.
+inline constexpr size_t kAcceptancesMax = 1024;
+
+class Excuses {
+ public:
+  // Covers the changes of keys under `prefix` from revision `first` to `last`, inclusive.
+  struct Acceptance {
+    uint64_t last = 0;
+    uint64_t first = 0;
+    std::string prefix = {};
+    auto operator<=>(const Acceptance&) const = default;  // NOLINT(modernize-use-nullptr)
+  };
+
+  explicit Excuses(size_t log_bytes_max = kChangeLogBytesMax) : log_bytes_max_(log_bytes_max) {}
+
+  // Reports that the head has reached `revision` through a full sync, without events.
+  void OnLoaded(uint64_t revision);
+  // Logs an event that follows `head`, the version that was built last. `bytes` is as in
+  // ApprovedChange.
+  void OnEvent(const Version& head, uint64_t revision, std::string_view key,
+               std::optional<size_t> bytes);
+  // Reports that the served data includes everything up to `revision` of the head's history.
+  void OnServed(uint64_t revision);
+
+  // Returns false if the approval is already known or obsolete.
+  // REQUIRES: it belongs to the head's incarnation.
+  bool Add(const Acceptance& acceptance);
+  // Updates approved(), and trims the log to its limit.
+  // REQUIRES: `head` includes every event, and is in the same version chain as `served`.
+  void Settle(const MirrorSnapshot& served, const Version& head);
+
+  // Holds at most the served keys and the keys that existed at the time of an approval.
+  const Excused& excused() const { return excused_; }
+  size_t log_bytes() const { return log_bytes_; }
+
+ private:
+  struct Change {
+    uint64_t revision = 0;
+    uint64_t build = 0;  // The build number of the head that the event followed.
+    std::string key;
+    std::optional<size_t> bytes;
+    std::optional<size_t> bytes_in_build;
+  };
+
+  void ExcuseLogged(const std::string& prefix, uint64_t first, uint64_t last);
+  void ExcuseGap(const std::vector<const Acceptance*>& acceptances, const MirrorSnapshot& served,
+                 const MirrorSnapshot& head);
+  void Excuse(std::string_view key, const ExcusedChange& change);
+  void DropOldest();
+
+  size_t log_bytes_max_;
+  uint64_t served_ = 0;    // 0 if nothing of this history is served.
+  uint64_t log_from_ = 0;  // The log has every event after both this revision and served_.
+  std::deque<Change> log_;
+  size_t log_bytes_ = 0;
+  // Maps each approval to the revision up to which it is resolved.
+  std::map<Acceptance, uint64_t> acceptances_;
+  uint64_t forgotten_to_ = 0;  // Approvals that end at or before this revision are ignored.
+  Excused excused_;
+};
+
+}  // namespace holdfast::internal

@@ -1,0 +1,74 @@
+// Remembers the size and the keys of the snapshots that a mirror served recently, so that its
+// guards can recognize a revert (docs/internals/mirror.md, "Reverts").
+//
+// The guards reject mass deletions and sudden growth. A revert is a bad change in the opposite
+// direction, so it could trip a guard. Growth is therefore measured against the largest recent
+// snapshot, and deletions pass if they lead back to the keys of a recent snapshot. There is one
+// summary of at most a few KiB for each snapshot that differs enough from the others. Every cache
+// file stores the summaries, so they survive a restart.
+//
+// A snapshot that did not pass its probation allows a return to itself, but is no baseline for
+// further growth. Bad data that grows in steps thus cannot raise the limit for its next step.
+//
+// Only one thread at a time may use a history.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "absl/time/time.h"
+#include "client/disk/snapshot_summary.h"
+#include "holdfast/snapshot.h"
+
+namespace holdfast::internal {
+
+// A snapshot with more than kKeySampleMax keys is scanned at most this often while its size stays
+// about the same.
+inline constexpr absl::Duration kOutlineEvery = absl::Minutes(10);
+// The factor by which a revert may exceed a snapshot that did not pass its probation.
+inline constexpr double kRepairGrowth = 1.25;
+
+class HeldBefore {
+ public:
+  using Keys = std::set<std::string, std::less<>>;
+
+  // The arguments are the limits of Policy::HoldIfGrows and HoldIfDeletes. Snapshots that are
+  // within these limits of each other share one summary.
+  HeldBefore(double growth, double deletions) : growth_(growth), deletions_(deletions) {}
+
+  // Records a snapshot that is no longer served. `trusted` is true if it passed its probation or
+  // was marked as good or accepted.
+  void Remember(absl::Duration now, const MirrorSnapshot& set, bool stood);
+
+  // Returns the size in bytes that growth is measured against if the served snapshot is smaller, or
+  // 0 if no snapshot is remembered.
+  size_t MeasureOfGrowth(absl::Duration now) const;
+  // Returns true if `set` has the keys of a recently served snapshot, except for the share that the
+  // deletion guard allows to differ. Keys in `ignored` are not compared. Returns false for an empty
+  // snapshot.
+  bool HadKeysOf(absl::Duration now, const MirrorSnapshot& set, const Keys& ignored) const;
+
+  // These export the summaries for a cache file, and restore them from one.
+  std::vector<HeldSet> Sets(absl::Duration now) const;
+  void Restore(absl::Duration now, std::vector<HeldSet> sets);
+
+ private:
+  struct Known {
+    HeldSet set;
+    absl::Duration until;  // When the snapshot was last served.
+  };
+  void Forget(absl::Duration now);
+  bool AlikeInSize(const HeldSet& a, size_t keys, size_t bytes) const;
+  bool AlikeInKeys(const HeldSet& a, const HeldSet& b, const std::vector<uint64_t>& ignored) const;
+
+  const double growth_;
+  const double deletions_;
+  std::vector<Known> known_;  // The most recently served is last.
+  absl::Duration next_outline_ = -absl::InfiniteDuration();
+};
+
+}  // namespace holdfast::internal

@@ -1,0 +1,145 @@
+#include "server/auth/auth_handler.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "base/password.h"
+#include "server/apply/feature_table.h"
+#include "server/rights/auth_change.h"
+#include "wire/etcd/etcd_errors.h"
+
+namespace holdfast::server {
+namespace {
+
+// This value of holdfast-max-age-ms also accepts an unknown age. It requests a stale read, because
+// these calls have no `serializable` field.
+constexpr absl::Duration kAnyAge = absl::Milliseconds(INT64_MAX);
+constexpr absl::Duration kYoungerClaimWait = absl::Milliseconds(500);
+
+const Feature& FeatureOf(const auth::v1::Change& change) {
+  return change.kind() >= auth::v1::Change::ROTATE_KEY ? kTokenUpkeep : kUsers;
+}
+
+}  // namespace
+
+void AuthDesk::End(const Call& call, const absl::Status& status) const {
+  host_.FillHeader(host_.machine->applied_state().revision, call.header);
+  call.reactor->Finish(ToGrpc(status));
+}
+
+AuthDesk::Reactor* AuthDesk::Change(CallContext* context, auth::v1::Change change, Header* header) {
+  const Call call = {context, context->DefaultReactor(), header};
+  Submit(call, std::move(change));
+  return call.reactor;
+}
+
+absl::Status CheckPassword(const base::Secret& password, size_t min_length) {
+  const std::string_view text = password.Reveal();
+  const auto begins_character = [](unsigned char byte) { return (byte & 0xc0) != 0x80; };
+  if (std::cmp_less(std::count_if(text.begin(), text.end(), begins_character), min_length)) {
+    return absl::InvalidArgumentError(fmt::format(
+        "holdfast: the password must have at least {} characters (--password-min-length)",
+        min_length));
+  }
+  return base::CheckNewPassword(text);
+}
+
+AuthDesk::Reactor* AuthDesk::ChangeWithPassword(CallContext* context, auth::v1::Change change,
+                                                base::Secret password, const std::string& hash,
+                                                Header* header) {
+  const Call call = {context, context->DefaultReactor(), header};
+  const bool may_be_empty = !hash.empty() || change.no_password() || password_min_length_ == 0;
+  auto submit = [this, call, change = std::move(change)](absl::StatusOr<std::string> made) mutable {
+    if (!made.ok()) return End(call, made.status());
+    change.set_password_hash(*std::move(made));
+    Submit(call, std::move(change));
+  };
+  if (password.empty() && may_be_empty) {
+    submit(hash.empty() ? hash : base::ImportPasswordHash(hash));
+  } else if (const absl::Status status = CheckPassword(password, password_min_length_);
+             !status.ok()) {
+    End(call, status);
+  } else {
+    pool_->Hash(std::move(password), std::move(submit));
+  }
+  return call.reactor;
+}
+
+void AuthDesk::Submit(const Call& call, auth::v1::Change change) {
+  const absl::Status admitted = host_.admission->Admit(*call.context, Admission::Call::kAdmin);
+  if (!admitted.ok()) return End(call, admitted);
+  if (host_.features->IsEnabled(FeatureOf(change))) return Propose(call, change);
+  host_.pipeline->LinearizableRead(
+      [this, call, change = std::move(change)](const absl::Status& status) mutable {
+        status.ok() ? SubmitFirst(call, std::move(change)) : End(call, status);
+      });
+}
+
+// Handles a change that may need a higher cluster version. Older binaries stop when they apply such
+// a command, so it is never proposed below that version. A dry run ensures that the version is
+// raised only for a change that has an effect (Auth G1, G3).
+void AuthDesk::SubmitFirst(const Call& call, auth::v1::Change change) {
+  AuthTables trial = *host_.machine->auth();
+  const Feature& feature = FeatureOf(change);
+  if (trial.state.level() >= feature.level) return Propose(call, change);
+  const auto writes = ChangeAuth(change, 0, &trial);
+  if (!writes.ok() || writes->empty()) return End(call, writes.status());
+  host_.features->Require(feature,
+                          [this, call, change = std::move(change)](const absl::Status& raised) {
+                            raised.ok() ? Propose(call, change) : End(call, raised);
+                          });
+}
+
+void AuthDesk::Propose(const Call& call, const auth::v1::Change& change) {
+  command::v1::Command command;
+  command.set_auth(change.SerializeAsString());
+  Sign(call.context->caller(), &command);
+  host_.pipeline->Propose(std::move(command), [this, call](const ApplyResult& result) {
+    if (result.status.ok()) {
+      host_.FillHeader(static_cast<const Header&>(*result.response).revision(), call.header);
+    }
+    call.reactor->Finish(ToGrpc(result.status));
+  });
+}
+
+AuthDesk::Reactor* AuthDesk::Ask(CallContext* context, Question question, Header* header,
+                                 Fill fill) {
+  absl::StatusOr<ReadTerms> terms = ParseReadTerms(*context);
+  absl::Status admitted = host_.admission->Admit(*context, Admission::Call::kAdmin);
+  admitted.Update(terms.status());
+  if (!admitted.ok()) return FinishWith(context, ToGrpc(admitted));
+  const bool linearizable = !terms->max_age.has_value() && question != Question::kOfOwnData;
+  if (terms->max_age == kAnyAge) terms->max_age.reset();
+
+  const Call call = {context, context->DefaultReactor(), header};
+  auto answer = [this, call, question, terms = *terms, fill = std::move(fill)] {
+    if (question != Question::kListing) return Answer(call, terms, fill);
+    const absl::Status posted = listings_.Post([=, this] { Answer(call, terms, fill); });
+    if (!posted.ok()) End(call, posted);
+  };
+  if (linearizable) {
+    host_.pipeline->LinearizableRead([this, call, answer](const absl::Status& status) {
+      status.ok() ? answer() : End(call, status);
+    });
+  } else if (terms->TooOld(host_.admission->Age())) {
+    host_.pipeline->FreshClaim(*terms->max_age, kYoungerClaimWait, std::move(answer));
+  } else {
+    answer();
+  }
+  return call.reactor;
+}
+
+void AuthDesk::Answer(const Call& call, const ReadTerms& terms, const Fill& fill) const {
+  // Takes the freshness proof before reading the tables, and computes its age after the work.
+  const std::optional<raft::Claim> claim = host_.node->claim();
+  absl::Status status = fill(host_.admission->RightsOf(call.context->caller(), *host_.machine));
+  std::optional<absl::Duration> age;
+  if (claim.has_value()) age = claim->AgeAt(host_.runtime->Sample());
+  if (terms.TooOld(age)) status = TooStale(age, *terms.max_age);
+  host_.TellAge(call.context, age);
+  End(call, status);
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,29 @@
+// Resolves a revision or a time in a request (a Moment) to a revision that is still in the history.
+// Times are looked up in the revision metadata.
+//
+// All functions are thread-safe.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "absl/time/time.h"
+#include "holdfast/changes.pb.h"
+#include "server/apply/revision_metadata.h"
+#include "storage/mvcc/mvcc_store.h"
+
+namespace holdfast::server {
+
+// Returns OK if the store can be read at `revision`. Otherwise the OutOfRange error says which
+// revisions are available.
+absl::Status CheckReadable(const storage::AppliedState& state, int64_t revision);
+
+// Returns the readable revision that `moment` stands for. `now` is this member's wall clock time.
+// Returns OutOfRange if there is none, or if the revision metadata lacks the timestamps to resolve
+// a time.
+absl::StatusOr<int64_t> RevisionOf(const storage::MvccStore::View& view, const v1::Moment& moment,
+                                   absl::Time now);
+
+}  // namespace holdfast::server

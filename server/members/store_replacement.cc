@@ -1,0 +1,208 @@
+#include "server/members/store_replacement.h"
+
+#include <fmt/format.h>
+
+#include <filesystem>
+#include <fstream>
+#include <map>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "base/log.h"
+#include "base/strings.h"
+#include "server/config/data_dir.h"
+#include "server/members/own_store.h"
+#include "server/peers/peers.h"
+
+namespace holdfast::server {
+namespace {
+
+using protocol::Lineage;
+using protocol::StoreId;
+
+constexpr std::string_view kReplacedFile = "replaced";
+constexpr std::string_view kSourceRunningWord = "source-is-running";
+
+// Returns the first word of the marker file, or nullopt if the file does not exist.
+std::optional<std::string> ReadMarkerWord(const std::string& data_dir) {
+  const std::filesystem::path path = std::filesystem::path(data_dir) / kReplacedFile;
+  if (std::error_code ignored; !std::filesystem::exists(path, ignored)) return std::nullopt;
+  std::string word;
+  std::ifstream(path) >> word;
+  return word;
+}
+
+absl::Status SourceIsRunning(const std::string& data_dir) {
+  return absl::FailedPreconditionError(fmt::format(
+      "a backup was restored into {} with the peer URL of a member of the backup's cluster, and "
+      "that cluster is running. To rebuild that member, empty the directory and start it without "
+      "a restore. To test the backup, restore it again with --copy and other URLs. To replace the "
+      "cluster, stop it and restore again with --replace-source",
+      data_dir));
+}
+
+std::string ReplacedAdvice(const std::string& data_dir, const StoreId& own, const StoreId& newer) {
+  return fmt::format(
+      "this member's store {0}. Its data in {1} is unchanged, and may hold writes that the newer "
+      "store lacks. To use this machine again, move the directory aside and run `holdfastctl "
+      "member add` against the newer store. To read those writes, or to go back to this data, see "
+      "docs/run/recover.md#an-old-member-comes-back",
+      protocol::ReplacedBy(own, newer), data_dir);
+}
+
+// Earlier releases ignore `newer`, and stop if the other fields match their own store and member
+// id.
+raft::v1::ReplacedRequest NoticeFor(NodeId to, const StoreId& older, const StoreId& newer) {
+  raft::v1::ReplacedRequest request;
+  request.set_cluster_id(older.cluster_id);
+  request.set_incarnation(older.incarnation);
+  request.set_to(to.value);
+  if (newer.known()) request.set_newer_store(newer.ToText());
+  return request;
+}
+
+}  // namespace
+
+std::optional<StoreId> ReadReplacedMarker(const std::string& data_dir) {
+  const std::optional<std::string> word = ReadMarkerWord(data_dir);
+  if (!word.has_value()) return std::nullopt;
+  return StoreId::Parse(*word).value_or(StoreId());
+}
+
+absl::Status NoteSourceIsRunning(const std::string& data_dir) {
+  // Without the marker, a later start during a network fault would replace the running cluster.
+  const absl::Status noted =
+      DataDir::WriteFile(data_dir, kReplacedFile, fmt::format("{}\n", kSourceRunningWord));
+  if (!noted.ok()) LOG_ERROR("{}", base::Message(noted));
+  return SourceIsRunning(data_dir);
+}
+
+absl::Status RemoveReplacedMarker(const std::string& data_dir) {
+  std::error_code error;
+  std::filesystem::remove(std::filesystem::path(data_dir) / kReplacedFile, error);
+  if (error) return ExplainFileError(error.value(), "cannot remove the file 'replaced'");
+  return DataDir::SyncDirectory(data_dir);
+}
+
+absl::Status CheckNotReplaced(const std::string& data_dir) {
+  if (ReadMarkerWord(data_dir) == kSourceRunningWord) return SourceIsRunning(data_dir);
+  const std::optional<StoreId> newer = ReadReplacedMarker(data_dir);
+  if (!newer.has_value()) return absl::OkStatus();
+  const auto owner = DataDir::ReadOwner(data_dir).value_or(std::nullopt);
+  const StoreId own = {.cluster_id = owner.has_value() ? owner->cluster_id : 0};
+  return absl::FailedPreconditionError(ReplacedAdvice(data_dir, own, *newer));
+}
+
+StoreId StoreIn(const raft::v1::MembersReply& reply) {
+  return StoreId::Parse(reply.store()).value_or(StoreId{reply.cluster_id(), reply.incarnation()});
+}
+
+Succession::Succession(const MemberContext& member, Options options)
+    : options_(std::move(options)), member_(member) {
+  kTellReplaced.Serve(member.peers->messenger(), [this](const LinkCallRef& call,
+                                                        const raft::v1::ReplacedRequest& request) {
+    const absl::Status status = OnNotice(request);
+    status.ok() ? kTellReplaced.Answer(call, raft::v1::ReplacedReply()) : call->Finish(status);
+  });
+  telling_.Start(member_.runtime, [this] { NotifyGivenUp(); });
+}
+
+absl::Status Succession::OnNotice(const raft::v1::ReplacedRequest& request) {
+  if (request.cluster_id() != member_.ids.cluster_id || request.to() != member_.ids.self.value) {
+    return absl::OkStatus();
+  }
+  const StoreId own = options_.store();
+  if (!own.known()) return absl::UnavailableError("this member does not know its store yet");
+  const std::optional<StoreId> newer = StoreId::Parse(request.newer_store());
+  const bool replaced = newer.has_value() ? protocol::Compare(own, *newer) == Lineage::kOlder
+                                          : own.incarnation == request.incarnation();
+  if (replaced) StandDown(newer.value_or(StoreId()));
+  return absl::OkStatus();
+}
+
+void Succession::NotifyGivenUp() {
+  // The URLs are in the replicated state, so the replay has to reach this member's store first.
+  while (!options_.store().known() || member_.machine->store_id() != options_.store()) {
+    if (!telling_.Pause(kTellEvery / 20)) return;
+  }
+  // An old member that has stopped may be restored or forced into a new cluster, so its URL is
+  // still checked.
+  std::set<std::string> strangers;
+  do {
+    const std::vector<std::string> given_up =
+        GivenUpUrls(*member_.machine, options_.data_dir, member_.runtime->WallTime());
+    if (given_up.empty()) return;
+    std::set<std::string> urls(given_up.begin(), given_up.end());
+    for (const std::string& url : strangers) urls.erase(url);
+    // Current members are skipped. One of an earlier release that has joined at such a URL reports
+    // a past store for a while.
+    for (const std::string& url : member_.node->status().membership->AllPeerUrls()) urls.erase(url);
+    NotifyOnce(urls, &strangers);
+  } while (telling_.Pause(kTellEvery));
+}
+
+void Succession::NotifyOnce(const std::set<std::string>& urls, std::set<std::string>* strangers) {
+  const StoreId own = options_.store();
+  raft::v1::MembersRequest question;
+  question.set_level(kProgramLevel);
+  std::map<std::string, LinkCallRef> calls;
+  for (const std::string& url : urls) {
+    calls[url] = kAskMembers.Ask(member_.peers->messenger(), {url}, question, kTellTimeout);
+  }
+  for (const auto& [url, call] : calls) {
+    const auto reply = kAskMembers.Await(call);
+    if (!reply.ok()) continue;
+    const StoreId theirs = StoreIn(*reply);
+    const Lineage lineage = protocol::Compare(theirs, own);
+    if (lineage == Lineage::kUnrelated && theirs.known()) strangers->insert(url);
+    if (lineage == Lineage::kNewer) StandDown(theirs);
+    if (lineage != Lineage::kOlder) continue;
+    // Release 0.12.0 does not have this call. Such a member finds out when it connects to the newer
+    // store.
+    const auto notice = NoticeFor(NodeId(reply->member_id()), theirs, own);
+    kTellReplaced.Ask(member_.peers->messenger(), {url}, notice, kTellTimeout)
+        ->Wait()
+        .IgnoreError();
+  }
+}
+
+void Succession::StandDown(const StoreId& newer) {
+  const std::lock_guard lock(mutex_);
+  if (std::exchange(ending_, true)) return;
+  options_.refuse_clients();
+  standing_down_.Start(member_.runtime, [this, newer] { NotifyPeersAndStop(newer); });
+}
+
+void Succession::NotifyPeersAndStop(const StoreId& newer) {
+  const StoreId own = options_.store();
+  LOG_ERROR("stopping: {}", ReplacedAdvice(options_.data_dir, own, newer));
+  const absl::Status noted =
+      DataDir::WriteFile(options_.data_dir, kReplacedFile, newer.ToText() + "\n");
+  if (!noted.ok()) {
+    LOG_ERROR("cannot record the replacement in the data directory: {}", base::Message(noted));
+  }
+  std::vector<LinkCallRef> calls;
+  const raft::NodeStatus status = member_.node->status();
+  for (const auto& [id, urls] : status.membership->peer_urls) {
+    if (id == member_.ids.self) continue;
+    raft::v1::ReplacedRequest notice = NoticeFor(id, own, newer);
+    notice.set_relayed_by(member_.ids.self.value);
+    for (const std::string& url : urls) {
+      calls.push_back(kTellReplaced.Ask(member_.peers->messenger(), {url}, notice, kTellTimeout));
+    }
+  }
+  for (const LinkCallRef& call : calls) call->Wait().IgnoreError();
+  options_.stop();
+}
+
+void Succession::Stop() {
+  {
+    const std::lock_guard lock(mutex_);
+    ending_ = true;
+  }
+  telling_.Stop();
+  standing_down_.Stop();
+}
+
+}  // namespace holdfast::server

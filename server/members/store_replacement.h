@@ -1,0 +1,80 @@
+// Shuts down the members of a replaced store as soon as they and the newer store can reach each
+// other. A store is one incarnation of a cluster, and a restore or a forced recovery replaces it
+// with a new one (docs/internals/recovery.md, "Replaced stores").
+//
+// Every member of the newer store looks for old members at the abandoned peer URLs, and notifies
+// them. An old member can also find out in a handshake (server/peers/peer_stream.h). It then
+// rejects clients, writes the marker file DIR/replaced, notifies its own peers, and stops. The
+// marker file names the newer store, and prevents the member from starting again.
+//
+// Thread-safe. The component has a thread of its own only while there may be a member to notify.
+#pragma once
+
+#include <functional>
+#include <mutex>
+#include <optional>
+#include <set>
+#include <string>
+
+#include "absl/status/status.h"
+#include "absl/time/time.h"
+#include "holdfast/raft.pb.h"
+#include "protocol/store_id.h"
+#include "replication/raft_node.h"
+#include "server/apply/state_machine.h"
+#include "server/request/background_task.h"
+#include "server/request/response_helpers.h"
+#include "server/rpc/component.h"
+
+namespace holdfast::server {
+
+// Returns the store that the marker file names, or nullopt if there is no such file. The returned
+// id is unknown if an earlier release wrote the file.
+std::optional<protocol::StoreId> ReadReplacedMarker(const std::string& data_dir);
+absl::Status RemoveReplacedMarker(const std::string& data_dir);
+// Writes the marker file for a member that was restored from a backup, and has then been contacted
+// by the backup's source cluster. Returns the error that CheckNotReplaced returns from then on.
+absl::Status NoteSourceIsRunning(const std::string& data_dir);
+// Returns FailedPrecondition, with instructions for the operator, if the marker file exists.
+absl::Status CheckNotReplaced(const std::string& data_dir);
+
+// Returns the store of the member that sent `reply`, as far as that member's release reports it.
+protocol::StoreId StoreIn(const raft::v1::MembersReply& reply);
+
+class Succession : public Component {
+ public:
+  static constexpr absl::Duration kTellEvery = absl::Seconds(1);
+  static constexpr absl::Duration kTellTimeout = absl::Seconds(2);
+
+  struct Options {
+    std::string data_dir;
+    std::function<protocol::StoreId()> store;  // Returns this member's store.
+    std::function<void()> refuse_clients;
+    std::function<void()> stop;  // Stops the member. It must not block.
+  };
+  // This object must not be destroyed before the messenger is stopped.
+  Succession(const MemberContext& member, Options options);
+  ~Succession() override { Succession::Stop(); }
+
+  // Shuts this member down because `newer` has replaced its store. `newer` is unknown if the notice
+  // came from an earlier release. Does not block, and only the first call has an effect.
+  void StandDown(const protocol::StoreId& newer);
+  void Stop() override;
+
+ private:
+  absl::Status OnNotice(const raft::v1::ReplacedRequest& request);
+  void NotifyGivenUp();
+  // Notifies the old members at `urls` once. Adds the URLs at which an unrelated store responds to
+  // `unrelated_urls`.
+  void NotifyOnce(const std::set<std::string>& urls, std::set<std::string>* strangers);
+  void NotifyPeersAndStop(const protocol::StoreId& newer);
+
+  const Options options_;
+  const MemberContext member_;
+  std::mutex mutex_;
+  bool ending_ = false;  // Guarded by mutex_. True once ShutDownAsReplaced or Stop has been called.
+  Errand telling_;
+  Errand standing_down_;
+};
+
+}  // namespace holdfast::server

@@ -1,0 +1,110 @@
+#include "server/peers/peer_validation.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <set>
+
+namespace holdfast::server {
+namespace {
+
+using Consequence = Meeting::Consequence;
+
+// A sole voter has itself added every member that its cluster ever had. If an unknown member
+// connects to it, it must have lost that part of its log, because its disk was wiped or restored to
+// an earlier state.
+bool ShowsSecondStore(const Meeting::Self& self, const raft::v1::Hello& hello) {
+  const raft::Membership& membership = self.membership;
+  const NodeId dialer(hello.from());
+  const bool sole =
+      !membership.joint() && membership.voters.size() == 1 && membership.IsVoter(self.self);
+  if (!sole || membership.Contains(dialer) || membership.Removed(dialer)) return false;
+  if (hello.incarnation() == 0) return false;
+  const bool same_store = self.store.incarnation == hello.incarnation();
+  // The connecting member may have been removed long ago, or belong to a store that this member has
+  // left.
+  if (!membership.removed.empty() &&
+      (!same_store || membership.removed.size() >= raft::Membership::kMaxRemoved)) {
+    return false;
+  }
+  // A learner may have joined by an entry that was never committed.
+  return !hello.learner() || (self.store.known() && !same_store);
+}
+
+// Two majorities of the same voters have a member in common, so only one history can have a leader.
+// A leader of other voters proves nothing. An example is a member whose disk was restored to a time
+// when it was alone.
+bool PeerHasTheLeader(const Meeting::Self& self, const raft::v1::Hello& hello) {
+  const std::set<NodeId>& voters = self.membership.voters;
+  const auto shared = static_cast<size_t>(std::ranges::count_if(voters, [&hello](NodeId voter) {
+    return std::ranges::count(hello.led_voters(), voter.value) > 0;
+  }));
+  return !self.has_leader && 2 * shared > voters.size();
+}
+
+}  // namespace
+
+protocol::StoreId StoreIn(const raft::v1::Hello& hello) {
+  return protocol::StoreId::Parse(hello.store())
+      .value_or(protocol::StoreId{hello.cluster_id(), hello.incarnation()});
+}
+
+Meeting Meet(const Meeting::Self& self, const raft::v1::Hello& hello, bool dialed,
+             bool contradicts) {
+  const protocol::StoreId theirs = StoreIn(hello);
+  const NodeId peer(hello.from());
+  const bool same_cluster = theirs.cluster_id == self.store.cluster_id;
+  const bool is_member = same_cluster && self.membership.Contains(peer);
+  const protocol::Lineage lineage = protocol::Compare(theirs, self.store);
+  // An earlier release does not report whether it has a leader.
+  if (!same_cluster && theirs.known() && (hello.led_voters_size() > 0 || !hello.has_history()) &&
+      protocol::Compare(theirs, self.presumed_source) != protocol::Lineage::kUnrelated) {
+    return {absl::FailedPreconditionError("a backup of that cluster was restored at this address"),
+            Consequence::kSourceIsRunning};
+  }
+  // A store restored from a backup counts as replacing this one only if it responds where this
+  // member expects a peer. An incoming connection from it only shows that an address leads to the
+  // wrong place.
+  if (lineage == protocol::Lineage::kNewer && (same_cluster || dialed)) {
+    return {
+        absl::FailedPreconditionError(fmt::format("the store of member {:x} {}", self.self.value,
+                                                  protocol::ReplacedBy(self.store, theirs))),
+        Consequence::kReplaced};
+  }
+  // A current member that runs an earlier release reports a past store while it replays its log.
+  if (lineage == protocol::Lineage::kOlder && !dialed && (!is_member || !hello.store().empty())) {
+    return {absl::PermissionDeniedError(fmt::format("{}{} or a restore, says member {:x}",
+                                                    kRemovedText, kReplacedText, self.self.value))};
+  }
+  if (!same_cluster) {
+    return {absl::FailedPreconditionError(
+        fmt::format("member {:x} belongs to cluster {:x}, member {:x} to cluster {:x}: "
+                    "check the peer URLs and the initial cluster of both",
+                    peer.value, theirs.cluster_id, self.self.value, self.store.cluster_id))};
+  }
+  if (!dialed && ShowsSecondStore(self, hello)) {
+    return {absl::UnavailableError("this member has lost its data"), Consequence::kSecondStore};
+  }
+  if (theirs.known() && self.store.known() && lineage != protocol::Lineage::kSame) {
+    return {absl::FailedPreconditionError(fmt::format(
+        "member {:x} belongs to incarnation {:x} of the cluster, member {:x} to incarnation {:x}: "
+        "they are members of different stores (docs/run/recover.md)",
+        peer.value, theirs.incarnation, self.self.value, self.store.incarnation))};
+  }
+  if (contradicts) {
+    return {absl::FailedPreconditionError(fmt::format(
+                "members {:x} and {:x} have different histories, because some disks were put back "
+                "to an earlier state: the one that has no leader is rebuilt (docs/run/recover.md)",
+                peer.value, self.self.value)),
+            PeerHasTheLeader(self, hello) ? Consequence::kLostHistory : Consequence::kNone};
+  }
+  // The peer may turn out to belong to a store that this one has replaced.
+  if (!dialed && !theirs.known() && self.store.since_ms != 0 && !is_member &&
+      !self.membership.Removed(peer)) {
+    return {absl::UnavailableError(
+        fmt::format("member {:x} does not know yet which store it belongs to", peer.value))};
+  }
+  return {};
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,80 @@
+#include "server/request/write_metadata.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <charconv>
+#include <cstdint>
+#include <optional>
+
+#include "base/check.h"
+#include "base/user_text.h"
+
+namespace holdfast::server {
+namespace {
+
+constexpr size_t kCertificateBytesMax = 128;
+
+std::string DecodeWhy(std::string_view text) {
+  std::string decoded;
+  for (size_t i = 0; i < text.size(); ++i) {
+    uint8_t byte = 0;
+    const char* const digits = text.data() + i + 1;
+    if (text[i] == '%' && i + 2 < text.size() &&
+        std::from_chars(digits, digits + 2, byte, 16).ptr == digits + 2) {
+      decoded.push_back(static_cast<char>(byte));
+      i += 2;
+    } else {
+      decoded.push_back(text[i]);
+    }
+  }
+  return decoded;
+}
+
+}  // namespace
+
+absl::Status CheckWhy(std::string_view why) {
+  if (why.size() > kWhyBytesMax) {
+    return absl::InvalidArgumentError(
+        fmt::format("holdfast: the reason has {} bytes, and the limit is {}: shorten it",
+                    why.size(), kWhyBytesMax));
+  }
+  if (!base::IsUtf8(why)) return absl::InvalidArgumentError("holdfast: the reason is not UTF-8");
+  return absl::OkStatus();
+}
+
+absl::StatusOr<std::string> WhyOf(const CallContext& context) {
+  const std::optional<std::string_view> sent = context.Metadata(kWhyKey);
+  if (!sent.has_value()) return std::string();
+  std::string why = DecodeWhy(*sent);
+  if (absl::Status status = CheckWhy(why); !status.ok()) return status;
+  return why;
+}
+
+command::v1::Note NoteOf(const CallContext& context, std::string_view why) {
+  command::v1::Note note;
+  // The port is left out. It is of no use to a reader, and would make otherwise equal metadata
+  // differ.
+  const std::string peer = context.peer();
+  note.set_from(peer.data(), std::min(peer.rfind(':'), peer.size()));
+  if (!why.empty()) note.set_why(why.data(), why.size());
+  if (context.caller().user_id == 0 && !context.certificate_name().empty()) {
+    note.set_certificate(base::Legible(context.certificate_name(), kCertificateBytesMax));
+  }
+  return note;
+}
+
+std::string Dated(const command::v1::Note& note, absl::Time now) {
+  command::v1::Note time;
+  time.set_at_ms(absl::ToUnixMillis(now));
+  std::string encoded = time.SerializeAsString();
+  CHECK(note.AppendToString(&encoded));
+  return encoded;
+}
+
+std::string DatedLeaseEnd(command::v1::Note note, absl::Time now) {
+  note.set_kind(command::v1::Note::LEASE_END);
+  return Dated(note, now);
+}
+
+}  // namespace holdfast::server

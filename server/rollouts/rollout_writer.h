@@ -1,0 +1,58 @@
+// Proposes the transactions for staging rules and rollouts through the Raft log, and waits for
+// their results.
+//
+// Thread-safe. The methods block, so they must not be called on the threads of the client port or
+// the request pipeline.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+
+#include "absl/functional/function_ref.h"
+#include "absl/status/statusor.h"
+#include "server/apply/feature_table.h"
+#include "server/apply/state_machine.h"
+#include "server/request/admission.h"
+#include "server/request/background_task.h"
+#include "server/request/request_pipeline.h"
+#include "server/rollouts/plans.h"
+#include "server/rpc/member_context.h"
+
+namespace holdfast::server {
+
+// The error for a write that failed only because its compares did, and so can be planned again.
+absl::Status ErrOvertaken();
+inline bool WasOvertaken(const absl::Status& status) { return status == ErrOvertaken(); }
+
+class RolloutLog {
+ public:
+  static constexpr Caller kMember = {.kind = Caller::Kind::kMember};
+
+  explicit RolloutLog(const MemberContext& member) : member_(member) {}
+
+  // Makes all current and future waits return ErrStopped.
+  void Stop() { waits_.Stop(); }
+  // A blocking version of Features::Require, which raises the cluster version for a feature.
+  absl::Status Require(const Feature& feature);
+
+  // Waits until this member has applied every write that was acknowledged before the call.
+  absl::Status CatchUp();
+  // Proposes `command` on behalf of `caller`, and returns the header of the response.
+  absl::StatusOr<etcdserverpb::ResponseHeader> Propose(command::v1::Command command,
+                                                       const Caller& caller);
+  // Proposes the plan's transaction, and returns the revision that it wrote. Returns
+  // ErrPlanConflict if its compares fail.
+  absl::StatusOr<int64_t> Write(RolloutPlan plan, const Caller& caller);
+  // MakePlan calls such a function with a planner for the newest data.
+  using Plan = absl::FunctionRef<absl::StatusOr<RolloutPlan>(const RolloutPlanner&)>;
+  absl::StatusOr<RolloutPlan> MakePlan(const StagedPrefix& staged, Plan plan) const;
+  // Starts the rollout of the waiting proposal. REQUIRES: a proposal is waiting, and no rollout is
+  // in progress.
+  absl::Status StartWaiting(const StagedPrefix& staged);
+
+ private:
+  const MemberContext member_;
+  Errand waits_;
+};
+
+}  // namespace holdfast::server

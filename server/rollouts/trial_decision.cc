@@ -1,0 +1,515 @@
+#include "server/rollouts/trial_decision.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <set>
+#include <tuple>
+#include <utility>
+#include <vector>
+
+#include "base/user_text.h"
+#include "protocol/labels.h"
+#include "server/rollouts/fleet_status.h"
+#include "server/rollouts/rules.h"
+#include "server/rollouts/timing.h"
+
+namespace holdfast::server {
+namespace {
+
+using Said = v1::Census::Mirror;
+using Mirror = RollCall::Mirror;
+using Group = RollCall::Group;
+using Action = RolloutDecision::Action;
+
+// The most kinds of mirror that are on trial at once, until more than this many have passed. This
+// matters if every process has a name of its own.
+constexpr int64_t kKindsAtOnce = 8;
+
+// Returns a pseudo-random rank that differs for each rollout, so that the same processes are not
+// always the ones at risk.
+uint64_t LotOf(uint64_t mirror, int64_t rollout) {
+  uint64_t x = mirror ^ (static_cast<uint64_t>(rollout) * 0x9e3779b97f4a7c15);
+  x = (x ^ (x >> 30)) * 0xbf58476d1ce4e5b9;
+  x = (x ^ (x >> 27)) * 0x94d049bb133111eb;
+  return x ^ (x >> 31);
+}
+
+class TrialVerdict {
+ public:
+  TrialVerdict(const v1::Rollout& rollout, const ControllerRound& round,
+               const ControllerMemory& memory)
+      : rollout_(rollout),
+        now_(round.now),
+        memory_(memory),
+        roll_(rollout, memory, round.now),
+        steps_(ParseSteps(rollout.rule().steps()).value_or(std::vector<RolloutStep>())),
+        step_time_(absl::Milliseconds(rollout.rule().step_ms())),
+        patience_(absl::Milliseconds(rollout.rule().give_up_ms())),
+        tolerated_(rollout.rule().tolerate()),
+        canaries_first_(std::ranges::none_of(
+            steps_, [](const RolloutStep& step) { return step.label == protocol::kCanaryLabel; })),
+        chosen_(rollout.chosen().begin(), rollout.chosen().end()) {
+    decision_.next = rollout;
+  }
+
+  RolloutDecision Run() && {
+    Count();
+    if (!HaltsForFailures() && now_ - memory_.since >= kFirstCheckInsWithin) Advance();
+    return std::move(decision_);
+  }
+
+ private:
+  enum class Standing { kPassed, kNotNeeded, kWaiting, kNeedsMirror };
+  // The state of the trial for one kind of mirror.
+  struct Kind {
+    Group candidates;  // Able to try the change, and not chosen yet.
+    Group on_trial;
+    Group lost;
+    Group quit;  // Long-running mirrors that have exited in an orderly way during their step.
+    int64_t vanished = 0;  // Mirrors that became unreachable together with their member.
+    bool has_passed = false;
+  };
+
+  const RolloutStep& step() const { return steps_[static_cast<size_t>(next_.step())]; }
+  bool HasStep() const { return std::cmp_less(next_.step(), steps_.size()); }
+  bool IsChosen(const Mirror& mirror) const { return chosen_.contains(mirror.said.id()); }
+  // Returns true for a chosen mirror that has not dropped out, even if it has not checked in yet.
+  bool IsOnTrial(uint64_t id) const;
+  bool IsLoss(const Mirror& mirror) const {
+    return IsChosen(mirror) && (mirror.said.state() == Said::CRASHED ||
+                                (mirror.said.state() != Said::UNABLE && roll_.IsLost(mirror)));
+  }
+  bool HasQuit(const Mirror& mirror) const {
+    return IsChosen(mirror) && mirror.said.state() == Said::LEFT &&
+           absl::Milliseconds(mirror.said.served_ms()) < step_time_;
+  }
+  bool IsRequiredCheck(const Mirror& mirror) const;
+  bool CountsForStep(const Mirror& mirror) const;
+  // Returns how much longer the mirror has to serve the change, or to survive after its first use
+  // of it.
+  absl::Duration TimeLeftOf(const Said& said) const;
+
+  void Count();
+  bool HaltsForFailures();
+  void Halt(std::string why, Blame blame);
+  // A change from plain writes counts as failed at once, because the job that wrote it cannot be
+  // asked whether it wants another try (Rollout S13).
+  void HaltForLoss(const Group& lost) {
+    Halt(LossText(lost), rollout_.plain() ? Blame::kFailed : Blame::kSuspected);
+  }
+  void Advance();
+  // Each of these returns whether its part of the step is done.
+  bool RunStep();
+  bool TryOnCanaries();
+  bool ChooseForStep();
+  bool TryOnEachKind();
+  bool AwaitStep(bool may_replace);
+  bool HaveServed(const std::vector<uint64_t>& ids, absl::Duration time);
+  bool WaitForMirrors();
+
+  Kind Assess(const Group& mirrors) const;
+  Standing StandingOf(const Kind& kind);
+  std::string Caveat() const;
+  // Adds up to `count` of the candidates to the chosen mirrors. Returns false if it added none.
+  bool Choose(int64_t count, Group candidates, bool youngest_first = false);
+  template <class Fits>
+  Group Candidates(Fits fits) const;
+  bool ChooseInStep(int64_t count) {
+    return Choose(count, Candidates([this](const Mirror& one) { return CountsForStep(one); }));
+  }
+
+  const v1::Rollout& rollout_;
+  const absl::Duration now_;
+  const ControllerMemory& memory_;
+  const RollCall roll_;
+  const std::vector<RolloutStep> steps_;
+  const absl::Duration step_time_;
+  const absl::Duration patience_;
+  const int64_t tolerated_;
+  const bool canaries_first_;  // True unless the rule has its own step for canaries.
+  std::set<uint64_t> chosen_;
+  RolloutDecision decision_;
+  v1::Rollout& next_ = decision_.next;
+  v1::RolloutProgress& progress_ = decision_.progress;
+
+  Group losses_;
+  Group quits_;                   // The early exits of the kind that has the most.
+  const Said* unable_ = nullptr;  // One of the mirrors that cannot try the change.
+  bool only_canaries_ = true;
+};
+
+bool TrialVerdict::IsOnTrial(uint64_t id) const {
+  const Mirror* const mirror = roll_.Find(id);
+  if (mirror == nullptr) return now_ - memory_.since <= kMirrorLostAfter;
+  if (mirror->said.state() > Said::SERVING || roll_.IsLost(*mirror)) return false;
+  // A mirror that became unreachable together with its member is replaced, but does not count
+  // against the change.
+  return roll_.IsMissed(*mirror) || roll_.QuietFor(*mirror) <= kMirrorLostAfter;
+}
+
+bool TrialVerdict::IsRequiredCheck(const Mirror& mirror) const {
+  for (size_t i = 0; mirror.said.canary() && i < steps_.size(); ++i) {
+    if (steps_[i].label == protocol::kCheckLabel && ((mirror.said.steps() >> i) & 1) != 0)
+      return true;
+  }
+  return false;
+}
+
+bool TrialVerdict::CountsForStep(const Mirror& mirror) const {
+  if (!HasStep()) return true;
+  if (step().label != protocol::kCheckLabel && IsRequiredCheck(mirror)) return false;
+  // A canary, which only runs a check, cannot stand in for a process that uses the data.
+  if (canaries_first_ && step().label.empty() && mirror.said.canary() && !only_canaries_)
+    return false;
+  return ((mirror.said.steps() >> next_.step()) & 1) != 0;
+}
+
+absl::Duration TrialVerdict::TimeLeftOf(const Said& said) const {
+  const absl::Duration left = step_time_ - absl::Milliseconds(said.served_ms());
+  if (!said.has_used_ms()) return left;
+  return std::max(left, step_time_ / 2 - absl::Milliseconds(said.used_ms()));
+}
+
+void TrialVerdict::Count() {
+  Group all_quits;
+  for (const auto& [id, mirror] : memory_.mirrors) {
+    if (IsLoss(mirror)) losses_.push_back(&mirror);
+    if (HasQuit(mirror)) all_quits.push_back(&mirror);
+    if (roll_.IsAble(mirror) && !mirror.said.canary()) only_canaries_ = false;
+    const bool is_unable = roll_.IsAlive(mirror) && !roll_.IsAble(mirror);
+    if (is_unable && (unable_ == nullptr || unable_->who().empty())) unable_ = &mirror.said;
+  }
+  for (const auto& [id, mirrors] : roll_.kinds()) {
+    Group quits;
+    std::ranges::copy_if(mirrors, std::back_inserter(quits), [this](const Mirror* mirror) {
+      return HasQuit(*mirror) && (!mirror->said.is_new() || roll_.IsSteady(*mirror));
+    });
+    if (quits.size() > quits_.size()) quits_ = std::move(quits);
+  }
+  roll_.Describe({roll_.objectors(), losses_, all_quits}, &progress_);
+  const int64_t crashed = std::ranges::count_if(
+      losses_, [](const Mirror* mirror) { return mirror->said.state() == Said::CRASHED; });
+  progress_.set_failed(std::ssize(roll_.objectors()) + crashed);
+  progress_.set_silent(std::ssize(losses_) - crashed);
+  progress_.set_steps(static_cast<int32_t>(steps_.size()));
+  if (HasStep()) progress_.set_step(step().ToString());
+  if (HasStep() && step().is_approval) {
+    progress_.set_awaits_approval(true);
+    progress_.set_waiting_for("an approval");
+  }
+}
+
+// Whatever the reason for the halt, a lost mirror is remembered, and a second loss is not treated
+// as an accident (Rollout S13).
+void TrialVerdict::Halt(std::string why, Blame blame) {
+  const bool misses_one = std::ranges::any_of(memory_.mirrors, [this](const auto& entry) {
+    return IsChosen(entry.second) && entry.second.said.state() != Said::UNABLE &&
+           roll_.IsMissed(entry.second);
+  });
+  if (blame == Blame::kNone && (misses_one || !losses_.empty())) blame = Blame::kSuspected;
+  if (blame == Blame::kSuspected && rollout_.is_suspected()) blame = Blame::kFailed;
+  decision_.action = Action::kHalt;
+  decision_.why = std::move(why);
+  decision_.blame = blame;
+}
+
+bool TrialVerdict::HaltsForFailures() {
+  const int64_t accidents = (rollout_.is_suspected() ? 0 : 1) + std::ssize(chosen_) / 100;
+  if (steps_.empty()) {
+    Halt("this release does not understand its steps", Blame::kNone);
+  } else if (!memory_.revocations.empty()) {
+    Halt(RevocationsText(*memory_.revocations.begin()), Blame::kNone);
+  } else if (std::ssize(roll_.objectors()) > tolerated_) {
+    Halt(roll_.ObjectionText(), Blame::kFailed);
+  } else if (CountClients(losses_) > tolerated_ + accidents) {
+    Halt(LossText(losses_), Blame::kFailed);
+  } else if (std::ssize(quits_) > tolerated_ + 2 + std::ssize(chosen_) / 10) {
+    // The change may also cause a process to exit in an orderly way.
+    const std::string& who = quits_.front()->said.who();
+    Halt(fmt::format("{} stopped soon after getting the change, perhaps because of it{}",
+                     MirrorsText(std::ssize(quits_)), who.empty() ? "" : ": " + who + ", ..."),
+         Blame::kSuspected);
+  }
+  return decision_.action == Action::kHalt;
+}
+
+void TrialVerdict::Advance() {
+  while (HasStep() && RunStep()) {
+    next_.set_step(next_.step() + 1);
+    next_.clear_step_first();
+  }
+  if (!HasStep() && TryOnCanaries() && TryOnEachKind()) {
+    decision_.action = Action::kCommit;
+    decision_.why = Caveat();
+  }
+  if (decision_.action != Action::kWait) return;
+  if (next_.step() != rollout_.step() || next_.chosen_size() != rollout_.chosen_size() ||
+      next_.has_step_first() != rollout_.has_step_first()) {
+    decision_.action = Action::kUpdate;
+    return;
+  }
+  if (HasStep() && step().is_approval) return;
+  const bool has_begun = rollout_.has_step_first() || !HasStep();
+  const absl::Duration waited = now_ - std::max(memory_.phase_since, memory_.since);
+  if (waited <= patience_ + (has_begun ? 2 * step_time_ : absl::ZeroDuration())) return;
+  Halt(fmt::format("it waited {} for {}", absl::FormatDuration(patience_),
+                   progress_.waiting_for().empty() ? "its mirrors to stay up for the step time"
+                                                   : progress_.waiting_for()),
+       Blame::kNone);
+}
+
+bool TrialVerdict::RunStep() {
+  if (!TryOnCanaries() || step().is_approval) return false;
+  const bool has_chosen = ChooseForStep();
+  if (!next_.has_step_first()) return false;
+  const int chosen_before = next_.chosen_size();
+  const bool kinds_have_passed = TryOnEachKind();
+  if (!has_chosen || next_.chosen_size() != chosen_before || decision_.action == Action::kHalt)
+    return false;
+  // A kind that has not passed chooses its own replacements.
+  return AwaitStep(/*may_replace=*/kinds_have_passed) && kinds_have_passed;
+}
+
+// This runs before each step and before the commit, so that a canary that appears late is not left
+// out.
+bool TrialVerdict::TryOnCanaries() {
+  if (!canaries_first_ || next_.has_step_first()) return true;
+  const auto goes_first = [this](const Mirror& mirror) {
+    return mirror.said.canary() && !IsRequiredCheck(mirror);
+  };
+  if (Choose(INT64_MAX, Candidates(goes_first))) return false;
+  const auto has_failed = [](const Said& said) { return said.state() >= Said::REJECTED; };
+  std::vector<uint64_t> chosen;
+  const Said* known = nullptr;
+  bool one_has_passed = false;
+  for (const auto& [id, mirror] : memory_.mirrors) {
+    if (!goes_first(mirror)) continue;
+    if (known == nullptr || !has_failed(*known)) known = &mirror.said;
+    if (chosen_.contains(id)) chosen.push_back(id);
+    one_has_passed |= mirror.said.state() == Said::SERVING || mirror.said.served_ms() > 0;
+  }
+  if (!HaveServed(chosen, absl::ZeroDuration())) return false;
+  if (known == nullptr || one_has_passed) return true;
+  if (has_failed(*known)) {
+    Halt(DescribeMirror(*known),
+         known->state() == Said::CRASHED ? Blame::kSuspected : Blame::kFailed);
+  }
+  progress_.set_waiting_for(
+      fmt::format("a canary to accept the change ({})", DescribeMirror(*known)));
+  return false;
+}
+
+bool TrialVerdict::ChooseForStep() {
+  if (next_.has_step_first()) return true;
+  int64_t mirrors = 0;
+  int64_t on_trial = 0;
+  for (const auto& [id, mirror] : memory_.mirrors) {
+    if (!roll_.IsAble(mirror) || !CountsForStep(mirror)) continue;
+    ++mirrors;
+    on_trial += chosen_.contains(id) ? 1 : 0;
+  }
+  if (mirrors == 0) return WaitForMirrors();
+  next_.set_step_first(next_.chosen_size());
+  return !ChooseInStep(step().Target(mirrors) - on_trial);
+}
+
+// Tries the change on one mirror of each kind (Rollout G7). During a step, it considers the mirrors
+// with the step's label. After the last step, it considers all.
+bool TrialVerdict::TryOnEachKind() {
+  if (rollout_.hurried()) return true;
+  std::vector<Kind> untried;
+  int64_t passed = 0;
+  int64_t waiting = 0;
+  for (const auto& [id, mirrors] : roll_.kinds()) {
+    Kind kind = Assess(mirrors);
+    const Standing standing = StandingOf(kind);
+    passed += standing == Standing::kPassed ? 1 : 0;
+    waiting += standing == Standing::kWaiting ? 1 : 0;
+    if (standing == Standing::kNeedsMirror) untried.push_back(std::move(kind));
+  }
+  for (Kind& kind : untried) {
+    if (waiting++ >= std::max(kKindsAtOnce, passed)) break;
+    // During a deployment, the youngest process is the one that will keep running.
+    Choose(1, std::move(kind.candidates), /*youngest_first=*/!kind.quit.empty());
+  }
+  return waiting == 0 && decision_.action != Action::kHalt;
+}
+
+TrialVerdict::Kind TrialVerdict::Assess(const Group& mirrors) const {
+  Kind kind;
+  for (const Mirror* const mirror : mirrors) {
+    if (!IsChosen(*mirror)) {
+      if (roll_.IsAble(*mirror) && CountsForStep(*mirror)) kind.candidates.push_back(mirror);
+      continue;
+    }
+    const bool is_on_trial = IsOnTrial(mirror->said.id());
+    if (is_on_trial) kind.on_trial.push_back(mirror);
+    if (IsLoss(*mirror)) {
+      kind.lost.push_back(mirror);
+    } else if (!is_on_trial && mirror->said.state() <= Said::SERVING) {
+      ++kind.vanished;
+    }
+    if (HasQuit(*mirror) && roll_.IsSteady(*mirror)) kind.quit.push_back(mirror);
+    const bool has_survived = mirror->said.state() == Said::LEFT
+                                  ? !HasQuit(*mirror)
+                                  : is_on_trial && roll_.IsAlive(*mirror) &&
+                                        TimeLeftOf(mirror->said) <= absl::ZeroDuration();
+    kind.has_passed |= has_survived;
+  }
+  return kind;
+}
+
+TrialVerdict::Standing TrialVerdict::StandingOf(const Kind& kind) {
+  if (kind.has_passed) return Standing::kPassed;
+  if (!kind.on_trial.empty()) {
+    const Mirror& mirror = *kind.on_trial.front();
+    if (HaveServed({mirror.said.id()}, step_time_)) {
+      progress_.set_left_ms(
+          std::max(progress_.left_ms(), absl::ToInt64Milliseconds(TimeLeftOf(mirror.said))));
+    }
+    return Standing::kWaiting;
+  }
+  // They may have crashed on the change too, so no further process is put at risk.
+  if (kind.vanished > 0 && kind.vanished + std::ssize(kind.lost) > tolerated_ + 1) {
+    progress_.set_waiting_for("chosen mirrors whose member does not respond");
+    return Standing::kWaiting;
+  }
+  const bool has_dropout = !kind.lost.empty() || !kind.quit.empty();
+  const auto may_be_drawn = [&](const Mirror* mirror) {
+    return has_dropout || roll_.IsSteady(*mirror);
+  };
+  if (std::ranges::any_of(kind.candidates, may_be_drawn)) return Standing::kNeedsMirror;
+  if (!has_dropout) {
+    // The rollout waits until it is known whether a young process is a service or a short job.
+    const bool may_be_service = std::ranges::any_of(
+        kind.candidates, [](const Mirror* mirror) { return !mirror->said.is_new(); });
+    if (!may_be_service) return Standing::kNotNeeded;
+    progress_.set_waiting_for("processes that have only just started");
+    return Standing::kWaiting;
+  }
+  // The restarted process may still check in. One that has reported the crash would already be a
+  // candidate (Rollout G3).
+  for (const Group* const dropouts : {&kind.lost, &kind.quit}) {
+    for (const Mirror* const mirror : *dropouts) {
+      if (mirror->said.state() == Said::CRASHED ||
+          roll_.QuietFor(*mirror) >= std::min(kRestartWithin, patience_)) {
+        continue;
+      }
+      progress_.set_waiting_for(
+          fmt::format("a process to restart ({})", DescribeMirror(mirror->said)));
+      return Standing::kWaiting;
+    }
+  }
+  // No other mirror of the kind can show that the loss was an accident.
+  if (std::ssize(kind.lost) > tolerated_) HaltForLoss(kind.lost);
+  return Standing::kNotNeeded;
+}
+
+bool TrialVerdict::AwaitStep(bool may_replace) {
+  std::vector<uint64_t> earlier;
+  std::vector<uint64_t> own;
+  for (int i = 0; i < next_.chosen_size(); ++i) {
+    if (IsOnTrial(next_.chosen(i)))
+      (i < next_.step_first() ? earlier : own).push_back(next_.chosen(i));
+  }
+  const bool adds_mirrors = next_.step_first() < next_.chosen_size();
+  if (own.empty()) {
+    if (!may_replace) return false;
+    // All of the step's mirrors have dropped out, so the next candidate takes their place (Rollout
+    // G3).
+    if (adds_mirrors && ChooseInStep(1)) return false;
+    std::ranges::copy_if(earlier, std::back_inserter(own), [this](uint64_t id) {
+      return roll_.Find(id) == nullptr || CountsForStep(*roll_.Find(id));
+    });
+    if (own.empty()) return !ChooseInStep(1) && WaitForMirrors();
+    // A later step that adds no mirror takes no time.
+    if (!adds_mirrors && next_.step() > 0) own.clear();
+  }
+  const bool earlier_are_well = HaveServed(earlier, absl::ZeroDuration());
+  return HaveServed(own, step_time_) && earlier_are_well;
+}
+
+// The mirrors measure the time themselves, so one that has crashed never completes it (Rollout G4).
+bool TrialVerdict::HaveServed(const std::vector<uint64_t>& ids, absl::Duration time) {
+  bool all = true;
+  for (const uint64_t id : ids) {
+    if (!IsOnTrial(id)) continue;
+    const Mirror* const mirror = roll_.Find(id);
+    const bool is_alive = mirror != nullptr && roll_.IsAlive(*mirror);
+    if (!is_alive || mirror->said.state() != Said::SERVING) {
+      all = false;
+      progress_.set_left_ms(std::max(progress_.left_ms(), absl::ToInt64Milliseconds(time)));
+      progress_.set_waiting_for(is_alive ? "a chosen mirror to accept the change"
+                                         : "a chosen mirror that is silent");
+      continue;
+    }
+    if (IsRequiredCheck(*mirror)) continue;
+    const absl::Duration left = time - absl::Milliseconds(mirror->said.served_ms());
+    all &= left <= absl::ZeroDuration();
+    progress_.set_left_ms(
+        std::max(progress_.left_ms(), absl::ToInt64Milliseconds(left - roll_.QuietFor(*mirror))));
+  }
+  return all;
+}
+
+// Reports that the step is waiting for a mirror. Always returns false.
+bool TrialVerdict::WaitForMirrors() {
+  // The check for each kind has not handled the loss if the lost mirror is a canary, or after
+  // `rollout next`.
+  if (std::ssize(losses_) > tolerated_) HaltForLoss(losses_);
+  const Said* const example = quits_.empty() ? unable_ : &quits_.front()->said;
+  progress_.set_waiting_for(fmt::format(
+      "a mirror of {}{} that can try the change ({})", base::Legible(rollout_.prefix()),
+      step().label.empty() ? "" : fmt::format(" with the label {}={}", step().label, step().value),
+      example != nullptr ? DescribeMirror(*example)
+                         : "plain etcd clients and older libraries take no part, but "
+                           "`holdfastctl canary` does"));
+  return false;
+}
+
+// Serving a change that nothing reads proves nothing, so the operator is warned if that was all
+// that happened.
+std::string TrialVerdict::Caveat() const {
+  const bool was_used = std::ranges::any_of(chosen_, [this](uint64_t id) {
+    const Mirror* const mirror = roll_.Find(id);
+    return mirror == nullptr || (mirror->said.served_ms() > 0 && mirror->said.unused_keys() == 0) ||
+           mirror->said.canary();
+  });
+  return was_used || rollout_.hurried() ? "" : "no mirror on trial has read all of its keys";
+}
+
+template <class Fits>
+Group TrialVerdict::Candidates(Fits fits) const {
+  Group candidates;
+  for (const auto& [id, mirror] : memory_.mirrors) {
+    if (roll_.IsAble(mirror) && !IsChosen(mirror) && fits(mirror)) candidates.push_back(&mirror);
+  }
+  return candidates;
+}
+
+// Prefers the mirrors whose trial is the most informative (Rollout S4).
+bool TrialVerdict::Choose(int64_t count, Group candidates, bool youngest_first) {
+  std::ranges::sort(candidates, {}, [&](const Mirror* mirror) {
+    const Said& said = mirror->said;
+    // Among young processes, the oldest is the least likely to be a short job.
+    const int64_t youth = roll_.IsSteady(*mirror) ? INT64_MIN : -int64_t{said.up_ms() / 1000};
+    return std::tuple(said.is_broken(), youngest_first ? said.up_ms() : youth, said.is_idle(),
+                      LotOf(said.id(), rollout_.id()));
+  });
+  candidates.resize(static_cast<size_t>(std::clamp<int64_t>(count, 0, std::ssize(candidates))));
+  for (const Mirror* const mirror : candidates) {
+    next_.add_chosen(mirror->said.id());
+    chosen_.insert(mirror->said.id());
+  }
+  return !candidates.empty();
+}
+
+}  // namespace
+
+RolloutDecision JudgeTrial(const v1::Rollout& rollout, const ControllerRound& round,
+                           const ControllerMemory& memory) {
+  return TrialVerdict(rollout, round, memory).Run();
+}
+
+}  // namespace holdfast::server

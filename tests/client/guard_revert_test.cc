@@ -1,0 +1,212 @@
+// Tests how a mirror's guards treat reverts (docs/internals/mirror.md). An update that leads back
+// to recently served data passes without an approval, even after a restart. An update that only
+// looks like a revert is rejected.
+#include <gtest/gtest.h>
+
+#include <atomic>
+#include <cstdlib>
+#include <map>
+#include <memory>
+
+#include "base/rng.h"
+#include "client/mirror/snapshot_history.h"
+#include "client/versions/version_store.h"
+#include "tests/client/guarded_fixture.h"
+
+namespace holdfast::test {
+namespace {
+
+class RepairTest : public GuardedTest {
+ protected:
+  RepairTest() {
+    // These tests simulate days, so the timers run less often.
+    timing_.tick = timing_.mark_every = absl::Seconds(5);
+    timing_.jeopardy_after = absl::Seconds(20);
+    timing_.lost_after = absl::Minutes(1);
+  }
+};
+
+TEST_F(RepairTest, AFileThatWasCutComesBack) {
+  for (const absl::Duration lasted : {absl::Seconds(1), kProven, absl::Hours(60)}) {
+    store_ = {{"/a/file", File(20'000)}};
+    Begin();
+    Commit({{"/a/file", "short"}}, lasted);
+    ASSERT_TRUE(Taken());
+    Commit({{"/a/file", File(20'016)}});
+    EXPECT_TRUE(Taken()) << lasted << "\n" << mirror().Dump();
+    Close();
+  }
+}
+
+TEST_F(RepairTest, AFileThatWasCutComesBackAfterARestart) {
+  KeepOnDisk();
+  store_ = {{"/a/file", File(20'000)}};
+  Begin();
+  Commit({{"/a/file", "short"}}, absl::Hours(2));
+  Restart();
+  ASSERT_TRUE(Taken());
+  Commit({{"/a/other", "1"}}, kProven);
+  Restart();
+  Commit({{"/a/file", File(20'016)}});
+  EXPECT_TRUE(Taken()) << mirror().Dump();
+}
+
+TEST_F(RepairTest, KeysThatABadChangeAddedGoAgain) {
+  for (const absl::Duration lasted : {absl::Seconds(1), kProven, absl::Hours(60)}) {
+    const Records good = Keys(0, 12, "v");
+    store_ = {good.begin(), good.end()};
+    Begin();
+    Commit(Keys(12, 24, "v"), lasted);
+    ASSERT_TRUE(Taken());
+    Commit(Keys(12, 24, ""));
+    EXPECT_TRUE(Taken()) << lasted << "\n" << mirror().Dump();
+    Close();
+  }
+}
+
+// The keys are added as by a job that runs every five minutes. Then one revision reverts it all.
+TEST_F(RepairTest, KeysThatWereAddedInManyStepsGoAtOnceAlsoAfterARestart) {
+  KeepOnDisk();
+  const Records good = Keys(0, 12, "v");
+  store_ = {good.begin(), good.end()};
+  Begin();
+  for (int i = 12; i < 60; i += 3) Commit(Keys(i, i + 3, "v"), absl::Minutes(5));
+  Restart();
+  ASSERT_TRUE(Taken());
+  Commit(Keys(12, 60, ""));
+  EXPECT_TRUE(Taken()) << mirror().Dump();
+}
+
+// The store is restored from a backup from before the bad change. It has other revisions but the
+// same keys.
+TEST_F(RepairTest, ARestoredStoreIsARepairToo) {
+  const Records good = Keys(0, 12, "v");
+  store_ = {good.begin(), good.end()};
+  Begin();
+  Commit(Keys(12, 24, "v"), kProven);
+  store_ = {good.begin(), good.end()};
+  ++incarnation_;
+  revision_ = 3;
+  Fail(line(), absl::UnavailableError("restored"));
+  scheduler_->Advance(absl::Seconds(3));
+  EXPECT_TRUE(Taken()) << mirror().Dump();
+}
+
+// In the outage of 18 November 2025, a file doubled in size. No earlier sequence of updates may
+// make the guard allow that.
+TEST_F(RepairTest, GrowthBeyondWhatWasThereIsHeldHoweverItComes) {
+  const std::vector<std::vector<size_t>> ways = {
+      {41'000},                        // It doubles at once.
+      {5, 41'000},                     // It is truncated first.
+      {39'000, 20'000, 78'500},        // It grows and shrinks back first.
+      {39'000, 9'000, 78'500},         // It shrinks even further first.
+      {5, 20'000, 5, 20'000, 41'000},  // The writer flaps.
+  };
+  for (const std::vector<size_t>& way : ways) {
+    store_ = {{"/a/file", File(20'000)}};
+    Begin();
+    for (const size_t bytes : way) {
+      ASSERT_TRUE(Taken());
+      Commit({{"/a/file", File(bytes)}});
+    }
+    EXPECT_FALSE(Taken()) << way.back();
+    EXPECT_NE(mirror().status().refused_revision, 0u);
+    Close();
+  }
+}
+
+TEST_F(RepairTest, DeletionsThatLeadNowhereBackAreHeld) {
+  const Records good = Keys(0, 12, "v");
+  store_ = {good.begin(), good.end()};
+  Begin();
+  Commit(Keys(12, 24, "v"), kProven);
+  Commit(Keys(0, 12, ""));  // Leaves as many keys as before, but different ones.
+  EXPECT_FALSE(Taken());
+  Commit(Keys(0, 12, "v"));
+  ASSERT_TRUE(Taken());
+  Commit(Keys(0, 24, ""));
+  EXPECT_FALSE(Taken()) << "emptied";
+}
+
+TEST_F(RepairTest, WhatWasThreeDaysAgoIsNoMeasure) {
+  const Records good = Keys(0, 12, "v");
+  store_ = {good.begin(), good.end()};
+  Begin();
+  Commit(Keys(12, 24, "v"), internal::kHeldBeforeFor + absl::Seconds(1));
+  Commit(Keys(12, 24, ""));
+  EXPECT_FALSE(Taken());
+  // Data that was served until just now counts as recent, however long it had been there.
+  Commit(Keys(12, 24, "v"));
+  ASSERT_TRUE(Taken());
+  Commit(Keys(24, 48, "v"), kProven);
+  Commit(Keys(24, 48, ""));
+  EXPECT_TRUE(Taken());
+}
+
+TEST_F(RepairTest, WhatSomebodyLookedAtIsAMeasureAtOnce) {
+  store_ = {{"/a/file", File(20'000)}};
+  Begin();
+  Commit({{"/a/file", File(100'000)}});
+  ASSERT_FALSE(Taken());
+  mirror().MarkAccepted(revision_);
+  scheduler_->Advance(absl::Seconds(1));
+  ASSERT_TRUE(Taken());
+  Commit({{"/a/file", "short"}});
+  Commit({{"/a/file", File(150'000)}});
+  EXPECT_TRUE(Taken()) << mirror().Dump();
+}
+
+// The prefix has more keys than a summary can list, so it is recognized by a sample. This must work
+// for any seed.
+TEST(HeldBeforeTest, ALargeSetIsKnownAgainByASample) {
+  const char* text = std::getenv("HOLDFAST_SEEDS");
+  const uint64_t seeds = text == nullptr ? 20 : std::strtoull(text, nullptr, 10);
+  for (uint64_t seed = 1; seed <= seeds; ++seed) {
+    SCOPED_TRACE("seed " + std::to_string(seed));
+    base::Rng rng(seed);
+    internal::VersionStore store;
+    std::vector<std::string> keys;
+    keys.reserve(6000);
+    for (int i = 0; i < 6000; ++i) keys.push_back(std::to_string(rng.Next()));
+    const auto put = [&](size_t from, size_t to) {
+      for (size_t i = from; i < to; ++i) store.Put({.key = keys[i], .value = "v"});
+    };
+    put(0, 3000);
+    const MirrorSnapshot before = store.Build(1);
+    put(3000, 6000);
+    const MirrorSnapshot grown = store.Build(2);
+    internal::HeldBefore held(2, 0.3);
+    held.Remember(absl::ZeroDuration(), before, /*stood=*/true);
+    held.Remember(absl::Seconds(1), grown, /*stood=*/true);
+    store.Clear();
+    put(300, 3100);  // Lacks 10 % of the keys, and has some new ones.
+    EXPECT_TRUE(held.HadKeysOf(absl::Seconds(2), store.Build(3), {}));
+    store.Clear();
+    put(1500, 4500);  // Has only half of the keys.
+    EXPECT_FALSE(held.HadKeysOf(absl::Seconds(2), store.Build(4), {}));
+  }
+}
+
+TEST(HeldBeforeTest, ItIsBoundedAndForgetsTheOldest) {
+  internal::HeldBefore held(2, 0.3);
+  internal::VersionStore store;
+  size_t bytes = 0;
+  for (int i = 0; i < 30; ++i) {
+    store.Clear();
+    store.Put({.key = "k" + std::to_string(i), .value = std::string(10'000 + 10 * i, 'x')});
+    const MirrorSnapshot set = store.Build(static_cast<uint64_t>(i) + 1);
+    bytes = set.bytes();
+    held.Remember(absl::Seconds(i), set, /*stood=*/true);
+  }
+  const std::vector<internal::HeldSet> sets = held.Sets(absl::Seconds(30));
+  ASSERT_EQ(sets.size(), internal::kHeldBeforeMax);
+  EXPECT_EQ(sets.back().bytes, bytes);
+  EXPECT_EQ(sets.back().ago, absl::Seconds(1));
+  internal::HeldBefore later(2, 0.3);
+  later.Restore(absl::Hours(1), sets);
+  EXPECT_EQ(later.MeasureOfGrowth(absl::Hours(1)), bytes);
+  EXPECT_EQ(later.MeasureOfGrowth(absl::Hours(1) + internal::kHeldBeforeFor), 0u);
+}
+
+}  // namespace
+}  // namespace holdfast::test

@@ -1,0 +1,154 @@
+// One connection between two members, which multiplexes all calls between them
+// (docs/internals/peers.md).
+//
+// The event loop reads from the socket, and runs handlers and listeners without holding the lock. A
+// writer sends on its own thread, which saves a thread wake-up for each message. Whatever the
+// socket does not accept immediately is left to the loop. One mutex guards the socket, the protocol
+// and every call.
+//
+// All queues are bounded. For input, a call buffers one flow-control window plus one message. For
+// output, its writer limits what it buffers, and the connection buffers one batch.
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <functional>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <thread>
+#include <utility>
+#include <vector>
+
+#include "base/steady.h"
+#include "wire/event_loop.h"
+#include "wire/link/limits.h"
+#include "wire/link/peer_call.h"
+#include "wire/link/peer_protocol.h"
+#include "wire/socket.h"
+#include "wire/steady_time.h"
+
+namespace holdfast::server {
+
+struct ServedMethod {
+  LinkMethod method;
+  std::function<void(const LinkCallRef&)> handler;
+};
+
+class PeerLink final : public std::enable_shared_from_this<PeerLink>, private Dialect::Sink {
+ public:
+  // The state that the connections of one event loop share. It is used only on that loop, and lives
+  // as long as the loop runs.
+  struct Common {
+    SteadyTime::duration keepalive;
+    std::vector<ServedMethod> methods = {};
+    size_t strangers_bytes = 0;
+  };
+
+  // `authority` is the HOST:PORT that is being connected to, or empty for an accepted connection.
+  PeerLink(std::shared_ptr<EventLoop> loop, Common* common, std::string remote,
+           std::string authority);
+
+  // Opens a call. The call waits until the connection is established, and is sent with its first
+  // message. It is thread-safe.
+  LinkCallRef Open(const LinkMethod& method, absl::Duration timeout);
+  // Closes the connection, and ends every call with Unavailable. If `tls_mismatch` is set, the
+  // status is a TlsMismatchError (wire/link/connector.h). It is thread-safe.
+  void Close(std::string_view why, bool barred = false);
+
+  // Attaches the connected socket. Call it once, on the loop.
+  void Begin(Socket socket);
+  // Checks all deadlines. Call it on the loop.
+  void Sweep();
+  // Does the pending work: notifies listeners, sends, and closes the socket of a failed connection.
+  // Call it on the loop.
+  void Tend();
+
+  // The remaining public methods are thread-safe.
+  const std::string& remote() const { return remote_; }
+  bool dialed() const { return !authority_.empty(); }
+  struct Facts {
+    bool closed;
+    bool can_call;  // Whether this end can open calls.
+    bool idle;      // It has no call, and has had enough time to open its first.
+    NodeId member;  // The member at the other end, or 0 if no call has identified it.
+    std::string_view protocol;
+  };
+  Facts facts() const;
+
+ private:
+  class Call;
+  using CallRef = std::shared_ptr<Call>;
+  using Lock = std::unique_lock<std::mutex>;
+
+  // All methods below require that mutex_ is held.
+  void OnOpen(uint32_t number, std::string_view path, absl::Duration timeout) override;
+  void OnData(uint32_t number, std::string_view bytes) override;
+  void OnWritesDone(uint32_t number) override;
+  void OnEnd(uint32_t number, const absl::Status& status) override;
+  void OnPong() override;
+
+  void Receive();
+  void Feed(std::string_view bytes);
+  void Greet();
+  void Stand(std::unique_ptr<Dialect> dialect, std::string_view protocol, std::string_view rest);
+  void Flush();
+  void Fail(std::string_view why, bool barred = false);
+  void FailWithSocket();
+  void KeepAlive(SteadyTime now);
+  void LimitUnsentBytes();
+  void CountStrangersBytes();
+  // Releases the lock while handlers and listeners run.
+  void Deliver(Lock& lock);
+  void Tend(Lock& lock);
+  // Makes the loop call Process. Returns false if the loop has stopped.
+  bool WantTending();
+  bool InTending() const { return tender_ == std::this_thread::get_id(); }
+  CallRef Find(uint32_t number) const;
+  NodeId member() const;
+  bool can_call() const;
+  size_t unsent() const;
+  // A response may still be unsent after its call has ended.
+  bool busy() const { return !calls_.empty() || unsent() > 0; }
+
+  const std::shared_ptr<EventLoop> loop_;
+  Common* const common_;
+  const std::string remote_;
+  const std::string authority_;
+
+  mutable std::mutex mutex_;
+  base::SteadyCondVar changed_;  // Wakes the threads that block in a call's methods.
+  Socket socket_;
+  std::string first_bytes_;           // Buffers input until the protocol is known.
+  std::unique_ptr<Dialect> dialect_;  // Null until the protocol is known.
+  std::string_view protocol_;
+  absl::Status failure_;
+
+  std::vector<CallRef> calls_;  // The calls that have not ended.
+  std::vector<CallRef> due_;    // The calls with events for their handler or listener.
+  // The id of the loop's thread while it is processing, and so is about to flush anyway.
+  std::thread::id tender_;
+  bool tending_wanted_ = false;
+  bool delivering_ = false;
+  bool read_deferred_ = false;
+
+  std::string batch_;
+  size_t batch_sent_ = 0;
+  size_t unsent_limit_ = LinkLimits::kUnsentBytesMax;
+  bool backlog_ = false;  // Whether the loop must send when the socket becomes writable.
+  bool awaits_room_ = false;
+
+  bool heard_ = true;  // Whether any bytes have arrived since the last ping.
+  bool used_ = true;   // Whether a call has used it since the last sweep.
+  bool young_ = true;
+  SteadyTime begun_;
+  SteadyTime pinged_;
+  size_t pings_unanswered_ = 0;
+  std::deque<SteadyTime::duration> round_trips_;  // Measured by the last few pings.
+  SteadyTime last_used_;
+  size_t counted_bytes_ = 0;  // Its share of Common::unidentified_bytes.
+};
+
+}  // namespace holdfast::server
