@@ -19,13 +19,13 @@ namespace {
 
 // File descriptors that callers cannot use up. They are reserved for connections to members, the
 // disk cache, check programs and a graceful reload.
-constexpr int kOwnDescriptors = 192;
+constexpr int kReservedDescriptors = 192;
 // Shorter than the reload's timeout, so that the old process still learns the reason of a failure.
 constexpr absl::Duration kCatchUpTimeMax = absl::Seconds(20);
-constexpr absl::Duration kLookAgainAfter = absl::Milliseconds(5);
+constexpr absl::Duration kAgentPollInterval = absl::Milliseconds(5);
 // How long a connection that was accepted just before a shutdown gets to reveal its protocol, and
 // then to have its first request read.
-constexpr absl::Duration kGreetingTimeMax = absl::Seconds(1);
+constexpr absl::Duration kHandshakeTimeMax = absl::Seconds(1);
 constexpr absl::Duration kFirstRequestTime = absl::Milliseconds(100);
 constexpr absl::Duration kCallsTimeMax = absl::Seconds(10);
 constexpr absl::Duration kTrimEvery = absl::Seconds(2);
@@ -36,21 +36,21 @@ int DescriptorsForCallers() {
   limit.rlim_cur = limit.rlim_max;
   if (setrlimit(RLIMIT_NOFILE, &limit) != 0) getrlimit(RLIMIT_NOFILE, &limit);
   const int all = static_cast<int>(std::min<rlim_t>(limit.rlim_cur, INT_MAX));
-  return std::max(all - kOwnDescriptors, all / 2);
+  return std::max(all - kReservedDescriptors, all / 2);
 }
 
 // Periodically returns free memory to the kernel. Otherwise glibc keeps what a full sync or a large
 // response has used, which is twice the size of a mirror.
-void GiveMemoryBack(internal::Scheduler* timers) {
+void TrimMemoryPeriodically(internal::Scheduler* timers) {
   malloc_trim(0);
-  timers->After(kTrimEvery, [timers] { GiveMemoryBack(timers); });
+  timers->After(kTrimEvery, [timers] { TrimMemoryPeriodically(timers); });
 }
 
 // Returns true if `mirror` has every change that the old process served (Agent H2). Data from a
 // different store cannot be compared, so it does not count as behind.
-bool Shows(const Copy& copy, const v1::AgentEstate::Ring& old) {
+bool HasCaughtUpWith(const AgentMirror& mirror, const v1::AgentEstate::Ring& old) {
   if (old.changed_at() == 0) return true;
-  const Position now = copy.position();
+  const Position now = mirror.position();
   return now.revision != 0 && (now.origin != Origin{{old.cluster_id(), old.incarnation()}} ||
                                now.revision >= old.changed_at());
 }
@@ -65,124 +65,127 @@ Agent::Agent(base::Runtime* runtime, Config config, Directory directory,
       sockets_(std::move(sockets)),
       engine_(config_.client),
       members_(runtime, &engine_.dispatcher(), !config_.client.tls.cert_file.empty()),
-      copies_(runtime, config_, &engine_, &timers_, [this] { return Callers(); }) {}
+      mirrors_(runtime, config_, &engine_, &timers_, [this] { return CountConnections(); }) {}
 
 absl::Status Agent::Serve(const Predecessor& predecessor) {
   const int fds_end = DescriptorsForCallers();
   for (const ListenerConfig& config : config_.listeners) {
-    auto listener = Listener::Make({parts_, config, [this] { return Callers(); }, fds_end});
+    auto listener =
+        Listener::Make({context_, config, [this] { return CountConnections(); }, fds_end});
     if (!listener.ok()) return listener.status();
     listeners_.push_back(*std::move(listener));
   }
   has_listeners_ = true;
   if (!predecessor.exists()) {
-    InheritRings(directory_.TakeRings());
-    readers_.LoadFromDisk();
-  } else if (absl::Status status = Succeed(predecessor); !status.ok()) {
+    RestoreEventBuffers(directory_.TakeEventBuffers());
+    authorizer_.LoadFromDisk();
+  } else if (absl::Status status = TakeOverFrom(predecessor); !status.ok()) {
     return status;
   }
-  std::ranges::any_of(config_.listeners, &ListenerConfig::by_token) ? readers_.Start()
-                                                                    : readers_.Disable();
-  time_.Start(/*asks=*/std::ranges::any_of(config_.terms, &PrefixTerms::workers_kv));
+  std::ranges::any_of(config_.listeners, &ListenerConfig::by_token) ? authorizer_.Start()
+                                                                    : authorizer_.Disable();
+  time_.Start(/*polls=*/std::ranges::any_of(config_.prefix_configs, &PrefixConfig::workers_kv));
   for (size_t i = 0; i < listeners_.size(); ++i) {
     listening_.insert(listening_.end(), sockets_[i].fds().begin(), sockets_[i].fds().end());
     if (absl::Status status = listeners_[i]->Accept(std::move(sockets_[i])); !status.ok())
       return status;
   }
-  directory_.SignLock();
-  copies_.KeepFiles(true);
-  GiveMemoryBack(&timers_);
+  directory_.WritePid();
+  mirrors_.EnableFileUpdates(true);
+  TrimMemoryPeriodically(&timers_);
   return absl::OkStatus();
 }
 
-absl::Status Agent::Succeed(const Predecessor& predecessor) {
+absl::Status Agent::TakeOverFrom(const Predecessor& predecessor) {
   const base::ClockSample asked = runtime_->Sample();
-  const absl::StatusOr<v1::AgentEstate> estate = predecessor.AskForEstate();
-  if (!estate.ok()) {
+  const absl::StatusOr<v1::AgentEstate> state = predecessor.RequestHandoffState();
+  if (!state.ok()) {
     return absl::InternalError(
         fmt::format("cannot read the handoff state from the previous agent: {}",
-                    base::Message(estate.status())));
+                    base::Message(state.status())));
   }
-  if (absl::Status status = AwaitCopies(*estate); !status.ok()) return status;
-  InheritRings(*estate);
-  readers_.Inherit(*estate, asked);
+  if (absl::Status status = AwaitMirrors(*state); !status.ok()) return status;
+  RestoreEventBuffers(*state);
+  authorizer_.Restore(*state, asked);
   return absl::OkStatus();
 }
 
-absl::Status Agent::AwaitCopies(const v1::AgentEstate& estate) {
-  const absl::Duration give_up = runtime_->Now() + kCatchUpTimeMax;
-  for (const v1::AgentEstate::Ring& ring : estate.rings()) {
-    const Copy* const copy = CopyOf(ring);
-    while (copy != nullptr && !Shows(*copy, ring)) {
-      const MirrorStatus status = copy->mirror().status();
-      if (status.refused_revision == 0 && runtime_->Now() < give_up) {
-        runtime_->Sleep(kLookAgainAfter);
+absl::Status Agent::AwaitMirrors(const v1::AgentEstate& state) {
+  const absl::Duration wait_until = runtime_->Now() + kCatchUpTimeMax;
+  for (const v1::AgentEstate::Ring& buffer : state.rings()) {
+    const AgentMirror* const mirror = MirrorFor(buffer);
+    while (mirror != nullptr && !HasCaughtUpWith(*mirror, buffer)) {
+      const MirrorStatus status = mirror->impl().status();
+      if (status.refused_revision == 0 && runtime_->Now() < wait_until) {
+        runtime_->Sleep(kAgentPollInterval);
         continue;
       }
-      return absl::FailedPreconditionError(fmt::format(
-          "the new agent could not serve the current data of {}: {}", base::Legible(copy->prefix()),
-          status.refused_revision != 0
-              ? base::Message(status.refused_why)
-              : "it is available neither from the disk cache nor from the store"));
+      return absl::FailedPreconditionError(
+          fmt::format("the new agent could not serve the current data of {}: {}",
+                      base::EscapeForMessage(mirror->prefix()),
+                      status.refused_revision != 0
+                          ? base::Message(status.refused_why)
+                          : "it is available neither from the disk cache nor from the store"));
     }
   }
   // Catch up with the cluster, because the old process has continued to follow it meanwhile, unless
   // the cluster is unreachable.
   std::mutex mutex;
-  base::SteadyCondVar answered;
-  size_t waiting = copies_.all().size();
-  for (const auto& copy : copies_.all()) {
-    copy->catch_up().AwaitCurrent(CatchUp::kQuestionTimeMax, [&](CatchUp::Verdict) {
+  base::SteadyCondVar all_done;
+  size_t waiting = mirrors_.all().size();
+  for (const auto& mirror : mirrors_.all()) {
+    mirror->catch_up().AwaitCurrent(CatchUp::kQueryTimeMax, [&](CatchUp::Verdict) {
       const std::lock_guard lock(mutex);
-      if (--waiting == 0) answered.Signal();
+      if (--waiting == 0) all_done.Signal();
     });
   }
   std::unique_lock lock(mutex);
-  answered.Wait(&lock, [&waiting] { return waiting == 0; });
+  all_done.Wait(&lock, [&waiting] { return waiting == 0; });
   return absl::OkStatus();
 }
 
-Copy* Agent::CopyOf(const v1::AgentEstate::Ring& ring) const {
-  Copy* const copy = copies_.Holding(KeySpan::OfPrefix(ring.prefix()));
-  return copy != nullptr && copy->prefix() == ring.prefix() ? copy : nullptr;
+AgentMirror* Agent::MirrorFor(const v1::AgentEstate::Ring& buffer) const {
+  AgentMirror* const mirror = mirrors_.Containing(KeySpan::OfPrefix(buffer.prefix()));
+  return mirror != nullptr && mirror->prefix() == buffer.prefix() ? mirror : nullptr;
 }
 
-void Agent::InheritRings(const v1::AgentEstate& estate) {
-  for (const v1::AgentEstate::Ring& ring : estate.rings()) {
-    if (const Copy* const copy = CopyOf(ring)) copies_.hub().Inherit(copy->topic(), ring);
+void Agent::RestoreEventBuffers(const v1::AgentEstate& state) {
+  for (const v1::AgentEstate::Ring& buffer : state.rings()) {
+    if (const AgentMirror* const mirror = MirrorFor(buffer))
+      mirrors_.hub().Restore(mirror->topic(), buffer);
   }
 }
 
-v1::AgentEstate Agent::Rings(bool for_disk) {
-  v1::AgentEstate estate;
-  for (const auto& copy : copies_.all()) {
-    if (for_disk && !copy->on_disk()) continue;
-    v1::AgentEstate::Ring* const ring = estate.add_rings();
-    ring->set_prefix(copy->prefix());
-    copies_.hub().Bequeath(copy->topic(), ring);
+v1::AgentEstate Agent::ExportEventBuffers(bool for_disk) {
+  v1::AgentEstate state;
+  for (const auto& mirror : mirrors_.all()) {
+    if (for_disk && !mirror->on_disk()) continue;
+    v1::AgentEstate::Ring* const buffer = state.add_rings();
+    buffer->set_prefix(mirror->prefix());
+    mirrors_.hub().SaveForReload(mirror->topic(), buffer);
   }
-  return estate;
+  return state;
 }
 
-uint32_t Agent::Callers() const {
+uint32_t Agent::CountConnections() const {
   uint32_t callers = 0;
   if (!has_listeners_) return callers;
   for (const auto& listener : listeners_) callers += listener->callers();
   return callers;
 }
 
-absl::StatusOr<pid_t> Agent::HandOver(Succession succession) {
+absl::StatusOr<pid_t> Agent::GracefulReload(SuccessorOptions options) {
   if (engine_.mirrors() != nullptr) engine_.mirrors()->WriteCopies();
-  copies_.KeepFiles(false);  // Two agents must not write the files at once.
-  succession.descriptors = listening_;
-  if (directory_.lock().valid()) succession.descriptors.push_back(directory_.lock().get());
-  absl::StatusOr<pid_t> successor = StartSuccessor(runtime_, succession, [this] {
-    v1::AgentEstate estate = Rings(/*for_disk=*/false);
-    readers_.Bequeath(&estate);
-    return estate;
+  mirrors_.EnableFileUpdates(false);  // Two agents must not write the files at once.
+  options.descriptors = listening_;
+  if (directory_.lock().valid()) options.descriptors.push_back(directory_.lock().get());
+  absl::StatusOr<pid_t> successor = StartSuccessor(runtime_, options, [this] {
+    v1::AgentEstate state = ExportEventBuffers(/*for_disk=*/false);
+    authorizer_.SaveForReload(&state);
+    return state;
   });
-  successor.ok() ? readers_.Close(/*for_successor=*/true) : copies_.KeepFiles(true);
-  successor.ok() ? directory_.LetGo() : directory_.SignLock();
+  successor.ok() ? authorizer_.Close(/*for_successor=*/true) : mirrors_.EnableFileUpdates(true);
+  successor.ok() ? directory_.CloseLock() : directory_.WritePid();
   return successor;
 }
 
@@ -191,23 +194,24 @@ void Agent::Stop() {
   // uncommitted value.
   if (engine_.mirrors() != nullptr) engine_.mirrors()->LeaveRollouts();
   for (const auto& listener : listeners_) listener->StopAccepting();
-  const absl::Duration give_up = runtime_->Now() + kGreetingTimeMax;
+  const absl::Duration wait_until = runtime_->Now() + kHandshakeTimeMax;
   do {
-    runtime_->Sleep(kLookAgainAfter);
-  } while (runtime_->Now() < give_up && std::ranges::any_of(listeners_, &Listener::HasUndecided));
+    runtime_->Sleep(kAgentPollInterval);
+  } while (runtime_->Now() < wait_until &&
+           std::ranges::any_of(listeners_, &Listener::HasPendingHandshakes));
   runtime_->Sleep(kFirstRequestTime);
   for (const auto& listener : listeners_) listener->Drain();
-  endless_.EndAll();
+  endless_streams_.EndAll();
   for (const auto& listener : listeners_) listener->DrainHttp1();
   const absl::Duration deadline = runtime_->Now() + kCallsTimeMax;
   for (const auto& listener : listeners_) listener->AwaitCalls(deadline);
-  copies_.KeepFiles(false);
+  mirrors_.EnableFileUpdates(false);
   time_.Stop();
-  readers_.Close(/*for_successor=*/false);
+  authorizer_.Close(/*for_successor=*/false);
   engine_.sessions().Close();
   if (engine_.mirrors() == nullptr) return;
   engine_.mirrors()->Close();
-  directory_.LeaveRings(Rings(/*for_disk=*/true));
+  directory_.SaveEventBuffers(ExportEventBuffers(/*for_disk=*/true));
 }
 
 }  // namespace holdfast::agent

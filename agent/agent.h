@@ -38,18 +38,18 @@ class Agent {
 
   // Performs a graceful reload: starts a new agent process, passes it the sockets and this agent's
   // state, and returns its pid (Agent H1). After success, the caller only has to call Stop.
-  absl::StatusOr<pid_t> HandOver(Succession succession);
+  absl::StatusOr<pid_t> GracefulReload(SuccessorOptions options);
   // Stops accepting connections, ends the watches, waits for the calls in flight, and saves the
   // mirrors and their event buffers (Agent H3).
   void Stop();
 
  private:
-  absl::Status Succeed(const Predecessor& predecessor);
-  absl::Status AwaitCopies(const v1::AgentEstate& estate);
-  void InheritRings(const v1::AgentEstate& estate);
-  v1::AgentEstate Rings(bool for_disk);
-  Copy* CopyOf(const v1::AgentEstate::Ring& ring) const;
-  uint32_t Callers() const;
+  absl::Status TakeOverFrom(const Predecessor& predecessor);
+  absl::Status AwaitMirrors(const v1::AgentEstate& state);
+  void RestoreEventBuffers(const v1::AgentEstate& state);
+  v1::AgentEstate ExportEventBuffers(bool for_disk);
+  AgentMirror* MirrorFor(const v1::AgentEstate::Ring& buffer) const;
+  uint32_t CountConnections() const;
 
   base::Runtime* const runtime_;
   const Config config_;
@@ -61,24 +61,25 @@ class Agent {
 
   RuntimeScheduler timers_{runtime_, "hf-timers"};
   internal::Engine engine_;
-  Members members_;
-  Readers readers_{runtime_, &members_, directory_.lock().valid() ? config_.client.disk_dir : "",
-                   [this] { return copies_.store_seen(); }};
-  EndlessStreams endless_{&timers_};
+  MemberClient members_;
+  TokenAuthorizer authorizer_{runtime_, &members_,
+                              directory_.lock().valid() ? config_.client.disk_dir : "",
+                              [this] { return mirrors_.observed_store(); }};
+  EndlessStreams endless_streams_{&timers_};
   ReadCounts reads_;
-  Copies copies_;
+  AgentMirrors mirrors_;
   TimeKeeper time_{runtime_, &members_, directory_.lock().valid() ? config_.client.disk_dir : ""};
-  const Parts parts_{*runtime_,
-                     config_,
-                     engine_,
-                     timers_,
-                     copies_,
-                     members_,
-                     readers_,
-                     endless_,
-                     reads_,
-                     time_,
-                     std::make_shared<workers_kv::MemoryBudget>(runtime_, config_.memory)};
+  const AgentContext context_{*runtime_,
+                              config_,
+                              engine_,
+                              timers_,
+                              mirrors_,
+                              members_,
+                              authorizer_,
+                              endless_streams_,
+                              reads_,
+                              time_,
+                              std::make_shared<workers_kv::MemoryBudget>(runtime_, config_.memory)};
 };
 
 }  // namespace holdfast::agent

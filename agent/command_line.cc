@@ -4,7 +4,7 @@
 
 namespace holdfast::agent {
 
-void Declare(CLI::App& app, CommandLine& line) {
+void DeclareFlags(CLI::App& app, CommandLine& line) {
   app.name("holdfast-agent");
   app.description(
       "Serves the etcd API to programs on this machine, from local mirrors if the cluster is "

@@ -18,6 +18,6 @@ struct CommandLine {
 };
 
 // Registers the flags with `app`, which stores their values in `line`. `line` must outlive `app`.
-void Declare(CLI::App& app, CommandLine& line);
+void DeclareFlags(CLI::App& app, CommandLine& line);
 
 }  // namespace holdfast::agent

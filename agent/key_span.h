@@ -21,23 +21,24 @@ struct KeySpan {
   }
   static KeySpan OfPrefix(const std::string& prefix) { return Of(prefix, base::PrefixEnd(prefix)); }
 
-  bool open() const { return end.empty(); }
-  bool empty() const { return !open() && end <= begin; }
-  bool single() const {
+  bool unbounded() const { return end.empty(); }
+  bool empty() const { return !unbounded() && end <= begin; }
+  bool is_single_key() const {
     return end.size() == begin.size() + 1 && end.back() == '\0' && end.starts_with(begin);
   }
-  bool Contains(std::string_view key) const { return key >= begin && (open() || key < end); }
+  bool Contains(std::string_view key) const { return key >= begin && (unbounded() || key < end); }
   // Returns true if `other` lies within this span. An empty span is treated as located at its
   // `begin`.
   bool Contains(const KeySpan& other) const {
-    return Contains(other.begin) && (open() || (!other.open() && other.end <= end));
+    return Contains(other.begin) && (unbounded() || (!other.unbounded() && other.end <= end));
   }
   bool Overlaps(const KeySpan& other) const {
     return Contains(other.begin) || other.Contains(begin);
   }
   // Returns the smallest span that contains both spans.
-  KeySpan With(const KeySpan& other) const {
-    return {std::min(begin, other.begin), open() || other.open() ? "" : std::max(end, other.end)};
+  KeySpan ExtendedBy(const KeySpan& other) const {
+    return {std::min(begin, other.begin),
+            unbounded() || other.unbounded() ? "" : std::max(end, other.end)};
   }
 
   auto operator<=>(const KeySpan&) const = default;  // NOLINT(modernize-use-nullptr): no pointer

@@ -36,20 +36,20 @@ namespace {
 
 constexpr int kExitFailed = 1;
 constexpr int kExitUsage = 2;
-constexpr absl::Duration kEchoTime = absl::Seconds(1);
+constexpr absl::Duration kDuplicateSignalWindow = absl::Seconds(1);
 
-int Complain(const absl::Status& why, int exit_code) {
+int PrintError(const absl::Status& why, int exit_code) {
   std::cerr << "holdfast-agent: " << why.message() << "\n";
   return exit_code;
 }
 
 // Implements --check-config and --dump. Returns the exit code.
-int Inspect(const CommandLine& line) {
+int CheckOrDumpConfig(const CommandLine& line) {
   const absl::StatusOr<Config> config = LoadConfig(line.config);
-  if (!config.ok()) return Complain(config.status(), kExitUsage);
+  if (!config.ok()) return PrintError(config.status(), kExitUsage);
   if (line.check_config) {
-    const absl::Status named = CheckNamedFiles(*config);
-    if (!named.ok()) return Complain(named, kExitUsage);
+    const absl::Status named = CheckReferencedFiles(*config);
+    if (!named.ok()) return PrintError(named, kExitUsage);
     std::cout << line.config << " is valid\n";
     return 0;
   }
@@ -70,11 +70,11 @@ int Inspect(const CommandLine& line) {
 
 // Runs the agent process from startup to exit, including graceful reloads. Only the main thread
 // receives signals.
-class Life {
+class AgentProcess {
  public:
   // REQUIRES: no other thread has been started.
-  Life(CommandLine line, std::vector<std::string> command)
-      : line_(std::move(line)), succession_{std::move(command), base::Environment(), {}} {
+  AgentProcess(CommandLine line, std::vector<std::string> command)
+      : line_(std::move(line)), successor_options_{std::move(command), base::Environment(), {}} {
     signal(SIGXFSZ, SIG_IGN);  // Treat an exceeded file size limit as a disk error.
     signal(SIGCHLD, SIG_DFL);  // Ignoring it would discard the exit codes of check programs.
     sigemptyset(&signals_);
@@ -85,30 +85,31 @@ class Life {
 
   int Run() {
     absl::StatusOr<Config> config = LoadConfig(line_.config);
-    if (!config.ok()) return CannotStart(config.status(), kExitUsage);
+    if (!config.ok()) return FailStartup(config.status(), kExitUsage);
     const std::string addresses = absl::StrJoin(
         config->listeners, ", ",
         [](std::string* out, const ListenerConfig& listener) { out->append(listener.Address()); });
     if (const absl::Status status = Start(*std::move(config)); !status.ok()) {
-      return CannotStart(status, kExitFailed);
+      return FailStartup(status, kExitFailed);
     }
     serving_ = "serving on " + addresses;
     // Notify the service manager first, so that it does not mistake the exit of the old process for
     // the exit of the service's main process.
-    manager_.Tell(fmt::format("READY=1\nMAINPID={}", getpid()), serving_);
+    manager_.Notify(fmt::format("READY=1\nMAINPID={}", getpid()), serving_);
     LOG_INFO("holdfast-agent {}, pid {}: ready to serve on {}", HOLDFAST_VERSION, getpid(),
              addresses);
-    if (has_first_process_) EndWithFirstProcess(runtime_);
-    predecessor_.SayReady();
-    const pid_t successor = AwaitEnd();
-    if (successor != 0 && stands_in_) {
-      return StandInFor(runtime_, successor, succession_.command, [this] { Stop(); });
+    if (has_first_process_) ExitWithFirstProcess(runtime_);
+    predecessor_.ReportReady();
+    const pid_t successor = AwaitStopOrReload();
+    if (successor != 0 && supervises_) {
+      return SuperviseSuccessors(runtime_, successor, successor_options_.command,
+                                 [this] { Stop(); });
     }
     // A second stop signal exits immediately, which is as safe as being killed.
     runtime_->Run("hf-signals", [this] {
       // A signal to the process group arrives twice, because the first process also forwards it.
-      if (has_first_process_) DiscardSignalsFor(kEchoTime);
-      while (!IsEnd(sigwaitinfo(&signals_, nullptr))) {
+      if (has_first_process_) DiscardSignalsFor(kDuplicateSignalWindow);
+      while (!IsStopSignal(sigwaitinfo(&signals_, nullptr))) {
       }
       base::FlushLog();
       _exit(0);
@@ -130,15 +131,15 @@ class Life {
     LOG_INFO("pid {} has stopped", getpid());
   }
 
-  static bool IsEnd(int signal_number) {
+  static bool IsStopSignal(int signal_number) {
     return signal_number == SIGTERM || signal_number == SIGINT;
   }
 
   absl::Status Start(Config config) {
-    if (const absl::Status named = CheckNamedFiles(config); !named.ok()) {
+    if (const absl::Status named = CheckReferencedFiles(config); !named.ok()) {
       LOG_WARN("{}", base::Message(named));
     }
-    auto directory = Directory::Claim(config.client.disk_dir, std::move(inheritance_.lock));
+    auto directory = Directory::Acquire(config.client.disk_dir, std::move(inheritance_.lock));
     if (!directory.ok()) return directory.status();
     auto sockets = OpenSockets(config.listeners, std::move(inheritance_.sockets),
                                predecessor_.exists(), inheritance_.managed);
@@ -147,35 +148,35 @@ class Life {
     return agent_->Serve(predecessor_);
   }
 
-  int CannotStart(const absl::Status& why, int exit_code) {
+  int FailStartup(const absl::Status& why, int exit_code) {
     const std::string text = fmt::format("cannot start: {}", base::Message(why));
     LOG_ERROR("{}", text);
-    if (!predecessor_.exists()) manager_.Tell("", text);
+    if (!predecessor_.exists()) manager_.Notify("", text);
     base::FlushLog();  // The predecessor kills this process once it knows of the failure.
-    predecessor_.SayFailed(base::Message(why));
+    predecessor_.ReportFailure(base::Message(why));
     return exit_code;
   }
 
   // Handles signals until this process should stop. Returns the pid of the new agent after a
   // graceful reload, and 0 after a stop signal.
-  pid_t AwaitEnd() {
+  pid_t AwaitStopOrReload() {
     for (;;) {
       const int signal_number = sigwaitinfo(&signals_, nullptr);
-      if (IsEnd(signal_number)) {
+      if (IsStopSignal(signal_number)) {
         LOG_INFO("received {}: stopping", strsignal(signal_number));
-        manager_.Tell("STOPPING=1", "stopping");
+        manager_.Notify("STOPPING=1", "stopping");
         return 0;
       }
       if (signal_number != SIGHUP) continue;
-      manager_.Tell("RELOADING=1", "starting a new agent process");
+      manager_.Notify("RELOADING=1", "starting a new agent process");
       const absl::StatusOr<pid_t> successor = Reload();
       if (successor.ok()) {
-        Leave(*successor);
+        FinishReload(*successor);
         return *successor;
       }
       const std::string text = fmt::format("reload failed: {}", base::Message(successor.status()));
       LOG_ERROR("{}; this agent keeps running with its previous configuration", text);
-      manager_.Tell(fmt::format("READY=1\nMAINPID={}", getpid()), serving_ + "; " + text);
+      manager_.Notify(fmt::format("READY=1\nMAINPID={}", getpid()), serving_ + "; " + text);
     }
   }
 
@@ -185,19 +186,18 @@ class Life {
     // so check those here.
     const absl::StatusOr<Config> config = LoadConfig(line_.config);
     if (config.ok()) {
-      if (absl::Status named = CheckNamedFiles(*config); !named.ok()) return named;
+      if (absl::Status named = CheckReferencedFiles(*config); !named.ok()) return named;
     }
-    Succession succession = succession_;
-    if (inheritance_.managed)
-      succession.environment.push_back(fmt::format("{}=1", kManagedVariable));
-    if (stands_in_) succession.environment.push_back(BecomeFirstProcess());
-    return agent_->HandOver(std::move(succession));
+    SuccessorOptions options = successor_options_;
+    if (inheritance_.managed) options.environment.push_back(fmt::format("{}=1", kManagedVariable));
+    if (supervises_) options.environment.push_back(BecomeFirstProcess());
+    return agent_->GracefulReload(std::move(options));
   }
 
-  void Leave(pid_t successor) {
-    if (has_first_process_) TellFirstProcess(successor);
+  void FinishReload(pid_t successor) {
+    if (has_first_process_) NotifyFirstProcess(successor);
     LOG_INFO("handed over to pid {}", successor);
-    if (stands_in_) return;
+    if (supervises_) return;
     // Forward the signals that arrived during the reload. They were meant for the agent, whichever
     // process that is.
     const timespec no_wait = {};
@@ -210,11 +210,11 @@ class Life {
   const CommandLine line_;
   // The order of these members matters: a new process must inherit the service manager's
   // environment variable, but not the variables that describe this process's descriptors.
-  Inheritance inheritance_ = Inheritance::Take();
-  const Succession succession_;
+  InheritedDescriptors inheritance_ = InheritedDescriptors::Take();
+  const SuccessorOptions successor_options_;
   // systemd follows MAINPID, so under systemd the first process need not stay as a supervisor.
   const bool has_first_process_ = inheritance_.predecessor.valid() && FirstProcess() != 0;
-  const bool stands_in_ = !inheritance_.predecessor.valid() && getenv("NOTIFY_SOCKET") == nullptr;
+  const bool supervises_ = !inheritance_.predecessor.valid() && getenv("NOTIFY_SOCKET") == nullptr;
   server::ServiceManager manager_;
   Predecessor predecessor_{std::move(inheritance_.predecessor)};
   sigset_t signals_{};
@@ -223,28 +223,28 @@ class Life {
 };
 
 int Main(int argc, char** argv) {
-  if (const std::optional<int> exit_code = ResumeStandingIn()) return *exit_code;
+  if (const std::optional<int> exit_code = ResumeSupervising()) return *exit_code;
   CommandLine line;
   {
     base::StandardOutput output("holdfast-agent");
     CLI::App app;
-    Declare(app, line);
+    DeclareFlags(app, line);
     std::optional<int> exit_code;
     try {
       base::ParseCommandLine(app, {argv + 1, argv + argc});
-      if (line.check_config || line.dump) exit_code = Inspect(line);
+      if (line.check_config || line.dump) exit_code = CheckOrDumpConfig(line);
     } catch (const CLI::ParseError& error) {
       exit_code = app.exit(error) == 0 ? 0 : kExitUsage;
     }
     if (exit_code.has_value()) return output.Finish() ? *exit_code : kExitFailed;
   }
   if (const absl::Status status = base::SetUpLog(line.log_level, ""); !status.ok()) {
-    return Complain(status, kExitUsage);
+    return PrintError(status, kExitUsage);
   }
   // By default, Debian's Abseil tracks all mutexes in a graph that one global lock protects.
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
   const server::GrpcLog grpc_log;
-  Life life(line, {argv, argv + argc});
+  AgentProcess life(line, {argv, argv + argc});
   base::StartLogQueue();
   const int exit_code = life.Run();
   base::FlushLog();

@@ -30,10 +30,12 @@ inline grpc::ByteBuffer Encode(const google::protobuf::MessageLite& message) {
 }
 
 // The errors that a caller gets if a member's response, or its own request, cannot be parsed.
-inline absl::Status Unreadable() {
+inline absl::Status MalformedResponseError() {
   return absl::InternalError("holdfast: cannot parse the member's response");
 }
-inline absl::Status Malformed() { return absl::InternalError("grpc: error unmarshalling request"); }
+inline absl::Status MalformedRequestError() {
+  return absl::InternalError("grpc: error unmarshalling request");
+}
 
 // Parses a caller's request, and limits the number of fields so that the cost is bounded (Wire W9).
 // The error is meant to be returned to that caller.
@@ -42,7 +44,7 @@ inline absl::Status DecodeRequest(const grpc::ByteBuffer& bytes,
   grpc::Slice slice;
   if (bytes.Length() > kAgentRequestFieldsMax) {
     if (!bytes.TrySingleSlice(&slice).ok() && !bytes.DumpToSingleSlice(&slice).ok()) {
-      return Malformed();
+      return MalformedRequestError();
     }
     const absl::StatusOr<size_t> fields = server::CountRequestFields(
         *request->GetDescriptor(), {reinterpret_cast<const char*>(slice.begin()), slice.size()},
@@ -52,17 +54,17 @@ inline absl::Status DecodeRequest(const grpc::ByteBuffer& bytes,
       return server::TooManyFields(*request->GetDescriptor(), kAgentTxnFieldsMax);
     }
   }
-  return Decode(bytes, request) ? absl::OkStatus() : Malformed();
+  return Decode(bytes, request) ? absl::OkStatus() : MalformedRequestError();
 }
 
 // Extracts the response from a reply to the client library, whether it came from a unary call or
 // from the batch stream. Returns false if the response is not of type `Response`.
 template <class Response>
-bool TakeAnswer(internal::RpcReply& reply, Response* response) {
+bool ExtractResponse(internal::RpcReply& reply, Response* response) {
   if (reply.exchange == nullptr) return Decode(reply.body, response);
   v1::ExchangeReply& batched = *reply.exchange;
-  const auto take = [&](Response* answer) {
-    *response = std::move(*answer);
+  const auto take = [&](Response* batched_response) {
+    *response = std::move(*batched_response);
     response->mutable_header()->MergeFrom(*reply.header);
     return true;
   };

@@ -26,7 +26,7 @@ class RuntimeScheduler final : public internal::Scheduler {
       running_ = this;
       std::move(task)();
       running_ = nullptr;
-    }) == base::Pool::Verdict::kTaken;
+    }) == base::Pool::PostResult::kAccepted;
   }
   void At(absl::Duration when, internal::Task task) override {
     runtime_->RunAfter(when - Now(),

@@ -100,7 +100,7 @@ AddressBook::AddressBook(std::function<HostAddresses(const std::string&)> look_u
   shared_->look_up = std::move(look_up);
 }
 
-HostAddresses AddressBook::Resolve(const std::string& host, absl::Duration patience) {
+HostAddresses AddressBook::Resolve(const std::string& host, absl::Duration max_wait) {
   if (IsNumericHost(host)) return std::vector{host};
   std::unique_lock lock(shared_->mutex);
   const std::shared_ptr<Shared::Lookup> lookup = shared_->StartOrJoin(host);
@@ -109,7 +109,7 @@ HostAddresses AddressBook::Resolve(const std::string& host, absl::Duration patie
   if (remembered.empty()) {
     shared_->ended.wait(lock, has_ended);
   } else {
-    shared_->ended.wait_until(lock, lookup->began + absl::ToChronoMicroseconds(patience),
+    shared_->ended.wait_until(lock, lookup->began + absl::ToChronoMicroseconds(max_wait),
                               has_ended);
   }
   const std::optional<HostAddresses>& result = lookup->result;

@@ -39,7 +39,7 @@ class AddressBook {
   // Looks up `host` and returns its addresses. Returns the remembered addresses instead if the
   // lookup fails or has been running for `max_wait`. If none are remembered, it waits for as long
   // as the lookup takes.
-  HostAddresses Resolve(const std::string& host, absl::Duration patience);
+  HostAddresses Resolve(const std::string& host, absl::Duration max_wait);
   // Starts a lookup and does not wait for it.
   void Refresh(const std::string& host);
   // Returns the remembered addresses of `host`, or an empty list if there are none.

@@ -175,7 +175,7 @@ absl::StatusOr<CertifiedKey> IssueCertificate(const CertificateRequest& request,
   return sign(ca->certificate.get(), ca->key.get());
 }
 
-absl::StatusOr<CertificateFacts> DescribeCertificate(std::string_view certificate) {
+absl::StatusOr<CertificateInfo> DescribeCertificate(std::string_view certificate) {
   const OpenSslPointer<X509> parsed = CertificateFromPem(certificate);
   std::tm end{};
   if (parsed == nullptr || ASN1_TIME_to_tm(X509_get0_notAfter(parsed.get()), &end) != 1) {
@@ -186,8 +186,8 @@ absl::StatusOr<CertificateFacts> DescribeCertificate(std::string_view certificat
   const OpenSslPointer<char> hex(serial != nullptr ? BN_bn2hex(serial.get()) : nullptr,
                                  [](char* text) { OPENSSL_free(text); });
   if (hex == nullptr) return OpenSslFailure("read a serial number");
-  return CertificateFacts{hex.get(), HostsOfCertificate(parsed.get()),
-                          absl::FromTM(end, absl::UTCTimeZone())};
+  return CertificateInfo{hex.get(), HostsOfCertificate(parsed.get()),
+                         absl::FromTM(end, absl::UTCTimeZone())};
 }
 
 bool WasIssuedBy(std::string_view certificate, std::string_view issuer) {

@@ -29,7 +29,7 @@ struct CertificateRequest {
   int rsa_bits = 0;  // 0 chooses P-256.
 };
 
-struct CertificateFacts {
+struct CertificateInfo {
   std::string serial;  // In hexadecimal.
   std::vector<std::string> hosts;
   absl::Time end;
@@ -40,7 +40,7 @@ absl::StatusOr<CertifiedKey> IssueCertificate(const CertificateRequest& request,
                                               const CertifiedKey* issuer);
 
 // Describes the first certificate in the text.
-absl::StatusOr<CertificateFacts> DescribeCertificate(std::string_view certificate);
+absl::StatusOr<CertificateInfo> DescribeCertificate(std::string_view certificate);
 
 // These return whether the key of `issuer` signed the first argument. They return false if either
 // argument cannot be parsed.

@@ -35,12 +35,12 @@ std::vector<std::string> Environment() {
   return variables;
 }
 
-absl::StatusOr<pid_t> StartChild(const ChildTerms& terms) {
+absl::StatusOr<pid_t> StartChild(const ChildOptions& options) {
   // Duplicate the descriptors above all target numbers, so that no dup2 overwrites one that is
   // still needed.
-  const int count = static_cast<int>(terms.descriptors.size());
+  const int count = static_cast<int>(options.descriptors.size());
   std::vector<OwnedFd> copies;
-  for (const int fd : terms.descriptors) {
+  for (const int fd : options.descriptors) {
     if (!copies.emplace_back(fcntl(fd, F_DUPFD_CLOEXEC, count)).valid()) {
       return absl::InternalError(strerror(errno));
     }
@@ -48,8 +48,8 @@ absl::StatusOr<pid_t> StartChild(const ChildTerms& terms) {
   posix_spawn_file_actions_t actions;
   posix_spawn_file_actions_init(&actions);
   int error = 0;
-  for (int place = 0; place < count && error == 0; ++place) {
-    error = posix_spawn_file_actions_adddup2(&actions, copies[place].get(), place);
+  for (int target_fd = 0; target_fd < count && error == 0; ++target_fd) {
+    error = posix_spawn_file_actions_adddup2(&actions, copies[target_fd].get(), target_fd);
   }
   if (error == 0) error = posix_spawn_file_actions_addclosefrom_np(&actions, count);
   posix_spawnattr_t attributes;
@@ -59,12 +59,13 @@ absl::StatusOr<pid_t> StartChild(const ChildTerms& terms) {
   posix_spawnattr_setsigmask(&attributes, &signals);
   sigfillset(&signals);
   posix_spawnattr_setsigdefault(&attributes, &signals);
-  posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF |
-                                            (terms.own_group ? POSIX_SPAWN_SETPGROUP : 0));
+  posix_spawnattr_setflags(&attributes,
+                           POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF |
+                               (options.new_process_group ? POSIX_SPAWN_SETPGROUP : 0));
   pid_t pid = 0;
   if (error == 0) {
-    error = posix_spawnp(&pid, terms.command.front().c_str(), &actions, &attributes,
-                         Pointers(terms.command).data(), Pointers(terms.environment).data());
+    error = posix_spawnp(&pid, options.command.front().c_str(), &actions, &attributes,
+                         Pointers(options.command).data(), Pointers(options.environment).data());
   }
   posix_spawnattr_destroy(&attributes);
   posix_spawn_file_actions_destroy(&actions);
@@ -72,7 +73,7 @@ absl::StatusOr<pid_t> StartChild(const ChildTerms& terms) {
   return pid;
 }
 
-std::string HowItEnded(int wait_status) {
+std::string DescribeExit(int wait_status) {
   return WIFEXITED(wait_status) ? fmt::format("exited with code {}", WEXITSTATUS(wait_status))
                                 : fmt::format("was killed by signal {}", WTERMSIG(wait_status));
 }

@@ -20,19 +20,19 @@ absl::Status WriteAll(int fd, std::string_view bytes);
 // Returns the environment of this process, as NAME=value strings.
 std::vector<std::string> Environment();
 
-struct ChildTerms {
+struct ChildOptions {
   std::vector<std::string> command;  // The program, which is searched in PATH, and its arguments.
   std::vector<std::string> environment;
   // These become the child's descriptors 0, 1, 2 and so on. It inherits no others.
   std::vector<int> descriptors;
   // Puts the child in a new process group, so that it can be killed together with its descendants.
-  bool own_group = false;
+  bool new_process_group = false;
 };
 // Starts a child and returns its pid. Uses posix_spawn, because gRPC does not survive a fork. No
 // signal is blocked or ignored in the child. On failure, returns Internal with the text of errno.
-absl::StatusOr<pid_t> StartChild(const ChildTerms& terms);
+absl::StatusOr<pid_t> StartChild(const ChildOptions& options);
 
 // Describes a status from waitpid, such as "exited with code 3" or "was killed by signal 9".
-std::string HowItEnded(int wait_status);
+std::string DescribeExit(int wait_status);
 
 }  // namespace holdfast::base

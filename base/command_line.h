@@ -17,9 +17,9 @@ namespace holdfast::base {
 
 // Returns the option that `arg` names in `command` or one of its parent commands, or null if there
 // is none.
-inline const CLI::Option* OptionNamedBy(const CLI::App& command, const std::string& word) {
-  if (!word.starts_with('-')) return nullptr;
-  const std::string name = word.starts_with("--") ? word.substr(0, word.find('=')) : word;
+inline const CLI::Option* OptionNamedBy(const CLI::App& command, const std::string& arg) {
+  if (!arg.starts_with('-')) return nullptr;
+  const std::string name = arg.starts_with("--") ? arg.substr(0, arg.find('=')) : arg;
   for (const CLI::App* app = &command; app != nullptr; app = app->get_parent()) {
     if (const CLI::Option* const option = app->get_option_no_throw(name)) return option;
   }
@@ -28,28 +28,28 @@ inline const CLI::Option* OptionNamedBy(const CLI::App& command, const std::stri
 
 // Rewrites `args` into a form that CLI11 cannot misread. Throws CLI::ValidationError.
 inline std::vector<std::string> SeparateValues(const CLI::App& app,
-                                               const std::vector<std::string>& words) {
+                                               const std::vector<std::string>& args) {
   std::vector<std::string> safe;
   const CLI::App* command = &app;
-  auto word = words.begin();
-  for (; word != words.end() && *word != "--"; ++word) {
-    const CLI::Option* const option = OptionNamedBy(*command, *word);
+  auto arg = args.begin();
+  for (; arg != args.end() && *arg != "--"; ++arg) {
+    const CLI::Option* const option = OptionNamedBy(*command, *arg);
     if (option == nullptr) {
       const auto named =
-          command->get_subcommands([&](const CLI::App* one) { return one->check_name(*word); });
+          command->get_subcommands([&](const CLI::App* one) { return one->check_name(*arg); });
       if (!named.empty()) command = named.front();
-      safe.push_back(*word);
+      safe.push_back(*arg);
       continue;
     }
-    const size_t equals = word->find('=');
-    const std::string name = word->substr(0, equals);
+    const size_t equals = arg->find('=');
+    const std::string name = arg->substr(0, equals);
     const bool joined = equals != std::string::npos;
     const bool needs_value = option->get_items_expected_min() > 0;
-    if (!joined && (!needs_value || word + 1 == words.end())) {
+    if (!joined && (!needs_value || arg + 1 == args.end())) {
       safe.push_back(name);
       continue;
     }
-    std::string value = joined ? word->substr(equals + 1) : *++word;
+    std::string value = joined ? arg->substr(equals + 1) : *++arg;
     if (!joined && OptionNamedBy(*command, value) != nullptr) {
       const std::string other = value.substr(0, value.find('='));
       throw CLI::ValidationError(name, "it has no value, because " + other + " is an option");
@@ -58,19 +58,19 @@ inline std::vector<std::string> SeparateValues(const CLI::App& app,
     if (value.find_first_not_of(option->get_delimiter()) == std::string::npos) value.clear();
     if (!needs_value && value.empty()) throw CLI::ValidationError(name, "the value is empty");
     if (joined && !value.empty()) {
-      safe.push_back(*word);
+      safe.push_back(*arg);
     } else {
       safe.insert(safe.end(), {name, value});
     }
   }
-  safe.insert(safe.end(), word, words.end());
+  safe.insert(safe.end(), arg, args.end());
   return safe;
 }
 
 // Parses `args`, which does not include the program's name. Throws CLI::ParseError.
-inline void ParseCommandLine(CLI::App& app, const std::vector<std::string>& words) {
+inline void ParseCommandLine(CLI::App& app, const std::vector<std::string>& args) {
   HelpText::UseFor(app);
-  std::vector<std::string> safe = SeparateValues(app, words);
+  std::vector<std::string> safe = SeparateValues(app, args);
   std::reverse(safe.begin(), safe.end());  // CLI11 expects them in reverse order.
   app.parse(safe);
 }

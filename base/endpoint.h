@@ -11,7 +11,7 @@ namespace holdfast::base {
 
 // The strings point into the text that was split.
 struct EndpointParts {
-  std::optional<bool> tls;  // Whether the scheme is https. nullopt if there is no scheme.
+  std::optional<bool> tls;   // Whether the scheme is https. nullopt if there is no scheme.
   std::string_view address;  // "host:port"
   std::string_view host;
   std::string_view port;

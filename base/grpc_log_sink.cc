@@ -80,8 +80,8 @@ void RedirectProtobufLog() {
         static LogLimit limit;  // A client can cause lines, for example with invalid UTF-8.
         if (level == google::protobuf::LOGLEVEL_FATAL) {
           LOG_ERROR("Protobuf: {}", text);
-        } else if (const auto left_out = limit.Pass()) {
-          LOG_WARN("Protobuf: {}{}", text, LeftOut(*left_out));
+        } else if (const auto suppressed = limit.Allow()) {
+          LOG_WARN("Protobuf: {}{}", text, SuppressedSuffix(*suppressed));
         }
       });
 #endif

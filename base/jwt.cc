@@ -22,7 +22,7 @@ namespace holdfast::base {
 struct JwtMethod {
   std::string_view name;
   int key_type;
-  std::string_view key_in_words;
+  std::string_view key_description;
   const char* digest = nullptr;
   std::string_view curve = {};
 };
@@ -54,8 +54,8 @@ using SharedKey = std::shared_ptr<EVP_PKEY>;
 
 // Clears the thread's OpenSSL error queue at the end of a scope. An error that stayed there would
 // be attributed to the thread's next TLS connection.
-struct LeavesNoError {
-  ~LeavesNoError() { ERR_clear_error(); }
+struct OpenSslErrorCleaner {
+  ~OpenSslErrorCleaner() { ERR_clear_error(); }
 };
 
 const uint8_t* In(std::string_view text) { return reinterpret_cast<const uint8_t*>(text.data()); }
@@ -71,7 +71,7 @@ EVP_PKEY* PrivateKeyIn(std::string_view pem) {
   return PemReader(pem).Next(PEM_read_bio_PrivateKey);
 }
 
-bool Suits(const EVP_PKEY* key, const JwtMethod& method) {
+bool KeyFitsMethod(const EVP_PKEY* key, const JwtMethod& method) {
   if (EVP_PKEY_get_base_id(key) != method.key_type) return false;
   if (method.curve.empty()) return true;
   char curve[64] = {};
@@ -94,9 +94,9 @@ absl::StatusOr<SharedKey> ReadKey(std::string_view bytes, EVP_PKEY* (*read)(std:
                    ? "it is encrypted: remove the passphrase with `openssl pkey`"
                    : fmt::format("it contains no {} key in PEM format (-----BEGIN ...)", half));
   }
-  if (!Suits(key.get(), method)) {
+  if (!KeyFitsMethod(key.get(), method)) {
     return bad(fmt::format("{} needs an {} key, and this key is of another type", method.name,
-                           method.key_in_words));
+                           method.key_description));
   }
   if (method.key_type == EVP_PKEY_RSA && EVP_PKEY_get_bits(key.get()) < kRsaBitsMin) {
     return bad("it is too short: use a key of 2048 bits or more");
@@ -148,7 +148,7 @@ int NumberBytes(const EVP_PKEY* key) { return (EVP_PKEY_get_bits(key) + 7) / 8; 
 
 // OpenSSL encodes the two numbers of an ECDSA signature in DER, whereas a token concatenates them
 // (RFC 7518 3.4). Both conversions return an empty string for malformed input.
-std::string SideBySide(std::string_view der, int each) {
+std::string DerToRawSignature(std::string_view der, int each) {
   const uint8_t* at = In(der);
   const auto pair = Own(d2i_ECDSA_SIG(nullptr, &at, std::ssize(der)), ECDSA_SIG_free);
   if (pair == nullptr) return "";
@@ -158,7 +158,7 @@ std::string SideBySide(std::string_view der, int each) {
   return both;
 }
 
-std::string InDer(std::string_view both, int each) {
+std::string RawSignatureToDer(std::string_view both, int each) {
   if (both.size() != size_t{2} * each) return "";
   const auto pair = Own(ECDSA_SIG_new(), ECDSA_SIG_free);
   if (pair == nullptr || ECDSA_SIG_set0(pair.get(), BN_bin2bn(In(both), each, nullptr),
@@ -192,7 +192,7 @@ std::optional<std::string> FromBase64Url(std::string_view text) {
 }
 
 std::optional<JwtKey> JwtKey::Ed25519(std::string_view bytes, bool is_private) {
-  const LeavesNoError tidy;
+  const OpenSslErrorCleaner error_cleaner;
   const auto read = is_private ? EVP_PKEY_new_raw_private_key : EVP_PKEY_new_raw_public_key;
   JwtKey made;
   made.method_ = std::ranges::find(kMethods, EVP_PKEY_ED25519, &JwtMethod::key_type);
@@ -203,7 +203,7 @@ std::optional<JwtKey> JwtKey::Ed25519(std::string_view bytes, bool is_private) {
 }
 
 std::string JwtKey::RawPublicKey() const {
-  const LeavesNoError tidy;
+  const OpenSslErrorCleaner error_cleaner;
   std::string bytes(kEd25519Bytes, '\0');
   size_t size = bytes.size();
   return EVP_PKEY_get_raw_public_key(key_.get(), Out(bytes), &size) == 1 ? bytes : "";
@@ -211,7 +211,7 @@ std::string JwtKey::RawPublicKey() const {
 
 absl::StatusOr<JwtKey> JwtKey::Make(std::string_view method, std::string_view public_key,
                                     const Secret& private_key) {
-  const LeavesNoError tidy;
+  const OpenSslErrorCleaner error_cleaner;
   JwtKey made;
   made.method_ = std::ranges::find_if(kMethods, [method](const JwtMethod& known) {
     return absl::EqualsIgnoreCase(ToAbsl(known.name), ToAbsl(method));
@@ -219,7 +219,7 @@ absl::StatusOr<JwtKey> JwtKey::Make(std::string_view method, std::string_view pu
   if (made.method_ == std::end(kMethods)) {
     return absl::InvalidArgumentError(fmt::format(
         "'{}' is not a signing method: use EdDSA, or RS, PS, ES or HS with 256, 384 or 512",
-        Legible(method)));
+        EscapeForMessage(method)));
   }
   absl::StatusOr<SharedKey> key = KeyFor(*made.method_, public_key, private_key.Reveal());
   if (!key.ok()) return key.status();
@@ -242,7 +242,7 @@ std::string JwtKey::SignatureOf(std::string_view input) const {
     return "";
   }
   signature.resize(size);
-  return method_->curve.empty() ? signature : SideBySide(signature, NumberBytes(key_.get()));
+  return method_->curve.empty() ? signature : DerToRawSignature(signature, NumberBytes(key_.get()));
 }
 
 bool JwtKey::HasSigned(std::string_view input, std::string_view signature) const {
@@ -252,8 +252,9 @@ bool JwtKey::HasSigned(std::string_view input, std::string_view signature) const
     return right.size() == signature.size() &&
            CRYPTO_memcmp(right.data(), signature.data(), signature.size()) == 0;
   }
-  const std::string given =
-      method_->curve.empty() ? std::string(signature) : InDer(signature, NumberBytes(key_.get()));
+  const std::string given = method_->curve.empty()
+                                ? std::string(signature)
+                                : RawSignatureToDer(signature, NumberBytes(key_.get()));
   // Accept any salt length, as etcd does, because older Go libraries sign with the longest.
   const auto context = Begin(EVP_DigestVerifyInit_ex, *method_, key_.get(), RSA_PSS_SALTLEN_AUTO);
   return context != nullptr &&
@@ -264,7 +265,7 @@ absl::StatusOr<std::string> JwtKey::Sign(std::string_view payload, std::string_v
   if (!can_sign_) {
     return absl::FailedPreconditionError("holdfast: no token can be signed without a private key");
   }
-  const LeavesNoError tidy;
+  const OpenSslErrorCleaner error_cleaner;
   const std::string kid = key_id.empty() ? "" : fmt::format(R"("kid":"{}",)", key_id);
   std::string token =
       ToBase64Url(fmt::format(R"({{"alg":"{}",{}"typ":"JWT"}})", method_->name, kid)) + '.' +
@@ -279,7 +280,7 @@ absl::StatusOr<std::string> JwtKey::Sign(std::string_view payload, std::string_v
 
 std::optional<std::string> JwtKey::Verify(std::string_view token) const {
   if (token.size() > kTokenBytesMax || std::ranges::count(token, '.') != 2) return std::nullopt;
-  const LeavesNoError tidy;
+  const OpenSslErrorCleaner error_cleaner;
   const std::string_view input = token.substr(0, token.rfind('.'));
   const std::string signature = FromBase64Url(token.substr(input.size() + 1)).value_or("");
   if (!HasSigned(input, signature)) return std::nullopt;

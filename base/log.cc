@@ -88,7 +88,7 @@ void FlushLogAtCrash() {
   std::set_terminate([] {
     process_log_queue.load()->FlushWithoutLocks();
     std::signal(SIGALRM, [](int) { std::abort(); });
-    alarm(std::chrono::ceil<std::chrono::seconds>(LogQueue::kPatience).count());
+    alarm(std::chrono::ceil<std::chrono::seconds>(LogQueue::kMaxWait).count());
     kPrintAndAbort();
   });
 }

@@ -27,7 +27,7 @@ class LogLimit {
 
   // If a line may be written, returns the number of lines that were suppressed since the last one.
   // Otherwise returns nullopt.
-  std::optional<uint64_t> Pass(Clock::time_point now = Clock::now());
+  std::optional<uint64_t> Allow(Clock::time_point now = Clock::now());
 
  private:
   const int lines_;
@@ -35,10 +35,10 @@ class LogLimit {
   std::mutex mutex_;
   std::optional<Clock::time_point> begin_;
   int written_ = 0;
-  uint64_t left_out_ = 0;
+  uint64_t suppressed_ = 0;
 };
 
 // Returns a suffix such as " (and 7 more like it)", or an empty string if `lines` is 0.
-std::string LeftOut(uint64_t lines);
+std::string SuppressedSuffix(uint64_t lines);
 
 }  // namespace holdfast::base

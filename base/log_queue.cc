@@ -26,8 +26,8 @@ int WriteStandardError(std::string_view text) {
   return 0;
 }
 
-LogQueue::LogQueue(Write write, Notice notice, std::chrono::milliseconds patience)
-    : write_(std::move(write)), notice_(std::move(notice)), patience_(patience) {
+LogQueue::LogQueue(Write write, Notice notice, std::chrono::milliseconds max_wait)
+    : write_(std::move(write)), notice_(std::move(notice)), max_wait_(max_wait) {
   thread_.Start(Runtime::System(), "hf-stderr", [this] { WriteLines(); });
 }
 
@@ -74,7 +74,7 @@ bool LogQueue::Flush() {
 
 void LogQueue::FlushWithoutLocks() const {
   const uint64_t last = newest_;
-  for (auto left = patience_.count(); left > 0; --left) {
+  for (auto left = max_wait_.count(); left > 0; --left) {
     if (finished_ >= last || finished_ == gave_up_at_) return;
     poll(nullptr, 0, /*timeout=*/1);
   }
@@ -97,7 +97,7 @@ bool LogQueue::DropOldestBefore(uint64_t number) {
 }
 
 bool LogQueue::Await(uint64_t number, std::unique_lock<std::mutex>& lock) {
-  return progressed_.wait_for(lock, patience_, [&] { return finished_ >= number; });
+  return progressed_.wait_for(lock, max_wait_, [&] { return finished_ >= number; });
 }
 
 // Each line has its own write, so that it does not mix with those of another process on the pipe.

@@ -43,15 +43,15 @@ class LogQueue {
  public:
   static constexpr size_t kLinesMax = 10000;
   static constexpr size_t kBytesMax = size_t{4} << 20;  // The newest line may exceed it.
-  static constexpr size_t kLastLines = 20;  // Flush() always keeps this many lines.
-  static constexpr std::chrono::milliseconds kPatience{1000};
+  static constexpr size_t kLastLines = 20;              // Flush() always keeps this many lines.
+  static constexpr std::chrono::milliseconds kMaxWait{1000};
 
   // Both run on the queue's thread. Write may block, and returns 0 or an errno value. Notice
   // returns the line that takes the place of `count` dropped lines.
   using Write = std::function<int(std::string_view text)>;
   using Notice = std::function<std::string(uint64_t count)>;
 
-  LogQueue(Write write, Notice notice, std::chrono::milliseconds patience = kPatience);
+  LogQueue(Write write, Notice notice, std::chrono::milliseconds max_wait = kMaxWait);
   // Waits without a time limit for the reader of the log, so programs never destroy their queue.
   ~LogQueue();
 
@@ -89,7 +89,7 @@ class LogQueue {
 
   const Write write_;
   const Notice notice_;
-  const std::chrono::milliseconds patience_;
+  const std::chrono::milliseconds max_wait_;
 
   std::mutex mutex_;  // Guards changes of everything below. It is never held during a write.
   std::condition_variable added_;

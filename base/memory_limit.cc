@@ -9,15 +9,16 @@ namespace holdfast::base {
 
 std::optional<size_t> CgroupMemory(const std::string& root) {
   std::optional<size_t> lowest;
-  const auto look = [&](const std::string& file) {
+  const auto read_limit = [&](const std::string& file) {
     size_t bytes = 0;
     if (std::ifstream(root + file) >> bytes) lowest = std::min(lowest.value_or(bytes), bytes);
   };
   // With cgroup v1, a container sees its own group as the root, whatever /proc/self/cgroup says.
-  look("/sys/fs/cgroup/memory/memory.limit_in_bytes");
-  const auto look_upward = [&look](const std::string& mount, std::string path, const char* file) {
+  read_limit("/sys/fs/cgroup/memory/memory.limit_in_bytes");
+  const auto read_with_ancestors = [&read_limit](const std::string& mount, std::string path,
+                                                 const char* file) {
     for (;; path.resize(path.rfind('/'))) {
-      look(mount + path + file);
+      read_limit(mount + path + file);
       if (path.empty()) break;
     }
   };
@@ -25,10 +26,10 @@ std::optional<size_t> CgroupMemory(const std::string& root) {
   std::ifstream groups(root + "/proc/self/cgroup");
   for (std::string line; std::getline(groups, line);) {
     if (line.starts_with("0::/")) {
-      look_upward("/sys/fs/cgroup", line.substr(3), "/memory.max");
+      read_with_ancestors("/sys/fs/cgroup", line.substr(3), "/memory.max");
     } else if (const size_t at = line.find(kVersion1); at != std::string::npos) {
-      look_upward("/sys/fs/cgroup/memory", line.substr(at + kVersion1.size() - 1),
-                  "/memory.limit_in_bytes");
+      read_with_ancestors("/sys/fs/cgroup/memory", line.substr(at + kVersion1.size() - 1),
+                          "/memory.limit_in_bytes");
     }
   }
   return lowest;

@@ -17,13 +17,13 @@ Pool::Pool(Runtime* runtime, const char* name, int threads, size_t max_waiting,
   CHECK(threads > 0 && threads_per_caller > 0);
 }
 
-Pool::Verdict Pool::TryPost(Job&& job, std::string_view caller) {
+Pool::PostResult Pool::TryPost(Job&& job, std::string_view caller) {
   std::unique_lock lock(mutex_);
-  if (stopped_) return Verdict::kStopped;
+  if (stopped_) return PostResult::kStopped;
   const auto [entry, is_new] = by_caller_.try_emplace(std::string(caller));
   if (is_new) entry->second = queues_.insert(queues_.end(), Queue{.caller = entry->first});
   Queue& queue = *entry->second;
-  if (queue.jobs.size() + queue.running >= jobs_per_caller_) return Verdict::kFull;
+  if (queue.jobs.size() + queue.running >= jobs_per_caller_) return PostResult::kFull;
   queue.jobs.push_back(std::move(job));
   // If no thread may be added, a thread that finishes its current job picks this one up.
   if (queue.running < threads_per_caller_ && threads_in_use_ < threads_) {
@@ -33,7 +33,7 @@ Pool::Verdict Pool::TryPost(Job&& job, std::string_view caller) {
     lock.unlock();
     runtime->Run(name, [this] { RunJobs(); });
   }
-  return Verdict::kTaken;
+  return PostResult::kAccepted;
 }
 
 void Pool::RunJobs() {

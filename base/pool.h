@@ -25,7 +25,7 @@ namespace holdfast::base {
 class Pool {
  public:
   using Job = Runtime::Task;
-  enum class Verdict : uint8_t { kTaken, kFull, kStopped };
+  enum class PostResult : uint8_t { kAccepted, kFull, kStopped };
 
   // `name` is the thread name: a literal of at most 15 characters. Each caller may have as many
   // jobs as it may have threads, plus `max_waiting`.
@@ -36,7 +36,7 @@ class Pool {
   Pool& operator=(const Pool&) = delete;
 
   // Queues `job` for `caller`. An accepted job runs exactly once. A rejected job is not moved from.
-  [[nodiscard]] Verdict TryPost(Job&& job, std::string_view caller = {});
+  [[nodiscard]] PostResult TryPost(Job&& job, std::string_view caller = {});
   // Stops accepting jobs, and returns when all accepted jobs have run. It is idempotent.
   void Stop();
 

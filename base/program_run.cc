@@ -20,68 +20,70 @@ namespace {
 
 // The program's exit is polled, because the end of its output does not show it: the program may
 // close its output early, or leave it open in a child.
-constexpr int kLookEveryMs = 20;
-constexpr int kLookSoonMs = 1;
+constexpr int kExitPollMs = 20;
+constexpr int kExitPollAfterEofMs = 1;
 
-void Listen(int wait_ms, OwnedFd* output, std::string* said) {
+void ReadProgramOutput(int wait_ms, OwnedFd* output, std::string* captured_output) {
   pollfd ready = {.fd = output->get(), .events = POLLIN, .revents = 0};
   if (poll(&ready, 1, wait_ms) <= 0) return;
-  std::array<char, 16 * ProgramEnd::kSaidBytesMax> bytes{};
+  std::array<char, 16 * ProgramResult::kOutputBytesMax> bytes{};
   const ssize_t count = read(output->get(), bytes.data(), bytes.size());
   if (count <= 0) {
     *output = OwnedFd();
     return;
   }
-  said->append(bytes.data(), std::min<size_t>(count, ProgramEnd::kSaidBytesMax - said->size()));
+  captured_output->append(bytes.data(), std::min<size_t>(count, ProgramResult::kOutputBytesMax -
+                                                                    captured_output->size()));
 }
 
-ProgramEnd AwaitProgram(pid_t pid, OwnedFd output, absl::Duration time_max) {
-  const absl::Duration give_up = SteadyNow() + time_max;
-  ProgramEnd end;
+ProgramResult AwaitProgram(pid_t pid, OwnedFd output, absl::Duration timeout) {
+  const absl::Duration deadline = SteadyNow() + timeout;
+  ProgramResult end;
   bool ended = false;
-  while (!ended && SteadyNow() < give_up) {
-    Listen(output.valid() ? kLookEveryMs : kLookSoonMs, &output, &end.said);
+  while (!ended && SteadyNow() < deadline) {
+    ReadProgramOutput(output.valid() ? kExitPollMs : kExitPollAfterEofMs, &output,
+                      &end.captured_output);
     // Do not reap it yet. Until it is reaped, no other process can reuse the process group's id.
     siginfo_t info{};
     ended = waitid(P_PID, pid, &info, WEXITED | WNOHANG | WNOWAIT) != 0 || info.si_pid != 0;
   }
   kill(-pid, SIGKILL);
   kill(pid, SIGKILL);  // It may have left the group.
-  Listen(0, &output, &end.said);
+  ReadProgramOutput(0, &output, &end.captured_output);
   if (int status = 0; waitpid(pid, &status, 0) == pid && ended) end.wait_status = status;
   return end;
 }
 
 }  // namespace
 
-bool ProgramEnd::succeeded() const {
+bool ProgramResult::succeeded() const {
   return wait_status.has_value() && WIFEXITED(*wait_status) && WEXITSTATUS(*wait_status) == 0;
 }
 
-std::string_view ProgramEnd::FirstLine() const {
-  const std::string_view text = Trim(said);
+std::string_view ProgramResult::FirstLine() const {
+  const std::string_view text = Trim(captured_output);
   return Trim(text.substr(0, text.find('\n')));
 }
 
-absl::StatusOr<ProgramEnd> RunProgram(const ProgramTerms& terms) {
-  const OwnedFd nowhere(open("/dev/null", O_RDWR | O_CLOEXEC));
+absl::StatusOr<ProgramResult> RunProgram(const ProgramOptions& options) {
+  const OwnedFd dev_null(open("/dev/null", O_RDWR | O_CLOEXEC));
   std::array<int, 2> ends{};
-  if (!nowhere.valid() || pipe2(ends.data(), O_CLOEXEC) != 0) {
+  if (!dev_null.valid() || pipe2(ends.data(), O_CLOEXEC) != 0) {
     return absl::InternalError(strerror(errno));
   }
   OwnedFd output(ends[0]);
-  OwnedFd its_end(ends[1]);
+  OwnedFd child_end(ends[1]);
   std::vector<std::string> environment = Environment();
-  environment.insert(environment.begin(), terms.variables.begin(), terms.variables.end());
-  const absl::StatusOr<pid_t> pid =
-      StartChild({.command = terms.command,
-                  .environment = std::move(environment),
-                  .descriptors = {terms.input >= 0 ? terms.input : nowhere.get(),
-                                  terms.keep_output ? its_end.get() : nowhere.get(), its_end.get()},
-                  .own_group = true});
-  its_end = OwnedFd();
+  environment.insert(environment.begin(), options.variables.begin(), options.variables.end());
+  const absl::StatusOr<pid_t> pid = StartChild(
+      {.command = options.command,
+       .environment = std::move(environment),
+       .descriptors = {options.input >= 0 ? options.input : dev_null.get(),
+                       options.keep_output ? child_end.get() : dev_null.get(), child_end.get()},
+       .new_process_group = true});
+  child_end = OwnedFd();
   if (!pid.ok()) return pid.status();
-  return AwaitProgram(*pid, std::move(output), terms.time_max);
+  return AwaitProgram(*pid, std::move(output), options.timeout);
 }
 
 }  // namespace holdfast::base

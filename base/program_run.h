@@ -12,22 +12,22 @@
 
 namespace holdfast::base {
 
-struct ProgramTerms {
+struct ProgramOptions {
   std::vector<std::string> command;  // The program, which is searched in PATH, and its arguments.
   // NAME=value strings that are added to this process's environment.
   std::vector<std::string> variables = {};
   int input = -1;  // The descriptor for standard input, or -1 for empty input.
   // Whether to capture standard output too. Standard error is always captured.
   bool keep_output = false;
-  absl::Duration time_max;
+  absl::Duration timeout;
 };
 
-struct ProgramEnd {
-  static constexpr size_t kSaidBytesMax = 1024;
+struct ProgramResult {
+  static constexpr size_t kOutputBytesMax = 1024;
 
   // The status from waitpid, or nullopt if the program timed out and was killed.
   std::optional<int> wait_status;
-  std::string said;  // The first kOutputBytesMax bytes of its output.
+  std::string captured_output;  // The first kOutputBytesMax bytes of its output.
 
   bool succeeded() const;
   std::string_view FirstLine() const;
@@ -36,6 +36,6 @@ struct ProgramEnd {
 // Blocks until the program exits or times out, and then kills everything that is left in its
 // process group. It is thread-safe. Returns Internal with the text of errno if the program cannot
 // be started.
-absl::StatusOr<ProgramEnd> RunProgram(const ProgramTerms& terms);
+absl::StatusOr<ProgramResult> RunProgram(const ProgramOptions& options);
 
 }  // namespace holdfast::base

@@ -59,7 +59,7 @@ void Runtime::Run(const char* name, Task task) {
   Enqueue({name, std::move(task)}, absl::ZeroDuration());
 }
 
-void Runtime::Enqueue(Job job, absl::Duration patience) {
+void Runtime::Enqueue(Job job, absl::Duration start_delay) {
   const std::lock_guard lock(mutex_);
   jobs_.push_back(std::move(job));
   if (!idle_.empty()) {
@@ -67,33 +67,33 @@ void Runtime::Enqueue(Job job, absl::Duration patience) {
     idle_.pop_back();
     return;
   }
-  if (refusals_ > 0) return;  // The next attempt is already scheduled.
+  if (start_failures_ > 0) return;  // The next attempt is already scheduled.
   // The alarm thread starts all workers. If this thread did, the worker would inherit its priority,
   // and an event loop would have to wait for the thread's creation.
-  if (patience == absl::ZeroDuration()) ++workers_wanted_;
-  start_worker_at_ = std::min(start_worker_at_, Now() + patience);
+  if (start_delay == absl::ZeroDuration()) ++workers_wanted_;
+  start_worker_at_ = std::min(start_worker_at_, Now() + start_delay);
   WakeAlarmThread(start_worker_at_);
 }
 
 void Runtime::StartWorker(std::unique_lock<std::mutex>& lock) {
   workers_wanted_ = std::clamp<size_t>(workers_wanted_, 1, jobs_.size()) - 1;
-  start_worker_at_ = Now() + (workers_wanted_ > 0 ? absl::ZeroDuration() : kWorkerPatience);
+  start_worker_at_ = Now() + (workers_wanted_ > 0 ? absl::ZeroDuration() : kWorkerStartDelay);
   ++workers_;
   lock.unlock();
-  const bool started = Spawn("hf-worker", [this] { Work(); });
+  const bool started = Spawn("hf-worker", [this] { RunWorker(); });
   lock.lock();
   if (started) return;
   --workers_;
   if (jobs_.empty()) return;
-  start_worker_at_ = Now() + kWorkerPatience;
+  start_worker_at_ = Now() + kWorkerStartDelay;
   // Count attempts instead of time, because time also passes while the process is paused.
-  if (++refusals_ > kStarvedMax / kWorkerPatience) ExitForLackOfThreads();
-  if (!std::exchange(warned_of_refusal_, true)) {
+  if (++start_failures_ > kStarvedMax / kWorkerStartDelay) ExitForLackOfThreads();
+  if (!std::exchange(warned_of_start_failure_, true)) {
     LOG_WARN("cannot start another thread, so work waits for a free one: {}", kRaiseTaskLimit);
   }
 }
 
-void Runtime::Work() {
+void Runtime::RunWorker() {
   SteadyCondVar woken;
   const char* name = nullptr;
   std::unique_lock lock(mutex_);
@@ -108,7 +108,7 @@ void Runtime::Work() {
     }
     Job job = std::move(jobs_.front());
     jobs_.pop_front();
-    refusals_ = 0;
+    start_failures_ = 0;
     if (jobs_.empty()) {
       workers_wanted_ = 0;
       start_worker_at_ = absl::InfiniteDuration();
@@ -140,7 +140,8 @@ bool Runtime::Cancel(const Alarm& alarm) {
 }
 
 void Runtime::WakeAlarmThread(absl::Duration at) {
-  if (!std::exchange(keeps_time_, true) && !Spawn("hf-alarms", [this] { KeepTime(); })) {
+  if (!std::exchange(alarm_thread_running_, true) &&
+      !Spawn("hf-alarms", [this] { RunAlarmThread(); })) {
     ExitForLackOfThreads();
   }
   if (at >= wakes_at_) return;
@@ -148,7 +149,7 @@ void Runtime::WakeAlarmThread(absl::Duration at) {
   earlier_alarm_.Signal();
 }
 
-void Runtime::KeepTime() {
+void Runtime::RunAlarmThread() {
   std::unique_lock lock(mutex_);
   while (true) {
     const absl::Duration now = Now();
@@ -168,7 +169,7 @@ void Runtime::KeepTime() {
       earlier_alarm_.WaitFor(&lock, wakes_at_ - now);
     }
   }
-  keeps_time_ = false;
+  alarm_thread_running_ = false;
   thread_ended_.SignalAll();
 }
 
@@ -177,7 +178,7 @@ void Runtime::Drain() {
   draining_ = true;
   earlier_alarm_.Signal();
   for (SteadyCondVar* worker : idle_) worker->Signal();
-  thread_ended_.Wait(&lock, [this] { return workers_ == 0 && !keeps_time_; });
+  thread_ended_.Wait(&lock, [this] { return workers_ == 0 && !alarm_thread_running_; });
 }
 
 uint64_t SystemRuntime::Random() { return RandomSeed(); }

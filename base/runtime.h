@@ -36,7 +36,7 @@ class Runtime : public Clock {
   // How long a timer that is due waits for a busy worker before another worker is started, so that
   // timers that are due together share one. It is also the delay before a retry when a thread
   // cannot be created.
-  static constexpr absl::Duration kWorkerPatience = absl::Milliseconds(20);
+  static constexpr absl::Duration kWorkerStartDelay = absl::Milliseconds(20);
   // If no thread can be created and no worker starts a task for this long, the running tasks may be
   // waiting for queued ones. The process then exits, so that it can be restarted.
   static constexpr absl::Duration kStarvedMax = absl::Seconds(30);
@@ -92,9 +92,9 @@ class Runtime : public Clock {
 
   bool Spawn(const char* name, Task body);
   // Queues `job`. If no worker is idle, a new one is started after `start_delay`.
-  void Enqueue(Job job, absl::Duration patience);
-  void Work();
-  void KeepTime();
+  void Enqueue(Job job, absl::Duration start_delay);
+  void RunWorker();
+  void RunAlarmThread();
   // Both require that mutex_ is held.
   void WakeAlarmThread(absl::Duration at);
   void StartWorker(std::unique_lock<std::mutex>& lock);
@@ -110,11 +110,11 @@ class Runtime : public Clock {
   int workers_ = 0;
   size_t workers_wanted_ = 0;  // The number of workers to start without delay, one for each job.
   absl::Duration start_worker_at_ = absl::InfiniteDuration();
-  int refusals_ = 0;  // Failed attempts to start a worker since a job last began.
-  bool warned_of_refusal_ = false;
+  int start_failures_ = 0;  // Failed attempts to start a worker since a job last began.
+  bool warned_of_start_failure_ = false;
   std::map<Alarm, Task> alarms_;
   uint64_t alarms_set_ = 0;
-  bool keeps_time_ = false;
+  bool alarm_thread_running_ = false;
   absl::Duration wakes_at_ = absl::InfiniteDuration();  // When the alarm thread wakes next.
   SteadyCondVar earlier_alarm_;
   bool draining_ = false;

@@ -14,13 +14,13 @@ Secret TakeSecret(std::string* text) {
   return secret;
 }
 
-std::string FlawOfSecret(std::string_view secret, bool token) {
+std::string DescribeSecretProblem(std::string_view secret, bool is_token) {
   if (secret.empty()) return "is empty";
   if (secret.size() > kSecretBytesMax) {
     return fmt::format("is longer than {} bytes", kSecretBytesMax);
   }
   // gRPC aborts the process if metadata contains such characters.
-  if (token && std::ranges::any_of(secret, [](char c) { return c <= ' ' || c > '~'; })) {
+  if (is_token && std::ranges::any_of(secret, [](char c) { return c <= ' ' || c > '~'; })) {
     return "contains a space or another character that is invalid in a token: give only the token";
   }
   if (secret.find('\0') != secret.npos)
@@ -28,7 +28,7 @@ std::string FlawOfSecret(std::string_view secret, bool token) {
   return IsUtf8(secret) ? "" : "is not UTF-8: save it as UTF-8";
 }
 
-absl::StatusOr<Secret> SecretOfFile(std::string* bytes, bool token) {
+absl::StatusOr<Secret> ParseSecretFile(std::string* bytes, bool is_token) {
   const Secret saved = TakeSecret(bytes);
   absl::StatusOr<std::string> decoded = DecodeText(saved.Reveal());
   if (!decoded.ok()) return decoded.status();
@@ -37,8 +37,8 @@ absl::StatusOr<Secret> SecretOfFile(std::string* bytes, bool token) {
   if (line.find_first_of("\r\n") != line.npos) {
     return absl::InvalidArgumentError("it has several lines: keep only the line with the secret");
   }
-  if (const std::string flaw = FlawOfSecret(line, token); !flaw.empty()) {
-    return absl::InvalidArgumentError("it " + flaw);
+  if (const std::string problem = DescribeSecretProblem(line, is_token); !problem.empty()) {
+    return absl::InvalidArgumentError("it " + problem);
   }
   return Secret(line);
 }

@@ -20,10 +20,10 @@ Secret TakeSecret(std::string* text);
 
 // Returns what is wrong with a password or token, as a phrase that follows "it", such as "is
 // empty". Returns an empty string if it is valid.
-std::string FlawOfSecret(std::string_view secret, bool token);
+std::string DescribeSecretProblem(std::string_view secret, bool is_token);
 
 // Returns the secret in `bytes`, the content of a file, without surrounding whitespace. Fails
 // unless the file has exactly one line with a valid secret. Wipes `bytes`.
-absl::StatusOr<Secret> SecretOfFile(std::string* bytes, bool token);
+absl::StatusOr<Secret> ParseSecretFile(std::string* bytes, bool is_token);
 
 }  // namespace holdfast::base

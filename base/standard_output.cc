@@ -16,7 +16,7 @@ constexpr size_t kPendingMax = size_t{64} << 10;
 
 }  // namespace
 
-void TakeClosedPlaces() {
+void ReserveStandardDescriptors() {
   for (const auto& [fd, mode] :
        {std::pair(STDIN_FILENO, O_WRONLY), {STDOUT_FILENO, O_RDONLY}, {STDERR_FILENO, O_RDONLY}}) {
     if (fcntl(fd, F_GETFD) >= 0) continue;
@@ -27,11 +27,11 @@ void TakeClosedPlaces() {
 }
 
 StandardOutput::StandardOutput(std::string_view program)
-    : program_(program), before_(std::cout.rdbuf(this)) {
-  TakeClosedPlaces();
+    : program_(program), previous_buffer_(std::cout.rdbuf(this)) {
+  ReserveStandardDescriptors();
 }
 
-StandardOutput::~StandardOutput() { std::cout.rdbuf(before_); }
+StandardOutput::~StandardOutput() { std::cout.rdbuf(previous_buffer_); }
 
 bool StandardOutput::Finish() {
   std::cout.flush();

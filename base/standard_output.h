@@ -16,7 +16,7 @@ namespace holdfast::base {
 // get those descriptors, and printed text could end up in the store's own files. This function
 // fills them with descriptors on which reading input or writing output fails. Call it first in
 // main(). The constructor of StandardOutput calls it too.
-void TakeClosedPlaces();
+void ReserveStandardDescriptors();
 
 class StandardOutput : public std::streambuf {
  public:
@@ -37,7 +37,7 @@ class StandardOutput : public std::streambuf {
   bool Write();  // Writes all of pending_.
 
   const std::string program_;
-  std::streambuf* const before_;
+  std::streambuf* const previous_buffer_;
   std::mutex mutex_;
   std::string pending_;
   int error_ = 0;  // The first errno. Nothing is written after it.

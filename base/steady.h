@@ -48,8 +48,8 @@ class SteadyCondVar {
   template <class Lock, class Done>
   bool WaitFor(Lock* lock, absl::Duration timeout, Done done) ABSL_NO_THREAD_SAFETY_ANALYSIS {
     if (done()) return true;
-    const absl::Duration give_up = Now() + timeout;
-    while (WaitFor(lock, give_up - Now())) {
+    const absl::Duration expires_at = Now() + timeout;
+    while (WaitFor(lock, expires_at - Now())) {
       if (done()) return true;
     }
     return done();

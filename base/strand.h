@@ -40,7 +40,7 @@ class Strand {
  private:
   std::mutex mutex_;
   std::deque<Step> steps_;  // Guarded by mutex_.
-  bool running_ = false;  // Guarded by mutex_.
+  bool running_ = false;    // Guarded by mutex_.
 };
 
 }  // namespace holdfast::base

@@ -32,7 +32,7 @@ void Timer::Fire() {
   busy_ = !stopped_ && delay != kUntilWoken;
   if (busy_) {
     alarm_ = runtime_->RunAfter(delay, [this] {
-      runtime_->Enqueue({kTimerThreadName, [this] { Fire(); }}, Runtime::kWorkerPatience);
+      runtime_->Enqueue({kTimerThreadName, [this] { Fire(); }}, Runtime::kWorkerStartDelay);
     });
   }
   ended_.SignalAll();

@@ -31,7 +31,7 @@ bool IsUtf16(std::string_view bytes) {
 }
 
 // Returns whether `text` consists of digits with an optional sign.
-bool IsWhole(std::string_view text) {
+bool IsIntegerText(std::string_view text) {
   if (text.starts_with('+') || text.starts_with('-')) text.remove_prefix(1);
   return !text.empty() && text.find_first_not_of("0123456789") == std::string_view::npos;
 }
@@ -42,7 +42,7 @@ struct Character {
 };
 
 // Decodes the first character. Rejects surrogates and overlong encodings, as RFC 3629 requires.
-Character FirstOf(std::string_view text) {
+Character DecodeFirstCharacter(std::string_view text) {
   const auto lead = static_cast<unsigned char>(text[0]);
   if (lead < 0x80) return {lead, 1};
   const size_t bytes = lead >= 0xF0 ? 4 : lead >= 0xE0 ? 3 : 2;
@@ -52,8 +52,8 @@ Character FirstOf(std::string_view text) {
     if ((c & 0xC0) != 0x80) return {};
     code = (code << 6) | (c & 0x3F);
   }
-  constexpr char32_t kLeast[] = {0x80, 0x800, 0x10000};
-  if (code < kLeast[bytes - 2] || code > 0x10FFFF || (code >= 0xD800 && code < 0xE000)) return {};
+  constexpr char32_t kMinCode[] = {0x80, 0x800, 0x10000};
+  if (code < kMinCode[bytes - 2] || code > 0x10FFFF || (code >= 0xD800 && code < 0xE000)) return {};
   return {code, bytes};
 }
 
@@ -84,7 +84,7 @@ std::string_view Trim(std::string_view text) {
   return ToStd(absl::StripAsciiWhitespace(ToAbsl(text)));
 }
 
-std::vector<std::string_view> ListItems(std::string_view text) {
+std::vector<std::string_view> SplitCommaList(std::string_view text) {
   std::vector<std::string_view> items;
   for (const absl::string_view item : absl::StrSplit(ToAbsl(text), ',')) {
     items.push_back(Trim(ToStd(item)));
@@ -100,9 +100,9 @@ absl::StatusOr<std::string> DecodeText(std::string_view bytes) {
 }
 
 template <class Number>
-absl::StatusOr<Number> ParseWhole(std::string_view text, Number min, Number max) {
+absl::StatusOr<Number> ParseInteger(std::string_view text, Number min, Number max) {
   std::string_view digits = Trim(text);
-  if (!IsWhole(digits)) return Bad("'{}' is not a whole number", Printable(text));
+  if (!IsIntegerText(digits)) return Bad("'{}' is not a whole number", Printable(text));
   if (digits.starts_with('+')) digits.remove_prefix(1);
   Number number = 0;
   const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), number);
@@ -128,8 +128,8 @@ absl::StatusOr<Number> ParseSize(std::string_view text, Number min, Number max) 
     factor = Number{1} << (10 * (power + 1));
   }
   const std::string_view count = all.substr(0, digits);
-  if (!IsWhole(count)) return Bad("'{}' is not a whole number of bytes", Printable(text));
-  const absl::StatusOr<Number> number = ParseWhole<Number>(count);
+  if (!IsIntegerText(count)) return Bad("'{}' is not a whole number of bytes", Printable(text));
+  const absl::StatusOr<Number> number = ParseInteger<Number>(count);
   Number bytes = 0;
   if (number.ok() && !__builtin_mul_overflow(*number, factor, &bytes) && bytes >= min &&
       bytes <= max) {
@@ -162,18 +162,18 @@ bool ParseDuration(std::string_view text, absl::Duration* duration) {
 
 bool IsUtf8(std::string_view text) {
   while (!text.empty()) {
-    const size_t bytes = FirstOf(text).bytes;
+    const size_t bytes = DecodeFirstCharacter(text).bytes;
     if (bytes == 0) return false;
     text.remove_prefix(bytes);
   }
   return true;
 }
 
-std::string Legible(std::string_view text, size_t max) {
+std::string EscapeForMessage(std::string_view text, size_t max) {
   std::string out;
   std::string_view rest = text;
   while (!rest.empty()) {
-    const Character next = FirstOf(rest);
+    const Character next = DecodeFirstCharacter(rest);
     const size_t bytes = std::max<size_t>(next.bytes, 1);
     if (text.size() - rest.size() + bytes > max) return out + "...";
     if (next.bytes == 0 || IsHidden(next.code)) {
@@ -188,7 +188,7 @@ std::string Legible(std::string_view text, size_t max) {
   return out;
 }
 
-std::string FlawOf(std::string_view text) {
+std::string DescribeStrayCharacters(std::string_view text) {
   if (text.ends_with('\r')) {
     return "ends with a carriage return: the file that it comes from has Windows line ends";
   }
@@ -199,13 +199,13 @@ std::string FlawOf(std::string_view text) {
   }
   for (const char& c : text) {
     if (absl::ascii_iscntrl(static_cast<unsigned char>(c))) {
-      return fmt::format("contains the control character {}", Legible({&c, 1}));
+      return fmt::format("contains the control character {}", EscapeForMessage({&c, 1}));
     }
   }
   return "";
 }
 
-std::string_view Nearest(std::string_view word, const std::vector<std::string>& known) {
+std::string_view ClosestMatch(std::string_view word, const std::vector<std::string>& known) {
   std::string_view nearest;
   size_t distance = std::max<size_t>(2, word.size() / 3) + 1;
   for (const std::string& one : known) {
@@ -217,8 +217,8 @@ std::string_view Nearest(std::string_view word, const std::vector<std::string>& 
   return nearest;
 }
 
-template absl::StatusOr<int64_t> ParseWhole(std::string_view, int64_t, int64_t);
-template absl::StatusOr<uint64_t> ParseWhole(std::string_view, uint64_t, uint64_t);
+template absl::StatusOr<int64_t> ParseInteger(std::string_view, int64_t, int64_t);
+template absl::StatusOr<uint64_t> ParseInteger(std::string_view, uint64_t, uint64_t);
 template absl::StatusOr<int64_t> ParseSize(std::string_view, int64_t, int64_t);
 template absl::StatusOr<uint64_t> ParseSize(std::string_view, uint64_t, uint64_t);
 

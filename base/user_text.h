@@ -19,7 +19,7 @@ std::string_view Trim(std::string_view text);
 
 // Splits `text` at commas, and trims each item. A trailing comma is ignored. Any other extra comma
 // yields an empty item, which the caller should reject.
-std::vector<std::string_view> ListItems(std::string_view text);
+std::vector<std::string_view> SplitCommaList(std::string_view text);
 
 // Normalizes the content of a text file: removes the byte order mark, and converts CRLF to LF.
 // Returns InvalidArgument if it is UTF-16.
@@ -28,9 +28,9 @@ absl::StatusOr<std::string> DecodeText(std::string_view bytes);
 // Parses a decimal int64_t or uint64_t from `min` to `max`. The InvalidArgument error says what is
 // wrong, but not where the text came from.
 template <class Number>
-absl::StatusOr<Number> ParseWhole(std::string_view text,
-                                  Number min = std::numeric_limits<Number>::min(),
-                                  Number max = std::numeric_limits<Number>::max());
+absl::StatusOr<Number> ParseInteger(std::string_view text,
+                                    Number min = std::numeric_limits<Number>::min(),
+                                    Number max = std::numeric_limits<Number>::max());
 
 // Parses a size in bytes: an integer with an optional unit K, M, G or T, which may be followed by
 // B, i or iB. Units are case-insensitive, and are powers of 1024.
@@ -48,15 +48,15 @@ bool IsUtf8(std::string_view text);
 // Prepares `text` for use in a message. Visible characters of every script stay as they are, and
 // invisible characters and invalid UTF-8 become \xNN. So a string that is returned unchanged is
 // valid UTF-8 without hidden characters. Input beyond `max` bytes is truncated.
-std::string Legible(std::string_view text, size_t max = 200);
+std::string EscapeForMessage(std::string_view text, size_t max = 200);
 
 // Detects characters that a path or token probably contains by accident: surrounding whitespace or
 // a control character. Returns a phrase that can follow the value's name, such as "ends with a
 // space or a line break", or an empty string if there are none.
-std::string FlawOf(std::string_view text);
+std::string DescribeStrayCharacters(std::string_view text);
 
 // Returns the element of `known` that the misspelled `word` most likely means, or an empty string
 // if none is close.
-std::string_view Nearest(std::string_view word, const std::vector<std::string>& known);
+std::string_view ClosestMatch(std::string_view word, const std::vector<std::string>& known);
 
 }  // namespace holdfast::base

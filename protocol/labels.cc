@@ -25,7 +25,7 @@ absl::Status CheckLabel(std::string_view name, std::string_view value) {
   return absl::InvalidArgumentError(
       fmt::format("the label '{}={}' is invalid: its name and its value must each have 1 to {} "
                   "letters, digits or characters of -_./",
-                  base::Legible(name), base::Legible(value), kLabelBytesMax));
+                  base::EscapeForMessage(name), base::EscapeForMessage(value), kLabelBytesMax));
 }
 
 }  // namespace holdfast::protocol

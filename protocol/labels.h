@@ -9,7 +9,7 @@
 
 namespace holdfast::protocol {
 
-inline constexpr size_t kLabelsMax = 32;  // For one client.
+inline constexpr size_t kLabelsMax = 32;       // For one client.
 inline constexpr size_t kLabelBytesMax = 128;  // For a name, and for a value.
 
 // A mirror with this label tries every change first.

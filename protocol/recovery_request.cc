@@ -11,15 +11,15 @@
 namespace holdfast::protocol {
 namespace {
 
-constexpr std::string_view kRequestMark = "holdfast-recover-root-1";
+constexpr std::string_view kRecoveryRequestMagic = "holdfast-recover-root-1";
 
 }  // namespace
 
 // The request is one line, so that it can be copied and pasted. Its checksum prevents a hash that
 // was altered in transit from becoming root's.
 std::string RecoveryRequest::ToText() const {
-  const std::string words = fmt::format("{} {:x} {} {} {}", kRequestMark, cluster_id, auth_revision,
-                                        made_unix_s, password_hash);
+  const std::string words = fmt::format("{} {:x} {} {} {}", kRecoveryRequestMagic, cluster_id,
+                                        auth_revision, made_unix_s, password_hash);
   return fmt::format("{} {:08x}\n", words, base::Crc32c(words));
 }
 
@@ -28,10 +28,10 @@ absl::StatusOr<RecoveryRequest> RecoveryRequest::Parse(std::string_view bytes) {
   if (!text.ok()) return text.status();
   std::istringstream words(*text);
   RecoveryRequest request;
-  std::string mark, checksum, rest;
-  words >> mark >> std::hex >> request.cluster_id >> std::dec >> request.auth_revision >>
+  std::string magic, checksum, rest;
+  words >> magic >> std::hex >> request.cluster_id >> std::dec >> request.auth_revision >>
       request.made_unix_s >> request.password_hash >> checksum >> rest;
-  if (mark != kRequestMark) {
+  if (magic != kRecoveryRequestMagic) {
     return absl::InvalidArgumentError(
         "it is no recovery request: make one with `holdfastctl auth recover --new`");
   }

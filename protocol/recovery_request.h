@@ -16,7 +16,7 @@
 namespace holdfast::protocol {
 
 inline constexpr char kRecoveryRequestFile[] = "recover-root";
-inline constexpr char kRecoveryAnswerFile[] = "recover-root.answer";
+inline constexpr char kRecoveryResponseFile[] = "recover-root.answer";
 // For the request and for the response.
 inline constexpr size_t kRecoveryBytesMax = size_t{64} << 10;
 inline constexpr int64_t kRecoveryLifeSeconds = int64_t{24} * 3600;

@@ -16,11 +16,11 @@ absl::Duration Ranked(const Times& times, size_t rank) {
 
 }  // namespace
 
-void Distances::Stamp(NodeId to, absl::Duration now, Report* report) {
+void Distances::SetNumberAndEcho(NodeId to, absl::Duration now, Report* report) {
   Peer& peer = peers_[to];
   report->number = next_number_++;
   report->echo = peer.report.has_value() ? peer.report->number : 0;
-  report->echo_held = now - peer.heard_at;
+  report->echo_held = now - peer.report_received_at;
   peer.unanswered.emplace_back(report->number, now);
   if (peer.unanswered.size() > kUnansweredMax) peer.unanswered.pop_front();
 }
@@ -28,7 +28,7 @@ void Distances::Stamp(NodeId to, absl::Duration now, Report* report) {
 void Distances::OnReport(NodeId from, const Report& report, absl::Duration now) {
   Peer& peer = peers_[from];
   peer.report = report;
-  peer.heard_at = now;
+  peer.report_received_at = now;
   const auto sent = std::ranges::find_if(
       peer.unanswered, [&report](const auto& one) { return one.first == report.echo; });
   if (sent == peer.unanswered.end()) return;
@@ -50,24 +50,25 @@ void Distances::KeepOnly(const Membership& members) {
 
 const Report* Distances::ReportOf(NodeId peer, absl::Duration now) const {
   const auto it = peers_.find(peer);
-  if (it == peers_.end() || now - it->second.heard_at > silent_after_) return nullptr;
+  if (it == peers_.end() || now - it->second.report_received_at > unreachable_after_)
+    return nullptr;
   const std::optional<Report>& report = it->second.report;
   return report.has_value() ? &*report : nullptr;
 }
 
-const Distances::Peer* Distances::Measured(NodeId peer, absl::Duration now) const {
+const Distances::Peer* Distances::FindMeasuredPeer(NodeId peer, absl::Duration now) const {
   const auto it = peers_.find(peer);
   if (it == peers_.end() || it->second.round_trips.empty()) return nullptr;
-  return now - it->second.measured_at > silent_after_ ? nullptr : &it->second;
+  return now - it->second.measured_at > unreachable_after_ ? nullptr : &it->second;
 }
 
 absl::Duration Distances::ShortestRoundTrip(NodeId peer, absl::Duration now) const {
-  const Peer* const known = Measured(peer, now);
+  const Peer* const known = FindMeasuredPeer(peer, now);
   return known == nullptr ? absl::InfiniteDuration() : std::ranges::min(known->round_trips);
 }
 
 absl::Duration Distances::RoundTrip(NodeId peer, absl::Duration now) const {
-  const Peer* const known = Measured(peer, now);
+  const Peer* const known = FindMeasuredPeer(peer, now);
   if (known == nullptr) return absl::InfiniteDuration();
   // Use the second longest, so that a single slow sample has no effect.
   return Ranked(known->round_trips, std::max<size_t>(known->round_trips.size(), 2) - 2);

@@ -26,15 +26,17 @@ class Distances {
   static constexpr size_t kRoundTripSamples = 10;
   static constexpr size_t kFlushSamples = 9;
   // A member counts as unreachable after this many intervals without a report.
-  static constexpr int kSilentIntervals = 4;
+  static constexpr int kUnreachableIntervals = 4;
 
   // `interval` is the time between reports. `boot` must be random for each start of the process, so
   // that an echo from before a restart matches no report.
   Distances(NodeId self, absl::Duration interval, uint64_t boot)
-      : self_(self), silent_after_(kSilentIntervals * interval), next_number_((boot >> 1) + 1) {}
+      : self_(self),
+        unreachable_after_(kUnreachableIntervals * interval),
+        next_number_((boot >> 1) + 1) {}
 
   // Fills in the number and the echo of a report that is about to be sent to `to`.
-  void Stamp(NodeId to, absl::Duration now, Report* report);
+  void SetNumberAndEcho(NodeId to, absl::Duration now, Report* report);
   void OnReport(NodeId from, const Report& report, absl::Duration now);
   // Records the duration of a log flush. Call it at most once in each interval.
   void AddFlush(absl::Duration time);
@@ -60,15 +62,15 @@ class Distances {
     // The numbers and send times of the reports that were not echoed yet.
     std::deque<std::pair<uint64_t, absl::Duration>> unanswered;
     std::optional<Report> report;
-    absl::Duration heard_at;
+    absl::Duration report_received_at;
     std::deque<absl::Duration> round_trips;
     absl::Duration measured_at;
   };
 
-  const Peer* Measured(NodeId peer, absl::Duration now) const;
+  const Peer* FindMeasuredPeer(NodeId peer, absl::Duration now) const;
 
   const NodeId self_;
-  const absl::Duration silent_after_;
+  const absl::Duration unreachable_after_;
   uint64_t next_number_;
   std::map<NodeId, Peer> peers_;
   // It starts with zeros, so that a few slow flushes do not move the median.

@@ -21,20 +21,20 @@
 
 namespace holdfast::raft {
 
-class LogHold {
+class LogRetention {
  public:
   // A member counts as unreachable after `unreachable_ticks` ticks without a response.
-  LogHold(uint64_t slack_bytes, uint32_t silent_ticks)
-      : slack_bytes_(slack_bytes), silent_ticks_(silent_ticks) {}
+  LogRetention(uint64_t slack_bytes, uint32_t unreachable_ticks)
+      : slack_bytes_(slack_bytes), unreachable_ticks_(unreachable_ticks) {}
 
   // Returns the index up to which the log may be truncated, which is at most `wanted`. The log
   // begins after `truncated_index`, and its size is `log_bytes`.
-  Index CutAt(Index wanted, Index mark, uint64_t log_bytes,
-              const std::map<NodeId, Progress>& members);
+  Index TruncationLimit(Index wanted, Index truncated_index, uint64_t log_bytes,
+                        const std::map<NodeId, Progress>& members);
 
  private:
   const uint64_t slack_bytes_;
-  const uint32_t silent_ticks_;
+  const uint32_t unreachable_ticks_;
   // For each member that entries are kept for, the log size at which retention ends.
   std::map<NodeId, uint64_t> log_bytes_max_;
 };

@@ -34,10 +34,10 @@ NodeId Placement::Decide(const Voter& leader, std::span<const Voter> others, abs
     const auto known = before.find(other.id);
     const absl::Duration since = known == before.end() ? now : known->second;
     qualified_since_[other.id] = since;
-    due = due || now - since >= options_.hold;
+    due = due || now - since >= options_.qualify_time;
     // Also consider voters that have qualified for half of the time. A better voter that qualified
     // a little later would otherwise have to wait for the end of the pause.
-    if (now - since < options_.hold / 2) continue;
+    if (now - since < options_.qualify_time / 2) continue;
     if (target == nullptr || other.priority > target->priority ||
         (other.priority == target->priority && other.cost < target->cost)) {
       target = &other;
@@ -73,7 +73,7 @@ void Placement::Reset() {
   qualified_since_.clear();
 }
 
-void Placement::Learn(const Move& move) {
+void Placement::OnReportedMove(const Move& move) {
   if (move.number <= last_move_.number) return;
   last_move_ = move;
   last_move_.pause = std::min(move.pause, options_.longest_pause);

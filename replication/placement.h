@@ -23,7 +23,7 @@ struct PlacementOptions {
   absl::Duration margin = absl::Milliseconds(20);
   // How long a voter must qualify without interruption before a move. It is twice as long as a slow
   // sample is remembered.
-  absl::Duration hold = absl::Seconds(10);
+  absl::Duration qualify_time = absl::Seconds(10);
   // The pause after a move, in which no other move happens. It doubles with each repeated move, up
   // to `longest_pause`.
   absl::Duration first_pause = absl::Minutes(1);
@@ -38,7 +38,7 @@ struct PlacementOptions {
 struct PlacementStatus {
   // How long a write would take if this member were the leader (Placement M3).
   absl::Duration cost = absl::InfiniteDuration();
-  uint64_t moves = 0;  // How often it has transferred leadership automatically.
+  uint64_t moves = 0;   // How often it has transferred leadership automatically.
   bool pinned = false;  // Whether it is the leader because an operator chose it.
   absl::Duration pause_left;
 };
@@ -74,7 +74,7 @@ class Placement {
 
   // Members report the last move to each other, so that a new leader observes the pause too.
   const Move& last_move() const { return last_move_; }
-  void Learn(const Move& move);
+  void OnReportedMove(const Move& move);
 
  private:
   // A move counts as repeated if it comes within this many times `first_pause` after the end of the

@@ -27,7 +27,7 @@ std::vector<Message> PlacementDriver::OnTick(int64_t now_ns) {
   cost_ = distances_.Cost(core_.membership(), now);
   commits_.push_back(core_.commit());
   if (commits_.size() > kLagIntervals + 1) commits_.pop_front();
-  Lead(now);
+  UpdateDistantPeersAndLeader(now);
   pause_left_ = placement_.PauseLeft(now);
   std::vector<Message> reports;
   for (const NodeId peer : core_.membership().All()) {
@@ -47,11 +47,11 @@ std::vector<Message> PlacementDriver::OnReport(const Message& message, int64_t a
   const std::optional<Report> report = Report::Decode(message.payloads.front());
   if (!report.has_value()) return {};
   const absl::Duration arrived = absl::Nanoseconds(arrived_ns);
-  const bool was_silent = distances_.ReportOf(message.from, arrived) == nullptr;
+  const bool was_unreachable = distances_.ReportOf(message.from, arrived) == nullptr;
   distances_.OnReport(message.from, *report, arrived);
-  placement_.Learn({report->move_number, arrived - report->move_age, report->move_pause});
+  placement_.OnReportedMove({report->move_number, arrived - report->move_age, report->move_pause});
   // Reply immediately, so that both members have measured a round trip before the first election.
-  if (!was_silent) return {};
+  if (!was_unreachable) return {};
   return {ReportFor(message.from, absl::Nanoseconds(std::max(now_ns, arrived_ns)))};
 }
 
@@ -78,7 +78,7 @@ PlacementStatus PlacementDriver::status() const {
 
 Message PlacementDriver::ReportFor(NodeId peer, absl::Duration now) {
   Report report;
-  distances_.Stamp(peer, now, &report);
+  distances_.SetNumberAndEcho(peer, now, &report);
   report.flush = distances_.flush();
   report.cost = cost_;
   report.priority = options_.priority;
@@ -102,14 +102,14 @@ bool PlacementDriver::EveryoneReports(absl::Duration now) const {
   });
 }
 
-void PlacementDriver::Lead(absl::Duration now) {
+void PlacementDriver::UpdateDistantPeersAndLeader(absl::Duration now) {
   std::set<NodeId> distant;
   if (core_.role() == Role::kLeader && EveryoneReports(now)) {
-    const absl::Duration least =
+    const absl::Duration threshold =
         std::max(options_.distant_from, options_.distant_flushes * distances_.flush());
     for (const auto& [peer, progress] : core_.progress()) {
       const absl::Duration round_trip = distances_.ShortestRoundTrip(peer, now);
-      if (round_trip >= least && round_trip < absl::InfiniteDuration()) distant.insert(peer);
+      if (round_trip >= threshold && round_trip < absl::InfiniteDuration()) distant.insert(peer);
     }
   }
   core_.SetDistant(std::move(distant));

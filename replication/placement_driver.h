@@ -43,7 +43,7 @@ class PlacementDriver {
 
   Message ReportFor(NodeId peer, absl::Duration now);
   bool EveryoneReports(absl::Duration now) const;
-  void Lead(absl::Duration now);
+  void UpdateDistantPeersAndLeader(absl::Duration now);
   void MaybeMove(absl::Duration now);
 
   const PlacementOptions options_;

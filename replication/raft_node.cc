@@ -211,7 +211,7 @@ class RaftNodeImpl final : public SteppedNode {
   Index flushed_;
   uint64_t log_bytes_at_flush_ = 0;
   bool flushing_ = false;
-  LogHold log_hold_;
+  LogRetention log_hold_;
   // Being made or sent: the log keeps what follows them. At most one a peer and term.
   std::map<std::pair<NodeId, Term>, Index> snapshots_out_;
   const Membership bootstrap_;
@@ -781,7 +781,8 @@ void RaftNodeImpl::CompactLog(Index flushed) {
   Index to = std::min(flushed_, core_.applied());
   to = to.value > options_.catch_up_entries ? to - options_.catch_up_entries : Index(0);
   for (const auto& [sending, index] : snapshots_out_) to = std::min(to, index);
-  to = log_hold_.CutAt(to, core_.log().mark_index(), log_bytes_at_flush_, core_.progress());
+  to = log_hold_.TruncationLimit(to, core_.log().mark_index(), log_bytes_at_flush_,
+                                 core_.progress());
   if (to > core_.log().mark_index()) log_worker_.Compact(core_.CompactTo(to));
 }
 

@@ -77,7 +77,7 @@ class Signals {
         const int signal_number = sigtimedwait(&signals_, nullptr, &kMoreTimeInterval);
         const std::lock_guard lock(mutex_);
         if (signal_number < 0) {
-          if (stage_ == Stage::kStarting) manager_->Tell(kMoreTime);
+          if (stage_ == Stage::kStarting) manager_->Notify(kMoreTime);
         } else if (signal_number == SIGTERM || signal_number == SIGINT) {
           Take(strsignal(signal_number));
         } else if (stage_ != Stage::kLeaving) {
@@ -174,7 +174,7 @@ int Run(const CommandLine& line) {
   signals.Watch();
   LOG_INFO("holdfastd {}, etcd API level {}", kVersion, kEtcdApiVersion);
   for (const std::string& warning : line.warnings) LOG_WARN("{}", warning);
-  manager.Tell(kMoreTime, StartingText(line.config));
+  manager.Notify(kMoreTime, StartingText(line.config));
   std::atomic<bool> removed = false;
   absl::StatusOr<std::unique_ptr<Server>> server =
       Server::Start(base::Runtime::System(), line.config, [&removed] {
@@ -184,20 +184,20 @@ int Run(const CommandLine& line) {
       });
   if (!server.ok()) {
     LOG_ERROR("cannot start: {}", base::Message(server.status()));
-    manager.Tell("", fmt::format("cannot start: {}", base::Message(server.status())));
+    manager.Notify("", fmt::format("cannot start: {}", base::Message(server.status())));
     base::FlushLog();
     return signals.Leaving(kExitFailed);
   }
   signals.Serving();
-  manager.Tell("READY=1", fmt::format("serving clients on {}", (*server)->client_address()));
+  manager.Notify("READY=1", fmt::format("serving clients on {}", (*server)->client_address()));
   signals.WaitForFirst();
-  manager.Tell(
+  manager.Notify(
       "STOPPING=1",
       removed ? "removed from the cluster: its data directory can no longer be used" : "stopping");
   (*server)->Stop();
   server->reset();
   LOG_INFO("stopped");
-  if (!removed) manager.Tell("", "stopped");
+  if (!removed) manager.Notify("", "stopped");
   base::FlushLog();
   return signals.Leaving(0);
 }
@@ -209,7 +209,7 @@ int Print(const std::string& text) {
 }
 
 int Main(int argc, char** argv) {
-  base::TakeClosedPlaces();
+  base::ReserveStandardDescriptors();
   // Debian's Abseil keeps a graph of all locks behind one global lock unless it is told not to.
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
   std::vector<std::string> environment;

@@ -72,13 +72,13 @@ absl::Status Replica::OpenDataDir() {
   if (options_.restore.has_value()) {
     return ImportRestore(*options_.restore, config.data_dir, *data_dir_, identity_,
                          StoreOptionsWith(DivideStoreMemory(config)), /*step=*/{},
-                         AgreedLevel(config.use_segments));
+                         AllowedClusterVersion(config.use_segments));
   }
   RemoveRestoreLeftovers(config.data_dir);
   return absl::OkStatus();
 }
 
-absl::Status Replica::RaiseLevel(uint32_t level) {
+absl::Status Replica::RaiseClusterVersion(uint32_t level) {
   if (level <= data_dir_->level()) return absl::OkStatus();
   if (absl::Status status = data_dir_->RaiseLevel(level); !status.ok()) return status;
   LOG_INFO(
@@ -117,7 +117,7 @@ absl::Status Replica::OpenMachine() {
                           ReadDiskSpace(config.data_dir));
   };
   options.pipeline = pipeline_.get();
-  options.on_level = std::bind_front(&Replica::RaiseLevel, this);
+  options.on_level = std::bind_front(&Replica::RaiseClusterVersion, this);
   absl::StatusOr<std::unique_ptr<KvStateMachine>> machine = KvStateMachine::Open(options);
   if (!machine.ok()) return storage::Annotate(machine.status(), "cannot open the store");
   machine_ = *std::move(machine);
@@ -180,7 +180,7 @@ absl::Status Replica::OpenTransport() {
     return waits_for_source_ ? identity_.predecessor.store : protocol::StoreId();
   };
   options.on_source_is_running = [this] {
-    LOG_ERROR("cannot start: {}", base::Message(NoteSourceIsRunning(options_.config.data_dir)));
+    LOG_ERROR("cannot start: {}", base::Message(RecordSourceIsRunning(options_.config.data_dir)));
     base::FlushLog();
     _exit(1);
   };
@@ -194,17 +194,17 @@ absl::Status Replica::OpenTransport() {
     const std::optional<MemberAttributes> published = machine_->member(id.value);
     return published ? published->disk_id : 0;
   };
-  options.program_level = kProgramLevel;
+  options.program_level = kMaxClusterVersion;
   // This does not use the state machine's cluster version, which may rise a moment after a
   // checkpoint already contains the new version.
   options.data_level = [this] { return data_dir_->level(); };
   options.store_level = [this] { return machine_->store_level(); };
-  options.on_level = std::bind_front(&Replica::RaiseLevel, this);
+  options.on_level = std::bind_front(&Replica::RaiseClusterVersion, this);
   options.peer_disks_path = data_dir_->peer_disks_path();
   options.on_removed = options_.on_removed;
   options.data_dir = options_.config.data_dir;
-  options.on_second_store = [this](NodeId dialer) {
-    options_.on_fatal(SecondStoreError(options_.config.data_dir, dialer));
+  options.on_second_store = [this](NodeId connecting_member) {
+    options_.on_fatal(SecondStoreError(options_.config.data_dir, connecting_member));
   };
   options.on_replaced = options_.on_replaced;
   options.site = options_.config.site;
@@ -241,7 +241,7 @@ absl::Status Replica::OpenNode() {
                            measured_machine_.get(), transport_.get());
   if (!node.ok()) return storage::Annotate(node.status(), "cannot start the Raft node");
   node_ = *std::move(node);
-  rights_at_ = IndexOfRights();
+  permissions_index_ = IndexOfPermissions();
   pipeline_->SetNode(node_.get());
   alarm_watch_ = std::make_unique<AlarmWatch>(machine_.get(), identity_.self);
   machine_->AddListener(alarm_watch_.get());
@@ -255,7 +255,7 @@ protocol::StoreId Replica::store() const {
                            : own_store_->Get();
 }
 
-Index Replica::IndexOfRights() const {
+Index Replica::IndexOfPermissions() const {
   if (data_dir_->level() == 0) return Index();
   const raft::NodeStatus status = node_->status();
   // The commit index in the log lags slightly. A sole voter will commit every entry that it has.
@@ -271,30 +271,30 @@ void Replica::Run() {
 
 void Replica::WaitForReplay() const {
   const absl::Duration deadline = options_.runtime->Now() + kReplayWaitMax;
-  while ((machine_->applied() < known_commit_ || awaits_rights()) &&
+  while ((machine_->applied() < known_commit_ || awaits_permissions()) &&
          options_.runtime->Now() < deadline) {
     options_.runtime->Sleep(kReplayPoll);
   }
   LOG_INFO("replayed the log to index {} (known to be committed: {})", machine_->applied().value,
            known_commit_.value);
-  if (awaits_rights()) {
+  if (awaits_permissions()) {
     LOG_INFO(
         "clients are refused until index {} is applied, which includes the cluster's users and "
         "roles",
-        rights_at_.value);
+        permissions_index_.value);
   }
 }
 
-bool Replica::awaits_rights() const {
-  if (has_rights_.load()) return false;
+bool Replica::awaits_permissions() const {
+  if (has_permissions_.load()) return false;
   // The node's applied index advances only after the state machine has published a whole batch,
   // including its permission changes.
-  if (node_->status().applied < rights_at_) return true;
-  has_rights_.store(true);
+  if (node_->status().applied < permissions_index_) return true;
+  has_permissions_.store(true);
   return false;
 }
 
-void Replica::HandOver(absl::Duration at_most) {
+void Replica::TransferLeadership(absl::Duration timeout) {
   const raft::NodeStatus status = node_->status();
   if (status.role != raft::Role::kLeader || status.membership->voters.size() < 2) return;
   struct Wait {
@@ -303,14 +303,14 @@ void Replica::HandOver(absl::Duration at_most) {
     std::optional<absl::Status> result;
   };
   auto wait = std::make_shared<Wait>();
-  node_->TransferLeadership(NodeId(), at_most, [wait](absl::Status result) {
+  node_->TransferLeadership(NodeId(), timeout, [wait](absl::Status result) {
     absl::MutexLock lock(&wait->mutex);
     wait->result = std::move(result);
     wait->done.Signal();
   });
   absl::MutexLock lock(&wait->mutex);
   // The node enforces the timeout. This longer wait only guards against a node that fails to.
-  if (!wait->done.WaitFor(&wait->mutex, 2 * at_most, [&] { return wait->result.has_value(); })) {
+  if (!wait->done.WaitFor(&wait->mutex, 2 * timeout, [&] { return wait->result.has_value(); })) {
     return;
   }
   if (wait->result->ok()) {

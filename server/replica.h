@@ -61,7 +61,7 @@ class Replica {
   // started, and the member has not yet applied what was committed when it joined, or what it knew
   // to be committed before it restarted. Once the result is false, it stays false. Cheap and
   // thread-safe.
-  bool awaits_rights() const;
+  bool awaits_permissions() const;
 
   MemberIds ids() const { return {.cluster_id = identity_.cluster_id, .self = identity_.self}; }
   // Returns the id of the store (one incarnation of the cluster) that this member belongs to.
@@ -85,30 +85,30 @@ class Replica {
   // If this member is the leader, tries for up to `timeout` to transfer leadership, so that a
   // planned stop does not cause an election. Clients are still served in that time: their requests
   // wait for the new leader and are forwarded to it.
-  void HandOver(absl::Duration at_most);
+  void TransferLeadership(absl::Duration timeout);
   Topology topology() const { return transport_->topology(); }
   const PeerTraffic& peer_traffic() const { return *peer_traffic_; }
   NodeId NextHop(NodeId to) const { return transport_->NextHop(to); }
   // Closes the Raft streams to the other members. Call it before the messenger stops.
-  void LeavePeers() { transport_->Stop(); }
+  void DisconnectPeers() { transport_->Stop(); }
   // Call this after the client port and the peer port are closed. Idempotent.
   void Stop();
 
  private:
   explicit Replica(Options options) : options_(std::move(options)) {}
   absl::Status OpenDataDir();
-  absl::Status RaiseLevel(uint32_t level);
+  absl::Status RaiseClusterVersion(uint32_t level);
   absl::Status OpenMachine();
   absl::Status OpenLog();
   absl::Status OpenTransport();
   absl::Status OpenNode();
-  Index IndexOfRights() const;
+  Index IndexOfPermissions() const;
 
   const Options options_;
   Identity identity_;
   SpaceLimits space_limits_;
-  Index rights_at_;  // The index that awaits_permissions() waits for.
-  mutable std::atomic<bool> has_rights_{false};
+  Index permissions_index_;  // The index that awaits_permissions() waits for.
+  mutable std::atomic<bool> has_permissions_{false};
   // These are declared in the order of their creation, and destroyed in reverse order.
   std::unique_ptr<DataDir> data_dir_;
   std::unique_ptr<RequestPipeline> pipeline_;

@@ -111,9 +111,9 @@ class ServerImpl : public Server {
   MemberContext member_;
   std::unique_ptr<ServerMetrics> metrics_;
   std::vector<std::unique_ptr<Component>> components_;
-  Auth* auth_ = nullptr;                // one of them
-  Maintenance* maintenance_ = nullptr;  // likewise
-  Succession* succession_ = nullptr;    // likewise
+  Auth* auth_ = nullptr;                    // one of them
+  Maintenance* maintenance_ = nullptr;      // likewise
+  StoreReplacement* succession_ = nullptr;  // likewise
   PeerPort peer_port_;
   std::unique_ptr<ClientPort> client_port_;
   std::unique_ptr<ThreadPolicy> thread_policy_;
@@ -135,7 +135,7 @@ absl::Status ServerImpl::StartAll(const std::optional<RestorePlan>& restore) {
     LOG_INFO("{}", descriptors_.ToString());
   }
   absl::StatusOr<std::unique_ptr<Messenger>> messenger =
-      Messenger::Start({.tls = tls_->peer_dialing(), .runtime = runtime_});
+      Messenger::Start({.tls = tls_->peer_connecting(), .runtime = runtime_});
   if (!messenger.ok()) return messenger.status();
   messenger_ = *std::move(messenger);
   if (absl::Status status = OpenReplica(restore); !status.ok()) return status;
@@ -221,7 +221,8 @@ absl::Status ServerImpl::OpenAuditLog() {
 
 // Auth F1. Empty once there are users.
 absl::StatusOr<std::string> ServerImpl::FoundersHash() const {
-  if (config_.root_password_file.empty() || !replica_->machine()->auth()->untouched()) return "";
+  if (config_.root_password_file.empty() || !replica_->machine()->auth()->never_modified())
+    return "";
   return HashRootPasswordFile(config_.root_password_file, config_.bcrypt_cost,
                               config_.password_min_length);
 }
@@ -229,15 +230,15 @@ absl::StatusOr<std::string> ServerImpl::FoundersHash() const {
 // A member that finds damage is repaired once, and starts as the new one that it has become.
 absl::Status ServerImpl::OpenReplica(const std::optional<RestorePlan>& restore) {
   const auto open = [&]() -> absl::Status {
-    absl::StatusOr<std::unique_ptr<Replica>> replica =
-        Replica::Open({.runtime = runtime_,
-                       .config = config_,
-                       .messenger = messenger_.get(),
-                       .store_files_max = descriptors_.store_files,
-                       .restore = restore,
-                       .on_removed = [this] { OnRemoved(); },
-                       .on_replaced = [this](const auto& newer) { succession_->StandDown(newer); },
-                       .on_fatal = DieIn(runtime_, config_.data_dir)});
+    absl::StatusOr<std::unique_ptr<Replica>> replica = Replica::Open(
+        {.runtime = runtime_,
+         .config = config_,
+         .messenger = messenger_.get(),
+         .store_files_max = descriptors_.store_files,
+         .restore = restore,
+         .on_removed = [this] { OnRemoved(); },
+         .on_replaced = [this](const auto& newer) { succession_->ShutDownAsReplaced(newer); },
+         .on_fatal = DieIn(runtime_, config_.data_dir)});
     if (!replica.ok()) return replica.status();
     replica_ = *std::move(replica);
     return absl::OkStatus();
@@ -257,7 +258,7 @@ absl::Status ServerImpl::OpenReplica(const std::optional<RestorePlan>& restore) 
         "and this member repairs itself",
         Describe(*damage)));
   }
-  if (status = RepairSelf(messenger_.get(), config_, *damage); !status.ok()) return status;
+  if (status = RebuildSelf(messenger_.get(), config_, *damage); !status.ok()) return status;
   return open();
 }
 
@@ -272,45 +273,46 @@ void ServerImpl::MakeContext() {
              .admission = replica_->admission(),
              .peers = peers_.get(),
              .on_fatal = DieIn(runtime_, config_.data_dir)};
-  member_.features = Add<Features>(AgreedLevel(config_.use_segments));
+  member_.features = Add<Features>(AllowedClusterVersion(config_.use_segments));
 }
 
 // Whoever waits in one may call those above it, and is stopped first.
 void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
   const auto own_store = [this] { return replica_->store(); };
-  auto* const board = Add<RolloutBoard>();
-  Add<Watching>(WatchHub::Options{.max_request_bytes = config_.max_request_bytes,
-                                  .progress_interval = config_.watch_progress_interval,
-                                  .election_timeout = config_.election_timeout,
-                                  .fence = [this] { return member_.admission->CheckTrust(); },
-                                  .seed = runtime_->Random(),
-                                  .admission = member_.admission,
-                                  .rollouts = std::bind_front(&RolloutBoard::Announce, board)});
+  auto* const board = Add<RolloutCache>();
+  Add<Watching>(
+      WatchHub::Options{.max_request_bytes = config_.max_request_bytes,
+                        .progress_interval = config_.watch_progress_interval,
+                        .election_timeout = config_.election_timeout,
+                        .fence = [this] { return member_.admission->CheckTrust(); },
+                        .seed = runtime_->Random(),
+                        .admission = member_.admission,
+                        .rollouts = std::bind_front(&RolloutCache::BookmarkValue, board)});
   MirrorService* const mirrors = Add(MirrorService::Create(
       member_, {.limits = {.snapshots = static_cast<int>(config_.mirror_loads),
                            .bytes_per_second = config_.mirror_rate_bytes},
                 .resume_from = [this] { return maintenance_->history_horizon(); },
                 .seed = runtime_->Random()}));
-  maintenance_ = Add<Maintenance>(
-      Maintenance::Options{.data_dir = config_.data_dir,
-                           .space = replica_->space_limits(),
-                           .compaction = config_.compaction,
-                           .history_bytes = config_.history_bytes,
-                           .needed_from = std::bind_front(&RolloutBoard::NeededFrom, board)});
+  maintenance_ = Add<Maintenance>(Maintenance::Options{
+      .data_dir = config_.data_dir,
+      .space = replica_->space_limits(),
+      .compaction = config_.compaction,
+      .history_bytes = config_.history_bytes,
+      .needed_from = std::bind_front(&RolloutCache::OldestNeededRevision, board)});
   Add<Members>(Members::Options{.election_timeout = config_.election_timeout,
                                 .data_dir = &replica_->data_dir(),
                                 .name = config_.name,
                                 .disk_id = replica_->data_dir().disk_id(),
                                 .listen_client_urls = config_.listen_client_urls,
                                 .advertise_client_urls = config_.advertise_client_urls,
-                                .peer_tls = tls_->peer_dialing() != nullptr,
+                                .peer_tls = tls_->peer_connecting() != nullptr,
                                 .use_segments = config_.use_segments,
                                 .store = own_store,
                                 .predecessor = replica_->predecessor()});
   auth_ = Add(std::make_unique<Auth>(
-      AuthHost{member_, [this] { return replica_->awaits_rights(); }, audit_.get(),
-               /*founds=*/!config_.root_password_file.empty(), config_.auth_open_member_list,
-               own_store},
+      AuthHost{member_, [this] { return replica_->awaits_permissions(); }, audit_.get(),
+               /*bootstraps_auth=*/!config_.root_password_file.empty(),
+               config_.auth_open_member_list, own_store},
       Auth::Options{.data_dir = config_.data_dir,
                     .identities = {.auth_token = config_.auth_token,
                                    .token_ttl = config_.auth_token_ttl,
@@ -334,11 +336,11 @@ void ServerImpl::MakeComponents(const absl::StatusOr<std::string>& root_hash) {
       .clients = std::bind_front(&ClientTable::Visit, mirrors->client_table()),
       .topology = [this] { return replica_->topology(); }});
   Add<Coordination>(kStopGrace);
-  succession_ =
-      Add<Succession>(Succession::Options{.data_dir = config_.data_dir,
-                                          .store = own_store,
-                                          .refuse_clients = [this] { member_.admission->Fence(); },
-                                          .stop = on_removed_});
+  succession_ = Add<StoreReplacement>(
+      StoreReplacement::Options{.data_dir = config_.data_dir,
+                                .store = own_store,
+                                .reject_clients = [this] { member_.admission->Fence(); },
+                                .stop = on_removed_});
 }
 
 absl::Status ServerImpl::OpenPeerPort() {
@@ -383,26 +385,27 @@ HealthSources ServerImpl::HealthOf() const {
 }
 
 absl::Status ServerImpl::OpenClientPort() {
-  ClientPort::Options options = {.runtime = runtime_,
-                                 .flag = kClientFlag,
-                                 .urls = config_.listen_client_urls,
-                                 .metrics_flag = kMetricsFlag,
-                                 .metrics_urls = config_.listen_metrics_urls,
-                                 .http_flag = kHttpFlag,
-                                 .http_urls = config_.listen_client_http_urls,
-                                 .tls = tls_->context(),
-                                 .services = {},
-                                 .guard = std::bind_front(&Door::Guard, auth_->door()),
-                                 .screen = std::bind_front(&MemberTls::Screen, tls_.get()),
-                                 .files = config_.ui ? AnswerForPage : nullptr,
-                                 .max_request_bytes = config_.max_request_bytes,
-                                 .max_request_fields = std::max<size_t>(
-                                     kRequestFieldsMax, kFieldsPerTxnOp * config_.max_txn_ops),
-                                 .health = HealthOf(),
-                                 .rpc_metrics = metrics_->rpcs(),
-                                 .metrics = metrics_->registry(),
-                                 .fds_end = descriptors_.clients_end,
-                                 .connection_counts = metrics_->clients()};
+  ClientPort::Options options = {
+      .runtime = runtime_,
+      .flag = kClientFlag,
+      .urls = config_.listen_client_urls,
+      .metrics_flag = kMetricsFlag,
+      .metrics_urls = config_.listen_metrics_urls,
+      .http_flag = kHttpFlag,
+      .http_urls = config_.listen_client_http_urls,
+      .tls = tls_->context(),
+      .services = {},
+      .guard = std::bind_front(&AuthInterceptor::Install, auth_->interceptor()),
+      .screen = std::bind_front(&MemberTls::CheckBrowserRequest, tls_.get()),
+      .files = config_.ui ? ServeWebUiFile : nullptr,
+      .max_request_bytes = config_.max_request_bytes,
+      .max_request_fields =
+          std::max<size_t>(kRequestFieldsMax, kFieldsPerTxnOp * config_.max_txn_ops),
+      .health = HealthOf(),
+      .rpc_metrics = metrics_->rpcs(),
+      .metrics = metrics_->registry(),
+      .fds_end = descriptors_.clients_end,
+      .connection_counts = metrics_->clients()};
   for (const auto& component : components_) {
     for (RpcService* service : component->client_services()) options.services.push_back(service);
   }
@@ -436,12 +439,12 @@ void ServerImpl::CloseClientPort() {
 void ServerImpl::Stop() {
   std::call_once(stop_once_, [this] {
     if (replica_ == nullptr) return;
-    replica_->HandOver(kHandOverMax);
+    replica_->TransferLeadership(kHandOverMax);
     if (thread_policy_ != nullptr) thread_policy_->Stop();
     std::for_each(components_.rbegin(), components_.rend(), std::mem_fn(&Component::Stop));
     CloseClientPort();
     peer_port_.acceptor.reset();
-    replica_->LeavePeers();
+    replica_->DisconnectPeers();
     messenger_->Stop();
     replica_->Stop();
   });

@@ -20,7 +20,7 @@ namespace holdfast {
 // Returns a child process that has exited and has not been reaped, or a si_pid of 0 if there is
 // none. The test may be waiting for something that this child should have done. The child is left
 // unreaped for its owner.
-inline siginfo_t EndedChild() {
+inline siginfo_t FindExitedChild() {
   siginfo_t info{};
   if (waitid(P_ALL, 0, &info, WEXITED | WNOHANG | WNOWAIT) != 0) info.si_pid = 0;
   return info;
@@ -38,20 +38,21 @@ inline std::string Describe(const siginfo_t& ended) {
 // the expected wait. If a child process exits and is not reaped within a second, fails the test
 // with that reason and returns false without waiting for the timeout.
 inline bool Eventually(const std::function<bool()>& condition,
-                       absl::Duration give_up = absl::Seconds(60)) {
+                       absl::Duration timeout = absl::Seconds(60)) {
   using Clock = std::chrono::steady_clock;
-  constexpr std::chrono::seconds kReapedBy(1);  // Another thread may be about to reap the child.
+  constexpr std::chrono::seconds kReapGracePeriod(
+      1);  // Another thread may be about to reap the child.
   const auto begin = Clock::now();
-  pid_t gone = 0;
-  Clock::time_point gone_since;
+  pid_t exited_pid = 0;
+  Clock::time_point exited_since;
   while (!condition()) {
     const auto now = Clock::now();
-    if (absl::FromChrono(now - begin) >= give_up) return false;
-    const siginfo_t ended = EndedChild();
-    if (ended.si_pid != gone) {
-      gone = ended.si_pid;
-      gone_since = now;
-    } else if (gone != 0 && now - gone_since > kReapedBy) {
+    if (absl::FromChrono(now - begin) >= timeout) return false;
+    const siginfo_t ended = FindExitedChild();
+    if (ended.si_pid != exited_pid) {
+      exited_pid = ended.si_pid;
+      exited_since = now;
+    } else if (exited_pid != 0 && now - exited_since > kReapGracePeriod) {
       ADD_FAILURE() << "what is waited for may never come: " << Describe(ended);
       return false;
     }

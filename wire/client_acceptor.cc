@@ -100,10 +100,10 @@ void ClientAcceptor::Accept(int listen_fd, const Port& port) {
       if (errno == EAGAIN || errno == EWOULDBLOCK) return;
       const int error = errno;
       // Out of descriptors or memory: trying again at once would only burn the processor.
-      if (const auto left_out = turned_away_lines_.Pass()) {
+      if (const auto left_out = turned_away_lines_.Allow()) {
         LOG_WARN("cannot accept connections: {}{}; trying again{}", strerror(error),
                  error == EMFILE ? " (raise LimitNOFILE= or ulimit -n)" : "",
-                 base::LeftOut(*left_out));
+                 base::SuppressedSuffix(*left_out));
       }
       return Pause();
     }
@@ -119,11 +119,12 @@ void ClientAcceptor::Accept(int listen_fd, const Port& port) {
 }
 
 void ClientAcceptor::Greet(Socket socket, const Port& port, bool has_room) {
-  const bool metrics = port.serves == Serves::kMetrics;
+  const bool metrics = port.serves == PortKind::kMetrics;
   if (metrics && port.tls == nullptr) return options_.on_metrics(std::move(socket));
   const int fd = socket.fd();
   // Without room, a probe that speaks both protocols gets its brief answer in HTTP/1.1.
-  Greeting greeting(std::move(socket), port.tls, has_room && !metrics, &counts_.refusals);
+  ConnectionHandshake greeting(std::move(socket), port.tls, has_room && !metrics,
+                               &counts_.refusals);
   size_t& of_its_host = ++by_host_[greeting.remote().host];
   const auto one = undecided_.insert(
       undecided_.end(), {fd, std::move(greeting), loop_->now(), has_room, &of_its_host});
@@ -144,10 +145,10 @@ void ClientAcceptor::Pause() {
 }
 
 // The lowest free number is what a new descriptor gets: it tells how many are in use.
-ClientAcceptor::Room ClientAcceptor::RoomFor(int fd, Serves serves) {
+ClientAcceptor::Room ClientAcceptor::RoomFor(int fd, PortKind serves) {
   if (fd < options_.fds_end) return Room::kYes;
   const int beyond = fd - options_.fds_end;
-  if (serves == Serves::kMetrics) return beyond < kMetricsFds ? Room::kYes : Room::kNo;
+  if (serves == PortKind::kMetrics) return beyond < kMetricsFds ? Room::kYes : Room::kNo;
   const bool made = CloseIdlest();
   // Until those that are being closed have given their descriptors back.
   if (beyond >= kBeyondMax - 1) Pause();
@@ -175,19 +176,19 @@ bool ClientAcceptor::CloseIdlest() {
 
 void ClientAcceptor::TellRoom() {
   counts_.made_room.Add();
-  if (const auto left_out = made_room_lines_.Pass()) {
+  if (const auto left_out = made_room_lines_.Allow()) {
     LOG_WARN(
         "{} have reached their connection limit: closed the connection that was idle longest{}",
-        options_.who, base::LeftOut(*left_out));
+        options_.who, base::SuppressedSuffix(*left_out));
   }
 }
 
 void ClientAcceptor::TellTurnedAway() {
   counts_.turned_away.Add();
-  if (const auto left_out = turned_away_lines_.Pass()) {
+  if (const auto left_out = turned_away_lines_.Allow()) {
     LOG_WARN(
         "{} have reached their connection limit, and no connection is idle: rejected a new one{}",
-        options_.who, base::LeftOut(*left_out));
+        options_.who, base::SuppressedSuffix(*left_out));
   }
 }
 
@@ -202,7 +203,7 @@ void ClientAcceptor::GiveToHttp2(Socket socket, bool has_room) {
   if (has_room) return options_.on_http2(std::move(socket));
   TellTurnedAway();
   socket.Write(GoAwayFrame(0, NGHTTP2_REFUSED_STREAM, "too_many_connections"));
-  socket.Discard();
+  socket.DiscardInput();
 }
 
 void ClientAcceptor::GiveToHttp1(Socket socket, bool has_room) {
@@ -211,18 +212,18 @@ void ClientAcceptor::GiveToHttp1(Socket socket, bool has_room) {
 }
 
 void ClientAcceptor::Look(Waiting one, uint32_t events) {
-  using State = Greeting::State;
+  using State = ConnectionHandshake::State;
   handshakes_ -= one->greeting.in_handshake() ? 1 : 0;
   const State state = one->greeting.Step();
   handshakes_ += one->greeting.in_handshake() ? 1 : 0;
   if (state == State::kHttp1 || state == State::kHttp2) {
     const bool has_room = one->has_room;
     Socket socket = Remove(one);
-    if (socket.serves() == Serves::kMetrics) return options_.on_metrics(std::move(socket));
+    if (socket.port_kind() == PortKind::kMetrics) return options_.on_metrics(std::move(socket));
     if (state == State::kHttp2) return GiveToHttp2(std::move(socket), has_room);
     return GiveToHttp1(std::move(socket), has_room);
   }
-  if (state == State::kGone || (events & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) != 0) Remove(one);
+  if (state == State::kClosed || (events & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) != 0) Remove(one);
   if (handshakes_ > options_.max_handshakes) DropOfBusiestHost(/*in_handshake=*/true);
 }
 
@@ -239,8 +240,8 @@ void ClientAcceptor::DropOfBusiestHost(bool in_handshake) {
       *chosen->of_its_host <= options_.max_handshakes / 4) {
     return Pause();
   }
-  counts_.refusals.Tell(Refusals::kHandshake, chosen->greeting.remote(),
-                        "too many connections have not completed their handshake");
+  counts_.refusals.Record(Refusals::kHandshake, chosen->greeting.remote(),
+                          "too many connections have not completed their handshake");
   Remove(chosen);
 }
 
@@ -262,8 +263,8 @@ void ClientAcceptor::Sweep() {
   }
   const Time oldest_allowed = loop_->now() - options_.undecided_max;
   while (!undecided_.empty() && undecided_.front().since <= oldest_allowed) {
-    if (const Greeting& late = undecided_.front().greeting; late.in_handshake()) {
-      counts_.refusals.Tell(Refusals::kTime, late.remote(), "the handshake timed out");
+    if (const ConnectionHandshake& late = undecided_.front().greeting; late.in_handshake()) {
+      counts_.refusals.Record(Refusals::kTime, late.remote(), "the handshake timed out");
     }
     Remove(undecided_.begin());
   }

@@ -70,7 +70,7 @@ class ClientAcceptor {
   };
   struct Port {
     ListenSockets sockets;
-    Serves serves = Serves::kAll;
+    PortKind serves = PortKind::kAll;
     std::shared_ptr<const TlsContext> tls = nullptr;  // null: plain
   };
   static absl::StatusOr<std::unique_ptr<ClientAcceptor>> Start(const Options& options,
@@ -89,7 +89,7 @@ class ClientAcceptor {
   using Time = EventLoop::Clock::time_point;
   struct Undecided {
     int fd;
-    Greeting greeting;
+    ConnectionHandshake greeting;
     Time since;
     bool has_room;
     size_t* of_its_host;  // in `by_host_`
@@ -104,7 +104,7 @@ class ClientAcceptor {
   void Pause();
   // kToSayWhat: until its first bytes are there.
   enum class Room { kNo, kToSayWhat, kYes };
-  Room RoomFor(int fd, Serves serves);
+  Room RoomFor(int fd, PortKind serves);
   bool CloseIdlest();
   void TellRoom();
   void TellTurnedAway();

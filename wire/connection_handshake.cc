@@ -21,8 +21,9 @@ constexpr std::string_view kPlainOnTls = "Client sent an HTTP request to an HTTP
 constexpr std::string_view kTlsOnPlain = "Client sent an HTTPS request to an HTTP server.";
 
 std::string BadRequest(std::string_view text) {
-  const HttpResponse answer = PlainError(400, text);
-  return EncodeHead(answer, static_cast<int64_t>(answer.body.size()), false, "close") + answer.body;
+  const HttpResponse response = PlainError(400, text);
+  return EncodeHead(response, static_cast<int64_t>(response.body.size()), false, "close") +
+         response.body;
 }
 
 }  // namespace
@@ -42,33 +43,33 @@ std::string GoAwayFrame(int32_t last_stream, uint32_t error, std::string_view wh
   return frame.append(why);
 }
 
-Greeting::Greeting(Socket socket, std::shared_ptr<const TlsContext> tls, bool offers_http2,
-                   Refusals* refusals)
+ConnectionHandshake::ConnectionHandshake(Socket socket, std::shared_ptr<const TlsContext> tls,
+                                         bool offers_http2, Refusals* refusals)
     : socket_(std::move(socket)),
       tls_(std::move(tls)),
       offers_http2_(offers_http2),
       refusals_(refusals),
-      remote_(Remote::Of(socket_.fd())) {}
+      remote_(RemoteAddress::Of(socket_.fd())) {}
 
-Greeting::State Greeting::Step() {
-  if (state_ == State::kSilent) state_ = LookAtFirstBytes();
-  if (state_ == State::kHandshake) state_ = Shake();
-  if (state_ == State::kSecured) state_ = LookAtFirstBytes();
-  if (state_ == State::kRefused && !socket_.Discard()) state_ = State::kGone;
+ConnectionHandshake::State ConnectionHandshake::Step() {
+  if (state_ == State::kAwaitingFirstBytes) state_ = PeekFirstBytes();
+  if (state_ == State::kTlsHandshake) state_ = ContinueTlsHandshake();
+  if (state_ == State::kTlsEstablished) state_ = PeekFirstBytes();
+  if (state_ == State::kRefused && !socket_.DiscardInput()) state_ = State::kClosed;
   return state_;
 }
 
-Greeting::State Greeting::LookAtFirstBytes() {
+ConnectionHandshake::State ConnectionHandshake::PeekFirstBytes() {
   std::array<char, kHttp2Begin.size()> first;
-  const Socket::Moved count = socket_.Peek(first);
-  if (!count.has_value()) return State::kGone;
+  const Socket::IoResult count = socket_.Peek(first);
+  if (!count.has_value()) return State::kClosed;
   const Protocol protocol = ProtocolOf({first.data(), *count});
   if (protocol == Protocol::kUndecided) return state_;
   const State decided = protocol == Protocol::kHttp2 ? State::kHttp2 : State::kHttp1;
-  if (state_ == State::kSecured) return decided;
+  if (state_ == State::kTlsEstablished) return decided;
   if (first[0] == kTlsBegin) {
     if (tls_ == nullptr) return Refuse(BadRequest(kTlsOnPlain), kTlsOnPlain);
-    return socket_.BeginTls(tls_, offers_http2_) ? State::kHandshake : State::kGone;
+    return socket_.BeginTls(tls_, offers_http2_) ? State::kTlsHandshake : State::kClosed;
   }
   if (tls_ == nullptr) return decided;
   // Send no SETTINGS before the GOAWAY. gRPC clients would count the connection as successful, and
@@ -79,19 +80,20 @@ Greeting::State Greeting::LookAtFirstBytes() {
                 kPlainOnTls);
 }
 
-Greeting::State Greeting::Shake() {
+ConnectionHandshake::State ConnectionHandshake::ContinueTlsHandshake() {
   const absl::StatusOr<bool> done = socket_.Handshake();
-  if (absl::IsCancelled(done.status())) return State::kGone;
+  if (absl::IsCancelled(done.status())) return State::kClosed;
   // OpenSSL has already sent the alert.
   if (!done.ok()) return Refuse("", base::Message(done.status()));
-  if (!*done) return State::kHandshake;
-  if (socket_.protocol().empty()) return State::kSecured;
+  if (!*done) return State::kTlsHandshake;
+  if (socket_.protocol().empty()) return State::kTlsEstablished;
   return socket_.protocol() == "h2" ? State::kHttp2 : State::kHttp1;
 }
 
-Greeting::State Greeting::Refuse(std::string_view answer, std::string_view why) {
-  refusals_->Tell(Refusals::kHandshake, remote_, why);
-  socket_.Write(answer);
+ConnectionHandshake::State ConnectionHandshake::Refuse(std::string_view response,
+                                                       std::string_view why) {
+  refusals_->Record(Refusals::kHandshake, remote_, why);
+  socket_.Write(response);
   socket_.EndWriting();
   return State::kRefused;
 }

@@ -26,39 +26,39 @@ Protocol ProtocolOf(std::string_view first_bytes);
 // it.
 std::string GoAwayFrame(int32_t last_stream, uint32_t error, std::string_view why);
 
-class Greeting {
+class ConnectionHandshake {
  public:
   // `tls` is null on a plaintext port. `refusals` must outlive this object.
-  Greeting(Socket socket, std::shared_ptr<const TlsContext> tls, bool offers_http2,
-           Refusals* refusals);
+  ConnectionHandshake(Socket socket, std::shared_ptr<const TlsContext> tls, bool offers_http2,
+                      Refusals* refusals);
 
   enum class State {
-    kSilent,
-    kHandshake,
-    kSecured,  // The TLS handshake is done, but the protocol is not known yet.
-    kRefused,  // The client was sent the reason, and has not disconnected yet.
+    kAwaitingFirstBytes,
+    kTlsHandshake,
+    kTlsEstablished,  // The TLS handshake is done, but the protocol is not known yet.
+    kRefused,         // The client was sent the reason, and has not disconnected yet.
     kHttp1,
     kHttp2,
-    kGone
+    kClosed
   };
   // Advances as far as the received bytes allow, and returns the new state.
   State Step();
   // Returns whether it holds a TLS session, which takes about 50 KiB.
   bool in_handshake() const { return socket_.tls(); }
-  const Remote& remote() const { return remote_; }
+  const RemoteAddress& remote() const { return remote_; }
   Socket TakeSocket() { return std::move(socket_); }
 
  private:
-  State LookAtFirstBytes();
-  State Shake();
-  State Refuse(std::string_view answer, std::string_view why);
+  State PeekFirstBytes();
+  State ContinueTlsHandshake();
+  State Refuse(std::string_view response, std::string_view why);
 
   Socket socket_;
   std::shared_ptr<const TlsContext> tls_;
   bool offers_http2_;
   Refusals* refusals_;
-  Remote remote_;
-  State state_ = State::kSilent;
+  RemoteAddress remote_;
+  State state_ = State::kAwaitingFirstBytes;
 };
 
 }  // namespace holdfast::server

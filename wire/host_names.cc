@@ -9,7 +9,7 @@ namespace holdfast::server {
 namespace {
 
 // A slower DNS response still updates the cache, and is used by the next attempt.
-constexpr absl::Duration kDnsPatience = absl::Milliseconds(300);
+constexpr absl::Duration kDnsMaxWait = absl::Milliseconds(300);
 
 }  // namespace
 
@@ -19,7 +19,7 @@ base::AddressBook& KnownHosts() {
 }
 
 absl::StatusOr<std::vector<sockaddr_storage>> SocketAddressesOf(const Url& url) {
-  const base::HostAddresses hosts = KnownHosts().Resolve(url.host, kDnsPatience);
+  const base::HostAddresses hosts = KnownHosts().Resolve(url.host, kDnsMaxWait);
   if (!hosts.ok()) return hosts.status();
   addrinfo hints{};
   hints.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV;

@@ -12,7 +12,7 @@ namespace holdfast::server {
 
 Http2Server::Http2Server(const Options& options)
     : routes_(options.services, options.counts_of, options.other_methods),
-      ledger_(options.limits.max_connection_bytes, options.limits.max_bytes) {
+      tracker_(options.limits.max_connection_bytes, options.limits.max_bytes) {
   CHECK(options.refusals != nullptr && options.loops > 0);
   http_.options = options.http;
 }
@@ -25,13 +25,13 @@ absl::StatusOr<std::unique_ptr<Http2Server>> Http2Server::Start(const Options& o
   for (size_t i = 0; i < options.loops; ++i) {
     auto worker = std::make_unique<Http2Worker>();
     worker->limits = options.limits;
-    worker->ledger = &server->ledger_;
+    worker->tracker = &server->tracker_;
     worker->refusals = options.refusals;
     worker->new_stream = std::bind_front(&Http2Server::NewStream, server.get());
     worker->loop = options.start_loop("hf-wire", [raw = worker.get()] { raw->Sweep(); });
     if (worker->loop == nullptr) return no_loop;
     EventLoop* const loop = worker->loop.get();
-    worker->fair_work.emplace(loop, [loop] { return loop->ReadClock(); });
+    worker->scheduler.emplace(loop, [loop] { return loop->ReadClock(); });
     server->workers_.push_back(std::move(worker));
   }
   return server;
@@ -40,20 +40,20 @@ absl::StatusOr<std::unique_ptr<Http2Server>> Http2Server::Start(const Options& o
 Http2Server::~Http2Server() { Stop(); }
 
 void Http2Server::Stop() {
-  Cut();
-  while (!AwaitEnd(std::chrono::seconds(10)))
+  CloseAll();
+  while (!AwaitAllClosed(std::chrono::seconds(10)))
     LOG_WARN("still waiting for cancelled client requests to finish");
   if (http_.loop != nullptr) http_.loop->Stop();
   for (const auto& worker : workers_) worker->loop->Stop();
 }
 
-void Http2Server::Take(Socket socket) {
-  Http2Connection::Open(workers_[taken_++ % workers_.size()].get(), std::move(socket));
+void Http2Server::AddConnection(Socket socket) {
+  Http2Connection::Open(workers_[connections_added_++ % workers_.size()].get(), std::move(socket));
 }
 
 std::shared_ptr<Http2Stream> Http2Server::NewStream(Http2Connection* connection, int32_t id,
                                                     Http2Head head) {
-  if (connection->socket().serves() == Serves::kHttp || head.Find(":method") != "POST" ||
+  if (connection->socket().port_kind() == PortKind::kHttp || head.Find(":method") != "POST" ||
       !IsGrpcContentType(head.Find("content-type").value_or(""))) {
     return NewHttpStream(&http_, connection, id, std::move(head));
   }

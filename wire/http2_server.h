@@ -48,16 +48,16 @@ class Http2Server {
 
   // Starts serving a connection from which nothing has been read yet.
   // REQUIRES: neither Drain nor CloseAll has been called.
-  void Take(Socket socket);
-  Ledger& ledger() { return ledger_; }
+  void AddConnection(Socket socket);
+  ConnectionTracker& tracker() { return tracker_; }
 
   // Tells every client to start no more calls. Each connection closes after its last call.
-  void Drain() { ledger_.TellAll(Ledger::Order::kDrain); }
+  void Drain() { tracker_.Broadcast(ConnectionTracker::Action::kDrain); }
   // Closes every connection, which cancels its calls.
-  void Cut() { ledger_.TellAll(Ledger::Order::kCut); }
+  void CloseAll() { tracker_.Broadcast(ConnectionTracker::Action::kClose); }
   // Waits until all connections and calls have ended. Returns false if some are left after
   // `timeout`.
-  bool AwaitEnd(std::chrono::milliseconds at_most) { return ledger_.AwaitNone(at_most); }
+  bool AwaitAllClosed(std::chrono::milliseconds timeout) { return tracker_.AwaitEmpty(timeout); }
   // Closes every connection, and blocks until the services have finished every call. It is
   // idempotent.
   void Stop();
@@ -67,10 +67,10 @@ class Http2Server {
   std::shared_ptr<Http2Stream> NewStream(Http2Connection* connection, int32_t id, Http2Head head);
 
   const CallRoutes routes_;
-  Ledger ledger_;
+  ConnectionTracker tracker_;
   HttpHandling http_;
   std::vector<std::unique_ptr<Http2Worker>> workers_;
-  std::atomic<size_t> taken_ = 0;
+  std::atomic<size_t> connections_added_ = 0;
 };
 
 }  // namespace holdfast::server

@@ -52,7 +52,7 @@ bool HttpConnection::Start() {
 
 bool HttpConnection::OnEvents(uint32_t events) {
   if ((events & (EPOLLHUP | EPOLLERR)) != 0) return false;
-  if (state_ == State::kLingering) return socket_.Discard();
+  if (state_ == State::kLingering) return socket_.DiscardInput();
   if ((events & EPOLLIN) != 0 && !Read()) return false;
   if ((events & EPOLLRDHUP) != 0 && state_ != State::kReading) {
     // As Go's server, which etcd's is: whoever stops listening for more has left.
@@ -64,7 +64,7 @@ bool HttpConnection::OnEvents(uint32_t events) {
 }
 
 bool HttpConnection::Expired(Time now) {
-  if (socket_.Revoked()) return true;
+  if (socket_.CertificateRevoked()) return true;
   const HttpServer::Options& limits = shared_->options;
   const auto waited = now - since_;
   switch (state_) {
@@ -87,7 +87,7 @@ bool HttpConnection::Read() {
       state_ == State::kReading || (state_ == State::kAnswering && streams_body_ && !complete_);
   if (!wanted) return true;
   std::array<char, kReadBytes> bytes;
-  const Socket::Moved count = socket_.Read(bytes);
+  const Socket::IoResult count = socket_.Read(bytes);
   // In the middle of a request, or between two of them.
   if (!count.has_value()) return false;
   parser_.Add({bytes.data(), *count});
@@ -116,8 +116,8 @@ bool HttpConnection::Parse() {
         refusal = std::exchange(late_refusal_, std::nullopt);
         if (!refusal.has_value()) OnComplete();
         break;
-      case HttpRequestParser::Event::kFault:
-        refusal = parser_.refusal();
+      case HttpRequestParser::Event::kError:
+        refusal = parser_.error_response();
         break;
     }
     if (!refusal.has_value()) continue;
@@ -145,7 +145,7 @@ void HttpConnection::Handle() {
   exchange_number_ = shared_->next_number++;
   head_only_ = request_.method == "HEAD";
   request_.tls = socket_.tls();
-  request_.peer = Remote::Of(socket_.fd()).ToString();
+  request_.peer = RemoteAddress::Of(socket_.fd()).ToString();
   request_.certificate_name = socket_.CertificateName();
   auto reach = [shared = shared_, id = id_, number = exchange_number_](HttpExchange::Step step) {
     shared->loop->Post([shared, id, number, step = std::move(step)]() mutable {
@@ -158,13 +158,13 @@ void HttpConnection::Handle() {
   auto exchange =
       std::make_shared<HttpExchange>(std::move(reach), shared_->options.stream_buffer_bytes);
   exchange_ = exchange;
-  RouteRequest(shared_->options, socket_.serves(), target_, std::move(request_),
+  RouteRequest(shared_->options, socket_.port_kind(), target_, std::move(request_),
                std::move(exchange));
 }
 
 void HttpConnection::TellClosed() {
   if (state_ != State::kAnswering || answer_complete_ || std::exchange(told_closed_, true)) return;
-  if (const auto exchange = exchange_.lock()) exchange->TellClosed();
+  if (const auto exchange = exchange_.lock()) exchange->NotifyClosed();
 }
 
 bool HttpConnection::Present(uint64_t number) const {
@@ -182,7 +182,7 @@ void HttpConnection::Send(const HttpResponse& response) {
   // A short one always passes: the refusal is one.
   if (response.body.size() > kShortAnswerBytes &&
       shared_->buffered_bytes + response.body.size() > shared_->options.max_buffered_bytes) {
-    return Send(PlainError(503, kAnswerDropped));
+    return Send(PlainError(503, kResponseDropped));
   }
   answer_complete_ = true;
   // What is left of a streamed body is not waited for.
@@ -233,7 +233,7 @@ bool HttpConnection::Proceed() {
       socket_.EndWriting();
       state_ = State::kLingering;
       since_ = shared_->loop->now();
-      if (!socket_.Discard()) return false;
+      if (!socket_.DiscardInput()) return false;
     }
   } while (!output_.empty());
   UpdateEvents();
@@ -241,7 +241,7 @@ bool HttpConnection::Proceed() {
 }
 
 bool HttpConnection::Flush() {
-  const Socket::Moved count = socket_.Write(std::string_view(output_).substr(written_));
+  const Socket::IoResult count = socket_.Write(std::string_view(output_).substr(written_));
   if (!count.has_value()) return false;
   if (*count > 0) since_ = shared_->loop->now();
   written_ += *count;
@@ -253,7 +253,7 @@ bool HttpConnection::Flush() {
   held_until_sent_.reset();
   written_ = 0;
   if (const size_t done = std::exchange(stream_unwritten_, 0); done > 0) {
-    if (const auto exchange = exchange_.lock()) exchange->TellDrained(done);
+    if (const auto exchange = exchange_.lock()) exchange->NotifyDrained(done);
   }
   return true;
 }
@@ -345,7 +345,7 @@ std::optional<HttpResponse> HttpConnection::OnBody(std::string_view piece) {
     request_.body += piece;
     return std::nullopt;
   }
-  if (const auto exchange = exchange_.lock()) exchange->TellBody(piece, false);
+  if (const auto exchange = exchange_.lock()) exchange->NotifyBody(piece, false);
   return std::nullopt;
 }
 
@@ -361,7 +361,7 @@ std::optional<HttpResponse> HttpConnection::Postpone(HttpResponse refusal) {
 void HttpConnection::OnComplete() {
   complete_ = true;
   if (streams_body_) {
-    if (const auto exchange = exchange_.lock()) exchange->TellBody({}, true);
+    if (const auto exchange = exchange_.lock()) exchange->NotifyBody({}, true);
   }
 }
 

@@ -7,51 +7,51 @@
 namespace holdfast::server {
 
 HttpExchange::~HttpExchange() {
-  if (answered_) return;
+  if (responded_) return;
   LOG_ERROR("an HTTP handler finished without sending a response");
   Send(PlainError(500, "500 Internal Server Error"));
   End();
 }
 
 HttpResponse HttpExchange::WithHeaders(HttpResponse response) const {
-  response.headers.insert(response.headers.end(), answer_headers.begin(), answer_headers.end());
+  response.headers.insert(response.headers.end(), response_headers.begin(), response_headers.end());
   return response;
 }
 
 void HttpExchange::Send(HttpResponse response) {
-  answered_ = true;
-  reach_([whole = WithHeaders(std::move(response))](HttpResponder& to) { to.Send(whole); });
+  responded_ = true;
+  dispatch_([whole = WithHeaders(std::move(response))](HttpResponder& to) { to.Send(whole); });
 }
 
 void HttpExchange::Begin(HttpResponse head) {
   head.headers.emplace_back("X-Accel-Buffering", "no");  // nginx would hold back the events.
-  reach_([whole = WithHeaders(std::move(head))](HttpResponder& to) { to.Begin(whole); });
+  dispatch_([whole = WithHeaders(std::move(head))](HttpResponder& to) { to.Begin(whole); });
 }
 
 bool HttpExchange::Write(std::string chunk) {
   const bool full = buffered_.fetch_add(chunk.size()) + chunk.size() > stream_buffer_bytes_;
   // Set this before the chunk is posted, because writing the chunk is what triggers on_drained.
   if (full) wants_drain_ = true;
-  reach_([chunk = std::move(chunk)](HttpResponder& to) { to.Write(chunk); });
+  dispatch_([chunk = std::move(chunk)](HttpResponder& to) { to.Write(chunk); });
   return !full;
 }
 
 void HttpExchange::End() {
-  answered_ = true;
-  reach_([](HttpResponder& to) { to.End(); });
+  responded_ = true;
+  dispatch_([](HttpResponder& to) { to.End(); });
 }
 
-void HttpExchange::TellDrained(size_t bytes) {
+void HttpExchange::NotifyDrained(size_t bytes) {
   buffered_ -= bytes;
   if (wants_drain_.exchange(false) && callbacks.on_drained) callbacks.on_drained();
 }
 
-void HttpExchange::TellBody(std::string_view piece, bool last) {
+void HttpExchange::NotifyBody(std::string_view piece, bool last) {
   // A handler that rejects the rest of the body has responded, or is about to.
   if (callbacks.on_body && !callbacks.on_body(piece, last)) callbacks.on_body = nullptr;
 }
 
-void HttpExchange::TellClosed() const {
+void HttpExchange::NotifyClosed() const {
   if (callbacks.on_closed) callbacks.on_closed();
 }
 

@@ -15,7 +15,7 @@ namespace holdfast::server {
 
 // The message that replaces a response for which no buffer space is left. The request itself was
 // not rejected.
-inline constexpr std::string_view kAnswerDropped =
+inline constexpr std::string_view kResponseDropped =
     "too many responses are waiting for slow clients: the request may have taken effect";
 
 // Encodes a response for one protocol, HTTP/1.1 or HTTP/2. It is used only on its connection's
@@ -38,8 +38,8 @@ class HttpExchange {
   using Step = absl::AnyInvocable<void(HttpResponder&) &&>;
   // `dispatch` must run a step on the connection's responder, unless the response is complete or
   // the client has disconnected.
-  HttpExchange(std::function<void(Step)> reach, size_t stream_buffer_bytes)
-      : reach_(std::move(reach)), stream_buffer_bytes_(stream_buffer_bytes) {}
+  HttpExchange(std::function<void(Step)> dispatch, size_t stream_buffer_bytes)
+      : dispatch_(std::move(dispatch)), stream_buffer_bytes_(stream_buffer_bytes) {}
   ~HttpExchange();
 
   void Send(HttpResponse response);
@@ -64,21 +64,21 @@ class HttpExchange {
   };
   Callbacks callbacks;
   // Headers that are added to any response. They must be set before the handler runs.
-  HttpHeaders answer_headers;
+  HttpHeaders response_headers;
 
   // The connection calls these on the handler's thread, to invoke the callbacks. `bytes` is the
   // size of the chunks that the client has read.
-  void TellDrained(size_t bytes);
-  void TellBody(std::string_view piece, bool last);
-  void TellClosed() const;
+  void NotifyDrained(size_t bytes);
+  void NotifyBody(std::string_view piece, bool last);
+  void NotifyClosed() const;
 
  private:
   HttpResponse WithHeaders(HttpResponse response) const;
 
-  const std::function<void(Step)> reach_;
+  const std::function<void(Step)> dispatch_;
   const size_t stream_buffer_bytes_;
-  std::atomic<bool> answered_ = false;
-  std::atomic<size_t> buffered_ = 0;  // Streamed bytes that the client has not read yet.
+  std::atomic<bool> responded_ = false;
+  std::atomic<size_t> buffered_ = 0;       // Streamed bytes that the client has not read yet.
   std::atomic<bool> wants_drain_ = false;  // Whether the handler waits for on_drained.
 };
 

@@ -93,14 +93,14 @@ void HttpRequestParser::Add(std::string_view bytes) {
 }
 
 HttpRequestParser::Event HttpRequestParser::Next() {
-  return syntax_ == nullptr ? NextOfHead() : NextOfBody();
+  return syntax_ == nullptr ? NextHeadEvent() : NextBodyEvent();
 }
 
 HttpRequestParser::Head HttpRequestParser::TakeHead() { return std::move(syntax_->head); }
 
 // Like etcd, we accept a bare LF at the end of a line, and empty lines before a request (RFC 9112,
 // section 2.2). Beast accepts neither, so the lines are collected here.
-HttpRequestParser::Event HttpRequestParser::NextOfHead() {
+HttpRequestParser::Event HttpRequestParser::NextHeadEvent() {
   while (HasInput()) {
     const char first = unread().front();
     const bool skip = head_lines_.empty() && (first == '\r' || first == '\n');
@@ -142,7 +142,7 @@ HttpRequestParser::Event HttpRequestParser::ParseHead() {
   return Event::kHead;
 }
 
-HttpRequestParser::Event HttpRequestParser::NextOfBody() {
+HttpRequestParser::Event HttpRequestParser::NextBodyEvent() {
   while (!syntax_->is_done()) {
     if (!HasInput()) return Event::kNeedMore;
     beast::error_code error;
@@ -160,8 +160,8 @@ HttpRequestParser::Event HttpRequestParser::NextOfBody() {
 }
 
 HttpRequestParser::Event HttpRequestParser::Fail(int status, std::string_view why) {
-  refusal_ = Refusal(status, why);
-  return Event::kFault;
+  error_response_ = Refusal(status, why);
+  return Event::kError;
 }
 
 }  // namespace holdfast::server

@@ -32,7 +32,7 @@ class HttpRequestParser {
     std::optional<uint64_t> body_bytes;  // nullopt if the body is chunked.
   };
   // A request consists of one kHead, any number of kBody, and one kEnd. Nothing follows kError.
-  enum class Event { kNeedMore, kHead, kBody, kEnd, kFault };
+  enum class Event { kNeedMore, kHead, kBody, kEnd, kError };
 
   explicit HttpRequestParser(Limits limits);
   ~HttpRequestParser();
@@ -46,25 +46,25 @@ class HttpRequestParser {
   // After kBody, returns the piece of the body. It is valid until the next call of Add or Next.
   std::string_view body() const { return body_; }
   // After kError, returns the response that explains the error to the client.
-  const HttpResponse& refusal() const { return refusal_; }
+  const HttpResponse& error_response() const { return error_response_; }
 
  private:
   class Syntax;
 
   std::string_view unread() const { return std::string_view(input_).substr(read_); }
-  Event NextOfHead();
+  Event NextHeadEvent();
   Event ParseHead();
-  Event NextOfBody();
+  Event NextBodyEvent();
   Event Fail(int status, std::string_view why = "");
 
   const Limits limits_;
   std::string input_;
-  size_t read_ = 0;  // The consumed bytes of input_.
-  std::string head_lines_;  // The head so far, with CRLF after each line.
-  size_t head_bytes_ = 0;  // The size of the head as the client sent it.
+  size_t read_ = 0;                 // The consumed bytes of input_.
+  std::string head_lines_;          // The head so far, with CRLF after each line.
+  size_t head_bytes_ = 0;           // The size of the head as the client sent it.
   std::unique_ptr<Syntax> syntax_;  // Exists from a request's kHead to its kEnd.
   std::string_view body_;
-  HttpResponse refusal_;
+  HttpResponse error_response_;
 };
 
 }  // namespace holdfast::server

@@ -22,14 +22,14 @@ std::optional<HttpResponse> HttpServer::Options::RefuseBody(uint64_t bytes,
   return response;
 }
 
-void RouteRequest(const HttpServer::Options& options, Serves serves, std::string_view target,
+void RouteRequest(const HttpServer::Options& options, PortKind serves, std::string_view target,
                   HttpRequest request, std::shared_ptr<HttpExchange> exchange) {
-  if (serves == Serves::kGrpc) {
+  if (serves == PortKind::kGrpc) {
     return exchange->Send(
         Refusal(404, "this port serves only gRPC: use the HTTP port (--listen-client-http-urls)"));
   }
   if (options.screen) {
-    std::optional<HttpResponse> answer = options.screen(request, &exchange->answer_headers);
+    std::optional<HttpResponse> answer = options.screen(request, &exchange->response_headers);
     if (answer.has_value()) return exchange->Send(*std::move(answer));
   }
   // As etcd: what proxies ask to see whether the port answers at all.

@@ -95,7 +95,7 @@ class HttpServer {
 };
 
 // Answers a request of either protocol, or has the handler do so. `target`: as it was written.
-void RouteRequest(const HttpServer::Options& options, Serves serves, std::string_view target,
+void RouteRequest(const HttpServer::Options& options, PortKind serves, std::string_view target,
                   HttpRequest request, std::shared_ptr<HttpExchange> exchange);
 
 }  // namespace holdfast::server

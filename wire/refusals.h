@@ -15,15 +15,15 @@ namespace holdfast::server {
 
 class Refusals {
  public:
-  enum Reason { kHandshake, kProtocol, kPings, kResets, kBytes, kTime, kRevoked, kReasons };
-  static constexpr std::array<std::string_view, kReasons> kNames = {
+  enum Reason { kHandshake, kProtocol, kPings, kResets, kBytes, kTime, kRevoked, kReasonCount };
+  static constexpr std::array<std::string_view, kReasonCount> kNames = {
       "handshake", "protocol", "pings", "resets", "bytes", "time", "revoked"};
 
-  void Tell(Reason reason, const Remote& who, std::string_view why) {
+  void Record(Reason reason, const RemoteAddress& client, std::string_view why) {
     counts_[reason].Add();
-    if (const auto left_out = lines_[reason].limit.Pass()) {
-      LOG_WARN("refused {} ({}): {}{}", who.ToString(), kNames[reason], why,
-               base::LeftOut(*left_out));
+    if (const auto suppressed = lines_[reason].limit.Allow()) {
+      LOG_WARN("refused {} ({}): {}{}", client.ToString(), kNames[reason], why,
+               base::SuppressedSuffix(*suppressed));
     }
   }
   uint64_t count(Reason reason) const { return counts_[reason].value(); }
@@ -33,8 +33,8 @@ class Refusals {
   struct Lines {
     base::LogLimit limit{3};
   };
-  std::array<base::Counter, kReasons> counts_;
-  std::array<Lines, kReasons> lines_;
+  std::array<base::Counter, kReasonCount> counts_;
+  std::array<Lines, kReasonCount> lines_;
 };
 
 }  // namespace holdfast::server

@@ -53,7 +53,7 @@ int Send(const std::string& socket_name, std::string_view text) {
 
 ServiceManager::ServiceManager() : socket_(TakeVariable()) {}
 
-void ServiceManager::Tell(std::string_view state, std::string_view status) {
+void ServiceManager::Notify(std::string_view state, std::string_view status) {
   if (socket_.empty()) return;
   std::string text(state);
   if (!status.empty()) {

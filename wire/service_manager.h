@@ -22,7 +22,7 @@ class ServiceManager {
 
   // `state` is an assignment from sd_notify(3), such as READY=1, or empty. `status` is one line for
   // people, which `systemctl status` shows.
-  void Tell(std::string_view state, std::string_view status = "");
+  void Notify(std::string_view state, std::string_view status = "");
 
  private:
   const std::string socket_;  // Empty if there is no service manager to notify.

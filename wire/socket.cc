@@ -26,7 +26,7 @@ namespace {
 // The limit for one call, so that a client that sends endlessly does not delay others.
 constexpr size_t kDiscardBytes = size_t{64} << 10;
 
-Socket::Moved AfterPlain(ssize_t result) {
+Socket::IoResult PlainIoResult(ssize_t result) {
   if (result > 0) return static_cast<size_t>(result);
   if (result < 0 && (errno == EAGAIN || errno == EINTR)) return 0;
   return std::nullopt;
@@ -36,21 +36,21 @@ int AsInt(size_t bytes) { return static_cast<int>(std::min<size_t>(bytes, INT_MA
 
 int* DescriptorOf(BIO* bio) { return static_cast<int*>(BIO_get_data(bio)); }
 
-int AfterTransfer(BIO* bio, int direction, ssize_t result) {
+int BioIoResult(BIO* bio, int direction, ssize_t result) {
   BIO_clear_retry_flags(bio);
-  if (AfterPlain(result) == 0) BIO_set_flags(bio, direction | BIO_FLAGS_SHOULD_RETRY);
+  if (PlainIoResult(result) == 0) BIO_set_flags(bio, direction | BIO_FLAGS_SHOULD_RETRY);
   return static_cast<int>(result);
 }
 
 // OpenSSL's own BIO for sockets calls write(), which raises SIGPIPE.
-BIO_METHOD* NewQuietMethod() {
+BIO_METHOD* NewNoSigpipeMethod() {
   BIO_METHOD* const method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "socket");
   CHECK(method != nullptr);
   BIO_meth_set_read(method, [](BIO* bio, char* into, int size) {
-    return AfterTransfer(bio, BIO_FLAGS_READ, recv(*DescriptorOf(bio), into, size, 0));
+    return BioIoResult(bio, BIO_FLAGS_READ, recv(*DescriptorOf(bio), into, size, 0));
   });
   BIO_meth_set_write(method, [](BIO* bio, const char* bytes, int size) {
-    return AfterTransfer(bio, BIO_FLAGS_WRITE, send(*DescriptorOf(bio), bytes, size, MSG_NOSIGNAL));
+    return BioIoResult(bio, BIO_FLAGS_WRITE, send(*DescriptorOf(bio), bytes, size, MSG_NOSIGNAL));
   });
   BIO_meth_set_ctrl(method, [](BIO* bio, int command, auto, void* out) {
     if (command == BIO_C_GET_FD && out != nullptr) *static_cast<int*>(out) = *DescriptorOf(bio);
@@ -77,7 +77,7 @@ std::string OnlyAlternativeName(const X509* certificate, int type) {
 
 }  // namespace
 
-Remote Remote::Of(int fd) {
+RemoteAddress RemoteAddress::Of(int fd) {
   sockaddr_storage address{};
   socklen_t length = sizeof(address);
   if (getpeername(fd, reinterpret_cast<sockaddr*>(&address), &length) != 0) return {};
@@ -97,7 +97,7 @@ Remote Remote::Of(int fd) {
   return {fmt::format("[{}]", print(AF_INET6, &v6->sin6_addr)), ntohs(v6->sin6_port)};
 }
 
-std::string Remote::ToString() const { return fmt::format("{}:{}", host, port); }
+std::string RemoteAddress::ToString() const { return fmt::format("{}:{}", host, port); }
 
 Socket::~Socket() {
   SSL_free(ssl_);
@@ -106,8 +106,8 @@ Socket::~Socket() {
 
 Socket& Socket::operator=(Socket&& other) noexcept {
   std::swap(fd_, other.fd_);
-  std::swap(serves_, other.serves_);
-  std::swap(starved_, other.starved_);
+  std::swap(port_kind_, other.port_kind_);
+  std::swap(would_block_, other.would_block_);
   std::swap(ssl_, other.ssl_);
   std::swap(context_, other.context_);
   std::swap(revocations_seen_, other.revocations_seen_);
@@ -120,7 +120,7 @@ int Socket::Release() {
   return std::exchange(fd_, -1);
 }
 
-Socket::Moved Socket::AfterTls(int result) {
+Socket::IoResult Socket::TlsIoResult(int result) {
   if (result > 0) return static_cast<size_t>(result);
   // SSL_get_error is not used, because it would attribute errors that other connections left on
   // this thread to this one.
@@ -136,35 +136,35 @@ Socket::Moved Socket::AfterTls(int result) {
   return std::nullopt;
 }
 
-Socket::Moved Socket::Read(std::span<char> into) {
-  if (!tls()) return AfterPlain(recv(fd_, into.data(), into.size(), 0));
+Socket::IoResult Socket::Read(std::span<char> into) {
+  if (!tls()) return PlainIoResult(recv(fd_, into.data(), into.size(), 0));
   errno = 0;
   const int result = SSL_read(ssl_, into.data(), AsInt(into.size()));
   // OpenSSL asks for another read both after half a record and after a record without data. Only
   // the first case has to wait for epoll.
-  starved_ = result < 0 && errno == EAGAIN;
-  return AfterTls(result);
+  would_block_ = result < 0 && errno == EAGAIN;
+  return TlsIoResult(result);
 }
 
-Socket::Moved Socket::Peek(std::span<char> into) {
-  return tls() ? AfterTls(SSL_peek(ssl_, into.data(), AsInt(into.size())))
-               : AfterPlain(recv(fd_, into.data(), into.size(), MSG_PEEK));
+Socket::IoResult Socket::Peek(std::span<char> into) {
+  return tls() ? TlsIoResult(SSL_peek(ssl_, into.data(), AsInt(into.size())))
+               : PlainIoResult(recv(fd_, into.data(), into.size(), MSG_PEEK));
 }
 
-Socket::Moved Socket::Write(std::string_view bytes) {
+Socket::IoResult Socket::Write(std::string_view bytes) {
   size_t written = 0;
   while (written < bytes.size()) {
     const std::string_view rest = bytes.substr(written);
-    const Moved moved = tls() ? AfterTls(SSL_write(ssl_, rest.data(), AsInt(rest.size())))
-                              : AfterPlain(send(fd_, rest.data(), rest.size(), MSG_NOSIGNAL));
-    if (!moved.has_value()) return std::nullopt;
-    if (*moved == 0) break;
-    written += *moved;
+    const IoResult count = tls() ? TlsIoResult(SSL_write(ssl_, rest.data(), AsInt(rest.size())))
+                                 : PlainIoResult(send(fd_, rest.data(), rest.size(), MSG_NOSIGNAL));
+    if (!count.has_value()) return std::nullopt;
+    if (*count == 0) break;
+    written += *count;
   }
   return written;
 }
 
-bool Socket::HasPending() const { return tls() && !starved_ && SSL_has_pending(ssl_) != 0; }
+bool Socket::HasPending() const { return tls() && !would_block_ && SSL_has_pending(ssl_) != 0; }
 
 void Socket::EndWriting() {
   if (tls()) {
@@ -175,27 +175,27 @@ void Socket::EndWriting() {
   shutdown(fd_, SHUT_WR);
 }
 
-bool Socket::Discard() const {
+bool Socket::DiscardInput() const {
   std::array<char, kDiscardBytes> bytes;
-  return AfterPlain(recv(fd_, bytes.data(), bytes.size(), 0)).has_value();
+  return PlainIoResult(recv(fd_, bytes.data(), bytes.size(), 0)).has_value();
 }
 
-bool Socket::Delivered() const {
+bool Socket::AllAcknowledged() const {
   int unacknowledged = 0;
   return ioctl(fd_, SIOCOUTQ, &unacknowledged) != 0 || unacknowledged == 0;
 }
 
 bool Socket::BeginTls(std::shared_ptr<const TlsContext> context, bool offers_http2) {
-  Use(std::move(context));
+  SetTlsContext(std::move(context));
   return Attach(context_->NewSession(offers_http2));
 }
 
 bool Socket::BeginTlsTo(std::shared_ptr<const TlsContext> context, const std::string& host) {
-  Use(std::move(context));
+  SetTlsContext(std::move(context));
   return Attach(context_->NewSessionTo(host));
 }
 
-void Socket::Use(std::shared_ptr<const TlsContext> context) {
+void Socket::SetTlsContext(std::shared_ptr<const TlsContext> context) {
   context_ = std::move(context);
   // Read the version before the session is created, so that a list that arrives during the
   // handshake is checked afterwards.
@@ -209,7 +209,7 @@ bool Socket::Attach(ssl_st* session) {
                          SSL_MODE_RELEASE_BUFFERS);
   // Otherwise one read would continue for as long as the other end sends records without data.
   SSL_clear_mode(ssl_, SSL_MODE_AUTO_RETRY);
-  static const BIO_METHOD* const method = NewQuietMethod();
+  static const BIO_METHOD* const method = NewNoSigpipeMethod();
   BIO* const bio = BIO_new(method);
   if (bio == nullptr) return false;
   BIO_set_data(bio, new int(fd_));
@@ -231,8 +231,8 @@ absl::StatusOr<bool> Socket::Handshake() {
             ? "the client disconnected"
             : "the connection closed during the handshake: does that port use TLS?");
   }
-  if (const auto verdict = SSL_get_verify_result(ssl_); verdict != X509_V_OK) {
-    return absl::PermissionDeniedError(X509_verify_cert_error_string(verdict));
+  if (const auto verify_result = SSL_get_verify_result(ssl_); verify_result != X509_V_OK) {
+    return absl::PermissionDeniedError(X509_verify_cert_error_string(verify_result));
   }
   const char* const reason = ERR_reason_error_string(error);
   return absl::InvalidArgumentError(reason != nullptr ? reason : "not TLS");
@@ -254,7 +254,7 @@ std::string Socket::CertificateName() const {
   return name;
 }
 
-bool Socket::Revoked() {
+bool Socket::CertificateRevoked() {
   if (!tls()) return false;
   const uint64_t version = context_->revocations_version();
   if (version == revocations_seen_) return false;
@@ -263,7 +263,7 @@ bool Socket::Revoked() {
   return false;
 }
 
-void Socket::ReadAhead() {
+void Socket::EnableReadAhead() {
   if (tls()) SSL_set_read_ahead(ssl_, 1);
 }
 

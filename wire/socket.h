@@ -21,15 +21,15 @@ namespace holdfast::server {
 class TlsContext;
 
 // Which requests the port that accepted a connection serves.
-enum class Serves { kAll, kGrpc, kHttp, kMetrics };
+enum class PortKind { kAll, kGrpc, kHttp, kMetrics };
 
 // The address of the other end of a connection.
-struct Remote {
+struct RemoteAddress {
   // An IPv4 address, or an IPv6 address in brackets. It is empty if the connection is not TCP.
   std::string host;
   uint16_t port = 0;
 
-  static Remote Of(int fd);
+  static RemoteAddress Of(int fd);
   std::string ToString() const;
 };
 
@@ -37,23 +37,23 @@ class Socket {
  public:
   Socket() = default;
   // Takes ownership of `fd`, which must be non-blocking.
-  explicit Socket(int fd, Serves serves = Serves::kAll) : fd_(fd), serves_(serves) {}
+  explicit Socket(int fd, PortKind port_kind = PortKind::kAll) : fd_(fd), port_kind_(port_kind) {}
   ~Socket();
   Socket(Socket&& other) noexcept { *this = std::move(other); }
   Socket& operator=(Socket&& other) noexcept;
 
   int fd() const { return fd_; }
-  Serves serves() const { return serves_; }
+  PortKind port_kind() const { return port_kind_; }
   // Returns the descriptor and gives up its ownership. REQUIRES: TLS is not in use.
   int Release();
 
   // The number of bytes transferred. 0 means that the caller must wait for epoll, and nullopt that
   // the connection has ended.
-  using Moved = std::optional<size_t>;
-  Moved Read(std::span<char> into);
-  Moved Peek(std::span<char> into);
+  using IoResult = std::optional<size_t>;
+  IoResult Read(std::span<char> into);
+  IoResult Peek(std::span<char> into);
   // Bytes that are not accepted must be passed again before any others.
-  Moved Write(std::string_view bytes);
+  IoResult Write(std::string_view bytes);
   // Returns OpenSSL's reason why a read or write found the connection ended, or an empty string if
   // it has none. In TLS 1.3, the connecting side learns only from its first read that its
   // certificate was rejected.
@@ -65,9 +65,9 @@ class Socket {
   // closing a socket with unread input would drop the last bytes that were written.
   void EndWriting();
   // Reads and discards input. Returns false if the connection has ended.
-  bool Discard() const;
+  bool DiscardInput() const;
   // Returns whether the other end's kernel has acknowledged everything that was written.
-  bool Delivered() const;
+  bool AllAcknowledged() const;
 
   // Starts TLS as the server. Returns false if memory runs out.
   bool BeginTls(std::shared_ptr<const TlsContext> context, bool offers_http2);
@@ -86,19 +86,19 @@ class Socket {
   std::string CertificateName() const;
   // Returns whether the other end's certificate has been revoked. It is cheap unless the revocation
   // lists have changed since the last call.
-  bool Revoked();
+  bool CertificateRevoked();
   // Enables OpenSSL's read-ahead, which halves the system calls. The reader must then check
   // HasPending after every read.
-  void ReadAhead();
+  void EnableReadAhead();
 
  private:
-  void Use(std::shared_ptr<const TlsContext> context);
+  void SetTlsContext(std::shared_ptr<const TlsContext> context);
   bool Attach(ssl_st* session);
-  Moved AfterTls(int result);
+  IoResult TlsIoResult(int result);
 
   int fd_ = -1;
-  Serves serves_ = Serves::kAll;
-  bool starved_ = false;  // Whether the last read found no data in the kernel.
+  PortKind port_kind_ = PortKind::kAll;
+  bool would_block_ = false;  // Whether the last read found no data in the kernel.
   ssl_st* ssl_ = nullptr;
   std::shared_ptr<const TlsContext> context_;
   uint64_t revocations_seen_ = 0;

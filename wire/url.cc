@@ -17,7 +17,7 @@ constexpr std::string_view kScheme = "http://";
 constexpr std::string_view kTlsScheme = "https://";
 
 absl::Status Bad(std::string_view text, std::string_view why) {
-  return absl::InvalidArgumentError(fmt::format("'{}' {}", base::Legible(text), why));
+  return absl::InvalidArgumentError(fmt::format("'{}' {}", base::EscapeForMessage(text), why));
 }
 
 bool IsHostCharacter(char c) {
@@ -39,7 +39,7 @@ absl::Status CheckScheme(std::string_view text) {
   if (HasScheme(text, kScheme) || HasScheme(text, kTlsScheme)) return absl::OkStatus();
   if (const size_t end = text.find("://"); end != std::string_view::npos) {
     return Bad(text, fmt::format("has the scheme '{}': only http:// and https:// are supported",
-                                 base::Legible(text.substr(0, end))));
+                                 base::EscapeForMessage(text.substr(0, end))));
   }
   const std::string whole = fmt::format("{}{}", kScheme, text);
   if (ParseUrl(whole).ok()) return Bad(text, "is not a URL: write " + whole);
@@ -121,10 +121,10 @@ absl::StatusOr<Url> ParseUrl(std::string_view text) {
                "brackets, as in http://[::1]:2379");
   }
   const std::string_view port = authority.substr(colon + 1);
-  const auto number = base::ParseWhole<uint64_t>(port, 0, UINT16_MAX);
+  const auto number = base::ParseInteger<uint64_t>(port, 0, UINT16_MAX);
   if (!number.ok() || !absl::ascii_isdigit(static_cast<unsigned char>(port[0]))) {
     return Bad(text, fmt::format("has the port '{}': write a number from 1 to 65535",
-                                 base::Legible(port)));
+                                 base::EscapeForMessage(port)));
   }
   url.port = static_cast<uint16_t>(*number);
   return url;
@@ -132,7 +132,7 @@ absl::StatusOr<Url> ParseUrl(std::string_view text) {
 
 absl::StatusOr<std::vector<Url>> ParseUrlList(std::string_view text) {
   std::vector<Url> urls;
-  for (const std::string_view item : base::ListItems(text)) {
+  for (const std::string_view item : base::SplitCommaList(text)) {
     absl::StatusOr<Url> url = ParseUrl(item);
     if (!url.ok()) return url.status();
     // Port 0 means a port of its own each time.

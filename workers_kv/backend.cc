@@ -20,7 +20,7 @@ Backend ChannelBackend(std::shared_ptr<server::LocalChannel> channel) {
     const auto on_end = [done](server::LocalReply reply) {
       done({server::FromGrpc(reply.status), reply.response, std::move(reply.trailers)});
     };
-    if (channel->Call(call.method, std::move(call.terms), call.request, on_end) == nullptr) {
+    if (channel->Call(call.method, std::move(call.options), call.request, on_end) == nullptr) {
       done({.status = server::ErrStopped()});
     }
   };

@@ -24,7 +24,7 @@ inline constexpr std::string_view kTimeMethod = "/etcdserverpb.Maintenance/Statu
 struct BackendCall {
   std::string_view method;  // Must refer to a constant.
   grpc::ByteBuffer request;
-  server::LocalTerms terms;
+  server::LocalCallOptions options;
 };
 
 struct BackendReply {

@@ -36,7 +36,7 @@ absl::StatusOr<BindingTarget> TargetOf(HttpRequest* request) {
   BindingTarget target;
   target.metadata = request->Header("CF-KV-Metadata");
   std::string_view path = request->raw_path;
-  if (DialectOf(*request) == Dialect::kWorkerd) {
+  if (KvProtocolOf(*request) == KvProtocol::kWorkerd) {
     target.namespace_name = request->Header(kNamespaceHeader);
     target.path = path.substr(1);
     target.from_worker = true;
@@ -57,7 +57,7 @@ absl::StatusOr<BindingTarget> TargetOf(HttpRequest* request) {
   return target;
 }
 
-ReadLevel LevelOf(std::optional<int64_t> cache_ttl) {
+ReadConsistency ConsistencyOf(std::optional<int64_t> cache_ttl) {
   return {absl::Seconds(cache_ttl.value_or(kCacheTtlSecondsDefault))};
 }
 
@@ -65,8 +65,9 @@ Task<BindingResult> BindingGet(Store& store, const Namespace& space, const std::
                                const HttpRequest& request) {
   const Number cache_ttl = NumberInQuery(request, "cache_ttl", kCacheTtlSecondsMin, INT32_MAX);
   if (!cache_ttl.ok()) co_return cache_ttl.status();
-  const ReadLevel level = LevelOf(*cache_ttl);
-  absl::StatusOr<Lookup> found = co_await Get(store, space, key, level, /*with_value=*/true);
+  const ReadConsistency consistency = ConsistencyOf(*cache_ttl);
+  absl::StatusOr<GetResult> found =
+      co_await Get(store, space, key, consistency, /*with_value=*/true);
   if (!found.ok()) co_return found.status();
   std::optional<Pair>& pair = found->pair;
   HttpResponse response = pair ? ValueResponse(std::move(pair->value)) : BindingError(NoSuchKey());
@@ -82,8 +83,9 @@ Task<BindingResult> BindingGet(Store& store, const Namespace& space, const std::
 
 Task<BindingResult> BindingList(Store& store, const Namespace& space, const HttpRequest& request) {
   if (request.HasQuery("limit")) co_return BadRequest("limit is unknown: use key_count_limit");
-  const ReadLevel level = LevelOf(std::nullopt);
-  absl::StatusOr<Page> page = co_await List(store, space, request, "key_count_limit", level);
+  const ReadConsistency consistency = ConsistencyOf(std::nullopt);
+  absl::StatusOr<ListPage> page =
+      co_await List(store, space, request, "key_count_limit", consistency);
   if (!page.ok()) co_return page.status();
   const std::string cursor = page->cursor.empty() ? "" : R"("cursor":)" + Dump(page->cursor) + ',';
   // workerd parses the metadata of a list once more.
@@ -102,8 +104,8 @@ Task<BindingResult> BindingBulkGet(Store& store, const Namespace& space,
   }
   const absl::StatusOr<BulkGet> wanted = BulkGet::Parse(request.body);
   if (!wanted.ok()) co_return wanted.status();
-  const ReadLevel level = LevelOf(wanted->cache_ttl);
-  absl::StatusOr<BulkValues> values = co_await GetMany(store, space, *wanted, level);
+  const ReadConsistency consistency = ConsistencyOf(wanted->cache_ttl);
+  absl::StatusOr<BulkValues> values = co_await GetMany(store, space, *wanted, consistency);
   if (!values.ok()) co_return values.status();
   HttpResponse response = JsonResponse(std::move(values->json));
   AddCacheStatus(values->cache_status, &response);
@@ -124,7 +126,7 @@ Task<BindingResult> ServeTarget(Store& store, const BindingTarget& target, HttpR
   if (!status.ok()) co_return status;
   if (IsRead(request)) co_return co_await BindingGet(store, *space, key, request);
 
-  Written written;
+  WriteResult written;
   if (request.method == "DELETE") {
     const std::vector<std::string> keys(1, key);
     written = co_await Delete(store, *space, keys);

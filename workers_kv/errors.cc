@@ -38,7 +38,7 @@ absl::Status HttpError(int http_status, std::string_view message, ApiCode code) 
 absl::Status NoSuchKey() { return HttpError(404, "key not found", ApiCode::kKeyNotFound); }
 
 absl::Status NoSuchNamespace(std::string_view name) {
-  return HttpError(404, fmt::format("namespace not found: '{}'", base::Legible(name)),
+  return HttpError(404, fmt::format("namespace not found: '{}'", base::EscapeForMessage(name)),
                    ApiCode::kNamespaceNotFound);
 }
 
@@ -46,7 +46,7 @@ absl::Status TooBusy() {
   return HttpError(429, "too many large requests are in progress: try again");
 }
 
-absl::Status InContext(std::string_view context, const absl::Status& error) {
+absl::Status WithContext(std::string_view context, const absl::Status& error) {
   return HttpError(HttpStatusOf(error), fmt::format("{}: {}", context, base::Message(error)),
                    static_cast<ApiCode>(NumberIn(error, kApiCodePayload, 0)));
 }

@@ -25,7 +25,7 @@ absl::Status NoSuchKey();
 absl::Status NoSuchNamespace(std::string_view name);
 absl::Status TooBusy();
 // Returns the same error with `context` in front of its message.
-absl::Status InContext(std::string_view context, const absl::Status& error);
+absl::Status WithContext(std::string_view context, const absl::Status& error);
 
 // Converts an error of the etcd API into an HTTP error. It reports a write as "not done" only if
 // that is certain.

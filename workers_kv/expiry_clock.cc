@@ -11,57 +11,57 @@ namespace holdfast::workers_kv {
 namespace {
 
 // Allows for network delay, and for the drift of an extrapolated time.
-constexpr absl::Duration kCarriedTimeSlack = absl::Seconds(60);
+constexpr absl::Duration kExtrapolationSlack = absl::Seconds(60);
 constexpr size_t kStepsBackMax = 16;
 
 std::optional<absl::Time> TimeIn(const BackendReply& reply, std::string_view trailer) {
-  const absl::StatusOr<int64_t> ms = base::ParseWhole<int64_t>(reply.Trailer(trailer));
+  const absl::StatusOr<int64_t> ms = base::ParseInteger<int64_t>(reply.Trailer(trailer));
   return ms.ok() ? std::optional(absl::FromUnixMillis(*ms)) : std::nullopt;
 }
 
 }  // namespace
 
-ExpiryClock::Verdict ExpiryClock::Reading::Judge(int64_t expires, int64_t mod_revision) const {
-  if (expires <= 0) return Verdict::kAlive;
+ExpiryClock::KeyState ExpiryClock::Reading::StateOf(int64_t expires, int64_t mod_revision) const {
+  if (expires <= 0) return KeyState::kAlive;
   const auto was_hidden = [&](const StepBack& step) {
     return expires <= step.reached && mod_revision <= step.revision;
   };
-  if (expires <= earliest || std::ranges::any_of(steps_back, was_hidden)) return Verdict::kExpired;
-  return expires <= latest ? Verdict::kInDoubt : Verdict::kAlive;
+  if (expires <= earliest || std::ranges::any_of(steps_back, was_hidden)) return KeyState::kExpired;
+  return expires <= latest ? KeyState::kInDoubt : KeyState::kAlive;
 }
 
 ExpiryClock::Reading ExpiryClock::Read(absl::Duration uptime, absl::Time wall) const {
   const std::lock_guard lock(mutex_);
-  if (!heard_.has_value()) {
+  if (!reported_.has_value()) {
     const int64_t now = absl::ToUnixSeconds(std::max(wall, boot_time_min_ + uptime));
-    return {.earliest = now, .latest = now, .is_heard = false};
+    return {.earliest = now, .latest = now, .has_cluster_time = false};
   }
-  return {.earliest = absl::ToUnixSeconds(heard_->earliest + uptime),
-          .latest = absl::ToUnixSeconds(heard_->latest + uptime),
+  return {.earliest = absl::ToUnixSeconds(reported_->earliest + uptime),
+          .latest = absl::ToUnixSeconds(reported_->latest + uptime),
           .steps_back = steps_back_};
 }
 
 std::optional<absl::Time> ExpiryClock::AgreedTime(absl::Duration uptime) const {
   const std::lock_guard lock(mutex_);
-  if (!heard_.has_value() || heard_->earliest != heard_->latest) return std::nullopt;
-  return heard_->earliest + uptime;
+  if (!reported_.has_value() || reported_->earliest != reported_->latest) return std::nullopt;
+  return reported_->earliest + uptime;
 }
 
-bool ExpiryClock::is_heard() const {
+bool ExpiryClock::has_cluster_time() const {
   const std::lock_guard lock(mutex_);
-  return heard_.has_value();
+  return reported_.has_value();
 }
 
-bool ExpiryClock::was_asked() const {
+bool ExpiryClock::was_polled() const {
   const std::lock_guard lock(mutex_);
-  return was_asked_;
+  return was_polled_;
 }
 
-bool ExpiryClock::TakeTurnToAsk(absl::Duration uptime) {
+bool ExpiryClock::TryStartPoll(absl::Duration uptime) {
   const std::lock_guard lock(mutex_);
-  if (uptime < next_ask_) return false;
-  const bool is_agreed = heard_.has_value() && heard_->earliest == heard_->latest;
-  next_ask_ = uptime + (is_agreed ? kAskInterval : kRetryInterval);
+  if (uptime < next_poll_) return false;
+  const bool is_agreed = reported_.has_value() && reported_->earliest == reported_->latest;
+  next_poll_ = uptime + (is_agreed ? kPollInterval : kRetryInterval);
   return true;
 }
 
@@ -70,35 +70,35 @@ void ExpiryClock::Record(const BackendReply& reply, absl::Duration uptime) {
   const std::optional<absl::Time> earliest = TimeIn(reply, server::kEarliestTimeKey);
   const std::optional<absl::Time> latest = TimeIn(reply, server::kLatestTimeKey);
   const std::lock_guard lock(mutex_);
-  was_asked_ = true;
+  was_polled_ = true;
   if (agreed.has_value()) {
     Adopt({*agreed - uptime, *agreed - uptime}, uptime);
     etcdserverpb::StatusResponse status;
     if (base::ParseFromBuffer(reply.response, &status))
-      heard_revision_ = status.header().revision();
+      reported_revision_ = status.header().revision();
     return;
   }
   if (!earliest.has_value() || !latest.has_value()) return;
-  const BootTimes told = {*earliest - uptime, *latest - uptime};
+  const BootTimes reported = {*earliest - uptime, *latest - uptime};
   // If the members' clocks disagree, an earlier agreed time that lies within their range is kept.
-  const bool is_settled = heard_.has_value() && heard_->earliest == heard_->latest &&
-                          heard_->earliest >= told.earliest - kCarriedTimeSlack &&
-                          heard_->latest <= told.latest + kCarriedTimeSlack;
-  if (!is_settled) Adopt(told, uptime);
+  const bool is_settled = reported_.has_value() && reported_->earliest == reported_->latest &&
+                          reported_->earliest >= reported.earliest - kExtrapolationSlack &&
+                          reported_->latest <= reported.latest + kExtrapolationSlack;
+  if (!is_settled) Adopt(reported, uptime);
 }
 
-void ExpiryClock::Adopt(BootTimes told, absl::Duration uptime) {
-  if (heard_.has_value() && steps_back_.size() < kStepsBackMax)
-    steps_back_.push_back({absl::ToUnixSeconds(heard_->earliest + uptime), heard_revision_});
-  const int64_t now = absl::ToUnixSeconds(told.earliest + uptime);
+void ExpiryClock::Adopt(BootTimes reported, absl::Duration uptime) {
+  if (reported_.has_value() && steps_back_.size() < kStepsBackMax)
+    steps_back_.push_back({absl::ToUnixSeconds(reported_->earliest + uptime), reported_revision_});
+  const int64_t now = absl::ToUnixSeconds(reported.earliest + uptime);
   std::erase_if(steps_back_, [now](const StepBack& step) { return step.reached <= now; });
-  heard_ = told;
+  reported_ = reported;
 }
 
-void ExpiryClock::Inherit(absl::Time boot_time, bool is_exact) {
+void ExpiryClock::RestoreBootTime(absl::Time boot_time, bool is_exact) {
   const std::lock_guard lock(mutex_);
   boot_time_min_ = boot_time;
-  if (is_exact && !heard_.has_value()) heard_ = {boot_time, boot_time};
+  if (is_exact && !reported_.has_value()) reported_ = {boot_time, boot_time};
 }
 
 }  // namespace holdfast::workers_kv

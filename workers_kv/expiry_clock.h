@@ -17,7 +17,7 @@ namespace holdfast::workers_kv {
 
 class ExpiryClock {
  public:
-  static constexpr absl::Duration kAskInterval = absl::Seconds(10);
+  static constexpr absl::Duration kPollInterval = absl::Seconds(10);
   static constexpr absl::Duration kRetryInterval = absl::Seconds(1);
 
   // Records that the cluster's time has jumped back from `reached`. Keys up to `revision` that were
@@ -26,34 +26,34 @@ class ExpiryClock {
     int64_t reached = 0;
     int64_t revision = 0;
   };
-  enum class Verdict { kAlive, kExpired, kInDoubt };
+  enum class KeyState { kAlive, kExpired, kInDoubt };
   // The current time, as a range in Unix seconds. The two ends differ only while the members'
   // clocks disagree.
   struct Reading {
     int64_t earliest = 0;
     int64_t latest = 0;
-    bool is_heard = true;  // If false, the time comes from this machine's own clock.
+    bool has_cluster_time = true;  // If false, the time comes from this machine's own clock.
     std::vector<StepBack> steps_back = {};
 
     // Returns kInDoubt if the key expires between `earliest` and `latest`.
-    Verdict Judge(int64_t expires, int64_t mod_revision) const;
+    KeyState StateOf(int64_t expires, int64_t mod_revision) const;
   };
 
   // Returns the current time. It uses the local clock `wall` only if the cluster's time is unknown.
   Reading Read(absl::Duration uptime, absl::Time wall) const;
   // Returns the cluster's time, or nullopt unless the members have agreed on it.
   std::optional<absl::Time> AgreedTime(absl::Duration uptime) const;
-  bool is_heard() const;
+  bool has_cluster_time() const;
   // Returns true once a query of the time has completed, even with an error.
-  bool was_asked() const;
+  bool was_polled() const;
 
   // Returns true if the caller should query the cluster's time, which happens once per interval.
-  bool TakeTurnToAsk(absl::Duration uptime);
+  bool TryStartPoll(absl::Duration uptime);
   // Records the reply to a call of kTimeMethod, which may be an error.
   void Record(const BackendReply& reply, absl::Duration uptime);
   // Restores the cluster's time at this machine's boot, as saved by an earlier process. If the
   // machine has rebooted since then, the value is only a lower bound and `is_exact` must be false.
-  void Inherit(absl::Time boot_time, bool is_exact);
+  void RestoreBootTime(absl::Time boot_time, bool is_exact);
 
  private:
   // The bounds of the cluster's time at the moment when this machine booted.
@@ -61,15 +61,15 @@ class ExpiryClock {
     absl::Time earliest;
     absl::Time latest;
   };
-  void Adopt(BootTimes told, absl::Duration uptime);
+  void Adopt(BootTimes reported, absl::Duration uptime);
 
   mutable std::mutex mutex_;
-  std::optional<BootTimes> heard_;
+  std::optional<BootTimes> reported_;
   absl::Time boot_time_min_ = absl::InfinitePast();
   std::vector<StepBack> steps_back_;
-  int64_t heard_revision_ = 0;  // The store's revision when a member last reported the time.
-  absl::Duration next_ask_;
-  bool was_asked_ = false;
+  int64_t reported_revision_ = 0;  // The store's revision when a member last reported the time.
+  absl::Duration next_poll_;
+  bool was_polled_ = false;
 };
 
 }  // namespace holdfast::workers_kv

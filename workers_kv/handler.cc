@@ -24,9 +24,9 @@ void AddProtectiveHeaders(server::HttpResponse* response) {
 }
 
 Task<server::HttpResponse> Serve(SharedState* shared, server::HttpRequest& request) {
-  const bool is_rest = DialectOf(request) == Dialect::kRest;
+  const bool is_rest = KvProtocolOf(request) == KvProtocol::kRest;
   Store store(shared);
-  absl::Status status = store.ActFor(request);
+  absl::Status status = store.Init(request);
   if (status.ok()) status = store.Reserve(request.body.size());
   if (!status.ok()) co_return is_rest ? RestError(status) : BindingError(status);
   server::HttpResponse response;
@@ -35,7 +35,7 @@ Task<server::HttpResponse> Serve(SharedState* shared, server::HttpRequest& reque
   } else {
     response = co_await ServeBinding(store, request);
   }
-  response.held_until_sent = store.TakeMemory(response.body.size());
+  response.held_until_sent = store.TakeReservation(response.body.size());
   co_return response;
 }
 
@@ -45,7 +45,7 @@ struct Handler::State {
   explicit State(Options options)
       : shared{options.runtime, std::move(options.backend), options.clock, options.memory} {}
 
-  Detached Run(server::HttpRequest request, Respond respond) {
+  DetachedTask Run(server::HttpRequest request, Respond respond) {
     server::HttpResponse response = co_await Serve(&shared, request);
     AddProtectiveHeaders(&response);
     std::exchange(respond, nullptr)(std::move(response));
@@ -66,14 +66,16 @@ Handler::~Handler() {
   state_->idle.Wait(&lock, [this] { return state_->running == 0; });
 }
 
-bool Handler::Serves(const server::HttpRequest& request) { return DialectOf(request).has_value(); }
+bool Handler::Serves(const server::HttpRequest& request) {
+  return KvProtocolOf(request).has_value();
+}
 
 size_t Handler::BodyBytesMax(const server::HttpRequest& request) {
-  const std::optional<Dialect> dialect = DialectOf(request);
-  if (!dialect.has_value()) return 0;
+  const std::optional<KvProtocol> kv_protocol = KvProtocolOf(request);
+  if (!kv_protocol.has_value()) return 0;
   const std::string_view path = request.raw_path;
-  const bool bulk =
-      dialect == Dialect::kRest && (path.ends_with("/bulk") || path.ends_with("/bulk/delete"));
+  const bool bulk = kv_protocol == KvProtocol::kRest &&
+                    (path.ends_with("/bulk") || path.ends_with("/bulk/delete"));
   // A value that is slightly too large gets the handler's message, which a Worker can read.
   return bulk ? kBulkBytesMax : kValueBytesMax + kFormOverheadBytesMax;
 }

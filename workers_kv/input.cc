@@ -29,7 +29,7 @@ Number NumberOf(std::string_view text, const char* name, int64_t min, int64_t ma
   const size_t point = text.find_last_not_of("0123456789");
   const bool has_fraction = point != std::string_view::npos && text[point] == '.';
   const absl::StatusOr<int64_t> number =
-      base::ParseWhole<int64_t>(has_fraction ? text.substr(0, point) : text);
+      base::ParseInteger<int64_t>(has_fraction ? text.substr(0, point) : text);
   if (number.ok() && *number >= min && *number <= max) return *number;
   const std::string rule = !number.ok() || *number <= 0 ? "Please specify integer greater than 0"
                            : *number < min
@@ -74,7 +74,8 @@ absl::StatusOr<Pair> ParsePair(Json& object) {
     status.Update(pair.SetMetadata(DumpExactly(*metadata)));
   }
   status.Update(pair.SetExpiry(object));
-  if (!status.ok()) return InContext(fmt::format("key '{}'", base::Legible(pair.key)), status);
+  if (!status.ok())
+    return WithContext(fmt::format("key '{}'", base::EscapeForMessage(pair.key)), status);
   return pair;
 }
 
@@ -160,7 +161,7 @@ absl::StatusOr<std::vector<Pair>> ParsePairs(Json& array) {
   std::unordered_map<std::string, size_t> places;
   for (size_t i = 0; i < array.size(); ++i) {
     absl::StatusOr<Pair> pair = ParsePair(array[i]);
-    if (!pair.ok()) return InContext(fmt::format("pair {}", i + 1), pair.status());
+    if (!pair.ok()) return WithContext(fmt::format("pair {}", i + 1), pair.status());
     const auto [place, is_new] = places.emplace(pair->key, pairs.size());
     (is_new ? pairs.emplace_back() : pairs[place->second]) = *std::move(pair);
   }

@@ -11,24 +11,24 @@ MemoryBudget::MemoryBudget(base::Runtime* runtime, std::optional<size_t> process
     : runtime_(runtime),
       bytes_max_(std::min(kInFlightBytesMax, process_bytes.value_or(SIZE_MAX) / 2)) {}
 
-bool MemoryBudget::Grant(Share* share, size_t bytes, size_t limit) {
-  if (used_ != share->bytes_ && used_ + bytes > limit) return false;
+bool MemoryBudget::Grant(Reservation* reservation, size_t bytes, size_t limit) {
+  if (used_ != reservation->bytes_ && used_ + bytes > limit) return false;
   used_ += bytes;
-  share->bytes_ += bytes;
+  reservation->bytes_ += bytes;
   return true;
 }
 
-bool MemoryBudget::Share::Take(size_t bytes) {
+bool MemoryBudget::Reservation::Reserve(size_t bytes) {
   const std::lock_guard lock(budget_->mutex_);
   return budget_->Grant(this, bytes, budget_->bytes_max_);
 }
 
-bool MemoryBudget::Share::TakeIfFree(size_t bytes) {
+bool MemoryBudget::Reservation::ReserveIfFree(size_t bytes) {
   const std::lock_guard lock(budget_->mutex_);
   return budget_->waiters_.empty() && budget_->Grant(this, bytes, budget_->read_bytes_max_);
 }
 
-void MemoryBudget::Share::Await(size_t bytes, std::function<void(bool)> done) {
+void MemoryBudget::Reservation::Await(size_t bytes, std::function<void(bool)> done) {
   // Copies the pointer, because this reservation may be destroyed as soon as it is queued.
   const std::shared_ptr<MemoryBudget> budget = budget_;
   std::unique_lock lock(budget->mutex_);
@@ -38,7 +38,7 @@ void MemoryBudget::Share::Await(size_t bytes, std::function<void(bool)> done) {
   budget->timer_.Wake();
 }
 
-void MemoryBudget::Share::Release(size_t bytes) {
+void MemoryBudget::Reservation::Release(size_t bytes) {
   if (bytes == 0) return;
   std::unique_lock lock(budget_->mutex_);
   budget_->used_ -= bytes;
@@ -53,7 +53,7 @@ absl::Duration MemoryBudget::ServeWaiters() {
   while (!waiters_.empty()) {
     Waiter& first = waiters_.front();
     const absl::Duration left = first.until - runtime_->Now();
-    const bool granted = Grant(first.share, first.bytes, read_bytes_max_);
+    const bool granted = Grant(first.reservation, first.bytes, read_bytes_max_);
     if (!granted && left > absl::ZeroDuration()) return left;
     const std::function<void(bool)> done = std::move(first.done);
     waiters_.pop_front();

@@ -26,18 +26,18 @@ class MemoryBudget {
 
   // The memory that one request has reserved. A request may reserve any amount while no other
   // request holds memory. Not thread-safe.
-  class Share {
+  class Reservation {
    public:
-    explicit Share(std::shared_ptr<MemoryBudget> budget) : budget_(std::move(budget)) {}
-    ~Share() { Release(bytes_); }
-    Share(const Share&) = delete;
-    Share& operator=(const Share&) = delete;
+    explicit Reservation(std::shared_ptr<MemoryBudget> budget) : budget_(std::move(budget)) {}
+    ~Reservation() { Release(bytes_); }
+    Reservation(const Reservation&) = delete;
+    Reservation& operator=(const Reservation&) = delete;
 
     size_t bytes() const { return bytes_; }
     // Reserves memory that is already in use. Returns false if that exceeds the budget.
-    bool Take(size_t bytes);
+    bool Reserve(size_t bytes);
     // Reserves memory for a read. Returns false if a read of this size has to wait.
-    bool TakeIfFree(size_t bytes);
+    bool ReserveIfFree(size_t bytes);
     // Waits in the queue for `bytes`. Calls `done` once and asynchronously: with true when they are
     // reserved, or with false after kMemoryWaitMax. REQUIRES: this reservation is empty, because
     // requests could otherwise deadlock.
@@ -52,13 +52,13 @@ class MemoryBudget {
 
  private:
   struct Waiter {
-    Share* share = nullptr;
+    Reservation* reservation = nullptr;
     size_t bytes = 0;
     absl::Duration until;
     std::function<void(bool)> done;
   };
   // REQUIRES: mutex_ is held.
-  bool Grant(Share* share, size_t bytes, size_t limit);
+  bool Grant(Reservation* reservation, size_t bytes, size_t limit);
   // Grants memory to waiters in order, and returns the time until the next one times out.
   absl::Duration ServeWaiters();
 

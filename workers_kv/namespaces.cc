@@ -23,11 +23,12 @@ constexpr int64_t kKeysPerDeletion = 10'000;
 
 // Returns nullopt if there is no such key.
 Task<absl::StatusOr<std::optional<std::string>>> ReadRecord(Store& store, const std::string& key,
-                                                            ReadLevel level,
+                                                            ReadConsistency consistency,
                                                             absl::Duration timeout) {
   const std::vector<RangeRequest> ranges(1, RangeOf(key));
-  const absl::StatusOr<Records> records = co_await store.Read(ranges, level, timeout);
-  if (!records.ok()) co_return InContext("reading " + base::Legible(key), records.status());
+  const absl::StatusOr<Records> records = co_await store.Read(ranges, consistency, timeout);
+  if (!records.ok())
+    co_return WithContext("reading " + base::EscapeForMessage(key), records.status());
   std::optional<std::string> value;
   if (records->ranges[0].kvs_size() > 0) value = records->ranges[0].kvs(0).value();
   co_return value;
@@ -62,25 +63,26 @@ void RequireTitle(const Namespace& space, TxnRequest* txn) {
 }  // namespace
 
 Task<absl::StatusOr<Namespace>> ReadNamespace(Store& store, const std::string& name,
-                                              ReadLevel level, absl::Duration timeout) {
+                                              ReadConsistency consistency, absl::Duration timeout) {
   if (!CheckTitle(name).ok()) co_return NoSuchNamespace(name);
   // A title may look like an id, such as the id that the namespace had at Cloudflare.
   for (bool by_title = !IsId(name);; by_title = true) {
     std::string id = name;
     if (by_title) {
       const std::string key = std::string(kTitlesPrefix) + name;
-      const auto found = co_await ReadRecord(store, key, level, timeout);
+      const auto found = co_await ReadRecord(store, key, consistency, timeout);
       if (!found.ok()) co_return found.status();
       if (!found->has_value()) co_return NoSuchNamespace(name);
       id = **found;
     }
     const std::string key = std::string(kNamespacesPrefix) + id;
-    const auto record = co_await ReadRecord(store, key, level, timeout);
+    const auto record = co_await ReadRecord(store, key, consistency, timeout);
     if (!record.ok()) co_return record.status();
     if (record->has_value()) {
       std::optional<Namespace> space = Namespace::Decode(id, **record);
       if (!space.has_value()) {
-        co_return HttpError(500, fmt::format("the record {} is malformed", base::Legible(key)));
+        co_return HttpError(500,
+                            fmt::format("the record {} is malformed", base::EscapeForMessage(key)));
       }
       // The namespace was renamed between the two reads.
       if (by_title && space->title != name) co_return NoSuchNamespace(name);
@@ -92,19 +94,19 @@ Task<absl::StatusOr<Namespace>> ReadNamespace(Store& store, const std::string& n
 }
 
 Task<absl::StatusOr<Namespace>> FindNamespace(Store& store, const std::string& name) {
-  AnswerCache<Namespace>& cache = store.shared().namespaces;
+  ResponseCache<Namespace>& cache = store.shared().namespaces;
   const std::string cache_key = store.identity() + name;
   const absl::Duration now = UptimeOf(*store.shared().runtime);
   auto hit = cache.Find(cache_key, now, kRefreshAfter);
   if (hit.has_value() && !hit->refresh) co_return std::move(hit->value);
 
   const absl::Duration timeout = hit.has_value() ? kRefreshTimeout : kCallTimeout;
-  ReadLevel level = ReadLevel::AnyAge();
-  absl::StatusOr<Namespace> space = co_await ReadNamespace(store, name, level, timeout);
+  ReadConsistency consistency = ReadConsistency::AnyAge();
+  absl::StatusOr<Namespace> space = co_await ReadNamespace(store, name, consistency, timeout);
   if (HasCode(space.status(), ApiCode::kNamespaceNotFound)) {
     // The namespace may have been created through another member a moment ago.
-    level = ReadLevel::Linearizable();
-    space = co_await ReadNamespace(store, name, level, timeout);
+    consistency = ReadConsistency::Linearizable();
+    space = co_await ReadNamespace(store, name, consistency, timeout);
   }
   const int status = HttpStatusOf(space.status());
   if (hit.has_value() && (status == 503 || status == 429)) space = std::move(hit->value);
@@ -124,15 +126,15 @@ TxnRequest TransactionIn(const Namespace& space) {
 
 absl::Status ForgetNamespace(Store& store, const Namespace& space) {
   DropFromCache(store, space);
-  return InContext(
+  return WithContext(
       "nothing was written, because it was renamed or deleted, or the store was replaced",
       NoSuchNamespace(space.title));
 }
 
 Task<absl::StatusOr<std::vector<Namespace>>> ListNamespaces(Store& store) {
   const RangeRequest range = AllNamespaces();
-  const ReadLevel level = ReadLevel::Linearizable();
-  const absl::StatusOr<Records> records = co_await store.Read(range, level);
+  const ReadConsistency consistency = ReadConsistency::Linearizable();
+  const absl::StatusOr<Records> records = co_await store.Read(range, consistency);
   if (!records.ok()) co_return records.status();
   std::vector<Namespace> spaces;
   for (const mvccpb::KeyValue& record : records->ranges[0].kvs()) {
@@ -152,8 +154,8 @@ Task<absl::StatusOr<Namespace>> CreateNamespace(Store& store, const std::string&
   }
   RangeRequest count = AllNamespaces();
   count.set_count_only(true);
-  const ReadLevel level = ReadLevel::AnyAge();
-  const absl::StatusOr<Records> records = co_await store.Read(count, level);
+  const ReadConsistency consistency = ReadConsistency::AnyAge();
+  const absl::StatusOr<Records> records = co_await store.Read(count, consistency);
   if (!records.ok()) co_return records.status();
   if (records->ranges[0].count() >= kNamespacesMax) {
     co_return BadRequest(fmt::format("there are already {} namespaces", kNamespacesMax));
@@ -201,15 +203,15 @@ Task<absl::Status> DeleteNamespace(Store& store, const Namespace& space) {
   step.set_keys_only(true);
   step.set_holdfast_uncounted(true);
   step.set_limit(kKeysPerDeletion);
-  const ReadLevel level = ReadLevel::Linearizable();
+  const ReadConsistency consistency = ReadConsistency::Linearizable();
   std::vector<std::string> names(1, space.RecordKey());
   names.push_back(space.TitleKey());
   const auto interrupted = [&](const absl::Status& error) {
     if (error.ok() || step.key() == space.prefix) return error;
-    return InContext("the namespace is partly deleted, so repeat the request", error);
+    return WithContext("the namespace is partly deleted, so repeat the request", error);
   };
   while (space.owns_prefix()) {
-    const absl::StatusOr<Records> records = co_await store.Read(step, level);
+    const absl::StatusOr<Records> records = co_await store.Read(step, consistency);
     if (!records.ok()) co_return interrupted(records.status());
     if (!records->ranges[0].more()) break;
     const std::string next = records->ranges[0].kvs().rbegin()->key() + '\0';

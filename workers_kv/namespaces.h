@@ -17,7 +17,7 @@ namespace holdfast::workers_kv {
 Task<absl::StatusOr<Namespace>> FindNamespace(Store& store, const std::string& name);
 // Like FindNamespace, but bypasses the cache.
 Task<absl::StatusOr<Namespace>> ReadNamespace(Store& store, const std::string& name,
-                                              ReadLevel level, absl::Duration timeout);
+                                              ReadConsistency consistency, absl::Duration timeout);
 // Returns a transaction that fails unless the name in the request still refers to this namespace.
 etcdserverpb::TxnRequest TransactionIn(const Namespace& space);
 // Drops the namespace from the cache after the compare of TransactionIn has failed. Returns the

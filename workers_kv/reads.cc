@@ -24,10 +24,10 @@ constexpr size_t kKeysPerRead = 25;
 // Only a few parts are read at a time, so that a value is in memory only once.
 constexpr size_t kPartsPerRead = 2;
 
-using Verdict = ExpiryClock::Verdict;
+using KeyState = ExpiryClock::KeyState;
 
-Verdict Judge(const ExpiryClock::Reading& now, const mvccpb::KeyValue& record) {
-  return now.Judge(record.holdfast_expires(), record.mod_revision());
+KeyState ExpiryStateOf(const ExpiryClock::Reading& now, const mvccpb::KeyValue& record) {
+  return now.StateOf(record.holdfast_expires(), record.mod_revision());
 }
 
 // Returns the time by which to hide these keys. It asks for the time only if one of them expires.
@@ -42,9 +42,9 @@ Task<absl::StatusOr<ExpiryClock::Reading>> TimeFor(Store& store, Records& record
   const bool may_wait = records.cache_status != CacheStatus::kStale;
   const ExpiryClock::Reading now = co_await store.Now(may_wait);
   // One machine's clock does not prove that a key is still alive.
-  if (!now.is_heard) records.cache_status = CacheStatus::kStale;
+  if (!now.has_cluster_time) records.cache_status = CacheStatus::kStale;
   for (const mvccpb::KeyValue* const record : expiring) {
-    if (Judge(now, *record) != Verdict::kInDoubt) continue;
+    if (ExpiryStateOf(now, *record) != KeyState::kInDoubt) continue;
     co_return HttpError(
         503, fmt::format("a key may have expired, because the clocks of the members that respond "
                          "differ by {} s: correct the wrong clock, or start the other members",
@@ -55,7 +55,8 @@ Task<absl::StatusOr<ExpiryClock::Reading>> TimeFor(Store& store, Records& record
 
 std::optional<Pair> TakePair(const std::string& key, const ExpiryClock::Reading& now,
                              RangeResponse* range) {
-  if (range->kvs_size() == 0 || Judge(now, range->kvs(0)) != Verdict::kAlive) return std::nullopt;
+  if (range->kvs_size() == 0 || ExpiryStateOf(now, range->kvs(0)) != KeyState::kAlive)
+    return std::nullopt;
   mvccpb::KeyValue& record = *range->mutable_kvs(0);
   return Pair{.key = key,
               .value = std::move(*record.mutable_value()),
@@ -71,7 +72,7 @@ bool IsInParts(const Namespace& space, const std::optional<Pair>& pair) {
 Task<absl::StatusOr<std::optional<std::string>>> ReadParts(Store& store, const Namespace& space,
                                                            const std::string& key,
                                                            const Manifest& manifest,
-                                                           ReadLevel level) {
+                                                           ReadConsistency consistency) {
   const Upload upload = {space.StoreKey(key), manifest.upload};
   const absl::Duration timeout =
       kCallTimeout + absl::FromChrono(server::UploadTimeOf(kPartsPerRead * kPartBytes));
@@ -81,7 +82,7 @@ Task<absl::StatusOr<std::optional<std::string>>> ReadParts(Store& store, const N
        first += kPartsPerRead) {
     const std::vector<RangeRequest> ranges(
         1, RangeOf(upload.PartKey(first), upload.PartKey(first + kPartsPerRead)));
-    const absl::StatusOr<Records> records = co_await store.Read(ranges, level, timeout);
+    const absl::StatusOr<Records> records = co_await store.Read(ranges, consistency, timeout);
     if (!records.ok()) co_return records.status();
     for (const mvccpb::KeyValue& part : records->ranges[0].kvs()) *value += part.value();
   }
@@ -89,10 +90,10 @@ Task<absl::StatusOr<std::optional<std::string>>> ReadParts(Store& store, const N
   co_return value;
 }
 
-absl::Status Damaged(const std::string& key) {
+absl::Status CorruptValueError(const std::string& key) {
   return HttpError(500, fmt::format("the value of '{}' is stored in parts, which are missing or "
                                     "damaged: write the key again, or roll back its namespace",
-                                    base::Legible(key)));
+                                    base::EscapeForMessage(key)));
 }
 
 absl::Status AppendMember(const BulkGet& request, const std::string& key,
@@ -103,7 +104,7 @@ absl::Status AppendMember(const BulkGet& request, const std::string& key,
     return absl::OkStatus();
   }
   if (request.as_json && !IsJson(pair->value)) {
-    return BadRequest(fmt::format("the value of '{}' is not JSON", base::Legible(key)));
+    return BadRequest(fmt::format("the value of '{}' is not JSON", base::EscapeForMessage(key)));
   }
   if (request.with_metadata) *json += R"({"value":)";
   *json += request.as_json ? pair->value : Dump(pair->value);
@@ -118,7 +119,7 @@ absl::StatusOr<RangeRequest> FirstRangeOf(const Namespace& space,
                                           const server::HttpRequest& request) {
   const std::string_view prefix = request.Query("prefix");
   if (!prefix.empty() && !prefix.starts_with('.')) {
-    if (absl::Status status = CheckKey(prefix); !status.ok()) return InContext("prefix", status);
+    if (absl::Status status = CheckKey(prefix); !status.ok()) return WithContext("prefix", status);
   }
   std::string begin = space.StoreKey(prefix);
   std::string end = std::min(begin + '\xff', space.KeysEnd());
@@ -135,40 +136,41 @@ absl::StatusOr<RangeRequest> FirstRangeOf(const Namespace& space,
 
 }  // namespace
 
-Task<absl::StatusOr<Lookup>> Get(Store& store, const Namespace& space, const std::string& key,
-                                 ReadLevel level, bool with_value) {
+Task<absl::StatusOr<GetResult>> Get(Store& store, const Namespace& space, const std::string& key,
+                                    ReadConsistency consistency, bool with_value) {
   const RangeRequest range = RangeOf(space.StoreKey(key));
   std::string failed_upload;
   size_t reserved_bytes = 0;
   for (int attempt = 0; attempt < kReadAttemptsMax; ++attempt) {
-    absl::StatusOr<Records> records = co_await store.Read(range, level);
+    absl::StatusOr<Records> records = co_await store.Read(range, consistency);
     if (!records.ok()) co_return records.status();
     const auto now = co_await TimeFor(store, *records);
     if (!now.ok()) co_return now.status();
-    Lookup lookup;
+    GetResult lookup;
     lookup.pair = TakePair(key, *now, &records->ranges[0]);
     lookup.cache_status = records->cache_status;
     if (lookup.pair.has_value() && !with_value) lookup.pair->value.clear();
     if (!IsInParts(space, lookup.pair)) co_return lookup;
 
     const std::optional<Manifest> manifest = Manifest::Decode(lookup.pair->value);
-    if (!manifest.has_value()) co_return Damaged(key);
+    if (!manifest.has_value()) co_return CorruptValueError(key);
     if (manifest->bytes > reserved_bytes) {
-      const absl::Status room = co_await store.AwaitMemory(manifest->bytes - reserved_bytes);
-      if (!room.ok()) co_return room;
+      const absl::Status reserved = co_await store.AwaitMemory(manifest->bytes - reserved_bytes);
+      if (!reserved.ok()) co_return reserved;
       reserved_bytes = manifest->bytes;
     }
-    const ReadLevel parts_level = attempt == 0 ? ReadLevel::AnyAge() : level;
-    auto value = co_await ReadParts(store, space, key, *manifest, parts_level);
+    const ReadConsistency parts_consistency =
+        attempt == 0 ? ReadConsistency::AnyAge() : consistency;
+    auto value = co_await ReadParts(store, space, key, *manifest, parts_consistency);
     if (!value.ok()) co_return value.status();
     if (value->has_value()) {
       lookup.pair->value = std::move(**value);
       co_return lookup;
     }
     // The value may just have been replaced. It is corrupt only if the same upload fails again.
-    if (attempt > 1 && manifest->upload == failed_upload) co_return Damaged(key);
+    if (attempt > 1 && manifest->upload == failed_upload) co_return CorruptValueError(key);
     failed_upload = manifest->upload;
-    level = ReadLevel::Linearizable();
+    consistency = ReadConsistency::Linearizable();
   }
   co_return HttpError(429, "the value is being replaced faster than it can be read: try again");
 }
@@ -194,7 +196,7 @@ absl::StatusOr<BulkGet> BulkGet::Parse(std::string_view body) {
 }
 
 Task<absl::StatusOr<BulkValues>> GetMany(Store& store, const Namespace& space,
-                                         const BulkGet& request, ReadLevel level) {
+                                         const BulkGet& request, ReadConsistency consistency) {
   BulkValues values;
   values.json = "{";
   size_t bytes = 0;
@@ -203,7 +205,7 @@ Task<absl::StatusOr<BulkValues>> GetMany(Store& store, const Namespace& space,
     for (size_t i = first; i < std::min(first + kKeysPerRead, request.keys.size()); ++i) {
       ranges.push_back(RangeOf(space.StoreKey(request.keys[i])));
     }
-    absl::StatusOr<Records> records = co_await store.Read(ranges, level, kCallTimeout);
+    absl::StatusOr<Records> records = co_await store.Read(ranges, consistency, kCallTimeout);
     if (!records.ok()) co_return records.status();
     const auto now = co_await TimeFor(store, *records);
     if (!now.ok()) co_return now.status();
@@ -212,7 +214,8 @@ Task<absl::StatusOr<BulkValues>> GetMany(Store& store, const Namespace& space,
       const std::string& key = request.keys[first + i];
       std::optional<Pair> pair = TakePair(key, *now, &records->ranges[i]);
       if (IsInParts(space, pair)) {
-        absl::StatusOr<Lookup> whole = co_await Get(store, space, key, level, /*with_value=*/true);
+        absl::StatusOr<GetResult> whole =
+            co_await Get(store, space, key, consistency, /*with_value=*/true);
         if (!whole.ok()) co_return whole.status();
         pair = std::move(whole->pair);
         values.cache_status = std::max(values.cache_status, whole->cache_status);
@@ -232,7 +235,7 @@ Task<absl::StatusOr<BulkValues>> GetMany(Store& store, const Namespace& space,
   co_return values;
 }
 
-std::string Page::KeysAsJson(bool quotes_metadata) const {
+std::string ListPage::KeysAsJson(bool quotes_metadata) const {
   std::string json = "[";
   for (const Pair& pair : keys) {
     json += fmt::format(R"({}{{"name":{})", json.size() > 1 ? "," : "", Dump(pair.key));
@@ -244,9 +247,9 @@ std::string Page::KeysAsJson(bool quotes_metadata) const {
   return json + ']';
 }
 
-Task<absl::StatusOr<Page>> List(Store& store, const Namespace& space,
-                                const server::HttpRequest& request, const char* limit_name,
-                                ReadLevel level) {
+Task<absl::StatusOr<ListPage>> List(Store& store, const Namespace& space,
+                                    const server::HttpRequest& request, const char* limit_name,
+                                    ReadConsistency consistency) {
   const Number limit = NumberInQuery(request, limit_name, 1, kListKeysMax);
   if (!limit.ok()) co_return limit.status();
   absl::StatusOr<RangeRequest> range = FirstRangeOf(space, request);
@@ -254,9 +257,9 @@ Task<absl::StatusOr<Page>> List(Store& store, const Namespace& space,
   const auto wanted = static_cast<size_t>(limit->value_or(kListKeysMax));
   range->set_limit(static_cast<int64_t>(wanted));
 
-  Page page;
-  for (int64_t looked_at = 0; looked_at < kListRecordsMax && page.keys.size() < wanted;) {
-    absl::StatusOr<Records> records = co_await store.Read(*range, level);
+  ListPage page;
+  for (int64_t examined = 0; examined < kListRecordsMax && page.keys.size() < wanted;) {
+    absl::StatusOr<Records> records = co_await store.Read(*range, consistency);
     if (!records.ok()) co_return records.status();
     const auto now = co_await TimeFor(store, *records);
     if (!now.ok()) co_return now.status();
@@ -268,7 +271,7 @@ Task<absl::StatusOr<Page>> List(Store& store, const Namespace& space,
       const mvccpb::KeyValue& record = response.kvs(taken);
       name = std::string_view(record.key()).substr(space.prefix.size());
       // Other clients of the store can write keys that Workers KV cannot name.
-      if (Judge(*now, record) != Verdict::kAlive || !CheckKey(name).ok()) continue;
+      if (ExpiryStateOf(*now, record) != KeyState::kAlive || !CheckKey(name).ok()) continue;
       page.keys.push_back({.key = std::string(name),
                            .value = "",
                            .metadata = record.holdfast_metadata(),
@@ -277,7 +280,7 @@ Task<absl::StatusOr<Page>> List(Store& store, const Namespace& space,
     const bool complete = taken == response.kvs_size() && !response.more();
     page.cursor = complete ? "" : EncodeCursor(space.id, name);
     if (complete) break;
-    looked_at += taken;
+    examined += taken;
     range->set_key(space.StoreKey(name) + '\0');
     range->set_limit(kListKeysMax);
   }

@@ -15,14 +15,14 @@
 
 namespace holdfast::workers_kv {
 
-struct Lookup {
+struct GetResult {
   std::optional<Pair> pair;
   CacheStatus cache_status = CacheStatus::kMiss;
 };
 // Reads one key. The result has no pair if the key is missing or expired. Unless `with_value` is
 // set, the pair's value is empty.
-Task<absl::StatusOr<Lookup>> Get(Store& store, const Namespace& space, const std::string& key,
-                                 ReadLevel level, bool with_value);
+Task<absl::StatusOr<GetResult>> Get(Store& store, const Namespace& space, const std::string& key,
+                                    ReadConsistency consistency, bool with_value);
 
 struct BulkGet {
   std::vector<std::string> keys;
@@ -37,9 +37,9 @@ struct BulkValues {
   CacheStatus cache_status = CacheStatus::kHit;
 };
 Task<absl::StatusOr<BulkValues>> GetMany(Store& store, const Namespace& space,
-                                         const BulkGet& request, ReadLevel level);
+                                         const BulkGet& request, ReadConsistency consistency);
 
-struct Page {
+struct ListPage {
   std::vector<Pair> keys;  // Without values.
   std::string cursor;      // Empty on the last page.
   CacheStatus cache_status = CacheStatus::kHit;
@@ -50,8 +50,8 @@ struct Page {
 };
 // Returns one page of keys. It reads `prefix`, `cursor` and the page size from the request's query,
 // where the page size is called `limit_name`.
-Task<absl::StatusOr<Page>> List(Store& store, const Namespace& space,
-                                const server::HttpRequest& request, const char* limit_name,
-                                ReadLevel level);
+Task<absl::StatusOr<ListPage>> List(Store& store, const Namespace& space,
+                                    const server::HttpRequest& request, const char* limit_name,
+                                    ReadConsistency consistency);
 
 }  // namespace holdfast::workers_kv

@@ -25,7 +25,7 @@ using RestResult = absl::StatusOr<HttpResponse>;
 
 constexpr int64_t kNamespacesPerPageDefault = 20;
 constexpr int64_t kNamespacesPerPageMax = 1000;
-constexpr ReadLevel kRestLevel = {};  // Linearizable.
+constexpr ReadConsistency kRestConsistency = {};  // Linearizable.
 
 HttpResponse Success(std::string_view result, const Json& info = nullptr) {
   return JsonResponse(fmt::format(R"({{"success":true,"errors":[],"messages":[],"result":{}{}}})",
@@ -111,7 +111,8 @@ Task<RestResult> ServeNamespace(Store& store, const std::string& name, const Htt
   absl::StatusOr<Namespace> wanted = Namespace();
   if (request.method == "PUT") wanted = ParseNamespace(request.body);
   if (!wanted.ok()) co_return wanted.status();
-  absl::StatusOr<Namespace> space = co_await ReadNamespace(store, name, kRestLevel, kCallTimeout);
+  absl::StatusOr<Namespace> space =
+      co_await ReadNamespace(store, name, kRestConsistency, kCallTimeout);
   if (!space.ok()) co_return space.status();
   if (request.method == "DELETE") {
     const absl::Status status = co_await DeleteNamespace(store, *space);
@@ -133,7 +134,7 @@ Task<RestResult> ServeNamespace(Store& store, const std::string& name, const Htt
 
 Task<RestResult> RestGet(Store& store, const Namespace& space, const std::string& key,
                          bool with_value) {
-  absl::StatusOr<Lookup> found = co_await Get(store, space, key, kRestLevel, with_value);
+  absl::StatusOr<GetResult> found = co_await Get(store, space, key, kRestConsistency, with_value);
   if (!found.ok()) co_return found.status();
   std::optional<Pair>& pair = found->pair;
   HttpResponse response = !pair        ? RestError(NoSuchKey())
@@ -158,7 +159,7 @@ absl::Status TakeValue(HttpRequest* request, Pair* pair) {
 Task<RestResult> ServeValue(Store& store, const Namespace& space, const std::string& key,
                             HttpRequest& request) {
   if (IsRead(request)) co_return co_await RestGet(store, space, key, /*with_value=*/true);
-  Written written;
+  WriteResult written;
   if (request.method == "DELETE") {
     const std::vector<std::string> keys(1, key);
     written = co_await Delete(store, space, keys);
@@ -175,13 +176,13 @@ Task<RestResult> ServeValue(Store& store, const Namespace& space, const std::str
 }
 
 // wrangler looks only at the status, so a partial result must be an error.
-HttpResponse BulkResponse(const std::vector<std::string>& keys, const Written& written) {
+HttpResponse BulkResponse(const std::vector<std::string>& keys, const WriteResult& written) {
   const std::vector<std::string> rest(keys.begin() + static_cast<std::ptrdiff_t>(written.count),
                                       keys.end());
   const Json result = {{"successful_key_count", written.count}, {"unsuccessful_keys", rest}};
   if (written.status.ok()) return Success(Dump(result));
   const std::string done = fmt::format("stopped after {} of {} keys", written.count, keys.size());
-  return Failure(InContext(done, written.status), result);
+  return Failure(WithContext(done, written.status), result);
 }
 
 absl::StatusOr<Json> TakeJson(HttpRequest* request) {
@@ -207,7 +208,7 @@ Task<RestResult> ServeBulk(Store& store, const Namespace& space, std::string_vie
     if (!pairs.ok()) co_return pairs.status();
     std::vector<std::string> keys;
     for (const Pair& pair : *pairs) keys.push_back(pair.key);
-    const Written written = co_await Put(store, space, *pairs, /*is_bulk=*/true);
+    const WriteResult written = co_await Put(store, space, *pairs, /*is_bulk=*/true);
     co_return BulkResponse(keys, written);
   }
   if (action.empty() && request.method != "DELETE") co_return WrongMethod(request, "PUT or DELETE");
@@ -216,7 +217,8 @@ Task<RestResult> ServeBulk(Store& store, const Namespace& space, std::string_vie
   if (action == "get") {
     const absl::StatusOr<BulkGet> wanted = BulkGet::Parse(request.body);
     if (!wanted.ok()) co_return wanted.status();
-    const absl::StatusOr<BulkValues> values = co_await GetMany(store, space, *wanted, kRestLevel);
+    const absl::StatusOr<BulkValues> values =
+        co_await GetMany(store, space, *wanted, kRestConsistency);
     if (!values.ok()) co_return values.status();
     HttpResponse response = Success(R"({"values":)" + values->json + '}');
     AddCacheStatus(values->cache_status, &response);
@@ -224,12 +226,13 @@ Task<RestResult> ServeBulk(Store& store, const Namespace& space, std::string_vie
   }
   const absl::StatusOr<std::vector<std::string>> keys = TakeKeys(&request);
   if (!keys.ok()) co_return keys.status();
-  const Written written = co_await Delete(store, space, *keys);
+  const WriteResult written = co_await Delete(store, space, *keys);
   co_return BulkResponse(*keys, written);
 }
 
 Task<RestResult> RestList(Store& store, const Namespace& space, const HttpRequest& request) {
-  const absl::StatusOr<Page> page = co_await List(store, space, request, "limit", kRestLevel);
+  const absl::StatusOr<ListPage> page =
+      co_await List(store, space, request, "limit", kRestConsistency);
   if (!page.ok()) co_return page.status();
   Json info;
   info["count"] = page->keys.size();

@@ -18,22 +18,22 @@ inline constexpr std::string_view kRestPath = "/client/v4/";
 
 // kWorkerd is the binding's protocol with the namespace in a header, and kPlain is the same
 // protocol under kPlainPath. kRest is Cloudflare's REST API.
-enum class Dialect { kWorkerd, kPlain, kRest };
+enum class KvProtocol { kWorkerd, kPlain, kRest };
 
 // Returns nullopt for a request to another part of the server.
-inline std::optional<Dialect> DialectOf(const server::HttpRequest& request) {
+inline std::optional<KvProtocol> KvProtocolOf(const server::HttpRequest& request) {
   for (const auto& [name, value] : request.headers) {
-    if (server::EqualsIgnoringCase(name, kNamespaceHeader)) return Dialect::kWorkerd;
+    if (server::EqualsIgnoringCase(name, kNamespaceHeader)) return KvProtocol::kWorkerd;
   }
-  if (request.raw_path.starts_with(kPlainPath)) return Dialect::kPlain;
-  if (request.raw_path.starts_with(kRestPath)) return Dialect::kRest;
+  if (request.raw_path.starts_with(kPlainPath)) return KvProtocol::kPlain;
+  if (request.raw_path.starts_with(kRestPath)) return KvProtocol::kRest;
   return std::nullopt;
 }
 
 // workerd always sends this Host. A web page can reach a server under that name only if the user's
 // own resolver points the name there.
 inline bool IsFromWorkerd(const server::HttpRequest& request) {
-  return request.Header("Host") == "fake-host" && DialectOf(request) == Dialect::kWorkerd;
+  return request.Header("Host") == "fake-host" && KvProtocolOf(request) == KvProtocol::kWorkerd;
 }
 
 // Returns an explanatory error for a request from a workerd binding that lacks kNamespaceHeader,
@@ -41,7 +41,7 @@ inline bool IsFromWorkerd(const server::HttpRequest& request) {
 // otherwise get an error that tells the Worker nothing.
 inline std::optional<server::HttpResponse> RefuseWithoutNamespace(
     const server::HttpRequest& request) {
-  if (request.Header("CF-KV-FLPROD-405").empty() || DialectOf(request).has_value()) {
+  if (request.Header("CF-KV-FLPROD-405").empty() || KvProtocolOf(request).has_value()) {
     return std::nullopt;
   }
   constexpr char kWhy[] = "add the header Holdfast-Namespace to the binding's injectRequestHeaders";

@@ -25,7 +25,7 @@ namespace holdfast::workers_kv {
 
 // Caches results from the store. When it is full, it evicts an arbitrary entry.
 template <class Value>
-class AnswerCache {
+class ResponseCache {
  public:
   static constexpr size_t kEntriesMax = 10'000;
 
@@ -40,11 +40,11 @@ class AnswerCache {
     const std::lock_guard lock(mutex_);
     const auto it = entries_.find(key);
     if (it == entries_.end()) return std::nullopt;
-    const absl::Duration age = now - it->second.asked_at;
+    const absl::Duration age = now - it->second.refreshed_at;
     const bool refresh = age >= refresh_after;
     // Normally one caller refreshes the value while the others keep using it. After a long idle
     // time it may be far out of date, so every caller must refresh it.
-    if (refresh && age < 2 * refresh_after) it->second.asked_at = now;
+    if (refresh && age < 2 * refresh_after) it->second.refreshed_at = now;
     return Hit{it->second.value, refresh};
   }
   void Put(const std::string& key, Value value, absl::Duration now) {
@@ -52,17 +52,17 @@ class AnswerCache {
     EntryOf(key) = {std::move(value), now};
   }
   // Returns nullopt if the entry is missing, or at least `ttl` old.
-  std::optional<Value> FindRecent(const std::string& key, absl::Duration now, absl::Duration life) {
+  std::optional<Value> FindRecent(const std::string& key, absl::Duration now, absl::Duration ttl) {
     const std::lock_guard lock(mutex_);
     const auto it = entries_.find(key);
-    if (it == entries_.end() || now - it->second.asked_at >= life) return std::nullopt;
+    if (it == entries_.end() || now - it->second.refreshed_at >= ttl) return std::nullopt;
     return it->second.value;
   }
   // Stores `value`, unless the entry has a larger value and is less than `ttl` old.
-  void Raise(const std::string& key, Value value, absl::Duration now, absl::Duration life) {
+  void PutMax(const std::string& key, Value value, absl::Duration now, absl::Duration ttl) {
     const std::lock_guard lock(mutex_);
     Entry& entry = EntryOf(key);
-    if (value >= entry.value || now - entry.asked_at >= life) entry = {value, now};
+    if (value >= entry.value || now - entry.refreshed_at >= ttl) entry = {value, now};
   }
   void Erase(const std::string& key) {
     const std::lock_guard lock(mutex_);
@@ -76,7 +76,7 @@ class AnswerCache {
  private:
   struct Entry {
     Value value;
-    absl::Duration asked_at;
+    absl::Duration refreshed_at;
   };
   Entry& EntryOf(const std::string& key) {
     if (entries_.size() >= kEntriesMax && !entries_.contains(key)) entries_.erase(entries_.begin());
@@ -101,11 +101,11 @@ struct SharedState {
   const std::shared_ptr<ExpiryClock> clock;
   const std::shared_ptr<MemoryBudget> memory;
   // Login tokens, by the digest of a user's name and password.
-  AnswerCache<std::string> tokens = {};
+  ResponseCache<std::string> tokens = {};
   // Namespaces, by the caller's identity and the name that it used.
-  AnswerCache<Namespace> namespaces = {};
+  ResponseCache<Namespace> namespaces = {};
   // The revision of the last write to each namespace, by the namespace's id.
-  AnswerCache<int64_t> written = {};
+  ResponseCache<int64_t> write_revisions = {};
   // Parses and assembles large bodies, which would delay the other users of a network thread.
   base::Pool worker{runtime, "hf-workers-kv", /*threads=*/1, kWaitingJobsMax};
 };

@@ -122,14 +122,14 @@ absl::Status Store::ReadCredentials(const server::HttpRequest& request) {
   return absl::OkStatus();
 }
 
-absl::Status Store::ActFor(const server::HttpRequest& request) {
+absl::Status Store::Init(const server::HttpRequest& request) {
   peer_ = request.peer;
   certificate_name_ = request.certificate_name;
-  why_ = request.Header("Holdfast-Why");
-  if (!IsPrintableAscii(why_)) return BadRequest("Holdfast-Why must be printable ASCII");
+  change_reason_ = request.Header("Holdfast-Why");
+  if (!IsPrintableAscii(change_reason_)) return BadRequest("Holdfast-Why must be printable ASCII");
   if (const std::string_view text = request.Header("Holdfast-Max-Age-Ms"); !text.empty()) {
-    const absl::StatusOr<int64_t> ms = base::ParseWhole<int64_t>(text, 0);
-    if (!ms.ok()) return InContext("Holdfast-Max-Age-Ms", BadRequest(base::Message(ms.status())));
+    const absl::StatusOr<int64_t> ms = base::ParseInteger<int64_t>(text, 0);
+    if (!ms.ok()) return WithContext("Holdfast-Max-Age-Ms", BadRequest(base::Message(ms.status())));
     age_limit_ = absl::Milliseconds(*ms);
   }
   return ReadCredentials(request);
@@ -139,11 +139,11 @@ BackendCall Store::MakeCall(std::string_view method, const google::protobuf::Mes
                             absl::Duration timeout) const {
   BackendCall call = {.method = method,
                       .request = base::SerializeToBuffer(request),
-                      .terms = {.peer = peer_,
-                                .certificate_name = certificate_name_,
-                                .timeout = timeout,
-                                .max_response_bytes = server::kHttpResponseBytesMax}};
-  if (token_.has_value() && !token_->empty()) call.terms.metadata.emplace_back("token", *token_);
+                      .options = {.peer = peer_,
+                                  .certificate_name = certificate_name_,
+                                  .timeout = timeout,
+                                  .max_response_bytes = server::kHttpResponseBytesMax}};
+  if (token_.has_value() && !token_->empty()) call.options.metadata.emplace_back("token", *token_);
   return call;
 }
 
@@ -154,7 +154,7 @@ Task<BackendReply> Store::Send(BackendCall call) {
 }
 
 Task<absl::Status> Store::LogIn() {
-  logged_in_ = true;
+  login_attempted_ = true;
   token_.reset();
   pb::AuthenticateRequest request;
   request.set_name(login_->user);
@@ -179,19 +179,19 @@ Task<BackendReply> Store::Call(std::string_view method,
   while (true) {
     if (!token_.has_value() && login_error_.ok()) {
       const absl::Status error = co_await LogIn();
-      if (!error.ok()) login_error_ = InContext("cannot log in", FromStoreError(error, false));
+      if (!error.ok()) login_error_ = WithContext("cannot log in", FromStoreError(error, false));
     }
     // During an outage, an agent may let any client read, so a read is tried without the login.
     BackendReply reply;
     reply.status = login_error_;
     if (!login_error_.ok() && (is_write || HttpStatusOf(login_error_) != 503)) co_return reply;
     BackendCall call = MakeCall(method, request, timeout);
-    call.terms.metadata.insert(call.terms.metadata.end(), extra.begin(), extra.end());
+    call.options.metadata.insert(call.options.metadata.end(), extra.begin(), extra.end());
     reply = co_await Send(std::move(call));
     if (reply.status.ok()) co_return reply;
     reply.status = login_error_.ok() ? FromStoreError(reply.status, is_write) : login_error_;
     const bool needs_login = login_.has_value() && HasCode(reply.status, ApiCode::kUnauthenticated);
-    if (!needs_login || logged_in_) co_return reply;
+    if (!needs_login || login_attempted_) co_return reply;
     shared_->tokens.Erase(identity_);
     token_.reset();
   }
@@ -213,23 +213,24 @@ Task<absl::StatusOr<Store::ReadResult>> Store::ReadOnce(const std::vector<pb::Ra
   if (single) request = &txn.success(0).request_range();
   const std::string_view method = single ? kRangeMethod : kTxnMethod;
   // A response stays charged to the budget until the next one replaces it.
-  if (response_bytes_ > 0) share().Release(std::exchange(response_bytes_, 0));
+  if (response_bytes_ > 0) reservation().Release(std::exchange(response_bytes_, 0));
   BackendReply reply = co_await Call(method, *request, timeout, extra, /*is_write=*/false);
   if (!reply.status.ok()) co_return reply.status;
   if (const size_t bytes = reply.response.Length(); bytes > kNetworkThreadBytesMax) {
-    const bool has_room = share().bytes() > 0 ? share().Take(bytes) : share().TakeIfFree(bytes);
-    absl::Status room;
-    if (!has_room) {
+    const bool has_memory = reservation().bytes() > 0 ? reservation().Reserve(bytes)
+                                                      : reservation().ReserveIfFree(bytes);
+    absl::Status memory_status;
+    if (!has_memory) {
       // Drops the response while waiting for memory, and reads it again afterwards.
       reply.response.Clear();
-      room = co_await AwaitMemory(bytes);
-      if (!room.ok()) co_return room;
+      memory_status = co_await AwaitMemory(bytes);
+      if (!memory_status.ok()) co_return memory_status;
       reply = co_await Call(method, *request, timeout, extra, /*is_write=*/false);
       if (!reply.status.ok()) co_return reply.status;
     }
     response_bytes_ = bytes;
-    room = co_await LeaveNetworkThreadFor(bytes);
-    if (!room.ok()) co_return room;
+    memory_status = co_await LeaveNetworkThreadFor(bytes);
+    if (!memory_status.ok()) co_return memory_status;
   }
 
   ReadResult result;
@@ -263,23 +264,24 @@ Task<absl::StatusOr<Store::ReadResult>> Store::ReadOnce(const std::vector<pb::Ra
 }
 
 Task<absl::StatusOr<Records>> Store::Read(const std::vector<pb::RangeRequest>& ranges,
-                                          ReadLevel level, absl::Duration timeout) {
-  const bool serializable = level.max_age.has_value();
+                                          ReadConsistency consistency, absl::Duration timeout) {
+  const bool serializable = consistency.max_age.has_value();
   const int64_t written =
-      shared_->written.FindRecent(namespace_id_, UptimeOf(*shared_->runtime), kRememberWritesFor)
+      shared_->write_revisions
+          .FindRecent(namespace_id_, UptimeOf(*shared_->runtime), kRememberWritesFor)
           .value_or(0);
   absl::StatusOr<ReadResult> result =
       co_await ReadOnce(ranges, serializable, /*needs_leader=*/false, timeout);
   if (!result.ok()) co_return result.status();
-  const absl::Duration limit = level.any_age() ? absl::InfiniteDuration() : age_limit_;
-  const bool lacks_write = !level.any_age() && result->revision < written;
-  if (serializable && (lacks_write || result->age > std::min(*level.max_age, limit))) {
+  const absl::Duration limit = consistency.any_age() ? absl::InfiniteDuration() : age_limit_;
+  const bool lacks_write = !consistency.any_age() && result->revision < written;
+  if (serializable && (lacks_write || result->age > std::min(*consistency.max_age, limit))) {
     // A mirror's policy decides what the second read returns. A member has no policy, so its first
     // response is used if there is no quorum.
     const bool from_member = !result->from_mirror;
-    const absl::Duration patience = from_member ? kOptionalCallTimeout : timeout;
-    absl::StatusOr<ReadResult> second =
-        co_await ReadOnce(ranges, /*serializable=*/false, /*needs_leader=*/from_member, patience);
+    const absl::Duration second_timeout = from_member ? kOptionalCallTimeout : timeout;
+    absl::StatusOr<ReadResult> second = co_await ReadOnce(
+        ranges, /*serializable=*/false, /*needs_leader=*/from_member, second_timeout);
     if (!from_member || HttpStatusOf(second.status()) != 503) result = std::move(second);
     if (!result.ok()) co_return result.status();
   }
@@ -289,14 +291,15 @@ Task<absl::StatusOr<Records>> Store::Read(const std::vector<pb::RangeRequest>& r
   co_return std::move(result->records);
 }
 
-Task<absl::StatusOr<Records>> Store::Read(const pb::RangeRequest& range, ReadLevel level) {
+Task<absl::StatusOr<Records>> Store::Read(const pb::RangeRequest& range,
+                                          ReadConsistency consistency) {
   const std::vector<pb::RangeRequest> ranges(1, range);
-  co_return co_await Read(ranges, level, kCallTimeout);
+  co_return co_await Read(ranges, consistency, kCallTimeout);
 }
 
 Task<absl::StatusOr<pb::TxnResponse>> Store::Write(const pb::TxnRequest& txn) {
   CallMetadata extra;
-  if (!why_.empty()) extra.emplace_back("holdfast-why", why_);
+  if (!change_reason_.empty()) extra.emplace_back("holdfast-why", change_reason_);
   const absl::Duration timeout =
       kCallTimeout + absl::FromChrono(server::UploadTimeOf(txn.ByteSizeLong()));
   const BackendReply reply = co_await Call(kTxnMethod, txn, timeout, extra, /*is_write=*/true);
@@ -306,54 +309,57 @@ Task<absl::StatusOr<pb::TxnResponse>> Store::Write(const pb::TxnRequest& txn) {
     co_return FromStoreError(UnreadableResponse(), /*is_write=*/true);
   }
   if (!namespace_id_.empty()) {
-    shared_->written.Raise(namespace_id_, response.header().revision(), UptimeOf(*shared_->runtime),
-                           kRememberWritesFor);
+    shared_->write_revisions.PutMax(namespace_id_, response.header().revision(),
+                                    UptimeOf(*shared_->runtime), kRememberWritesFor);
   }
   co_return response;
 }
 
 Task<ExpiryClock::Reading> Store::Now(bool may_wait) {
   ExpiryClock& clock = *shared_->clock;
-  const bool has_turn = clock.TakeTurnToAsk(UptimeOf(*shared_->runtime));
-  const bool waits = may_wait && !clock.is_heard() && (has_turn || !clock.was_asked());
-  if (has_turn || waits) {
-    Completion<bool> asked;
+  const bool should_poll = clock.TryStartPoll(UptimeOf(*shared_->runtime));
+  const bool waits = may_wait && !clock.has_cluster_time() && (should_poll || !clock.was_polled());
+  if (should_poll || waits) {
+    Completion<bool> polled;
     std::function<void(bool)> done;
-    if (waits) done = asked.Callback();
+    if (waits) done = polled.Callback();
     auto record = [clock = shared_->clock, runtime = shared_->runtime,
                    done = std::move(done)](const BackendReply& reply) {
       clock->Record(reply, UptimeOf(*runtime));
       if (done) done(true);
     };
     shared_->backend(MakeCall(kTimeMethod, pb::StatusRequest(), kOptionalCallTimeout), record);
-    if (waits) co_await asked;
+    if (waits) co_await polled;
   }
   co_return clock.Read(UptimeOf(*shared_->runtime), shared_->runtime->WallTime());
 }
 
-MemoryBudget::Share& Store::share() {
-  if (share_ == nullptr) share_ = std::make_shared<MemoryBudget::Share>(shared_->memory);
-  return *share_;
+MemoryBudget::Reservation& Store::reservation() {
+  if (reservation_ == nullptr)
+    reservation_ = std::make_shared<MemoryBudget::Reservation>(shared_->memory);
+  return *reservation_;
 }
 
 absl::Status Store::Reserve(size_t bytes) {
   // Small requests are bounded by the number of connections, so they are never rejected because of
   // other requests.
-  return bytes <= kNetworkThreadBytesMax || share().Take(bytes) ? absl::OkStatus() : TooBusy();
+  return bytes <= kNetworkThreadBytesMax || reservation().Reserve(bytes) ? absl::OkStatus()
+                                                                         : TooBusy();
 }
 
 Task<absl::Status> Store::AwaitMemory(size_t bytes) {
-  if (bytes <= kNetworkThreadBytesMax || share().bytes() > 0) co_return Reserve(bytes);
-  if (share().TakeIfFree(bytes)) co_return absl::OkStatus();
-  Completion<bool> turn;
-  share().Await(bytes, turn.Callback());
-  const bool granted = co_await turn;
+  if (bytes <= kNetworkThreadBytesMax || reservation().bytes() > 0) co_return Reserve(bytes);
+  if (reservation().ReserveIfFree(bytes)) co_return absl::OkStatus();
+  Completion<bool> wait;
+  reservation().Await(bytes, wait.Callback());
+  const bool granted = co_await wait;
   co_return granted ? absl::OkStatus() : TooBusy();
 }
 
-std::shared_ptr<void> Store::TakeMemory(size_t bytes) {
-  if (share_ != nullptr && share_->bytes() > bytes) share_->Release(share_->bytes() - bytes);
-  return std::move(share_);
+std::shared_ptr<void> Store::TakeReservation(size_t bytes) {
+  if (reservation_ != nullptr && reservation_->bytes() > bytes)
+    reservation_->Release(reservation_->bytes() - bytes);
+  return std::move(reservation_);
 }
 
 Task<absl::Status> Store::LeaveNetworkThreadFor(size_t bytes) {

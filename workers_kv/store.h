@@ -25,13 +25,13 @@ std::string_view ToString(CacheStatus status);
 
 // How stale a read may be while the cluster can provide newer data. During an outage, a read may
 // return older data (Workers KV C1, C2).
-struct ReadLevel {
+struct ReadConsistency {
   std::optional<absl::Duration> max_age;  // If unset, the read is linearizable.
 
-  static ReadLevel Linearizable() { return {}; }
+  static ReadConsistency Linearizable() { return {}; }
   // Accepts data of any age, for records that never change. The caller's Holdfast-Max-Age-Ms does
   // not apply.
-  static ReadLevel AnyAge() { return {absl::InfiniteDuration()}; }
+  static ReadConsistency AnyAge() { return {absl::InfiniteDuration()}; }
   bool any_age() const { return max_age == absl::InfiniteDuration(); }
 };
 
@@ -52,7 +52,7 @@ class Store {
   Store& operator=(const Store&) = delete;
 
   // Reads the credentials and the options from the request's headers. Call it first.
-  absl::Status ActFor(const server::HttpRequest& request);
+  absl::Status Init(const server::HttpRequest& request);
   // Returns a digest of the request's credentials.
   const std::string& identity() const { return identity_; }
   SharedState& shared() const { return *shared_; }
@@ -62,8 +62,9 @@ class Store {
 
   // Reads all ranges at one revision. `timeout` applies to each backend call that this makes.
   Task<absl::StatusOr<Records>> Read(const std::vector<etcdserverpb::RangeRequest>& ranges,
-                                     ReadLevel level, absl::Duration timeout);
-  Task<absl::StatusOr<Records>> Read(const etcdserverpb::RangeRequest& range, ReadLevel level);
+                                     ReadConsistency consistency, absl::Duration timeout);
+  Task<absl::StatusOr<Records>> Read(const etcdserverpb::RangeRequest& range,
+                                     ReadConsistency consistency);
   Task<absl::StatusOr<etcdserverpb::TxnResponse>> Write(const etcdserverpb::TxnRequest& txn);
 
   // Returns the time by which expired keys are hidden. If the cluster's time is not known yet, it
@@ -76,7 +77,7 @@ class Store {
   // holds none.
   Task<absl::Status> AwaitMemory(size_t bytes);
   // Ends the request, and returns a handle that keeps up to `bytes` of its memory reserved.
-  std::shared_ptr<void> TakeMemory(size_t bytes);
+  std::shared_ptr<void> TakeReservation(size_t bytes);
   // Moves the coroutine to the worker thread if processing `bytes` would delay a network thread.
   Task<absl::Status> LeaveNetworkThreadFor(size_t bytes);
 
@@ -91,7 +92,7 @@ class Store {
     int64_t revision = 0;
     bool from_mirror = false;
   };
-  MemoryBudget::Share& share();
+  MemoryBudget::Reservation& reservation();
   absl::Status ReadCredentials(const server::HttpRequest& request);
   BackendCall MakeCall(std::string_view method, const google::protobuf::MessageLite& request,
                        absl::Duration timeout) const;
@@ -112,12 +113,12 @@ class Store {
   // Empty if the caller has no token, and nullopt until it has logged in.
   std::optional<std::string> token_;
   std::optional<Login> login_;
-  bool logged_in_ = false;  // A login was attempted during this request.
+  bool login_attempted_ = false;  // A login was attempted during this request.
   absl::Status login_error_;
-  std::string why_;
+  std::string change_reason_;
   std::string namespace_id_;
   absl::Duration age_limit_ = absl::InfiniteDuration();
-  std::shared_ptr<MemoryBudget::Share> share_;  // Null until the request needs one.
+  std::shared_ptr<MemoryBudget::Reservation> reservation_;  // Null until the request needs one.
   size_t response_bytes_ = 0;  // The part of the reservation that is for the last read.
 };
 

@@ -54,9 +54,9 @@ class [[nodiscard]] Task {
 };
 
 // The outermost coroutine. It starts at once and frees itself, so it must own its parameters.
-struct Detached {
+struct DetachedTask {
   struct promise_type {
-    Detached get_return_object() { return {}; }
+    DetachedTask get_return_object() { return {}; }
     std::suspend_never initial_suspend() noexcept { return {}; }
     std::suspend_never final_suspend() noexcept { return {}; }
     void return_void() {}
@@ -97,7 +97,8 @@ class ContinueOn {
   bool await_ready() const { return false; }
   bool await_suspend(std::coroutine_handle<> waiting) {
     // Once the job is posted, this object may already be destroyed.
-    if (pool_->TryPost([waiting] { waiting.resume(); }) == base::Pool::Verdict::kTaken) return true;
+    if (pool_->TryPost([waiting] { waiting.resume(); }) == base::Pool::PostResult::kAccepted)
+      return true;
     moved_ = false;
     return false;
   }

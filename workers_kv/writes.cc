@@ -124,8 +124,9 @@ Task<absl::Status> PutInParts(Store& store, const Namespace& space, const Pair& 
 
 }  // namespace
 
-Task<Written> Put(Store& store, const Namespace& space, std::vector<Pair>& pairs, bool is_bulk) {
-  Written written;
+Task<WriteResult> Put(Store& store, const Namespace& space, std::vector<Pair>& pairs,
+                      bool is_bulk) {
+  WriteResult written;
   int64_t now = 0;
   if (std::ranges::any_of(pairs, [](const Pair& pair) { return pair.expires != 0; })) {
     const ExpiryClock::Reading time = co_await store.Now(/*may_wait=*/true);
@@ -135,7 +136,8 @@ Task<Written> Put(Store& store, const Namespace& space, std::vector<Pair>& pairs
     written.status = CheckPair(space, pair, now, is_bulk);
     if (written.status.ok()) continue;
     if (pairs.size() > 1) {
-      written.status = InContext(fmt::format("key '{}'", base::Legible(pair.key)), written.status);
+      written.status =
+          WithContext(fmt::format("key '{}'", base::EscapeForMessage(pair.key)), written.status);
     }
     co_return written;
   }
@@ -162,8 +164,9 @@ Task<Written> Put(Store& store, const Namespace& space, std::vector<Pair>& pairs
   co_return written;
 }
 
-Task<Written> Delete(Store& store, const Namespace& space, const std::vector<std::string>& keys) {
-  Written written;
+Task<WriteResult> Delete(Store& store, const Namespace& space,
+                         const std::vector<std::string>& keys) {
+  WriteResult written;
   while (written.count < keys.size()) {
     const size_t end = std::min(keys.size(), written.count + kKeysPerBatch);
     TxnRequest txn = TransactionIn(space);

@@ -17,15 +17,16 @@ namespace holdfast::workers_kv {
 
 // The result of writing several keys. They are written in order and in batches, until a batch fails
 // (Workers KV C6).
-struct Written {
+struct WriteResult {
   size_t count = 0;  // The first `count` keys have certainly been written.
   absl::Status status;
 };
 
 // Validates all pairs before it writes any. It may move the values out of `pairs`.
 // REQUIRES: the keys are distinct.
-Task<Written> Put(Store& store, const Namespace& space, std::vector<Pair>& pairs,
-                  bool is_bulk = false);
-Task<Written> Delete(Store& store, const Namespace& space, const std::vector<std::string>& keys);
+Task<WriteResult> Put(Store& store, const Namespace& space, std::vector<Pair>& pairs,
+                      bool is_bulk = false);
+Task<WriteResult> Delete(Store& store, const Namespace& space,
+                         const std::vector<std::string>& keys);
 
 }  // namespace holdfast::workers_kv

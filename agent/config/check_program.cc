@@ -23,7 +23,7 @@ constexpr size_t kInputPieceBytes = size_t{64} << 10;
 
 // Returns an in-memory file with the records. Unlike a pipe, it cannot block the agent if the
 // program does not read its input.
-absl::StatusOr<base::OwnedFd> InputOf(const MirrorSnapshot& records) {
+absl::StatusOr<base::OwnedFd> MakeCheckInput(const MirrorSnapshot& records) {
   base::OwnedFd input(memfd_create("holdfast-check", MFD_CLOEXEC));
   if (!input.valid()) return absl::InternalError(strerror(errno));
   absl::Status status;
@@ -49,13 +49,13 @@ bool IsProgram(const std::string& path) {
 
 absl::Status RunCheck(const std::vector<std::string>& command, const std::string& prefix,
                       const MirrorSnapshot& records, absl::Duration time_max) {
-  const std::string program = base::Legible(command.front());
-  const absl::StatusOr<base::OwnedFd> input = InputOf(records);
-  const absl::StatusOr<base::ProgramEnd> end =
+  const std::string program = base::EscapeForMessage(command.front());
+  const absl::StatusOr<base::OwnedFd> input = MakeCheckInput(records);
+  const absl::StatusOr<base::ProgramResult> end =
       input.ok() ? base::RunProgram({.command = command,
                                      .variables = {"HOLDFAST_CHECK_PREFIX=" + prefix},
                                      .input = input->get(),
-                                     .time_max = time_max})
+                                     .timeout = time_max})
                  : input.status();
   if (!end.ok()) {
     return absl::DeadlineExceededError(
@@ -67,10 +67,10 @@ absl::Status RunCheck(const std::vector<std::string>& command, const std::string
   }
   if (end->succeeded()) return absl::OkStatus();
   if (!end->FirstLine().empty()) {
-    return absl::FailedPreconditionError(base::Legible(end->FirstLine()));
+    return absl::FailedPreconditionError(base::EscapeForMessage(end->FirstLine()));
   }
   return absl::FailedPreconditionError(
-      fmt::format("the check program {} {}", program, base::HowItEnded(*end->wait_status)));
+      fmt::format("the check program {} {}", program, base::DescribeExit(*end->wait_status)));
 }
 
 absl::Status CheckCanRun(const std::string& program) {
@@ -85,7 +85,7 @@ absl::Status CheckCanRun(const std::string& program) {
   return absl::InvalidArgumentError(
       fmt::format("the check program {} is not executable by this user: give its path as the first "
                   "item of the list, and its arguments as further items",
-                  base::Legible(program)));
+                  base::EscapeForMessage(program)));
 }
 
 }  // namespace holdfast::agent

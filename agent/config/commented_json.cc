@@ -30,7 +30,7 @@ class LineFinder final : public nlohmann::json_sax<nlohmann::json> {
   std::string Run() {
     nlohmann::json::sax_parse(in_, this, nlohmann::json::input_format_t::json, /*strict=*/true,
                               /*ignore_comments=*/true);
-    return fault_;
+    return error_;
   }
   int line() const { return line_; }
 
@@ -47,10 +47,11 @@ class LineFinder final : public nlohmann::json_sax<nlohmann::json> {
   bool end_array() override { return Leave(); }
 
   bool key(string_t& name) override {
-    const std::string& around = levels_.back().path;
-    path_ = around.empty() ? name : around + "." + name;
+    const std::string& parent = levels_.back().path;
+    path_ = parent.empty() ? name : parent + "." + name;
     if (lines_.emplace(path_, Advance()).second) return true;
-    fault_ = fmt::format("{} appears twice: first on line {}", base::Legible(path_), lines_[path_]);
+    error_ = fmt::format("{} appears twice: first on line {}", base::EscapeForMessage(path_),
+                         lines_[path_]);
     return false;
   }
 
@@ -60,7 +61,7 @@ class LineFinder final : public nlohmann::json_sax<nlohmann::json> {
     // Remove the JSON library's prefix, and also the text that it read last, which may be a
     // password.
     if (const size_t at = what.find(" - "); at != what.npos) what.remove_prefix(at + 3);
-    fault_ = "invalid JSON: " + base::Legible(what.substr(0, what.find("; last read")));
+    error_ = "invalid JSON: " + base::EscapeForMessage(what.substr(0, what.find("; last read")));
     return false;
   }
 
@@ -89,7 +90,7 @@ class LineFinder final : public nlohmann::json_sax<nlohmann::json> {
     Value();
     if (levels_.size() == kDepthMax || path_.size() > kNameBytesMax) {
       Advance();
-      fault_ = "a setting is nested too deeply, or its name is too long";
+      error_ = "a setting is nested too deeply, or its name is too long";
       return false;
     }
     levels_.push_back({path_, list});
@@ -107,7 +108,7 @@ class LineFinder final : public nlohmann::json_sax<nlohmann::json> {
   std::string path_;  // The path of the next value.
   size_t counted_ = 0;
   int line_ = 1;
-  std::string fault_;
+  std::string error_;
 };
 
 }  // namespace
@@ -129,8 +130,8 @@ absl::StatusOr<CommentedJson> CommentedJson::Parse(std::string_view bytes,
   }
   CommentedJson parsed;
   LineFinder finder(*text, &parsed.lines);
-  if (const std::string fault = finder.Run(); !fault.empty()) {
-    return absl::InvalidArgumentError(fmt::format("{}:{}: {}", name, finder.line(), fault));
+  if (const std::string parse_failure = finder.Run(); !parse_failure.empty()) {
+    return absl::InvalidArgumentError(fmt::format("{}:{}: {}", name, finder.line(), parse_failure));
   }
   parsed.root = nlohmann::json::parse(*text, nullptr, /*allow_exceptions=*/false,
                                       /*ignore_comments=*/true);

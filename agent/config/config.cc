@@ -44,8 +44,8 @@ constexpr size_t kNameLookupBytes = size_t{64} << 10;
 
 // Parses a field that has two possible values, and returns true if it is `other`. A missing field
 // means `usual`.
-bool Either(ConfigFields& fields, const char* name, std::string_view usual,
-            std::string_view other) {
+bool ParseEitherOr(ConfigFields& fields, const char* name, std::string_view usual,
+                   std::string_view other) {
   std::string word(usual);
   fields.Text(name, &word);
   if (word != usual && word != other) {
@@ -54,8 +54,8 @@ bool Either(ConfigFields& fields, const char* name, std::string_view usual,
   return word == other;
 }
 
-void RefuseField(ConfigFields& fields, const char* name, std::string_view why) {
-  if (fields.Withdraw(name)) fields.Fail(name, why);
+void RejectField(ConfigFields& fields, const char* name, std::string_view why) {
+  if (fields.Exclude(name)) fields.Fail(name, why);
 }
 
 // Parses a user or group, given as a numeric id or as a name that `find` (getpwnam_r or getgrnam_r)
@@ -68,10 +68,10 @@ std::optional<uint32_t> IdOf(const json& value, Find find, uint32_t Record::*id)
   const auto& name = value.get_ref<const std::string&>();
   Record record{};
   Record* found = nullptr;
-  std::vector<char> room(kNameLookupBytes);
-  find(name.c_str(), &record, room.data(), room.size(), &found);
+  std::vector<char> buffer(kNameLookupBytes);
+  find(name.c_str(), &record, buffer.data(), buffer.size(), &found);
   if (found != nullptr) return found->*id;
-  const auto number = base::ParseWhole<uint64_t>(name, 0, UINT32_MAX - 1);
+  const auto number = base::ParseInteger<uint64_t>(name, 0, UINT32_MAX - 1);
   return number.ok() ? std::optional(static_cast<uint32_t>(*number)) : std::nullopt;
 }
 
@@ -83,7 +83,7 @@ void ParseAddress(ConfigFields& fields, ListenerConfig& listener) {
     absl::ConsumePrefix(&address, "//");
     listener.path = std::string(address);
     if (address.empty() || address.size() >= sizeof(sockaddr_un::sun_path) ||
-        !base::FlawOf(listener.path).empty()) {
+        !base::DescribeStrayCharacters(listener.path).empty()) {
       fields.Fail("address",
                   fmt::format("must be unix: followed by a plain path of less than {} bytes",
                               sizeof(sockaddr_un::sun_path)));
@@ -111,7 +111,7 @@ void ParseListenerTls(ConfigFields& fields, ListenerConfig& listener) {
                                                         {"trusted_ca_file", &tls.trusted_ca_file}};
   for (const auto& [name, file] : files) {
     if (!listener.url.tls) {
-      RefuseField(fields, name, R"(applies only to an address that begins with "https://")");
+      RejectField(fields, name, R"(applies only to an address that begins with "https://")");
     } else if (fields.Text(name, file) && file->empty()) {
       fields.Fail(name, "is empty");
     }
@@ -142,14 +142,14 @@ void ParseAccess(ConfigFields& fields, ListenerConfig& listener) {
       const std::optional<uint32_t> id = IdOf(user, getpwnam_r, &passwd::pw_uid);
       if (!id.has_value()) {
         fields.Fail("allow_users", fmt::format("contains {}, which is not a user on this machine",
-                                               base::Legible(user.dump())));
+                                               base::EscapeForMessage(user.dump())));
       }
       allowed.push_back(id.value_or(0));
     }
   }
   if (listener.is_unix()) return;
   for (const char* name : {"mode", "group", "allow_users"}) {
-    RefuseField(fields, name, "applies only to a unix socket: TCP does not identify the caller");
+    RejectField(fields, name, "applies only to a unix socket: TCP does not identify the caller");
   }
 }
 
@@ -157,12 +157,12 @@ absl::StatusOr<ListenerConfig> ParseListener(const json& object, size_t index,
                                              const std::vector<ListenerConfig>& before) {
   ConfigFields fields(object, fmt::format("listen[{}].", index));
   ListenerConfig listener;
-  listener.health_only = Either(fields, "serves", "all", "health");
+  listener.health_only = ParseEitherOr(fields, "serves", "all", "health");
   ParseAddress(fields, listener);
   ParseListenerTls(fields, listener);
   ParseAccess(fields, listener);
-  if (Either(fields, "identity", "caller", "agent")) listener.identity = Identity::kAgent;
-  listener.by_token = Either(fields, "readers", "anybody", "by-token");
+  if (ParseEitherOr(fields, "identity", "caller", "agent")) listener.identity = Identity::kAgent;
+  listener.by_token = ParseEitherOr(fields, "readers", "anybody", "by-token");
   if (listener.by_token && listener.identity == Identity::kAgent) {
     fields.Fail("readers", R"(cannot be "by-token" where every caller has the agent's identity)");
   }
@@ -189,33 +189,34 @@ absl::Status ParseListeners(const json* list, std::vector<ListenerConfig>* liste
   return absl::OkStatus();
 }
 
-PrefixTerms ParseTerms(ConfigFields& fields, const PrefixOptions& prefix,
-                       const std::vector<PrefixTerms>& before) {
-  PrefixTerms terms;
-  if (fields.Texts("check", &terms.check) && (terms.check.empty() || terms.check[0].empty())) {
+PrefixConfig ParsePrefixConfig(ConfigFields& fields, const PrefixOptions& prefix,
+                               const std::vector<PrefixConfig>& before) {
+  PrefixConfig settings;
+  if (fields.Texts("check", &settings.check) &&
+      (settings.check.empty() || settings.check[0].empty())) {
     fields.Fail("check", R"(must name a program, such as ["/usr/local/bin/check-config"])");
   }
-  terms.strict = Either(fields, "linearizable", "or-stale", "strict");
-  terms.keep_leased = Either(fields, "leased", "fresh", "keep");
-  terms.workers_kv = prefix.prefix.starts_with(workers_kv::kRootPrefix);
-  fields.Bool("workers_kv", &terms.workers_kv);
+  settings.strict = ParseEitherOr(fields, "linearizable", "or-stale", "strict");
+  settings.keep_leased = ParseEitherOr(fields, "leased", "fresh", "keep");
+  settings.workers_kv = prefix.prefix.starts_with(workers_kv::kRootPrefix);
+  fields.Bool("workers_kv", &settings.workers_kv);
   std::vector<std::string> directories;
-  for (const PrefixTerms& other : before) {
+  for (const PrefixConfig& other : before) {
     if (other.files.has_value()) directories.push_back(other.files->directory);
   }
-  terms.files = ParseFileTerms(fields, prefix, directories);
+  settings.files = ParseFilesConfig(fields, prefix, directories);
   for (const char* const field : {"probation", "quarantine_at_once"})
-    RefuseField(fields, field, "does not apply to the agent: data cannot crash it");
-  RefuseField(fields, "validator_timeout",
+    RejectField(fields, field, "does not apply to the agent: data cannot crash it");
+  RejectField(fields, "validator_timeout",
               R"(does not apply to the agent: see "check_timeout" in "files")");
-  RefuseField(fields, "startup_wait",
+  RejectField(fields, "startup_wait",
               "does not apply to the agent: it starts without waiting for the store");
   if (prefix.policy.rule() == Policy::Rule::kNeverStale) {
     for (const char* name : {"check", "linearizable", "leased"}) {
-      RefuseField(fields, name, R"(applies only to a mirror, and a "never-stale" prefix has none)");
+      RejectField(fields, name, R"(applies only to a mirror, and a "never-stale" prefix has none)");
     }
   }
-  return terms;
+  return settings;
 }
 
 // Rejects an endpoint that is the agent's own listener. Each call would loop through the agent
@@ -258,10 +259,10 @@ std::string DescribeListener(const ListenerConfig& listener) {
                             listener.identity == Identity::kAgent ? "agent" : "caller");
 }
 
-std::string DescribePrefix(const PrefixOptions& one, const PrefixTerms& terms) {
+std::string DescribePrefix(const PrefixOptions& one, const PrefixConfig& settings) {
   constexpr std::array kRules = {"fail-static", "fail-closed", "fail-open", "never-stale"};
   const Policy& policy = one.policy;
-  std::string text = fmt::format("prefix {}: {}", base::Legible(one.prefix),
+  std::string text = fmt::format("prefix {}: {}", base::EscapeForMessage(one.prefix),
                                  kRules.at(static_cast<size_t>(policy.rule())));
   if (policy.rule() == Policy::Rule::kNeverStale) return text + "\n";
   if (policy.rule() != Policy::Rule::kFailStatic) {
@@ -269,16 +270,17 @@ std::string DescribePrefix(const PrefixOptions& one, const PrefixTerms& terms) {
   }
   text += fmt::format(
       ", linearizable {}, leased {}, max_bytes {}, hold_if_deletes {}, hold_if_grows {}",
-      terms.strict ? "strict" : "or-stale", terms.keep_leased ? "keep" : "fresh",
+      settings.strict ? "strict" : "or-stale", settings.keep_leased ? "keep" : "fresh",
       policy.max_bytes(), policy.hold_if_deletes(), policy.hold_if_grows());
   if (!policy.always_guards_deletes()) text += ", deletions rejected only if the store is replaced";
-  if (terms.workers_kv) text += ", Workers KV";
+  if (settings.workers_kv) text += ", Workers KV";
   if (policy.ignore_accept()) text += ", ignore_accept";
   if (policy.no_trials()) text += ", no trials";
   if (policy.memory_only()) text += ", memory only";
   if (!policy.defaults().empty()) text += fmt::format(", {} defaults", policy.defaults().size());
-  if (!terms.check.empty()) text += ", check " + base::Legible(terms.check.front());
-  if (terms.files.has_value()) text += ", files in " + base::Legible(terms.files->directory);
+  if (!settings.check.empty()) text += ", check " + base::EscapeForMessage(settings.check.front());
+  if (settings.files.has_value())
+    text += ", files in " + base::EscapeForMessage(settings.files->directory);
   return text + "\n";
 }
 
@@ -304,15 +306,15 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
     if (config.progress_notify_interval < kProgressIntervalMin) {
       fields.Fail("progress_notify_interval", R"(must be at least "100ms")");
     }
-    RefuseField(fields, "handle_termination",
+    RejectField(fields, "handle_termination",
                 "does not apply to the agent: it handles signals itself");
   };
   const auto of_prefix = [&](ConfigFields& fields, PrefixOptions& prefix) {
     if (prefix.policy.rule() != Policy::Rule::kNeverStale && !fields.Has("max_bytes")) {
-      unbounded.push_back(config.terms.size());
+      unbounded.push_back(config.prefix_configs.size());
     }
-    config.terms.push_back(ParseTerms(fields, prefix, config.terms));
-    if (config.terms.back().workers_kv) {
+    config.prefix_configs.push_back(ParsePrefixConfig(fields, prefix, config.prefix_configs));
+    if (config.prefix_configs.back().workers_kv) {
       // Workers write and delete any number of keys, and a guard would delay their logouts.
       if (!fields.Has("hold_if_deletes")) prefix.policy.HoldIfDeletes(1);
       if (!fields.Has("hold_if_grows")) prefix.policy.HoldIfGrows(HUGE_VAL);
@@ -343,38 +345,38 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
 absl::StatusOr<Config> LoadConfig(const std::string& path) {
   const absl::StatusOr<std::string> bytes =
       internal::ReadNamedFile(path, kConfigBytesMax, "the agent's configuration file");
-  const std::string name = base::Legible(path, path.size());
+  const std::string name = base::EscapeForMessage(path, path.size());
   if (bytes.ok()) return ParseConfig(*bytes, name, base::CgroupMemory());
   return absl::InvalidArgumentError(fmt::format("{}: {}", name, base::Message(bytes.status())));
 }
 
-std::string InFieldNames(const absl::Status& of_tls) {
-  return absl::StrReplaceAll(of_tls.message(), {{"--cert-file", "cert_file"},
-                                                {"--key-file", "key_file"},
-                                                {"--trusted-ca-file", "trusted_ca_file"}});
+std::string WithConfigFieldNames(const absl::Status& tls_error) {
+  return absl::StrReplaceAll(tls_error.message(), {{"--cert-file", "cert_file"},
+                                                   {"--key-file", "key_file"},
+                                                   {"--trusted-ca-file", "trusted_ca_file"}});
 }
 
 absl::StatusOr<std::shared_ptr<server::TlsContext>> OpenTls(const ListenerConfig& listener) {
   if (!listener.url.tls) return nullptr;
   auto context = server::TlsContext::Open(listener.tls);
   if (context.ok()) return context;
-  return absl::InvalidArgumentError(
-      fmt::format("the listener {}: {}", listener.Address(), InFieldNames(context.status())));
+  return absl::InvalidArgumentError(fmt::format("the listener {}: {}", listener.Address(),
+                                                WithConfigFieldNames(context.status())));
 }
 
-absl::Status CheckNamedFiles(const Config& config) {
+absl::Status CheckReferencedFiles(const Config& config) {
   absl::Status status;
   for (const ListenerConfig& listener : config.listeners) status.Update(OpenTls(listener).status());
-  for (const PrefixTerms& terms : config.terms) {
-    if (!terms.check.empty()) status.Update(CheckCanRun(terms.check.front()));
-    if (!terms.files.has_value()) continue;
-    if (const std::string parent = base::DirectoryOf(terms.files->directory);
+  for (const PrefixConfig& settings : config.prefix_configs) {
+    if (!settings.check.empty()) status.Update(CheckCanRun(settings.check.front()));
+    if (!settings.files.has_value()) continue;
+    if (const std::string parent = base::DirectoryOf(settings.files->directory);
         access(parent.c_str(), F_OK) != 0) {
       status.Update(absl::InvalidArgumentError(fmt::format(
           "the directory {} does not exist, so the files cannot be kept in it: create it",
-          base::Legible(parent))));
+          base::EscapeForMessage(parent))));
     }
-    for (const auto* const command : {&terms.files->check, &terms.files->reload}) {
+    for (const auto* const command : {&settings.files->check, &settings.files->reload}) {
       if (!command->empty()) status.Update(CheckCanRun(command->front()));
     }
   }
@@ -391,12 +393,13 @@ std::string Describe(const Config& config) {
   std::string text = fmt::format("endpoints {}\n", fmt::join(client.endpoints, " "));
   if (client.credentials.given()) {
     const std::string& user = client.credentials.user();
-    text += user.empty() ? "logs in with a token\n" : "logs in as " + base::Legible(user) + "\n";
+    text += user.empty() ? "logs in with a token\n"
+                         : "logs in as " + base::EscapeForMessage(user) + "\n";
   }
   text += fmt::format("disk_dir {}\n", client.disk_dir.empty() ? "(none)" : client.disk_dir);
   for (const ListenerConfig& listener : config.listeners) text += DescribeListener(listener);
-  for (size_t i = 0; i < config.terms.size(); ++i) {
-    text += DescribePrefix(client.prefixes[i], config.terms[i]);
+  for (size_t i = 0; i < config.prefix_configs.size(); ++i) {
+    text += DescribePrefix(client.prefixes[i], config.prefix_configs[i]);
   }
   return text;
 }

@@ -48,7 +48,7 @@ struct ListenerConfig {
 };
 
 // The agent's settings for one prefix, in addition to the client library's Policy.
-struct PrefixTerms {
+struct PrefixConfig {
   std::vector<std::string> check;  // A check program and its arguments, or empty.
   // If true, a linearizable read fails when it cannot be confirmed, instead of returning stale
   // data.
@@ -56,15 +56,15 @@ struct PrefixTerms {
   // If true, keys with a lease are served even from old data, although they may have expired.
   bool keep_leased = false;
   bool workers_kv = false;  // The prefix holds Workers KV keys, where a deletion may be a logout.
-  std::optional<FileTerms> files;
+  std::optional<FilesConfig> files;
 
   bool validates() const { return !check.empty() || files.has_value(); }
 };
 
 struct Config {
   ClientOptions client;  // Has a disk_dir if one can be found. Excludes the check programs.
-  std::vector<PrefixTerms> terms;         // One for each of client.prefixes.
-  std::vector<ListenerConfig> listeners;  // Never empty.
+  std::vector<PrefixConfig> prefix_configs;  // One for each of client.prefixes.
+  std::vector<ListenerConfig> listeners;     // Never empty.
   absl::Duration progress_notify_interval = absl::Minutes(10);
   std::optional<size_t> memory;  // The memory limit of this process, in bytes.
 };
@@ -78,13 +78,13 @@ absl::StatusOr<Config> LoadConfig(const std::string& path);
 // Checks that the programs, certificates and password files in `config` are usable right now. This
 // is separate from parsing, because an agent can start from its disk cache without them, except for
 // a listener's own certificates.
-absl::Status CheckNamedFiles(const Config& config);
+absl::Status CheckReferencedFiles(const Config& config);
 
 // Reads the listener's certificates. Returns null if the listener does not use TLS.
 absl::StatusOr<std::shared_ptr<server::TlsContext>> OpenTls(const ListenerConfig& listener);
 // Returns the message of a TlsContext error, with the server's flag names replaced by the field
 // names of the agent's configuration file.
-std::string InFieldNames(const absl::Status& of_tls);
+std::string WithConfigFieldNames(const absl::Status& tls_error);
 
 // Returns a human-readable summary of `config`, which contains no secrets.
 std::string Describe(const Config& config);

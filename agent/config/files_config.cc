@@ -46,7 +46,7 @@ std::optional<Id> ParseFileOwner(internal::ConfigFields& files, const char* fiel
   Account* found = nullptr;
   if (value->is_string()) look_up(name.c_str(), &account, buffer.data(), buffer.size(), &found);
   if (found != nullptr) return found->*id;
-  const auto number = base::ParseWhole<int64_t>(name, 0, UINT32_MAX - 1);
+  const auto number = base::ParseInteger<int64_t>(name, 0, UINT32_MAX - 1);
   if (number.ok()) return static_cast<Id>(*number);
   files.Fail(field, "must be a numeric id, or a name that this machine knows");
   return std::nullopt;
@@ -62,7 +62,8 @@ void ParseFileTime(internal::ConfigFields& files, const char* field, absl::Durat
 void ParseFileDirectory(internal::ConfigFields& files, const std::vector<std::string>& taken,
                         std::string* directory) {
   files.Text("directory", directory);
-  const bool plain = directory->starts_with('/') && base::FlawOf(*directory).empty();
+  const bool plain =
+      directory->starts_with('/') && base::DescribeStrayCharacters(*directory).empty();
   *directory = (std::filesystem::path(*directory) / "").lexically_normal();
   const auto overlaps = [directory](const std::string& other) {
     return directory->starts_with(other + "/") || other.starts_with(*directory);
@@ -77,7 +78,7 @@ void ParseFileDirectory(internal::ConfigFields& files, const std::vector<std::st
 }
 
 // Returns why the prefix cannot be kept as files, or an empty string if it can.
-std::string_view ObstacleToFiles(const PrefixOptions& prefix) {
+std::string_view WhyFilesAreUnsupported(const PrefixOptions& prefix) {
   if (!prefix.prefix.ends_with('/')) return "needs a prefix that ends with a slash";
   if (prefix.policy.rule() != Policy::Rule::kFailStatic) {
     return R"(needs the policy "fail-static", because files cannot expire)";
@@ -90,24 +91,26 @@ std::string_view ObstacleToFiles(const PrefixOptions& prefix) {
 
 }  // namespace
 
-std::optional<FileTerms> ParseFileTerms(internal::ConfigFields& fields, const PrefixOptions& prefix,
-                                        const std::vector<std::string>& taken) {
+std::optional<FilesConfig> ParseFilesConfig(internal::ConfigFields& fields,
+                                            const PrefixOptions& prefix,
+                                            const std::vector<std::string>& taken) {
   const nlohmann::json* const object = fields.Find("files");
   if (object == nullptr) return std::nullopt;
   internal::ConfigFields files = fields.Inner(*object, "files");
-  FileTerms terms;
-  ParseFileDirectory(files, taken, &terms.directory);
-  ParseFileCommand(files, "check", &terms.check);
-  ParseFileCommand(files, "reload", &terms.reload);
-  ParseFileMode(files, &terms.access.mode);
-  terms.access.owner = ParseFileOwner(files, "owner", getpwnam_r, &passwd::pw_uid);
-  terms.access.group = ParseFileOwner(files, "group", getgrnam_r, &group::gr_gid);
-  ParseFileTime(files, "check_timeout", absl::Milliseconds(1), &terms.check_timeout);
-  ParseFileTime(files, "reload_timeout", absl::Milliseconds(1), &terms.reload_timeout);
-  ParseFileTime(files, "reload_delay", absl::ZeroDuration(), &terms.reload_delay);
-  fields.Adopt(files.Status());
-  if (const std::string_view why = ObstacleToFiles(prefix); !why.empty()) fields.Fail("files", why);
-  return terms;
+  FilesConfig config;
+  ParseFileDirectory(files, taken, &config.directory);
+  ParseFileCommand(files, "check", &config.check);
+  ParseFileCommand(files, "reload", &config.reload);
+  ParseFileMode(files, &config.access.mode);
+  config.access.owner = ParseFileOwner(files, "owner", getpwnam_r, &passwd::pw_uid);
+  config.access.group = ParseFileOwner(files, "group", getgrnam_r, &group::gr_gid);
+  ParseFileTime(files, "check_timeout", absl::Milliseconds(1), &config.check_timeout);
+  ParseFileTime(files, "reload_timeout", absl::Milliseconds(1), &config.reload_timeout);
+  ParseFileTime(files, "reload_delay", absl::ZeroDuration(), &config.reload_delay);
+  fields.MergeStatus(files.Status());
+  if (const std::string_view why = WhyFilesAreUnsupported(prefix); !why.empty())
+    fields.Fail("files", why);
+  return config;
 }
 
 }  // namespace holdfast::agent

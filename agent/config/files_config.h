@@ -16,7 +16,7 @@ class ConfigFields;
 
 namespace holdfast::agent {
 
-struct FileTerms {
+struct FilesConfig {
   std::string directory;  // An absolute path without a trailing slash.
   // Each command is a program and its arguments, or empty. `check` validates new files before they
   // are used, and `reload` runs after the files have changed.
@@ -31,7 +31,8 @@ struct FileTerms {
 
 // Returns nullopt if the field is absent. Errors are recorded in `fields`. `taken` lists the
 // directories of earlier prefixes, which this one must not overlap.
-std::optional<FileTerms> ParseFileTerms(internal::ConfigFields& fields, const PrefixOptions& prefix,
-                                        const std::vector<std::string>& taken);
+std::optional<FilesConfig> ParseFilesConfig(internal::ConfigFields& fields,
+                                            const PrefixOptions& prefix,
+                                            const std::vector<std::string>& taken);
 
 }  // namespace holdfast::agent

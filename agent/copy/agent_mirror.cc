@@ -23,50 +23,52 @@ class MirrorLog final : public Observer {
  public:
   void OnState(const StateChange& change) override {
     const auto level = change.why.ok() ? base::LogLevel::kInfo : base::LogLevel::kWarn;
-    base::Log(level, "{} is {}{}{}", base::Legible(change.prefix), ToString(change.to),
-              change.why.ok() ? "" : ": ", base::Legible(base::Message(change.why), kReasonMax));
+    base::Log(level, "{} is {}{}{}", base::EscapeForMessage(change.prefix), ToString(change.to),
+              change.why.ok() ? "" : ": ",
+              base::EscapeForMessage(base::Message(change.why), kReasonMax));
   }
   void OnRejected(const Rejection& set) override {
-    if (const auto left_out = refusals_.Pass()) {
+    if (const auto left_out = rejections_.Allow()) {
       LOG_WARN("{}: revision {} is rejected; the previous data is still served: {}{}",
-               base::Legible(set.prefix), set.revision, base::Message(set.why),
-               base::LeftOut(*left_out));
+               base::EscapeForMessage(set.prefix), set.revision, base::Message(set.why),
+               base::SuppressedSuffix(*left_out));
     }
   }
   void OnTrial(const TrialChange& trial) override {
     base::Log(trial.why.ok() ? base::LogLevel::kInfo : base::LogLevel::kWarn,
-              "{}: the trial of rollout {} {}{}", base::Legible(trial.prefix), trial.rollout,
+              "{}: the trial of rollout {} {}{}", base::EscapeForMessage(trial.prefix),
+              trial.rollout,
               trial.serving    ? "begins"
               : trial.why.ok() ? "is over"
                                : "has failed: ",
-              base::Legible(base::Message(trial.why), kReasonMax));
+              base::EscapeForMessage(base::Message(trial.why), kReasonMax));
   }
   void OnDiskProblem(std::string_view prefix, const absl::Status& why) override {
-    if (const auto left_out = disk_problems_.Pass()) {
-      LOG_WARN("disk cache of {}: {}{}", base::Legible(prefix), base::Message(why),
-               base::LeftOut(*left_out));
+    if (const auto left_out = disk_problems_.Allow()) {
+      LOG_WARN("disk cache of {}: {}{}", base::EscapeForMessage(prefix), base::Message(why),
+               base::SuppressedSuffix(*left_out));
     }
   }
 
  private:
   static constexpr size_t kReasonMax = 500;
-  base::LogLimit refusals_;
+  base::LogLimit rejections_;
   base::LogLimit disk_problems_;
 };
 
-Validator ValidatorOf(const Copy* copy) {
+Validator ValidatorOf(const AgentMirror* mirror) {
   // Data from the disk cache is validated on the thread that opens the mirrors.
-  return [copy, opener = std::this_thread::get_id()](const MirrorSnapshot& /*before*/,
-                                                     const MirrorSnapshot& after) {
-    const std::string& prefix = copy->prefix();
-    const std::vector<std::string>& command = copy->terms().check;
+  return [mirror, opener = std::this_thread::get_id()](const MirrorSnapshot& /*before*/,
+                                                       const MirrorSnapshot& after) {
+    const std::string& prefix = mirror->prefix();
+    const std::vector<std::string>& command = mirror->settings().check;
     absl::Status verdict =
-        copy->files() != nullptr ? copy->files()->Check(after) : absl::OkStatus();
+        mirror->files() != nullptr ? mirror->files()->Check(after) : absl::OkStatus();
     if (verdict.ok() && !command.empty()) verdict = RunCheck(command, prefix, after);
     if (!absl::IsDeadlineExceeded(verdict) || std::this_thread::get_id() != opener) return verdict;
     // The check timed out at startup. A machine that is slow to boot must not come up without its
     // configuration.
-    LOG_WARN("{}: serving the disk cache unchecked: {}", base::Legible(prefix),
+    LOG_WARN("{}: serving the disk cache unchecked: {}", base::EscapeForMessage(prefix),
              base::Message(verdict));
     return absl::OkStatus();
   };
@@ -75,61 +77,64 @@ Validator ValidatorOf(const Copy* copy) {
 // A growth limit of at least this value means that the guard is off.
 constexpr double kGrowthWithoutGuard = 1e9;
 
-bool IsOverfull(const internal::MirrorImpl& mirror) {
-  const std::optional<internal::Hold> hold = mirror.hold();
-  return hold.has_value() && hold->reason == internal::Hold::Reason::kSize;
+bool IsOverSizeLimit(const internal::MirrorImpl& impl) {
+  const std::optional<internal::RejectionCause> hold = impl.rejection_cause();
+  return hold.has_value() && hold->reason == internal::RejectionCause::Reason::kSize;
 }
 
 }  // namespace
 
-Copy::Copy(base::Runtime* runtime, const PrefixOptions& options, const PrefixTerms& terms,
-           internal::Engine* engine, internal::Scheduler* scheduler, WatchHub* hub)
+AgentMirror::AgentMirror(base::Runtime* runtime, const PrefixOptions& options,
+                         const PrefixConfig& settings, internal::Engine* engine,
+                         internal::Scheduler* scheduler, WatchHub* hub)
     // An operator who sets a guard or a check wants the old data after a rejection (Agent R10).
-    : keeps_deletions_(terms.workers_kv && !terms.validates() &&
+    : keeps_deletions_(settings.workers_kv && !settings.validates() &&
                        options.policy.hold_if_deletes() >= 1 &&
                        options.policy.hold_if_grows() >= kGrowthWithoutGuard),
       options_(options),
-      terms_(terms),
+      settings_(settings),
       span_(KeySpan::OfPrefix(options.prefix)),
       engine_(*engine),
       scheduler_(*scheduler),
       hub_(*hub),
-      topic_(hub->AddTopic(/*checked=*/terms.validates())),
-      catch_up_({.scheduler = scheduler,
-                 .ask = [this] { AskStore(); },
-                 .hurry = [this](int64_t revision) { mirror_->Hurry(revision); },
-                 .follow_time_max = CatchUp::kFollowTimeMax +
-                                    (terms.validates() ? kCheckTimeMax : absl::ZeroDuration())}) {
-  if (!terms.files.has_value()) return;
+      topic_(hub->AddTopic(/*checked=*/settings.validates())),
+      catch_up_(
+          {.scheduler = scheduler,
+           .send_query = [this] { QueryRevision(); },
+           .request_bookmarks = [this](int64_t revision) { impl_->RequestBookmarks(revision); },
+           .follow_time_max = CatchUp::kFollowTimeMax +
+                              (settings.validates() ? kCheckTimeMax : absl::ZeroDuration())}) {
+  if (!settings.files.has_value()) return;
   files_ = std::make_unique<FileKeeper>(
-      runtime, options.prefix, *terms.files,
-      [this](const absl::Status& health) { mirror_->ReportHealth(health); });
+      runtime, options.prefix, *settings.files,
+      [this](const absl::Status& health) { impl_->ReportHealth(health); });
 }
 
-void Copy::Attach(internal::MirrorImpl* mirror) {
-  mirror_ = mirror;
-  if (mirror->follows_crashed_trial()) hub_.DistrustReads(topic_);
+void AgentMirror::Attach(internal::MirrorImpl* impl) {
+  impl_ = impl;
+  if (impl->follows_crashed_trial()) hub_.InvalidateEarlierReads(topic_);
 }
 
-bool Copy::Shields() const {
-  if (terms_.validates()) return true;
-  const MirrorStatus status = mirror_->status();
+bool AgentMirror::ForbidsForwarding() const {
+  if (settings_.validates()) return true;
+  const MirrorStatus status = impl_->status();
   if (status.overridden) return true;
   // An update that was rejected only for its size is no reason to keep the data from a caller.
-  return (status.refused_revision != 0 || status.fresh.superseded()) && !IsOverfull(*mirror_);
+  return (status.refused_revision != 0 || status.fresh.superseded()) && !IsOverSizeLimit(*impl_);
 }
 
-bool Copy::HoldsBackDeletionIn(const KeySpan& keys) const {
+bool AgentMirror::ServesDeletedKeyIn(const KeySpan& keys) const {
   // A full sync that was too large may have deleted any key.
-  if (IsOverfull(*mirror_) && Shields()) return true;
-  const std::optional<internal::RefusedSet> held = mirror_->HeldBack();
-  const Result<MirrorSnapshot> served = mirror_->SnapshotFor(keys.begin, keys.end);
-  if (!held.has_value() || !served.ok()) return false;
+  if (IsOverSizeLimit(*impl_) && ForbidsForwarding()) return true;
+  const std::optional<internal::RejectedRecords> rejected = impl_->GetRejectedRecords();
+  const Result<MirrorSnapshot> served = impl_->SnapshotFor(keys.begin, keys.end);
+  if (!rejected.has_value() || !served.ok()) return false;
   bool is_deleted = false;
   served->value.ScanFrom(keys.begin, [&](const EntryView& entry) {
     if (!keys.end.empty() && entry.key >= keys.end) return false;
-    if (held->accident != nullptr && held->accident->contains(entry.key)) return true;
-    const std::optional<EntryView> newest = held->records.Find(entry.key);
+    if (rejected->mass_deletion != nullptr && rejected->mass_deletion->contains(entry.key))
+      return true;
+    const std::optional<EntryView> newest = rejected->records.Find(entry.key);
     is_deleted = !newest.has_value() || newest->create_revision != entry.create_revision;
     return !is_deleted;
   });
@@ -138,12 +143,12 @@ bool Copy::HoldsBackDeletionIn(const KeySpan& keys) const {
 
 // Sends the revision query for CatchUp. It reads the prefix itself as a key, which the agent is
 // permitted to read and which costs a member one lookup.
-void Copy::AskStore() {
+void AgentMirror::QueryRevision() {
   internal::CallSpec spec;
   spec.what = {.verb = "Revision check of", .key = internal::ShortText(prefix())};
   spec.rungs = {{}};
   spec.strict = true;  // The endpoint may be another agent.
-  spec.deadline = CatchUp::kQuestionTimeMax;
+  spec.deadline = CatchUp::kQueryTimeMax;
   spec.encode = [this](const internal::Rung&) {
     etcdserverpb::RangeRequest request;
     request.set_key(prefix());
@@ -154,24 +159,25 @@ void Copy::AskStore() {
   const auto epoch = std::make_shared<uint64_t>(0);
   spec.decode = [epoch](internal::RpcReply& reply, internal::AnswerHeader* header) {
     etcdserverpb::RangeResponse response;
-    if (!TakeAnswer(reply, &response)) return false;
+    if (!ExtractResponse(reply, &response)) return false;
     *header = {response.header().cluster_id(), response.header().revision()};
     *epoch = response.holdfast_epoch();
     return header->revision > 0;
   };
-  engine_.dispatcher().Start(std::move(spec), [this, epoch](const internal::Call::Verdict& answer) {
-    if (!answer.ok()) {
-      LOG_DEBUG("{}", base::Message(answer.status()));
-      return catch_up_.OnAnswer(std::nullopt);
+  engine_.dispatcher().Start(std::move(spec), [this, epoch](const internal::Call::Verdict& result) {
+    if (!result.ok()) {
+      LOG_DEBUG("{}", base::Message(result.status()));
+      return catch_up_.OnQueryResult(std::nullopt);
     }
-    catch_up_.OnAnswer(Position{{answer->store}, static_cast<int64_t>(answer->revision), *epoch});
+    catch_up_.OnQueryResult(
+        Position{{result->store}, static_cast<int64_t>(result->revision), *epoch});
   });
 }
 
-void Copy::OnLoaded(const v1::LoadHead& head) {
+void AgentMirror::OnLoaded(const v1::LoadHead& head) {
   if (head.forked()) {
     LOG_WARN("{}: the store's history has diverged from this mirror; starting a full sync",
-             base::Legible(prefix()));
+             base::EscapeForMessage(prefix()));
     ++forks_;
     const std::lock_guard lock(mutex_);
     kept_.clear();
@@ -180,15 +186,15 @@ void Copy::OnLoaded(const v1::LoadHead& head) {
   hub_.OnLoaded(topic_, {{internal::StoreOf(head), forks_}, static_cast<int64_t>(head.revision())});
 }
 
-void Copy::OnEvents(const etcdserverpb::WatchResponse& response) {
+void AgentMirror::OnEvents(const etcdserverpb::WatchResponse& response) {
   hub_.OnEvents(topic_, response);
 }
 
-void Copy::OnOpening(uint64_t revision, const etcdserverpb::WatchResponse& events) {
-  hub_.OnOpening(topic_, static_cast<int64_t>(revision), events);
+void AgentMirror::OnInitialEvents(uint64_t revision, const etcdserverpb::WatchResponse& events) {
+  hub_.OnBaseEvents(topic_, static_cast<int64_t>(revision), events);
 }
 
-void Copy::OnPublished(const MirrorSnapshot& records, const internal::VersionInfo& info) {
+void AgentMirror::OnPublished(const MirrorSnapshot& records, const internal::VersionInfo& info) {
   const Position now = PositionOf(info);
   {
     const std::lock_guard lock(mutex_);
@@ -198,7 +204,7 @@ void Copy::OnPublished(const MirrorSnapshot& records, const internal::VersionInf
   const Freshness fresh =
       internal::FreshnessAccess::Make(info.claim, dispatcher.clock(), dispatcher.max_clock_slow());
   hub_.OnPublished(topic_, records, info, fresh);
-  if (files_ != nullptr && info.usable) files_->Offer(records, info.trial != nullptr);
+  if (files_ != nullptr && info.usable) files_->SetData(records, info.trial != nullptr);
   Position in_store = now;
   in_store.origin.forks = 0;  // Responses from the cluster do not count forks.
   catch_up_.OnPublished(
@@ -206,27 +212,27 @@ void Copy::OnPublished(const MirrorSnapshot& records, const internal::VersionInf
       fresh.proof() == Proof::kProven ? fresh.MaxAge() : absl::InfiniteDuration());
 }
 
-Position Copy::position() const {
+Position AgentMirror::position() const {
   const std::lock_guard lock(mutex_);
   return position_;
 }
 
-Wanted Copy::Wants(KeySpan keys) const {
+KeyAccess AgentMirror::AccessTo(KeySpan keys) const {
   const Position served = position();
   if (served.revision == 0) return {std::move(keys)};
   return {std::move(keys), served.origin.store.incarnation, served.origin.forks != forks_};
 }
 
-StoreSeen Copy::store_seen() const {
+ObservedStore AgentMirror::observed_store() const {
   const uint64_t loaded = loaded_incarnation_;
-  return {loaded != 0 ? loaded : position().origin.store.incarnation,
-          mirror_->link() == Link::kLive, mirror_->status().updates};
+  return {loaded != 0 ? loaded : position().origin.store.incarnation, impl_->link() == Link::kLive,
+          impl_->status().updates};
 }
 
-StoreSeen Copies::store_seen() const {
-  StoreSeen all;
-  for (const auto& copy : copies_) {
-    const StoreSeen one = copy->store_seen();
+ObservedStore AgentMirrors::observed_store() const {
+  ObservedStore all;
+  for (const auto& mirror : mirrors_) {
+    const ObservedStore one = mirror->observed_store();
     all.updates += one.updates;
     if (all.live || (!one.live && all.incarnation != 0)) continue;
     all.incarnation = one.incarnation;
@@ -235,7 +241,7 @@ StoreSeen Copies::store_seen() const {
   return all;
 }
 
-void Copy::Keep(const Read<MirrorSnapshot>& version) {
+void AgentMirror::RetainVersion(const Read<MirrorSnapshot>& version) {
   const std::lock_guard lock(mutex_);
   std::erase_if(kept_, [&version](const KeptVersion& kept) {
     return kept.version.fresh.revision() == version.fresh.revision();
@@ -245,7 +251,8 @@ void Copy::Keep(const Read<MirrorSnapshot>& version) {
   if (!std::exchange(dropping_, true)) scheduler_.After(kKeptFor, [this] { DropOldVersions(); });
 }
 
-std::optional<Read<MirrorSnapshot>> Copy::Kept(uint64_t incarnation, int64_t revision) {
+std::optional<Read<MirrorSnapshot>> AgentMirror::FindVersion(uint64_t incarnation,
+                                                             int64_t revision) {
   const std::lock_guard lock(mutex_);
   for (const auto& [version, until] : kept_) {
     if (version.incarnation == incarnation && std::cmp_equal(version.fresh.revision(), revision)) {
@@ -256,56 +263,56 @@ std::optional<Read<MirrorSnapshot>> Copy::Kept(uint64_t incarnation, int64_t rev
 }
 
 // Versions must expire, because each keeps all the data in memory that was replaced after it.
-void Copy::DropOldVersions() {
+void AgentMirror::DropOldVersions() {
   const std::lock_guard lock(mutex_);
   while (!kept_.empty() && kept_.front().until <= scheduler_.Now()) kept_.pop_front();
   dropping_ = !kept_.empty();
   if (dropping_) scheduler_.At(kept_.front().until, [this] { DropOldVersions(); });
 }
 
-Copies::Copies(base::Runtime* runtime, const Config& config, internal::Engine* engine,
-               internal::Scheduler* scheduler, std::function<uint32_t()> callers) {
+AgentMirrors::AgentMirrors(base::Runtime* runtime, const Config& config, internal::Engine* engine,
+                           internal::Scheduler* scheduler, std::function<uint32_t()> callers) {
   ClientOptions options = config.client;
   options.observer = std::make_shared<MirrorLog>();
   for (size_t i = 0; i < options.prefixes.size(); ++i) {
     auto& [prefix, policy] = options.prefixes[i];
-    const PrefixTerms& terms = config.terms[i];
+    const PrefixConfig& settings = config.prefix_configs[i];
     if (policy.rule() == Policy::Rule::kNeverStale) {
       never_stale_.push_back(KeySpan::OfPrefix(prefix));
       continue;
     }
-    if (terms.strict) policy.NoTrials();  // A proposed value is not linearizable.
-    copies_.push_back(std::make_unique<Copy>(runtime, config.client.prefixes[i], terms, engine,
-                                             scheduler, &hub_));
+    if (settings.strict) policy.NoTrials();  // A proposed value is not linearizable.
+    mirrors_.push_back(std::make_unique<AgentMirror>(runtime, config.client.prefixes[i], settings,
+                                                     engine, scheduler, &hub_));
     const absl::Duration of_files =
-        terms.files.has_value() ? terms.files->check_timeout : absl::ZeroDuration();
-    if (terms.validates())
-      policy.Validate(ValidatorOf(copies_.back().get()), kCheckBudget + of_files);
+        settings.files.has_value() ? settings.files->check_timeout : absl::ZeroDuration();
+    if (settings.validates())
+      policy.Validate(ValidatorOf(mirrors_.back().get()), kCheckBudget + of_files);
   }
   const auto tap_of = [this](std::string_view prefix) -> internal::MirrorTap* {
-    return Holding(KeySpan::OfPrefix(std::string(prefix)));
+    return Containing(KeySpan::OfPrefix(std::string(prefix)));
   };
   // OpenMirrors cannot fail with start_empty.
   engine
       ->OpenMirrors(options, {.start_empty = true, .tap_of = tap_of, .callers = std::move(callers)})
       .IgnoreError();
-  for (const auto& copy : copies_) copy->Attach(engine->mirrors()->Find(copy->prefix()));
+  for (const auto& mirror : mirrors_) mirror->Attach(engine->mirrors()->Find(mirror->prefix()));
 }
 
-void Copies::KeepFiles(bool keep) {
-  for (const auto& copy : copies_) {
-    if (copy->files() != nullptr) keep ? copy->files()->Resume() : copy->files()->Pause();
+void AgentMirrors::EnableFileUpdates(bool enable) {
+  for (const auto& mirror : mirrors_) {
+    if (mirror->files() != nullptr) enable ? mirror->files()->Resume() : mirror->files()->Pause();
   }
 }
 
-Copy* Copies::Holding(const KeySpan& keys) const {
-  for (const auto& copy : copies_) {
-    if (copy->span().Contains(keys)) return copy.get();
+AgentMirror* AgentMirrors::Containing(const KeySpan& keys) const {
+  for (const auto& mirror : mirrors_) {
+    if (mirror->span().Contains(keys)) return mirror.get();
   }
   return nullptr;
 }
 
-bool Copies::NeverStale(const KeySpan& keys) const {
+bool AgentMirrors::OverlapsNeverStale(const KeySpan& keys) const {
   return std::ranges::any_of(never_stale_, [&](const KeySpan& one) { return one.Overlaps(keys); });
 }
 

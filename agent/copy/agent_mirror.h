@@ -32,20 +32,20 @@ namespace holdfast::agent {
 inline constexpr size_t kKeptVersions = 64;
 inline constexpr absl::Duration kKeptFor = absl::Seconds(30);
 
-class Copy final : public internal::MirrorTap {
+class AgentMirror final : public internal::MirrorTap {
  public:
   // All arguments must outlive this object.
-  Copy(base::Runtime* runtime, const PrefixOptions& options, const PrefixTerms& terms,
-       internal::Engine* engine, internal::Scheduler* scheduler, WatchHub* hub);
+  AgentMirror(base::Runtime* runtime, const PrefixOptions& options, const PrefixConfig& settings,
+              internal::Engine* engine, internal::Scheduler* scheduler, WatchHub* hub);
   // Connects this object to the library's mirror. Call it after the engine has opened its mirrors,
   // and before the first read.
-  void Attach(internal::MirrorImpl* mirror);
+  void Attach(internal::MirrorImpl* impl);
 
   const std::string& prefix() const { return options_.prefix; }
   const KeySpan& span() const { return span_; }
-  const PrefixTerms& terms() const { return terms_; }
-  const internal::MirrorImpl& mirror() const { return *mirror_; }
-  void MarkBad(std::string_view why) { mirror_->MarkBad(why); }
+  const PrefixConfig& settings() const { return settings_; }
+  const internal::MirrorImpl& impl() const { return *impl_; }
+  void MarkBad(std::string_view why) { impl_->MarkBad(why); }
   FileKeeper* files() const { return files_.get(); }  // Null if the prefix is not kept as files.
   CatchUp& catch_up() { return catch_up_; }
   WatchHub::Topic* topic() const { return topic_; }
@@ -53,31 +53,33 @@ class Copy final : public internal::MirrorTap {
   // cluster yet.
   Position position() const;
   // Describes a read of `keys` from this mirror, for TokenAuthorizer::Authorize.
-  Wanted Wants(KeySpan keys) const;
-  StoreSeen store_seen() const;
+  KeyAccess AccessTo(KeySpan keys) const;
+  ObservedStore observed_store() const;
   bool on_disk() const { return !options_.policy.memory_only(); }
 
   // Returns true if reads must not be forwarded to a member, because the cluster may have data that
   // no caller on this machine should get. That is the case with a check, an override or a rejected
   // update (Agent R6).
-  bool Shields() const;
+  bool ForbidsForwarding() const;
   // Returns true if the mirror still serves one of `keys` although the cluster has deleted it
   // (Agent R10).
-  bool HoldsBackDeletionIn(const KeySpan& keys) const;
+  bool ServesDeletedKeyIn(const KeySpan& keys) const;
 
   // Keeps `version` available to FindVersion, for a client that reads in pages and will request the
   // same revision again.
-  void Keep(const Read<MirrorSnapshot>& version);
-  std::optional<Read<MirrorSnapshot>> Kept(uint64_t incarnation, int64_t revision);
+  void RetainVersion(const Read<MirrorSnapshot>& version);
+  std::optional<Read<MirrorSnapshot>> FindVersion(uint64_t incarnation, int64_t revision);
 
   bool KeepsDeletions() const override { return keeps_deletions_; }
   // The result of a check of files also depends on the machine, for example on DNS or a
   // certificate, so it may change.
-  bool RepeatsValidation() const override { return terms_.files && !terms_.files->check.empty(); }
+  bool RepeatsValidation() const override {
+    return settings_.files && !settings_.files->check.empty();
+  }
   std::string Problem() const override { return files_ != nullptr ? files_->problem() : ""; }
   void OnLoaded(const v1::LoadHead& head) override;
   void OnEvents(const etcdserverpb::WatchResponse& response) override;
-  void OnOpening(uint64_t revision, const etcdserverpb::WatchResponse& events) override;
+  void OnInitialEvents(uint64_t revision, const etcdserverpb::WatchResponse& events) override;
   void OnRollouts(int64_t announced) override { hub_.OnRollouts(topic_, announced); }
   void OnPublished(const MirrorSnapshot& records, const internal::VersionInfo& info) override;
 
@@ -87,17 +89,17 @@ class Copy final : public internal::MirrorTap {
     Read<MirrorSnapshot> version;
     absl::Duration until;
   };
-  void AskStore();
+  void QueryRevision();
   void DropOldVersions();
 
   const PrefixOptions& options_;
-  const PrefixTerms& terms_;
+  const PrefixConfig& settings_;
   const KeySpan span_;
   internal::Engine& engine_;
   internal::Scheduler& scheduler_;
   WatchHub& hub_;
   WatchHub::Topic* const topic_;
-  internal::MirrorImpl* mirror_ = nullptr;
+  internal::MirrorImpl* impl_ = nullptr;
   CatchUp catch_up_;
   std::unique_ptr<FileKeeper> files_;
   // These two describe the store from which the mirror was last loaded.
@@ -110,26 +112,26 @@ class Copy final : public internal::MirrorTap {
   bool dropping_ = false;         // True while a timer for DropOldVersions is set.
 };
 
-class Copies {
+class AgentMirrors {
  public:
   // Loads the disk cache and starts to follow the cluster, without waiting for it (Agent R7). All
   // arguments must outlive this object. `callers` returns the number of client connections.
-  Copies(base::Runtime* runtime, const Config& config, internal::Engine* engine,
-         internal::Scheduler* scheduler, std::function<uint32_t()> callers);
+  AgentMirrors(base::Runtime* runtime, const Config& config, internal::Engine* engine,
+               internal::Scheduler* scheduler, std::function<uint32_t()> callers);
 
   // Returns the mirror that contains all of `keys`, or null if there is none.
-  Copy* Holding(const KeySpan& keys) const;
+  AgentMirror* Containing(const KeySpan& keys) const;
   // Returns true if `keys` overlaps a prefix with the never-stale policy, which has no mirror.
-  bool NeverStale(const KeySpan& keys) const;
-  const std::vector<std::unique_ptr<Copy>>& all() const { return copies_; }
-  StoreSeen store_seen() const;
+  bool OverlapsNeverStale(const KeySpan& keys) const;
+  const std::vector<std::unique_ptr<AgentMirror>>& all() const { return mirrors_; }
+  ObservedStore observed_store() const;
   // Resumes or pauses the writing of files for all prefixes. See FileKeeper::Resume and Pause.
-  void KeepFiles(bool keep);
+  void EnableFileUpdates(bool enable);
   WatchHub& hub() { return hub_; }
 
  private:
   WatchHub hub_;
-  std::vector<std::unique_ptr<Copy>> copies_;
+  std::vector<std::unique_ptr<AgentMirror>> mirrors_;
   std::vector<KeySpan> never_stale_;
 };
 

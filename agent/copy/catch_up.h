@@ -25,36 +25,36 @@ namespace holdfast::agent {
 
 class CatchUp {
  public:
-  static constexpr absl::Duration kQuestionTimeMax = absl::Seconds(2);
+  static constexpr absl::Duration kQueryTimeMax = absl::Seconds(2);
   static constexpr absl::Duration kFollowTimeMax = absl::Seconds(1);
   static constexpr absl::Duration kWriteWaitMax = absl::Milliseconds(100);
-  static constexpr absl::Duration kAskAgainAfter = absl::Seconds(1);
+  static constexpr absl::Duration kQueryAgainAfter = absl::Seconds(1);
   static constexpr absl::Duration kNoLeaderAfter = absl::Seconds(3);  // See HasNoLeader.
 
   enum class Verdict {
-    kCurrent,  // The mirror includes every write that was acknowledged before the wait began.
+    kCurrent,   // The mirror includes every write that was acknowledged before the wait began.
     kNoQuorum,  // No member has reported the cluster's revision.
-    kBehind,  // The cluster is ahead, and the mirror has not caught up.
+    kBehind,    // The cluster is ahead, and the mirror has not caught up.
   };
   using Done = absl::AnyInvocable<void(Verdict) &&>;
 
-  struct Ports {
+  struct Dependencies {
     internal::Scheduler* scheduler = nullptr;  // Must be stopped before CatchUp is destroyed.
     // Sends a linearizable query for the cluster's revision. The owner must call OnQueryResult
     // within kQueryTimeMax.
-    std::function<void()> ask;
+    std::function<void()> send_query;
     // Makes the mirror request watch bookmarks immediately, until it has reached `revision`. Zero
     // requests a single bookmark.
-    std::function<void(int64_t revision)> hurry;
+    std::function<void(int64_t revision)> request_bookmarks;
     // How long the mirror may take to reach the revision that a query has returned.
     absl::Duration follow_time_max = kFollowTimeMax;
   };
-  explicit CatchUp(Ports ports) : ports_(std::move(ports)) {}
+  explicit CatchUp(Dependencies deps) : deps_(std::move(deps)) {}
 
   // Calls `done` when the mirror is current, or when that cannot be confirmed. `timeout` covers
   // both the query and the catching up. If it is infinite, the call waits for a query even while
   // the quorum is known to be missing.
-  void AwaitCurrent(absl::Duration patience, Done done);
+  void AwaitCurrent(absl::Duration timeout, Done done);
   // Calls `done` when the mirror includes the write that the cluster has acknowledged at
   // `revision`. It waits for at most kWriteWaitMax.
   void AwaitWrite(int64_t revision, Done done);
@@ -63,49 +63,49 @@ class CatchUp {
   bool HasNoLeader();
 
   // Delivers the result of a revision query, which is nullopt if the query failed.
-  void OnAnswer(std::optional<Position> store);
+  void OnQueryResult(std::optional<Position> store);
   // Reports that the mirror serves a new version. `rejected` is true if it has rejected a newer
   // update. `age` is its proven age, or infinite if it has none.
-  void OnPublished(const Position& copy, bool held, absl::Duration age);
+  void OnPublished(const Position& mirror, bool rejected, absl::Duration age);
 
  private:
   struct Waiter {
-    absl::Duration give_up;
+    absl::Duration deadline;
     Done done;
-    absl::Duration patient_until = {};
+    absl::Duration caller_deadline = {};
     // These apply once it waits for the mirror. `overdue_at` is separate from `deadline`, so that a
     // waiter with a short timeout does not mark the mirror as overdue.
     Position target = {};
     absl::Duration overdue_at = absl::InfiniteDuration();
     bool needs_same_epoch = false;  // The mirror was already at the cluster's revision.
   };
-  class Turn;
+  class LockedScope;
 
-  void Ask(Turn& turn);
-  void Follow(Turn& turn, Waiter waiter);
+  void StartQuery(LockedScope& scope);
+  void WaitForMirror(LockedScope& scope, Waiter waiter);
   void SawQuorum(absl::Duration at);
-  void Sweep();
+  void ExpireWaiters();
 
-  const Ports ports_;
+  const Dependencies deps_;
   std::mutex mutex_;
-  Position copy_;
-  Position copy_when_asked_;
-  bool held_ = false;
+  Position mirror_;
+  Position mirror_at_query_;
+  bool rejected_ = false;
   // A position that the mirror failed to reach in time. No request waits until it has reached it.
   std::optional<Position> overdue_;
-  int64_t last_answer_ = 0;
+  int64_t last_store_revision_ = 0;
   bool store_is_busy_ = false;  // The last query returned a higher revision than the one before.
 
-  bool asking_ = false;
-  absl::Duration asked_at_ = -absl::InfiniteDuration();
+  bool query_in_flight_ = false;
+  absl::Duration query_sent_at_ = -absl::InfiniteDuration();
   absl::Duration quorum_seen_at_ = -absl::InfiniteDuration();
   std::optional<absl::Duration>
-      missing_since_;  // When a query failed, unless a quorum has been seen since.
+      quorum_missing_since_;  // When a query failed, unless a quorum has been seen since.
 
-  std::vector<Waiter> unasked_;
-  std::vector<Waiter> asked_;
-  std::vector<Waiter> following_;
-  bool sweeping_ = false;
+  std::vector<Waiter> awaiting_next_query_;
+  std::vector<Waiter> awaiting_result_;
+  std::vector<Waiter> awaiting_mirror_;
+  bool expiry_timer_set_ = false;
 };
 
 }  // namespace holdfast::agent

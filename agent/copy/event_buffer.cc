@@ -14,17 +14,17 @@ namespace holdfast::agent {
 namespace {
 
 // The memory overhead of an event, in addition to its keys and values.
-constexpr size_t kEventOwnBytes = 320;
+constexpr size_t kEventOverheadBytes = 320;
 
 size_t BytesOf(const mvccpb::Event& event) {
-  return kEventOwnBytes + event.kv().key().size() + event.kv().value().size() +
+  return kEventOverheadBytes + event.kv().key().size() + event.kv().value().size() +
          event.prev_kv().key().size() + event.prev_kv().value().size() +
          event.kv().holdfast_metadata().size() + event.prev_kv().holdfast_metadata().size();
 }
 
 }  // namespace
 
-v1::LoadHead::Override OverrideIn(const internal::VersionInfo& info) {
+v1::LoadHead::Override DescribeOverride(const internal::VersionInfo& info) {
   v1::LoadHead::Override message;
   if (info.layer == nullptr && info.withdrawn == nullptr) return message;
   if (info.layer != nullptr) {
@@ -40,30 +40,30 @@ v1::LoadHead::Override OverrideIn(const internal::VersionInfo& info) {
   return message;
 }
 
-void Ring::OnOpening(int64_t revision, const etcdserverpb::WatchResponse& response) {
-  if (response.ByteSizeLong() + kEventOwnBytes * response.events_size() > bytes_max_) return;
+void EventBuffer::OnBaseEvents(int64_t revision, const etcdserverpb::WatchResponse& response) {
+  if (response.ByteSizeLong() + kEventOverheadBytes * response.events_size() > bytes_max_) return;
   if (!pending_after_.has_value() && revision != first_ - 1) return;  // The buffer has them.
-  opening_.assign(response.events().begin(), response.events().end());
-  opening_at_ = revision;
+  base_events_.assign(response.events().begin(), response.events().end());
+  base_revision_ = revision;
 }
 
-const Ring::Events* Ring::opening() const {
+const EventBuffer::Events* EventBuffer::base_events() const {
   // The base events have the values of the accepted snapshot, even if earlier events are withheld.
-  const bool fits = usable_ && !pending_after_.has_value() && opening_at_ == first_ - 1;
-  return fits && layer_ == nullptr && trial_ == nullptr && withheld_through_ <= opening_at_
-             ? &opening_
+  const bool fits = usable_ && !pending_after_.has_value() && base_revision_ == first_ - 1;
+  return fits && override_ == nullptr && trial_ == nullptr && withheld_through_ <= base_revision_
+             ? &base_events_
              : nullptr;
 }
 
-void Ring::OnLoaded(const Position& head) {
-  opening_.clear();
-  opening_at_ = 0;
+void EventBuffer::OnLoaded(const Position& head) {
+  base_events_.clear();
+  base_revision_ = 0;
   pending_.clear();
   pending_bytes_ = 0;
   pending_after_ = head;
 }
 
-void Ring::OnEvents(const etcdserverpb::WatchResponse& response) {
+void EventBuffer::OnEvents(const etcdserverpb::WatchResponse& response) {
   for (const mvccpb::Event& event : response.events()) {
     pending_.push_back(event);
     pending_bytes_ += BytesOf(event);
@@ -74,7 +74,7 @@ void Ring::OnEvents(const etcdserverpb::WatchResponse& response) {
   OnLoaded({pending_after_ ? pending_after_->origin : origin_, RevisionOf(pending_.back())});
 }
 
-Ring::Events Ring::TakePending(int64_t through) {
+EventBuffer::Events EventBuffer::TakePending(int64_t through) {
   Events batch;
   while (!pending_.empty() && RevisionOf(pending_.front()) <= through) {
     pending_bytes_ -= BytesOf(pending_.front());
@@ -84,11 +84,11 @@ Ring::Events Ring::TakePending(int64_t through) {
   return batch;
 }
 
-bool Ring::Complete(Events& batch, const internal::StoreRecords& before) const {
+bool EventBuffer::FillPrevKvs(Events& batch, const internal::StoreRecords& before) const {
   std::unordered_map<std::string_view, const mvccpb::Event*> newest;
   for (mvccpb::Event& event : batch) {
     const std::string& key = event.kv().key();
-    if (layer_ != nullptr && layer_->file.Names(key)) return false;
+    if (override_ != nullptr && override_->file.Names(key)) return false;
     const mvccpb::Event* const earlier = std::exchange(newest[key], &event);
     if (earlier == nullptr) {
       if (const auto was = before.Find(key)) FillKeyValue(*was, event.mutable_prev_kv());
@@ -96,22 +96,23 @@ bool Ring::Complete(Events& batch, const internal::StoreRecords& before) const {
     }
     // The earlier value was not part of any accepted update, and may be the one that was rejected
     // (Agent W1).
-    if (checked_ || held_) return false;
+    if (checked_ || rejected_) return false;
     if (earlier->type() == mvccpb::Event::PUT) *event.mutable_prev_kv() = earlier->kv();
   }
   return true;
 }
 
-Ring::Change Ring::OnPublished(const MirrorSnapshot& records, const internal::VersionInfo& info) {
+EventBuffer::Change EventBuffer::OnPublished(const MirrorSnapshot& records,
+                                             const internal::VersionInfo& info) {
   const Position now = PositionOf(info);
   const bool other_history = !info.usable || !usable_ || now.origin != origin_;
   // The commit of a change that was on trial produces events like any other write.
   const bool commits = info.trial == nullptr && internal::SameContent(records_, records);
-  const bool distrusted = usable_ && now.revision > last_ && distrusted_revisions_ > 0;
-  if (distrusted) --distrusted_revisions_;
-  const bool voids_trial_keys = NoteVoids(info, commits, now.revision);
-  const bool other_file = info.layer != layer_ || distrusted;
-  const bool anew = other_file || (usable_ && other_history);
+  const bool invalidates_reads = usable_ && now.revision > last_ && revisions_to_invalidate_ > 0;
+  if (invalidates_reads) --revisions_to_invalidate_;
+  const bool invalidates_trial_keys = RecordInvalidations(info, commits, now.revision);
+  const bool override_changed = info.layer != override_ || invalidates_reads;
+  const bool is_reset = override_changed || (usable_ && other_history);
   if (usable_ && !info.usable) OnLoaded(now);  // The mirror has discarded its data.
 
   bool gap = other_history;
@@ -124,106 +125,108 @@ Ring::Change Ring::OnPublished(const MirrorSnapshot& records, const internal::Ve
     batch = TakePending(now.revision);
   }
   if (gap || !batch.empty()) changed_at_ = gap ? now.revision : RevisionOf(batch.back());
-  gap = gap || other_file;
-  const bool unfit = !gap && !Complete(batch, {records_, beneath_trial_});
+  gap = gap || override_changed;
+  const bool must_withhold = !gap && !FillPrevKvs(batch, {records_, hidden_by_trial_});
   if (other_history) {
     withheld_through_ = 0;
-    voids_.clear();
+    invalidations_.clear();
   }
-  if (unfit || other_file || (gap && held_)) withheld_through_ = now.revision;
+  if (must_withhold || override_changed || (gap && rejected_)) withheld_through_ = now.revision;
 
   usable_ = info.usable;
-  held_ = info.superseded;
+  rejected_ = info.superseded;
   origin_ = now.origin;
   records_ = records;
-  if (other_file || info.withdrawn != withdrawn_) override_id_ = OverrideIn(info).id();
+  if (override_changed || info.withdrawn != withdrawn_) override_id_ = DescribeOverride(info).id();
   withdrawn_ = info.withdrawn;
-  layer_ = info.layer;
+  override_ = info.layer;
   trial_ = info.trial;
-  beneath_trial_ = info.trial != nullptr ? info.hidden : nullptr;
-  if (gap || unfit) {
-    BeginAnew(now.revision);
-    return {anew ? Change::kAnew : Change::kGap, 0, voids_trial_keys};
+  hidden_by_trial_ = info.trial != nullptr ? info.hidden : nullptr;
+  if (gap || must_withhold) {
+    ResetAt(now.revision);
+    return {is_reset ? Change::kReset : Change::kGap, 0, invalidates_trial_keys};
   }
   last_ = std::max(last_, now.revision);
   for (mvccpb::Event& event : batch) bytes_ += BytesOf(events_.emplace_back(std::move(event)));
-  return {Change::kEvents, batch.size(), voids_trial_keys};
+  return {Change::kEvents, batch.size(), invalidates_trial_keys};
 }
 
-bool Ring::NoteVoids(const internal::VersionInfo& info, bool commits, int64_t revision) {
-  const size_t before = voids_.size();
+bool EventBuffer::RecordInvalidations(const internal::VersionInfo& info, bool commits,
+                                      int64_t revision) {
+  const size_t before = invalidations_.size();
   if (revision > last_) {
-    for (auto& keys : std::exchange(void_again_, {})) voids_.push_back({std::move(keys), revision});
+    for (auto& keys : std::exchange(invalidate_again_, {}))
+      invalidations_.push_back({std::move(keys), revision});
   }
-  if (info.trial == trial_ || commits) return voids_.size() > before;
+  if (info.trial == trial_ || commits) return invalidations_.size() > before;
   for (const auto& trial : {trial_, info.trial}) {
     if (trial == nullptr) continue;
     auto keys = std::make_shared<std::vector<std::string>>(trial->keys.deleted);
     for (const Entry& entry : trial->keys.put) keys->push_back(entry.key);
     std::ranges::sort(*keys);
     // A client may have read the trial's values at this revision, and watch from the next one.
-    if (trial == trial_ && revision <= last_ && void_again_.size() < kVoidsMax)
-      void_again_.push_back(keys);
-    voids_.push_back({std::move(keys), revision});
+    if (trial == trial_ && revision <= last_ && invalidate_again_.size() < kInvalidationsMax)
+      invalidate_again_.push_back(keys);
+    invalidations_.push_back({std::move(keys), revision});
   }
   return true;
 }
 
-int64_t Ring::VoidThrough(const KeySpan& keys) const {
-  for (auto one = voids_.rbegin(); one != voids_.rend(); ++one) {
+int64_t EventBuffer::InvalidatedThrough(const KeySpan& keys) const {
+  for (auto one = invalidations_.rbegin(); one != invalidations_.rend(); ++one) {
     const auto first = std::ranges::lower_bound(*one->keys, keys.begin);
     if (first != one->keys->end() && keys.Contains(*first)) return one->through;
   }
   return 0;
 }
 
-void Ring::DropThrough(int64_t revision) {
+void EventBuffer::DropThrough(int64_t revision) {
   first_ = std::max(first_, revision + 1);
   for (; !events_.empty() && RevisionOf(events_.front()) < first_; events_.pop_front())
     bytes_ -= BytesOf(events_.front());
 }
 
-void Ring::BeginAnew(int64_t revision) {
+void EventBuffer::ResetAt(int64_t revision) {
   events_.clear();
   bytes_ = 0;
   first_ = revision + 1;
   last_ = revision;
 }
 
-void Ring::Trim() {
+void EventBuffer::Trim() {
   while (bytes_ > bytes_max_ && RevisionOf(events_.front()) < RevisionOf(events_.back())) {
     DropThrough(RevisionOf(events_.front()));
   }
-  for (; voids_.size() > kVoidsMax; voids_.pop_front()) {
-    withheld_through_ = std::max(withheld_through_, voids_.front().through);
-    DropThrough(voids_.front().through);
+  for (; invalidations_.size() > kInvalidationsMax; invalidations_.pop_front()) {
+    withheld_through_ = std::max(withheld_through_, invalidations_.front().through);
+    DropThrough(invalidations_.front().through);
   }
 }
 
-Ring::Events::const_iterator Ring::From(int64_t revision) const {
+EventBuffer::Events::const_iterator EventBuffer::From(int64_t revision) const {
   return std::ranges::lower_bound(events_, revision, {}, RevisionOf);
 }
 
-void Ring::Bequeath(v1::AgentEstate::Ring* out) const {
+void EventBuffer::SaveForReload(v1::AgentEstate::Ring* out) const {
   out->set_cluster_id(origin_.store.cluster_id);
   out->set_incarnation(origin_.store.incarnation);
   // The next process does not learn which keys the trials had, so omit all events up to the last
   // trial.
-  const int64_t void_through = voids_.empty() ? 0 : voids_.back().through;
-  const int64_t first = std::max(first_, void_through + 1);
+  const int64_t invalidated_through = invalidations_.empty() ? 0 : invalidations_.back().through;
+  const int64_t first = std::max(first_, invalidated_through + 1);
   out->set_first(first);
   out->set_last(last_);
-  out->set_withheld_through(std::max(withheld_through_, void_through));
+  out->set_withheld_through(std::max(withheld_through_, invalidated_through));
   out->set_changed_at(changed_at_);
-  if (opening() != nullptr && first == first_) {
-    out->mutable_opening()->mutable_events()->Add(opening_.begin(), opening_.end());
+  if (base_events() != nullptr && first == first_) {
+    out->mutable_opening()->mutable_events()->Add(base_events_.begin(), base_events_.end());
   }
   out->mutable_events()->Add(From(first), events_.end());
 }
 
-void Ring::Inherit(const v1::AgentEstate::Ring& old) {
+void EventBuffer::Restore(const v1::AgentEstate::Ring& old) {
   if (!usable_ || Origin{{old.cluster_id(), old.incarnation()}} != origin_) return;
-  const bool own_gap = layer_ != nullptr || trial_ != nullptr || withheld_through_ != 0;
+  const bool own_gap = override_ != nullptr || trial_ != nullptr || withheld_through_ != 0;
   withheld_through_ = std::max(withheld_through_, old.withheld_through());
   if (own_gap || old.first() > first_ || old.last() < first_ - 1) return;
   if (!std::ranges::is_sorted(old.events(), {}, RevisionOf)) return;
@@ -233,8 +236,8 @@ void Ring::Inherit(const v1::AgentEstate::Ring& old) {
   }
   first_ = old.first();
   if (old.has_opening()) {
-    opening_.assign(old.opening().events().begin(), old.opening().events().end());
-    opening_at_ = first_ - 1;
+    base_events_.assign(old.opening().events().begin(), old.opening().events().end());
+    base_revision_ = first_ - 1;
   }
   Trim();
 }

@@ -29,7 +29,7 @@
 
 namespace holdfast::agent {
 
-inline constexpr size_t kRingBytes = size_t{16} << 20;
+inline constexpr size_t kEventBufferBytes = size_t{16} << 20;
 
 inline int64_t RevisionOf(const mvccpb::Event& event) { return event.kv().mod_revision(); }
 
@@ -40,16 +40,16 @@ inline Position PositionOf(const internal::VersionInfo& info) {
 
 // Describes the override and the withdrawn keys in `info`, for a client library that mirrors this
 // agent. The id is 0 if there are none.
-v1::LoadHead::Override OverrideIn(const internal::VersionInfo& info);
+v1::LoadHead::Override DescribeOverride(const internal::VersionInfo& info);
 
-class Ring {
+class EventBuffer {
  public:
   // Ordered by revision. Each event has its prev_kv.
   using Events = std::deque<mvccpb::Event>;
 
   // `checked` is true if a check program validates the updates. `bytes_max` limits the buffer and
   // the pending events, each separately.
-  explicit Ring(bool checked, size_t bytes_max = kRingBytes)
+  explicit EventBuffer(bool checked, size_t bytes_max = kEventBufferBytes)
       : checked_(checked), bytes_max_(bytes_max) {}
 
   // These receive the mirror's input. OnLoaded reports that the mirror jumped to `head` without
@@ -57,17 +57,17 @@ class Ring {
   // events of the revision at which the mirror was loaded.
   void OnLoaded(const Position& head);
   void OnEvents(const etcdserverpb::WatchResponse& response);
-  void OnOpening(int64_t revision, const etcdserverpb::WatchResponse& response);
+  void OnBaseEvents(int64_t revision, const etcdserverpb::WatchResponse& response);
   struct Change {
     enum Kind {
       kEvents,  // `added` events were appended.
-      kGap,  // The events up to last() are unknown.
-      kAnew,  // Like kGap, and all earlier reads are invalid, whatever their revision.
+      kGap,     // The events up to last() are unknown.
+      kReset,   // Like kGap, and all earlier reads are invalid, whatever their revision.
     };
     Kind kind = kEvents;
     size_t added = 0;
     // Earlier reads of a trial's keys are invalid. See InvalidatedThrough.
-    bool voids_trial_keys = false;
+    bool invalidates_trial_keys = false;
   };
   // Reports that the mirror has accepted `records` and serves them. Moves their pending events into
   // the buffer, and returns how the watches are affected.
@@ -78,7 +78,7 @@ class Ring {
 
   // Returns all events of the revision before first(), without prev_kv, for clients that resume at
   // that revision (Agent W2). Returns null if they are unknown or must be withheld.
-  const Events* opening() const;
+  const Events* base_events() const;
   // The id of the active override, as in LoadHead, or 0 if there is none.
   uint64_t override_id() const { return override_id_; }
 
@@ -94,34 +94,34 @@ class Ring {
 
   // A trial cannot be expressed as events. Returns the revision after which a watch of `keys` has
   // to start, or 0 if no trial has affected them.
-  int64_t VoidThrough(const KeySpan& keys) const;
+  int64_t InvalidatedThrough(const KeySpan& keys) const;
 
   // Call this if clients may hold values from a trial in an earlier agent process. The next two
   // published revisions then invalidate all earlier reads. It takes two, because the first may be
   // the very revision at which a client has read.
-  void DistrustReads() { distrusted_revisions_ = 2; }
+  void InvalidateEarlierReads() { revisions_to_invalidate_ = 2; }
 
   // Copies the buffer into the handoff state for the next agent process.
-  void Bequeath(v1::AgentEstate::Ring* out) const;
+  void SaveForReload(v1::AgentEstate::Ring* out) const;
   // Prepends the events that the previous agent process saved, if they connect to this buffer's
   // events without a gap.
-  void Inherit(const v1::AgentEstate::Ring& old);
+  void Restore(const v1::AgentEstate::Ring& old);
 
  private:
-  static constexpr size_t kVoidsMax = 64;
-  struct Void {
+  static constexpr size_t kInvalidationsMax = 64;
+  struct Invalidation {
     std::shared_ptr<const std::vector<std::string>> keys;  // Sorted.
     int64_t through = 0;
   };
 
   // Records the keys that a trial invalidates. Returns false unless a trial begins, ends without a
   // commit, or has just ended.
-  bool NoteVoids(const internal::VersionInfo& info, bool commits, int64_t revision);
+  bool RecordInvalidations(const internal::VersionInfo& info, bool commits, int64_t revision);
   void DropThrough(int64_t revision);
   Events TakePending(int64_t through);
   // Sets the prev_kv of each event. Returns false if one of the events must be withheld.
-  bool Complete(Events& batch, const internal::StoreRecords& before) const;
-  void BeginAnew(int64_t revision);
+  bool FillPrevKvs(Events& batch, const internal::StoreRecords& before) const;
+  void ResetAt(int64_t revision);
 
   const bool checked_;
   const size_t bytes_max_;
@@ -137,23 +137,23 @@ class Ring {
   int64_t last_ = 0;
   int64_t withheld_through_ = 0;
   int64_t changed_at_ = 0;  // The revision of the last event or load.
-  Events opening_;
-  int64_t opening_at_ = 0;  // The revision of base_events_, or 0 if there are none.
+  Events base_events_;
+  int64_t base_revision_ = 0;  // The revision of base_events_, or 0 if there are none.
 
   // These describe the version that readers currently get.
   bool usable_ = false;
-  bool held_ = false;
+  bool rejected_ = false;
   Origin origin_;
   MirrorSnapshot records_;
-  std::shared_ptr<const internal::OperatorsLayer> layer_;
+  std::shared_ptr<const internal::OverrideLayer> override_;
   std::shared_ptr<const internal::WithdrawnKeys> withdrawn_;
   std::shared_ptr<const internal::ProposedChange> trial_;
-  std::shared_ptr<const internal::HiddenRecords> beneath_trial_;
+  std::shared_ptr<const internal::HiddenRecords> hidden_by_trial_;
   uint64_t override_id_ = 0;
-  int distrusted_revisions_ = 0;
-  std::deque<Void> voids_;  // Ordered by revision.
+  int revisions_to_invalidate_ = 0;
+  std::deque<Invalidation> invalidations_;  // Ordered by revision.
   // The keys of trials that have ended at the newest revision.
-  std::vector<std::shared_ptr<const std::vector<std::string>>> void_again_;
+  std::vector<std::shared_ptr<const std::vector<std::string>>> invalidate_again_;
 };
 
 }  // namespace holdfast::agent

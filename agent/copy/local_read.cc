@@ -19,14 +19,14 @@ using etcdserverpb::TxnRequest;
 constexpr int kTxnOpsMax = 128;
 constexpr int kTxnDepthMax = 8;
 
-bool CopyCanAnswer(const RangeRequest& request) {
+bool MirrorCanServe(const RangeRequest& request) {
   return !request.key().empty() && request.sort_target() == RangeRequest::KEY &&
          RangeRequest::SortOrder_IsValid(request.sort_order()) && request.min_mod_revision() == 0 &&
          request.max_mod_revision() == 0 && request.min_create_revision() == 0 &&
          request.max_create_revision() == 0;
 }
 
-struct TxnSurvey {
+struct TxnPlanner {
   ReadPlan plan;
   int ranges = 0;
   int serializable = 0;
@@ -34,7 +34,7 @@ struct TxnSurvey {
   bool Add(const RequestOp& op, int ops_left, int depth) {
     if (op.has_request_txn()) return Add(op.request_txn(), ops_left, depth + 1);
     const RangeRequest& range = op.request_range();  // For a write, this is a range without a key.
-    if (!CopyCanAnswer(range) || range.revision() > 0) return false;
+    if (!MirrorCanServe(range) || range.revision() > 0) return false;
     plan.spans.push_back(KeySpan::Of(range.key(), range.range_end()));
     ++ranges;
     serializable += range.serializable() ? 1 : 0;
@@ -56,7 +56,7 @@ struct TxnSurvey {
   }
 };
 
-std::strong_ordering Against(const Compare& compare, const EntryView& record) {
+std::strong_ordering OrderForCompare(const Compare& compare, const EntryView& record) {
   switch (compare.target()) {
     case Compare::VERSION:
       return static_cast<int64_t>(record.version) <=> compare.version();
@@ -71,8 +71,8 @@ std::strong_ordering Against(const Compare& compare, const EntryView& record) {
   }
 }
 
-bool HoldsOf(const Compare& compare, const EntryView& record) {
-  const std::strong_ordering order = Against(compare, record);
+bool CompareSucceedsOn(const Compare& compare, const EntryView& record) {
+  const std::strong_ordering order = OrderForCompare(compare, record);
   switch (compare.result()) {
     case Compare::EQUAL:
       return std::is_eq(order);
@@ -87,20 +87,20 @@ bool HoldsOf(const Compare& compare, const EntryView& record) {
 
 }  // namespace
 
-std::optional<ReadPlan> PlanOf(const RangeRequest& request) {
-  if (!CopyCanAnswer(request)) return std::nullopt;
+std::optional<ReadPlan> PlanRead(const RangeRequest& request) {
+  if (!MirrorCanServe(request)) return std::nullopt;
   return ReadPlan{.spans = {KeySpan::Of(request.key(), request.range_end())},
                   .serializable = request.serializable(),
                   .revision = std::max<int64_t>(request.revision(), 0)};
 }
 
-std::optional<ReadPlan> PlanOf(const TxnRequest& request) {
-  TxnSurvey survey;
-  if (!survey.Add(request, kTxnOpsMax, /*depth=*/1) || survey.plan.spans.empty()) {
+std::optional<ReadPlan> PlanRead(const TxnRequest& request) {
+  TxnPlanner planner;
+  if (!planner.Add(request, kTxnOpsMax, /*depth=*/1) || planner.plan.spans.empty()) {
     return std::nullopt;
   }
-  survey.plan.serializable = survey.ranges > 0 && survey.serializable == survey.ranges;
-  return std::move(survey.plan);
+  planner.plan.serializable = planner.ranges > 0 && planner.serializable == planner.ranges;
+  return std::move(planner.plan);
 }
 
 void FillKeyValue(const EntryView& record, mvccpb::KeyValue* out, bool keys_only) {
@@ -115,16 +115,16 @@ void FillKeyValue(const EntryView& record, mvccpb::KeyValue* out, bool keys_only
 }
 
 void LocalRead::Walk(const KeySpan& span, absl::FunctionRef<bool(const EntryView&)> visit) {
-  const auto meet = [&](const EntryView& record) {
-    if (!span.open() && record.key >= span.end) return false;
+  const auto on_record = [&](const EntryView& record) {
+    if (!span.unbounded() && record.key >= span.end) return false;
     if (record.lease != 0 && leased_key_.empty()) leased_key_ = record.key;
     return visit(record);
   };
-  if (!span.single()) return records_.ScanFrom(span.begin, meet);
-  if (const std::optional<EntryView> record = records_.Find(span.begin)) meet(*record);
+  if (!span.is_single_key()) return records_.ScanFrom(span.begin, on_record);
+  if (const std::optional<EntryView> record = records_.Find(span.begin)) on_record(*record);
 }
 
-absl::Status LocalRead::Answer(const RangeRequest& request, etcdserverpb::RangeResponse* out) {
+absl::Status LocalRead::Evaluate(const RangeRequest& request, etcdserverpb::RangeResponse* out) {
   const size_t limit = request.count_only()  ? 0
                        : request.limit() > 0 ? static_cast<size_t>(request.limit())
                                              : SIZE_MAX;
@@ -160,23 +160,24 @@ absl::Status LocalRead::Answer(const RangeRequest& request, etcdserverpb::RangeR
   return absl::OkStatus();
 }
 
-bool LocalRead::Holds(const Compare& compare) {
+bool LocalRead::CompareSucceeds(const Compare& compare) {
   std::optional<bool> holds;
   Walk(KeySpan::Of(compare.key(), compare.range_end()),
-       [&](const EntryView& record) { return holds.emplace(HoldsOf(compare, record)); });
+       [&](const EntryView& record) { return holds.emplace(CompareSucceedsOn(compare, record)); });
   // As in etcd, a missing key has version, revisions and lease 0, but no value to compare.
-  return holds.value_or(compare.target() != Compare::VALUE && HoldsOf(compare, EntryView()));
+  return holds.value_or(compare.target() != Compare::VALUE &&
+                        CompareSucceedsOn(compare, EntryView()));
 }
 
-absl::Status LocalRead::Answer(const TxnRequest& request, etcdserverpb::TxnResponse* out) {
-  out->set_succeeded(
-      std::ranges::all_of(request.compare(), [this](const Compare& one) { return Holds(one); }));
+absl::Status LocalRead::Evaluate(const TxnRequest& request, etcdserverpb::TxnResponse* out) {
+  out->set_succeeded(std::ranges::all_of(
+      request.compare(), [this](const Compare& one) { return CompareSucceeds(one); }));
   out->mutable_header();
   for (const RequestOp& op : out->succeeded() ? request.success() : request.failure()) {
-    etcdserverpb::ResponseOp* const answer = out->add_responses();
+    etcdserverpb::ResponseOp* const response = out->add_responses();
     absl::Status status = op.has_request_txn()
-                              ? Answer(op.request_txn(), answer->mutable_response_txn())
-                              : Answer(op.request_range(), answer->mutable_response_range());
+                              ? Evaluate(op.request_txn(), response->mutable_response_txn())
+                              : Evaluate(op.request_range(), response->mutable_response_range());
     if (!status.ok()) return status;
   }
   return absl::OkStatus();

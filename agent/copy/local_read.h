@@ -16,7 +16,7 @@
 
 namespace holdfast::agent {
 
-inline constexpr size_t kAnswerBytesMax = size_t{512} << 20;
+inline constexpr size_t kLocalResponseBytesMax = size_t{512} << 20;
 
 // Describes what a request reads, if a mirror is able to serve it.
 struct ReadPlan {
@@ -26,8 +26,8 @@ struct ReadPlan {
 };
 // Returns nullopt if the request has to be forwarded: either only a member can serve it (Agent R3),
 // or it is invalid and a member should produce the error message.
-std::optional<ReadPlan> PlanOf(const etcdserverpb::RangeRequest& request);
-std::optional<ReadPlan> PlanOf(const etcdserverpb::TxnRequest& request);
+std::optional<ReadPlan> PlanRead(const etcdserverpb::RangeRequest& request);
+std::optional<ReadPlan> PlanRead(const etcdserverpb::TxnRequest& request);
 
 void FillKeyValue(const EntryView& record, mvccpb::KeyValue* out, bool keys_only = false);
 
@@ -35,13 +35,15 @@ class LocalRead {
  public:
   // `records` must outlive this object. `revision` goes into the response headers inside a
   // transaction. `bytes_max` limits the size of the response.
-  LocalRead(const MirrorSnapshot& records, int64_t revision, size_t bytes_max = kAnswerBytesMax)
+  LocalRead(const MirrorSnapshot& records, int64_t revision,
+            size_t bytes_max = kLocalResponseBytesMax)
       : records_(records), revision_(revision), bytes_max_(bytes_max) {}
 
   // Evaluates the request into `out`. Returns ResourceExhausted if the response is too large.
   // REQUIRES: PlanRead returned a plan for the request.
-  absl::Status Answer(const etcdserverpb::RangeRequest& request, etcdserverpb::RangeResponse* out);
-  absl::Status Answer(const etcdserverpb::TxnRequest& request, etcdserverpb::TxnResponse* out);
+  absl::Status Evaluate(const etcdserverpb::RangeRequest& request,
+                        etcdserverpb::RangeResponse* out);
+  absl::Status Evaluate(const etcdserverpb::TxnRequest& request, etcdserverpb::TxnResponse* out);
 
   // Returns a key with a lease on which the response depends, or an empty string if there is none.
   const std::string& leased_key() const { return leased_key_; }
@@ -49,7 +51,7 @@ class LocalRead {
  private:
   // Calls `visit` for each record in `span`, until it returns false.
   void Walk(const KeySpan& span, absl::FunctionRef<bool(const EntryView&)> visit);
-  bool Holds(const etcdserverpb::Compare& compare);
+  bool CompareSucceeds(const etcdserverpb::Compare& compare);
 
   const MirrorSnapshot& records_;
   const int64_t revision_;

@@ -19,10 +19,10 @@ constexpr size_t kResponseBytes = size_t{1} << 20;
 constexpr size_t kFragmentAbove = kResponseBytes * 3 / 2;
 // The limit on pending freshness probes of a client that does not read. Further probes get no
 // response.
-constexpr size_t kMarksPerWatch = 64;
+constexpr size_t kProbesPerWatch = 64;
 
 template <class Index, class Key, class Item>
-void Unlist(Index& index, const Key& key, Item* item) {
+void EraseFromIndex(Index& index, const Key& key, Item* item) {
   const auto it = index.find(key);
   it->second.erase(item);
   if (it->second.empty()) index.erase(it);
@@ -48,24 +48,24 @@ void Fragment(std::deque<WatchResponse>& queue) {
 
 }  // namespace
 
-WatchHub::Topic* WatchHub::AddTopic(bool checked, size_t ring_bytes) {
+WatchHub::Topic* WatchHub::AddTopic(bool checked, size_t buffer_bytes) {
   const std::lock_guard lock(mutex_);
-  return &topics_.emplace_back(checked, ring_bytes);
+  return &topics_.emplace_back(checked, buffer_bytes);
 }
 
 void WatchHub::OnLoaded(Topic* topic, const Position& head) {
   const std::lock_guard lock(mutex_);
-  topic->ring_.OnLoaded(head);
+  topic->buffer_.OnLoaded(head);
 }
 
 void WatchHub::OnEvents(Topic* topic, const WatchResponse& response) {
   const std::lock_guard lock(mutex_);
-  topic->ring_.OnEvents(response);
+  topic->buffer_.OnEvents(response);
 }
 
-void WatchHub::OnOpening(Topic* topic, int64_t revision, const WatchResponse& events) {
+void WatchHub::OnBaseEvents(Topic* topic, int64_t revision, const WatchResponse& events) {
   const std::lock_guard lock(mutex_);
-  topic->ring_.OnOpening(revision, events);
+  topic->buffer_.OnBaseEvents(revision, events);
 }
 
 void WatchHub::OnPublished(Topic* topic, const MirrorSnapshot& records,
@@ -76,24 +76,26 @@ void WatchHub::OnPublished(Topic* topic, const MirrorSnapshot& records,
     watch->stream->MakeReady(*watch);
   };
   std::unique_lock lock(mutex_);
-  Ring& ring = topic->ring_;
-  const Ring::Change change = ring.OnPublished(records, info);
+  EventBuffer& buffer = topic->buffer_;
+  const EventBuffer::Change change = buffer.OnPublished(records, info);
   topic->fresh_ = std::move(fresh);
-  const auto cut_off = [&](const auto& index) {
+  const auto invalidate = [&](const auto& index) {
     for (const auto& [keys, watches] : index) {
       for (Watch* const watch : watches) {
-        watch->lost |= change.kind == Ring::Change::kAnew ||
-                       (change.kind == Ring::Change::kGap && watch->next <= ring.last()) ||
-                       (change.voids_trial_keys && ring.VoidThrough(watch->span) >= ring.last());
-        if (watch->lost) alert(watch);
+        watch->invalidated |=
+            change.kind == EventBuffer::Change::kReset ||
+            (change.kind == EventBuffer::Change::kGap && watch->next <= buffer.last()) ||
+            (change.invalidates_trial_keys &&
+             buffer.InvalidatedThrough(watch->span) >= buffer.last());
+        if (watch->invalidated) alert(watch);
       }
     }
   };
-  if (change.kind != Ring::Change::kEvents || change.voids_trial_keys) {
-    cut_off(topic->by_key_);
-    cut_off(topic->by_span_);
+  if (change.kind != EventBuffer::Change::kEvents || change.invalidates_trial_keys) {
+    invalidate(topic->by_key_);
+    invalidate(topic->by_span_);
   }
-  const auto tell = [&](const std::set<Watch*>& watches, const mvccpb::Event& event) {
+  const auto notify = [&](const std::set<Watch*>& watches, const mvccpb::Event& event) {
     for (Watch* const watch : watches) {
       if (watch->behind || !watch->Wants(event)) continue;
       watch->behind = true;
@@ -101,18 +103,18 @@ void WatchHub::OnPublished(Topic* topic, const MirrorSnapshot& records,
       alert(watch);
     }
   };
-  for (size_t i = ring.events().size() - change.added; i < ring.events().size(); ++i) {
-    const mvccpb::Event& event = ring.events()[i];
+  for (size_t i = buffer.events().size() - change.added; i < buffer.events().size(); ++i) {
+    const mvccpb::Event& event = buffer.events()[i];
     const std::string& key = event.kv().key();
     if (const auto it = topic->by_key_.find(key); it != topic->by_key_.end()) {
-      tell(it->second, event);
+      notify(it->second, event);
     }
     for (const auto& [span, watches] : topic->by_span_) {
       if (span.begin > key) break;
-      if (span.Contains(key)) tell(watches, event);
+      if (span.Contains(key)) notify(watches, event);
     }
   }
-  ring.Trim();
+  buffer.Trim();
   lock.unlock();
   for (const auto& wake : wakes) wake();
 }
@@ -122,19 +124,19 @@ void WatchHub::OnRollouts(Topic* topic, int64_t announced) {
   topic->rollouts_ = announced;
 }
 
-void WatchHub::DistrustReads(Topic* topic) {
+void WatchHub::InvalidateEarlierReads(Topic* topic) {
   const std::lock_guard lock(mutex_);
-  topic->ring_.DistrustReads();
+  topic->buffer_.InvalidateEarlierReads();
 }
 
-void WatchHub::Bequeath(const Topic* topic, v1::AgentEstate::Ring* out) {
+void WatchHub::SaveForReload(const Topic* topic, v1::AgentEstate::Ring* out) {
   const std::lock_guard lock(mutex_);
-  topic->ring_.Bequeath(out);
+  topic->buffer_.SaveForReload(out);
 }
 
-void WatchHub::Inherit(Topic* topic, const v1::AgentEstate::Ring& old) {
+void WatchHub::Restore(Topic* topic, const v1::AgentEstate::Ring& old) {
   const std::lock_guard lock(mutex_);
-  topic->ring_.Inherit(old);
+  topic->buffer_.Restore(old);
 }
 
 size_t WatchHub::watches() {
@@ -149,19 +151,19 @@ WatchHub::Stream::~Stream() {
   while (!watches_.empty()) Remove(*watches_.begin()->second);
 }
 
-bool WatchHub::Stream::IsForMember(const Topic* topic, int64_t start_revision) const {
+bool WatchHub::Stream::NeedsMember(const Topic* topic, int64_t start_revision) const {
   const std::lock_guard lock(hub_.mutex_);
-  const Ring& ring = topic->ring_;
-  return !ring.usable() ||
-         (start_revision > ring.withheld_through() && start_revision < ring.first());
+  const EventBuffer& buffer = topic->buffer_;
+  return !buffer.usable() ||
+         (start_revision > buffer.withheld_through() && start_revision < buffer.first());
 }
 
-bool WatchHub::Stream::StartsAtOpening(const Topic* topic,
-                                       const WatchCreateRequest& request) const {
+bool WatchHub::Stream::StartsAtBaseRevision(const Topic* topic,
+                                            const WatchCreateRequest& request) const {
   const std::lock_guard lock(hub_.mutex_);
-  const Ring& ring = topic->ring_;
-  return request.start_revision() == ring.first() - 1 && !request.prev_kv() &&
-         ring.opening() != nullptr;
+  const EventBuffer& buffer = topic->buffer_;
+  return request.start_revision() == buffer.first() - 1 && !request.prev_kv() &&
+         buffer.base_events() != nullptr;
 }
 
 absl::Status WatchHub::Stream::Create(Topic* topic, int64_t id, const WatchCreateRequest& request,
@@ -192,15 +194,15 @@ absl::Status WatchHub::Stream::Create(Topic* topic, int64_t id, const WatchCreat
   }
   ++hub_.watches_;
   key_bytes_ += span.begin.size() + span.end.size();
-  (span.single() ? topic->by_key_[span.begin] : topic->by_span_[span]).insert(watch.get());
+  (span.is_single_key() ? topic->by_key_[span.begin] : topic->by_span_[span]).insert(watch.get());
   // A watch without a start revision begins after the mirror's revision (Agent W2).
-  const int64_t now = topic->ring_.last();
+  const int64_t now = topic->buffer_.last();
   watch->next = request.start_revision() == 0 ? now + 1 : request.start_revision();
   // The Node.js client resumes after the revision in this header, so it must not be too low. After
   // a crash, the mirror may be older than the watch's start.
   if (!moved) Queue(*watch, std::max(now, watch->next - 1)).set_created(true);
-  watch->lost = watch->next <= topic->ring_.VoidThrough(span);
-  if (!watch->lost && watch->next == topic->ring_.first() - 1) QueueOpening(*watch);
+  watch->invalidated = watch->next <= topic->buffer_.InvalidatedThrough(span);
+  if (!watch->invalidated && watch->next == topic->buffer_.first() - 1) QueueBaseEvents(*watch);
   watch->behind = watch->next <= now;
   if (watch->behind) MakeReady(*watch);
   watches_[id] = std::move(watch);
@@ -211,33 +213,36 @@ void WatchHub::Stream::Cancel(int64_t id) {
   if (!Has(id)) return;
   Watch& watch = *watches_[id];
   const std::lock_guard lock(hub_.mutex_);
-  Queue(watch, watch.topic->ring_.last()).set_canceled(true);
+  Queue(watch, watch.topic->buffer_.last()).set_canceled(true);
   Remove(watch);
 }
 
-void WatchHub::Stream::Mark(const etcdserverpb::WatchMark& mark) {
-  if (!Has(mark.watch_id())) return;
-  Watch& watch = *watches_[mark.watch_id()];
+void WatchHub::Stream::RequestBookmark(const etcdserverpb::WatchMark& probe) {
+  if (!Has(probe.watch_id())) return;
+  Watch& watch = *watches_[probe.watch_id()];
   const std::lock_guard lock(hub_.mutex_);
-  if (watch.marks.size() < kMarksPerWatch) watch.marks.push_back(mark.nonce());
+  if (watch.probe_nonces.size() < kProbesPerWatch) watch.probe_nonces.push_back(probe.nonce());
   MakeReady(watch);
 }
 
-void WatchHub::Stream::RequestProgress() { progress_owed_ = true; }
+void WatchHub::Stream::RequestProgress() { progress_requested_ = true; }
 
 void WatchHub::Stream::NotifyProgress() {
   if (!queue_.empty()) return;  // The client has not read the previous responses.
   const std::lock_guard lock(hub_.mutex_);
   for (const auto& [id, watch] : watches_) {
-    const Ring& ring = watch->topic->ring_;
-    const bool told_all = !watch->ready.has_value() && watch->next <= ring.last() + 1;
-    if (std::exchange(watch->quiet, true) && watch->progress_notify && told_all && ring.usable()) {
-      Queue(*watch, ring.last());
+    const EventBuffer& buffer = watch->topic->buffer_;
+    const bool is_current = !watch->ready.has_value() && watch->next <= buffer.last() + 1;
+    if (std::exchange(watch->quiet, true) && watch->progress_notify && is_current &&
+        buffer.usable()) {
+      Queue(*watch, buffer.last());
     }
   }
 }
 
-void WatchHub::Stream::SetShared(bool shared) { shared_ = shared; }
+void WatchHub::Stream::SetHasForwardedWatches(bool has_forwarded) {
+  has_forwarded_ = has_forwarded;
+}
 
 void WatchHub::Stream::Push(WatchResponse response) {
   // Alternate with the local watches. Otherwise a busy watch at a member would keep the queue from
@@ -261,7 +266,7 @@ bool WatchHub::Stream::Next(WatchResponse* out) {
   while (queue_.empty()) {
     const std::lock_guard lock(hub_.mutex_);
     if (ready_.empty()) {
-      if (!std::exchange(progress_owed_, false)) return false;
+      if (!std::exchange(progress_requested_, false)) return false;
       QueueProgress();
       continue;
     }
@@ -280,32 +285,32 @@ void WatchHub::Stream::ServeNext() {
   Watch& watch = *ready_.front();
   ready_.pop_front();
   watch.ready.reset();
-  const Ring& ring = watch.topic->ring_;
-  if (watch.lost || (watch.behind && watch.next < ring.first())) {
-    WatchResponse& end = Queue(watch, ring.last());
+  const EventBuffer& buffer = watch.topic->buffer_;
+  if (watch.invalidated || (watch.behind && watch.next < buffer.first())) {
+    WatchResponse& end = Queue(watch, buffer.last());
     end.set_canceled(true);
-    end.set_compact_revision(std::max(ring.first(), ring.VoidThrough(watch.span) + 1));
+    end.set_compact_revision(std::max(buffer.first(), buffer.InvalidatedThrough(watch.span) + 1));
     end.set_cancel_reason(std::string(base::Message(server::ErrCompacted())));
     return Remove(watch);
   }
   if (watch.behind) QueueEvents(watch);
   // A bookmark follows the events that it covers, and has an age only if the watch has received all
   // events (Freshness W1).
-  const int64_t delivered = watch.behind ? watch.next - 1 : ring.last();
+  const int64_t delivered = watch.behind ? watch.next - 1 : buffer.last();
   const Freshness& fresh = watch.topic->fresh_;
-  for (const uint64_t nonce : std::exchange(watch.marks, {})) {
+  for (const uint64_t nonce : std::exchange(watch.probe_nonces, {})) {
     etcdserverpb::WatchBookmark* const bookmark =
         Queue(watch, delivered).mutable_holdfast_bookmark();
     bookmark->set_nonce(nonce);
     bookmark->set_delivered_revision(delivered);
-    bookmark->set_incarnation(ring.origin().store.incarnation);
-    bookmark->set_override_id(ring.override_id());
+    bookmark->set_incarnation(buffer.origin().store.incarnation);
+    bookmark->set_override_id(buffer.override_id());
     bookmark->set_rollouts(watch.topic->rollouts_);
     if (watch.behind || fresh.proof() == Proof::kUnknown) continue;
     const int64_t age_us =
         absl::ToInt64Microseconds(absl::Ceil(fresh.MaxAge(), absl::Microseconds(1)));
     // Data that includes an override has no age as a whole (Freshness W6).
-    if (fresh.proof() == Proof::kProven && ring.override_id() == 0) {
+    if (fresh.proof() == Proof::kProven && buffer.override_id() == 0) {
       bookmark->set_age_us(age_us);
     } else {
       bookmark->set_records_age_us(age_us);
@@ -316,22 +321,22 @@ void WatchHub::Stream::ServeNext() {
 }
 
 void WatchHub::Stream::QueueEvents(Watch& watch) {
-  const Ring& ring = watch.topic->ring_;
+  const EventBuffer& buffer = watch.topic->buffer_;
   google::protobuf::RepeatedPtrField<mvccpb::Event> events;
   size_t bytes = 0;
-  auto event = ring.From(watch.next);
-  for (; event != ring.events().end(); ++event) {
+  auto event = buffer.From(watch.next);
+  for (; event != buffer.events().end(); ++event) {
     if (bytes >= kResponseBytes && RevisionOf(*event) > RevisionOf(*events.rbegin())) break;
     if (!watch.Wants(*event) || !watch.span.Contains(event->kv().key())) continue;
-    mvccpb::Event* const told = events.Add();
-    told->set_type(event->type());
-    told->set_holdfast_decision(event->holdfast_decision());
-    *told->mutable_kv() = event->kv();
-    if (watch.prev_kv && event->has_prev_kv()) *told->mutable_prev_kv() = event->prev_kv();
-    bytes += told->ByteSizeLong();
+    mvccpb::Event* const sent = events.Add();
+    sent->set_type(event->type());
+    sent->set_holdfast_decision(event->holdfast_decision());
+    *sent->mutable_kv() = event->kv();
+    if (watch.prev_kv && event->has_prev_kv()) *sent->mutable_prev_kv() = event->prev_kv();
+    bytes += sent->ByteSizeLong();
   }
-  watch.behind = event != ring.events().end();
-  watch.next = watch.behind ? RevisionOf(*event) : ring.last() + 1;
+  watch.behind = event != buffer.events().end();
+  watch.next = watch.behind ? RevisionOf(*event) : buffer.last() + 1;
   if (events.empty()) return;
   watch.quiet = false;
   Queue(watch, watch.next - 1).mutable_events()->Swap(&events);
@@ -340,11 +345,11 @@ void WatchHub::Stream::QueueEvents(Watch& watch) {
 
 // Queues the events of the revision just before the buffer. If they lack something that a member
 // would send, the watch's position stays before the buffer.
-void WatchHub::Stream::QueueOpening(Watch& watch) {
-  const Ring::Events* const opening = watch.topic->ring_.opening();
-  if (opening == nullptr) return;
+void WatchHub::Stream::QueueBaseEvents(Watch& watch) {
+  const EventBuffer::Events* const base_events = watch.topic->buffer_.base_events();
+  if (base_events == nullptr) return;
   google::protobuf::RepeatedPtrField<mvccpb::Event> events;
-  for (const mvccpb::Event& event : *opening) {
+  for (const mvccpb::Event& event : *base_events) {
     if (!watch.Wants(event) || !watch.span.Contains(event.kv().key())) continue;
     if (watch.prev_kv && event.kv().version() != 1) return;
     *events.Add() = event;
@@ -359,23 +364,23 @@ void WatchHub::Stream::QueueOpening(Watch& watch) {
 // revision that is too low for a watch would repeat that watch's events.
 // REQUIRES: no watch is behind.
 void WatchHub::Stream::QueueProgress() {
-  std::vector<const Watch*> told;
+  std::vector<const Watch*> current;
   std::set<int64_t> revisions;
   for (const auto& [id, watch] : watches_) {
-    const Ring& ring = watch->topic->ring_;
-    if (!ring.usable() || watch->next > ring.last() + 1) continue;
-    told.push_back(watch.get());
-    revisions.insert(ring.last());
+    const EventBuffer& buffer = watch->topic->buffer_;
+    if (!buffer.usable() || watch->next > buffer.last() + 1) continue;
+    current.push_back(watch.get());
+    revisions.insert(buffer.last());
   }
-  if (!shared_ && told.size() == watches_.size() && revisions.size() == 1) {
-    return Queue(*told.front(), *revisions.begin()).set_watch_id(kNoWatchId);
+  if (!has_forwarded_ && current.size() == watches_.size() && revisions.size() == 1) {
+    return Queue(*current.front(), *revisions.begin()).set_watch_id(kNoWatchId);
   }
-  for (const Watch* const watch : told) Queue(*watch, watch->topic->ring_.last());
+  for (const Watch* const watch : current) Queue(*watch, watch->topic->buffer_.last());
 }
 
 WatchResponse& WatchHub::Stream::Queue(const Watch& watch, int64_t revision) {
   WatchResponse& response = queue_.emplace_back();
-  response.mutable_header()->set_cluster_id(watch.topic->ring_.origin().store.cluster_id);
+  response.mutable_header()->set_cluster_id(watch.topic->buffer_.origin().store.cluster_id);
   response.mutable_header()->set_revision(revision);
   response.set_watch_id(watch.id);
   return response;
@@ -383,10 +388,10 @@ WatchResponse& WatchHub::Stream::Queue(const Watch& watch, int64_t revision) {
 
 void WatchHub::Stream::Remove(Watch& watch) {
   if (watch.ready.has_value()) ready_.erase(*watch.ready);
-  if (watch.span.single()) {
-    Unlist(watch.topic->by_key_, watch.span.begin, &watch);
+  if (watch.span.is_single_key()) {
+    EraseFromIndex(watch.topic->by_key_, watch.span.begin, &watch);
   } else {
-    Unlist(watch.topic->by_span_, watch.span, &watch);
+    EraseFromIndex(watch.topic->by_span_, watch.span, &watch);
   }
   --hub_.watches_;
   key_bytes_ -= watch.span.begin.size() + watch.span.end.size();

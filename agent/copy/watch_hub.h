@@ -47,29 +47,29 @@ class WatchHub {
   // The event buffer and the watches of one prefix. A topic lives as long as the hub.
   class Topic {
    public:
-    Topic(bool checked, size_t ring_bytes) : ring_(checked, ring_bytes) {}
+    Topic(bool checked, size_t buffer_bytes) : buffer_(checked, buffer_bytes) {}
 
    private:
     friend class WatchHub;
-    Ring ring_;
+    EventBuffer buffer_;
     Freshness fresh_;       // The freshness at the end of the buffer.
     int64_t rollouts_ = 0;  // The value for WatchBookmark.rollouts.
     std::unordered_map<std::string, std::set<Watch*>> by_key_;
     std::map<KeySpan, std::set<Watch*>> by_span_;
   };
-  Topic* AddTopic(bool checked, size_t ring_bytes = kRingBytes);
+  Topic* AddTopic(bool checked, size_t buffer_bytes = kEventBufferBytes);
 
   // These pass the mirror's updates to the topic's EventBuffer, which has methods of the same
   // names. `fresh` is the freshness of the cluster's records, ignoring any override.
   void OnLoaded(Topic* topic, const Position& head);
   void OnEvents(Topic* topic, const etcdserverpb::WatchResponse& response);
-  void OnOpening(Topic* topic, int64_t revision, const etcdserverpb::WatchResponse& events);
+  void OnBaseEvents(Topic* topic, int64_t revision, const etcdserverpb::WatchResponse& events);
   void OnPublished(Topic* topic, const MirrorSnapshot& records, const internal::VersionInfo& info,
                    Freshness fresh);
   void OnRollouts(Topic* topic, int64_t announced);
-  void DistrustReads(Topic* topic);
-  void Bequeath(const Topic* topic, v1::AgentEstate::Ring* out);
-  void Inherit(Topic* topic, const v1::AgentEstate::Ring& old);
+  void InvalidateEarlierReads(Topic* topic);
+  void SaveForReload(const Topic* topic, v1::AgentEstate::Ring* out);
+  void Restore(Topic* topic, const v1::AgentEstate::Ring& old);
 
   size_t watches();
 
@@ -85,10 +85,11 @@ class WatchHub {
 
     // Returns true if the buffer cannot serve a watch from `start_revision`, but a member may
     // (Agent W3).
-    bool IsForMember(const Topic* topic, int64_t start_revision) const;
+    bool NeedsMember(const Topic* topic, int64_t start_revision) const;
     // Returns true if the watch starts at the revision just before the buffer, and the events that
     // the buffer keeps for that revision serve it as well as a member would (Agent W2).
-    bool StartsAtOpening(const Topic* topic, const etcdserverpb::WatchCreateRequest& request) const;
+    bool StartsAtBaseRevision(const Topic* topic,
+                              const etcdserverpb::WatchCreateRequest& request) const;
     // Adds a watch and queues its `created` response. If `moved` is true, the watch is moving here
     // from a member, which has already sent that response. An error is the reason for rejecting the
     // watch, which the caller has to send to the client.
@@ -99,14 +100,14 @@ class WatchHub {
     void Cancel(int64_t id);
     // Handles a freshness probe. The watch responds with a bookmark, which carries its revision and
     // the mirror's age.
-    void Mark(const etcdserverpb::WatchMark& mark);
+    void RequestBookmark(const etcdserverpb::WatchMark& probe);
     void RequestProgress();
     // Queues a progress notification for each watch that requested them and has had no event since
     // the previous call.
     void NotifyProgress();
     // Set this while the same RPC also has watches that a member serves. Progress is then reported
     // for each watch, and never for the whole stream.
-    void SetShared(bool shared);
+    void SetHasForwardedWatches(bool has_forwarded);
     // Queues a response from elsewhere, such as a member. It alternates with the responses of the
     // stream's own watches.
     void Push(etcdserverpb::WatchResponse response);
@@ -125,7 +126,7 @@ class WatchHub {
     void MakeReady(Watch& watch);
     void ServeNext();  // REQUIRES: ready_ is not empty.
     void QueueEvents(Watch& watch);
-    void QueueOpening(Watch& watch);
+    void QueueBaseEvents(Watch& watch);
     void QueueProgress();
     etcdserverpb::WatchResponse& Queue(const Watch& watch, int64_t revision);
     void Remove(Watch& watch);
@@ -136,8 +137,8 @@ class WatchHub {
     size_t key_bytes_ = 0;
     // Holds at most one response for each watch and each request.
     std::deque<etcdserverpb::WatchResponse> queue_;
-    bool progress_owed_ = false;
-    bool shared_ = false;
+    bool progress_requested_ = false;
+    bool has_forwarded_ = false;
     std::list<Watch*> ready_;  // Watches that may have a response. Guarded by the hub's mutex.
   };
 
@@ -158,11 +159,11 @@ struct WatchHub::Watch {
   bool fragment = false;
   bool progress_notify = false;
 
-  int64_t next = 0;     // The lowest revision that it still needs.
-  bool behind = false;  // The buffer may have events for it, from `next` on.
-  bool lost = false;    // It must be cancelled as compacted, whatever its revision.
-  bool quiet = true;    // It has had no event since the last NotifyProgress.
-  std::vector<uint64_t> marks;
+  int64_t next = 0;          // The lowest revision that it still needs.
+  bool behind = false;       // The buffer may have events for it, from `next` on.
+  bool invalidated = false;  // It must be cancelled as compacted, whatever its revision.
+  bool quiet = true;         // It has had no event since the last NotifyProgress.
+  std::vector<uint64_t> probe_nonces;
   std::optional<std::list<Watch*>::iterator> ready;
 
   bool Wants(const mvccpb::Event& event) const {

@@ -30,7 +30,7 @@ constexpr std::string_view kCheckStem = "..check-";
 constexpr size_t kFilesSyncedOneByOne = 64;
 
 absl::Status FilesError(std::string_view action, const std::string& path, int error) {
-  return absl::InternalError(fmt::format("cannot {} {}: {}", action, base::Legible(path),
+  return absl::InternalError(fmt::format("cannot {} {}: {}", action, base::EscapeForMessage(path),
                                          std::generic_category().message(error)));
 }
 
@@ -75,7 +75,7 @@ absl::Status SyncTree(const std::string& directory, const std::vector<std::strin
 // be another agent.
 bool IsCheckOfLivingProcess(std::string_view name) {
   name.remove_prefix(kCheckStem.size());
-  const auto pid = base::ParseWhole<int64_t>(name.substr(0, name.find('-')), 1, INT32_MAX);
+  const auto pid = base::ParseInteger<int64_t>(name.substr(0, name.find('-')), 1, INT32_MAX);
   return pid.ok() && kill(static_cast<pid_t>(*pid), 0) == 0;
 }
 
@@ -92,7 +92,7 @@ absl::Status FileDirectory::CheckKeys(const Files& files) const {
     if (!name.starts_with("..")) continue;
     return absl::InvalidArgumentError(fmt::format(
         "'{}' cannot be a file, because the agent keeps names that begin with two dots for itself",
-        base::Legible(name)));
+        base::EscapeForMessage(name)));
   }
   return absl::OkStatus();
 }
@@ -129,7 +129,7 @@ bool FileDirectory::AdoptSettings() const {
   return stat(PathOf(kCurrentLink).c_str(), &current) != 0 || current.st_gid == group;
 }
 
-bool FileDirectory::Holds(const Files& files) const {
+bool FileDirectory::Matches(const Files& files) const {
   const std::string version = Version();
   if (version.empty()) return false;
   const key_files::KeyFileReader reader(PathOf(version), access_);
@@ -185,7 +185,7 @@ absl::StatusOr<std::string> FileDirectory::WriteCopy(const Files& files) const {
   return copy;
 }
 
-absl::Status FileDirectory::Replace(const Files& files, bool shares) const {
+absl::Status FileDirectory::Replace(const Files& files, bool reuse_files) const {
   const std::vector<std::string> names = TopNames(files);
   // Find the agent's symlinks that an editor has replaced with regular files.
   std::set<std::string> edited;
@@ -198,11 +198,11 @@ absl::Status FileDirectory::Replace(const Files& files, bool shares) const {
     if (lstat(PathOf(name).c_str(), &info) != 0 || IsOwnLink(name) || edited.contains(name))
       continue;
     return absl::FailedPreconditionError(fmt::format(
-        "{} is in the way, and is not the agent's: move it", base::Legible(PathOf(name))));
+        "{} is in the way, and is not the agent's: move it", base::EscapeForMessage(PathOf(name))));
   }
   std::vector<std::string> created;
   const absl::StatusOr<std::string> written =
-      Write(files, std::string(kVersionStem), shares ? PathOf(kCurrentLink) : "", &created);
+      Write(files, std::string(kVersionStem), reuse_files ? PathOf(kCurrentLink) : "", &created);
   if (!written.ok()) return written.status();
   const std::string version = std::filesystem::path(*written).filename();
   absl::Status status = Swap(version, created);
@@ -251,6 +251,6 @@ void FileDirectory::RemoveOldVersions() const {
 
 bool FileDirectory::IsReloadDue() const { return access(PathOf(kReloadMarker).c_str(), F_OK) == 0; }
 
-void FileDirectory::NoteReloaded() const { unlink(PathOf(kReloadMarker).c_str()); }
+void FileDirectory::MarkReloaded() const { unlink(PathOf(kReloadMarker).c_str()); }
 
 }  // namespace holdfast::agent

@@ -28,7 +28,7 @@ class FileDirectory {
   // Returns InvalidArgument, naming the key, if a key cannot be a file in such a directory.
   absl::Status CheckKeys(const Files& files) const;
   // Returns true if the directory currently has exactly these files.
-  bool Holds(const Files& files) const;
+  bool Matches(const Files& files) const;
   bool HasFiles() const;
   // The settings may have changed since the files were written. This lets their new owner or group
   // into the directory, and returns false if the files have a group that they should not have.
@@ -40,7 +40,7 @@ class FileDirectory {
   // Replaces the current files with `files`. After an error or a crash, either the old or the new
   // files are in place, and IsReloadDue is true if it is the new ones. Set `reuse_files` if the
   // current files are known to be synced. Unchanged files then become hard links to them.
-  absl::Status Replace(const Files& files, bool shares) const;
+  absl::Status Replace(const Files& files, bool reuse_files) const;
   // Removes all versions but the current one, and the temporary directories that dead processes
   // have left.
   void RemoveOldVersions() const;
@@ -48,7 +48,7 @@ class FileDirectory {
   // Returns true if the files were replaced and MarkReloaded has not been called since. This
   // survives a crash.
   bool IsReloadDue() const;
-  void NoteReloaded() const;
+  void MarkReloaded() const;
 
  private:
   std::string PathOf(std::string_view name) const { return path_ + "/" + std::string(name); }

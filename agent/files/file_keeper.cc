@@ -26,12 +26,12 @@ FileDirectory::Files FilesOf(const MirrorSnapshot& records) {
 
 }  // namespace
 
-FileKeeper::FileKeeper(base::Runtime* runtime, const std::string& prefix, const FileTerms& terms,
+FileKeeper::FileKeeper(base::Runtime* runtime, const std::string& prefix, const FilesConfig& config,
                        std::function<void(const absl::Status&)> report)
     : runtime_(*runtime),
       prefix_(prefix),
-      terms_(terms),
-      directory_(terms.directory, prefix, terms.access),
+      config_(config),
+      directory_(config.directory, prefix, config.access),
       report_(std::move(report)) {
   thread_.Start(runtime, "hf-files", [this] { Run(); });
 }
@@ -39,7 +39,7 @@ FileKeeper::FileKeeper(base::Runtime* runtime, const std::string& prefix, const 
 FileKeeper::~FileKeeper() {
   {
     const std::lock_guard lock(mutex_);
-    ending_ = true;
+    stopping_ = true;
   }
   changed_.SignalAll();
   thread_.Join();
@@ -51,15 +51,15 @@ absl::Status FileKeeper::Check(const MirrorSnapshot& records) {
   if (absl::Status status = directory_.CheckKeys(files); !status.ok()) return status;
   // Do not check data that equals the current files (Agent F2). A check may fail after a reboot in
   // an outage, for example without DNS.
-  if (terms_.check.empty() || directory_.Holds(files)) return absl::OkStatus();
+  if (config_.check.empty() || directory_.Matches(files)) return absl::OkStatus();
   {
     const std::lock_guard lock(mutex_);
     ++checks_;
   }
   RemoveCheckedCopy();
   const absl::StatusOr<std::string> copy = directory_.WriteCopy(files);
-  absl::Status status = copy.ok() ? key_files::RunOnFiles({"the check of the files", terms_.check,
-                                                           *copy, prefix_, terms_.check_timeout})
+  absl::Status status = copy.ok() ? key_files::RunOnFiles({"the check of the files", config_.check,
+                                                           *copy, prefix_, config_.check_timeout})
                                   : absl::DeadlineExceededError(copy.status().message());
   if (copy.ok() && !status.ok()) FileDirectory::Remove(*copy);
   const std::lock_guard lock(mutex_);
@@ -77,11 +77,11 @@ void FileKeeper::RemoveCheckedCopy() {
   if (!copy.empty()) FileDirectory::Remove(copy);
 }
 
-void FileKeeper::Offer(const MirrorSnapshot& records, bool trial) {
+void FileKeeper::SetData(const MirrorSnapshot& records, bool trial) {
   {
     const std::lock_guard lock(mutex_);
-    is_new_ |= !wanted_.has_value() || !internal::SameContent(wanted_->records, records);
-    wanted_ = {records, trial};
+    is_new_ |= !desired_.has_value() || !internal::SameContent(desired_->records, records);
+    desired_ = {records, trial};
     if (!is_new_) return;
     active_at_ = runtime_.Now();
   }
@@ -91,7 +91,7 @@ void FileKeeper::Offer(const MirrorSnapshot& records, bool trial) {
 void FileKeeper::Resume() {
   const std::lock_guard lock(mutex_);
   paused_ = false;
-  is_new_ = wanted_.has_value();  // Another agent may have written the files meanwhile.
+  is_new_ = desired_.has_value();  // Another agent may have written the files meanwhile.
   changed_.SignalAll();
 }
 
@@ -119,33 +119,34 @@ void FileKeeper::Run() {
   std::unique_lock lock(mutex_);
   bool has_failed = false;
   absl::Duration pause = kRetryPauseMin;
-  for (absl::Duration look_at = runtime_.Now();;) {
-    const auto has_news = [this] { return ending_ || (is_new_ && !paused_); };
-    if (paused_ || !wanted_.has_value()) {
-      changed_.Wait(&lock, has_news);
+  for (absl::Duration inspect_at = runtime_.Now();;) {
+    const auto has_work = [this] { return stopping_ || (is_new_ && !paused_); };
+    if (paused_ || !desired_.has_value()) {
+      changed_.Wait(&lock, has_work);
     } else {
-      changed_.WaitFor(&lock, std::min(look_at, tidy_at_) - runtime_.Now(), has_news);
+      changed_.WaitFor(&lock, std::min(inspect_at, cleanup_at_) - runtime_.Now(), has_work);
     }
-    if (ending_) return;
-    if (paused_ || !wanted_.has_value()) continue;
-    const Wanted wanted = *wanted_;
+    if (stopping_) return;
+    if (paused_ || !desired_.has_value()) continue;
+    const DesiredFiles desired = *desired_;
     const bool is_new = std::exchange(is_new_, false);
     working_ = true;
     updates_ += is_new ? 1 : 0;
     changed_.SignalAll();
     lock.unlock();
     if (is_new) restored_at_ = -absl::InfiniteDuration();
-    if (is_new || runtime_.Now() >= look_at) {
-      const absl::Status status = is_new || has_failed ? Update(wanted) : Inspect(wanted);
+    if (is_new || runtime_.Now() >= inspect_at) {
+      const absl::Status status =
+          is_new || has_failed ? Update(desired) : RestoreIfModified(desired);
       SetProblem(std::string(base::Message(status)));
       pause = has_failed && !is_new ? std::min(2 * pause, kRetryPauseMax) : kRetryPauseMin;
       has_failed = !status.ok() && !absl::IsAborted(status);
-      look_at = runtime_.Now() + (has_failed ? pause : inspect_every_);
+      inspect_at = runtime_.Now() + (has_failed ? pause : inspect_every_);
       RemoveCheckedCopy();
     }
-    if (runtime_.Now() >= tidy_at_) {
+    if (runtime_.Now() >= cleanup_at_) {
       directory_.RemoveOldVersions();
-      tidy_at_ = absl::InfiniteDuration();
+      cleanup_at_ = absl::InfiniteDuration();
     }
     lock.lock();
     working_ = false;
@@ -157,66 +158,68 @@ void FileKeeper::SetProblem(const std::string& problem) {
   const std::lock_guard lock(mutex_);
   if (std::exchange(problem_, problem) == problem) return;
   if (problem.empty()) {
-    LOG_INFO("files of {}: up to date again", base::Legible(prefix_));
+    LOG_INFO("files of {}: up to date again", base::EscapeForMessage(prefix_));
   } else {
-    LOG_WARN("files of {}: {}", base::Legible(prefix_), problem);
+    LOG_WARN("files of {}: {}", base::EscapeForMessage(prefix_), problem);
   }
 }
 
 // Restores the files if they differ from the mirror (Agent F5). Returns Aborted if the restoration
 // is postponed.
-absl::Status FileKeeper::Inspect(const Wanted& wanted) {
+absl::Status FileKeeper::RestoreIfModified(const DesiredFiles& desired) {
   constexpr int kInspectionShare = 100;
   const absl::Duration began = runtime_.Now();
-  const bool holds = directory_.Holds(FilesOf(wanted.records));
+  const bool matches = directory_.Matches(FilesOf(desired.records));
   inspect_every_ = std::max(kInspectEvery, (runtime_.Now() - began) * kInspectionShare);
-  if (holds) return absl::OkStatus();
+  if (matches) return absl::OkStatus();
   if (began - restored_at_ > 2 * kRestorePauseMax) restore_pause_ = absl::ZeroDuration();
   if (began < restored_at_ + restore_pause_) {
     return absl::AbortedError(
         fmt::format("something keeps changing them, so they are restored only every {}",
                     absl::FormatDuration(restore_pause_)));
   }
-  LOG_WARN("files of {}: somebody has changed them, so they are restored", base::Legible(prefix_));
+  LOG_WARN("files of {}: somebody has changed them, so they are restored",
+           base::EscapeForMessage(prefix_));
   restored_at_ = began;
   restore_pause_ = std::clamp(2 * restore_pause_, kInspectEvery, kRestorePauseMax);
-  return Update(wanted);
+  return Update(desired);
 }
 
-absl::Status FileKeeper::Update(Wanted wanted) {
-  const absl::Duration limit = runtime_.Now() + kReloadDelaysMax * terms_.reload_delay;
+absl::Status FileKeeper::Update(DesiredFiles desired) {
+  const absl::Duration limit = runtime_.Now() + kReloadDelaysMax * config_.reload_delay;
   for (;;) {
-    if (absl::Status status = WriteFiles(wanted); !status.ok()) return status;
-    const bool reloads = !terms_.reload.empty() && directory_.IsReloadDue();
-    std::optional<Wanted> next = reloads ? AwaitPause(limit) : std::nullopt;
+    if (absl::Status status = WriteFiles(desired); !status.ok()) return status;
+    const bool reloads = !config_.reload.empty() && directory_.IsReloadDue();
+    std::optional<DesiredFiles> next = reloads ? AwaitQuietPeriod(limit) : std::nullopt;
     if (!next.has_value()) break;
-    wanted = *std::move(next);
+    desired = *std::move(next);
   }
   absl::Status status = directory_.IsReloadDue() ? Reload() : absl::OkStatus();
   Report(status);
   return status;
 }
 
-std::optional<FileKeeper::Wanted> FileKeeper::AwaitPause(absl::Duration limit) {
+std::optional<FileKeeper::DesiredFiles> FileKeeper::AwaitQuietPeriod(absl::Duration limit) {
   std::unique_lock lock(mutex_);
-  while (!ending_ && !paused_ && runtime_.Now() < limit) {
+  while (!stopping_ && !paused_ && runtime_.Now() < limit) {
     if (std::exchange(is_new_, false)) {
       ++updates_;
       changed_.SignalAll();
-      return wanted_;
+      return desired_;
     }
     // A running check means that another change is about to arrive.
     const bool checks = checks_ > 0;
-    const absl::Duration until = checks ? limit : std::min(limit, active_at_ + terms_.reload_delay);
+    const absl::Duration until =
+        checks ? limit : std::min(limit, active_at_ + config_.reload_delay);
     if (runtime_.Now() >= until) break;
     changed_.WaitFor(&lock, until - runtime_.Now(),
-                     [&] { return ending_ || paused_ || is_new_ || checks != (checks_ > 0); });
+                     [&] { return stopping_ || paused_ || is_new_ || checks != (checks_ > 0); });
   }
   return std::nullopt;
 }
 
-absl::Status FileKeeper::WriteFiles(const Wanted& wanted) {
-  const FileDirectory::Files files = FilesOf(wanted.records);
+absl::Status FileKeeper::WriteFiles(const DesiredFiles& desired) {
+  const FileDirectory::Files files = FilesOf(desired.records);
   has_served_keys_ |= !files.empty();
   // Without its disk cache, the mirror has no guard against an empty store (Agent F3).
   if (!has_served_keys_ && directory_.HasFiles()) {
@@ -226,27 +229,28 @@ absl::Status FileKeeper::WriteFiles(const Wanted& wanted) {
   }
   // After a failed sync, the files can look right without being on disk.
   has_current_settings_ = has_current_settings_ || directory_.AdoptSettings();
-  const bool replaces = !has_current_settings_ || !directory_.Holds(files) ||
+  const bool replaces = !has_current_settings_ || !directory_.Matches(files) ||
                         (replace_failed_ && directory_.IsReloadDue());
   // A steady stream of changes must not pile up old versions.
   if (replaces) directory_.RemoveOldVersions();
   absl::Status status =
-      replaces ? directory_.Replace(files, /*shares=*/!replace_failed_) : absl::OkStatus();
-  tidy_at_ = runtime_.Now() + kOldVersionKeptFor;
+      replaces ? directory_.Replace(files, /*reuse_files=*/!replace_failed_) : absl::OkStatus();
+  cleanup_at_ = runtime_.Now() + kOldVersionKeptFor;
   if (!replaces) return status;
   replace_failed_ = !status.ok();
   has_current_settings_ |= status.ok();
   if (!status.ok()) {
     // Report the failure only for a trial, which must not pass without having been tried. A full
     // disk must not revert a committed change.
-    if (wanted.trial) Report(status);
+    if (desired.trial) Report(status);
     return status;
   }
-  LOG_INFO("files of {}: {} now has revision {}{}", base::Legible(prefix_),
-           base::Legible(terms_.directory), wanted.records.revision(),
-           wanted.trial ? ", with a change on trial" : "");
+  LOG_INFO("files of {}: {} now has revision {}{}", base::EscapeForMessage(prefix_),
+           base::EscapeForMessage(config_.directory), desired.records.revision(),
+           desired.trial ? ", with a change on trial" : "");
   if (files.empty())
-    LOG_WARN("files of {}: the prefix has no keys, so there are no files", base::Legible(prefix_));
+    LOG_WARN("files of {}: the prefix has no keys, so there are no files",
+             base::EscapeForMessage(prefix_));
   return status;
 }
 
@@ -261,17 +265,17 @@ void FileKeeper::Report(const absl::Status& health) {
 
 absl::Status FileKeeper::Reload() {
   absl::Status status;
-  if (!terms_.reload.empty()) {
-    const auto note = [this](absl::Duration since) {
+  if (!config_.reload.empty()) {
+    const auto set_reloading_since = [this](absl::Duration since) {
       const std::lock_guard lock(mutex_);
       reloading_since_ = since;
     };
-    note(runtime_.Now());
+    set_reloading_since(runtime_.Now());
     status = key_files::RunOnFiles(
-        {"the reload command", terms_.reload, terms_.directory, prefix_, terms_.reload_timeout});
-    note(absl::InfiniteDuration());
+        {"the reload command", config_.reload, config_.directory, prefix_, config_.reload_timeout});
+    set_reloading_since(absl::InfiniteDuration());
   }
-  if (status.ok()) directory_.NoteReloaded();
+  if (status.ok()) directory_.MarkReloaded();
   return status;
 }
 

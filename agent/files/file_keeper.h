@@ -41,7 +41,7 @@ class FileKeeper {
 
   // `config` must outlive this object. `report` receives whether the files were written and
   // reloaded successfully, as in Mirror::ReportHealth. Nothing is written until Resume is called.
-  FileKeeper(base::Runtime* runtime, const std::string& prefix, const FileTerms& terms,
+  FileKeeper(base::Runtime* runtime, const std::string& prefix, const FilesConfig& config,
              std::function<void(const absl::Status&)> report);
   ~FileKeeper();
   FileKeeper(const FileKeeper&) = delete;
@@ -53,7 +53,7 @@ class FileKeeper {
   // Sets the data that the files should have. `trial` is true if it includes an uncommitted change
   // of a staged rollout. This never blocks. If it is called several times during one update of the
   // files, only the last call takes effect.
-  void Offer(const MirrorSnapshot& records, bool trial);
+  void SetData(const MirrorSnapshot& records, bool trial);
 
   void Resume();
   // Waits for one attempt to write the latest data, and then writes nothing until Resume.
@@ -64,17 +64,17 @@ class FileKeeper {
   std::string problem() const;
 
  private:
-  struct Wanted {
+  struct DesiredFiles {
     MirrorSnapshot records;
     bool trial = false;
   };
   void Run();
   // These three run without mutex_ held.
-  absl::Status Update(Wanted wanted);
-  absl::Status Inspect(const Wanted& wanted);
-  absl::Status WriteFiles(const Wanted& wanted);
+  absl::Status Update(DesiredFiles desired);
+  absl::Status RestoreIfModified(const DesiredFiles& desired);
+  absl::Status WriteFiles(const DesiredFiles& desired);
   // Waits until the changes have paused. Returns the next change if one arrives before `limit`.
-  std::optional<Wanted> AwaitPause(absl::Duration limit);
+  std::optional<DesiredFiles> AwaitQuietPeriod(absl::Duration limit);
   absl::Status Reload();
   void Report(const absl::Status& health);
   void SetProblem(const std::string& problem);
@@ -82,7 +82,7 @@ class FileKeeper {
 
   base::Runtime& runtime_;
   const std::string prefix_;
-  const FileTerms& terms_;
+  const FilesConfig& config_;
   const FileDirectory directory_;
   const std::function<void(const absl::Status&)> report_;
 
@@ -90,24 +90,24 @@ class FileKeeper {
   bool has_served_keys_ = false;
   bool replace_failed_ = false;
   bool has_current_settings_ = false;
-  absl::Duration tidy_at_ = absl::InfiniteDuration();
+  absl::Duration cleanup_at_ = absl::InfiniteDuration();
   absl::Duration inspect_every_ = kInspectEvery;
   absl::Duration restored_at_ = -absl::InfiniteDuration();
   absl::Duration restore_pause_ = absl::ZeroDuration();
 
   mutable std::mutex mutex_;
   base::SteadyCondVar changed_;
-  std::optional<Wanted> wanted_;  // This and the fields below are guarded by mutex_.
+  std::optional<DesiredFiles> desired_;  // This and the fields below are guarded by mutex_.
   bool is_new_ = false;
   bool working_ = false;
-  int checks_ = 0;  // The number of running checks.
+  int checks_ = 0;                                        // The number of running checks.
   absl::Duration active_at_ = -absl::InfiniteDuration();  // The last SetData or check.
   absl::Duration reloading_since_ = absl::InfiniteDuration();
   // The directory of the last check. Removing it is slow, so that happens after the reload.
   std::string checked_copy_;
   uint64_t updates_ = 0;  // The number of updates that have begun.
   bool paused_ = true;
-  bool ending_ = false;
+  bool stopping_ = false;
   std::string problem_;
   base::Thread thread_;
 };

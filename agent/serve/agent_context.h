@@ -26,15 +26,15 @@ struct ReadCounts {
 };
 
 // All of these live as long as the process.
-struct Parts {
+struct AgentContext {
   base::Runtime& runtime;
   const Config& config;
   internal::Engine& engine;
   internal::Scheduler& timers;
-  Copies& copies;
-  Members& members;
-  Readers& readers;
-  EndlessStreams& endless;
+  AgentMirrors& mirrors;
+  MemberClient& members;
+  TokenAuthorizer& authorizer;
+  EndlessStreams& endless_streams;
   ReadCounts& reads;
   TimeKeeper& time;
   std::shared_ptr<workers_kv::MemoryBudget> workers_kv_memory;

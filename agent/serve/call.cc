@@ -30,14 +30,14 @@ void Call::ReadRequest(const std::shared_ptr<Call>& call,
                        absl::AnyInvocable<void(const grpc::ByteBuffer&) &&> then) {
   call->Read([call, then = std::move(then)](const grpc::ByteBuffer* request) mutable {
     if (request == nullptr) {
-      return call->Refuse(absl::InternalError("grpc: the request ends before its message does"));
+      return call->Reject(absl::InternalError("grpc: the request ends before its message does"));
     }
     call->Read([call, request = *request, then = std::move(then)](const auto* more) mutable {
       if (more != nullptr) {
-        return call->Refuse(
+        return call->Reject(
             absl::InternalError("grpc: the request goes on behind its one message"));
       }
-      if (call->gone()) return call->Finish(grpc::Status::CANCELLED);
+      if (call->cancelled()) return call->Finish(grpc::Status::CANCELLED);
       std::move(then)(request);
     });
   });
@@ -64,7 +64,7 @@ void Call::Finish(const grpc::Status& status, const Metadata& trailers) {
   after_write_ = status;
 }
 
-void Call::Answer(const grpc::ByteBuffer& message, const Metadata& trailers) {
+void Call::Respond(const grpc::ByteBuffer& message, const Metadata& trailers) {
   const std::lock_guard lock(mutex_);
   CHECK(on_written_ == nullptr);
   if (!BeginFinish(trailers)) return;
@@ -72,21 +72,21 @@ void Call::Answer(const grpc::ByteBuffer& message, const Metadata& trailers) {
   StartWriteAndFinish(&outgoing_, grpc::Status::OK);
 }
 
-void Call::Refuse(const absl::Status& why, const Metadata& trailers) {
+void Call::Reject(const absl::Status& why, const Metadata& trailers) {
   Finish(server::ToGrpc(why), trailers);
 }
 
-void Call::OnGone(absl::AnyInvocable<void() &&> then) {
+void Call::SetCancelCallback(absl::AnyInvocable<void() &&> then) {
   std::unique_lock lock(mutex_);
   if (finished_) return;
-  if (!gone_) return on_gone_.swap(then);
+  if (!cancelled_) return on_cancelled_.swap(then);
   lock.unlock();
   std::move(then)();
 }
 
-bool Call::gone() const {
+bool Call::cancelled() const {
   const std::lock_guard lock(mutex_);
-  return gone_;
+  return cancelled_;
 }
 
 void Call::OnReadDone(bool ok) {
@@ -111,8 +111,8 @@ void Call::OnWriteDone(bool ok) {
 
 void Call::OnCancel() {
   std::unique_lock lock(mutex_);
-  gone_ = true;
-  auto then = std::exchange(on_gone_, nullptr);
+  cancelled_ = true;
+  auto then = std::exchange(on_cancelled_, nullptr);
   lock.unlock();
   if (then != nullptr) std::move(then)();
 }
@@ -121,7 +121,7 @@ void Call::OnDone() {
   const std::shared_ptr<Call> self = std::move(self_);
   absl::AnyInvocable<void() &&> unused;  // It may own this call, so destroy it after unlocking.
   const std::lock_guard lock(mutex_);
-  unused.swap(on_gone_);
+  unused.swap(on_cancelled_);
 }
 
 }  // namespace holdfast::agent

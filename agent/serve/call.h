@@ -53,13 +53,13 @@ class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer
   void Finish(const grpc::Status& status, const Metadata& trailers = {});
   // Sends the last message and ends the call with OK.
   // REQUIRES: no write is in flight.
-  void Answer(const grpc::ByteBuffer& message, const Metadata& trailers);
-  void Refuse(const absl::Status& why, const Metadata& trailers = {});
+  void Respond(const grpc::ByteBuffer& message, const Metadata& trailers);
+  void Reject(const absl::Status& why, const Metadata& trailers = {});
 
   // Sets the callback that runs when the client disconnects or its deadline passes, and replaces
   // any earlier one. If that has already happened, the callback runs inline.
-  void OnGone(absl::AnyInvocable<void() &&> then);
-  bool gone() const;
+  void SetCancelCallback(absl::AnyInvocable<void() &&> then);
+  bool cancelled() const;
 
  private:
   Call(server::CallContext* context, std::string path, const ListenerConfig* listener)
@@ -83,10 +83,10 @@ class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer
   mutable std::mutex mutex_;
   OnRead on_read_;
   absl::AnyInvocable<void(bool) &&> on_written_;  // Not null while a write is in flight.
-  absl::AnyInvocable<void() &&> on_gone_;
+  absl::AnyInvocable<void() &&> on_cancelled_;
   std::optional<grpc::Status> after_write_;
   bool finished_ = false;
-  bool gone_ = false;
+  bool cancelled_ = false;
 };
 
 }  // namespace holdfast::agent

@@ -15,11 +15,12 @@ void Relay(Call& call, const Reply& reply);
 
 // Forwards a unary call. `then` receives the member's reply and must finish the call. The overload
 // without `then` relays the reply.
-void PassOn(const Parts& parts, const std::shared_ptr<Call>& call, Envelope envelope,
-            const grpc::ByteBuffer& request, OnReply then);
-void PassOn(const Parts& parts, const std::shared_ptr<Call>& call, const grpc::ByteBuffer& request);
+void ForwardUnary(const AgentContext& agent, const std::shared_ptr<Call>& call, Envelope envelope,
+                  const grpc::ByteBuffer& request, OnReply then);
+void ForwardUnary(const AgentContext& agent, const std::shared_ptr<Call>& call,
+                  const grpc::ByteBuffer& request);
 
-struct StreamTerms {
+struct ForwardStreamOptions {
   // The call's single request, if it has already been read.
   std::optional<grpc::ByteBuffer> request = std::nullopt;
   // Set for a stream that never ends by itself, so that the agent ends it at shutdown.
@@ -30,13 +31,13 @@ struct StreamTerms {
 };
 // Forwards a call of any method as a stream. One message at a time is in flight in each direction,
 // so a slow side applies backpressure to the other.
-void PassOnStream(const Parts& parts, const std::shared_ptr<Call>& call, Envelope envelope,
-                  StreamTerms terms);
+void ForwardStream(const AgentContext& agent, const std::shared_ptr<Call>& call, Envelope envelope,
+                   ForwardStreamOptions options);
 
 // Replaces each member's client URLs with the listener's URL. Otherwise a client that syncs its
 // endpoints would bypass the agent.
-void PointAt(const ListenerConfig& listener, etcdserverpb::MemberListResponse* list);
-void ServeMemberList(const Parts& parts, const std::shared_ptr<Call>& call,
+void RewriteClientUrls(const ListenerConfig& listener, etcdserverpb::MemberListResponse* list);
+void ServeMemberList(const AgentContext& agent, const std::shared_ptr<Call>& call,
                      const grpc::ByteBuffer& request);
 
 }  // namespace holdfast::agent

@@ -40,14 +40,14 @@ constexpr int kNotAllowed = 405;
 // wire, every gRPC method has that form.
 class AnyMethod final : public server::RpcService {
  public:
-  using Take = std::function<void(const std::shared_ptr<Call>&)>;
+  using CallHandler = std::function<void(const std::shared_ptr<Call>&)>;
   // `method` is a full name as in protobuf descriptors. If it is empty, the service handles
   // whichever method an HTTP/2 call names.
-  AnyMethod(std::string_view method, const ListenerConfig* listener, Take take)
+  AnyMethod(std::string_view method, const ListenerConfig* listener, CallHandler on_call)
       : RpcService(method.substr(0, method.rfind('.'))),
         named_(!method.empty()),
         listener_(listener),
-        take_(std::move(take)) {
+        on_call_(std::move(on_call)) {
     Serve(method.substr(method.rfind('.') + 1), &AnyMethod::Begin);
   }
 
@@ -55,13 +55,13 @@ class AnyMethod final : public server::RpcService {
   server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>* Begin(server::CallContext* context) {
     std::string path(named_ ? methods().front().path : context->Metadata(":path").value_or(""));
     const std::shared_ptr<Call> call = Call::Make(context, std::move(path), listener_);
-    take_(call);
+    on_call_(call);
     return call.get();
   }
 
   const bool named_;
   const ListenerConfig* const listener_;
-  const Take take_;
+  const CallHandler on_call_;
 };
 
 bool IsProbe(const HttpRequest& request) {
@@ -72,7 +72,7 @@ bool IsProbe(const HttpRequest& request) {
 
 // Returns true if the request may come from a web page (Agent A3). A browser names the page in the
 // Origin header. A page whose own host name resolves to loopback is revealed by the Host header.
-bool IsOfWebPage(const HttpRequest& request, const ListenerConfig& listener) {
+bool IsFromWebPage(const HttpRequest& request, const ListenerConfig& listener) {
   if (IsProbe(request)) return false;
   if (!request.Header("Origin").empty()) return true;
   if (workers_kv::IsFromWorkerd(request)) return false;
@@ -87,23 +87,23 @@ bool IsOfWebPage(const HttpRequest& request, const ListenerConfig& listener) {
 }  // namespace
 
 // The HTTP/1.1 and HTTP/2 servers of a listener. If `allowed` is false, they reject every request.
-class Listener::Door {
+class Listener::Servers {
  public:
-  Door(const Options& options, bool open)
+  Servers(const Options& options, bool allowed)
       : options_(options),
-        open_(open),
-        take_([this](const std::shared_ptr<Call>& call) { Take(call); }),
-        any_method_("", &options.config, take_) {}
-  ~Door() {
+        allowed_(allowed),
+        on_call_([this](const std::shared_ptr<Call>& call) { HandleCall(call); }),
+        any_method_("", &options.config, on_call_) {}
+  ~Servers() {
     if (local_ != nullptr) local_->Stop();
   }
 
   absl::Status Start(server::Refusals* refusals) {
     if (serves_store()) StartGateway();
     server::HttpServer::Options http;
-    http.handler = std::bind_front(&Door::Handle, this);
+    http.handler = std::bind_front(&Servers::Handle, this);
     http.screen = [this](const HttpRequest& request, server::HttpHeaders*) {
-      return Screen(request);
+      return RejectionFor(request);
     };
     http.streams_body = [this](const HttpRequest& request) {
       return gateway_ != nullptr && !workers_kv::Handler::Serves(request) &&
@@ -112,13 +112,13 @@ class Listener::Door {
     if (serves_store()) http.data_body_bytes = workers_kv::Handler::BodyBytesMax;
     http.max_body_bytes = serves_store() ? kRequestBytesMax : http.max_body_bytes;
     http.max_connections = std::min<size_t>(http.max_connections, options_.fds_end / 2);
-    http.max_arriving_bytes = options_.parts.workers_kv_memory->bytes_max();
+    http.max_arriving_bytes = options_.agent.workers_kv_memory->bytes_max();
     auto http1 = server::HttpServer::Start(http);
     if (!http1.ok()) return http1.status();
     http1_ = *std::move(http1);
 
     server::Http2Server::Options http2;
-    if (open_) http2.services = {&health_};
+    if (allowed_) http2.services = {&health_};
     http2.other_methods = &any_method_.methods().front();
     http2.http = http;
     http2.limits.max_message_bytes = http.max_body_bytes;
@@ -134,39 +134,39 @@ class Listener::Door {
   server::GrpcHealth& health() { return health_; }
 
  private:
-  bool serves_store() const { return open_ && !options_.config.health_only; }
+  bool serves_store() const { return allowed_ && !options_.config.health_only; }
 
   void StartGateway() {
     std::set<std::string_view> names;
     for (const server::GatewayRoute& route : server::GatewayRoutes()) names.insert(route.method);
     std::vector<server::RpcService*> services;
     for (const std::string_view name : names) {
-      services.push_back(&gateway_methods_.emplace_back(name, &options_.config, take_));
+      services.push_back(&gateway_methods_.emplace_back(name, &options_.config, on_call_));
     }
-    base::Runtime* const runtime = &options_.parts.runtime;
+    base::Runtime* const runtime = &options_.agent.runtime;
     local_ = std::make_shared<server::LocalChannel>(runtime, services, kRequestBytesMax);
     workers_kv_ = std::make_unique<workers_kv::Handler>(workers_kv::Handler::Options{
         .runtime = runtime,
-        .backend = WorkersKvBackend(options_.parts, options_.config, local_),
-        .memory = options_.parts.workers_kv_memory,
-        .clock = options_.parts.time.clock()});
+        .backend = WorkersKvBackend(options_.agent, options_.config, local_),
+        .memory = options_.agent.workers_kv_memory,
+        .clock = options_.agent.time.clock()});
     gateway_ = std::make_unique<server::Gateway>(
         server::Gateway::Options{.max_request_bytes = kRequestBytesMax,
                                  .max_request_fields = kAgentRequestFieldsMax},
         server::GatewayRoutes(), local_);
   }
 
-  void Take(const std::shared_ptr<Call>& call) const {
-    if (serves_store()) return Route(options_.parts, call);
-    call->Refuse(open_
+  void HandleCall(const std::shared_ptr<Call>& call) const {
+    if (serves_store()) return Route(options_.agent, call);
+    call->Reject(allowed_
                      ? absl::UnimplementedError("holdfast: this listener serves only health checks")
                      : server::ErrPermissionDenied());
   }
 
-  std::optional<HttpResponse> Screen(const HttpRequest& request) const {
-    if (!open_) return server::ErrorResponse(server::ToGrpc(server::ErrPermissionDenied()));
+  std::optional<HttpResponse> RejectionFor(const HttpRequest& request) const {
+    if (!allowed_) return server::ErrorResponse(server::ToGrpc(server::ErrPermissionDenied()));
     if (auto refusal = workers_kv::RefuseWithoutNamespace(request)) return refusal;
-    if (!IsOfWebPage(request, options_.config)) return std::nullopt;
+    if (!IsFromWebPage(request, options_.config)) return std::nullopt;
     return server::PlainError(kForbidden,
                               "holdfast: the agent rejects requests from web pages: send no Origin "
                               "header, and connect by IP address or as localhost");
@@ -181,7 +181,7 @@ class Listener::Door {
       return gateway_->Handle(request, exchange);
     }
     std::optional<HttpResponse> page =
-        PageOf(options_.parts, options_.config, request.path, options_.all_callers());
+        ServeHttpPage(options_.agent, options_.config, request.path, options_.all_callers());
     if (!page.has_value())
       return exchange->Send(server::PlainError(kNotFound, "404 page not found"));
     if (request.method != "GET" && request.method != "HEAD") {
@@ -192,8 +192,8 @@ class Listener::Door {
   }
 
   const Options& options_;
-  const bool open_;
-  const AnyMethod::Take take_;
+  const bool allowed_;
+  const AnyMethod::CallHandler on_call_;
   AnyMethod any_method_;
   server::GrpcHealth health_;
   std::deque<AnyMethod> gateway_methods_;
@@ -212,53 +212,55 @@ absl::StatusOr<std::unique_ptr<Listener>> Listener::Make(const Options& options)
   auto tls = OpenTls(options.config);
   if (!tls.ok()) return tls.status();
   listener->tls_ = *std::move(tls);
-  listener->door_ = std::make_unique<Door>(listener->options_, /*open=*/true);
-  absl::Status status = listener->door_->Start(&listener->counts_.refusals);
+  listener->servers_ = std::make_unique<Servers>(listener->options_, /*allowed=*/true);
+  absl::Status status = listener->servers_->Start(&listener->counts_.refusals);
   if (status.ok() && options.config.allow_users.has_value()) {
-    listener->closed_door_ = std::make_unique<Door>(listener->options_, /*open=*/false);
-    status = listener->closed_door_->Start(&listener->counts_.refusals);
+    listener->rejecting_servers_ = std::make_unique<Servers>(listener->options_, /*allowed=*/false);
+    status = listener->rejecting_servers_->Start(&listener->counts_.refusals);
   }
   if (!status.ok()) return status;
   return listener;
 }
 
 void Listener::ReloadTlsLater() {
-  options_.parts.timers.After(kReloadTlsEvery, [this] {
+  options_.agent.timers.After(kReloadTlsEvery, [this] {
     const absl::Status status = tls_->Reload();
-    if (const auto left_out = status.ok() ? std::nullopt : tls_warnings_.Pass()) {
+    if (const auto left_out = status.ok() ? std::nullopt : tls_warnings_.Allow()) {
       LOG_WARN("the listener {} keeps using its previous certificates: {}{}",
-               options_.config.Address(), InFieldNames(status), base::LeftOut(*left_out));
+               options_.config.Address(), WithConfigFieldNames(status),
+               base::SuppressedSuffix(*left_out));
     }
     ReloadTlsLater();
   });
 }
 
-Listener::Door& Listener::DoorFor(const server::Socket& socket) const {
-  const auto& allowed = options_.config.allow_users;
-  if (!allowed.has_value()) return *door_;
+Listener::Servers& Listener::ServersFor(const server::Socket& socket) const {
+  const auto& allowed_users = options_.config.allow_users;
+  if (!allowed_users.has_value()) return *servers_;
   ucred who{};
   socklen_t size = sizeof(who);
   const bool known = getsockopt(socket.fd(), SOL_SOCKET, SO_PEERCRED, &who, &size) == 0;
-  return known && std::ranges::count(*allowed, who.uid) > 0 ? *door_ : *closed_door_;
+  return known && std::ranges::count(*allowed_users, who.uid) > 0 ? *servers_ : *rejecting_servers_;
 }
 
 absl::Status Listener::Accept(server::ListenSockets sockets) {
   server::ClientAcceptor::Options options;
   options.on_http2 = [this](server::Socket socket) {
-    server::Http2Server& server = DoorFor(socket).http2();
-    server.Take(std::move(socket));
+    server::Http2Server& server = ServersFor(socket).http2();
+    server.AddConnection(std::move(socket));
   };
   const auto to_http1 = [this](bool brief, server::Socket socket) {
-    server::HttpServer& server = DoorFor(socket).http1();
+    server::HttpServer& server = ServersFor(socket).http1();
     server.Take(std::move(socket), brief);
   };
   options.on_http1 = std::bind_front(to_http1, /*brief=*/false);
   options.on_brief_http1 = std::bind_front(to_http1, /*brief=*/true);
-  options.http2_connections = &door_->http2().ledger();
+  options.http2_connections = &servers_->http2().tracker();
   options.close_idle_http1 = [this] {
     // Close connections of rejected users first, so that they take no capacity from allowed users.
-    if (closed_door_ != nullptr && closed_door_->http2().ledger().CloseIdlest()) return true;
-    return door_->http1().CloseIdlest();
+    if (rejecting_servers_ != nullptr && rejecting_servers_->http2().tracker().CloseIdlest())
+      return true;
+    return servers_->http1().CloseIdlest();
   };
   options.who = "callers";
   options.fds_end = options_.fds_end;
@@ -274,23 +276,24 @@ absl::Status Listener::Accept(server::ListenSockets sockets) {
 
 uint32_t Listener::callers() const {
   if (options_.config.health_only) return 0;
-  return static_cast<uint32_t>(door_->http2().ledger().Count() + door_->http1().connections());
+  return static_cast<uint32_t>(servers_->http2().tracker().Count() +
+                               servers_->http1().connections());
 }
 
 void Listener::StopAccepting() { acceptor_->StopListening(); }
 
 void Listener::Drain() {
   acceptor_->Stop();
-  door_->health().Stop();
-  door_->http2().Drain();
+  servers_->health().Stop();
+  servers_->http2().Drain();
 }
 
-void Listener::DrainHttp1() { door_->http1().Drain(); }
+void Listener::DrainHttp1() { servers_->http1().Drain(); }
 
 void Listener::AwaitCalls(absl::Duration deadline) {
-  const base::Runtime& runtime = options_.parts.runtime;
-  door_->http1().Stop(absl::ToChronoMilliseconds(deadline - runtime.Now()));
-  door_->http2().AwaitEnd(absl::ToChronoMilliseconds(deadline - runtime.Now()));
+  const base::Runtime& runtime = options_.agent.runtime;
+  servers_->http1().Stop(absl::ToChronoMilliseconds(deadline - runtime.Now()));
+  servers_->http2().AwaitAllClosed(absl::ToChronoMilliseconds(deadline - runtime.Now()));
 }
 
 }  // namespace holdfast::agent

@@ -27,7 +27,7 @@ class Listener {
   // The referenced objects must outlive the listener. `all_callers` returns the number of
   // connections of all listeners. File descriptors from `fds_end` upwards are not used for callers.
   struct Options {
-    const Parts& parts;
+    const AgentContext& agent;
     const ListenerConfig& config;
     std::function<uint32_t()> all_callers;
     int fds_end;
@@ -43,7 +43,7 @@ class Listener {
   // still served. New ones wait in the sockets' backlog for any other process that has the sockets.
   void StopAccepting();
   // Returns true if an accepted connection has not yet revealed which protocol it speaks.
-  bool HasUndecided() const { return acceptor_ != nullptr && acceptor_->undecided() > 0; }
+  bool HasPendingHandshakes() const { return acceptor_ != nullptr && acceptor_->undecided() > 0; }
   // Tells HTTP/2 clients to start no more calls.
   void Drain();
   // Does the same for HTTP/1.1, and disconnects its streaming responses.
@@ -52,18 +52,18 @@ class Listener {
   void AwaitCalls(absl::Duration deadline);
 
  private:
-  class Door;
+  class Servers;
   explicit Listener(Options options);
   void ReloadTlsLater();
-  Door& DoorFor(const server::Socket& socket) const;
+  Servers& ServersFor(const server::Socket& socket) const;
 
   const Options options_;
   std::shared_ptr<server::TlsContext> tls_;  // Null without TLS.
   base::LogLimit tls_warnings_;
   server::ConnectionCounts counts_;
-  std::unique_ptr<Door> door_;
+  std::unique_ptr<Servers> servers_;
   // Serves the users that allow_users does not list. Null if allow_users is not set.
-  std::unique_ptr<Door> closed_door_;
+  std::unique_ptr<Servers> rejecting_servers_;
   std::unique_ptr<server::ClientAcceptor> acceptor_;
 };
 

@@ -22,45 +22,45 @@ namespace {
 constexpr size_t kLoadPartBytes = size_t{1} << 20;
 // How long a load waits for the mirror to catch up. This is well within the 5 s that a starting
 // service waits for its data.
-constexpr absl::Duration kLoadPatience = absl::Seconds(1);
+constexpr absl::Duration kLoadCatchUpTimeout = absl::Seconds(1);
 // A load is limited in time, because the version being sent keeps all data in memory that was
 // replaced after it.
 constexpr absl::Duration kLoadTimeMax = absl::Minutes(2);
 
-class Loading : public OnStrand<Loading> {
+class LoadCall : public OnStrand<LoadCall> {
  public:
-  Loading(const Parts& parts, std::shared_ptr<Call> call, const grpc::ByteBuffer& bytes,
-          v1::LoadRequest request, Copy* copy)
-      : parts_(parts),
+  LoadCall(const AgentContext& agent, std::shared_ptr<Call> call, const grpc::ByteBuffer& bytes,
+           v1::LoadRequest request, AgentMirror* mirror)
+      : agent_(agent),
         call_(std::move(call)),
         bytes_(bytes),
         request_(std::move(request)),
         keys_(KeySpan::OfPrefix(request_.prefix())),
-        copy_(*copy) {}
+        mirror_(*mirror) {}
 
-  void Start() { Judge(copy_.Wants(keys_)); }
+  void Start() { Authorize(mirror_.AccessTo(keys_)); }
 
  private:
-  void Judge(const Wanted& wanted) {
-    judged_incarnation_ = wanted.incarnation;
-    if (!call_->listener().by_token) return OnJudged(absl::OkStatus());
-    parts_.readers.Judge(TokenOf(call_->context()), {wanted}, Step(&Loading::OnJudged));
+  void Authorize(const KeyAccess& access) {
+    authorized_incarnation_ = access.incarnation;
+    if (!call_->listener().by_token) return OnAuthorized(absl::OkStatus());
+    agent_.authorizer.Authorize(TokenOf(call_->context()), {access}, Step(&LoadCall::OnAuthorized));
   }
 
-  void OnJudged(const absl::Status& verdict) {
-    if (!verdict.ok()) return call_->Refuse(verdict);
-    copy_.catch_up().AwaitCurrent(kLoadPatience, Step(&Loading::OnVerdict));
+  void OnAuthorized(const absl::Status& verdict) {
+    if (!verdict.ok()) return call_->Reject(verdict);
+    mirror_.catch_up().AwaitCurrent(kLoadCatchUpTimeout, Step(&LoadCall::OnCatchUpDone));
   }
 
-  void OnVerdict(CatchUp::Verdict verdict) {
-    auto all = copy_.mirror().ExportRecords();
+  void OnCatchUpDone(CatchUp::Verdict verdict) {
+    auto all = mirror_.impl().ExportRecords();
     if (all.ok() && all->info.withdrawn != nullptr && !request_.takes_override()) {
       all = absl::FailedPreconditionError(
           "some of its keys have updates that are blocked by a rejected change");
     }
     if (all.ok() && call_->listener().by_token &&
-        all->info.store.incarnation != judged_incarnation_) {
-      return Judge({keys_, all->info.store.incarnation});
+        all->info.store.incarnation != authorized_incarnation_) {
+      return Authorize({keys_, all->info.store.incarnation});
     }
     // Only the cluster can tell whether the caller's mirror or the agent's is the outdated one.
     const bool other_store = all.ok() && request_.incarnation() != all->info.store.incarnation;
@@ -68,30 +68,30 @@ class Loading : public OnStrand<Loading> {
     const bool in_doubt =
         request_.revision() != 0 && (other_store || ahead) && verdict != CatchUp::Verdict::kCurrent;
     if (all.ok() && !in_doubt) return Begin(*all, /*forked=*/ahead);
-    if (!copy_.Shields() && verdict != CatchUp::Verdict::kNoQuorum) {
-      return PassOnStream(parts_, call_, call_->ToEnvelope(parts_.runtime), {.request = bytes_});
+    if (!mirror_.ForbidsForwarding() && verdict != CatchUp::Verdict::kNoQuorum) {
+      return ForwardStream(agent_, call_, call_->ToEnvelope(agent_.runtime), {.request = bytes_});
     }
-    call_->Refuse(absl::UnavailableError(
-        fmt::format("holdfast: the agent cannot serve {}: {}", base::Legible(request_.prefix()),
-                    all.ok() ? "the caller's mirror may be newer than the agent's"
-                             : base::Message(all.status()))));
+    call_->Reject(absl::UnavailableError(fmt::format(
+        "holdfast: the agent cannot serve {}: {}", base::EscapeForMessage(request_.prefix()),
+        all.ok() ? "the caller's mirror may be newer than the agent's"
+                 : base::Message(all.status()))));
   }
 
   void Begin(const internal::MirrorImpl::Export& all, bool forked) {
-    marks_ = MarksOf(parts_, all.fresh, all.info.store.incarnation);
+    trailers_ = FreshnessTrailers(agent_, all.fresh, all.info.store.incarnation);
     v1::LoadResponse first;
     v1::LoadHead& head = *first.mutable_head();
     head.set_revision(all.info.revision);
     head.set_incarnation(all.info.store.incarnation);
     head.set_cluster_id(all.info.store.cluster_id);
-    head.set_since_ms(parts_.members.stores().Complete(all.info.store).since_ms);
+    head.set_since_ms(agent_.members.stores().Complete(all.info.store).since_ms);
     head.set_epoch(all.info.epoch);
     head.set_forked(forked && request_.has_epoch());
-    if (auto over = OverrideIn(all.info); over.id() != 0)
+    if (auto over = DescribeOverride(all.info); over.id() != 0)
       *head.mutable_agent_override() = std::move(over);
-    const bool whole = request_.prefix() == copy_.prefix();
+    const bool whole = request_.prefix() == mirror_.prefix();
     if (whole && !forked && request_.digest() == all.records.Digest().ToBytes()) {
-      return AnswerUnchanged(first);
+      return RespondUnchanged(first);
     }
     protocol::RecordDigest digest;
     all.records.ScanFrom(keys_.begin, [&](const EntryView& record) {
@@ -102,16 +102,16 @@ class Loading : public OnStrand<Loading> {
                      record.metadata.size());
       return true;
     });
-    if (!whole && !forked && request_.digest() == digest.ToBytes()) return AnswerUnchanged(first);
+    if (!whole && !forked && request_.digest() == digest.ToBytes()) return RespondUnchanged(first);
     records_ = all.records;
-    parts_.timers.After(kLoadTimeMax, WeakStep(&Loading::GiveUp));
-    call_->Write(Encode(first), Step(&Loading::SendPart));
+    agent_.timers.After(kLoadTimeMax, WeakStep(&LoadCall::OnTimeout));
+    call_->Write(Encode(first), Step(&LoadCall::SendPart));
   }
 
-  void AnswerUnchanged(v1::LoadResponse& first) {
+  void RespondUnchanged(v1::LoadResponse& first) {
     first.mutable_head()->set_kind(v1::LoadHead::UNCHANGED);
     first.set_last(true);
-    call_->Answer(Encode(first), marks_);
+    call_->Respond(Encode(first), trailers_);
   }
 
   void SendPart(bool written) {
@@ -128,38 +128,38 @@ class Loading : public OnStrand<Loading> {
       if (part.last()) FillKeyValue(record, part.add_records());
       return part.last();
     });
-    if (part.last()) return call_->Answer(Encode(part), marks_);
+    if (part.last()) return call_->Respond(Encode(part), trailers_);
     keys_.begin = part.records().rbegin()->key() + '\0';
-    call_->Write(Encode(part), Step(&Loading::SendPart));
+    call_->Write(Encode(part), Step(&LoadCall::SendPart));
   }
 
-  void GiveUp() {
+  void OnTimeout() {
     records_.reset();
-    call_->Refuse(
+    call_->Reject(
         absl::AbortedError("holdfast: the client read the full sync too slowly: start it again"));
   }
 
-  const Parts& parts_;
+  const AgentContext& agent_;
   const std::shared_ptr<Call> call_;
   const grpc::ByteBuffer bytes_;
   const v1::LoadRequest request_;
   KeySpan keys_;  // The keys that remain to be sent.
-  Copy& copy_;
-  uint64_t judged_incarnation_ = 0;
+  AgentMirror& mirror_;
+  uint64_t authorized_incarnation_ = 0;
   std::optional<internal::StoreRecords> records_;
-  Metadata marks_;
+  Metadata trailers_;
 };
 
 }  // namespace
 
-void ServeLoad(const Parts& parts, const std::shared_ptr<Call>& call,
+void ServeLoad(const AgentContext& agent, const std::shared_ptr<Call>& call,
                const grpc::ByteBuffer& bytes) {
   v1::LoadRequest request;
-  if (const absl::Status bad = DecodeRequest(bytes, &request); !bad.ok()) return call->Refuse(bad);
-  Copy* const copy = parts.copies.Holding(KeySpan::OfPrefix(request.prefix()));
-  if (copy == nullptr)
-    return PassOnStream(parts, call, call->ToEnvelope(parts.runtime), {.request = bytes});
-  const auto load = std::make_shared<Loading>(parts, call, bytes, std::move(request), copy);
+  if (const absl::Status bad = DecodeRequest(bytes, &request); !bad.ok()) return call->Reject(bad);
+  AgentMirror* const mirror = agent.mirrors.Containing(KeySpan::OfPrefix(request.prefix()));
+  if (mirror == nullptr)
+    return ForwardStream(agent, call, call->ToEnvelope(agent.runtime), {.request = bytes});
+  const auto load = std::make_shared<LoadCall>(agent, call, bytes, std::move(request), mirror);
   load->Run([load] { load->Start(); });
 }
 

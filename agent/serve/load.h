@@ -12,7 +12,7 @@
 
 namespace holdfast::agent {
 
-void ServeLoad(const Parts& parts, const std::shared_ptr<Call>& call,
+void ServeLoad(const AgentContext& agent, const std::shared_ptr<Call>& call,
                const grpc::ByteBuffer& bytes);
 
 }  // namespace holdfast::agent

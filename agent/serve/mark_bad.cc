@@ -8,25 +8,27 @@
 
 namespace holdfast::agent {
 
-void ServeMarkBad(const Parts& parts, const std::shared_ptr<Call>& call,
+void ServeMarkBad(const AgentContext& agent, const std::shared_ptr<Call>& call,
                   const grpc::ByteBuffer& bytes) {
   v1::MarkBadRequest request;
-  if (const absl::Status bad = DecodeRequest(bytes, &request); !bad.ok()) return call->Refuse(bad);
-  Copy* const copy = parts.copies.Holding(KeySpan::OfPrefix(request.prefix()));
-  if (copy == nullptr) {
-    return call->Refuse(absl::NotFoundError(fmt::format(
-        "holdfast: this agent has no mirror that holds '{}'", base::Legible(request.prefix()))));
+  if (const absl::Status bad = DecodeRequest(bytes, &request); !bad.ok()) return call->Reject(bad);
+  AgentMirror* const mirror = agent.mirrors.Containing(KeySpan::OfPrefix(request.prefix()));
+  if (mirror == nullptr) {
+    return call->Reject(
+        absl::NotFoundError(fmt::format("holdfast: this agent has no mirror that holds '{}'",
+                                        base::EscapeForMessage(request.prefix()))));
   }
-  const auto mark = [call, copy, why = request.why()](const absl::Status& verdict) {
-    if (!verdict.ok()) return call->Refuse(verdict);
+  const auto mark_bad = [call, mirror, why = request.why()](const absl::Status& verdict) {
+    if (!verdict.ok()) return call->Reject(verdict);
     v1::MarkBadResponse response;
-    response.set_rollout(static_cast<int64_t>(copy->mirror().trial_id()));
-    copy->MarkBad(why);
-    call->Answer(Encode(response), {});
+    response.set_rollout(static_cast<int64_t>(mirror->impl().trial_id()));
+    mirror->MarkBad(why);
+    call->Respond(Encode(response), {});
   };
-  if (!call->listener().by_token) return mark(absl::OkStatus());
+  if (!call->listener().by_token) return mark_bad(absl::OkStatus());
   // The report applies to the whole mirror, so the caller must be permitted to read all of it.
-  parts.readers.Judge(TokenOf(call->context()), {copy->Wants(copy->span())}, mark);
+  agent.authorizer.Authorize(TokenOf(call->context()), {mirror->AccessTo(mirror->span())},
+                             mark_bad);
 }
 
 }  // namespace holdfast::agent

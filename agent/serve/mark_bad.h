@@ -9,7 +9,7 @@
 
 namespace holdfast::agent {
 
-void ServeMarkBad(const Parts& parts, const std::shared_ptr<Call>& call,
+void ServeMarkBad(const AgentContext& agent, const std::shared_ptr<Call>& call,
                   const grpc::ByteBuffer& bytes);
 
 }  // namespace holdfast::agent

@@ -30,27 +30,28 @@ using Verdict = CatchUp::Verdict;
 constexpr char kConsistencyKey[] = "holdfast-consistency";
 constexpr size_t kStreamPartBytes = size_t{1} << 20;
 
-void CountAndLabel(const Parts& parts, bool confirmed, const Freshness& fresh, Metadata* marks) {
+void CountAndLabel(const AgentContext& agent, bool confirmed, const Freshness& fresh,
+                   Metadata* trailers) {
   const bool held = fresh.superseded();
-  ++(confirmed ? parts.reads.linearizable : held ? parts.reads.held : parts.reads.stale);
+  ++(confirmed ? agent.reads.linearizable : held ? agent.reads.held : agent.reads.stale);
   const char* const weaker = fresh.trial() ? "trial" : held ? "held" : "stale";
-  marks->emplace_back(kConsistencyKey, confirmed ? "linearizable" : weaker);
+  trailers->emplace_back(kConsistencyKey, confirmed ? "linearizable" : weaker);
 }
 
 // Collects the serializable ranges of a request, and finds whether any of its keys must never be
 // served stale (Agent R3).
-struct StalenessSurvey {
-  const Copies& copies;
+struct NeverStaleScan {
+  const AgentMirrors& mirrors;
   std::vector<RangeRequest*> serializable = {};
   bool never_stale = false;
 
   void Add(RangeRequest* range) {
-    never_stale |= copies.NeverStale(KeySpan::Of(range->key(), range->range_end()));
+    never_stale |= mirrors.OverlapsNeverStale(KeySpan::Of(range->key(), range->range_end()));
     if (range->serializable()) serializable.push_back(range);
   }
   void Add(TxnRequest* txn) {
     for (const etcdserverpb::Compare& compare : txn->compare()) {
-      never_stale |= copies.NeverStale(KeySpan::Of(compare.key(), compare.range_end()));
+      never_stale |= mirrors.OverlapsNeverStale(KeySpan::Of(compare.key(), compare.range_end()));
     }
     for (auto* const branch : {txn->mutable_success(), txn->mutable_failure()}) {
       for (etcdserverpb::RequestOp& op : *branch) {
@@ -63,59 +64,59 @@ struct StalenessSurvey {
 
 // One read in progress. Each step is the continuation of the previous one, so no two run
 // concurrently.
-class Reading : public std::enable_shared_from_this<Reading> {
+class ReadCall : public std::enable_shared_from_this<ReadCall> {
  public:
-  Reading(const Parts& parts, std::shared_ptr<Call> call, const grpc::ByteBuffer& bytes,
-          std::variant<RangeRequest, TxnRequest> request, bool in_parts)
-      : parts_(parts),
+  ReadCall(const AgentContext& agent, std::shared_ptr<Call> call, const grpc::ByteBuffer& bytes,
+           std::variant<RangeRequest, TxnRequest> request, bool streamed)
+      : agent_(agent),
         call_(std::move(call)),
         bytes_(bytes),
         request_(std::move(request)),
-        in_parts_(in_parts) {}
+        streamed_(streamed) {}
 
   void Start();
 
  private:
   // Checks that the caller may read this data, and then calls Begin.
-  void Judge(Wanted wanted);
+  void Authorize(KeyAccess access);
   void Begin();
-  void OnVerdict(Verdict verdict);
+  void OnCatchUpDone(Verdict verdict);
   // Handles a read that the cluster has not confirmed. A strict prefix fails with `if_strict`, and
   // any other is served from the mirror.
-  void WithoutStore(const absl::Status& if_strict);
+  void ServeUnconfirmed(const absl::Status& if_strict);
   // If `or_mirror` is true, the read may fall back to the mirror when forwarding fails.
-  void AskMember(bool or_copy);
-  void AnswerFromCopy(bool confirmed);
+  void ForwardToMember(bool or_mirror);
+  void RespondFromMirror(bool confirmed);
   // `now` is the mirror's current freshness, whose revision may be later than that of `version`.
-  void Answer(Read<MirrorSnapshot> version, const Freshness& now, bool confirmed);
+  void Respond(Read<MirrorSnapshot> version, const Freshness& now, bool confirmed);
   absl::Status Evaluate(LocalRead& read, const Read<MirrorSnapshot>& version, int64_t newest);
-  absl::Status CheckTerms(const Freshness& fresh) const;
-  absl::Status NothingKnown() const;
+  absl::Status CheckReadOptions(const Freshness& fresh) const;
+  absl::Status NoDataError() const;
   void SendPart();
 
-  Result<MirrorSnapshot> Look() const {
-    return copy_->mirror().SnapshotFor(keys_.begin, keys_.end);
+  Result<MirrorSnapshot> Snapshot() const {
+    return mirror_->impl().SnapshotFor(keys_.begin, keys_.end);
   }
-  bool strict() const { return copy_->terms().strict && !plan_.serializable; }
-  bool is_of_workers_kv() const { return call_->context().Metadata(kWorkersKvKey).has_value(); }
+  bool strict() const { return mirror_->settings().strict && !plan_.serializable; }
+  bool is_workers_kv_read() const { return call_->context().Metadata(kWorkersKvKey).has_value(); }
   // Returns how long to wait for the cluster. It is always finite, because an infinite timeout is
   // reserved for strict prefixes.
-  absl::Duration Patience() const {
+  absl::Duration CatchUpTimeout() const {
     return std::min(call_->context().TimeLeft() / 2, absl::Hours(1));
   }
 
-  const Parts& parts_;
+  const AgentContext& agent_;
   const std::shared_ptr<Call> call_;
   grpc::ByteBuffer bytes_;
   std::variant<RangeRequest, TxnRequest> request_;
-  const bool in_parts_;
-  const base::ClockSample arrival_ = parts_.runtime.Sample();
+  const bool streamed_;
+  const base::ClockSample arrival_ = agent_.runtime.Sample();
   ReadPlan plan_;
   KeySpan keys_;  // Encloses all spans of the plan.
-  Copy* copy_ = nullptr;
-  uint64_t judged_incarnation_ = 0;
-  server::ReadTerms terms_;
-  grpc::ByteBuffer answer_;
+  AgentMirror* mirror_ = nullptr;
+  uint64_t authorized_incarnation_ = 0;
+  server::ReadTerms read_options_;
+  grpc::ByteBuffer response_;
   // The state of a RangeStream: the content of its last message, and what remains to be sent. It
   // does not hold on to the version, because the caller may never read.
   struct Rest {
@@ -126,199 +127,205 @@ class Reading : public std::enable_shared_from_this<Reading> {
     int64_t revision = 0;
   };
   std::optional<Rest> rest_;
-  Metadata marks_;
+  Metadata trailers_;
 };
 
-void Reading::Start() {
-  auto plan = std::visit([](const auto& request) { return PlanOf(request); }, request_);
+void ReadCall::Start() {
+  auto plan = std::visit([](const auto& request) { return PlanRead(request); }, request_);
   // A stream cannot be sorted. Forward the request, so that a member produces the error.
-  if (in_parts_ && std::get<RangeRequest>(request_).sort_order() == RangeRequest::DESCEND)
+  if (streamed_ && std::get<RangeRequest>(request_).sort_order() == RangeRequest::DESCEND)
     plan.reset();
   if (plan.has_value()) {
     plan_ = *std::move(plan);
     keys_ = plan_.spans.front();
-    for (const KeySpan& span : plan_.spans) keys_ = keys_.With(span);
-    copy_ = parts_.copies.Holding(keys_);
+    for (const KeySpan& span : plan_.spans) keys_ = keys_.ExtendedBy(span);
+    mirror_ = agent_.mirrors.Containing(keys_);
   }
-  if (copy_ == nullptr) {
+  if (mirror_ == nullptr) {
     std::visit(
         [this](auto& request) {
-          StalenessSurvey survey = {parts_.copies};
-          survey.Add(&request);
-          if (!survey.never_stale || survey.serializable.empty()) return;
-          for (RangeRequest* const range : survey.serializable) range->set_serializable(false);
+          NeverStaleScan scan = {agent_.mirrors};
+          scan.Add(&request);
+          if (!scan.never_stale || scan.serializable.empty()) return;
+          for (RangeRequest* const range : scan.serializable) range->set_serializable(false);
           bytes_ = Encode(request);
         },
         request_);
-    return AskMember(/*or_copy=*/false);
+    return ForwardToMember(/*or_mirror=*/false);
   }
-  const absl::StatusOr<server::ReadTerms> terms = server::ParseReadTerms(call_->context());
-  if (!terms.ok()) return call_->Refuse(terms.status());
-  terms_ = *terms;
+  const absl::StatusOr<server::ReadTerms> read_options = server::ParseReadTerms(call_->context());
+  if (!read_options.ok()) return call_->Reject(read_options.status());
+  read_options_ = *read_options;
   if (!call_->listener().by_token) return Begin();
-  Judge(copy_->Wants({}));
+  Authorize(mirror_->AccessTo({}));
 }
 
-void Reading::Judge(Wanted wanted) {
-  judged_incarnation_ = wanted.incarnation;
-  std::vector<Wanted> all;
+void ReadCall::Authorize(KeyAccess access) {
+  authorized_incarnation_ = access.incarnation;
+  std::vector<KeyAccess> all;
   for (const KeySpan& span : plan_.spans) {
-    wanted.keys = span;
-    all.push_back(wanted);
+    access.keys = span;
+    all.push_back(access);
   }
-  parts_.readers.Judge(TokenOf(call_->context()), std::move(all),
-                       [self = shared_from_this()](const absl::Status& verdict) {
-                         verdict.ok() ? self->Begin() : self->call_->Refuse(verdict);
-                       });
+  agent_.authorizer.Authorize(TokenOf(call_->context()), std::move(all),
+                              [self = shared_from_this()](const absl::Status& verdict) {
+                                verdict.ok() ? self->Begin() : self->call_->Reject(verdict);
+                              });
 }
 
-void Reading::Begin() {
-  const Result<MirrorSnapshot> now = Look();
+void ReadCall::Begin() {
+  const Result<MirrorSnapshot> now = Snapshot();
   if (plan_.revision != 0) {
-    if (!now.ok()) return AskMember(/*or_copy=*/false);
+    if (!now.ok()) return ForwardToMember(/*or_mirror=*/false);
     const auto newest = static_cast<int64_t>(now->fresh.revision());
     const auto version =
-        plan_.revision == newest ? *now : copy_->Kept(now->incarnation, plan_.revision);
-    return version ? Answer(*version, now->fresh, /*confirmed=*/false)
-                   : AskMember(/*or_copy=*/false);
+        plan_.revision == newest ? *now : mirror_->FindVersion(now->incarnation, plan_.revision);
+    return version ? Respond(*version, now->fresh, /*confirmed=*/false)
+                   : ForwardToMember(/*or_mirror=*/false);
   }
-  const bool is_held =
+  const bool has_rejected_update =
       now.ok() && now->fresh.superseded() && now->fresh.source() != Source::kOverride;
-  if (is_held) {
-    if (is_of_workers_kv() && copy_->HoldsBackDeletionIn(keys_)) {
-      if (!copy_->terms().validates()) return AskMember(/*or_copy=*/false);
-      return call_->Refuse(absl::UnavailableError(fmt::format(
+  if (has_rejected_update) {
+    if (is_workers_kv_read() && mirror_->ServesDeletedKeyIn(keys_)) {
+      if (!mirror_->settings().validates()) return ForwardToMember(/*or_mirror=*/false);
+      return call_->Reject(absl::UnavailableError(fmt::format(
           "holdfast: a deletion is waiting behind an update of {} that this agent has rejected",
-          base::Legible(copy_->prefix()))));
+          base::EscapeForMessage(mirror_->prefix()))));
     }
   }
-  if (absl::IsDataLoss(now.status()) && !copy_->Shields()) return AskMember(/*or_copy=*/true);
-  if (plan_.serializable && now.ok() && CheckTerms(now->fresh).ok() &&
-      (!is_held || copy_->Shields())) {
-    return Answer(*now, now->fresh, /*confirmed=*/false);
+  if (absl::IsDataLoss(now.status()) && !mirror_->ForbidsForwarding())
+    return ForwardToMember(/*or_mirror=*/true);
+  if (plan_.serializable && now.ok() && CheckReadOptions(now->fresh).ok() &&
+      (!has_rejected_update || mirror_->ForbidsForwarding())) {
+    return Respond(*now, now->fresh, /*confirmed=*/false);
   }
   // A serializable read waits too, if the mirror satisfies it only after a confirmation from the
   // cluster.
-  copy_->catch_up().AwaitCurrent(strict() ? absl::InfiniteDuration() : Patience(),
-                                 [self = shared_from_this()](Verdict v) { self->OnVerdict(v); });
+  mirror_->catch_up().AwaitCurrent(
+      strict() ? absl::InfiniteDuration() : CatchUpTimeout(),
+      [self = shared_from_this()](Verdict v) { self->OnCatchUpDone(v); });
 }
 
-void Reading::OnVerdict(Verdict verdict) {
-  if (call_->gone()) return call_->Finish(grpc::Status::CANCELLED);
-  if (verdict == Verdict::kCurrent) return AnswerFromCopy(/*confirmed=*/true);
+void ReadCall::OnCatchUpDone(Verdict verdict) {
+  if (call_->cancelled()) return call_->Finish(grpc::Status::CANCELLED);
+  if (verdict == Verdict::kCurrent) return RespondFromMirror(/*confirmed=*/true);
   if (verdict == Verdict::kNoQuorum) {
-    if (server::WantsLeader(call_->context())) return call_->Refuse(server::ErrNoLeader());
-    return WithoutStore(server::ErrNoLeader());
+    if (server::WantsLeader(call_->context())) return call_->Reject(server::ErrNoLeader());
+    return ServeUnconfirmed(server::ErrNoLeader());
   }
   // The cluster is up, and may have a logout that a mirror over its size limit lacks.
-  const bool needs_store = is_of_workers_kv() && copy_->mirror().fresh().superseded();
-  if (!copy_->Shields()) return AskMember(/*or_copy=*/!strict() && !needs_store);
-  const absl::Status held_back = absl::UnavailableError(
+  const bool needs_store = is_workers_kv_read() && mirror_->impl().fresh().superseded();
+  if (!mirror_->ForbidsForwarding())
+    return ForwardToMember(/*or_mirror=*/!strict() && !needs_store);
+  const absl::Status not_accepted = absl::UnavailableError(
       fmt::format("holdfast: the store has newer data for {}, which this agent has not accepted",
-                  base::Legible(copy_->prefix())));
+                  base::EscapeForMessage(mirror_->prefix())));
   // The caller has asked not to get stale data. Serving the previous data after a rejection is
   // allowed, because that is the purpose of the check.
-  if (server::WantsLeader(call_->context()) && !copy_->mirror().fresh().superseded()) {
-    return call_->Refuse(held_back);
+  if (server::WantsLeader(call_->context()) && !mirror_->impl().fresh().superseded()) {
+    return call_->Reject(not_accepted);
   }
-  WithoutStore(held_back);
+  ServeUnconfirmed(not_accepted);
 }
 
-void Reading::WithoutStore(const absl::Status& if_strict) {
-  strict() ? call_->Refuse(if_strict) : AnswerFromCopy(/*confirmed=*/false);
+void ReadCall::ServeUnconfirmed(const absl::Status& if_strict) {
+  strict() ? call_->Reject(if_strict) : RespondFromMirror(/*confirmed=*/false);
 }
 
-void Reading::AskMember(bool or_copy) {
-  Envelope envelope = call_->ToEnvelope(parts_.runtime);
-  OnReply then = [self = shared_from_this(), or_copy](const Reply& reply) {
-    if (reply.status.ok() || !or_copy || self->call_->gone()) return Relay(*self->call_, reply);
-    const bool has_copy = !absl::IsDataLoss(self->Look().status());
+void ReadCall::ForwardToMember(bool or_mirror) {
+  Envelope envelope = call_->ToEnvelope(agent_.runtime);
+  OnReply then = [self = shared_from_this(), or_mirror](const Reply& reply) {
+    if (reply.status.ok() || !or_mirror || self->call_->cancelled())
+      return Relay(*self->call_, reply);
+    const bool has_data = !absl::IsDataLoss(self->Snapshot().status());
     const bool wants_leader = server::WantsLeader(self->call_->context());
-    if (reply.sent && (!has_copy || wants_leader)) return Relay(*self->call_, reply);
-    if (!has_copy) return self->call_->Refuse(self->NothingKnown());
-    if (wants_leader) return self->call_->Refuse(server::ErrNoLeader());
-    self->WithoutStore(server::ErrNoLeader());
+    if (reply.sent && (!has_data || wants_leader)) return Relay(*self->call_, reply);
+    if (!has_data) return self->call_->Reject(self->NoDataError());
+    if (wants_leader) return self->call_->Reject(server::ErrNoLeader());
+    self->ServeUnconfirmed(server::ErrNoLeader());
   };
-  if (in_parts_) {
-    return PassOnStream(parts_, call_, std::move(envelope),
-                        {.request = bytes_, .failed_early = std::move(then)});
+  if (streamed_) {
+    return ForwardStream(agent_, call_, std::move(envelope),
+                         {.request = bytes_, .failed_early = std::move(then)});
   }
-  if (or_copy && Look().ok())
-    envelope.deadline = parts_.runtime.Now() + std::min(Patience(), CatchUp::kQuestionTimeMax);
-  PassOn(parts_, call_, std::move(envelope), bytes_, std::move(then));
+  if (or_mirror && Snapshot().ok())
+    envelope.deadline = agent_.runtime.Now() + std::min(CatchUpTimeout(), CatchUp::kQueryTimeMax);
+  ForwardUnary(agent_, call_, std::move(envelope), bytes_, std::move(then));
 }
 
-void Reading::AnswerFromCopy(bool confirmed) {
-  const Result<MirrorSnapshot> now = Look();
-  if (now.ok()) return Answer(*now, now->fresh, confirmed);
+void ReadCall::RespondFromMirror(bool confirmed) {
+  const Result<MirrorSnapshot> now = Snapshot();
+  if (now.ok()) return Respond(*now, now->fresh, confirmed);
   // The cluster is reachable again, but the mirror has not noticed that yet.
-  if (confirmed && !copy_->Shields()) return AskMember(/*or_copy=*/true);
-  if (absl::IsDataLoss(now.status())) return call_->Refuse(NothingKnown());
-  call_->Refuse({now.status().code(), fmt::format("holdfast: {}", base::Message(now.status()))},
-                MarksOf(parts_, BestAvailable(now.status()).value_or(Freshness()), 0));
+  if (confirmed && !mirror_->ForbidsForwarding()) return ForwardToMember(/*or_mirror=*/true);
+  if (absl::IsDataLoss(now.status())) return call_->Reject(NoDataError());
+  call_->Reject({now.status().code(), fmt::format("holdfast: {}", base::Message(now.status()))},
+                FreshnessTrailers(agent_, BestAvailable(now.status()).value_or(Freshness()), 0));
 }
 
-absl::Status Reading::NothingKnown() const {
-  const MirrorStatus status = copy_->mirror().status();
+absl::Status ReadCall::NoDataError() const {
+  const MirrorStatus status = mirror_->impl().status();
   // The reason for a rejection may quote any value of the prefix.
   const bool refused = status.refused_revision != 0 && !call_->listener().by_token;
   const absl::Status& why = refused ? status.refused_why : status.denied;
   return absl::UnavailableError(fmt::format("holdfast: no data for {} yet{}{}",
-                                            base::Legible(copy_->prefix()), why.ok() ? "" : ": ",
-                                            base::Message(why)));
+                                            base::EscapeForMessage(mirror_->prefix()),
+                                            why.ok() ? "" : ": ", base::Message(why)));
 }
 
-absl::Status Reading::CheckTerms(const Freshness& fresh) const {
-  if (std::cmp_less(fresh.revision(), terms_.min_revision)) {
-    return server::Behind(static_cast<int64_t>(fresh.revision()), terms_.min_revision);
+absl::Status ReadCall::CheckReadOptions(const Freshness& fresh) const {
+  if (std::cmp_less(fresh.revision(), read_options_.min_revision)) {
+    return server::Behind(static_cast<int64_t>(fresh.revision()), read_options_.min_revision);
   }
-  if (!terms_.max_age.has_value() || fresh.Within(*terms_.max_age)) return absl::OkStatus();
+  if (!read_options_.max_age.has_value() || fresh.Within(*read_options_.max_age))
+    return absl::OkStatus();
   const bool proven = fresh.proof() == Proof::kProven;
-  return server::TooStale(proven ? std::optional(fresh.MaxAge()) : std::nullopt, *terms_.max_age);
+  return server::TooStale(proven ? std::optional(fresh.MaxAge()) : std::nullopt,
+                          *read_options_.max_age);
 }
 
-absl::Status Reading::Evaluate(LocalRead& read, const Read<MirrorSnapshot>& version,
-                               int64_t newest) {
+absl::Status ReadCall::Evaluate(LocalRead& read, const Read<MirrorSnapshot>& version,
+                                int64_t newest) {
   etcdserverpb::ResponseHeader header;
-  header.set_cluster_id(copy_->position().origin.store.cluster_id);
+  header.set_cluster_id(mirror_->position().origin.store.cluster_id);
   header.set_revision(newest);
   if (const auto* const txn = std::get_if<TxnRequest>(&request_)) {
     etcdserverpb::TxnResponse response;
-    absl::Status status = read.Answer(*txn, &response);
+    absl::Status status = read.Evaluate(*txn, &response);
     *response.mutable_header() = header;
-    answer_ = Encode(response);
+    response_ = Encode(response);
     return status;
   }
   RangeRequest range = std::get<RangeRequest>(request_);
   const int64_t limit = range.count_only() ? 0 : range.limit() > 0 ? range.limit() : INT64_MAX;
-  if (in_parts_) range.set_count_only(true);
+  if (streamed_) range.set_count_only(true);
   RangeResponse response;
-  absl::Status status = read.Answer(range, &response);
+  absl::Status status = read.Evaluate(range, &response);
   *response.mutable_header() = header;
   const auto revision = static_cast<int64_t>(version.fresh.revision());
   // Do not extend the life of a past version, because it keeps all data in memory that was replaced
   // after it.
-  if ((response.more() || in_parts_) && revision == newest) copy_->Keep(version);
-  if (in_parts_) {
+  if ((response.more() || streamed_) && revision == newest) mirror_->RetainVersion(version);
+  if (streamed_) {
     response.set_more(limit > 0 && response.count() > limit);
     rest_ = {response, keys_, std::min(limit, response.count()), version.incarnation, revision};
   } else {
-    answer_ = Encode(response);
+    response_ = Encode(response);
   }
   return status;
 }
 
-void Reading::Answer(Read<MirrorSnapshot> version, const Freshness& now, bool confirmed) {
+void ReadCall::Respond(Read<MirrorSnapshot> version, const Freshness& now, bool confirmed) {
   if (call_->listener().by_token && version.incarnation != 0 &&
-      version.incarnation != judged_incarnation_) {
-    return Judge({{}, version.incarnation});  // The mirror's data was replaced meanwhile.
+      version.incarnation != authorized_incarnation_) {
+    return Authorize({{}, version.incarnation});  // The mirror's data was replaced meanwhile.
   }
   const auto newest = static_cast<int64_t>(now.revision());
   const bool past = std::cmp_not_equal(version.fresh.revision(), newest);
   const Source source = version.fresh.source();
   // A caller that requires a leader gets the committed data, and not a trial (Rollout S6).
   if (confirmed && version.fresh.trial() && server::WantsLeader(call_->context())) {
-    return AskMember(/*or_copy=*/false);
+    return ForwardToMember(/*or_mirror=*/false);
   }
   confirmed =
       confirmed && !version.fresh.trial() && (source == Source::kMirror || source == Source::kDisk);
@@ -329,41 +336,41 @@ void Reading::Answer(Read<MirrorSnapshot> version, const Freshness& now, bool co
     claim.at = arrival_;
     claim.extra = absl::ZeroDuration();
     claim.proof = Proof::kProven;
-    const internal::Dispatcher& dispatcher = parts_.engine.dispatcher();
+    const internal::Dispatcher& dispatcher = agent_.engine.dispatcher();
     version.fresh =
         internal::FreshnessAccess::Make(claim, dispatcher.clock(), dispatcher.max_clock_slow());
-    terms_.max_age.reset();  // The data is as recent as the request itself.
+    read_options_.max_age.reset();  // The data is as recent as the request itself.
   }
-  if (past && terms_.max_age.has_value()) return call_->Refuse(server::PastHasNoAge());
-  const Freshness told =
+  if (past && read_options_.max_age.has_value()) return call_->Reject(server::PastHasNoAge());
+  const Freshness reported =
       past ? internal::OfPastRevision(version.fresh, plan_.revision) : version.fresh;
 
   LocalRead read(version.value, newest);
-  absl::Status status = past ? absl::OkStatus() : CheckTerms(told);
+  absl::Status status = past ? absl::OkStatus() : CheckReadOptions(reported);
   if (status.ok()) status = Evaluate(read, version, newest);
   // A lease expires only with a quorum, so an old mirror would show expired keys forever (Agent
   // R3).
-  if (status.ok() && !read.leased_key().empty() && !copy_->terms().keep_leased && !confirmed &&
+  if (status.ok() && !read.leased_key().empty() && !mirror_->settings().keep_leased && !confirmed &&
       !now.Within(kFreshWithin)) {
     status = absl::FailedPreconditionError(fmt::format(
         "holdfast: \"{}\" has a lease, which may have expired: leased keys are served only from "
         "data that is proven to be at most {} old, or with \"leased\": \"keep\"",
         base::Printable(read.leased_key()), absl::FormatDuration(kFreshWithin)));
   }
-  marks_ = MarksOf(parts_, told, version.incarnation);
-  if (!status.ok()) return call_->Refuse(status, marks_);
-  CountAndLabel(parts_, confirmed, version.fresh, &marks_);
-  in_parts_ ? SendPart() : call_->Answer(answer_, marks_);
+  trailers_ = FreshnessTrailers(agent_, reported, version.incarnation);
+  if (!status.ok()) return call_->Reject(status, trailers_);
+  CountAndLabel(agent_, confirmed, version.fresh, &trailers_);
+  streamed_ ? SendPart() : call_->Respond(response_, trailers_);
 }
 
 // Sends the next message of a RangeStream. Merged together, the messages form the response. The
 // last one has `header`, `more` and `count`.
-void Reading::SendPart() {
+void ReadCall::SendPart() {
   if (!rest_.has_value()) return;
   Rest& rest = *rest_;
-  const auto version = copy_->Kept(rest.incarnation, rest.revision);
+  const auto version = mirror_->FindVersion(rest.incarnation, rest.revision);
   if (!version.has_value()) {
-    return call_->Refuse(
+    return call_->Reject(
         absl::UnavailableError("holdfast: the client read the stream too slowly, and its snapshot "
                                "is no longer available: read again"));
   }
@@ -382,7 +389,7 @@ void Reading::SendPart() {
   });
   if (rest.records == 0 || records.kvs_size() == 0) {
     records.MergeFrom(rest.end);
-    return call_->Answer(Encode(part), marks_);
+    return call_->Respond(Encode(part), trailers_);
   }
   rest.keys.begin = records.kvs().rbegin()->key() + '\0';
   call_->Write(Encode(part), [self = shared_from_this()](bool ok) {
@@ -390,48 +397,48 @@ void Reading::SendPart() {
   });
 }
 
-void StartRange(const Parts& parts, const std::shared_ptr<Call>& call,
-                const grpc::ByteBuffer& bytes, bool in_parts) {
+void StartRange(const AgentContext& agent, const std::shared_ptr<Call>& call,
+                const grpc::ByteBuffer& bytes, bool streamed) {
   RangeRequest request;
-  if (const absl::Status bad = DecodeRequest(bytes, &request); !bad.ok()) return call->Refuse(bad);
-  std::make_shared<Reading>(parts, call, bytes, std::move(request), in_parts)->Start();
+  if (const absl::Status bad = DecodeRequest(bytes, &request); !bad.ok()) return call->Reject(bad);
+  std::make_shared<ReadCall>(agent, call, bytes, std::move(request), streamed)->Start();
 }
 
 }  // namespace
 
-void ServeRange(const Parts& parts, const std::shared_ptr<Call>& call,
+void ServeRange(const AgentContext& agent, const std::shared_ptr<Call>& call,
                 const grpc::ByteBuffer& bytes) {
-  StartRange(parts, call, bytes, /*in_parts=*/false);
+  StartRange(agent, call, bytes, /*streamed=*/false);
 }
 
-std::optional<Reply> GetAtOnce(const Parts& parts, const grpc::ByteBuffer& bytes) {
+std::optional<Reply> TryGetFromMirror(const AgentContext& agent, const grpc::ByteBuffer& bytes) {
   RangeRequest request;
   if (!Decode(bytes, &request) || !request.range_end().empty()) return std::nullopt;
-  const std::optional<ReadPlan> plan = PlanOf(request);
+  const std::optional<ReadPlan> plan = PlanRead(request);
   if (!plan.has_value() || !plan->serializable || plan->revision != 0) return std::nullopt;
   const KeySpan& key = plan->spans.front();
-  Copy* const copy = parts.copies.Holding(key);
-  if (copy == nullptr) return std::nullopt;
-  const Result<MirrorSnapshot> now = copy->mirror().SnapshotFor(key.begin, key.end);
+  AgentMirror* const mirror = agent.mirrors.Containing(key);
+  if (mirror == nullptr) return std::nullopt;
+  const Result<MirrorSnapshot> now = mirror->impl().SnapshotFor(key.begin, key.end);
   if (!now.ok() || now->fresh.superseded()) return std::nullopt;
   LocalRead read(now->value, static_cast<int64_t>(now->fresh.revision()));
   RangeResponse response;
-  if (!read.Answer(request, &response).ok() || !read.leased_key().empty()) return std::nullopt;
+  if (!read.Evaluate(request, &response).ok() || !read.leased_key().empty()) return std::nullopt;
   Reply reply = {.status = {},
                  .body = Encode(response),
-                 .trailers = MarksOf(parts, now->fresh, now->incarnation)};
-  CountAndLabel(parts, /*confirmed=*/false, now->fresh, &reply.trailers);
+                 .trailers = FreshnessTrailers(agent, now->fresh, now->incarnation)};
+  CountAndLabel(agent, /*confirmed=*/false, now->fresh, &reply.trailers);
   return reply;
 }
 
-void ServeRangeStream(const Parts& parts, const std::shared_ptr<Call>& call,
+void ServeRangeStream(const AgentContext& agent, const std::shared_ptr<Call>& call,
                       const grpc::ByteBuffer& bytes) {
-  StartRange(parts, call, bytes, /*in_parts=*/true);
+  StartRange(agent, call, bytes, /*streamed=*/true);
 }
 
-void ServeReadingTxn(const Parts& parts, const std::shared_ptr<Call>& call,
-                     const grpc::ByteBuffer& bytes, TxnRequest request) {
-  std::make_shared<Reading>(parts, call, bytes, std::move(request), /*in_parts=*/false)->Start();
+void ServeReadOnlyTxn(const AgentContext& agent, const std::shared_ptr<Call>& call,
+                      const grpc::ByteBuffer& bytes, TxnRequest request) {
+  std::make_shared<ReadCall>(agent, call, bytes, std::move(request), /*streamed=*/false)->Start();
 }
 
 }  // namespace holdfast::agent

@@ -16,16 +16,16 @@ namespace holdfast::agent {
 // such a read avoids keys that the cluster has deleted.
 inline constexpr char kWorkersKvKey[] = "holdfast-workers-kv";
 
-void ServeRange(const Parts& parts, const std::shared_ptr<Call>& call,
+void ServeRange(const AgentContext& agent, const std::shared_ptr<Call>& call,
                 const grpc::ByteBuffer& bytes);
-void ServeRangeStream(const Parts& parts, const std::shared_ptr<Call>& call,
+void ServeRangeStream(const AgentContext& agent, const std::shared_ptr<Call>& call,
                       const grpc::ByteBuffer& bytes);
 // `request` is the parsed form of `bytes`.
-void ServeReadingTxn(const Parts& parts, const std::shared_ptr<Call>& call,
-                     const grpc::ByteBuffer& bytes, etcdserverpb::TxnRequest request);
+void ServeReadOnlyTxn(const AgentContext& agent, const std::shared_ptr<Call>& call,
+                      const grpc::ByteBuffer& bytes, etcdserverpb::TxnRequest request);
 
 // Serves a serializable Range of one key, if a mirror can do so without waiting for anything. It
 // checks no permissions. Returns nullopt if the request has to go through ServeRange.
-std::optional<Reply> GetAtOnce(const Parts& parts, const grpc::ByteBuffer& bytes);
+std::optional<Reply> TryGetFromMirror(const AgentContext& agent, const grpc::ByteBuffer& bytes);
 
 }  // namespace holdfast::agent

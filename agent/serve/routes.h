@@ -14,11 +14,12 @@
 namespace holdfast::agent {
 
 // Serves the call locally or forwards it to a member. The call may be finished asynchronously.
-void Route(const Parts& parts, const std::shared_ptr<Call>& call);
+void Route(const AgentContext& agent, const std::shared_ptr<Call>& call);
 
 // Returns the response to a GET of `path`, or nullopt if this listener has no such page. `callers`
 // is the number of open client connections.
-std::optional<server::HttpResponse> PageOf(const Parts& parts, const ListenerConfig& listener,
-                                           const std::string& path, uint32_t callers);
+std::optional<server::HttpResponse> ServeHttpPage(const AgentContext& agent,
+                                                  const ListenerConfig& listener,
+                                                  const std::string& path, uint32_t callers);
 
 }  // namespace holdfast::agent

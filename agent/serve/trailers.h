@@ -16,21 +16,22 @@
 
 namespace holdfast::agent {
 
-inline void AddStoreMarks(const protocol::StoreId& store, Metadata* marks) {
+inline void AddStoreTrailers(const protocol::StoreId& store, Metadata* trailers) {
   if (!store.known()) return;
-  marks->emplace_back(server::kIncarnationKey, fmt::format("{:x}", store.incarnation));
-  if (store.since_ms != 0) marks->emplace_back(protocol::kStoreKey, store.ToText());
+  trailers->emplace_back(server::kIncarnationKey, fmt::format("{:x}", store.incarnation));
+  if (store.since_ms != 0) trailers->emplace_back(protocol::kStoreKey, store.ToText());
 }
 
-inline Metadata MarksOf(const Parts& parts, const Freshness& fresh, uint64_t incarnation) {
-  Metadata marks;
+inline Metadata FreshnessTrailers(const AgentContext& agent, const Freshness& fresh,
+                                  uint64_t incarnation) {
+  Metadata trailers;
   if (const absl::Duration age = fresh.MaxAge(); age != absl::InfiniteDuration()) {
-    marks.emplace_back(server::kAgeKey, std::to_string(server::RoundUpToMs(age)));
+    trailers.emplace_back(server::kAgeKey, std::to_string(server::RoundUpToMs(age)));
   }
-  marks.emplace_back(server::kProofKey, ToString(fresh.proof()));
-  marks.emplace_back(server::kSourceKey, ToString(fresh.source()));
-  AddStoreMarks(parts.members.stores().Complete({.incarnation = incarnation}), &marks);
-  return marks;
+  trailers.emplace_back(server::kProofKey, ToString(fresh.proof()));
+  trailers.emplace_back(server::kSourceKey, ToString(fresh.source()));
+  AddStoreTrailers(agent.members.stores().Complete({.incarnation = incarnation}), &trailers);
+  return trailers;
 }
 
 }  // namespace holdfast::agent

@@ -10,6 +10,6 @@
 
 namespace holdfast::agent {
 
-void ServeWatch(const Parts& parts, const std::shared_ptr<Call>& call);
+void ServeWatch(const AgentContext& agent, const std::shared_ptr<Call>& call);
 
 }  // namespace holdfast::agent

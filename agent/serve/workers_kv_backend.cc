@@ -17,27 +17,27 @@ workers_kv::BackendReply ToBackendReply(Reply reply) {
 
 }  // namespace
 
-workers_kv::Backend WorkersKvBackend(const Parts& parts, const ListenerConfig& listener,
+workers_kv::Backend WorkersKvBackend(const AgentContext& agent, const ListenerConfig& listener,
                                      std::shared_ptr<server::LocalChannel> channel) {
   return
-      [&parts, open = !listener.by_token, inner = workers_kv::ChannelBackend(std::move(channel))](
+      [&agent, open = !listener.by_token, inner = workers_kv::ChannelBackend(std::move(channel))](
           workers_kv::BackendCall call, std::function<void(workers_kv::BackendReply)> done) {
         // Read the mirror directly if possible, because an in-process call would take most of the
         // time of a get.
         if (open && call.method == workers_kv::kRangeMethod) {
-          std::optional<Reply> reply = GetAtOnce(parts, call.request);
+          std::optional<Reply> reply = TryGetFromMirror(agent, call.request);
           if (reply.has_value()) return done(ToBackendReply(*std::move(reply)));
         }
         if (call.method != workers_kv::kTimeMethod) {
-          call.terms.metadata.emplace_back(kWorkersKvKey, "true");
+          call.options.metadata.emplace_back(kWorkersKvKey, "true");
           return inner(std::move(call), std::move(done));
         }
         // The agent asks for the cluster's time with its own identity, because a reader may have no
         // credentials.
-        MemberCall::Start(&parts.members,
+        MemberCall::Start(&agent.members,
                           {.path = std::string(call.method),
                            .identity = Identity::kAgent,
-                           .deadline = parts.runtime.Now() + call.terms.timeout},
+                           .deadline = agent.runtime.Now() + call.options.timeout},
                           call.request, [done = std::move(done)](const Reply& reply) {
                             done(ToBackendReply(reply));
                           });

@@ -11,7 +11,7 @@
 namespace holdfast::agent {
 
 // `channel` makes in-process calls to the listener's own services. `agent` must outlive the result.
-workers_kv::Backend WorkersKvBackend(const Parts& parts, const ListenerConfig& listener,
+workers_kv::Backend WorkersKvBackend(const AgentContext& agent, const ListenerConfig& listener,
                                      std::shared_ptr<server::LocalChannel> channel);
 
 }  // namespace holdfast::agent

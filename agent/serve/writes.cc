@@ -46,10 +46,10 @@ void AddWritten(const pb::TxnRequest& txn, std::vector<KeySpan>* keys) {
 }
 
 // Converts an error of the client library to the one that a server would return.
-grpc::Status AsServerWould(const absl::Status& error) {
+grpc::Status ToServerStatus(const absl::Status& error) {
   if (MaybeCommitted(error)) return server::ToGrpc(server::ErrTimeout());
   const auto code = static_cast<grpc::StatusCode>(error.code());
-  if (const auto said = internal::ServerSaid(error)) return {code, *said};
+  if (const auto server_message = internal::ServerSaid(error)) return {code, *server_message};
   if (absl::IsUnavailable(error)) {
     if (absl::StrContains(error.message(), "etcdserver: no leader"))
       return server::ToGrpc(server::ErrNoLeader());
@@ -64,17 +64,17 @@ grpc::Status AsServerWould(const absl::Status& error) {
 // Sends the write in the agent's write session, so that it is applied exactly once even across a
 // change of leader (Agent R5).
 template <class Response>
-void WriteInSession(const Parts& parts, const Call& call, internal::Method method,
+void WriteInSession(const AgentContext& agent, const Call& call, internal::Method method,
                     std::string&& body, OnReply then) {
-  Members::Ticket ticket = parts.members.Admit(body.size());
-  if (ticket == nullptr) return std::move(then)(Members::NoRoom());
+  MemberClient::Ticket ticket = agent.members.Admit(body.size());
+  if (ticket == nullptr) return std::move(then)(MemberClient::OverloadedReply());
   const auto response = std::make_shared<Response>();
   const auto decode = [response](internal::RpcReply& reply, internal::AnswerHeader* header) {
-    if (!TakeAnswer(reply, response.get())) return false;
+    if (!ExtractResponse(reply, response.get())) return false;
     *header = {response->header().cluster_id(), response->header().revision()};
     return true;
   };
-  parts.engine.sessions().Start(
+  agent.engine.sessions().Start(
       {.what = {.verb = "The write"},
        .method = method,
        .body = std::move(body),
@@ -82,72 +82,72 @@ void WriteInSession(const Parts& parts, const Call& call, internal::Method metho
        .decode = decode,
        .awaits_leader = !server::WantsLeader(call.context())},
       [response, ticket = std::move(ticket),
-       then = std::move(then)](const internal::Call::Verdict& answer) mutable {
-        if (!answer.ok()) return std::move(then)({.status = AsServerWould(answer.status())});
+       then = std::move(then)](const internal::Call::Verdict& result) mutable {
+        if (!result.ok()) return std::move(then)({.status = ToServerStatus(result.status())});
         Reply reply = {.status = {}, .body = Encode(*response)};
-        AddStoreMarks(answer->store, &reply.trailers);
+        AddStoreTrailers(result->store, &reply.trailers);
         std::move(then)(std::move(reply));
       });
 }
 
-void AnswerWhenShown(const std::shared_ptr<Call>& call, const std::vector<Copy*>& changed,
-                     const Reply& reply) {
+void RespondWhenMirrored(const std::shared_ptr<Call>& call,
+                         const std::vector<AgentMirror*>& changed, const Reply& reply) {
   pb::CompactionResponse head;  // Every response begins with its header, like this type.
   if (changed.empty() || !reply.status.ok() || !Decode(reply.body, &head))
     return Relay(*call, reply);
   // The response is sent when the last reference is released.
-  const std::shared_ptr<const void> answer(nullptr,
-                                           [call, reply](const void*) { Relay(*call, reply); });
-  for (Copy* const copy : changed) {
-    copy->catch_up().AwaitWrite(head.header().revision(), [answer](CatchUp::Verdict) {});
+  const std::shared_ptr<const void> responder(nullptr,
+                                              [call, reply](const void*) { Relay(*call, reply); });
+  for (AgentMirror* const mirror : changed) {
+    mirror->catch_up().AwaitWrite(head.header().revision(), [responder](CatchUp::Verdict) {});
   }
 }
 
 template <class Response, class Request>
-void Write(const Parts& parts, const std::shared_ptr<Call>& call, const grpc::ByteBuffer& bytes,
-           internal::Method method) {
+void Write(const AgentContext& agent, const std::shared_ptr<Call>& call,
+           const grpc::ByteBuffer& bytes, internal::Method method) {
   Request request;
-  if (const absl::Status bad = DecodeRequest(bytes, &request); !bad.ok()) return call->Refuse(bad);
+  if (const absl::Status bad = DecodeRequest(bytes, &request); !bad.ok()) return call->Reject(bad);
   std::vector<KeySpan> written;
   AddWritten(request, &written);
   if constexpr (std::is_same_v<Request, pb::TxnRequest>) {
-    if (written.empty()) return ServeReadingTxn(parts, call, bytes, std::move(request));
+    if (written.empty()) return ServeReadOnlyTxn(agent, call, bytes, std::move(request));
   }
-  std::vector<Copy*> changed;
-  for (const auto& copy : parts.copies.all()) {
-    const auto touches = [&copy](const KeySpan& keys) { return copy->span().Overlaps(keys); };
-    if (std::ranges::any_of(written, touches)) changed.push_back(copy.get());
+  std::vector<AgentMirror*> changed;
+  for (const auto& mirror : agent.mirrors.all()) {
+    const auto touches = [&mirror](const KeySpan& keys) { return mirror->span().Overlaps(keys); };
+    if (std::ranges::any_of(written, touches)) changed.push_back(mirror.get());
   }
   OnReply then = [call, changed = std::move(changed)](const Reply& reply) {
-    AnswerWhenShown(call, changed, reply);
+    RespondWhenMirrored(call, changed, reply);
   };
   // A caller that sends a request id has its own write session. Also, a member has to learn which
   // stores the caller has seen, and the agent's session would name only the agent's.
   const server::CallContext& context = call->context();
   if (call->listener().identity == Identity::kAgent && !context.Metadata(server::kSessionKey) &&
-      !parts.members.stores().MayBeBehind(context.Metadata(protocol::kStoreKey).value_or(""))) {
-    return WriteInSession<Response>(parts, *call, method, request.SerializeAsString(),
+      !agent.members.stores().MayBeBehind(context.Metadata(protocol::kStoreKey).value_or(""))) {
+    return WriteInSession<Response>(agent, *call, method, request.SerializeAsString(),
                                     std::move(then));
   }
-  PassOn(parts, call, call->ToEnvelope(parts.runtime), bytes, std::move(then));
+  ForwardUnary(agent, call, call->ToEnvelope(agent.runtime), bytes, std::move(then));
 }
 
 }  // namespace
 
-void ServePut(const Parts& parts, const std::shared_ptr<Call>& call,
+void ServePut(const AgentContext& agent, const std::shared_ptr<Call>& call,
               const grpc::ByteBuffer& bytes) {
-  Write<pb::PutResponse, pb::PutRequest>(parts, call, bytes, internal::Method::kPut);
+  Write<pb::PutResponse, pb::PutRequest>(agent, call, bytes, internal::Method::kPut);
 }
 
-void ServeDeleteRange(const Parts& parts, const std::shared_ptr<Call>& call,
+void ServeDeleteRange(const AgentContext& agent, const std::shared_ptr<Call>& call,
                       const grpc::ByteBuffer& bytes) {
-  Write<pb::DeleteRangeResponse, pb::DeleteRangeRequest>(parts, call, bytes,
+  Write<pb::DeleteRangeResponse, pb::DeleteRangeRequest>(agent, call, bytes,
                                                          internal::Method::kDeleteRange);
 }
 
-void ServeTxn(const Parts& parts, const std::shared_ptr<Call>& call,
+void ServeTxn(const AgentContext& agent, const std::shared_ptr<Call>& call,
               const grpc::ByteBuffer& bytes) {
-  Write<pb::TxnResponse, pb::TxnRequest>(parts, call, bytes, internal::Method::kTxn);
+  Write<pb::TxnResponse, pb::TxnRequest>(agent, call, bytes, internal::Method::kTxn);
 }
 
 }  // namespace holdfast::agent

@@ -10,10 +10,12 @@
 
 namespace holdfast::agent {
 
-void ServePut(const Parts& parts, const std::shared_ptr<Call>& call, const grpc::ByteBuffer& bytes);
-void ServeDeleteRange(const Parts& parts, const std::shared_ptr<Call>& call,
+void ServePut(const AgentContext& agent, const std::shared_ptr<Call>& call,
+              const grpc::ByteBuffer& bytes);
+void ServeDeleteRange(const AgentContext& agent, const std::shared_ptr<Call>& call,
                       const grpc::ByteBuffer& bytes);
 // A transaction without writes is passed to ServeReadOnlyTxn.
-void ServeTxn(const Parts& parts, const std::shared_ptr<Call>& call, const grpc::ByteBuffer& bytes);
+void ServeTxn(const AgentContext& agent, const std::shared_ptr<Call>& call,
+              const grpc::ByteBuffer& bytes);
 
 }  // namespace holdfast::agent

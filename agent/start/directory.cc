@@ -31,7 +31,7 @@ bool IsFile(const base::OwnedFd& fd, const std::string& path) {
 
 }  // namespace
 
-absl::StatusOr<Directory> Directory::Claim(const std::string& path, base::OwnedFd inherited) {
+absl::StatusOr<Directory> Directory::Acquire(const std::string& path, base::OwnedFd inherited) {
   Directory directory(path);
   if (path.empty()) {
     LOG_WARN(
@@ -49,7 +49,7 @@ absl::StatusOr<Directory> Directory::Claim(const std::string& path, base::OwnedF
       open(file.c_str(), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, S_IRUSR | S_IWUSR));
   if (lock.valid() && flock(lock.get(), LOCK_EX | LOCK_NB) == 0) {
     directory.lock_ = std::move(lock);
-    directory.SignLock();
+    directory.WritePid();
     return directory;
   }
   if (errno != EWOULDBLOCK) {
@@ -64,37 +64,37 @@ absl::StatusOr<Directory> Directory::Claim(const std::string& path, base::OwnedF
                   other, path));
 }
 
-void Directory::SignLock() const {
+void Directory::WritePid() const {
   if (!lock_.valid()) return;
   const std::string pid = fmt::format("{:<10}\n", getpid());
   if (pwrite(lock_.get(), pid.data(), pid.size(), 0) < 0)
     LOG_DEBUG("cannot write to the lock file");
 }
 
-void Directory::LeaveRings(const v1::AgentEstate& estate) const {
+void Directory::SaveEventBuffers(const v1::AgentEstate& state) const {
   if (!lock_.valid()) return;
   const std::string file = path_ + kEventsFile;
   const auto part = internal::PartFile::Create(file + ".part", nullptr);
   absl::Status status = part.status();
   if (status.ok()) {
-    status =
-        WriteEstate(estate, [&part](std::string_view bytes) { return (*part)->Append(bytes); });
+    status = WriteHandoffState(state,
+                               [&part](std::string_view bytes) { return (*part)->Append(bytes); });
   }
   if (status.ok()) status = (*part)->Sync();
   if (status.ok()) status = (*part)->Commit(file);
   if (!status.ok()) LOG_WARN("cannot save recent events: {}", base::Message(status));
 }
 
-v1::AgentEstate Directory::TakeRings() const {
+v1::AgentEstate Directory::TakeEventBuffers() const {
   if (!lock_.valid()) return {};
   const std::string file = path_ + kEventsFile;
   const base::OwnedFd fd(open(file.c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW));
   if (!fd.valid()) return {};
   unlink(file.c_str());
   base::FrameReader frames(base::SourceOf(fd.get(), UINT64_MAX));
-  absl::StatusOr<v1::AgentEstate> estate = ReadEstate(&frames);
-  if (estate.ok()) return *std::move(estate);
-  LOG_WARN("ignoring {}: {}", file, base::Message(estate.status()));
+  absl::StatusOr<v1::AgentEstate> state = ReadHandoffState(&frames);
+  if (state.ok()) return *std::move(state);
+  LOG_WARN("ignoring {}: {}", file, base::Message(state.status()));
   return {};
 }
 

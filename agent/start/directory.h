@@ -18,21 +18,21 @@ class Directory {
   // Locks the directory at `path`. An empty `path` means that the agent has no directory.
   // `inherited` is the lock of the previous agent process, which is reused unless it belongs to
   // another directory. Returns FailedPrecondition if another agent holds the lock.
-  static absl::StatusOr<Directory> Claim(const std::string& path, base::OwnedFd inherited);
+  static absl::StatusOr<Directory> Acquire(const std::string& path, base::OwnedFd inherited);
 
   // The descriptor is invalid if the directory cannot be written.
   const base::OwnedFd& lock() const { return lock_; }
   // Writes this process's pid into the lock file, for the error message of another agent that finds
   // it locked.
-  void SignLock() const;
+  void WritePid() const;
   // Closes this process's descriptor of the lock. After a graceful reload, the new process still
   // holds it.
-  void LetGo() { lock_ = base::OwnedFd(); }
+  void CloseLock() { lock_ = base::OwnedFd(); }
 
-  void LeaveRings(const v1::AgentEstate& estate) const;
+  void SaveEventBuffers(const v1::AgentEstate& state) const;
   // Reads the saved event buffers and deletes their file. Returns an empty state if there are none
   // that can be read.
-  v1::AgentEstate TakeRings() const;
+  v1::AgentEstate TakeEventBuffers() const;
 
  private:
   explicit Directory(std::string path) : path_(std::move(path)) {}

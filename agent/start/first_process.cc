@@ -20,19 +20,19 @@
 namespace holdfast::agent {
 namespace {
 
-constexpr char kStandsInForVariable[] = "HOLDFAST_AGENT_STANDS_IN_FOR";
+constexpr char kSupervisedPidVariable[] = "HOLDFAST_AGENT_STANDS_IN_FOR";
 constexpr int kKilledBySignal = 128;  // Added to the signal number, as shells do.
-constexpr timespec kStandInStep = {.tv_sec = 0, .tv_nsec = 50'000'000};
+constexpr timespec kSupervisorPollInterval = {.tv_sec = 0, .tv_nsec = 50'000'000};
 
 pid_t PidIn(const char* variable) {
   const char* const text = getenv(variable);
   return static_cast<pid_t>(
-      base::ParseWhole<int64_t>(text != nullptr ? text : "", 1, INT32_MAX).value_or(0));
+      base::ParseInteger<int64_t>(text != nullptr ? text : "", 1, INT32_MAX).value_or(0));
 }
 
 // Waits for one signal and forwards it, or waits until `timeout` if that is given. Returns the pid
 // of the current agent process.
-pid_t PassSignalOn(pid_t agent, const timespec* timeout, bool wake_for_children) {
+pid_t ForwardSignal(pid_t agent, const timespec* timeout, bool wake_for_children) {
   // Check for the pid of a new successor first. An agent process sends it before it exits.
   sigset_t signals;
   sigemptyset(&signals);
@@ -60,13 +60,13 @@ int AwaitLastSuccessor(pid_t agent) {
     int status = 0;
     const pid_t ended = waitpid(-1, &status, WNOHANG);
     if (ended < 0) return EXIT_FAILURE;
-    if (ended == 0) agent = PassSignalOn(agent, nullptr, /*wake_for_children=*/true);
+    if (ended == 0) agent = ForwardSignal(agent, nullptr, /*wake_for_children=*/true);
     if (ended != agent) continue;
-    sigset_t handed_over;
-    sigemptyset(&handed_over);
-    sigaddset(&handed_over, SIGRTMIN);
+    sigset_t reload_signal;
+    sigemptyset(&reload_signal);
+    sigaddset(&reload_signal, SIGRTMIN);
     siginfo_t info = {};
-    if (sigtimedwait(&handed_over, &info, &no_wait) < 0) {
+    if (sigtimedwait(&reload_signal, &info, &no_wait) < 0) {
       return WIFEXITED(status) ? WEXITSTATUS(status) : kKilledBySignal + WTERMSIG(status);
     }
     agent = info.si_value.sival_int;
@@ -80,34 +80,37 @@ std::string BecomeFirstProcess() {
   return fmt::format("{}={}", kFirstProcessVariable, getpid());
 }
 
-int StandInFor(base::Runtime* runtime, pid_t successor, const std::vector<std::string>& command,
-               const std::function<void()>& stop) {
+int SuperviseSuccessors(base::Runtime* runtime, pid_t successor,
+                        const std::vector<std::string>& command,
+                        const std::function<void()>& stop) {
   std::atomic<bool> stopped = false;
   base::Thread stopping;
   stopping.Start(runtime, "hf-stop", [&] {
     stop();
     stopped = true;
   });
-  while (!stopped) successor = PassSignalOn(successor, &kStandInStep, /*wake_for_children=*/false);
+  while (!stopped)
+    successor = ForwardSignal(successor, &kSupervisorPollInterval, /*wake_for_children=*/false);
   stopping.Join();
   base::FlushLog();
   close_range(STDERR_FILENO + 1, ~0U, CLOSE_RANGE_CLOEXEC);
-  const std::string variable = fmt::format("{}={}", kStandsInForVariable, successor);
+  const std::string variable = fmt::format("{}={}", kSupervisedPidVariable, successor);
   std::vector<char*> environment = {const_cast<char*>(variable.c_str()), nullptr};
-  std::vector<char*> words;
-  words.reserve(command.size() + 1);
-  for (const std::string& word : command) words.push_back(const_cast<char*>(word.c_str()));
-  words.push_back(nullptr);
+  std::vector<char*> arguments;
+  arguments.reserve(command.size() + 1);
+  for (const std::string& argument : command)
+    arguments.push_back(const_cast<char*>(argument.c_str()));
+  arguments.push_back(nullptr);
   for (char** entry = environ; *entry != nullptr; ++entry) {
     environment.insert(environment.end() - 1, *entry);
   }
   // Execute this same binary, even if a package upgrade has replaced its file.
-  execve("/proc/self/exe", words.data(), environment.data());
+  execve("/proc/self/exe", arguments.data(), environment.data());
   return AwaitLastSuccessor(successor);
 }
 
-std::optional<int> ResumeStandingIn() {
-  const pid_t agent = PidIn(kStandsInForVariable);
+std::optional<int> ResumeSupervising() {
+  const pid_t agent = PidIn(kSupervisedPidVariable);
   if (agent == 0) return std::nullopt;
   prctl(PR_SET_NAME, "holdfast-keeper");  // Not the agent's name, or pkill would signal it twice.
   return AwaitLastSuccessor(agent);
@@ -115,7 +118,7 @@ std::optional<int> ResumeStandingIn() {
 
 pid_t FirstProcess() { return PidIn(kFirstProcessVariable); }
 
-void EndWithFirstProcess(base::Runtime* runtime) {
+void ExitWithFirstProcess(base::Runtime* runtime) {
   const int first = static_cast<int>(syscall(SYS_pidfd_open, FirstProcess(), 0));
   if (first < 0) return;
   runtime->Run("hf-first", [first] {
@@ -126,7 +129,7 @@ void EndWithFirstProcess(base::Runtime* runtime) {
   });
 }
 
-void TellFirstProcess(pid_t successor) {
+void NotifyFirstProcess(pid_t successor) {
   sigqueue(FirstProcess(), SIGRTMIN, {.sival_int = successor});
 }
 

@@ -25,17 +25,17 @@ std::string BecomeFirstProcess();
 // Runs `stop` while it forwards signals to `successor`. Then it re-executes this binary to free the
 // process's memory, and waits for the last successor to exit. Returns that successor's exit code.
 // REQUIRES: the agent's signals, and SIGRTMIN for NotifyFirstProcess, are blocked in all threads.
-int StandInFor(base::Runtime* runtime, pid_t successor, const std::vector<std::string>& command,
-               const std::function<void()>& stop);
+int SuperviseSuccessors(base::Runtime* runtime, pid_t successor,
+                        const std::vector<std::string>& command, const std::function<void()>& stop);
 // Call this at the start of main. If SuperviseSuccessors has re-executed this process, it continues
 // to supervise and returns the exit code. Otherwise it returns nullopt.
-std::optional<int> ResumeStandingIn();
+std::optional<int> ResumeSupervising();
 
 // In a successor, returns the pid of the first process, or 0 if none supervises this process.
 pid_t FirstProcess();
 // Arranges for this process to be killed when the first process is.
-void EndWithFirstProcess(base::Runtime* runtime);
+void ExitWithFirstProcess(base::Runtime* runtime);
 // Tells the first process that `successor` has replaced this process in a graceful reload.
-void TellFirstProcess(pid_t successor);
+void NotifyFirstProcess(pid_t successor);
 
 }  // namespace holdfast::agent

@@ -23,24 +23,25 @@ namespace {
 constexpr std::string_view kLoaded = "L";
 constexpr std::string_view kReady = "R";
 constexpr std::string_view kFailed = "F";
-constexpr size_t kWordBytesMax = 4096;
+constexpr size_t kReloadMessageBytesMax = 4096;
 
 // The old process's end of the socket pair, with one deadline for the whole exchange.
-class Channel {
+class SuccessorChannel {
  public:
-  Channel(base::Runtime* runtime, base::OwnedFd fd) : runtime_(runtime), fd_(std::move(fd)) {}
+  SuccessorChannel(base::Runtime* runtime, base::OwnedFd fd)
+      : runtime_(runtime), fd_(std::move(fd)) {}
 
   // Waits for the message `letter`. Returns Aborted if the new process closed its end without a
   // message.
   absl::Status Expect(std::string_view letter) const {
     if (absl::Status status = Await(POLLIN); !status.ok()) return status;
-    std::array<char, kWordBytesMax> bytes{};
+    std::array<char, kReloadMessageBytesMax> bytes{};
     const ssize_t count = read(fd_.get(), bytes.data(), bytes.size());
     if (count <= 0) return absl::AbortedError("");
-    std::string_view said(bytes.data(), count);
-    if (said == letter) return absl::OkStatus();
-    if (said.starts_with(kFailed)) said.remove_prefix(kFailed.size());
-    return absl::FailedPreconditionError(base::Legible(said, said.size()));
+    std::string_view message(bytes.data(), count);
+    if (message == letter) return absl::OkStatus();
+    if (message.starts_with(kFailed)) message.remove_prefix(kFailed.size());
+    return absl::FailedPreconditionError(base::EscapeForMessage(message, message.size()));
   }
 
   absl::Status Send(std::string_view bytes) const {
@@ -56,8 +57,8 @@ class Channel {
  private:
   absl::Status Await(int16_t events) const {
     pollfd wanted = {.fd = fd_.get(), .events = events, .revents = 0};
-    while (runtime_->Now() < give_up_) {
-      const auto left = static_cast<int>(absl::ToInt64Milliseconds(give_up_ - runtime_->Now()));
+    while (runtime_->Now() < deadline_) {
+      const auto left = static_cast<int>(absl::ToInt64Milliseconds(deadline_ - runtime_->Now()));
       if (poll(&wanted, 1, std::max(left, 1)) > 0) return absl::OkStatus();
     }
     return absl::DeadlineExceededError("the new agent was not ready within " +
@@ -66,35 +67,36 @@ class Channel {
 
   base::Runtime* const runtime_;
   const base::OwnedFd fd_;
-  const absl::Duration give_up_ = runtime_->Now() + kSuccessorTimeMax;
+  const absl::Duration deadline_ = runtime_->Now() + kSuccessorTimeMax;
 };
 
 }  // namespace
 
-absl::StatusOr<pid_t> StartSuccessor(base::Runtime* runtime, const Succession& succession,
-                                     absl::FunctionRef<v1::AgentEstate()> estate) {
+absl::StatusOr<pid_t> StartSuccessor(base::Runtime* runtime, const SuccessorOptions& options,
+                                     absl::FunctionRef<v1::AgentEstate()> state) {
   std::array<int, 2> ends{};
   if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends.data()) != 0) {
     return absl::InternalError(strerror(errno));
   }
-  const Channel channel{runtime, base::OwnedFd(ends[0])};
-  base::ChildTerms terms = {.command = succession.command,
-                            .environment = succession.environment,
-                            .descriptors = {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO, ends[1]}};
-  terms.descriptors.insert(terms.descriptors.end(), succession.descriptors.begin(),
-                           succession.descriptors.end());
+  const SuccessorChannel channel{runtime, base::OwnedFd(ends[0])};
+  base::ChildOptions terms = {.command = options.command,
+                              .environment = options.environment,
+                              .descriptors = {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO, ends[1]}};
+  terms.descriptors.insert(terms.descriptors.end(), options.descriptors.begin(),
+                           options.descriptors.end());
   terms.environment.push_back(
-      fmt::format("{}={}", kInheritsVariable, succession.descriptors.size() + 1));
+      fmt::format("{}={}", kInheritsVariable, options.descriptors.size() + 1));
   const absl::StatusOr<pid_t> pid = base::StartChild(terms);
   close(ends[1]);
   if (!pid.ok()) {
-    return absl::InternalError(fmt::format(
-        "{} cannot be started: {}", base::Legible(terms.command[0]), base::Message(pid.status())));
+    return absl::InternalError(fmt::format("{} cannot be started: {}",
+                                           base::EscapeForMessage(terms.command[0]),
+                                           base::Message(pid.status())));
   }
   absl::Status status = channel.Expect(kLoaded);
   if (status.ok()) {
-    status =
-        WriteEstate(estate(), [&channel](std::string_view bytes) { return channel.Send(bytes); });
+    status = WriteHandoffState(state(),
+                               [&channel](std::string_view bytes) { return channel.Send(bytes); });
   }
   if (status.ok()) status = channel.Expect(kReady);
   if (status.ok()) return *pid;
@@ -103,22 +105,22 @@ absl::StatusOr<pid_t> StartSuccessor(base::Runtime* runtime, const Succession& s
   waitpid(*pid, &end, 0);
   if (!absl::IsAborted(status)) return status;
   return absl::AbortedError(
-      fmt::format("the new agent {} before it was ready", base::HowItEnded(end)));
+      fmt::format("the new agent {} before it was ready", base::DescribeExit(end)));
 }
 
-absl::StatusOr<v1::AgentEstate> Predecessor::AskForEstate() const {
+absl::StatusOr<v1::AgentEstate> Predecessor::RequestHandoffState() const {
   if (absl::Status status = base::WriteAll(channel_.get(), kLoaded); !status.ok()) return status;
   base::FrameReader frames(base::SourceOf(channel_.get(), UINT64_MAX));
-  return ReadEstate(&frames);
+  return ReadHandoffState(&frames);
 }
 
 // Errors are ignored, because a process that has exited meanwhile needs no message.
-void Predecessor::SayReady() {
+void Predecessor::ReportReady() {
   if (exists())
     base::WriteAll(std::exchange(channel_, base::OwnedFd()).get(), kReady).IgnoreError();
 }
 
-void Predecessor::SayFailed(std::string_view why) {
+void Predecessor::ReportFailure(std::string_view why) {
   if (exists()) base::WriteAll(channel_.get(), std::string(kFailed).append(why)).IgnoreError();
 }
 

@@ -30,7 +30,7 @@ namespace holdfast::agent {
 
 inline constexpr absl::Duration kSuccessorTimeMax = absl::Seconds(30);
 
-struct Succession {
+struct SuccessorOptions {
   std::vector<std::string> command;
   std::vector<std::string> environment;
   std::vector<int> descriptors;  // The listening sockets and the directory lock.
@@ -38,8 +38,8 @@ struct Succession {
 // Runs the old process's side of the protocol, and returns the pid of the new process once that
 // accepts connections. `state` is called to produce the handoff state. After an error, the new
 // process no longer exists.
-absl::StatusOr<pid_t> StartSuccessor(base::Runtime* runtime, const Succession& succession,
-                                     absl::FunctionRef<v1::AgentEstate()> estate);
+absl::StatusOr<pid_t> StartSuccessor(base::Runtime* runtime, const SuccessorOptions& options,
+                                     absl::FunctionRef<v1::AgentEstate()> state);
 
 // The new process's connection to the old one.
 class Predecessor {
@@ -50,9 +50,9 @@ class Predecessor {
 
   // Requests the handoff state. Call this after loading the mirrors, so that the old process's
   // state reaches at least as far as they do.
-  absl::StatusOr<v1::AgentEstate> AskForEstate() const;
-  void SayReady();
-  void SayFailed(std::string_view why);
+  absl::StatusOr<v1::AgentEstate> RequestHandoffState() const;
+  void ReportReady();
+  void ReportFailure(std::string_view why);
 
  private:
   base::OwnedFd channel_;

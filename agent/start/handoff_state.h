@@ -9,9 +9,9 @@
 
 namespace holdfast::agent {
 
-absl::Status WriteEstate(const v1::AgentEstate& estate, const base::FrameWriter::Sink& sink);
+absl::Status WriteHandoffState(const v1::AgentEstate& state, const base::FrameWriter::Sink& sink);
 // Reads one handoff state, and nothing after its end. Returns DataLoss if it is truncated, corrupt,
 // or in another format.
-absl::StatusOr<v1::AgentEstate> ReadEstate(base::FrameReader* frames);
+absl::StatusOr<v1::AgentEstate> ReadHandoffState(base::FrameReader* frames);
 
 }  // namespace holdfast::agent

@@ -15,34 +15,36 @@ constexpr int kFirstInherited = 3;
 // Reads and unsets the variable. Returns 0 if it is missing or not a number.
 int TakeNumber(const char* variable) {
   const char* const text = getenv(variable);
-  const int64_t number = base::ParseWhole<int64_t>(text ? text : "", 0, INT32_MAX).value_or(0);
+  const int64_t number = base::ParseInteger<int64_t>(text ? text : "", 0, INT32_MAX).value_or(0);
   unsetenv(variable);
   return static_cast<int>(number);
 }
 
 }  // namespace
 
-Inheritance Inheritance::Take() {
+InheritedDescriptors InheritedDescriptors::Take() {
   const int from_predecessor = TakeNumber(kInheritsVariable);
   const int from_manager = TakeNumber("LISTEN_FDS");
-  const bool meant = TakeNumber("LISTEN_PID") == getpid();
+  const bool is_for_this_process = TakeNumber("LISTEN_PID") == getpid();
   unsetenv("LISTEN_FDNAMES");
-  const int count = from_predecessor > 0 ? from_predecessor : meant ? from_manager : 0;
-  Inheritance inheritance;
-  inheritance.managed = TakeNumber(kManagedVariable) > 0 || (from_predecessor == 0 && count > 0);
+  const int count = from_predecessor > 0  ? from_predecessor
+                    : is_for_this_process ? from_manager
+                                          : 0;
+  InheritedDescriptors inherited;
+  inherited.managed = TakeNumber(kManagedVariable) > 0 || (from_predecessor == 0 && count > 0);
   for (int fd = kFirstInherited; fd - kFirstInherited < count; ++fd) {
     struct stat info = {};
     if (fstat(fd, &info) != 0) break;
     fcntl(fd, F_SETFD, FD_CLOEXEC);
     if (from_predecessor > 0 && fd == kFirstInherited) {
-      inheritance.predecessor = base::OwnedFd(fd);
+      inherited.predecessor = base::OwnedFd(fd);
     } else if (from_predecessor > 0 && !S_ISSOCK(info.st_mode)) {
-      inheritance.lock = base::OwnedFd(fd);
+      inherited.lock = base::OwnedFd(fd);
     } else {
-      inheritance.sockets.emplace_back(fd);
+      inherited.sockets.emplace_back(fd);
     }
   }
-  return inheritance;
+  return inherited;
 }
 
 }  // namespace holdfast::agent

@@ -15,15 +15,15 @@ inline constexpr char kInheritsVariable[] = "HOLDFAST_AGENT_INHERITS";
 // This variable is set for all successors of an agent that got sockets from a service manager.
 inline constexpr char kManagedVariable[] = "HOLDFAST_AGENT_MANAGED";
 
-struct Inheritance {
+struct InheritedDescriptors {
   std::vector<base::OwnedFd> sockets;
-  bool managed = false;  // A service manager may have created the sockets.
+  bool managed = false;       // A service manager may have created the sockets.
   base::OwnedFd predecessor;  // The channel to the previous agent, if valid.
-  base::OwnedFd lock;  // The lock on the previous agent's directory.
+  base::OwnedFd lock;         // The lock on the previous agent's directory.
 
   // Takes ownership of the descriptors, and removes their variables from the environment.
   // REQUIRES: no other thread has been started.
-  static Inheritance Take();
+  static InheritedDescriptors Take();
 };
 
 }  // namespace holdfast::agent

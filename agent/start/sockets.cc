@@ -41,26 +41,26 @@ Address OfPath(const std::string& path) {
 }
 
 // Converts a socket address to the form in which the configuration names a listener.
-ListenerConfig PlaceOf(const Address& address) {
-  ListenerConfig place;
+ListenerConfig ListenerAt(const Address& address) {
+  ListenerConfig bound;
   if (address.storage.ss_family == AF_UNIX) {
     const auto& path = reinterpret_cast<const sockaddr_un&>(address.storage).sun_path;
-    place.path.assign(path, strnlen(path, sizeof(path)));
-    return place;
+    bound.path.assign(path, strnlen(path, sizeof(path)));
+    return bound;
   }
   std::array<char, NI_MAXHOST> host{};
   std::array<char, NI_MAXSERV> port{};
   getnameinfo(address.get(), address.size, host.data(), host.size(), port.data(), port.size(),
               NI_NUMERICHOST | NI_NUMERICSERV);
-  place.url = {.host = host.data(),
+  bound.url = {.host = host.data(),
                .port = static_cast<uint16_t>(strtoul(port.data(), nullptr, 10))};
-  return place;
+  return bound;
 }
 
-ListenerConfig PlaceOf(const base::OwnedFd& socket) {
+ListenerConfig ListenerAt(const base::OwnedFd& socket) {
   Address address;
   getsockname(socket.get(), reinterpret_cast<sockaddr*>(&address.storage), &address.size);
-  return PlaceOf(address);
+  return ListenerAt(address);
 }
 
 std::vector<Address> AddressesOf(const ListenerConfig& listener) {
@@ -79,12 +79,12 @@ std::vector<Address> AddressesOf(const ListenerConfig& listener) {
   return addresses;
 }
 
-bool IsFor(const ListenerConfig& place, const ListenerConfig& listener) {
-  if (place.is_unix() || listener.is_unix()) return place.path == listener.path;
-  if (place.url.port != listener.url.port) return false;
-  if (listener.url.IsWildcard()) return place.url.IsWildcard();
-  return std::ranges::any_of(AddressesOf(listener), [&place](const Address& one) {
-    return PlaceOf(one).url == place.url;
+bool MatchesListener(const ListenerConfig& bound, const ListenerConfig& listener) {
+  if (bound.is_unix() || listener.is_unix()) return bound.path == listener.path;
+  if (bound.url.port != listener.url.port) return false;
+  if (listener.url.IsWildcard()) return bound.url.IsWildcard();
+  return std::ranges::any_of(AddressesOf(listener), [&bound](const Address& one) {
+    return ListenerAt(one).url == bound.url;
   });
 }
 
@@ -151,7 +151,7 @@ absl::StatusOr<server::ListenSockets> OpenTcp(const ListenerConfig& listener) {
 
 // Returns true if this user owns the listener's unix socket, which is not so if a service manager
 // created it.
-bool IsOwn(const ListenerConfig& listener) {
+bool OwnsSocketFile(const ListenerConfig& listener) {
   struct stat info = {};
   return listener.is_unix() && stat(listener.path.c_str(), &info) == 0 && info.st_uid == geteuid();
 }
@@ -163,15 +163,15 @@ absl::StatusOr<std::vector<server::ListenSockets>> OpenSockets(
     bool by_predecessor, bool managed) {
   std::vector<std::vector<int>> inherited(listeners.size());
   for (base::OwnedFd& socket : given) {
-    const ListenerConfig place = PlaceOf(socket);
-    const auto its = std::ranges::find_if(listeners, std::bind_front(IsFor, place));
+    const ListenerConfig bound = ListenerAt(socket);
+    const auto its = std::ranges::find_if(listeners, std::bind_front(MatchesListener, bound));
     if (its != listeners.end()) {
       fcntl(socket.get(), F_SETFL, fcntl(socket.get(), F_GETFL) | O_NONBLOCK);
       inherited[its - listeners.begin()].push_back(socket.Release());
     } else if (!by_predecessor) {
       return absl::FailedPreconditionError(fmt::format(
           "the service manager passed a socket on {}, which is not in \"listen\": add it there",
-          place.Address()));
+          bound.Address()));
     }
   }
   std::vector<server::ListenSockets> all;
@@ -180,7 +180,7 @@ absl::StatusOr<std::vector<server::ListenSockets>> OpenSockets(
     absl::StatusOr<server::ListenSockets> sockets = server::ListenSockets(inherited[i]);
     if (inherited[i].empty()) {
       sockets = listener.is_unix() ? OpenUnix(listener) : OpenTcp(listener);
-    } else if (by_predecessor && IsOwn(listener)) {
+    } else if (by_predecessor && OwnsSocketFile(listener)) {
       absl::Status status =
           managed ? SetAccess(listener, listener.mode, listener.group) : SetAllAccess(listener);
       if (!status.ok()) return status;
@@ -200,16 +200,17 @@ absl::StatusOr<std::string> FetchPage(const ListenerConfig& listener, const std:
   const absl::Status sent =
       base::WriteAll(socket.get(), fmt::format("GET {} HTTP/1.0\r\n\r\n", path));
   if (!sent.ok()) return sent;
-  std::string answer;
+  std::string response;
   std::array<char, 4096> piece{};
-  for (ssize_t count = 1; count > 0 && answer.size() < kPageBytesMax;) {
+  for (ssize_t count = 1; count > 0 && response.size() < kPageBytesMax;) {
     count = read(socket.get(), piece.data(), piece.size());
-    answer.append(piece.data(), std::max<ssize_t>(count, 0));
+    response.append(piece.data(), std::max<ssize_t>(count, 0));
   }
-  const std::string_view status_line = std::string_view(answer).substr(0, answer.find('\r'));
-  const size_t body = answer.find("\r\n\r\n");
-  if (body != std::string::npos && status_line.ends_with(" 200 OK")) return answer.substr(body + 4);
-  return absl::UnavailableError(answer.empty() ? "no response" : base::Printable(status_line));
+  const std::string_view status_line = std::string_view(response).substr(0, response.find('\r'));
+  const size_t body = response.find("\r\n\r\n");
+  if (body != std::string::npos && status_line.ends_with(" 200 OK"))
+    return response.substr(body + 4);
+  return absl::UnavailableError(response.empty() ? "no response" : base::Printable(status_line));
 }
 
 }  // namespace holdfast::agent

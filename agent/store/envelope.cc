@@ -10,10 +10,10 @@
 namespace holdfast::agent {
 namespace {
 
-constexpr std::string_view kOfOneHop[] = {"content-length", "content-type", "host", "te",
-                                          "user-agent"};
+constexpr std::string_view kHopByHopKeys[] = {"content-length", "content-type", "host", "te",
+                                              "user-agent"};
 
-bool IsOfKey(char c) {
+bool IsMetadataKeyChar(char c) {
   return absl::ascii_islower(c) || absl::ascii_isdigit(c) || c == '-' || c == '_' || c == '.';
 }
 
@@ -26,7 +26,7 @@ Envelope Envelope::Of(std::string path, Identity identity, const server::CallCon
                        .token = std::string(TokenOf(context)),
                        .deadline = runtime.Now() + context.TimeLeft()};
   context.ForEachMetadata([&envelope](std::string_view key, std::string_view value) {
-    if (key != "token" && key != "authorization" && MayPassOn(key, value)) {
+    if (key != "token" && key != "authorization" && MayForward(key, value)) {
       envelope.metadata.emplace_back(key, value);
     }
   });
@@ -38,7 +38,7 @@ std::optional<std::string_view> Find(const Metadata& metadata, std::string_view 
   return it == metadata.end() ? std::nullopt : std::optional<std::string_view>(it->second);
 }
 
-internal::AgeReport AgeIn(const Metadata& trailers) {
+internal::AgeReport AgeFromTrailers(const Metadata& trailers) {
   return internal::ParseAgeReport(Find(trailers, server::kAgeKey),
                                   Find(trailers, server::kProofKey), std::nullopt);
 }
@@ -55,10 +55,10 @@ std::string_view TokenOf(const server::CallContext& context) {
   return base::ToStd(absl::StripAsciiWhitespace(base::ToAbsl(token)));
 }
 
-bool MayPassOn(std::string_view key, std::string_view value) {
-  if (key.empty() || !std::ranges::all_of(key, IsOfKey)) return false;
+bool MayForward(std::string_view key, std::string_view value) {
+  if (key.empty() || !std::ranges::all_of(key, IsMetadataKeyChar)) return false;
   if (key.starts_with("grpc-") && key != "grpc-status-details-bin") return false;
-  if (std::ranges::count(kOfOneHop, key) > 0) return false;
+  if (std::ranges::count(kHopByHopKeys, key) > 0) return false;
   return key.ends_with("-bin") || std::ranges::all_of(value, absl::ascii_isprint);
 }
 

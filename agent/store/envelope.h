@@ -24,12 +24,12 @@ using Metadata = std::vector<std::pair<std::string, std::string>>;
 struct Envelope {
   std::string path;  // In the form /package.Service/Method.
   Identity identity = Identity::kCaller;
-  std::string token = {};  // The caller's auth token, or empty.
-  Metadata metadata = {};  // Excludes the token.
+  std::string token = {};                              // The caller's auth token, or empty.
+  Metadata metadata = {};                              // Excludes the token.
   absl::Duration deadline = absl::InfiniteDuration();  // On the clock of Runtime::Now().
   // True if the agent makes the call for its own purposes. Such a call is exempt from the limits on
   // forwarded calls, so that callers who exhaust them cannot delay the revocation of a permission.
-  bool own = false;
+  bool from_agent = false;
 
   static Envelope Of(std::string path, Identity identity, const server::CallContext& context,
                      const base::Runtime& runtime);
@@ -37,14 +37,14 @@ struct Envelope {
 
 struct Reply {
   grpc::Status status;
-  bool sent = true;  // False if no member has seen the call.
+  bool sent = true;            // False if no member has seen the call.
   grpc::ByteBuffer body = {};  // The response of a successful unary call.
   Metadata trailers = {};
 };
 
 std::optional<std::string_view> Find(const Metadata& metadata, std::string_view key);
 // Parses the trailers that report how stale a member's response can be.
-internal::AgeReport AgeIn(const Metadata& trailers);
+internal::AgeReport AgeFromTrailers(const Metadata& trailers);
 
 // Returns the caller's auth token from the `token` or `authorization` metadata, or an empty string
 // if there is none (Auth I1).
@@ -52,6 +52,6 @@ std::string_view TokenOf(const server::CallContext& context);
 
 // Returns false for metadata that applies to only one hop, and for metadata that would make gRPC
 // abort the process.
-bool MayPassOn(std::string_view key, std::string_view value);
+bool MayForward(std::string_view key, std::string_view value);
 
 }  // namespace holdfast::agent

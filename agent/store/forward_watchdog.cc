@@ -5,15 +5,16 @@
 
 namespace holdfast::agent {
 
-SilenceWatch::Entry SilenceWatch::Add(size_t endpoint, Kind kind, std::function<void()> give_up) {
+ForwardWatchdog::Entry ForwardWatchdog::Add(size_t endpoint, Kind kind,
+                                            std::function<void()> abandon) {
   if (members_.size() == 1) return nullptr;  // There is no other member to try.
   const std::lock_guard lock(mutex_);
   Calls& calls = kind == Kind::kWait ? members_[endpoint].waits : members_[endpoint].prompt;
   const auto added = calls.emplace_hint(
       calls.end(), ++last_id_,
-      Watched{kind, runtime_->Now(), dispatcher_.stores().version(), std::move(give_up)});
-  if (!std::exchange(looking_, true)) {
-    dispatcher_.loop().After(internal::EndpointAdvice::kReportEvery, [this] { Look(); });
+      Watched{kind, runtime_->Now(), dispatcher_.stores().version(), std::move(abandon)});
+  if (!std::exchange(timer_set_, true)) {
+    dispatcher_.loop().After(internal::EndpointAdvice::kReportEvery, [this] { CheckAll(); });
   }
   return {this, [this, &calls, added](const void*) {
             const std::lock_guard erasing(mutex_);
@@ -21,20 +22,20 @@ SilenceWatch::Entry SilenceWatch::Add(size_t endpoint, Kind kind, std::function<
           }};
 }
 
-void SilenceWatch::Look() {
-  std::vector<std::function<void()>> given_up;
+void ForwardWatchdog::CheckAll() {
+  std::vector<std::function<void()>> abandoned;
   {
     const std::lock_guard lock(mutex_);
-    looking_ = std::ranges::any_of(
+    timer_set_ = std::ranges::any_of(
         members_, [](const Member& one) { return !one.prompt.empty() || !one.waits.empty(); });
-    if (!looking_) return;
-    for (size_t i = 0; i < members_.size(); ++i) LookAt(i, &given_up);
-    dispatcher_.loop().After(internal::EndpointAdvice::kReportEvery, [this] { Look(); });
+    if (!timer_set_) return;
+    for (size_t i = 0; i < members_.size(); ++i) CheckMember(i, &abandoned);
+    dispatcher_.loop().After(internal::EndpointAdvice::kReportEvery, [this] { CheckAll(); });
   }
-  for (const auto& give_up : given_up) give_up();
+  for (const auto& abandon : abandoned) abandon();
 }
 
-void SilenceWatch::LookAt(size_t endpoint, std::vector<std::function<void()>>* given_up) {
+void ForwardWatchdog::CheckMember(size_t endpoint, std::vector<std::function<void()>>* abandoned) {
   internal::EndpointMonitor& monitor = dispatcher_.monitor();
   Member& member = members_[endpoint];
   if (!member.prompt.empty()) {
@@ -42,14 +43,14 @@ void SilenceWatch::LookAt(size_t endpoint, std::vector<std::function<void()>>* g
   }
   for (auto& [id, call] : member.waits) {
     if (call.stores_version == dispatcher_.stores().version()) break;  // The later ones are newer.
-    if (call.give_up != nullptr) given_up->push_back(std::exchange(call.give_up, nullptr));
+    if (call.abandon != nullptr) abandoned->push_back(std::exchange(call.abandon, nullptr));
   }
-  if (!monitor.Avoid(endpoint)) return;
+  if (!monitor.ShouldAvoid(endpoint)) return;
   const bool grace_is_over = monitor.SilentFor(endpoint) >= kGrace;
   for (Calls* const calls : {&member.prompt, &member.waits}) {
     for (auto& [id, call] : *calls) {
-      if (call.give_up == nullptr || (call.kind != Kind::kRead && !grace_is_over)) continue;
-      given_up->push_back(std::exchange(call.give_up, nullptr));
+      if (call.abandon == nullptr || (call.kind != Kind::kRead && !grace_is_over)) continue;
+      abandoned->push_back(std::exchange(call.abandon, nullptr));
     }
   }
 }

@@ -23,34 +23,34 @@
 
 namespace holdfast::agent {
 
-class SilenceWatch {
+class ForwardWatchdog {
  public:
   // Abandoning anything but a read has a cost for its caller, so the member gets this much extra
   // time.
   static constexpr absl::Duration kGrace = absl::Milliseconds(300);
 
   enum class Kind {
-    kRead,  // A read, which can be sent to another member.
+    kRead,     // A read, which can be sent to another member.
     kRequest,  // Any other call that should get a prompt response.
-    kWait,  // A stream, a lock or an election, which may be idle for a long time.
+    kWait,     // A stream, a lock or an election, which may be idle for a long time.
   };
 
   // `dispatcher` must outlive this object, and its event loop must be stopped before this object is
   // destroyed.
-  SilenceWatch(base::Runtime* runtime, internal::Dispatcher* dispatcher)
+  ForwardWatchdog(base::Runtime* runtime, internal::Dispatcher* dispatcher)
       : runtime_(runtime), dispatcher_(*dispatcher), members_(dispatcher->endpoints().size()) {}
 
   // Add monitors a call for as long as the returned Entry lives. `abandon` runs at most once,
   // possibly just after the Entry is destroyed.
   using Entry = std::shared_ptr<const void>;
-  Entry Add(size_t endpoint, Kind kind, std::function<void()> give_up);
+  Entry Add(size_t endpoint, Kind kind, std::function<void()> abandon);
 
  private:
   struct Watched {
     Kind kind = Kind::kRead;
     absl::Duration since;
     uint64_t stores_version = 0;
-    std::function<void()> give_up;  // Null once it has run.
+    std::function<void()> abandon;  // Null once it has run.
   };
   // Keyed by id, so the oldest call comes first.
   using Calls = std::map<uint64_t, Watched>;
@@ -59,15 +59,15 @@ class SilenceWatch {
     Calls waits;
   };
 
-  void Look();
-  void LookAt(size_t endpoint, std::vector<std::function<void()>>* given_up);
+  void CheckAll();
+  void CheckMember(size_t endpoint, std::vector<std::function<void()>>* abandoned);
 
   base::Runtime* const runtime_;
   internal::Dispatcher& dispatcher_;
   std::mutex mutex_;
   std::vector<Member> members_;
   uint64_t last_id_ = 0;
-  bool looking_ = false;
+  bool timer_set_ = false;
 };
 
 }  // namespace holdfast::agent

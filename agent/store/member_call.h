@@ -23,37 +23,38 @@ using OnReply = absl::AnyInvocable<void(Reply) &&>;
 
 // Returns the status for a stream that was rejected because the agent's token was outdated. It
 // tells the caller to retry.
-grpc::Status LoggedInAgain();
+grpc::Status RetryAfterLoginStatus();
 
 // A unary call.
 class MemberCall : public std::enable_shared_from_this<MemberCall> {
  public:
   // Starts the call. `done` runs exactly once, even if the returned pointer is dropped.
-  static std::shared_ptr<MemberCall> Start(Members* members, Envelope envelope,
+  static std::shared_ptr<MemberCall> Start(MemberClient* members, Envelope envelope,
                                            const grpc::ByteBuffer& request, OnReply done);
   void Cancel();
 
  private:
-  struct Try;
-  MemberCall(Members* members, Envelope envelope, const grpc::ByteBuffer& request, OnReply done);
-  void Find();
-  void Send(Members::Way way);
-  void OnEnd(Try& attempt);
+  struct Attempt;
+  MemberCall(MemberClient* members, Envelope envelope, const grpc::ByteBuffer& request,
+             OnReply done);
+  void FindMember();
+  void Send(MemberClient::Connection connection);
+  void OnEnd(Attempt& attempt);
   void End(Reply reply);
 
-  Members& members_;
+  MemberClient& members_;
   const Envelope envelope_;
   const grpc::ByteBuffer request_;
-  Members::Ticket ticket_;
+  MemberClient::Ticket ticket_;
   OnReply done_;
   bool logged_in_again_ = false;
   int resends_ = 0;
   internal::EndpointFlags replaced_;  // The endpoints that rejected the call as replaced stores.
-  Reply refusal_;                     // The last of those rejections.
+  Reply rejection_;                   // The last of those rejections.
 
   std::mutex mutex_;
   bool cancelled_ = false;
-  std::weak_ptr<Try> try_;
+  std::weak_ptr<Attempt> attempt_;
 };
 
 // A bidirectional stream. At most one read and one write may be in flight, and none before `opened`
@@ -62,7 +63,7 @@ class MemberStream : public std::enable_shared_from_this<MemberStream> {
  public:
   // Starts the stream. `ended` runs exactly once. If nothing was sent, it runs without `opened`.
   // Otherwise it runs after a read has reached the end of the stream, or after Cancel.
-  static std::shared_ptr<MemberStream> Start(Members* members, Envelope envelope,
+  static std::shared_ptr<MemberStream> Start(MemberClient* members, Envelope envelope,
                                              absl::AnyInvocable<void() &&> opened, OnReply ended);
 
   // The callbacks of Read and Write are dropped once the stream has ended.
@@ -73,31 +74,31 @@ class MemberStream : public std::enable_shared_from_this<MemberStream> {
   // Call this if a message in the stream says that the member does not accept the agent's token.
   // `done` receives whether the agent has a new token.
   void LogInAgain(absl::AnyInvocable<void(bool) &&> done) {
-    members_.LogInAgain(way_, std::move(done));
+    members_.LogInAgain(connection_, std::move(done));
   }
 
  private:
-  MemberStream(Members* members, Envelope envelope, OnReply ended)
+  MemberStream(MemberClient* members, Envelope envelope, OnReply ended)
       : members_(*members), envelope_(std::move(envelope)), ended_(std::move(ended)) {}
-  void Open(Members::Way way, absl::AnyInvocable<void() &&> opened);
+  void Open(MemberClient::Connection connection, absl::AnyInvocable<void() &&> opened);
   // Handles the completion of the open or of a read. Returns false if the stream has ended.
-  bool GoesOn(bool ok);
+  bool OnOperationDone(bool ok);
   void FinishLocked();
   void OnFinished();
   void End(Reply reply);
 
-  Members& members_;
+  MemberClient& members_;
   const Envelope envelope_;
-  Members::Ticket ticket_;
+  MemberClient::Ticket ticket_;
   OnReply ended_;
-  Members::Way way_;
+  MemberClient::Connection connection_;
   grpc::ClientContext context_;
   std::unique_ptr<grpc::GenericClientAsyncReaderWriter> stream_;
   grpc::ByteBuffer incoming_;
   grpc::Status status_;
-  SilenceWatch::Entry watched_;
-  uint64_t stores_version_ = 0;         // The version of the known stores at the time of opening.
-  std::atomic<bool> given_up_ = false;  // The member is unreachable or was replaced.
+  ForwardWatchdog::Entry watched_;
+  uint64_t stores_version_ = 0;          // The version of the known stores at the time of opening.
+  std::atomic<bool> abandoned_ = false;  // The member is unreachable or was replaced.
 
   std::mutex mutex_;
   bool busy_ = true;  // The open or a read is in flight. Its completion checks `cancelled_`.

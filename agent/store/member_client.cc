@@ -20,13 +20,13 @@ using internal::Outcome;
 // The time that a channel allows itself for connecting, including TLS.
 constexpr absl::Duration kConnectTimeMax = absl::Milliseconds(1500);
 // A placeholder token. A cluster with auth enabled rejects it, and one without auth ignores it.
-constexpr char kNobodysToken[] = "none";
+constexpr char kPlaceholderToken[] = "none";
 
-class Step final : public internal::Event {
+class CompletionCallback final : public internal::Event {
  public:
-  explicit Step(absl::AnyInvocable<void(bool) &&> then) : then_(std::move(then)) {}
+  explicit CompletionCallback(absl::AnyInvocable<void(bool) &&> then) : then_(std::move(then)) {}
   void Run(bool ok) override {
-    const std::unique_ptr<Step> self(this);
+    const std::unique_ptr<CompletionCallback> self(this);
     std::move(then_)(ok);
   }
 
@@ -36,8 +36,8 @@ class Step final : public internal::Event {
 
 }  // namespace
 
-void* Tag(absl::AnyInvocable<void(bool ok) &&> then) {
-  return static_cast<internal::Event*>(new Step(std::move(then)));
+void* CompletionTag(absl::AnyInvocable<void(bool ok) &&> then) {
+  return static_cast<internal::Event*>(new CompletionCallback(std::move(then)));
 }
 
 Reply NotSent(absl::StatusCode code, std::string_view why) {
@@ -46,34 +46,35 @@ Reply NotSent(absl::StatusCode code, std::string_view why) {
       .sent = false};
 }
 
-Members::Ticket Members::Admit(size_t bytes) {
+MemberClient::Ticket MemberClient::Admit(size_t bytes) {
   Ticket ticket(this, [this, bytes](const void*) {
     --calls_;
     bytes_ -= bytes;
   });
-  const bool has_place = ++calls_ <= kPassedCallsMax;
-  if ((bytes_ += bytes) > kPassedBytesMax || !has_place) return nullptr;
-  ++passed_on_;
+  const bool within_limit = ++calls_ <= kForwardedCallsMax;
+  if ((bytes_ += bytes) > kForwardedBytesMax || !within_limit) return nullptr;
+  ++forwarded_calls_;
   return ticket;
 }
 
-Reply Members::NoRoom() {
+Reply MemberClient::OverloadedReply() {
   return NotSent(absl::StatusCode::kResourceExhausted,
                  fmt::format("this agent forwards at most {} requests and {} MiB at a time",
-                             kPassedCallsMax, kPassedBytesMax >> 20));
+                             kForwardedCallsMax, kForwardedBytesMax >> 20));
 }
 
-struct Members::Search {
+struct MemberClient::Search {
   Identity identity;
-  Found found;
+  OnConnection done;
   internal::EndpointFlags tried = {};
-  absl::Duration give_up = {};  // For the endpoint that is being tried.
+  absl::Duration connect_deadline = {};  // For the endpoint that is being tried.
 };
 
-void Members::Find(Identity identity, Found found, internal::EndpointFlags refused) {
-  auto search = std::make_unique<Search>(Search{identity, std::move(found), refused});
+void MemberClient::FindConnection(Identity identity, OnConnection done,
+                                  internal::EndpointFlags excluded) {
+  auto search = std::make_unique<Search>(Search{identity, std::move(done), excluded});
   internal::Logins* const logins = dispatcher_.logins();
-  if (identity == Identity::kCaller || logins == nullptr || logins->pass().number != 0) {
+  if (identity == Identity::kCaller || logins == nullptr || logins->current_token().number != 0) {
     if (!dispatcher_.monitor().choosing()) return TryNext(std::move(search));
     return dispatcher_.monitor().AfterFirstChoice(
         [this, search = std::move(search)]() mutable { TryNext(std::move(search)); });
@@ -85,7 +86,7 @@ void Members::Find(Identity identity, Found found, internal::EndpointFlags refus
   });
 }
 
-void Members::TryNext(std::unique_ptr<Search> search) {
+void MemberClient::TryNext(std::unique_ptr<Search> search) {
   using Router = internal::Router;
   const absl::Duration now = absl::Nanoseconds(dispatcher_.clock()->Sample().boot_ns);
   const Router::Choice choice =
@@ -96,44 +97,47 @@ void Members::TryNext(std::unique_ptr<Search> search) {
       const std::string cause = dispatcher_.connections().Cause(i);
       names.push_back(dispatcher_.endpoints()[i].name + (cause.empty() ? "" : " (" + cause + ")"));
     }
-    return std::move(search->found)(absl::UnavailableError(
+    return std::move(search->done)(absl::UnavailableError(
         fmt::format("no member can be reached: {}", fmt::join(names, ", "))));
   }
   search->tried[choice.endpoint] = true;
-  search->give_up = runtime_->Now() + kConnectTimeMax;
-  Await(std::move(search),
-        {choice.endpoint, dispatcher_.connections().ForTry(choice.endpoint), {}});
+  search->connect_deadline = runtime_->Now() + kConnectTimeMax;
+  AwaitConnected(std::move(search),
+                 {choice.endpoint, dispatcher_.connections().ForTry(choice.endpoint), {}});
 }
 
-void Members::Await(std::unique_ptr<Search> search, Way way) {
-  const grpc_connectivity_state state =
-      way.channel ? way.channel->GetState(/*try_to_connect=*/true) : GRPC_CHANNEL_TRANSIENT_FAILURE;
-  const absl::Duration left = search->give_up - runtime_->Now();
+void MemberClient::AwaitConnected(std::unique_ptr<Search> search, Connection connection) {
+  const grpc_connectivity_state state = connection.channel
+                                            ? connection.channel->GetState(/*try_to_connect=*/true)
+                                            : GRPC_CHANNEL_TRANSIENT_FAILURE;
+  const absl::Duration left = search->connect_deadline - runtime_->Now();
   internal::EndpointMonitor& monitor = dispatcher_.monitor();
   if ((state == GRPC_CHANNEL_IDLE || state == GRPC_CHANNEL_CONNECTING) &&
-      left > absl::ZeroDuration() && !monitor.Avoid(way.endpoint)) {
-    monitor.OnWaiting(way.endpoint, kConnectTimeMax - left);
-    const std::shared_ptr<grpc::Channel> channel = way.channel;
+      left > absl::ZeroDuration() && !monitor.ShouldAvoid(connection.endpoint)) {
+    monitor.OnWaiting(connection.endpoint, kConnectTimeMax - left);
+    const std::shared_ptr<grpc::Channel> channel = connection.channel;
     return channel->NotifyOnStateChange(
         state, internal::GrpcDeadlineIn(std::min(left, internal::EndpointAdvice::kReportEvery)),
-        queue(), Tag([this, search = std::move(search), way = std::move(way)](bool) mutable {
-          Await(std::move(search), std::move(way));
-        }));
+        queue(),
+        CompletionTag(
+            [this, search = std::move(search), connection = std::move(connection)](bool) mutable {
+              AwaitConnected(std::move(search), std::move(connection));
+            }));
   }
-  dispatcher_.connections().OnTry(way.endpoint, /*reached=*/state == GRPC_CHANNEL_READY);
+  dispatcher_.connections().OnTry(connection.endpoint, /*reached=*/state == GRPC_CHANNEL_READY);
   if (state != GRPC_CHANNEL_READY) {
-    monitor.OnNotConnected(way.endpoint);
-    dispatcher_.router().Report(way.endpoint, Outcome::kNotSent, /*needs_quorum=*/false);
+    monitor.OnNotConnected(connection.endpoint);
+    dispatcher_.router().Report(connection.endpoint, Outcome::kNotSent, /*needs_quorum=*/false);
     return TryNext(std::move(search));
   }
   if (search->identity == Identity::kAgent && dispatcher_.logins() != nullptr) {
-    way.pass = dispatcher_.logins()->pass();
+    connection.pass = dispatcher_.logins()->current_token();
   }
-  std::move(search->found)(std::move(way));
+  std::move(search->done)(std::move(connection));
 }
 
-void Members::Address(const Envelope& envelope, const Way& way,
-                      grpc::ClientContext* context) const {
+void MemberClient::PrepareContext(const Envelope& envelope, const Connection& connection,
+                                  grpc::ClientContext* context) const {
   // A deadline that is too distant is not passed to gRPC. The end of the caller's own call then
   // cancels this one.
   if (const absl::Duration left = envelope.deadline - runtime_->Now();
@@ -150,40 +154,42 @@ void Members::Address(const Envelope& envelope, const Way& way,
     }
   }
   if (!seen.empty()) context->AddMetadata(protocol::kStoreKey, seen);
-  if (envelope.identity == Identity::kAgent) return internal::AddToken(way.pass.token, *context);
+  if (envelope.identity == Identity::kAgent)
+    return internal::AddToken(connection.pass.token, *context);
   if (!envelope.token.empty()) {
-    const bool legal = MayPassOn("token", envelope.token);
-    return context->AddMetadata("token", legal ? envelope.token : kNobodysToken);
+    const bool legal = MayForward("token", envelope.token);
+    return context->AddMetadata("token", legal ? envelope.token : kPlaceholderToken);
   }
   // A call without a token would be authenticated as the user in the agent's certificate (Agent
   // A1).
   if (has_certificate_ && envelope.path != internal::PathOf(internal::Method::kAuthenticate)) {
-    context->AddMetadata("token", kNobodysToken);
+    context->AddMetadata("token", kPlaceholderToken);
   }
 }
 
-Reply Members::Conclude(const Envelope& envelope, const Way& way,
-                        const grpc::ClientContext& context, const grpc::Status& status) {
+Reply MemberClient::ProcessResult(const Envelope& envelope, const Connection& connection,
+                                  const grpc::ClientContext& context, const grpc::Status& status) {
   const bool of_keys = envelope.path.starts_with("/etcdserverpb.KV/");
   const bool writes = of_keys && !envelope.path.ends_with("/Range");
   const Outcome outcome = internal::Classify(status, {.write = writes});
-  if (internal::Reached(outcome)) dispatcher_.monitor().OnHeard(way.endpoint);
+  if (internal::Reached(outcome)) dispatcher_.monitor().OnResponse(connection.endpoint);
   // Callers disconnect, and a lock may wait indefinitely. Neither is the member's fault.
-  const bool tells = status.error_code() == grpc::StatusCode::UNAVAILABLE ||
-                     (of_keys && status.error_code() != grpc::StatusCode::CANCELLED);
+  const bool reflects_health = status.error_code() == grpc::StatusCode::UNAVAILABLE ||
+                               (of_keys && status.error_code() != grpc::StatusCode::CANCELLED);
   // Nor is it the member's fault if a caller names a store that the agent has never seen.
   const bool by_caller = outcome == Outcome::kReplaced &&
                          dispatcher_.stores().MayBeBehind(
                              agent::Find(envelope.metadata, protocol::kStoreKey).value_or(""));
-  if (tells && !by_caller) {
-    const bool answered = outcome == Outcome::kOk || outcome == Outcome::kRefused;
-    dispatcher_.router().Report(way.endpoint, outcome, /*needs_quorum=*/writes || !answered);
+  if (reflects_health && !by_caller) {
+    const bool responded = outcome == Outcome::kOk || outcome == Outcome::kRefused;
+    dispatcher_.router().Report(connection.endpoint, outcome,
+                                /*needs_quorum=*/writes || !responded);
   }
   // Reject a response from a replaced store. This happens if the newer store was seen after the
   // call began, or if the member's release does not check requests.
   if (const absl::Status replaced = dispatcher_.stores().Admit(internal::StoreTold(context));
       !replaced.ok() && status.ok()) {
-    dispatcher_.router().Report(way.endpoint, Outcome::kReplaced, /*needs_quorum=*/false);
+    dispatcher_.router().Report(connection.endpoint, Outcome::kReplaced, /*needs_quorum=*/false);
     return {.status = {grpc::StatusCode::UNAVAILABLE,
                        fmt::format("holdfast: {}, and may have executed the request",
                                    base::Message(replaced))}};
@@ -197,22 +203,24 @@ Reply Members::Conclude(const Envelope& envelope, const Way& way,
   for (const auto& [key, value] : context.GetServerTrailingMetadata()) {
     const std::string_view name(key.data(), key.size());
     const std::string_view text(value.data(), value.size());
-    if (MayPassOn(name, text)) reply.trailers.emplace_back(name, text);
+    if (MayForward(name, text)) reply.trailers.emplace_back(name, text);
   }
   // Avoid a member whose permission data is old, because a revocation must not wait for one member
   // that is unreachable or partitioned.
   const bool outdated =
-      status.ok() ? AgeIn(reply.trailers).age.value_or(absl::InfiniteDuration()) > kFreshWithin
-                  : status.error_code() == grpc::StatusCode::DEADLINE_EXCEEDED;
-  if (envelope.own && outdated) {
-    dispatcher_.router().Report(way.endpoint, Outcome::kOldRights, /*needs_quorum=*/false);
+      status.ok()
+          ? AgeFromTrailers(reply.trailers).age.value_or(absl::InfiniteDuration()) > kFreshWithin
+          : status.error_code() == grpc::StatusCode::DEADLINE_EXCEEDED;
+  if (envelope.from_agent && outdated) {
+    dispatcher_.router().Report(connection.endpoint, Outcome::kOldRights, /*needs_quorum=*/false);
   }
   return reply;
 }
 
-void Members::LogInAgain(const Way& way, absl::AnyInvocable<void(bool) &&> done) {
+void MemberClient::LogInAgain(const Connection& connection,
+                              absl::AnyInvocable<void(bool) &&> done) {
   if (dispatcher_.logins() == nullptr) return std::move(done)(false);
-  dispatcher_.logins()->Renew(way.pass.number, way.endpoint,
+  dispatcher_.logins()->Renew(connection.pass.number, connection.endpoint,
                               [done = std::move(done)](const absl::Status& status) mutable {
                                 std::move(done)(status.ok());
                               });

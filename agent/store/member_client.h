@@ -25,69 +25,70 @@
 
 namespace holdfast::agent {
 
-inline constexpr size_t kPassedCallsMax = 10'000;
-inline constexpr size_t kPassedBytesMax = size_t{64} << 20;
+inline constexpr size_t kForwardedCallsMax = 10'000;
+inline constexpr size_t kForwardedBytesMax = size_t{64} << 20;
 
 // Returns a tag for gRPC's completion queue. It runs `then` once, on the client library's thread.
-void* Tag(absl::AnyInvocable<void(bool ok) &&> then);
+void* CompletionTag(absl::AnyInvocable<void(bool ok) &&> then);
 
 // Returns the reply for a call that reached no member. Its message is "holdfast: not sent: WHY".
 Reply NotSent(absl::StatusCode code, std::string_view why);
 
-class Members {
+class MemberClient {
  public:
   // `dispatcher` must outlive this object. `has_certificate` is true if the agent's connections
   // present a client certificate, which could identify a user.
-  Members(base::Runtime* runtime, internal::Dispatcher* dispatcher, bool has_certificate)
+  MemberClient(base::Runtime* runtime, internal::Dispatcher* dispatcher, bool has_certificate)
       : runtime_(runtime),
         dispatcher_(*dispatcher),
         has_certificate_(has_certificate),
-        silence_(runtime, dispatcher) {}
+        watchdog_(runtime, dispatcher) {}
 
   // A Ticket counts one call and its bytes against the limits, until its last copy is destroyed.
   // Admit returns null if a limit is reached, and OverloadedReply is the reply for that case.
   using Ticket = std::shared_ptr<const void>;
   Ticket Admit(size_t bytes);
-  static Reply NoRoom();
+  static Reply OverloadedReply();
 
   // An established connection to a member.
-  struct Way {
+  struct Connection {
     size_t endpoint = 0;
     std::shared_ptr<grpc::Channel> channel;
-    internal::Logins::Pass pass;  // The agent's login. Set only with Identity::kAgent.
+    internal::Logins::IssuedToken pass;  // The agent's login. Set only with Identity::kAgent.
   };
   // Receives a connection, or the reason why there is none. In that case nothing has been sent.
-  using Found = absl::AnyInvocable<void(absl::StatusOr<Way>) &&>;
+  using OnConnection = absl::AnyInvocable<void(absl::StatusOr<Connection>) &&>;
   // Chooses a member and connects to it. The endpoints in `excluded` are not tried.
-  void Find(Identity identity, Found found, internal::EndpointFlags refused = {});
+  void FindConnection(Identity identity, OnConnection done, internal::EndpointFlags excluded = {});
 
   // Sets the deadline, the metadata and the auth token of a call.
-  void Address(const Envelope& envelope, const Way& way, grpc::ClientContext* context) const;
+  void PrepareContext(const Envelope& envelope, const Connection& connection,
+                      grpc::ClientContext* context) const;
   // Builds the reply for a call that has ended, and reports the outcome so that it affects the
   // routing of later calls.
-  Reply Conclude(const Envelope& envelope, const Way& way, const grpc::ClientContext& context,
-                 const grpc::Status& status);
+  Reply ProcessResult(const Envelope& envelope, const Connection& connection,
+                      const grpc::ClientContext& context, const grpc::Status& status);
   // Logs in again after a member has rejected the agent's token. `done` receives whether there is a
   // new token.
-  void LogInAgain(const Way& way, absl::AnyInvocable<void(bool) &&> done);
+  void LogInAgain(const Connection& connection, absl::AnyInvocable<void(bool) &&> done);
 
   grpc::CompletionQueue* queue() { return dispatcher_.loop().queue(); }
   const internal::SeenStores& stores() const { return dispatcher_.stores(); }
-  SilenceWatch& silence() { return silence_; }
-  uint64_t passed_on() const { return passed_on_; }
+  ForwardWatchdog& watchdog() { return watchdog_; }
+  uint64_t forwarded_calls() const { return forwarded_calls_; }
 
  private:
   struct Search;
   void TryNext(std::unique_ptr<Search> search);
-  void Await(std::unique_ptr<Search> search, Way way);
+  void AwaitConnected(std::unique_ptr<Search> search, Connection connection);
 
   base::Runtime* const runtime_;
   internal::Dispatcher& dispatcher_;
   const bool has_certificate_;
-  SilenceWatch silence_;
+  ForwardWatchdog watchdog_;
   std::atomic<size_t> calls_ = 0;
   std::atomic<size_t> bytes_ = 0;
-  std::atomic<uint64_t> passed_on_ = 0;
+  std::atomic<uint64_t> forwarded_calls_ = 0;
 };
 
 }  // namespace holdfast::agent

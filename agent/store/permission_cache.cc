@@ -22,7 +22,7 @@ bool Covers(const v1::Readable& readable, absl::Duration age, const KeySpan& key
     if (IsBeyond(interval.max_age_ms(), age)) continue;
     if (interval.end().empty()) return true;
     reach = std::max<std::string_view>(reach, interval.end());
-    if (reach > keys.begin && !keys.open() && reach >= keys.end) return true;
+    if (reach > keys.begin && !keys.unbounded() && reach >= keys.end) return true;
   }
   return false;
 }
@@ -33,33 +33,35 @@ absl::Duration ProvenAge(const internal::Claim& claim, const base::ClockSample& 
 }
 
 // Returns true if `result` includes every change that the store had made when `earlier` arrived.
-bool IsProvenLater(const Said& said, const Said& earlier) {
-  return said.claim.proof == Proof::kProven &&
-         absl::Nanoseconds(said.claim.at.boot_ns - earlier.arrival.boot_ns) > said.claim.extra;
+bool IsProvenLater(const AuthResult& result, const AuthResult& earlier) {
+  return result.freshness.proof == Proof::kProven &&
+         absl::Nanoseconds(result.freshness.at.boot_ns - earlier.arrival.boot_ns) >
+             result.freshness.extra;
 }
 
 // Returns true if `result` should replace `known`. A lagging or partitioned member must not bring
 // back a permission that another member has reported as revoked.
-bool Supersedes(const Said& said, const Said& known) {
-  if (!said.refusal.ok() || IsProvenLater(said, known)) return true;
-  if (!known.refusal.ok()) return false;
-  if (said.version() != 0 && known.version() != 0) return said.version() >= known.version();
-  return ProvenAge(said.claim, said.arrival) <=
-         ProvenAge(known.claim, said.arrival) + kAgeTolerance;
+bool Supersedes(const AuthResult& result, const AuthResult& known) {
+  if (!result.rejection.ok() || IsProvenLater(result, known)) return true;
+  if (!known.rejection.ok()) return false;
+  if (result.version() != 0 && known.version() != 0) return result.version() >= known.version();
+  return ProvenAge(result.freshness, result.arrival) <=
+         ProvenAge(known.freshness, result.arrival) + kAgeTolerance;
 }
 
 }  // namespace
 
-absl::Status MayRead(const v1::WhoAmIResponse& rights, absl::Duration age, const KeySpan& keys) {
-  if (!rights.auth_enabled()) return absl::OkStatus();
-  if (!rights.has_readable()) {
+absl::Status MayRead(const v1::WhoAmIResponse& permissions, absl::Duration age,
+                     const KeySpan& keys) {
+  if (!permissions.auth_enabled()) return absl::OkStatus();
+  if (!permissions.has_readable()) {
     return absl::FailedPreconditionError(
         "holdfast: this listener checks reads by token, which needs members of release 0.10.0 or "
         "later");
   }
-  const bool young = !IsBeyond(rights.max_age_ms(), age);
-  if (young && Covers(rights.readable(), age, keys)) return absl::OkStatus();
-  if (young && !Covers(rights.readable(), absl::ZeroDuration(), keys)) {
+  const bool is_recent = !IsBeyond(permissions.max_age_ms(), age);
+  if (is_recent && Covers(permissions.readable(), age, keys)) return absl::OkStatus();
+  if (is_recent && !Covers(permissions.readable(), absl::ZeroDuration(), keys)) {
     return server::ErrPermissionDenied();
   }
   return server::ErrRightsTooOld(
@@ -67,110 +69,115 @@ absl::Status MayRead(const v1::WhoAmIResponse& rights, absl::Duration age, const
       "role");
 }
 
-Era RightsTable::NoteStore(uint64_t incarnation, const Said& said) {
-  Era era = EraOf(incarnation);
-  if (said.version() == 0) return era;
+AuthEra PermissionCache::RecordStore(uint64_t incarnation, const AuthResult& result) {
+  AuthEra era = EraOf(incarnation);
+  if (result.version() == 0) return era;
   if (const auto known = stores_.find(era); known != stores_.end()) {
-    Said& state = known->second;
-    if (said.version() == state.version()) {
-      if (ProvenAge(said.claim, said.arrival) < ProvenAge(state.claim, said.arrival)) {
-        state.claim = said.claim;
+    AuthResult& state = known->second;
+    if (result.version() == state.version()) {
+      if (ProvenAge(result.freshness, result.arrival) <
+          ProvenAge(state.freshness, result.arrival)) {
+        state.freshness = result.freshness;
       }
       return era;
     }
-    if (said.version() < state.version()) {
-      if (!IsProvenLater(said, state)) return era;  // That member lags.
+    if (result.version() < state.version()) {
+      if (!IsProvenLater(result, state)) return era;  // That member lags.
       ++era.rollbacks;
     }
   }
-  Said& state = stores_[era] = {.claim = said.claim, .arrival = said.arrival};
-  state.rights.set_auth_version(said.version());
+  AuthResult& state = stores_[era] = {.freshness = result.freshness, .arrival = result.arrival};
+  state.permissions.set_auth_version(result.version());
   changed_(nullptr, era, &state);
   return era;
 }
 
-void RightsTable::NoteReader(const std::string& digest, const Era& era, Said said) {
-  const Reader* const reader = Find(digest);
+void PermissionCache::RecordToken(const std::string& digest, const AuthEra& era,
+                                  AuthResult result) {
+  const TokenEntry* const entry = Find(digest);
   // Invalid tokens, which any caller can make up, must not evict those of real callers.
-  if (reader == nullptr && !said.refusal.ok()) return;
-  said.rights.clear_header();
-  if (said.rights.has_readable()) {
-    auto& intervals = *said.rights.mutable_readable()->mutable_intervals();
+  if (entry == nullptr && !result.rejection.ok()) return;
+  result.permissions.clear_header();
+  if (result.permissions.has_readable()) {
+    auto& intervals = *result.permissions.mutable_readable()->mutable_intervals();
     std::stable_sort(intervals.pointer_begin(), intervals.pointer_end(),
                      [](const auto* a, const auto* b) { return a->begin() < b->begin(); });
   }
-  bool news = true;
-  if (reader != nullptr && reader->answers.contains(era)) {
-    const Said& known = reader->answers.at(era);
-    if (!Supersedes(said, known)) return;
-    news = said.refusal != known.refusal ||
-           said.rights.SerializeAsString() != known.rights.SerializeAsString();
+  bool has_changed = true;
+  if (entry != nullptr && entry->results.contains(era)) {
+    const AuthResult& known = entry->results.at(era);
+    if (!Supersedes(result, known)) return;
+    has_changed = result.rejection != known.rejection ||
+                  result.permissions.SerializeAsString() != known.permissions.SerializeAsString();
   }
-  const Reader& updated = RestoreReader(digest, era, std::move(said));
-  if (news) changed_(&updated, era, &updated.answers.at(era));
+  const TokenEntry& updated = RestoreToken(digest, era, std::move(result));
+  if (has_changed) changed_(&updated, era, &updated.results.at(era));
 }
 
-void RightsTable::RestoreStore(const Era& era, Said said) { stores_[era] = std::move(said); }
+void PermissionCache::RestoreStore(const AuthEra& era, AuthResult result) {
+  stores_[era] = std::move(result);
+}
 
-Reader& RightsTable::RestoreReader(const std::string& digest, const Era& era, Said said) {
-  Reader* reader = Find(digest);
-  if (reader == nullptr) {
-    if (readers_.size() == kReadersMax) {
-      const Reader oldest = readers_.back();
-      for (const auto& [its_era, answer] : oldest.answers) Forget(oldest.digest, its_era);
+TokenEntry& PermissionCache::RestoreToken(const std::string& digest, const AuthEra& era,
+                                          AuthResult result) {
+  TokenEntry* entry = Find(digest);
+  if (entry == nullptr) {
+    if (entries_.size() == kCachedTokensMax) {
+      const TokenEntry oldest = entries_.back();
+      for (const auto& [its_era, cached] : oldest.results) Forget(oldest.digest, its_era);
     }
-    reader = &readers_.emplace_front(Reader{.digest = digest});
-    by_digest_[digest] = readers_.begin();
+    entry = &entries_.emplace_front(TokenEntry{.digest = digest});
+    by_digest_[digest] = entries_.begin();
   }
-  if (reader->answers.size() == kErasPerReaderMax && !reader->answers.contains(era)) {
-    const auto arrival = [](const auto& answer) { return answer.second.arrival.boot_ns; };
-    Forget(digest, Era(std::ranges::min_element(reader->answers, {}, arrival)->first));
+  if (entry->results.size() == kErasPerTokenMax && !entry->results.contains(era)) {
+    const auto arrival = [](const auto& cached) { return cached.second.arrival.boot_ns; };
+    Forget(digest, AuthEra(std::ranges::min_element(entry->results, {}, arrival)->first));
   }
-  reader->answers[era] = std::move(said);
-  return *reader;
+  entry->results[era] = std::move(result);
+  return *entry;
 }
 
-void RightsTable::Forget(const std::string& digest, const Era& era) {
+void PermissionCache::Forget(const std::string& digest, const AuthEra& era) {
   const auto found = by_digest_.find(digest);
-  if (found == by_digest_.end() || found->second->answers.erase(era) == 0) return;
+  if (found == by_digest_.end() || found->second->results.erase(era) == 0) return;
   changed_(&*found->second, era, nullptr);
-  if (!found->second->answers.empty()) return;
-  readers_.erase(found->second);
+  if (!found->second->results.empty()) return;
+  entries_.erase(found->second);
   by_digest_.erase(found);
 }
 
-Era RightsTable::EraOf(uint64_t incarnation) const {
-  Era newest = {incarnation};
+AuthEra PermissionCache::EraOf(uint64_t incarnation) const {
+  AuthEra newest = {incarnation};
   while (stores_.contains({incarnation, newest.rollbacks + 1})) ++newest.rollbacks;
   return newest;
 }
 
-const Said* RightsTable::StateOf(const Era& era) const {
+const AuthResult* PermissionCache::StateOf(const AuthEra& era) const {
   const auto found = stores_.find(era);
   return found == stores_.end() ? nullptr : &found->second;
 }
 
-Reader* RightsTable::Find(const std::string& digest) {
+TokenEntry* PermissionCache::Find(const std::string& digest) {
   const auto found = by_digest_.find(digest);
   return found == by_digest_.end() ? nullptr : &*found->second;
 }
 
-Reader* RightsTable::Use(const std::string& digest) {
+TokenEntry* PermissionCache::Use(const std::string& digest) {
   const auto found = by_digest_.find(digest);
   if (found == by_digest_.end()) return nullptr;
-  readers_.splice(readers_.begin(), readers_, found->second);
-  return &readers_.front();
+  entries_.splice(entries_.begin(), entries_, found->second);
+  return &entries_.front();
 }
 
-absl::Status RightsTable::Judge(const Era& era, const Said& said, const KeySpan& keys,
-                                const base::ClockSample& now) const {
-  if (!said.refusal.ok()) return said.refusal;
-  absl::Duration age = ProvenAge(said.claim, now);
-  const Said* const state = StateOf(era);
-  if (state != nullptr && state->version() == said.version()) {
-    age = std::min(age, ProvenAge(state->claim, now));
+absl::Status PermissionCache::Authorize(const AuthEra& era, const AuthResult& result,
+                                        const KeySpan& keys, const base::ClockSample& now) const {
+  if (!result.rejection.ok()) return result.rejection;
+  absl::Duration age = ProvenAge(result.freshness, now);
+  const AuthResult* const state = StateOf(era);
+  if (state != nullptr && state->version() == result.version()) {
+    age = std::min(age, ProvenAge(state->freshness, now));
   }
-  return MayRead(said.rights, age, keys);
+  return MayRead(result.permissions, age, keys);
 }
 
 }  // namespace holdfast::agent

@@ -13,64 +13,68 @@ namespace {
 constexpr size_t kAppendsBeforeRewriteMin = 1000;
 
 template <class Visit>
-void ForEachAnswer(RightsTable& table, Visit visit) {
-  for (const auto& [era, state] : table.stores()) visit(nullptr, era, &state);
+void ForEachAuthResult(PermissionCache& cache, Visit visit) {
+  for (const auto& [era, state] : cache.stores()) visit(nullptr, era, &state);
   // Visit the least recently used first, so that loading the records restores the LRU order.
-  for (auto reader = table.readers().rbegin(); reader != table.readers().rend(); ++reader) {
-    for (const auto& [era, said] : reader->answers) visit(&*reader, era, &said);
+  for (auto entry = cache.entries().rbegin(); entry != cache.entries().rend(); ++entry) {
+    for (const auto& [era, result] : entry->results) visit(&*entry, era, &result);
   }
 }
 
 }  // namespace
 
-RightsFile::RightsFile(base::Runtime* runtime, const std::string& dir)
-    : runtime_(runtime), kept_(!dir.empty()), log_(dir + "/agent.readers") {}
+PermissionFile::PermissionFile(base::Runtime* runtime, const std::string& dir)
+    : runtime_(runtime), enabled_(!dir.empty()), log_(dir + "/agent.readers") {}
 
-v1::AgentEstate::Rights RightsFile::ToRecord(const Reader* reader, const Era& era,
-                                             const Said* said) const {
+v1::AgentEstate::Rights PermissionFile::ToRecord(const TokenEntry* entry, const AuthEra& era,
+                                                 const AuthResult* result) const {
   v1::AgentEstate::Rights record;
   record.set_incarnation(era.incarnation);
   record.set_rollbacks(era.rollbacks);
-  if (reader != nullptr) record.set_token_digest(reader->digest);
-  record.set_forgotten(said == nullptr);
-  if (said == nullptr) return record;
-  *record.mutable_rights() = said->rights;
-  record.set_expires(said->expires);
-  record.set_refusal_code(static_cast<int>(said->refusal.code()));
-  record.set_refusal(std::string(said->refusal.message()));
+  if (entry != nullptr) record.set_token_digest(entry->digest);
+  record.set_forgotten(result == nullptr);
+  if (result == nullptr) return record;
+  *record.mutable_rights() = result->permissions;
+  record.set_expires(result->expires);
+  record.set_refusal_code(static_cast<int>(result->rejection.code()));
+  record.set_refusal(std::string(result->rejection.message()));
   internal::ByteEncoder claim;
-  internal::Encode(internal::StoreClaim(said->claim, machine_), claim);
+  internal::Encode(internal::StoreClaim(result->freshness, machine_), claim);
   record.set_claim(claim.Take());
   return record;
 }
 
-void RightsFile::Take(const v1::AgentEstate::Rights& record, RightsTable* table) const {
-  const Era era = {record.incarnation(), record.rollbacks()};
-  if (record.forgotten()) return table->Forget(record.token_digest(), era);
-  Said said = {.rights = record.rights(),
-               .refusal = {static_cast<absl::StatusCode>(record.refusal_code()), record.refusal()},
-               .arrival = machine_.clock->Sample(),
-               .expires = record.expires()};
+void PermissionFile::ApplyRecord(const v1::AgentEstate::Rights& record,
+                                 PermissionCache* cache) const {
+  const AuthEra era = {record.incarnation(), record.rollbacks()};
+  if (record.forgotten()) return cache->Forget(record.token_digest(), era);
+  AuthResult result = {
+      .permissions = record.rights(),
+      .rejection = {static_cast<absl::StatusCode>(record.refusal_code()), record.refusal()},
+      .arrival = machine_.clock->Sample(),
+      .expires = record.expires()};
   internal::ByteDecoder bytes(record.claim());
   const internal::StoredClaim stored = internal::DecodeStoredClaim(bytes);
   if (bytes.ok()) {
-    said.claim = internal::ClaimNow(stored, machine_, base::kDefaultMaxClockSlow, stored.wall.now);
+    result.freshness =
+        internal::ClaimNow(stored, machine_, base::kDefaultMaxClockSlow, stored.wall.now);
   }
-  if (record.token_digest().empty()) return table->RestoreStore(era, std::move(said));
-  Reader& reader = table->RestoreReader(record.token_digest(), era, std::move(said));
-  reader.used_at = runtime_->Now();
-  if (record.has_token()) reader.token = record.token();
+  if (record.token_digest().empty()) return cache->RestoreStore(era, std::move(result));
+  TokenEntry& entry = cache->RestoreToken(record.token_digest(), era, std::move(result));
+  entry.used_at = runtime_->Now();
+  if (record.has_token()) entry.token = record.token();
 }
 
-void RightsFile::Bequeath(RightsTable& table, v1::AgentEstate* out) const {
-  ForEachAnswer(table, [&](const Reader* reader, const Era& era, const Said* said) {
-    v1::AgentEstate::Rights& record = *out->add_rights() = ToRecord(reader, era, said);
-    if (reader != nullptr && reader->token.has_value()) record.set_token(*reader->token);
-  });
+void PermissionFile::SaveForReload(PermissionCache& cache, v1::AgentEstate* out) const {
+  ForEachAuthResult(
+      cache, [&](const TokenEntry* entry, const AuthEra& era, const AuthResult* result) {
+        v1::AgentEstate::Rights& record = *out->add_rights() = ToRecord(entry, era, result);
+        if (entry != nullptr && entry->token.has_value()) record.set_token(*entry->token);
+      });
 }
 
-void RightsFile::Load(RightsTable* table) {
-  if (!kept_) return;
+void PermissionFile::Load(PermissionCache* cache) {
+  if (!enabled_) return;
   const absl::StatusOr<internal::RecordLog::Content> content = log_.Read();
   // Ignore the whole file, because the unreadable part may hold a revocation.
   if (!content.ok() || content->damaged) {
@@ -79,49 +83,50 @@ void RightsFile::Load(RightsTable* table) {
     return;
   }
   for (const std::string& bytes : content->records) {
-    if (v1::AgentEstate::Rights record; record.ParseFromString(bytes)) Take(record, table);
+    if (v1::AgentEstate::Rights record; record.ParseFromString(bytes)) ApplyRecord(record, cache);
   }
 }
 
-void RightsFile::Rewrite(RightsTable& table) {
-  open_ = kept_;
+void PermissionFile::Rewrite(PermissionCache& cache) {
+  open_ = enabled_;
   if (!open_) return;
   std::vector<std::string> records;
-  ForEachAnswer(table, [&](const Reader* reader, const Era& era, const Said* said) {
-    records.push_back(ToRecord(reader, era, said).SerializeAsString());
-  });
+  ForEachAuthResult(cache,
+                    [&](const TokenEntry* entry, const AuthEra& era, const AuthResult* result) {
+                      records.push_back(ToRecord(entry, era, result).SerializeAsString());
+                    });
   rewritten_ = records.size();
   appended_ = 0;
-  Conclude(log_.Replace(records));
+  OnWritten(log_.Replace(records));
 }
 
-void RightsFile::Remove() {
-  if (kept_) log_.Remove().IgnoreError();  // There is nothing left to try.
+void PermissionFile::Remove() {
+  if (enabled_) log_.Remove().IgnoreError();  // There is nothing left to try.
 }
 
-void RightsFile::Append(const Reader* reader, const Era& era, const Said* said) {
+void PermissionFile::Append(const TokenEntry* entry, const AuthEra& era, const AuthResult* result) {
   if (!open_) return;
   if (failing_) return Remove();
   ++appended_;
-  Conclude(log_.Append(ToRecord(reader, era, said).SerializeAsString()));
+  OnWritten(log_.Append(ToRecord(entry, era, result).SerializeAsString()));
 }
 
-void RightsFile::Conclude(const absl::Status& written) {
+void PermissionFile::OnWritten(const absl::Status& written) {
   failing_ = !written.ok();
   changed_ = true;
   if (written.ok()) return;
   Remove();
-  if (const auto left_out = warnings_.Pass()) {
+  if (const auto left_out = warnings_.Allow()) {
     LOG_WARN("the cached permissions of tokens will not survive a restart: {}{}",
-             base::Message(written), base::LeftOut(*left_out));
+             base::Message(written), base::SuppressedSuffix(*left_out));
   }
 }
 
-bool RightsFile::wants_rewrite() const {
+bool PermissionFile::wants_rewrite() const {
   return open_ && (failing_ || appended_ > 2 * rewritten_ + kAppendsBeforeRewriteMin);
 }
 
-void RightsFile::SyncIfChanged() {
+void PermissionFile::SyncIfChanged() {
   if (changed_.exchange(false) && !log_.Sync().ok()) failing_ = true;
 }
 

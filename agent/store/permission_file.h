@@ -19,20 +19,20 @@
 
 namespace holdfast::agent {
 
-class RightsFile {
+class PermissionFile {
  public:
   // If `dir` is empty, nothing is persisted.
-  RightsFile(base::Runtime* runtime, const std::string& dir);
+  PermissionFile(base::Runtime* runtime, const std::string& dir);
 
-  void Load(RightsTable* table);
+  void Load(PermissionCache* cache);
   // Replaces the file with the content of `cache`. Nothing is written before the first Rewrite, or
   // after Close.
-  void Rewrite(RightsTable& table);
+  void Rewrite(PermissionCache& cache);
   void Close() { open_ = false; }
   void Remove();
   // Appends one change, with the arguments of PermissionCache::Listener. If the write fails, the
   // outdated file is removed.
-  void Append(const Reader* reader, const Era& era, const Said* said);
+  void Append(const TokenEntry* entry, const AuthEra& era, const AuthResult* result);
   // Returns true if the file has grown to several times the size of the cache, or could not be
   // written.
   bool wants_rewrite() const;
@@ -42,16 +42,17 @@ class RightsFile {
 
   // Adds `cache` to the handoff state of a graceful reload. Unlike the file, that state includes
   // the tokens.
-  void Bequeath(RightsTable& table, v1::AgentEstate* out) const;
-  void Take(const v1::AgentEstate::Rights& record, RightsTable* table) const;
+  void SaveForReload(PermissionCache& cache, v1::AgentEstate* out) const;
+  void ApplyRecord(const v1::AgentEstate::Rights& record, PermissionCache* cache) const;
 
  private:
-  v1::AgentEstate::Rights ToRecord(const Reader* reader, const Era& era, const Said* said) const;
-  void Conclude(const absl::Status& written);
+  v1::AgentEstate::Rights ToRecord(const TokenEntry* entry, const AuthEra& era,
+                                   const AuthResult* result) const;
+  void OnWritten(const absl::Status& written);
 
   base::Runtime* const runtime_;
   const internal::Surroundings machine_ = internal::Surroundings::OfThisMachine();
-  const bool kept_;
+  const bool enabled_;
   const internal::RecordLog log_;
   bool open_ = false;
   size_t rewritten_ = 0;  // The number of records in the last rewrite.

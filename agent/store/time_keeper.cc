@@ -26,34 +26,34 @@ std::string NameOfBoot() {
 
 }  // namespace
 
-TimeKeeper::TimeKeeper(base::Runtime* runtime, Members* members, const std::string& dir)
+TimeKeeper::TimeKeeper(base::Runtime* runtime, MemberClient* members, const std::string& dir)
     : runtime_(runtime),
       members_(members),
       path_(dir.empty() ? "" : dir + "/agent.time"),
       boot_(NameOfBoot()) {}
 
-void TimeKeeper::Start(bool asks) {
-  asks_ = asks;
+void TimeKeeper::Start(bool polls) {
+  polls_ = polls;
   if (!path_.empty()) Load();
   timer_.Wake();
 }
 
-absl::Duration TimeKeeper::Step() {
-  if (asks_ && clock_->TakeTurnToAsk(Uptime())) Ask();
+absl::Duration TimeKeeper::OnTimer() {
+  if (polls_ && clock_->TryStartPoll(Uptime())) QueryTime();
   if (!path_.empty()) Save();
   return kInterval;
 }
 
-void TimeKeeper::Ask() {
+void TimeKeeper::QueryTime() {
   MemberCall::Start(members_,
                     {.path = std::string(workers_kv::kTimeMethod),
                      .identity = Identity::kAgent,
                      .deadline = runtime_->Now() + kTimeCallTimeout},
                     base::SerializeToBuffer(etcdserverpb::StatusRequest()),
                     [this](const Reply& reply) {
-                      const bool was_heard = clock_->is_heard();
+                      const bool was_known = clock_->has_cluster_time();
                       clock_->Record({{}, reply.body, reply.trailers}, Uptime());
-                      if (!was_heard && clock_->is_heard()) timer_.Wake();
+                      if (!was_known && clock_->has_cluster_time()) timer_.Wake();
                     });
 }
 
@@ -63,13 +63,13 @@ void TimeKeeper::Load() {
   const std::vector<std::string> fields =
       absl::StrSplit(content->records.front(), absl::MaxSplits(' ', 3));
   if (fields.size() != 4 || fields[0] != kTimeFileFormat) return;
-  const absl::StatusOr<int64_t> time_ms = base::ParseWhole<int64_t>(fields[1]);
-  const absl::StatusOr<int64_t> uptime_ms = base::ParseWhole<int64_t>(fields[2]);
+  const absl::StatusOr<int64_t> time_ms = base::ParseInteger<int64_t>(fields[1]);
+  const absl::StatusOr<int64_t> uptime_ms = base::ParseInteger<int64_t>(fields[2]);
   if (!time_ms.ok() || !uptime_ms.ok()) return;
   if (!boot_.empty() && fields[3] == boot_) {
-    clock_->Inherit(absl::FromUnixMillis(*time_ms) - absl::Milliseconds(*uptime_ms), true);
+    clock_->RestoreBootTime(absl::FromUnixMillis(*time_ms) - absl::Milliseconds(*uptime_ms), true);
   } else {
-    clock_->Inherit(absl::FromUnixMillis(*time_ms) - Uptime(), /*is_exact=*/false);
+    clock_->RestoreBootTime(absl::FromUnixMillis(*time_ms) - Uptime(), /*is_exact=*/false);
   }
 }
 

@@ -18,30 +18,30 @@ class TimeKeeper {
   static constexpr absl::Duration kInterval = absl::Seconds(30);
 
   // If `dir` is empty, nothing is saved. This object must outlive its calls to the members.
-  TimeKeeper(base::Runtime* runtime, Members* members, const std::string& dir);
+  TimeKeeper(base::Runtime* runtime, MemberClient* members, const std::string& dir);
 
   // Loads the saved time. If `polls` is true, it asks the cluster for the time even while there are
   // no reads.
-  void Start(bool asks);
+  void Start(bool polls);
   void Stop() { timer_.Stop(); }
 
   const std::shared_ptr<workers_kv::ExpiryClock>& clock() const { return clock_; }
 
  private:
   absl::Duration Uptime() const { return absl::Nanoseconds(runtime_->Sample().boot_ns); }
-  absl::Duration Step();
-  void Ask();
+  absl::Duration OnTimer();
+  void QueryTime();
   void Load();
   void Save() const;
 
   base::Runtime* const runtime_;
-  Members* const members_;
+  MemberClient* const members_;
   const std::string path_;
   const std::string boot_;  // Identifies the boot that Uptime counts from. Empty if unknown.
   const std::shared_ptr<workers_kv::ExpiryClock> clock_ =
       std::make_shared<workers_kv::ExpiryClock>();
-  bool asks_ = false;
-  base::Timer timer_{runtime_, [this] { return Step(); }};
+  bool polls_ = false;
+  base::Timer timer_{runtime_, [this] { return OnTimer(); }};
 };
 
 }  // namespace holdfast::agent

@@ -19,8 +19,8 @@ constexpr char kWhoAmIPath[] = "/holdfast.v1.Access/WhoAmI";
 constexpr absl::Duration kWhoAmITimeMax = absl::Seconds(2);
 // How soon a token is rechecked after a denial or a missing response. A change should take effect
 // quickly, at little cost to the cluster.
-constexpr absl::Duration kAskAgainAfter = absl::Milliseconds(250);
-constexpr absl::Duration kReadersTick = absl::Milliseconds(100);
+constexpr absl::Duration kRecheckTokenAfter = absl::Milliseconds(250);
+constexpr absl::Duration kAuthorizerTick = absl::Milliseconds(100);
 constexpr absl::Duration kPollEvery = absl::Seconds(1);
 // How often an idle token is rechecked if the auth version does not show whether it is still valid.
 constexpr absl::Duration kRenewIdleEvery = absl::Seconds(30);
@@ -38,60 +38,61 @@ bool CanExpire(std::string_view token) { return !token.empty() && !token.starts_
 
 }  // namespace
 
-Readers::Readers(base::Runtime* runtime, Members* members, const std::string& dir,
-                 std::function<StoreSeen()> store_seen)
+TokenAuthorizer::TokenAuthorizer(base::Runtime* runtime, MemberClient* members,
+                                 const std::string& dir,
+                                 std::function<ObservedStore()> observed_store)
     : runtime_(runtime),
       members_(*members),
-      store_seen_(std::move(store_seen)),
+      observed_store_(std::move(observed_store)),
       file_(runtime, dir),
-      table_(std::bind_front(&RightsFile::Append, &file_)) {}
+      cache_(std::bind_front(&PermissionFile::Append, &file_)) {}
 
-void Readers::LoadFromDisk() { file_.Load(&table_); }
+void TokenAuthorizer::LoadFromDisk() { file_.Load(&cache_); }
 
-void Readers::Inherit(const v1::AgentEstate& estate, const base::ClockSample& asked) {
-  for (const v1::AgentEstate::Rights& record : estate.rights()) file_.Take(record, &table_);
+void TokenAuthorizer::Restore(const v1::AgentEstate& handoff, const base::ClockSample& asked) {
+  for (const v1::AgentEstate::Rights& record : handoff.rights()) file_.ApplyRecord(record, &cache_);
   // Merge the file too, because the old process kept updating it while this one waited for its
   // mirrors.
-  RightsTable written([](const Reader*, const Era&, const Said*) {});
-  if (!estate.rights().empty()) file_.Load(&written);
-  for (const Reader& reader : written.readers()) {
-    for (const auto& [era, said] : reader.answers) {
-      const Reader* const known = table_.Find(reader.digest);
-      if (known == nullptr || !known->answers.contains(era) || !said.refusal.ok() ||
-          (known->answers.at(era).refusal.ok() &&
-           said.version() > known->answers.at(era).version())) {
-        table_.RestoreReader(reader.digest, era, said).used_at = runtime_->Now();
+  PermissionCache written([](const TokenEntry*, const AuthEra&, const AuthResult*) {});
+  if (!handoff.rights().empty()) file_.Load(&written);
+  for (const TokenEntry& entry : written.entries()) {
+    for (const auto& [era, result] : entry.results) {
+      const TokenEntry* const known = cache_.Find(entry.digest);
+      if (known == nullptr || !known->results.contains(era) || !result.rejection.ok() ||
+          (known->results.at(era).rejection.ok() &&
+           result.version() > known->results.at(era).version())) {
+        cache_.RestoreToken(entry.digest, era, result).used_at = runtime_->Now();
       }
     }
   }
   // Earlier releases do not record which store has responded, and an empty store has auth disabled,
   // so such results are skipped.
-  const Era of_copies = {store_seen_().incarnation};
-  for (const v1::AgentEstate::Reader& reader : estate.readers()) {
-    if (!reader.rights().auth_enabled()) continue;
-    Said said = {.rights = reader.rights(), .arrival = asked};
-    if (reader.has_age_ms()) {
-      said.claim = {asked, absl::Milliseconds(reader.age_ms()), Proof::kProven};
+  const AuthEra mirrors_era = {observed_store_().incarnation};
+  for (const v1::AgentEstate::Reader& entry : handoff.readers()) {
+    if (!entry.rights().auth_enabled()) continue;
+    AuthResult result = {.permissions = entry.rights(), .arrival = asked};
+    if (entry.has_age_ms()) {
+      result.freshness = {asked, absl::Milliseconds(entry.age_ms()), Proof::kProven};
     }
-    table_.RestoreReader(reader.token_digest(), of_copies, std::move(said)).used_at =
+    cache_.RestoreToken(entry.token_digest(), mirrors_era, std::move(result)).used_at =
         runtime_->Now();
   }
 }
 
-void Readers::Start() {
-  file_.Rewrite(table_);
+void TokenAuthorizer::Start() {
+  file_.Rewrite(cache_);
   timers_.Post([this] { Tick(); });
 }
 
-void Readers::Bequeath(v1::AgentEstate* out) {
+void TokenAuthorizer::SaveForReload(v1::AgentEstate* out) {
   const std::lock_guard lock(mutex_);
-  file_.Bequeath(table_, out);
+  file_.SaveForReload(cache_, out);
 }
 
-void Readers::Close(bool for_successor) {
+void TokenAuthorizer::Close(bool for_successor) {
   const std::lock_guard lock(mutex_);
   if (!for_successor) {
-    if (const Said* const state = table_.StateOf(era_)) file_.Append(nullptr, era_, state);
+    if (const AuthResult* const state = cache_.StateOf(era_)) file_.Append(nullptr, era_, state);
     file_.SyncIfChanged();
   }
   file_.Close();
@@ -99,159 +100,163 @@ void Readers::Close(bool for_successor) {
 
 // --- Authorizing reads ---
 
-bool Readers::IsCurrent(const Reader& reader, const Era& era, const Said& said) const {
+bool TokenAuthorizer::IsCurrent(const TokenEntry& entry, const AuthEra& era,
+                                const AuthResult& result) const {
   if (era_.incarnation == 0) return false;  // No member has responded to this process yet.
   if (era != era_) return true;             // The store that could renew the result is absent.
   const absl::Duration now = runtime_->Now();
-  const Said* const state = table_.StateOf(era);
-  if (state != nullptr && said.version() != 0 && said.version() < state->version()) return false;
+  const AuthResult* const state = cache_.StateOf(era);
+  if (state != nullptr && result.version() != 0 && result.version() < state->version())
+    return false;
   // An idle token may have expired, which does not change the auth version.
-  return now - reader.asked_at < kRightsStandFor;
+  return now - entry.asked_at < kPermissionsValidFor;
 }
 
-Readers::Verdict Readers::VerdictOf(const Reader* reader, const std::vector<Wanted>& wanted) const {
-  if (reader == nullptr) return {};
+TokenAuthorizer::Verdict TokenAuthorizer::VerdictOf(const TokenEntry* entry,
+                                                    const std::vector<KeyAccess>& access) const {
+  if (entry == nullptr) return {};
   const base::ClockSample now = runtime_->Sample();
   Verdict verdict = {absl::OkStatus()};
-  for (const Wanted& one : wanted) {
-    Era era = one.incarnation != 0 ? table_.EraOf(one.incarnation) : era_;
+  for (const KeyAccess& one : access) {
+    AuthEra era = one.incarnation != 0 ? cache_.EraOf(one.incarnation) : era_;
     if (one.lost_history && era.rollbacks > 0) --era.rollbacks;
-    const auto said = reader->answers.find(era);
-    if (said == reader->answers.end()) return {};
-    verdict.current = verdict.current && IsCurrent(*reader, era, said->second);
-    if (absl::Status may = table_.Judge(era, said->second, one.keys, now); !may.ok()) return {may};
+    const auto result = entry->results.find(era);
+    if (result == entry->results.end()) return {};
+    verdict.current = verdict.current && IsCurrent(*entry, era, result->second);
+    if (absl::Status allowed = cache_.Authorize(era, result->second, one.keys, now); !allowed.ok())
+      return {allowed};
   }
   return verdict;
 }
 
-void Readers::Judge(std::string_view token, std::vector<Wanted> wanted, Done done) {
+void TokenAuthorizer::Authorize(std::string_view token, std::vector<KeyAccess> access, Done done) {
   const std::string digest = DigestOf(token);
   const absl::Duration now = runtime_->Now();
   std::unique_lock lock(mutex_);
-  Reader* const reader = table_.Use(digest);
-  const Verdict verdict = VerdictOf(reader, wanted);
+  TokenEntry* const entry = cache_.Use(digest);
+  const Verdict verdict = VerdictOf(entry, access);
   bool waits = true;
   bool due = true;
-  if (reader != nullptr) {
-    reader->used_at = now;
-    if (!reader->token.has_value()) reader->token = token;
+  if (entry != nullptr) {
+    entry->used_at = now;
+    if (!entry->token.has_value()) entry->token = token;
   }
-  if (reader != nullptr && verdict.status.has_value()) {
-    const absl::Duration since = now - reader->asked_at;
-    const bool in_doubt = verdict.status->ok() ? !verdict.current : since >= kAskAgainAfter;
-    waits = in_doubt && !silent_;
+  if (entry != nullptr && verdict.status.has_value()) {
+    const absl::Duration since = now - entry->asked_at;
+    const bool in_doubt = verdict.status->ok() ? !verdict.current : since >= kRecheckTokenAfter;
+    waits = in_doubt && !unreachable_;
     // A token in use is rechecked in any case, so that the member sees it used and does not expire
     // it (Auth T3).
-    due = waits || since >= kRightsStandFor;
+    due = waits || since >= kPermissionsValidFor;
   }
-  const bool asks = due && asking_.try_emplace(digest).second;
-  if (waits) asking_[digest].push_back({std::move(wanted), std::exchange(done, nullptr)});
+  const bool asks = due && queries_.try_emplace(digest).second;
+  if (waits) queries_[digest].push_back({std::move(access), std::exchange(done, nullptr)});
   lock.unlock();
-  if (asks) Ask(std::string(token));
+  if (asks) SendQuery(std::string(token));
   if (!waits) std::move(done)(verdict.status.value_or(absl::UnknownError("")));
 }
 
 // --- Querying the cluster ---
 
-void Readers::Ask(std::optional<std::string> token) {
+void TokenAuthorizer::SendQuery(std::optional<std::string> token) {
   v1::WhoAmIRequest request;
   request.set_with_readable(token.has_value());
   Envelope envelope = {.path = kWhoAmIPath,
                        .identity = token.has_value() ? Identity::kCaller : Identity::kAgent,
                        .token = token.value_or(""),
                        .deadline = runtime_->Now() + kWhoAmITimeMax,
-                       .own = true};
+                       .from_agent = true};
   MemberCall::Start(
       &members_, std::move(envelope), Encode(request),
       [this, token = std::move(token), asked = runtime_->Sample()](const Reply& reply) {
-        token ? OnAnswer(*token, asked, reply) : OnOwnAnswer(asked, reply);
+        token ? OnTokenReply(*token, asked, reply) : OnPollReply(asked, reply);
       });
 }
 
-std::optional<std::pair<Era, Said>> Readers::Read(const Reply& reply,
-                                                  const base::ClockSample& asked,
-                                                  const StoreSeen& seen) {
-  Said said = {.claim = {.at = asked}, .arrival = runtime_->Sample()};
-  AgeIn(reply.trailers).FillClaim(&said.claim);
-  const internal::AuthWord word = internal::AuthWordOf(reply.status);
-  if (word == internal::AuthWord::kNoLogin || word == internal::AuthWord::kDenied) {
-    said.refusal = server::FromGrpc(reply.status);
-  } else if (!reply.status.ok() || !Decode(reply.body, &said.rights)) {
+std::optional<std::pair<AuthEra, AuthResult>> TokenAuthorizer::ParseReply(
+    const Reply& reply, const base::ClockSample& asked, const ObservedStore& seen) {
+  AuthResult result = {.freshness = {.at = asked}, .arrival = runtime_->Sample()};
+  AgeFromTrailers(reply.trailers).FillClaim(&result.freshness);
+  const internal::AuthWord auth_error = internal::AuthWordOf(reply.status);
+  if (auth_error == internal::AuthWord::kNoLogin || auth_error == internal::AuthWord::kDenied) {
+    result.rejection = server::FromGrpc(reply.status);
+  } else if (!reply.status.ok() || !Decode(reply.body, &result.permissions)) {
     return std::nullopt;
   }
-  const std::optional<std::string_view> told = Find(reply.trailers, server::kIncarnationKey);
-  uint64_t incarnation = internal::ParseIncarnation(told);
-  if (told.has_value() && incarnation == 0) return std::nullopt;  // The member has no data yet.
+  const std::optional<std::string_view> reported = Find(reply.trailers, server::kIncarnationKey);
+  uint64_t incarnation = internal::ParseIncarnation(reported);
+  if (reported.has_value() && incarnation == 0) return std::nullopt;  // The member has no data yet.
   if (incarnation == 0) {
     // Members of 0.12.0 and earlier do not report the incarnation. While the mirrors are not
     // connected, a result that allows everything may come from an empty store.
-    if (said.refusal.ok() && !said.rights.auth_enabled() && !seen.live) return std::nullopt;
+    if (result.rejection.ok() && !result.permissions.auth_enabled() && !seen.live)
+      return std::nullopt;
     incarnation = seen.incarnation;
   }
-  silent_ = false;
-  era_ = table_.NoteStore(incarnation, said);
-  if (said.version() != 0) version_told_at_ = runtime_->Now();
-  return std::pair(era_, std::move(said));
+  unreachable_ = false;
+  era_ = cache_.RecordStore(incarnation, result);
+  if (result.version() != 0) version_received_at_ = runtime_->Now();
+  return std::pair(era_, std::move(result));
 }
 
-void Readers::OnOwnAnswer(const base::ClockSample& asked, const Reply& reply) {
-  const StoreSeen seen = store_seen_();
+void TokenAuthorizer::OnPollReply(const base::ClockSample& asked, const Reply& reply) {
+  const ObservedStore seen = observed_store_();
   {
     const std::lock_guard lock(mutex_);
     polling_ = false;
-    const auto answer = Read(reply, asked, seen);
-    silent_ = !answer.has_value();
-    if (silent_) return;
-    if (!answer->second.refusal.ok()) next_poll_ = runtime_->Now() + kRightsStandFor;
+    const auto parsed = ParseReply(reply, asked, seen);
+    unreachable_ = !parsed.has_value();
+    if (unreachable_) return;
+    if (!parsed->second.rejection.ok()) next_poll_ = runtime_->Now() + kPermissionsValidFor;
     PlanRenewals();
   }
   Renew();
 }
 
-void Readers::OnAnswer(const std::string& token, const base::ClockSample& asked,
-                       const Reply& reply) {
+void TokenAuthorizer::OnTokenReply(const std::string& token, const base::ClockSample& asked,
+                                   const Reply& reply) {
   const std::string digest = DigestOf(token);
-  const StoreSeen seen = store_seen_();
+  const ObservedStore seen = observed_store_();
   std::unique_lock lock(mutex_);
   absl::Status unknown =
       absl::UnavailableError(fmt::format("holdfast: this agent has not seen the caller's token, "
                                          "and cannot verify it with a member: {}",
                                          reply.status.error_message()));
-  if (auto answer = Read(reply, asked, seen)) {
-    auto& [era, said] = *answer;
-    said.expires = CanExpire(token);
+  if (auto parsed = ParseReply(reply, asked, seen)) {
+    auto& [era, result] = *parsed;
+    result.expires = CanExpire(token);
     unknown =
-        said.refusal.ok()
+        result.rejection.ok()
             ? absl::UnavailableError(
                   "holdfast: this agent's mirror comes from a different store than the one that "
                   "responds now, and the caller's token was never verified with the original store")
-            : said.refusal;
+            : result.rejection;
     // Do not cache a result from a store that no mirror's data is from. It would only evict useful
     // results.
     const uint64_t incarnation = era.incarnation;
     const auto asks_for_it = [incarnation](const Waiter& waiter) {
-      return std::ranges::any_of(waiter.wanted, [incarnation](const Wanted& one) {
+      return std::ranges::any_of(waiter.access, [incarnation](const KeyAccess& one) {
         return one.incarnation == 0 || one.incarnation == incarnation;
       });
     };
-    const Reader* const known = table_.Find(digest);
-    if ((known != nullptr && known->answers.contains(era)) ||
-        std::ranges::any_of(asking_[digest], asks_for_it)) {
-      table_.NoteReader(digest, era, std::move(said));
+    const TokenEntry* const known = cache_.Find(digest);
+    if ((known != nullptr && known->results.contains(era)) ||
+        std::ranges::any_of(queries_[digest], asks_for_it)) {
+      cache_.RecordToken(digest, era, std::move(result));
     }
   }
-  Reader* const reader = table_.Find(digest);
-  if (reader != nullptr) {
-    reader->asked_at = runtime_->Now();
-    if (!reader->token.has_value()) reader->used_at = reader->asked_at;
-    reader->token = token;
+  TokenEntry* const entry = cache_.Find(digest);
+  if (entry != nullptr) {
+    entry->asked_at = runtime_->Now();
+    if (!entry->token.has_value()) entry->used_at = entry->asked_at;
+    entry->token = token;
   }
   std::vector<std::pair<Done, absl::Status>> verdicts;
-  for (Waiter& waiter : asking_[digest]) {
+  for (Waiter& waiter : queries_[digest]) {
     verdicts.emplace_back(std::move(waiter.done),
-                          VerdictOf(reader, waiter.wanted).status.value_or(unknown));
+                          VerdictOf(entry, waiter.access).status.value_or(unknown));
   }
-  asking_.erase(digest);
+  queries_.erase(digest);
   const bool more = !to_renew_.empty();
   lock.unlock();
   for (auto& [done, verdict] : verdicts) std::move(done)(verdict);
@@ -260,55 +265,58 @@ void Readers::OnAnswer(const std::string& token, const base::ClockSample& asked,
 
 // --- Keeping idle tokens current ---
 
-void Readers::PlanRenewals() {
+void TokenAuthorizer::PlanRenewals() {
   const absl::Duration now = runtime_->Now();
-  const Said* const state = table_.StateOf(era_);
-  const bool told = state != nullptr && now - version_told_at_ < kRightsStandFor;
-  const uint64_t version = told ? state->version() : 0;
+  const AuthResult* const state = cache_.StateOf(era_);
+  const bool has_recent_version =
+      state != nullptr && now - version_received_at_ < kPermissionsValidFor;
+  const uint64_t version = has_recent_version ? state->version() : 0;
   if (std::exchange(version_planned_, version) == version && now < next_plan_) return;
   next_plan_ = now + kPollEvery;
   to_renew_.clear();
   std::vector<std::string> lost;
-  for (const Reader& reader : table_.readers()) {
-    const auto answer = reader.answers.find(era_);
-    if (answer == reader.answers.end() || !answer->second.refusal.ok()) continue;
-    const Said& said = answer->second;
-    const bool outdated = said.version() != 0 && said.version() < version;
-    const bool unproven = version == 0 || said.version() == 0 || said.expires;
-    const bool idle = now - reader.used_at > kReaderIdleMax;
-    if (!idle && !outdated && !(unproven && now - reader.asked_at >= kRenewIdleEvery)) continue;
+  for (const TokenEntry& entry : cache_.entries()) {
+    const auto cached = entry.results.find(era_);
+    if (cached == entry.results.end() || !cached->second.rejection.ok()) continue;
+    const AuthResult& result = cached->second;
+    const bool outdated = result.version() != 0 && result.version() < version;
+    const bool unproven = version == 0 || result.version() == 0 || result.expires;
+    const bool idle = now - entry.used_at > kTokenIdleMax;
+    if (!idle && !outdated && !(unproven && now - entry.asked_at >= kRenewIdleEvery)) continue;
     // A result that cannot be renewed may have been revoked, so it is dropped.
-    if (!reader.token.has_value() || idle) {
-      lost.push_back(reader.digest);
+    if (!entry.token.has_value() || idle) {
+      lost.push_back(entry.digest);
     } else {
-      to_renew_.push_back(reader.digest);
+      to_renew_.push_back(entry.digest);
     }
   }
-  for (const std::string& digest : lost) table_.Forget(digest, era_);
+  for (const std::string& digest : lost) cache_.Forget(digest, era_);
 }
 
-void Readers::Renew() {
+void TokenAuthorizer::Renew() {
   std::vector<std::string> tokens;
   {
     const std::lock_guard lock(mutex_);
     // Renew at least one token, however many queries of callers are in flight.
-    while (!silent_ && !to_renew_.empty() && (tokens.empty() || asking_.size() < kRenewalsAtOnce)) {
-      const Reader* const reader = table_.Find(to_renew_.front());
+    while (!unreachable_ && !to_renew_.empty() &&
+           (tokens.empty() || queries_.size() < kRenewalsAtOnce)) {
+      const TokenEntry* const entry = cache_.Find(to_renew_.front());
       to_renew_.pop_front();
-      if (reader == nullptr || !reader->token.has_value()) continue;
-      if (asking_.try_emplace(reader->digest).second) tokens.push_back(*reader->token);
+      if (entry == nullptr || !entry->token.has_value()) continue;
+      if (queries_.try_emplace(entry->digest).second) tokens.push_back(*entry->token);
     }
   }
-  for (std::string& token : tokens) Ask(std::move(token));
+  for (std::string& token : tokens) SendQuery(std::move(token));
 }
 
-void Readers::Tick() {
-  timers_.After(kReadersTick, [this] { Tick(); });
+void TokenAuthorizer::Tick() {
+  timers_.After(kAuthorizerTick, [this] { Tick(); });
   const absl::Duration now = runtime_->Now();
-  const uint64_t updates = store_seen_().updates;
+  const uint64_t updates = observed_store_().updates;
   std::unique_lock lock(mutex_);
   // A secret is often changed right after a revocation, so new data triggers an immediate poll.
-  const bool changed = updates != updates_polled_ && now - version_told_at_ < kRightsStandFor;
+  const bool changed =
+      updates != updates_polled_ && now - version_received_at_ < kPermissionsValidFor;
   const bool polls = !polling_ && (now >= next_poll_ || changed);
   if (polls) {
     polling_ = true;
@@ -316,16 +324,16 @@ void Readers::Tick() {
     updates_polled_ = updates;
   }
   if (now >= next_save_) {
-    next_save_ = now + kRightsStandFor;
-    const Said* const state = table_.StateOf(era_);
+    next_save_ = now + kPermissionsValidFor;
+    const AuthResult* const state = cache_.StateOf(era_);
     if (file_.wants_rewrite()) {
-      file_.Rewrite(table_);
-    } else if (state != nullptr && !silent_) {
+      file_.Rewrite(cache_);
+    } else if (state != nullptr && !unreachable_) {
       file_.Append(nullptr, era_, state);  // This saves its newer freshness proof.
     }
   }
   lock.unlock();
-  if (polls) Ask(std::nullopt);
+  if (polls) SendQuery(std::nullopt);
   file_.SyncIfChanged();
 }
 

@@ -30,13 +30,13 @@
 namespace holdfast::agent {
 
 // A token whose cached result is this old is rechecked when it is used.
-inline constexpr absl::Duration kRightsStandFor = absl::Seconds(5);
+inline constexpr absl::Duration kPermissionsValidFor = absl::Seconds(5);
 // A token is forgotten after it has been idle for this long, which is the members' default for
 // --auth-token-ttl.
-inline constexpr absl::Duration kReaderIdleMax = absl::Hours(24);
+inline constexpr absl::Duration kTokenIdleMax = absl::Hours(24);
 
 // The keys of one mirror that a caller wants to read.
-struct Wanted {
+struct KeyAccess {
   KeySpan keys;
   uint64_t incarnation = 0;  // Of the mirror's data, or 0 if it has none from any store.
   // The store was rolled back, and the mirror's data is from before that.
@@ -45,24 +45,24 @@ struct Wanted {
 
 // What the mirrors know about the store. `live` is true if a mirror is connected to it and
 // following it.
-struct StoreSeen {
+struct ObservedStore {
   uint64_t incarnation = 0;
   bool live = false;
   uint64_t updates = 0;  // Increases with each change of a mirror.
 };
 
-class Readers {
+class TokenAuthorizer {
  public:
   // `members` must outlive this object. `dir` is the agent's disk cache directory, or empty if it
   // has none.
-  Readers(base::Runtime* runtime, Members* members, const std::string& dir,
-          std::function<StoreSeen()> store_seen);
+  TokenAuthorizer(base::Runtime* runtime, MemberClient* members, const std::string& dir,
+                  std::function<ObservedStore()> observed_store);
 
   // Fills the cache from the file of an earlier run. Call either this or Restore first.
   void LoadFromDisk();
   // Fills the cache from the handoff state of a graceful reload. `asked` is a clock reading from
   // before that state was requested.
-  void Inherit(const v1::AgentEstate& estate, const base::ClockSample& asked);
+  void Restore(const v1::AgentEstate& handoff, const base::ClockSample& asked);
   // Call this instead of Start if no listener checks tokens. It removes the cache's file, which
   // nothing would keep current.
   void Disable() { file_.Remove(); }
@@ -71,10 +71,10 @@ class Readers {
   // Authorize calls `done` with OK if `token` may read all of `access`. The status is Unavailable
   // if that cannot be determined at the moment.
   using Done = absl::AnyInvocable<void(absl::Status) &&>;
-  void Judge(std::string_view token, std::vector<Wanted> wanted, Done done);
+  void Authorize(std::string_view token, std::vector<KeyAccess> access, Done done);
 
   // Adds the cache, including the tokens, to the handoff state for the next agent process.
-  void Bequeath(v1::AgentEstate* out);
+  void SaveForReload(v1::AgentEstate* out);
   // Stops writing the file. If `for_successor` is true, the file already belongs to the new agent
   // process, so there is no final write.
   void Close(bool for_successor);
@@ -82,7 +82,7 @@ class Readers {
 
  private:
   struct Waiter {
-    std::vector<Wanted> wanted;
+    std::vector<KeyAccess> access;
     Done done;
   };
   struct Verdict {
@@ -91,39 +91,40 @@ class Readers {
   };
 
   // These require mutex_.
-  Verdict VerdictOf(const Reader* reader, const std::vector<Wanted>& wanted) const;
-  bool IsCurrent(const Reader& reader, const Era& era, const Said& said) const;
+  Verdict VerdictOf(const TokenEntry* entry, const std::vector<KeyAccess>& access) const;
+  bool IsCurrent(const TokenEntry& entry, const AuthEra& era, const AuthResult& result) const;
   // Returns nullopt if the reply contains no usable result.
-  std::optional<std::pair<Era, Said>> Read(const Reply& reply, const base::ClockSample& asked,
-                                           const StoreSeen& seen);
+  std::optional<std::pair<AuthEra, AuthResult>> ParseReply(const Reply& reply,
+                                                           const base::ClockSample& asked,
+                                                           const ObservedStore& seen);
   void PlanRenewals();
 
   void Tick();
   void Renew();
   // Asks the cluster about `token`. Without a token, it polls the auth version with the agent's own
   // identity.
-  void Ask(std::optional<std::string> token);
-  void OnOwnAnswer(const base::ClockSample& asked, const Reply& reply);
-  void OnAnswer(const std::string& token, const base::ClockSample& asked, const Reply& reply);
+  void SendQuery(std::optional<std::string> token);
+  void OnPollReply(const base::ClockSample& asked, const Reply& reply);
+  void OnTokenReply(const std::string& token, const base::ClockSample& asked, const Reply& reply);
 
   base::Runtime* const runtime_;
-  Members& members_;
-  const std::function<StoreSeen()> store_seen_;
+  MemberClient& members_;
+  const std::function<ObservedStore()> observed_store_;
   std::mutex mutex_;
-  RightsFile file_;
-  RightsTable table_;
+  PermissionFile file_;
+  PermissionCache cache_;
   // The tokens with a query in flight, by digest, and the reads that wait for each.
-  std::unordered_map<std::string, std::vector<Waiter>> asking_;
+  std::unordered_map<std::string, std::vector<Waiter>> queries_;
   std::deque<std::string> to_renew_;  // Token digests.
 
-  Era era_;               // The era of the store that responded last.
-  bool silent_ = false;   // The agent's last poll got no response.
-  bool polling_ = false;  // A poll is in flight.
+  AuthEra era_;               // The era of the store that responded last.
+  bool unreachable_ = false;  // The agent's last poll got no response.
+  bool polling_ = false;      // A poll is in flight.
   uint64_t updates_polled_ = 0;
   absl::Duration next_poll_ = -absl::InfiniteDuration();
   absl::Duration next_plan_ = -absl::InfiniteDuration();
   absl::Duration next_save_ = -absl::InfiniteDuration();
-  absl::Duration version_told_at_ = -absl::InfiniteDuration();
+  absl::Duration version_received_at_ = -absl::InfiniteDuration();
   uint64_t version_planned_ = 0;
   // A separate scheduler, because its tasks wait for the disk.
   RuntimeScheduler timers_{runtime_, "hf-readers"};

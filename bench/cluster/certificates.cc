@@ -12,29 +12,29 @@
 namespace holdfast::test {
 namespace {
 
-CertificateSpec OfAuthority() { return {.hosts = {}, .usage = ""}; }
+CertificateSpec AuthoritySpec() { return {.hosts = {}, .usage = ""}; }
 
 }  // namespace
 
 Authority::Authority(std::string dir, const std::string& name) : dir_(std::move(dir)) {
   std::filesystem::create_directories(dir_);
-  own_ = Issue(name, OfAuthority());
-  cert_ = ContentOf(own_.cert_file);
-  key_ = ContentOf(own_.key_file);
+  credentials_ = Issue(name, AuthoritySpec());
+  cert_ = ContentOf(credentials_.cert_file);
+  key_ = ContentOf(credentials_.key_file);
 }
 
 Authority::Authority(const Authority& parent, const std::string& name)
     : dir_(parent.dir_),
-      own_(parent.Issue(name, OfAuthority())),
-      cert_(ContentOf(own_.cert_file)),
-      key_(ContentOf(own_.key_file)),
+      credentials_(parent.Issue(name, AuthoritySpec())),
+      cert_(ContentOf(credentials_.cert_file)),
+      key_(ContentOf(credentials_.key_file)),
       intermediate_(true) {}
 
 Credentials Authority::Issue(const std::string& name, const CertificateSpec& spec) const {
   const absl::Time now = absl::Now();
   const base::CertifiedKey issuer{cert_, base::Secret(key_)};
   const absl::StatusOr<base::CertifiedKey> pair = base::IssueCertificate(
-      {name, spec.hosts, spec.usage, now + spec.begins, now + spec.ends, spec.rsa_bits},
+      {name, spec.hosts, spec.usage, now + spec.not_before, now + spec.not_after, spec.rsa_bits},
       cert_.empty() ? nullptr : &issuer);
   CHECK_OK(pair.status());
   Credentials made{.cert_file = dir_ + "/" + name + ".crt", .key_file = dir_ + "/" + name + ".key"};
@@ -49,8 +49,8 @@ Credentials Authority::Client(const std::string& name) const {
   return Issue(name, {.hosts = {name}, .usage = "clientAuth"});
 }
 
-Credentials Authority::Ended(const std::string& name) const {
-  return Issue(name, {.ends = -absl::Hours(24)});
+Credentials Authority::Expired(const std::string& name) const {
+  return Issue(name, {.not_after = -absl::Hours(24)});
 }
 
 std::string Authority::Revoke(const std::vector<Credentials>& revoked, const std::string& name,
@@ -61,7 +61,7 @@ std::string Authority::Revoke(const std::vector<Credentials>& revoked, const std
   const absl::Time now = absl::Now();
   const absl::StatusOr<std::string> list =
       base::RevokeCertificates({cert_, base::Secret(key_)}, "", certificates,
-                               now + CertificateSpec().begins, now + next_update);
+                               now + CertificateSpec().not_before, now + next_update);
   CHECK_OK(list.status());
   std::string path = dir_ + "/" + name + ".crl";
   ReplaceContent(path, *list);

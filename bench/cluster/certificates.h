@@ -18,14 +18,14 @@ namespace holdfast::test {
 // The paths of a certificate and its private key.
 struct Credentials {
   std::string cert_file;  // DIR/NAME.crt, followed by any intermediate certificates.
-  std::string key_file;  // DIR/NAME.key, with mode 0600.
+  std::string key_file;   // DIR/NAME.key, with mode 0600.
 };
 
 struct CertificateSpec {
   std::vector<std::string> hosts = {"localhost", "127.0.0.1", "::1"};
-  std::string usage = "serverAuth,clientAuth";  // Empty for a CA certificate.
-  absl::Duration begins = -absl::Hours(48);  // Both times are relative to now.
-  absl::Duration ends = absl::Hours(24 * 365);
+  std::string usage = "serverAuth,clientAuth";   // Empty for a CA certificate.
+  absl::Duration not_before = -absl::Hours(48);  // Both times are relative to now.
+  absl::Duration not_after = absl::Hours(24 * 365);
   int rsa_bits = 0;  // 0 selects a P-256 key instead of RSA.
 };
 
@@ -38,8 +38,8 @@ class Authority {
   // Creates an intermediate CA that `parent` signs, in the same directory.
   Authority(const Authority& parent, const std::string& name);
 
-  const std::string& ca_file() const { return own_.cert_file; }
-  const Credentials& credentials() const { return own_; }
+  const std::string& ca_file() const { return credentials_.cert_file; }
+  const Credentials& credentials() const { return credentials_; }
 
   // Issues a certificate. `name` is both the file name and the common name.
   Credentials Issue(const std::string& name, const CertificateSpec& spec = {}) const;
@@ -49,7 +49,7 @@ class Authority {
   // Issues a certificate for the host `name` that is valid only for client authentication.
   Credentials Client(const std::string& name = "client") const;
   // Like Server(), but the certificate expired a day ago.
-  Credentials Ended(const std::string& name = "ended") const;
+  Credentials Expired(const std::string& name = "ended") const;
 
   // Writes the revocation list DIR/NAME.crl with exactly these certificates, and returns its path.
   std::string Revoke(const std::vector<Credentials>& revoked, const std::string& name = "revoked",
@@ -57,7 +57,7 @@ class Authority {
 
  private:
   std::string dir_;
-  Credentials own_;
+  Credentials credentials_;
   // The CA's PEM data is kept in memory, so that it can still issue after its files are replaced.
   std::string cert_;
   std::string key_;

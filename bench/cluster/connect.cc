@@ -72,8 +72,8 @@ EndpointLogin LoginOf(const std::string& endpoint) {
   return known.logins[endpoint];
 }
 
-std::shared_ptr<grpc::Channel> Dial(const std::string& endpoint,
-                                    const grpc::ChannelArguments& arguments) {
+std::shared_ptr<grpc::Channel> ConnectChannel(const std::string& endpoint,
+                                              const grpc::ChannelArguments& arguments) {
   if (!endpoint.starts_with(kHttps)) {
     return grpc::CreateCustomChannel(endpoint, grpc::InsecureChannelCredentials(), arguments);
   }

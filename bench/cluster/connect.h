@@ -35,20 +35,20 @@ std::vector<std::string> TlsFlagsOf(const std::string& endpoint, const std::stri
 // The identity that this process presents to servers that have auth enabled.
 struct EndpointLogin {
   Credentials credentials = {};  // For the client library, which logs in by itself.
-  std::string token = {};  // For all other calls. Empty if there is no token.
+  std::string token = {};        // For all other calls. Empty if there is no token.
 };
 void SetLoginOf(const std::vector<std::string>& endpoints, const EndpointLogin& login);
 EndpointLogin LoginOf(const std::string& endpoint);
 
 // Adds the auth token, if any, to a call. Each call does this explicitly, because an interceptor
 // would take CPU time from what is being measured.
-inline void ShowToken(const std::string& token, grpc::ClientContext& context) {
+inline void AttachToken(const std::string& token, grpc::ClientContext& context) {
   if (!token.empty()) context.AddMetadata("token", token);
 }
 
 // Creates a channel with the current content of the endpoint's TLS files, or with their last valid
 // content if they have become invalid.
-std::shared_ptr<grpc::Channel> Dial(const std::string& endpoint,
-                                    const grpc::ChannelArguments& arguments = {});
+std::shared_ptr<grpc::Channel> ConnectChannel(const std::string& endpoint,
+                                              const grpc::ChannelArguments& arguments = {});
 
 }  // namespace holdfast::bench

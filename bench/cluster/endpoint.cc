@@ -59,10 +59,10 @@ absl::StatusOr<EndpointStatus> GetEndpointStatus(const std::string& endpoint,
   grpc::ChannelArguments args;
   args.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
   args.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
-  auto stub = etcdserverpb::Maintenance::NewStub(Dial(endpoint, args));
+  auto stub = etcdserverpb::Maintenance::NewStub(ConnectChannel(endpoint, args));
   grpc::ClientContext context;
   context.set_deadline(std::chrono::system_clock::now() + absl::ToChronoNanoseconds(timeout));
-  ShowToken(LoginOf(endpoint).token, context);
+  AttachToken(LoginOf(endpoint).token, context);
   etcdserverpb::StatusResponse reply;
   const grpc::Status status = stub->Status(&context, etcdserverpb::StatusRequest(), &reply);
   if (status.error_code() == grpc::StatusCode::UNAUTHENTICATED ||

@@ -72,7 +72,7 @@ void CreateDataDir(const std::string& path) {
 
 absl::Status AddVoter(const std::string& endpoint, const std::string& peer_url,
                       absl::Duration timeout) {
-  auto stub = etcdserverpb::Cluster::NewStub(Dial(endpoint));
+  auto stub = etcdserverpb::Cluster::NewStub(ConnectChannel(endpoint));
   grpc::ClientContext context;
   context.set_deadline(std::chrono::system_clock::now() + absl::ToChronoNanoseconds(timeout));
   etcdserverpb::MemberAddRequest request;
@@ -252,7 +252,7 @@ std::string LocalCluster::PeerUrlAt(int port) const {
 }
 
 absl::StatusOr<int> LocalCluster::ReservePort() {
-  absl::StatusOr<ReservedPort> port = ReservedPort::Draw();
+  absl::StatusOr<ReservedPort> port = ReservedPort::Reserve();
   if (!port.ok()) return port.status();
   return reservations_.emplace_back(*std::move(port)).number();
 }
@@ -344,7 +344,7 @@ absl::Status LocalCluster::Kill(int i) {
 absl::Status LocalCluster::Stop(int i, absl::Duration timeout) {
   if (!Running(i)) return NotRunning(At(i).name);
   kill(At(i).pid, SIGTERM);
-  if (!WaitForEnd(At(i).pid, timeout)) {
+  if (!WaitForExit(At(i).pid, timeout)) {
     return absl::DeadlineExceededError(
         fmt::format("member {} is still running {} after SIGTERM; its log ends:\n{}", At(i).name,
                     absl::FormatDuration(timeout), LogTail(i)));

@@ -15,7 +15,7 @@ absl::Status MoveLeader(const LocalCluster& cluster, int leader, int target) {
   constexpr absl::Duration kTransferTimeout = absl::Seconds(10);
   const auto target_status = GetEndpointStatus(cluster.endpoint(target), kTransferTimeout);
   if (!target_status.ok()) return target_status.status();
-  const auto stub = etcdserverpb::Maintenance::NewStub(Dial(cluster.endpoint(leader)));
+  const auto stub = etcdserverpb::Maintenance::NewStub(ConnectChannel(cluster.endpoint(leader)));
   grpc::ClientContext context;
   context.set_deadline(std::chrono::system_clock::now() +
                        absl::ToChronoNanoseconds(kTransferTimeout));

@@ -44,7 +44,7 @@ bool PortIsFree(int port) {
 
 }  // namespace
 
-absl::StatusOr<ReservedPort> ReservedPort::Draw() {
+absl::StatusOr<ReservedPort> ReservedPort::Reserve() {
   base::Rng rng(base::RandomSeed());
   const uint64_t end = std::max(FirstEphemeralPort(), kFirstPort + 1000);
   for (int i = 0; i < kPortTries; ++i) {
@@ -55,9 +55,10 @@ absl::StatusOr<ReservedPort> ReservedPort::Draw() {
     // The leading NUL selects the abstract namespace.
     std::copy(name.begin(), name.end(), address.sun_path + 1);
     const auto length = socklen_t(offsetof(sockaddr_un, sun_path) + 1 + name.size());
-    base::OwnedFd claim(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
-    if (bind(claim.get(), reinterpret_cast<sockaddr*>(&address), length) == 0 && PortIsFree(port)) {
-      return ReservedPort(port, std::move(claim));
+    base::OwnedFd lock_socket(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
+    if (bind(lock_socket.get(), reinterpret_cast<sockaddr*>(&address), length) == 0 &&
+        PortIsFree(port)) {
+      return ReservedPort(port, std::move(lock_socket));
     }
   }
   return absl::UnavailableError("no free loopback port found");
@@ -66,7 +67,7 @@ absl::StatusOr<ReservedPort> ReservedPort::Draw() {
 int ReservePortUntilExit() {
   static std::mutex mutex;
   static auto& kept = *new std::vector<ReservedPort>;
-  absl::StatusOr<ReservedPort> port = ReservedPort::Draw();
+  absl::StatusOr<ReservedPort> port = ReservedPort::Reserve();
   CHECK(port.ok());
   const std::lock_guard lock(mutex);
   return kept.emplace_back(*std::move(port)).number();

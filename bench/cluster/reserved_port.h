@@ -15,14 +15,15 @@ namespace holdfast::bench {
 class ReservedPort {
  public:
   // Reserves a random free port. Returns Unavailable if it finds none.
-  static absl::StatusOr<ReservedPort> Draw();
+  static absl::StatusOr<ReservedPort> Reserve();
   int number() const { return number_; }
 
  private:
-  ReservedPort(int number, base::OwnedFd claim) : number_(number), claim_(std::move(claim)) {}
+  ReservedPort(int number, base::OwnedFd lock_socket)
+      : number_(number), lock_socket_(std::move(lock_socket)) {}
 
   int number_;
-  base::OwnedFd claim_;
+  base::OwnedFd lock_socket_;
 };
 
 // Reserves a port until the process exits, for tests. Aborts if there is no free port.

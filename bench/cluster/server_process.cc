@@ -41,7 +41,7 @@ class ForkingThread {
   }
 
   void Run(const std::function<void()>& job) {
-    absl::MutexLock turn(&turn_);
+    absl::MutexLock one_caller(&caller_mu_);
     absl::MutexLock lock(&mu_);
     job_ = &job;
     mu_.Await(absl::Condition(
@@ -65,7 +65,7 @@ class ForkingThread {
 
   bool IsIdle() const ABSL_NO_THREAD_SAFETY_ANALYSIS { return job_ == nullptr; }
 
-  absl::Mutex turn_;  // Admits one caller at a time.
+  absl::Mutex caller_mu_;  // Admits one caller at a time.
   absl::Mutex mu_;
   const std::function<void()>* job_ ABSL_GUARDED_BY(mu_) = nullptr;
 };
@@ -73,15 +73,15 @@ class ForkingThread {
 // Only async-signal-safe calls are allowed between fork and exec, because other threads may have
 // held any lock.
 [[noreturn]] void RunChild(pid_t parent, const char* binary, char* const* argv,
-                           char* const* environment, int log_fd, int talk_fd) {
+                           char* const* environment, int log_fd, int stdio_fd) {
   prctl(PR_SET_PDEATHSIG, SIGKILL);
   if (getppid() != parent) _exit(127);  // The parent died before the prctl() call.
   setpgid(0, 0);  // Ctrl-C must reach only the benchmark, which then stops its servers.
   sigset_t none;
   sigemptyset(&none);
   sigprocmask(SIG_SETMASK, &none, nullptr);
-  dup2(talk_fd >= 0 ? talk_fd : open("/dev/null", O_RDONLY), STDIN_FILENO);
-  dup2(talk_fd >= 0 ? talk_fd : log_fd, STDOUT_FILENO);
+  dup2(stdio_fd >= 0 ? stdio_fd : open("/dev/null", O_RDONLY), STDIN_FILENO);
+  dup2(stdio_fd >= 0 ? stdio_fd : log_fd, STDOUT_FILENO);
   dup2(log_fd, STDERR_FILENO);
   execve(binary, argv, environment);
   _exit(127);
@@ -91,7 +91,7 @@ class ForkingThread {
 
 absl::StatusOr<pid_t> StartServer(const std::string& binary, std::vector<std::string> args,
                                   const std::string& log_file, std::vector<std::string> variables,
-                                  int talk_fd) {
+                                  int stdio_fd) {
   const int log_fd = open(log_file.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
   if (log_fd < 0) return Failed(log_file);
   std::vector<char*> argv = {const_cast<char*>(binary.c_str())};
@@ -114,14 +114,14 @@ absl::StatusOr<pid_t> StartServer(const std::string& binary, std::vector<std::st
   ForkingThread::Get().Run([&] {
     const pid_t child = fork();
     if (child == 0)
-      RunChild(parent, binary.c_str(), argv.data(), environment.data(), log_fd, talk_fd);
+      RunChild(parent, binary.c_str(), argv.data(), environment.data(), log_fd, stdio_fd);
     pid = child < 0 ? absl::StatusOr<pid_t>(Failed("fork")) : child;
   });
   close(log_fd);
   return pid;
 }
 
-bool WaitForEnd(pid_t pid, absl::Duration timeout) {
+bool WaitForExit(pid_t pid, absl::Duration timeout) {
   // Uses the raw system call, because glibc 2.36 declares the function without C linkage.
   const int fd = int(syscall(SYS_pidfd_open, pid, 0));
   if (fd < 0) return true;

@@ -17,11 +17,11 @@ namespace holdfast::bench {
 // and only standard error goes to the log.
 absl::StatusOr<pid_t> StartServer(const std::string& binary, std::vector<std::string> args,
                                   const std::string& log_file,
-                                  std::vector<std::string> variables = {}, int talk_fd = -1);
+                                  std::vector<std::string> variables = {}, int stdio_fd = -1);
 
 // Waits for the process to exit, without reaping it. Returns false if it still runs after
 // `timeout`.
-bool WaitForEnd(pid_t pid, absl::Duration timeout);
+bool WaitForExit(pid_t pid, absl::Duration timeout);
 
 // Returns the last line of a log file for use in error messages, or "" if there is none.
 std::string LastLineOf(const std::string& file);

@@ -16,8 +16,8 @@ std::atomic<int64_t> own_ahead{0};
 // This is constinit because the clock may be read before any constructor has run.
 constinit std::atomic<std::atomic<int64_t>*> ahead{&own_ahead};
 
-__attribute__((constructor)) void TakeFile() {
-  const char* path = std::getenv(holdfast::kWallAheadFile);
+__attribute__((constructor)) void MapOffsetFile() {
+  const char* path = std::getenv(holdfast::kWallAheadFileVariable);
   if (path == nullptr) return;
   const int fd = open(path, O_RDONLY | O_CLOEXEC);
   void* page = mmap(nullptr, sizeof(own_ahead), PROT_READ, MAP_SHARED, fd, 0);

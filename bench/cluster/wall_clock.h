@@ -15,6 +15,6 @@ namespace holdfast {
 // The environment variable that sets the offset of a process with this library in LD_PRELOAD. It
 // names a file of 8 bytes that holds the seconds in native byte order. A write to that file takes
 // effect immediately.
-inline constexpr char kWallAheadFile[] = "TEST_WALL_AHEAD_FILE";
+inline constexpr char kWallAheadFileVariable[] = "TEST_WALL_AHEAD_FILE";
 
 }  // namespace holdfast

@@ -11,7 +11,7 @@
 namespace holdfast::bench {
 namespace {
 
-constexpr size_t kAnswerShownBytes = 88;
+constexpr size_t kStatusShownBytes = 88;
 
 }  // namespace
 
@@ -26,12 +26,12 @@ absl::StatusOr<std::unique_ptr<DrillStore>> StartAuthStore(const DrillRun& run,
   return store;
 }
 
-UserCalls RootAt(const std::string& endpoint) {
+UserCalls RootCallsAt(const std::string& endpoint) {
   return UserCalls(endpoint, LoginOf(endpoint).token);
 }
 
-absl::Status StartAndRead(const std::vector<std::string>& endpoints, const std::string& user,
-                          absl::Duration deadline) {
+absl::Status ReadWithNewClient(const std::vector<std::string>& endpoints, const std::string& user,
+                               absl::Duration deadline) {
   const auto client = Client::Open(
       {.endpoints = endpoints, .credentials = Credentials::Password(user, kBenchPassword)});
   if (!client.ok()) return client.status();
@@ -40,18 +40,19 @@ absl::Status StartAndRead(const std::vector<std::string>& endpoints, const std::
       .status();
 }
 
-absl::Duration LengthOr(const DrillRun& run, absl::Duration own) {
+absl::Duration DrillLengthOr(const DrillRun& run, absl::Duration default_length) {
   const absl::Duration asked = run.options().drill.length;
-  return asked > absl::ZeroDuration() ? asked : own;
+  return asked > absl::ZeroDuration() ? asked : default_length;
 }
 
-void WantAnswer(DrillRun& run, const std::string& what, const absl::Status& answer,
-                absl::StatusCode code, const std::string& words) {
-  const bool met = answer.code() == code && absl::StrContains(answer.message(), words);
-  std::string shown = answer.ToString();
-  if (met && shown.size() > kAnswerShownBytes)
-    shown.replace(kAnswerShownBytes, shown.size(), "...");
-  run.AddGoal(what, met, shown, words.empty() ? absl::StatusCodeToString(code) : words);
+void ExpectStatusGoal(DrillRun& run, const std::string& what, const absl::Status& actual,
+                      absl::StatusCode code, const std::string& expected_text) {
+  const bool met = actual.code() == code && absl::StrContains(actual.message(), expected_text);
+  std::string shown = actual.ToString();
+  if (met && shown.size() > kStatusShownBytes)
+    shown.replace(kStatusShownBytes, shown.size(), "...");
+  run.AddGoal(what, met, shown,
+              expected_text.empty() ? absl::StatusCodeToString(code) : expected_text);
 }
 
 void PlotServed(DrillRun& run, const std::string& title, const std::vector<const Track*>& tracks) {
@@ -80,38 +81,38 @@ CallTally CallTally::Of(const Caller& caller, int64_t from_ns, int64_t to_ns) {
   return tally;
 }
 
-void CallTally::Count(const absl::Status& answer) {
+void CallTally::Count(const absl::Status& status) {
   ++calls;
-  if (answer.ok()) ++served;
-  first_error.Update(answer);
+  if (status.ok()) ++served;
+  first_error.Update(status);
 }
 
 std::string CallTally::Text() const {
   return ShareText(calls == 0 ? 0 : 100.0 * double(served) / double(calls), calls);
 }
 
-void CallTally::WantAll(DrillRun& run, const std::string& what) const {
+void CallTally::ExpectAllServed(DrillRun& run, const std::string& what) const {
   run.AddGoal(what, calls > 0 && served == calls, Text(), "100 %");
   if (!first_error.ok()) run.Note(what + ": " + first_error.ToString());
 }
 
-OpenWatch::OpenWatch(const UserCalls& calls) {
-  ShowToken(calls.token(), context_);
-  thread_ = std::thread(&OpenWatch::Run, this, calls.channel());
+ConfigKeyWatch::ConfigKeyWatch(const UserCalls& calls) {
+  AttachToken(calls.token(), context_);
+  thread_ = std::thread(&ConfigKeyWatch::Run, this, calls.channel());
 }
 
-OpenWatch::~OpenWatch() {
+ConfigKeyWatch::~ConfigKeyWatch() {
   context_.TryCancel();
   thread_.join();
 }
 
-absl::Status OpenWatch::AwaitCreated(const DrillRun& run) const {
-  const absl::Status answered =
-      run.Await("a watch is created", kAuthPatience, [this] { return created_ || ended_ns_ != 0; });
-  return answered.ok() ? status() : answered;
+absl::Status ConfigKeyWatch::AwaitCreated(const DrillRun& run) const {
+  const absl::Status waited = run.Await("a watch is created", kAuthDrillTimeout,
+                                        [this] { return created_ || ended_ns_ != 0; });
+  return waited.ok() ? status() : waited;
 }
 
-void OpenWatch::Run(const std::shared_ptr<grpc::Channel>& channel) {
+void ConfigKeyWatch::Run(const std::shared_ptr<grpc::Channel>& channel) {
   const auto stub = etcdserverpb::Watch::NewStub(channel);
   const auto stream = stub->Watch(&context_);
   etcdserverpb::WatchRequest request;

@@ -20,7 +20,7 @@
 namespace holdfast::bench {
 
 // The timeout for steps that must happen but have no speed goal.
-inline constexpr absl::Duration kAuthPatience = absl::Seconds(30);
+inline constexpr absl::Duration kAuthDrillTimeout = absl::Seconds(30);
 
 // Starts a cluster that holds kConfigKey and has auth enabled. `users` may read and write
 // kConfigPrefix. See SetUpAuth().
@@ -28,19 +28,19 @@ absl::StatusOr<std::unique_ptr<DrillStore>> StartAuthStore(const DrillRun& run,
                                                            const DrillStore::Terms& terms,
                                                            const std::vector<std::string>& users);
 // Returns a client of `endpoint` with root's token, which StartAuthStore() has registered.
-UserCalls RootAt(const std::string& endpoint);
+UserCalls RootCallsAt(const std::string& endpoint);
 
 // Opens a new library client without a token or a mirror, which logs in as `user` and reads
 // kConfigKey, however stale it is.
-absl::Status StartAndRead(const std::vector<std::string>& endpoints, const std::string& user,
-                          absl::Duration deadline);
+absl::Status ReadWithNewClient(const std::vector<std::string>& endpoints, const std::string& user,
+                               absl::Duration deadline);
 
 // Returns --duration if it was given, and otherwise `default_length`.
-absl::Duration LengthOr(const DrillRun& run, absl::Duration own);
+absl::Duration DrillLengthOr(const DrillRun& run, absl::Duration default_length);
 // Adds a goal that shows `actual`. It is met if that status has `code` and its message contains
 // `expected_text`.
-void WantAnswer(DrillRun& run, const std::string& what, const absl::Status& answer,
-                absl::StatusCode code, const std::string& words = "");
+void ExpectStatusGoal(DrillRun& run, const std::string& what, const absl::Status& actual,
+                      absl::StatusCode code, const std::string& expected_text = "");
 // Sets the drill's plot to the percentage of served calls over time, with one line for each track
 // (a series of calls). REQUIRES: at most four tracks.
 void PlotServed(DrillRun& run, const std::string& title, const std::vector<const Track*>& tracks);
@@ -53,17 +53,17 @@ struct CallTally {
 
   // Counts the calls of `caller` that began and ended in [from_ns, to_ns).
   static CallTally Of(const Caller& caller, int64_t from_ns = 0, int64_t to_ns = INT64_MAX);
-  void Count(const absl::Status& answer);
+  void Count(const absl::Status& status);
   std::string Text() const;  // For example "100 % of 52".
   // Adds a goal that is met if there was at least one call and all calls succeeded.
-  void WantAll(DrillRun& run, const std::string& what) const;
+  void ExpectAllServed(DrillRun& run, const std::string& what) const;
 };
 
 // A watch of kConfigKey that is not resumed if its stream ends. Thread-safe.
-class OpenWatch {
+class ConfigKeyWatch {
  public:
-  explicit OpenWatch(const UserCalls& calls);
-  ~OpenWatch();
+  explicit ConfigKeyWatch(const UserCalls& calls);
+  ~ConfigKeyWatch();
 
   // Waits for the watch to be created. Returns OK, or the reason why it was rejected.
   absl::Status AwaitCreated(const DrillRun& run) const;

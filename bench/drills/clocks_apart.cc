@@ -49,11 +49,11 @@ class ClockDrill {
     absl::Status status = RestartWithClocks();
     // Each stage gets unused tokens, because using a token renews it (Auth T3).
     std::array<std::vector<std::string>, std::size(kClockStages)> tokens;
-    for (std::vector<std::string>& of_stage : tokens) {
+    for (std::vector<std::string>& stage_tokens : tokens) {
       for (const std::string& endpoint : store_->direct()) {
         UserCalls calls(endpoint);
         if (status.ok()) status = calls.LogIn(kClockUser);
-        of_stage.push_back(calls.token());
+        stage_tokens.push_back(calls.token());
       }
     }
     UserCalls once(store_->direct()[0]);
@@ -70,7 +70,7 @@ class ClockDrill {
     for (size_t i = 0; status.ok() && i < tokens.size(); ++i)
       status = PlayStage(kClockStages[i], tokens[i]);
     service.Stop();
-    CallTally::Of(service).WantAll(run_, "reads of a service with one token");
+    CallTally::Of(service).ExpectAllServed(run_, "reads of a service with one token");
     PlotServed(run_, "Drill 20: wall clocks hours apart", {track});
     return status;
   }
@@ -95,15 +95,14 @@ class ClockDrill {
     store_->KillAll();
     absl::Status status = SetClocks(kClockStages[0].hours, std::ios::trunc);
     for (int i = 0; status.ok() && i < cluster.size(); ++i) {
-      status =
-          cluster.Restart(i, {},
-                          {"LD_PRELOAD=" + BinaryBesideOwn(kClockLibrary),
-                           fmt::format("{}={}", kWallAheadFile, ClockFile(size_t(i))),
-                           // In a sanitized member, ASan would otherwise insist on being the first
-                           // library.
-                           "ASAN_OPTIONS=verify_asan_link_order=0"});
+      status = cluster.Restart(i, {},
+                               {"LD_PRELOAD=" + BinaryBesideOwn(kClockLibrary),
+                                fmt::format("{}={}", kWallAheadFileVariable, ClockFile(size_t(i))),
+                                // In a sanitized member, ASan would otherwise insist on being the
+                                // first library.
+                                "ASAN_OPTIONS=verify_asan_link_order=0"});
     }
-    if (status.ok()) status = cluster.WaitForLeader(kAuthPatience);
+    if (status.ok()) status = cluster.WaitForLeader(kAuthDrillTimeout);
     // The loader ignores a library that it cannot preload, and the drill would then pass vacuously.
     for (const pid_t pid : cluster.Pids()) {
       std::ifstream maps(fmt::format("/proc/{}/maps", pid));
@@ -116,24 +115,24 @@ class ClockDrill {
     return status;
   }
 
-  absl::Status LetLead(int member) {
+  absl::Status MakeLeader(int member) {
     LocalCluster& cluster = store_->cluster();
     const absl::StatusOr<int> leader = cluster.Leader();
     if (!leader.ok() || *leader == member) return leader.status();
-    const auto next = GetEndpointStatus(cluster.endpoint(member), kAuthPatience);
+    const auto next = GetEndpointStatus(cluster.endpoint(member), kAuthDrillTimeout);
     if (!next.ok()) return next.status();
     etcdserverpb::MoveLeaderRequest request;
     request.set_targetid(next->member_id);
-    const absl::Status moved =
-        RootAt(cluster.endpoint(*leader)).Call("/etcdserverpb.Maintenance/MoveLeader", request);
-    return moved.ok() ? cluster.WaitForLeader(kAuthPatience) : moved;
+    const absl::Status moved = RootCallsAt(cluster.endpoint(*leader))
+                                   .Call("/etcdserverpb.Maintenance/MoveLeader", request);
+    return moved.ok() ? cluster.WaitForLeader(kAuthDrillTimeout) : moved;
   }
 
   absl::Status PlayStage(const ClockStage& stage, const std::vector<std::string>& tokens) {
     const bool quorum = stage.leader >= 0;
     run_.timeline().Begin(stage.name, !quorum);
-    const absl::Duration length = std::min(LengthOr(run_, kStageLength), kStageLengthMax);
-    absl::Status status = quorum ? LetLead(stage.leader) : store_->FailTwo();
+    const absl::Duration length = std::min(DrillLengthOr(run_, kStageLength), kStageLengthMax);
+    absl::Status status = quorum ? MakeLeader(stage.leader) : store_->FailTwo();
     // The members have mapped the files, so overwrite them in place.
     if (status.ok()) status = SetClocks(stage.hours, std::ios::in);
     if (status.ok()) status = run_.Sleep(quorum ? length : length / 4);
@@ -147,7 +146,7 @@ class ClockDrill {
         if (quorum) tally.Count(calls.Put(kConfigKey, stage.name));
       }
     }
-    tally.WantAll(run_, fmt::format("tokens served: {}", stage.name));
+    tally.ExpectAllServed(run_, fmt::format("tokens served: {}", stage.name));
     return absl::OkStatus();
   }
 

@@ -73,7 +73,7 @@ absl::Status June12Replay::StartStore() {
 absl::Status June12Replay::StartLogins() {
   for (const bool etcd : {false, true}) {
     if (etcd && etcd_ == nullptr) break;
-    auto town = LoginTown::Start(run_, etcd, kCalls);
+    auto town = StartingServices::Start(run_, etcd, kCalls);
     if (!etcd && absl::IsUnimplemented(town.status())) {
       run_.Note("this holdfastd does not support users, so the row of logins is skipped");
       break;
@@ -90,7 +90,7 @@ absl::Status June12Replay::StartPeople() {
     return absl::OkStatus();
   }
   auto town =
-      PeopleTown::Start(run_, *store_, etcd_ != nullptr ? &etcd_->store() : nullptr, outage_);
+      PeopleLogins::Start(run_, *store_, etcd_ != nullptr ? &etcd_->store() : nullptr, outage_);
   if (!town.ok()) return town.status();
   people_ = *std::move(town);
   return absl::OkStatus();
@@ -135,7 +135,7 @@ absl::Status June12Replay::StartAgent() {
     run_.Note(fmt::format("the rows of the agent are skipped: {}", base::Message(there)));
     return absl::OkStatus();
   }
-  auto town = AgentTown::Start(run_, *store_, histories_.at(Need::kConfig));
+  auto town = AgentReaders::Start(run_, *store_, histories_.at(Need::kConfig));
   if (!town.ok()) return town.status();
   agent_ = *std::move(town);
   auto worker = WorkerService::Start(run_, *store_);

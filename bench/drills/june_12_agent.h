@@ -29,22 +29,22 @@
 namespace holdfast::bench {
 
 // What one read returned to a client.
-struct AgentAnswer {
+struct AgentReadResult {
   uint64_t mod_revision = 0;
   absl::Duration age = absl::InfiniteDuration();  // Infinite unless a proven age was reported.
   bool linearizable = false;  // Whether the response was marked as linearizable.
 };
 // Parses a line from one of the services. Returns Unknown with the line if it reports an error.
 // This is a pure function.
-absl::StatusOr<AgentAnswer> ParseAgentAnswer(const std::string& line);
+absl::StatusOr<AgentReadResult> ParseAgentReadResult(const std::string& line);
 
 // Runs the agent and the services that read through it. Not thread-safe.
-class AgentTown {
+class AgentReaders {
  public:
   // `history` records the writes to kConfigKey. All arguments must outlive the result. A client
   // that is not installed is skipped, with a note in the report.
-  static absl::StatusOr<std::unique_ptr<AgentTown>> Start(DrillRun& run, DrillStore& store,
-                                                          const DrillOracle::History* history);
+  static absl::StatusOr<std::unique_ptr<AgentReaders>> Start(DrillRun& run, DrillStore& store,
+                                                             const DrillOracle::History* history);
   void Stop();
   // Report() adds the goals for the outage from `fault_ns` to `back_ns`, and AddTable() adds the
   // served reads by phase. REQUIRES for both: Stop() was called, and the timeline has ended.
@@ -54,23 +54,24 @@ class AgentTown {
   std::vector<const Track*> tracks() const;
 
  private:
-  using Read = std::function<absl::StatusOr<AgentAnswer>()>;
-  struct Claim {
-    int64_t asked_ns;
-    int64_t answered_ns;
+  using Read = std::function<absl::StatusOr<AgentReadResult>()>;
+  struct ReportedAge {
+    int64_t sent_ns;
+    int64_t received_ns;
     absl::Duration age;
   };
   struct Service {
     std::string client;
-    bool tells_age = false;
+    bool reports_age = false;
     bool is_library = false;  // If set, it has goals but no row in the table or the plot.
     Track* track = nullptr;
-    std::vector<Claim> claims;  // One for each successful read that the caller records.
-    DrillOracle oracle;  // Each client has its own, to get a separate verdict.
+    std::vector<ReportedAge>
+        reported_ages;               // One for each successful read that the caller records.
+    DrillOracle oracle;              // Each client has its own, to get a separate verdict.
     std::unique_ptr<Caller> caller;  // Declared last, because its thread uses the fields above.
   };
 
-  AgentTown(DrillRun& run, const DrillStore& store, const DrillOracle::History* history)
+  AgentReaders(DrillRun& run, const DrillStore& store, const DrillOracle::History* history)
       : run_(run), store_(store), history_(history) {}
   absl::Status StartNode();
   absl::Status StartGo();
@@ -78,17 +79,17 @@ class AgentTown {
   absl::Status StartLibrary();
   absl::Status StartScript(const std::string& language, const std::string& program,
                            std::vector<std::string> args);
-  absl::Status Add(const std::string& language, const std::string& client, bool tells_age,
+  absl::Status Add(const std::string& language, const std::string& client, bool reports_age,
                    double per_second, Read read);
-  void WantAgesToGrow(const Service& service, int64_t fault_ns, int64_t back_ns) const;
+  void ExpectAgesToGrow(const Service& service, int64_t fault_ns, int64_t back_ns) const;
 
   DrillRun& run_;
   const DrillStore& store_;
   const DrillOracle::History* const history_;
   std::unique_ptr<AgentProcess> agent_;
   std::list<LineProcess> scripts_;
-  std::unique_ptr<Client> calling_;
-  std::unique_ptr<Client> mirroring_;
+  std::unique_ptr<Client> plain_client_;
+  std::unique_ptr<Client> mirror_client_;
   std::list<Service> services_;  // Declared last, because their threads use the fields above.
 };
 

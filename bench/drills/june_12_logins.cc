@@ -24,27 +24,27 @@ absl::Status LogInToEtcd(const std::vector<std::string>& endpoints, bool seriali
 
 }  // namespace
 
-absl::StatusOr<std::unique_ptr<LoginTown>> LoginTown::Start(DrillRun& run, bool etcd,
-                                                            double calls_per_second) {
+absl::StatusOr<std::unique_ptr<StartingServices>> StartingServices::Start(DrillRun& run, bool etcd,
+                                                                          double calls_per_second) {
   // etcd hashes the password at every login. At the default bcrypt cost, that would take a core
   // from the other rows.
   auto store = StartAuthStore(run, {.etcd = etcd, .args = {kCheapHashesFlag}}, {kStartingService});
   if (!store.ok()) return store.status();
-  std::unique_ptr<LoginTown> town(new LoginTown());
-  town->store_ = *std::move(store);
-  const std::vector<std::string> endpoints = town->store_->direct();
-  town->any_age_track_ = run.timeline().AddTrack("logins");
+  std::unique_ptr<StartingServices> services(new StartingServices());
+  services->store_ = *std::move(store);
+  const std::vector<std::string> endpoints = services->store_->direct();
+  services->any_age_track_ = run.timeline().AddTrack("logins");
   if (!etcd) {
-    town->any_age_ = std::make_unique<Caller>(
-        calls_per_second, town->any_age_track_,
-        [endpoints, &restarted = town->restarted_](int64_t) {
+    services->any_age_ = std::make_unique<Caller>(
+        calls_per_second, services->any_age_track_,
+        [endpoints, &restarted = services->restarted_](int64_t) {
           const bool before = restarted;
           const absl::Status status =
-              StartAndRead(endpoints, kStartingService, EtcdReader::kDeadline);
+              ReadWithNewClient(endpoints, kStartingService, EtcdReader::kDeadline);
           // A call that waited for the members to restart was not served during the outage.
           return restarted == before ? status : absl::UnavailableError("all servers were down");
         });
-    return town;
+    return services;
   }
   const auto start = [&](Track* track, bool serializable) {
     return std::make_unique<Caller>(
@@ -52,18 +52,18 @@ absl::StatusOr<std::unique_ptr<LoginTown>> LoginTown::Start(DrillRun& run, bool 
         [endpoints, serializable](int64_t) { return LogInToEtcd(endpoints, serializable); },
         ServedOrFailed);
   };
-  town->linearizable_track_ = run.timeline().AddTrack("logins");
-  town->any_age_ = start(town->any_age_track_, true);
-  town->linearizable_ = start(town->linearizable_track_, false);
-  return town;
+  services->linearizable_track_ = run.timeline().AddTrack("logins");
+  services->any_age_ = start(services->any_age_track_, true);
+  services->linearizable_ = start(services->linearizable_track_, false);
+  return services;
 }
 
-void LoginTown::Stop() {
+void StartingServices::Stop() {
   any_age_->Stop();
   if (linearizable_ != nullptr) linearizable_->Stop();
 }
 
-absl::Status LoginTown::Restart() {
+absl::Status StartingServices::Restart() {
   restarted_ = true;
   return store_->Revive();
 }

@@ -15,10 +15,10 @@ namespace holdfast::bench {
 // Runs those services against their own cluster (Holdfast or etcd) with auth enabled, so that auth
 // does not affect the drill's other rows. Each call uses a new client without a token or a mirror.
 // Not thread-safe.
-class LoginTown {
+class StartingServices {
  public:
-  static absl::StatusOr<std::unique_ptr<LoginTown>> Start(DrillRun& run, bool etcd,
-                                                          double calls_per_second);
+  static absl::StatusOr<std::unique_ptr<StartingServices>> Start(DrillRun& run, bool etcd,
+                                                                 double calls_per_second);
   void Stop();
 
   absl::Status FailTwo() { return store_->FailTwo(); }
@@ -28,15 +28,15 @@ class LoginTown {
   std::string name() const { return linearizable_ == nullptr ? "Holdfast" : "etcd"; }
   // The results over time, by the kind of read that follows the login: one that accepts stale data,
   // or a linearizable one. REQUIRES for linearizable(): the cluster is etcd.
-  const Track& of_any_age() const { return *any_age_track_; }
+  const Track& any_age() const { return *any_age_track_; }
   const Track& linearizable() const { return *linearizable_track_; }
   // Counts the logins with a stale read that began and ended in [from_ns, to_ns).
-  CallTally Within(int64_t from_ns, int64_t to_ns) const {
+  CallTally TallyBetween(int64_t from_ns, int64_t to_ns) const {
     return CallTally::Of(*any_age_, from_ns, to_ns);
   }
 
  private:
-  LoginTown() = default;
+  StartingServices() = default;
 
   std::unique_ptr<DrillStore> store_;
   std::atomic<bool> restarted_{false};

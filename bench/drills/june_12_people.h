@@ -14,15 +14,16 @@ namespace holdfast::bench {
 // The accounts are stored in the same clusters that the other rows use. For comparison, a service
 // on etcd reads the user's record at each login and checks the password, but does not have to issue
 // a login session. Not thread-safe.
-class PeopleTown {
+class PeopleLogins {
  public:
   // `etcd` may be null. `outage` is the length of the outage in the drill, after any speed-up.
-  static absl::StatusOr<std::unique_ptr<PeopleTown>> Start(DrillRun& run, DrillStore& store,
-                                                           DrillStore* etcd, absl::Duration outage);
+  static absl::StatusOr<std::unique_ptr<PeopleLogins>> Start(DrillRun& run, DrillStore& store,
+                                                             DrillStore* etcd,
+                                                             absl::Duration outage);
   // Also starts logins by people who have never logged in. Must be called before Stop().
   void StartNewcomers();
   // Kills and restarts the login service, and records the result of the first login after that.
-  void Crash() { after_crash_ = site_->Crash(); }
+  void Crash() { after_crash_ = service_->Crash(); }
   void Stop();
   // Adds the goals for the outage from `fault_ns` to `back_ns` to the drill's report.
   void Report(int64_t fault_ns, int64_t back_ns);
@@ -32,13 +33,13 @@ class PeopleTown {
   const Track& on_etcd(bool serializable) const { return *etcd_tracks_[serializable ? 1 : 0]; }
 
  private:
-  explicit PeopleTown(DrillRun& run) : run_(run) {}
+  explicit PeopleLogins(DrillRun& run) : run_(run) {}
   absl::Status StartOnEtcd(const DrillStore& etcd);
   // Starts a caller that logs in the people [first, end) in round-robin order.
-  std::unique_ptr<Caller> Queue(size_t first, size_t end);
+  std::unique_ptr<Caller> StartLogins(size_t first, size_t end);
 
   DrillRun& run_;
-  std::unique_ptr<LoginSite> site_;
+  std::unique_ptr<LoginServicePair> service_;
   absl::Status after_crash_ = absl::UnknownError("it was not killed");
   Track* track_ = nullptr;
   std::array<Track*, 2> etcd_tracks_ = {};

@@ -62,9 +62,9 @@ class June12Replay {
   std::unique_ptr<DrillStore> store_;
   std::unique_ptr<EtcdTown> etcd_;
   // Holdfast's, then etcd's if there is one. None with a holdfastd from before users and roles.
-  std::vector<std::unique_ptr<LoginTown>> logins_;
-  std::unique_ptr<PeopleTown> people_;     // null without the example service
-  std::unique_ptr<AgentTown> agent_;       // null without holdfast-agent
+  std::vector<std::unique_ptr<StartingServices>> logins_;
+  std::unique_ptr<PeopleLogins> people_;   // null without the example service
+  std::unique_ptr<AgentReaders> agent_;    // null without holdfast-agent
   std::unique_ptr<WorkerService> worker_;  // null without that or workerd
   std::unique_ptr<RequestRate> rate_;
   std::unique_ptr<Client> writers_client_;

@@ -106,8 +106,8 @@ void June12Replay::ReportReturn() {
 void June12Replay::ReportLogins() {
   if (logins_.empty()) return;
   logins_[0]
-      ->Within(fault_ns_, run_.timeline().PhaseOf(kNoQuorum).to_ns)
-      .WantAll(run_, "logins served while one member is left");
+      ->TallyBetween(fault_ns_, run_.timeline().PhaseOf(kNoQuorum).to_ns)
+      .ExpectAllServed(run_, "logins served while one member is left");
 }
 
 void June12Replay::Report() {
@@ -168,11 +168,10 @@ void June12Replay::AddTable() {
     for (const Track* track : agent_->tracks()) add_own(track->name(), "config", *track);
   }
   if (worker_ != nullptr) add_own(worker_->track().name(), "config", worker_->track());
-  if (!logins_.empty())
-    add_own("services that log in", "a login, a read", logins_[0]->of_any_age());
+  if (!logins_.empty()) add_own("services that log in", "a login, a read", logins_[0]->any_age());
   if (logins_.size() > 1) {
     add_etcds(logins_[1]->linearizable());
-    add_etcds(logins_[1]->of_any_age());
+    add_etcds(logins_[1]->any_age());
   }
   if (people_ != nullptr) add_own(people_->track().name(), "accounts, 24 h", people_->track());
   if (people_ != nullptr && etcd_ != nullptr) {
@@ -190,7 +189,7 @@ void June12Replay::AddLoginsTable() {
     table.columns.emplace_back(phase);
     for (size_t i = 0; i < logins_.size(); ++i) {
       // Without the last slot: a call of it may be cut short by the next fault.
-      const Track::Totals totals = logins_[i]->of_any_age().Between(from_ns, to_ns - kSlotNs);
+      const Track::Totals totals = logins_[i]->any_age().Between(from_ns, to_ns - kSlotNs);
       table.rows[i].push_back(ShareText(totals.ServedPercent(), totals.offered()));
     }
   };
@@ -233,7 +232,7 @@ void June12Replay::AddPlot() {
     panel.lines.push_back({.name = "services log in",
                            .color = PlotColor::kGray,
                            .dash = PlotDash::kDotted,
-                           .points = logins_[town]->of_any_age().ServedPercent(end_ns_)});
+                           .points = logins_[town]->any_age().ServedPercent(end_ns_)});
   };
   add_logins(0, own);
   plot.panels.push_back(std::move(own));

@@ -47,7 +47,7 @@ std::optional<std::string> FindWorkerd() {
         "../tools/workers/node_modules/@cloudflare/workerd-linux-{}/bin/workerd", platform));
     if (access(path.c_str(), X_OK) == 0) return path;
   }
-  return FindAlong("PATH", "workerd");
+  return FindInSearchPath("PATH", "workerd");
 }
 
 }  // namespace
@@ -105,16 +105,17 @@ absl::Status WorkerService::StartWorkerd(const std::string& program, DrillStore&
 
 absl::Status WorkerService::Read() {
   const std::lock_guard lock(agent_mutex_);
-  Answer answer = {.asked_ns = Timeline::Now(), .answered_ns = 0, .value = 0, .cache_status = ""};
+  Response response = {
+      .sent_ns = Timeline::Now(), .received_ns = 0, .value = 0, .cache_status = ""};
   const auto body = HttpClient(endpoint_).Request("GET", kConfigKey + strlen(kConfigPrefix) - 1);
   if (!body.ok()) return body.status();
-  const std::pair<std::string, std::string> words = absl::StrSplit(*body, ' ');
-  if (!absl::SimpleAtoi(words.first, &answer.value)) {
+  const std::pair<std::string, std::string> fields = absl::StrSplit(*body, ' ');
+  if (!absl::SimpleAtoi(fields.first, &response.value)) {
     return absl::DataLossError("the Worker returned: " + *body);
   }
-  answer.answered_ns = Timeline::Now();
-  answer.cache_status = words.second;
-  answers_.push_back(std::move(answer));
+  response.received_ns = Timeline::Now();
+  response.cache_status = fields.second;
+  responses_.push_back(std::move(response));
   return absl::OkStatus();
 }
 
@@ -125,17 +126,18 @@ absl::Status WorkerService::RestartAgent() {
 
 void WorkerService::Report(int64_t fault_ns, int64_t back_ns) const {
   const std::string& name = track_->name();
-  CallTally::Of(*caller_).WantAll(run_, name + ": served in every phase, and after a restart");
+  CallTally::Of(*caller_).ExpectAllServed(run_,
+                                          name + ": served in every phase, and after a restart");
   uint64_t in_outage = 0;
   uint64_t stale = 0;
-  for (const Answer& answer : answers_) {
-    if (answer.asked_ns < fault_ns + kStaleAfterNs || answer.answered_ns >= back_ns) continue;
+  for (const Response& response : responses_) {
+    if (response.sent_ns < fault_ns + kStaleAfterNs || response.received_ns >= back_ns) continue;
     ++in_outage;
-    stale += answer.cache_status == "STALE" ? 1 : 0;
+    stale += response.cache_status == "STALE" ? 1 : 0;
   }
   run_.AddGoal(name + ": cacheStatus is STALE in the outage", stale == in_outage,
                fmt::format("{} of {}", stale, in_outage), "all");
-  const bool in_order = std::ranges::is_sorted(answers_, {}, &Answer::value);
+  const bool in_order = std::ranges::is_sorted(responses_, {}, &Response::value);
   run_.AddGoal(name + ": no read returned an older value", in_order, in_order ? "none" : "some",
                "none");
 }

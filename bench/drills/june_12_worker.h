@@ -33,9 +33,9 @@ class WorkerService {
   const Track& track() const { return *track_; }
 
  private:
-  struct Answer {
-    int64_t asked_ns;
-    int64_t answered_ns;
+  struct Response {
+    int64_t sent_ns;
+    int64_t received_ns;
     uint64_t value;
     std::string cache_status;
   };
@@ -50,7 +50,7 @@ class WorkerService {
   pid_t workerd_ = 0;
   std::string endpoint_;
   Track* track_ = nullptr;
-  std::vector<Answer> answers_;
+  std::vector<Response> responses_;
   std::unique_ptr<Caller> caller_;
 };
 

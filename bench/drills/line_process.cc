@@ -13,7 +13,7 @@
 namespace holdfast::bench {
 namespace {
 
-constexpr timeval kSilenceMax = {.tv_sec = 30, .tv_usec = 0};
+constexpr timeval kLineResponseTimeout = {.tv_sec = 30, .tv_usec = 0};
 
 }  // namespace
 
@@ -23,7 +23,7 @@ absl::Status LineProcess::Start(const std::string& program, std::vector<std::str
   if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) != 0)
     return absl::ErrnoToStatus(errno, "socketpair");
   fd_ = ends[0];
-  setsockopt(fd_, SOL_SOCKET, SO_RCVTIMEO, &kSilenceMax, sizeof(kSilenceMax));
+  setsockopt(fd_, SOL_SOCKET, SO_RCVTIMEO, &kLineResponseTimeout, sizeof(kLineResponseTimeout));
   const auto pid = StartServer(program, std::move(args), log_file_, std::move(variables), ends[1]);
   close(ends[1]);
   pid_ = pid.value_or(0);
@@ -42,12 +42,12 @@ void LineProcess::Kill() {
 
 absl::StatusOr<std::string> LineProcess::Exchange(const std::string& line) {
   ssize_t moved = TEMP_FAILURE_RETRY(send(fd_, line.data(), line.size(), MSG_NOSIGNAL));
-  std::string answer;
+  std::string response;
   while (moved > 0) {
     char part[1024];
     moved = TEMP_FAILURE_RETRY(recv(fd_, part, sizeof(part), 0));
-    if (moved > 0) answer.append(part, size_t(moved));
-    if (answer.ends_with('\n')) return answer;
+    if (moved > 0) response.append(part, size_t(moved));
+    if (response.ends_with('\n')) return response;
   }
   Kill();  // A late response would be mistaken for the response to the next request.
   return absl::InternalError(

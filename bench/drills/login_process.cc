@@ -33,18 +33,18 @@ absl::Status LoginProcess::Start() {
   return process_.Start(*program, args_);
 }
 
-absl::StatusOr<Welcome> LoginProcess::Ask(const std::string& request) {
-  const auto answer = process_.Exchange(request + "\n");
-  if (!answer.ok()) return answer.status();
-  if (*answer == "no\n") return absl::UnauthenticatedError("the service replied 'no'");
-  if (*answer == "later\n") return absl::FailedPreconditionError("the service replied 'later'");
-  const std::vector<std::string> words =
-      absl::StrSplit(*answer, absl::ByAnyChar(" [,]\n"), absl::SkipEmpty());
-  if (words.size() < 3 || words[0] != "ok")
+absl::StatusOr<LoginGrant> LoginProcess::Send(const std::string& request) {
+  const auto response = process_.Exchange(request + "\n");
+  if (!response.ok()) return response.status();
+  if (*response == "no\n") return absl::UnauthenticatedError("the service replied 'no'");
+  if (*response == "later\n") return absl::FailedPreconditionError("the service replied 'later'");
+  const std::vector<std::string> fields =
+      absl::StrSplit(*response, absl::ByAnyChar(" [,]\n"), absl::SkipEmpty());
+  if (fields.size() < 3 || fields[0] != "ok")
     return absl::InternalError("the service's reply is not 'ok', 'no' or 'later'");
-  return Welcome{.name = words[1],
-                 .admin = std::count(words.begin() + 2, words.end() - 1, kFreshScope) > 0,
-                 .session = words.back()};
+  return LoginGrant{.name = fields[1],
+                    .admin = std::count(fields.begin() + 2, fields.end() - 1, kFreshScope) > 0,
+                    .session = fields.back()};
 }
 
 }  // namespace holdfast::bench

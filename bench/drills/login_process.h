@@ -16,7 +16,7 @@ namespace holdfast::bench {
 absl::StatusOr<std::string> FindLoginService();
 
 // The service's response to a successful login.
-struct Welcome {
+struct LoginGrant {
   std::string name = {};
   bool admin = false;  // Whether the scope kFreshScope, which needs fresh data, was granted.
   std::string session = {};
@@ -33,7 +33,7 @@ class LoginProcess {
   void Kill() { process_.Kill(); }
   // Sends one request. Returns Unauthenticated if the service responds "no", FailedPrecondition if
   // it responds "later", and Internal for any other failure or no response.
-  absl::StatusOr<Welcome> Ask(const std::string& request);
+  absl::StatusOr<LoginGrant> Send(const std::string& request);
 
  private:
   const std::vector<std::string> args_;

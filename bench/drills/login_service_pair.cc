@@ -17,10 +17,10 @@ std::string CacheOfLogins(const DrillStore& store, size_t process) {
 
 // Any intact cache file counts, whether or not it has passed probation, because a crash must not
 // undo the change in either case.
-bool HasCopy(const std::string& dir, const std::string& prefix, uint64_t revision) {
-  const auto copies = internal::ListGenerations(dir, internal::Surroundings::OfThisMachine());
-  return copies.ok() && std::ranges::any_of(*copies, [&](const auto& copy) {
-           return copy.health.ok() && copy.prefix == prefix && copy.info.revision >= revision;
+bool HasCacheFileAt(const std::string& dir, const std::string& prefix, uint64_t revision) {
+  const auto files = internal::ListGenerations(dir, internal::Surroundings::OfThisMachine());
+  return files.ok() && std::ranges::any_of(*files, [&](const auto& file) {
+           return file.health.ok() && file.prefix == prefix && file.info.revision >= revision;
          });
 }
 
@@ -30,72 +30,75 @@ std::string ByPassword(const Person& person) {
   return fmt::format("password {} {}", person.name, person.password);
 }
 std::string ByApiKey(const Person& person) { return "key " + person.key.text; }
-std::string BySession(const Welcome& welcome) { return "session " + welcome.session; }
+std::string BySession(const LoginGrant& grant) { return "session " + grant.session; }
 
-absl::StatusOr<std::unique_ptr<LoginSite>> LoginSite::Start(DrillRun& run, DrillStore& store,
-                                                            const Terms& terms) {
-  const auto people = MakePeople(terms.people + 1, terms.people + 1, terms.cost);
+absl::StatusOr<std::unique_ptr<LoginServicePair>> LoginServicePair::Start(DrillRun& run,
+                                                                          DrillStore& store,
+                                                                          const Config& config) {
+  const auto people = MakePeople(config.people + 1, config.people + 1, config.cost);
   if (!people.ok()) return people.status();
-  std::unique_ptr<LoginSite> site(new LoginSite(run));
-  site->people_.assign(people->begin(), people->end() - 1);
+  std::unique_ptr<LoginServicePair> pair(new LoginServicePair(run));
+  pair->people_.assign(people->begin(), people->end() - 1);
   absl::Status status = StorePeople(store.admin(), *people, people->size());
-  for (size_t i = 0; status.ok() && i < kSiteProcesses; ++i) {
+  for (size_t i = 0; status.ok() && i < kProcessCount; ++i) {
     const std::string cache = CacheOfLogins(store, i);
-    site->processes_[i] = std::make_unique<LoginProcess>(
-        std::vector{absl::StrJoin(store.direct(), ","), cache, absl::FormatDuration(terms.max_age),
-                    absl::FormatDuration(terms.fresh_age)},
+    pair->processes_[i] = std::make_unique<LoginProcess>(
+        std::vector{absl::StrJoin(store.direct(), ","), cache, absl::FormatDuration(config.max_age),
+                    absl::FormatDuration(config.fresh_age)},
         cache + ".log");
-    status = site->processes_[i]->Start();
+    status = pair->processes_[i]->Start();
   }
-  if (status.ok()) status = site->Dismiss(store, people->back());
+  if (status.ok()) status = pair->LogInAndDisable(store, people->back());
   if (!status.ok()) return status;
   const Person& first = people->front();
-  site->intrusions_.push_back(ByPassword({.name = first.name, .password = (*people)[1].password}));
-  site->intrusions_.push_back(ByPassword({.name = "nobody", .password = first.password}));
-  site->intruders_ = std::make_unique<Caller>(
-      terms.intrusions, run.timeline().AddTrack("intruders"),
-      [self = site.get(), n = size_t{0}](int64_t) mutable { return self->Intrude(n++); });
-  return site;
+  pair->bad_logins_.push_back(ByPassword({.name = first.name, .password = (*people)[1].password}));
+  pair->bad_logins_.push_back(ByPassword({.name = "nobody", .password = first.password}));
+  pair->bad_login_caller_ = std::make_unique<Caller>(
+      config.bad_logins_per_second, run.timeline().AddTrack("intruders"),
+      [self = pair.get(), n = size_t{0}](int64_t) mutable { return self->TryBadLogin(n++); });
+  return pair;
 }
 
-absl::Status LoginSite::Dismiss(DrillStore& store, const Person& person) {
+absl::Status LoginServicePair::LogInAndDisable(DrillStore& store, const Person& person) {
   // Use each login method first, so that the processes have cached results to invalidate.
-  absl::StatusOr<Welcome> welcome;
-  absl::Status status = run_.Await("a person logs in", kAuthPatience, [&] {
-    welcome = LogIn(person, ByPassword(person));
-    return welcome.ok() || absl::IsInternal(welcome.status());
+  absl::StatusOr<LoginGrant> grant;
+  absl::Status status = run_.Await("a person logs in", kAuthDrillTimeout, [&] {
+    grant = LogIn(person, ByPassword(person));
+    return grant.ok() || absl::IsInternal(grant.status());
   });
-  status.Update(welcome.status());
+  status.Update(grant.status());
   if (status.ok()) status = LogIn(person, ByApiKey(person)).status();
   if (!status.ok()) return status;
-  intrusions_ = {ByPassword(person), ByApiKey(person), BySession(*welcome)};
+  bad_logins_ = {ByPassword(person), ByApiKey(person), BySession(*grant)};
   const auto revision = SetDisabled(store.admin(), person, true);
   if (!revision.ok()) return revision.status();
-  for (size_t i = 0; status.ok() && i < kSiteProcesses; ++i) {
+  for (size_t i = 0; status.ok() && i < kProcessCount; ++i) {
     const std::string cache = CacheOfLogins(store, i);
-    status = run_.Await("the login service has the accounts on disk", kAuthPatience, [&] {
-      return HasCopy(cache, kAccountsPrefix, *revision) &&
-             HasCopy(cache, accounts::SigningPrefixOf(kAccountsPrefix), 1);
+    status = run_.Await("the login service has the accounts on disk", kAuthDrillTimeout, [&] {
+      return HasCacheFileAt(cache, kAccountsPrefix, *revision) &&
+             HasCacheFileAt(cache, accounts::SigningPrefixOf(kAccountsPrefix), 1);
     });
   }
   return status;
 }
 
-absl::StatusOr<Welcome> LoginSite::Ask(size_t process, const std::string& request) {
+absl::StatusOr<LoginGrant> LoginServicePair::Send(size_t process, const std::string& request) {
   std::lock_guard lock(mutex_);
-  return processes_[process]->Ask(request);
+  return processes_[process]->Send(request);
 }
 
-absl::StatusOr<Welcome> LoginSite::LogIn(const Person& person, const std::string& request) {
+absl::StatusOr<LoginGrant> LoginServicePair::LogIn(const Person& person,
+                                                   const std::string& request) {
   std::lock_guard lock(mutex_);
   return LogInLocked(person, request);
 }
 
-absl::StatusOr<Welcome> LoginSite::LogInLocked(const Person& person, const std::string& request) {
-  const size_t turn = logins_++;
-  auto here = processes_[turn % kSiteProcesses]->Ask(request);
+absl::StatusOr<LoginGrant> LoginServicePair::LogInLocked(const Person& person,
+                                                         const std::string& request) {
+  const size_t login_number = logins_++;
+  auto here = processes_[login_number % kProcessCount]->Send(request);
   if (!here.ok()) return here;
-  const auto there = processes_[(turn + 1) % kSiteProcesses]->Ask(BySession(*here));
+  const auto there = processes_[(login_number + 1) % kProcessCount]->Send(BySession(*here));
   if (!there.ok()) return there.status();
   if (here->name != person.name || there->name != person.name)
     return absl::InternalError(person.name + " was logged in as another user");
@@ -103,7 +106,7 @@ absl::StatusOr<Welcome> LoginSite::LogInLocked(const Person& person, const std::
   return here;
 }
 
-absl::Status LoginSite::Crash() {
+absl::Status LoginServicePair::Crash() {
   std::lock_guard lock(mutex_);
   run_.timeline().Mark("kill -9 of the login service");
   for (const auto& process : processes_) process->Kill();
@@ -111,26 +114,26 @@ absl::Status LoginSite::Crash() {
   absl::Status status;
   for (const auto& process : processes_) status.Update(process->Start());
   if (status.ok()) status = LogInLocked(people_[0], ByPassword(people_[0])).status();
-  first_answer_s_ = double(Timeline::Now() - start_ns) * 1e-9;
+  first_response_s_ = double(Timeline::Now() - start_ns) * 1e-9;
   return status;
 }
 
-absl::Status LoginSite::Intrude(size_t number) {
-  return Ask(number % kSiteProcesses, intrusions_[number / kSiteProcesses % intrusions_.size()])
+absl::Status LoginServicePair::TryBadLogin(size_t number) {
+  return Send(number % kProcessCount, bad_logins_[number / kProcessCount % bad_logins_.size()])
       .status();
 }
 
-absl::Status LoginSite::TryAllIntrusions(absl::StatusCode refusal) {
-  for (size_t i = 0; i < intrusions_.size() * kSiteProcesses; ++i) {
-    const absl::Status answer = Intrude(i);
-    if (answer.code() != refusal) return absl::InternalError("one got " + answer.ToString());
+absl::Status LoginServicePair::TryAllBadLogins(absl::StatusCode expected_code) {
+  for (size_t i = 0; i < bad_logins_.size() * kProcessCount; ++i) {
+    const absl::Status status = TryBadLogin(i);
+    if (status.code() != expected_code) return absl::InternalError("one got " + status.ToString());
   }
   return absl::OkStatus();
 }
 
-void LoginSite::WantNoIntruder() {
-  intruders_->Stop();
-  const std::vector<Caller::Made> tries = intruders_->Between(0, INT64_MAX);
+void LoginServicePair::ExpectNoBadLoginAccepted() {
+  bad_login_caller_->Stop();
+  const std::vector<Caller::Made> tries = bad_login_caller_->Between(0, INT64_MAX);
   const auto passed = std::ranges::count(tries, absl::StatusCode::kOk, &Caller::Made::code);
   const auto unanswered =
       std::ranges::count(tries, absl::StatusCode::kInternal, &Caller::Made::code);

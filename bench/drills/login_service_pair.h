@@ -21,59 +21,60 @@ namespace holdfast::bench {
 // These functions build login requests in the service's format.
 std::string ByPassword(const Person& person);
 std::string ByApiKey(const Person& person);
-std::string BySession(const Welcome& welcome);
+std::string BySession(const LoginGrant& grant);
 
 // LogIn(), Send() and people() are thread-safe. Only one thread may call the other methods.
-class LoginSite {
+class LoginServicePair {
  public:
-  static constexpr size_t kSiteProcesses = 2;
+  static constexpr size_t kProcessCount = 2;
 
-  struct Terms {
+  struct Config {
     size_t people = 1;
     int cost = accounts::kCostDefault;  // The bcrypt cost.
     // Logins fail once the mirror is staler than this (FailClosedAfter).
     absl::Duration max_age = {};
     // The admin scope is withheld once the mirror is staler than this (ReducedAfter).
     absl::Duration fresh_age = {};
-    double intrusions = 10;  // Bad logins per second.
+    double bad_logins_per_second = 10;  // Bad logins per second.
   };
   // Creates the accounts in `store` and starts the processes. One extra person logs in and is then
   // disabled. Returns when both processes have that change in their disk caches.
-  static absl::StatusOr<std::unique_ptr<LoginSite>> Start(DrillRun& run, DrillStore& store,
-                                                          const Terms& terms);
+  static absl::StatusOr<std::unique_ptr<LoginServicePair>> Start(DrillRun& run, DrillStore& store,
+                                                                 const Config& config);
 
   const std::vector<Person>& people() const { return people_; }
   // Logs in at the two processes in round-robin order. Succeeds only if the other process accepts
   // the resulting login session as this person's. The result has `admin` set if either process
   // grants it.
-  absl::StatusOr<Welcome> LogIn(const Person& person, const std::string& request);
+  absl::StatusOr<LoginGrant> LogIn(const Person& person, const std::string& request);
   // Sends a request to one process only.
-  absl::StatusOr<Welcome> Ask(size_t process, const std::string& request);
+  absl::StatusOr<LoginGrant> Send(size_t process, const std::string& request);
   // Kills both processes with SIGKILL between two requests and restarts them, while other requests
   // wait. Returns the result of the first person's password login after that.
   absl::Status Crash();
   // The seconds from the restart in the last Crash() to the result of its login.
-  double first_answer_s() const { return first_answer_s_; }
+  double first_response_s() const { return first_response_s_; }
 
   // Sends every kind of bad login to both processes. Returns OK if all fail with `expected_code`.
-  absl::Status TryAllIntrusions(absl::StatusCode refusal);
+  absl::Status TryAllBadLogins(absl::StatusCode expected_code);
   // Stops the background bad logins, and adds the goal that none of them succeeded.
-  void WantNoIntruder();
+  void ExpectNoBadLoginAccepted();
 
  private:
-  explicit LoginSite(DrillRun& run) : run_(run) {}
-  absl::Status Dismiss(DrillStore& store, const Person& person);
-  absl::StatusOr<Welcome> LogInLocked(const Person& person, const std::string& request);
-  absl::Status Intrude(size_t number);
+  explicit LoginServicePair(DrillRun& run) : run_(run) {}
+  absl::Status LogInAndDisable(DrillStore& store, const Person& person);
+  absl::StatusOr<LoginGrant> LogInLocked(const Person& person, const std::string& request);
+  absl::Status TryBadLogin(size_t number);
 
   DrillRun& run_;
   std::vector<Person> people_;
-  std::vector<std::string> intrusions_;  // Requests that must be rejected.
-  double first_answer_s_ = 0;
+  std::vector<std::string> bad_logins_;  // Requests that must be rejected.
+  double first_response_s_ = 0;
   std::mutex mutex_;
-  std::array<std::unique_ptr<LoginProcess>, kSiteProcesses> processes_;  // Guarded by mutex_.
-  size_t logins_ = 0;  // Guarded by mutex_.
-  std::unique_ptr<Caller> intruders_;  // Declared last, because its thread uses the fields above.
+  std::array<std::unique_ptr<LoginProcess>, kProcessCount> processes_;  // Guarded by mutex_.
+  size_t logins_ = 0;                                                   // Guarded by mutex_.
+  std::unique_ptr<Caller>
+      bad_login_caller_;  // Declared last, because its thread uses the fields above.
 };
 
 }  // namespace holdfast::bench

@@ -30,11 +30,11 @@ class LoginDrill {
     if (!status.ok()) return status;
     CallTally old;
     for (const std::string& token : tokens_) old.Count(UserCalls(survivor_, token).Get(kConfigKey));
-    old.WantAll(run_, "reads served with tokens issued earlier by any member");
-    status = LogInAllTheTime();
+    old.ExpectAllServed(run_, "reads served with tokens issued earlier by any member");
+    status = LogInContinuously();
     if (!status.ok()) return status;
     PlotServed(run_, title, tracks_);
-    WantStillLocked();
+    ExpectAuthStillEnforced();
     return absl::OkStatus();
   }
 
@@ -61,13 +61,13 @@ class LoginDrill {
     const int64_t begin_ns = Timeline::Now();
     absl::Status status = store_->cluster().Restart(store_->survivor());
     absl::Status login;
-    uint64_t strangers = 0;
+    uint64_t unauthenticated_reads = 0;
     if (!status.ok()) return status;
-    status = run_.Await("the member responds to a login", kAuthPatience, [&] {
+    status = run_.Await("the member responds to a login", kAuthDrillTimeout, [&] {
       // During log replay, the member's data is from before auth was enabled.
       UserCalls calls(survivor_);
       const absl::Status read = calls.Get(kConfigKey);
-      if (read.ok() || absl::IsNotFound(read)) ++strangers;
+      if (read.ok() || absl::IsNotFound(read)) ++unauthenticated_reads;
       login = calls.LogIn(kEarlyUser);
       return !absl::IsUnavailable(login);
     });
@@ -75,12 +75,12 @@ class LoginDrill {
         "first login after the start", login.ok(),
         login.ok() ? SecondsText(double(Timeline::Now() - begin_ns) * 1e-9) : login.ToString(),
         "served");
-    run_.AddGoal("unauthenticated reads served during the start", strangers == 0,
-                 fmt::to_string(strangers), "0");
+    run_.AddGoal("unauthenticated reads served during the start", unauthenticated_reads == 0,
+                 fmt::to_string(unauthenticated_reads), "0");
     return status;
   }
 
-  absl::Status LogInAllTheTime() {
+  absl::Status LogInContinuously() {
     UserCalls go(survivor_);
     const std::string output = store_->Directory("etcdctl.out");
     std::list<Caller> callers;
@@ -89,12 +89,13 @@ class LoginDrill {
       tracks_.push_back(track);
       callers.emplace_back(kLoginsPerSecond, track, std::move(call));
     };
-    add(kLibraryUser,
-        [&](int64_t) { return StartAndRead(store_->direct(), kLibraryUser, kAuthPatience); });
+    add(kLibraryUser, [&](int64_t) {
+      return ReadWithNewClient(store_->direct(), kLibraryUser, kAuthDrillTimeout);
+    });
     // etcd's Go client logs in for each stream that it opens.
     add(kGoUser, [&](int64_t) {
       absl::Status status = go.LogIn(kGoUser);
-      if (status.ok()) status = OpenWatch(go).AwaitCreated(run_);
+      if (status.ok()) status = ConfigKeyWatch(go).AwaitCreated(run_);
       return status.ok() ? go.Get(kConfigKey) : status;
     });
     if (absl::IsNotFound(RunEtcdctl({"version"}, output).status())) {
@@ -108,13 +109,13 @@ class LoginDrill {
             .status();
       });
     }
-    absl::Status status = run_.Sleep(LengthOr(run_, kLoginsFor));
+    absl::Status status = run_.Sleep(DrillLengthOr(run_, kLoginsFor));
     DrillTable table = {.title = "a login and a read took",
                         .columns = {"client", "median", "longest"}};
     for (Caller& caller : callers) {
       caller.Stop();
       const std::string& name = tracks_[table.rows.size()]->name();
-      CallTally::Of(caller).WantAll(run_, name + " logins served");
+      CallTally::Of(caller).ExpectAllServed(run_, name + " logins served");
       const std::vector<Caller::Made> calls = caller.Between(0, INT64_MAX);
       table.rows.push_back(
           {name, fmt::format("{:.1f} ms", 1e3 * QuantileSeconds(calls, 0.5)),
@@ -125,14 +126,15 @@ class LoginDrill {
   }
 
   // A member that admitted every client would also have passed the checks above.
-  void WantStillLocked() {
-    UserCalls stranger(survivor_);
-    WantAnswer(run_, "a read without a login", stranger.Get(kConfigKey),
-               absl::StatusCode::kInvalidArgument, "user name is empty");
-    WantAnswer(run_, "a wrong password", stranger.LogIn(kEarlyUser, "wrong"),
-               absl::StatusCode::kInvalidArgument, "authentication failed");
-    WantAnswer(run_, "a read outside the role", UserCalls(survivor_, tokens_[0]).Get(kAuthKey),
-               absl::StatusCode::kPermissionDenied, "permission denied");
+  void ExpectAuthStillEnforced() {
+    UserCalls unauthenticated(survivor_);
+    ExpectStatusGoal(run_, "a read without a login", unauthenticated.Get(kConfigKey),
+                     absl::StatusCode::kInvalidArgument, "user name is empty");
+    ExpectStatusGoal(run_, "a wrong password", unauthenticated.LogIn(kEarlyUser, "wrong"),
+                     absl::StatusCode::kInvalidArgument, "authentication failed");
+    ExpectStatusGoal(run_, "a read outside the role",
+                     UserCalls(survivor_, tokens_[0]).Get(kAuthKey),
+                     absl::StatusCode::kPermissionDenied, "permission denied");
   }
 
   DrillRun& run_;

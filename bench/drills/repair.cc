@@ -18,26 +18,27 @@
 namespace holdfast::bench {
 namespace {
 
-constexpr absl::Duration kWanted = absl::Seconds(5);
-constexpr absl::Duration kPatience = absl::Seconds(20);
+constexpr absl::Duration kFixServedWithin = absl::Seconds(5);
+constexpr absl::Duration kRollbackDrillTimeout = absl::Seconds(20);
 // Long enough for every mirror that rejects a change to poll twice for an approval.
-constexpr absl::Duration kAskedTwice = absl::Seconds(4);
+constexpr absl::Duration kTwoApprovalPolls = absl::Seconds(4);
 // A member serves mirror loads from its last scan for 2 s, so a new service would otherwise see the
 // good file first.
-constexpr absl::Duration kScanForgotten = absl::Seconds(3);
+constexpr absl::Duration kScanCacheExpired = absl::Seconds(3);
 constexpr int kEarlyServices = 4;
 constexpr int kLateServices = 2;
 constexpr int kServices = kEarlyServices + kLateServices;
 constexpr size_t kGoodBytes = 20'000;
 constexpr const char* kName = "edge";
 
-class RepairDrill {
+class RollbackDrill {
  public:
-  explicit RepairDrill(DrillRun& run) : run_(run) {}
+  explicit RollbackDrill(DrillRun& run) : run_(run) {}
 
   absl::Status Play() {
-    for (const auto step : {&RepairDrill::Begin, &RepairDrill::Spoil, &RepairDrill::RollBack,
-                            &RepairDrill::Hold, &RepairDrill::Accept, &RepairDrill::PoisonAgain}) {
+    for (const auto step : {&RollbackDrill::Begin, &RollbackDrill::TruncateFile,
+                            &RollbackDrill::RollBack, &RollbackDrill::GrowFile,
+                            &RollbackDrill::Accept, &RollbackDrill::WriteBadDataAfterAccept}) {
       if (absl::Status status = (this->*step)(); !status.ok()) return status;
     }
     run_.timeline().End();
@@ -58,19 +59,19 @@ class RepairDrill {
   }
 
   // No guard rejects a value that shrinks. The services that start here never see another version.
-  absl::Status Spoil() {
+  absl::Status TruncateFile() {
     run_.timeline().Begin("the file is truncated", true);
     if (absl::Status status = Write("cut", 0); !status.ok()) return status;
     if (absl::Status status = AwaitAll("cut"); !status.ok()) return status;
-    if (absl::Status status = run_.Sleep(kScanForgotten); !status.ok()) return status;
+    if (absl::Status status = run_.Sleep(kScanCacheExpired); !status.ok()) return status;
     return AddServices(kLateServices, "cut");
   }
 
   absl::Status RollBack() {
     run_.timeline().Begin("rollback");
-    absl::Status status = Mend({"rollback", kFeaturePrefix, "--to", fmt::to_string(good_revision_),
-                                "--yes", "--why", "cut"},
-                               "good", [] {});
+    absl::Status status = TimeFixCommand({"rollback", kFeaturePrefix, "--to",
+                                          fmt::to_string(good_revision_), "--yes", "--why", "cut"},
+                                         "good", [] {});
     const auto refused = std::ranges::count_if(
         services_, [](const auto& one) { return one->report().rejections > 0; });
     run_.AddGoal("services whose guard first rejected the rollback", refused == kLateServices,
@@ -79,38 +80,40 @@ class RepairDrill {
     return status;
   }
 
-  absl::Status Hold() {
+  absl::Status GrowFile() {
     run_.timeline().Begin("tripled in size on purpose", true);
     if (absl::Status status = Write("larger", 3 * kGoodBytes); !status.ok()) return status;
     Refusals seen;
-    const absl::Status told =
-        run_.Await("all rejections are reported to the cluster", kPatience, [&] {
+    const absl::Status reported =
+        run_.Await("all rejections are reported to the cluster", kRollbackDrillTimeout, [&] {
           seen = RefusalsSeen(store_->direct(), kName, kFeaturePrefix);
           return seen.clients == kServices;
         });
     const std::string command = fmt::format("`holdfastctl accept {}`", kFeaturePrefix);
     const bool named = seen.why.find(command) != std::string::npos;
-    run_.AddGoal("a larger file: rejections reported to the cluster", told.ok() && named,
+    run_.AddGoal("a larger file: rejections reported to the cluster", reported.ok() && named,
                  fmt::format("{}, {}", seen.clients, named ? "naming the command" : seen.why),
                  fmt::format("{}, naming the command", kServices));
     if (absl::Status status = Ctl({"accept", std::string(kFeaturePrefix) + "rules/"}); !status.ok())
       return status;
-    return WantHeld("after an accept of other keys: services that still reject it", "good");
+    return ExpectStillServing("after an accept of other keys: services that still reject it",
+                              "good");
   }
 
   // The prefix stays busy, so the accepted revision is superseded before a mirror learns of the
   // approval.
   absl::Status Accept() {
     run_.timeline().Begin("accept");
-    return Mend({"accept", kFeaturePrefix, "--why", "meant"}, "larger",
-                [this] { Write("larger", 3 * kGoodBytes + written_ % 100).IgnoreError(); });
+    return TimeFixCommand({"accept", kFeaturePrefix, "--why", "meant"}, "larger", [this] {
+      Write("larger", 3 * kGoodBytes + written_ % 100).IgnoreError();
+    });
   }
 
-  absl::Status PoisonAgain() {
+  absl::Status WriteBadDataAfterAccept() {
     run_.timeline().Begin("bad data right after an accept", true);
     if (absl::Status status = Ctl({"accept", kFeaturePrefix}); !status.ok()) return status;
     if (absl::Status status = Write("poison", 9 * kGoodBytes); !status.ok()) return status;
-    return WantHeld("bad data right after an accept: services that reject it", "larger");
+    return ExpectStillServing("bad data right after an accept: services that reject it", "larger");
   }
 
   // `name` is the label by which the services report which file they serve.
@@ -137,7 +140,7 @@ class RepairDrill {
   }
 
   absl::Status AwaitAll(const std::string& file) const {
-    return run_.Await("all serve the file " + file, kPatience,
+    return run_.Await("all serve the file " + file, kRollbackDrillTimeout,
                       [&] { return std::cmp_equal(Serving(file), services_.size()); });
   }
 
@@ -149,33 +152,33 @@ class RepairDrill {
   absl::Status Ctl(std::vector<std::string> args) const {
     args.insert(args.begin(), {BinaryBesideOwn("holdfastctl"), "--endpoints",
                                absl::StrJoin(store_->direct(), ",")});
-    const auto said = RunProgram(std::move(args), store_->Directory("holdfastctl.out"));
-    if (said.ok()) run_.Say(*said);
-    return said.status();
+    const auto printed = RunProgram(std::move(args), store_->Directory("holdfastctl.out"));
+    if (printed.ok()) run_.Say(*printed);
+    return printed.status();
   }
 
   // Runs the command and times how long all services take to serve `file`, from before the command
   // starts.
-  absl::Status Mend(const std::vector<std::string>& command, const std::string& file,
-                    const std::function<void()>& meanwhile) {
+  absl::Status TimeFixCommand(const std::vector<std::string>& command, const std::string& file,
+                              const std::function<void()>& meanwhile) {
     const int64_t from_ns = Timeline::Now();
     if (absl::Status status = Ctl(command); !status.ok()) return status;
-    absl::Status served = run_.Await("all serve the file " + file, kPatience, [&] {
+    absl::Status served = run_.Await("all serve the file " + file, kRollbackDrillTimeout, [&] {
       meanwhile();
       return Serving(file) == kServices;
     });
     if (absl::IsCancelled(served)) return served;
     const absl::Duration took = absl::Nanoseconds(Timeline::Now() - from_ns);
     run_.AddSpeedGoal(fmt::format("holdfastctl {}: until all {} serve it", command[0], kServices),
-                      served.ok(), took <= kWanted,
+                      served.ok(), took <= kFixServedWithin,
                       served.ok() ? SecondsText(absl::ToDoubleSeconds(took))
                                   : fmt::format("only {} did", Serving(file)),
                       "<= 5 s");
     return run_.Sleep(absl::Seconds(1));
   }
 
-  absl::Status WantHeld(const std::string& what, const std::string& served) {
-    if (absl::Status status = run_.Sleep(kAskedTwice); !status.ok()) return status;
+  absl::Status ExpectStillServing(const std::string& what, const std::string& served) {
+    if (absl::Status status = run_.Sleep(kTwoApprovalPolls); !status.ok()) return status;
     run_.AddGoal(what, Serving(served) == kServices, fmt::to_string(Serving(served)),
                  fmt::to_string(kServices));
     return absl::OkStatus();
@@ -212,6 +215,6 @@ class RepairDrill {
 
 }  // namespace
 
-absl::Status Repair(DrillRun& run) { return RepairDrill(run).Play(); }
+absl::Status Repair(DrillRun& run) { return RollbackDrill(run).Play(); }
 
 }  // namespace holdfast::bench

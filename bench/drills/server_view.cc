@@ -58,8 +58,8 @@ absl::Status StagePrefix(const std::vector<std::string>& endpoints, const v1::Ru
   grpc::ClientContext context;
   context.set_deadline(std::chrono::system_clock::now() + kSetRuleTimeout);
   v1::SetRuleResponse response;
-  const grpc::Status status =
-      v1::Rollouts::NewStub(Dial(endpoints.front()))->SetRule(&context, request, &response);
+  const grpc::Status status = v1::Rollouts::NewStub(ConnectChannel(endpoints.front()))
+                                  ->SetRule(&context, request, &response);
   return {absl::StatusCode(status.error_code()), base::ToAbsl(status.error_message())};
 }
 
@@ -72,7 +72,8 @@ std::vector<v1::Rollout> RolloutsOf(const std::vector<std::string>& endpoints,
     grpc::ClientContext context;
     context.set_deadline(std::chrono::system_clock::now() + kTimeout);
     v1::RolloutStatusResponse response;
-    if (!v1::Rollouts::NewStub(Dial(endpoint))->Status(&context, request, &response).ok()) continue;
+    if (!v1::Rollouts::NewStub(ConnectChannel(endpoint))->Status(&context, request, &response).ok())
+      continue;
     if (response.prefixes().empty()) break;
     return {response.prefixes(0).rollouts().rbegin(), response.prefixes(0).rollouts().rend()};
   }

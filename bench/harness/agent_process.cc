@@ -33,8 +33,8 @@ absl::Status HasAgent(const std::string& program) {
 }
 
 absl::StatusOr<std::unique_ptr<AgentProcess>> AgentProcess::Start(
-    const Terms& terms, LocalCluster& cluster, const std::atomic<bool>& cancelled) {
-  if (absl::Status there = HasAgent(terms.program); !there.ok()) return there;
+    const Config& settings, LocalCluster& cluster, const std::atomic<bool>& cancelled) {
+  if (absl::Status there = HasAgent(settings.program); !there.ok()) return there;
   const absl::StatusOr<int> port = cluster.ReservePort();
   if (!port.ok()) return port.status();
   const std::string files =
@@ -43,16 +43,17 @@ absl::StatusOr<std::unique_ptr<AgentProcess>> AgentProcess::Start(
   agent->port_ = *port;
   agent->log_file_ = files + ".log";
 
-  nlohmann::json config = {{"endpoints", terms.endpoints}, {"disk_dir", files}};
+  nlohmann::json config = {{"endpoints", settings.endpoints}, {"disk_dir", files}};
   config["listen"][0]["address"] = agent->endpoint();
-  config["prefixes"][0]["prefix"] = terms.prefix;
-  if (!terms.files.empty()) config["prefixes"][0]["files"] = nlohmann::json::parse(terms.files);
-  if (!terms.second_prefix.empty()) config["prefixes"][1]["prefix"] = terms.second_prefix;
+  config["prefixes"][0]["prefix"] = settings.prefix;
+  if (!settings.files.empty())
+    config["prefixes"][0]["files"] = nlohmann::json::parse(settings.files);
+  if (!settings.second_prefix.empty()) config["prefixes"][1]["prefix"] = settings.second_prefix;
   const std::string config_file = files + ".json";
   if (!(std::ofstream(config_file) << config << std::flush)) {
     return absl::UnavailableError("cannot write " + config_file);
   }
-  agent->program_ = terms.program;
+  agent->program_ = settings.program;
   agent->config_file_ = config_file;
   if (absl::Status ready = agent->Restart(cancelled); !ready.ok()) return ready;
   return agent;
@@ -83,7 +84,7 @@ absl::Status AgentProcess::AwaitReady(const std::atomic<bool>& cancelled) const 
   const int64_t give_up_ns = MonotonicNs() + kAgentReadyLimitNs;
   while (!HttpGet(endpoint(), "/readyz", kAgentProbeTimeout).ok()) {
     if (cancelled) return absl::CancelledError("interrupted");
-    const bool ended = WaitForEnd(pid_, kAgentProbePause);
+    const bool ended = WaitForExit(pid_, kAgentProbePause);
     if (ended || MonotonicNs() > give_up_ns) {
       return absl::UnavailableError(fmt::format("the agent {}; its log ends with: {}",
                                                 ended ? "exited" : "is not ready", LastLogLine()));

@@ -20,7 +20,7 @@ absl::Status HasAgent(const std::string& program);
 // Not thread-safe.
 class AgentProcess {
  public:
-  struct Terms {
+  struct Config {
     std::string program;
     std::vector<std::string> endpoints;  // The agent connects to no other member.
     std::string prefix;
@@ -30,7 +30,7 @@ class AgentProcess {
   // Starts the agent and waits until it has loaded its mirror. It uses a port and the directory of
   // `cluster`, which must outlive it. Returns Unavailable with the last line of its log if it exits
   // or is not ready within a minute.
-  static absl::StatusOr<std::unique_ptr<AgentProcess>> Start(const Terms& terms,
+  static absl::StatusOr<std::unique_ptr<AgentProcess>> Start(const Config& settings,
                                                              LocalCluster& cluster,
                                                              const std::atomic<bool>& cancelled);
   ~AgentProcess();  // Sends SIGKILL and waits for the exit.

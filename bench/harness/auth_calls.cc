@@ -48,7 +48,7 @@ UserCalls::UserCalls(const std::string& endpoint, std::string token, absl::Durat
   grpc::ChannelArguments arguments;
   arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
   arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
-  channel_ = Dial(endpoint, arguments);
+  channel_ = ConnectChannel(endpoint, arguments);
 }
 
 absl::Status UserCalls::Call(const char* method, const google::protobuf::MessageLite& request,
@@ -56,7 +56,7 @@ absl::Status UserCalls::Call(const char* method, const google::protobuf::Message
   grpc::CompletionQueue queue;
   grpc::ClientContext context;
   context.set_deadline(gpr_time_from_nanos(absl::ToInt64Nanoseconds(timeout_), GPR_TIMESPAN));
-  ShowToken(token_, context);
+  AttachToken(token_, context);
   const auto call =
       grpc::GenericStub(channel_).PrepareUnaryCall(&context, method, Pack(request), &queue);
   grpc::ByteBuffer reply;

@@ -22,7 +22,7 @@
 namespace holdfast::bench {
 namespace {
 
-constexpr int64_t kCrowdSilenceNs = 60'000'000'000;
+constexpr int64_t kStormResponseTimeoutNs = 60'000'000'000;
 constexpr size_t kSpareDescriptors = 200;
 constexpr size_t kGrpcPrefixBytes = 5;  // The compression flag and the length.
 
@@ -40,9 +40,9 @@ nghttp2_nv HeaderField(std::string_view name, std::string_view value) {
 
 // One client of the storm. It has only one small call in flight at a time, which bounds its
 // buffers.
-class Arrival {
+class StormConnection {
  public:
-  Arrival(const CrowdClient& client, const std::string& key)
+  StormConnection(const StormClient& client, const std::string& key)
       : key_(key), logs_in_(!client.user.empty()) {
     nghttp2_session_callbacks* callbacks = nullptr;
     CHECK(nghttp2_session_callbacks_new(&callbacks) == 0);
@@ -56,17 +56,17 @@ class Arrival {
       etcdserverpb::AuthenticateRequest login;
       login.set_name(client.user);
       login.set_password(kBenchPassword);
-      Ask(kAuthenticateMethod, login, client.token);
+      StartCall(kAuthenticateMethod, login, client.token);
     } else {
-      AskForKey(client.token);
+      StartRead(client.token);
     }
   }
-  ~Arrival() {
+  ~StormConnection() {
     nghttp2_session_del(session_);
     if (fd_ >= 0) close(fd_);
   }
-  Arrival(const Arrival&) = delete;
-  Arrival& operator=(const Arrival&) = delete;
+  StormConnection(const StormConnection&) = delete;
+  StormConnection& operator=(const StormConnection&) = delete;
 
   absl::Status Connect(int port, int poller, uint64_t number) {
     fd_ = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
@@ -83,12 +83,12 @@ class Arrival {
         connect(fd_, reinterpret_cast<const sockaddr*>(&member), sizeof(member)) == 0 ||
         errno == EINPROGRESS;
     // Send immediately, because a member limits the connections that have not sent anything yet.
-    if (begun && epoll_ctl(poller, EPOLL_CTL_ADD, fd_, &wanted) == 0) return Proceed();
+    if (begun && epoll_ctl(poller, EPOLL_CTL_ADD, fd_, &wanted) == 0) return PumpSocket();
     return absl::ErrnoToStatus(errno, "a connection of the login storm");
   }
 
   // Receives and sends as much as the socket allows without blocking.
-  absl::Status Proceed() {
+  absl::Status PumpSocket() {
     std::array<uint8_t, 4096> bytes;
     ssize_t size = 0;
     while ((size = recv(fd_, bytes.data(), bytes.size(), 0)) > 0) {
@@ -107,12 +107,12 @@ class Arrival {
   bool served() const { return served_; }
 
  private:
-  void Ask(std::string_view method, const google::protobuf::MessageLite& request,
-           const std::string& token) {
+  void StartCall(std::string_view method, const google::protobuf::MessageLite& request,
+                 const std::string& token) {
     const uint32_t size = htonl(uint32_t(request.ByteSizeLong()));
     request_.assign(1, '\0').append(reinterpret_cast<const char*>(&size), sizeof(size));
     CHECK(request.AppendToString(&request_));
-    answer_.clear();
+    response_.clear();
     const std::array fields = {HeaderField(":method", "POST"),
                                HeaderField(":scheme", "http"),
                                HeaderField(":path", method),
@@ -127,25 +127,25 @@ class Arrival {
     }
   }
 
-  void AskForKey(const std::string& token) {
+  void StartRead(const std::string& token) {
     etcdserverpb::RangeRequest read;
     read.set_key(key_);
     read.set_serializable(true);
-    Ask(kKvRangeMethod, read, token);
+    StartCall(kKvRangeMethod, read, token);
   }
 
-  bool Answered(google::protobuf::MessageLite& answer) const {
-    return answer_.size() >= kGrpcPrefixBytes &&
-           answer.ParseFromString(answer_.substr(kGrpcPrefixBytes));
+  bool ParseResponse(google::protobuf::MessageLite& response) const {
+    return response_.size() >= kGrpcPrefixBytes &&
+           response.ParseFromString(response_.substr(kGrpcPrefixBytes));
   }
 
   void CallEnded() {
     etcdserverpb::AuthenticateResponse login;
     etcdserverpb::RangeResponse read;
-    if (logs_in_ && Answered(login)) {
+    if (logs_in_ && ParseResponse(login)) {
       logs_in_ = false;
-      AskForKey(login.token());
-    } else if (!logs_in_ && Answered(read) && read.kvs_size() == 1) {
+      StartRead(login.token());
+    } else if (!logs_in_ && ParseResponse(read) && read.kvs_size() == 1) {
       served_ = true;
     } else {
       Fail("no response, or a response without the key");
@@ -157,27 +157,27 @@ class Arrival {
         fmt::format("a {} in the login storm failed: {}", logs_in_ ? "login" : "read", why)));
   }
 
-  static ssize_t OnBody(nghttp2_session*, int32_t, uint8_t* out, size_t room, uint32_t* flags,
+  static ssize_t OnBody(nghttp2_session*, int32_t, uint8_t* out, size_t capacity, uint32_t* flags,
                         nghttp2_data_source*, void* self) {
-    std::string& request = static_cast<Arrival*>(self)->request_;
-    const size_t size = request.copy(reinterpret_cast<char*>(out), room);
+    std::string& request = static_cast<StormConnection*>(self)->request_;
+    const size_t size = request.copy(reinterpret_cast<char*>(out), capacity);
     if (request.erase(0, size).empty()) *flags |= NGHTTP2_DATA_FLAG_EOF;
     return ssize_t(size);
   }
   static int OnHeader(nghttp2_session*, const nghttp2_frame*, const uint8_t* name, size_t name_size,
                       const uint8_t* value, size_t value_size, uint8_t, void* self) {
     if (TextOf(name, name_size) == "grpc-message" && value_size > 0) {
-      static_cast<Arrival*>(self)->Fail(TextOf(value, value_size));
+      static_cast<StormConnection*>(self)->Fail(TextOf(value, value_size));
     }
     return 0;
   }
   static int OnData(nghttp2_session*, uint8_t, int32_t, const uint8_t* data, size_t size,
                     void* self) {
-    static_cast<Arrival*>(self)->answer_ += TextOf(data, size);
+    static_cast<StormConnection*>(self)->response_ += TextOf(data, size);
     return 0;
   }
   static int OnClose(nghttp2_session*, int32_t, uint32_t, void* self) {
-    static_cast<Arrival*>(self)->CallEnded();
+    static_cast<StormConnection*>(self)->CallEnded();
     return 0;
   }
 
@@ -186,7 +186,7 @@ class Arrival {
   bool served_ = false;
   int fd_ = -1;
   nghttp2_session* session_ = nullptr;
-  std::string request_, unsent_, answer_;
+  std::string request_, unsent_, response_;
   absl::Status status_;
 };
 
@@ -201,8 +201,9 @@ absl::Status AllowDescriptors(size_t count) {
 
 }  // namespace
 
-absl::StatusOr<LatencyHistogram> RunCrowd(const CrowdPlan& plan, std::atomic<bool>& all_served,
-                                          const std::atomic<bool>& cancelled) {
+absl::StatusOr<LatencyHistogram> RunClientStorm(const StormPlan& plan,
+                                                std::atomic<bool>& all_served,
+                                                const std::atomic<bool>& cancelled) {
   const size_t count = plan.clients.size();
   absl::Status status = AllowDescriptors(count + kSpareDescriptors);
   const int poller = epoll_create1(EPOLL_CLOEXEC);
@@ -212,29 +213,29 @@ absl::StatusOr<LatencyHistogram> RunCrowd(const CrowdPlan& plan, std::atomic<boo
   const auto due_ns = [&](size_t i) {
     return begin_ns + absl::ToInt64Nanoseconds(plan.spread * int64_t(i) / int64_t(count));
   };
-  std::deque<Arrival> arrivals;
+  std::deque<StormConnection> connections;
   LatencyHistogram waits;
-  int64_t heard_ns = begin_ns;
+  int64_t last_response_ns = begin_ns;
   while (status.ok() && waits.count() < count) {
     const int64_t now_ns = MonotonicNs();
     if (cancelled) return absl::CancelledError("interrupted");
-    if (waits.count() == arrivals.size()) heard_ns = now_ns;  // No client is waiting.
-    if (now_ns - heard_ns > kCrowdSilenceNs) {
+    if (waits.count() == connections.size()) last_response_ns = now_ns;  // No client is waiting.
+    if (now_ns - last_response_ns > kStormResponseTimeoutNs) {
       return absl::DeadlineExceededError(fmt::format(
           "the member stopped responding after {} of {} clients", waits.count(), count));
     }
-    for (size_t i = arrivals.size(); status.ok() && i < count && due_ns(i) <= now_ns; ++i) {
-      status = arrivals.emplace_back(plan.clients[i], plan.key).Connect(plan.port, poller, i);
+    for (size_t i = connections.size(); status.ok() && i < count && due_ns(i) <= now_ns; ++i) {
+      status = connections.emplace_back(plan.clients[i], plan.key).Connect(plan.port, poller, i);
     }
     std::array<epoll_event, 256> events;
     const int ready = epoll_wait(poller, events.data(), int(events.size()), /*timeout=*/1);
     for (int e = 0; e < ready; ++e) {
       const size_t i = events[size_t(e)].data.u64;
-      const bool waited = !arrivals[i].served();
-      status.Update(arrivals[i].Proceed());
-      if (!waited || !arrivals[i].served()) continue;
-      heard_ns = MonotonicNs();
-      waits.Record(heard_ns - due_ns(i));
+      const bool waited = !connections[i].served();
+      status.Update(connections[i].PumpSocket());
+      if (!waited || !connections[i].served()) continue;
+      last_response_ns = MonotonicNs();
+      waits.Record(last_response_ns - due_ns(i));
     }
   }
   if (!status.ok()) return status;

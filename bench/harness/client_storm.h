@@ -15,15 +15,15 @@
 
 namespace holdfast::bench {
 
-struct CrowdClient {
-  std::string user = {};  // If set, the client first logs in as this user with kBenchPassword.
+struct StormClient {
+  std::string user = {};   // If set, the client first logs in as this user with kBenchPassword.
   std::string token = {};  // An earlier token, sent with the first call.
 };
 
-struct CrowdPlan {
+struct StormPlan {
   int port = 0;  // A plain-text port on loopback.
-  std::vector<CrowdClient> clients;
-  std::string key;  // Each client makes one serializable read of this key.
+  std::vector<StormClient> clients;
+  std::string key;        // Each client makes one serializable read of this key.
   absl::Duration spread;  // The clients arrive evenly over this time, however slow the member is.
 };
 
@@ -31,7 +31,8 @@ struct CrowdPlan {
 // read. Sets `all_served` before it closes the connections. Fails as soon as one call fails, or
 // after a minute without a response. Returns FailedPrecondition if this process may not open enough
 // file descriptors.
-absl::StatusOr<LatencyHistogram> RunCrowd(const CrowdPlan& plan, std::atomic<bool>& all_served,
-                                          const std::atomic<bool>& cancelled);
+absl::StatusOr<LatencyHistogram> RunClientStorm(const StormPlan& plan,
+                                                std::atomic<bool>& all_served,
+                                                const std::atomic<bool>& cancelled);
 
 }  // namespace holdfast::bench

@@ -30,7 +30,7 @@ std::shared_ptr<grpc::Channel> OpenChannel(const std::string& endpoint) {
   args.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, kReconnectMs);
   args.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, kReconnectMaxMs);
   args.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, kReconnectMs);
-  return Dial(endpoint, args);
+  return ConnectChannel(endpoint, args);
 }
 
 void SetDeadline(absl::Duration timeout, grpc::ClientContext* context) {

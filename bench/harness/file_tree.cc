@@ -22,7 +22,7 @@ constexpr uint32_t kFilesInOneRevision = 10'000;
 
 }  // namespace
 
-std::string PathBesideCluster(const Servers& servers, const std::string& name) {
+std::string PathInClusterDir(const Servers& servers, const std::string& name) {
   return std::filesystem::absolute(servers.cluster->log_file(0)).replace_filename(name);
 }
 
@@ -48,13 +48,14 @@ absl::StatusOr<double> TimeProgram(const Servers& servers, std::vector<std::stri
                                    const std::string& expected) {
   const std::string name = command.front();
   const int64_t begin_ns = MonotonicNs();
-  const auto said = RunProgram(std::move(command), PathBesideCluster(servers, "program.log"));
+  const auto printed = RunProgram(std::move(command), PathInClusterDir(servers, "program.log"));
   const double ms = static_cast<double>(MonotonicNs() - begin_ns) * 1e-6;
-  if (!said.ok()) {
-    return absl::InternalError(fmt::format("{} failed: {}", name, base::Message(said.status())));
+  if (!printed.ok()) {
+    return absl::InternalError(fmt::format("{} failed: {}", name, base::Message(printed.status())));
   }
-  if (absl::StrContains(*said, expected)) return ms;
-  return absl::InternalError(fmt::format("{} did not print '{}', but: {}", name, expected, *said));
+  if (absl::StrContains(*printed, expected)) return ms;
+  return absl::InternalError(
+      fmt::format("{} did not print '{}', but: {}", name, expected, *printed));
 }
 
 std::vector<std::string> ApplyCommand(const Options& options, const Servers& servers,

@@ -17,7 +17,7 @@ namespace holdfast::bench {
 inline constexpr size_t kTreeFileBytes = 100;
 
 // Returns a path for `name` in the local cluster's directory, which is removed with the cluster.
-std::string PathBesideCluster(const Servers& servers, const std::string& name);
+std::string PathInClusterDir(const Servers& servers, const std::string& name);
 
 // Writes every `step`th file of a tree of `files` files, filled with `letter`. The tree has a
 // hundred files in each subdirectory.

@@ -78,8 +78,8 @@ GoLoad::~GoLoad() {
   close(output_);
 }
 
-absl::StatusOr<std::string> GoLoad::AwaitLine(const std::string& begin) {
-  const int64_t until_ns = MonotonicNs() + absl::ToInt64Nanoseconds(patience_);
+absl::StatusOr<std::string> GoLoad::AwaitLine(const std::string& prefix) {
+  const int64_t until_ns = MonotonicNs() + absl::ToInt64Nanoseconds(timeout_);
   std::string line, last_line;
   while (MonotonicNs() < until_ns) {
     if (cancelled_) return absl::CancelledError("interrupted");
@@ -90,7 +90,7 @@ absl::StatusOr<std::string> GoLoad::AwaitLine(const std::string& begin) {
       return absl::UnavailableError("the Go load generator exited: " + last_line);
     }
     if (next == '\n') {
-      if (line.starts_with(begin)) return line;
+      if (line.starts_with(prefix)) return line;
       last_line = std::exchange(line, "");
     } else if (line.size() < kGoLineBytesMax) {
       line += next;
@@ -105,14 +105,14 @@ absl::StatusOr<std::vector<Metric>> GoLoad::Measure(const std::vector<pid_t>& se
   const CpuSample end = SampleWithLoad(servers, pid_);
   const auto line = AwaitLine("{\"calls\"");
   if (!line.ok()) return line.status();
-  const auto told = nlohmann::json::parse(*line, nullptr, /*allow_exceptions=*/false);
-  if (!told.is_object())
+  const auto report = nlohmann::json::parse(*line, nullptr, /*allow_exceptions=*/false);
+  if (!report.is_object())
     return absl::UnavailableError("the Go load generator printed no JSON: " + *line);
-  const double calls = told.value("calls", 0.0);
+  const double calls = report.value("calls", 0.0);
   std::vector<Metric> metrics = {
-      {"throughput", "op/s", calls / told.value("seconds", 0.0), Better::kHigher},
-      {"latency_p50", "ms", told.value("p50_ms", 0.0), Better::kLower},
-      {"latency_p99", "ms", told.value("p99_ms", 0.0), Better::kLower},
+      {"throughput", "op/s", calls / report.value("seconds", 0.0), Better::kHigher},
+      {"latency_p50", "ms", report.value("p50_ms", 0.0), Better::kLower},
+      {"latency_p99", "ms", report.value("p99_ms", 0.0), Better::kLower},
       {"load_cpu", "us/op", (end.bench - begin.bench) * 1e6 / calls, Better::kNeither}};
   if (servers.empty()) return metrics;
   metrics.push_back(
@@ -121,7 +121,7 @@ absl::StatusOr<std::vector<Metric>> GoLoad::Measure(const std::vector<pid_t>& se
   return metrics;
 }
 
-absl::Status GoLoad::StillHolds() {
+absl::Status GoLoad::CheckStillConnected() {
   // After "ready", the process prints something only to say why it exits.
   pollfd output = {.fd = output_, .events = POLLIN, .revents = 0};
   return poll(&output, 1, 0) == 1 ? AwaitLine("ready").status() : absl::OkStatus();

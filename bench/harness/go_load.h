@@ -39,18 +39,18 @@ class GoLoad {
   // after Start() in the mode "put" or "get".
   absl::StatusOr<std::vector<Metric>> Measure(const std::vector<pid_t>& servers);
   // In the mode "idle", returns OK if no connection was lost.
-  absl::Status StillHolds();
+  absl::Status CheckStillConnected();
 
  private:
-  GoLoad(pid_t pid, int output, absl::Duration patience, const std::atomic<bool>& cancelled)
-      : pid_(pid), output_(output), patience_(patience), cancelled_(cancelled) {}
+  GoLoad(pid_t pid, int output, absl::Duration timeout, const std::atomic<bool>& cancelled)
+      : pid_(pid), output_(output), timeout_(timeout), cancelled_(cancelled) {}
   // Returns the next line that starts with `prefix`. Other lines are the client's log, and are
   // skipped.
-  absl::StatusOr<std::string> AwaitLine(const std::string& begin);
+  absl::StatusOr<std::string> AwaitLine(const std::string& prefix);
 
   const pid_t pid_;
   const int output_;
-  const absl::Duration patience_;
+  const absl::Duration timeout_;
   const std::atomic<bool>& cancelled_;
 };
 

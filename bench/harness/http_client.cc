@@ -11,7 +11,7 @@
 namespace holdfast::bench {
 namespace {
 
-constexpr absl::Duration kHttpPatience = absl::Seconds(30);
+constexpr absl::Duration kHttpClientTimeout = absl::Seconds(30);
 constexpr std::string_view kLengthHeader = "\r\ncontent-length:";
 
 }  // namespace
@@ -24,11 +24,11 @@ absl::StatusOr<std::string> HttpClient::Request(std::string_view method, std::st
   const std::string request =
       fmt::format("{} {} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: {}\r\n\r\n{}", method,
                   target, body.size(), body);
-  if (!socket_.Send(request, kHttpPatience)) return failed("cannot send");
+  if (!socket_.Send(request, kHttpClientTimeout)) return failed("cannot send");
   std::string response;
   size_t body_at = 0;
   for (size_t end = std::string::npos; response.size() < end;) {
-    if (socket_.Receive(&response, kHttpPatience) != MemberSocket::Received::kBytes) {
+    if (socket_.Receive(&response, kHttpClientTimeout) != MemberSocket::Received::kBytes) {
       return failed("no response");
     }
     const size_t head_end = body_at == 0 ? response.find("\r\n\r\n") : std::string::npos;

@@ -11,7 +11,7 @@
 namespace holdfast::bench {
 namespace {
 
-constexpr size_t kMaxAnswerBytes = size_t{8} << 20;
+constexpr size_t kHttpResponseBytesMax = size_t{8} << 20;
 
 }  // namespace
 
@@ -25,14 +25,14 @@ absl::StatusOr<std::string> HttpGet(const std::string& endpoint, const std::stri
   const std::string request =
       "GET " + path + " HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\n\r\n";
   if (!socket.Send(request, timeout)) return failed();
-  std::string answer;
-  while (answer.size() < kMaxAnswerBytes) {
-    const auto received = socket.Receive(&answer, absl::Nanoseconds(until_ns - MonotonicNs()));
+  std::string response;
+  while (response.size() < kHttpResponseBytesMax) {
+    const auto received = socket.Receive(&response, absl::Nanoseconds(until_ns - MonotonicNs()));
     if (received == MemberSocket::Received::kFailure) return failed();
     if (received == MemberSocket::Received::kEnd) break;
   }
-  if (!answer.starts_with("HTTP/1.1 200")) return failed();
-  return answer;
+  if (!response.starts_with("HTTP/1.1 200")) return failed();
+  return response;
 }
 
 double SumOfMetric(const std::string& text, const std::string& name) {

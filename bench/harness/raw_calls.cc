@@ -75,7 +75,7 @@ class CallLoop {
     call.n = next_++;
     call.reader.reset();
     call.reply.Clear();
-    ShowToken(channels_.token(), call.context.emplace());
+    AttachToken(channels_.token(), call.context.emplace());
     call.context->set_deadline(InNs(absl::ToInt64Nanoseconds(plan_.timeout)));
     call.sent_ns = MonotonicNs();
     call.reader =
@@ -140,7 +140,7 @@ absl::StatusOr<std::unique_ptr<RawChannels>> RawChannels::Open(
       std::chrono::system_clock::now() + absl::ToChronoNanoseconds(kConnectTimeout);
   for (size_t i = 0; i < count; ++i) {
     const std::string& endpoint = endpoints[i % endpoints.size()];
-    auto channel = Dial(endpoint, args);
+    auto channel = ConnectChannel(endpoint, args);
     if (!channel->WaitForConnected(deadline)) {
       return absl::UnavailableError(base::ToAbsl(fmt::format("cannot connect to {}", endpoint)));
     }
@@ -191,7 +191,7 @@ std::unique_ptr<RawStreams> RawStreams::Open(const RawChannels& channels, const 
     auto stream = std::make_unique<Stream>();
     stream->index = i;
     for (int kind = 0; kind < kKinds; ++kind) stream->tags[kind] = {stream.get(), kind};
-    ShowToken(channels.token(), stream->context);
+    AttachToken(channels.token(), stream->context);
     stream->call = channels.stub(i).PrepareCall(&stream->context, method,
                                                 all->queues_[i % all->queues_.size()].get());
     stream->call->StartCall(&stream->tags[kStarted]);

@@ -30,13 +30,14 @@ absl::StatusOr<std::string> RunProgram(std::vector<std::string> command,
   unlink(output.c_str());
   const auto pid = StartServer("/usr/bin/env", std::move(command), output);
   if (!pid.ok()) return pid.status();
-  if (!WaitForEnd(*pid, kProgramLimit)) kill(*pid, SIGKILL);
+  if (!WaitForExit(*pid, kProgramLimit)) kill(*pid, SIGKILL);
   int end = 0;
   TEMP_FAILURE_RETRY(waitpid(*pid, &end, 0));
   std::ifstream file(output);
-  std::string said(std::istreambuf_iterator<char>(file), {});
-  if (end == 0) return said;
-  return WEXITSTATUS(end) == kNoSuchProgram ? absl::NotFoundError(said) : absl::UnknownError(said);
+  std::string printed(std::istreambuf_iterator<char>(file), {});
+  if (end == 0) return printed;
+  return WEXITSTATUS(end) == kNoSuchProgram ? absl::NotFoundError(printed)
+                                            : absl::UnknownError(printed);
 }
 
 absl::StatusOr<std::string> RunEtcdctl(std::vector<std::string> args, const std::string& output) {
@@ -44,7 +45,7 @@ absl::StatusOr<std::string> RunEtcdctl(std::vector<std::string> args, const std:
   return RunProgram(std::move(args), output);
 }
 
-std::optional<std::string> FindAlong(const char* variable, const std::string& name) {
+std::optional<std::string> FindInSearchPath(const char* variable, const std::string& name) {
   const char* const folders = std::getenv(variable);
   for (const absl::string_view folder :
        absl::StrSplit(folders == nullptr ? "" : folders, ':', absl::SkipEmpty())) {

@@ -17,6 +17,6 @@ absl::StatusOr<std::string> RunProgram(std::vector<std::string> command, const s
 absl::StatusOr<std::string> RunEtcdctl(std::vector<std::string> args, const std::string& output);
 
 // Looks for a file in the directories of a variable such as PATH.
-std::optional<std::string> FindAlong(const char* variable, const std::string& name);
+std::optional<std::string> FindInSearchPath(const char* variable, const std::string& name);
 
 }  // namespace holdfast::bench

@@ -148,7 +148,7 @@ class GrpcTransport : public Transport {
     slot.put.reader.reset();
     slot.get.reader.reset();
     slot.txn.reader.reset();
-    ShowToken(token_, slot.context.emplace());
+    AttachToken(token_, slot.context.emplace());
     return connections_.stub((options_.first_connection + index) % connections_.size());
   }
   static void* TagOf(uint32_t index) { return reinterpret_cast<void*>(uintptr_t{index}); }
@@ -286,7 +286,7 @@ absl::StatusOr<std::unique_ptr<Connections>> Connections::Open(
   args.SetMaxReceiveMessageSize(-1);
   std::vector<std::shared_ptr<grpc::Channel>> channels;
   for (size_t i = 0; i < count; ++i) {
-    channels.push_back(Dial(endpoints[i % endpoints.size()], args));
+    channels.push_back(ConnectChannel(endpoints[i % endpoints.size()], args));
     channels.back()->GetState(/*try_to_connect=*/true);
   }
   const auto deadline = std::chrono::system_clock::now() + absl::ToChronoNanoseconds(timeout);

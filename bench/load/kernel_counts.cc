@@ -40,7 +40,7 @@ absl::StatusOr<std::unique_ptr<KernelCounter>> KernelCounter::Open(KernelEvent e
   if (event == KernelEvent::kContextSwitch) {
     if (!counter->Attach(PERF_TYPE_SOFTWARE, PERF_COUNT_SW_CONTEXT_SWITCHES, pids).ok()) {
       counter.reset(new KernelCounter);
-      counter->by_proc_ = pids;
+      counter->fallback_pids_ = pids;
     }
     return counter;
   }
@@ -90,7 +90,7 @@ int64_t KernelCounter::Read() const {
     CHECK(got == ssize_t{sizeof(count)});
     sum += count;
   }
-  for (const pid_t pid : by_proc_) {
+  for (const pid_t pid : fallback_pids_) {
     const absl::StatusOr<ProcessDetail> detail = ReadProcessDetail(pid);
     if (!detail.ok()) continue;
     for (const auto& [name, usage] : detail->threads) sum += usage.waits + usage.preempted;

@@ -37,7 +37,7 @@ class KernelCounter {
 
   std::vector<int> fds_;  // One for each thread.
   // The processes whose counts are read from /proc instead.
-  std::vector<pid_t> by_proc_;
+  std::vector<pid_t> fallback_pids_;
 };
 
 }  // namespace holdfast::bench

@@ -80,7 +80,7 @@ class BusyStore {
     }
   }
   // Writes about 2 * kVersionsBack versions of each key and flushes them to files.
-  void Age() {
+  void FillHistory() {
     PutBatches(2 * kVersionsBack * static_cast<int64_t>(keys_) / kBatch);
     CHECK_OK(store_->Flush().status());
   }
@@ -119,7 +119,7 @@ BENCHMARK(BM_Put)
 
 void BM_ReadVersionsBack(benchmark::State& state) {
   BusyStore busy(state);
-  busy.Age();
+  busy.FillHistory();
   const auto view = busy.store().NewView();
   RangeOptions options;
   options.revision = view->applied().revision - kVersionsBack * state.range(1);
@@ -137,7 +137,7 @@ BENCHMARK(BM_ReadVersionsBack)
 // Measures the time per event for a watcher that catches up.
 void BM_CatchUp(benchmark::State& state) {
   BusyStore busy(state);
-  busy.Age();
+  busy.FillHistory();
   const auto view = busy.store().NewView();
   const bool with_previous = state.range(2) != 0;
   CHECK_OK(view->ScanHistory(

@@ -140,7 +140,7 @@ absl::StatusOr<RunStats> RunExchange(const ExchangePlan& plan, const DataShape& 
     grpc::ChannelArguments arguments;
     arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);  // a connection of its own
     arguments.SetMaxReceiveMessageSize(-1);
-    const auto channel = Dial(plan.endpoint, arguments);
+    const auto channel = ConnectChannel(plan.endpoint, arguments);
     running.push_back(std::async(std::launch::async, [stream = streams.back().get(), channel] {
       return stream->Run(channel);
     }));

@@ -65,7 +65,7 @@ struct StormModel {
   double cores = 8;
   double link_mb_s = 1250;
   // Each client asks once in that time, at a moment of its own.
-  absl::Duration beat = internal::EndpointTurns::Timing().away;
+  absl::Duration beat = internal::ReconnectSchedule::Timing().interval;
   std::array<StormClass, server::kLoadClasses> classes = {};  // auth, config, bulk
   server::LoadLimits limits = {};                             // the server's own defaults
 };

@@ -16,13 +16,14 @@
 namespace holdfast::bench {
 namespace {
 
-constexpr size_t kKeysOfATurn = 1000;  // A run checks as many login sessions.
-constexpr size_t kChangesOfATurn = 10;  // An even number, so that the account ends up enabled.
+constexpr size_t kApiKeysPerRun = 1000;  // A run checks as many login sessions.
+constexpr size_t kAccountChangesPerRun =
+    10;  // An even number, so that the account ends up enabled.
 constexpr int64_t kChangePollNs = 50'000;
 constexpr absl::Duration kChangesApart = absl::Milliseconds(20);
-constexpr absl::Duration kAccountsPatience = absl::Seconds(60);
+constexpr absl::Duration kAccountsTimeout = absl::Seconds(60);
 constexpr absl::Duration kAccountsQuietLimit = absl::Seconds(5);
-static_assert(kMinBenchAccounts >= kMaxAccountsRuns * kPasswordsOfATurn);
+static_assert(kMinBenchAccounts >= kMaxAccountsRuns * kPasswordsPerRun);
 
 double MillisecondsSince(int64_t begin_ns) { return double(MonotonicNs() - begin_ns) * 1e-6; }
 
@@ -45,7 +46,7 @@ class AccountsOfOneSize {
         turn.tables.push_back({fmt::format("{}: {}", size_, what), *std::move(found)});
     };
     for (size_t i = 0; status.ok() && i < turns.size(); ++i) {
-      const auto unseen = std::span(people_).subspan(i * kPasswordsOfATurn, kPasswordsOfATurn);
+      const auto unseen = std::span(people_).subspan(i * kPasswordsPerRun, kPasswordsPerRun);
       add(turns[i], "passwords", TimePasswords(*accounts_, unseen));
       add(turns[i], "keys and sessions", TimeKeysAndSessions(*accounts_, KeyHolders(i)));
     }
@@ -76,16 +77,16 @@ class AccountsOfOneSize {
     auto service = Client::Open(
         {.endpoints = servers_.endpoints,
          .prefixes = {{kAccountsPrefix,
-                       Policy::FailClosedAfter(absl::Hours(24)).StartupWait(kAccountsPatience)},
+                       Policy::FailClosedAfter(absl::Hours(24)).StartupWait(kAccountsTimeout)},
                       {accounts::SigningPrefixOf(kAccountsPrefix),
-                       Policy::FailStatic().StartupWait(kAccountsPatience)}},
+                       Policy::FailStatic().StartupWait(kAccountsTimeout)}},
          .disk_dir = servers_.cluster->data_dir(0) + "-service"});  // Removed with the cluster.
     if (!service.ok()) return service.status();
     service_ = *std::move(service);
     auto opened = Accounts::Open(service_.get(), kAccountsPrefix);
     if (!opened.ok()) return opened.status();
     accounts_ = *std::move(opened);
-    if (absl::Status in = AwaitAnswer(people_[size_ - 1], absl::StatusCode::kOk); !in.ok())
+    if (absl::Status in = AwaitCheckResult(people_[size_ - 1], absl::StatusCode::kOk); !in.ok())
       return in;
     start_ms_ = MillisecondsSince(begin_ns);
     std::vector<pid_t> pids = servers_.pids;
@@ -95,24 +96,24 @@ class AccountsOfOneSize {
 
   // Picks people from across the set, and different ones in each run. It never picks the last
   // person, whose key was used for the start-up check.
-  std::vector<const Person*> KeyHolders(size_t turn) const {
-    const size_t step = std::max<size_t>(options_.runs, size_ / kKeysOfATurn);
+  std::vector<const Person*> KeyHolders(size_t run) const {
+    const size_t step = std::max<size_t>(options_.runs, size_ / kApiKeysPerRun);
     std::vector<const Person*> holders;
-    for (size_t n = turn; n + 1 < size_; n += step) holders.push_back(&people_[n]);
+    for (size_t n = run; n + 1 < size_; n += step) holders.push_back(&people_[n]);
     // Shuffle by the random id, because neighbors in the mirror would share CPU cache lines.
     std::ranges::sort(holders, {}, [](const Person* person) { return person->record.id; });
     return holders;
   }
 
-  absl::Status AwaitAnswer(const Person& person, absl::StatusCode wanted) const {
-    const int64_t give_up_ns = MonotonicNs() + absl::ToInt64Nanoseconds(kAccountsPatience);
+  absl::Status AwaitCheckResult(const Person& person, absl::StatusCode wanted) const {
+    const int64_t give_up_ns = MonotonicNs() + absl::ToInt64Nanoseconds(kAccountsTimeout);
     while (!cancelled_) {
-      const absl::Status answer = accounts_->CheckApiKey(person.key.text).status();
-      if (answer.code() == wanted) return absl::OkStatus();
+      const absl::Status result = accounts_->CheckApiKey(person.key.text).status();
+      if (result.code() == wanted) return absl::OkStatus();
       if (MonotonicNs() > give_up_ns) {
         return absl::DeadlineExceededError(
             fmt::format("an API key check should return {} by now, but returns {}",
-                        absl::StatusCodeToString(wanted), answer.ToString()));
+                        absl::StatusCodeToString(wanted), result.ToString()));
       }
       SleepUntilNs(MonotonicNs() + kChangePollNs);
     }
@@ -121,14 +122,14 @@ class AccountsOfOneSize {
 
   absl::StatusOr<std::vector<Metric>> TimeChanges(const Person& person) {
     std::vector<std::vector<Metric>> changes;
-    for (size_t i = 0; i < kChangesOfATurn; ++i) {
+    for (size_t i = 0; i < kAccountChangesPerRun; ++i) {
       const bool disabled = i % 2 == 0;
       const auto wanted = disabled ? absl::StatusCode::kUnauthenticated : absl::StatusCode::kOk;
       absl::Status status = SleepFor(kChangesApart, cancelled_);
       const int64_t sent_ns = MonotonicNs();
       if (status.ok()) status = SetDisabled(*writer_, person, disabled).status();
       const double acknowledged_ms = MillisecondsSince(sent_ns);
-      if (status.ok()) status = AwaitAnswer(person, wanted);
+      if (status.ok()) status = AwaitCheckResult(person, wanted);
       if (!status.ok()) return status;
       changes.push_back({{"acknowledged_after", "ms", acknowledged_ms},
                          {"counts_after", "ms", MillisecondsSince(sent_ns)}});
@@ -154,7 +155,7 @@ absl::StatusOr<BenchReport> AccountsBench(const Options& options,
                                           const std::atomic<bool>& cancelled) {
   const std::set<size_t> sizes(options.accounts.sizes.begin(), options.accounts.sizes.end());
   const auto people =
-      MakePeople(*sizes.rbegin(), options.runs * kPasswordsOfATurn, options.accounts.cost);
+      MakePeople(*sizes.rbegin(), options.runs * kPasswordsPerRun, options.accounts.cost);
   if (!people.ok()) return people.status();
   std::vector<Turn> turns(options.runs);
   for (const size_t size : sizes) {

@@ -23,7 +23,8 @@ class CheckTimer {
 
   // Runs each check for the numbers [0, count) in alternating slices, and returns its wall-clock
   // microseconds per call. The check that goes first rotates.
-  std::vector<double> InTurns(size_t count, const std::vector<Check>& checks, size_t threads = 1) {
+  std::vector<double> TimeInterleaved(size_t count, const std::vector<Check>& checks,
+                                      size_t threads = 1) {
     std::vector<double> us(checks.size());
     for (size_t slice = 0; slice < kCheckSlices; ++slice) {
       for (size_t i = 0; i < checks.size(); ++i) {
@@ -73,8 +74,8 @@ absl::StatusOr<std::vector<Metric>> TimePasswords(const Accounts& accounts,
     const auto bare = [&](size_t n) {
       return BarePasswordCheck(these[n].password, these[n].record.hash);
     };
-    const auto first = timer.InTurns(these.size(), {ours, bare}, threads);
-    const auto again = timer.InTurns(kRememberedChecks, {ours}, threads);
+    const auto first = timer.TimeInterleaved(these.size(), {ours, bare}, threads);
+    const auto again = timer.TimeInterleaved(kRememberedChecks, {ours}, threads);
     const std::string by = threads == 1 ? "_1_thread" : "_2_threads";
     metrics.push_back({"first" + by, "op/s", 1e6 / first[0]});
     metrics.push_back({"libcrypt" + by, "op/s", 1e6 / first[1]});
@@ -94,8 +95,8 @@ absl::StatusOr<std::vector<Metric>> TimeKeysAndSessions(const Accounts& accounts
   const auto hash = [&](size_t n) {
     return bare.Sha256(std::string_view(keys[n]).substr(keys[n].find('.') + 1));
   };
-  const auto key = timer.InTurns(count, {by_key, hash});
-  const auto key_again = timer.InTurns(count * kRepeats, {by_key});
+  const auto key = timer.TimeInterleaved(count, {by_key, hash});
+  const auto key_again = timer.TimeInterleaved(count * kRepeats, {by_key});
 
   std::vector<Identity> who(count);
   for (size_t n = 0; n < count; ++n) who[n] = accounts.CheckApiKey(keys[n]).value_or(Identity());
@@ -107,10 +108,11 @@ absl::StatusOr<std::vector<Metric>> TimeKeysAndSessions(const Accounts& accounts
     return !sessions[n].empty();
   };
   const auto by_session = [&](size_t n) { return accounts.CheckSession(sessions[n % count]).ok(); };
-  const auto issued = timer.InTurns(count, {issue, [&](size_t) { return bare.Sign(claims); }});
+  const auto issued =
+      timer.TimeInterleaved(count, {issue, [&](size_t) { return bare.Sign(claims); }});
   const auto shown =
-      timer.InTurns(count, {by_session, [&](size_t) { return bare.Verify(claims); }});
-  const auto shown_again = timer.InTurns(count * kRepeats, {by_session});
+      timer.TimeInterleaved(count, {by_session, [&](size_t) { return bare.Verify(claims); }});
+  const auto shown_again = timer.TimeInterleaved(count * kRepeats, {by_session});
   return timer.IfAllPassed({{"key_first", "us", key[0]},
                             {"key_again", "us", key_again[0]},
                             {"openssl_sha256", "us", key[1]},

@@ -16,7 +16,7 @@ namespace holdfast::bench {
 
 inline constexpr size_t kCheckSlices = 4;
 // Each thread computes one hash per slice, first with one thread and then with two.
-inline constexpr size_t kPasswordsOfATurn = kCheckSlices * (1 + 2);
+inline constexpr size_t kPasswordsPerRun = kCheckSlices * (1 + 2);
 
 // Times first and repeated password checks. REQUIRES: kPasswordsPerRun people whose passwords
 // `accounts` has never checked.

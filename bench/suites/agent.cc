@@ -20,18 +20,18 @@ namespace holdfast::bench {
 namespace {
 
 constexpr absl::Duration kAgentSettleLimit = absl::Seconds(10);
-constexpr int64_t kTurnPatienceNs = 30'000'000'000;
-constexpr absl::Duration kTurnPoll = absl::Milliseconds(10);
+constexpr int64_t kAgentWaitLimitNs = 30'000'000'000;
+constexpr absl::Duration kAgentWaitPoll = absl::Milliseconds(10);
 
-absl::Status AwaitInTurn(const char* what, const std::atomic<bool>& cancelled,
-                         const std::function<bool()>& done) {
-  const int64_t give_up_ns = MonotonicNs() + kTurnPatienceNs;
+absl::Status AwaitAgentCondition(const char* what, const std::atomic<bool>& cancelled,
+                                 const std::function<bool()>& done) {
+  const int64_t give_up_ns = MonotonicNs() + kAgentWaitLimitNs;
   while (!done()) {
     if (MonotonicNs() > give_up_ns) {
       return absl::DeadlineExceededError(
           fmt::format("timed out after 30s waiting until: {}", what));
     }
-    if (absl::Status status = SleepFor(kTurnPoll, cancelled); !status.ok()) return status;
+    if (absl::Status status = SleepFor(kAgentWaitPoll, cancelled); !status.ok()) return status;
   }
   return absl::OkStatus();
 }
@@ -39,13 +39,13 @@ absl::Status AwaitInTurn(const char* what, const std::atomic<bool>& cancelled,
 // --- The part "memory" ---
 
 constexpr char kEmptyTitle[] = "memory, one key";
-constexpr char kCopyTitle[] = "memory, a large copy";
+constexpr char kLargeMirrorTitle[] = "memory, a large copy";
 constexpr double kMegabyte = 1e6;
 constexpr double kMemoryGoalMb = 20;
 // Memory is measured on an agent in use, after this many gets. Half of them are forwarded.
 constexpr uint64_t kCallsBeforeMemory = 1000;
 
-absl::Status UseAgent(const AgentSite& site, const AgentProcess& agent, const DataShape& shape,
+absl::Status UseAgent(const AgentBenchEnv& env, const AgentProcess& agent, const DataShape& shape,
                       uint64_t keys) {
   const auto channels = RawChannels::Open({agent.endpoint()}, 1);
   if (!channels.ok()) return channels.status();
@@ -58,21 +58,21 @@ absl::Status UseAgent(const AgentSite& site, const AgentProcess& agent, const Da
     if (n % 2 == 0) shape.WriteKey(n % keys, request.mutable_key());
     return Pack(request);
   };
-  return RunCalls(**channels, plan, site.cancelled).status();
+  return RunCalls(**channels, plan, env.cancelled).status();
 }
 
-absl::Status MeasureAgentMemory(const AgentSite& site, const char* title, const std::string& prefix,
-                                uint64_t bytes, Turn& turn) {
-  const uint64_t record = site.options.key_size + site.options.value_size;
+absl::Status MeasureAgentMemory(const AgentBenchEnv& env, const char* title,
+                                const std::string& prefix, uint64_t bytes, Turn& turn) {
+  const uint64_t record = env.options.key_size + env.options.value_size;
   const uint64_t keys = std::max<uint64_t>(1, bytes / record);
-  const auto agent = site.StartAgent(prefix, keys);
+  const auto agent = env.StartAgent(prefix, keys);
   if (!agent.ok()) return agent.status();
-  absl::Status status = UseAgent(site, **agent, site.Shape(prefix), keys);
+  absl::Status status = UseAgent(env, **agent, env.Shape(prefix), keys);
   if (!status.ok()) return status;
   // Wait until the mirror is on disk and the agent has released the memory used for loading it,
   // which takes 2 s.
-  status = SleepUntilQuiet({(*agent)->pid()}, kAgentSettleLimit, site.cancelled,
-                           std::max(3 * site.options.warmup, kBrieflyQuiet))
+  status = SleepUntilQuiet({(*agent)->pid()}, kAgentSettleLimit, env.cancelled,
+                           std::max(3 * env.options.warmup, kBrieflyQuiet))
                .status();
   if (!status.ok()) return status;
   const absl::StatusOr<ProcessUsage> usage = ReadProcessUsage((*agent)->pid());
@@ -104,13 +104,13 @@ constexpr double kWatchedPutsMax = 100;
 std::string WatchesTitle(uint32_t watches) { return fmt::format("{} watches", watches); }
 
 // Measures many watches of the whole prefix, so that every put is delivered to all of them.
-class WatchCrowd {
+class PrefixWatches {
  public:
-  WatchCrowd(const AgentSite& site, uint32_t watches)
-      : site_(site),
+  PrefixWatches(const AgentBenchEnv& env, uint32_t watches)
+      : env_(env),
         watches_(watches),
         rate_(std::min(kDeliveries / watches, kWatchedPutsMax)),
-        shape_(site.Shape(kWatchedPrefix)) {}
+        shape_(env.Shape(kWatchedPrefix)) {}
 
   // Adds metrics whose names start with `name` to `table`.
   absl::Status Measure(const std::string& name, const std::string& endpoint, Table& table,
@@ -118,7 +118,7 @@ class WatchCrowd {
     const size_t streams = std::gcd(watches_, kWatchConnectionsMax);
     const auto channels = RawChannels::Open({endpoint}, streams);
     if (!channels.ok()) return channels.status();
-    const auto watchers = Watchers::Open(**channels, Plan(streams), site_.cancelled);
+    const auto watchers = Watchers::Open(**channels, Plan(streams), env_.cancelled);
     if (!watchers.ok()) return watchers.status();
     const auto puts = Put(**watchers);
     if (!puts.ok()) return puts.status();
@@ -148,23 +148,23 @@ class WatchCrowd {
   }
 
   absl::Status AwaitNoWatches() const {
-    return AwaitInTurn("the members have no watches", site_.cancelled,
-                       [this] { return StoreWatches().value_or(1) == 0; });
+    return AwaitAgentCondition("the members have no watches", env_.cancelled,
+                               [this] { return StoreWatches().value_or(1) == 0; });
   }
 
  private:
   // Returns the total number of watches on all members.
   absl::StatusOr<double> StoreWatches() const {
     double watches = 0;
-    for (const std::string& endpoint : site_.servers.endpoints) {
-      const auto page = HttpGet(endpoint, "/metrics", site_.options.timeout);
+    for (const std::string& endpoint : env_.servers.endpoints) {
+      const auto page = HttpGet(endpoint, "/metrics", env_.options.timeout);
       if (!page.ok()) return page.status();
       watches += SumOfMetric(*page, "etcd_debugging_mvcc_watcher_total");
     }
     return watches;
   }
 
-  absl::Duration PutsFor() const { return site_.options.warmup + site_.options.duration; }
+  absl::Duration PutsFor() const { return env_.options.warmup + env_.options.duration; }
 
   WatcherPlan Plan(size_t streams) const {
     WatcherPlan plan;
@@ -181,43 +181,43 @@ class WatchCrowd {
   // Sends puts to the member, whether the watches are on it or on the agent. Returns when all
   // events have arrived or the wait has timed out.
   absl::StatusOr<std::unique_ptr<PutLoad>> Put(Watchers& watchers) const {
-    PutLoadOptions load = PutLoadOptionsOf(site_.options, {site_.member()});
+    PutLoadOptions load = PutLoadOptionsOf(env_.options, {env_.member()});
     load.rate = rate_;
     load.stamps = true;
     load.key = [](uint64_t n) { return n % kWatchedKeys; };
     load.limit = PutsFor() + absl::Seconds(2);
-    watchers.SetWindow(MonotonicNs() + absl::ToInt64Nanoseconds(site_.options.warmup), INT64_MAX);
-    auto puts = PutLoad::Start(shape_, load, site_.cancelled);
+    watchers.SetWindow(MonotonicNs() + absl::ToInt64Nanoseconds(env_.options.warmup), INT64_MAX);
+    auto puts = PutLoad::Start(shape_, load, env_.cancelled);
     if (!puts.ok()) return puts;
-    if (absl::Status status = SleepFor(PutsFor(), site_.cancelled); !status.ok()) return status;
+    if (absl::Status status = SleepFor(PutsFor(), env_.cancelled); !status.ok()) return status;
     (*puts)->Stop();
     const uint64_t made = (*puts)->Between(0, INT64_MAX).ok;
     if (made == 0) return absl::UnavailableError("no put was made within --duration");
-    absl::Status all = AwaitInTurn("all events arrive", site_.cancelled,
-                                   [&] { return watchers.events() >= made * watches_; });
+    absl::Status all = AwaitAgentCondition("all events arrive", env_.cancelled,
+                                           [&] { return watchers.events() >= made * watches_; });
     if (absl::IsCancelled(all)) return all;  // After a timeout, Close() counts the missing events.
     return puts;
   }
 
-  const AgentSite& site_;
+  const AgentBenchEnv& env_;
   const uint32_t watches_;
   const double rate_;
   const DataShape shape_;
 };
 
-absl::Status MeasureAgentWatches(const AgentSite& site, Turn& turn) {
-  for (const uint32_t watches : site.options.agent.watches) {
-    const WatchCrowd crowd(site, watches);
+absl::Status MeasureAgentWatches(const AgentBenchEnv& env, Turn& turn) {
+  for (const uint32_t watches : env.options.agent.watches) {
+    const PrefixWatches prefix_watches(env, watches);
     Table table = {.title = WatchesTitle(watches), .metrics = {}};
-    for (const bool through_agent : {site.run % 2 == 1, site.run % 2 == 0}) {
+    for (const bool through_agent : {env.run % 2 == 1, env.run % 2 == 0}) {
       // Agents and watches from earlier measurements must not be counted.
-      if (absl::Status status = crowd.AwaitNoWatches(); !status.ok()) return status;
+      if (absl::Status status = prefix_watches.AwaitNoWatches(); !status.ok()) return status;
       absl::StatusOr<std::unique_ptr<AgentProcess>> agent = nullptr;
-      if (through_agent) agent = site.StartAgent(kWatchedPrefix, kWatchedKeys);
+      if (through_agent) agent = env.StartAgent(kWatchedPrefix, kWatchedKeys);
       if (!agent.ok()) return agent.status();
       absl::Status status = through_agent
-                                ? crowd.Measure("agent", (*agent)->endpoint(), table, turn)
-                                : crowd.Measure("member", site.member(), table, turn);
+                                ? prefix_watches.Measure("agent", (*agent)->endpoint(), table, turn)
+                                : prefix_watches.Measure("member", env.member(), table, turn);
       if (!status.ok()) return status;
     }
     // Every run must list the metrics in the same order.
@@ -234,28 +234,28 @@ bool HasAgentPart(const Options& options, std::string_view part) {
   return std::ranges::count(options.agent.parts, part) > 0;
 }
 
-absl::StatusOr<Turn> TakeAgentTurn(const Options& options, uint32_t run,
-                                   const std::atomic<bool>& cancelled) {
+absl::StatusOr<Turn> MeasureAgentRun(const Options& options, uint32_t run,
+                                     const std::atomic<bool>& cancelled) {
   const auto servers = OpenServers(options, Side::kHoldfast, cancelled);
   if (!servers.ok()) return servers.status();
   absl::StatusOr<int> leader;
-  absl::Status status = AwaitInTurn("the members agree on a leader", cancelled, [&] {
+  absl::Status status = AwaitAgentCondition("the members agree on a leader", cancelled, [&] {
     leader = servers->cluster->Leader();
     return leader.ok();
   });
   if (!status.ok()) return status;
-  const AgentSite site = {options, cancelled, *servers, *leader, run};
+  const AgentBenchEnv env = {options, cancelled, *servers, *leader, run};
   Turn turn;
   turn.version = servers->version;
-  if (HasAgentPart(options, "calls")) status = MeasureAgentCalls(site, turn);
-  if (status.ok() && HasAgentPart(options, "watches")) status = MeasureAgentWatches(site, turn);
-  if (status.ok() && HasAgentPart(options, "http")) status = MeasureAgentHttp(site, turn);
-  if (status.ok() && HasAgentPart(options, "files")) status = MeasureAgentFiles(site, turn);
+  if (HasAgentPart(options, "calls")) status = MeasureAgentCalls(env, turn);
+  if (status.ok() && HasAgentPart(options, "watches")) status = MeasureAgentWatches(env, turn);
+  if (status.ok() && HasAgentPart(options, "http")) status = MeasureAgentHttp(env, turn);
+  if (status.ok() && HasAgentPart(options, "files")) status = MeasureAgentFiles(env, turn);
   // This part comes last, because the members keep working on its writes afterwards.
   if (status.ok() && HasAgentPart(options, "memory")) {
-    status = MeasureAgentMemory(site, kEmptyTitle, "small/", 0, turn);
+    status = MeasureAgentMemory(env, kEmptyTitle, "small/", 0, turn);
     if (status.ok()) {
-      status = MeasureAgentMemory(site, kCopyTitle, "large/", options.agent.copy_bytes, turn);
+      status = MeasureAgentMemory(env, kLargeMirrorTitle, "large/", options.agent.copy_bytes, turn);
     }
   }
   if (absl::IsCancelled(status)) return status;
@@ -280,7 +280,7 @@ std::vector<SuiteGoal> AgentGoals(const Options& options) {
   if (HasAgentPart(options, "memory")) {
     for (const char* const metric : {"rss", "anon"}) at_most(kEmptyTitle, metric, kMemoryGoalMb);
     for (const char* const metric : {"rss_less_data", "anon_less_data"}) {
-      at_most(kCopyTitle, metric, kMemoryGoalMb);
+      at_most(kLargeMirrorTitle, metric, kMemoryGoalMb);
     }
   }
   if (HasAgentPart(options, "http")) AddAgentHttpGoals(goals);
@@ -290,12 +290,12 @@ std::vector<SuiteGoal> AgentGoals(const Options& options) {
 
 }  // namespace
 
-DataShape AgentSite::Shape(const std::string& prefix) const {
+DataShape AgentBenchEnv::Shape(const std::string& prefix) const {
   return {prefix, options.key_size, options.value_size, options.seed};
 }
 
-absl::StatusOr<std::unique_ptr<AgentProcess>> AgentSite::StartAgent(const std::string& prefix,
-                                                                    uint64_t keys) const {
+absl::StatusOr<std::unique_ptr<AgentProcess>> AgentBenchEnv::StartAgent(const std::string& prefix,
+                                                                        uint64_t keys) const {
   Options load = options;
   load.key_prefix = prefix;
   const auto session = Session::Open(load, {member()}, {}, cancelled);
@@ -318,7 +318,7 @@ absl::StatusOr<BenchReport> AgentBench(const Options& options, const std::atomic
       options.agent.program, options.value_size, options.agent.slices,
       absl::FormatDuration(options.agent.slice), options.rate);
   return SideBySide(
-      options, load, [&](Side, uint32_t run) { return TakeAgentTurn(options, run, cancelled); },
+      options, load, [&](Side, uint32_t run) { return MeasureAgentRun(options, run, cancelled); },
       AgentGoals(options));
 }
 

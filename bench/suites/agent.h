@@ -25,7 +25,7 @@ absl::StatusOr<BenchReport> AgentBench(const Options& options, const std::atomic
 // a Turn, which holds the results of one run.
 
 // The cluster and the options of one run. Not thread-safe.
-struct AgentSite {
+struct AgentBenchEnv {
   const Options& options;
   const std::atomic<bool>& cancelled;
   const Servers& servers;
@@ -41,15 +41,15 @@ struct AgentSite {
 };
 
 // The part "calls" measures the latency of gets and puts, with one table for each kind of call.
-absl::Status MeasureAgentCalls(const AgentSite& site, Turn& turn);
+absl::Status MeasureAgentCalls(const AgentBenchEnv& env, Turn& turn);
 void AddAgentCallGoals(std::vector<SuiteGoal>& goals);
 
 // The part "http" measures Workers KV gets over HTTP.
-absl::Status MeasureAgentHttp(const AgentSite& site, Turn& turn);
+absl::Status MeasureAgentHttp(const AgentBenchEnv& env, Turn& turn);
 void AddAgentHttpGoals(std::vector<SuiteGoal>& goals);
 
 // The part "files" measures how long a put takes to reach nginx through the agent's files.
-absl::Status MeasureAgentFiles(const AgentSite& site, Turn& turn);
+absl::Status MeasureAgentFiles(const AgentBenchEnv& env, Turn& turn);
 void AddAgentFilesGoals(const Options& options, std::vector<SuiteGoal>& goals);
 
 }  // namespace holdfast::bench

@@ -15,7 +15,7 @@
 namespace holdfast::bench {
 namespace {
 
-constexpr char kCopiedPrefix[] = "calls/";
+constexpr char kMirroredCallsPrefix[] = "calls/";
 constexpr char kOtherPrefix[] = "other/";
 constexpr uint64_t kCallKeys = 1000;
 
@@ -41,10 +41,10 @@ constexpr CallKind kCallKinds[] = {
     {"put inside the prefix", CallOp::kPutInside, OtherWrites::kNone, nullptr, 0}};
 
 // One path for calls, either to the member or through the agent, and its results.
-struct CallWay {
+struct CallPath {
   std::unique_ptr<etcdserverpb::KV::Stub> stub;
   LatencyHistogram latency = {};
-  uint64_t from_copy = 0;  // Reads marked as served from the mirror at the requested consistency.
+  uint64_t from_mirror = 0;  // Reads marked as served from the mirror at the requested consistency.
 };
 
 bool HasTrailer(const grpc::ClientContext& context, const char* name, const char* value) {
@@ -55,32 +55,32 @@ bool HasTrailer(const grpc::ClientContext& context, const char* name, const char
 
 class CallPairs {
  public:
-  CallPairs(const AgentSite& site, const AgentProcess& agent, const CallKind& kind)
-      : site_(site),
+  CallPairs(const AgentBenchEnv& env, const AgentProcess& agent, const CallKind& kind)
+      : env_(env),
         kind_(kind),
         agent_pid_(agent.pid()),
-        copied_(site.Shape(kCopiedPrefix)),
-        other_(site.Shape(kOtherPrefix)),
-        rng_(site.options.seed + site.run),
-        member_{.stub = etcdserverpb::KV::NewStub(Dial(site.member()))},
-        agent_{.stub = etcdserverpb::KV::NewStub(Dial(agent.endpoint()))} {}
+        mirrored_(env.Shape(kMirroredCallsPrefix)),
+        other_(env.Shape(kOtherPrefix)),
+        rng_(env.options.seed + env.run),
+        member_{.stub = etcdserverpb::KV::NewStub(ConnectChannel(env.member()))},
+        agent_{.stub = etcdserverpb::KV::NewStub(ConnectChannel(agent.endpoint()))} {}
 
   absl::Status Measure(Turn& turn) {
     std::unique_ptr<PutLoad> puts;
     if (kind_.others == OtherWrites::kAtRate) {
-      PutLoadOptions load = PutLoadOptionsOf(site_.options, {site_.member()});
+      PutLoadOptions load = PutLoadOptionsOf(env_.options, {env_.member()});
       load.key = [](uint64_t n) { return n % kCallKeys; };
-      auto started = PutLoad::Start(other_, load, site_.cancelled);
+      auto started = PutLoad::Start(other_, load, env_.cancelled);
       if (!started.ok()) return started.status();
       puts = *std::move(started);
     }
     if (absl::Status warm = Slices(1); !warm.ok()) return warm;
-    for (CallWay* way : {&member_, &agent_}) *way = {.stub = std::move(way->stub)};
+    for (CallPath* path : {&member_, &agent_}) *path = {.stub = std::move(path->stub)};
 
-    std::vector<pid_t> pids = site_.servers.pids;
+    std::vector<pid_t> pids = env_.servers.pids;
     pids.push_back(agent_pid_);
     const CpuSample begin = TakeCpuSample(pids);
-    if (absl::Status status = Slices(site_.options.agent.slices); !status.ok()) return status;
+    if (absl::Status status = Slices(env_.options.agent.slices); !status.ok()) return status;
     const double others = OtherCores(begin, TakeCpuSample(pids));
     if (puts != nullptr) {
       puts->Stop();
@@ -94,50 +94,50 @@ class CallPairs {
   absl::Status Slices(uint32_t pairs) {
     for (uint32_t i = 0; i < 2 * pairs; ++i) {
       // The order is member, agent, agent, member, so that neither always comes first.
-      CallWay& way = (i + 1) / 2 % 2 == 0 ? member_ : agent_;
-      const int64_t end_ns = MonotonicNs() + absl::ToInt64Nanoseconds(site_.options.agent.slice);
+      CallPath& path = (i + 1) / 2 % 2 == 0 ? member_ : agent_;
+      const int64_t end_ns = MonotonicNs() + absl::ToInt64Nanoseconds(env_.options.agent.slice);
       do {
-        if (site_.cancelled) return absl::CancelledError("interrupted");
-        if (absl::Status status = Call(way); !status.ok()) return status;
+        if (env_.cancelled) return absl::CancelledError("interrupted");
+        if (absl::Status status = Call(path); !status.ok()) return status;
       } while (MonotonicNs() < end_ns);
     }
     return absl::OkStatus();
   }
 
-  absl::Status Call(CallWay& way) {
+  absl::Status Call(CallPath& path) {
     if (!kind_.reads()) {
-      return Put(way, kind_.op == CallOp::kPutInside ? copied_ : other_, &way.latency);
+      return Put(path, kind_.op == CallOp::kPutInside ? mirrored_ : other_, &path.latency);
     }
     if (kind_.others == OtherWrites::kBeforeEach) {
       if (absl::Status status = Put(member_, other_, nullptr); !status.ok()) return status;
     }
-    return Get(way);
+    return Get(path);
   }
 
-  absl::Status Get(CallWay& way) {
+  absl::Status Get(CallPath& path) {
     etcdserverpb::RangeRequest request;
-    copied_.WriteKey(rng_.Below(kCallKeys), request.mutable_key());
+    mirrored_.WriteKey(rng_.Below(kCallKeys), request.mutable_key());
     request.set_serializable(kind_.op == CallOp::kSerializable);
     etcdserverpb::RangeResponse reply;
     grpc::ClientContext context;
     SetDeadline(context);
     const int64_t sent_ns = MonotonicNs();
-    const grpc::Status status = way.stub->Range(&context, request, &reply);
-    way.latency.Record(MonotonicNs() - sent_ns);
-    if (!status.ok()) return Failure(way, status.error_message());
-    if (reply.kvs_size() != 1 || reply.kvs(0).value().size() != copied_.value_size()) {
-      return Failure(way, "the response lacks " + request.key());
+    const grpc::Status status = path.stub->Range(&context, request, &reply);
+    path.latency.Record(MonotonicNs() - sent_ns);
+    if (!status.ok()) return Failure(path, status.error_message());
+    if (reply.kvs_size() != 1 || reply.kvs(0).value().size() != mirrored_.value_size()) {
+      return Failure(path, "the response lacks " + request.key());
     }
     // Do not count a response that was forwarded, or that the cluster did not confirm as
     // linearizable.
     if (HasTrailer(context, "holdfast-source", "mirror") &&
         (request.serializable() || HasTrailer(context, "holdfast-consistency", "linearizable"))) {
-      ++way.from_copy;
+      ++path.from_mirror;
     }
     return absl::OkStatus();
   }
 
-  absl::Status Put(const CallWay& way, const DataShape& shape, LatencyHistogram* latency) {
+  absl::Status Put(const CallPath& path, const DataShape& shape, LatencyHistogram* latency) {
     const uint64_t key = rng_.Below(kCallKeys);
     etcdserverpb::PutRequest request;
     shape.WriteKey(key, request.mutable_key());
@@ -146,24 +146,24 @@ class CallPairs {
     grpc::ClientContext context;
     SetDeadline(context);
     const int64_t sent_ns = MonotonicNs();
-    const grpc::Status status = way.stub->Put(&context, request, &reply);
+    const grpc::Status status = path.stub->Put(&context, request, &reply);
     if (latency != nullptr) latency->Record(MonotonicNs() - sent_ns);
-    return status.ok() ? absl::OkStatus() : Failure(way, status.error_message());
+    return status.ok() ? absl::OkStatus() : Failure(path, status.error_message());
   }
 
   void SetDeadline(grpc::ClientContext& context) const {
     context.set_deadline(std::chrono::system_clock::now() +
-                         absl::ToChronoNanoseconds(site_.options.timeout));
+                         absl::ToChronoNanoseconds(env_.options.timeout));
   }
 
-  absl::Status Failure(const CallWay& way, const std::string& why) const {
+  absl::Status Failure(const CallPath& path, const std::string& why) const {
     return absl::UnavailableError(
-        fmt::format("{}, at the {}: {}", kind_.title, &way == &agent_ ? "agent" : "member", why));
+        fmt::format("{}, at the {}: {}", kind_.title, &path == &agent_ ? "agent" : "member", why));
   }
 
   void Report(double others, Turn& turn) const {
-    const auto ms = [](const CallWay& way, double q) {
-      return double(way.latency.QuantileNs(q)) * 1e-6;
+    const auto ms = [](const CallPath& path, double q) {
+      return double(path.latency.QuantileNs(q)) * 1e-6;
     };
     const double direct = ms(member_, 0.5), through = ms(agent_, 0.5);
     const uint64_t calls = agent_.latency.count();
@@ -176,11 +176,11 @@ class CallPairs {
                     {"agent_p99", "ms", ms(agent_, 0.99), Better::kLower},
                     {"agent_calls", "", double(calls), Better::kNeither}}};
     if (kind_.reads()) {
-      table.metrics.push_back({"from_copy", "", double(agent_.from_copy), Better::kNeither});
-      if (agent_.from_copy < calls) {
+      table.metrics.push_back({"from_copy", "", double(agent_.from_mirror), Better::kNeither});
+      if (agent_.from_mirror < calls) {
         turn.notes.push_back(
             fmt::format("{}: {} of {} gets were forwarded to the cluster or not confirmed",
-                        kind_.title, calls - agent_.from_copy, calls));
+                        kind_.title, calls - agent_.from_mirror, calls));
       }
     }
     table.metrics.push_back({"others_cpu", "cores", others, Better::kNeither});
@@ -189,24 +189,24 @@ class CallPairs {
     AddMeasured(std::move(table), turn);
   }
 
-  const AgentSite& site_;
+  const AgentBenchEnv& env_;
   const CallKind& kind_;
   const pid_t agent_pid_;
-  const DataShape copied_;
+  const DataShape mirrored_;
   const DataShape other_;
   base::Rng rng_;
-  CallWay member_;
-  CallWay agent_;
+  CallPath member_;
+  CallPath agent_;
   uint64_t puts_ = 0;
 };
 
 }  // namespace
 
-absl::Status MeasureAgentCalls(const AgentSite& site, Turn& turn) {
-  const auto agent = site.StartAgent(kCopiedPrefix, kCallKeys);
+absl::Status MeasureAgentCalls(const AgentBenchEnv& env, Turn& turn) {
+  const auto agent = env.StartAgent(kMirroredCallsPrefix, kCallKeys);
   if (!agent.ok()) return agent.status();
   for (const CallKind& kind : kCallKinds) {
-    if (absl::Status status = CallPairs(site, **agent, kind).Measure(turn); !status.ok()) {
+    if (absl::Status status = CallPairs(env, **agent, kind).Measure(turn); !status.ok()) {
       return status;
     }
   }

@@ -31,7 +31,7 @@ namespace {
 
 constexpr double kServedGoalMs = 1000;
 constexpr int kNginxChanges = 5;
-constexpr int64_t kNginxPatienceNs = 30'000'000'000;
+constexpr int64_t kNginxTimeoutNs = 30'000'000'000;
 constexpr absl::Duration kNginxPoll = absl::Milliseconds(1);
 constexpr absl::Duration kFilesSettleLimit = absl::Seconds(30);
 
@@ -39,19 +39,19 @@ std::string FilesTitle(uint32_t files) { return fmt::format("nginx, {} files", f
 
 std::optional<std::string> FindNginx() {
   constexpr const char* kOutsideUsersPath = "/usr/sbin/nginx";
-  if (std::optional<std::string> found = FindAlong("PATH", "nginx")) return found;
+  if (std::optional<std::string> found = FindInSearchPath("PATH", "nginx")) return found;
   if (access(kOutsideUsersPath, X_OK) == 0) return kOutsideUsersPath;
   return std::nullopt;
 }
 
 // Waits for `done`, and returns the milliseconds since `begin_ns`.
-absl::StatusOr<double> TimeUntil(const AgentSite& site, int64_t begin_ns, const char* what,
+absl::StatusOr<double> TimeUntil(const AgentBenchEnv& env, int64_t begin_ns, const char* what,
                                  const std::function<bool()>& done) {
   while (!done()) {
-    if (MonotonicNs() - begin_ns > kNginxPatienceNs) {
+    if (MonotonicNs() - begin_ns > kNginxTimeoutNs) {
       return absl::DeadlineExceededError(fmt::format("timed out after 30s waiting until {}", what));
     }
-    if (absl::Status status = SleepFor(kNginxPoll, site.cancelled); !status.ok()) return status;
+    if (absl::Status status = SleepFor(kNginxPoll, env.cancelled); !status.ok()) return status;
   }
   return static_cast<double>(MonotonicNs() - begin_ns) * 1e-6;
 }
@@ -82,9 +82,9 @@ class NumberedNginx {
   }
 
   std::vector<std::string> Command(const std::string& directory,
-                                   std::vector<std::string> words) const {
-    words.insert(words.begin(), {program_, "-p", home_, "-c", directory + "/nginx.conf"});
-    return words;
+                                   std::vector<std::string> args) const {
+    args.insert(args.begin(), {program_, "-p", home_, "-c", directory + "/nginx.conf"});
+    return args;
   }
 
   absl::Status Start(const std::string& directory) {
@@ -108,11 +108,11 @@ class NumberedNginx {
 
 class NginxChanges {
  public:
-  NginxChanges(const AgentSite& site, const std::string& nginx, uint32_t files, int port)
-      : site_(site),
+  NginxChanges(const AgentBenchEnv& env, const std::string& nginx, uint32_t files, int port)
+      : env_(env),
         files_(files),
         prefix_(fmt::format("/nginx-{}/", files)),
-        base_(PathBesideCluster(site.servers, fmt::format("nginx-{}", files))),
+        base_(PathInClusterDir(env.servers, fmt::format("nginx-{}", files))),
         directory_(base_ + "/live"),
         nginx_(nginx, base_ + "/home", port) {}
 
@@ -145,19 +145,19 @@ class NginxChanges {
     absl::Status status = WriteFileTree(source, files_ - 1, 1, 'a');
     status.Update(WriteWholeFile(source + "/nginx.conf", nginx_.Configuration(number_)));
     if (!status.ok()) return status;
-    const auto apply = ApplyCommand(site_.options, site_.servers, prefix_, source, files_);
-    if (const auto ms = TimeProgram(site_.servers, apply); !ms.ok()) return ms.status();
-    auto client = Client::Open({.endpoints = {site_.member()}});
+    const auto apply = ApplyCommand(env_.options, env_.servers, prefix_, source, files_);
+    if (const auto ms = TimeProgram(env_.servers, apply); !ms.ok()) return ms.status();
+    auto client = Client::Open({.endpoints = {env_.member()}});
     if (!client.ok()) return client.status();
     client_ = *std::move(client);
     const nlohmann::json files = {{"directory", directory_},
                                   {"check", nginx_.Command("{}", {"-t", "-q"})},
                                   {"reload", nginx_.Command("{}", {"-s", "reload"})}};
-    auto agent = AgentProcess::Start({.program = site_.options.agent.program,
-                                      .endpoints = {site_.member()},
+    auto agent = AgentProcess::Start({.program = env_.options.agent.program,
+                                      .endpoints = {env_.member()},
                                       .prefix = prefix_,
                                       .files = files.dump()},
-                                     *site_.servers.cluster, site_.cancelled);
+                                     *env_.servers.cluster, env_.cancelled);
     if (!agent.ok()) return agent.status();
     agent_ = *std::move(agent);
     status = TimeUntilOnDisk(MonotonicNs()).status();
@@ -182,9 +182,9 @@ class NginxChanges {
     absl::Status status = Settle();
     const int64_t begin_ns = MonotonicNs();
     status.Update(WriteWholeFile(directory_ + "/nginx.conf", nginx_.Configuration(++number_)));
-    for (const auto& words : {std::vector<std::string>{"-t", "-q"}, {"-s", "reload"}}) {
+    for (const auto& args : {std::vector<std::string>{"-t", "-q"}, {"-s", "reload"}}) {
       if (status.ok())
-        status = TimeProgram(site_.servers, nginx_.Command(directory_, words)).status();
+        status = TimeProgram(env_.servers, nginx_.Command(directory_, args)).status();
     }
     const auto served = status.ok() ? TimeUntilServed(begin_ns) : status;
     if (!served.ok()) return served.status();
@@ -197,27 +197,27 @@ class NginxChanges {
   // Waits until the agent has reloaded nginx and removed its old files, and nginx has stopped its
   // old worker.
   absl::Status Settle() const {
-    const auto reloaded = TimeUntil(site_, MonotonicNs(), "the agent has reloaded nginx", [this] {
+    const auto reloaded = TimeUntil(env_, MonotonicNs(), "the agent has reloaded nginx", [this] {
       return access((directory_ + "/..reload").c_str(), F_OK) != 0;
     });
     if (!reloaded.ok()) return reloaded.status();
-    const std::vector<pid_t> busy = agent_ ? std::vector{agent_->pid()} : site_.servers.pids;
-    return SleepUntilQuiet(busy, kFilesSettleLimit, site_.cancelled, kBrieflyQuiet).status();
+    const std::vector<pid_t> busy = agent_ ? std::vector{agent_->pid()} : env_.servers.pids;
+    return SleepUntilQuiet(busy, kFilesSettleLimit, env_.cancelled, kBrieflyQuiet).status();
   }
 
   absl::StatusOr<double> TimeUntilOnDisk(int64_t begin_ns) const {
-    return TimeUntil(site_, begin_ns, "the agent has written the files", [this] {
+    return TimeUntil(env_, begin_ns, "the agent has written the files", [this] {
       std::ifstream file(directory_ + "/nginx.conf");
       return std::string(std::istreambuf_iterator<char>(file), {}) == nginx_.Configuration(number_);
     });
   }
 
   absl::StatusOr<double> TimeUntilServed(int64_t begin_ns) const {
-    return TimeUntil(site_, begin_ns, "nginx serves the change",
+    return TimeUntil(env_, begin_ns, "nginx serves the change",
                      [this] { return nginx_.Serves(number_); });
   }
 
-  const AgentSite& site_;
+  const AgentBenchEnv& env_;
   const uint32_t files_;
   const std::string prefix_;
   const std::string base_;
@@ -230,15 +230,15 @@ class NginxChanges {
 
 }  // namespace
 
-absl::Status MeasureAgentFiles(const AgentSite& site, Turn& turn) {
+absl::Status MeasureAgentFiles(const AgentBenchEnv& env, Turn& turn) {
   const std::optional<std::string> nginx = FindNginx();
   if (!nginx) turn.notes.emplace_back("the part 'files' was skipped: it needs nginx");
-  if (!nginx || !HasHoldfastctl(site.options, "files", turn)) return absl::OkStatus();
-  for (const uint32_t files : site.options.agent.files) {
+  if (!nginx || !HasHoldfastctl(env.options, "files", turn)) return absl::OkStatus();
+  for (const uint32_t files : env.options.agent.files) {
     Progress(Side::kHoldfast, FilesTitle(files));
-    const absl::StatusOr<int> port = site.servers.cluster->ReservePort();
+    const absl::StatusOr<int> port = env.servers.cluster->ReservePort();
     if (!port.ok()) return port.status();
-    absl::Status status = NginxChanges(site, *nginx, files, *port).Measure(turn);
+    absl::Status status = NginxChanges(env, *nginx, files, *port).Measure(turn);
     if (!status.ok()) return status;
   }
   return absl::OkStatus();

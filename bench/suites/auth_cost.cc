@@ -90,7 +90,7 @@ class CostPairs {
   // Returns the CPU microseconds of all members per call.
   absl::StatusOr<double> Slice(bool on) {
     absl::Status status = Switch(on);
-    if (status.ok()) status = AwaitRest();
+    if (status.ok()) status = AwaitIdle();
     if (status.ok()) status = Calls(calls_ / kLeadInShare + 1).status();
     if (!status.ok()) return status;
     const CpuSample begin = TakeCpuSample(servers_.pids);
@@ -118,13 +118,13 @@ class CostPairs {
   }
 
   // Waits until the compactions that a flush has started are finished.
-  absl::Status AwaitRest() {
-    constexpr absl::Duration kLook = absl::Milliseconds(10);
-    constexpr int kLooksMax = 200;
-    for (int look = 0; look < kLooksMax; ++look) {
+  absl::Status AwaitIdle() {
+    constexpr absl::Duration kPollInterval = absl::Milliseconds(10);
+    constexpr int kPollsMax = 200;
+    for (int attempt = 0; attempt < kPollsMax; ++attempt) {
       const double before = TakeCpuSample(servers_.pids).servers;
-      if (absl::Status slept = SleepFor(kLook, run_.cancelled); !slept.ok()) return slept;
-      if (absl::Seconds(TakeCpuSample(servers_.pids).servers - before) < kLook / 10) break;
+      if (absl::Status slept = SleepFor(kPollInterval, run_.cancelled); !slept.ok()) return slept;
+      if (absl::Seconds(TakeCpuSample(servers_.pids).servers - before) < kPollInterval / 10) break;
     }
     return absl::OkStatus();
   }

@@ -47,14 +47,14 @@ double P99Ms(const LatencyHistogram& latency) { return double(latency.QuantileNs
 // Makes one thread's scheduled reads until `stop` is set. Each latency is measured from the time at
 // which the read was due.
 absl::StatusOr<LatencyHistogram> ReadSteadily(const UserCalls& calls, const std::string& key,
-                                              int64_t first_ns, const std::atomic<bool>& over) {
+                                              int64_t first_ns, const std::atomic<bool>& stop) {
   LatencyHistogram latency;
   int64_t end_ns = INT64_MAX;
   for (int64_t due_ns = first_ns; due_ns < end_ns; due_ns += kBystanderThreads * kReadPeriodNs) {
     SleepUntilNs(due_ns);
     if (absl::Status status = calls.Get(key); !status.ok()) return status;
     latency.Record(MonotonicNs() - due_ns);
-    if (over) end_ns = std::min(end_ns, MonotonicNs());
+    if (stop) end_ns = std::min(end_ns, MonotonicNs());
   }
   return latency;
 }
@@ -62,13 +62,13 @@ absl::StatusOr<LatencyHistogram> ReadSteadily(const UserCalls& calls, const std:
 class Storms {
  public:
   explicit Storms(AuthRun& run)
-      : run_(run), crowd_(run.options.auth.crowd), key_(run.options.key_prefix + "config") {}
+      : run_(run), storm_size_(run.options.auth.crowd), key_(run.options.key_prefix + "config") {}
 
   absl::Status Prepare() {
     for (const bool auth : {false, true}) {
       auto started = run_.Start();
       if (!started.ok()) return started.status();
-      const Servers& servers = (auth ? guarded_ : open_) = *std::move(started);
+      const Servers& servers = (auth ? with_auth_ : without_auth_) = *std::move(started);
       absl::Status status =
           UserCalls(servers.endpoints[0]).Put(key_, std::string(run_.options.value_size, 'x'));
       if (status.ok() && auth) status = AddUsers();
@@ -85,43 +85,43 @@ class Storms {
 
   // Restarts the member for each storm, so that it has cached no password or token from the
   // previous one.
-  absl::Status Play(const StormKind& kind, uint32_t turn) {
-    LocalCluster& cluster = *(kind.auth() ? guarded_ : open_).cluster;
+  absl::Status Play(const StormKind& kind, uint32_t repetition) {
+    LocalCluster& cluster = *(kind.auth() ? with_auth_ : without_auth_).cluster;
     if (absl::Status status = cluster.Restart(kStormMember); !status.ok()) return status;
     const auto bystander = AwaitMember(cluster.endpoint(kStormMember), kind.auth());
     if (!bystander.ok()) return bystander.status();
     const auto metrics = Measure(kind, cluster, *bystander);
     if (!metrics.ok()) return metrics.status();
-    run_.Add(turn, {kind.title, *metrics});
+    run_.Add(repetition, {kind.title, *metrics});
     return cluster.Kill(kStormMember);
   }
 
  private:
   // The "many users" have the numbers below storm_size_. The "one account" has the next number.
-  std::string UserOf(uint64_t client) const { return NumberedUser(std::min(client, crowd_)); }
+  std::string UserOf(uint64_t client) const { return NumberedUser(std::min(client, storm_size_)); }
 
   absl::Status AddUsers() {
-    Progress(Side::kHoldfast, fmt::format("creating {} users and logging them in", crowd_));
-    absl::Status status = SetUpAuth(guarded_.endpoints, run_.options.key_prefix, {kBystander});
-    for (const auto& plan : {UsersFromHash(0, crowd_, run_.options.auth.crowd_cost),
-                             UsersFromHash(crowd_, 1, base::kBcryptCostDefault)}) {
+    Progress(Side::kHoldfast, fmt::format("creating {} users and logging them in", storm_size_));
+    absl::Status status = SetUpAuth(with_auth_.endpoints, run_.options.key_prefix, {kBystander});
+    for (const auto& plan : {UsersFromHash(0, storm_size_, run_.options.auth.crowd_cost),
+                             UsersFromHash(storm_size_, 1, base::kBcryptCostDefault)}) {
       if (status.ok())
-        status = plan.ok() ? run_.Call(guarded_.endpoints, *plan).status() : plan.status();
+        status = plan.ok() ? run_.Call(with_auth_.endpoints, *plan).status() : plan.status();
     }
     CallPlan grants;
     grants.method = kUserGrantRoleMethod;
-    grants.calls = crowd_ + 1;
+    grants.calls = storm_size_ + 1;
     grants.request = [](uint64_t n) {
       etcdserverpb::AuthUserGrantRoleRequest request;
       request.set_user(NumberedUser(n));
       request.set_role(kBenchRole);
       return Pack(request);
     };
-    return status.ok() ? run_.Call(guarded_.endpoints, grants).status() : status;
+    return status.ok() ? run_.Call(with_auth_.endpoints, grants).status() : status;
   }
 
   absl::Status GetTokens() {
-    tokens_.resize(2 * crowd_);
+    tokens_.resize(2 * storm_size_);
     CallPlan logins;
     logins.method = kAuthenticateMethod;
     logins.calls = tokens_.size();
@@ -137,7 +137,7 @@ class Storms {
       tokens_[n] = response.token();
       return absl::OkStatus();
     };
-    return run_.Call({guarded_.endpoints[kTokenMember]}, logins).status();
+    return run_.Call({with_auth_.endpoints[kTokenMember]}, logins).status();
   }
 
   absl::StatusOr<UserCalls> AwaitMember(const std::string& endpoint, bool auth) const {
@@ -152,10 +152,10 @@ class Storms {
     }
   }
 
-  CrowdPlan PlanOf(const StormKind& kind, int port) const {
-    CrowdPlan plan = {.port = port, .clients = {}, .key = key_, .spread = run_.options.auth.spread};
-    const uint64_t first = kind.one_account ? crowd_ : 0;
-    for (uint64_t n = first; n < first + crowd_; ++n) {
+  StormPlan PlanOf(const StormKind& kind, int port) const {
+    StormPlan plan = {.port = port, .clients = {}, .key = key_, .spread = run_.options.auth.spread};
+    const uint64_t first = kind.one_account ? storm_size_ : 0;
+    for (uint64_t n = first; n < first + storm_size_; ++n) {
       plan.clients.push_back({kind.logs_in ? UserOf(n) : "", kind.has_token ? tokens_[n] : ""});
     }
     return plan;
@@ -169,19 +169,19 @@ class Storms {
 
   // Measures the bystander's reads while `meanwhile` runs. It can end the reads early by setting
   // `stop`.
-  absl::StatusOr<LatencyHistogram> ReadsBeside(
+  absl::StatusOr<LatencyHistogram> ReadsDuring(
       const UserCalls& bystander,
-      const std::function<absl::Status(std::atomic<bool>& over)>& meanwhile) const {
-    std::atomic<bool> over = false;
+      const std::function<absl::Status(std::atomic<bool>& stop)>& meanwhile) const {
+    std::atomic<bool> stop = false;
     std::vector<std::future<absl::StatusOr<LatencyHistogram>>> readers(kBystanderThreads);
     int64_t first_ns = MonotonicNs();
     for (auto& reader : readers) {
       first_ns += kReadPeriodNs;
       reader = std::async(std::launch::async,
-                          [&, first_ns] { return ReadSteadily(bystander, key_, first_ns, over); });
+                          [&, first_ns] { return ReadSteadily(bystander, key_, first_ns, stop); });
     }
-    const absl::Status status = meanwhile(over);
-    over = true;
+    const absl::Status status = meanwhile(stop);
+    stop = true;
     if (!status.ok()) return status;
     LatencyHistogram all;
     for (auto& reader : readers) {
@@ -194,30 +194,30 @@ class Storms {
 
   absl::StatusOr<std::vector<Metric>> Measure(const StormKind& kind, const LocalCluster& cluster,
                                               const UserCalls& bystander) {
-    const CrowdPlan plan = PlanOf(kind, cluster.client_port(kStormMember));
+    const StormPlan plan = PlanOf(kind, cluster.client_port(kStormMember));
     const auto hashes_before = Hashes(cluster);
     if (!hashes_before.ok()) return hashes_before.status();
     const auto calm =
-        ReadsBeside(bystander, [&](auto&) { return SleepFor(plan.spread, run_.cancelled); });
+        ReadsDuring(bystander, [&](auto&) { return SleepFor(plan.spread, run_.cancelled); });
     if (!calm.ok()) return calm.status();
     const CpuSample begin = TakeCpuSample(cluster.Pids());
     absl::StatusOr<LatencyHistogram> waits;
-    const auto beside = ReadsBeside(bystander, [&](std::atomic<bool>& over) {
-      waits = RunCrowd(plan, over, run_.cancelled);
+    const auto during = ReadsDuring(bystander, [&](std::atomic<bool>& stop) {
+      waits = RunClientStorm(plan, stop, run_.cancelled);
       return waits.status();
     });
-    if (!beside.ok()) return beside.status();
+    if (!during.ok()) return during.status();
     const CpuSample end = TakeCpuSample(cluster.Pids());
     run_.NoteDisturbance(kind.title, begin, cluster.Pids());
     const auto hashes = Hashes(cluster);
     if (!hashes.ok()) return hashes.status();
-    const double p99_ms = P99Ms(*beside);
+    const double p99_ms = P99Ms(*during);
     if (!kind.auth()) p99_off_ms_ = p99_ms;
     Progress(Side::kHoldfast, fmt::format("{}: p99 {:.2f} ms", kind.title, p99_ms));
     return std::vector<Metric>{
         {"hashes", "", *hashes - *hashes_before},
         {"longest_wait", "ms", double(waits->max_ns()) * 1e-6},
-        {"server_cpu_each", "us", (end.servers - begin.servers) * 1e6 / double(crowd_)},
+        {"server_cpu_each", "us", (end.servers - begin.servers) * 1e6 / double(storm_size_)},
         {"p99_without", "ms", P99Ms(*calm)},
         {"p99_beside", "ms", p99_ms},
         {"p99_to_without", "x", p99_ms / P99Ms(*calm)},
@@ -225,9 +225,9 @@ class Storms {
   }
 
   AuthRun& run_;
-  const uint64_t crowd_;
+  const uint64_t storm_size_;
   const std::string key_;
-  Servers open_, guarded_;
+  Servers without_auth_, with_auth_;
   std::vector<std::string> tokens_;  // Indexed by client, as in UserOf().
   double p99_off_ms_ = 0;            // From the current run.
 };
@@ -252,9 +252,9 @@ absl::Status MeasureLoginStorms(AuthRun& run) {
   }
   Storms storms(run);
   absl::Status status = storms.Prepare();
-  for (uint32_t turn = 0; turn < auth.storms; ++turn) {
+  for (uint32_t repetition = 0; repetition < auth.storms; ++repetition) {
     for (const StormKind& kind : kStormKinds) {
-      if (status.ok()) status = storms.Play(kind, turn);
+      if (status.ok()) status = storms.Play(kind, repetition);
     }
   }
   return status;

@@ -19,7 +19,7 @@ bool BarePasswordCheck(const std::string& password, const std::string& hash);
 class BareOpenSsl {
  public:
   bool Sha256(std::string_view text);
-  bool Sign(std::string_view text);  // Uses Ed25519.
+  bool Sign(std::string_view text);    // Uses Ed25519.
   bool Verify(std::string_view text);  // Checks the last signature that Sign() made.
 
  private:

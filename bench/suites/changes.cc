@@ -24,7 +24,7 @@ constexpr uint64_t kChangedShare = 100;
 // Before the "much later" round, one unrelated key is written for every this many keys. The member
 // has to skip those events.
 constexpr uint64_t kLaterShare = 5;
-constexpr uint64_t kPutsOfATxn = 100;
+constexpr uint64_t kChangePutsPerTxn = 100;
 constexpr uint64_t kOtherKeys = 1000;
 constexpr absl::Duration kChangesSettleLimit = absl::Minutes(1);
 constexpr absl::Duration kPutsAround = absl::Milliseconds(300);
@@ -72,10 +72,11 @@ class Rollbacks {
     ++salt_;
     CallPlan plan;
     plan.method = "/etcdserverpb.KV/Txn";
-    plan.calls = (keys + kPutsOfATxn - 1) / kPutsOfATxn;
+    plan.calls = (keys + kChangePutsPerTxn - 1) / kChangePutsPerTxn;
     plan.request = [&](uint64_t n) {
       etcdserverpb::TxnRequest txn;
-      for (uint64_t i = n * kPutsOfATxn; i < std::min(keys, (n + 1) * kPutsOfATxn); ++i) {
+      for (uint64_t i = n * kChangePutsPerTxn; i < std::min(keys, (n + 1) * kChangePutsPerTxn);
+           ++i) {
         etcdserverpb::PutRequest* const put = txn.add_success()->mutable_request_put();
         shape.WriteKey(i * step, put->mutable_key());
         put->set_value(std::string(shape.Value(i, salt_)));
@@ -133,44 +134,44 @@ class Rollbacks {
 
   absl::Status TimeCalls(int64_t good_revision, uint64_t changed, std::vector<Metric>* metrics) {
     double history_ms = 0;
-    v1::HistoryRequest ask;
-    shape_.WriteKey(0, ask.mutable_prefix());
-    ask.mutable_prefix()->resize(options_.key_size -
-                                 DataShape::DigitsFor(options_.changes.keys / 10));
+    v1::HistoryRequest history_request;
+    shape_.WriteKey(0, history_request.mutable_prefix());
+    history_request.mutable_prefix()->resize(options_.key_size -
+                                             DataShape::DigitsFor(options_.changes.keys / 10));
     v1::HistoryResponse history;
-    absl::Status status = Call("History", ask, &history, &history_ms);
+    absl::Status status = Call("History", history_request, &history, &history_ms);
 
-    double showing_ms = 0;
+    double preview_ms = 0;
     v1::RestoreRequest request;
     request.set_prefix(options_.key_prefix);
     request.mutable_to()->set_revision(good_revision);
     request.set_in_parts(true);
-    v1::RestoreRequest show = request;
-    show.set_dry_run(true);
-    v1::RestoreResponse shown;
-    if (status.ok()) status = Call("Restore", show, &shown, &showing_ms);
+    v1::RestoreRequest preview_request = request;
+    preview_request.set_dry_run(true);
+    v1::RestoreResponse preview;
+    if (status.ok()) status = Call("Restore", preview_request, &preview, &preview_ms);
 
     double rollback_ms = 0;
-    request.set_seen_revision(shown.header().revision());
+    request.set_seen_revision(preview.header().revision());
     for (v1::RestoreResponse done; status.ok(); request.set_resume(true)) {
       status = Call("Restore", request, &done, &rollback_ms);
       if (!done.has_unfinished()) break;
     }
     double unused = 0;
     v1::RestoreResponse left;
-    if (status.ok()) status = Call("Restore", show, &left, &unused);
+    if (status.ok()) status = Call("Restore", preview_request, &left, &unused);
     if (!status.ok()) return status;
     // Allow some tolerance, because two generated values may be equal by chance.
     if (history.revisions().empty() || left.parts() != 0 ||
-        uint64_t(shown.tally().changed()) < changed * 99 / 100) {
+        uint64_t(preview.tally().changed()) < changed * 99 / 100) {
       return absl::InternalError(fmt::format("of {} changes, {} were found, and {} are left",
-                                             changed, shown.tally().changed(),
+                                             changed, preview.tally().changed(),
                                              left.tally().changed()));
     }
     *metrics = {{"history", "ms", history_ms, Better::kLower},
-                {"showing", "ms", showing_ms, Better::kLower},
+                {"showing", "ms", preview_ms, Better::kLower},
                 {"rollback", "ms", rollback_ms, Better::kLower},
-                {"revisions", "", double(shown.parts())}};
+                {"revisions", "", double(preview.parts())}};
     return absl::OkStatus();
   }
 

@@ -26,7 +26,7 @@ absl::Status TimeApplies(const Options& options, const std::atomic<bool>& cancel
   const auto servers = OpenServers(options, Side::kHoldfast, cancelled);
   if (!servers.ok()) return servers.status();
   turn.version = servers->version;
-  const std::string tree = PathBesideCluster(*servers, "tree");
+  const std::string tree = PathInClusterDir(*servers, "tree");
   const std::vector<std::string> apply = ApplyCommand(options, *servers, "/tree/", tree, files);
   const std::vector<std::string> copy = {"sh", "-c", R"(cp -r "$0" "$0.copy" && sync -f "$0")",
                                          tree};

@@ -20,18 +20,19 @@ namespace {
 constexpr double kNotesCostGoal = 1.02;
 constexpr int kNotesWarmUpSlices = 2;
 
-struct NotedLoad {
+struct MetadataCostLoad {
   const char* title;
   Api api;
   uint32_t callers;
   uint64_t puts;  // Per slice, which then takes about a tenth of a second.
 };
-constexpr std::array<NotedLoad, 2> kNotedLoads = {{{"notes, native puts", Api::kNative, 1000, 8000},
-                                                   {"notes, unary puts", Api::kUnary, 100, 2000}}};
+constexpr std::array<MetadataCostLoad, 2> kMetadataCostLoads = {
+    {{"notes, native puts", Api::kNative, 1000, 8000},
+     {"notes, unary puts", Api::kUnary, 100, 2000}}};
 
-class NotedCluster {
+class MetadataCostCluster {
  public:
-  NotedCluster(Options options, const std::atomic<bool>& cancelled)
+  MetadataCostCluster(Options options, const std::atomic<bool>& cancelled)
       : load_(std::move(options)), cancelled_(cancelled) {
     load_.warmup = absl::ZeroDuration();
     load_.rate = 0;
@@ -50,7 +51,7 @@ class NotedCluster {
   const std::string& version() const { return servers_.version; }
 
   // Returns the CPU microseconds of all members per put.
-  absl::StatusOr<double> Slice(const NotedLoad& load) {
+  absl::StatusOr<double> Slice(const MetadataCostLoad& load) {
     load_.total = load.puts;
     const CpuSample begin = TakeCpuSample(servers_.pids);
     const auto result = session_->RunOnce(
@@ -72,8 +73,9 @@ class NotedCluster {
 };
 
 // Returns medians, because a flush of the store affects only one slice.
-absl::StatusOr<std::vector<Metric>> SlicesInTurn(const NotedLoad& load, uint32_t slices,
-                                                 NotedCluster& with, NotedCluster& without) {
+absl::StatusOr<std::vector<Metric>> AlternateSlices(const MetadataCostLoad& load, uint32_t slices,
+                                                    MetadataCostCluster& with,
+                                                    MetadataCostCluster& without) {
   std::vector<std::vector<Metric>> rounds;
   for (uint32_t round = 0; round < kNotesWarmUpSlices + slices; ++round) {
     std::array<double, 2> us = {};
@@ -98,7 +100,7 @@ absl::Status MeasureNotes(const Options& options, const std::atomic<bool>& cance
                           std::vector<Turn>& turns, std::vector<SuiteGoal>& goals) {
   const uint32_t pairs = options.changes.pairs;
   turns.resize(std::max<size_t>(turns.size(), pairs));
-  for (const NotedLoad& load : kNotedLoads) {
+  for (const MetadataCostLoad& load : kMetadataCostLoads) {
     goals.push_back({.table = load.title,
                      .metric = "with_to_without",
                      .bound = kNotesCostGoal,
@@ -106,8 +108,8 @@ absl::Status MeasureNotes(const Options& options, const std::atomic<bool>& cance
                      .turns = pairs});
   }
   for (uint32_t pair = 0; pair < pairs; ++pair) {
-    NotedCluster with(options, cancelled);
-    NotedCluster without(options, cancelled);
+    MetadataCostCluster with(options, cancelled);
+    MetadataCostCluster without(options, cancelled);
     absl::Status status;
     for (const uint32_t side : {pair % 2, 1 - pair % 2}) {
       if (status.ok())
@@ -115,8 +117,8 @@ absl::Status MeasureNotes(const Options& options, const std::atomic<bool>& cance
     }
     if (!status.ok()) return status;
     turns[pair].version = with.version();
-    for (const NotedLoad& load : kNotedLoads) {
-      auto metrics = SlicesInTurn(load, options.changes.slices, with, without);
+    for (const MetadataCostLoad& load : kMetadataCostLoads) {
+      auto metrics = AlternateSlices(load, options.changes.slices, with, without);
       if (!metrics.ok()) return metrics.status();
       Progress(Side::kHoldfast, fmt::format("{}, pair {}: {:.3f} times", load.title, pair + 1,
                                             metrics->front().value));

@@ -39,14 +39,14 @@ std::vector<SuiteGoal> PortGoals(const Options& options) {
 
 // One run against one kind of server. If it compares two configurations, each gets a new cluster,
 // and their order alternates between runs.
-class PortTurn {
+class ClientPortRun {
  public:
-  PortTurn(Options options, Side side, uint32_t run, const std::atomic<bool>& cancelled)
+  ClientPortRun(Options options, Side side, uint32_t run, const std::atomic<bool>& cancelled)
       : options_(std::move(options)), side_(side), odd_(run % 2 == 1), cancelled_(cancelled) {
     options_.seed += run;
   }
 
-  absl::StatusOr<Turn> Take() {
+  absl::StatusOr<Turn> Run() {
     const absl::Status status = options_.command == Command::kTls    ? TlsAgainstPlain()
                                 : options_.command == Command::kIdle ? IdleAgainstNone()
                                                                      : GetsAndPuts("");
@@ -84,11 +84,11 @@ class PortTurn {
 
   absl::Status IdleAgainstNone() {
     Table cost = {kIdleCost, {}};
-    for (const bool beside : {odd_, !odd_}) {
+    for (const bool with_idle : {odd_, !odd_}) {
       const auto servers = OpenServers(options_, side_, cancelled_);
       if (!servers.ok()) return servers.status();
       absl::Status status =
-          beside ? BesideIdle(*servers, cost) : Measure(*servers, "put", "puts without");
+          with_idle ? MeasureWithIdle(*servers, cost) : Measure(*servers, "put", "puts without");
       if (!status.ok()) return status;
     }
     cost.metrics.push_back(Share("puts_beside_to_without", "puts beside", "puts without"));
@@ -98,7 +98,7 @@ class PortTurn {
 
   // Reads the memory before any put, because memory freed after a load would hold the connections
   // at no visible cost.
-  absl::Status BesideIdle(const Servers& servers, Table& cost) {
+  absl::Status MeasureWithIdle(const Servers& servers, Table& cost) {
     const absl::StatusOr<int> leader = servers.cluster->Leader();
     if (!leader.ok()) return leader.status();
     const pid_t pid = servers.cluster->pid(*leader);
@@ -115,7 +115,7 @@ class PortTurn {
         {"rss_each", "KiB", (quiet.rss_mib - before.rss_mib) * each_kib, Better::kLower},
         {"rss_each_at_first", "KiB", (opened.rss_mib - before.rss_mib) * each_kib, Better::kLower}};
     if (status.ok()) status = Measure(servers, "put", "puts beside");
-    return status.ok() ? (*idle)->StillHolds() : status;
+    return status.ok() ? (*idle)->CheckStillConnected() : status;
   }
 
   absl::Status Measure(const Servers& servers, const std::string& mode, const std::string& title) {
@@ -162,7 +162,7 @@ absl::StatusOr<BenchReport> ClientPortBench(const Options& options,
               : "; gets are linearizable";
   return SideBySide(
       options, load,
-      [&](Side side, uint32_t run) { return PortTurn(options, side, run, cancelled).Take(); },
+      [&](Side side, uint32_t run) { return ClientPortRun(options, side, run, cancelled).Run(); },
       PortGoals(options));
 }
 

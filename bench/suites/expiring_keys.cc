@@ -185,7 +185,7 @@ absl::Status MeasureExpiringKeys(const Options& options, const std::atomic<bool>
 
 absl::StatusOr<BenchReport> ExpiringKeysBench(const Options& options,
                                               const std::atomic<bool>& cancelled) {
-  const auto take_turn = [&](Side, uint32_t) -> absl::StatusOr<Turn> {
+  const auto run_once = [&](Side, uint32_t) -> absl::StatusOr<Turn> {
     Turn turn;
     absl::Status status = MeasureTtlCost(options, cancelled, turn);
     if (status.ok()) status = MeasureExpiringKeys(options, cancelled, turn);
@@ -198,7 +198,7 @@ absl::StatusOr<BenchReport> ExpiringKeysBench(const Options& options,
   };
   return SideBySide(
       options, fmt::format("{} keys; other puts: {}", options.lease.ttl_keys, LoopName(options)),
-      take_turn,
+      run_once,
       {at_most(kTtlCostTitle, "ratio", 1.2), at_most(kTtlMemoryTitle, "ratio", 1.1),
        at_most(kTtlExpiryTitle, "gone_after", 300), at_most(kTtlExpiryTitle, "expiring_max", 50)});
 }

@@ -29,7 +29,7 @@ constexpr absl::Duration kCallTimeout = absl::Seconds(5);
 constexpr absl::Duration kStepTimeout = absl::Minutes(5);
 
 std::unique_ptr<etcdserverpb::Cluster::Stub> ClusterStub(const std::string& endpoint) {
-  return etcdserverpb::Cluster::NewStub(Dial(endpoint));
+  return etcdserverpb::Cluster::NewStub(ConnectChannel(endpoint));
 }
 
 void SetDeadline(grpc::ClientContext* context) {

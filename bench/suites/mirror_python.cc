@@ -46,8 +46,8 @@ absl::Status MeasurePythonCallbacks(const Options& options, const Servers& serve
   command.insert(command.end(), {options.mirror.python, "-B", "-c", kMirrorPythonScript,
                                  absl::StrJoin(servers.endpoints, ","), options.key_prefix, key,
                                  fmt::to_string(rate), fmt::to_string(puts)});
-  const auto said = RunProgram(std::move(command), PathBesideCluster(servers, "python.log"));
-  const std::string output = said.ok() ? *said : std::string(base::Message(said.status()));
+  const auto printed = RunProgram(std::move(command), PathInClusterDir(servers, "python.log"));
+  const std::string output = printed.ok() ? *printed : std::string(base::Message(printed.status()));
 
   LatencyHistogram after_put;
   LatencyHistogram after_update;
@@ -59,7 +59,7 @@ absl::Status MeasurePythonCallbacks(const Options& options, const Servers& serve
     after_put.Record(put_ns);
     after_update.Record(update_ns);
   }
-  if (!said.ok() || after_put.count() != puts) {
+  if (!printed.ok() || after_put.count() != puts) {
     return absl::InternalError(fmt::format("{} failed: {}", options.mirror.python, output));
   }
   const auto ms = [](const LatencyHistogram& latency, double q) {

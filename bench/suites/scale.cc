@@ -50,7 +50,7 @@ grpc::Status ReadOnce(const std::string& endpoint, const etcdserverpb::RangeRequ
   grpc::ChannelArguments args;
   args.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
   args.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
-  auto stub = etcdserverpb::KV::NewStub(Dial(endpoint, args));
+  auto stub = etcdserverpb::KV::NewStub(ConnectChannel(endpoint, args));
   grpc::ClientContext context;
   context.set_deadline(std::chrono::system_clock::now() + absl::ToChronoNanoseconds(kTryTimeout));
   etcdserverpb::RangeResponse reply;

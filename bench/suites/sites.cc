@@ -55,12 +55,12 @@ std::vector<SiteLoad> SiteLoadsOf(const Options& options, Side side, const Workl
   return loads;
 }
 
-class SitesTurn {
+class SitesRun {
  public:
-  SitesTurn(const Options& options, Side side, uint32_t run, const std::atomic<bool>& cancelled)
+  SitesRun(const Options& options, Side side, uint32_t run, const std::atomic<bool>& cancelled)
       : options_(options), side_(side), run_(run), cancelled_(cancelled) {}
 
-  absl::StatusOr<Turn> Take() {
+  absl::StatusOr<Turn> Run() {
     auto servers = OpenServers(options_, side_, cancelled_);
     if (!servers.ok()) return servers.status();
     servers_ = *std::move(servers);
@@ -166,7 +166,7 @@ absl::StatusOr<BenchReport> CompareAcrossSites(const Options& options,
       round_trips[0], round_trips[1], round_trips[2], options.clients,
       options.compare.native_callers);
   return SideBySide(chosen, load, [&](Side side, uint32_t run) {
-    return SitesTurn(chosen, side, run, cancelled).Take();
+    return SitesRun(chosen, side, run, cancelled).Run();
   });
 }
 

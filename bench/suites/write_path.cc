@@ -32,7 +32,7 @@ struct Part {
   double times_etcd;
   bool at_least;
 };
-constexpr Part kLone = {"lone", "a lone put", "latency_p50", 0.7, false};
+constexpr Part kSinglePut = {"lone", "a lone put", "latency_p50", 0.7, false};
 constexpr Part kMany = {"many", "many clients", "throughput", 2.2, true};
 constexpr Part kNative = {"native", "native puts", "server_cpu", 0.125, false};
 constexpr Part kWatched = {"watched", "with watchers", "server_cpu", 0.6, false};
@@ -88,14 +88,14 @@ class CountingPass {
   Reading end_;
 };
 
-class WriteTurn {
+class WritePathRun {
  public:
-  WriteTurn(const Options& options, Side side, uint32_t run, const std::atomic<bool>& cancelled)
+  WritePathRun(const Options& options, Side side, uint32_t run, const std::atomic<bool>& cancelled)
       : options_(options), side_(side), run_(run), cancelled_(cancelled) {}
 
-  absl::StatusOr<Turn> Take() {
+  absl::StatusOr<Turn> Run() {
     absl::Status status;
-    if (Chosen(options_, kLone) || Chosen(options_, kMany) || Chosen(options_, kNative)) {
+    if (Chosen(options_, kSinglePut) || Chosen(options_, kMany) || Chosen(options_, kNative)) {
       status = ClosedLoops();
     }
     if (status.ok() && Chosen(options_, kWatched)) status = Watched();
@@ -117,7 +117,7 @@ class WriteTurn {
         loader.ok() ? (*loader)->Load(options_.key_space).status() : loader.status();
     if (!status.ok()) return status;
     status = SleepUntilQuiet(servers->pids, kLoadedSettleLimit, cancelled_, kBrieflyQuiet).status();
-    if (status.ok() && Chosen(options_, kLone)) status = ClosedLoop(*servers, kLone, 1);
+    if (status.ok() && Chosen(options_, kSinglePut)) status = ClosedLoop(*servers, kSinglePut, 1);
     if (status.ok() && Chosen(options_, kMany)) {
       status = ClosedLoop(*servers, kMany, options_.clients);
     }
@@ -213,7 +213,7 @@ class WriteTurn {
 absl::StatusOr<BenchReport> WritePathBench(const Options& options,
                                            const std::atomic<bool>& cancelled) {
   std::vector<SuiteGoal> goals;
-  for (const Part& part : {kLone, kMany, kWatched, kNative}) {
+  for (const Part& part : {kSinglePut, kMany, kWatched, kNative}) {
     if (!Chosen(options, part)) continue;
     goals.push_back({.table = part.title,
                      .metric = part.metric,
@@ -229,7 +229,7 @@ absl::StatusOr<BenchReport> WritePathBench(const Options& options,
       options.watch.watchers, options.watch.streams, options.compare.native_callers, kEtcdCallers);
   return SideBySide(
       options, load,
-      [&](Side side, uint32_t run) { return WriteTurn(options, side, run, cancelled).Take(); },
+      [&](Side side, uint32_t run) { return WritePathRun(options, side, run, cancelled).Run(); },
       goals);
 }
 

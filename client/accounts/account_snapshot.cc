@@ -16,10 +16,10 @@
 namespace holdfast::internal {
 namespace {
 
-constexpr size_t kStampLetters = 32;
+constexpr size_t kStampChars = 32;
 constexpr int kCostSample = 32;  // The number of users that UsualCost looks at.
 
-std::string AgeOfCopy(const Freshness& fresh) {
+std::string DescribeMirrorAge(const Freshness& fresh) {
   const absl::Duration age = absl::Ceil(fresh.MaxAge(), absl::Seconds(1));
   return age == absl::InfiniteDuration() ? "of unknown age"
                                          : fmt::format("up to {} old", absl::FormatDuration(age));
@@ -32,38 +32,38 @@ struct Found {
 };
 
 template <class Record>
-absl::StatusOr<Record> RecordIn(const AccountBook& book, const EntryView& entry) {
+absl::StatusOr<Record> RecordIn(const AccountSnapshot& snapshot, const EntryView& entry) {
   const auto parse = [&] { return accounts::Parse<Record>(entry); };
   if (entry.lease != 0 || entry.expires != 0) return parse();  // The cache sees only the value.
-  return std::get<ParseMemo<Record>>(*book.memos).Get(entry.value, parse);
+  return std::get<ParseMemo<Record>>(*snapshot.memos).Get(entry.value, parse);
 }
 
 // Finds and parses a record. Errors do not quote an unknown name, because people type their
 // password in place of their name.
 template <class Record>
-absl::StatusOr<Found<Record>> LookUp(const AccountBook& book, const std::string& key,
+absl::StatusOr<Found<Record>> LookUp(const AccountSnapshot& snapshot, const std::string& key,
                                      const char* what) {
-  if (book.withdrawn != nullptr && book.withdrawn->contains(key)) {
+  if (snapshot.withdrawn != nullptr && snapshot.withdrawn->contains(key)) {
     return absl::UnavailableError(fmt::format(
         "the {} has changed in the store, and the agent has not accepted the change", what));
   }
-  std::optional<EntryView> entry = book.newer.records.Find(key);
-  if (book.newer.IsMeant(key) ||
-      RemovedOnPurpose(book.prefix, key, book.records, book.newer.records)) {
-    if (!entry.has_value()) return book.No(fmt::format("the {} was removed", what));
-  } else if (!entry.has_value() || !RecordIn<Record>(book, *entry).ok()) {
-    entry = book.records.Find(key);
+  std::optional<EntryView> entry = snapshot.newer.records.Find(key);
+  if (snapshot.newer.IsIntended(key) ||
+      RemovedOnPurpose(snapshot.prefix, key, snapshot.records, snapshot.newer.records)) {
+    if (!entry.has_value()) return snapshot.Deny(fmt::format("the {} was removed", what));
+  } else if (!entry.has_value() || !RecordIn<Record>(snapshot, *entry).ok()) {
+    entry = snapshot.records.Find(key);
   }
   if (!entry.has_value()) {
     // A missing record is a definite denial only if the data is recent (Accounts U2).
-    if (book.fresh.Within(kFreshWithin) && !book.fresh.superseded()) {
-      return book.No(fmt::format("there is no such {}", what));
+    if (snapshot.fresh.Within(kFreshWithin) && !snapshot.fresh.superseded()) {
+      return snapshot.Deny(fmt::format("there is no such {}", what));
     }
     return absl::UnavailableError(fmt::format(
         "the {} is unknown, and may be newer than this mirror, which is {}: try again later", what,
-        AgeOfCopy(book.fresh)));
+        DescribeMirrorAge(snapshot.fresh)));
   }
-  auto record = RecordIn<Record>(book, *entry);
+  auto record = RecordIn<Record>(snapshot, *entry);
   if (record.ok()) return Found<Record>{*std::move(record), entry->create_revision};
   return absl::DataLossError(
       fmt::format("the record is invalid, so it admits no login (`holdfastctl accounts check` "
@@ -73,13 +73,13 @@ absl::StatusOr<Found<Record>> LookUp(const AccountBook& book, const std::string&
 
 // Everything that must end a login session goes into the stamp, so no clocks have to be compared
 // (Accounts U5).
-Standing StandingOf(std::string name, Found<accounts::User> found,
-                    std::optional<accounts::ApiKey> key) {
+CredentialRecords MakeCredentialRecords(std::string name, Found<accounts::User> found,
+                                        std::optional<accounts::ApiKey> key) {
   accounts::User& user = found.record;
   std::string stamp =
       Sha256Hex({user.id.empty() ? fmt::to_string(found.created) : user.id, user.hash,
                  fmt::to_string(user.sessions_after.value_or(0)), key ? key->sha256 : ""});
-  stamp.resize(kStampLetters);
+  stamp.resize(kStampChars);
   return {std::move(name), std::move(user), std::move(key), std::move(stamp)};
 }
 
@@ -89,70 +89,72 @@ bool Among(const std::vector<std::string>& scopes, const std::string& scope) {
 
 }  // namespace
 
-absl::Time EndAt(std::optional<int64_t> unix_seconds) {
+absl::Time ExpiryTimeOf(std::optional<int64_t> unix_seconds) {
   return unix_seconds.has_value() ? absl::FromUnixSeconds(*unix_seconds) : absl::InfiniteFuture();
 }
 
-absl::Status AccountBook::No(std::string_view why) const {
+absl::Status AccountSnapshot::Deny(std::string_view why) const {
   return absl::UnauthenticatedError(
-      fmt::format("{} (according to data that is {})", why, AgeOfCopy(fresh)));
+      fmt::format("{} (according to data that is {})", why, DescribeMirrorAge(fresh)));
 }
 
-absl::StatusOr<Standing> AccountBook::OfUser(std::string_view name) const {
-  if (const std::string flaw = FlawOfUserName(name); !flaw.empty()) {
-    return absl::UnauthenticatedError("a user's name " + flaw);
+absl::StatusOr<CredentialRecords> AccountSnapshot::FindUser(std::string_view name) const {
+  if (const std::string error = UserNameError(name); !error.empty()) {
+    return absl::UnauthenticatedError("a user's name " + error);
   }
   auto user = LookUp<accounts::User>(*this, accounts::UserPath(prefix, name), "user");
   if (!user.ok()) return user.status();
-  return StandingOf(std::string(name), *std::move(user), std::nullopt);
+  return MakeCredentialRecords(std::string(name), *std::move(user), std::nullopt);
 }
 
-absl::StatusOr<Standing> AccountBook::OfKey(std::string_view id) const {
+absl::StatusOr<CredentialRecords> AccountSnapshot::FindApiKey(std::string_view id) const {
   auto key = LookUp<accounts::ApiKey>(*this, accounts::ApiKeyPath(prefix, id), "API key");
   if (!key.ok()) return key.status();
   const std::string name = key->record.user;
   auto user = LookUp<accounts::User>(*this, accounts::UserPath(prefix, name), "user");
   if (!user.ok()) return user.status();
-  if (!IsKeyOf(key->record, key->created, user->record, user->created)) {
-    return No("the API key belongs to an earlier user with that name");
+  if (!KeyBelongsToUser(key->record, key->created, user->record, user->created)) {
+    return Deny("the API key belongs to an earlier user with that name");
   }
-  return StandingOf(name, *std::move(user), std::move(key->record));
+  return MakeCredentialRecords(name, *std::move(user), std::move(key->record));
 }
 
-absl::StatusOr<Standing> AccountBook::Of(const AccountGrant& grant) const {
-  return grant.key.empty() ? OfUser(grant.name) : OfKey(grant.key);
+absl::StatusOr<CredentialRecords> AccountSnapshot::FindForGrant(const AccountGrant& grant) const {
+  return grant.key.empty() ? FindUser(grant.name) : FindApiKey(grant.key);
 }
 
-absl::StatusOr<accounts::Signer> AccountBook::SignerOf(std::string_view id) const {
+absl::StatusOr<accounts::Signer> AccountSnapshot::FindSigner(std::string_view id) const {
   auto signer = LookUp<accounts::Signer>(*this, accounts::SignerPath(prefix, id), "signer");
   if (!signer.ok()) return signer.status();
-  if (now >= EndAt(signer->record.until)) return No("the signer is retired");
+  if (now >= ExpiryTimeOf(signer->record.until)) return Deny("the signer is retired");
   return std::move(signer->record);
 }
 
-absl::StatusOr<Identity> AccountBook::Admit(const AccountGrant& grant, const Standing& standing,
-                                            bool young) const {
-  const accounts::User& user = standing.user;
-  if (user.disabled) return No("the user is disabled");
-  if (grant.stamp != standing.stamp || grant.name != standing.name) {
-    return No(
+absl::StatusOr<Identity> AccountSnapshot::Admit(const AccountGrant& grant,
+                                                const CredentialRecords& credential,
+                                                bool is_fresh) const {
+  const accounts::User& user = credential.user;
+  if (user.disabled) return Deny("the user is disabled");
+  if (grant.stamp != credential.stamp || grant.name != credential.name) {
+    return Deny(
         "the session was revoked: the user's password changed, the user was recreated, or its "
         "sessions were ended");
   }
   // An issuer whose clock is years ahead must not create sessions that last for years.
   if (now < grant.begins - Accounts::kClockGrace) {
-    return No("the session begins in the future: this machine's clock, or the issuer's, is wrong");
+    return Deny(
+        "the session begins in the future: this machine's clock, or the issuer's, is wrong");
   }
-  if (now >= grant.expires + Accounts::kClockGrace) return No("the session has expired");
+  if (now >= grant.expires + Accounts::kClockGrace) return Deny("the session has expired");
   Identity who{.name = grant.name, .expires = grant.expires};
-  if (standing.key.has_value()) {
-    if (now >= EndAt(standing.key->expires)) return No("the API key has expired");
-    who.expires = std::min(who.expires, EndAt(standing.key->expires));
+  if (credential.key.has_value()) {
+    if (now >= ExpiryTimeOf(credential.key->expires)) return Deny("the API key has expired");
+    who.expires = std::min(who.expires, ExpiryTimeOf(credential.key->expires));
   }
   if (!grant.signer.empty()) {
-    const auto signer = SignerOf(grant.signer);
+    const auto signer = FindSigner(grant.signer);
     if (!signer.ok()) return signer.status();
-    who.expires = std::min(who.expires, EndAt(signer->until));
+    who.expires = std::min(who.expires, ExpiryTimeOf(signer->until));
   }
   std::vector<std::string> all = user.scopes;
   all.insert(all.end(), user.fresh_scopes.begin(), user.fresh_scopes.end());
@@ -162,14 +164,14 @@ absl::StatusOr<Identity> AccountBook::Admit(const AccountGrant& grant, const Sta
     // Intersect the scopes (Accounts U6), and then withhold the fresh scopes if the data is old
     // (U1).
     if (grant.scopes.has_value() && !Among(*grant.scopes, scope)) continue;
-    if (standing.key.has_value() && !Among(standing.key->scopes, scope)) continue;
-    const bool granted = young || !Among(user.fresh_scopes, scope);
+    if (credential.key.has_value() && !Among(credential.key->scopes, scope)) continue;
+    const bool granted = is_fresh || !Among(user.fresh_scopes, scope);
     (granted ? who.scopes : who.withheld_scopes).push_back(std::move(scope));
   }
   return who;
 }
 
-int AccountBook::UsualCost() const {
+int AccountSnapshot::UsualCost() const {
   std::array<int, base::kImportedCostMax + 1> users_at = {};
   int usual = accounts::kCostDefault;
   int seen = 0;

@@ -26,7 +26,7 @@ namespace holdfast::internal {
 
 // The records that one credential depends on. `stamp` is a digest of them, which changes whenever
 // the user's login sessions must end.
-struct Standing {
+struct CredentialRecords {
   std::string name;
   accounts::User user;
   std::optional<accounts::ApiKey> key;
@@ -37,7 +37,7 @@ using RecordMemos =
     std::tuple<ParseMemo<accounts::User>, ParseMemo<accounts::ApiKey>, ParseMemo<accounts::Signer>>;
 
 // The methods return the errors that holdfast/accounts.h documents.
-struct AccountBook {
+struct AccountSnapshot {
   std::string_view prefix;
   MirrorSnapshot records;
   Freshness fresh;
@@ -45,35 +45,35 @@ struct AccountBook {
   RecordMemos* memos;
   // An update that the mirror has rejected, if any. Its valid records and its intentional changes
   // take precedence over `records`.
-  RefusedSet newer = {};
+  RejectedRecords newer = {};
   // Keys with a change that an agent has not accepted, which cannot be used. May be null.
   std::shared_ptr<const WithdrawnKeys> withdrawn = nullptr;
 
-  absl::StatusOr<Standing> OfUser(std::string_view name) const;
-  absl::StatusOr<Standing> OfKey(std::string_view id) const;
-  absl::StatusOr<Standing> Of(const AccountGrant& grant) const;
+  absl::StatusOr<CredentialRecords> FindUser(std::string_view name) const;
+  absl::StatusOr<CredentialRecords> FindApiKey(std::string_view id) const;
+  absl::StatusOr<CredentialRecords> FindForGrant(const AccountGrant& grant) const;
   // Returns the signer with this id, unless it is retired.
-  absl::StatusOr<accounts::Signer> SignerOf(std::string_view id) const;
+  absl::StatusOr<accounts::Signer> FindSigner(std::string_view id) const;
 
   // Checks that `grant` is still valid, and returns an Identity with its name, scopes and expiry.
   // The user's fresh scopes, which require recent data, are granted only if `is_fresh` is true.
-  absl::StatusOr<Identity> Admit(const AccountGrant& grant, const Standing& standing,
-                                 bool young) const;
+  absl::StatusOr<Identity> Admit(const AccountGrant& grant, const CredentialRecords& credential,
+                                 bool is_fresh) const;
 
   // Returns the most common bcrypt cost in a sample of the users.
   int UsualCost() const;
   // Returns an UNAUTHENTICATED error, whose message includes the age of the data.
-  absl::Status No(std::string_view why) const;
+  absl::Status Deny(std::string_view why) const;
 };
 
 // Returns true if the API key was created for this user, and not for an earlier user with the same
 // name. Hand-written records may have no ids, and then their create revisions decide.
-inline bool IsKeyOf(const accounts::ApiKey& key, uint64_t key_created, const accounts::User& user,
-                    uint64_t user_created) {
+inline bool KeyBelongsToUser(const accounts::ApiKey& key, uint64_t key_created,
+                             const accounts::User& user, uint64_t user_created) {
   return key.user_id.empty() ? key_created >= user_created : key.user_id == user.id;
 }
 
 // Converts an optional expiry time. Returns InfiniteFuture if there is none.
-absl::Time EndAt(std::optional<int64_t> unix_seconds);
+absl::Time ExpiryTimeOf(std::optional<int64_t> unix_seconds);
 
 }  // namespace holdfast::internal

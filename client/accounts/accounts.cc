@@ -24,13 +24,13 @@
 namespace holdfast {
 namespace {
 
-using internal::AccountBook;
 using internal::AccountGrant;
+using internal::AccountSnapshot;
 using internal::MirrorImpl;
 
 // A shorter secret could be guessed from its unsalted hash. Also, a script that hashes an unset
 // variable would create a record for the empty secret.
-constexpr size_t kApiSecretLettersMin = 22;
+constexpr size_t kApiSecretCharsMin = 22;
 constexpr size_t kApiKeyBytesMax = 512;
 
 std::atomic<uint64_t> accounts_opened = 0;
@@ -57,14 +57,14 @@ class Accounts::Impl {
  public:
   // The data that one call works on.
   struct View {
-    AccountBook book;
-    std::optional<internal::RefusedSet> held_back;
+    AccountSnapshot snapshot;
+    std::optional<internal::RejectedRecords> rejected;
     bool clock_synchronized = false;
     int64_t boot_ns = 0;
 
-    AccountBook Later() const {
-      AccountBook later = book;
-      if (held_back.has_value()) later.newer = *held_back;
+    AccountSnapshot WithRejectedUpdate() const {
+      AccountSnapshot later = snapshot;
+      if (rejected.has_value()) later.newer = *rejected;
       return later;
     }
   };
@@ -74,8 +74,8 @@ class Accounts::Impl {
 
   // Adds to an error that the mirror has rejected an update, if it has. Otherwise the cluster would
   // get the blame.
-  absl::Status NamingTheHold(const absl::Status& status) const {
-    if (!mirror->HeldBack().has_value()) return status;
+  absl::Status MentionRejectedUpdate(const absl::Status& status) const {
+    if (!mirror->GetRejectedRecords().has_value()) return status;
     absl::Status named(status.code(),
                        fmt::format("newer account data was rejected (`holdfastctl clients` shows "
                                    "why; if a removal is intended, run `accounts approve`), so: {}",
@@ -84,16 +84,16 @@ class Accounts::Impl {
     return named;
   }
 
-  absl::StatusOr<View> Look() {
+  absl::StatusOr<View> CurrentView() {
     Result<MirrorSnapshot> read = mirror->Snapshot();
-    std::optional<internal::RefusedSet> held_back;
+    std::optional<internal::RejectedRecords> rejected;
     std::shared_ptr<const internal::WithdrawnKeys> withdrawn;
     if (read.ok() && read->fresh.superseded()) {
       withdrawn = mirror->Withdrawn();
-      held_back = mirror->HeldBack();
-      if (!held_back.has_value()) read = mirror->Snapshot();  // It was just accepted.
+      rejected = mirror->GetRejectedRecords();
+      if (!rejected.has_value()) read = mirror->Snapshot();  // It was just accepted.
     }
-    if (!read.ok()) return NamingTheHold(read.status());
+    if (!read.ok()) return MentionRejectedUpdate(read.status());
     const internal::WallReading wall = machine.wall();
     return View{{mirror->prefix(),
                  std::move(read->value),
@@ -102,25 +102,26 @@ class Accounts::Impl {
                  &memos,
                  {},
                  std::move(withdrawn)},
-                std::move(held_back),
+                std::move(rejected),
                 wall.synchronized,
                 machine.clock->Sample().boot_ns};
   }
 
   // Turns a verified credential into an Identity. Every Identity is created here.
-  absl::StatusOr<Identity> Admit(const View& view, AccountGrant grant,
-                                 const absl::StatusOr<internal::Standing>& standing) const {
-    if (!standing.ok()) return standing.status();
-    const bool young =
-        view.book.fresh.Within(mirror->policy().reduced_after().value_or(kFreshScopesWithin));
-    absl::StatusOr<Identity> who = view.book.Admit(grant, *standing, young);
+  absl::StatusOr<Identity> Admit(
+      const View& view, AccountGrant grant,
+      const absl::StatusOr<internal::CredentialRecords>& credential) const {
+    if (!credential.ok()) return credential.status();
+    const bool is_fresh =
+        view.snapshot.fresh.Within(mirror->policy().reduced_after().value_or(kFreshScopesWithin));
+    absl::StatusOr<Identity> who = view.snapshot.Admit(grant, *credential, is_fresh);
     if (!who.ok()) return who;
-    if (view.held_back.has_value()) {
+    if (view.rejected.has_value()) {
       // A rejected update grants nothing, but its revocations take effect (Accounts U4).
-      const AccountBook later = view.Later();
-      const auto then = later.Of(grant);
+      const AccountSnapshot later = view.WithRejectedUpdate();
+      const auto then = later.FindForGrant(grant);
       if (!then.ok()) return then.status();
-      const absl::StatusOr<Identity> left = later.Admit(grant, *then, young);
+      const absl::StatusOr<Identity> left = later.Admit(grant, *then, is_fresh);
       if (!left.ok()) return left.status();
       std::erase_if(who->scopes, [&](const std::string& scope) { return !left->Has(scope); });
       who->expires = std::min(who->expires, left->expires);
@@ -130,7 +131,7 @@ class Accounts::Impl {
     grant.checker = id;
     grant.checked_ns = view.boot_ns;
     who->grant = std::make_shared<const AccountGrant>(std::move(grant));
-    who->fresh = view.book.fresh;
+    who->fresh = view.snapshot.fresh;
     who->clock_synchronized = view.clock_synchronized;
     return who;
   }
@@ -141,8 +142,8 @@ class Accounts::Impl {
   const uint64_t id = ++accounts_opened;
   // These are separate caches, so that many login sessions cannot evict a password, which is 500
   // times as expensive to check.
-  internal::RememberedChecks passwords;
-  internal::RememberedChecks signatures;
+  internal::VerificationCache passwords;
+  internal::VerificationCache signatures;
   internal::RecordMemos memos;
   internal::ParseMemo<std::string> headers;
   internal::ParseMemo<AccountGrant> claims;
@@ -161,8 +162,9 @@ absl::StatusOr<std::unique_ptr<Accounts>> Accounts::Open(Client* client, std::st
   const bool named = !options.signing_prefix.empty();
   const std::string signing_prefix =
       named ? options.signing_prefix : accounts::SigningPrefixOf(prefix);
-  if (const std::string flaw = internal::FlawOfPrefixes(prefix, signing_prefix); !flaw.empty()) {
-    return absl::InvalidArgumentError(flaw);
+  if (const std::string error = internal::AccountPrefixesError(prefix, signing_prefix);
+      !error.empty()) {
+    return absl::InvalidArgumentError(error);
   }
   const absl::StatusOr<MirrorImpl*> mirror = OwnMirrorOf(*client, prefix);
   if (!mirror.ok()) return mirror.status();
@@ -170,7 +172,7 @@ absl::StatusOr<std::unique_ptr<Accounts>> Accounts::Open(Client* client, std::st
   if (named && !signing.ok()) return signing.status();
   (*mirror)->Adopt([prefix = std::string(prefix), share = (*mirror)->policy().hold_if_deletes()](
                        const MirrorSnapshot& before, const MirrorSnapshot& after,
-                       const internal::Excused& excused) {
+                       const internal::ApprovedChanges& excused) {
     return internal::CheckAccountLosses(prefix, share, before, after, excused);
   });
   if (signing.ok()) (*signing)->Adopt(internal::CheckSigningLosses);
@@ -179,73 +181,74 @@ absl::StatusOr<std::unique_ptr<Accounts>> Accounts::Open(Client* client, std::st
 
 absl::StatusOr<Identity> Accounts::CheckPassword(std::string_view name,
                                                  std::string_view password) const {
-  const auto view = impl_->Look();
+  const auto view = impl_->CurrentView();
   if (!view.ok()) return view.status();
-  const auto standing = view->book.OfUser(name);
-  const std::string hash = standing.ok() ? standing->user.hash : "";
+  const auto credential = view->snapshot.FindUser(name);
+  const std::string hash = credential.ok() ? credential->user.hash : "";
   // Truncate the password, because one excess byte already makes it wrong.
   const base::Secret secret(password.substr(0, base::kPasswordBytesMax + 1));
   const auto compute = [&] {
     // Do the same work for a name without a hash, so that timing does not reveal names (Accounts
     // U9).
-    const std::string none = base::UnmatchableHash(view->book.UsualCost());
+    const std::string none = base::UnmatchableHash(view->snapshot.UsualCost());
     return base::PasswordMatches(secret, hash.empty() ? none : hash);
   };
   const bool right = hash.empty()
                          ? compute()
-                         : impl_->passwords.Passes(hash, secret.Reveal(), view->boot_ns, compute);
-  if (!standing.ok()) return standing.status();
+                         : impl_->passwords.Verify(hash, secret.Reveal(), view->boot_ns, compute);
+  if (!credential.ok()) return credential.status();
   if (!right) {
-    return view->book.No(standing->user.disabled ? "the user is disabled"
-                                                 : "the password is wrong");
+    return view->snapshot.Deny(credential->user.disabled ? "the user is disabled"
+                                                         : "the password is wrong");
   }
-  return impl_->Admit(*view, {.name = standing->name, .stamp = standing->stamp}, standing);
+  return impl_->Admit(*view, {.name = credential->name, .stamp = credential->stamp}, credential);
 }
 
 absl::StatusOr<Identity> Accounts::CheckApiKey(std::string_view key) const {
-  const auto view = impl_->Look();
+  const auto view = impl_->CurrentView();
   if (!view.ok()) return view.status();
   const std::string_view id = key.substr(0, key.find('.'));
-  if (key.size() <= id.size() + kApiSecretLettersMin || key.size() > kApiKeyBytesMax ||
-      !internal::FlawOfRecordId(id).empty()) {
+  if (key.size() <= id.size() + kApiSecretCharsMin || key.size() > kApiKeyBytesMax ||
+      !internal::RecordIdError(id).empty()) {
     return absl::UnauthenticatedError(fmt::format(
         "malformed API key: expected ID.SECRET, with a secret of at least {} characters",
-        kApiSecretLettersMin));
+        kApiSecretCharsMin));
   }
-  const auto standing = view->book.OfKey(id);
-  if (!standing.ok()) return standing.status();
+  const auto credential = view->snapshot.FindApiKey(id);
+  if (!credential.ok()) return credential.status();
   if (!internal::SameSecret(internal::Sha256Hex({key.substr(id.size() + 1)}),
-                            standing->key->sha256)) {
-    return view->book.No("the API key's secret is wrong");
+                            credential->key->sha256)) {
+    return view->snapshot.Deny("the API key's secret is wrong");
   }
   return impl_->Admit(
-      *view, {.name = standing->name, .stamp = standing->stamp, .key = std::string(id)}, standing);
+      *view, {.name = credential->name, .stamp = credential->stamp, .key = std::string(id)},
+      credential);
 }
 
 absl::StatusOr<Identity> Accounts::CheckSession(std::string_view token) const {
-  const auto view = impl_->Look();
+  const auto view = impl_->CurrentView();
   if (!view.ok()) return view.status();
-  const AccountBook& book = view->book;
+  const AccountSnapshot& snapshot = view->snapshot;
   const std::string_view header = token.substr(0, token.find('.') + 1);  // With its dot, or empty.
   const std::string id =
       *impl_->headers.Get(header, [&] { return internal::SignerNamedBy(header); });
   if (id.empty() || token.size() > base::JwtKey::kTokenBytesMax) {
     return absl::UnauthenticatedError("malformed session token: expected a JWT with a kid");
   }
-  const auto signer = book.SignerOf(id);
+  const auto signer = snapshot.FindSigner(id);
   if (!signer.ok()) return signer.status();
-  const bool is_signed = impl_->signatures.Passes(signer->public_key, token, view->boot_ns, [&] {
+  const bool is_signed = impl_->signatures.Verify(signer->public_key, token, view->boot_ns, [&] {
     const std::optional<base::JwtKey> key = base::JwtKey::Ed25519Public(signer->public_key);
     return key.has_value() && key->Verify(token).has_value();
   });
-  if (!is_signed) return book.No("the session's signature is wrong");
+  if (!is_signed) return snapshot.Deny("the session's signature is wrong");
   const std::string_view payload = token.substr(0, token.rfind('.')).substr(header.size());
   auto grant = impl_->claims.Get(payload, [&] {
-    return internal::GrantOfClaims(base::FromBase64Url(payload).value_or(""), book.prefix);
+    return internal::GrantOfClaims(base::FromBase64Url(payload).value_or(""), snapshot.prefix);
   });
   if (!grant.ok()) return grant.status();
   grant->signer = id;
-  return impl_->Admit(*view, *grant, book.Of(*grant));
+  return impl_->Admit(*view, *grant, snapshot.FindForGrant(*grant));
 }
 
 absl::StatusOr<std::string> Accounts::IssueSession(const Identity& who, absl::Duration life) const {
@@ -260,26 +263,27 @@ absl::StatusOr<std::string> Accounts::IssueSession(const Identity& who, absl::Du
                     absl::FormatDuration(kSessionLifeMax), absl::FormatDuration(life)));
   }
   if (!impl_->signing.ok()) return impl_->signing.status();
-  const auto view = impl_->Look();
+  const auto view = impl_->CurrentView();
   if (!view.ok()) return view.status();
   if (absl::Nanoseconds(view->boot_ns - who.grant->checked_ns) > kIssueWithin) {
     return absl::UnauthenticatedError(
         fmt::format("the identity was checked more than {} ago: check it again",
                     absl::FormatDuration(kIssueWithin)));
   }
-  const AccountBook& book = view->book;
-  const absl::StatusOr<Identity> today = impl_->Admit(*view, *who.grant, book.Of(*who.grant));
+  const AccountSnapshot& snapshot = view->snapshot;
+  const absl::StatusOr<Identity> today =
+      impl_->Admit(*view, *who.grant, snapshot.FindForGrant(*who.grant));
   if (!today.ok()) return today.status();
   // A login session never gains scopes or lifetime (Accounts U6).
   AccountGrant grant = *today->grant;
   std::erase_if(*grant.scopes, [&](const std::string& scope) { return !who.Has(scope); });
-  grant.expires = std::min(grant.expires, book.now + life);
-  if (grant.expires <= book.now) return book.No("the session has expired");
+  grant.expires = std::min(grant.expires, snapshot.now + life);
+  if (grant.expires <= snapshot.now) return snapshot.Deny("the session has expired");
   const Result<MirrorSnapshot> keys = (*impl_->signing)->Snapshot();
   if (!keys.ok()) return keys.status();
-  auto token = internal::SignSession(book, view->Later(), (*impl_->signing)->prefix(), keys->value,
-                                     std::move(grant));
-  if (!token.ok()) return impl_->NamingTheHold(token.status());
+  auto token = internal::SignSession(snapshot, view->WithRejectedUpdate(),
+                                     (*impl_->signing)->prefix(), keys->value, std::move(grant));
+  if (!token.ok()) return impl_->MentionRejectedUpdate(token.status());
   return token;
 }
 

@@ -20,13 +20,14 @@ struct hf_identity {
 
 namespace {
 
-hf_code HandOut(absl::StatusOr<holdfast::Identity> who, hf_identity** out, hf_error** error) {
+hf_code ReturnThroughOut(absl::StatusOr<holdfast::Identity> who, hf_identity** out,
+                         hf_error** error) {
   if (!who.ok()) return bridge::Fail(who.status(), error);
   *out = new hf_identity{*std::move(who)};
   return HF_OK;
 }
 
-hf_code HandOut(const absl::StatusOr<std::string>& text, char** out, hf_error** error) {
+hf_code ReturnThroughOut(const absl::StatusOr<std::string>& text, char** out, hf_error** error) {
   if (!text.ok()) return bridge::Fail(text.status(), error);
   *out = bridge::Copy(*text);
   return HF_OK;
@@ -54,18 +55,18 @@ void hf_accounts_free(hf_accounts* accounts) { delete accounts; }
 
 hf_code hf_accounts_check_password(const hf_accounts* accounts, hf_bytes name, hf_bytes password,
                                    hf_identity** out, hf_error** error) {
-  return HandOut(accounts->accounts->CheckPassword(bridge::View(name), bridge::View(password)), out,
-                 error);
+  return ReturnThroughOut(
+      accounts->accounts->CheckPassword(bridge::View(name), bridge::View(password)), out, error);
 }
 
 hf_code hf_accounts_check_api_key(const hf_accounts* accounts, hf_bytes key, hf_identity** out,
                                   hf_error** error) {
-  return HandOut(accounts->accounts->CheckApiKey(bridge::View(key)), out, error);
+  return ReturnThroughOut(accounts->accounts->CheckApiKey(bridge::View(key)), out, error);
 }
 
 hf_code hf_accounts_check_session(const hf_accounts* accounts, hf_bytes token, hf_identity** out,
                                   hf_error** error) {
-  return HandOut(accounts->accounts->CheckSession(bridge::View(token)), out, error);
+  return ReturnThroughOut(accounts->accounts->CheckSession(bridge::View(token)), out, error);
 }
 
 hf_code hf_accounts_issue_session(const hf_accounts* accounts, const hf_identity* who,
@@ -76,12 +77,14 @@ hf_code hf_accounts_issue_session(const hf_accounts* accounts, const hf_identity
     narrowed.scopes.clear();
     for (; *scopes != nullptr; ++scopes) narrowed.scopes.emplace_back(*scopes);
   }
-  return HandOut(accounts->accounts->IssueSession(narrowed, bridge::FromMs(life_ms)), token, error);
+  return ReturnThroughOut(accounts->accounts->IssueSession(narrowed, bridge::FromMs(life_ms)),
+                          token, error);
 }
 
 hf_code hf_hash_password(hf_bytes password, int cost, char** hash, hf_error** error) {
   if (cost == 0) cost = holdfast::accounts::kCostDefault;
-  return HandOut(holdfast::accounts::HashPassword(bridge::View(password), cost), hash, error);
+  return ReturnThroughOut(holdfast::accounts::HashPassword(bridge::View(password), cost), hash,
+                          error);
 }
 
 const char* hf_identity_name(const hf_identity* who) { return who->who.name.c_str(); }

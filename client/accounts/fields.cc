@@ -24,29 +24,31 @@ constexpr uint64_t kUnixSecondsMax = 253'402'300'799;
 
 Fields::Fields(std::string_view bytes) {
   if (bytes.size() > accounts::kRecordBytesMax) {
-    flaw_ = fmt::format("it has {} bytes; the limit for a record is {}", bytes.size(),
-                        accounts::kRecordBytesMax);
+    error_ = fmt::format("it has {} bytes; the limit for a record is {}", bytes.size(),
+                         accounts::kRecordBytesMax);
     return;
   }
   const absl::StatusOr<std::string> text = base::DecodeText(bytes);
-  flaw_ = text.ok() ? Read(*text) : std::string(base::Message(text.status()));
+  error_ = text.ok() ? ParseObject(*text) : std::string(base::Message(text.status()));
 }
 
-std::string Fields::Read(const std::string& text) {
+std::string Fields::ParseObject(const std::string& text) {
   if (base::Trim(text).empty()) return "it is empty";
   // The parser would treat a zero byte as the end of the input.
   if (text.find('\0') != std::string::npos) return "it has a zero byte";
   if (!base::IsShallowJson(text)) return "it is nested too deeply";
   std::set<nlohmann::json> names;
-  std::string flaw;
-  const auto note = [&](int depth, nlohmann::json::parse_event_t event, nlohmann::json& name) {
+  std::string duplicate_error;
+  const auto check_duplicate = [&](int depth, nlohmann::json::parse_event_t event,
+                                   nlohmann::json& name) {
     if (depth == 1 && event == nlohmann::json::parse_event_t::key && !names.insert(name).second) {
-      flaw = fmt::format("\"{}\" appears twice", base::Legible(name.get<std::string>()));
+      duplicate_error =
+          fmt::format("\"{}\" appears twice", base::EscapeForMessage(name.get<std::string>()));
     }
     return true;
   };
   try {
-    nlohmann::json parsed = nlohmann::json::parse(text, note);
+    nlohmann::json parsed = nlohmann::json::parse(text, check_duplicate);
     if (!parsed.is_object()) return "it is not a JSON object: {...}";
     object_ = std::move(parsed);
   } catch (const nlohmann::json::parse_error& error) {  // Its message quotes the input.
@@ -55,51 +57,52 @@ std::string Fields::Read(const std::string& text) {
   } catch (const nlohmann::json::out_of_range&) {
     return "a number is too large";
   }
-  return flaw;
+  return duplicate_error;
 }
 
-void Fields::Fault(const char* name, std::string_view what) {
-  if (flaw_.empty()) flaw_ = fmt::format("\"{}\" {}", name, what);
+void Fields::Fail(const char* name, std::string_view what) {
+  if (error_.empty()) error_ = fmt::format("\"{}\" {}", name, what);
 }
 
 void Fields::Require(const char* name) {
-  if (!Has(name)) Fault(name, "is missing");
+  if (!Has(name)) Fail(name, "is missing");
 }
 
-const nlohmann::json* Fields::Take(const char* name, JsonType type, const char* in_words) {
-  asked_.emplace_back(name);
+const nlohmann::json* Fields::FindTyped(const char* name, JsonType type,
+                                        const char* type_description) {
+  known_fields_.emplace_back(name);
   const auto found = object_.find(name);
   if (found == object_.end()) return nullptr;
   if (found->type() == type) return &*found;
-  Fault(name, fmt::format("must be {}", in_words));
+  Fail(name, fmt::format("must be {}", type_description));
   return nullptr;
 }
 
 std::string Fields::Text(const char* name) {
-  const auto* value = Take(name, JsonType::string, "a string in quotes");
+  const auto* value = FindTyped(name, JsonType::string, "a string in quotes");
   return value == nullptr ? "" : value->get<std::string>();
 }
 
 std::vector<std::string> Fields::Texts(const char* name) {
-  const auto* list = Take(name, JsonType::array, R"(a list, such as ["read"])");
+  const auto* list = FindTyped(name, JsonType::array, R"(a list, such as ["read"])");
   if (list == nullptr) return {};
   if (std::all_of(list->begin(), list->end(), [](const auto& one) { return one.is_string(); })) {
     return list->get<std::vector<std::string>>();
   }
-  Fault(name, "must contain only strings");
+  Fail(name, "must contain only strings");
   return {};
 }
 
 bool Fields::Flag(const char* name) {
-  const auto* value = Take(name, JsonType::boolean, "true or false, without quotes");
+  const auto* value = FindTyped(name, JsonType::boolean, "true or false, without quotes");
   return value != nullptr && value->get<bool>();
 }
 
 std::optional<int64_t> Fields::Number(const char* name) {
-  const auto* value = Take(name, JsonType::number_unsigned, "a whole number, 0 or more");
+  const auto* value = FindTyped(name, JsonType::number_unsigned, "a whole number, 0 or more");
   if (value == nullptr) return std::nullopt;
   if (value->get<uint64_t>() <= kUnixSecondsMax) return value->get<int64_t>();
-  Fault(name, "is too large: times are Unix seconds, not milliseconds");
+  Fail(name, "is too large: times are Unix seconds, not milliseconds");
   return std::nullopt;
 }
 
@@ -107,20 +110,20 @@ std::string Fields::Base64Url(const char* name, size_t bytes) {
   Require(name);
   std::string value = base::FromBase64Url(Text(name)).value_or("");
   if (value.size() != bytes) {
-    Fault(name, fmt::format("must be {} bytes in base64url, without padding", bytes));
+    Fail(name, fmt::format("must be {} bytes in base64url, without padding", bytes));
   }
   return value;
 }
 
-void Fields::RefuseOthers() {
+void Fields::RejectUnknownFields() {
   for (const auto& field : object_.items()) {
-    if (std::ranges::find(asked_, field.key()) != asked_.end()) continue;
-    const std::string_view meant = base::Nearest(field.key(), asked_);
+    if (std::ranges::find(known_fields_, field.key()) != known_fields_.end()) continue;
+    const std::string_view suggestion = base::ClosestMatch(field.key(), known_fields_);
     // This replaces any earlier error, which may only say that the intended field is missing.
-    flaw_ =
-        fmt::format("unknown field \"{}\": {}", base::Legible(field.key()),
-                    meant.empty() ? fmt::format("the known fields are {}", fmt::join(asked_, ", "))
-                                  : fmt::format("did you mean \"{}\"?", meant));
+    error_ = fmt::format(
+        "unknown field \"{}\": {}", base::EscapeForMessage(field.key()),
+        suggestion.empty() ? fmt::format("the known fields are {}", fmt::join(known_fields_, ", "))
+                           : fmt::format("did you mean \"{}\"?", suggestion));
     return;
   }
 }

@@ -28,18 +28,19 @@ class Fields {
   std::string Base64Url(const char* name, size_t bytes);
 
   bool Has(const char* name) const { return object_.contains(name); }
-  void Fault(const char* name, std::string_view what);
+  void Fail(const char* name, std::string_view what);
   // Records an error if the object has a field that was not read. Call it last.
-  void RefuseOthers();
-  const std::string& flaw() const { return flaw_; }
+  void RejectUnknownFields();
+  const std::string& error() const { return error_; }
 
  private:
-  std::string Read(const std::string& text);
-  const nlohmann::json* Take(const char* name, nlohmann::json::value_t type, const char* in_words);
+  std::string ParseObject(const std::string& text);
+  const nlohmann::json* FindTyped(const char* name, nlohmann::json::value_t type,
+                                  const char* type_description);
 
   nlohmann::json object_ = nlohmann::json::object();
-  std::vector<std::string> asked_;
-  std::string flaw_;
+  std::vector<std::string> known_fields_;
+  std::string error_;
 };
 
 }  // namespace holdfast::internal

@@ -35,11 +35,11 @@ absl::StatusOr<AccountGrant> GrantOfClaims(std::string_view claims, std::string_
                      .scopes = scopes,
                      .begins = std::max(time("iat"), time("nbf")),
                      .expires = time("exp")};
-  if (fields.Text("aud") != prefix) fields.Fault("aud", "is not this prefix");
+  if (fields.Text("aud") != prefix) fields.Fail("aud", "is not this prefix");
   if (grant.expires - time("iat") > Accounts::kSessionLifeMax) {
-    fields.Fault("exp", "exceeds the maximum session lifetime");
+    fields.Fail("exp", "exceeds the maximum session lifetime");
   }
-  if (!fields.flaw().empty()) return absl::UnauthenticatedError("the session: " + fields.flaw());
+  if (!fields.error().empty()) return absl::UnauthenticatedError("the session: " + fields.error());
   return grant;
 }
 
@@ -49,7 +49,7 @@ std::string SignerNamedBy(std::string_view token) {
   if (dot > kHeaderBytesMax) return "";
   Fields header(base::FromBase64Url(token.substr(0, dot)).value_or(""));
   const std::string id = header.Text("kid");
-  return header.flaw().empty() && FlawOfRecordId(id).empty() ? id : "";
+  return header.error().empty() && RecordIdError(id).empty() ? id : "";
 }
 
 }  // namespace holdfast::internal

@@ -16,8 +16,8 @@ namespace holdfast::internal {
 
 struct AccountGrant {
   std::string name = {};
-  std::string stamp = {};  // A digest of the records that it was verified against (Accounts U5).
-  std::string key = {};  // The id of the API key that it derives from, if any.
+  std::string stamp = {};   // A digest of the records that it was verified against (Accounts U5).
+  std::string key = {};     // The id of the API key that it derives from, if any.
   std::string signer = {};  // The id of the signer, for a login session.
   std::optional<std::vector<std::string>> scopes = {};  // If set, only these may be granted.
   absl::Time begins = absl::InfinitePast();

@@ -17,12 +17,13 @@ namespace holdfast::internal {
 // the change, not to the size of the data.
 // REQUIRES: both snapshots are of the same mirror, and `before` is the older one.
 absl::Status CheckAccountLosses(std::string_view prefix, double share, const MirrorSnapshot& before,
-                                const MirrorSnapshot& after, const Excused& excused);
+                                const MirrorSnapshot& after,
+                                const ApprovedChanges& approved_changes);
 
 // The guard of the prefix with the private signing keys. It rejects only an update that empties the
 // prefix. A private key without its signer record cannot sign anything.
 absl::Status CheckSigningLosses(const MirrorSnapshot& before, const MirrorSnapshot& after,
-                                const Excused& excused);
+                                const ApprovedChanges& approved_changes);
 
 // Returns true if a tombstone for the record at `key` was written between `before` and `after`,
 // which marks its removal as intentional.

@@ -11,34 +11,35 @@
 namespace holdfast::internal {
 namespace {
 
-std::string FlawOfLetters(std::string_view word, std::string_view signs) {
-  const bool plain = std::ranges::all_of(word, [signs](char c) {
-    return absl::ascii_isalnum(c) || signs.find(c) != std::string_view::npos;
+std::string CharacterSetError(std::string_view word, std::string_view punctuation) {
+  const bool plain = std::ranges::all_of(word, [punctuation](char c) {
+    return absl::ascii_isalnum(c) || punctuation.find(c) != std::string_view::npos;
   });
   if (plain && !word.empty() && word.size() <= accounts::kWordBytesMax) return "";
   return fmt::format("must be 1 to {} of the characters A-Z a-z 0-9 {}", accounts::kWordBytesMax,
-                     signs);
+                     punctuation);
 }
 
 }  // namespace
 
-std::string FlawOfUserName(std::string_view name) {
+std::string UserNameError(std::string_view name) {
   if (name.empty() || name.size() > accounts::kNameBytesMax) {
     return fmt::format("must have 1 to {} bytes", accounts::kNameBytesMax);
   }
-  if (base::Trim(name) == name && base::Legible(name, accounts::kNameBytesMax) == name) return "";
+  if (base::Trim(name) == name && base::EscapeForMessage(name, accounts::kNameBytesMax) == name)
+    return "";
   return "must be UTF-8, without invisible characters and without leading or trailing spaces";
 }
 
-std::string FlawOfRecordId(std::string_view id) { return FlawOfLetters(id, "-_"); }
-std::string FlawOfScope(std::string_view scope) { return FlawOfLetters(scope, "-_.:/*@+="); }
+std::string RecordIdError(std::string_view id) { return CharacterSetError(id, "-_"); }
+std::string ScopeError(std::string_view scope) { return CharacterSetError(scope, "-_.:/*@+="); }
 
-std::string FlawOfPrefixes(std::string_view prefix, std::string_view signing_prefix) {
+std::string AccountPrefixesError(std::string_view prefix, std::string_view signing_prefix) {
   for (const std::string_view one : {prefix, signing_prefix}) {
-    if (one.ends_with('/') && FlawOfUserName(one).empty()) continue;
+    if (one.ends_with('/') && UserNameError(one).empty()) continue;
     return fmt::format(
         R"(the prefix "{}" must be plain text that ends with '/', such as "/accounts/")",
-        base::Legible(one));
+        base::EscapeForMessage(one));
   }
   if (!signing_prefix.starts_with(prefix) && !prefix.starts_with(signing_prefix)) return "";
   return fmt::format(R"(the signing prefix "{}" overlaps "{}": keep the private keys under a )"

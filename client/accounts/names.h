@@ -8,10 +8,10 @@
 
 namespace holdfast::internal {
 
-std::string FlawOfUserName(std::string_view name);
-std::string FlawOfRecordId(std::string_view id);
-std::string FlawOfScope(std::string_view scope);
+std::string UserNameError(std::string_view name);
+std::string RecordIdError(std::string_view id);
+std::string ScopeError(std::string_view scope);
 // Checks the pair of prefixes. Unlike the others, it returns a complete sentence.
-std::string FlawOfPrefixes(std::string_view prefix, std::string_view signing_prefix);
+std::string AccountPrefixesError(std::string_view prefix, std::string_view signing_prefix);
 
 }  // namespace holdfast::internal

@@ -16,18 +16,18 @@ using internal::Fields;
 
 absl::Status BadRecord(const EntryView& entry, std::string_view why) {
   return absl::InvalidArgumentError(
-      fmt::format("\"{}\": {}", base::Legible(entry.key, 2 * kNameBytesMax), why));
+      fmt::format("\"{}\": {}", base::EscapeForMessage(entry.key, 2 * kNameBytesMax), why));
 }
 
 std::string CheckedText(Fields& fields, const char* name,
-                        std::string (*flaw_of)(std::string_view)) {
+                        std::string (*validate)(std::string_view)) {
   std::string text = fields.Text(name);
   if (!fields.Has(name)) return text;
-  if (const std::string flaw = flaw_of(text); !flaw.empty()) fields.Fault(name, flaw);
+  if (const std::string error = validate(text); !error.empty()) fields.Fail(name, error);
   return text;
 }
 
-std::string FlawOfHash(std::string_view hash) {
+std::string PasswordHashError(std::string_view hash) {
   const std::optional<int> cost = base::BcryptCostOf(hash);
   if (!cost.has_value()) {
     return "must be a bcrypt hash of 60 characters that begins with $2a$, $2b$ or $2y$";
@@ -36,27 +36,27 @@ std::string FlawOfHash(std::string_view hash) {
   return fmt::format("has cost {}; the maximum is {}", *cost, base::kImportedCostMax);
 }
 
-std::string FlawOfDigest(std::string_view hex) {
-  const bool sound = hex.size() == 2 * internal::kSha256Bytes &&
+std::string KeyDigestError(std::string_view hex) {
+  const bool valid = hex.size() == 2 * internal::kSha256Bytes &&
                      hex.find_first_not_of("0123456789abcdef") == std::string_view::npos;
-  return sound ? "" : "must be 64 hex digits in lower case";
+  return valid ? "" : "must be 64 hex digits in lower case";
 }
 
 std::vector<std::string> ScopesIn(Fields& fields, const char* name) {
   std::vector<std::string> scopes = fields.Texts(name);
   if (scopes.size() > kScopesMax) {
-    fields.Fault(name, fmt::format("has more than {} scopes", kScopesMax));
+    fields.Fail(name, fmt::format("has more than {} scopes", kScopesMax));
   }
   for (const std::string& scope : scopes) {
-    const std::string flaw = internal::FlawOfScope(scope);
-    if (!flaw.empty()) fields.Fault(name, "has an invalid scope: each " + flaw);
+    const std::string error = internal::ScopeError(scope);
+    if (!error.empty()) fields.Fail(name, "has an invalid scope: each " + error);
   }
   return scopes;
 }
 
 void ReadFields(Fields& fields, User& user) {
-  user.id = CheckedText(fields, "id", internal::FlawOfRecordId);
-  user.hash = CheckedText(fields, "hash", FlawOfHash);
+  user.id = CheckedText(fields, "id", internal::RecordIdError);
+  user.hash = CheckedText(fields, "hash", PasswordHashError);
   user.scopes = ScopesIn(fields, "scopes");
   user.fresh_scopes = ScopesIn(fields, "fresh_scopes");
   user.disabled = fields.Flag("disabled");
@@ -67,9 +67,9 @@ void ReadFields(Fields& fields, User& user) {
 void ReadFields(Fields& fields, ApiKey& key) {
   fields.Require("sha256");
   fields.Require("user");
-  key.sha256 = CheckedText(fields, "sha256", FlawOfDigest);
-  key.user = CheckedText(fields, "user", internal::FlawOfUserName);
-  key.user_id = CheckedText(fields, "user_id", internal::FlawOfRecordId);
+  key.sha256 = CheckedText(fields, "sha256", KeyDigestError);
+  key.user = CheckedText(fields, "user", internal::UserNameError);
+  key.user_id = CheckedText(fields, "user_id", internal::RecordIdError);
   key.scopes = ScopesIn(fields, "scopes");
   key.expires = fields.Number("expires");
   key.note = fields.Text("note");
@@ -79,7 +79,7 @@ void ReadFields(Fields& fields, Signer& signer) {
   signer.public_key = fields.Base64Url("public_key", base::JwtKey::kEd25519Bytes);
   // A placeholder such as "AAAA..." from a template is a curve point for which anyone can sign.
   if (signer.public_key.find_first_not_of('\0', 1) == std::string::npos) {
-    fields.Fault("public_key", "is a placeholder: create a key with `holdfastctl accounts signer`");
+    fields.Fail("public_key", "is a placeholder: create a key with `holdfastctl accounts signer`");
   }
   signer.from = fields.Number("from");
   signer.until = fields.Number("until");
@@ -98,9 +98,9 @@ void ReadFields(Fields& fields, Approval& approval) {
 }
 
 template <class Record>
-absl::Status CheckNamed(const EntryView& entry, const std::string& flaw_of_name) {
-  return flaw_of_name.empty() ? Parse<Record>(entry).status()
-                              : BadRecord(entry, "its name " + flaw_of_name);
+absl::Status CheckNamed(const EntryView& entry, const std::string& name_error) {
+  return name_error.empty() ? Parse<Record>(entry).status()
+                            : BadRecord(entry, "its name " + name_error);
 }
 
 }  // namespace
@@ -120,8 +120,8 @@ absl::StatusOr<Record> Parse(const EntryView& entry) {
   Fields fields(entry.value);
   Record record;
   ReadFields(fields, record);
-  fields.RefuseOthers();
-  if (!fields.flaw().empty()) return BadRecord(entry, fields.flaw());
+  fields.RejectUnknownFields();
+  if (!fields.error().empty()) return BadRecord(entry, fields.error());
   return record;
 }
 template absl::StatusOr<User> Parse(const EntryView&);
@@ -137,9 +137,9 @@ absl::Status CheckRecord(std::string_view prefix, const EntryView& entry) {
     name = entry.key.substr(folder.size());
     return true;
   };
-  if (in(UserPath(prefix, ""))) return CheckNamed<User>(entry, internal::FlawOfUserName(name));
-  if (in(ApiKeyPath(prefix, ""))) return CheckNamed<ApiKey>(entry, internal::FlawOfRecordId(name));
-  if (in(SignerPath(prefix, ""))) return CheckNamed<Signer>(entry, internal::FlawOfRecordId(name));
+  if (in(UserPath(prefix, ""))) return CheckNamed<User>(entry, internal::UserNameError(name));
+  if (in(ApiKeyPath(prefix, ""))) return CheckNamed<ApiKey>(entry, internal::RecordIdError(name));
+  if (in(SignerPath(prefix, ""))) return CheckNamed<Signer>(entry, internal::RecordIdError(name));
   if (in(RemovalPath(prefix, ""))) return absl::OkStatus();
   if (entry.key == ApprovalPath(prefix)) return Parse<Approval>(entry).status();
   return BadRecord(entry, "this key is not used: records belong under users/, keys/ and signers/");

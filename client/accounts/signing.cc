@@ -19,11 +19,12 @@ absl::StatusOr<base::JwtKey> PrivateKeyOf(const accounts::Signer& signer, const 
   if (!record.ok()) return record.status();
   std::optional<base::JwtKey> key = base::JwtKey::Ed25519Private(record->private_key);
   if (key.has_value() && key->RawPublicKey() == signer.public_key) return *std::move(key);
-  return absl::InvalidArgumentError(
-      fmt::format("\"{}\": it is not the private key of its signer", base::Legible(entry.key)));
+  return absl::InvalidArgumentError(fmt::format("\"{}\": it is not the private key of its signer",
+                                                base::EscapeForMessage(entry.key)));
 }
 
-absl::StatusOr<std::string> SignSession(const AccountBook& book, const AccountBook& later,
+absl::StatusOr<std::string> SignSession(const AccountSnapshot& snapshot,
+                                        const AccountSnapshot& later,
                                         std::string_view signing_prefix, const MirrorSnapshot& keys,
                                         AccountGrant grant) {
   struct Candidate {
@@ -36,9 +37,9 @@ absl::StatusOr<std::string> SignSession(const AccountBook& book, const AccountBo
   keys.Scan(signing_prefix, [&](const EntryView& entry) {
     const std::string_view id = entry.key.substr(signing_prefix.size());
     // A renewed session keeps its signer, so that it cannot outlive the removal of a stolen key.
-    if (!FlawOfRecordId(id).empty() || (!grant.signer.empty() && id != grant.signer)) return true;
-    auto signer = book.SignerOf(id);
-    if (signer.ok()) signer = later.SignerOf(id);
+    if (!RecordIdError(id).empty() || (!grant.signer.empty() && id != grant.signer)) return true;
+    auto signer = snapshot.FindSigner(id);
+    if (signer.ok()) signer = later.FindSigner(id);
     if (signer.ok()) {
       candidates.push_back({id, *std::move(signer), entry});
     } else {
@@ -50,20 +51,20 @@ absl::StatusOr<std::string> SignSession(const AccountBook& book, const AccountBo
   // has been known for longest.
   std::ranges::sort(candidates, std::greater(), [&](const Candidate& one) {
     const int64_t from = one.signer.from.value_or(0);
-    const bool due = absl::FromUnixSeconds(from) <= book.now;
+    const bool due = absl::FromUnixSeconds(from) <= snapshot.now;
     return std::tuple(due, due ? from : -from, one.key.create_revision);
   });
   for (const Candidate& one : candidates) {
     const absl::StatusOr<base::JwtKey> key = PrivateKeyOf(one.signer, one.key);
     why = key.status();
     if (!key.ok()) continue;
-    grant.expires = std::min(grant.expires, EndAt(one.signer.until));
-    return key->Sign(SessionClaims(grant, book.prefix, book.now), one.id);
+    grant.expires = std::min(grant.expires, ExpiryTimeOf(one.signer.until));
+    return key->Sign(SessionClaims(grant, snapshot.prefix, snapshot.now), one.id);
   }
   return absl::FailedPreconditionError(
       fmt::format("no key under \"{}\" can sign this session ({}): create one with `holdfastctl "
                   "accounts signer --prefix {}`",
-                  signing_prefix, base::Message(why), book.prefix));
+                  signing_prefix, base::Message(why), snapshot.prefix));
 }
 
 }  // namespace holdfast::internal

@@ -18,7 +18,8 @@ absl::StatusOr<base::JwtKey> PrivateKeyOf(const accounts::Signer& signer, const 
 // Returns a signed token for `grant`. `later` is `snapshot` combined with any update that the
 // mirror has rejected, and the signer must be valid in both. `keys` holds all records under
 // `signing_prefix`. Returns FAILED_PRECONDITION if none of them may sign.
-absl::StatusOr<std::string> SignSession(const AccountBook& book, const AccountBook& later,
+absl::StatusOr<std::string> SignSession(const AccountSnapshot& snapshot,
+                                        const AccountSnapshot& later,
                                         std::string_view signing_prefix, const MirrorSnapshot& keys,
                                         AccountGrant grant);
 

@@ -8,10 +8,10 @@
 
 namespace holdfast::internal {
 
-RememberedChecks::RememberedChecks() : salt_(RandomBytes(kSha256Bytes)), slots_(kEntriesMax) {}
+VerificationCache::VerificationCache() : salt_(RandomBytes(kSha256Bytes)), slots_(kEntriesMax) {}
 
-bool RememberedChecks::Passes(std::string_view against, std::string_view secret, int64_t now_ns,
-                              absl::FunctionRef<bool()> check) {
+bool VerificationCache::Verify(std::string_view against, std::string_view secret, int64_t now_ns,
+                               absl::FunctionRef<bool()> check) {
   constexpr size_t kWays = 8;
   uint64_t words[3];
   std::memcpy(words, Sha256Of({salt_, against, secret}).data(), sizeof(words));

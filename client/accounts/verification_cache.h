@@ -19,17 +19,17 @@
 
 namespace holdfast::internal {
 
-class RememberedChecks {
+class VerificationCache {
  public:
   static constexpr size_t kEntriesMax = 1 << 16;
   static constexpr absl::Duration kKeptFor = absl::Minutes(10);
 
-  RememberedChecks();
+  VerificationCache();
 
   // Returns true if `secret` has recently been verified for `against`, which is a hash or a public
   // key. Otherwise returns the result of `check`, and caches it if it is true.
   // REQUIRES: `against` has the same length in all calls.
-  bool Passes(std::string_view against, std::string_view secret, int64_t now_ns,
+  bool Verify(std::string_view against, std::string_view secret, int64_t now_ns,
               absl::FunctionRef<bool()> check);
 
  private:

@@ -46,7 +46,7 @@ namespace {
 
 using hf::c_bridge::Copy;
 using hf::c_bridge::Fail;
-using hf::c_bridge::Fill;
+using hf::c_bridge::FillWriteResult;
 using hf::c_bridge::FromMs;
 using hf::c_bridge::ToC;
 using hf::c_bridge::ToNs;
@@ -131,7 +131,7 @@ absl::StatusOr<std::vector<hf::Op>> OpsOf(const hf_change* changes, size_t size)
 hf_code Finish(const absl::StatusOr<hf::WriteResult>& written, hf_write_result* result,
                hf_error** error) {
   if (!written.ok()) return Fail(written.status(), error);
-  Fill(*written, written->deleted, true, result);
+  FillWriteResult(*written, written->deleted, true, result);
   return HF_OK;
 }
 
@@ -442,7 +442,7 @@ hf_code hf_put_with(hf_client* client, hf_bytes key, hf_bytes value, const hf_pu
                           .Then({hf::Op::Put(View(key), View(value)).With(std::move(attributes))});
   const auto done = client->client->Commit(txn, write_options);
   if (!done.ok()) return Fail(done.status(), error);
-  Fill(*done, 0, done->succeeded, result);
+  FillWriteResult(*done, 0, done->succeeded, result);
   return HF_OK;
 }
 
@@ -476,7 +476,7 @@ hf_code hf_push(hf_client* client, const hf_change* changes, size_t size, const 
   if (!done.ok()) return Fail(done.status(), error);
   int64_t deleted = 0;
   for (const hf::OpResult& one : done->results) deleted += one.deleted;
-  Fill(*done, deleted, true, result);
+  FillWriteResult(*done, deleted, true, result);
   return HF_OK;
 }
 

@@ -35,7 +35,7 @@ class MirrorImpl;
 struct hf_client {
   // The mirrors by prefix. They are declared first, because they outlive a retired client.
   std::map<std::string, std::shared_ptr<holdfast::internal::MirrorImpl>, std::less<>> mirrors;
-  uint64_t process = 0;  // The ProcessGeneration that opened the client.
+  uint64_t process = 0;                      // The ProcessGeneration that opened the client.
   std::unique_ptr<holdfast::Client> client;  // Null after hf_retire.
   std::mutex feeds_mutex = {};
   // One feed for each mirror that has been watched.
@@ -61,7 +61,7 @@ inline WriteOptions WriteOptionsOf(uint64_t deadline_ms) {
 
 // Copies a WriteResult or a TxnResult to `out`, which may be null.
 template <class Written>
-void Fill(const Written& written, int64_t deleted, bool applied, hf_write_result* out) {
+void FillWriteResult(const Written& written, int64_t deleted, bool applied, hf_write_result* out) {
   if (out == nullptr) return;
   *out = {};
   out->revision = written.token.revision;

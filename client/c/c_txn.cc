@@ -12,7 +12,7 @@ namespace {
 constexpr int64_t kKeysOfTxnScanMax = 10'000;
 
 template <class Subject, class Value>
-Compare Related(const Subject& subject, int32_t relation, const Value& value) {
+Compare CompareWithRelation(const Subject& subject, int32_t relation, const Value& value) {
   if (relation == HF_EQUAL) return subject.Equal(value);
   if (relation == HF_NOT_EQUAL) return subject.NotEqual(value);
   return relation == HF_GREATER ? subject.Greater(value) : subject.Less(value);
@@ -30,8 +30,9 @@ absl::Status AddCompares(const hf_txn& given, Txn* txn) {
                                    : one.target == HF_CREATE_REVISION ? Compare::CreateRevision(key)
                                    : one.target == HF_MOD_REVISION    ? Compare::ModRevision(key)
                                                                       : Compare::Lease(key);
-    txn->If({one.target == HF_VALUE ? Related(Compare::Value(key), one.relation, View(one.value))
-                                    : Related(number, one.relation, one.number)});
+    txn->If({one.target == HF_VALUE
+                 ? CompareWithRelation(Compare::Value(key), one.relation, View(one.value))
+                 : CompareWithRelation(number, one.relation, one.number)});
   }
   return absl::OkStatus();
 }
@@ -99,7 +100,7 @@ extern "C" hf_code hf_commit(hf_client* client, const hf_txn* txn, hf_write_resu
                      .deleted = one.deleted,
                      .count = one.range.count};
   }
-  holdfast::c_bridge::Fill(*done, deleted, done->succeeded, result);
+  holdfast::c_bridge::FillWriteResult(*done, deleted, done->succeeded, result);
   if (rollout != nullptr) *rollout = done->rollout;
   return HF_OK;
 }

@@ -35,7 +35,7 @@ struct hf_watch {
   // Guarded by the feed's mutex. There is at most one change for each key, so a watch that is never
   // read takes at most twice the memory of its keys.
   std::map<std::string, Change, std::less<>> changes = {};
-  bool is_due = false;
+  bool is_ready = false;
   // The last data that the mirror of a retired client served. It is kept until the new mirror has
   // delivered its data.
   std::optional<holdfast::MirrorSnapshot> moved_from = std::nullopt;
@@ -49,7 +49,7 @@ class MirrorFeed {
   void Add(hf_watch* watch) {
     const std::lock_guard lock(mutex_);
     watches_.insert(watch);
-    if (served_.has_value()) TellAll(watch);
+    if (served_.has_value()) RecordAllKeys(watch);
   }
 
   void Remove(hf_watch* watch) {
@@ -63,15 +63,15 @@ class MirrorFeed {
     const bool is_first = !served_.has_value();
     const MirrorSnapshot before = std::exchange(served_, after).value_or(MirrorSnapshot());
     if (is_first) {
-      for (hf_watch* const watch : watches_) TellAll(watch);
+      for (hf_watch* const watch : watches_) RecordAllKeys(watch);
     }
     if (is_first || watches_.empty()) return;
-    const auto tell = [this](std::string_view key, const EntryView* old, const EntryView* now) {
+    const auto record = [this](std::string_view key, const EntryView* old, const EntryView* now) {
       for (hf_watch* const watch : watches_) {
-        if (key.starts_with(watch->prefix)) Note(watch, key, old, now);
+        if (key.starts_with(watch->prefix)) RecordChange(watch, key, old, now);
       }
     };
-    internal::VersionStore::Diff(before, after, SIZE_MAX, tell);
+    internal::VersionStore::Diff(before, after, SIZE_MAX, record);
     for (hf_watch* const watch : watches_) {
       if (!watch->changes.empty()) Wake(watch);
     }
@@ -79,9 +79,9 @@ class MirrorFeed {
 
   // Moves the pending changes to `changes`, and returns the served revision. Returns nullopt if the
   // watch is not ready.
-  std::optional<uint64_t> Take(hf_watch* watch, decltype(hf_watch::changes)* changes) {
+  std::optional<uint64_t> TakeChanges(hf_watch* watch, decltype(hf_watch::changes)* changes) {
     const std::lock_guard lock(mutex_);
-    if (!std::exchange(watch->is_due, false)) return std::nullopt;
+    if (!std::exchange(watch->is_ready, false)) return std::nullopt;
     eventfd_t count = 0;
     eventfd_read(watch->event.get(), &count);
     changes->swap(watch->changes);
@@ -91,17 +91,17 @@ class MirrorFeed {
  private:
   // Records all keys of the watch as changes, or only those that differ from `moved_from`.
   // REQUIRES: the mirror has delivered data.
-  void TellAll(hf_watch* watch) const {
+  void RecordAllKeys(hf_watch* watch) const {
     const MirrorSnapshot now = served_.value_or(MirrorSnapshot());
     const MirrorSnapshot old =
         std::exchange(watch->moved_from, std::nullopt).value_or(MirrorSnapshot());
     old.Scan(watch->prefix, [&](const EntryView& entry) {
       const std::optional<EntryView> kept = now.Find(entry.key);
-      Note(watch, entry.key, &entry, kept.has_value() ? &*kept : nullptr);
+      RecordChange(watch, entry.key, &entry, kept.has_value() ? &*kept : nullptr);
       return true;
     });
     now.Scan(watch->prefix, [&](const EntryView& entry) {
-      if (!old.Find(entry.key).has_value()) Note(watch, entry.key, nullptr, &entry);
+      if (!old.Find(entry.key).has_value()) RecordChange(watch, entry.key, nullptr, &entry);
       return true;
     });
     Wake(watch);
@@ -111,19 +111,19 @@ class MirrorFeed {
     return a.value == b.value && a.expires == b.expires && a.metadata == b.metadata;
   }
 
-  static void Note(hf_watch* watch, std::string_view key, const EntryView* old,
-                   const EntryView* now) {
+  static void RecordChange(hf_watch* watch, std::string_view key, const EntryView* old,
+                           const EntryView* now) {
     const auto [found, is_new] = watch->changes.try_emplace(std::string(key));
     auto& [before, after] = found->second;
     if (is_new && old != nullptr) before = old->ToEntry();
     after = now != nullptr ? std::optional(now->ToEntry()) : std::nullopt;
-    const bool is_back =
+    const bool is_unchanged =
         before.has_value() ? now != nullptr && IsSame(*before, *now) : now == nullptr;
-    if (is_back) watch->changes.erase(found);
+    if (is_unchanged) watch->changes.erase(found);
   }
 
   static void Wake(hf_watch* watch) {
-    if (!std::exchange(watch->is_due, true)) eventfd_write(watch->event.get(), 1);
+    if (!std::exchange(watch->is_ready, true)) eventfd_write(watch->event.get(), 1);
   }
 
   std::mutex mutex_;
@@ -139,7 +139,7 @@ absl::StatusOr<std::shared_ptr<MirrorFeed>> FeedOf(hf_client* client, std::strin
     return absl::FailedPreconditionError(
         fmt::format("'{}' is not under a mirrored prefix, and only mirrors can be watched: add it "
                     "to the configuration's prefixes",
-                    base::Legible(keys)));
+                    base::EscapeForMessage(keys)));
   }
   const std::lock_guard lock(client->feeds_mutex);
   auto& feed = client->feeds[mirror];
@@ -184,7 +184,7 @@ hf_code hf_watch_move(hf_watch* watch, hf_client* client, hf_error** error) {
     // The forked child may have closed the old descriptor and reused its number, so it is not
     // closed here.
     std::construct_at(&watch->event, *std::move(event));
-    watch->is_due = false;
+    watch->is_ready = false;
     watch->process = holdfast::internal::ProcessGeneration();
   }
   watch->feed->Remove(watch);
@@ -197,7 +197,7 @@ int hf_watch_fd(const hf_watch* watch) { return watch->event.get(); }
 
 int hf_watch_take(hf_watch* watch, hf_read** before, hf_read** after, uint64_t* revision) {
   decltype(hf_watch::changes) changes;
-  const std::optional<uint64_t> at = watch->feed->Take(watch, &changes);
+  const std::optional<uint64_t> at = watch->feed->TakeChanges(watch, &changes);
   if (!at.has_value()) return 0;
   *before = new hf_read();
   *after = new hf_read();

@@ -16,7 +16,7 @@ namespace {
 
 // Returns the address and cluster id of the server that sent the reply, or nullopt if the reply
 // does not identify it.
-std::optional<KnownAddress> Identify(Method method, RpcReply& reply) {
+std::optional<KnownAddress> IdentifyServer(Method method, RpcReply& reply) {
   if (method == Method::kHealthCheck) {  // TLS has verified the name.
     if (!Reached(Classify(reply.status, {}))) return std::nullopt;
     return KnownAddress{reply.peer, 0};
@@ -50,7 +50,7 @@ AddressKeeper::AddressKeeper(const std::vector<Endpoint>& endpoints, EventLoop* 
     : loop_(*loop), dir_(std::move(dir)), on_change_(std::move(on_change)) {
   const absl::MutexLock lock(&mutex_);
   for (const Endpoint& endpoint : endpoints) {
-    Name& name = names_.emplace_back();
+    NamedEndpoint& name = names_.emplace_back();
     name.endpoint = endpoint;
     name.check_at = endpoint.detour != nullptr ? base::SteadyNow() : absl::InfiniteDuration();
     if (endpoint.detour == nullptr) continue;
@@ -65,11 +65,12 @@ void AddressKeeper::Close() {
     const absl::MutexLock lock(&mutex_);
     closed_ = true;
     if (timer_ != nullptr) timer_->Cancel();
-    for (const Name& name : names_) {
-      if (name.by_name.question != nullptr) name.by_name.question->Cancel();
-      if (name.by_address.question != nullptr) name.by_address.question->Cancel();
+    for (const NamedEndpoint& name : names_) {
+      if (name.by_name.rpc != nullptr) name.by_name.rpc->Cancel();
+      if (name.by_address.rpc != nullptr) name.by_address.rpc->Cancel();
     }
-    while (timer_ != nullptr || std::ranges::any_of(names_, &Name::checking)) ended_.Wait(&mutex_);
+    while (timer_ != nullptr || std::ranges::any_of(names_, &NamedEndpoint::checking))
+      ended_.Wait(&mutex_);
     writer = std::move(writer_);
   }
   if (writer == nullptr) return;
@@ -81,7 +82,7 @@ void AddressKeeper::Close() {
 
 void AddressKeeper::Check(size_t endpoint) {
   const absl::MutexLock lock(&mutex_);
-  Name& name = names_[endpoint];
+  NamedEndpoint& name = names_[endpoint];
   if (name.endpoint.detour == nullptr || name.checking() || name.check_at <= name.not_before)
     return;
   name.check_at = name.not_before;
@@ -99,15 +100,15 @@ void AddressKeeper::Update() {
   const absl::Duration now = base::SteadyNow();
   absl::Duration next = now + kRefreshEvery;
   for (size_t i = 0; i < names_.size(); ++i) {
-    Name& name = names_[i];
+    NamedEndpoint& name = names_[i];
     if (now >= name.try_address_at) {
       name.try_address_at = absl::InfiniteDuration();
-      Begin(i, Way::kByAddress);
+      StartAttempt(i, Route::kByAddress);
     }
     if (!name.checking() && now >= name.check_at) {
       name.resolves = name.address_was_quicker = false;
-      if (name.known.has_value()) name.try_address_at = now + kHeadStart;
-      Begin(i, Way::kByName);
+      if (name.known.has_value()) name.try_address_at = now + kFallbackDelay;
+      StartAttempt(i, Route::kByName);
     }
     next = std::min(next, name.checking() ? name.try_address_at : name.check_at);
   }
@@ -120,43 +121,43 @@ void AddressKeeper::Update() {
   }
 }
 
-void AddressKeeper::Begin(size_t endpoint, Way way) {
-  Name& name = names_[endpoint];
+void AddressKeeper::StartAttempt(size_t endpoint, Route route) {
+  NamedEndpoint& name = names_[endpoint];
   Endpoint to = name.endpoint;
-  to.detour = std::make_shared<Detour>();
-  if (way == Way::kByAddress && name.known.has_value()) to.detour->Set(name.known->target);
-  name.visit(way).channel = MakeChannel(to, Dialing::kLessAndLess);
-  Ask(endpoint, way, VerifiesName(to) ? Method::kHealthCheck : Method::kAuthStatus);
+  to.detour = std::make_shared<FallbackAddress>();
+  if (route == Route::kByAddress && name.known.has_value()) to.detour->Set(name.known->target);
+  name.attempt(route).channel = MakeChannel(to, Dialing::kLessAndLess);
+  SendRpc(endpoint, route, VerifiesName(to) ? Method::kHealthCheck : Method::kAuthStatus);
 }
 
-void AddressKeeper::Ask(size_t endpoint, Way way, Method method) {
-  Visit& visit = names_[endpoint].visit(way);
-  visit.question = Rpc::Start(
-      &loop_, visit.channel,
-      {.method = method, .body = {}, .require_leader = true, .timeout = kQuestionDeadline},
-      [this, endpoint, way, method](RpcReply reply) {
-        OnReply(endpoint, way, method, std::move(reply));
-      });
+void AddressKeeper::SendRpc(size_t endpoint, Route route, Method method) {
+  Attempt& attempt = names_[endpoint].attempt(route);
+  attempt.rpc =
+      Rpc::Start(&loop_, attempt.channel,
+                 {.method = method, .body = {}, .require_leader = true, .timeout = kRpcDeadline},
+                 [this, endpoint, route, method](RpcReply reply) {
+                   OnReply(endpoint, route, method, std::move(reply));
+                 });
 }
 
-void AddressKeeper::OnReply(size_t endpoint, Way way, Method method, RpcReply reply) {
-  const std::optional<KnownAddress> found = Identify(method, reply);
+void AddressKeeper::OnReply(size_t endpoint, Route route, Method method, RpcReply reply) {
+  const std::optional<KnownAddress> found = IdentifyServer(method, reply);
   bool changed = false;
   {
     const absl::MutexLock lock(&mutex_);
     // AuthStatus needs no user, but it needs a leader, and etcd 3.4 lacks it. MemberList needs no
     // leader, but a Holdfast member with authentication enabled requires a user for it.
     if (!closed_ && !found.has_value() && reply.sent && method == Method::kAuthStatus) {
-      return Ask(endpoint, way, Method::kMemberList);
+      return SendRpc(endpoint, route, Method::kMemberList);
     }
-    Name& name = names_[endpoint];
-    name.visit(way).question = nullptr;
-    DropChannel(name.visit(way).channel);
+    NamedEndpoint& name = names_[endpoint];
+    name.attempt(route).rpc = nullptr;
+    DropChannel(name.attempt(route).channel);
     if (!closed_) {
-      changed = way == Way::kByName ? EndByName(name, reply, found) : EndByAddress(name, found);
+      changed = route == Route::kByName ? EndByName(name, reply, found) : EndByAddress(name, found);
     }
     const absl::Duration now = base::SteadyNow();
-    name.not_before = now + name.gap;
+    name.not_before = now + name.interval;
     if (!name.known.has_value()) {
       name.check_at = now + kLearnEvery;
     } else {
@@ -169,12 +170,13 @@ void AddressKeeper::OnReply(size_t endpoint, Way way, Method method, RpcReply re
   if (changed) on_change_(endpoint);
 }
 
-bool AddressKeeper::EndByName(Name& name, const RpcReply& reply,
+bool AddressKeeper::EndByName(NamedEndpoint& name, const RpcReply& reply,
                               const std::optional<KnownAddress>& found) {
   // If a slow lookup only confirms the remembered address, callers keep using the address instead
   // of waiting for DNS.
   const bool confirmed = name.address_was_quicker && found == name.known;
-  name.gap = found.has_value() && !confirmed ? kGapMin : std::min(2 * name.gap, kGapMax);
+  name.interval = found.has_value() && !confirmed ? kCheckIntervalMin
+                                                  : std::min(2 * name.interval, kCheckIntervalMax);
   name.resolves = NameHasResolved(reply);
   if (!name.resolves) {
     if (name.try_address_at != absl::InfiniteDuration()) name.try_address_at = base::SteadyNow();
@@ -186,14 +188,14 @@ bool AddressKeeper::EndByName(Name& name, const RpcReply& reply,
   return !confirmed && name.endpoint.detour->Set("");
 }
 
-bool AddressKeeper::EndByAddress(Name& name, const std::optional<KnownAddress>& found) {
+bool AddressKeeper::EndByAddress(NamedEndpoint& name, const std::optional<KnownAddress>& found) {
   const bool same = found.has_value() && name.known.has_value() &&
                     (VerifiesName(name.endpoint) || found->cluster_id == name.known->cluster_id);
   name.address_was_quicker = same && !name.resolves;
   return name.endpoint.detour->Set(name.address_was_quicker ? name.known->target : "");
 }
 
-void AddressKeeper::Remember(Name& name, const KnownAddress& address) {
+void AddressKeeper::Remember(NamedEndpoint& name, const KnownAddress& address) {
   if (name.known == address) return;
   name.known = address;
   if (dir_.empty()) return;

@@ -32,11 +32,11 @@ namespace holdfast::internal {
 class AddressKeeper {
  public:
   // The remembered address is tried once the name has taken this long.
-  static constexpr absl::Duration kHeadStart = absl::Milliseconds(500);
-  static constexpr absl::Duration kQuestionDeadline = absl::Seconds(3);
+  static constexpr absl::Duration kFallbackDelay = absl::Milliseconds(500);
+  static constexpr absl::Duration kRpcDeadline = absl::Seconds(3);
   // The interval between two checks of an endpoint doubles while its name does not work.
-  static constexpr absl::Duration kGapMin = absl::Seconds(1);
-  static constexpr absl::Duration kGapMax = absl::Seconds(10);
+  static constexpr absl::Duration kCheckIntervalMin = absl::Seconds(1);
+  static constexpr absl::Duration kCheckIntervalMax = absl::Seconds(10);
   // The interval between checks while the name works. They detect a changed address.
   static constexpr absl::Duration kRefreshEvery = absl::Minutes(10);
   // The interval between checks while no address is known.
@@ -59,40 +59,41 @@ class AddressKeeper {
 
  private:
   // One connection attempt of a check.
-  struct Visit {
+  struct Attempt {
     std::shared_ptr<grpc::Channel> channel;
-    std::shared_ptr<Rpc> question;  // Null once the attempt has ended.
+    std::shared_ptr<Rpc> rpc;  // Null once the attempt has ended.
   };
-  enum class Way { kByName, kByAddress };
-  struct Name {
+  enum class Route { kByName, kByAddress };
+  struct NamedEndpoint {
     Endpoint endpoint;
     std::optional<KnownAddress> known;
-    Visit by_name;
-    Visit by_address;
+    Attempt by_name;
+    Attempt by_address;
     // The results of the current check.
     bool resolves = false;
     bool address_was_quicker = false;
     absl::Duration check_at;
     absl::Duration not_before;
     absl::Duration try_address_at = absl::InfiniteDuration();
-    absl::Duration gap = kGapMin;
+    absl::Duration interval = kCheckIntervalMin;
 
-    bool checking() const { return by_name.question != nullptr || by_address.question != nullptr; }
-    Visit& visit(Way way) { return way == Way::kByName ? by_name : by_address; }
+    bool checking() const { return by_name.rpc != nullptr || by_address.rpc != nullptr; }
+    Attempt& attempt(Route route) { return route == Route::kByName ? by_name : by_address; }
   };
 
   void OnTimer();
-  void OnReply(size_t endpoint, Way way, Method method, RpcReply reply);
+  void OnReply(size_t endpoint, Route route, Method method, RpcReply reply);
   // Starts the attempts that are due, and sets the timer.
   void Update() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  void Begin(size_t endpoint, Way way) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  void Ask(size_t endpoint, Way way, Method method) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void StartAttempt(size_t endpoint, Route route) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void SendRpc(size_t endpoint, Route route, Method method) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // These two handle the end of an attempt. `found` identifies the server that responded, if any.
   // They return true if the FallbackAddress has changed.
-  bool EndByName(Name& name, const RpcReply& reply, const std::optional<KnownAddress>& found)
+  bool EndByName(NamedEndpoint& name, const RpcReply& reply,
+                 const std::optional<KnownAddress>& found) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  static bool EndByAddress(NamedEndpoint& name, const std::optional<KnownAddress>& found);
+  void Remember(NamedEndpoint& name, const KnownAddress& address)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  static bool EndByAddress(Name& name, const std::optional<KnownAddress>& found);
-  void Remember(Name& name, const KnownAddress& address) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   EventLoop& loop_;
   const std::string dir_;
@@ -100,7 +101,7 @@ class AddressKeeper {
 
   absl::Mutex mutex_;
   absl::CondVar ended_;
-  std::vector<Name> names_ ABSL_GUARDED_BY(mutex_);
+  std::vector<NamedEndpoint> names_ ABSL_GUARDED_BY(mutex_);
   // Writes the address files. It is started by the first change, and each check queues at most one
   // write.
   std::unique_ptr<ThreadScheduler> writer_ ABSL_GUARDED_BY(mutex_);

@@ -140,7 +140,8 @@ Call::MaybeVerdict Call::Begin() {
   EnterRung(gate_ == FreshGate::Pass::kNo ? 1 : 0, now.steady);
   next_endpoint_ = spec_.first_endpoint;
   const Logins* const logins = dispatcher_->logins();
-  if (logins != nullptr && !spec_.is_login() && logins->pass().number == 0) return AwaitLogin(0);
+  if (logins != nullptr && !spec_.is_login() && logins->current_token().number == 0)
+    return AwaitLogin(0);
   if (dispatcher_->monitor().choosing() && !next_endpoint_.has_value()) return AwaitFirstChoice();
   return NextTry(now);
 }
@@ -197,7 +198,7 @@ Call::Steady::time_point Call::RungDeadline(size_t rung, Steady::time_point now)
 }
 
 Call::MaybeVerdict Call::NextTry(const Instant& now) {
-  if (TimeLeft(now.steady) <= absl::ZeroDuration()) return RungOver(RungEnd::kNoTime);
+  if (TimeLeft(now.steady) <= absl::ZeroDuration()) return RungOver(GiveUpReason::kNoTime);
   if (tries_[0].has_value() && tries_[1].has_value()) {
     MakeRoom();
     return std::nullopt;
@@ -207,7 +208,7 @@ Call::MaybeVerdict Call::NextTry(const Instant& now) {
     return std::nullopt;
   }
   if (progress_.attempts >= dispatcher_->policy().max_attempts) {
-    return RungOver(RungEnd::kNobodyLeft);
+    return RungOver(GiveUpReason::kNoAttemptsLeft);
   }
   const Router::Pay pay = Payment();
   const Router::Choice choice = dispatcher_->router().Choose(
@@ -215,8 +216,8 @@ Call::MaybeVerdict Call::NextTry(const Instant& now) {
   switch (choice.kind) {
     case Router::Choice::Kind::kPushedBack:
       errors_.OnPushBack(choice.retry_after);
-      if (choice.retry_after >= TimeLeft()) return RungOver(RungEnd::kPushedBack);
-      return Pause(std::max(choice.retry_after, kShortestPause), RungEnd::kNoTime);
+      if (choice.retry_after >= TimeLeft()) return RungOver(GiveUpReason::kPushedBack);
+      return Pause(std::max(choice.retry_after, kShortestPause), GiveUpReason::kNoTime);
     case Router::Choice::Kind::kNoBudget:
       return WithoutBudget(choice, now);
     case Router::Choice::Kind::kAllTried:
@@ -236,12 +237,12 @@ Call::MaybeVerdict Call::AfterRound(const Instant& now) {
     progress_.tried.reset();
     return PauseAfterRound();
   }
-  if (!refusal_.ok()) return RungOver(RungEnd::kNobodyLeft);
+  if (!refusal_.ok()) return RungOver(GiveUpReason::kNoAttemptsLeft);
   // Members that answered "too old" or "behind" will say so again: waiting does not help.
-  if (progress_.answered && !rung().linearizable) return RungOver(RungEnd::kNobodyLeft);
+  if (progress_.answered && !rung().linearizable) return RungOver(GiveUpReason::kNoAttemptsLeft);
   // Every endpoint was asked, and none has served anybody for long: waiting will not help.
   if (rung().needs_quorum() && dispatcher_->router().QuorumGivenUp()) {
-    return RungOver(RungEnd::kNoQuorum);
+    return RungOver(GiveUpReason::kNoQuorum);
   }
   // A round is empty if every endpoint is silent, pushes back or has a try under way.
   const bool empty = progress_.tried.none();
@@ -253,10 +254,10 @@ Call::MaybeVerdict Call::AfterRound(const Instant& now) {
 Call::MaybeVerdict Call::PauseAfterRound() {
   // The budget bounds the load; a longer wait inside one call would only hide a recovery from it.
   return Pause(std::min(dispatcher_->router().Jitter(progress_.waits++), kLongestPause),
-               RungEnd::kNoTime);
+               GiveUpReason::kNoTime);
 }
 
-Call::MaybeVerdict Call::Pause(absl::Duration delay, RungEnd too_long) {
+Call::MaybeVerdict Call::Pause(absl::Duration delay, GiveUpReason too_long) {
   if (delay >= TimeLeft()) return RungOver(too_long);
   timer_ = dispatcher_->loop().After(delay, [self = shared_from_this()] { self->OnTimer(); });
   return std::nullopt;
@@ -308,7 +309,7 @@ Call::Try& Call::StartTry(size_t endpoint, bool hedge, const Instant& now) {
   // Freshness 5. A stamped write's answer may be of any of its tries, so the first one's counts.
   if (!sampled_.has_value()) sampled_ = now.sampled;
   if (const Logins* const logins = dispatcher_->logins()) {
-    Logins::Pass pass = logins->pass();
+    Logins::IssuedToken pass = logins->current_token();
     of.pass = pass.number;
     of.without_token = pass.token == nullptr;
     // Of a login too: the last token spares the member the hashing (Auth L3).
@@ -324,7 +325,7 @@ Call::Try& Call::StartTry(size_t endpoint, bool hedge, const Instant& now) {
   if (of.channel == nullptr) {
     dispatcher_->loop().After(absl::ZeroDuration(), [self = shared_from_this(), second] {
       RpcReply reply;
-      reply.status = {grpc::StatusCode::UNAVAILABLE, kResting};
+      reply.status = {grpc::StatusCode::UNAVAILABLE, kReconnectNotDue};
       reply.sent = false;
       self->OnTryDone(second, reply);
     });
@@ -381,9 +382,9 @@ Call::MaybeVerdict Call::HandleReply(const Try& of, RpcReply& reply) {
   const absl::Duration waited =
       of.abandoned ? absl::FromChrono(Steady::now() - of.since) : of.timeout;
   const std::string said = reached || no_room
-                               ? WhatItSaid(reply, waited)
-                               : WhyNotReached(*dispatcher_, endpoint, reply, waited);
-  if (reply.sent && Reached(outcome)) dispatcher_->monitor().OnHeard(endpoint);
+                               ? DescribeFailedAttempt(reply, waited)
+                               : DescribeConnectFailure(*dispatcher_, endpoint, reply, waited);
+  if (reply.sent && Reached(outcome)) dispatcher_->monitor().OnResponse(endpoint);
   if (outcome == Outcome::kNoLeader || outcome == Outcome::kNoQuorum ||
       outcome == Outcome::kBroken) {
     NoteFailover(/*silence=*/false);
@@ -425,7 +426,7 @@ Call::MaybeVerdict Call::HandleReply(const Try& of, RpcReply& reply) {
 
 Call::MaybeVerdict Call::HandleRefusal(size_t endpoint, const RpcReply& reply,
                                        const std::string& said) {
-  absl::Status refusal = errors_.Refused(endpoint, reply.status, said);
+  absl::Status refusal = errors_.Rejected(endpoint, reply.status, said);
   // A member that is cut off may not have heard of a grant, or of AuthEnable.
   const bool stale = reply.age.age > kFreshWithin;
   const grpc::StatusCode code = reply.status.error_code();
@@ -448,7 +449,7 @@ Call::MaybeVerdict Call::HandleNoLogin(const Try& of, const RpcReply& reply,
     next_endpoint_ = of.endpoint;
     return Busy() ? std::nullopt : NextTry(Now());
   }
-  errors_.OnTry(of.endpoint, Outcome::kNoLogin, /*sent=*/true, said);
+  errors_.OnAttemptFailed(of.endpoint, Outcome::kNoLogin, /*sent=*/true, said);
   if (Busy()) {
     // Whichever of two tries comes last goes on, and may come here again.
     progress_.tried[of.endpoint] = false;
@@ -467,7 +468,7 @@ Call::MaybeVerdict Call::HandleNoLogin(const Try& of, const RpcReply& reply,
     return AwaitLogin(of.pass);
   }
   // It may be this member alone that has gone wrong.
-  refusal_ = errors_.LoginFailed(logins->OnUseless(said));
+  refusal_ = errors_.LoginFailed(logins->OnNewTokenRejected(said));
   Shun(of.endpoint);
   return NextTry(Now());
 }
@@ -486,8 +487,8 @@ Call::MaybeVerdict Call::HandleStamped(size_t endpoint, const RpcReply& reply, O
   if (by_session || reply.deduplicated.has_value()) {
     // The store's answer to this stamp, now and for ever.
     dispatcher_->router().Report(endpoint, Outcome::kRefused, rung().needs_quorum());
-    return by_session ? errors_.RefusedBySession(endpoint, reply.status)
-                      : errors_.Refused(endpoint, reply.status, said);
+    return by_session ? errors_.RejectedBySession(endpoint, reply.status)
+                      : errors_.Rejected(endpoint, reply.status, said);
   }
   if (reply.sent && !CertainlyNoEffect(outcome)) fate.in_doubt = doubted_ = true;
   return std::nullopt;
@@ -495,7 +496,7 @@ Call::MaybeVerdict Call::HandleStamped(size_t endpoint, const RpcReply& reply, O
 
 Call::MaybeVerdict Call::Success(const Try& of, RpcReply& reply) {
   const size_t endpoint = of.endpoint;
-  dispatcher_->monitor().OnHeardAt(endpoint, reply.received_at);
+  dispatcher_->monitor().OnResponseAt(endpoint, reply.received_at);
   AnswerHeader header;
   if (!spec_.decode(reply, &header)) {
     if (!spec_.write || spec_.harmless) return errors_.Unreadable(endpoint);
@@ -547,7 +548,7 @@ Call::MaybeVerdict Call::Success(const Try& of, RpcReply& reply) {
   if (rung().linearizable && !confirmed && rung().min_revision == 0 &&
       !fresh.Within(spec_.rungs.back().max_age)) {
     errors_.OnTooOld(fresh);
-    return RungOver(RungEnd::kNobodyLeft);
+    return RungOver(GiveUpReason::kNoAttemptsLeft);
   }
   // The next calls should not begin at an endpoint whose overdue try was overtaken.
   for (const std::optional<Try>& other : tries_) {
@@ -592,7 +593,7 @@ Freshness Call::FreshnessOf(const RpcReply& reply, uint64_t header_revision) con
 Call::MaybeVerdict Call::Again(size_t endpoint, Outcome outcome, const std::string& said) {
   if (life_ == Life::kCancelled) return errors_.Cancelled();
   CHECK(MayDifferElsewhere(outcome));
-  errors_.OnTry(endpoint, outcome, sent_rung_.has_value(), said);
+  errors_.OnAttemptFailed(endpoint, outcome, sent_rung_.has_value(), said);
   if (outcome == Outcome::kTooOld || outcome == Outcome::kBehind) progress_.answered = true;
   if (outcome == Outcome::kOldRights || outcome == Outcome::kReplaced) progress_.answered = true;
   // Whichever of two tries comes last goes on.
@@ -600,11 +601,11 @@ Call::MaybeVerdict Call::Again(size_t endpoint, Outcome outcome, const std::stri
   return progress_.swept ? PauseAfterRound() : NextTry(Now());
 }
 
-Call::MaybeVerdict Call::RungOver(RungEnd why) {
+Call::MaybeVerdict Call::RungOver(GiveUpReason why) {
   if (!Idle()) {
     // A try that is under way may still succeed, and the call comes back here if it does not.
     const bool hopeless =
-        why == RungEnd::kNoQuorum || (why == RungEnd::kNobodyLeft && !spec_.write);
+        why == GiveUpReason::kNoQuorum || (why == GiveUpReason::kNoAttemptsLeft && !spec_.write);
     for (std::optional<Try>& one : tries_) {
       if (one.has_value() && one->silent && hopeless) Abandon(*one);
     }

@@ -236,7 +236,8 @@ class Call : public TryOwner, public std::enable_shared_from_this<Call> {
   void CancelTries() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void NoteReadTime(const Try& of, bool hedge) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Before the next try. `too_long`: why the rung is over if there is no time for that.
-  MaybeVerdict Pause(absl::Duration delay, RungEnd too_long) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  MaybeVerdict Pause(absl::Duration delay, GiveUpReason too_long)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   MaybeVerdict PauseAfterRound() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   MaybeVerdict HandleReply(const Try& of, RpcReply& reply) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Of a stamped write that the server did not answer with OK. nullopt: treat it as any other.
@@ -252,7 +253,7 @@ class Call : public TryOwner, public std::enable_shared_from_this<Call> {
   MaybeVerdict Success(const Try& of, RpcReply& reply) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   MaybeVerdict Again(size_t endpoint, Outcome outcome, const std::string& said)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  MaybeVerdict RungOver(RungEnd why) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  MaybeVerdict RungOver(GiveUpReason why) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Report(size_t endpoint, Outcome outcome) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   Freshness FreshnessOf(const RpcReply& reply, uint64_t header_revision) const

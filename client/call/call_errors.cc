@@ -14,20 +14,21 @@
 namespace holdfast::internal {
 namespace {
 
-constexpr size_t kSaidMax = 600;  // Long enough for a server's message that names several members.
+constexpr size_t kServerMessageBytesMax =
+    600;  // Long enough for a server's message that names several members.
 
 // Returns advice for a rejected request, chosen by etcd's error message.
-std::string_view WayOut(std::string_view said) {
-  if (said.find("database space exceeded") != std::string_view::npos) {
+std::string_view AdviceForRejection(std::string_view message) {
+  if (message.find("database space exceeded") != std::string_view::npos) {
     return "Free some space, clear the alarm (holdfastctl alarm disarm), then try again.";
   }
-  if (said.find("too many operations in txn") != std::string_view::npos) {
+  if (message.find("too many operations in txn") != std::string_view::npos) {
     return "Send fewer operations per transaction, or raise --max-txn-ops on all members.";
   }
-  if (said.find("authentication failed") != std::string_view::npos) {
+  if (message.find("authentication failed") != std::string_view::npos) {
     return "Check the user's name and password.";
   }
-  if (AuthWordIn(said) == AuthWord::kDenied) {
+  if (AuthWordIn(message) == AuthWord::kDenied) {
     return "One of the user's roles must permit it (holdfastctl role grant-permission).";
   }
   return "The same request will be rejected again.";
@@ -37,17 +38,17 @@ absl::Status StatusOf(absl::StatusCode code, const std::string& text) {
   return absl::Status(code, base::ToAbsl(text));
 }
 
-std::string_view WhyInDoubt(RungEnd why) {
+std::string_view WhyOutcomeUnknown(GiveUpReason why) {
   switch (why) {
-    case RungEnd::kNoBudget:
-    case RungEnd::kNoBudgetEarly:
+    case GiveUpReason::kNoBudget:
+    case GiveUpReason::kNoBudgetEarly:
       return "this client's retry budget is exhausted";
-    case RungEnd::kNoQuorum:
+    case GiveUpReason::kNoQuorum:
       return "no quorum";
-    case RungEnd::kPushedBack:
+    case GiveUpReason::kPushedBack:
       return "the servers are overloaded";
-    case RungEnd::kNoTime:  // GaveUp reports this case itself, with the deadline.
-    case RungEnd::kNobodyLeft:
+    case GiveUpReason::kNoTime:  // GaveUp reports this case itself, with the deadline.
+    case GiveUpReason::kNoAttemptsLeft:
       break;
   }
   return "no attempts left";
@@ -60,7 +61,7 @@ std::string CallName::ToText() const {
   return fmt::format("{} \"{}\"", verb, base::Printable(key.view()));
 }
 
-std::string WhatItSaid(const RpcReply& reply, absl::Duration timeout) {
+std::string DescribeFailedAttempt(const RpcReply& reply, absl::Duration timeout) {
   if (reply.status.error_code() == grpc::StatusCode::DEADLINE_EXCEEDED) {
     return fmt::format("{} within {}", reply.sent ? "no response" : "no connection",
                        absl::FormatDuration(absl::Trunc(timeout, absl::Milliseconds(1))));
@@ -74,38 +75,40 @@ std::string WhatItSaid(const RpcReply& reply, absl::Duration timeout) {
   const size_t at = text.rfind(kConnect);
   if (at != text.npos)
     return "cannot connect: " + base::Printable(text.substr(at + kConnect.size()));
-  return base::Printable(text, kSaidMax);
+  return base::Printable(text, kServerMessageBytesMax);
 }
 
-std::string WhyNotReached(Dispatcher& dispatcher, size_t endpoint, const RpcReply& reply,
-                          absl::Duration timeout) {
-  const std::string& said = reply.status.error_message();
-  if (said == kResting) {
+std::string DescribeConnectFailure(Dispatcher& dispatcher, size_t endpoint, const RpcReply& reply,
+                                   absl::Duration timeout) {
+  const std::string& message = reply.status.error_message();
+  if (message == kReconnectNotDue) {
     const std::string before = dispatcher.connections().Cause(endpoint);
-    return before.empty() ? said : fmt::format("{} ({})", said, before);
+    return before.empty() ? message : fmt::format("{} ({})", message, before);
   }
-  const std::optional<std::string> cause = ExplainHandshake(dispatcher.endpoints()[endpoint], said);
+  const std::optional<std::string> cause =
+      ExplainHandshake(dispatcher.endpoints()[endpoint], message);
   dispatcher.connections().SetCause(endpoint, cause.value_or(""));
-  return cause.has_value() ? *cause : WhatItSaid(reply, timeout);
+  return cause.has_value() ? *cause : DescribeFailedAttempt(reply, timeout);
 }
 
 // ---------------------------------------------------------------- recording attempts
 
-void CallErrors::OnTry(size_t endpoint, Outcome outcome, bool sent, const std::string& said) {
+void CallErrors::OnAttemptFailed(size_t endpoint, Outcome outcome, bool sent,
+                                 const std::string& message) {
   log_.resize(dispatcher_.endpoints().size());
-  log_[endpoint].said = said;
+  log_[endpoint].message = message;
   ++log_[endpoint].times;
   pushed_back_ = outcome == Outcome::kOverloaded;
   if (Reached(outcome)) {
-    reach_ = Reach::kAnswered;
+    progress_ = Progress::kResponded;
   } else if (sent || outcome != Outcome::kTimedOut) {
-    reach_ = std::max(reach_, Reach::kTried);
+    progress_ = std::max(progress_, Progress::kTried);
   }
 }
 
 void CallErrors::OnTooOld(const Freshness& fresh) {
-  if (youngest_ == nullptr || fresh.MaxAge() < youngest_->MaxAge()) {
-    youngest_ = std::make_unique<Freshness>(fresh);
+  if (freshest_ == nullptr || fresh.MaxAge() < freshest_->MaxAge()) {
+    freshest_ = std::make_unique<Freshness>(fresh);
   }
 }
 
@@ -116,13 +119,13 @@ void CallErrors::OnPushBack(absl::Duration retry_after) {
 
 // ---------------------------------------------------------------- building errors
 
-std::string CallErrors::What() const { return spec_.what.ToText(); }
+std::string CallErrors::DescribeCall() const { return spec_.what.ToText(); }
 
 const std::string& CallErrors::NameOf(size_t endpoint) const {
   return dispatcher_.endpoints()[endpoint].name;
 }
 
-std::string CallErrors::Tried() const {
+std::string CallErrors::DescribeAttempts() const {
   std::string out;
   std::string skipped;
   for (size_t i = 0; i < dispatcher_.endpoints().size(); ++i) {
@@ -132,46 +135,46 @@ std::string CallErrors::Tried() const {
     }
     out += fmt::format("{}{}{}: {}", out.empty() ? "Tried: " : "; ", NameOf(i),
                        log_[i].times == 1 ? "" : fmt::format(" ({} times)", log_[i].times),
-                       log_[i].said);
+                       log_[i].message);
   }
   out = out.empty() ? "No endpoint was tried." : out + ".";
   return skipped.empty() ? out : fmt::format("{} No response to probes: {}.", out, skipped);
 }
 
-absl::Status CallErrors::GaveUp(RungEnd why, int attempts, bool skipped) const {
+absl::Status CallErrors::GaveUp(GiveUpReason why, int attempts, bool skipped) const {
   const std::string deadline = absl::FormatDuration(spec_.deadline);
   if (spec_.in_doubt()) {
-    return StillInDoubt(why == RungEnd::kNoTime ? "no response within " + deadline
-                                                : WhyInDoubt(why));
+    return OutcomeStillUnknown(why == GiveUpReason::kNoTime ? "no response within " + deadline
+                                                            : WhyOutcomeUnknown(why));
   }
   const Rung& rung = spec_.rungs.back();
   const std::string tried =
-      Tried() +
+      DescribeAttempts() +
       (skipped ? " (Linearizable reads have been failing, so this read did not attempt one.)" : "");
   const char* effect = spec_.write ? "It had no effect. " : "";
-  if (youngest_ != nullptr) {
-    const bool unknown = youngest_->MaxAge() == absl::InfiniteDuration();
+  if (freshest_ != nullptr) {
+    const bool unknown = freshest_->MaxAge() == absl::InfiniteDuration();
     absl::Status status =
         StatusOf(absl::StatusCode::kFailedPrecondition,
-                 fmt::format("{}: no response met the age bound of {}. {} {}", What(),
+                 fmt::format("{}: no response met the age bound of {}. {} {}", DescribeCall(),
                              absl::FormatDuration(rung.max_age), tried,
                              unknown ? "If the servers do not report an age (etcd does not), use a "
                                        "linearizable read or accept any age."
                                      : "Use a linearizable read, or allow older data."));
-    SetBestAvailable(status, *youngest_);
+    SetBestAvailable(status, *freshest_);
     return status;
   }
-  if (why == RungEnd::kNoTime && reach_ == Reach::kNowhere) {
+  if (why == GiveUpReason::kNoTime && progress_ == Progress::kNotSent) {
     return StatusOf(absl::StatusCode::kDeadlineExceeded,
                     fmt::format("{}: the deadline of {} passed before anything was sent. {} "
                                 "{}Check that the endpoints are reachable, or allow more time.",
-                                What(), deadline, tried, effect));
+                                DescribeCall(), deadline, tried, effect));
   }
-  if (pushed_back_ || why == RungEnd::kNoBudgetEarly) {
+  if (pushed_back_ || why == GiveUpReason::kNoBudgetEarly) {
     absl::Status status = StatusOf(
         absl::StatusCode::kResourceExhausted,
         fmt::format(
-            "{}: {}. {} {}Try again later, with jitter.", What(),
+            "{}: {}. {} {}Try again later, with jitter.", DescribeCall(),
             pushed_back_
                 ? "the servers are overloaded"
                 : "this client's retry budget is exhausted, so no further endpoint was tried",
@@ -182,13 +185,13 @@ absl::Status CallErrors::GaveUp(RungEnd why, int attempts, bool skipped) const {
     return status;
   }
   const bool all_tls = !log_.empty() && std::ranges::all_of(log_, [](const auto& one) {
-    return one.times == 0 || IsFailedHandshake(one.said);
+    return one.times == 0 || IsFailedHandshake(one.message);
   });
   return StatusOf(
       absl::StatusCode::kUnavailable,
-      fmt::format("{}: {}{}. {} {}{}", What(),
-                  reach_ == Reach::kAnswered ? "no quorum" : "no endpoint can be reached",
-                  why == RungEnd::kNoTime ? " within " + deadline : "", tried, effect,
+      fmt::format("{}: {}{}. {} {}{}", DescribeCall(),
+                  progress_ == Progress::kResponded ? "no quorum" : "no endpoint can be reached",
+                  why == GiveUpReason::kNoTime ? " within " + deadline : "", tried, effect,
                   all_tls             ? "Check the TLS settings on both sides."
                   : spec_.write       ? "Try again once a majority of the servers is up."
                   : rung.linearizable ? "Check the servers. A read that allows stale data can be "
@@ -197,66 +200,69 @@ absl::Status CallErrors::GaveUp(RungEnd why, int attempts, bool skipped) const {
 }
 
 absl::Status CallErrors::Cancelled() const {
-  if (spec_.in_doubt()) return StillInDoubt("the client was closed before a response arrived");
+  if (spec_.in_doubt())
+    return OutcomeStillUnknown("the client was closed before a response arrived");
   return StatusOf(absl::StatusCode::kCancelled,
-                  fmt::format("{}: the client was closed before a response arrived.{}", What(),
-                              spec_.write ? " It had no effect." : ""));
+                  fmt::format("{}: the client was closed before a response arrived.{}",
+                              DescribeCall(), spec_.write ? " It had no effect." : ""));
 }
 
-absl::Status CallErrors::OutcomeUnknown(size_t endpoint, std::string_view said) const {
+absl::Status CallErrors::OutcomeUnknown(size_t endpoint, std::string_view message) const {
   absl::Status status = StatusOf(
       absl::StatusCode::kUnknown,
       fmt::format("{}: outcome unknown. It was sent to {}, with the result: {}. It may have taken "
                   "effect, or may still do so in the next few seconds. Before writing again, read "
                   "the key back, or use a transaction with a compare.{}",
-                  What(), NameOf(endpoint), said, log_.empty() ? "" : " Before that: " + Tried()));
+                  DescribeCall(), NameOf(endpoint), message,
+                  log_.empty() ? "" : " Before that: " + DescribeAttempts()));
   SetMaybeCommitted(status);
   return status;
 }
 
-absl::Status CallErrors::StillInDoubt(std::string_view why) const {
+absl::Status CallErrors::OutcomeStillUnknown(std::string_view why) const {
   absl::Status status = StatusOf(
       absl::StatusCode::kUnknown,
       fmt::format("{}: outcome unknown: {}. It was sent and may have taken effect, or may still do "
                   "so in the next few seconds, but at most once. {} Before writing again, read the "
                   "key back, or resolve this error with the client library.",
-                  What(), why, Tried()));
+                  DescribeCall(), why, DescribeAttempts()));
   SetMaybeCommitted(status);
   return status;
 }
 
-absl::Status CallErrors::Refused(size_t endpoint, const grpc::Status& status,
-                                 std::string_view said) const {
+absl::Status CallErrors::Rejected(size_t endpoint, const grpc::Status& status,
+                                  std::string_view message) const {
   // gRPC's and Abseil's codes are the same numbers.
-  absl::Status refused = StatusOf(
-      static_cast<absl::StatusCode>(status.error_code()),
-      fmt::format("{} was rejected by {}: {}. {}", What(), NameOf(endpoint), said, WayOut(said)));
-  SetServerSaid(refused, status.error_message());
-  return refused;
+  absl::Status rejected =
+      StatusOf(static_cast<absl::StatusCode>(status.error_code()),
+               fmt::format("{} was rejected by {}: {}. {}", DescribeCall(), NameOf(endpoint),
+                           message, AdviceForRejection(message)));
+  SetServerSaid(rejected, status.error_message());
+  return rejected;
 }
 
-absl::Status CallErrors::RefusedBySession(size_t endpoint, const grpc::Status& status) const {
+absl::Status CallErrors::RejectedBySession(size_t endpoint, const grpc::Status& status) const {
   const auto aborted = [&](std::string_view why) {
-    return StatusOf(absl::StatusCode::kAborted,
-                    fmt::format("{} was rejected by {}: {}", What(), NameOf(endpoint), why));
+    return StatusOf(absl::StatusCode::kAborted, fmt::format("{} was rejected by {}: {}",
+                                                            DescribeCall(), NameOf(endpoint), why));
   };
-  const SessionWord word = spec_.fate->refusal;
-  if (word == SessionWord::kAnswerTooLarge) {
+  const SessionWord reason = spec_.fate->refusal;
+  if (reason == SessionWord::kAnswerTooLarge) {
     return StatusOf(absl::StatusCode::kAlreadyExists,
-                    fmt::format("{}: {} returned: {}", What(), NameOf(endpoint),
-                                base::Printable(status.error_message(), kSaidMax)));
+                    fmt::format("{}: {} returned: {}", DescribeCall(), NameOf(endpoint),
+                                base::Printable(status.error_message(), kServerMessageBytesMax)));
   }
-  if (word == SessionWord::kForked) {
+  if (reason == SessionWord::kForked) {
     return aborted(
         "SESSION_FORKED: another process is using this client's write session (after fork(), or on "
         "a cloned machine or container). It had no effect. Open a separate client in each process, "
         "then write again");
   }
   if (spec_.in_doubt()) {
-    return StillInDoubt(
+    return OutcomeStillUnknown(
         "the store has expired this client's write session, and with it the result of the write");
   }
-  if (word == SessionWord::kExpired) {
+  if (reason == SessionWord::kExpired) {
     return aborted(
         "SESSION_EXPIRED: the store does not know this client's write session. It had no effect. "
         "Write again");
@@ -267,9 +273,10 @@ absl::Status CallErrors::RefusedBySession(size_t endpoint, const grpc::Status& s
 }
 
 absl::Status CallErrors::LoginFailed(const absl::Status& why) const {
-  if (spec_.in_doubt()) return StillInDoubt(fmt::format("not logged in ({})", base::Message(why)));
+  if (spec_.in_doubt())
+    return OutcomeStillUnknown(fmt::format("not logged in ({})", base::Message(why)));
   absl::Status status = StatusOf(
-      why.code(), fmt::format("{}: not logged in{}. {}", What(),
+      why.code(), fmt::format("{}: not logged in{}. {}", DescribeCall(),
                               spec_.write ? ", so it had no effect" : "", base::Message(why)));
   if (const auto after = RetryAfter(why)) SetRetryAfter(status, *after);
   return status;
@@ -286,21 +293,23 @@ absl::Status CallErrors::LoginTooLate() const {
 
 absl::Status CallErrors::NoCredentials() const {
   return LoginFailed(absl::UnauthenticatedError(
-      Tried() + " The store has auth enabled: configure a user and password for this client."));
+      DescribeAttempts() +
+      " The store has auth enabled: configure a user and password for this client."));
 }
 
 absl::Status CallErrors::Unreadable(size_t endpoint) const {
   return StatusOf(
       absl::StatusCode::kInternal,
-      fmt::format("{}: {} sent a response that cannot be parsed; is it an etcd v3 server?", What(),
-                  NameOf(endpoint)));
+      fmt::format("{}: {} sent a response that cannot be parsed; is it an etcd v3 server?",
+                  DescribeCall(), NameOf(endpoint)));
 }
 
 absl::Status CallErrors::OtherCluster(size_t endpoint, uint64_t cluster_id) const {
-  return StatusOf(absl::StatusCode::kFailedPrecondition,
-                  fmt::format("{}: {} belongs to cluster {:x}, but the token to cluster {:x}; use "
-                              "the endpoints of the cluster that issued the token",
-                              What(), NameOf(endpoint), cluster_id, spec_.store.cluster_id));
+  return StatusOf(
+      absl::StatusCode::kFailedPrecondition,
+      fmt::format("{}: {} belongs to cluster {:x}, but the token to cluster {:x}; use "
+                  "the endpoints of the cluster that issued the token",
+                  DescribeCall(), NameOf(endpoint), cluster_id, spec_.store.cluster_id));
 }
 
 absl::Status CallErrors::OtherIncarnation(size_t endpoint, uint64_t incarnation) const {
@@ -310,7 +319,7 @@ absl::Status CallErrors::OtherIncarnation(size_t endpoint, uint64_t incarnation)
           "{}: {} belongs to incarnation {:x} of the cluster, but the request refers to "
           "incarnation {:x}: the cluster was recreated from one member's data or from a backup, so "
           "earlier revisions do not apply; discard what you read before, and read again",
-          What(), NameOf(endpoint), incarnation, spec_.store.incarnation));
+          DescribeCall(), NameOf(endpoint), incarnation, spec_.store.incarnation));
 }
 
 absl::Status CallErrors::OlderStore(uint64_t revision, uint64_t min_revision) const {
@@ -318,7 +327,7 @@ absl::Status CallErrors::OlderStore(uint64_t revision, uint64_t min_revision) co
       absl::StatusCode::kFailedPrecondition,
       fmt::format("{}: the store is at revision {}, behind the token's revision {}: it was "
                   "restored from an older backup, or the token comes from another store",
-                  What(), revision, min_revision));
+                  DescribeCall(), revision, min_revision));
 }
 
 }  // namespace holdfast::internal

@@ -36,24 +36,24 @@ struct CallName {
 // Why a call makes no more attempts for one step (a Rung) of its fallback chain. A fallback chain
 // lists the consistency levels that a read accepts, in order. The budget is the client's retry
 // budget.
-enum class RungEnd {
+enum class GiveUpReason {
   kNoTime,
-  kNobodyLeft,  // The attempts are used up, or another round would get the same responses.
-  kNoBudget,  // No budget for a later round, or for a failing endpoint.
-  kNoBudgetEarly,  // No budget, although a healthy endpoint has not been tried yet.
+  kNoAttemptsLeft,  // The attempts are used up, or another round would get the same responses.
+  kNoBudget,        // No budget for a later round, or for a failing endpoint.
+  kNoBudgetEarly,   // No budget, although a healthy endpoint has not been tried yet.
   kNoQuorum,
   kPushedBack,
 };
 
 // Returns a readable description of why an attempt failed.
-std::string WhatItSaid(const RpcReply& reply, absl::Duration timeout);
+std::string DescribeFailedAttempt(const RpcReply& reply, absl::Duration timeout);
 // The message of an attempt that was not made because the next reconnect is not due yet.
-inline constexpr char kResting[] =
+inline constexpr char kReconnectNotDue[] =
     "it has been unreachable for a long time, and the next attempt is not due yet";
 // Like DescribeFailedAttempt, for an attempt that got no connection. The cause of a failed
 // handshake is remembered, and repeated for later attempts that end with kReconnectNotDue.
-std::string WhyNotReached(Dispatcher& dispatcher, size_t endpoint, const RpcReply& reply,
-                          absl::Duration timeout);
+std::string DescribeConnectFailure(Dispatcher& dispatcher, size_t endpoint, const RpcReply& reply,
+                                   absl::Duration timeout);
 
 // Collects the results of one call's attempts, and turns them into the call's final error. It
 // allocates no memory until an attempt has failed. Like the call, it must be used by one thread at
@@ -66,20 +66,21 @@ class CallErrors {
 
   // Records an attempt that has failed. Others may follow. `sent` is true if this attempt or an
   // earlier one may have left the process.
-  void OnTry(size_t endpoint, Outcome outcome, bool sent, const std::string& said);
+  void OnAttemptFailed(size_t endpoint, Outcome outcome, bool sent, const std::string& message);
   void OnTooOld(const Freshness& fresh);
   void OnNoBudget(absl::Duration retry_after) { retry_after_ = retry_after; }
   void OnPushBack(absl::Duration retry_after);
 
   // Returns the error for a call whose last fallback step has ended. `skipped` is true if the call
   // skipped the linearizable step before it.
-  absl::Status GaveUp(RungEnd why, int attempts, bool skipped) const;
+  absl::Status GaveUp(GiveUpReason why, int attempts, bool skipped) const;
   absl::Status Cancelled() const;
-  absl::Status OutcomeUnknown(size_t endpoint, std::string_view said) const;
-  absl::Status Refused(size_t endpoint, const grpc::Status& status, std::string_view said) const;
+  absl::Status OutcomeUnknown(size_t endpoint, std::string_view message) const;
+  absl::Status Rejected(size_t endpoint, const grpc::Status& status,
+                        std::string_view message) const;
   // Returns the error for a write that its write session has rejected. The reason is in
   // `spec->fate`.
-  absl::Status RefusedBySession(size_t endpoint, const grpc::Status& status) const;
+  absl::Status RejectedBySession(size_t endpoint, const grpc::Status& status) const;
   // These three return the errors for a call that could not log in. If an earlier attempt left the
   // outcome of a write unknown, the error still reports it as unknown.
   absl::Status LoginFailed(const absl::Status& why) const;
@@ -93,29 +94,29 @@ class CallErrors {
 
  private:
   // The furthest that any attempt got.
-  enum class Reach {
-    kNowhere,  // Each attempt timed out before it was sent.
+  enum class Progress {
+    kNotSent,  // Each attempt timed out before it was sent.
     kTried,
-    kAnswered,  // Some member responded, possibly with an error.
+    kResponded,  // Some member responded, possibly with an error.
   };
   // The failed attempts at one endpoint.
-  struct Said {
-    std::string said;  // From the last attempt.
+  struct EndpointFailures {
+    std::string message;  // From the last attempt.
     int times = 0;
   };
 
-  std::string What() const;
+  std::string DescribeCall() const;
   const std::string& NameOf(size_t endpoint) const;
-  std::string Tried() const;
-  absl::Status StillInDoubt(std::string_view why) const;
+  std::string DescribeAttempts() const;
+  absl::Status OutcomeStillUnknown(std::string_view why) const;
 
   const CallSpec& spec_;
   const Dispatcher& dispatcher_;
-  std::vector<Said> log_;  // Indexed by endpoint. Empty until an attempt fails.
-  Reach reach_ = Reach::kNowhere;
-  bool pushed_back_ = false;  // Whether the last response reported an overload.
-  absl::Duration retry_after_;  // The last delay that was requested, or zero.
-  std::unique_ptr<Freshness> youngest_;  // The best of the responses that were too old.
+  std::vector<EndpointFailures> log_;  // Indexed by endpoint. Empty until an attempt fails.
+  Progress progress_ = Progress::kNotSent;
+  bool pushed_back_ = false;             // Whether the last response reported an overload.
+  absl::Duration retry_after_;           // The last delay that was requested, or zero.
+  std::unique_ptr<Freshness> freshest_;  // The best of the responses that were too old.
 };
 
 }  // namespace holdfast::internal

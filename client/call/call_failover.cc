@@ -14,7 +14,7 @@ namespace {
 // retry may go to a member that is partitioned next.
 constexpr int kFreeRetriesMax = 2;
 // How often a call without retry budget checks whether another call has been served.
-constexpr absl::Duration kLookForFailoverEvery = absl::Milliseconds(20);
+constexpr absl::Duration kFailoverPollInterval = absl::Milliseconds(20);
 
 }  // namespace
 
@@ -27,11 +27,11 @@ void Call::Inspect() {
     inspect_at_ = AnyTry()
                       ? now.steady + absl::ToChronoNanoseconds(EndpointAdvice::kReportEvery / 2)
                       : Steady::time_point::max();
-    bool go_on = false;
+    bool should_retry = false;
     for (std::optional<Try>& one : tries_) {
-      if (one.has_value()) go_on |= InspectTry(*one, now.steady);
+      if (one.has_value()) should_retry |= InspectTry(*one, now.steady);
     }
-    if (go_on && !Busy()) verdict = NextTry(now);
+    if (should_retry && !Busy()) verdict = NextTry(now);
   }
   if (verdict.has_value()) Deliver(*std::move(verdict));
 }
@@ -41,7 +41,7 @@ bool Call::InspectTry(Try& of, Steady::time_point now) {
   EndpointMonitor& monitor = dispatcher_->monitor();
   const absl::Duration waited = absl::FromChrono(now - of.since);
   monitor.OnWaiting(of.endpoint, waited);
-  const bool silent = monitor.Avoid(of.endpoint);
+  const bool silent = monitor.ShouldAvoid(of.endpoint);
   if (of.channel->GetState(/*try_to_connect=*/false) == GRPC_CHANNEL_CONNECTING) {
     if (waited >= EndpointAdvice::kSlowConnect) monitor.OnNotConnected(of.endpoint);
     // Its reply will show that it was not sent, so even a write without a request id can be
@@ -141,17 +141,18 @@ Call::MaybeVerdict Call::WithoutBudget(const Router::Choice& choice, const Insta
   }
   if (!std::exchange(denied_, true)) dispatcher_->stats().budget_denials.Add();
   errors_.OnNoBudget(choice.retry_after);
-  if (awaits_failover) return Pause(kLookForFailoverEvery + router.Jitter(0), RungEnd::kNoBudget);
+  if (awaits_failover)
+    return Pause(kFailoverPollInterval + router.Jitter(0), GiveUpReason::kNoBudget);
   if ((spec_.in_doubt() || AnyTry()) && choice.retry_after < TimeLeft()) {
     // A call whose outcome is unknown waits for the next token, which keeps it within the budget.
     // The jitter spreads out the calls that wait for the same token.
     const absl::Duration until_token = std::max(choice.retry_after, absl::Milliseconds(1));
-    return Pause(until_token + router.Jitter(progress_.waits++), RungEnd::kNoBudget);
+    return Pause(until_token + router.Jitter(progress_.waits++), GiveUpReason::kNoBudget);
   }
   // Once every endpoint has been tried, the error reports the store's responses instead of the
   // budget.
-  return RungOver(choice.healthy_left && !progress_.swept ? RungEnd::kNoBudgetEarly
-                                                          : RungEnd::kNoBudget);
+  return RungOver(choice.healthy_left && !progress_.swept ? GiveUpReason::kNoBudgetEarly
+                                                          : GiveUpReason::kNoBudget);
 }
 
 }  // namespace holdfast::internal

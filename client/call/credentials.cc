@@ -12,7 +12,7 @@
 namespace holdfast::internal {
 namespace {
 
-std::shared_ptr<grpc::ChannelCredentials> Verifying(const TlsMaterial& material) {
+std::shared_ptr<grpc::ChannelCredentials> StandardTlsCredentials(const TlsMaterial& material) {
   grpc::SslCredentialsOptions options;
   options.pem_root_certs = material.roots;
   if (material.identity.has_value()) {
@@ -26,7 +26,7 @@ namespace tls = grpc::experimental;
 
 // Returns credentials that verify the server with `verifier`. Only gRPC's experimental API can
 // replace the built-in checks.
-std::shared_ptr<grpc::ChannelCredentials> CheckedBy(
+std::shared_ptr<grpc::ChannelCredentials> CredentialsWithVerifier(
     std::shared_ptr<tls::CertificateVerifier> verifier, const TlsMaterial& material) {
   tls::TlsChannelCredentialsOptions options;
   options.set_verify_server_certs(false);
@@ -84,12 +84,12 @@ absl::StatusOr<std::shared_ptr<grpc::ChannelCredentials>> CredentialsFor(const E
   if (files.material == nullptr) return files.problem;
   const TlsMaterial& material = *files.material;
   if (endpoint.tls->options().insecure_skip_verify) {
-    return CheckedBy(std::make_shared<tls::NoOpCertificateVerifier>(), material);
+    return CredentialsWithVerifier(std::make_shared<tls::NoOpCertificateVerifier>(), material);
   }
   const std::string host = CertifiedHostOf(endpoint);
-  if (!NeedsOwnServerCheck(material, host)) return Verifying(material);
-  return CheckedBy(tls::ExternalCertificateVerifier::Create<ServerVerifier>(material.roots, host),
-                   material);
+  if (!NeedsOwnServerCheck(material, host)) return StandardTlsCredentials(material);
+  return CredentialsWithVerifier(
+      tls::ExternalCertificateVerifier::Create<ServerVerifier>(material.roots, host), material);
 }
 
 absl::StatusOr<std::shared_ptr<grpc::ChannelCredentials>> CredentialsFor(std::string_view endpoint,

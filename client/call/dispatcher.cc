@@ -61,7 +61,7 @@ std::vector<Endpoint> Shuffled(const ClientOptions& options) {
     std::swap(endpoints[i - 1], endpoints[rng.Below(i)]);
   }
   for (Endpoint& endpoint : endpoints) {
-    if (AddressKeeper::NeedsDns(endpoint)) endpoint.detour = std::make_shared<Detour>();
+    if (AddressKeeper::NeedsDns(endpoint)) endpoint.detour = std::make_shared<FallbackAddress>();
   }
   return endpoints;
 }
@@ -107,7 +107,7 @@ std::string Rounded(absl::Duration d) {
 
 std::optional<absl::Duration> CertificateLeft(const TlsFiles::State& files) {
   if (files.material == nullptr || !files.material->identity.has_value()) return std::nullopt;
-  return files.material->identity->Left();
+  return files.material->identity->TimeUntilExpiry();
 }
 
 std::string TlsDump(const TlsFiles::State& files) {

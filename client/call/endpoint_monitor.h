@@ -62,15 +62,15 @@ class EndpointMonitor final : public EndpointAdvice {
   // monitor holds no lock while it runs.
   void AfterFirstChoice(absl::AnyInvocable<void() &&> then);
 
-  void OnHeard(size_t endpoint) override { OnHeardAt(endpoint, std::nullopt); }
+  void OnResponse(size_t endpoint) override { OnResponseAt(endpoint, std::nullopt); }
   // Like OnResponse. `time` is a recent value of base::SteadyNow(), or nullopt for the current
   // time.
-  void OnHeardAt(size_t endpoint, std::optional<absl::Duration> time);
+  void OnResponseAt(size_t endpoint, std::optional<absl::Duration> time);
   void OnWaiting(size_t endpoint, absl::Duration waited) override;
   void OnNotConnected(size_t endpoint) override { addresses_.Check(endpoint); }
-  bool Avoid(size_t endpoint) const override;
-  size_t Instead(size_t endpoint) const override;
-  std::optional<size_t> Nearer(size_t current) override;
+  bool ShouldAvoid(size_t endpoint) const override;
+  size_t AlternativeTo(size_t endpoint) const override;
+  std::optional<size_t> FindNearer(size_t current) override;
   uint64_t AddressVersion(size_t endpoint) const override;
 
   bool IsSilent(size_t endpoint) const { return EndpointFlags(silent_.load())[endpoint]; }
@@ -79,21 +79,21 @@ class EndpointMonitor final : public EndpointAdvice {
   std::optional<absl::Duration> RoundTrip(size_t endpoint) const;
 
  private:
-  struct Line {
+  struct ProbeChannel {
     std::shared_ptr<grpc::Channel> channel;  // If null, the next probe opens a new connection.
-    std::shared_ptr<Rpc> probe;  // Null if no probe is in flight.
-    std::shared_ptr<Rpc> leader_check;  // Null if no leader check is in flight.
+    std::shared_ptr<Rpc> probe;              // Null if no probe is in flight.
+    std::shared_ptr<Rpc> leader_check;       // Null if no leader check is in flight.
     absl::Duration has_leader_until;
     bool moved = false;  // True if `probe` was sent to the endpoint's previous address.
   };
 
-  bool probes() const { return options_.endpoints.size() > 1; }
+  bool sends_probes() const { return options_.endpoints.size() > 1; }
   void OnTimer();
   void OnProbeEnd(size_t endpoint, const base::ClockSample& sent, const grpc::Status& status);
   void OnLeaderCheckEnd(size_t endpoint, const grpc::Status& status);
   void OnAddressChanged(size_t endpoint);
-  void TellChoice();
-  void TakeHeard(size_t endpoint) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void NotifyFirstChoice();
+  void RecordLastResponse(size_t endpoint) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Starts the probes that are due, passes the results to the router, and sets the timer.
   void Update() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void StartProbe(size_t endpoint) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -103,17 +103,17 @@ class EndpointMonitor final : public EndpointAdvice {
   size_t Distance(size_t endpoint) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const Options options_;
-  std::vector<std::atomic<int64_t>> heard_ns_;  // For each endpoint, by the steady clock.
-  std::atomic<uint64_t> silent_ = 0;  // The bits of an EndpointFlags.
+  std::vector<std::atomic<int64_t>> last_response_ns_;  // For each endpoint, by the steady clock.
+  std::atomic<uint64_t> silent_ = 0;                    // The bits of an EndpointFlags.
   std::atomic<bool> choosing_;
 
   mutable absl::Mutex mutex_;
   absl::CondVar ended_;
   base::Rng rng_ ABSL_GUARDED_BY(mutex_);
   ProbeRecord record_ ABSL_GUARDED_BY(mutex_);
-  std::vector<Line> lines_ ABSL_GUARDED_BY(mutex_);
+  std::vector<ProbeChannel> probe_channels_ ABSL_GUARDED_BY(mutex_);
   size_t in_use_ ABSL_GUARDED_BY(mutex_) = 0;  // The endpoint that calls used at the last update.
-  ReturnTimer return_ ABSL_GUARDED_BY(mutex_);
+  ReturnTimer return_timer_ ABSL_GUARDED_BY(mutex_);
   // One callback for each call that starts within ProbeRecord::kFirstChoiceMax.
   std::vector<absl::AnyInvocable<void() &&>> waiting_ ABSL_GUARDED_BY(mutex_);
   std::shared_ptr<EventLoop::Timer> timer_ ABSL_GUARDED_BY(mutex_);

@@ -35,7 +35,7 @@ namespace holdfast::internal {
 namespace {
 
 // How long the requests that a client sends while it closes may take before they are cancelled.
-constexpr auto kLastWordsMax = std::chrono::milliseconds(250);
+constexpr auto kFinalCallsWaitMax = std::chrono::milliseconds(250);
 // How long to wait for cancelled calls, which normally end almost immediately. If one does not,
 // gRPC keeps running, and a child that is forked later cannot open a client.
 constexpr auto kCallsEndMax = std::chrono::seconds(2);
@@ -129,7 +129,7 @@ const uint64_t loaded_in = ProcessGeneration();
 // The state of this library's use of gRPC in one process. A forked child reads only `process` and
 // `alive` of its parent's object, because the lock may be held by a thread that does not exist in
 // the child.
-class Life {
+class GrpcProcessState {
  public:
   const uint64_t process = ProcessGeneration();
   std::atomic<bool> alive = false;
@@ -156,7 +156,7 @@ class Life {
   void LeaveClient() {
     std::unique_lock lock(mutex_);
     const auto ended = [this] { return channels_ == 0 || clients_ > 1; };
-    if (!calls_end_.wait_for(lock, kLastWordsMax, ended)) {
+    if (!calls_end_.wait_for(lock, kFinalCallsWaitMax, ended)) {
       const auto calls = std::exchange(calls_, {});
       lock.unlock();
       for (const auto& weak : calls) {
@@ -193,9 +193,9 @@ class Life {
 
   void EnterCall(std::weak_ptr<grpc::ClientContext> call) {
     const std::lock_guard lock(mutex_);
-    if (calls_.size() >= look_at_) {
+    if (calls_.size() >= prune_at_size_) {
       std::erase_if(calls_, [](const auto& old) { return old.expired(); });
-      look_at_ = 2 * calls_.size() + 1;
+      prune_at_size_ = 2 * calls_.size() + 1;
     }
     calls_.push_back(std::move(call));
   }
@@ -205,26 +205,26 @@ class Life {
   std::condition_variable calls_end_;
   int clients_ = 0;
   bool is_prepared_ = false;
-  bool shared_ = false;  // Other code was using gRPC before the first client opened.
+  bool shared_ = false;     // Other code was using gRPC before the first client opened.
   bool maybe_own_ = false;  // gRPC may only have been shutting down after an earlier client.
-  int channels_ = 0;  // Counts the channels whose calls complete through callbacks.
+  int channels_ = 0;        // Counts the channels whose calls complete through callbacks.
   // At most twice as many entries as there are calls in flight.
   std::vector<std::weak_ptr<grpc::ClientContext>> calls_;
-  size_t look_at_ = 1;
+  size_t prune_at_size_ = 1;
   std::unique_ptr<CallbackThreads> threads_;
 };
 
 // Returns the state of this process, or null if it was forked while gRPC was running. The object is
 // never freed, because threads may outlive main().
-Life* TheLife() {
-  static std::atomic<Life*> newest = nullptr;
-  Life* life = newest.load();
-  while (life == nullptr || life->process != ProcessGeneration()) {
-    if (life != nullptr && life->alive) return nullptr;
-    auto own = std::make_unique<Life>();
-    if (newest.compare_exchange_strong(life, own.get())) life = own.release();
+GrpcProcessState* CurrentGrpcState() {
+  static std::atomic<GrpcProcessState*> newest = nullptr;
+  GrpcProcessState* grpc_state = newest.load();
+  while (grpc_state == nullptr || grpc_state->process != ProcessGeneration()) {
+    if (grpc_state != nullptr && grpc_state->alive) return nullptr;
+    auto own = std::make_unique<GrpcProcessState>();
+    if (newest.compare_exchange_strong(grpc_state, own.get())) grpc_state = own.release();
   }
-  return life;
+  return grpc_state;
 }
 
 [[maybe_unused]] const int delays_forks = pthread_atfork(BeforeFork, nullptr, [] {
@@ -234,7 +234,7 @@ Life* TheLife() {
 
 // Debian's Abseil takes a process-wide lock for deadlock detection whenever any mutex is used. If a
 // thread holds that lock during a fork, the child would wait for it forever.
-[[maybe_unused]] const int spares_children = pthread_atfork(
+[[maybe_unused]] const int disables_deadlock_detection = pthread_atfork(
     nullptr, nullptr, [] { absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore); });
 
 // Returns true if other code, such as the service's own server, was using gRPC when this process
@@ -253,9 +253,9 @@ bool InheritedFromOthers() {
 }  // namespace
 
 absl::Status GrpcUse::Check() {
-  Life* const life = TheLife();
-  if (life != nullptr && (life->alive || !InheritedFromOthers())) {
-    if (life->Prepare()) return absl::OkStatus();
+  GrpcProcessState* const grpc_state = CurrentGrpcState();
+  if (grpc_state != nullptr && (grpc_state->alive || !InheritedFromOthers())) {
+    if (grpc_state->Prepare()) return absl::OkStatus();
     return absl::FailedPreconditionError(
         "this process has closed descriptors that gRPC has kept from before a fork, and has used "
         "their numbers again: a daemon must open its first client after it has detached");
@@ -263,32 +263,32 @@ absl::Status GrpcUse::Check() {
   return absl::FailedPreconditionError(base::ToAbsl(
       fmt::format("this process was forked while its parent had {}, and gRPC cannot be used in the "
                   "child of such a fork. {}",
-                  life == nullptr ? "a Holdfast client open" : "gRPC in use", kForkAdvice)));
+                  grpc_state == nullptr ? "a Holdfast client open" : "gRPC in use", kForkAdvice)));
 }
 
 GrpcUse::GrpcUse() {
-  Life* const life = TheLife();
-  CHECK(life != nullptr);
-  life->EnterClient();
+  GrpcProcessState* const grpc_state = CurrentGrpcState();
+  CHECK(grpc_state != nullptr);
+  grpc_state->EnterClient();
 }
 
-GrpcUse::~GrpcUse() { TheLife()->LeaveClient(); }
+GrpcUse::~GrpcUse() { CurrentGrpcState()->LeaveClient(); }
 
 std::shared_ptr<grpc::Channel> WithCallbackThreads(std::shared_ptr<grpc::Channel> channel) {
-  Life* const life = TheLife();
-  CHECK(life != nullptr);
-  life->EnterChannel();
+  GrpcProcessState* const grpc_state = CurrentGrpcState();
+  CHECK(grpc_state != nullptr);
+  grpc_state->EnterChannel();
   grpc::Channel* const same = channel.get();
-  return {same, [life, channel = std::move(channel)](grpc::Channel*) mutable {
+  return {same, [grpc_state, channel = std::move(channel)](grpc::Channel*) mutable {
             channel = nullptr;
-            life->LeaveChannel();
+            grpc_state->LeaveChannel();
           }};
 }
 
-void CancelAtEnd(const std::shared_ptr<grpc::ClientContext>& call) {
-  Life* const life = TheLife();
-  CHECK(life != nullptr);
-  life->EnterCall(call);
+void CancelAtShutdown(const std::shared_ptr<grpc::ClientContext>& call) {
+  GrpcProcessState* const grpc_state = CurrentGrpcState();
+  CHECK(grpc_state != nullptr);
+  grpc_state->EnterCall(call);
 }
 
 }  // namespace holdfast::internal

@@ -45,6 +45,6 @@ std::shared_ptr<grpc::Channel> WithCallbackThreads(std::shared_ptr<grpc::Channel
 
 // Registers a call that no caller waits for. When the last client is closed, the call is cancelled
 // unless it finishes soon.
-void CancelAtEnd(const std::shared_ptr<grpc::ClientContext>& call);
+void CancelAtShutdown(const std::shared_ptr<grpc::ClientContext>& call);
 
 }  // namespace holdfast::internal

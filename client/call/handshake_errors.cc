@@ -14,27 +14,27 @@ namespace {
 
 constexpr std::string_view kHandshakeFailed = "TLS handshake failed: ";
 
-bool Mentions(std::string_view said, std::initializer_list<std::string_view> signs) {
-  return std::ranges::any_of(signs, [&](auto sign) { return said.find(sign) != said.npos; });
+bool Mentions(std::string_view message, std::initializer_list<std::string_view> signs) {
+  return std::ranges::any_of(signs, [&](auto sign) { return message.find(sign) != message.npos; });
 }
 
-bool WasHungUpOn(std::string_view said) {
-  return Mentions(said, {"Socket closed", "Connection reset", "Broken pipe", "read failed",
-                         "write failed", "Unwrap failed"});
+bool WasClosedByServer(std::string_view message) {
+  return Mentions(message, {"Socket closed", "Connection reset", "Broken pipe", "read failed",
+                            "write failed", "Unwrap failed"});
 }
 
 std::string InUtc(absl::Time time) {
   return absl::FormatTime("%Y-%m-%d %H:%M:%S UTC", time, absl::UTCTimeZone());
 }
 
-std::string WhyNotLetIn(const TlsOptions& files, const std::optional<TlsIdentity>& own) {
+std::string WhyClientWasRejected(const TlsOptions& files, const std::optional<TlsIdentity>& own) {
   if (!own.has_value()) return "it may require a client certificate, and none is configured";
-  const std::string ours = "the client certificate " + base::Legible(files.cert_file);
-  if (own->Left() < absl::ZeroDuration()) {
-    return fmt::format("{} expired on {}: renew it", ours, InUtc(own->ends));
+  const std::string ours = "the client certificate " + base::EscapeForMessage(files.cert_file);
+  if (own->TimeUntilExpiry() < absl::ZeroDuration()) {
+    return fmt::format("{} expired on {}: renew it", ours, InUtc(own->not_after));
   }
   if (!own->HasBegun()) {
-    return fmt::format("{} is not valid before {}: check the clocks", ours, InUtc(own->begins));
+    return fmt::format("{} is not valid before {}: check the clocks", ours, InUtc(own->not_before));
   }
   if (!own->for_clients) {
     return ours +
@@ -46,48 +46,48 @@ std::string WhyNotLetIn(const TlsOptions& files, const std::optional<TlsIdentity
 }
 
 std::optional<std::string> LikelyCause(const Endpoint& endpoint, const TlsMaterial& material,
-                                       std::string_view said) {
+                                       std::string_view message) {
   const TlsOptions& files = endpoint.tls->options();
-  if (Mentions(said, {"is not in peer certificate"})) {
+  if (Mentions(message, {"is not in peer certificate"})) {
     return fmt::format(
         "the server's certificate is not valid for {}; use a name or address that it lists",
         endpoint.name.substr(0, endpoint.name.rfind(':')));
   }
-  if (Mentions(said, {"certificate verify failed"})) {
+  if (Mentions(message, {"certificate verify failed"})) {
     return fmt::format(
         "the server's certificate is not signed by {}, or it is expired or not yet valid by this "
         "machine's clock, or it lacks the usage serverAuth",
         files.ca_file.empty() ? "a CA of this system (give the CA file)"
-                              : "a CA in " + base::Legible(files.ca_file));
+                              : "a CA in " + base::EscapeForMessage(files.ca_file));
   }
-  if (Mentions(said, {"wrong version number", "packet length too long"})) {
+  if (Mentions(message, {"wrong version number", "packet length too long"})) {
     return "the port does not speak TLS; use the server's https:// port";
   }
-  if (Mentions(said, {"ALPN", "no application protocol"})) {
+  if (Mentions(message, {"ALPN", "no application protocol"})) {
     return "the port does not offer HTTP/2; use the server's gRPC port";
   }
-  if (Mentions(said, {"Ssl handshake failed"})) {
-    const std::string reason = base::Printable(said.substr(said.rfind(':') + 1));
+  if (Mentions(message, {"Ssl handshake failed"})) {
+    const std::string reason = base::Printable(message.substr(message.rfind(':') + 1));
     if (!Mentions(reason, {"certificate", "unknown ca", "handshake failure"})) return reason;
     return fmt::format("the server rejected the connection ({}); {}", reason,
-                       WhyNotLetIn(files, material.identity));
+                       WhyClientWasRejected(files, material.identity));
   }
-  if (!WasHungUpOn(said)) return std::nullopt;
+  if (!WasClosedByServer(message)) return std::nullopt;
   // In TLS 1.3, the server rejects a client certificate after the client has finished its
   // handshake.
   return fmt::format(
       "the server closed the connection; {}. Or the port does not speak TLS: see the server's log",
-      WhyNotLetIn(files, material.identity));
+      WhyClientWasRejected(files, material.identity));
 }
 
 }  // namespace
 
-std::optional<std::string> ExplainHandshake(const Endpoint& endpoint, std::string_view said) {
-  const bool in_handshake = said.starts_with("failed to connect to all addresses") &&
-                            !Mentions(said, {"Failed to connect to remote host"});
+std::optional<std::string> ExplainHandshake(const Endpoint& endpoint, std::string_view message) {
+  const bool in_handshake = message.starts_with("failed to connect to all addresses") &&
+                            !Mentions(message, {"Failed to connect to remote host"});
   if (endpoint.tls == nullptr) {
     if (!in_handshake ||
-        !(WasHungUpOn(said) || Mentions(said, {"Failed parsing HTTP/2", "http1.x"}))) {
+        !(WasClosedByServer(message) || Mentions(message, {"Failed parsing HTTP/2", "http1.x"}))) {
       return std::nullopt;
     }
     return "the connection closed before gRPC started; if the port speaks TLS, write https://";
@@ -96,7 +96,7 @@ std::optional<std::string> ExplainHandshake(const Endpoint& endpoint, std::strin
   const std::string_view problem = base::Message(files.problem);
   if (files.material == nullptr) return fmt::format("did not connect: {}", problem);
   if (!in_handshake) return std::nullopt;
-  const std::optional<std::string> cause = LikelyCause(endpoint, *files.material, said);
+  const std::optional<std::string> cause = LikelyCause(endpoint, *files.material, message);
   if (!cause.has_value()) return std::nullopt;
   return fmt::format(
       "{}{}{}{}", kHandshakeFailed, *cause,

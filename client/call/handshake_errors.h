@@ -17,7 +17,7 @@
 namespace holdfast::internal {
 
 // `message` is the error message of a failed call. Returns nullopt if it is not about a handshake.
-std::optional<std::string> ExplainHandshake(const Endpoint& endpoint, std::string_view said);
+std::optional<std::string> ExplainHandshake(const Endpoint& endpoint, std::string_view message);
 
 // Returns true if `explained`, a result of ExplainHandshake, describes a TLS handshake on which a
 // server has spent work.

@@ -14,7 +14,7 @@
 namespace holdfast::internal {
 namespace {
 
-bool SaysAuthIsOff(const absl::Status& status) {
+bool MeansAuthDisabled(const absl::Status& status) {
   return absl::IsUnimplemented(status) ||
          (absl::IsFailedPrecondition(status) &&
           absl::StrContains(status.message(), "authentication is not enabled"));
@@ -26,15 +26,15 @@ Logins::Logins(Dispatcher* dispatcher, Credentials credentials, uint64_t seed)
     : dispatcher_(*dispatcher),
       credentials_(std::move(credentials)),
       rng_(seed),
-      pass_{.token = std::make_shared<const base::Secret>("none")} {}
+      current_{.token = std::make_shared<const base::Secret>("none")} {}
 
 absl::Duration Logins::Now() const {
   return absl::Nanoseconds(dispatcher_.clock()->Sample().boot_ns);
 }
 
-Logins::Pass Logins::pass() const {
+Logins::IssuedToken Logins::current_token() const {
   const absl::MutexLock lock(&mutex_);
-  return pass_;
+  return current_;
 }
 
 absl::Status Logins::failure() const {
@@ -44,56 +44,56 @@ absl::Status Logins::failure() const {
 
 bool Logins::has_secret() const {
   const absl::MutexLock lock(&mutex_);
-  return tried_.secret != nullptr;
+  return login_.secret != nullptr;
 }
 
-void Logins::Renew(uint64_t refused, std::optional<size_t> first, Done done) {
+void Logins::Renew(uint64_t rejected, std::optional<size_t> first, Done done) {
   // The file is read before taking the lock, because every call needs that lock.
   const absl::StatusOr<LoginSecret> read = ReadLoginSecret(credentials_);
   absl::ReleasableMutexLock lock(&mutex_);
-  std::optional<absl::Status> answer;
-  if (pass_.number != refused) {
-    answer = absl::OkStatus();
+  std::optional<absl::Status> result;
+  if (current_.number != rejected) {
+    result = absl::OkStatus();
   } else if (waiting_.empty()) {
-    answer = AnswerNow(read);
+    result = ResultWithoutLogin(read);
   }
-  if (answer.has_value()) {
+  if (result.has_value()) {
     lock.Release();
-    return std::move(done)(*answer);
+    return std::move(done)(*result);
   }
   waiting_.push_back(std::move(done));
   if (waiting_.size() > 1) return;
-  const LoginSecret login = tried_;
+  const LoginSecret login = login_;
   lock.Release();
-  Ask(login, first);
+  SendLogin(login, first);
 }
 
-bool Logins::TakeIfNew(const absl::StatusOr<LoginSecret>& read) {
+bool Logins::UseSecretIfNew(const absl::StatusOr<LoginSecret>& read) {
   file_problem_ = read.status();
   if (!read.ok()) return false;
-  if (tried_.secret != nullptr && tried_.secret->Reveal() == read->secret->Reveal()) return false;
+  if (login_.secret != nullptr && login_.secret->Reveal() == read->secret->Reveal()) return false;
   // Earlier failures do not apply to the new secret.
-  tried_ = *read;
+  login_ = *read;
   failure_ = absl::OkStatus();
-  rests_until_ = -absl::InfiniteDuration();
+  backoff_until_ = -absl::InfiniteDuration();
   return true;
 }
 
-std::optional<absl::Status> Logins::AnswerNow(const absl::StatusOr<LoginSecret>& read) {
-  TakeIfNew(read);
-  if (tried_.secret == nullptr) {
+std::optional<absl::Status> Logins::ResultWithoutLogin(const absl::StatusOr<LoginSecret>& read) {
+  UseSecretIfNew(read);
+  if (login_.secret == nullptr) {
     failure_ = absl::UnauthenticatedError(file_problem_.message());
     return failure_;
   }
-  if (Now() < rests_until_) return rests_for_;
-  if (!tried_.user.empty()) return std::nullopt;
+  if (Now() < backoff_until_) return backoff_error_;
+  if (!login_.user.empty()) return std::nullopt;
   // Creates a new object even for the same token, because a stream that was opened before auth was
   // enabled has no user and must be replaced.
-  Succeed(std::make_shared<const base::Secret>(*tried_.secret));
+  SetToken(std::make_shared<const base::Secret>(*login_.secret));
   return absl::OkStatus();
 }
 
-void Logins::Ask(const LoginSecret& login, std::optional<size_t> first) {
+void Logins::SendLogin(const LoginSecret& login, std::optional<size_t> first) {
   CallSpec spec;
   spec.what = {.verb = "The login of", .key = ShortText(login.user)};
   spec.method = Method::kAuthenticate;
@@ -113,63 +113,63 @@ void Logins::Ask(const LoginSecret& login, std::optional<size_t> first) {
   spec.decode = [token](RpcReply& reply, AnswerHeader*) {
     etcdserverpb::AuthenticateResponse response;
     if (!base::ParseFromBuffer(reply.body, &response)) return false;
-    const auto fit = ReadLoginSecret(Credentials::Token(std::move(*response.mutable_token())));
-    if (fit.ok()) *token = fit->secret;
-    return fit.ok();
+    const auto checked = ReadLoginSecret(Credentials::Token(std::move(*response.mutable_token())));
+    if (checked.ok()) *token = checked->secret;
+    return checked.ok();
   };
   dispatcher_.Start(std::move(spec), [this, token](const Call::Verdict& verdict) {
-    OnAnswer(verdict.status(), *token);
+    OnLoginResponse(verdict.status(), *token);
   });
 }
 
-void Logins::OnAnswer(const absl::Status& status, AuthToken token) {
+void Logins::OnLoginResponse(const absl::Status& status, AuthToken token) {
   const absl::StatusOr<LoginSecret> read = ReadLoginSecret(credentials_);
   absl::ReleasableMutexLock lock(&mutex_);
-  if (status.ok() || SaysAuthIsOff(status)) {
-    Succeed(std::move(token));
-  } else if (TakeIfNew(read)) {
+  if (status.ok() || MeansAuthDisabled(status)) {
+    SetToken(std::move(token));
+  } else if (UseSecretIfNew(read)) {
     // A caller that arrived after the file was replaced must not fail because of the old password.
     ++failed_;
     lock.Release();
-    return Ask(*read, std::nullopt);
+    return SendLogin(*read, std::nullopt);
   } else if (absl::IsInvalidArgument(status) || absl::IsUnauthenticated(status) ||
              absl::IsPermissionDenied(status)) {
-    Rest(absl::UnauthenticatedError(status.message()));
+    BackOff(absl::UnauthenticatedError(status.message()));
   } else if (absl::IsUnauthenticated(failure_)) {
     // Servers delay their response to a password that they have rejected before, so a missing
     // response does not cancel the earlier rejection.
-    Rest(failure_);
+    BackOff(failure_);
   } else if (absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status)) {
     // This is an outage. The retry budget limits the load, and a back-off would only delay the
     // recovery.
     failure_ = status;
     ++failed_;
   } else {
-    Rest(status);
+    BackOff(status);
   }
-  const absl::Status answer = failure_;
+  const absl::Status result = failure_;
   std::vector<Done> waiting = std::exchange(waiting_, {});
   lock.Release();
-  for (Done& done : waiting) std::move(done)(answer);
+  for (Done& done : waiting) std::move(done)(result);
 }
 
-absl::Status Logins::OnUseless(const std::string& said) {
+absl::Status Logins::OnNewTokenRejected(const std::string& message) {
   const absl::MutexLock lock(&mutex_);
   // Calls that fail together count as one failure.
-  if (Now() < rests_until_) return rests_for_;
-  Rest(absl::UnauthenticatedError(fmt::format(
-      "The store rejects the token: {}. {}", said,
+  if (Now() < backoff_until_) return backoff_error_;
+  BackOff(absl::UnauthenticatedError(fmt::format(
+      "The store rejects the token: {}. {}", message,
       credentials_.user().empty() ? "Give this client a new one."
                                   : "The store had only just issued it: check the servers.")));
-  return rests_for_;
+  return backoff_error_;
 }
 
-void Logins::Succeed(AuthToken token) {
-  pass_ = {std::move(token), pass_.number + 1};
+void Logins::SetToken(AuthToken token) {
+  current_ = {std::move(token), current_.number + 1};
   failure_ = absl::OkStatus();
 }
 
-void Logins::Rest(absl::Status why) {
+void Logins::BackOff(absl::Status why) {
   if (!file_problem_.ok() && !absl::StrContains(why.message(), file_problem_.message())) {
     why = absl::Status(why.code(),
                        fmt::format("{} The previously loaded secret is still in use because of {}.",
@@ -177,16 +177,16 @@ void Logins::Rest(absl::Status why) {
   }
   const absl::Duration now = Now();
   // Time resets the back-off. A successful login does not, because its token may be rejected again.
-  if (now > rests_until_ + kRestMax) rests_ = 0;
-  rests_until_ = now + FullJitter({.base = kRestFirst, .cap = kRestMax}, rests_++, rng_);
-  failure_ = rests_for_ = std::move(why);
+  if (now > backoff_until_ + kBackoffMax) backoffs_ = 0;
+  backoff_until_ = now + FullJitter({.base = kBackoffFirst, .cap = kBackoffMax}, backoffs_++, rng_);
+  failure_ = backoff_error_ = std::move(why);
   ++failed_;
 }
 
 void Logins::DumpTo(std::string* out) const {
   const absl::MutexLock lock(&mutex_);
-  *out += fmt::format("logins: {} succeeded, {} failed{}\n", pass_.number, failed_,
-                      pass_.token == nullptr ? "; the store has auth disabled" : "");
+  *out += fmt::format("logins: {} succeeded, {} failed{}\n", current_.number, failed_,
+                      current_.token == nullptr ? "; the store has auth disabled" : "");
   const absl::Status& trouble = failure_.ok() ? file_problem_ : failure_;
   if (!trouble.ok()) *out += fmt::format("  last error: {}\n", base::Message(trouble));
 }
@@ -198,7 +198,7 @@ void Logins::MetricsTo(std::string* out) const {
       "# TYPE holdfast_client_logins_total counter\n"
       "holdfast_client_logins_total{{outcome=\"ok\"}} {}\n"
       "holdfast_client_logins_total{{outcome=\"failed\"}} {}\n",
-      pass_.number, failed_);
+      current_.number, failed_);
 }
 
 }  // namespace holdfast::internal

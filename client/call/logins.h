@@ -33,13 +33,13 @@ class Dispatcher;
 class Logins {
  public:
   // The back-off before a rejected secret is tried again. It doubles, with full jitter.
-  static constexpr absl::Duration kRestFirst = absl::Seconds(1);
-  static constexpr absl::Duration kRestMax = absl::Seconds(60);
+  static constexpr absl::Duration kBackoffFirst = absl::Seconds(1);
+  static constexpr absl::Duration kBackoffMax = absl::Seconds(60);
   // The deadline of one login across all endpoints. It is longer than the time for which a server
   // delays a rejection (Auth L6).
   static constexpr absl::Duration kDeadline = absl::Seconds(35);
 
-  struct Pass {
+  struct IssuedToken {
     // Null if the store has auth disabled. Before the first login it is a placeholder that no store
     // accepts, because a request without a token would run as the user of the client certificate.
     AuthToken token = nullptr;
@@ -52,13 +52,13 @@ class Logins {
   // `dispatcher` owns this object. REQUIRES: credentials.given().
   Logins(Dispatcher* dispatcher, Credentials credentials, uint64_t seed);
 
-  Pass pass() const;
+  IssuedToken current_token() const;
   // Gets a token to replace the one whose number is `rejected`, and tries the endpoint `first`
   // before the others. `done` runs once, either inside this call or on the event loop's thread.
-  void Renew(uint64_t refused, std::optional<size_t> first, Done done);
+  void Renew(uint64_t rejected, std::optional<size_t> first, Done done);
   // Reports that the store has also rejected a token that was just obtained, which counts as a
   // failed login. Returns the error for the caller.
-  absl::Status OnUseless(const std::string& said);
+  absl::Status OnNewTokenRejected(const std::string& message);
   absl::Status failure() const;  // The error of the last login, or OK.
   // Returns false if the secret's file has never been readable, so that no store has seen these
   // credentials.
@@ -68,14 +68,15 @@ class Logins {
   void MetricsTo(std::string* out) const;
 
  private:
-  bool TakeIfNew(const absl::StatusOr<LoginSecret>& read) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  // Returns the result of Renew if it needs no request, or nullopt if it needs a login.
-  std::optional<absl::Status> AnswerNow(const absl::StatusOr<LoginSecret>& read)
+  bool UseSecretIfNew(const absl::StatusOr<LoginSecret>& read)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  void Ask(const LoginSecret& login, std::optional<size_t> first);
-  void OnAnswer(const absl::Status& status, AuthToken token);
-  void Succeed(AuthToken token) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  void Rest(absl::Status why) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  // Returns the result of Renew if it needs no request, or nullopt if it needs a login.
+  std::optional<absl::Status> ResultWithoutLogin(const absl::StatusOr<LoginSecret>& read)
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void SendLogin(const LoginSecret& login, std::optional<size_t> first);
+  void OnLoginResponse(const absl::Status& status, AuthToken token);
+  void SetToken(AuthToken token) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void BackOff(absl::Status why) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   absl::Duration Now() const;
 
   Dispatcher& dispatcher_;
@@ -83,14 +84,14 @@ class Logins {
 
   mutable absl::Mutex mutex_;
   base::Rng rng_ ABSL_GUARDED_BY(mutex_);
-  Pass pass_ ABSL_GUARDED_BY(mutex_);
+  IssuedToken current_ ABSL_GUARDED_BY(mutex_);
   std::vector<Done> waiting_ ABSL_GUARDED_BY(mutex_);  // Not empty while a login is in flight.
-  LoginSecret tried_ ABSL_GUARDED_BY(mutex_);  // The last secret that could be read.
+  LoginSecret login_ ABSL_GUARDED_BY(mutex_);          // The last secret that could be read.
   absl::Status file_problem_ ABSL_GUARDED_BY(mutex_);
   absl::Status failure_ ABSL_GUARDED_BY(mutex_);
-  absl::Status rests_for_ ABSL_GUARDED_BY(mutex_);
-  absl::Duration rests_until_ ABSL_GUARDED_BY(mutex_) = -absl::InfiniteDuration();
-  int rests_ ABSL_GUARDED_BY(mutex_) = 0;  // Counts consecutive back-offs.
+  absl::Status backoff_error_ ABSL_GUARDED_BY(mutex_);
+  absl::Duration backoff_until_ ABSL_GUARDED_BY(mutex_) = -absl::InfiniteDuration();
+  int backoffs_ ABSL_GUARDED_BY(mutex_) = 0;  // Counts consecutive back-offs.
   uint64_t failed_ ABSL_GUARDED_BY(mutex_) = 0;
 };
 

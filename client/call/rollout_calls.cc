@@ -26,33 +26,33 @@ void CallRollouts(Dispatcher& dispatcher, CallSpec&& spec, std::string body, Don
     return true;
   };
   dispatcher.Start(std::move(spec), [response, done = std::move(done)](
-                                        const absl::StatusOr<CallAnswer>& answer) mutable {
-    if (!answer.ok()) return std::move(done)(answer.status());
+                                        const absl::StatusOr<CallAnswer>& result) mutable {
+    if (!result.ok()) return std::move(done)(result.status());
     std::move(done)(std::move(*response));
   });
 }
 
-void AddKeys(const RangeQuery& deleted, v1::SteerRequest* order) {
-  v1::KeyChange* const keys = order->add_keys();
+void AddKeys(const RangeQuery& deleted, v1::SteerRequest* steer) {
+  v1::KeyChange* const keys = steer->add_keys();
   keys->set_key(deleted.key);
   keys->set_range_end(deleted.range_end);
 }
 
 v1::SteerRequest DeletionsIn(const std::vector<Op>& ops) {
-  v1::SteerRequest order;
+  v1::SteerRequest steer;
   for (const Op& op : ops) {
-    if (op.kind() == Op::Kind::kDelete) AddKeys(op.query(), &order);
+    if (op.kind() == Op::Kind::kDelete) AddKeys(op.query(), &steer);
   }
-  return order;
+  return steer;
 }
 
 template <class Written>
-void Overrule(Dispatcher& dispatcher, v1::SteerRequest order, const WriteOptions& options,
+void Overrule(Dispatcher& dispatcher, v1::SteerRequest steer, const WriteOptions& options,
               Written written, Done<Written> done) {
-  if (order.keys().empty()) return std::move(done)(std::move(written));
-  order.set_action(v1::SteerRequest::OVERRULE);
-  order.set_revision(static_cast<int64_t>(written.token.revision));
-  order.set_why(options.why.empty() ? options.push : options.why);
+  if (steer.keys().empty()) return std::move(done)(std::move(written));
+  steer.set_action(v1::SteerRequest::OVERRULE);
+  steer.set_revision(static_cast<int64_t>(written.token.revision));
+  steer.set_why(options.why.empty() ? options.push : options.why);
   CallSpec spec;
   spec.what.verb = "Push";
   spec.method = Method::kSteer;
@@ -72,7 +72,7 @@ void Overrule(Dispatcher& dispatcher, v1::SteerRequest order, const WriteOptions
     SetMaybeCommitted(unknown);
     std::move(done)(unknown);
   };
-  CallRollouts<v1::SteerResponse>(dispatcher, std::move(spec), order.SerializeAsString(),
+  CallRollouts<v1::SteerResponse>(dispatcher, std::move(spec), steer.SerializeAsString(),
                                   std::move(finish));
 }
 
@@ -100,12 +100,12 @@ void Propose(Dispatcher& dispatcher, const std::vector<Op>& changes, const Propo
 
 Done<WriteResult> ThenOverruleRollouts(Dispatcher& dispatcher, const RangeQuery& deleted,
                                        const WriteOptions& options, Done<WriteResult> done) {
-  v1::SteerRequest order;
-  AddKeys(deleted, &order);
-  return [&dispatcher, order, options,
+  v1::SteerRequest steer;
+  AddKeys(deleted, &steer);
+  return [&dispatcher, steer, options,
           done = std::move(done)](absl::StatusOr<WriteResult> written) mutable {
     if (!written.ok()) return std::move(done)(written.status());
-    Overrule(dispatcher, std::move(order), options, *std::move(written), std::move(done));
+    Overrule(dispatcher, std::move(steer), options, *std::move(written), std::move(done));
   };
 }
 
@@ -114,8 +114,8 @@ Done<TxnResult> ThenOverruleRollouts(Dispatcher& dispatcher, const Txn& txn,
   return [&dispatcher, of_then = DeletionsIn(txn.then_ops()), of_else = DeletionsIn(txn.else_ops()),
           options, done = std::move(done)](absl::StatusOr<TxnResult> written) mutable {
     if (!written.ok()) return std::move(done)(written.status());
-    v1::SteerRequest& order = written->succeeded ? of_then : of_else;
-    Overrule(dispatcher, std::move(order), options, *std::move(written), std::move(done));
+    v1::SteerRequest& steer = written->succeeded ? of_then : of_else;
+    Overrule(dispatcher, std::move(steer), options, *std::move(written), std::move(done));
   };
 }
 

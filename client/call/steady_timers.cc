@@ -6,18 +6,18 @@
 namespace holdfast::internal {
 
 std::shared_ptr<SteadyTimers> SteadyTimers::Shared() {
-  struct Place {
+  struct SharedInstance {
     absl::Mutex mutex;
     std::weak_ptr<SteadyTimers> timers ABSL_GUARDED_BY(mutex);
     pid_t process ABSL_GUARDED_BY(mutex) = 0;  // A forked child does not inherit the thread.
   };
-  static auto* const place = new Place;
-  absl::MutexLock lock(&place->mutex);
-  std::shared_ptr<SteadyTimers> timers = place->timers.lock();
-  if (timers == nullptr || place->process != ProcessId()) {
+  static auto* const instance = new SharedInstance;
+  absl::MutexLock lock(&instance->mutex);
+  std::shared_ptr<SteadyTimers> timers = instance->timers.lock();
+  if (timers == nullptr || instance->process != ProcessId()) {
     timers = std::make_shared<SteadyTimers>();
-    place->timers = timers;
-    place->process = ProcessId();
+    instance->timers = timers;
+    instance->process = ProcessId();
   }
   return timers;
 }
@@ -34,20 +34,21 @@ SteadyTimers::~SteadyTimers() {
   thread_.join();
 }
 
-SteadyTimers::Id SteadyTimers::After(absl::Duration delay, Due due) {
+SteadyTimers::Id SteadyTimers::After(absl::Duration delay, Callback callback) {
   absl::MutexLock lock(&mutex_);
-  const Id id(base::SteadyNow() + delay, ++last_);
-  timers_.emplace(id, std::move(due));
+  const Id id(base::SteadyNow() + delay, ++last_id_);
+  timers_.emplace(id, std::move(callback));
   if (timers_.begin()->first == id) changed_.Signal();
   return id;
 }
 
 bool SteadyTimers::Cancel(Id id) {
-  Due due;  // Destroyed after the lock is released, because its captures may call this class.
+  Callback
+      callback;  // Destroyed after the lock is released, because its captures may call this class.
   absl::MutexLock lock(&mutex_);
   const auto it = timers_.find(id);
   if (it == timers_.end()) return false;
-  due = std::move(it->second);
+  callback = std::move(it->second);
   timers_.erase(it);
   return true;
 }
@@ -62,9 +63,9 @@ void SteadyTimers::Loop() {
       changed_.WaitFor(&mutex_, next - now);
       continue;
     }
-    Due due = std::move(timers_.begin()->second);
+    Callback callback = std::move(timers_.begin()->second);
     timers_.erase(timers_.begin());
-    std::move(due)();
+    std::move(callback)();
   }
 }
 

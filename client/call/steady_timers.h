@@ -23,7 +23,7 @@ namespace holdfast::internal {
 
 class SteadyTimers {
  public:
-  using Due = absl::AnyInvocable<void() &&>;
+  using Callback = absl::AnyInvocable<void() &&>;
   using Id = std::pair<absl::Duration, uint64_t>;  // The due time and a sequence number.
 
   // Returns the process-wide instance. Its thread runs for as long as any reference exists.
@@ -37,7 +37,7 @@ class SteadyTimers {
   // Runs `callback` once after `delay`, on the timer thread and under its lock. The callback must
   // be short, and must not call this class. Whatever it refers to must stay valid until it has run
   // or Cancel() has returned.
-  Id After(absl::Duration delay, Due due);
+  Id After(absl::Duration delay, Callback callback);
   // Returns true if the callback has not run and will not run. Returns false if it has finished
   // running.
   bool Cancel(Id id);
@@ -48,8 +48,8 @@ class SteadyTimers {
   absl::Mutex mutex_;
   base::SteadyCondVar changed_;
   bool stop_ ABSL_GUARDED_BY(mutex_) = false;
-  uint64_t last_ ABSL_GUARDED_BY(mutex_) = 0;
-  std::map<Id, Due> timers_ ABSL_GUARDED_BY(mutex_);
+  uint64_t last_id_ ABSL_GUARDED_BY(mutex_) = 0;
+  std::map<Id, Callback> timers_ ABSL_GUARDED_BY(mutex_);
   std::thread thread_;  // Declared last, because the thread uses the members above.
 };
 

@@ -117,7 +117,7 @@ class ConfigFields {
   bool Has(const char* name) const { return object_.is_object() && object_.contains(name); }
   // Removes `name` from the known fields, because it does not apply here. Returns true if the
   // object has it.
-  bool Withdraw(const char* name) {
+  bool Exclude(const char* name) {
     std::erase(known_, name);
     return Has(name);
   }
@@ -137,7 +137,7 @@ class ConfigFields {
     return {object, fmt::format("{}{}.", path_, name)};
   }
   // Records the error of such an inner reader as this object's own.
-  void Adopt(const absl::Status& status) { status_.Update(status); }
+  void MergeStatus(const absl::Status& status) { status_.Update(status); }
   // Returns the first error, or one for an unknown field. Call it after all fields were read.
   absl::Status Status();
 

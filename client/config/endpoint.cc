@@ -42,8 +42,8 @@ bool IsBracketedV6(std::string_view host) {
 // Who may use a unix socket is decided by the machine, so it never has TLS.
 absl::StatusOr<Endpoint> ParseUnixEndpoint(std::string_view text, std::string_view path) {
   if (path.starts_with("//")) path.remove_prefix(2);
-  if (path.empty() || path.size() >= sizeof(sockaddr_un::sun_path) || !base::FlawOf(path).empty() ||
-      path.find_first_of("\"\\") != path.npos) {
+  if (path.empty() || path.size() >= sizeof(sockaddr_un::sun_path) ||
+      !base::DescribeStrayCharacters(path).empty() || path.find_first_of("\"\\") != path.npos) {
     return Bad(text, fmt::format("a socket needs a plain path of less than {} bytes",
                                  sizeof(sockaddr_un::sun_path)));
   }

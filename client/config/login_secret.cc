@@ -15,23 +15,24 @@
 namespace holdfast {
 namespace {
 
-using base::FlawOfSecret;
+using base::DescribeSecretProblem;
 using base::TakeSecret;
 
 // Makes the path absolute. Symlinks are not resolved, because a rotation of the secret replaces
 // them. A path that Validate rejects is left unchanged.
-std::string Anchored(std::string path) {
-  if (!base::FlawOf(path).empty()) return path;
+std::string AbsoluteSecretPath(std::string path) {
+  if (!base::DescribeStrayCharacters(path).empty()) return path;
   std::error_code error;
   const std::filesystem::path whole = std::filesystem::absolute(path, error);
   return error ? path : whole.string();
 }
 
-absl::StatusOr<std::shared_ptr<const base::Secret>> SecretIn(const std::string& path, bool token) {
+absl::StatusOr<std::shared_ptr<const base::Secret>> ReadSecretFile(const std::string& path,
+                                                                   bool token) {
   absl::StatusOr<std::string> read = internal::ReadNamedFile(
       path, base::kSecretFileBytesMax, "a file that contains only the secret");
   if (!read.ok()) return read.status();
-  const absl::StatusOr<base::Secret> line = base::SecretOfFile(&*read, token);
+  const absl::StatusOr<base::Secret> line = base::ParseSecretFile(&*read, token);
   if (!line.ok()) return line.status();
   return std::make_shared<const base::Secret>(*line);
 }
@@ -48,7 +49,7 @@ Credentials Credentials::PasswordFile(std::string user, std::string path) {
   Credentials made;
   made.kind_ = Kind::kPassword;
   made.user_ = std::move(user);
-  made.path_ = Anchored(std::move(path));
+  made.path_ = AbsoluteSecretPath(std::move(path));
   return made;
 }
 
@@ -62,16 +63,16 @@ Credentials Credentials::Token(std::string token) {
 Credentials Credentials::TokenFile(std::string path) {
   Credentials made;
   made.kind_ = Kind::kToken;
-  made.path_ = Anchored(std::move(path));
+  made.path_ = AbsoluteSecretPath(std::move(path));
   return made;
 }
 
 // The messages are worded so that they also fit flags and JSON configuration.
 absl::Status Credentials::Validate() const {
   if (!given()) return absl::OkStatus();
-  const auto check = [](std::string_view what, const std::string& flaw) {
-    if (flaw.empty()) return absl::OkStatus();
-    return absl::InvalidArgumentError(fmt::format("credentials: the {} {}", what, flaw));
+  const auto check = [](std::string_view what, const std::string& problem) {
+    if (problem.empty()) return absl::OkStatus();
+    return absl::InvalidArgumentError(fmt::format("credentials: the {} {}", what, problem));
   };
   const bool token = kind_ == Kind::kToken;
   if (!token) {
@@ -79,9 +80,9 @@ absl::Status Credentials::Validate() const {
     if (!base::IsUtf8(user_)) return check("user's name", "is not UTF-8");
   }
   const char* const noun = token ? "token" : "password";
-  if (secret_ != nullptr) return check(noun, FlawOfSecret(secret_->Reveal(), token));
+  if (secret_ != nullptr) return check(noun, DescribeSecretProblem(secret_->Reveal(), token));
   return check(fmt::format("path of the {} file", noun),
-               path_.empty() ? "is empty" : base::FlawOf(path_));
+               path_.empty() ? "is empty" : base::DescribeStrayCharacters(path_));
 }
 
 namespace internal {
@@ -90,11 +91,11 @@ struct CredentialsAccess {
   static absl::StatusOr<LoginSecret> Read(const Credentials& of) {
     if (of.secret_ != nullptr) return LoginSecret{of.user_, of.secret_};
     const bool token = of.kind_ == Credentials::Kind::kToken;
-    auto secret = SecretIn(of.path_, token);
+    auto secret = ReadSecretFile(of.path_, token);
     if (secret.ok()) return LoginSecret{of.user_, *std::move(secret)};
     return absl::InvalidArgumentError(
-        fmt::format("the {} file {}: {}", token ? "token" : "password", base::Legible(of.path_),
-                    base::Message(secret.status())));
+        fmt::format("the {} file {}: {}", token ? "token" : "password",
+                    base::EscapeForMessage(of.path_), base::Message(secret.status())));
   }
 };
 

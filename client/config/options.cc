@@ -61,9 +61,9 @@ absl::Status TlsOptions::Validate() const {
     if (path->find("-----BEGIN") != std::string::npos) {
       return absl::InvalidArgumentError("TLS: give the path of a file, not its content");
     }
-    if (const std::string flaw = base::FlawOf(*path); !flaw.empty()) {
+    if (const std::string flaw = base::DescribeStrayCharacters(*path); !flaw.empty()) {
       return absl::InvalidArgumentError(
-          fmt::format("TLS: the path \"{}\" {}", base::Legible(*path), flaw));
+          fmt::format("TLS: the path \"{}\" {}", base::EscapeForMessage(*path), flaw));
     }
   }
   return absl::OkStatus();

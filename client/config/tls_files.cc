@@ -35,9 +35,9 @@ using FileBytes = absl::StatusOr<std::string>;
 // 2048 bits.
 constexpr int kSecurityBitsMin = 112;
 
-absl::Status OfFile(std::string_view role, const std::string& path, const absl::Status& why) {
+absl::Status TlsFileError(std::string_view role, const std::string& path, const absl::Status& why) {
   return absl::InvalidArgumentError(
-      fmt::format("the {} file {}: {}", role, base::Legible(path), base::Message(why)));
+      fmt::format("the {} file {}: {}", role, base::EscapeForMessage(path), base::Message(why)));
 }
 
 FileBytes BytesOfFile(const std::string& path) {
@@ -45,7 +45,7 @@ FileBytes BytesOfFile(const std::string& path) {
   return ReadNamedFile(path, base::kPemFileBytesMax, "the PEM file");
 }
 
-OwnedBio Reading(const std::string& bytes) {
+OwnedBio MemoryBioFor(const std::string& bytes) {
   return OwnedBio(BIO_new_mem_buf(bytes.data(), static_cast<int>(bytes.size())));
 }
 
@@ -66,7 +66,7 @@ bool IsDer(const std::string& bytes) {
   return length > 0x80 || length == bytes.size() - 2;
 }
 
-absl::Status OtherDer(std::string_view wanted) {
+absl::Status UnexpectedDerError(std::string_view wanted) {
   return absl::InvalidArgumentError(fmt::format(
       "it is DER, but not {}; convert it to PEM (PKCS #12: openssl pkcs12 -noenc)", wanted));
 }
@@ -75,9 +75,9 @@ absl::StatusOr<std::vector<OwnedCertificate>> CertificatesIn(const FileBytes& by
   if (!bytes.ok()) return bytes.status();
   std::vector<OwnedCertificate> all;
   if (IsDer(*bytes)) {
-    for (const OwnedBio in = Reading(*bytes); BIO_eof(in.get()) == 0;) {
+    for (const OwnedBio in = MemoryBioFor(*bytes); BIO_eof(in.get()) == 0;) {
       all.emplace_back(d2i_X509_bio(in.get(), nullptr));
-      if (all.back() == nullptr) return OtherDer("a certificate");
+      if (all.back() == nullptr) return UnexpectedDerError("a certificate");
     }
     return all;
   }
@@ -98,8 +98,8 @@ absl::StatusOr<std::vector<OwnedCertificate>> CertificatesIn(const FileBytes& by
 absl::StatusOr<OwnedKey> PrivateKeyIn(const FileBytes& bytes) {
   if (!bytes.ok()) return bytes.status();
   if (IsDer(*bytes)) {
-    OwnedKey key(d2i_PrivateKey_bio(Reading(*bytes).get(), nullptr));
-    if (key == nullptr) return OtherDer("a key without a password");
+    OwnedKey key(d2i_PrivateKey_bio(MemoryBioFor(*bytes).get(), nullptr));
+    if (key == nullptr) return UnexpectedDerError("a key without a password");
     return key;
   }
   const absl::StatusOr<std::string> text = base::NormalizePem(*bytes);
@@ -132,10 +132,10 @@ absl::Time DateOf(const ASN1_TIME* date) {
 }
 
 // This function and the next leave `into` unchanged if they fail.
-absl::Status TakeRoots(const TlsOptions& files, const FileBytes& ca, TlsMaterial& into) {
+absl::Status ParseTlsRoots(const TlsOptions& files, const FileBytes& ca, TlsMaterial& into) {
   if (files.ca_file.empty()) return absl::OkStatus();
   const auto roots = CertificatesIn(ca);
-  if (!roots.ok()) return OfFile("CA", files.ca_file, roots.status());
+  if (!roots.ok()) return TlsFileError("CA", files.ca_file, roots.status());
   into.roots = AsPem(*roots);
   std::set<uint64_t> names;
   for (const OwnedCertificate& root : *roots) names.insert(X509_subject_name_hash(root.get()));
@@ -143,31 +143,32 @@ absl::Status TakeRoots(const TlsOptions& files, const FileBytes& ca, TlsMaterial
   return absl::OkStatus();
 }
 
-absl::Status TakeIdentity(const TlsOptions& files, const FileBytes& cert, const FileBytes& key,
-                          TlsMaterial& into) {
+absl::Status ParseTlsIdentity(const TlsOptions& files, const FileBytes& cert, const FileBytes& key,
+                              TlsMaterial& into) {
   if (files.cert_file.empty()) return absl::OkStatus();
   const auto chain = CertificatesIn(cert);
-  if (!chain.ok()) return OfFile("certificate", files.cert_file, chain.status());
+  if (!chain.ok()) return TlsFileError("certificate", files.cert_file, chain.status());
   const absl::StatusOr<OwnedKey> secret = PrivateKeyIn(key);
-  if (!secret.ok()) return OfFile("key", files.key_file, secret.status());
+  if (!secret.ok()) return TlsFileError("key", files.key_file, secret.status());
   X509* const own = chain->front().get();
   if (X509_check_private_key(own, secret->get()) != 1) {
-    return OfFile("key", files.key_file,
-                  absl::InvalidArgumentError(
-                      fmt::format("it is not the key of the first certificate in {}; replace both",
-                                  base::Legible(files.cert_file))));
+    return TlsFileError("key", files.key_file,
+                        absl::InvalidArgumentError(fmt::format(
+                            "it is not the key of the first certificate in {}; replace both",
+                            base::EscapeForMessage(files.cert_file))));
   }
   if (EVP_PKEY_get_security_bits(secret->get()) < kSecurityBitsMin) {
-    return OfFile("key", files.key_file,
-                  absl::InvalidArgumentError("it is too weak; use P-256, or RSA of 2048 bits"));
+    return TlsFileError(
+        "key", files.key_file,
+        absl::InvalidArgumentError("it is too weak; use P-256, or RSA of 2048 bits"));
   }
   const auto write_key = [&](BIO* out) {
     return PEM_write_bio_PrivateKey(out, secret->get(), nullptr, nullptr, 0, nullptr, nullptr);
   };
   into.identity = {.chain = AsPem(*chain),
                    .key = WrittenBy(write_key),
-                   .begins = DateOf(X509_get0_notBefore(own)),
-                   .ends = DateOf(X509_get0_notAfter(own)),
+                   .not_before = DateOf(X509_get0_notBefore(own)),
+                   .not_after = DateOf(X509_get0_notAfter(own)),
                    .for_clients = X509_check_purpose(own, X509_PURPOSE_SSL_CLIENT, 0) == 1};
   return absl::OkStatus();
 }
@@ -185,12 +186,12 @@ TlsOptions WithAbsolutePaths(TlsOptions options) {
 
 }  // namespace
 
-absl::Duration TlsIdentity::Left() const { return ends - absl::Now(); }
+absl::Duration TlsIdentity::TimeUntilExpiry() const { return not_after - absl::Now(); }
 
 TlsFiles::TlsFiles(TlsOptions options) : options_(WithAbsolutePaths(std::move(options))) {}
 
 TlsFiles::State TlsFiles::Read() {
-  const std::lock_guard reading(reading_);
+  const std::lock_guard reading(read_mutex_);
   std::array bytes = {BytesOfFile(options_.ca_file), BytesOfFile(options_.cert_file),
                       BytesOfFile(options_.key_file)};
   State state = last();
@@ -201,16 +202,16 @@ TlsFiles::State TlsFiles::Read() {
   TlsMaterial next = state.material != nullptr ? *state.material : TlsMaterial();
   // This may be a thread of the application, whose next use of OpenSSL must not see our errors.
   ERR_set_mark();
-  state.problem = TakeRoots(options_, bytes_[0], next);
-  state.problem.Update(TakeIdentity(options_, bytes_[1], bytes_[2], next));
+  state.problem = ParseTlsRoots(options_, bytes_[0], next);
+  state.problem.Update(ParseTlsIdentity(options_, bytes_[1], bytes_[2], next));
   ERR_pop_to_mark();
   waits_for_dates_ = state.material != nullptr && state.material->identity.has_value() &&
                      state.material->identity->IsValid() && !next.identity->IsValid();
   if (waits_for_dates_) {
     const std::string_view why =
         next.identity->HasBegun() ? "it has expired; renew it" : "it is not valid yet";
-    state.problem.Update(
-        OfFile("certificate", options_.cert_file, absl::InvalidArgumentError(base::ToAbsl(why))));
+    state.problem.Update(TlsFileError("certificate", options_.cert_file,
+                                      absl::InvalidArgumentError(base::ToAbsl(why))));
     next.identity = state.material->identity;
   }
   // If the CA file has never been read successfully, the client must not fall back to the system's

@@ -26,15 +26,15 @@ namespace holdfast::internal {
 struct TlsIdentity {
   std::string chain;
   std::string key;
-  absl::Time begins;
-  absl::Time ends;
+  absl::Time not_before;
+  absl::Time not_after;
   bool for_clients = true;  // Its key usages allow client authentication.
 
   // Returns the time until the certificate expires, by the wall clock. It is negative after the
   // expiry.
-  absl::Duration Left() const;
-  bool HasBegun() const { return Left() <= ends - begins; }
-  bool IsValid() const { return HasBegun() && Left() > absl::ZeroDuration(); }
+  absl::Duration TimeUntilExpiry() const;
+  bool HasBegun() const { return TimeUntilExpiry() <= not_after - not_before; }
+  bool IsValid() const { return HasBegun() && TimeUntilExpiry() > absl::ZeroDuration(); }
   bool operator==(const TlsIdentity&) const = default;
 };
 
@@ -75,7 +75,7 @@ class TlsFiles {
   // Serializes Read. These are not Abseil mutexes, which take a process-wide lock even in their
   // destructor. Options are also validated in a forked child, where the thread that held that lock
   // may not exist.
-  std::mutex reading_;
+  std::mutex read_mutex_;
   // The contents of the CA, certificate and key files, so that unchanged files are not parsed
   // again.
   std::array<absl::StatusOr<std::string>, 3> bytes_;

@@ -31,56 +31,56 @@ constexpr char kFooter[] =
     "  5  rejected by the server, or another error";
 
 // The allowed range of `auth limit --max-age`, which limits the age of permissions.
-constexpr absl::Duration kLimitMin = absl::Seconds(1);
-constexpr absl::Duration kLimitMax = absl::Hours(10 * 365 * 24);
+constexpr absl::Duration kPermissionAgeMin = absl::Seconds(1);
+constexpr absl::Duration kPermissionAgeMax = absl::Hours(10 * 365 * 24);
 
 // Splits each comma-separated value into its items. A repeated option adds to the same list.
 void SplitLists(std::vector<std::string>& given) {
   std::vector<std::string> items;
   for (const std::string& text : given) {
-    for (const std::string_view item : base::ListItems(text)) items.emplace_back(item);
+    for (const std::string_view item : base::SplitCommaList(text)) items.emplace_back(item);
   }
   given = std::move(items);
 }
 
 // Adds the TLS options under etcdctl's names, each preceded by `option_prefix`.
-void AddTlsOptions(CLI::App& app, const std::string& lead, const std::string& server,
+void AddTlsOptions(CLI::App& app, const std::string& option_prefix, const std::string& server,
                    TlsOptions& tls) {
   const auto file = [&](const char* name, std::string& path, const std::string& help) {
     // Rejects an empty path, so that an unset shell variable cannot silently turn TLS off.
     const auto named = [](const std::string& text) {
       return text.empty() ? "it is empty: name a file" : "";
     };
-    app.add_option(lead + name, path, help)->type_name("FILE")->check(named)->take_last();
+    app.add_option(option_prefix + name, path, help)->type_name("FILE")->check(named)->take_last();
   };
   file("cacert", tls.ca_file,
        "TLS: CA certificates for verifying " + server + "; default: the system's CAs");
   file("cert", tls.cert_file, "TLS: client certificate to present to " + server);
   file("key", tls.key_file, "TLS: private key of the client certificate");
-  app.add_flag(lead + "insecure-skip-tls-verify", tls.insecure_skip_verify,
+  app.add_flag(option_prefix + "insecure-skip-tls-verify", tls.insecure_skip_verify,
                "TLS: accept any certificate. Insecure: an attacker can impersonate " + server);
 }
 
 // Validates a name, a password or the path of a password file, and returns the error or "". An
 // empty value is an error, so that an unset shell variable cannot mean "no user" or "no password".
 // The message never includes the value.
-std::string FlawOfWord(const std::string& text) {
+std::string CheckTextOption(const std::string& text) {
   return text.empty() ? "it is empty" : base::IsUtf8(text) ? "" : "it is not UTF-8";
 }
 
-CLI::Option* AddWord(CLI::App& app, const std::string& name, const char* type, std::string& value,
-                     const std::string& help) {
-  return app.add_option(name, value, help)->type_name(type)->check(FlawOfWord)->take_last();
+CLI::Option* AddTextOption(CLI::App& app, const std::string& name, const char* type,
+                           std::string& value, const std::string& help) {
+  return app.add_option(name, value, help)->type_name(type)->check(CheckTextOption)->take_last();
 }
 
 // WithEnvironmentDefaults, not CLI11, reads the environment variables of these options, because one
 // option can override several variables.
-void AddLoginOptions(CLI::App& app, const std::string& lead, const std::string& server,
+void AddLoginOptions(CLI::App& app, const std::string& option_prefix, const std::string& server,
                      LoginArgs& login) {
   const auto add = [&](const char* name, const char* type, std::string& value,
                        const std::string& help, const std::string& variable) {
-    AddWord(app, lead + name, type, value,
-            lead == "--" ? help + "; environment variable: " + variable : help);
+    AddTextOption(app, option_prefix + name, type, value,
+                  option_prefix == "--" ? help + "; environment variable: " + variable : help);
   };
   add("user", "NAME[:PASSWORD]", login.user,
       "User for logging in to " + server + "; prompts for the password if none is given",
@@ -131,9 +131,9 @@ void AddGet(CLI::App& app, CommandLine& line) {
                   "linearizable if possible, otherwise stale")
       ->capture_default_str();
   get->add_option("--rev", line.get.revision, "Read the keys as of this revision")
-      ->transform(Whole(0));
+      ->transform(IntegerInRange(0));
   get->add_option("--limit", line.get.limit, "Maximum number of keys; 0 for no limit")
-      ->transform(Whole(0));
+      ->transform(IntegerInRange(0));
   CLI::Option* keys = get->add_flag("--keys-only", line.get.keys_only, "Print only the keys");
   CLI::Option* count =
       get->add_flag("--count-only", line.get.count_only, "Print the number of keys only");
@@ -185,7 +185,7 @@ void AddWatch(CLI::App& app, CommandLine& line) {
                    "All keys from KEY up to, but not including, this key")
       ->excludes(prefix);
   watch->add_option("--rev", line.watch.revision, "Start at this revision; 0 to start now")
-      ->transform(Whole(0));
+      ->transform(IntegerInRange(0));
   watch->add_flag("--prev-kv", line.watch.prev_kv, "Also print the previous key and value");
   watch->add_flag("--age", line.watch.age,
                   "Every second, print to standard error the revision up to which all changes were "
@@ -275,21 +275,21 @@ void AddSnapshotCommands(CLI::App& app, CommandLine& line) {
   restore
       ->add_option("--revision", args.revision,
                    "Restore this revision; 0 for the newest in the backup")
-      ->transform(Whole(0));
+      ->transform(IntegerInRange(0));
   restore
       ->add_option(
           "--bump-revision", args.bump_revision,
           "Raise the revision by this amount and mark all earlier revisions as compacted, so that "
           "no client mistakes the new cluster for the old one; 0 keeps the revision")
-      ->transform(Whole(0, INT64_MAX / 2))
+      ->transform(IntegerInRange(0, INT64_MAX / 2))
       ->capture_default_str();
   restore->add_flag("--mark-compacted", args.mark_compacted,
                     "Accepted for compatibility with etcdutl; --bump-revision always does this");
   restore->add_flag(
       "--without-users", args.without_users,
       "Do not restore users and roles; auth is then off, unless you give --root-password-file");
-  AddWord(*restore, "--root-password-file", "FILE", args.root_password_file,
-          "File with a new password for root; creates root if necessary, and turns auth on");
+  AddTextOption(*restore, "--root-password-file", "FILE", args.root_password_file,
+                "File with a new password for root; creates root if necessary, and turns auth on");
   restore->add_flag(
       "--replace-source", args.replace_source,
       "The new cluster replaces the one that the backup is of: that cluster's members "
@@ -312,11 +312,11 @@ void AddBackupCommands(CLI::App& app, CommandLine& line) {
       ->add_option(
           "--keep", args.keep,
           "Number of generations to keep, each a full backup with its increments; 0 keeps all")
-      ->transform(Whole(0, 1'000'000));
+      ->transform(IntegerInRange(0, 1'000'000));
   backup
       ->add_option("--increments", args.increments_max,
                    "Start a new generation after this many increments")
-      ->transform(Whole(1, 1'000'000))
+      ->transform(IntegerInRange(1, 1'000'000))
       ->capture_default_str();
   backup->require_subcommand(0, 1);
   backup->footer(kFooter);
@@ -388,7 +388,7 @@ void AddMigrate(CLI::App& app, CommandLine& line) {
                    "With --finish, raise the target's revision this far above the source's and "
                    "mark all earlier revisions as compacted; 0 keeps the revision. Without this "
                    "option, a user who lacks the role root gets only a warning")
-      ->transform(Whole(0, INT64_MAX / 4))
+      ->transform(IntegerInRange(0, INT64_MAX / 4))
       ->each([&args](const std::string& /*value*/) { args.bump_is_required = true; })
       ->capture_default_str();
   migrate->add_flag("--force", args.force,
@@ -397,13 +397,14 @@ void AddMigrate(CLI::App& app, CommandLine& line) {
   CLI::Option* users = migrate->add_flag(
       "--users", args.users,
       "Also copy users, passwords and roles; --finish turns auth on if the source has it on");
-  AddWord(*migrate, "--etcd-snapshot", "FILE", args.etcd_snapshot,
-          "A current snapshot of the source, to read the passwords from; by default one is fetched")
+  AddTextOption(
+      *migrate, "--etcd-snapshot", "FILE", args.etcd_snapshot,
+      "A current snapshot of the source, to read the passwords from; by default one is fetched")
       ->needs(users);
   migrate
       ->add_option("--max-txn-ops", args.max_txn_ops,
                    "The --max-txn-ops setting of the target's members")
-      ->transform(Whole(2, 100'000))
+      ->transform(IntegerInRange(2, 100'000))
       ->capture_default_str();
   migrate->footer(kFooter);
 }
@@ -419,18 +420,18 @@ void AddMaintenanceCommands(CLI::App& app, MaintenanceArgs& args) {
   CLI::App& compact =
       AddCommand(app, "compact", "Drop the history before a revision, and free its space");
   compact.add_option("REVISION", args.revision, "The oldest revision that stays readable")
-      ->transform(Whole(1));
+      ->transform(IntegerInRange(1));
   compact.add_flag("--all", args.all, "Keep only the newest revision");
   AddCommand(app, "defrag", "Free the space of deleted keys, on one endpoint at a time");
 }
 
-CLI::App& OfUser(CLI::App& command, AuthArgs& args) {
-  command.add_option("USER", args.user, "The user's name")->check(FlawOfWord)->required();
+CLI::App& AddUserArgument(CLI::App& command, AuthArgs& args) {
+  command.add_option("USER", args.user, "The user's name")->check(CheckTextOption)->required();
   return command;
 }
 
-CLI::App& OfRole(CLI::App& command, AuthArgs& args) {
-  command.add_option("ROLE", args.role, "The role's name")->check(FlawOfWord)->required();
+CLI::App& AddRoleArgument(CLI::App& command, AuthArgs& args) {
+  command.add_option("ROLE", args.role, "The role's name")->check(CheckTextOption)->required();
   return command;
 }
 
@@ -456,11 +457,12 @@ CLI::App& AddAuthRead(CLI::App& parent, const char* name, const char* help, Auth
 
 void AddNewPassword(CLI::App& command, AuthArgs& args) {
   CLI::Option* text =
-      AddWord(command, "--new-user-password", "TEXT", args.password, "The new password");
-  CLI::Option* file = AddWord(command, "--new-user-password-file", "FILE", args.password_file,
-                              "File with the new password")
+      AddTextOption(command, "--new-user-password", "TEXT", args.password, "The new password");
+  CLI::Option* file = AddTextOption(command, "--new-user-password-file", "FILE", args.password_file,
+                                    "File with the new password")
                           ->excludes(text);
-  AddWord(command, "--password-hash", "HASH", args.password_hash, "The new password's bcrypt hash")
+  AddTextOption(command, "--password-hash", "HASH", args.password_hash,
+                "The new password's bcrypt hash")
       ->excludes(text, file);
   command.add_flag("--interactive", args.interactive,
                    "With =false, do not ask to type the password a second time");
@@ -471,20 +473,23 @@ void AddUserCommands(CLI::App& app, AuthArgs& args) {
   CLI::App& add = AddCommand(
       user, "add",
       "Add USER or USER:PASSWORD; without a password, prompts for one or reads it from a pipe");
-  AddNewPassword(OfUser(add, args), args);
+  AddNewPassword(AddUserArgument(add, args), args);
   add.add_flag("--no-password", args.no_password,
                "Set no password, for a user who logs in with a TLS certificate")
       ->excludes("--new-user-password", "--new-user-password-file", "--password-hash");
   AddNewPassword(
-      OfUser(AddCommand(user, "passwd", "Change a password, which invalidates the user's tokens"),
-             args),
+      AddUserArgument(
+          AddCommand(user, "passwd", "Change a password, which invalidates the user's tokens"),
+          args),
       args);
-  OfUser(AddCommand(user, "delete", "Delete a user"), args);
-  OfUser(AddAuthRead(user, "get", "Print a user's roles", args), args)
+  AddUserArgument(AddCommand(user, "delete", "Delete a user"), args);
+  AddUserArgument(AddAuthRead(user, "get", "Print a user's roles", args), args)
       .add_flag("--detail", args.detail, "Also print the permissions of each role");
   AddAuthRead(user, "list", "Print the names of all users", args);
-  OfRole(OfUser(AddCommand(user, "grant-role", "Grant a role to a user"), args), args);
-  OfRole(OfUser(AddCommand(user, "revoke-role", "Revoke a role from a user"), args), args);
+  AddRoleArgument(AddUserArgument(AddCommand(user, "grant-role", "Grant a role to a user"), args),
+                  args);
+  AddRoleArgument(
+      AddUserArgument(AddCommand(user, "revoke-role", "Revoke a role from a user"), args), args);
 }
 
 void AddPermittedKeys(CLI::App& command, AuthArgs& args) {
@@ -497,12 +502,12 @@ void AddPermittedKeys(CLI::App& command, AuthArgs& args) {
 
 void AddRoleCommands(CLI::App& app, AuthArgs& args) {
   CLI::App& role = *AddCommand(app, "role", "Show and change roles").require_subcommand(1);
-  OfRole(AddCommand(role, "add", "Add a role without permissions"), args);
-  OfRole(AddCommand(role, "delete", "Delete a role, and revoke it from all users"), args);
-  OfRole(AddAuthRead(role, "get", "Print a role's permissions", args), args);
+  AddRoleArgument(AddCommand(role, "add", "Add a role without permissions"), args);
+  AddRoleArgument(AddCommand(role, "delete", "Delete a role, and revoke it from all users"), args);
+  AddRoleArgument(AddAuthRead(role, "get", "Print a role's permissions", args), args);
   AddAuthRead(role, "list", "Print the names of all roles", args);
   CLI::App& grant =
-      OfRole(AddCommand(role, "grant-permission", "Let a role read or write keys"), args);
+      AddRoleArgument(AddCommand(role, "grant-permission", "Let a role read or write keys"), args);
   grant.add_option("TYPE", args.permission, "read, write or readwrite")
       ->check(CLI::IsMember({"read", "write", "readwrite"}, CLI::ignore_case))
       ->required();
@@ -510,7 +515,7 @@ void AddRoleCommands(CLI::App& app, AuthArgs& args) {
   CLI::App& revoke =
       AddCommand(role, "revoke-permission",
                  "Revoke a permission; give the key or range exactly as it was granted");
-  AddPermittedKeys(OfRole(revoke, args), args);
+  AddPermittedKeys(AddRoleArgument(revoke, args), args);
 }
 
 void AddAuthCommands(CLI::App& app, AuthArgs& args) {
@@ -528,19 +533,21 @@ void AddAuthCommands(CLI::App& app, AuthArgs& args) {
   const auto parse = [&args](const std::string& text) {
     absl::Duration& age = args.max_age;
     if (base::ParseDuration(text, &age) &&
-        (age == absl::ZeroDuration() || (age >= kLimitMin && age <= kLimitMax))) {
+        (age == absl::ZeroDuration() || (age >= kPermissionAgeMin && age <= kPermissionAgeMax))) {
       return;
     }
     throw CLI::ValidationError(
         "--max-age",
         fmt::format("'{}' is not a duration from {} to {}, such as 15m or 4h; 0 removes the limit",
-                    base::Legible(text), absl::FormatDuration(kLimitMin),
-                    absl::FormatDuration(kLimitMax)));
+                    base::EscapeForMessage(text), absl::FormatDuration(kPermissionAgeMin),
+                    absl::FormatDuration(kPermissionAgeMax)));
   };
   for (CLI::App* of :
-       {&OfUser(AddCommand(limit, "user", "Set the limit for a user's logins and tokens"), args),
-        &OfRole(AddCommand(limit, "role", "Set the limit for the permissions that a role grants"),
-                args)}) {
+       {&AddUserArgument(AddCommand(limit, "user", "Set the limit for a user's logins and tokens"),
+                         args),
+        &AddRoleArgument(
+            AddCommand(limit, "role", "Set the limit for the permissions that a role grants"),
+            args)}) {
     of->add_option_function<std::string>("--max-age", parse,
                                          "Maximum age, such as 15m or 4h; 0 for no limit")
         ->required();
@@ -550,7 +557,7 @@ void AddAuthCommands(CLI::App& app, AuthArgs& args) {
   AddCommand(auth, "token", "Log in and print the token, for --token-file or for HTTP");
   CLI::App& end =
       AddCommand(auth, "end-tokens", "Invalidate a user's tokens now; the password stays valid");
-  CLI::Option* user = end.add_option("USER", args.user, "The user's name")->check(FlawOfWord);
+  CLI::Option* user = end.add_option("USER", args.user, "The user's name")->check(CheckTextOption);
   end.add_flag("--all", args.all, "Invalidate the tokens of all users")->excludes(user);
   AddCommand(auth, "rotate-key", "Sign new tokens with a new key; existing tokens stay valid");
 }
@@ -559,21 +566,21 @@ void AddRecover(CLI::App& auth, RecoverArgs& args) {
   CLI::App& recover = AddCommand(
       auth, "recover",
       "Replace a lost root password; needs access to a majority of the members' machines");
-  AddWord(recover, "--request", "FILE", args.request,
-          "The request file; use the same one for all members")
+  AddTextOption(recover, "--request", "FILE", args.request,
+                "The request file; use the same one for all members")
       ->required();
-  CLI::Option* make = recover.add_flag("--new", args.make,
+  CLI::Option* make = recover.add_flag("--new", args.create,
                                        "Step 1: create the request for the cluster at --endpoints");
-  AddWord(recover, "--new-user-password-file", "FILE", args.password_file,
-          "File with root's new password; by default it is prompted for")
+  AddTextOption(recover, "--new-user-password-file", "FILE", args.password_file,
+                "File with root's new password; by default it is prompted for")
       ->needs(make);
-  AddWord(recover, "--data-dir", "DIR", args.data_dir,
-          "Step 2: submit the request to the member that runs on this data directory")
+  AddTextOption(recover, "--data-dir", "DIR", args.data_dir,
+                "Step 2: submit the request to the member that runs on this data directory")
       ->excludes(make);
 }
 
 // Returns the innermost subcommand on the command line, such as `member add`.
-const CLI::App& Chosen(const CLI::App& app) {
+const CLI::App& SelectedCommand(const CLI::App& app) {
   const CLI::App* chosen = &app;
   while (!chosen->get_subcommands().empty()) chosen = chosen->get_subcommands().front();
   return *chosen;
@@ -604,26 +611,28 @@ std::vector<std::string> OptionsOf(const CLI::App& command) {
 }
 
 // Returns an unexpected argument as an error message may show it. Hides it if it may be a password.
-std::string ShownOfExtra(const CLI::App& app, const std::string& extra) {
+std::string RedactExtraArgument(const CLI::App& app, const std::string& extra) {
   if (extra.starts_with("--")) {
     const size_t equal = extra.find('=');
-    return base::Legible(extra.substr(0, equal)) + (equal == std::string::npos ? "" : "=...");
+    return base::EscapeForMessage(extra.substr(0, equal)) +
+           (equal == std::string::npos ? "" : "=...");
   }
-  const CLI::App& command = Chosen(app);
+  const CLI::App& command = SelectedCommand(app);
   const bool logs_in = app.count("--user") + app.count("--password") > 0 ||
                        (command.get_name() == "migrate" && command.count("--from-user") > 0);
   const bool sets_one = command.get_option_no_throw("--new-user-password-file") != nullptr;
-  return logs_in || sets_one ? "..." : base::Legible(extra);
+  return logs_in || sets_one ? "..." : base::EscapeForMessage(extra);
 }
 
-std::string TextOfExtra(const CLI::App& app, const std::string& extra) {
-  const CLI::App& command = Chosen(app);
+std::string ExtraArgumentMessage(const CLI::App& app, const std::string& extra) {
+  const CLI::App& command = SelectedCommand(app);
   const std::string name = NameOf(command);
-  const std::string shown = ShownOfExtra(app, extra);
+  const std::string shown = RedactExtraArgument(app, extra);
   if (extra.size() > 1 && extra.front() == '-') {
     const std::vector<std::string> options = OptionsOf(command);
     const std::string_view meant =
-        extra.starts_with("--") ? base::Nearest(extra.substr(0, extra.find('=')), options) : "";
+        extra.starts_with("--") ? base::ClosestMatch(extra.substr(0, extra.find('=')), options)
+                                : "";
     if (!meant.empty()) return fmt::format("unknown option '{}': did you mean {}?", shown, meant);
     if (command.get_require_subcommand_min() > 0) return fmt::format("unknown option '{}'", shown);
     return fmt::format(
@@ -632,7 +641,7 @@ std::string TextOfExtra(const CLI::App& app, const std::string& extra) {
   }
   if (command.get_require_subcommand_min() > 0) {
     const std::vector<std::string> commands = CommandsOf(command);
-    const std::string_view meant = base::Nearest(extra, commands);
+    const std::string_view meant = base::ClosestMatch(extra, commands);
     return fmt::format("unknown command '{}': {}", shown,
                        meant.empty() ? fmt::format("{} has {}", name, fmt::join(commands, ", "))
                                      : fmt::format("did you mean '{} {}'?", name, meant));
@@ -646,7 +655,7 @@ std::string TextOfExtra(const CLI::App& app, const std::string& extra) {
 // Returns how the commands that holdfastctl suggests begin: the program's name, and the options
 // that select the cluster and identify the user. Omits options that came from the environment,
 // which will supply them again, and never includes a password.
-std::string ProgramOf(const CLI::App& app, const CommandLine& line) {
+std::string ProgramInvocation(const CLI::App& app, const CommandLine& line) {
   std::string out = app.get_name();
   const auto add = [&](const std::string& name, const std::string& value) {
     const CLI::Option& option = *app.get_option(name);
@@ -672,7 +681,7 @@ std::string ProgramOf(const CLI::App& app, const CommandLine& line) {
 
 }  // namespace
 
-CLI::Validator Whole(int64_t min, int64_t max) {
+CLI::Validator IntegerInRange(int64_t min, int64_t max) {
   return CLI::Validator(
       [min, max](std::string& text) {
         // Release 0.5.0 accepted hexadecimal numbers.
@@ -682,7 +691,7 @@ CLI::Validator Whole(int64_t min, int64_t max) {
           const auto read = std::from_chars(text.data() + 2, end, value, /*base=*/16);
           if (read.ec == std::errc() && read.ptr == end) text = fmt::to_string(value);
         }
-        const auto number = base::ParseWhole<int64_t>(text, min, max);
+        const auto number = base::ParseInteger<int64_t>(text, min, max);
         if (!number.ok()) return std::string(base::Message(number.status()));
         text = fmt::to_string(*number);
         return std::string();
@@ -690,7 +699,7 @@ CLI::Validator Whole(int64_t min, int64_t max) {
       "");
 }
 
-void Declare(CLI::App& app, CommandLine& line) {
+void DeclareCommandLine(CLI::App& app, CommandLine& line) {
   app.name("holdfastctl");
   app.description("Command-line client for Holdfast and etcd v3 clusters.");
   app.set_version_flag("--version", "holdfastctl " HOLDFAST_VERSION);
@@ -731,13 +740,13 @@ void Declare(CLI::App& app, CommandLine& line) {
   AddMigrate(app, line);
 }
 
-void RefuseEmptyLogins(int argc, char** argv) {
+void RejectEmptyOptionValues(int argc, char** argv) {
   for (int i = 1; i < argc && std::string_view(argv[i]) != "--"; ++i) {
     const std::string_view word = argv[i];
     if (!word.starts_with("--") || word.find('=') != word.size() - 1) continue;
     if (word.ends_with("-password=") || word.ends_with("-user=") || word == "--why=" ||
         word == "--push=" || word == "--steps=" || word == "--check=") {
-      throw CLI::ValidationError(std::string(word.substr(0, word.size() - 1)), FlawOfWord(""));
+      throw CLI::ValidationError(std::string(word.substr(0, word.size() - 1)), CheckTextOption(""));
     }
   }
 }
@@ -753,8 +762,9 @@ void FinishCommandLine(const CLI::App& app, CommandLine& line) {
     throw CLI::ValidationError(
         "--timeout", "'" + line.timeout + "' is not a duration above zero, such as 500ms or 5s");
   }
-  if (app.count("--timeout") > 0) line.changes.work = line.maintenance.work = line.common.timeout;
-  line.common.program = ProgramOf(app, line);
+  if (app.count("--timeout") > 0)
+    line.changes.call_timeout = line.maintenance.call_timeout = line.common.timeout;
+  line.common.program = ProgramInvocation(app, line);
   line.get.consistency = ConsistencyOrThrow(line.consistency);
   const bool repeats = app.get_subcommand("backup")->count("--every") > 0;
   if (repeats && (!base::ParseDuration(line.every, &line.backup.every) ||
@@ -765,7 +775,7 @@ void FinishCommandLine(const CLI::App& app, CommandLine& line) {
 }
 
 std::string UsageText(const CLI::App& app, const CLI::ParseError& error) {
-  const CLI::App& command = Chosen(app);
+  const CLI::App& command = SelectedCommand(app);
   const std::string name = NameOf(command);
   const bool extras = dynamic_cast<const CLI::ExtrasError*>(&error) != nullptr;
   // A positional argument that CLI11 mistakes for an option is reported as missing.
@@ -773,7 +783,7 @@ std::string UsageText(const CLI::App& app, const CLI::ParseError& error) {
   const std::vector<std::string> unknown = app.remaining(true);
   std::string text = error.what();
   if ((extras || missing) && !unknown.empty()) {
-    text = TextOfExtra(app, unknown.front());
+    text = ExtraArgumentMessage(app, unknown.front());
   } else if (missing && command.get_require_subcommand_min() > 0) {
     text =
         fmt::format("a command is missing: {} has {}", name, fmt::join(CommandsOf(command), ", "));

@@ -63,14 +63,14 @@ struct CommandLine {
 
 // Returns a validator that accepts an integer from `min` to `max`. CLI11's own range checks print
 // their limits as floating-point numbers, of which the largest has 309 digits.
-CLI::Validator Whole(int64_t min, int64_t max = std::numeric_limits<int64_t>::max());
+CLI::Validator IntegerInRange(int64_t min, int64_t max = std::numeric_limits<int64_t>::max());
 
 // Adds every command and option to `app`. The parsed values go into `line`, which must outlive
 // `app`.
-void Declare(CLI::App& app, CommandLine& line);
+void DeclareCommandLine(CLI::App& app, CommandLine& line);
 // Throws a CLI11 error if an option such as `--password=` or `--why=` has an empty value. Call it
 // before parsing, because CLI11 would take the next argument as the password or the reason.
-void RefuseEmptyLogins(int argc, char** argv);
+void RejectEmptyOptionValues(int argc, char** argv);
 // Validates and converts the values in `line` after parsing. Throws a CLI11 error for a bad value.
 void FinishCommandLine(const CLI::App& app, CommandLine& line);
 // Returns the message for a command line that failed to parse: what is wrong with it, and what the

@@ -132,7 +132,8 @@ std::string UnfinishedText(const Common& common, const std::vector<EndpointStatu
   const auto furthest = std::ranges::max_element(
       all, {}, [](const EndpointStatus& one) { return one.repairs.header().revision(); });
   std::string out;
-  for (const v1::Repair& repair : furthest->repairs.repairs()) out += RepairText(common, repair);
+  for (const v1::Repair& repair : furthest->repairs.repairs())
+    out += UnfinishedRollbackText(common, repair);
   return out.empty() ? out : "\n" + out;
 }
 
@@ -197,7 +198,7 @@ Result<RangeResult> ReadPages(Client& client, const GetArgs& args, absl::Duratio
 
 // Of a command that asks every endpoint, and has shown what each said.
 ExitCode ExitCodeOfEndpoint(const absl::Status& status) {
-  return status.ok() ? kOk : IsRefusal(status) ? kRefused : kUnavailable;
+  return status.ok() ? kOk : IsAccessDenied(status) ? kRefused : kUnavailable;
 }
 
 }  // namespace
@@ -329,7 +330,7 @@ ExitCode RunTxn(const Common& common, Io io) {
 ExitCode Status(const Common& common, Io io) {
   const auto client = OpenClient(common);  // checks the endpoints, once for all
   if (!client.ok()) return UsageError(client.status(), io);
-  auto asked = std::async(std::launch::async, AskOverview, common);
+  auto asked = std::async(std::launch::async, FetchOverview, common);
   const auto all = AskStatus(common);
   const v1::OverviewResponse overview = asked.get();
   io.out << (common.json ? StatusJson(all, overview)

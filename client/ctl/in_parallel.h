@@ -13,12 +13,12 @@ namespace holdfast::ctl {
 
 // How many calls about users and roles are sent concurrently. They go through the Raft log, so
 // calls that are in flight together share one disk sync.
-inline constexpr size_t kCallsAtOnce = 16;
+inline constexpr size_t kConcurrentAuthCalls = 16;
 
 // Calls `job(item)` for each of `items`, on up to `concurrency` threads. Returns the first error,
 // and starts no job after it.
 template <class Items, class Job>
-absl::Status InParallel(Items& items, size_t at_once, const Job& job) {
+absl::Status InParallel(Items& items, size_t concurrency, const Job& job) {
   std::mutex mutex;
   auto next = items.begin();
   absl::Status result;
@@ -33,7 +33,7 @@ absl::Status InParallel(Items& items, size_t at_once, const Job& job) {
     }
   };
   std::vector<std::thread> others;
-  for (size_t i = 1; i < std::min(at_once, items.size()); ++i) others.emplace_back(work);
+  for (size_t i = 1; i < std::min(concurrency, items.size()); ++i) others.emplace_back(work);
   work();
   for (std::thread& thread : others) thread.join();
   return result;

@@ -224,7 +224,7 @@ std::string StatusText(const std::vector<EndpointStatus>& all) {
                                                  "AGE", "RELEASE", "LEVEL", "FORMAT", "ERRORS"}};
   for (const EndpointStatus& one : all) {
     if (!one.status.ok()) {
-      const char* const state = IsRefusal(one.status.status()) ? "refused" : "unreachable";
+      const char* const state = IsAccessDenied(one.status.status()) ? "refused" : "unreachable";
       rows.push_back({one.endpoint, "-", "-", state, "-", "-", "-", "-", "-", "-", "-", "-", "-",
                       "-", std::string(base::Message(one.status.status()))});
       continue;
@@ -272,7 +272,7 @@ std::string StatusJson(const std::vector<EndpointStatus>& all,
     for (const std::string& error : s.errors()) item["errors"].push_back(error);
     item["freshness"] = one.fresh.has_value() ? ToJson(*one.fresh) : json(nullptr);
     for (const v1::Repair& repair : one.repairs.repairs()) {
-      item["unfinished_rollbacks"].push_back(RepairJson(repair));
+      item["unfinished_rollbacks"].push_back(UnfinishedRollbackJson(repair));
     }
     out.push_back(item);
   }
@@ -338,7 +338,7 @@ std::string MembersTable(const MemberList& members, const std::map<uint64_t, std
       {"ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER", "ROLE"}};
   for (const etcdserverpb::Member& m : members.response.members()) {
     rows.push_back({fmt::format("{:x}", m.id()), m.name().empty() ? "unstarted" : "started",
-                    base::Legible(m.name()), Joined(m.peerurls()), Joined(m.clienturls()),
+                    base::EscapeForMessage(m.name()), Joined(m.peerurls()), Joined(m.clienturls()),
                     fmt::to_string(m.islearner()), RoleOf(m, roles)});
   }
   return FramedTable(rows);

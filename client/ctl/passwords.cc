@@ -73,7 +73,7 @@ absl::StatusOr<base::Secret> AskPassword(const std::string& prompt, Io io) {
   return password;
 }
 
-absl::StatusOr<base::Secret> NewPasswordOf(const std::string& user, PasswordSource from, Io io) {
+absl::StatusOr<base::Secret> ReadNewPassword(const std::string& user, PasswordSource from, Io io) {
   if (from.file.empty() && from.text.empty()) {
     const auto typed = AskPassword(fmt::format("Password of {}: ", user), io);
     if (!typed.ok()) return typed.status();
@@ -102,7 +102,7 @@ bool SplitPassword(std::string* name, std::string* password) {
   return true;
 }
 
-LoginArgs WithVariables(LoginArgs options) {
+LoginArgs WithEnvironmentDefaults(LoginArgs options) {
   if (!options.token_file.empty()) return options;
   const std::string user = VariableOrEmpty("HOLDFAST_USER");
   const bool has_password = !options.password.empty() || !options.password_file.empty() ||
@@ -119,12 +119,12 @@ LoginArgs WithVariables(LoginArgs options) {
   return options;
 }
 
-absl::StatusOr<Credentials> CredentialsOf(LoginArgs args, const std::string& lead,
+absl::StatusOr<Credentials> CredentialsOf(LoginArgs args, const std::string& option_prefix,
                                           bool input_is_data, Io io) {
   const auto both = [&](const char* one, const char* other) {
     return absl::InvalidArgumentError(fmt::format(
-        "{0}{1} and {0}{2} are both given, as options or environment variables: use only one", lead,
-        one, other));
+        "{0}{1} and {0}{2} are both given, as options or environment variables: use only one",
+        option_prefix, one, other));
   };
   const bool has_password = !args.password.empty() || !args.password_file.empty();
   if (!args.user.empty() && !args.token_file.empty()) return both("user", "token-file");
@@ -133,15 +133,16 @@ absl::StatusOr<Credentials> CredentialsOf(LoginArgs args, const std::string& lea
   }
   if (args.user.empty() && has_password) {
     return absl::InvalidArgumentError(fmt::format(
-        "an option or environment variable gives a password, but no user: add {}user NAME", lead));
+        "an option or environment variable gives a password, but no user: add {}user NAME",
+        option_prefix));
   }
   if (args.user.empty() && args.token_file.empty()) return Credentials();
   if (!args.user.empty() && !has_password && !SplitPassword(&args.user, &args.password)) {
-    const std::string prompt = lead == "--" ? "Password: " : "Password for the source: ";
+    const std::string prompt = option_prefix == "--" ? "Password: " : "Password for the source: ";
     const auto typed = input_is_data ? AskTerminal(prompt) : AskPassword(prompt, io);
     if (!typed.ok()) {
-      return absl::InvalidArgumentError(
-          fmt::format("{}; use {}password-file FILE instead", base::Message(typed.status()), lead));
+      return absl::InvalidArgumentError(fmt::format("{}; use {}password-file FILE instead",
+                                                    base::Message(typed.status()), option_prefix));
     }
     args.password = typed->Reveal();
   }

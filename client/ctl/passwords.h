@@ -19,12 +19,12 @@ struct LoginArgs {
 };
 
 // Fills in the missing options from HOLDFAST_USER and the related environment variables.
-LoginArgs WithVariables(LoginArgs options);
+LoginArgs WithEnvironmentDefaults(LoginArgs options);
 
 // Returns the credentials that `args` describe, and prompts for the password if a user has none.
 // `option_prefix` is "--" or "--from-", for error messages. `input_is_data` means that the command
 // reads its data from io.in, so the password can only be read from the terminal.
-absl::StatusOr<Credentials> CredentialsOf(LoginArgs args, const std::string& lead,
+absl::StatusOr<Credentials> CredentialsOf(LoginArgs args, const std::string& option_prefix,
                                           bool input_is_data, Io io);
 
 // Reads a password from the terminal, without echo. If io.in is not a terminal, reads its next
@@ -39,7 +39,7 @@ struct PasswordSource {
 };
 // Returns a new password for `user`, which is never empty. Reads a file in the same way as a login
 // does, so that the same file works for both.
-absl::StatusOr<base::Secret> NewPasswordOf(const std::string& user, PasswordSource from, Io io);
+absl::StatusOr<base::Secret> ReadNewPassword(const std::string& user, PasswordSource from, Io io);
 
 // Splits "NAME:PASSWORD" in `*name` into its two parts. Returns false if there is no colon.
 bool SplitPassword(std::string* name, std::string* password);

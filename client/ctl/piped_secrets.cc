@@ -66,7 +66,7 @@ absl::Status CopyPipedSecrets(const std::vector<std::string*>& paths, bool input
               : CopyOfPipe(*path);
       if (!copy.ok()) {
         return absl::InvalidArgumentError(fmt::format("cannot read a secret from the pipe {}: {}",
-                                                      base::Legible(*path),
+                                                      base::EscapeForMessage(*path),
                                                       base::Message(copy.status())));
       }
       known = *copy;

@@ -77,10 +77,12 @@ ExitCode RunRollouts(const std::string& command, const CommandLine& line, Io io)
   return run(line.common, line.rollouts, io);
 }
 
-bool Recovers(const CLI::App& app) { return app.get_subcommand("auth")->got_subcommand("recover"); }
+bool IsAuthRecover(const CLI::App& app) {
+  return app.get_subcommand("auth")->got_subcommand("recover");
+}
 
-ExitCode RunChosen(const CLI::App& app, CommandLine& line, Io io) {
-  if (Recovers(app)) return RecoverRoot(line.common, line.recover, io);
+ExitCode RunSelectedCommand(const CLI::App& app, CommandLine& line, Io io) {
+  if (IsAuthRecover(app)) return RecoverRoot(line.common, line.recover, io);
   if (app.got_subcommand("get")) return Get(line.common, line.get, io);
   if (app.got_subcommand("put")) return Put(line.common, line.key, line.value, io, line.attributes);
   if (app.got_subcommand("del")) return Delete(line.common, line.key, line.prefix, io);
@@ -92,7 +94,7 @@ ExitCode RunChosen(const CLI::App& app, CommandLine& line, Io io) {
   if (app.got_subcommand("diff")) return ShowDiff(line.common, line.changes, io);
   if (app.got_subcommand("accept")) return AcceptPrefix(line.common, line.changes, io);
   if (app.got_subcommand("rollback") || app.got_subcommand("undo")) {
-    return (line.changes.abandon ? AbandonRollback : TakeBack)(line.common, line.changes, io);
+    return (line.changes.abandon ? AbandonRollback : RunRevert)(line.common, line.changes, io);
   }
   if (app.got_subcommand("canary")) return RunCanary(line.common, line.rollouts, io);
   if (app.got_subcommand("clients")) return Clients(line.common, io);
@@ -127,9 +129,9 @@ ExitCode RunChosen(const CLI::App& app, CommandLine& line, Io io) {
 
 // Returns whether the command connects to a server. Commands that work only on local files need no
 // TLS key and no password, even if the environment names one.
-bool Dials(const CLI::App& app) {
+bool ConnectsToServer(const CLI::App& app) {
   const CLI::App& command = *app.get_subcommands().front();
-  if (Recovers(app)) return command.get_subcommand("recover")->count("--new") > 0;
+  if (IsAuthRecover(app)) return command.get_subcommand("recover")->count("--new") > 0;
   if (command.get_name() == "snapshot") return command.got_subcommand("save");
   if (command.get_name() == "backup") return command.get_subcommands().empty();
   return command.get_name() != "cache" && command.get_name() != "certs";
@@ -155,7 +157,7 @@ bool InputIsData(const CLI::App& app, const CommandLine& line) {
 bool ReadPipes(const CLI::App& app, CommandLine& line, Io io) {
   std::vector<std::string*> paths = {&line.auth.password_file, &line.accounts.password_file,
                                      &line.recover.password_file, &line.restore.root_password_file};
-  if (Dials(app)) {
+  if (ConnectsToServer(app)) {
     for (TlsOptions* const tls : {&line.common.tls, &line.migrate.from_tls}) {
       paths.insert(paths.end(), {&tls->ca_file, &tls->cert_file, &tls->key_file});
     }
@@ -176,7 +178,7 @@ bool HasTable(const CLI::App& app) {
 
 // Reads the credentials, prompting if necessary. On failure, prints the error and returns false.
 bool FindCredentials(const CLI::App& app, CommandLine& line, Io io) {
-  if (Recovers(app)) return true;  // The environment holds the lost password.
+  if (IsAuthRecover(app)) return true;  // The environment holds the lost password.
   const bool input_is_data = InputIsData(app, line);
   const auto find = [&](const LoginArgs& args, const char* lead, Credentials& credentials) {
     const auto found = CredentialsOf(args, lead, input_is_data, io);
@@ -193,9 +195,9 @@ bool FindCredentials(const CLI::App& app, CommandLine& line, Io io) {
 int RunCommandLine(int argc, char** argv, Io io) {
   CLI::App app;
   CommandLine line;
-  Declare(app, line);
+  DeclareCommandLine(app, line);
   try {
-    RefuseEmptyLogins(argc, argv);
+    RejectEmptyOptionValues(argc, argv);
     base::ParseCommandLine(app, {argv + 1, argv + argc});
     FinishCommandLine(app, line);
   } catch (const CLI::ParseError& error) {
@@ -206,14 +208,15 @@ int RunCommandLine(int argc, char** argv, Io io) {
   if (line.common.table && !HasTable(app)) {
     io.err << "holdfastctl: warning: this command has no table, so -w table has no effect\n";
   }
-  if (!Recovers(app)) line.login = WithVariables(line.login);
+  if (!IsAuthRecover(app)) line.login = WithEnvironmentDefaults(line.login);
   if (!ReadPipes(app, line, io)) return kUsage;
-  if (Dials(app) && !(TlsIsUsable("", line.common.endpoints, line.common.tls, io) &&
-                      TlsIsUsable("the source: ", line.migrate.from, line.migrate.from_tls, io) &&
-                      FindCredentials(app, line, io))) {
+  if (ConnectsToServer(app) &&
+      !(TlsIsUsable("", line.common.endpoints, line.common.tls, io) &&
+        TlsIsUsable("the source: ", line.migrate.from, line.migrate.from_tls, io) &&
+        FindCredentials(app, line, io))) {
     return kUsage;
   }
-  return RunChosen(app, line, io);
+  return RunSelectedCommand(app, line, io);
 }
 
 }  // namespace holdfast::ctl

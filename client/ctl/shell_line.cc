@@ -12,7 +12,7 @@
 namespace holdfast::ctl {
 namespace {
 
-bool MeansNothingToShells(char c) {
+bool IsShellSafeChar(char c) {
   return absl::ascii_isalnum(static_cast<unsigned char>(c)) ||
          std::string_view("_-./:,@+").find(c) != std::string_view::npos;
 }
@@ -20,22 +20,22 @@ bool MeansNothingToShells(char c) {
 }  // namespace
 
 std::string ShellWord(std::string_view bytes) {
-  if (!bytes.empty() && std::ranges::all_of(bytes, MeansNothingToShells)) return std::string(bytes);
-  if (base::Legible(bytes, bytes.size()) == bytes) {
+  if (!bytes.empty() && std::ranges::all_of(bytes, IsShellSafeChar)) return std::string(bytes);
+  if (base::EscapeForMessage(bytes, bytes.size()) == bytes) {
     return "'" + absl::StrReplaceAll(base::ToAbsl(bytes), {{"'", R"('\'')"}}) + "'";
   }
   const std::string escaped =
       absl::StrReplaceAll(base::ToAbsl(bytes), {{"'", R"(\')"}, {R"(\)", R"(\\)"}});
-  return "$'" + base::Legible(escaped, escaped.size()) + "'";
+  return "$'" + base::EscapeForMessage(escaped, escaped.size()) + "'";
 }
 
 std::string ShellLine(std::string_view command, std::string_view prefix, std::string_view options) {
-  const std::string behind = options.empty() ? "" : fmt::format(" {}", options);
+  const std::string suffix = options.empty() ? "" : fmt::format(" {}", options);
   // CLI11 treats "++" as the end of a subcommand.
   if (prefix.starts_with('-') || prefix == "++") {
-    return fmt::format("{}{} -- {}", command, behind, ShellWord(prefix));
+    return fmt::format("{}{} -- {}", command, suffix, ShellWord(prefix));
   }
-  return fmt::format("{} {}{}", command, ShellWord(prefix), behind);
+  return fmt::format("{} {}{}", command, ShellWord(prefix), suffix);
 }
 
 }  // namespace holdfast::ctl

@@ -22,12 +22,12 @@ constexpr std::string_view kHeader = "last-good";  // then u32 format
 constexpr uint8_t kRecords = 'R';
 constexpr uint8_t kEnd = 'E';
 
-void EncodeHeld(const std::vector<HeldSet>& sets, ByteEncoder& out) {
+void EncodeHeld(const std::vector<SnapshotSummary>& sets, ByteEncoder& out) {
   out.U32(static_cast<uint32_t>(sets.size()));
-  for (const HeldSet& set : sets) {
+  for (const SnapshotSummary& set : sets) {
     out.U64(set.keys);
     out.U64(set.bytes);
-    out.U8(set.stood ? 1 : 0);
+    out.U8(set.trusted ? 1 : 0);
     out.Length(set.ago);
     out.U32(static_cast<uint32_t>(set.sample.size()));
     for (const uint64_t hash : set.sample) out.U64(hash);
@@ -35,15 +35,15 @@ void EncodeHeld(const std::vector<HeldSet>& sets, ByteEncoder& out) {
 }
 
 // None, if they are damaged or a later version has more: then a repair may need a word.
-std::vector<HeldSet> DecodeHeld(ByteDecoder& in) {
-  std::vector<HeldSet> sets;
+std::vector<SnapshotSummary> DecodeHeld(ByteDecoder& in) {
+  std::vector<SnapshotSummary> sets;
   const uint32_t count = in.U32();
-  if (count > kHeldBeforeMax) return {};
+  if (count > kSummariesMax) return {};
   for (uint32_t i = 0; i < count; ++i) {
-    HeldSet set;
+    SnapshotSummary set;
     set.keys = in.U64();
     set.bytes = in.U64();
-    set.stood = in.U8() != 0;
+    set.trusted = in.U8() != 0;
     set.ago = in.Length();
     const uint32_t hashes = in.U32();
     if (hashes > kKeySampleMax || hashes != std::min<uint64_t>(set.keys, kKeySampleMax)) return {};

@@ -36,7 +36,7 @@ struct GenerationHeader {
   uint64_t revision = 0;
   std::string prefix = {};
   StoredClaim claim = {};
-  std::vector<HeldSet> held_before = {};  // `ago`: when the file was written
+  std::vector<SnapshotSummary> held_before = {};  // `ago`: when the file was written
   bool attributes = false;  // kGenerationFormatWithAttributes; WriteGeneration decides that
 };
 

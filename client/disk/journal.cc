@@ -27,7 +27,7 @@ std::string EncodeChange(const JournalChange& change) {
   out.U64(change.after.store.incarnation);
   out.U64(change.after.revision);
   out.U8(change.other_history ? 1 : 0);
-  out.U64(change.refused_revision);
+  out.U64(change.rejected_revision);
   out.U32(static_cast<uint32_t>(change.put.size()));
   for (const Entry& entry : change.put) EncodeEntry(entry, attributes, out);
   for (const auto* const keys : {&change.deleted, &change.withdrawn}) {
@@ -45,7 +45,7 @@ std::optional<JournalChange> DecodeChange(std::string_view bytes) {
   change.before = in.Digest();
   change.after = {in.Digest(), {in.U64(), in.U64()}, in.U64()};
   change.other_history = in.U8() != 0;
-  change.refused_revision = in.U64();
+  change.rejected_revision = in.U64();
   for (uint32_t left = in.U32(); left > 0 && in.ok(); --left) {
     change.put.push_back(DecodeEntry(in, format == kJournalFormatWithAttributes).ToEntry());
   }
@@ -56,14 +56,14 @@ std::optional<JournalChange> DecodeChange(std::string_view bytes) {
 }
 
 // The changes form a tree whose root is the cache file. Returns the path to the newest snapshot.
-std::vector<JournalChange> PathFrom(const JournalPosition& generation,
+std::vector<JournalChange> PathFrom(const JournalPosition& cache_file,
                                     const std::vector<std::string>& records) {
   struct Node {
     JournalChange change;
     size_t parent = 0;
   };
-  std::vector<Node> nodes = {{{.after = generation}}};
-  std::map<std::string, size_t> by_digest = {{generation.digest.ToBytes(), 0}};
+  std::vector<Node> nodes = {{{.after = cache_file}}};
+  std::map<std::string, size_t> by_digest = {{cache_file.digest.ToBytes(), 0}};
   size_t newest = 0;
   for (const std::string& record : records) {
     std::optional<JournalChange> change = DecodeChange(record);
@@ -73,14 +73,14 @@ std::vector<JournalChange> PathFrom(const JournalPosition& generation,
     const auto follows = [&](size_t node) {
       const JournalPosition& at = nodes[node].change.after;
       return change->after.store == at.store &&
-             std::max(change->after.revision, change->refused_revision) > at.revision;
+             std::max(change->after.revision, change->rejected_revision) > at.revision;
     };
     // A digest can repeat, for an empty snapshot or for the same records in another store.
     const JournalPosition& from = nodes[parent->second].change.after;
     const bool leads_elsewhere =
         change->after.store != from.store || change->after.digest != from.digest;
     if (change->other_history ? !leads_elsewhere : !follows(parent->second)) continue;
-    if (parent->second == newest || (change->refused_revision == 0 && follows(newest))) {
+    if (parent->second == newest || (change->rejected_revision == 0 && follows(newest))) {
       newest = nodes.size();
     }
     nodes.push_back({*std::move(change), parent->second});
@@ -106,23 +106,23 @@ absl::Status Journal::Append(const JournalChange& change) {
 }
 
 absl::StatusOr<std::vector<JournalChange>> Journal::ChangesAfter(
-    const JournalPosition& generation) {
+    const JournalPosition& cache_file) {
   const std::lock_guard lock(mutex_);
   const absl::StatusOr<RecordLog::Content> content = log_.Read();
   if (!content.ok()) return content.status();
   if (content->damaged) return absl::DataLossError("the journal of its later changes is damaged");
-  return PathFrom(generation, content->records);
+  return PathFrom(cache_file, content->records);
 }
 
-absl::Status Journal::Trim(const JournalPosition& generation) {
+absl::Status Journal::Trim(const JournalPosition& cache_file) {
   const std::lock_guard lock(mutex_);
   const absl::StatusOr<RecordLog::Content> content = log_.Read();
   if (!content.ok()) return content.status();
   std::vector<std::string> kept;
-  for (const JournalChange& change : PathFrom(generation, content->records)) {
+  for (const JournalChange& change : PathFrom(cache_file, content->records)) {
     kept.push_back(EncodeChange(change));
   }
-  if (content->whole && kept.size() == content->records.size()) return absl::OkStatus();
+  if (content->intact && kept.size() == content->records.size()) return absl::OkStatus();
   return log_.Replace(kept);
 }
 

@@ -39,7 +39,7 @@ struct JournalChange {
   std::vector<std::string> deleted = {};
   // If this is not 0, the mirror rejected this revision. The records stay unchanged, and
   // `withdrawn` lists further keys that the mirror no longer serves.
-  uint64_t refused_revision = 0;
+  uint64_t rejected_revision = 0;
   std::vector<std::string> withdrawn = {};
 };
 
@@ -49,9 +49,9 @@ class Journal {
 
   absl::Status Append(const JournalChange& change);
   // Returns the changes that lead from `cache_file` to the newest snapshot, in order.
-  absl::StatusOr<std::vector<JournalChange>> ChangesAfter(const JournalPosition& generation);
+  absl::StatusOr<std::vector<JournalChange>> ChangesAfter(const JournalPosition& cache_file);
   // Keeps only the changes that ChangesAfter returns, and drops a damaged tail.
-  absl::Status Trim(const JournalPosition& generation);
+  absl::Status Trim(const JournalPosition& cache_file);
   absl::Status Remove();
 
  private:

@@ -118,7 +118,7 @@ GenerationInfo InfoNow(const GenerationHeader& header, const TrialGeneration& id
   GenerationInfo info{
       .store = header.store, .revision = header.revision, .held_before = header.held_before};
   const absl::Duration since = SinceWritten(header.claim, surroundings, max_clock_slow);
-  for (HeldSet& set : info.held_before) set.ago += since;
+  for (SnapshotSummary& set : info.held_before) set.ago += since;
   info.claim = ClaimOf(header, id, side, surroundings, max_clock_slow, latest_wall)();
   return info;
 }
@@ -143,7 +143,7 @@ absl::Status Replay(Journal& journal, const protocol::RecordDigest& digest, Load
     }
     loaded->withdrawn.insert(loaded->withdrawn.end(), change.withdrawn.begin(),
                              change.withdrawn.end());
-    if (change.refused_revision != 0) loaded->withdrawn_until = change.refused_revision;
+    if (change.rejected_revision != 0) loaded->withdrawn_until = change.rejected_revision;
     info.store = change.after.store;
     info.revision = change.after.revision;
   }

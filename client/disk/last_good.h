@@ -66,8 +66,8 @@ struct Surroundings {
 struct GenerationInfo {
   protocol::StoreId store = {};  // The file does not keep its time.
   uint64_t revision = 0;
-  Claim claim = {};                       // of the process that wrote it: in `clock`'s samples
-  std::vector<HeldSet> held_before = {};  // `ago`: as of now
+  Claim claim = {};  // of the process that wrote it: in `clock`'s samples
+  std::vector<SnapshotSummary> held_before = {};  // `ago`: as of now
 };
 
 // A change that was on trial when a process ended: not to be served again.

@@ -32,14 +32,14 @@ absl::StatusOr<RecordLog::Content> RecordLog::Read() const {
   const auto bytes = base::ReadAll(fd->get(), path_, 2 * kRecordLogBytesMax, DiskError);
   if (!bytes.ok()) return bytes.status();
   Content content;
-  for (ByteDecoder in(*bytes); content.whole && !in.at_end();) {
+  for (ByteDecoder in(*bytes); content.intact && !in.at_end();) {
     const uint32_t size = in.U32();
     const uint32_t crc = in.U32();
     const std::string_view record = in.Raw(size);
-    content.whole = in.ok() && size > 0 && base::Crc32c(record) == crc;
-    if (content.whole) content.records.emplace_back(record);
+    content.intact = in.ok() && size > 0 && base::Crc32c(record) == crc;
+    if (content.intact) content.records.emplace_back(record);
     // After a power failure, a tail that was not written yet may read as zeros.
-    content.damaged = !content.whole && in.ok() && size > 0 && !in.at_end();
+    content.damaged = !content.intact && in.ok() && size > 0 && !in.at_end();
   }
   return content;
 }

@@ -28,7 +28,7 @@ class RecordLog {
   struct Content {
     std::vector<std::string> records;  // The records before the first truncated or corrupt one.
     // If false, records that are appended later cannot be read until Replace is called.
-    bool whole = true;
+    bool intact = true;
     bool damaged = false;  // True if the file is corrupt, and not just truncated.
   };
   // Reads all records. A missing file counts as empty.

@@ -14,11 +14,11 @@ absl::Status RunOnFiles(const FileCommand& run) {
   constexpr size_t kOutputBytesShown = 400;
   std::vector<std::string> command = run.command;
   for (std::string& word : command) absl::StrReplaceAll({{"{}", run.directory}}, &word);
-  const absl::StatusOr<base::ProgramEnd> end = base::RunProgram(
+  const absl::StatusOr<base::ProgramResult> end = base::RunProgram(
       {.command = command,
        .variables = {"HOLDFAST_CHECK_PREFIX=" + run.prefix, "HOLDFAST_CHECK_DIR=" + run.directory},
        .keep_output = true,
-       .time_max = run.time_max});
+       .timeout = run.time_max});
   if (!end.ok()) {
     return absl::DeadlineExceededError(
         fmt::format("cannot start {}: {}", run.what, base::Message(end.status())));
@@ -29,11 +29,12 @@ absl::Status RunOnFiles(const FileCommand& run) {
     return absl::DeadlineExceededError(
         fmt::format("{} did not finish within {}", run.what, absl::FormatDuration(run.time_max)));
   }
-  const std::string said =
-      absl::StrReplaceAll(end->said, {{run.directory + "/", ""}, {"\r", ""}, {"\n", " "}});
-  return absl::FailedPreconditionError(fmt::format(
-      "{} {}{}{}", run.what, base::HowItEnded(*wait_status), base::Trim(said).empty() ? "" : ": ",
-      base::Legible(base::Trim(said), kOutputBytesShown)));
+  const std::string output = absl::StrReplaceAll(
+      end->captured_output, {{run.directory + "/", ""}, {"\r", ""}, {"\n", " "}});
+  return absl::FailedPreconditionError(
+      fmt::format("{} {}{}{}", run.what, base::DescribeExit(*wait_status),
+                  base::Trim(output).empty() ? "" : ": ",
+                  base::EscapeForMessage(base::Trim(output), kOutputBytesShown)));
 }
 
 }  // namespace holdfast::key_files

@@ -11,7 +11,7 @@
 namespace holdfast::key_files {
 
 struct FileCommand {
-  std::string what;  // Names it in messages, such as "the check".
+  std::string what;                  // Names it in messages, such as "the check".
   std::vector<std::string> command;  // "{}" is replaced by the directory.
   std::string directory;
   std::string prefix;  // The prefix whose keys the files hold.

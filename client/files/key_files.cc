@@ -17,9 +17,9 @@
 namespace holdfast::key_files {
 namespace {
 
-absl::Status NoFile(std::string_view key, std::string_view why) {
+absl::Status InvalidKeyFileError(std::string_view key, std::string_view why) {
   return absl::InvalidArgumentError(
-      fmt::format("the key '{}' cannot be a file, because {}", base::Legible(key), why));
+      fmt::format("the key '{}' cannot be a file, because {}", base::EscapeForMessage(key), why));
 }
 
 // Calls `visit` with each directory that leads to the path, the outermost first.
@@ -49,16 +49,20 @@ absl::StatusOr<std::string_view> PathOfKey(std::string_view prefix, std::string_
   // The whole key if there is no slash.
   const std::string_view path = key.substr(prefix.rfind('/') + 1);
   if (path.size() > kFilePathBytesMax) {
-    return NoFile(key, fmt::format("its path is longer than {} bytes", kFilePathBytesMax));
+    return InvalidKeyFileError(key,
+                               fmt::format("its path is longer than {} bytes", kFilePathBytesMax));
   }
-  if (path.find('\0') != std::string_view::npos) return NoFile(key, "it has a zero byte");
+  if (path.find('\0') != std::string_view::npos)
+    return InvalidKeyFileError(key, "it has a zero byte");
   for (size_t begin = 0; begin <= path.size();) {
     const size_t end = std::min(path.find('/', begin), path.size());
     const std::string_view name = path.substr(begin, end - begin);
-    if (name.empty()) return NoFile(key, "a name in its path is empty");
-    if (name == "." || name == "..") return NoFile(key, fmt::format("its path has '{}'", name));
+    if (name.empty()) return InvalidKeyFileError(key, "a name in its path is empty");
+    if (name == "." || name == "..")
+      return InvalidKeyFileError(key, fmt::format("its path has '{}'", name));
     if (name.size() > kFileNameBytesMax) {
-      return NoFile(key, fmt::format("a name in it is longer than {} bytes", kFileNameBytesMax));
+      return InvalidKeyFileError(
+          key, fmt::format("a name in it is longer than {} bytes", kFileNameBytesMax));
     }
     begin = end + 1;
   }
@@ -71,8 +75,8 @@ absl::Status CheckKeyFiles(std::string_view prefix, const std::vector<KeyFile>& 
     const std::string directory = fmt::format("{}/", file->key);
     const auto below = std::ranges::lower_bound(file, files.end(), directory, {}, &KeyFile::key);
     if (below != files.end() && below->key.starts_with(directory)) {
-      return NoFile(file->key,
-                    fmt::format("'{}' needs it to be a directory", base::Legible(below->key)));
+      return InvalidKeyFileError(file->key, fmt::format("'{}' needs it to be a directory",
+                                                        base::EscapeForMessage(below->key)));
     }
   }
   return absl::OkStatus();
@@ -129,9 +133,10 @@ absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix
                                     access.group.value_or(of_root.st_gid)});
   const auto failed = [&directory](std::string_view action, std::string_view path) {
     const int error = errno;
-    return base::DiskError(action, fmt::format("{}/{}", directory, base::Legible(path)), error);
+    return base::DiskError(action, fmt::format("{}/{}", directory, base::EscapeForMessage(path)),
+                           error);
   };
-  const auto note = [&](std::string_view path) {
+  const auto record_created = [&](std::string_view path) {
     std::string whole = fmt::format("{}/{}", directory, path);
     if (created != nullptr) created->push_back(whole);
     return whole;
@@ -141,7 +146,7 @@ absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix
     if (!made.insert(parent).second) return absl::OkStatus();
     if (mkdirat(root.get(), std::string(parent).c_str(), S_IRWXU) != 0)
       return failed("create", parent);
-    return SetDirectoryAccess(note(parent), access);
+    return SetDirectoryAccess(record_created(parent), access);
   };
   for (const KeyFile& file : files) {
     const std::string name(*PathOfKey(prefix, file.key));
@@ -155,7 +160,7 @@ absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix
                                   S_IRUSR | S_IWUSR));
     if (!fd.valid()) return failed("create", name);
     if (!SetFileAccess(fd.get(), access)) return failed("set the mode and owner of", name);
-    status = base::WriteAll(fd.get(), note(name), file.value, base::DiskError);
+    status = base::WriteAll(fd.get(), record_created(name), file.value, base::DiskError);
     if (!status.ok()) return status;
   }
   return absl::OkStatus();

@@ -6,53 +6,53 @@
 
 namespace holdfast::internal {
 
-void Excuses::OnLoaded(uint64_t revision) {
+void ApprovalTracker::OnLoaded(uint64_t revision) {
   log_.clear();
   log_bytes_ = 0;
   log_from_ = revision;
 }
 
-void Excuses::OnEvent(const Version& head, uint64_t revision, std::string_view key,
-                      std::optional<size_t> bytes) {
+void ApprovalTracker::OnEvent(const Version& head, uint64_t revision, std::string_view key,
+                              std::optional<size_t> bytes) {
   log_.push_back({revision, head.build, std::string(key), bytes, BytesOf(head.records.Find(key))});
   log_bytes_ += sizeof(Change) + key.size();
 }
 
-void Excuses::OnServed(uint64_t revision) {
+void ApprovalTracker::OnServed(uint64_t revision) {
   if (revision <= served_) return;
   served_ = revision;
   forgotten_to_ = std::max(forgotten_to_, revision);
   while (!log_.empty() && log_.front().revision <= revision) DropOldest();
-  std::erase_if(acceptances_, [revision](const auto& one) { return one.first.last <= revision; });
-  std::erase_if(excused_, [revision](const auto& one) { return one.second.revision <= revision; });
+  std::erase_if(approvals_, [revision](const auto& one) { return one.first.last <= revision; });
+  std::erase_if(approved_, [revision](const auto& one) { return one.second.revision <= revision; });
 }
 
-bool Excuses::Add(const Acceptance& acceptance) {
-  if (acceptance.last <= forgotten_to_ || acceptance.first > acceptance.last) return false;
-  if (!acceptances_.emplace(acceptance, 0).second) return false;
-  if (acceptances_.size() > kAcceptancesMax) {
-    forgotten_to_ = std::max(forgotten_to_, acceptances_.begin()->first.last);
-    acceptances_.erase(acceptances_.begin());
+bool ApprovalTracker::Add(const Approval& approval) {
+  if (approval.last <= forgotten_to_ || approval.first > approval.last) return false;
+  if (!approvals_.emplace(approval, 0).second) return false;
+  if (approvals_.size() > kApprovalsMax) {
+    forgotten_to_ = std::max(forgotten_to_, approvals_.begin()->first.last);
+    approvals_.erase(approvals_.begin());
   }
   return true;
 }
 
-void Excuses::Settle(const MirrorSnapshot& served, const Version& head) {
+void ApprovalTracker::Resolve(const MirrorSnapshot& served, const Version& head) {
   bool any = false;
-  std::vector<const Acceptance*> in_gap;
-  for (auto& [acceptance, settled_to] : acceptances_) {
-    const uint64_t first = std::max(acceptance.first, settled_to + 1);
-    const uint64_t last = std::min(acceptance.last, head.revision);
+  std::vector<const Approval*> in_gap;
+  for (auto& [approval, resolved_to] : approvals_) {
+    const uint64_t first = std::max(approval.first, resolved_to + 1);
+    const uint64_t last = std::min(approval.last, head.revision);
     if (first > last) continue;
     any = true;
-    settled_to = last;
-    if (served_ < log_from_ && first <= log_from_) in_gap.push_back(&acceptance);
-    ExcuseLogged(acceptance.prefix, first, last);
+    resolved_to = last;
+    if (served_ < log_from_ && first <= log_from_) in_gap.push_back(&approval);
+    ApproveLogged(approval.prefix, first, last);
   }
-  if (!in_gap.empty()) ExcuseGap(in_gap, served, head.records);
+  if (!in_gap.empty()) ApproveGap(in_gap, served, head.records);
   if (any) {
     // Drops keys that were created and deleted again, which would otherwise accumulate.
-    std::erase_if(excused_, [&served](const auto& one) {
+    std::erase_if(approved_, [&served](const auto& one) {
       return !one.second.bytes.has_value() && !served.Find(one.first).has_value();
     });
   }
@@ -64,21 +64,21 @@ void Excuses::Settle(const MirrorSnapshot& served, const Version& head) {
   }
 }
 
-void Excuses::ExcuseLogged(const std::string& prefix, uint64_t first, uint64_t last) {
+void ApprovalTracker::ApproveLogged(const std::string& prefix, uint64_t first, uint64_t last) {
   auto change = std::partition_point(log_.begin(), log_.end(),
                                      [first](const Change& one) { return one.revision < first; });
   for (; change != log_.end() && change->revision <= last; ++change) {
-    if (change->key.starts_with(prefix)) Excuse(change->key, {change->revision, change->bytes});
+    if (change->key.starts_with(prefix)) Approve(change->key, {change->revision, change->bytes});
   }
 }
 
 // It is unknown which of the gap's changes were approved, so all are treated as approved. Approving
 // none would block a busy prefix in exactly those processes that were disconnected.
-void Excuses::ExcuseGap(const std::vector<const Acceptance*>& acceptances,
-                        const MirrorSnapshot& served, const MirrorSnapshot& head) {
+void ApprovalTracker::ApproveGap(const std::vector<const Approval*>& approvals,
+                                 const MirrorSnapshot& served, const MirrorSnapshot& head) {
   // The key's last change in the gap was at or before the revision `changed`.
-  const auto covered = [&acceptances](std::string_view key, uint64_t changed) {
-    return std::ranges::any_of(acceptances, [&](const Acceptance* one) {
+  const auto covered = [&approvals](std::string_view key, uint64_t changed) {
+    return std::ranges::any_of(approvals, [&](const Approval* one) {
       return key.starts_with(one->prefix) && changed >= one->first;
     });
   };
@@ -95,16 +95,16 @@ void Excuses::ExcuseGap(const std::vector<const Acceptance*>& acceptances,
   VersionStore::Diff(
       served, head, SIZE_MAX,
       [&](std::string_view key, const EntryView*, const EntryView*) { as_in_head(key); });
-  for (const auto& [key, change] : excused_) as_in_head(key);
-  for (const auto& [key, bytes] : at_end) Excuse(key, {log_from_, bytes});
+  for (const auto& [key, change] : approved_) as_in_head(key);
+  for (const auto& [key, bytes] : at_end) Approve(key, {log_from_, bytes});
 }
 
-void Excuses::Excuse(std::string_view key, const ExcusedChange& change) {
-  ExcusedChange& newest = excused_[std::string(key)];
+void ApprovalTracker::Approve(std::string_view key, const ApprovedChange& change) {
+  ApprovedChange& newest = approved_[std::string(key)];
   if (change.revision >= newest.revision) newest = change;
 }
 
-void Excuses::DropOldest() {
+void ApprovalTracker::DropOldest() {
   log_from_ = log_.front().revision;
   log_bytes_ -= sizeof(Change) + log_.front().key.size();
   log_.pop_front();

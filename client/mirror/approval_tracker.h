@@ -36,19 +36,20 @@ namespace holdfast::internal {
 inline constexpr size_t kChangeLogBytesMax = size_t{8} << 20;
 // Beyond this number, the oldest approvals are dropped and not accepted again. A member sends up to
 // 256 for a prefix.
-inline constexpr size_t kAcceptancesMax = 1024;
+inline constexpr size_t kApprovalsMax = 1024;
 
-class Excuses {
+class ApprovalTracker {
  public:
   // Covers the changes of keys under `prefix` from revision `first` to `last`, inclusive.
-  struct Acceptance {
+  struct Approval {
     uint64_t last = 0;
     uint64_t first = 0;
     std::string prefix = {};
-    auto operator<=>(const Acceptance&) const = default;  // NOLINT(modernize-use-nullptr)
+    auto operator<=>(const Approval&) const = default;  // NOLINT(modernize-use-nullptr)
   };
 
-  explicit Excuses(size_t log_bytes_max = kChangeLogBytesMax) : log_bytes_max_(log_bytes_max) {}
+  explicit ApprovalTracker(size_t log_bytes_max = kChangeLogBytesMax)
+      : log_bytes_max_(log_bytes_max) {}
 
   // Reports that the head has reached `revision` through a full sync, without events.
   void OnLoaded(uint64_t revision);
@@ -61,13 +62,13 @@ class Excuses {
 
   // Returns false if the approval is already known or obsolete.
   // REQUIRES: it belongs to the head's incarnation.
-  bool Add(const Acceptance& acceptance);
+  bool Add(const Approval& approval);
   // Updates approved(), and trims the log to its limit.
   // REQUIRES: `head` includes every event, and is in the same version chain as `served`.
-  void Settle(const MirrorSnapshot& served, const Version& head);
+  void Resolve(const MirrorSnapshot& served, const Version& head);
 
   // Holds at most the served keys and the keys that existed at the time of an approval.
-  const Excused& excused() const { return excused_; }
+  const ApprovedChanges& approved() const { return approved_; }
   size_t log_bytes() const { return log_bytes_; }
 
  private:
@@ -79,10 +80,10 @@ class Excuses {
     std::optional<size_t> bytes_in_build;
   };
 
-  void ExcuseLogged(const std::string& prefix, uint64_t first, uint64_t last);
-  void ExcuseGap(const std::vector<const Acceptance*>& acceptances, const MirrorSnapshot& served,
-                 const MirrorSnapshot& head);
-  void Excuse(std::string_view key, const ExcusedChange& change);
+  void ApproveLogged(const std::string& prefix, uint64_t first, uint64_t last);
+  void ApproveGap(const std::vector<const Approval*>& approvals, const MirrorSnapshot& served,
+                  const MirrorSnapshot& head);
+  void Approve(std::string_view key, const ApprovedChange& change);
   void DropOldest();
 
   size_t log_bytes_max_;
@@ -91,9 +92,9 @@ class Excuses {
   std::deque<Change> log_;
   size_t log_bytes_ = 0;
   // Maps each approval to the revision up to which it is resolved.
-  std::map<Acceptance, uint64_t> acceptances_;
+  std::map<Approval, uint64_t> approvals_;
   uint64_t forgotten_to_ = 0;  // Approvals that end at or before this revision are ignored.
-  Excused excused_;
+  ApprovedChanges approved_;
 };
 
 }  // namespace holdfast::internal

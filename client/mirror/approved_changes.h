@@ -16,16 +16,16 @@
 namespace holdfast::internal {
 
 // The state of a key after its newest approved change.
-struct ExcusedChange {
+struct ApprovedChange {
   uint64_t revision = 0;
   // The size as BytesOf returns it, or nullopt if the key was deleted.
   std::optional<size_t> bytes;
 };
-using Excused = std::map<std::string, ExcusedChange, std::less<>>;
+using ApprovedChanges = std::map<std::string, ApprovedChange, std::less<>>;
 
 // Checks an update like a Validator, but treats `before` as if `approved` were applied to it.
 using Guard = std::function<absl::Status(const MirrorSnapshot& before, const MirrorSnapshot& after,
-                                         const Excused& excused)>;
+                                         const ApprovedChanges& approved)>;
 
 // Returns the size of the key, value and metadata, or nullopt if there is no entry.
 inline std::optional<size_t> BytesOf(const std::optional<EntryView>& entry) {
@@ -34,11 +34,11 @@ inline std::optional<size_t> BytesOf(const std::optional<EntryView>& entry) {
 }
 
 // Returns the number of keys that `snapshot` has once `approved` is applied to it.
-inline size_t KeysWith(const MirrorSnapshot& set, const Excused& excused) {
-  size_t keys = set.size();
-  for (const auto& [key, change] : excused) {
+inline size_t CountKeysWith(const MirrorSnapshot& snapshot, const ApprovedChanges& approved) {
+  size_t keys = snapshot.size();
+  for (const auto& [key, change] : approved) {
     if (change.bytes.has_value()) ++keys;
-    if (set.Find(key).has_value()) --keys;
+    if (snapshot.Find(key).has_value()) --keys;
   }
   return keys;
 }

@@ -4,19 +4,19 @@
 
 namespace holdfast::internal {
 
-void Denials::Note(size_t member, Said said, absl::Duration now) {
+void DenialTracker::Record(size_t member, Response response, absl::Duration now) {
   std::optional<Run>& run = members_[member];
-  const absl::Duration first = run.has_value() && run->said == said ? run->first : now;
-  run = Run{said, first, now};
+  const absl::Duration first = run.has_value() && run->response == response ? run->first : now;
+  run = Run{response, first, now};
 }
 
-void Denials::Clear() { std::ranges::fill(members_, std::nullopt); }
+void DenialTracker::Clear() { std::ranges::fill(members_, std::nullopt); }
 
-bool Denials::LongEnough(const std::optional<Run>& run) const {
-  return run.has_value() && run->said == Said::kDenied && run->last - run->first >= after_;
+bool DenialTracker::LongEnough(const std::optional<Run>& run) const {
+  return run.has_value() && run->response == Response::kDenied && run->last - run->first >= after_;
 }
 
-bool Denials::Meant() const {
+bool DenialTracker::IsConfirmed() const {
   std::optional<absl::Duration> due;
   for (const std::optional<Run>& run : members_) {
     if (LongEnough(run)) due = std::max(due, std::optional(run->first + after_));
@@ -24,11 +24,11 @@ bool Denials::Meant() const {
   return due.has_value() && std::ranges::all_of(members_, [&](const std::optional<Run>& run) {
            // An unreachable member counts only if it was tried recently, because it may be back.
            return LongEnough(run) ||
-                  (run.has_value() && run->said == Said::kNothing && run->last >= due);
+                  (run.has_value() && run->response == Response::kUnreachable && run->last >= due);
          });
 }
 
-bool Denials::WorthLeaving(size_t member) const {
+bool DenialTracker::ShouldAskOthers(size_t member) const {
   return LongEnough(members_[member]) ||
          std::ranges::any_of(members_, [](const auto& run) { return !run.has_value(); });
 }

@@ -16,28 +16,28 @@
 
 namespace holdfast::internal {
 
-class Denials {
+class DenialTracker {
  public:
-  enum class Said {
-    kNothing,  // The member cannot be reached.
-    kUnsure,  // It rejected the request, but its permission data may be stale.
+  enum class Response {
+    kUnreachable,    // The member cannot be reached.
+    kPossiblyStale,  // It rejected the request, but its permission data may be stale.
     kDenied,
   };
 
-  Denials(size_t members, absl::Duration after) : after_(after), members_(members) {}
+  DenialTracker(size_t members, absl::Duration after) : after_(after), members_(members) {}
 
-  void Note(size_t member, Said said, absl::Duration now);
+  void Record(size_t member, Response response, absl::Duration now);
   // Forgets all responses. Call it when any member grants access.
   void Clear();
 
   // Returns true if the members have denied access for long enough.
-  bool Meant() const;
+  bool IsConfirmed() const;
   // Returns true if asking the other members would reveal more than asking this one again.
-  bool WorthLeaving(size_t member) const;
+  bool ShouldAskOthers(size_t member) const;
 
  private:
   struct Run {  // Consecutive equal responses.
-    Said said;
+    Response response;
     absl::Duration first;
     absl::Duration last;
   };

@@ -10,8 +10,8 @@
 namespace holdfast::internal {
 namespace {
 
-size_t BytesWithout(const MirrorSnapshot& set, const HeldBefore::Keys& ignored,
-                    const Excused& excused = {}) {
+size_t BytesWithout(const MirrorSnapshot& set, const SnapshotHistory::Keys& ignored,
+                    const ApprovedChanges& excused = {}) {
   size_t bytes = set.bytes();
   for (const std::string& key : ignored) bytes -= BytesOf(set.Find(key)).value_or(0);
   for (const auto& [key, change] : excused) {
@@ -23,7 +23,8 @@ size_t BytesWithout(const MirrorSnapshot& set, const HeldBefore::Keys& ignored,
 }
 
 size_t KeysGone(const MirrorSnapshot& before, const MirrorSnapshot& after,
-                const HeldBefore::Keys& ignored, const Excused& excused, bool count_leased) {
+                const SnapshotHistory::Keys& ignored, const ApprovedChanges& excused,
+                bool count_leased) {
   size_t gone = 0;
   VersionStore::Diff(before, after, SIZE_MAX,
                      [&](std::string_view key, const EntryView* was, const EntryView* is) {
@@ -52,14 +53,14 @@ absl::Status CheckSize(const Policy& policy, const MirrorSnapshot& after) {
 
 absl::Status CheckChange(const Policy& policy, const MirrorSnapshot& before,
                          const MirrorSnapshot& after,
-                         const std::set<std::string, std::less<>>& ignored, const HeldBefore& held,
-                         absl::Duration now, const Excused& excused, bool other_history,
-                         bool store_is_empty) {
+                         const std::set<std::string, std::less<>>& ignored,
+                         const SnapshotHistory& held, absl::Duration now,
+                         const ApprovedChanges& excused, bool other_history, bool store_is_empty) {
   const size_t bytes_served = BytesWithout(before, ignored);
   if (before.size() == 0 || bytes_served == 0) return absl::OkStatus();
   const size_t bytes_before = BytesWithout(before, ignored, excused);
   const size_t bytes_after = BytesWithout(after, ignored);
-  const size_t measure = std::max({bytes_served, bytes_before, held.MeasureOfGrowth(now)});
+  const size_t measure = std::max({bytes_served, bytes_before, held.GrowthBaseline(now)});
   if (bytes_after > Policy::kGrowthGuardFloor &&
       static_cast<double>(bytes_after) > policy.hold_if_grows() * static_cast<double>(measure)) {
     return absl::FailedPreconditionError(
@@ -72,7 +73,7 @@ absl::Status CheckChange(const Policy& policy, const MirrorSnapshot& before,
   // An auth prefix of a few users must be able to lose its last one at once.
   const bool emptied =
       (after.size() == 0 || store_is_empty) && policy.rule() == Policy::Rule::kFailStatic;
-  const size_t keys_before = KeysWith(before, excused);
+  const size_t keys_before = CountKeysWith(before, excused);
   const bool few = keys_before < Policy::kDeleteGuardFloor && !emptied;
   if (few && !other_history) return absl::OkStatus();
   // Keys with a lease are meant to go, but not by the store coming back empty.
@@ -81,7 +82,8 @@ absl::Status CheckChange(const Policy& policy, const MirrorSnapshot& before,
       ignored, [&](const auto& key) { return before.Find(key).has_value(); }));
   if (few && gone + overridden < keys_before) return absl::OkStatus();
   const auto counted = static_cast<double>(few ? gone : keys_before);
-  if (static_cast<double>(gone) > share_max * counted && !held.HadKeysOf(now, after, ignored)) {
+  if (static_cast<double>(gone) > share_max * counted &&
+      !held.MatchesRecentKeys(now, after, ignored)) {
     return absl::FailedPreconditionError(
         fmt::format("it deletes {} of {} keys (limit {:g} %)", gone, keys_before, 100 * share_max));
   }

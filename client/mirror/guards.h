@@ -23,9 +23,10 @@ absl::Status CheckSize(const Policy& policy, const MirrorSnapshot& after);
 // replaced or rolled back in between. `store_is_empty`: `after` has nothing but an override.
 absl::Status CheckChange(const Policy& policy, const MirrorSnapshot& before,
                          const MirrorSnapshot& after,
-                         const std::set<std::string, std::less<>>& ignored, const HeldBefore& held,
-                         absl::Duration now, const Excused& excused = {},
-                         bool other_history = false, bool store_is_empty = false);
+                         const std::set<std::string, std::less<>>& ignored,
+                         const SnapshotHistory& held, absl::Duration now,
+                         const ApprovedChanges& excused = {}, bool other_history = false,
+                         bool store_is_empty = false);
 // Policy::HoldIfDeletes cannot turn off the guard against a replaced store, which has this limit.
 double DeletedShareMax(const Policy& policy);
 

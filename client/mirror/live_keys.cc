@@ -12,7 +12,7 @@ bool LiveKeys::ChangedIn(const MirrorSnapshot& records) const {
 }
 
 std::vector<ParsedKey> LiveKeys::ToParse() {
-  judged_ = slots_.size();
+  slots_to_parse_ = slots_.size();
   std::vector<ParsedKey> keys;
   for (size_t i = 0; i < slots_.size(); ++i) {
     keys.push_back({i, slots_[i]->key, slots_[i]->parse, slots_[i]->content});
@@ -21,38 +21,38 @@ std::vector<ParsedKey> LiveKeys::ToParse() {
 }
 
 bool LiveKeys::Add(const std::shared_ptr<LiveSlot>& live, const MirrorSnapshot& served,
-                   bool judging) {
+                   bool validating) {
   // Drops the slots that no user holds any more.
-  if (!judging) std::erase_if(slots_, [](const auto& known) { return known.use_count() == 1; });
-  live->of_store = ContentOf(served, live->key) == live->content;
-  if (!live->of_store && live->default_value == nullptr) return false;
+  if (!validating) std::erase_if(slots_, [](const auto& known) { return known.use_count() == 1; });
+  live->is_from_store = ContentOf(served, live->key) == live->content;
+  if (!live->is_from_store && live->default_value == nullptr) return false;
   slots_.push_back(live);
-  Show(served);
+  RebuildValues(served);
   return true;
 }
 
-std::vector<std::shared_ptr<LiveSlot>> LiveKeys::Take(const std::vector<Verdict::Parsed>& parsed,
-                                                      const MirrorSnapshot& served) {
+std::vector<std::shared_ptr<LiveSlot>> LiveKeys::StoreParsed(
+    const std::vector<Verdict::Parsed>& parsed, const MirrorSnapshot& served) {
   std::vector<std::shared_ptr<LiveSlot>> changed;
   for (const Verdict::Parsed& one : parsed) {
     const std::shared_ptr<LiveSlot>& live = changed.emplace_back(slots_[one.id]);
     live->content = one.content;
     live->latest = one.value;
-    live->of_store = true;
+    live->is_from_store = true;
     live->value.Store(one.value);
   }
-  if (!parsed.empty() || !of_store_) Show(served);
+  if (!parsed.empty() || !all_from_store_) RebuildValues(served);
   return changed;
 }
 
-std::vector<std::shared_ptr<LiveSlot>> LiveKeys::Forget(const MirrorSnapshot& served) {
+std::vector<std::shared_ptr<LiveSlot>> LiveKeys::UseDefaults(const MirrorSnapshot& served) {
   std::vector<Verdict::Parsed> defaults;
   for (size_t i = 0; i < slots_.size(); ++i) {
     const LiveSlot& live = *slots_[i];
     if (live.default_value == nullptr || ContentOf(served, live.key) == live.content) continue;
     defaults.push_back({i, protocol::RecordDigest(), live.default_value});
   }
-  return Take(defaults, served);
+  return StoreParsed(defaults, served);
 }
 
 void LiveKeys::RememberBeforeTrial(absl::FunctionRef<bool(std::string_view key)> is_named) {
@@ -62,7 +62,7 @@ void LiveKeys::RememberBeforeTrial(absl::FunctionRef<bool(std::string_view key)>
   }
 }
 
-std::vector<Verdict::Parsed> LiveKeys::BeforeTrial(const MirrorSnapshot& served) {
+std::vector<Verdict::Parsed> LiveKeys::TakeValuesBeforeTrial(const MirrorSnapshot& served) {
   std::vector<Verdict::Parsed> remembered;
   for (size_t i = 0; i < slots_.size(); ++i) {
     LiveSlot& live = *slots_[i];
@@ -76,13 +76,13 @@ std::vector<Verdict::Parsed> LiveKeys::BeforeTrial(const MirrorSnapshot& served)
   return remembered;
 }
 
-void LiveKeys::Show(const MirrorSnapshot& served) {
+void LiveKeys::RebuildValues(const MirrorSnapshot& served) {
   auto shown = std::make_shared<LiveValues>();
-  of_store_ = true;
+  all_from_store_ = true;
   for (const auto& live : slots_) {
-    live->of_store = live->of_store || ContentOf(served, live->key) == live->content;
-    of_store_ = of_store_ && live->of_store;
-    if (live->of_store) shown->values.emplace_back(live.get(), live->latest);
+    live->is_from_store = live->is_from_store || ContentOf(served, live->key) == live->content;
+    all_from_store_ = all_from_store_ && live->is_from_store;
+    if (live->is_from_store) shown->values.emplace_back(live.get(), live->latest);
   }
   std::sort(shown->values.begin(), shown->values.end(),
             [](const auto& a, const auto& b) { return std::less<>()(a.first, b.first); });

@@ -30,13 +30,13 @@ struct LiveSlot {
   const std::string key;
   const ParseAny parse;
   protocol::RecordDigest content;  // The digest of the parsed record. Scheduler thread only.
-  AnyValue latest;  // Scheduler thread only.
+  AnyValue latest;                 // Scheduler thread only.
   // The two fields above as they were before the last trial of a proposed change to this key.
   // Scheduler thread only.
   protocol::RecordDigest content_before_trial;
   AnyValue before_trial;  // Null if there was no such trial.
   // False while a default stands in for the store's value, which is not parsed yet.
-  bool of_store = true;
+  bool is_from_store = true;
   Published value;
   AnyValue default_value;  // The default of FailOpenAfter. May be null.
   // Change callbacks. Scheduler thread only.
@@ -69,32 +69,32 @@ class LiveKeys {
   // until that run has returned its verdict.
   std::vector<ParsedKey> ToParse();
   // Returns true if a slot was added after the last ToParse.
-  bool CameSince() const { return slots_.size() != judged_; }
+  bool AddedSinceToParse() const { return slots_.size() != slots_to_parse_; }
 
   // Adds a slot. Returns false if its value was parsed from data that is no longer served, and it
   // has no default to use instead. `validating` says that a validation is running.
-  bool Add(const std::shared_ptr<LiveSlot>& live, const MirrorSnapshot& served, bool judging);
+  bool Add(const std::shared_ptr<LiveSlot>& live, const MirrorSnapshot& served, bool validating);
   // Stores the values that a validation has parsed from `served`. Returns the slots whose callbacks
   // must be called.
-  std::vector<std::shared_ptr<LiveSlot>> Take(const std::vector<Verdict::Parsed>& parsed,
-                                              const MirrorSnapshot& served);
+  std::vector<std::shared_ptr<LiveSlot>> StoreParsed(const std::vector<Verdict::Parsed>& parsed,
+                                                     const MirrorSnapshot& served);
   // Switches the slots that have a default to it, because `served` no longer has the store's
   // values. Returns the slots whose callbacks must be called.
-  std::vector<std::shared_ptr<LiveSlot>> Forget(const MirrorSnapshot& served);
+  std::vector<std::shared_ptr<LiveSlot>> UseDefaults(const MirrorSnapshot& served);
   void RememberBeforeTrial(absl::FunctionRef<bool(std::string_view key)> is_named);
   // Returns the values from before the trial that match `served` again, including those of keys
   // that `served` does not have.
-  std::vector<Verdict::Parsed> BeforeTrial(const MirrorSnapshot& served);
+  std::vector<Verdict::Parsed> TakeValuesBeforeTrial(const MirrorSnapshot& served);
   // Returns the values as of the last Add or StoreParsed, or null if there are none.
   const std::shared_ptr<const LiveValues>& values() const { return values_; }
 
  private:
-  void Show(const MirrorSnapshot& served);
+  void RebuildValues(const MirrorSnapshot& served);
 
   std::vector<std::shared_ptr<LiveSlot>> slots_;
   std::shared_ptr<const LiveValues> values_;
-  bool of_store_ = true;  // True if no slot uses a default.
-  size_t judged_ = 0;
+  bool all_from_store_ = true;  // True if no slot uses a default.
+  size_t slots_to_parse_ = 0;
 };
 
 }  // namespace holdfast::internal

@@ -48,9 +48,9 @@ void MirrorSet::FirstAttempt() {
       });
 }
 
-Logins::Pass MirrorSet::TakePass() {
+Logins::IssuedToken MirrorSet::TakePass() {
   if (options_.logins == nullptr) return {};
-  Logins::Pass pass = options_.logins->pass();
+  Logins::IssuedToken pass = options_.logins->current_token();
   uplink_->UseToken(pass.token);
   return pass;
 }
@@ -91,7 +91,7 @@ void MirrorSet::OnFeedTurnedAway(Feed& feed, AuthWord word, const LoadEnd& end) 
              options_.endpoints[endpoint_].name, base::Message(end.status))),
          end.age);
   } else {
-    NoteSaid(feed, Denials::Said::kUnsure);
+    NoteSaid(feed, DenialTracker::Response::kPossiblyStale);
   }
   if (std::ranges::all_of(feeds_,
                           [this](const Feed& one) { return one.turned_away_on == connection_; })) {
@@ -101,12 +101,12 @@ void MirrorSet::OnFeedTurnedAway(Feed& feed, AuthWord word, const LoadEnd& end) 
   LoadLater(feed, end);
   UpdateLinks(now, end.status);
   // Leaves this member only after it has responded for each of the other prefixes.
-  const bool all_heard = std::ranges::all_of(feeds_, [this](const Feed& one) {
+  const bool all_responded = std::ranges::all_of(feeds_, [this](const Feed& one) {
     return one.phase == Feed::Phase::kWatching || one.turned_away_on == connection_ ||
            one.load_after > scheduler_->Now();
   });
-  if (all_heard && end.age.has_value() && feed.denials.has_value() && !feed.mirror->forgotten() &&
-      feed.denials->WorthLeaving(endpoint_)) {
+  if (all_responded && end.age.has_value() && feed.denials.has_value() &&
+      !feed.mirror->forgotten() && feed.denials->ShouldAskOthers(endpoint_)) {
     Leave(now,
           "access to a prefix is denied; checking with every member before its data is deleted");
   }
@@ -123,8 +123,8 @@ void MirrorSet::OnNoLogin(const LoadEnd& end) {
             said + ". The store has auth enabled: configure a user and password for this client"),
         end.age);
   }
-  if (pass_untried_) return OnLogin(logins->OnUseless(said), end.age);
-  if (logins->pass().number != pass_.number) return Reconnect();
+  if (pass_untried_) return OnLogin(logins->OnNewTokenRejected(said), end.age);
+  if (logins->current_token().number != pass_.number) return Reconnect();
   logins->Renew(pass_.number, endpoint_,
                 [scheduler = scheduler_, weak = weak_from_this(), connection = connection_,
                  age = end.age](const absl::Status& status) {
@@ -160,14 +160,16 @@ void MirrorSet::Deny(Feed& feed, const absl::Status& why, std::optional<absl::Du
   feed.turned_away_on = connection_;
   feed.mirror->SetDenied(why);
   const bool fresh = age.has_value() && *age < kFreshWithin;
-  NoteSaid(feed, fresh ? Denials::Said::kDenied : Denials::Said::kUnsure);
+  NoteSaid(feed,
+           fresh ? DenialTracker::Response::kDenied : DenialTracker::Response::kPossiblyStale);
 }
 
-void MirrorSet::NoteSaid(Feed& feed, Denials::Said said) {
+void MirrorSet::NoteSaid(Feed& feed, DenialTracker::Response said) {
   if (!feed.denials.has_value()) return;
-  feed.denials->Note(endpoint_, said, absl::Nanoseconds(options_.clock->Sample().boot_ns));
+  feed.denials->Record(endpoint_, said, absl::Nanoseconds(options_.clock->Sample().boot_ns));
   // Data is deleted only in response to a denial, and never because the store is unreachable.
-  if (said == Denials::Said::kDenied && feed.denials->Meant()) feed.mirror->Forget();
+  if (said == DenialTracker::Response::kDenied && feed.denials->IsConfirmed())
+    feed.mirror->Forget();
 }
 
 void MirrorSet::OnPermitted(Feed& feed) {

@@ -9,10 +9,10 @@
 namespace holdfast::internal {
 
 MirrorCallbacks::MirrorCallbacks(const Policy* policy, std::shared_ptr<Scheduler> scheduler)
-    : policy_(policy), judge_(std::move(scheduler)) {}
+    : policy_(policy), validator_runner_(std::move(scheduler)) {}
 
 bool MirrorCallbacks::IsNeededFor(const effect::Validate& request) const {
-  return request.runs_validators || lives_.ChangedIn(request.records);
+  return request.runs_validators || live_keys_.ChangedIn(request.records);
 }
 
 void MirrorCallbacks::StartValidation(const effect::Validate& request, Judge::Done done) {
@@ -28,14 +28,14 @@ void MirrorCallbacks::StartValidation(const effect::Validate& request, Judge::Do
     }
   }
   is_validating_ = true;
-  judge_.Start(0, validators, lives_.ToParse(), request.before, request.shown, std::move(done),
-               policy_->validator_timeout());
+  validator_runner_.Start(0, validators, live_keys_.ToParse(), request.before, request.shown,
+                          std::move(done), policy_->validator_timeout());
 }
 
 bool MirrorCallbacks::FinishValidation(std::vector<Verdict::Parsed> parsed) {
   is_validating_ = false;
   parsed_ = std::move(parsed);
-  return !lives_.CameSince();
+  return !live_keys_.AddedSinceToParse();
 }
 
 void MirrorCallbacks::UpdateLiveValues(effect::LiveSource source, const MirrorSnapshot& records) {
@@ -43,26 +43,26 @@ void MirrorCallbacks::UpdateLiveValues(effect::LiveSource source, const MirrorSn
     case effect::LiveSource::kUnchanged:
       break;
     case effect::LiveSource::kVerdict:
-      to_notify_ = lives_.Take(std::exchange(parsed_, {}), records);
+      to_notify_ = live_keys_.StoreParsed(std::exchange(parsed_, {}), records);
       break;
     case effect::LiveSource::kParseAgain:
-      to_notify_ = lives_.Take(ParseAgain(records), records);
+      to_notify_ = live_keys_.StoreParsed(ParseAgain(records), records);
       break;
     case effect::LiveSource::kDefaults:
-      to_notify_ = lives_.Forget(records);
+      to_notify_ = live_keys_.UseDefaults(records);
       break;
   }
 }
 
 // This runs on the scheduler's thread, because these values have been parsed before.
 std::vector<Verdict::Parsed> MirrorCallbacks::ParseAgain(const MirrorSnapshot& records) {
-  std::vector<Verdict::Parsed> parsed = lives_.BeforeTrial(records);
-  const bool differs = lives_.ChangedIn(records);
+  std::vector<Verdict::Parsed> parsed = live_keys_.TakeValuesBeforeTrial(records);
+  const bool differs = live_keys_.ChangedIn(records);
   // A parser must never be called concurrently.
   may_lag_ = differs && IsBusy();
   if (!differs || may_lag_) return parsed;
   // Each parser runs separately, so that a failure does not leave the others at their trial values.
-  for (const ParsedKey& key : lives_.ToParse()) {
+  for (const ParsedKey& key : live_keys_.ToParse()) {
     if (std::ranges::count(parsed, key.id, &Verdict::Parsed::id) > 0) continue;
     const Verdict verdict = Judge::Run(0, {}, {key}, {}, records);
     parsed.insert(parsed.end(), verdict.parsed.begin(), verdict.parsed.end());
@@ -72,32 +72,33 @@ std::vector<Verdict::Parsed> MirrorCallbacks::ParseAgain(const MirrorSnapshot& r
 
 bool MirrorCallbacks::CanCatchUp(const MirrorSnapshot& records) {
   if (!may_lag_ || is_validating_ || IsBusy()) return false;
-  may_lag_ = lives_.ChangedIn(records);
+  may_lag_ = live_keys_.ChangedIn(records);
   return may_lag_;
 }
 
 void MirrorCallbacks::RememberBeforeTrial(const ProposedChange& change) {
-  lives_.RememberBeforeTrial([&change](std::string_view key) { return change.keys.Names(key); });
+  live_keys_.RememberBeforeTrial(
+      [&change](std::string_view key) { return change.keys.Names(key); });
 }
 
 bool MirrorCallbacks::Register(const std::shared_ptr<LiveSlot>& live,
                                const MirrorSnapshot& published, bool from_callback) {
-  if (!lives_.Add(live, published, is_validating_ || from_callback)) return false;
-  may_lag_ |= from_callback && live->of_store;
+  if (!live_keys_.Add(live, published, is_validating_ || from_callback)) return false;
+  may_lag_ |= from_callback && live->is_from_store;
   return true;
 }
 
-void MirrorCallbacks::NoteUse(TrialUse* use) const {
-  if (SeesAllKeys()) return use->NoteRange("", "");
-  lives_.ForEachKey([use](std::string_view key) { use->NoteKey(key); });
+void MirrorCallbacks::RecordUsedKeys(TrialUse* use) const {
+  if (SeesAllKeys()) return use->MarkRangeUsed("", "");
+  live_keys_.ForEachKey([use](std::string_view key) { use->MarkKeyUsed(key); });
 }
 
 void MirrorCallbacks::Notify(const effect::Notify& change) {
   for (const auto& live : std::exchange(to_notify_, {})) {
-    for (auto& tell : live->changed) tell(live->latest);
+    for (auto& callback : live->changed) callback(live->latest);
   }
   if (!change.content_changed) return;
-  for (Mirror::Changed& tell : changed_) tell(change.before, change.after);
+  for (Mirror::Changed& callback : changed_) callback(change.before, change.after);
 }
 
 }  // namespace holdfast::internal

@@ -22,7 +22,7 @@ class MirrorCallbacks {
   MirrorCallbacks(const Policy* policy, std::shared_ptr<Scheduler> scheduler);
 
   // Returns true while a validator is running, which may be the case even after its timeout.
-  bool IsBusy() const { return judge_.busy(); }
+  bool IsBusy() const { return validator_runner_.busy(); }
   // Returns true if the request needs any of the service's code. If not, it counts as passed.
   bool IsNeededFor(const effect::Validate& request) const;
   // Starts the validators and parsers. `done` runs on the scheduler's thread, and must call
@@ -33,7 +33,7 @@ class MirrorCallbacks {
 
   // Updates the live values from `records`, which are about to be published.
   void UpdateLiveValues(effect::LiveSource source, const MirrorSnapshot& records);
-  const std::shared_ptr<const LiveValues>& live_values() const { return lives_.values(); }
+  const std::shared_ptr<const LiveValues>& live_values() const { return live_keys_.values(); }
   // Returns true if some live values could not be parsed from the published `records` earlier, and
   // now can.
   bool CanCatchUp(const MirrorSnapshot& records);
@@ -44,9 +44,9 @@ class MirrorCallbacks {
                 bool from_callback);
 
   // Returns true if the service receives changes without reading the mirror.
-  bool IsListening() const { return SeesAllKeys() || !lives_.empty(); }
+  bool IsListening() const { return SeesAllKeys() || !live_keys_.empty(); }
   // Marks the keys that the validators, parsers and callbacks receive as used.
-  void NoteUse(TrialUse* use) const;
+  void RecordUsedKeys(TrialUse* use) const;
 
   void Add(Mirror::Changed changed) { changed_.push_back(std::move(changed)); }
   void Notify(const effect::Notify& change);
@@ -56,12 +56,12 @@ class MirrorCallbacks {
   std::vector<Verdict::Parsed> ParseAgain(const MirrorSnapshot& records);
 
   const Policy* const policy_;
-  Judge judge_;
+  Judge validator_runner_;
   bool is_validating_ = false;
-  LiveKeys lives_;
+  LiveKeys live_keys_;
   // The values from the last validation, until they are published.
   std::vector<Verdict::Parsed> parsed_;
-  bool may_lag_ = false;                 // Live values may show what is no longer served.
+  bool may_lag_ = false;  // Live values may show what is no longer served.
   std::vector<std::shared_ptr<LiveSlot>> to_notify_;
   std::vector<Mirror::Changed> changed_;
 };

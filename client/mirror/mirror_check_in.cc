@@ -38,7 +38,7 @@ v1::CheckInRequest MirrorSet::MakeCheckIn(bool leaving) {
     feed.mirror->FillCheckIn(request.add_mirrors());
     feed.news_checked_in = feed.mirror->rollout_news();
   }
-  request.set_name(base::Legible(options_.name));
+  request.set_name(base::EscapeForMessage(options_.name));
   request.mutable_labels()->insert(options_.labels.begin(), options_.labels.end());
   request.set_leaving(leaving);
   return request;
@@ -102,7 +102,7 @@ void MirrorSet::WatchForTermination() {
 // thread that exits.
 void MirrorSet::LeaveAtExit() {
   const auto heard = std::make_shared<std::promise<void>>();
-  const std::future<void> farewell_heard = heard->get_future();
+  const std::future<void> farewell_done = heard->get_future();
   const auto leave = [self = shared_from_this(), heard] {
     self->SayFarewell([heard] { heard->set_value(); });
   };
@@ -111,13 +111,13 @@ void MirrorSet::LeaveAtExit() {
   } else if (!scheduler_->Post(leave)) {
     return;
   }
-  farewell_heard.wait_for(absl::ToChronoMilliseconds(kFarewellWaitMax));
+  farewell_done.wait_for(absl::ToChronoMilliseconds(kFarewellWaitMax));
 }
 
 void MirrorSet::LeaveRollouts() {
   const auto ended = std::make_shared<absl::Notification>();
   const auto heard = std::make_shared<std::promise<void>>();
-  const std::future<void> farewell_heard = heard->get_future();
+  const std::future<void> farewell_done = heard->get_future();
   const bool failed = ClosingAfterError::OnThisThread();
   scheduler_->Post([self = shared_from_this(), ended, heard, failed] {
     self->left_rollouts_ |= failed;
@@ -128,7 +128,7 @@ void MirrorSet::LeaveRollouts() {
     ended->Notify();
   });
   ended->WaitForNotification();
-  farewell_heard.wait_for(absl::ToChronoMilliseconds(kFarewellWaitMax));
+  farewell_done.wait_for(absl::ToChronoMilliseconds(kFarewellWaitMax));
 }
 
 }  // namespace holdfast::internal

@@ -17,7 +17,7 @@ void MirrorImpl::AttachDisk(DiskKeeper* keeper) {
     const auto self = weak.lock();
     if (self == nullptr) return;
     if (!file.ok()) return self->TellDiskProblem(file.status());
-    self->Step([&] { self->core_.TakeOwnOverride(*std::move(file)); });
+    self->Step([&] { self->core_.OnOwnOverride(*std::move(file)); });
   };
   keeper_ = keeper;
   slot_ = keeper->Add(files_.get(), {written, override_changed});
@@ -48,7 +48,7 @@ void MirrorImpl::ForgetCrashedRollouts() {
 void MirrorImpl::TakeOverrideOfAgent(const v1::LoadHead::Override& told) {
   if (told.id() == core_.override_of_agent()) return;
   if (files_ != nullptr) TellDiskProblem(files_->NoteOverrideOfAgent(told.SerializeAsString()));
-  Step([&] { core_.TakeOverrideOfAgent(told); });
+  Step([&] { core_.OnAgentOverride(told); });
 }
 
 void MirrorImpl::Run(const effect::AppendToJournal& append) {
@@ -59,12 +59,12 @@ void MirrorImpl::Run(const effect::AppendToJournal& append) {
   // this removes one that is being written.
   keeper_->RemoveAll(slot_);
   disk_failing_ = true;
-  if (append.change.refused_revision != 0) core_.OnWithdrawalUnrecorded();
+  if (append.change.rejected_revision != 0) core_.OnWithdrawalUnrecorded();
   TellDiskProblem(absl::Status(
       status.code(), fmt::format("{}; the outdated disk cache is removed", base::Message(status))));
 }
 
-void MirrorImpl::Run(effect::RecordClaim& record) {
+void MirrorImpl::Run(effect::RecordFreshnessProof& record) {
   if (keeper_ != nullptr) keeper_->NoteClaim(slot_, std::move(record.info));
 }
 
@@ -89,7 +89,7 @@ void MirrorImpl::WriteCacheFile() {
 }
 
 void MirrorImpl::WriteSoon() {
-  Step([this] { core_.WantCacheFile(); });
+  Step([this] { core_.RequestCacheFile(); });
 }
 
 void MirrorImpl::OnWritten(uint64_t build, uint64_t revision, const absl::Status& status) {

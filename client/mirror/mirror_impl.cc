@@ -33,8 +33,8 @@ MirrorImpl::MirrorImpl(Options options)
 MirrorImpl::~MirrorImpl() = default;
 
 void MirrorImpl::Step(absl::FunctionRef<void()> event) {
-  core_.SetMoment({options_.scheduler->Now(), options_.clock->Sample(), callbacks_.IsBusy(),
-                   absl::Nanoseconds(pulse_.heartbeat.load()), MissesHeartbeat()});
+  core_.SetEnvironment({options_.scheduler->Now(), options_.clock->Sample(), callbacks_.IsBusy(),
+                        absl::Nanoseconds(liveness_.heartbeat.load()), MissesHeartbeat()});
   event();
   core_.CheckInvariants();
   ShowCounts();
@@ -69,12 +69,13 @@ void MirrorImpl::ShowCounts() {
 }
 
 void MirrorImpl::NoteUse() {
-  if (pulse_.was_read && pulse_.was_read.exchange(false)) read_at_ = options_.scheduler->Now();
+  if (liveness_.was_read && liveness_.was_read.exchange(false))
+    read_at_ = options_.scheduler->Now();
   if (core_.head().trial == nullptr) {
     if (core_.served().trial == nullptr) trial_use_ = nullptr;
     return;
   }
-  callbacks_.NoteUse(trial_use_.get());
+  callbacks_.RecordUsedKeys(trial_use_.get());
   core_.NoteTrialUse(trial_use_->unused());
 }
 
@@ -97,7 +98,7 @@ void MirrorImpl::Run(const effect::Validate& request) {
 }
 
 void MirrorImpl::Run(effect::Publish& publish) {
-  callbacks_.UpdateLiveValues(publish.lives, publish.records);
+  callbacks_.UpdateLiveValues(publish.live_source, publish.records);
   if (publish.info.usable && forgotten_) forgotten_ = false;
   published_ = std::move(publish.records);
   Publish(published_, std::move(publish.info));
@@ -118,22 +119,22 @@ void MirrorImpl::CatchUpLiveValues() {
   callbacks_.Notify({});
 }
 
-void MirrorImpl::Run(const effect::ShowRejection& rejection) {
+void MirrorImpl::Run(const effect::ReportRejection& rejection) {
   {
-    std::lock_guard lock(told_.mutex);
-    told_.refused_revision = rejection.revision;
-    told_.hold = rejection.hold;
+    std::lock_guard lock(reported_.mutex);
+    reported_.rejected_revision = rejection.revision;
+    reported_.cause = rejection.cause;
   }
   if (rejection.is_new && options_.observer != nullptr)
-    options_.observer->OnRejected({prefix(), rejection.revision, rejection.hold.why});
+    options_.observer->OnRejected({prefix(), rejection.revision, rejection.cause.why});
 }
 
-void MirrorImpl::Run(effect::ShowHeldBack& held_back) {
-  std::lock_guard lock(told_.mutex);
-  std::swap(told_.held_back, held_back.set);
+void MirrorImpl::Run(effect::ReportRejectedRecords& held_back) {
+  std::lock_guard lock(reported_.mutex);
+  std::swap(reported_.rejected_records, held_back.set);
 }
 
-void MirrorImpl::Run(const effect::ShowForgotten&) {
+void MirrorImpl::Run(const effect::ReportForgotten&) {
   forgotten_ = true;
   has_news_ = true;
 }
@@ -144,7 +145,7 @@ void MirrorImpl::Run(const effect::BeginTrial& trial) {
   trial_use_ = std::make_shared<TrialUse>(trial.change->keys);
 }
 
-void MirrorImpl::Run(const effect::ShowTrial& trial) {
+void MirrorImpl::Run(const effect::ReportTrial& trial) {
   if (options_.observer != nullptr)
     options_.observer->OnTrial({prefix(), trial.rollout, /*serving=*/true, absl::OkStatus()});
 }
@@ -161,7 +162,7 @@ MirrorImpl::Position MirrorImpl::position() {
   core_.Build();  // The digest covers all events that were applied.
   const Version& head = core_.head();
   Position position{head.revision, head.store, "", head.epoch};
-  if (head.revision > 0) position.digest = head.of_store().Digest().ToBytes();
+  if (head.revision > 0) position.digest = head.store_records().Digest().ToBytes();
   return position;
 }
 
@@ -176,16 +177,16 @@ void MirrorImpl::Opened() {
 
 void MirrorImpl::TakeSnapshot(const v1::LoadHead& head, std::vector<v1::LoadResponse> parts) {
   if (options_.tap != nullptr) options_.tap->OnLoaded(head);
-  Step([&] { core_.TakeSnapshot(head, std::move(parts)); });
+  Step([&] { core_.OnSnapshot(head, std::move(parts)); });
 }
 
 void MirrorImpl::TakeUnchanged(const v1::LoadHead& head) {
   if (options_.tap != nullptr) options_.tap->OnLoaded(head);
-  Step([&] { core_.TakeUnchanged(head); });
+  Step([&] { core_.OnUnchanged(head); });
 }
 
 void MirrorImpl::TakeTooLarge(const v1::LoadHead& head, size_t bytes) {
-  Step([&] { core_.TakeTooLarge(head, bytes); });
+  Step([&] { core_.OnTooLarge(head, bytes); });
 }
 
 void MirrorImpl::NoteResumed(const v1::LoadHead& head) {
@@ -203,19 +204,19 @@ void MirrorImpl::Flush() {
 
 void MirrorImpl::TakeClaim(uint64_t revision, uint64_t epoch, const Claim& claim) {
   Flush();  // An update that needs no validator is then served, and the claim is about it.
-  Step([&] { core_.TakeClaim(revision, epoch, claim); });
+  Step([&] { core_.OnFreshnessProof(revision, epoch, claim); });
 }
 
 void MirrorImpl::TakeAcceptances(const v1::ReportResponse& response) {
-  Step([&] { core_.TakeApprovals(response); });
+  Step([&] { core_.OnApprovals(response); });
 }
 
 void MirrorImpl::TakeCheckIn(const v1::CheckInResponse& response, absl::Duration sent_at) {
-  Step([&] { core_.TakeCheckIn(response, sent_at); });
+  Step([&] { core_.OnCheckInResponse(response, sent_at); });
 }
 
 void MirrorImpl::EndTrialsForGood() {
-  Step([this] { core_.EndTrialsForGood(); });
+  Step([this] { core_.EndTrialsPermanently(); });
 }
 
 void MirrorImpl::Forget() {
@@ -225,7 +226,7 @@ void MirrorImpl::Forget() {
 void MirrorImpl::Tick() {
   Step([this] {
     if (core_.AwaitsEstimatedAge() && estimate_age_ != nullptr)
-      core_.TakeEstimatedAge(estimate_age_());
+      core_.OnEstimatedAge(estimate_age_());
     NoteUse();
     core_.Tick();
   });
@@ -241,14 +242,14 @@ void MirrorImpl::SetLink(Link link, const absl::Status& why) {
   const bool has_news = std::exchange(has_news_, false);
   if ((before == link && !has_news) || options_.observer == nullptr) return;
   const Freshness now = fresh();
-  options_.observer->OnState(
-      {prefix(), before, link, now.MaxAge(), now.proof(), told_.denied.ok() ? why : told_.denied});
+  options_.observer->OnState({prefix(), before, link, now.MaxAge(), now.proof(),
+                              reported_.denied.ok() ? why : reported_.denied});
 }
 
 void MirrorImpl::SetDenied(const absl::Status& why) {
-  has_news_ = has_news_ || (!why.ok() && why.code() != told_.denied.code());
-  std::lock_guard lock(told_.mutex);
-  told_.denied = why;
+  has_news_ = has_news_ || (!why.ok() && why.code() != reported_.denied.code());
+  std::lock_guard lock(reported_.mutex);
+  reported_.denied = why;
 }
 
 void MirrorImpl::FillCheckIn(v1::MirrorCheckIn* out) {
@@ -269,7 +270,7 @@ void MirrorImpl::FillReport(v1::PrefixReport* report) const {
   report->set_refused_revision(now.refused_revision);
   if (now.refused_revision != 0) {
     // In front, because a member keeps only the beginning. The other reasons say what ends them.
-    const Hold& hold = core_.rejection().hold();
+    const RejectionCause& hold = core_.rejection().cause();
     const std::string end = hold.until == absl::InfiniteDuration()
                                 ? ""
                                 : hold.DescribeEnd(options_.scheduler->Now()) + ": ";
@@ -299,9 +300,8 @@ void MirrorImpl::MarkAccepted(uint64_t revision) {
 }
 
 void MirrorImpl::MarkBad(std::string_view why) {
-  PostStep([why = base::Legible(why, RolloutPart::kReasonBytesMax)](MirrorCore& core) {
-    core.MarkBad(why);
-  });
+  PostStep([why = base::EscapeForMessage(why, RolloutParticipant::kReasonBytesMax)](
+               MirrorCore& core) { core.MarkBad(why); });
 }
 
 void MirrorImpl::ReportHealth(const absl::Status& health) {
@@ -309,7 +309,7 @@ void MirrorImpl::ReportHealth(const absl::Status& health) {
 }
 
 void MirrorImpl::EndGrace() {
-  PostStep([](MirrorCore& core) { core.EndGrace(); });
+  PostStep([](MirrorCore& core) { core.EndGracePeriod(); });
 }
 
 void MirrorImpl::Adopt(Guard guard) {

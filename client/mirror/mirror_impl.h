@@ -43,7 +43,9 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   // Call it after LoadFromDisk.
   void AttachDisk(DiskKeeper* keeper);
   // Hurry calls this function, on its caller's thread.
-  void AttachFeed(std::function<void(uint64_t revision)> hurry) { hurry_ = std::move(hurry); }
+  void AttachFeed(std::function<void(uint64_t revision)> hurry) {
+    request_bookmarks_ = std::move(hurry);
+  }
 
   // For the service, on any thread.
 
@@ -78,8 +80,8 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   bool keeps_revocations() const { return core_.KeepsRevocations(); }
   bool awaits_acceptance() const { return core_.AwaitsApproval(); }
   // These change when there is a reason to report, or to check in, at once.
-  uint64_t refusals_seen() const { return core_.rejection().news(); }
-  uint64_t rollout_news() const { return core_.rollout_news(); }
+  uint64_t refusals_seen() const { return core_.rejection().change_count(); }
+  uint64_t rollout_news() const { return core_.rollout_change_count(); }
   void FillReport(v1::PrefixReport* report) const;
   void FillCheckIn(v1::MirrorCheckIn* out);
 
@@ -127,13 +129,13 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void Run(const effect::Validate& request);
   void Run(effect::Publish& publish);
   void Run(const effect::Notify& change) { callbacks_.Notify(change); }
-  void Run(const effect::ShowRejection& rejection);
-  void Run(effect::ShowHeldBack& held_back);
-  void Run(const effect::ShowForgotten&);
+  void Run(const effect::ReportRejection& rejection);
+  void Run(effect::ReportRejectedRecords& held_back);
+  void Run(const effect::ReportForgotten&);
   void Run(const effect::BeginTrial& trial);
-  void Run(const effect::ShowTrial& trial);
+  void Run(const effect::ReportTrial& trial);
   void Run(const effect::EndTrial& trial);
-  void Run(const effect::Hurry& hurry) { Hurry(hurry.revision); }
+  void Run(const effect::RequestBookmarks& hurry) { RequestBookmarks(hurry.revision); }
   void Publish(const MirrorSnapshot& records, VersionInfo info);
   void CatchUpLiveValues();
   bool Register(const std::shared_ptr<LiveSlot>& live);
@@ -142,7 +144,7 @@ class MirrorImpl : public MirrorReader, public std::enable_shared_from_this<Mirr
   void Run(const effect::RecordProbation& record);
   void Run(const effect::RecordDecision& record);
   void Run(const effect::AppendToJournal& append);
-  void Run(effect::RecordClaim& record);
+  void Run(effect::RecordFreshnessProof& record);
   void Run(const effect::MarkCacheGood& good);
   void Run(const effect::ForgetCrashes&);
   void Run(const effect::RemoveCache&);

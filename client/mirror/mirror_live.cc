@@ -25,21 +25,21 @@ class MirrorImpl::LiveImpl : public LiveCore {
 
   absl::StatusOr<Aged> Read() const override {
     Aged now;
-    bool there = false;
-    const auto look = [&](const EntryView* entry, const VersionInfo* info) {
-      there = entry != nullptr;
+    bool exists = false;
+    const auto visitor = [&](const EntryView* entry, const VersionInfo* info) {
+      exists = entry != nullptr;
       if (info != nullptr) now.incarnation = info->store.incarnation;
-      if (there) now.value = info == nullptr ? slot_->default_value : info->lives->Of(slot_.get());
+      if (exists) now.value = info == nullptr ? slot_->default_value : info->lives->Of(slot_.get());
     };
-    absl::StatusOr<Freshness> fresh = mirror_->VisitWith(slot_->key, look);
+    absl::StatusOr<Freshness> fresh = mirror_->VisitWith(slot_->key, visitor);
     if (!fresh.ok()) return fresh.status();
-    if (!there) {
+    if (!exists) {
       return absl::NotFoundError(
           base::ToAbsl(fmt::format("\"{}\" does not exist any more", base::Printable(slot_->key))));
     }
     if (now.value == nullptr && slot_->default_value != nullptr) {
       now.value = slot_->default_value;
-      fresh = mirror_->Ageless(Source::kDefault);
+      fresh = mirror_->FreshnessWithoutAge(Source::kDefault);
     }
     if (now.value == nullptr) {
       return absl::FailedPreconditionError(base::ToAbsl(fmt::format(
@@ -54,11 +54,11 @@ class MirrorImpl::LiveImpl : public LiveCore {
     Freshness fresh;
     mirror_->store_.Visit(slot_->key, [&](const EntryView* entry, const VersionInfo& info) {
       if (info.layer != nullptr && info.layer->file.Names(slot_->key)) {
-        fresh = mirror_->Ageless(Source::kOverride, &info);
+        fresh = mirror_->FreshnessWithoutAge(Source::kOverride, &info);
       } else if (!info.usable) {
-        fresh = mirror_->Ageless(Source::kDefault);
+        fresh = mirror_->FreshnessWithoutAge(Source::kDefault);
       } else if (entry == nullptr) {
-        fresh = mirror_->Ageless(info.claim.source, &info);
+        fresh = mirror_->FreshnessWithoutAge(info.claim.source, &info);
       } else {
         fresh =
             mirror_->FreshnessOf(info, info.trial != nullptr && info.trial->keys.Names(slot_->key));
@@ -126,7 +126,7 @@ bool MirrorImpl::Register(const std::shared_ptr<LiveSlot>& live) {
   if (!callbacks_.Register(live, published_, is_stepping_)) return false;  // It changed meanwhile.
   Publish(published_, store_.info());
   // If its default was read because the data is too old, the data must be parsed as well.
-  if (!live->of_store) Step([this] { core_.OnNewParser(); });
+  if (!live->is_from_store) Step([this] { core_.OnNewParser(); });
   return true;
 }
 

@@ -22,7 +22,7 @@ void MirrorSet::Begin() {
 void MirrorSet::NoteHeard() {
   silent_since_ = scheduler_->Now();
   asked_at_.reset();
-  if (options_.monitor != nullptr) options_.monitor->OnHeard(endpoint_);
+  if (options_.monitor != nullptr) options_.monitor->OnResponse(endpoint_);
 }
 
 void MirrorSet::NoteAsked() {
@@ -51,14 +51,14 @@ void MirrorSet::WatchOverdue() {
     }
   }
   if (!Avoids(endpoint_)) return NoteAsked();
-  turns_.HurryOnce();
+  turns_.SkipNextPause();
   Break(absl::UnavailableError("the member does not respond to probes; trying another member"));
 }
 
 // While access is denied, no member is avoided, because each must get its full time to grant access
 // again (denial_tracker.h).
 bool MirrorSet::Avoids(size_t endpoint) const {
-  return options_.monitor != nullptr && options_.monitor->Avoid(endpoint) &&
+  return options_.monitor != nullptr && options_.monitor->ShouldAvoid(endpoint) &&
          std::ranges::none_of(feeds_, [](const Feed& feed) { return feed.turned_away_on != 0; });
 }
 
@@ -68,7 +68,7 @@ void MirrorSet::MoveIfNearer(absl::Duration now) {
   if (options_.monitor == nullptr || !return_.Due(now) || !std::ranges::all_of(feeds_, watching)) {
     return;
   }
-  const std::optional<size_t> nearer = options_.monitor->Nearer(endpoint_);
+  const std::optional<size_t> nearer = options_.monitor->FindNearer(endpoint_);
   if (!nearer.has_value()) return;
   return_.OnMoved(now);
   ++moves_;

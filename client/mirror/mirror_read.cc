@@ -28,7 +28,7 @@ std::string AgeText(absl::Duration age) {
 
 MirrorReader::MirrorReader(Options options)
     : options_(std::move(options)),
-      defaults_(Overlay(&store_, &options_.policy.defaults()).DefaultsUnder({})) {}
+      defaults_(Overlay(&store_, &options_.policy.defaults()).DefaultsWith({})) {}
 
 const MirrorSnapshot& MirrorReader::DefaultsOf(const VersionInfo& info) const {
   return info.layer != nullptr ? info.layer->defaults : defaults_;
@@ -123,7 +123,7 @@ Freshness MirrorReader::FreshnessOf(const VersionInfo& info, bool trial) const {
   return FreshnessAccess::Make(claim, options_.clock, options_.max_clock_slow);
 }
 
-Freshness MirrorReader::Ageless(Source source, const VersionInfo* info) const {
+Freshness MirrorReader::FreshnessWithoutAge(Source source, const VersionInfo* info) const {
   Claim claim;
   claim.source = source;
   if (info != nullptr) {
@@ -140,7 +140,7 @@ absl::StatusOr<Freshness> MirrorReader::Visit(
                    [visit](const EntryView* entry, const VersionInfo* /*info*/) { visit(entry); });
 }
 
-absl::StatusOr<Freshness> MirrorReader::VisitWith(std::string_view key, Look look) const {
+absl::StatusOr<Freshness> MirrorReader::VisitWith(std::string_view key, EntryVisitor look) const {
   if (!key.starts_with(options_.prefix)) {
     return absl::InvalidArgumentError(
         base::ToAbsl(fmt::format("\"{}\" is not under the mirrored prefix \"{}\"",
@@ -151,9 +151,9 @@ absl::StatusOr<Freshness> MirrorReader::VisitWith(std::string_view key, Look loo
   bool defaults = false;
   NoteRead();
   store_.Visit(key, [&](const EntryView* entry, const VersionInfo& info) {
-    if (info.trial != nullptr) info.trial_use->NoteKey(key);
+    if (info.trial != nullptr) info.trial_use->MarkKeyUsed(key);
     if (info.layer != nullptr && info.layer->file.Names(key)) {
-      fresh = Ageless(Source::kOverride, &info);
+      fresh = FreshnessWithoutAge(Source::kOverride, &info);
       return look(entry, &info);
     }
     const absl::StatusOr<bool> may = MayServe(info);
@@ -175,7 +175,7 @@ absl::StatusOr<Freshness> MirrorReader::VisitWith(std::string_view key, Look loo
   if (defaults) {
     const std::optional<EntryView> entry = defaults_.Find(key);
     look(entry.has_value() ? &*entry : nullptr, nullptr);
-    return Ageless(Source::kDefault);
+    return FreshnessWithoutAge(Source::kDefault);
   }
   return fresh;
 }
@@ -196,9 +196,9 @@ Freshness MirrorReader::FreshnessIn(std::string_view prefix, const VersionInfo& 
                                     bool defaults) const {
   // One value without an age, and the whole has none.
   if (info.layer != nullptr && info.layer->file.NamesAnyIn(prefix)) {
-    return Ageless(Source::kOverride, &info);
+    return FreshnessWithoutAge(Source::kOverride, &info);
   }
-  if (defaults) return Ageless(Source::kDefault);
+  if (defaults) return FreshnessWithoutAge(Source::kDefault);
   return FreshnessOf(info, info.trial != nullptr && info.trial->keys.NamesAnyIn(prefix));
 }
 
@@ -212,7 +212,7 @@ Result<MirrorSnapshot> MirrorReader::SnapshotFor(std::string_view begin,
   Read<MirrorSnapshot> read;
   NoteRead();
   read.value = store_.Current([&](const VersionInfo& info) {
-    if (info.trial != nullptr) info.trial_use->NoteRange(begin, end);
+    if (info.trial != nullptr) info.trial_use->MarkRangeUsed(begin, end);
     const bool overridden = info.layer != nullptr && info.layer->file.NamesAnyBetween(begin, end);
     const absl::StatusOr<bool> may = overridden && one_key ? true : MayServe(info);
     status = may.ok() ? CheckWithdrawn(begin, end, info) : may.status();
@@ -223,9 +223,9 @@ Result<MirrorSnapshot> MirrorReader::SnapshotFor(std::string_view begin,
       defaults = DefaultsOf(info);
     }
     const bool trial = info.trial != nullptr && info.trial->keys.NamesAnyBetween(begin, end);
-    read.fresh = overridden ? Ageless(Source::kOverride, &info)
+    read.fresh = overridden ? FreshnessWithoutAge(Source::kOverride, &info)
                  : *may     ? FreshnessOf(info, trial)
-                            : Ageless(Source::kDefault);
+                            : FreshnessWithoutAge(Source::kDefault);
   });
   if (!status.ok()) return status;
   if (defaults.has_value()) read.value = *std::move(defaults);
@@ -261,7 +261,7 @@ Result<std::vector<Entry>> MirrorReader::Scan(std::string_view prefix) const {
   if (info.withdrawn != nullptr || info.trial != nullptr) {
     std::string end = base::PrefixEnd(prefix);
     if (end <= prefix || prefix.empty()) end.clear();
-    if (info.trial != nullptr) info.trial_use->NoteRange(prefix, end);
+    if (info.trial != nullptr) info.trial_use->MarkRangeUsed(prefix, end);
     status = CheckWithdrawn(prefix, end, info);
   }
   if (!status.ok()) return status;
@@ -313,14 +313,15 @@ absl::Status MirrorReader::WaitFresh(absl::Duration max_age, absl::Duration time
       timeout, "fresh data");
 }
 
-void MirrorReader::Hurry(uint64_t revision) const {
+void MirrorReader::RequestBookmarks(uint64_t revision) const {
   // A forked child has no engine.
-  if (hurry_ != nullptr && !IsInForkedChild()) hurry_(revision);
+  if (request_bookmarks_ != nullptr && !IsInForkedChild()) request_bookmarks_(revision);
 }
 
 absl::Status MirrorReader::WaitFor(const Token& token, absl::Duration timeout) const {
   if (absl::Status status = CheckMayWait(timeout); !status.ok()) return status;
-  if (timeout > absl::ZeroDuration() && Info().revision < token.revision) Hurry(token.revision);
+  if (timeout > absl::ZeroDuration() && Info().revision < token.revision)
+    RequestBookmarks(token.revision);
   const auto other = [](uint64_t a, uint64_t b) { return a != 0 && b != 0 && a != b; };
   return WaitUntil(
       [&]() -> std::optional<absl::Status> {
@@ -372,7 +373,7 @@ bool MirrorReader::has_data() const {
 Freshness MirrorReader::fresh() const {
   const VersionInfo info = Info();
   const absl::StatusOr<bool> may = MayServe(info);
-  return may.ok() && !*may ? Ageless(Source::kDefault) : FreshnessOf(info);
+  return may.ok() && !*may ? FreshnessWithoutAge(Source::kDefault) : FreshnessOf(info);
 }
 
 MirrorStatus MirrorReader::status() const {
@@ -384,10 +385,10 @@ MirrorStatus MirrorReader::status() const {
   status.records = snapshot.size();
   status.bytes = snapshot.bytes();
   {
-    std::lock_guard lock(told_.mutex);
-    status.refused_revision = told_.refused_revision;
-    status.refused_why = told_.hold.why;
-    status.denied = told_.denied;
+    std::lock_guard lock(reported_.mutex);
+    status.refused_revision = reported_.rejected_revision;
+    status.refused_why = reported_.cause.why;
+    status.denied = reported_.denied;
   }
   status.forgotten = forgotten_;
   status.trial = gauges_.trial;
@@ -399,31 +400,31 @@ MirrorStatus MirrorReader::status() const {
   return status;
 }
 
-std::optional<Hold> MirrorReader::hold() const {
-  const std::lock_guard lock(told_.mutex);
-  if (told_.refused_revision == 0) return std::nullopt;
-  Hold hold = told_.hold;
+std::optional<RejectionCause> MirrorReader::rejection_cause() const {
+  const std::lock_guard lock(reported_.mutex);
+  if (reported_.rejected_revision == 0) return std::nullopt;
+  RejectionCause hold = reported_.cause;
   hold.until = std::max(hold.until - options_.scheduler->Now(), absl::ZeroDuration());
   return hold;
 }
 
-std::optional<RefusedSet> MirrorReader::HeldBack() const {
-  std::unique_lock lock(told_.mutex, std::defer_lock);
+std::optional<RejectedRecords> MirrorReader::GetRejectedRecords() const {
+  std::unique_lock lock(reported_.mutex, std::defer_lock);
   // In a forked child nobody writes, and the lock may be held by a thread that is not there.
   if (!IsInForkedChild()) lock.lock();
-  if (told_.held_back.records.revision() == 0) return std::nullopt;
-  return told_.held_back;
+  if (reported_.rejected_records.records.revision() == 0) return std::nullopt;
+  return reported_.rejected_records;
 }
 
 void MirrorReader::Heartbeat(absl::Duration next_within) {
   const absl::Duration now = options_.scheduler->Now();
   const bool goes_on = next_within != absl::InfiniteDuration();
-  pulse_.heartbeat = goes_on ? absl::ToInt64Nanoseconds(now) : INT64_MAX;
-  pulse_.heartbeat_due = absl::ToInt64Nanoseconds(now + next_within);
+  liveness_.heartbeat = goes_on ? absl::ToInt64Nanoseconds(now) : INT64_MAX;
+  liveness_.heartbeat_due = absl::ToInt64Nanoseconds(now + next_within);
 }
 
 bool MirrorReader::MissesHeartbeat() const {
-  return absl::ToInt64Nanoseconds(options_.scheduler->Now()) > pulse_.heartbeat_due;
+  return absl::ToInt64Nanoseconds(options_.scheduler->Now()) > liveness_.heartbeat_due;
 }
 
 void MirrorReader::WakeWaiters() const {
@@ -452,7 +453,8 @@ std::string MirrorReader::Dump() const {
     text += fmt::format("  rejected: revision {}: {}\n", now.refused_revision,
                         base::Message(now.refused_why));
   }
-  if (const auto held = hold()) text += fmt::format("  held back {}\n", held->DescribeEnd({}));
+  if (const auto held = rejection_cause())
+    text += fmt::format("  held back {}\n", held->DescribeEnd({}));
   if (now.trial != 0) text += fmt::format("  on trial: the change of rollout {}\n", now.trial);
   if (disk_failing()) text += "  the disk cache cannot be written\n";
   if (!now.denied.ok()) {

@@ -72,7 +72,7 @@ class MirrorReader {
   // Requests bookmarks (watch progress notifications) immediately, until the mirror has reached
   // `revision`. This is needed because a write to other keys causes no event. Zero requests one
   // bookmark.
-  void Hurry(uint64_t revision) const;
+  void RequestBookmarks(uint64_t revision) const;
 
   // Implements Mirror::Heartbeat.
   void Heartbeat(absl::Duration next_within);
@@ -91,11 +91,11 @@ class MirrorReader {
   bool disk_failing() const { return disk_failing_; }
   uint64_t trial_id() const { return gauges_.trial; }  // As MirrorStatus::trial.
   // Returns why the mirror rejects an update, if it does. `until` is the remaining time.
-  std::optional<Hold> hold() const;
+  std::optional<RejectionCause> rejection_cause() const;
   // Returns the newest records that the mirror has received, for at least as long as it serves
   // older ones. They are available only if the mirror has a MirrorTap or is adopted, which means
   // that a reader such as Accounts has replaced its guards.
-  std::optional<RefusedSet> HeldBack() const;
+  std::optional<RejectedRecords> GetRejectedRecords() const;
   // Returns the keys that must not be served because a rejected update has changed them, or null.
   // Reads of an adopted mirror do not fail for these keys, so its reader must check them itself.
   std::shared_ptr<const WithdrawnKeys> Withdrawn() const { return Info().withdrawn; }
@@ -109,15 +109,15 @@ class MirrorReader {
   };
   // The state that is reported to other threads. Only the scheduler's thread writes it, so that
   // thread may read it without the lock.
-  struct Told {
+  struct ReportedState {
     std::mutex mutex;
-    uint64_t refused_revision = 0;
-    Hold hold;
+    uint64_t rejected_revision = 0;
+    RejectionCause cause;
     absl::Status denied;
-    RefusedSet held_back;
+    RejectedRecords rejected_records;
   };
   // Signs that the service is alive. The times are in nanoseconds, by the scheduler's clock.
-  struct Pulse {
+  struct Liveness {
     std::atomic<bool> was_read = false;  // Since the last tick.
     std::atomic<int64_t> heartbeat = INT64_MAX, heartbeat_due = INT64_MAX;
   };
@@ -133,8 +133,8 @@ class MirrorReader {
   VersionInfo Info() const;
   absl::Duration AgeOf(const Claim& claim) const;
   // `info` describes the version that the record is part of. It is null for a default.
-  using Look = absl::FunctionRef<void(const EntryView* entry, const VersionInfo* info)>;
-  absl::StatusOr<Freshness> VisitWith(std::string_view key, Look look) const;
+  using EntryVisitor = absl::FunctionRef<void(const EntryView* entry, const VersionInfo* info)>;
+  absl::StatusOr<Freshness> VisitWith(std::string_view key, EntryVisitor visitor) const;
   // Returns true if the records may be served, and false if the defaults are served instead.
   absl::StatusOr<bool> MayServe(const VersionInfo& info) const;
   absl::Status CheckLeased(const EntryView& entry, const VersionInfo& info) const;
@@ -148,7 +148,7 @@ class MirrorReader {
   }
   // Returns the freshness of a value that is not in the store's newest revision, and therefore has
   // no age (Freshness W6).
-  Freshness Ageless(Source source, const VersionInfo* info = nullptr) const;
+  Freshness FreshnessWithoutAge(Source source, const VersionInfo* info = nullptr) const;
   // Returns the freshness of all keys under `prefix`. `defaults` says whether the defaults are
   // being served.
   Freshness FreshnessIn(std::string_view prefix, const VersionInfo& info, bool defaults) const;
@@ -158,13 +158,14 @@ class MirrorReader {
   absl::Status WaitUntil(Ready ready, absl::Duration timeout, const char* what) const;
   void WakeWaiters() const;
   void NoteRead() const {
-    if (!pulse_.was_read.load(std::memory_order_relaxed)) pulse_.was_read = true;
+    if (!liveness_.was_read.load(std::memory_order_relaxed)) liveness_.was_read = true;
   }
   // In a forked child, no thread updates the mirror.
   bool IsInForkedChild() const { return process_ != ProcessGeneration(); }
 
   const Options options_;
-  std::function<void(uint64_t revision)> hurry_;  // Constant after the start. May be null.
+  std::function<void(uint64_t revision)>
+      request_bookmarks_;  // Constant after the start. May be null.
   VersionStore store_;
   const MirrorSnapshot defaults_;
   const uint64_t process_ = ProcessGeneration();
@@ -173,8 +174,8 @@ class MirrorReader {
   std::atomic<bool> adopted_ = false;
   std::atomic<bool> disk_failing_ = false;
   Gauges gauges_;
-  mutable Pulse pulse_;
-  mutable Told told_;
+  mutable Liveness liveness_;
+  mutable ReportedState reported_;
   mutable Waiters waiters_;
 };
 

@@ -12,18 +12,18 @@ constexpr absl::Duration kReportSoon = absl::Seconds(1);
 }  // namespace
 
 void MirrorSet::ReportIfDue(absl::Duration now) {
-  bool refusals = false;
+  bool has_news = false;
   for (const Feed& feed : feeds_) {
-    refusals = refusals || feed.refusals_reported != feed.mirror->refusals_seen() ||
+    has_news = has_news || feed.refusals_reported != feed.mirror->refusals_seen() ||
                feed.problem_reported != feed.mirror->problem();
     // Members must learn soon that these keys cannot be staged (Rollout S12).
-    refusals =
-        refusals || (feed.live && feed.mirror->keeps_revocations() && !feed.revocations_reported);
+    has_news =
+        has_news || (feed.live && feed.mirror->keeps_revocations() && !feed.revocations_reported);
     // Polls for an approval only while a member feeds the mirror, so that an outage adds no calls.
     if (feed.live && feed.mirror->awaits_acceptance())
       next_report_ = std::min(next_report_, next_ask_);
   }
-  if (refusals) next_report_ = std::min(next_report_, now + kReportSoon);
+  if (has_news) next_report_ = std::min(next_report_, now + kReportSoon);
   if (uplink_ != nullptr && now >= next_report_) Report();
 }
 

@@ -118,7 +118,7 @@ absl::Status MirrorSet::Open() {
                                                    : policy.probation() + kFirstQuarantine});
     if (files.ok()) {
       status = feed.mirror->LoadFromDisk(*std::move(files));
-      stores_.Recall(feed.mirror->store());
+      stores_.AddFromFile(feed.mirror->store());
       feed.mirror->AttachDisk(disk_.get());
       any_disk = true;
     } else {
@@ -133,7 +133,7 @@ absl::Status MirrorSet::Open() {
   for (Feed& feed : feeds_) {
     if (const auto predecessor = Predecessors::Of(feed.mirror->prefix())) {
       feed.mirror->Succeed(*predecessor);
-      stores_.Recall(feed.mirror->store());
+      stores_.AddFromFile(feed.mirror->store());
     }
   }
   at_exit_.emplace([weak = weak_from_this()] {
@@ -273,20 +273,21 @@ void MirrorSet::Attempt() {
   LoadNext();
 }
 
-EndpointTurns::End MirrorSet::HowItEnded(const absl::Status& why, absl::Duration now) const {
+ReconnectSchedule::EndReason MirrorSet::HowItEnded(const absl::Status& why,
+                                                   absl::Duration now) const {
   const absl::Duration lasted = now - connected_at_;
   if (!uplink_->answered()) {
     // A fleet whose certificates ended together must not keep the servers busy with handshakes.
     // Silence needs no back-off, because each attempt has waited for its whole time limit.
-    return IsFailedHandshake(base::Message(why)) ? EndpointTurns::End::kTrouble
-                                                 : EndpointTurns::End::kNobody;
+    return IsFailedHandshake(base::Message(why)) ? ReconnectSchedule::EndReason::kFailed
+                                                 : ReconnectSchedule::EndReason::kRefused;
   }
-  if (absl::IsFailedPrecondition(why)) return EndpointTurns::End::kBehind;
-  if (WordOf(why) == AuthWord::kOldRights) return EndpointTurns::End::kBehind;
+  if (absl::IsFailedPrecondition(why)) return ReconnectSchedule::EndReason::kBehind;
+  if (WordOf(why) == AuthWord::kOldRights) return ReconnectSchedule::EndReason::kBehind;
   const bool live =
       std::any_of(feeds_.begin(), feeds_.end(), [](const Feed& feed) { return feed.live; });
-  return live && lasted >= options_.timing.healthy_after ? EndpointTurns::End::kWell
-                                                         : EndpointTurns::End::kTrouble;
+  return live && lasted >= options_.timing.healthy_after ? ReconnectSchedule::EndReason::kWasHealthy
+                                                         : ReconnectSchedule::EndReason::kFailed;
 }
 
 void MirrorSet::Feed::Idle() {
@@ -323,12 +324,13 @@ void MirrorSet::Disconnect(const absl::Status& why) {
 void MirrorSet::Break(const absl::Status& why) {
   if (uplink_ == nullptr) return;
   const absl::Duration now = scheduler_->Now();
-  const EndpointTurns::End how = HowItEnded(why, now);
+  const ReconnectSchedule::EndReason how = HowItEnded(why, now);
   for (Feed& feed : feeds_) {
     if (feed.turned_away_on == connection_) continue;
     // Who answers anything, or could not judge a login, is there all the same.
     const bool there = uplink_->answered() || logging_in_;
-    NoteSaid(feed, there ? Denials::Said::kUnsure : Denials::Said::kNothing);
+    NoteSaid(feed, there ? DenialTracker::Response::kPossiblyStale
+                         : DenialTracker::Response::kUnreachable);
   }
   if (options_.monitor != nullptr) {
     if (!uplink_->answered()) options_.monitor->OnNotConnected(endpoint_);
@@ -338,8 +340,8 @@ void MirrorSet::Break(const absl::Status& why) {
   EndpointFlags avoided;
   for (size_t i = 0; i < options_.endpoints.size(); ++i) avoided[i] = Avoids(i);
   if (avoided.count() == options_.endpoints.size()) avoided.reset();  // They changed meanwhile.
-  const EndpointTurns::Turn next = turns_.After(endpoint_, how, now, avoided);
-  endpoint_ = avoided[endpoint_] ? options_.monitor->Instead(endpoint_) : next.endpoint;
+  const ReconnectSchedule::Attempt next = turns_.NextAttempt(endpoint_, how, now, avoided);
+  endpoint_ = avoided[endpoint_] ? options_.monitor->AlternativeTo(endpoint_) : next.endpoint;
   scheduler_->After(next.wait, [weak = weak_from_this(), connection = connection_] {
     const auto self = weak.lock();
     if (self != nullptr && self->connection_ == connection) self->Attempt();
@@ -499,7 +501,7 @@ void MirrorSet::StartWatch(Feed& feed) {
   if (std::none_of(feeds_.begin(), feeds_.end(),
                    [](const Feed& other) { return other.phase == Feed::Phase::kWatching; })) {
     const absl::Duration now = scheduler_->Now();
-    next_mark_ = now + std::max(options_.timing.mark_every, options_.timing.turns.away);
+    next_mark_ = now + std::max(options_.timing.mark_every, options_.timing.turns.interval);
     next_report_ = std::max(next_report_, next_mark_ + Jittered(kReportsSpread));
   }
   feed.phase = Feed::Phase::kWatching;
@@ -574,7 +576,7 @@ void MirrorSet::OnWatch(uint64_t connection, WatchResponse response) {
   if (response.canceled() &&
       OnTurnedAway(of_a_feed ? &feeds_[static_cast<size_t>(id) - 1] : nullptr,
                    AuthWordIn(response.cancel_reason()),
-                   {absl::UnavailableError(base::Legible(response.cancel_reason()))})) {
+                   {absl::UnavailableError(base::EscapeForMessage(response.cancel_reason()))})) {
     return;
   }
   if (!of_a_feed) {
@@ -633,7 +635,7 @@ void MirrorSet::FinishOpening(Feed& feed, uint64_t delivered) {
   if (delivered >= feed.opening_at) {
     feed.wants_opening = false;
     const uint64_t revision = std::exchange(feed.opening_at, 0);
-    return feed.mirror->tap()->OnOpening(revision, std::exchange(feed.opening, {}));
+    return feed.mirror->tap()->OnInitialEvents(revision, std::exchange(feed.opening, {}));
   }
   // The member is still reading its history. The pause doubles with each such answer.
   const absl::Duration pause =
@@ -747,7 +749,7 @@ void MirrorSet::Leave(absl::Duration now, const char* why) {
   next_leave_ = now + leave_wait_ / 2 + Jittered(leave_wait_ / 2);
   leave_wait_ = std::min(2 * leave_wait_, options_.timing.leave_max);
   ++moves_;
-  turns_.HurryOnce();
+  turns_.SkipNextPause();
   Break(absl::UnavailableError(why));
 }
 
@@ -868,7 +870,7 @@ std::string MirrorSet::Metrics() const {
   metric("mirror_retry_seconds", "gauge",
          "Time until a rejected update is tried again; -1: there is none, or somebody has to act.",
          [](const MirrorImpl& m) {
-           const absl::Duration left = m.hold().value_or(Hold()).until;
+           const absl::Duration left = m.rejection_cause().value_or(RejectionCause()).until;
            return left == absl::InfiniteDuration() ? -1.0 : absl::ToDoubleSeconds(left);
          });
   text +=
@@ -876,8 +878,8 @@ std::string MirrorSet::Metrics() const {
       "# TYPE holdfast_client_mirror_held gauge\n";
   for (const auto& [prefix, mirror] : by_prefix_) {
     if (mirror == nullptr) continue;
-    const std::optional<Hold> hold = mirror->hold();
-    for (const std::string_view reason : Hold::kReasonNames) {
+    const std::optional<RejectionCause> hold = mirror->rejection_cause();
+    for (const std::string_view reason : RejectionCause::kReasonNames) {
       text += fmt::format("holdfast_client_mirror_held{{prefix=\"{}\",reason=\"{}\"}} {}\n",
                           base::Printable(prefix), reason,
                           hold.has_value() && hold->ReasonName() == reason ? 1 : 0);

@@ -53,7 +53,7 @@ struct MirrorTiming {
   absl::Duration jeopardy_after = absl::Seconds(3);
   absl::Duration lost_after = absl::Seconds(10);
   absl::Duration tick = absl::Milliseconds(250);
-  EndpointTurns::Timing turns = {};
+  ReconnectSchedule::Timing turns = {};
   absl::Duration load_retry_first = absl::Milliseconds(250);
   absl::Duration load_retry_max = absl::Seconds(10);
   absl::Duration healthy_after = absl::Seconds(60);
@@ -169,9 +169,9 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     uint64_t refusals_reported = 0;
     std::string problem_reported;
     bool revocations_reported = false;
-    uint64_t turned_away_on = 0;     // the connection whose last word on it was about rights
-    std::optional<Denials> denials;  // with Policy::ForgetWhenDenied
-    int64_t rollouts = 0;            // as the last bookmark has announced them
+    uint64_t turned_away_on = 0;           // the connection whose last word on it was about rights
+    std::optional<DenialTracker> denials;  // with Policy::ForgetWhenDenied
+    int64_t rollouts = 0;                  // as the last bookmark has announced them
     uint64_t news_checked_in = 0;
     bool in_check_in = false;  // The last check-in has named this mirror.
 
@@ -183,7 +183,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
 
   absl::Status AwaitFirstData();
   void Attempt();
-  EndpointTurns::End HowItEnded(const absl::Status& why, absl::Duration now) const;
+  ReconnectSchedule::EndReason HowItEnded(const absl::Status& why, absl::Duration now) const;
   void Break(const absl::Status& why);
   // The member's store was replaced.
   void Shun(const absl::Status& why);
@@ -238,7 +238,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   static AuthWord WordOf(const absl::Status& status);
   void FirstAttempt();
   // What the connection begins from now on goes with the newest token.
-  Logins::Pass TakePass();
+  Logins::IssuedToken TakePass();
   // `feed`: null, if it is not known which. False: `end` is to be treated as any other error.
   bool OnTurnedAway(Feed* feed, AuthWord word, const LoadEnd& end);
   void OnFeedTurnedAway(Feed& feed, AuthWord word, const LoadEnd& end);
@@ -246,7 +246,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   void OnLogin(const absl::Status& status, std::optional<absl::Duration> age);
   void Reconnect();
   void Deny(Feed& feed, const absl::Status& why, std::optional<absl::Duration> age);
-  void NoteSaid(Feed& feed, Denials::Said said);
+  void NoteSaid(Feed& feed, DenialTracker::Response said);
   void OnPermitted(Feed& feed);
 
   size_t IndexOf(const Feed& feed) const { return static_cast<size_t>(&feed - feeds_.data()); }
@@ -275,7 +275,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   uint64_t connection_ = 0;
   size_t endpoint_ = 0;
   absl::Duration connected_at_;
-  EndpointTurns turns_;
+  ReconnectSchedule turns_;
   bool etcd_ = false;            // this server has no bookmarks
   absl::Duration silent_since_;  // etcd: the last message
   // The first request to which nothing has arrived since.
@@ -288,7 +288,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
   absl::Duration leave_wait_;
   absl::Duration next_report_;
   absl::Duration next_ask_ = -absl::InfiniteDuration();  // the next report, if a guard holds a set
-  Logins::Pass pass_;                                    // that the connection began with
+  Logins::IssuedToken pass_;                             // that the connection began with
   bool pass_untried_ = false;  // it was got for this connection, and no member has taken it yet
   bool logging_in_ = false;    // the connection waits for that
   uint64_t report_pass_ = 0;   // the number of the last report's

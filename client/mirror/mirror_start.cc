@@ -28,7 +28,7 @@ absl::Status MirrorImpl::LoadFromDisk(std::unique_ptr<LastGood> files) {
   const absl::StatusOr<Loaded> loaded =
       files_->Load([&](const Loaded& copy) { return TryCopy(copy, &bare); });
   if (!loaded.ok()) {
-    core_.TryCopy(Loaded());
+    core_.TryCacheFile(Loaded());
     if (core_.TryOverride()) {
       if (ValidateHead(MirrorSnapshot()).ok()) core_.ServeHead();
       Step([this] { core_.StartWithOverride(); });
@@ -36,7 +36,7 @@ absl::Status MirrorImpl::LoadFromDisk(std::unique_ptr<LastGood> files) {
     return absl::IsNotFound(loaded.status()) ? absl::OkStatus() : loaded.status();
   }
   if (loaded->info.claim.proof == Proof::kUnknown) estimate_age_ = loaded->claim_now;
-  Step([&] { core_.StartWithCopy(*loaded, bare); });
+  Step([&] { core_.StartWithCacheFile(*loaded, bare); });
   if (loaded->passed_over.empty()) return absl::OkStatus();
   return absl::DataLossError(
       fmt::format("serving an older cache file: {}", fmt::join(loaded->passed_over, "; ")));
@@ -59,8 +59,8 @@ void MirrorImpl::Succeed(const MirrorImpl& predecessor) {
     return true;
   });
   Version bare;
-  if (!TryCopy(copy, &bare).ok()) return core_.TryCopy(Loaded());
-  Step([&] { core_.StartWithCopy(copy, bare); });
+  if (!TryCopy(copy, &bare).ok()) return core_.TryCacheFile(Loaded());
+  Step([&] { core_.StartWithCacheFile(copy, bare); });
 }
 
 void MirrorImpl::TakeInheritedUpdate() {
@@ -108,7 +108,7 @@ absl::Status MirrorImpl::TryCopy(const Loaded& copy, Version* bare) {
         fmt::format("{} processes crashed while it was in probation, so the defaults are preferred",
                     copy.crashes));
   }
-  core_.TryCopy(copy);
+  core_.TryCacheFile(copy);
   *bare = core_.head();
   absl::Status status = ValidateHead(MirrorSnapshot());
   if (!core_.TryOverride()) return status;

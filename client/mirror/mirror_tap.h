@@ -27,7 +27,8 @@ class MirrorTap {
   virtual void OnEvents(const etcdserverpb::WatchResponse& response) = 0;
   // Called with all events of the revision at which the mirror was loaded or started, without
   // prev_kv. The records already include them.
-  virtual void OnOpening(uint64_t /*revision*/, const etcdserverpb::WatchResponse& /*events*/) {}
+  virtual void OnInitialEvents(uint64_t /*revision*/,
+                               const etcdserverpb::WatchResponse& /*events*/) {}
   // Returns true if a deletion must stay in effect even in an outage after a crash or a rejection,
   // as it does under a fail-closed policy. It is called once.
   virtual bool KeepsDeletions() const { return false; }

@@ -6,7 +6,7 @@
 namespace holdfast::internal {
 namespace {
 
-void PutOver(const Override& file, VersionStore& store) {
+void WriteOverrideTo(const Override& file, VersionStore& store) {
   for (const Entry& entry : file.put) store.Put(internal::ToView(entry));
   for (const std::string& key : file.deleted) store.Delete(key);
 }
@@ -55,11 +55,11 @@ void Overlay::Clear() {
   store_->Clear();
   hidden_copy_ = nullptr;
   for (auto& [key, entry] : hidden_) entry.reset();
-  if (layer_ != nullptr) PutOver(layer_->file, *store_);
+  if (layer_ != nullptr) WriteOverrideTo(layer_->file, *store_);
 }
 
-std::shared_ptr<const OperatorsLayer> Overlay::Lay(const Override& file,
-                                                   const MirrorSnapshot& head) {
+std::shared_ptr<const OverrideLayer> Overlay::SetOverride(const Override& file,
+                                                          const MirrorSnapshot& head) {
   auto before = std::exchange(hidden_, {});
   hidden_copy_ = nullptr;
   keys_.clear();
@@ -83,20 +83,20 @@ std::shared_ptr<const OperatorsLayer> Overlay::Lay(const Override& file,
       store_->Delete(key);
     }
   }
-  PutOver(file, *store_);
+  WriteOverrideTo(file, *store_);
   layer_.reset();
   if (file.present) {
-    layer_ = std::make_shared<OperatorsLayer>(OperatorsLayer{file, DefaultsUnder(file)});
+    layer_ = std::make_shared<OverrideLayer>(OverrideLayer{file, DefaultsWith(file)});
   }
   return layer_;
 }
 
-void Overlay::LayProposed(const Override& change, const MirrorSnapshot& head) {
-  Lay(change, head);
+void Overlay::SetProposedChange(const Override& change, const MirrorSnapshot& head) {
+  SetOverride(change, head);
   keys_.clear();
 }
 
-MirrorSnapshot Overlay::DefaultsUnder(const Override& file) {
+MirrorSnapshot Overlay::DefaultsWith(const Override& file) {
   if (defaults_->empty() && !file.present) return {};
   // The store is reused, because snapshots that outlive their VersionStore slow readers down
   // (client/versions).
@@ -105,7 +105,7 @@ MirrorSnapshot Overlay::DefaultsUnder(const Override& file) {
   for (const Entry& entry : *defaults_) {
     defaults_store_->Put({.key = entry.key, .value = entry.value});
   }
-  PutOver(file, *defaults_store_);
+  WriteOverrideTo(file, *defaults_store_);
   return defaults_store_->Build(0);
 }
 

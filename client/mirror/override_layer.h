@@ -24,7 +24,7 @@ namespace holdfast::internal {
 
 // An override that is in effect. It is immutable, and is published with the records that include
 // it.
-struct OperatorsLayer {
+struct OverrideLayer {
   Override file;
   MirrorSnapshot defaults;  // The policy's defaults, with the file's values applied.
 };
@@ -42,9 +42,10 @@ class Overlay {
 
   // Replaces the previous override with `file`, or removes it if `file.present` is false.
   // REQUIRES: `head` is the version that was built last, and nothing has changed since.
-  std::shared_ptr<const OperatorsLayer> Lay(const Override& file, const MirrorSnapshot& head);
+  std::shared_ptr<const OverrideLayer> SetOverride(const Override& file,
+                                                   const MirrorSnapshot& head);
   // The same for the proposed change of a rollout. Its keys are not listed in keys().
-  void LayProposed(const Override& change, const MirrorSnapshot& head);
+  void SetProposedChange(const Override& change, const MirrorSnapshot& head);
   // Returns the keys of the current and the previous override. Changes of these keys come from the
   // operator.
   const std::set<std::string, std::less<>>& keys() const { return keys_; }
@@ -52,13 +53,13 @@ class Overlay {
   // effect.
   std::shared_ptr<const HiddenRecords> hidden();
   // Returns the policy's defaults, with the file's values applied.
-  MirrorSnapshot DefaultsUnder(const Override& file);
+  MirrorSnapshot DefaultsWith(const Override& file);
 
  private:
   VersionStore* const store_;
   const std::vector<Entry>* const defaults_;
   std::unique_ptr<VersionStore> defaults_store_;  // Null until it is needed.
-  std::shared_ptr<const OperatorsLayer> layer_;
+  std::shared_ptr<const OverrideLayer> layer_;
   // The store's records at the overridden keys, with nullopt where the store has no such key.
   HiddenRecords hidden_;
   std::shared_ptr<const HiddenRecords> hidden_copy_;  // Null after each change of hidden_.

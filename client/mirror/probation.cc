@@ -13,21 +13,21 @@ namespace {
 constexpr int kCheckpoints = 10;
 
 // For this long, a service may still report errors that were caused by data it no longer has.
-constexpr absl::Duration kErrorsLast = absl::Minutes(1);
-constexpr absl::Duration kEchoLasts = absl::Seconds(10);
+constexpr absl::Duration kErrorsLingerFor = absl::Minutes(1);
+constexpr absl::Duration kWithdrawalWindow = absl::Seconds(10);
 constexpr absl::Duration kDistrustedFor = absl::Hours(1);
 
 Trial ChangesSince(const MirrorSnapshot& base, const Version& served) {
   // An override's values are not blamed, because a successor that quarantined them would serve the
   // values that they hide.
-  const Override* file = served.file();
+  const Override* file = served.override_file();
   // A crash on a proposed change is reported to its rollout, which decides what it means.
   const Override* proposed = served.trial != nullptr ? &served.trial->keys : nullptr;
-  const Override* laid = file != nullptr ? file : proposed;
-  const size_t overridden = laid == nullptr ? 0 : laid->put.size() + laid->deleted.size();
+  const Override* overlay = file != nullptr ? file : proposed;
+  const size_t overridden = overlay == nullptr ? 0 : overlay->put.size() + overlay->deleted.size();
   Trial trial;
   const bool all = VersionStore::Diff(
-      base, served.records, kSuspectKeysMax + overridden,
+      base, served.records, kBlamedKeysMax + overridden,
       [&](std::string_view key, const EntryView* before, const EntryView* after) {
         if (file != nullptr && file->Names(key)) return;
         if (proposed != nullptr && proposed->Names(key)) return;
@@ -38,7 +38,7 @@ Trial ChangesSince(const MirrorSnapshot& base, const Version& served) {
             {std::string(key), after == nullptr ? protocol::RecordDigest()
                                                 : protocol::DigestOfContent(key, after->value)});
       });
-  if (all && trial.changes.size() <= kSuspectKeysMax) return trial;
+  if (all && trial.changes.size() <= kBlamedKeysMax) return trial;
   return {.set = VersionStore::ContentDigest(served.records)};
 }
 
@@ -48,8 +48,8 @@ void Probation::Begin(const Loaded& copy, const Version& version, absl::Duration
   changed_at_ = now;
   good_ = version.records;
   // An unproven cache file has its own probation. Later changes get a separate one.
-  good_on_trial_ = noted_ = !copy.good;
-  if (!copy.good) on_trial_.push_back({version.records, version.revision, now});
+  good_is_unproven_ = has_record_ = !copy.good;
+  if (!copy.good) checkpoints_.push_back({version.records, version.revision, now});
   checkpoint_build_ = version.build;
 }
 
@@ -61,23 +61,23 @@ std::optional<MirrorSnapshot> Probation::GoBack(const Version& served, absl::Dur
   if (SameContent(target, served.records)) return std::nullopt;
   Trial trial = ChangesSince(target, served);
   *blame = {std::move(trial.changes), trial.set};
-  StartOver();
+  DropCheckpoints();
   return target;
 }
 
 void Probation::NoteWithdrawal(absl::Duration now) {
   changed_at_ = withdrawn_at_ = now;
-  echo_until_ = now + kEchoLasts;
+  withdrawal_window_end_ = now + kWithdrawalWindow;
 }
 
-bool Probation::Distrust(absl::Duration now) {
-  const bool follows_withdrawal = now < withdrawn_at_ + kErrorsLast;
+bool Probation::DistrustBest(absl::Duration now) {
+  const bool follows_withdrawal = now < withdrawn_at_ + kErrorsLingerFor;
   if (follows_withdrawal && changed_at_ == withdrawn_at_) return false;
   // Such a mark may be about the previous data, so it counts only while the marks continue.
-  const bool is_doubtful = follows_withdrawal || now < distrusted_replaced_at_ + kErrorsLast ||
-                           (decided_.has_value() && now < changed_at_ + kErrorsLast);
+  const bool is_doubtful = follows_withdrawal || now < distrusted_replaced_at_ + kErrorsLingerFor ||
+                           (decided_.has_value() && now < changed_at_ + kErrorsLingerFor);
   marked_at_ = now;
-  distrusted_until_ = now + (is_doubtful ? kErrorsLast : kDistrustedFor);
+  distrusted_until_ = now + (is_doubtful ? kErrorsLingerFor : kDistrustedFor);
   return !follows_withdrawal;
 }
 
@@ -89,15 +89,15 @@ void Probation::NoteServed(const Version& served) {
   decided_ = served.last_decision != 0 ? std::optional(served.records) : std::nullopt;
 }
 
-std::optional<Trial> Probation::NextTrial(const Version& served) {
+std::optional<Trial> Probation::NextRecord(const Version& served) {
   // Without good data to go back to, a record could only make the next start reject everything.
   if (!good_.has_value()) return std::nullopt;
   const bool blames_nothing =
       cause_of_hang_.has_value() ? cause_of_hang_->empty() : IsBest(served.records);
-  if (blames_nothing && !noted_) return std::nullopt;
+  if (blames_nothing && !has_record_) return std::nullopt;
   Trial trial = cause_of_hang_.value_or(Trial());
   if (!blames_nothing && trial.empty()) trial = ChangesSince(*good_, served);
-  noted_ = !trial.empty();
+  has_record_ = !trial.empty();
   return trial;
 }
 
@@ -107,7 +107,7 @@ bool Probation::NoteHang(const Version& served, bool hangs, absl::Duration last_
     cause_of_hang_.reset();
   } else if (served.trial != nullptr || !good_.has_value()) {
     cause_of_hang_.emplace();  // The rollout decides what a hang on its change means.
-  } else if (good_on_trial_ && last_heartbeat < first_change_at_) {
+  } else if (good_is_unproven_ && last_heartbeat < first_change_at_) {
     // It has not got past the unproven cache file that it started from.
     cause_of_hang_ = Trial{.set = VersionStore::ContentDigest(*good_)};
   } else {
@@ -119,61 +119,61 @@ bool Probation::NoteHang(const Version& served, bool hangs, absl::Duration last_
 void Probation::SetGood(MirrorSnapshot good) {
   if (decided_.has_value() && decided_->revision() <= good.revision()) decided_.reset();
   good_ = std::move(good);
-  good_on_trial_ = false;
+  good_is_unproven_ = false;
 }
 
 std::optional<uint64_t> Probation::Advance(const Version& served, absl::Duration now) {
   if (served.layer != nullptr || served.trial != nullptr) {
     // Serving other values proves nothing about the store's, whose probation begins when the
     // override or the trial ends.
-    StartOver();
+    DropCheckpoints();
     return std::nullopt;
   }
-  const bool due = on_trial_.empty() || now - on_trial_.back().at >= length_ / kCheckpoints;
+  const bool due = checkpoints_.empty() || now - checkpoints_.back().at >= length_ / kCheckpoints;
   if (checkpoint_build_ != served.build && due) {
     checkpoint_build_ = served.build;
-    on_trial_.push_back({served.records, served.revision, changed_at_});
+    checkpoints_.push_back({served.records, served.revision, changed_at_});
   }
   std::optional<uint64_t> passed;
-  while (!on_trial_.empty() && now - on_trial_.front().at >= length_) {
-    if (now < distrusted_until_ && !IsBest(on_trial_.front().records)) {
-      distrusted_until_ = marked_at_ + kErrorsLast;
+  while (!checkpoints_.empty() && now - checkpoints_.front().at >= length_) {
+    if (now < distrusted_until_ && !IsBest(checkpoints_.front().records)) {
+      distrusted_until_ = marked_at_ + kErrorsLingerFor;
       distrusted_replaced_at_ = now;
     }
-    SetGood(std::move(on_trial_.front().records));
-    passed = on_trial_.front().revision;
-    on_trial_.pop_front();
+    SetGood(std::move(checkpoints_.front().records));
+    passed = checkpoints_.front().revision;
+    checkpoints_.pop_front();
   }
   return passed;
 }
 
-void Probation::Pass(const Version& served) {
+void Probation::PassNow(const Version& served) {
   distrusted_until_ = -absl::InfiniteDuration();
-  on_trial_.clear();
+  checkpoints_.clear();
   checkpoint_build_ = served.build;
   SetGood(served.records);
 }
 
-void Probation::StartOver() {
-  on_trial_.clear();
+void Probation::DropCheckpoints() {
+  checkpoints_.clear();
   checkpoint_build_ = 0;
 }
 
 void Probation::Clear() {
-  StartOver();
+  DropCheckpoints();
   good_.reset();
   decided_.reset();
-  good_on_trial_ = noted_ = false;
+  good_is_unproven_ = has_record_ = false;
 }
 
 bool Probation::IsBest(const MirrorSnapshot& set) const {
   return good_.has_value() && SameContent(*good_, set);
 }
 
-void Probation::Reroot(const MirrorSnapshot& copy) {
+void Probation::ReplaceBest(const MirrorSnapshot& copy) {
   good_ = copy;
   decided_.reset();
-  StartOver();
+  DropCheckpoints();
 }
 
 }  // namespace holdfast::internal

@@ -24,7 +24,7 @@
 namespace holdfast::internal {
 
 // If more keys than this have changed, the record holds a digest of the whole snapshot instead.
-inline constexpr size_t kSuspectKeysMax = 64;
+inline constexpr size_t kBlamedKeysMax = 64;
 
 class Probation {
  public:
@@ -41,14 +41,14 @@ class Probation {
   void NoteWithdrawal(absl::Duration now);
   // Returns true shortly after a withdrawal. A MarkBad is then assumed to be about the withdrawn
   // data, because requests that used it are still failing.
-  bool IsEcho(absl::Duration now) const { return now < echo_until_; }
-  void EndEcho() { echo_until_ = -absl::InfiniteDuration(); }
+  bool IsJustAfterWithdrawal(absl::Duration now) const { return now < withdrawal_window_end_; }
+  void EndWithdrawalWindow() { withdrawal_window_end_ = -absl::InfiniteDuration(); }
   // Records that the service has marked the best snapshot as bad, so that GoBack does not return to
   // it. Returns false if the mark is assumed to be about data that has just been withdrawn.
-  bool Distrust(absl::Duration now);
+  bool DistrustBest(absl::Duration now);
 
   // Records that the served keys or values have changed.
-  void Change(absl::Duration now) {
+  void NoteChange(absl::Duration now) {
     changed_at_ = now;
     first_change_at_ = std::min(first_change_at_, now);
   }
@@ -56,7 +56,7 @@ class Probation {
   void NoteServed(const Version& served);
   // Returns the probation record that must be on disk before `served` is served, so that the next
   // process knows which changes preceded a crash. Returns nullopt if the record on disk can stay.
-  std::optional<Trial> NextTrial(const Version& served);
+  std::optional<Trial> NextRecord(const Version& served);
   // Records whether the service has missed its heartbeat, which will get it killed. The mirror
   // keeps updating in the meantime, so the blamed changes are fixed at this point: later data
   // cannot be the cause, and may be the fix. Returns true if the hang has begun or ended.
@@ -65,20 +65,20 @@ class Probation {
   // nullopt if no probation has ended.
   std::optional<uint64_t> Advance(const Version& served, absl::Duration now);
   // Ends the probation of `served` immediately, because it was declared good.
-  void Pass(const Version& served);
+  void PassNow(const Version& served);
   // Discards the snapshots that are in probation. The time of the served data still counts from its
   // last change.
-  void StartOver();
+  void DropCheckpoints();
   // Releases every snapshot, including the good one.
   void Clear();
 
-  bool IsGood(const MirrorSnapshot& set) const { return IsBest(set) && !good_on_trial_; }
+  bool IsGood(const MirrorSnapshot& set) const { return IsBest(set) && !good_is_unproven_; }
   // Returns true if there is nothing better than `set` to go back to: it is good, or it is a cache
   // file in probation with nothing before it.
   bool IsBest(const MirrorSnapshot& set) const;
   // Replaces the best snapshot with `copy`, which has the same content, so that no older version
   // stays in memory.
-  void Reroot(const MirrorSnapshot& copy);
+  void ReplaceBest(const MirrorSnapshot& copy);
 
  private:
   struct Checkpoint {
@@ -91,7 +91,7 @@ class Probation {
 
   const absl::Duration length_;
   absl::Duration withdrawn_at_ = -absl::InfiniteDuration();
-  absl::Duration echo_until_ = -absl::InfiniteDuration();
+  absl::Duration withdrawal_window_end_ = -absl::InfiniteDuration();
   absl::Duration distrusted_until_ = -absl::InfiniteDuration();
   absl::Duration marked_at_ = -absl::InfiniteDuration();
   absl::Duration distrusted_replaced_at_ = -absl::InfiniteDuration();
@@ -101,13 +101,13 @@ class Probation {
   std::optional<MirrorSnapshot> decided_;
   uint64_t seen_decision_ = 0;
   // `good_` is an unproven cache file, because there is nothing better.
-  bool good_on_trial_ = false;
-  bool noted_ = false;  // There is a probation record on disk.
+  bool good_is_unproven_ = false;
+  bool has_record_ = false;             // There is a probation record on disk.
   std::optional<Trial> cause_of_hang_;  // Set while the service hangs.
   absl::Duration changed_at_;
   absl::Duration first_change_at_ = absl::InfiniteDuration();
   // The snapshots in probation, oldest first. At most kCheckpoints.
-  std::deque<Checkpoint> on_trial_;
+  std::deque<Checkpoint> checkpoints_;
   uint64_t checkpoint_build_ = 0;  // The build number of the newest checkpoint.
 };
 

@@ -12,7 +12,7 @@ namespace holdfast::internal {
 namespace {
 
 constexpr size_t kIncidentsMax = 32;
-constexpr absl::Duration kNotHeld = -absl::InfiniteDuration();
+constexpr absl::Duration kNotQuarantined = -absl::InfiniteDuration();
 
 struct Match {
   bool any = false;
@@ -26,15 +26,16 @@ Match MatchOf(const Blame& blame, const Version& head, const Version& served) {
     return {.any = is_same, .all = is_same};
   }
   Match match = {.all = true};
-  for (const Suspect& suspect : blame.changes) {
+  for (const Suspect& blamed : blame.changes) {
     // An operator has reviewed the keys of an override, so they are not quarantined.
-    const bool is_overridden = head.file() != nullptr && head.file()->Names(suspect.key);
-    if (is_overridden || ContentOf(head.records, suspect.key) != suspect.content) {
+    const bool is_overridden =
+        head.override_file() != nullptr && head.override_file()->Names(blamed.key);
+    if (is_overridden || ContentOf(head.records, blamed.key) != blamed.content) {
       match.all = false;
-    } else if (suspect.content != protocol::RecordDigest() || served.records.Find(suspect.key)) {
+    } else if (blamed.content != protocol::RecordDigest() || served.records.Find(blamed.key)) {
       // A deletion counts only while the served data has the key.
       match.any = true;
-      if (!match.key.has_value()) match.key = suspect.key;
+      if (!match.key.has_value()) match.key = blamed.key;
     }
   }
   match.all = match.all && match.any;
@@ -43,8 +44,8 @@ Match MatchOf(const Blame& blame, const Version& head, const Version& served) {
 
 Blame CommonTo(const Blame& a, const Blame& b) {
   Blame common = {.set = a.set == b.set ? a.set : std::nullopt};
-  for (const Suspect& suspect : a.changes) {
-    if (std::ranges::count(b.changes, suspect) > 0) common.changes.push_back(suspect);
+  for (const Suspect& blamed : a.changes) {
+    if (std::ranges::count(b.changes, blamed) > 0) common.changes.push_back(blamed);
   }
   return common;
 }
@@ -59,10 +60,10 @@ void Quarantine::Add(Incident incident) {
 // The quarantine counts from the crash if the wall clock gives its time, so that a service with
 // short-lived processes gets the change too. A wrong clock cannot make it start later than now.
 void Quarantine::AddCrash(const Crash& crash, absl::Duration probation, absl::Duration now) {
-  const absl::Duration noted_at = now - crash.age;
+  const absl::Duration recorded_at = now - crash.age;
   Add({.blame = crash.blame,
-       .noted_at = noted_at,
-       .held_from = at_once_ ? now : std::min(noted_at + probation, now),
+       .recorded_at = recorded_at,
+       .rejected_from = at_once_ ? now : std::min(recorded_at + probation, now),
        .before = now,
        .crash = crash.id});
 }
@@ -70,8 +71,8 @@ void Quarantine::AddCrash(const Crash& crash, absl::Duration probation, absl::Du
 void Quarantine::AddMark(const Blame& blame, const MirrorSnapshot& served, std::string_view why,
                          absl::Duration now) {
   Add({.blame = blame,
-       .noted_at = now,
-       .held_from = now,
+       .recorded_at = now,
+       .rejected_from = now,
        .marked_why = std::string(why),
        .marked_set = VersionStore::ContentDigest(served)});
 }
@@ -86,43 +87,44 @@ bool Quarantine::NarrowMarks() {
   return narrows;
 }
 
-void Quarantine::Pardon(std::string_view key) {
+void Quarantine::OnDecision(std::string_view key) {
   const size_t ended = std::erase_if(incidents_, [&](const Incident& incident) {
-    return incident.before <= complete_at_ &&
+    return incident.before <= caught_up_to_ &&
            (incident.blame.set.has_value() ||
             std::ranges::count(incident.blame.changes, key, &Suspect::key) > 0);
   });
-  has_pardoned_ |= ended > 0;
+  ended_by_decision_ |= ended > 0;
 }
 
 bool Quarantine::Clear() {
-  const bool has_pardoned = std::exchange(has_pardoned_, false);
-  return !std::exchange(incidents_, {}).empty() || has_pardoned;
+  const bool ended_by_decision = std::exchange(ended_by_decision_, false);
+  return !std::exchange(incidents_, {}).empty() || ended_by_decision;
 }
 
-absl::Duration Quarantine::HeldUntil(const Incident& incident, const Version& head,
-                                     const Version& served, std::optional<std::string>* key) const {
+absl::Duration Quarantine::RejectedUntil(const Incident& incident, const Version& head,
+                                         const Version& served,
+                                         std::optional<std::string>* key) const {
   const Match match = MatchOf(incident.blame, head, served);
-  if (!match.any) return kNotHeld;
+  if (!match.any) return kNotQuarantined;
   *key = match.key;
   if (at_once_ || (match.all && incident.marked_why.has_value()))
-    return incident.held_from + kLongQuarantine;
+    return incident.rejected_from + kLongQuarantine;
   for (const Incident& earlier : incidents_) {
-    if (earlier.noted_at > incident.noted_at - kRepeatAfter) continue;
+    if (earlier.recorded_at > incident.recorded_at - kRepeatAfter) continue;
     const Match repeat = MatchOf(CommonTo(earlier.blame, incident.blame), head, served);
     if (!repeat.all) continue;
     *key = repeat.key;
-    return incident.held_from + kLongQuarantine;
+    return incident.rejected_from + kLongQuarantine;
   }
-  return incident.held_from + kFirstQuarantine;
+  return incident.rejected_from + kFirstQuarantine;
 }
 
-std::optional<Hold> Quarantine::Check(const Version& head, const Version& served,
-                                      absl::Duration now) const {
-  std::optional<Hold> longest;
+std::optional<RejectionCause> Quarantine::Check(const Version& head, const Version& served,
+                                                absl::Duration now) const {
+  std::optional<RejectionCause> longest;
   for (const Incident& incident : incidents_) {
     std::optional<std::string> key;
-    const absl::Duration until = HeldUntil(incident, head, served, &key);
+    const absl::Duration until = RejectedUntil(incident, head, served, &key);
     if (until <= (longest.has_value() ? longest->until : now)) continue;
     const std::string why =
         incident.marked_why.has_value()
@@ -133,7 +135,7 @@ std::optional<Hold> Quarantine::Check(const Version& head, const Version& served
                   "quarantined: change it, or have the service mark the revision as accepted",
                   key.has_value() ? fmt::format("\"{}\": ", base::Printable(*key)) : "",
                   key.has_value() ? "value" : "data");
-    longest = {Hold::Reason::kQuarantine, absl::FailedPreconditionError(why), until,
+    longest = {RejectionCause::Reason::kQuarantine, absl::FailedPreconditionError(why), until,
                key.value_or(""), incident.crash};
   }
   return longest;

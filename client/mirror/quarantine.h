@@ -43,21 +43,22 @@ class Quarantine {
   // snapshot that was marked. Returns false if that changes nothing.
   bool NarrowMarks();
   // Records that the mirror has received every change that was made before this time.
-  void NoteCompleteAt(absl::Duration time) { complete_at_ = std::max(complete_at_, time); }
+  void NoteCaughtUpTo(absl::Duration time) { caught_up_to_ = std::max(caught_up_to_, time); }
   // Ends the incidents that blame this key, because a decision has changed it.
-  void Pardon(std::string_view key);
+  void OnDecision(std::string_view key);
   // Ends all incidents. Returns false if there has been none since the last call.
   bool Clear();
 
   // Returns why `head`, the newest data received, must be rejected, or nullopt if it may pass.
-  std::optional<Hold> Check(const Version& head, const Version& served, absl::Duration now) const;
+  std::optional<RejectionCause> Check(const Version& head, const Version& served,
+                                      absl::Duration now) const;
 
  private:
   struct Incident {
     Blame blame;
     // When the process recorded the changes, some time before the incident.
-    absl::Duration noted_at;
-    absl::Duration held_from;
+    absl::Duration recorded_at;
+    absl::Duration rejected_from;
     // A decision that arrives before the mirror has caught up to this time may have caused the
     // crash, so it does not end the incident.
     absl::Duration before = -absl::InfiniteDuration();
@@ -69,13 +70,13 @@ class Quarantine {
   void Add(Incident incident);
   // Returns when this incident stops rejecting `head`, which may be in the past. `key` receives a
   // key to blame.
-  absl::Duration HeldUntil(const Incident& incident, const Version& head, const Version& served,
-                           std::optional<std::string>* key) const;
+  absl::Duration RejectedUntil(const Incident& incident, const Version& head, const Version& served,
+                               std::optional<std::string>* key) const;
 
   const bool at_once_;
   std::deque<Incident> incidents_;
-  bool has_pardoned_ = false;
-  absl::Duration complete_at_ = -absl::InfiniteDuration();
+  bool ended_by_decision_ = false;
+  absl::Duration caught_up_to_ = -absl::InfiniteDuration();
 };
 
 }  // namespace holdfast::internal

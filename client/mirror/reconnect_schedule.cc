@@ -7,7 +7,7 @@ namespace holdfast::internal {
 namespace {
 
 constexpr int kDoublingsMax = 20;
-constexpr double kBeatJitter = 0.1;  // A share of the interval, in either direction.
+constexpr double kReconnectJitter = 0.1;  // A share of the interval, in either direction.
 
 absl::Duration Doubled(absl::Duration first, int times) {
   return first * (int64_t{1} << std::min(times, kDoublingsMax));
@@ -15,64 +15,69 @@ absl::Duration Doubled(absl::Duration first, int times) {
 
 }  // namespace
 
-absl::Duration EndpointTurns::Jittered(absl::Duration most) {
+absl::Duration ReconnectSchedule::Jittered(absl::Duration most) {
   return most * (static_cast<double>(rng_.Below(1'000'000)) / 1e6);
 }
 
-void EndpointTurns::HurryOnce() { at_once_ = std::max<size_t>(at_once_, 1); }
+void ReconnectSchedule::SkipNextPause() {
+  immediate_attempts_ = std::max<size_t>(immediate_attempts_, 1);
+}
 
-absl::Duration EndpointTurns::Pause() {
-  if (at_once_ > 0) {
-    --at_once_;
+absl::Duration ReconnectSchedule::NextPause() {
+  if (immediate_attempts_ > 0) {
+    --immediate_attempts_;
     return Jittered(timing_.first);
   }
   const absl::Duration grown = Doubled(timing_.first, pauses_++);
-  if (grown < timing_.away) return Jittered(grown);
+  if (grown < timing_.interval) return Jittered(grown);
   // The first pause of full length is random, which sets this client's phase.
-  if (grown < 2 * timing_.away) return Jittered(timing_.away);
-  return timing_.away * (1 - kBeatJitter) + Jittered(timing_.away * (2 * kBeatJitter));
+  if (grown < 2 * timing_.interval) return Jittered(timing_.interval);
+  return timing_.interval * (1 - kReconnectJitter) +
+         Jittered(timing_.interval * (2 * kReconnectJitter));
 }
 
-void EndpointTurns::LeaveAlone(Rest& rest, absl::Duration now) {
-  const bool all = std::ranges::all_of(rests_, [](const Rest& one) { return one.troubles > 0; });
-  int troubles = rest.troubles;
+void ReconnectSchedule::BackOffFrom(Backoff& backoff, absl::Duration now) {
+  const bool all =
+      std::ranges::all_of(backoffs_, [](const Backoff& one) { return one.failures > 0; });
+  int failures = backoff.failures;
   if (all) {
-    troubles = 0;
-    for (const Rest& one : rests_) troubles += one.troubles;
+    failures = 0;
+    for (const Backoff& one : backoffs_) failures += one.failures;
   }
   const absl::Duration until =
-      now + Jittered(std::min(Doubled(timing_.first, troubles), timing_.trouble_max));
+      now + Jittered(std::min(Doubled(timing_.first, failures), timing_.backoff_max));
   if (!all) {
-    rest.until = until;
+    backoff.until = until;
     return;
   }
-  for (Rest& one : rests_) one.until = std::max(one.until, until);
+  for (Backoff& one : backoffs_) one.until = std::max(one.until, until);
 }
 
-EndpointTurns::Turn EndpointTurns::After(size_t endpoint, End end, absl::Duration now,
-                                         const EndpointFlags& avoided) {
-  Rest& rest = rests_[endpoint];
-  if (end == End::kWell) {
-    std::fill(rests_.begin(), rests_.end(), Rest{});
-    at_once_ = rests_.size() - 1;
+ReconnectSchedule::Attempt ReconnectSchedule::NextAttempt(size_t endpoint, EndReason end,
+                                                          absl::Duration now,
+                                                          const EndpointFlags& avoided) {
+  Backoff& backoff = backoffs_[endpoint];
+  if (end == EndReason::kWasHealthy) {
+    std::fill(backoffs_.begin(), backoffs_.end(), Backoff{});
+    immediate_attempts_ = backoffs_.size() - 1;
     pauses_ = 0;
-  } else if (end != End::kNobody) {
+  } else if (end != EndReason::kRefused) {
     // Skips the pause only once in a row, because all members may be behind.
-    if (end == End::kBehind && rest.troubles == 0) HurryOnce();
-    ++rest.troubles;
-    LeaveAlone(rest, now);
+    if (end == EndReason::kBehind && backoff.failures == 0) SkipNextPause();
+    ++backoff.failures;
+    BackOffFrom(backoff, now);
   } else {
-    rest = {};
+    backoff = {};
   }
-  const absl::Duration at = now + Pause();
+  const absl::Duration at = now + NextPause();
   // Picks the first endpoint that is available by then, or else the one that is available soonest.
-  Turn turn{.endpoint = endpoint, .wait = absl::InfiniteDuration()};
-  for (size_t i = 1; i <= rests_.size(); ++i) {
-    const size_t other = (endpoint + i) % rests_.size();
-    const absl::Duration wait = std::max(at, rests_[other].until) - now;
-    if (!avoided[other] && wait < turn.wait) turn = {other, wait};
+  Attempt attempt{.endpoint = endpoint, .wait = absl::InfiniteDuration()};
+  for (size_t i = 1; i <= backoffs_.size(); ++i) {
+    const size_t other = (endpoint + i) % backoffs_.size();
+    const absl::Duration wait = std::max(at, backoffs_[other].until) - now;
+    if (!avoided[other] && wait < attempt.wait) attempt = {other, wait};
   }
-  return turn;
+  return attempt;
 }
 
 }  // namespace holdfast::internal

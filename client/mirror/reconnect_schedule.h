@@ -22,51 +22,52 @@
 namespace holdfast::internal {
 
 // Not thread-safe.
-class EndpointTurns {
+class ReconnectSchedule {
  public:
   struct Timing {
     // The pause before the second attempt. It then doubles.
     absl::Duration first = absl::Milliseconds(50);
-    absl::Duration away = absl::Milliseconds(1850);
-    absl::Duration trouble_max = absl::Seconds(30);
+    absl::Duration interval = absl::Milliseconds(1850);
+    absl::Duration backoff_max = absl::Seconds(30);
   };
-  enum class End {
-    kNobody,  // The connection was refused immediately.
-    kBehind,  // The member is behind another one, so the next is tried immediately.
-    kTrouble,  // Any other failure, or a connection that broke soon.
-    kWell,  // The connection was healthy before it ended.
+  enum class EndReason {
+    kRefused,     // The connection was refused immediately.
+    kBehind,      // The member is behind another one, so the next is tried immediately.
+    kFailed,      // Any other failure, or a connection that broke soon.
+    kWasHealthy,  // The connection was healthy before it ended.
   };
-  struct Turn {
+  struct Attempt {
     size_t endpoint = 0;
     absl::Duration wait;
   };
 
   // `rng` must outlive this object. REQUIRES: endpoints > 0.
-  EndpointTurns(size_t endpoints, const Timing& timing, base::Rng* rng)
-      : timing_(timing), rng_(*rng), rests_(endpoints), at_once_(endpoints) {}
+  ReconnectSchedule(size_t endpoints, const Timing& timing, base::Rng* rng)
+      : timing_(timing), rng_(*rng), backoffs_(endpoints), immediate_attempts_(endpoints) {}
 
   // Returns the next attempt, after an attempt or a connection to `endpoint` has ended at `now`. It
   // skips the endpoints in `avoided`. REQUIRES: not all endpoints are avoided.
-  Turn After(size_t endpoint, End end, absl::Duration now, const EndpointFlags& avoided = {});
+  Attempt NextAttempt(size_t endpoint, EndReason end, absl::Duration now,
+                      const EndpointFlags& avoided = {});
   // Makes the next attempt immediate, for when nothing has failed but another endpoint may be
   // better.
-  void HurryOnce();
+  void SkipNextPause();
 
  private:
-  struct Rest {
-    int troubles = 0;  // Consecutive failures.
+  struct Backoff {
+    int failures = 0;  // Consecutive failures.
     absl::Duration until;
   };
 
   absl::Duration Jittered(absl::Duration most);
-  absl::Duration Pause();
-  void LeaveAlone(Rest& rest, absl::Duration now);
+  absl::Duration NextPause();
+  void BackOffFrom(Backoff& backoff, absl::Duration now);
 
   const Timing timing_;
   base::Rng& rng_;
-  std::vector<Rest> rests_;
+  std::vector<Backoff> backoffs_;
   // How many more attempts are immediate, so that one dead member does not make mirrors stale.
-  size_t at_once_;
+  size_t immediate_attempts_;
   int pauses_ = 0;  // Counts the pauses after the immediate attempts.
 };
 

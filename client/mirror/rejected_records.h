@@ -11,18 +11,21 @@
 
 namespace holdfast::internal {
 
-struct RefusedSet {
-  static constexpr size_t kMeantMax = 4096;  // Limits `intended`, which is copied at each change.
+struct RejectedRecords {
+  static constexpr size_t kIntendedKeysMax =
+      4096;  // Limits `intended`, which is copied at each change.
 
   MirrorSnapshot records = {};  // The newest snapshot.
   // The keys that were changed or removed after the rejection, in steps that would have passed the
   // guard by themselves. They are assumed not to be part of the bad change. May be null.
-  std::shared_ptr<const std::set<std::string>> meant = nullptr;
+  std::shared_ptr<const std::set<std::string>> intended = nullptr;
   // For the agent's mirrors: the keys that the first rejected revision deleted, if it deleted
   // several and was rejected by itself. May be null.
-  std::shared_ptr<const std::set<std::string, std::less<>>> accident = nullptr;
+  std::shared_ptr<const std::set<std::string, std::less<>>> mass_deletion = nullptr;
 
-  bool IsMeant(const std::string& key) const { return meant != nullptr && meant->contains(key); }
+  bool IsIntended(const std::string& key) const {
+    return intended != nullptr && intended->contains(key);
+  }
 };
 
 }  // namespace holdfast::internal

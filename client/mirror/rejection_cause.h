@@ -14,7 +14,7 @@
 
 namespace holdfast::internal {
 
-struct Hold {
+struct RejectionCause {
   enum class Reason { kSize, kQuarantine, kGuard, kReplacedStore, kValidator, kSlowValidator };
   // The values of the metric's label `reason`.
   static constexpr std::array<std::string_view, 6> kReasonNames = {

@@ -7,24 +7,24 @@
 
 namespace holdfast::internal {
 
-CurrentTrial::Fate CurrentTrial::FateIn(const Version& head) const {
-  if (!head.SameHistory(origin)) return Fate::kOvertaken;
-  const StoreRecords now = head.of_store();
+CurrentTrial::Outcome CurrentTrial::OutcomeIn(const Version& head) const {
+  if (!head.SameHistory(origin)) return Outcome::kSuperseded;
+  const StoreRecords now = head.store_records();
   const auto revision_in = [](const StoreRecords& records, const std::string& key) {
     return records.Find(key).value_or(EntryView()).mod_revision;
   };
   const auto is_untouched = [&](const auto& hidden) {
-    return revision_in(now, hidden.first) == revision_in(origin.of_store(), hidden.first);
+    return revision_in(now, hidden.first) == revision_in(origin.store_records(), hidden.first);
   };
-  if (std::ranges::all_of(*origin.hidden, is_untouched)) return Fate::kOpen;
+  if (std::ranges::all_of(*origin.hidden, is_untouched)) return Outcome::kOpen;
   const auto is_stored = [&now](const Entry& proposed) {
     const std::optional<EntryView> stored = now.Find(proposed.key);
     return stored.has_value() && stored->value == proposed.value;
   };
-  const auto is_gone = [&now](const std::string& key) { return !now.Find(key).has_value(); };
+  const auto is_deleted = [&now](const std::string& key) { return !now.Find(key).has_value(); };
   const bool committed = std::ranges::all_of(change->keys.put, is_stored) &&
-                         std::ranges::all_of(change->keys.deleted, is_gone);
-  return committed ? Fate::kCommitted : Fate::kOvertaken;
+                         std::ranges::all_of(change->keys.deleted, is_deleted);
+  return committed ? Outcome::kCommitted : Outcome::kSuperseded;
 }
 
 std::shared_ptr<const ProposedChange> ChangeOf(const v1::CheckInResponse::Offer& offer,
@@ -57,34 +57,34 @@ std::shared_ptr<const ProposedChange> ChangeOf(const v1::CheckInResponse::Offer&
   return change;
 }
 
-void RolloutPart::Begin(CurrentTrial trial) { trial_ = std::move(trial); }
+void RolloutParticipant::Begin(CurrentTrial trial) { trial_ = std::move(trial); }
 
-void RolloutPart::NoteServing(absl::Duration now) {
+void RolloutParticipant::NoteServing(absl::Duration now) {
   if (trial_.has_value()) trial_->serving_since = now;
-  ++news_;
+  ++change_count_;
 }
 
-void RolloutPart::End() {
+void RolloutParticipant::End() {
   trial_.reset();
-  ++news_;
+  ++change_count_;
 }
 
-void RolloutPart::AddFailure(Report failure) {
+void RolloutParticipant::AddFailure(Report failure) {
   failures_.push_front(std::move(failure));
   if (failures_.size() > kFailuresMax) failures_.pop_back();
-  ++news_;
+  ++change_count_;
 }
 
-void RolloutPart::NoteFailure(Report::State state, std::string_view why) {
+void RolloutParticipant::NoteFailure(Report::State state, std::string_view why) {
   Report failure;
   failure.set_rollout(trial()->change->rollout);
   failure.set_state(state);
   failure.set_was_broken(trial()->WasBroken());
-  failure.set_why(base::Legible(why, kReasonBytesMax));
+  failure.set_why(base::EscapeForMessage(why, kReasonBytesMax));
   AddFailure(std::move(failure));
 }
 
-void RolloutPart::NoteCrash(const RolloutMark& mark) {
+void RolloutParticipant::NoteCrash(const RolloutMark& mark) {
   Report failure;
   failure.set_rollout(mark.rollout);
   failure.set_state(Report::CRASHED);
@@ -92,11 +92,12 @@ void RolloutPart::NoteCrash(const RolloutMark& mark) {
   AddFailure(std::move(failure));
 }
 
-void RolloutPart::ForgetFailuresWhileBroken() {
-  news_ += std::erase_if(failures_, [](const Report& failure) { return failure.was_broken(); });
+void RolloutParticipant::ForgetFailuresWhileBroken() {
+  change_count_ +=
+      std::erase_if(failures_, [](const Report& failure) { return failure.was_broken(); });
 }
 
-bool RolloutPart::HasFailed(int64_t rollout) const {
+bool RolloutParticipant::HasFailed(int64_t rollout) const {
   int weight = 0;
   for (const Report& failure : failures_) {
     if (failure.rollout() == rollout) weight += failure.state() == Report::CRASHED ? 1 : 2;
@@ -104,26 +105,26 @@ bool RolloutPart::HasFailed(int64_t rollout) const {
   return weight > 1;
 }
 
-void RolloutPart::NoteBad(uint64_t revision, std::string_view why) {
+void RolloutParticipant::NoteBad(uint64_t revision, std::string_view why) {
   // A service may call this for every request that fails.
   if (revision <= bad_revision_) return;
   bad_revision_ = revision;
-  bad_why_ = base::Legible(why, kReasonBytesMax);
-  ++news_;
+  bad_why_ = base::EscapeForMessage(why, kReasonBytesMax);
+  ++change_count_;
 }
 
-bool RolloutPart::TakeRevision(int64_t revision) {
-  if (revision < heard_revision_) return false;
-  heard_revision_ = revision;
+bool RolloutParticipant::AdvanceRevision(int64_t revision) {
+  if (revision < member_revision_) return false;
+  member_revision_ = revision;
   return true;
 }
 
-void RolloutPart::ForgetRevisions() {
-  heard_revision_ = 0;
+void RolloutParticipant::ForgetRevisions() {
+  member_revision_ = 0;
   bad_revision_ = 0;
 }
 
-void RolloutPart::Fill(absl::Duration alive_at, v1::MirrorCheckIn* out) const {
+void RolloutParticipant::FillCheckIn(absl::Duration alive_at, v1::MirrorCheckIn* out) const {
   const auto ms_since = [alive_at](absl::Duration then) {
     return static_cast<uint64_t>(
         absl::ToInt64Milliseconds(std::max(alive_at - then, absl::ZeroDuration())));

@@ -42,18 +42,18 @@ struct CurrentTrial {
   bool touched = false;  // The store may have changed one of its keys.
   // True if the mirror rejects the store's data. It then only validates whether the change fixes
   // that, and does not serve the change.
-  bool is_repair = false;
+  bool tests_fix = false;
   // If this is finite, the service was failing before the trial, and must recover by this time.
   absl::Duration recover_by = absl::InfiniteDuration();
   size_t unused_keys = 0;
   std::optional<absl::Duration> used_since = std::nullopt;
 
-  bool WasBroken() const { return is_repair || recover_by != absl::InfiniteDuration(); }
+  bool WasBroken() const { return tests_fix || recover_by != absl::InfiniteDuration(); }
 
-  enum class Fate { kOpen, kCommitted, kOvertaken };
+  enum class Outcome { kOpen, kCommitted, kSuperseded };
   // Returns whether `head`, the newest data received, has left the change's keys untouched, has
   // committed the change, or has superseded it.
-  Fate FateIn(const Version& head) const;
+  Outcome OutcomeIn(const Version& head) const;
 };
 
 // Converts a member's offer to a change. Returns null if the offer has no changes, or if the
@@ -61,13 +61,13 @@ struct CurrentTrial {
 std::shared_ptr<const ProposedChange> ChangeOf(const v1::CheckInResponse::Offer& offer,
                                                std::string_view prefix, const Version& head);
 
-class RolloutPart {
+class RolloutParticipant {
  public:
   using Report = v1::MirrorCheckIn::Trial;
   static constexpr size_t kFailuresMax = 16;
   static constexpr size_t kReasonBytesMax = 1024;
 
-  explicit RolloutPart(uint64_t id) : id_(id) {}
+  explicit RolloutParticipant(uint64_t id) : id_(id) {}
   uint64_t id() const { return id_; }
 
   // Returns null if there is no trial.
@@ -97,13 +97,13 @@ class RolloutPart {
 
   // Records the revision of a check-in response. Returns false if another member has already
   // reported a later revision of this history.
-  bool TakeRevision(int64_t revision);
+  bool AdvanceRevision(int64_t revision);
   void ForgetRevisions();
 
   // Returns a counter that changes whenever there is something new to report in a check-in.
-  uint64_t news() const { return news_; }
+  uint64_t change_count() const { return change_count_; }
   // Fills in a check-in. The service is known to have been alive until `alive_at`.
-  void Fill(absl::Duration alive_at, v1::MirrorCheckIn* out) const;
+  void FillCheckIn(absl::Duration alive_at, v1::MirrorCheckIn* out) const;
 
  private:
   void AddFailure(Report failure);
@@ -115,8 +115,8 @@ class RolloutPart {
   std::deque<Report> failures_;  // Newest first.
   uint64_t bad_revision_ = 0;
   std::string bad_why_;
-  int64_t heard_revision_ = 0;
-  uint64_t news_ = 0;
+  int64_t member_revision_ = 0;
+  uint64_t change_count_ = 0;
 };
 
 }  // namespace holdfast::internal

@@ -15,9 +15,9 @@ namespace {
 // change.
 uint64_t HashOf(std::string_view key) { return protocol::DigestOfContent(key, "").low; }
 
-HeldSet OutlineOf(const MirrorSnapshot& set) {
-  HeldSet outline{.keys = set.size(), .bytes = set.bytes()};
-  std::vector<uint64_t>& heap = outline.sample;  // A max-heap.
+SnapshotSummary SummarizeSnapshot(const MirrorSnapshot& set) {
+  SnapshotSummary summary{.keys = set.size(), .bytes = set.bytes()};
+  std::vector<uint64_t>& heap = summary.sample;  // A max-heap.
   set.Scan("", [&heap](const EntryView& entry) {
     const uint64_t hash = HashOf(entry.key);
     if (heap.size() == kKeySampleMax) {
@@ -30,90 +30,94 @@ HeldSet OutlineOf(const MirrorSnapshot& set) {
     return true;
   });
   std::sort_heap(heap.begin(), heap.end());
-  return outline;
+  return summary;
 }
 
 // Returns the hash up to which the sample includes every key of its snapshot.
-uint64_t CompleteUpTo(const HeldSet& set) {
+uint64_t CompleteUpTo(const SnapshotSummary& set) {
   return set.keys > set.sample.size() ? set.sample.back() : std::numeric_limits<uint64_t>::max();
 }
 
 }  // namespace
 
-void HeldBefore::Remember(absl::Duration now, const MirrorSnapshot& set, bool stood) {
-  Forget(now);
+void SnapshotHistory::Remember(absl::Duration now, const MirrorSnapshot& set, bool trusted) {
+  DropExpired(now);
   // An empty snapshot is never the target of a revert: emptying a prefix needs an approval.
   if (set.size() == 0) return;
-  if (set.size() > kKeySampleMax && now < next_outline_ && !known_.empty()) {
-    Known& last = known_.back();
-    if (AlikeInSize(last.set, set.size(), set.bytes()) && last.set.stood >= stood) {
+  if (set.size() > kKeySampleMax && now < next_summary_at_ && !remembered_.empty()) {
+    Remembered& last = remembered_.back();
+    if (AlikeInSize(last.set, set.size(), set.bytes()) && last.set.trusted >= trusted) {
       last.until = now;
       return;
     }
   }
-  next_outline_ = now + kOutlineEvery;
-  HeldSet outline = OutlineOf(set);
-  outline.stood = stood || known_.empty();
-  const auto alike = std::find_if(known_.begin(), known_.end(), [&](const Known& known) {
-    return AlikeInSize(known.set, outline.keys, outline.bytes) &&
-           AlikeInKeys(known.set, outline, {});
-  });
-  if (alike != known_.end()) {
-    if (alike->set.stood >= outline.stood) outline = std::move(alike->set);
-    known_.erase(alike);
-  } else if (known_.size() == kHeldBeforeMax) {
-    known_.erase(known_.begin());
+  next_summary_at_ = now + kSummarizeEvery;
+  SnapshotSummary summary = SummarizeSnapshot(set);
+  summary.trusted = trusted || remembered_.empty();
+  const auto alike =
+      std::find_if(remembered_.begin(), remembered_.end(), [&](const Remembered& remembered) {
+        return AlikeInSize(remembered.set, summary.keys, summary.bytes) &&
+               AlikeInKeys(remembered.set, summary, {});
+      });
+  if (alike != remembered_.end()) {
+    if (alike->set.trusted >= summary.trusted) summary = std::move(alike->set);
+    remembered_.erase(alike);
+  } else if (remembered_.size() == kSummariesMax) {
+    remembered_.erase(remembered_.begin());
   }
-  known_.push_back({std::move(outline), now});
+  remembered_.push_back({std::move(summary), now});
 }
 
-size_t HeldBefore::MeasureOfGrowth(absl::Duration now) const {
+size_t SnapshotHistory::GrowthBaseline(absl::Duration now) const {
   size_t most = 0;
-  for (const Known& known : known_) {
-    if (now - known.until > kHeldBeforeFor) continue;
-    const double share = known.set.stood ? 1 : std::min(1.0, kRepairGrowth / growth_);
-    most = std::max(most, static_cast<size_t>(share * static_cast<double>(known.set.bytes)));
+  for (const Remembered& remembered : remembered_) {
+    if (now - remembered.until > kSummaryRetention) continue;
+    const double share = remembered.set.trusted ? 1 : std::min(1.0, kRevertGrowth / growth_);
+    most = std::max(most, static_cast<size_t>(share * static_cast<double>(remembered.set.bytes)));
   }
   return most;
 }
 
-bool HeldBefore::HadKeysOf(absl::Duration now, const MirrorSnapshot& set,
-                           const Keys& ignored) const {
-  if (set.size() == 0 || known_.empty()) return false;
-  const HeldSet outline = OutlineOf(set);
+bool SnapshotHistory::MatchesRecentKeys(absl::Duration now, const MirrorSnapshot& set,
+                                        const Keys& ignored) const {
+  if (set.size() == 0 || remembered_.empty()) return false;
+  const SnapshotSummary summary = SummarizeSnapshot(set);
   std::vector<uint64_t> hashes;
   for (const std::string& key : ignored) hashes.push_back(HashOf(key));
   std::sort(hashes.begin(), hashes.end());
-  return std::any_of(known_.begin(), known_.end(), [&](const Known& known) {
-    return now - known.until <= kHeldBeforeFor && AlikeInKeys(known.set, outline, hashes);
+  return std::any_of(remembered_.begin(), remembered_.end(), [&](const Remembered& remembered) {
+    return now - remembered.until <= kSummaryRetention &&
+           AlikeInKeys(remembered.set, summary, hashes);
   });
 }
 
-std::vector<HeldSet> HeldBefore::Sets(absl::Duration now) const {
-  std::vector<HeldSet> sets;
-  for (const Known& known : known_) {
-    sets.push_back(known.set);
-    sets.back().ago = now - known.until;
+std::vector<SnapshotSummary> SnapshotHistory::Summaries(absl::Duration now) const {
+  std::vector<SnapshotSummary> summaries;
+  for (const Remembered& remembered : remembered_) {
+    summaries.push_back(remembered.set);
+    summaries.back().ago = now - remembered.until;
   }
-  return sets;
+  return summaries;
 }
 
-void HeldBefore::Restore(absl::Duration now, std::vector<HeldSet> sets) {
-  known_.clear();
-  for (HeldSet& set : sets) {
+void SnapshotHistory::Restore(absl::Duration now, std::vector<SnapshotSummary> summaries) {
+  remembered_.clear();
+  for (SnapshotSummary& set : summaries) {
     const absl::Duration until = now - set.ago;
-    known_.push_back({std::move(set), until});
+    remembered_.push_back({std::move(set), until});
   }
-  std::sort(known_.begin(), known_.end(),
-            [](const Known& a, const Known& b) { return a.until < b.until; });
-  Forget(now);
+  std::sort(remembered_.begin(), remembered_.end(),
+            [](const Remembered& a, const Remembered& b) { return a.until < b.until; });
+  DropExpired(now);
 }
 
-void HeldBefore::Forget(absl::Duration now) {
-  std::erase_if(known_, [now](const Known& known) { return now - known.until > kHeldBeforeFor; });
+void SnapshotHistory::DropExpired(absl::Duration now) {
+  std::erase_if(remembered_, [now](const Remembered& remembered) {
+    return now - remembered.until > kSummaryRetention;
+  });
 }
 
-bool HeldBefore::AlikeInSize(const HeldSet& a, size_t keys, size_t bytes) const {
+bool SnapshotHistory::AlikeInSize(const SnapshotSummary& a, size_t keys, size_t bytes) const {
   const auto [fewer, more] = std::minmax(a.keys, keys);
   const auto [smaller, larger] = std::minmax(a.bytes, bytes);
   return static_cast<double>(more - fewer) <= deletions_ * static_cast<double>(more) &&
@@ -121,10 +125,10 @@ bool HeldBefore::AlikeInSize(const HeldSet& a, size_t keys, size_t bytes) const 
           static_cast<double>(larger) <= growth_ * static_cast<double>(smaller));
 }
 
-bool HeldBefore::AlikeInKeys(const HeldSet& a, const HeldSet& b,
-                             const std::vector<uint64_t>& ignored) const {
+bool SnapshotHistory::AlikeInKeys(const SnapshotSummary& a, const SnapshotSummary& b,
+                                  const std::vector<uint64_t>& ignored) const {
   const uint64_t complete = std::min(CompleteUpTo(a), CompleteUpTo(b));
-  const auto counted = [&](const HeldSet& set) {
+  const auto counted = [&](const SnapshotSummary& set) {
     std::vector<uint64_t> hashes;
     for (const uint64_t hash : set.sample) {
       if (hash > complete) break;

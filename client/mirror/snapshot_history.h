@@ -28,47 +28,48 @@ namespace holdfast::internal {
 
 // A snapshot with more than kKeySampleMax keys is scanned at most this often while its size stays
 // about the same.
-inline constexpr absl::Duration kOutlineEvery = absl::Minutes(10);
+inline constexpr absl::Duration kSummarizeEvery = absl::Minutes(10);
 // The factor by which a revert may exceed a snapshot that did not pass its probation.
-inline constexpr double kRepairGrowth = 1.25;
+inline constexpr double kRevertGrowth = 1.25;
 
-class HeldBefore {
+class SnapshotHistory {
  public:
   using Keys = std::set<std::string, std::less<>>;
 
   // The arguments are the limits of Policy::HoldIfGrows and HoldIfDeletes. Snapshots that are
   // within these limits of each other share one summary.
-  HeldBefore(double growth, double deletions) : growth_(growth), deletions_(deletions) {}
+  SnapshotHistory(double growth, double deletions) : growth_(growth), deletions_(deletions) {}
 
   // Records a snapshot that is no longer served. `trusted` is true if it passed its probation or
   // was marked as good or accepted.
-  void Remember(absl::Duration now, const MirrorSnapshot& set, bool stood);
+  void Remember(absl::Duration now, const MirrorSnapshot& set, bool trusted);
 
   // Returns the size in bytes that growth is measured against if the served snapshot is smaller, or
   // 0 if no snapshot is remembered.
-  size_t MeasureOfGrowth(absl::Duration now) const;
+  size_t GrowthBaseline(absl::Duration now) const;
   // Returns true if `set` has the keys of a recently served snapshot, except for the share that the
   // deletion guard allows to differ. Keys in `ignored` are not compared. Returns false for an empty
   // snapshot.
-  bool HadKeysOf(absl::Duration now, const MirrorSnapshot& set, const Keys& ignored) const;
+  bool MatchesRecentKeys(absl::Duration now, const MirrorSnapshot& set, const Keys& ignored) const;
 
   // These export the summaries for a cache file, and restore them from one.
-  std::vector<HeldSet> Sets(absl::Duration now) const;
-  void Restore(absl::Duration now, std::vector<HeldSet> sets);
+  std::vector<SnapshotSummary> Summaries(absl::Duration now) const;
+  void Restore(absl::Duration now, std::vector<SnapshotSummary> summaries);
 
  private:
-  struct Known {
-    HeldSet set;
+  struct Remembered {
+    SnapshotSummary set;
     absl::Duration until;  // When the snapshot was last served.
   };
-  void Forget(absl::Duration now);
-  bool AlikeInSize(const HeldSet& a, size_t keys, size_t bytes) const;
-  bool AlikeInKeys(const HeldSet& a, const HeldSet& b, const std::vector<uint64_t>& ignored) const;
+  void DropExpired(absl::Duration now);
+  bool AlikeInSize(const SnapshotSummary& a, size_t keys, size_t bytes) const;
+  bool AlikeInKeys(const SnapshotSummary& a, const SnapshotSummary& b,
+                   const std::vector<uint64_t>& ignored) const;
 
   const double growth_;
   const double deletions_;
-  std::vector<Known> known_;  // The most recently served is last.
-  absl::Duration next_outline_ = -absl::InfiniteDuration();
+  std::vector<Remembered> remembered_;  // The most recently served is last.
+  absl::Duration next_summary_at_ = -absl::InfiniteDuration();
 };
 
 }  // namespace holdfast::internal

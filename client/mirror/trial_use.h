@@ -26,20 +26,20 @@ class TrialUse {
 
   size_t unused() const { return unused_.load(std::memory_order_relaxed); }
 
-  void NoteKey(std::string_view key) {
+  void MarkKeyUsed(std::string_view key) {
     const auto found = std::lower_bound(keys_.begin(), keys_.end(), key);
-    if (found != keys_.end() && *found == key) Note(found);
+    if (found != keys_.end() && *found == key) MarkUsed(found);
   }
   // Marks the keys in [begin, end) as used. An empty end means no limit.
-  void NoteRange(std::string_view begin, std::string_view end) {
+  void MarkRangeUsed(std::string_view begin, std::string_view end) {
     for (auto key = std::lower_bound(keys_.begin(), keys_.end(), begin);
          unused() > 0 && key != keys_.end() && (end.empty() || *key < end); ++key) {
-      Note(key);
+      MarkUsed(key);
     }
   }
 
  private:
-  void Note(std::vector<std::string>::iterator key) {
+  void MarkUsed(std::vector<std::string>::iterator key) {
     std::atomic<bool>& is_used = is_used_[static_cast<size_t>(key - keys_.begin())];
     if (!is_used.load(std::memory_order_relaxed) && !is_used.exchange(true)) --unused_;
   }

@@ -471,7 +471,7 @@ class GrpcUplink : public Uplink {
     call->request = request;
     call->context.set_deadline(GrpcDeadlineIn(deadline));
     AddToken(token_, call->context);
-    CancelAtEnd({call, &call->context});
+    CancelAtShutdown({call, &call->context});
     const std::function<void(grpc::Status)> answered =
         [call, scheduler = scheduler_, sink = sink_, connection = connection_,
          done = std::move(done)](const grpc::Status& status) {

@@ -30,7 +30,7 @@ struct Version {
   uint64_t forks = 0;      // How often this mirror had found the store rolled back.
   bool from_disk = false;  // True if all data comes from the disk cache.
   // The operator's override that the records include, or null.
-  std::shared_ptr<const OperatorsLayer> layer = nullptr;
+  std::shared_ptr<const OverrideLayer> layer = nullptr;
   // The store's records that `layer` or `trial` hides.
   std::shared_ptr<const HiddenRecords> hidden = nullptr;
   // The proposed change of a rollout that the records include. Never set together with `layer`.
@@ -41,16 +41,16 @@ struct Version {
   // The revision of the last push, revert, rollback or undo that it is known to include, or 0.
   uint64_t last_decision = 0;
 
-  StoreRecords of_store() const { return {records, hidden}; }
+  StoreRecords store_records() const { return {records, hidden}; }
   // Returns true if the revisions of the two versions can be compared.
   bool SameHistory(const Version& other) const {
     return store == other.store && forks == other.forks;
   }
-  const Override* file() const { return layer == nullptr ? nullptr : &layer->file; }
+  const Override* override_file() const { return layer == nullptr ? nullptr : &layer->file; }
   // Returns the records that readers and validators see. While there is no data from the store,
   // these are the policy's defaults with the override applied.
   const MirrorSnapshot& shown() const {
-    const OperatorsLayer* const over = layer.get();
+    const OverrideLayer* const over = layer.get();
     return revision == 0 && over != nullptr ? over->defaults : records;
   }
 };

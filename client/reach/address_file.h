@@ -12,7 +12,7 @@
 namespace holdfast::internal {
 
 struct KnownAddress {
-  std::string target;  // A gRPC target: "ipv4:10.0.0.1:2379" or "ipv6:...".
+  std::string target;       // A gRPC target: "ipv4:10.0.0.1:2379" or "ipv6:...".
   uint64_t cluster_id = 0;  // 0 if unknown. The address can then be used only with TLS.
 
   friend bool operator==(const KnownAddress&, const KnownAddress&) = default;

@@ -23,7 +23,7 @@ class EndpointAdvice {
   virtual ~EndpointAdvice() = default;
 
   // Reports that the endpoint has responded. This is cheap enough to call for every response.
-  virtual void OnHeard(size_t endpoint) = 0;
+  virtual void OnResponse(size_t endpoint) = 0;
   // Reports that a request has been waiting for this long. The endpoint is probed if it has sent
   // nothing recently.
   virtual void OnWaiting(size_t endpoint, absl::Duration waited) = 0;
@@ -32,13 +32,13 @@ class EndpointAdvice {
   virtual void OnNotConnected(size_t endpoint) = 0;
 
   // Returns true if the endpoint is silent and some other endpoint is not.
-  virtual bool Avoid(size_t endpoint) const = 0;
+  virtual bool ShouldAvoid(size_t endpoint) const = 0;
   // Returns the nearest other endpoint that is not silent, or `endpoint` itself if there is none.
-  virtual size_t Instead(size_t endpoint) const = 0;
+  virtual size_t AlternativeTo(size_t endpoint) const = 0;
   // Returns an endpoint that is so much nearer that it is worth leaving a working connection to
   // `current`. The monitor first checks that the endpoint has a leader, so the caller gets it only
   // by asking again within a few seconds.
-  virtual std::optional<size_t> Nearer(size_t current) = 0;
+  virtual std::optional<size_t> FindNearer(size_t current) = 0;
   // Returns a number that changes whenever new connections to the endpoint go to a different
   // address.
   virtual uint64_t AddressVersion(size_t endpoint) const = 0;

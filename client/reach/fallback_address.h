@@ -9,7 +9,7 @@
 
 namespace holdfast::internal {
 
-class Detour {
+class FallbackAddress {
  public:
   // Returns a gRPC target such as "ipv4:10.0.0.1:2379", or an empty string if connections use the
   // name.

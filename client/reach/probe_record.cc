@@ -7,7 +7,7 @@ namespace {
 
 // A failure that takes this long is a connect timeout, and not a refusal.
 constexpr absl::Duration kRefusalTimeMax = absl::Milliseconds(900);
-constexpr absl::Duration kRefusedGapMin = absl::Seconds(1);
+constexpr absl::Duration kRefusedIntervalMin = absl::Seconds(1);
 // The first endpoint may take twice as long as the quickest one, plus this.
 constexpr absl::Duration kFirstChoiceSlack = absl::Milliseconds(10);
 
@@ -30,7 +30,7 @@ ProbeRecord::ProbeRecord(size_t endpoints, absl::Duration now, base::Rng* rng)
 
 // The last sample counts too, so that an endpoint whose network has become slow is not marked as
 // silent repeatedly.
-absl::Duration ProbeRecord::Expected(const Entry& entry) {
+absl::Duration ProbeRecord::ExpectedRoundTrip(const Entry& entry) {
   return std::max(entry.round_trip.value_or(kRoundTripAssumed), entry.last_sample);
 }
 
@@ -40,33 +40,34 @@ absl::Duration ProbeRecord::OverdueAt(const Entry& entry) {
   }
   // TCP, TLS and HTTP/2 each need a round trip first.
   const int round_trips = entry.connected ? 3 : 6;
-  return std::max(*entry.probe_began, entry.heard) + kPatienceMin + round_trips * Expected(entry);
+  return std::max(*entry.probe_began, entry.last_response) + kOverdueMin +
+         round_trips * ExpectedRoundTrip(entry);
 }
 
-void ProbeRecord::Become(Entry& entry, State state, absl::Duration now) {
+void ProbeRecord::SetState(Entry& entry, State state, absl::Duration now) {
   if (entry.state == state) return;
-  if (entry.state != State::kUnknown) entry.well_from = now + kWellFor;
+  if (entry.state != State::kUnknown) entry.healthy_from = now + kHealthyFor;
   entry.state = state;
   entry.since = now;
 }
 
-void ProbeRecord::OnOwed(size_t endpoint, absl::Duration since, absl::Duration now) {
+void ProbeRecord::OnRequestWaiting(size_t endpoint, absl::Duration since, absl::Duration now) {
   Entry& entry = entries_[endpoint];
   if (entry.probe_began.has_value() || entry.state == State::kSilent) return;
-  if (now - std::max(since, entry.heard) < kQuietMin + Expected(entry)) return;
-  entry.due = std::min(entry.due, std::max(now, entry.probe_ended + kProbeGapMin));
+  if (now - std::max(since, entry.last_response) < kQuietMin + ExpectedRoundTrip(entry)) return;
+  entry.due = std::min(entry.due, std::max(now, entry.probe_ended + kProbeIntervalMin));
 }
 
-void ProbeRecord::OnHeard(size_t endpoint, absl::Duration at) {
+void ProbeRecord::OnTraffic(size_t endpoint, absl::Duration at) {
   Entry& entry = entries_[endpoint];
-  if (at <= entry.heard) return;
-  entry.heard = at;
+  if (at <= entry.last_response) return;
+  entry.last_response = at;
   if (entry.state == State::kResponds || at < entry.since) return;
-  Become(entry, State::kResponds, at);
-  entry.due = std::min(entry.due, at + kRefusedGapMin);
+  SetState(entry, State::kResponds, at);
+  entry.due = std::min(entry.due, at + kRefusedIntervalMin);
 }
 
-void ProbeRecord::OnMoved(size_t endpoint, absl::Duration now) {
+void ProbeRecord::OnAddressChanged(size_t endpoint, absl::Duration now) {
   Entry& entry = entries_[endpoint];
   if (entry.state != State::kResponds) entry.state = State::kUnknown;
   entry.connected = false;
@@ -74,15 +75,15 @@ void ProbeRecord::OnMoved(size_t endpoint, absl::Duration now) {
   entry.due = now;
 }
 
-void ProbeRecord::OnCutOff(size_t endpoint, absl::Duration now) {
-  entries_[endpoint].well_from = now + kWellFor;
+void ProbeRecord::OnNoLeader(size_t endpoint, absl::Duration now) {
+  entries_[endpoint].healthy_from = now + kHealthyFor;
 }
 
 // The other endpoints are probed too, because they may also be down and callers are about to use
 // them.
 void ProbeRecord::OnSilence(Entry& entry, absl::Duration now) {
   if (entry.state == State::kSilent) return;
-  Become(entry, State::kSilent, now);
+  SetState(entry, State::kSilent, now);
   for (Entry& other : entries_) {
     if (other.state == State::kResponds) other.due = std::min(other.due, now);
   }
@@ -115,22 +116,22 @@ void ProbeRecord::OnProbeEnd(size_t endpoint, std::optional<absl::Duration> roun
     return OnResponse(entry, *round_trip, now);
   }
   entry.connected = false;
-  if (entry.heard > began) {  // Only the connection of the probes is broken.
-    entry.due = now + kRefusedGapMin;
+  if (entry.last_response > began) {  // Only the connection of the probes is broken.
+    entry.due = now + kRefusedIntervalMin;
   } else if (now - began >= kRefusalTimeMax) {
     OnSilence(entry, now);
-    entry.due = now + std::clamp((now - entry.since) / 10, kProbeGapMin, kSilentGapMax);
+    entry.due = now + std::clamp((now - entry.since) / 10, kProbeIntervalMin, kSilentIntervalMax);
   } else {
     // A refused connection costs a caller no time, so these probes only detect when the client can
     // move back.
-    Become(entry, State::kRefuses, now);
-    entry.due = now + std::clamp(now - entry.since, kRefusedGapMin, kMeasureEvery);
+    SetState(entry, State::kRefuses, now);
+    entry.due = now + std::clamp(now - entry.since, kRefusedIntervalMin, kMeasureEvery);
   }
 }
 
 void ProbeRecord::OnResponse(Entry& entry, absl::Duration round_trip, absl::Duration now) {
-  Become(entry, State::kResponds, now);
-  entry.heard = now;
+  SetState(entry, State::kResponds, now);
+  entry.last_response = now;
   if (!entry.connected) {  // This probe's time includes the handshakes.
     entry.connected = true;
     entry.samples = 0;
@@ -189,10 +190,10 @@ std::optional<size_t> ProbeRecord::FirstChoice(absl::Duration now) const {
   return std::nullopt;
 }
 
-std::optional<size_t> ProbeRecord::Nearer(size_t current, absl::Duration now) const {
+std::optional<size_t> ProbeRecord::FindNearer(size_t current, absl::Duration now) const {
   const auto offer = [now](const Entry& entry) {
-    const bool well = entry.state == State::kResponds && now >= entry.well_from;
-    return well ? entry.round_trip.value_or(absl::InfiniteDuration()) : absl::InfiniteDuration();
+    const bool healthy = entry.state == State::kResponds && now >= entry.healthy_from;
+    return healthy ? entry.round_trip.value_or(absl::InfiniteDuration()) : absl::InfiniteDuration();
   };
   absl::Duration best = absl::InfiniteDuration();
   for (const Entry& entry : entries_) best = std::min(best, offer(entry));

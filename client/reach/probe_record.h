@@ -21,17 +21,17 @@ class ProbeRecord {
   // trip.
   static constexpr absl::Duration kQuietMin = absl::Milliseconds(100);
   // A probe is overdue after this long plus three round trips, which covers one TCP retransmission.
-  static constexpr absl::Duration kPatienceMin = absl::Milliseconds(250);
+  static constexpr absl::Duration kOverdueMin = absl::Milliseconds(250);
   // Used until the round trip has been measured.
   static constexpr absl::Duration kRoundTripAssumed = absl::Milliseconds(200);
-  static constexpr absl::Duration kProbeGapMin = absl::Milliseconds(250);
-  static constexpr absl::Duration kSilentGapMax = absl::Seconds(10);
+  static constexpr absl::Duration kProbeIntervalMin = absl::Milliseconds(250);
+  static constexpr absl::Duration kSilentIntervalMax = absl::Seconds(10);
   // The interval between measurements of the round trip. Each uses the quickest of a few probes in
   // a row.
   static constexpr absl::Duration kMeasureEvery = absl::Seconds(60);
   static constexpr int kProbesPerMeasurement = 3;
   // After a failure, an endpoint must respond for this long before a client returns to it.
-  static constexpr absl::Duration kWellFor = absl::Seconds(30);
+  static constexpr absl::Duration kHealthyFor = absl::Seconds(30);
   static constexpr absl::Duration kFirstChoiceMax = absl::Milliseconds(250);
 
   enum class State { kUnknown, kResponds, kRefuses, kSilent };
@@ -40,14 +40,14 @@ class ProbeRecord {
   ProbeRecord(size_t endpoints, absl::Duration now, base::Rng* rng);
 
   // Reports that a request has been waiting for the endpoint since `since`.
-  void OnOwed(size_t endpoint, absl::Duration since, absl::Duration now);
+  void OnRequestWaiting(size_t endpoint, absl::Duration since, absl::Duration now);
   // Reports that the endpoint responded to something other than a probe at `at`. Reporting the same
   // time twice is harmless.
-  void OnHeard(size_t endpoint, absl::Duration at);
+  void OnTraffic(size_t endpoint, absl::Duration at);
   // Reports that the endpoint's address has changed. Forgets its failures and any probe in flight.
-  void OnMoved(size_t endpoint, absl::Duration now);
+  void OnAddressChanged(size_t endpoint, absl::Duration now);
   // Reports that the endpoint responds but has no leader. FindNearer skips it for kHealthyFor.
-  void OnCutOff(size_t endpoint, absl::Duration now);
+  void OnNoLeader(size_t endpoint, absl::Duration now);
   // Marks endpoints with an overdue probe as silent. Returns those whose probe must start now.
   EndpointFlags Advance(absl::Duration now);
   // `round_trip` is nullopt if the probe failed. The next probe then needs a new connection.
@@ -69,18 +69,18 @@ class ProbeRecord {
   // responds much sooner. Returns nullopt while that is undecided, for at most kFirstChoiceMax.
   std::optional<size_t> FirstChoice(absl::Duration now) const;
   // Returns a healthy endpoint that is so much nearer than `current` that a move is worth it.
-  std::optional<size_t> Nearer(size_t current, absl::Duration now) const;
+  std::optional<size_t> FindNearer(size_t current, absl::Duration now) const;
 
  private:
   struct Entry {
     State state = State::kUnknown;
     absl::Duration since;
-    absl::Duration well_from = -absl::InfiniteDuration();
-    absl::Duration heard = -absl::InfiniteDuration();
+    absl::Duration healthy_from = -absl::InfiniteDuration();
+    absl::Duration last_response = -absl::InfiniteDuration();
     std::optional<absl::Duration> round_trip;
     absl::Duration last_sample;
 
-    bool connected = false;  // Whether the probes have a connection.
+    bool connected = false;                     // Whether the probes have a connection.
     std::optional<absl::Duration> probe_began;  // Set while a probe is in flight.
     absl::Duration probe_ended = -absl::InfiniteDuration();
     absl::Duration due;
@@ -94,9 +94,9 @@ class ProbeRecord {
     absl::Duration chosen_at;
   };
 
-  static absl::Duration Expected(const Entry& entry);
+  static absl::Duration ExpectedRoundTrip(const Entry& entry);
   static absl::Duration OverdueAt(const Entry& entry);
-  static void Become(Entry& entry, State state, absl::Duration now);
+  static void SetState(Entry& entry, State state, absl::Duration now);
   void OnResponse(Entry& entry, absl::Duration round_trip, absl::Duration now);
   void OnSilence(Entry& entry, absl::Duration now);
 

@@ -60,7 +60,7 @@ absl::Status SeenStores::Admit(const protocol::StoreId& store) {
   return absl::OkStatus();
 }
 
-void SeenStores::Recall(const protocol::StoreId& store) {
+void SeenStores::AddFromFile(const protocol::StoreId& store) {
   const std::lock_guard lock(mutex_);
   // Without its time, the store would be ordered by its generation number. A related store that has
   // a time takes precedence over that order.

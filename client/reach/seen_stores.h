@@ -39,7 +39,7 @@ class SeenStores {
   // Like Check, but also records the store as seen, unless its cluster id is missing.
   absl::Status Admit(const protocol::StoreId& store);
   // Records a store that is named in a file of an earlier run, possibly without its `since_ms`.
-  void Recall(const protocol::StoreId& store);
+  void AddFromFile(const protocol::StoreId& store);
   // Returns the id with its cluster id and `since_ms` filled in, if they are known. Caches and
   // earlier releases omit them.
   protocol::StoreId Complete(const protocol::StoreId& store) const;

@@ -61,7 +61,7 @@ class UnaryCall : public ServerUnaryReactor, public GatedCall {
   // `needs`: nullopt, anybody may call; empty, any user.
   UnaryCall(Member* member, const char* method, CallbackServerContext* context,
             std::function<grpc::Status(Trailing*)> apply,
-            std::optional<std::vector<Need>> needs = std::vector<Need>())
+            std::optional<std::vector<RequiredAccess>> needs = std::vector<RequiredAccess>())
       : GatedCall(member, method, context), apply_(std::move(apply)), needs_(std::move(needs)) {
     Enter();
   }
@@ -85,7 +85,7 @@ class UnaryCall : public ServerUnaryReactor, public GatedCall {
   void Refuse(const grpc::Status& status) override { Finish(status); }
 
   const std::function<grpc::Status(Trailing*)> apply_;
-  const std::optional<std::vector<Need>> needs_;
+  const std::optional<std::vector<RequiredAccess>> needs_;
 };
 
 // --- sessions ---
@@ -171,7 +171,7 @@ class FakeKv : public etcdserverpb::KV::CallbackService {
     const auto read = [=, this](Trailing* trailing) {
       return DoRange(*context, *request, response, trailing);
     };
-    return new UnaryCall(member_, "Range", context, read, NeedsOf(*request));
+    return new UnaryCall(member_, "Range", context, read, RequiredAccessOf(*request));
   }
   ServerUnaryReactor* Put(CallbackServerContext* context, const etcdserverpb::PutRequest* request,
                           etcdserverpb::PutResponse* response) override {
@@ -263,7 +263,7 @@ class FakeKv : public etcdserverpb::KV::CallbackService {
       world().Feed();
       return status;
     };
-    return new UnaryCall(member_, method, context, write, NeedsOf(*request));
+    return new UnaryCall(member_, method, context, write, RequiredAccessOf(*request));
   }
 
   Member* const member_;
@@ -484,7 +484,7 @@ class FakeAuth : public etcdserverpb::Auth::CallbackService {
                                    etcdserverpb::AuthenticateResponse* response) override {
     const auto login = [=, this](Trailing* trailing) {
       World& world = *member_->world;
-      const FakeUsers::Asking asking = world.AskingOf(*member_, *context);
+      const FakeUsers::RequestContext asking = world.AskingOf(*member_, *context);
       if (asking.token.has_value()) ++world.logins_with_token;
       world.AddAge(*member_, trailing);
       world.Fill(*member_, world.ViewOf(*member_).revision, response->mutable_header());

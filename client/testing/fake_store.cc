@@ -257,11 +257,12 @@ void FakeStore::DeleteUser(std::string_view user) {
 }
 
 void FakeStore::Permit(std::string_view user, std::string_view prefix, Access access) {
-  ChangeRights(*world_, [&] { world_->users.Named(user).rights[std::string(prefix)] = access; });
+  ChangeRights(*world_,
+               [&] { world_->users.GetUser(user).permissions[std::string(prefix)] = access; });
 }
 
 void FakeStore::LimitRights(std::string_view user, absl::Duration max_age) {
-  ChangeRights(*world_, [&] { world_->users.Named(user).max_age = max_age; });
+  ChangeRights(*world_, [&] { world_->users.GetUser(user).max_age = max_age; });
 }
 
 void FakeStore::ExpireTokens() {
@@ -282,7 +283,7 @@ void FakeStore::StopRefusing(int member) {
 
 std::string FakeStore::IssueToken(std::string_view user) {
   std::lock_guard lock(world_->mutex);
-  return world_->users.Issue(user);
+  return world_->users.IssueToken(user);
 }
 
 // --- what it saw ---

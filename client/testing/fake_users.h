@@ -18,41 +18,42 @@
 namespace holdfast::testing::internal {
 
 // A key range that a request touches, and the access that it requires.
-struct Need {
+struct RequiredAccess {
   std::string key;
   std::string range_end;
   FakeStore::Access access = FakeStore::Access::kRead;
 };
-std::vector<Need> NeedsOf(const etcdserverpb::RangeRequest& request);
-std::vector<Need> NeedsOf(const etcdserverpb::PutRequest& request);
-std::vector<Need> NeedsOf(const etcdserverpb::DeleteRangeRequest& request);
-std::vector<Need> NeedsOf(const etcdserverpb::TxnRequest& request);
+std::vector<RequiredAccess> RequiredAccessOf(const etcdserverpb::RangeRequest& request);
+std::vector<RequiredAccess> RequiredAccessOf(const etcdserverpb::PutRequest& request);
+std::vector<RequiredAccess> RequiredAccessOf(const etcdserverpb::DeleteRangeRequest& request);
+std::vector<RequiredAccess> RequiredAccessOf(const etcdserverpb::TxnRequest& request);
 
 class FakeUsers {
  public:
   struct User {
     std::string password;
-    std::map<std::string, FakeStore::Access> rights;  // By prefix.
+    std::map<std::string, FakeStore::Access> permissions;  // By prefix.
     absl::Duration max_age = absl::InfiniteDuration();
   };
   // The caller's token, and the state of the member that receives the request.
-  struct Asking {
+  struct RequestContext {
     std::optional<std::string_view> token;
-    absl::Duration age;  // The age of the member's data.
-    bool refusing = false;  // Set by FakeStore::RefuseEverybody.
-    bool open = false;  // True for an existing watch, whose token may have expired since.
+    absl::Duration age;          // The age of the member's data.
+    bool rejects_all = false;    // Set by FakeStore::RefuseEverybody.
+    bool is_open_watch = false;  // True for an existing watch, whose token may have expired since.
   };
 
   void set_enabled(bool enabled) { enabled_ = enabled; }
   void Set(std::string_view name, std::string_view password);
   void Delete(std::string_view name);
-  User& Named(std::string_view name);  // REQUIRES: the user exists.
-  std::string Issue(std::string_view name);
+  User& GetUser(std::string_view name);  // REQUIRES: the user exists.
+  std::string IssueToken(std::string_view name);
   void ExpireTokens();
 
-  grpc::Status Login(const Asking& asking, const std::string& name, const std::string& password,
-                     std::string* token);
-  grpc::Status Judge(const Asking& asking, const std::vector<Need>& needs) const;
+  grpc::Status Login(const RequestContext& context, const std::string& name,
+                     const std::string& password, std::string* token);
+  grpc::Status Authorize(const RequestContext& context,
+                         const std::vector<RequiredAccess>& needs) const;
 
  private:
   struct Issued {

@@ -101,11 +101,11 @@ void WatchCall::OnWriteDone(bool ok) {
 }
 
 void WatchCall::JudgeAgain() {
-  FakeUsers::Asking asking = world().AskingOf(*member_, *context_);
-  asking.open = true;
+  FakeUsers::RequestContext asking = world().AskingOf(*member_, *context_);
+  asking.is_open_watch = true;
   for (auto it = watches_.begin(); it != watches_.end();) {
     const grpc::Status status =
-        world().users.Judge(asking, {{it->second.key, it->second.range_end}});
+        world().users.Authorize(asking, {{it->second.key, it->second.range_end}});
     if (status.ok()) {
       ++it;
       continue;
@@ -156,8 +156,8 @@ void WatchCall::Handle(const WatchRequest& request) {
 void WatchCall::Create(const WatchCreateRequest& request) {
   const FakeData::View view = world().ViewOf(*member_);
   const bool taken = request.watch_id() != 0 && watches_.contains(request.watch_id());
-  const grpc::Status may = world().users.Judge(world().AskingOf(*member_, *context_),
-                                               {{request.key(), request.range_end()}});
+  const grpc::Status may = world().users.Authorize(world().AskingOf(*member_, *context_),
+                                                   {{request.key(), request.range_end()}});
   if (!may.ok() || taken || request.start_revision() < 0) {
     WatchResponse response = Response(kNoWatch, view.revision);
     response.set_created(true);

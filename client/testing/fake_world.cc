@@ -147,11 +147,11 @@ void World::AddAge(const Member& member, Trailing* trailing) const {
   trailing->emplace_back("holdfast-incarnation", fmt::format("{:x}", IncarnationOf(member)));
 }
 
-FakeUsers::Asking World::AskingOf(const Member& member,
-                                  const grpc::CallbackServerContext& context) const {
-  FakeUsers::Asking asking{.token = std::nullopt,
-                           .age = AgeOf(member).value_or(absl::InfiniteDuration()),
-                           .refusing = member.refusing};
+FakeUsers::RequestContext World::AskingOf(const Member& member,
+                                          const grpc::CallbackServerContext& context) const {
+  FakeUsers::RequestContext asking{.token = std::nullopt,
+                                   .age = AgeOf(member).value_or(absl::InfiniteDuration()),
+                                   .rejects_all = member.refusing};
   const auto token = context.client_metadata().find("token");
   if (token != context.client_metadata().end())
     asking.token.emplace(token->second.data(), token->second.size());

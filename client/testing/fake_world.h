@@ -96,8 +96,8 @@ class World {
   std::optional<absl::Duration> AgeOf(const Member& member) const;  // nullopt: unknown
   void Fill(const Member& member, int64_t revision, etcdserverpb::ResponseHeader* header) const;
   void AddAge(const Member& member, Trailing* trailing) const;
-  FakeUsers::Asking AskingOf(const Member& member,
-                             const grpc::CallbackServerContext& context) const;
+  FakeUsers::RequestContext AskingOf(const Member& member,
+                                     const grpc::CallbackServerContext& context) const;
 
   // Counts a call, and says what is to happen to it. REQUIRES: mutex.
   Fault Arrive(Member* member, const char* method, const grpc::CallbackServerContext& context);

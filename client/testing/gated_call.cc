@@ -34,8 +34,8 @@ void GatedCall::Enter() {
   Run();
 }
 
-grpc::Status GatedCall::Admit(const std::vector<Need>& needs) const {
-  grpc::Status status = world().users.Judge(world().AskingOf(*member_, *context_), needs);
+grpc::Status GatedCall::Admit(const std::vector<RequiredAccess>& needs) const {
+  grpc::Status status = world().users.Authorize(world().AskingOf(*member_, *context_), needs);
   if (!status.ok()) TellAge();
   return status;
 }

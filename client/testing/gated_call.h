@@ -27,7 +27,7 @@ class GatedCall : public HeldCall {
   bool OnCancelled();
 
   // Whether the caller is known, and may; a refusal tells the member's age. REQUIRES: the mutex.
-  grpc::Status Admit(const std::vector<Need>& needs) const;
+  grpc::Status Admit(const std::vector<RequiredAccess>& needs) const;
   void TellAge() const;
 
   World& world() const { return *member_->world; }

@@ -38,7 +38,7 @@
 
 namespace holdfast::internal {
 
-struct OperatorsLayer;
+struct OverrideLayer;
 struct LiveValues;
 struct ProposedChange;
 class TrialUse;
@@ -54,7 +54,7 @@ struct VersionInfo {
   bool superseded = false;
   bool usable = false;  // false: nothing has been accepted yet
   // The operator's file that is part of the records; null: none is.
-  std::shared_ptr<const OperatorsLayer> layer = nullptr;
+  std::shared_ptr<const OverrideLayer> layer = nullptr;
   // What live values make of these records; null: there are none.
   std::shared_ptr<const LiveValues> lives = nullptr;
   std::shared_ptr<const HiddenRecords> hidden = nullptr;  // Beneath `layer` or `trial`.

@@ -24,8 +24,8 @@ namespace {
 OptionWords WordsOfServer() {
   OptionWords words;
   for (const server::Flag& flag : server::Flags()) {
-    if (flag.words == nullptr) continue;
-    for (const std::string_view word : flag.words()) {
+    if (flag.choices == nullptr) continue;
+    for (const std::string_view word : flag.choices()) {
       words["--" + std::string(flag.name)].emplace_back(word);
     }
   }
@@ -40,10 +40,10 @@ void Write(const std::filesystem::path& path, const std::string& text) {
   if (!file) throw std::runtime_error(path.string() + " cannot be written");
 }
 
-void WriteBoth(const std::filesystem::path& dir, const CLI::App& app, PageTerms terms,
-               const OptionWords& words) {
-  terms.version = server::kVersion;
-  Write(dir / "man" / fmt::format("{}.{}", app.get_name(), terms.section), ManPage(app, terms));
+void WritePageAndCompletion(const std::filesystem::path& dir, const CLI::App& app, ManPageInfo info,
+                            const OptionWords& words) {
+  info.version = server::kVersion;
+  Write(dir / "man" / fmt::format("{}.{}", app.get_name(), info.section), ManPage(app, info));
   Write(dir / "completions" / app.get_name(), BashCompletion(app, words));
 }
 
@@ -51,7 +51,7 @@ void WriteAll(const std::filesystem::path& dir) {
   CLI::App holdfastd;
   server::GivenFlags flags;
   server::Declare(holdfastd, flags);
-  WriteBoth(
+  WritePageAndCompletion(
       dir, holdfastd,
       {.section = 8,
        .version = "",
@@ -63,8 +63,8 @@ void WriteAll(const std::filesystem::path& dir) {
 
   CLI::App holdfast_agent;
   agent::CommandLine agent_line;
-  agent::Declare(holdfast_agent, agent_line);
-  WriteBoth(
+  agent::DeclareFlags(holdfast_agent, agent_line);
+  WritePageAndCompletion(
       dir, holdfast_agent,
       {.section = 8,
        .version = "",
@@ -78,8 +78,8 @@ void WriteAll(const std::filesystem::path& dir) {
 
   CLI::App holdfastctl;
   ctl::CommandLine line;
-  ctl::Declare(holdfastctl, line);
-  WriteBoth(
+  ctl::DeclareCommandLine(holdfastctl, line);
+  WritePageAndCompletion(
       dir, holdfastctl,
       {.section = 1, .version = "", .files = {}, .see_also = {"holdfastd(8)", "holdfast-bench(1)"}},
       {});
@@ -87,7 +87,7 @@ void WriteAll(const std::filesystem::path& dir) {
   CLI::App holdfast_bench;
   bench::Options options;
   bench::Declare(holdfast_bench, options);
-  WriteBoth(
+  WritePageAndCompletion(
       dir, holdfast_bench,
       {.section = 1, .version = "", .files = {}, .see_also = {"holdfastd(8)", "holdfastctl(1)"}},
       {});

@@ -54,7 +54,7 @@ std::pair<std::string_view, std::string_view> NameAndText(std::string_view line)
 }
 
 // Formats indented lines as a list if each has a name and a description, and otherwise verbatim.
-std::string SetOff(const std::vector<std::string>& lines) {
+std::string FormatIndented(const std::vector<std::string>& lines) {
   const bool list = std::ranges::all_of(
       lines, [](std::string_view line) { return !NameAndText(line).first.empty(); });
   std::string page;
@@ -73,7 +73,7 @@ std::string SetOff(const std::vector<std::string>& lines) {
 }
 
 // Formats text from --help, which consists of paragraphs and indented lines.
-std::string Prose(const std::string& text) {
+std::string FormatHelpText(const std::string& text) {
   const std::vector<std::string> lines = absl::StrSplit(text, '\n');
   std::string page;
   for (size_t i = 0; i < lines.size();) {
@@ -86,7 +86,7 @@ std::string Prose(const std::string& text) {
       for (size_t at = i; at < lines.size() && (lines[at].empty() || IsIndented(lines[at])); ++at) {
         if (!lines[at].empty()) end = at + 1;
       }
-      page += SetOff({lines.begin() + i, lines.begin() + end});
+      page += FormatIndented({lines.begin() + i, lines.begin() + end});
     } else {
       if (!page.empty()) page += ".PP\n";
       for (; end < lines.size() && !lines[end].empty() && !IsIndented(lines[end]); ++end) {
@@ -135,19 +135,20 @@ std::string Joined(const std::set<CLI::Option*>& options) {
 }
 
 // Returns the details that --help shows between an option's name and its description.
-std::string TermsOf(const CLI::Option& option) {
-  std::vector<std::string> terms;
+std::string OptionDetails(const CLI::Option& option) {
+  std::vector<std::string> details;
   const bool many = option.get_expected_max() >= CLI::detail::expected_max_vector_size;
-  if (option.get_required()) terms.emplace_back("required");
+  if (option.get_required()) details.emplace_back("required");
   if (std::string value = option.get_default_str(); HasValue(option) && !value.empty()) {
     if (many && value.starts_with('[')) value = value.substr(1, value.size() - 2);
-    terms.push_back("default: " + value);
+    details.push_back("default: " + value);
   }
-  if (many && option.nonpositional()) terms.emplace_back("may be given more than once");
-  if (!option.get_envname().empty()) terms.push_back("environment: " + option.get_envname());
-  if (!option.get_needs().empty()) terms.push_back("only with " + Joined(option.get_needs()));
-  if (!option.get_excludes().empty()) terms.push_back("not with " + Joined(option.get_excludes()));
-  return terms.empty() ? "" : fmt::format(" ({})", fmt::join(terms, "; "));
+  if (many && option.nonpositional()) details.emplace_back("may be given more than once");
+  if (!option.get_envname().empty()) details.push_back("environment: " + option.get_envname());
+  if (!option.get_needs().empty()) details.push_back("only with " + Joined(option.get_needs()));
+  if (!option.get_excludes().empty())
+    details.push_back("not with " + Joined(option.get_excludes()));
+  return details.empty() ? "" : fmt::format(" ({})", fmt::join(details, "; "));
 }
 
 std::string TypeOf(const CLI::Option& option) {
@@ -167,7 +168,7 @@ std::string Entry(const CLI::Option& option) {
   } else {
     tag = Italic(CLI::Formatter().make_option_usage(&option));
   }
-  return Item(tag, Escaped(option.get_description() + TermsOf(option)));
+  return Item(tag, Escaped(option.get_description() + OptionDetails(option)));
 }
 
 // Returns what --help shows after the command's name, such as "[OPTIONS] KEY".
@@ -191,13 +192,13 @@ class Commands {
   void Add(const CLI::App& command) {
     const std::string name = FullName(command).substr(app_.get_name().size() + 1);
     page_ += fmt::format(".SS {} {}\n{}", Bold(name), Escaped(UsageOf(command)),
-                         Prose(command.get_description()));
+                         FormatHelpText(command.get_description()));
     for (const CLI::Option* option : PositionalsOf(command)) page_ += Entry(*option);
     AddOptions(command, name);
     for (const Part& part : PartsOf(command.get_footer())) {
       // Skips text that is already in the program's own footer, which most commands repeat.
       if (footer_.find(base::Trim(part.text)) != std::string::npos) continue;
-      page_ += ".PP\n" + Prose(part.heading + "\n" + part.text);
+      page_ += ".PP\n" + FormatHelpText(part.heading + "\n" + part.text);
     }
     for (const CLI::App* below : CommandsOf(command)) Add(*below);
   }
@@ -232,7 +233,7 @@ class Commands {
 
 }  // namespace
 
-std::string ManPage(const CLI::App& app, const PageTerms& terms) {
+std::string ManPage(const CLI::App& app, const ManPageInfo& info) {
   const std::string& name = app.get_name();
   const std::string about = app.get_description();
   std::string_view summary = std::string_view(about).substr(0, about.find('\n'));
@@ -241,9 +242,9 @@ std::string ManPage(const CLI::App& app, const PageTerms& terms) {
   std::string options;
   for (const CLI::Option* option : OptionsOf(app)) options += Entry(*option);
   std::string files;
-  for (const auto& [path, text] : terms.files) files += Item(Italic(path), Escaped(text));
+  for (const auto& [path, text] : info.files) files += Item(Italic(path), Escaped(text));
   std::vector<std::string> others;
-  for (const std::string& page : terms.see_also) {
+  for (const std::string& page : info.see_also) {
     const size_t open = page.find('(');
     others.push_back(Bold(page.substr(0, open)) + page.substr(open));
   }
@@ -252,14 +253,14 @@ std::string ManPage(const CLI::App& app, const PageTerms& terms) {
       ".\\\" Made from what {0} --help is made from.\n"
       ".TH {1} {2} \"\" \"Holdfast {3}\"\n"
       ".nh\n.ad l\n",  // Disables hyphenation and justification, so that names stay intact.
-      name, Escaped(absl::AsciiStrToUpper(name)), terms.section, terms.version);
+      name, Escaped(absl::AsciiStrToUpper(name)), info.section, info.version);
   page += Section("NAME", fmt::format("{} \\- {}\n", Escaped(name), Escaped(summary)));
   page += Section("SYNOPSIS", fmt::format("{} {}\n", Bold(name), Escaped(UsageOf(app))));
-  page += Section("DESCRIPTION", Prose(about));
+  page += Section("DESCRIPTION", FormatHelpText(about));
   page += Section("OPTIONS", options);
   page += Section("COMMANDS", Commands(app).page());
   for (const Part& part : PartsOf(app.get_footer())) {
-    page += Section(SectionName(part), Prose(part.text));
+    page += Section(SectionName(part), FormatHelpText(part.text));
   }
   page += Section("FILES", files);
   if (!others.empty()) page += Section("SEE ALSO", fmt::format("{}\n", fmt::join(others, ", ")));

@@ -11,13 +11,13 @@
 namespace holdfast::manual {
 
 // The parts of a man page that --help does not have.
-struct PageTerms {
+struct ManPageInfo {
   int section = 1;
   std::string version;
   std::vector<std::pair<std::string, std::string>> files;  // Pairs of path and description.
-  std::vector<std::string> see_also;  // For example "holdfastd(8)".
+  std::vector<std::string> see_also;                       // For example "holdfastd(8)".
 };
 
-std::string ManPage(const CLI::App& app, const PageTerms& terms);
+std::string ManPage(const CLI::App& app, const ManPageInfo& info);
 
 }  // namespace holdfast::manual

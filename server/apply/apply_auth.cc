@@ -64,41 +64,44 @@ bool VisitAccessesOf(const Command& command, AccessVisitor visit) {
 
 }  // namespace
 
-Rights RightsOfSigner(const Command& command, const AuthTables& tables) {
-  auto kind = command.user_id() == 0 ? Caller::Kind::kNobody : Caller::Kind::kUser;
+CallerPermissions PermissionsOfSigner(const Command& command, const AuthTables& tables) {
+  auto kind = command.user_id() == 0 ? Caller::Kind::kAnonymous : Caller::Kind::kUser;
   if (command.by_member()) kind = Caller::Kind::kMember;
   std::shared_ptr<const AuthTables> unowned(std::shared_ptr<void>(), &tables);
   return {std::move(unowned), {kind, command.user_id(), command.password_id()}};
 }
 
-absl::Status CheckSigner(const Command& command, const Rights& rights) {
-  if (rights.AsUser().ok() || SignerNeededBy(command) == Signer::kNone) return absl::OkStatus();
+absl::Status CheckSigner(const Command& command, const CallerPermissions& permissions) {
+  if (permissions.CheckUser().ok() || SignerNeededBy(command) == Signer::kNone)
+    return absl::OkStatus();
   return command.user_id() == 0 ? ErrUserEmpty() : ErrAuthOldRevision();
 }
 
-absl::Status CheckRights(const Command& command, const Rights& rights,
-                         const storage::MvccStore::Writer& writer) {
+absl::Status CheckSignerPermissions(const Command& command, const CallerPermissions& permissions,
+                                    const storage::MvccStore::Writer& writer) {
   if (command.denied()) return ErrPermissionDenied();
-  if (!rights.tables().enabled()) return absl::OkStatus();
-  if (SignerNeededBy(command) == Signer::kAdministrator) return rights.AsRoot();
+  if (!permissions.tables().enabled()) return absl::OkStatus();
+  if (SignerNeededBy(command) == Signer::kAdministrator) return permissions.CheckRoot();
   if (command.has_lease_revoke()) {
-    return rights.OverLease(Use::kWrite, command.lease_revoke().id(), writer);
+    return permissions.CheckLease(AccessMode::kWrite, command.lease_revoke().id(), writer);
   }
   absl::Status verdict;
-  absl::flat_hash_set<int64_t> judged_leases;
+  absl::flat_hash_set<int64_t> checked_leases;
   // Below that cluster version, the command must be authorized exactly as an older member would
   // authorize it (Changes M2).
-  const bool with_marks = command.with_marks() && rights.tables().state.level() >= kUserMarks.level;
-  const bool of_rollout = with_marks && command.staging() != command::v1::NOT_STAGING;
+  const bool with_markers =
+      command.with_marks() && permissions.tables().state.level() >= kUserMarkerKeys.cluster_version;
+  const bool of_rollout = with_markers && command.staging() != command::v1::NOT_STAGING;
   VisitAccessesOf(command, [&](const KeyAccess& access) {
-    if (of_rollout && (access.use == Use::kRead || IsStagingKey(access.keys.begin))) return true;
-    if (with_marks && access.keys.kind == storage::KeySpan::Kind::kSingle &&
-        IsMarkKey(access.keys.begin)) {
+    if (of_rollout && (access.mode == AccessMode::kRead || IsStagingKey(access.keys.begin)))
+      return true;
+    if (with_markers && access.keys.kind == storage::KeySpan::Kind::kSingle &&
+        IsMarkerKey(access.keys.begin)) {
       return true;
     }
-    verdict = rights.OverKeys(access.use, access.keys);
-    if (verdict.ok() && access.lease != 0 && judged_leases.insert(access.lease).second) {
-      verdict = rights.OverLease(Use::kWrite, access.lease, writer);
+    verdict = permissions.CheckKeys(access.mode, access.keys);
+    if (verdict.ok() && access.lease != 0 && checked_leases.insert(access.lease).second) {
+      verdict = permissions.CheckLease(AccessMode::kWrite, access.lease, writer);
     }
     return verdict.ok();
   });
@@ -107,23 +110,25 @@ absl::Status CheckRights(const Command& command, const Rights& rights,
 
 // The stored response is checked as well as the request, because only the caller's own digest says
 // that this request is the same as the original one.
-bool MayShowAgain(const Command& command, const google::protobuf::Message& answer,
-                  const Rights& rights) {
-  if (!rights.tables().enabled()) return true;
+bool MayReplayResponse(const Command& command, const google::protobuf::Message& response,
+                       const CallerPermissions& permissions) {
+  if (!permissions.tables().enabled()) return true;
   if (command.denied()) {
-    return !command.has_txn() && VisitShownRecords(answer, [](const KeyAccess&) { return false; });
+    return !command.has_txn() &&
+           VisitReturnedRecords(response, [](const KeyAccess&) { return false; });
   }
-  const auto readable = [&rights](const KeyAccess& access) {
-    return access.use != Use::kRead || rights.OverKeys(Use::kRead, access.keys).ok();
+  const auto readable = [&permissions](const KeyAccess& access) {
+    return access.mode != AccessMode::kRead ||
+           permissions.CheckKeys(AccessMode::kRead, access.keys).ok();
   };
-  return VisitAccessesOf(command, readable) && VisitShownRecords(answer, readable);
+  return VisitAccessesOf(command, readable) && VisitReturnedRecords(response, readable);
 }
 
 absl::StatusOr<ApplyResult> ApplyAuthChange(const std::string& encoded, const ApplyContext& context,
                                             storage::MvccStore::Writer& writer) {
   auth::v1::Change change;
   if (!change.ParseFromString(encoded) || !auth::v1::Change::Kind_IsValid(change.kind()) ||
-      !KnowsStoredLevel(change.level())) {
+      !IsKnownStoredVersion(change.level())) {
     return absl::DataLossError(
         "this release does not recognize the change to users or roles: run the release that wrote "
         "it");
@@ -142,8 +147,8 @@ absl::StatusOr<ApplyResult> ApplyAuthChange(const std::string& encoded, const Ap
   return ApplyResult{absl::OkStatus(), std::move(header)};
 }
 
-void ForgetTokens(uint64_t incarnation, const ApplyContext& context,
-                  storage::MvccStore::Writer& writer) {
+void InvalidateTokens(uint64_t incarnation, const ApplyContext& context,
+                      storage::MvccStore::Writer& writer) {
   // An empty key stays empty. A key derived from the incarnation alone would not be secret.
   if (context.auth == nullptr || context.auth->state.token_key().empty()) return;
   auth::v1::State& state = context.auth->state;

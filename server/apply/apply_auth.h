@@ -15,22 +15,25 @@ namespace holdfast::server {
 
 // Returns the permissions of the command's signer. The result points into `tables`, and is valid
 // until they change.
-Rights RightsOfSigner(const command::v1::Command& command, const AuthTables& tables);
+CallerPermissions PermissionsOfSigner(const command::v1::Command& command,
+                                      const AuthTables& tables);
 
 // Returns OK if the command needs no user, or names a user whose login is still valid. An error is
 // not stored as the final result for the command's request id, because the caller logs in again and
 // resends the same request (Auth P7).
-absl::Status CheckSigner(const command::v1::Command& command, const Rights& rights);
+absl::Status CheckSigner(const command::v1::Command& command, const CallerPermissions& permissions);
 
 // Checks that the signer may run the command. Call it after CheckSigner. Returns OK,
 // PermissionDenied or a disk error.
-absl::Status CheckRights(const command::v1::Command& command, const Rights& rights,
-                         const storage::MvccStore::Writer& writer);
+absl::Status CheckSignerPermissions(const command::v1::Command& command,
+                                    const CallerPermissions& permissions,
+                                    const storage::MvccStore::Writer& writer);
 
 // Returns whether the signer of a retried write may still see `response`, which the write session
 // stored for the command's request id (Auth P7).
-bool MayShowAgain(const command::v1::Command& command, const google::protobuf::Message& answer,
-                  const Rights& rights);
+bool MayReplayResponse(const command::v1::Command& command,
+                       const google::protobuf::Message& response,
+                       const CallerPermissions& permissions);
 
 // Applies an encoded change to users or roles. The response is a ResponseHeader.
 absl::StatusOr<ApplyResult> ApplyAuthChange(const std::string& encoded, const ApplyContext& context,
@@ -39,7 +42,7 @@ absl::StatusOr<ApplyResult> ApplyAuthChange(const std::string& encoded, const Ap
 // Invalidates all tokens when a new incarnation of the cluster begins (Auth T1). The new
 // incarnation may have lost the end of the log, and would then give the user ids from those entries
 // to other users.
-void ForgetTokens(uint64_t incarnation, const ApplyContext& context,
-                  storage::MvccStore::Writer& writer);
+void InvalidateTokens(uint64_t incarnation, const ApplyContext& context,
+                      storage::MvccStore::Writer& writer);
 
 }  // namespace holdfast::server

@@ -211,7 +211,7 @@ absl::StatusOr<ApplyResult> ApplyClusterBirth(const command::v1::ClusterBirth& b
   if (birth.replaces() == before && birth.incarnation() != 0) {
     if (before != 0) {
       if (absl::Status status = ForgetSessions(writer); !status.ok()) return status;
-      ForgetTokens(birth.incarnation(), context, writer);
+      InvalidateTokens(birth.incarnation(), context, writer);
     }
     std::string bytes;
     base::AppendBigEndian64(bytes, birth.incarnation());
@@ -270,17 +270,17 @@ void TellIfDecision(const std::string& encoded_note, const ApplyContext& context
   if (note.ParseFromString(encoded_note) && IsDecision(note)) *context.is_decision = true;
 }
 
-absl::StatusOr<ApplyResult> ApplyWrite(const Command& command, const Rights& rights,
+absl::StatusOr<ApplyResult> ApplyWrite(const Command& command, const CallerPermissions& rights,
                                        bool want_answer, const ApplyContext& context,
                                        MvccStore::Writer& writer, std::string* more_note) {
   // The notes of other writes are not parsed, because none of them has such a kind.
   if (command.with_marks()) TellIfDecision(command.note(), context);
-  if (context.rules == nullptr || rights.tables().state.level() < kStagedRollouts.level) {
+  if (context.rules == nullptr || rights.tables().state.level() < kStagedRollouts.cluster_version) {
     return ExecuteWrite(command, want_answer, writer);
   }
-  absl::StatusOr<StagingVerdict> verdict = JudgeStaging(command, rights, *context.rules);
+  absl::StatusOr<StagingDecision> verdict = CheckStaging(command, rights, *context.rules);
   if (!verdict.ok()) return Refused(verdict.status());
-  *more_note = std::move(verdict->note);
+  *more_note = std::move(verdict->metadata);
   TellIfDecision(*more_note, context);
   context.effects->staging_changed |= verdict->changes_records;
   if (verdict->proposal_under != nullptr) {
@@ -295,7 +295,7 @@ absl::StatusOr<ApplyResult> ApplyAuth(const Command& command, const ApplyContext
                                       MvccStore::Writer& writer) {
   const auto has_rules = [&context] {
     return context.rules != nullptr && context.auth != nullptr &&
-           context.auth->state.level() >= kStagedRollouts.level;
+           context.auth->state.level() >= kStagedRollouts.cluster_version;
   };
   const bool had_rules = has_rules();
   absl::StatusOr<ApplyResult> result = ApplyAuthChange(command.auth(), context, writer);
@@ -305,10 +305,10 @@ absl::StatusOr<ApplyResult> ApplyAuth(const Command& command, const ApplyContext
 }
 
 // As ApplyCommand, without the stamp. `more_note` gets what is to be added to the command's note.
-absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, const Rights& rights,
+absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, const CallerPermissions& rights,
                                            bool want_answer, const ApplyContext& context,
                                            MvccStore::Writer& writer, std::string* more_note) {
-  if (absl::Status verdict = CheckRights(command, rights, writer); !verdict.ok()) {
+  if (absl::Status verdict = CheckSignerPermissions(command, rights, writer); !verdict.ok()) {
     if (verdict != ErrPermissionDenied()) return verdict;  // the disk's
     return Refused(std::move(verdict));
   }
@@ -375,8 +375,9 @@ absl::StatusOr<ApplyResult> ApplyUnstamped(const Command& command, const Rights&
 
 // Changes H1: the door's note, then the name that the signer has at this place of the log, then the
 // epoch. Several encoded messages in a row are one, so nothing is parsed.
-void NoteRevisions(const Command& command, const Rights& rights, const ApplyContext& context,
-                   int64_t since, std::string_view more_note, MvccStore::Writer& writer) {
+void NoteRevisions(const Command& command, const CallerPermissions& rights,
+                   const ApplyContext& context, int64_t since, std::string_view more_note,
+                   MvccStore::Writer& writer) {
   thread_local command::v1::Note name;  // both are kept for their memory
   thread_local std::string note;
   note.assign(command.note()).append(more_note);
@@ -385,7 +386,7 @@ void NoteRevisions(const Command& command, const Rights& rights, const ApplyCont
     if (base::IsUtf8(user)) {
       name.set_user(user);
     } else {
-      name.set_user(base::Legible(user));  // else the whole note could not be read
+      name.set_user(base::EscapeForMessage(user));  // else the whole note could not be read
     }
     CHECK(name.AppendToString(&note));
   }
@@ -395,7 +396,7 @@ void NoteRevisions(const Command& command, const Rights& rights, const ApplyCont
   if (!note.empty()) writer.NoteRevisions(since, note);
 }
 
-absl::StatusOr<ApplyResult> ApplyNoted(const Command& command, const Rights& rights,
+absl::StatusOr<ApplyResult> ApplyNoted(const Command& command, const CallerPermissions& rights,
                                        bool want_answer, const ApplyContext& context,
                                        MvccStore::Writer& writer) {
   const int64_t since = writer.revision();
@@ -419,8 +420,8 @@ std::string MemberMetaKey(uint64_t id) {
 absl::StatusOr<ApplyResult> ApplyCommand(const Command& command, bool want_answer,
                                          const ApplyContext& context, MvccStore::Writer& writer) {
   static const auto* const no_users = new AuthTables;
-  const Rights rights =
-      RightsOfSigner(command, context.auth != nullptr ? *context.auth : *no_users);
+  const CallerPermissions rights =
+      PermissionsOfSigner(command, context.auth != nullptr ? *context.auth : *no_users);
   if (absl::Status status = CheckSigner(command, rights); !status.ok()) return Refused(status);
   if (!command.has_session() || !IsStampable(command)) {
     return ApplyNoted(command, rights, want_answer, context, writer);

@@ -50,29 +50,29 @@ std::string EncodeWaiting(const v1::Rollout& rollout) {
 // false has set either rejection_ or disk_status_.
 class ProposalWriter {
  public:
-  ProposalWriter(const Command& command, const Rights& rights, const v1::Rule& rule,
+  ProposalWriter(const Command& command, const CallerPermissions& permissions, const v1::Rule& rule,
                  storage::MvccStore::Writer& writer)
-      : command_(command), rights_(rights), rule_(rule), writer_(writer) {}
+      : command_(command), permissions_(permissions), rule_(rule), writer_(writer) {}
 
   absl::StatusOr<ApplyResult> Run() {
-    if (Describe() && FindWaiting() && CollectChanges() && !changes_.empty() && FindPlace() &&
-        Count()) {
+    if (FillRecord() && FindWaiting() && CollectChanges() && !changes_.empty() &&
+        TakeWaitingSlot() && CountChanges()) {
       Write();
     }
-    if (!disk_.ok()) return disk_;
-    if (!refusal_.ok()) return ApplyResult{refusal_, nullptr};
+    if (!disk_status_.ok()) return disk_status_;
+    if (!rejection_.ok()) return ApplyResult{rejection_, nullptr};
     header_->set_revision(writer_.revision());
     if (!changes_.empty()) header_->set_holdfast_rollout(record_.id());
     return ApplyResult{absl::OkStatus(), std::move(response_)};
   }
 
  private:
-  bool Check(const absl::Status& of_disk) {
-    disk_.Update(of_disk);
-    return disk_.ok();
+  bool Check(const absl::Status& status) {
+    disk_status_.Update(status);
+    return disk_status_.ok();
   }
-  bool RefuseAsTooLarge() {
-    refusal_ = absl::ResourceExhaustedError(fmt::format(
+  bool RejectAsTooLarge() {
+    rejection_ = absl::ResourceExhaustedError(fmt::format(
         "holdfast: a proposal can change at most {} keys with {} MiB, and delete {} ranges; "
         "nothing was written: propose the change in several parts",
         kProposalKeysMax, kProposalBytesMax >> 20, kProposalRangesMax));
@@ -87,22 +87,22 @@ class ProposalWriter {
     return found.has_value() ? DecodeRollout(found->value, found->mod_revision) : std::nullopt;
   }
 
-  bool Describe();
+  bool FillRecord();
   bool FindWaiting();
   bool CollectChanges();
   bool Add(const etcdserverpb::PutRequest& put, etcdserverpb::PutResponse* response);
   bool Add(const DeleteRangeRequest& request, etcdserverpb::DeleteRangeResponse* response);
   bool DeleteProposedKeys(const DeleteRangeRequest& range);
-  bool FindPlace();
-  bool Count();
+  bool TakeWaitingSlot();
+  bool CountChanges();
   void Write();
 
   const Command& command_;
-  const Rights& rights_;
+  const CallerPermissions& permissions_;
   const v1::Rule& rule_;
   storage::MvccStore::Writer& writer_;
-  absl::Status refusal_;
-  absl::Status disk_;
+  absl::Status rejection_;
+  absl::Status disk_status_;
 
   v1::Rollout record_;
   std::optional<v1::Rollout> waiting_;
@@ -110,7 +110,7 @@ class ProposalWriter {
   ChangeSet changes_;
   int ranges_ = 0;
   int64_t keys_in_ranges_ = 0;  // A key counts once for each range that it is in.
-  size_t answer_bytes_ = 0;
+  size_t response_bytes_ = 0;
   // The changes of the rollouts that are ahead of this one. They are read at the first range
   // deletion.
   std::optional<ChangeSet> proposed_;
@@ -118,7 +118,7 @@ class ProposalWriter {
   etcdserverpb::ResponseHeader* header_ = nullptr;
 };
 
-bool ProposalWriter::Describe() {
+bool ProposalWriter::FillRecord() {
   const auto incarnation = writer_.GetMeta(kMetaIncarnation);
   if (!Check(incarnation.status())) return false;
   command::v1::Note note;
@@ -127,8 +127,9 @@ bool ProposalWriter::Describe() {
   record_.set_prefix(rule_.prefix());
   record_.set_incarnation(incarnation->has_value() ? base::ReadBigEndian64(**incarnation) : 0);
   record_.set_proposer_id(command_.user_id());
-  record_.set_proposer(rights_.user() != nullptr ? base::Legible(rights_.user()->name())
-                                                 : note.certificate());
+  record_.set_proposer(permissions_.user() != nullptr
+                           ? base::EscapeForMessage(permissions_.user()->name())
+                           : note.certificate());
   record_.set_from(note.from());
   record_.set_why(note.why());
   record_.set_proposed_ms(note.at_ms());
@@ -144,7 +145,7 @@ bool ProposalWriter::FindWaiting() {
   joins_waiting_ = waiting_.has_value() && waiting_->plain() && record_.plain() &&
                    waiting_->proposer_id() == record_.proposer_id() &&
                    waiting_->incarnation() == record_.incarnation();
-  return disk_.ok();
+  return disk_status_.ok();
 }
 
 bool ProposalWriter::CollectChanges() {
@@ -176,7 +177,7 @@ bool ProposalWriter::Add(const etcdserverpb::PutRequest& put, etcdserverpb::PutR
   response->mutable_header()->set_revision(writer_.revision());
   if (!put.prev_kv()) return true;
   if (auto before = Get(put.key())) FillKeyValue(*std::move(before), response->mutable_prev_kv());
-  return disk_.ok();
+  return disk_status_.ok();
 }
 
 bool ProposalWriter::Add(const DeleteRangeRequest& request,
@@ -184,7 +185,7 @@ bool ProposalWriter::Add(const DeleteRangeRequest& request,
   if (request.range_end().empty()) {
     changes_[request.key()] = std::nullopt;
   } else if (++ranges_ > kProposalRangesMax) {
-    return RefuseAsTooLarge();
+    return RejectAsTooLarge();
   } else if (!DeleteProposedKeys(request)) {
     return false;
   }
@@ -202,13 +203,13 @@ bool ProposalWriter::Add(const DeleteRangeRequest& request,
   for (storage::KeyValue& record : found.kvs) {
     changes_[record.key] = std::nullopt;
     if (!request.prev_kv()) continue;
-    answer_bytes_ += AnswerBytes(record);
+    response_bytes_ += AnswerBytes(record);
     FillKeyValue(std::move(record), response->add_prev_kvs());
   }
   keys_in_ranges_ += std::ssize(found.kvs);
   if (found.more || std::max(keys_in_ranges_, std::ssize(changes_)) > kProposalKeysMax ||
-      answer_bytes_ > kMaxTxnAnswerBytes) {
-    return RefuseAsTooLarge();
+      response_bytes_ > kMaxTxnAnswerBytes) {
+    return RejectAsTooLarge();
   }
   return true;
 }
@@ -233,11 +234,11 @@ bool ProposalWriter::DeleteProposedKeys(const DeleteRangeRequest& range) {
       entry = set == &changes_ ? std::next(entry) : set->erase(entry);
     }
   }
-  return disk_.ok();
+  return disk_status_.ok();
 }
 
 // A new proposal replaces the waiting one only if it would overwrite all of that one's keys anyway.
-bool ProposalWriter::FindPlace() {
+bool ProposalWriter::TakeWaitingSlot() {
   if (!waiting_.has_value() || waiting_->incarnation() != record_.incarnation()) return true;
   if (joins_waiting_) {
     record_ = *waiting_;
@@ -251,19 +252,19 @@ bool ProposalWriter::FindPlace() {
     const auto is_covered = [this](const auto& entry) { return changes_.contains(entry.first); };
     if (std::ranges::all_of(*set, is_covered)) return true;
   }
-  refusal_ = absl::FailedPreconditionError(fmt::format(
+  rejection_ = absl::FailedPreconditionError(fmt::format(
       "holdfast: {} is already waiting to change other keys of {}; nothing was written: try again "
       "once it has started, or drop it with `holdfastctl rollout halt {} --id {}`",
-      NameOfRollout(*waiting_), base::Legible(rule_.prefix()), base::Legible(rule_.prefix()),
-      waiting_->id()));
+      NameOfRollout(*waiting_), base::EscapeForMessage(rule_.prefix()),
+      base::EscapeForMessage(rule_.prefix()), waiting_->id()));
   return false;
 }
 
-bool ProposalWriter::Count() {
+bool ProposalWriter::CountChanges() {
   std::string scope = joins_waiting_ ? record_.scope() : changes_.begin()->first;
   for (const auto& [key, value] : changes_) {
     scope.erase(std::ranges::mismatch(scope, key).in1, scope.end());
-    const auto before = joins_waiting_ ? Get(SetPrefix(record_.id()) + key) : std::nullopt;
+    const auto before = joins_waiting_ ? Get(ChangeSetPrefix(record_.id()) + key) : std::nullopt;
     const int64_t bytes = value.has_value() ? std::ssize(*value) : 0;
     record_.set_keys(record_.keys() + (before.has_value() ? 0 : 1));
     record_.set_bytes(record_.bytes() + bytes +
@@ -271,20 +272,20 @@ bool ProposalWriter::Count() {
   }
   record_.set_scope(scope);
   if (record_.keys() > kProposalKeysMax || record_.bytes() > kProposalBytesMax) {
-    return RefuseAsTooLarge();
+    return RejectAsTooLarge();
   }
-  return disk_.ok();
+  return disk_status_.ok();
 }
 
 void ProposalWriter::Write() {
   writer_.BeginRevision();
   if (waiting_.has_value() && !joins_waiting_) {
-    const std::string replaced = SetPrefix(waiting_->id());
+    const std::string replaced = ChangeSetPrefix(waiting_->id());
     Check(writer_.DeleteRange(replaced, base::PrefixEnd(replaced), nullptr).status());
   }
-  const std::string set = SetPrefix(record_.id());
+  const std::string set = ChangeSetPrefix(record_.id());
   for (const auto& [key, value] : changes_) {
-    if (!Check(writer_.Put(set + key, EncodeSetEntry(value), /*lease=*/0, nullptr))) break;
+    if (!Check(writer_.Put(set + key, EncodeChangeSetEntry(value), /*lease=*/0, nullptr))) break;
   }
   Check(writer_.Put(WaitingKey(rule_.prefix()), EncodeWaiting(record_), /*lease=*/0, nullptr));
   writer_.EndRevision();
@@ -292,10 +293,11 @@ void ProposalWriter::Write() {
 
 }  // namespace
 
-absl::StatusOr<ApplyResult> ApplyProposal(const Command& command, const Rights& rights,
+absl::StatusOr<ApplyResult> ApplyProposal(const Command& command,
+                                          const CallerPermissions& permissions,
                                           const v1::Rule& rule,
                                           storage::MvccStore::Writer& writer) {
-  return ProposalWriter(command, rights, rule, writer).Run();
+  return ProposalWriter(command, permissions, rule, writer).Run();
 }
 
 }  // namespace holdfast::server

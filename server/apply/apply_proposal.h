@@ -14,7 +14,8 @@ namespace holdfast::server {
 
 // Returns the response that the write would have had, with the rollout's id in its header.
 // REQUIRES: CheckStaging has decided that the command is a proposal under `rule`.
-absl::StatusOr<ApplyResult> ApplyProposal(const command::v1::Command& command, const Rights& rights,
+absl::StatusOr<ApplyResult> ApplyProposal(const command::v1::Command& command,
+                                          const CallerPermissions& permissions,
                                           const v1::Rule& rule, storage::MvccStore::Writer& writer);
 
 }  // namespace holdfast::server

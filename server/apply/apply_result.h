@@ -23,7 +23,7 @@ struct ApplyResult {
   //   - kNone: the write has no request id, or its result is not final yet.
   //   - kFinal: this is the final result for the request id.
   //   - kRepeated: this is the final result, and it was already returned for an earlier attempt.
-  enum class Stamp { kNone, kFinal, kRepeated } stamp = Stamp::kNone;
+  enum class Finality { kNone, kFinal, kRepeated } finality = Finality::kNone;
 };
 
 // A result, with the sequence number that the proposer gave its command.

@@ -101,10 +101,10 @@ SessionResult ResultOf(const Command& command, const ApplyResult& applied, uint6
   return result;
 }
 
-absl::StatusOr<ApplyResult> AnswerAgain(const Command& command, const Rights& rights,
+absl::StatusOr<ApplyResult> AnswerAgain(const Command& command, const CallerPermissions& rights,
                                         const SessionResult& result) {
   ApplyResult answer;
-  answer.stamp = ApplyResult::Stamp::kRepeated;
+  answer.finality = ApplyResult::Finality::kRepeated;
   switch (result.kind) {
     case SessionResult::Kind::kRefusal:
       answer.status =
@@ -118,7 +118,7 @@ absl::StatusOr<ApplyResult> AnswerAgain(const Command& command, const Rights& ri
       if (!answer.response->ParseFromString(result.text)) {
         return Damaged("a session's stored answer is not in a form this program ever wrote");
       }
-      if (!MayShowAgain(command, *answer.response, rights)) {
+      if (!MayReplayResponse(command, *answer.response, rights)) {
         answer.response.reset();
         answer.status = ErrSessionAnswerWithheld(command.session().sequence(), result.revision);
       }
@@ -128,7 +128,7 @@ absl::StatusOr<ApplyResult> AnswerAgain(const Command& command, const Rights& ri
 }
 
 // Auth P7: to anybody else it is as a session that does not exist.
-bool IsAnothers(const SessionRecord& session, const Rights& rights) {
+bool IsAnothers(const SessionRecord& session, const CallerPermissions& rights) {
   return session.owner != 0 && rights.user() != nullptr && rights.user()->id() != session.owner;
 }
 
@@ -140,7 +140,7 @@ bool IsWellFormed(const SessionStamp& stamp) {
 
 }  // namespace
 
-absl::StatusOr<ApplyResult> ApplyStamped(const Command& command, const Rights& rights,
+absl::StatusOr<ApplyResult> ApplyStamped(const Command& command, const CallerPermissions& rights,
                                          MvccStore::Writer& writer,
                                          absl::FunctionRef<absl::StatusOr<ApplyResult>()> execute) {
   const SessionStamp& stamp = command.session();
@@ -180,7 +180,7 @@ absl::StatusOr<ApplyResult> ApplyStamped(const Command& command, const Rights& r
   } else {
     answer = execute();
     if (!answer.ok()) return answer.status();
-    answer->stamp = ApplyResult::Stamp::kFinal;
+    answer->finality = ApplyResult::Finality::kFinal;
   }
   // What is in the way of the new bit goes first.
   Acknowledge(stamp.session(), stamp.lowest_unacknowledged(), &session, writer);
@@ -196,7 +196,8 @@ absl::StatusOr<ApplyResult> ApplyStamped(const Command& command, const Rights& r
 }
 
 absl::StatusOr<ApplyResult> ApplySessionOpen(const command::v1::SessionOpen& request,
-                                             const Rights& rights, MvccStore::Writer& writer) {
+                                             const CallerPermissions& rights,
+                                             MvccStore::Writer& writer) {
   if (request.session() == 0 || request.ttl_ms() == 0) {
     return ApplyResult{
         absl::InvalidArgumentError("holdfast: a write session needs an ID and a TTL"), nullptr};
@@ -229,7 +230,8 @@ absl::StatusOr<ApplyResult> ApplySessionOpen(const command::v1::SessionOpen& req
 }
 
 absl::StatusOr<ApplyResult> ApplySessionClose(const command::v1::SessionClose& request,
-                                              const Rights& rights, MvccStore::Writer& writer) {
+                                              const CallerPermissions& rights,
+                                              MvccStore::Writer& writer) {
   const auto found = Find<SessionRecord>(SessionMetaKey(request.session()), writer);
   if (!found.ok()) return found.status();
   if (found->has_value() && !IsAnothers(**found, rights)) {

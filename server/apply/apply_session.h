@@ -18,15 +18,16 @@ namespace holdfast::server {
 // `execute` applies the command without its stamp, and gives the answer whether or not anybody
 // waits for it: every member must keep the same. Not called if the stamp says that the write is not
 // to be executed (again).
-absl::StatusOr<ApplyResult> ApplyStamped(const command::v1::Command& command, const Rights& rights,
+absl::StatusOr<ApplyResult> ApplyStamped(const command::v1::Command& command,
+                                         const CallerPermissions& rights,
                                          storage::MvccStore::Writer& writer,
                                          absl::FunctionRef<absl::StatusOr<ApplyResult>()> execute);
 
 absl::StatusOr<ApplyResult> ApplySessionOpen(const command::v1::SessionOpen& request,
-                                             const Rights& rights,
+                                             const CallerPermissions& rights,
                                              storage::MvccStore::Writer& writer);
 absl::StatusOr<ApplyResult> ApplySessionClose(const command::v1::SessionClose& request,
-                                              const Rights& rights,
+                                              const CallerPermissions& rights,
                                               storage::MvccStore::Writer& writer);
 absl::StatusOr<ApplyResult> ApplySessionTime(const command::v1::SessionTime& request,
                                              const ApplyContext& context,

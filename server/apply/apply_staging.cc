@@ -28,7 +28,7 @@ bool IsPlainWrite(const Command& command) {
   return command.txn().compare().empty() && std::ranges::all_of(command.txn().success(), plain);
 }
 
-bool LiesUnder(const storage::KeySpan& keys, std::string_view prefix) {
+bool IsWithinPrefix(const storage::KeySpan& keys, std::string_view prefix) {
   using Kind = storage::KeySpan::Kind;
   if (!keys.begin.starts_with(prefix)) return false;
   if (keys.kind == Kind::kSingle) return true;
@@ -62,26 +62,26 @@ absl::Status CheckNotReserved(const Command& command, const RuleTable& rules) {
                   reserved));
 }
 
-absl::StatusOr<StagingVerdict> AsProposal(const Command& command, const v1::Rule& rule) {
+absl::StatusOr<StagingDecision> AsProposal(const Command& command, const v1::Rule& rule) {
   bool inside = true;
-  ForEachWrite(command, [&](const auto& keys) { inside &= LiesUnder(keys, rule.prefix()); });
+  ForEachWrite(command, [&](const auto& keys) { inside &= IsWithinPrefix(keys, rule.prefix()); });
   if (!inside) {
     return absl::FailedPreconditionError(
         fmt::format("holdfast: {0} is staged, and a proposal cannot also change keys outside it; "
                     "nothing was written: change the keys under {0} separately",
-                    base::Legible(rule.prefix())));
+                    base::EscapeForMessage(rule.prefix())));
   }
   Note note;
   note.set_kind(Note::PROPOSAL);
-  return StagingVerdict{
-      .proposal_under = &rule, .changes_records = true, .note = note.SerializeAsString()};
+  return StagingDecision{
+      .proposal_under = &rule, .changes_records = true, .metadata = note.SerializeAsString()};
 }
 
 }  // namespace
 
 void ForEachWrite(const Command& command, absl::FunctionRef<void(const storage::KeySpan&)> visit) {
   const auto writes = [visit](const KeyAccess& access) {
-    if (access.use == Use::kWrite) visit(access.keys);
+    if (access.mode == AccessMode::kWrite) visit(access.keys);
     return true;
   };
   if (command.has_put()) VisitAccesses(command.put(), writes);
@@ -95,8 +95,9 @@ const std::string& PushReason(const Command& command) {
   return command.txn().holdfast_push();
 }
 
-absl::Status MayPush(const Rights& rights) {
-  absl::Status verdict = rights.OverKeys(Use::kWrite, storage::KeySpan::Of(kPushPermissionKey, ""));
+absl::Status MayPush(const CallerPermissions& permissions) {
+  absl::Status verdict =
+      permissions.CheckKeys(AccessMode::kWrite, storage::KeySpan::Of(kPushPermissionKey, ""));
   if (!absl::IsPermissionDenied(verdict)) return verdict;
   return absl::PermissionDeniedError(
       fmt::format("holdfast: permission denied: skipping the steps of a rollout needs permission "
@@ -104,9 +105,10 @@ absl::Status MayPush(const Rights& rights) {
                   kPushPermissionKey));
 }
 
-absl::StatusOr<StagingVerdict> JudgeStaging(const Command& command, const Rights& rights,
-                                            const RuleTable& rules) {
-  StagingVerdict verdict;
+absl::StatusOr<StagingDecision> CheckStaging(const Command& command,
+                                             const CallerPermissions& permissions,
+                                             const RuleTable& rules) {
+  StagingDecision verdict;
   // Members themselves write rollouts, rollbacks and undos, and none of these is staged.
   if (command.with_marks() || command.by_member()) {
     ForEachWrite(command, [&verdict](const storage::KeySpan& keys) {
@@ -127,18 +129,18 @@ absl::StatusOr<StagingVerdict> JudgeStaging(const Command& command, const Rights
   }
   if (rule == nullptr) return verdict;
   if (const std::string& reason = PushReason(command); !reason.empty()) {
-    if (absl::Status status = MayPush(rights); !status.ok()) return status;
+    if (absl::Status status = MayPush(permissions); !status.ok()) return status;
     Note note;
     note.set_kind(Note::PUSH);
-    note.set_why(base::IsUtf8(reason) ? reason : base::Legible(reason));
-    verdict.note = note.SerializeAsString();
+    note.set_why(base::IsUtf8(reason) ? reason : base::EscapeForMessage(reason));
+    verdict.metadata = note.SerializeAsString();
     return verdict;
   }
   if (rule->propose_plain_writes() && IsPlainWrite(command)) return AsProposal(command, *rule);
   return absl::FailedPreconditionError(fmt::format(
       "holdfast: {} is staged, so it changes by rollout{}; nothing was written: use `holdfastctl "
       "put --staged`, or `--push REASON` in an emergency",
-      base::Legible(rule->prefix()),
+      base::EscapeForMessage(rule->prefix()),
       rule->propose_plain_writes()
           ? ", and a write with a compare, a read, a lease, an expiry or metadata cannot become one"
           : ""));

@@ -13,18 +13,19 @@
 
 namespace holdfast::server {
 
-struct StagingVerdict {
+struct StagingDecision {
   // If not null, the write is stored as a proposal under this rule instead of being executed.
   const v1::Rule* proposal_under = nullptr;
   bool changes_rules = false;
   bool changes_records = false;  // Whether it changes a rule or a rollout.
-  std::string note = {};         // Encoded revision metadata (a Note) to add to the command's own.
+  std::string metadata = {};     // Encoded revision metadata (a Note) to add to the command's own.
 };
 
 // Decides how to handle a put, a delete or a transaction. An error means that the write is
 // rejected.
-absl::StatusOr<StagingVerdict> JudgeStaging(const command::v1::Command& command,
-                                            const Rights& rights, const RuleTable& rules);
+absl::StatusOr<StagingDecision> CheckStaging(const command::v1::Command& command,
+                                             const CallerPermissions& permissions,
+                                             const RuleTable& rules);
 
 // Visits the keys that a put, a delete or any branch of a transaction could write.
 void ForEachWrite(const command::v1::Command& command,
@@ -34,6 +35,6 @@ const std::string& PushReason(const command::v1::Command& command);
 
 // Returns OK if the caller may push. Otherwise the PermissionDenied error names the permission to
 // grant.
-absl::Status MayPush(const Rights& rights);
+absl::Status MayPush(const CallerPermissions& permissions);
 
 }  // namespace holdfast::server

@@ -9,25 +9,29 @@
 
 namespace holdfast::server {
 
-bool HoldsKey(const Revocations& held, std::string_view key) {
-  return std::ranges::any_of(held, [key](const auto& one) { return key.starts_with(one.first); });
+bool IsCredentialKey(const CredentialPrefixes& credentials, std::string_view key) {
+  return std::ranges::any_of(credentials,
+                             [key](const auto& one) { return key.starts_with(one.first); });
 }
 
-std::string RevocationsText(const Revocations::value_type& held) {
+std::string CredentialPrefixMessage(const CredentialPrefixes::value_type& credentials) {
   return fmt::format(
       "{} mirrors {} as credentials, and a revocation must take effect at once: write these keys "
       "with `--push REASON`, or stage only a prefix that holds configuration",
-      held.second.empty() ? "a client" : held.second, base::Legible(held.first));
+      credentials.second.empty() ? "a client" : credentials.second,
+      base::EscapeForMessage(credentials.first));
 }
 
-absl::Status CheckNoRevocation(const command::v1::Command& command, const Revocations& held) {
+absl::Status CheckNoCredentialWrite(const command::v1::Command& command,
+                                    const CredentialPrefixes& credentials) {
   absl::Status status;
   if (!PushReason(command).empty()) return status;
   ForEachWrite(command, [&](const storage::KeySpan& keys) {
-    for (const auto& one : held) {
+    for (const auto& one : credentials) {
       if (!status.ok() || !TouchesPrefix(keys, one.first)) continue;
-      status = absl::FailedPreconditionError(fmt::format(
-          "holdfast: the keys are staged, but {}; nothing was written", RevocationsText(one)));
+      status = absl::FailedPreconditionError(
+          fmt::format("holdfast: the keys are staged, but {}; nothing was written",
+                      CredentialPrefixMessage(one)));
     }
   });
   return status;

@@ -14,14 +14,15 @@
 namespace holdfast::server {
 
 // Maps each prefix that is mirrored as credentials to the name of one client that mirrors it.
-using Revocations = std::map<std::string, std::string>;
-inline constexpr size_t kRevocationPrefixesMax = 1024;
+using CredentialPrefixes = std::map<std::string, std::string>;
+inline constexpr size_t kCredentialPrefixesMax = 1024;
 
-bool HoldsKey(const Revocations& held, std::string_view key);
+bool IsCredentialKey(const CredentialPrefixes& credentials, std::string_view key);
 // Returns the part of an error message that names the client and the prefix, and says what to do.
-std::string RevocationsText(const Revocations::value_type& held);
+std::string CredentialPrefixMessage(const CredentialPrefixes::value_type& credentials);
 // Returns FailedPrecondition if the put, deletion or transaction could write a credential key,
 // unless it is a push (an emergency write that skips the rollout).
-absl::Status CheckNoRevocation(const command::v1::Command& command, const Revocations& held);
+absl::Status CheckNoCredentialWrite(const command::v1::Command& command,
+                                    const CredentialPrefixes& credentials);
 
 }  // namespace holdfast::server

@@ -10,8 +10,8 @@ namespace holdfast::server {
 namespace {
 
 // Returns an empty Note if the revision has no metadata.
-absl::StatusOr<command::v1::Note> StoredNote(const storage::MvccStore::View& view,
-                                             int64_t revision) {
+absl::StatusOr<command::v1::Note> StoredRevisionMetadata(const storage::MvccStore::View& view,
+                                                         int64_t revision) {
   const auto found = view.FindNote(revision);
   if (!found.ok()) return found.status();
   command::v1::Note note;
@@ -23,14 +23,14 @@ absl::StatusOr<command::v1::Note> StoredNote(const storage::MvccStore::View& vie
 }  // namespace
 
 absl::StatusOr<uint64_t> EpochAt(const storage::MvccStore::View& view, int64_t revision) {
-  const auto note = StoredNote(view, revision);
+  const auto note = StoredRevisionMetadata(view, revision);
   if (!note.ok()) return note.status();
   return note->epoch();
 }
 
 absl::StatusOr<NewestEpoch> NewestEpoch::Of(const storage::MvccStore::View& view) {
   const storage::AppliedState& applied = view.applied();
-  const auto note = StoredNote(view, applied.revision);
+  const auto note = StoredRevisionMetadata(view, applied.revision);
   if (!note.ok()) return note.status();
   NewestEpoch epoch;
   if (note->epoch() != 0) {
@@ -46,13 +46,13 @@ absl::StatusOr<NewestEpoch> NewestEpoch::Of(const storage::MvccStore::View& view
 
 std::string_view NewestEpoch::Extend(const command::v1::Command& command, Index index, Term term,
                                      int64_t first_revision) {
-  if (term == term_) return note_;
+  if (term == term_) return metadata_;
   std::string source;
   for (const uint64_t part : {command.origin(), command.sequence(), index.value, term.value}) {
     base::AppendBigEndian64(source, part);
   }
   Begin(std::max<uint64_t>(XXH3_64bits(source.data(), source.size()), 1), term, first_revision);
-  return note_;
+  return metadata_;
 }
 
 void NewestEpoch::Begin(uint64_t id, Term term, int64_t since) {
@@ -62,7 +62,7 @@ void NewestEpoch::Begin(uint64_t id, Term term, int64_t since) {
   command::v1::Note note;
   note.set_epoch(id);
   note.set_epoch_term(term.value);
-  note_ = id == 0 ? "" : note.SerializeAsString();
+  metadata_ = id == 0 ? "" : note.SerializeAsString();
 }
 
 }  // namespace holdfast::server

@@ -45,7 +45,7 @@ class NewestEpoch {
   uint64_t id_ = 0;
   Term term_;
   int64_t since_ = 0;
-  std::string note_;
+  std::string metadata_;
 };
 
 }  // namespace holdfast::server

@@ -20,12 +20,12 @@ struct Feature {
   enum class Record : uint8_t {
     kWithUsers,    // In the tables of users and roles, and in member.json (Auth G4).
     kStoreFormat,  // The store's format implies it.
-    kNowhere,  // The feature leaves nothing in the store, so the members are asked at each use.
+    kNowhere,      // The feature leaves nothing in the store, so the members are asked at each use.
   };
 
-  uint32_t level = 0;
+  uint32_t cluster_version = 0;
   // The cluster version that the feature's first use sets. It may enable later features too.
-  uint32_t raises_to = level;
+  uint32_t raises_to = cluster_version;
   Record record = Record::kWithUsers;
   int store_format = 0;  // 0 if the feature needs no particular format.
   Consent consent = Consent::kAll;
@@ -36,15 +36,15 @@ struct Feature {
 };
 
 inline constexpr Feature kUsers = {
-    .level = 1,
+    .cluster_version = 1,
     .raises_to = 3,
     .release = "0.7.0",
     .message =
         "holdfast: before the first use of users and roles, every member must confirm that its "
         "holdfastd supports them; nothing was changed"};
 // Rotation of token signing keys, and revocation of tokens.
-inline constexpr Feature kTokenUpkeep = {
-    .level = 2,
+inline constexpr Feature kTokenMaintenance = {
+    .cluster_version = 2,
     .raises_to = 3,
     .release = "0.9.0",
     .message =
@@ -52,15 +52,15 @@ inline constexpr Feature kTokenUpkeep = {
         "recover, every member must confirm that its holdfastd supports them; nothing was changed"};
 // Resetting root's password. A majority is enough, because an operator who has lost that password
 // cannot remove a dead member.
-inline constexpr Feature kRootRecovery = {.level = 2,
+inline constexpr Feature kRootRecovery = {.cluster_version = 2,
                                           .raises_to = 3,
                                           .consent = Consent::kMajority,
                                           .release = "0.9.0",
-                                          .message = kTokenUpkeep.message};
+                                          .message = kTokenMaintenance.message};
 // Marker keys, which record rollbacks and acceptances, in the transactions of any user (Changes
 // M2).
-inline constexpr Feature kUserMarks = {
-    .level = 3,
+inline constexpr Feature kUserMarkerKeys = {
+    .cluster_version = 3,
     .release = "0.11.0",
     .message =
         "holdfast: before the first use of rollbacks without root, every member must confirm that "
@@ -68,25 +68,27 @@ inline constexpr Feature kUserMarks = {
 // Enabling auth with --root-password-file (Auth F1). An older member that was skipped would keep
 // serving its keys to any client, so a majority is enough only if the cluster has never held a key.
 inline constexpr Feature kAuthBootstrap = {
-    .level = 3, .release = "0.11.0", .message = kUsers.message};
-inline constexpr Feature kAuthBootstrapWithoutKeys = {
-    .level = 3, .consent = Consent::kMajority, .release = "0.11.0", .message = kUsers.message};
+    .cluster_version = 3, .release = "0.11.0", .message = kUsers.message};
+inline constexpr Feature kAuthBootstrapWithoutKeys = {.cluster_version = 3,
+                                                      .consent = Consent::kMajority,
+                                                      .release = "0.11.0",
+                                                      .message = kUsers.message};
 // Store format 3, which keeps the history in segment files.
 inline constexpr Feature kSegments = {
-    .level = 4,
+    .cluster_version = 4,
     .record = Feature::Record::kStoreFormat,
     .store_format = 3,
     .release = "0.12.0",
     .message = "the store keeps format 2 until every member agrees to format 3"};
 inline constexpr Feature kRevisionRaise = {
-    .level = 5,
+    .cluster_version = 5,
     .record = Feature::Record::kNowhere,
     .release = "0.13.0",
     .message =
         "holdfast: every member must confirm that it can raise the revision; nothing was changed"};
 // Keys with an expiry time or metadata.
 inline constexpr Feature kKeyAttributes = {
-    .level = 6,
+    .cluster_version = 6,
     .record = Feature::Record::kStoreFormat,
     .store_format = 4,
     .release = "0.13.0",
@@ -94,32 +96,33 @@ inline constexpr Feature kKeyAttributes = {
         "holdfast: before the first key with an expiry or metadata, every member must confirm that "
         "its holdfastd supports them; nothing was changed"};
 inline constexpr Feature kStagedRollouts = {
-    .level = 7,
+    .cluster_version = 7,
     .release = "0.13.0",
     .message =
         "holdfast: before the first rule, every member must confirm that its holdfastd supports "
         "staged rollouts; nothing was changed"};
 
 // All features, in the order of their cluster versions.
-inline constexpr std::array kFeatures = {&kUsers,         &kTokenUpkeep,
-                                         &kRootRecovery,  &kUserMarks,
+inline constexpr std::array kFeatures = {&kUsers,         &kTokenMaintenance,
+                                         &kRootRecovery,  &kUserMarkerKeys,
                                          &kAuthBootstrap, &kAuthBootstrapWithoutKeys,
                                          &kSegments,      &kRevisionRaise,
                                          &kKeyAttributes, &kStagedRollouts};
 // The highest cluster version that this binary supports.
-inline constexpr uint32_t kProgramLevel = kFeatures.back()->level;
+inline constexpr uint32_t kMaxClusterVersion = kFeatures.back()->cluster_version;
 
 // Returns the highest cluster version that this member agrees to. With --store-format=2
 // (`use_segments` is false), it is that of the last release without store format 3, so that a
 // downgrade stays possible (Store V2).
-constexpr uint32_t AgreedLevel(bool use_segments) {
-  return use_segments ? kProgramLevel : kSegments.level - 1;
+constexpr uint32_t AllowedClusterVersion(bool use_segments) {
+  return use_segments ? kMaxClusterVersion : kSegments.cluster_version - 1;
 }
 
 // Returns whether this binary knows a cluster version that is recorded with the users and roles.
-constexpr bool KnowsStoredLevel(uint32_t level) {
+constexpr bool IsKnownStoredVersion(uint32_t level) {
   return level == 0 || std::ranges::any_of(kFeatures, [level](const Feature* feature) {
-           return feature->record == Feature::Record::kWithUsers && feature->level == level;
+           return feature->record == Feature::Record::kWithUsers &&
+                  feature->cluster_version == level;
          });
 }
 

@@ -43,11 +43,11 @@ absl::Status CheckCompare(const Compare& compare) {
 // that text: so the log does.
 absl::Status TooManyOps(size_t ops, size_t max_ops) {
   static base::LogLimit limit;
-  if (const auto left_out = limit.Pass()) {
+  if (const auto left_out = limit.Allow()) {
     LOG_WARN(
         "rejected a transaction with {} operations (limit {}): split it into several transactions, "
         "or raise --max-txn-ops{}",
-        ops, max_ops, base::LeftOut(*left_out));
+        ops, max_ops, base::SuppressedSuffix(*left_out));
   }
   return ErrTooManyOps();
 }

@@ -14,7 +14,7 @@ namespace {
 
 constexpr std::string_view kAccepted = "holdfast/accepted/";
 constexpr std::string_view kAcceptedOnly = "holdfast/accepted-only/";
-constexpr std::string_view kRepair = "holdfast/repair/";
+constexpr std::string_view kRollbackMarkerPrefix = "holdfast/repair/";
 
 // The limit for one kind of marker. It is twice what members write, in case clients have put keys
 // there.
@@ -23,8 +23,8 @@ constexpr size_t kReadBytesMax = size_t{16} << 20;
 
 // Calls `visit(record, marker)` for each value that a member wrote. Such values name their
 // incarnation.
-template <class Mark, class Take>
-absl::Status ReadMarks(const storage::MvccStore::View& view, std::string_view kind, Take take) {
+template <class Marker, class Visit>
+absl::Status ReadMarkers(const storage::MvccStore::View& view, std::string_view kind, Visit visit) {
   storage::RangeResult found;
   absl::Status status = view.Range({.key = std::string(kind),
                                     .range_end = base::PrefixEnd(kind),
@@ -34,10 +34,10 @@ absl::Status ReadMarks(const storage::MvccStore::View& view, std::string_view ki
   google::protobuf::util::JsonParseOptions options;
   options.ignore_unknown_fields = true;  // A later release may add fields.
   for (const storage::KeyValue& record : found.kvs) {
-    Mark mark;
-    if (google::protobuf::util::JsonStringToMessage(record.value, &mark, options).ok() &&
-        mark.incarnation() != 0) {
-      take(record, mark);
+    Marker marker;
+    if (google::protobuf::util::JsonStringToMessage(record.value, &marker, options).ok() &&
+        marker.incarnation() != 0) {
+      visit(record, marker);
     }
   }
   return status;
@@ -45,28 +45,32 @@ absl::Status ReadMarks(const storage::MvccStore::View& view, std::string_view ki
 
 }  // namespace
 
-bool IsMarkKey(std::string_view key) {
-  return key.starts_with(kAccepted) || key.starts_with(kAcceptedOnly) || key.starts_with(kRepair);
+bool IsMarkerKey(std::string_view key) {
+  return key.starts_with(kAccepted) || key.starts_with(kAcceptedOnly) ||
+         key.starts_with(kRollbackMarkerPrefix);
 }
 
 std::string AcceptedKey(std::string_view prefix) { return std::string(kAccepted).append(prefix); }
 std::string AcceptedOnlyKey(int64_t planned_at_revision) {
   return fmt::format("{}{}", kAcceptedOnly, planned_at_revision);
 }
-std::string RepairKey(std::string_view prefix) { return std::string(kRepair).append(prefix); }
+std::string RollbackMarkerKey(std::string_view prefix) {
+  return std::string(kRollbackMarkerPrefix).append(prefix);
+}
 
-std::string EncodeMark(const google::protobuf::Message& mark) {
+std::string EncodeMarker(const google::protobuf::Message& marker) {
   google::protobuf::util::JsonPrintOptions options;
   options.preserve_proto_field_names = true;
   std::string json;
-  CHECK(google::protobuf::util::MessageToJsonString(mark, &json, options).ok());
+  CHECK(google::protobuf::util::MessageToJsonString(marker, &json, options).ok());
   return json;
 }
 
-absl::StatusOr<std::vector<AcceptanceMark>> ReadAcceptances(const storage::MvccStore::View& view) {
-  std::vector<AcceptanceMark> marks;
+absl::StatusOr<std::vector<AcceptanceMarker>> ReadAcceptances(
+    const storage::MvccStore::View& view) {
+  std::vector<AcceptanceMarker> markers;
   for (const std::string_view kind : {kAccepted, kAcceptedOnly}) {
-    const auto take = [&](const storage::KeyValue& record, v1::Acceptance& acceptance) {
+    const auto visit = [&](const storage::KeyValue& record, v1::Acceptance& acceptance) {
       acceptance.set_last_revision(record.mod_revision);
       if (kind == kAccepted) {
         // A user who may write this key must not be able to approve changes to another prefix.
@@ -74,32 +78,35 @@ absl::StatusOr<std::vector<AcceptanceMark>> ReadAcceptances(const storage::MvccS
       } else {
         acceptance.set_first_revision(record.mod_revision);
       }
-      marks.push_back({record.key, std::move(acceptance)});
+      markers.push_back({record.key, std::move(acceptance)});
     };
-    if (absl::Status status = ReadMarks<v1::Acceptance>(view, kind, take); !status.ok()) {
+    if (absl::Status status = ReadMarkers<v1::Acceptance>(view, kind, visit); !status.ok()) {
       return status;
     }
   }
-  std::sort(marks.begin(), marks.end(), [](const AcceptanceMark& a, const AcceptanceMark& b) {
-    return a.acceptance.last_revision() > b.acceptance.last_revision();
-  });
-  return marks;
+  std::sort(markers.begin(), markers.end(),
+            [](const AcceptanceMarker& a, const AcceptanceMarker& b) {
+              return a.acceptance.last_revision() > b.acceptance.last_revision();
+            });
+  return markers;
 }
 
-absl::StatusOr<std::vector<RepairMark>> ReadRepairs(const storage::MvccStore::View& view,
-                                                    uint64_t incarnation) {
-  std::vector<RepairMark> marks;
+absl::StatusOr<std::vector<RollbackMarker>> ReadRollbackMarkers(
+    const storage::MvccStore::View& view, uint64_t incarnation) {
+  std::vector<RollbackMarker> markers;
   const storage::AppliedState& state = view.applied();
-  const auto take = [&](const storage::KeyValue& record, v1::Repair& repair) {
-    if (record.key != RepairKey(repair.prefix())) return;
+  const auto visit = [&](const storage::KeyValue& record, v1::Repair& repair) {
+    if (record.key != RollbackMarkerKey(repair.prefix())) return;
     if (repair.first_revision() == 0) repair.set_first_revision(record.mod_revision);
     repair.set_lost(repair.incarnation() != incarnation ||
                     repair.to_revision() < std::max<int64_t>(state.compact_revision, 1) ||
                     repair.to_revision() >= state.revision);
-    marks.push_back({record.mod_revision, std::move(repair)});
+    markers.push_back({record.mod_revision, std::move(repair)});
   };
-  if (absl::Status status = ReadMarks<v1::Repair>(view, kRepair, take); !status.ok()) return status;
-  return marks;
+  if (absl::Status status = ReadMarkers<v1::Repair>(view, kRollbackMarkerPrefix, visit);
+      !status.ok())
+    return status;
+  return markers;
 }
 
 }  // namespace holdfast::server

@@ -27,30 +27,30 @@ namespace holdfast::server {
 // At this limit, a new acceptance deletes the oldest one.
 inline constexpr size_t kAcceptancesMax = 256;
 // At this limit, another rollback in batches is rejected.
-inline constexpr size_t kRepairsMax = 64;
+inline constexpr size_t kUnfinishedRollbacksMax = 64;
 
-bool IsMarkKey(std::string_view key);
+bool IsMarkerKey(std::string_view key);
 std::string AcceptedKey(std::string_view prefix);
 std::string AcceptedOnlyKey(int64_t planned_at_revision);
-std::string RepairKey(std::string_view prefix);
+std::string RollbackMarkerKey(std::string_view prefix);
 
 // Encodes a marker as JSON. The value cannot contain the revision that writes it, which is not
 // known yet, so readers take that from the key's mod_revision.
-std::string EncodeMark(const google::protobuf::Message& mark);
+std::string EncodeMarker(const google::protobuf::Message& marker);
 
-struct AcceptanceMark {
+struct AcceptanceMarker {
   std::string key;
   v1::Acceptance acceptance;  // Its last revision is the key's mod_revision.
 };
 // Returns the acceptances of every incarnation of the cluster, newest first, or a disk error.
-absl::StatusOr<std::vector<AcceptanceMark>> ReadAcceptances(const storage::MvccStore::View& view);
+absl::StatusOr<std::vector<AcceptanceMarker>> ReadAcceptances(const storage::MvccStore::View& view);
 
-struct RepairMark {
+struct RollbackMarker {
   int64_t mod_revision = 0;
-  v1::Repair repair;  // `lost` and `first_revision` are filled in.
+  v1::Repair rollback;  // `lost` and `first_revision` are filled in.
 };
 // Returns the unfinished rollbacks, sorted by prefix. `incarnation` is the cluster's current one.
-absl::StatusOr<std::vector<RepairMark>> ReadRepairs(const storage::MvccStore::View& view,
-                                                    uint64_t incarnation);
+absl::StatusOr<std::vector<RollbackMarker>> ReadRollbackMarkers(
+    const storage::MvccStore::View& view, uint64_t incarnation);
 
 }  // namespace holdfast::server

@@ -30,12 +30,12 @@ absl::Status RequireAsInView(const storage::MvccStore::View& view, std::string_v
 
 absl::Status AddAcceptance(const storage::MvccStore::View& view, const std::string& key,
                            const v1::Acceptance& acceptance, etcdserverpb::TxnRequest* txn) {
-  const auto marks = ReadAcceptances(view);
-  if (!marks.ok()) return marks.status();
-  AddPut(key, EncodeMark(acceptance), txn);
+  const auto markers = ReadAcceptances(view);
+  if (!markers.ok()) return markers.status();
+  AddPut(key, EncodeMarker(acceptance), txn);
   size_t kept = 1;
-  for (const AcceptanceMark& mark : *marks) {
-    if (mark.key != key && ++kept > kAcceptancesMax) AddDelete(mark.key, txn);
+  for (const AcceptanceMarker& marker : *markers) {
+    if (marker.key != key && ++kept > kAcceptancesMax) AddDelete(marker.key, txn);
   }
   return absl::OkStatus();
 }

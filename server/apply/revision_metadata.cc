@@ -9,7 +9,8 @@ namespace holdfast::server {
 using command::v1::Note;
 using storage::MvccStore;
 
-absl::StatusOr<std::optional<Note>> NoteAt(const MvccStore::View& view, int64_t revision) {
+absl::StatusOr<std::optional<Note>> RevisionMetadataAt(const MvccStore::View& view,
+                                                       int64_t revision) {
   const auto found = view.FindNote(revision);
   if (!found.ok()) return found.status();
   Note note;
@@ -28,9 +29,9 @@ bool IsDecision(const Note& note) {
          note.kind() == Note::ROLLBACK || note.kind() == Note::UNDO;
 }
 
-bool DecisionReader::IsAt(int64_t revision) {
+bool DecisionReader::IsDecisionAt(int64_t revision) {
   if (revision == revision_) return is_decision_;
-  const auto note = NoteAt(*view_, revision);
+  const auto note = RevisionMetadataAt(*view_, revision);
   status_.Update(note.status());
   revision_ = revision;
   is_decision_ = note.ok() && note->has_value() && IsDecision(**note);
@@ -39,12 +40,12 @@ bool DecisionReader::IsAt(int64_t revision) {
 
 std::string DescribeRevision(const MvccStore::View& view, int64_t revision) {
   std::string text = fmt::format("at revision {}", revision);
-  const auto found = NoteAt(view, revision);
+  const auto found = RevisionMetadataAt(view, revision);
   if (!found.ok() || !found->has_value()) return text;
   const Note& note = **found;
   const std::string& who = note.user().empty() ? note.certificate() : note.user();
-  if (!who.empty()) text += " by " + base::Legible(who);
-  if (!note.from().empty()) text += " from " + base::Legible(note.from());
+  if (!who.empty()) text += " by " + base::EscapeForMessage(who);
+  if (!note.from().empty()) text += " from " + base::EscapeForMessage(note.from());
   return text;
 }
 

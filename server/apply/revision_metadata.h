@@ -13,8 +13,8 @@
 namespace holdfast::server {
 
 // Returns nullopt if the revision has no metadata, or a disk error.
-absl::StatusOr<std::optional<command::v1::Note>> NoteAt(const storage::MvccStore::View& view,
-                                                        int64_t revision);
+absl::StatusOr<std::optional<command::v1::Note>> RevisionMetadataAt(
+    const storage::MvccStore::View& view, int64_t revision);
 
 // Returns whether the revision is a "decision": a deliberate correction by a push (an emergency
 // write), a revert, a rollback or an undo. A mirror never falls back to data from before a
@@ -26,7 +26,7 @@ class DecisionReader {
  public:
   explicit DecisionReader(const storage::MvccStore::View* view) : view_(view) {}
 
-  bool IsAt(int64_t revision);
+  bool IsDecisionAt(int64_t revision);
   // Returns the first disk error, or OK.
   const absl::Status& status() const { return status_; }
 

@@ -37,7 +37,7 @@ inline std::string RolloutKey(std::string_view prefix) {
 inline std::string WaitingKey(std::string_view prefix) {
   return std::string(kWaitingKeys).append(prefix);
 }
-inline std::string SetPrefix(int64_t rollout) {
+inline std::string ChangeSetPrefix(int64_t rollout) {
   return std::string(kSetKeys) + std::to_string(rollout) + "/";
 }
 

@@ -44,15 +44,16 @@ std::optional<v1::Rollout> DecodeRollout(std::string_view value, int64_t mod_rev
 
 std::string NameOfRollout(const v1::Rollout& rollout) {
   const std::string& who = rollout.proposer().empty() ? rollout.from() : rollout.proposer();
-  return fmt::format("rollout {}{}{}", rollout.id(), who.empty() ? "" : " of ", base::Legible(who));
+  return fmt::format("rollout {}{}{}", rollout.id(), who.empty() ? "" : " of ",
+                     base::EscapeForMessage(who));
 }
 
-std::string EncodeSetEntry(const std::optional<std::string>& value) {
+std::string EncodeChangeSetEntry(const std::optional<std::string>& value) {
   return value.has_value() ? "+" + *value : "-";
 }
 
 absl::StatusOr<ChangeSet> ReadChangeSet(RangeReader read, int64_t rollout) {
-  const std::string prefix = SetPrefix(rollout);
+  const std::string prefix = ChangeSetPrefix(rollout);
   storage::RangeResult found;
   if (absl::Status status = read({.key = prefix, .range_end = base::PrefixEnd(prefix)}, &found);
       !status.ok()) {

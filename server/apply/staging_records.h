@@ -39,7 +39,7 @@ std::string NameOfRollout(const v1::Rollout& rollout);
 
 // Maps each changed key to its new value, or to nullopt if the key is deleted.
 using ChangeSet = std::map<std::string, std::optional<std::string>, std::less<>>;
-std::string EncodeSetEntry(const std::optional<std::string>& value);
+std::string EncodeChangeSetEntry(const std::optional<std::string>& value);
 
 // Calls the Range method of a store's view or writer. RangesOf creates one.
 using RangeReader =

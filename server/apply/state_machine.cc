@@ -143,11 +143,11 @@ absl::Status CheckCluster(const std::string& dir, std::optional<uint64_t> found,
 }
 
 absl::Status TellLevel(const KvStateMachine::Options& options, uint32_t level) {
-  if (!KnowsStoredLevel(level)) {
+  if (!IsKnownStoredVersion(level)) {
     return absl::FailedPreconditionError(
         fmt::format("the cluster version is level {}, and this holdfastd supports up to level {}: "
                     "run a newer version",
-                    level, kProgramLevel));
+                    level, kMaxClusterVersion));
   }
   return level > 0 && options.on_level ? options.on_level(level) : absl::OkStatus();
 }
@@ -163,7 +163,7 @@ absl::StatusOr<AuthTables> AdoptAuth(const KvStateMachine::Options& options,
 
 // Below the level, such keys are ordinary ones.
 absl::StatusOr<RuleTable> RulesOf(const MvccStore& store, const AuthTables& tables) {
-  if (tables.state.level() < kStagedRollouts.level) return RuleTable();
+  if (tables.state.level() < kStagedRollouts.cluster_version) return RuleTable();
   const auto view = store.NewView();
   return RuleTable::Read(RangesOf(*view));
 }
@@ -478,7 +478,7 @@ absl::Status KvStateMachineImpl::PublishAuth(Index since) {
   if (tables_.state.level() != level()) {
     if (absl::Status told = TellLevel(options_, tables_.state.level()); !told.ok()) return told;
   }
-  tables_.since = since;
+  tables_.valid_from = since;
   std::shared_ptr<const AuthTables> other = std::make_shared<AuthTables>(tables_);
   absl::MutexLock lock(&mutex_);
   auth_.swap(other);
@@ -494,7 +494,7 @@ KvStateMachine::Pinned KvStateMachineImpl::Pin() const {
     std::unique_ptr<MvccStore::View> view = open->NewView();
     absl::MutexLock lock(&mutex_);
     for (const auto* tables : {&auth_, &auth_before_}) {
-      if (*tables != nullptr && (*tables)->since <= view->applied().index) {
+      if (*tables != nullptr && (*tables)->valid_from <= view->applied().index) {
         return {std::move(open), std::move(view), *tables};
       }
     }

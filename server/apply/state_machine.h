@@ -79,7 +79,9 @@ class KvStateMachine : public raft::StateMachine {
   uint32_t store_format() const { return has_attributes() ? 4 : has_segments() ? 3 : 2; }
   // What a program has to know to open the store, apart from users and roles; 0: nothing.
   uint32_t store_level() const {
-    return has_attributes() ? kKeyAttributes.level : has_segments() ? kSegments.level : 0;
+    return has_attributes() ? kKeyAttributes.cluster_version
+           : has_segments() ? kSegments.cluster_version
+                            : 0;
   }
   // Changes after each commit that has changed a rule or a rollout.
   virtual uint64_t staging_version() const { return 0; }

@@ -23,7 +23,7 @@ class AuditFile {
   AuditFile& operator=(const AuditFile&) = delete;
 
   // Opens the path, unless it still refers to the file that is already open.
-  absl::Status Follow();
+  absl::Status EnsureOpen();
   // Writes one line. After an error, the caller may retry with the same line.
   // REQUIRES: EnsureOpen has succeeded.
   absl::Status Append(std::string_view line);
@@ -31,11 +31,11 @@ class AuditFile {
 
  private:
   void Close();
-  absl::Status Failure(std::string_view verb) const;  // Builds a status from errno.
+  absl::Status ErrnoError(std::string_view verb) const;  // Builds a status from errno.
 
   const std::string path_;
   int fd_ = -1;
-  bool torn_ = false;  // The file's last line is incomplete.
+  bool ends_mid_line_ = false;  // The file's last line is incomplete.
 };
 
 }  // namespace holdfast::server

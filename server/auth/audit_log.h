@@ -34,13 +34,13 @@ class AuditLog {
   static constexpr size_t kQueueBytesMax = size_t{16} << 20;
   static constexpr size_t kValueBytesMax = 128;
   // The limit per period of base::LogLimit. It applies to each of the two denial priorities.
-  static constexpr int kRefusalsPerPeriod = 1000;
+  static constexpr int kDenialsPerPeriod = 1000;
   static constexpr absl::Duration kFlushInterval = absl::Milliseconds(100);
 
   // Decides which lines are dropped first. Half of the queue is reserved for administrative events
   // and denials are rate-limited, so a flood of calls cannot hide what an administrator did (Audit
   // A4).
-  enum class Rank { kAdministration, kLogin, kRefusalOfUser, kRefusalOfStranger };
+  enum class Priority { kAdministration, kLogin, kUserDenial, kUnauthenticatedDenial };
 
   // Opens the log at `path`. `member` identifies this member in every line. Returns
   // FailedPrecondition if the file cannot be opened. A full disk is not an error, so that it cannot
@@ -53,7 +53,7 @@ class AuditLog {
   // Logs a `start` event, and starts a timer that calls Flush every kFlushInterval.
   void Start();
   // Queues one line, or drops and counts it if a limit is reached.
-  void Add(Rank rank, std::string_view event, const AuditFields& fields);
+  void Add(Priority priority, std::string_view event, const AuditFields& fields);
   // Writes the queued lines and syncs the file.
   void Flush();
 
@@ -65,13 +65,13 @@ class AuditLog {
  private:
   AuditLog(base::Runtime* runtime, const std::string& path, std::string member)
       : runtime_(runtime), member_(std::move(member)), file_(path) {}
-  std::string Line(std::string_view event, const AuditFields& fields) const;
-  absl::Status WriteWaiting();
+  std::string FormatLine(std::string_view event, const AuditFields& fields) const;
+  absl::Status WriteQueuedLines();
 
   base::Runtime* const runtime_;
   const std::string member_;
-  base::LogLimit users_{kRefusalsPerPeriod};
-  base::LogLimit strangers_{kRefusalsPerPeriod};
+  base::LogLimit user_denial_limit_{kDenialsPerPeriod};
+  base::LogLimit unauthenticated_denial_limit_{kDenialsPerPeriod};
   std::atomic<uint64_t> lost_ = 0;
   std::atomic<bool> failing_ = false;
 
@@ -81,8 +81,8 @@ class AuditLog {
 
   // Only Flush uses these three members.
   AuditFile file_;
-  uint64_t lost_told_ = 0;
-  base::LogLimit complaints_{1, std::chrono::minutes(1)};
+  uint64_t lost_reported_ = 0;
+  base::LogLimit error_log_limit_{1, std::chrono::minutes(1)};
   std::optional<base::Ticker> ticker_;
 };
 

@@ -11,31 +11,31 @@ Auth::Auth(AuthHost host, const Options& options)
     : host_(std::move(host)),
       identities_(host_, options.identities),
       pool_(host_.runtime, {.cost = options.bcrypt_cost}),
-      desk_(&host_, &pool_, options.password_min_length),
-      auth_(NewAuthService(&desk_, &logins_)),
-      access_(NewAccessService(&desk_)),
+      handler_(&host_, &pool_, options.password_min_length),
+      auth_service_(NewAuthService(&handler_, &logins_)),
+      access_service_(NewAccessService(&handler_)),
       deny_file_(options.data_dir),
-      upkeep_(&host_, &errands_, options.root_hash),
-      recovery_(&host_, &errands_, options.data_dir) {
-  LookAtDenyFile();  // The deny list must be in effect before the first call.
-  deny_ticker_.emplace(host_.runtime, kLookInterval, [this] {
-    LookAtDenyFile();
+      maintenance_(&host_, &blocking_calls_, options.root_hash),
+      recovery_(&host_, &blocking_calls_, options.data_dir) {
+  ReloadDenyFile();  // The deny list must be in effect before the first call.
+  deny_ticker_.emplace(host_.runtime, kPollInterval, [this] {
+    ReloadDenyFile();
     identities_.ReloadJwtKeys();
   });
 }
 
 void Auth::OnServing(const std::vector<Url>&, const std::shared_ptr<LocalChannel>&) {
-  errands_ticker_.emplace(host_.runtime, kLookInterval, [this] { RunErrands(); });
+  background_ticker_.emplace(host_.runtime, kPollInterval, [this] { RunBackgroundTasks(); });
 }
 
-void Auth::RunErrands() {
-  upkeep_.Step();
-  recovery_.TakeRequest();
-  recovery_.TellOfRecovery();
+void Auth::RunBackgroundTasks() {
+  maintenance_.Step();
+  recovery_.ProcessRequest();
+  recovery_.LogCompletedRecovery();
 }
 
-void Auth::LookAtDenyFile() {
-  if (auto names = deny_file_.Look(*host_.machine->auth())) {
+void Auth::ReloadDenyFile() {
+  if (auto names = deny_file_.ReadIfChanged(*host_.machine->auth())) {
     host_.Audit("deny-users-changed", {});
     host_.admission->SetDeniedUsers(*std::move(names));
   }
@@ -48,13 +48,14 @@ void Auth::RegisterMetrics(MetricsRegistry* registry) {
                      [=, this] { return number(host_.machine->auth()->enabled()); });
   registry->AddGauge("etcd_debugging_auth_revision", "The current revision of auth store.",
                      [=, this] { return number(host_.machine->auth()->state.revision()); });
-  registry->AddSamples(
-      "holdfast_auth_logins_total", "Login attempts, by result.", MetricKind::kCounter, [=, this] {
-        const Logins::Counts& counts = logins_.counts();
-        return std::vector<MetricSample>{{{{"outcome", "hashed"}}, number(counts.hashed.value())},
-                                         {{{"outcome", "proof"}}, number(counts.proof.value())},
-                                         {{{"outcome", "failed"}}, number(counts.failed.value())}};
-      });
+  registry->AddSamples("holdfast_auth_logins_total", "Login attempts, by result.",
+                       MetricKind::kCounter, [=, this] {
+                         const Logins::Counts& counts = logins_.counts();
+                         return std::vector<MetricSample>{
+                             {{{"outcome", "hashed"}}, number(counts.hashed.value())},
+                             {{{"outcome", "proof"}}, number(counts.reauthenticated.value())},
+                             {{{"outcome", "failed"}}, number(counts.failed.value())}};
+                       });
   registry->AddCounterOf("holdfast_auth_hashes_total", "Password hashes computed.",
                          [=, this] { return number(pool_.hashes()); });
   registry->AddGauge("holdfast_auth_checks_waiting", "Requests waiting for a password hash.",
@@ -81,12 +82,12 @@ void Auth::RegisterMetrics(MetricsRegistry* registry) {
 
 void Auth::Stop() {
   if (deny_ticker_.has_value()) deny_ticker_->Stop();
-  errands_.Stop();
-  if (errands_ticker_.has_value()) errands_ticker_->Stop();
-  recovery_.TellOfRecovery();
+  blocking_calls_.Stop();
+  if (background_ticker_.has_value()) background_ticker_->Stop();
+  recovery_.LogCompletedRecovery();
   pool_.Stop();
   logins_.Stop();
-  desk_.Stop();
+  handler_.Stop();
 }
 
 }  // namespace holdfast::server

@@ -22,7 +22,7 @@ namespace holdfast::server {
 
 class Auth : public Component {
  public:
-  static constexpr absl::Duration kLookInterval = absl::Seconds(1);
+  static constexpr absl::Duration kPollInterval = absl::Seconds(1);
 
   struct Options {
     std::string data_dir;
@@ -36,39 +36,41 @@ class Auth : public Component {
   Auth(AuthHost host, const Options& options);
   ~Auth() override { Auth::Stop(); }
 
-  Door* door() { return &door_; }
+  AuthInterceptor* interceptor() { return &interceptor_; }
   // Returns an error while the member may not serve clients, because auth has yet to be
   // bootstrapped or the token signing key is missing (Auth F1, T1).
   absl::Status CheckSetUp() const { return host_.CheckSetUp(*host_.machine->auth()); }
   // Runs auth bootstrap, key rotation and root recovery if they are due. After OnServing, a timer
   // calls this every kPollInterval.
-  void RunErrands();
+  void RunBackgroundTasks();
 
-  std::vector<RpcService*> client_services() override { return {auth_.get(), access_.get()}; }
+  std::vector<RpcService*> client_services() override {
+    return {auth_service_.get(), access_service_.get()};
+  }
   void RegisterMetrics(MetricsRegistry* registry) override;
   void OnServing(const std::vector<Url>& bound, const std::shared_ptr<LocalChannel>& self) override;
   void Stop() override;
 
  private:
-  void LookAtDenyFile();
+  void ReloadDenyFile();
 
   const AuthHost host_;
   Identities identities_;
   PasswordPool pool_;
-  Door door_{&host_, &identities_};
+  AuthInterceptor interceptor_{&host_, &identities_};
   Logins logins_{&host_, &identities_, &pool_};
-  AuthDesk desk_;
-  const std::unique_ptr<RpcService> auth_;
-  const std::unique_ptr<RpcService> access_;
+  AuthHandler handler_;
+  const std::unique_ptr<RpcService> auth_service_;
+  const std::unique_ptr<RpcService> access_service_;
   DenyFile deny_file_;
   std::atomic<bool> deny_file_failing_ = false;
-  Errands errands_{&host_};
-  Upkeep upkeep_;
+  BlockingCalls blocking_calls_{&host_};
+  AuthMaintenance maintenance_;
   RootRecovery recovery_;
   // There are two timers because the background tasks may wait for a leader, which must not delay
   // reloads of the deny-users file.
   std::optional<base::Ticker> deny_ticker_;
-  std::optional<base::Ticker> errands_ticker_;
+  std::optional<base::Ticker> background_ticker_;
 };
 
 }  // namespace holdfast::server

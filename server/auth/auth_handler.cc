@@ -16,20 +16,21 @@ namespace {
 // This value of holdfast-max-age-ms also accepts an unknown age. It requests a stale read, because
 // these calls have no `serializable` field.
 constexpr absl::Duration kAnyAge = absl::Milliseconds(INT64_MAX);
-constexpr absl::Duration kYoungerClaimWait = absl::Milliseconds(500);
+constexpr absl::Duration kFreshnessProofWait = absl::Milliseconds(500);
 
 const Feature& FeatureOf(const auth::v1::Change& change) {
-  return change.kind() >= auth::v1::Change::ROTATE_KEY ? kTokenUpkeep : kUsers;
+  return change.kind() >= auth::v1::Change::ROTATE_KEY ? kTokenMaintenance : kUsers;
 }
 
 }  // namespace
 
-void AuthDesk::End(const Call& call, const absl::Status& status) const {
+void AuthHandler::FinishCall(const Call& call, const absl::Status& status) const {
   host_.FillHeader(host_.machine->applied_state().revision, call.header);
   call.reactor->Finish(ToGrpc(status));
 }
 
-AuthDesk::Reactor* AuthDesk::Change(CallContext* context, auth::v1::Change change, Header* header) {
+AuthHandler::Reactor* AuthHandler::Change(CallContext* context, auth::v1::Change change,
+                                          Header* header) {
   const Call call = {context, context->DefaultReactor(), header};
   Submit(call, std::move(change));
   return call.reactor;
@@ -46,53 +47,54 @@ absl::Status CheckPassword(const base::Secret& password, size_t min_length) {
   return base::CheckNewPassword(text);
 }
 
-AuthDesk::Reactor* AuthDesk::ChangeWithPassword(CallContext* context, auth::v1::Change change,
-                                                base::Secret password, const std::string& hash,
-                                                Header* header) {
+AuthHandler::Reactor* AuthHandler::ChangeWithPassword(CallContext* context, auth::v1::Change change,
+                                                      base::Secret password,
+                                                      const std::string& hash, Header* header) {
   const Call call = {context, context->DefaultReactor(), header};
   const bool may_be_empty = !hash.empty() || change.no_password() || password_min_length_ == 0;
-  auto submit = [this, call, change = std::move(change)](absl::StatusOr<std::string> made) mutable {
-    if (!made.ok()) return End(call, made.status());
-    change.set_password_hash(*std::move(made));
+  auto submit = [this, call,
+                 change = std::move(change)](absl::StatusOr<std::string> new_hash) mutable {
+    if (!new_hash.ok()) return FinishCall(call, new_hash.status());
+    change.set_password_hash(*std::move(new_hash));
     Submit(call, std::move(change));
   };
   if (password.empty() && may_be_empty) {
     submit(hash.empty() ? hash : base::ImportPasswordHash(hash));
   } else if (const absl::Status status = CheckPassword(password, password_min_length_);
              !status.ok()) {
-    End(call, status);
+    FinishCall(call, status);
   } else {
     pool_->Hash(std::move(password), std::move(submit));
   }
   return call.reactor;
 }
 
-void AuthDesk::Submit(const Call& call, auth::v1::Change change) {
+void AuthHandler::Submit(const Call& call, auth::v1::Change change) {
   const absl::Status admitted = host_.admission->Admit(*call.context, Admission::Call::kAdmin);
-  if (!admitted.ok()) return End(call, admitted);
+  if (!admitted.ok()) return FinishCall(call, admitted);
   if (host_.features->IsEnabled(FeatureOf(change))) return Propose(call, change);
   host_.pipeline->LinearizableRead(
       [this, call, change = std::move(change)](const absl::Status& status) mutable {
-        status.ok() ? SubmitFirst(call, std::move(change)) : End(call, status);
+        status.ok() ? RaiseVersionAndPropose(call, std::move(change)) : FinishCall(call, status);
       });
 }
 
 // Handles a change that may need a higher cluster version. Older binaries stop when they apply such
 // a command, so it is never proposed below that version. A dry run ensures that the version is
 // raised only for a change that has an effect (Auth G1, G3).
-void AuthDesk::SubmitFirst(const Call& call, auth::v1::Change change) {
-  AuthTables trial = *host_.machine->auth();
+void AuthHandler::RaiseVersionAndPropose(const Call& call, auth::v1::Change change) {
+  AuthTables dry_run = *host_.machine->auth();
   const Feature& feature = FeatureOf(change);
-  if (trial.state.level() >= feature.level) return Propose(call, change);
-  const auto writes = ChangeAuth(change, 0, &trial);
-  if (!writes.ok() || writes->empty()) return End(call, writes.status());
+  if (dry_run.state.level() >= feature.cluster_version) return Propose(call, change);
+  const auto writes = ChangeAuth(change, 0, &dry_run);
+  if (!writes.ok() || writes->empty()) return FinishCall(call, writes.status());
   host_.features->Require(feature,
                           [this, call, change = std::move(change)](const absl::Status& raised) {
-                            raised.ok() ? Propose(call, change) : End(call, raised);
+                            raised.ok() ? Propose(call, change) : FinishCall(call, raised);
                           });
 }
 
-void AuthDesk::Propose(const Call& call, const auth::v1::Change& change) {
+void AuthHandler::Propose(const Call& call, const auth::v1::Change& change) {
   command::v1::Command command;
   command.set_auth(change.SerializeAsString());
   Sign(call.context->caller(), &command);
@@ -104,42 +106,43 @@ void AuthDesk::Propose(const Call& call, const auth::v1::Change& change) {
   });
 }
 
-AuthDesk::Reactor* AuthDesk::Ask(CallContext* context, Question question, Header* header,
-                                 Fill fill) {
-  absl::StatusOr<ReadTerms> terms = ParseReadTerms(*context);
+AuthHandler::Reactor* AuthHandler::Query(CallContext* context, QueryKind query_kind, Header* header,
+                                         Fill fill) {
+  absl::StatusOr<ReadTerms> read_options = ParseReadTerms(*context);
   absl::Status admitted = host_.admission->Admit(*context, Admission::Call::kAdmin);
-  admitted.Update(terms.status());
+  admitted.Update(read_options.status());
   if (!admitted.ok()) return FinishWith(context, ToGrpc(admitted));
-  const bool linearizable = !terms->max_age.has_value() && question != Question::kOfOwnData;
-  if (terms->max_age == kAnyAge) terms->max_age.reset();
+  const bool linearizable = !read_options->max_age.has_value() && query_kind != QueryKind::kLocal;
+  if (read_options->max_age == kAnyAge) read_options->max_age.reset();
 
   const Call call = {context, context->DefaultReactor(), header};
-  auto answer = [this, call, question, terms = *terms, fill = std::move(fill)] {
-    if (question != Question::kListing) return Answer(call, terms, fill);
-    const absl::Status posted = listings_.Post([=, this] { Answer(call, terms, fill); });
-    if (!posted.ok()) End(call, posted);
+  auto run_query = [this, call, query_kind, read_options = *read_options, fill = std::move(fill)] {
+    if (query_kind != QueryKind::kListing) return RunQuery(call, read_options, fill);
+    const absl::Status posted = listings_.Post([=, this] { RunQuery(call, read_options, fill); });
+    if (!posted.ok()) FinishCall(call, posted);
   };
   if (linearizable) {
-    host_.pipeline->LinearizableRead([this, call, answer](const absl::Status& status) {
-      status.ok() ? answer() : End(call, status);
+    host_.pipeline->LinearizableRead([this, call, run_query](const absl::Status& status) {
+      status.ok() ? run_query() : FinishCall(call, status);
     });
-  } else if (terms->TooOld(host_.admission->Age())) {
-    host_.pipeline->FreshClaim(*terms->max_age, kYoungerClaimWait, std::move(answer));
+  } else if (read_options->TooOld(host_.admission->Age())) {
+    host_.pipeline->FreshClaim(*read_options->max_age, kFreshnessProofWait, std::move(run_query));
   } else {
-    answer();
+    run_query();
   }
   return call.reactor;
 }
 
-void AuthDesk::Answer(const Call& call, const ReadTerms& terms, const Fill& fill) const {
+void AuthHandler::RunQuery(const Call& call, const ReadTerms& read_options,
+                           const Fill& fill) const {
   // Takes the freshness proof before reading the tables, and computes its age after the work.
-  const std::optional<raft::Claim> claim = host_.node->claim();
+  const std::optional<raft::Claim> proof = host_.node->claim();
   absl::Status status = fill(host_.admission->RightsOf(call.context->caller(), *host_.machine));
   std::optional<absl::Duration> age;
-  if (claim.has_value()) age = claim->AgeAt(host_.runtime->Sample());
-  if (terms.TooOld(age)) status = TooStale(age, *terms.max_age);
-  host_.TellAge(call.context, age);
-  End(call, status);
+  if (proof.has_value()) age = proof->AgeAt(host_.runtime->Sample());
+  if (read_options.TooOld(age)) status = TooStale(age, *read_options.max_age);
+  host_.AddAgeTrailers(call.context, age);
+  FinishCall(call, status);
 }
 
 }  // namespace holdfast::server

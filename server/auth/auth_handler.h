@@ -20,14 +20,14 @@ namespace holdfast::server {
 // Returns OK if `password` is acceptable as a new password. `min_length` is in characters.
 absl::Status CheckPassword(const base::Secret& password, size_t min_length);
 
-class AuthDesk {
+class AuthHandler {
  public:
   using Reactor = UnaryReactor;
   using Header = etcdserverpb::ResponseHeader;
   static constexpr size_t kListingsWaitingMax = 1024;
 
   // `host` and `pool` must outlive this object. `password_min_length` is in characters.
-  AuthDesk(const AuthHost* host, PasswordPool* pool, size_t password_min_length)
+  AuthHandler(const AuthHost* host, PasswordPool* pool, size_t password_min_length)
       : host_(*host), pool_(pool), password_min_length_(password_min_length) {}
 
   // Proposes `change` in the caller's name. Once it is applied, fills `header` and finishes the
@@ -42,10 +42,10 @@ class AuthDesk {
   // query is linearizable, unless its kind is kLocal or the call has the holdfast-max-age-ms
   // metadata. In those cases it reads this member's local data. `fill` must authorize the caller
   // again, against the same tables that it reads (Auth P4).
-  using Fill = std::function<absl::Status(const Rights&)>;
+  using Fill = std::function<absl::Status(const CallerPermissions&)>;
   // A listing can be large, so it runs on a worker thread.
-  enum class Question { kShort, kListing, kOfOwnData };
-  Reactor* Ask(CallContext* context, Question question, Header* header, Fill fill);
+  enum class QueryKind { kShort, kListing, kLocal };
+  Reactor* Query(CallContext* context, QueryKind query_kind, Header* header, Fill fill);
 
   void Stop() { listings_.Stop(); }
 
@@ -56,10 +56,10 @@ class AuthDesk {
     Header* header;
   };
   void Submit(const Call& call, auth::v1::Change change);
-  void SubmitFirst(const Call& call, auth::v1::Change change);
+  void RaiseVersionAndPropose(const Call& call, auth::v1::Change change);
   void Propose(const Call& call, const auth::v1::Change& change);
-  void Answer(const Call& call, const ReadTerms& terms, const Fill& fill) const;
-  void End(const Call& call, const absl::Status& status) const;
+  void RunQuery(const Call& call, const ReadTerms& read_options, const Fill& fill) const;
+  void FinishCall(const Call& call, const absl::Status& status) const;
 
   const AuthHost& host_;
   PasswordPool* const pool_;

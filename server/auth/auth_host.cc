@@ -8,7 +8,7 @@
 namespace holdfast::server {
 
 absl::Status AuthHost::CheckSetUp(const AuthTables& tables) const {
-  if (founds && tables.untouched()) {
+  if (bootstraps_auth && tables.never_modified()) {
     return ErrRightsTooOld(
         "this member serves no clients until the cluster has enabled authentication");
   }
@@ -19,7 +19,7 @@ absl::Status AuthHost::CheckSetUp(const AuthTables& tables) const {
   return absl::OkStatus();
 }
 
-void AuthHost::ProposeOwn(const auth::v1::Change& change, Done done) const {
+void AuthHost::ProposeAsMember(const auth::v1::Change& change, Done done) const {
   command::v1::Command command;
   command.set_auth(change.SerializeAsString());
   command.set_by_member(true);
@@ -29,7 +29,7 @@ void AuthHost::ProposeOwn(const auth::v1::Change& change, Done done) const {
 }
 
 void AuthHost::Audit(std::string_view event, const AuditFields& fields) const {
-  if (audit != nullptr) audit->Add(AuditLog::Rank::kAdministration, event, fields);
+  if (audit != nullptr) audit->Add(AuditLog::Priority::kAdministration, event, fields);
 }
 
 }  // namespace holdfast::server

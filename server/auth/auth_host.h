@@ -22,10 +22,10 @@ struct AuthHost : MemberContext {
 
   // Returns true while the member is still replaying its log. Its store may then show a state from
   // before auth was enabled, so it must not serve clients (Auth G4).
-  std::function<bool()> awaits_rights = [] { return false; };
+  std::function<bool()> is_replaying_log = [] { return false; };
   AuditLog* audit = nullptr;  // Null if there is no audit log.
   // True if the member has --root-password-file, and so enables auth in a new cluster (Auth F1).
-  bool founds = false;
+  bool bootstraps_auth = false;
   // True with --auth-open-member-list, which lets clients list members without a login (Auth P9).
   bool opens_member_list = false;
   // Returns the id of the store that this member belongs to, which is one incarnation of a cluster.
@@ -35,7 +35,7 @@ struct AuthHost : MemberContext {
   // serves no clients until this returns OK.
   absl::Status CheckSetUp(const AuthTables& tables) const;
   // Proposes `change` in the member's own name rather than in a user's.
-  void ProposeOwn(const auth::v1::Change& change, Done done) const;
+  void ProposeAsMember(const auth::v1::Change& change, Done done) const;
   // Records an event that the member itself caused or observed in the audit log, if there is one.
   void Audit(std::string_view event, const AuditFields& fields) const;
 
@@ -44,7 +44,7 @@ struct AuthHost : MemberContext {
     header->set_revision(revision);
   }
   // Adds the age of this member's data and the id of its store to the call's trailing metadata.
-  void TellAge(CallContext* context, std::optional<absl::Duration> age) const {
+  void AddAgeTrailers(CallContext* context, std::optional<absl::Duration> age) const {
     AddFreshness(context, age, node->status().role == raft::Role::kLeader);
     // An unknown incarnation is sent as 0, so that an agent can distinguish a member without data
     // from a member that runs an earlier release.

@@ -13,20 +13,21 @@
 
 namespace holdfast::server {
 
-class Door {
+class AuthInterceptor {
  public:
   // `host` and `identities` must outlive this object.
-  Door(const AuthHost* host, Identities* identities) : host_(host), identities_(identities) {}
+  AuthInterceptor(const AuthHost* host, Identities* identities)
+      : host_(host), identities_(identities) {}
 
   // Installs the check on every method of `service`. Call it before the service gets its first
   // call, and keep this object alive until after the last one. Returns Internal if a method has no
   // entry in the permission table.
-  absl::Status Guard(RpcService* service);
+  absl::Status Install(RpcService* service);
 
  private:
   const AuthHost* const host_;
   Identities* const identities_;
-  std::vector<std::unique_ptr<Doorkeeper>> keepers_;
+  std::vector<std::unique_ptr<CallInterceptor>> authorizers_;
 };
 
 }  // namespace holdfast::server

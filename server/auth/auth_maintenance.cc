@@ -15,46 +15,47 @@ uint64_t TokenKeyAgeMs(const KvStateMachine& machine) {
   return now_ms - std::min(now_ms, tables->state.token_key_born_ms());
 }
 
-void Upkeep::Step() {
-  constexpr absl::Duration kLeaderLook = absl::Milliseconds(20);
+void AuthMaintenance::Step() {
+  constexpr absl::Duration kLeaderPollInterval = absl::Milliseconds(20);
   while (!host_.CheckSetUp(*host_.machine->auth()).ok() && !host_.node->status().leader) {
-    if (!errands_.Pause(kLeaderLook)) return;
+    if (!blocking_calls_.Pause(kLeaderPollInterval)) return;
   }
   const std::shared_ptr<const AuthTables> tables = host_.machine->auth();
-  const bool open = !host_.awaits_rights() && !tables->untouched() && !tables->enabled();
-  if (!std::exchange(was_open_, open) && open && host_.founds) {
+  const bool disabled =
+      !host_.is_replaying_log() && !tables->never_modified() && !tables->enabled();
+  if (!std::exchange(was_disabled_, disabled) && disabled && host_.bootstraps_auth) {
     LOG_WARN(
         "auth is OFF: --root-password-file has no effect on a cluster that has had users or roles. "
         "To enable authentication, run `holdfastctl auth enable`");
   }
   const bool key_is_due = host_.node->status().role == raft::Role::kLeader &&
-                          TokenKeyAgeMs(*host_.machine) >= kKeyLifeMs;
+                          TokenKeyAgeMs(*host_.machine) >= kKeyLifetimeMs;
   absl::Status status;
-  if (host_.founds && tables->untouched()) {
-    status = Found();
+  if (host_.bootstraps_auth && tables->never_modified()) {
+    status = Bootstrap();
   } else if (tables->lacks_token_key() || key_is_due) {
     status = RotateKey(*tables);
   }
-  if (!status.ok() && status != ErrStopped() && failures_.Pass()) {
+  if (!status.ok() && status != ErrStopped() && failure_log_limit_.Allow()) {
     LOG_WARN("{} is postponed: {}",
              tables->enabled() ? "rotating the token signing key" : "enabling authentication",
              base::Message(status));
   }
 }
 
-absl::Status Upkeep::Found() {
+absl::Status AuthMaintenance::Bootstrap() {
   // Catches up first, because a joining member has no users yet although its cluster may have some.
-  absl::Status status = errands_.CatchUp();
-  if (!status.ok() || !host_.machine->auth()->untouched()) return status;
+  absl::Status status = blocking_calls_.CatchUp();
+  if (!status.ok() || !host_.machine->auth()->never_modified()) return status;
   if (!root_hash_.ok()) return root_hash_.status();
   const bool had_keys = host_.machine->applied_state().revision > 1;
-  status = errands_.Require(had_keys ? kAuthBootstrap : kAuthBootstrapWithoutKeys);
+  status = blocking_calls_.Require(had_keys ? kAuthBootstrap : kAuthBootstrapWithoutKeys);
   if (!status.ok()) return status;
   auth::v1::Change change;
   change.set_kind(auth::v1::Change::FOUND);
   change.set_password_hash(*root_hash_);
   change.set_token_key(Tokens::NewKey());
-  status = errands_.Propose(change);
+  status = blocking_calls_.Propose(change);
   if (host_.machine->auth()->state.token_key() == change.token_key()) {
     LOG_INFO("auth is on, and root has the password from this member's --root-password-file");
     host_.Audit("auth-founded", {});
@@ -62,10 +63,10 @@ absl::Status Upkeep::Found() {
   return status;
 }
 
-absl::Status Upkeep::RotateKey(const AuthTables& tables) {
+absl::Status AuthMaintenance::RotateKey(const AuthTables& tables) {
   // A timer must never raise the cluster version, which would prevent a downgrade (Auth G3).
-  if (tables.state.level() < kTokenUpkeep.level) {
-    if (reminders_.Pass()) {
+  if (tables.state.level() < kTokenMaintenance.cluster_version) {
+    if (reminder_log_limit_.Allow()) {
       LOG_WARN(
           "the token signing key does not rotate automatically yet: run `holdfastctl auth "
           "rotate-key` once");
@@ -76,7 +77,7 @@ absl::Status Upkeep::RotateKey(const AuthTables& tables) {
   change.set_kind(auth::v1::Change::ROTATE_KEY);
   change.set_token_key(Tokens::NewKey());
   change.set_token_key_number(tables.state.token_key_number() + 1);
-  absl::Status status = errands_.Propose(change);
+  absl::Status status = blocking_calls_.Propose(change);
   if (host_.machine->auth()->state.token_key() == change.token_key()) {
     LOG_INFO("tokens are signed by key {} from now on", change.token_key_number());
     host_.Audit("key-rotated", {});

@@ -15,30 +15,31 @@
 
 namespace holdfast::server {
 
-class Upkeep {
+class AuthMaintenance {
  public:
   // The leader rotates the key at this age, measured by the time in the Raft log.
-  static constexpr uint64_t kKeyLifeMs = uint64_t{30} * 24 * 3600 * 1000;
+  static constexpr uint64_t kKeyLifetimeMs = uint64_t{30} * 24 * 3600 * 1000;
 
   // `host` and `blocking_calls` must outlive this object. `root_hash` is the hash of root's initial
   // password, or the reason why there is none. It is used only if the member bootstraps auth.
-  Upkeep(const AuthHost* host, Errands* errands, absl::StatusOr<std::string> root_hash)
-      : host_(*host), errands_(*errands), root_hash_(std::move(root_hash)) {}
+  AuthMaintenance(const AuthHost* host, BlockingCalls* blocking_calls,
+                  absl::StatusOr<std::string> root_hash)
+      : host_(*host), blocking_calls_(*blocking_calls), root_hash_(std::move(root_hash)) {}
 
   // Makes the proposal that is due, if any. While clients cannot be served without that proposal,
   // it blocks until there is a leader.
   void Step();
 
  private:
-  absl::Status Found();
+  absl::Status Bootstrap();
   absl::Status RotateKey(const AuthTables& tables);
 
   const AuthHost& host_;
-  Errands& errands_;
+  BlockingCalls& blocking_calls_;
   const absl::StatusOr<std::string> root_hash_;
-  bool was_open_ = false;
-  base::LogLimit failures_{1};
-  base::LogLimit reminders_{1, std::chrono::hours(24)};
+  bool was_disabled_ = false;
+  base::LogLimit failure_log_limit_{1};
+  base::LogLimit reminder_log_limit_{1, std::chrono::hours(24)};
 };
 
 // Returns the age of the token signing key by the time in the Raft log, or 0 if there is no key.

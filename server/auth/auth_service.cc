@@ -13,8 +13,8 @@ namespace {
 
 namespace pb = etcdserverpb;
 using auth::v1::Change;
-using Question = AuthDesk::Question;
-using Reactor = AuthDesk::Reactor;
+using QueryKind = AuthHandler::QueryKind;
+using Reactor = AuthHandler::Reactor;
 
 // Limits the size of a login request. Any client can make a login wait for its password hash, and
 // the request stays in memory during that time.
@@ -50,28 +50,29 @@ void FillPermissions(const AuthRole& role, pb::AuthRoleGetResponse* response) {
     return all->set_range_end(std::string(storage::KeySpan::kZero));
   }
   for (const auto& permission : role.permissions) {
-    const auth::v1::Permission& kept = permission->record;
-    pb::Permission* const told = response->add_perm();
-    if (kept.write())
-      told->set_permtype(kept.read() ? pb::Permission::READWRITE : pb::Permission::WRITE);
-    told->set_key(kept.key());
-    told->set_range_end(kept.range_end());
+    const auth::v1::Permission& stored = permission->record;
+    pb::Permission* const entry = response->add_perm();
+    if (stored.write())
+      entry->set_permtype(stored.read() ? pb::Permission::READWRITE : pb::Permission::WRITE);
+    entry->set_key(stored.key());
+    entry->set_range_end(stored.range_end());
   }
 }
 
-void FillReadable(const Rights& rights, v1::Readable* out) {
-  rights.ForEachReadable([out](std::string_view begin, std::string_view end, uint64_t max_age_ms) {
-    v1::Readable::Interval* const interval = out->add_intervals();
-    interval->set_begin(std::string(begin));
-    interval->set_end(std::string(end));
-    interval->set_max_age_ms(max_age_ms);
-  });
+void FillReadable(const CallerPermissions& permissions, v1::Readable* out) {
+  permissions.ForEachReadable(
+      [out](std::string_view begin, std::string_view end, uint64_t max_age_ms) {
+        v1::Readable::Interval* const interval = out->add_intervals();
+        interval->set_begin(std::string(begin));
+        interval->set_end(std::string(end));
+        interval->set_max_age_ms(max_age_ms);
+      });
 }
 
 class AuthService final : public RpcService {
  public:
-  AuthService(AuthDesk* desk, Logins* logins)
-      : RpcService("etcdserverpb.Auth"), desk_(desk), logins_(logins) {
+  AuthService(AuthHandler* handler, Logins* logins)
+      : RpcService("etcdserverpb.Auth"), handler_(handler), logins_(logins) {
     Serve("AuthEnable", &AuthService::AuthEnable);
     Serve("AuthDisable", &AuthService::AuthDisable);
     Serve("AuthStatus", &AuthService::AuthStatus);
@@ -94,21 +95,22 @@ class AuthService final : public RpcService {
  private:
   Reactor* AuthEnable(CallContext* context, const pb::AuthEnableRequest*,
                       pb::AuthEnableResponse* out) {
-    return desk_->Change(context, WithNewKey(Change::ENABLE), out->mutable_header());
+    return handler_->Change(context, WithNewKey(Change::ENABLE), out->mutable_header());
   }
 
   Reactor* AuthDisable(CallContext* context, const pb::AuthDisableRequest*,
                        pb::AuthDisableResponse* out) {
-    return desk_->Change(context, ChangeOf(Change::DISABLE), out->mutable_header());
+    return handler_->Change(context, ChangeOf(Change::DISABLE), out->mutable_header());
   }
 
   Reactor* AuthStatus(CallContext* context, const pb::AuthStatusRequest*,
                       pb::AuthStatusResponse* out) {
-    return desk_->Ask(context, Question::kShort, out->mutable_header(), [=](const Rights& rights) {
-      out->set_enabled(rights.tables().enabled());
-      out->set_authrevision(rights.tables().state.revision());
-      return absl::OkStatus();
-    });
+    return handler_->Query(context, QueryKind::kShort, out->mutable_header(),
+                           [=](const CallerPermissions& permissions) {
+                             out->set_enabled(permissions.tables().enabled());
+                             out->set_authrevision(permissions.tables().state.revision());
+                             return absl::OkStatus();
+                           });
   }
 
   Reactor* Authenticate(CallContext* context, const pb::AuthenticateRequest* in,
@@ -121,86 +123,93 @@ class AuthService final : public RpcService {
                    pb::AuthUserAddResponse* out) {
     Change change = ChangeOf(Change::ADD_USER, in->name());
     change.set_no_password(in->options().no_password());
-    return desk_->ChangeWithPassword(context, std::move(change), TakePassword(in),
-                                     in->hashedpassword(), out->mutable_header());
+    return handler_->ChangeWithPassword(context, std::move(change), TakePassword(in),
+                                        in->hashedpassword(), out->mutable_header());
   }
 
   Reactor* UserGet(CallContext* context, const pb::AuthUserGetRequest* in,
                    pb::AuthUserGetResponse* out) {
-    return desk_->Ask(context, Question::kShort, out->mutable_header(), [=](const Rights& rights) {
-      if (absl::Status status = rights.AsRootOrUser(in->name()); !status.ok()) return status;
-      const UserRecord* const user = rights.tables().FindUser(in->name());
-      if (user == nullptr) return ErrUserNotFound();
-      for (const std::string& role : rights.tables().RolesOf(*user)) out->add_roles(role);
-      return absl::OkStatus();
-    });
+    return handler_->Query(
+        context, QueryKind::kShort, out->mutable_header(),
+        [=](const CallerPermissions& permissions) {
+          if (absl::Status status = permissions.CheckRootOrUser(in->name()); !status.ok())
+            return status;
+          const UserRecord* const user = permissions.tables().FindUser(in->name());
+          if (user == nullptr) return ErrUserNotFound();
+          for (const std::string& role : permissions.tables().RolesOf(*user)) out->add_roles(role);
+          return absl::OkStatus();
+        });
   }
 
   Reactor* UserList(CallContext* context, const pb::AuthUserListRequest*,
                     pb::AuthUserListResponse* out) {
-    const auto fill = [out](const Rights& rights) {
-      if (absl::Status status = rights.AsRoot(); !status.ok()) return status;
-      for (const auto* user : rights.tables().SortedUsers()) out->add_users(user->name());
+    const auto fill = [out](const CallerPermissions& permissions) {
+      if (absl::Status status = permissions.CheckRoot(); !status.ok()) return status;
+      for (const auto* user : permissions.tables().SortedUsers()) out->add_users(user->name());
       return absl::OkStatus();
     };
-    return desk_->Ask(context, Question::kListing, out->mutable_header(), fill);
+    return handler_->Query(context, QueryKind::kListing, out->mutable_header(), fill);
   }
 
   Reactor* UserDelete(CallContext* context, const pb::AuthUserDeleteRequest* in,
                       pb::AuthUserDeleteResponse* out) {
-    return desk_->Change(context, ChangeOf(Change::DELETE_USER, in->name()), out->mutable_header());
+    return handler_->Change(context, ChangeOf(Change::DELETE_USER, in->name()),
+                            out->mutable_header());
   }
 
   Reactor* UserChangePassword(CallContext* context, const pb::AuthUserChangePasswordRequest* in,
                               pb::AuthUserChangePasswordResponse* out) {
-    return desk_->ChangeWithPassword(context, ChangeOf(Change::CHANGE_PASSWORD, in->name()),
-                                     TakePassword(in), in->hashedpassword(), out->mutable_header());
+    return handler_->ChangeWithPassword(context, ChangeOf(Change::CHANGE_PASSWORD, in->name()),
+                                        TakePassword(in), in->hashedpassword(),
+                                        out->mutable_header());
   }
 
   Reactor* UserGrantRole(CallContext* context, const pb::AuthUserGrantRoleRequest* in,
                          pb::AuthUserGrantRoleResponse* out) {
-    return desk_->Change(context, ChangeOf(Change::GRANT_ROLE, in->user(), in->role()),
-                         out->mutable_header());
+    return handler_->Change(context, ChangeOf(Change::GRANT_ROLE, in->user(), in->role()),
+                            out->mutable_header());
   }
 
   Reactor* UserRevokeRole(CallContext* context, const pb::AuthUserRevokeRoleRequest* in,
                           pb::AuthUserRevokeRoleResponse* out) {
-    return desk_->Change(context, ChangeOf(Change::REVOKE_ROLE, in->name(), in->role()),
-                         out->mutable_header());
+    return handler_->Change(context, ChangeOf(Change::REVOKE_ROLE, in->name(), in->role()),
+                            out->mutable_header());
   }
 
   Reactor* RoleAdd(CallContext* context, const pb::AuthRoleAddRequest* in,
                    pb::AuthRoleAddResponse* out) {
-    return desk_->Change(context, ChangeOf(Change::ADD_ROLE, "", in->name()),
-                         out->mutable_header());
+    return handler_->Change(context, ChangeOf(Change::ADD_ROLE, "", in->name()),
+                            out->mutable_header());
   }
 
   Reactor* RoleGet(CallContext* context, const pb::AuthRoleGetRequest* in,
                    pb::AuthRoleGetResponse* out) {
-    const auto fill = [in, out](const Rights& rights) {
-      if (absl::Status status = rights.AsRootOrHolder(in->role()); !status.ok()) return status;
-      const AuthRole* const role = rights.tables().FindRole(in->role());
+    const auto fill = [in, out](const CallerPermissions& permissions) {
+      if (absl::Status status = permissions.CheckRootOrRole(in->role()); !status.ok())
+        return status;
+      const AuthRole* const role = permissions.tables().FindRole(in->role());
       if (role == nullptr) return ErrRoleNotFound();
       FillPermissions(*role, out);
       return absl::OkStatus();
     };
-    return desk_->Ask(context, Question::kListing, out->mutable_header(), fill);
+    return handler_->Query(context, QueryKind::kListing, out->mutable_header(), fill);
   }
 
   Reactor* RoleList(CallContext* context, const pb::AuthRoleListRequest*,
                     pb::AuthRoleListResponse* out) {
-    const auto fill = [out](const Rights& rights) {
-      if (absl::Status status = rights.AsRoot(); !status.ok()) return status;
-      for (const auto* role : rights.tables().SortedRoles()) out->add_roles(role->record.name());
+    const auto fill = [out](const CallerPermissions& permissions) {
+      if (absl::Status status = permissions.CheckRoot(); !status.ok()) return status;
+      for (const auto* role : permissions.tables().SortedRoles())
+        out->add_roles(role->record.name());
       return absl::OkStatus();
     };
-    return desk_->Ask(context, Question::kListing, out->mutable_header(), fill);
+    return handler_->Query(context, QueryKind::kListing, out->mutable_header(), fill);
   }
 
   Reactor* RoleDelete(CallContext* context, const pb::AuthRoleDeleteRequest* in,
                       pb::AuthRoleDeleteResponse* out) {
-    return desk_->Change(context, ChangeOf(Change::DELETE_ROLE, "", in->role()),
-                         out->mutable_header());
+    return handler_->Change(context, ChangeOf(Change::DELETE_ROLE, "", in->role()),
+                            out->mutable_header());
   }
 
   Reactor* RoleGrantPermission(CallContext* context, const pb::AuthRoleGrantPermissionRequest* in,
@@ -214,7 +223,7 @@ class AuthService final : public RpcService {
       given->set_read(type == pb::Permission::READ || type == pb::Permission::READWRITE);
       given->set_write(type == pb::Permission::WRITE || type == pb::Permission::READWRITE);
     }
-    return desk_->Change(context, std::move(change), out->mutable_header());
+    return handler_->Change(context, std::move(change), out->mutable_header());
   }
 
   Reactor* RoleRevokePermission(CallContext* context, const pb::AuthRoleRevokePermissionRequest* in,
@@ -222,16 +231,17 @@ class AuthService final : public RpcService {
     Change change = ChangeOf(Change::REVOKE_PERMISSION, "", in->role());
     change.mutable_permission()->set_key(in->key());
     change.mutable_permission()->set_range_end(in->range_end());
-    return desk_->Change(context, std::move(change), out->mutable_header());
+    return handler_->Change(context, std::move(change), out->mutable_header());
   }
 
-  AuthDesk* const desk_;
+  AuthHandler* const handler_;
   Logins* const logins_;
 };
 
 class AccessService final : public RpcService {
  public:
-  explicit AccessService(AuthDesk* desk) : RpcService("holdfast.v1.Access"), desk_(desk) {
+  explicit AccessService(AuthHandler* handler)
+      : RpcService("holdfast.v1.Access"), handler_(handler) {
     Serve("WhoAmI", &AccessService::WhoAmI);
     Serve("SetLimit", &AccessService::SetLimit);
     Serve("Limits", &AccessService::Limits);
@@ -241,21 +251,21 @@ class AccessService final : public RpcService {
 
  private:
   Reactor* WhoAmI(CallContext* context, const v1::WhoAmIRequest* in, v1::WhoAmIResponse* out) {
-    const auto fill = [context, in, out](const Rights& rights) {
+    const auto fill = [context, in, out](const CallerPermissions& permissions) {
       // As in etcd, turning auth on does not raise the auth revision, but turning it off does.
-      out->set_auth_version(2 * rights.tables().state.revision() +
-                            (rights.tables().enabled() ? 1 : 0));
-      if (const UserRecord* const user = rights.user()) {
+      out->set_auth_version(2 * permissions.tables().state.revision() +
+                            (permissions.tables().enabled() ? 1 : 0));
+      if (const UserRecord* const user = permissions.user()) {
         out->set_auth_enabled(true);
         out->set_user(user->name());
-        for (const std::string& role : rights.tables().RolesOf(*user)) out->add_roles(role);
+        for (const std::string& role : permissions.tables().RolesOf(*user)) out->add_roles(role);
         out->set_by_certificate(context->caller().password_id == 0);
         out->set_max_age_ms(user->max_age_ms());
-        if (in->with_readable()) FillReadable(rights, out->mutable_readable());
+        if (in->with_readable()) FillReadable(permissions, out->mutable_readable());
       }
-      return rights.AsUser();
+      return permissions.CheckUser();
     };
-    return desk_->Ask(context, Question::kOfOwnData, out->mutable_header(), fill);
+    return handler_->Query(context, QueryKind::kLocal, out->mutable_header(), fill);
   }
 
   Reactor* SetLimit(CallContext* context, const v1::SetLimitRequest* in,
@@ -264,7 +274,7 @@ class AccessService final : public RpcService {
     Change change = ChangeOf(limit.has_role() ? Change::LIMIT_ROLE : Change::LIMIT_USER,
                              limit.user(), limit.role());
     change.set_max_age_ms(limit.max_age_ms());
-    return desk_->Change(context, std::move(change), out->mutable_header());
+    return handler_->Change(context, std::move(change), out->mutable_header());
   }
 
   Reactor* Limits(CallContext* context, const v1::LimitsRequest*, v1::LimitsResponse* out) {
@@ -273,18 +283,18 @@ class AccessService final : public RpcService {
       limit->set_max_age_ms(max_age_ms);
       return limit;
     };
-    const auto fill = [add](const Rights& rights) {
-      if (absl::Status status = rights.AsRoot(); !status.ok()) return status;
-      for (const auto* user : rights.tables().SortedUsers()) {
+    const auto fill = [add](const CallerPermissions& permissions) {
+      if (absl::Status status = permissions.CheckRoot(); !status.ok()) return status;
+      for (const auto* user : permissions.tables().SortedUsers()) {
         if (user->max_age_ms() != 0) add(user->max_age_ms())->set_user(user->name());
       }
-      for (const auto* role : rights.tables().SortedRoles()) {
+      for (const auto* role : permissions.tables().SortedRoles()) {
         if (role->record.max_age_ms() != 0)
           add(role->record.max_age_ms())->set_role(role->record.name());
       }
       return absl::OkStatus();
     };
-    return desk_->Ask(context, Question::kListing, out->mutable_header(), fill);
+    return handler_->Query(context, QueryKind::kListing, out->mutable_header(), fill);
   }
 
   Reactor* EndTokens(CallContext* context, const v1::EndTokensRequest* in,
@@ -293,7 +303,7 @@ class AccessService final : public RpcService {
       return FinishWith(context, {grpc::StatusCode::INVALID_ARGUMENT,
                                   "holdfast: specify either one user or all users"});
     }
-    return desk_->Change(
+    return handler_->Change(
         context,
         in->all() ? WithNewKey(Change::END_ALL_TOKENS) : ChangeOf(Change::END_TOKENS, in->user()),
         out->mutable_header());
@@ -301,20 +311,20 @@ class AccessService final : public RpcService {
 
   Reactor* RotateKey(CallContext* context, const v1::RotateKeyRequest*,
                      v1::RotateKeyResponse* out) {
-    return desk_->Change(context, WithNewKey(Change::ROTATE_KEY), out->mutable_header());
+    return handler_->Change(context, WithNewKey(Change::ROTATE_KEY), out->mutable_header());
   }
 
-  AuthDesk* const desk_;
+  AuthHandler* const handler_;
 };
 
 }  // namespace
 
-std::unique_ptr<RpcService> NewAuthService(AuthDesk* desk, Logins* logins) {
-  return std::make_unique<AuthService>(desk, logins);
+std::unique_ptr<RpcService> NewAuthService(AuthHandler* handler, Logins* logins) {
+  return std::make_unique<AuthService>(handler, logins);
 }
 
-std::unique_ptr<RpcService> NewAccessService(AuthDesk* desk) {
-  return std::make_unique<AccessService>(desk);
+std::unique_ptr<RpcService> NewAccessService(AuthHandler* handler) {
+  return std::make_unique<AccessService>(handler);
 }
 
 }  // namespace holdfast::server

@@ -12,7 +12,7 @@
 namespace holdfast::server {
 
 // The arguments of both functions must outlive the returned service.
-std::unique_ptr<RpcService> NewAuthService(AuthDesk* desk, Logins* logins);
-std::unique_ptr<RpcService> NewAccessService(AuthDesk* desk);
+std::unique_ptr<RpcService> NewAuthService(AuthHandler* handler, Logins* logins);
+std::unique_ptr<RpcService> NewAccessService(AuthHandler* handler);
 
 }  // namespace holdfast::server

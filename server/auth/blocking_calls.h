@@ -9,28 +9,28 @@
 namespace holdfast::server {
 
 // Only one thread at a time may wait. Any thread may call Stop.
-class Errands {
+class BlockingCalls {
  public:
   // `host` must outlive the last callback of the request pipeline.
-  explicit Errands(const AuthHost* host) : host_(*host) {}
+  explicit BlockingCalls(const AuthHost* host) : host_(*host) {}
 
   // Waits until this member has applied every write that was acknowledged before the call.
-  absl::Status CatchUp() { return errand_.CatchUp(*host_.pipeline); }
+  absl::Status CatchUp() { return task_.CatchUp(*host_.pipeline); }
   // Raises the cluster version if `feature` needs a higher one.
   absl::Status Require(const Feature& feature) {
-    return errand_.Await([&](auto done) { host_.features->Require(feature, done); });
+    return task_.Await([&](auto done) { host_.features->Require(feature, done); });
   }
   // Proposes `change` in the member's own name, and waits for the result.
   absl::Status Propose(const auth::v1::Change& change) {
-    return errand_.Await([&](auto done) { host_.ProposeOwn(change, done); });
+    return task_.Await([&](auto done) { host_.ProposeAsMember(change, done); });
   }
   // Sleeps for `time`. Returns false if Stop was called.
-  bool Pause(absl::Duration time) { return errand_.Pause(time); }
-  void Stop() { errand_.Stop(); }
+  bool Pause(absl::Duration time) { return task_.Pause(time); }
+  void Stop() { task_.Stop(); }
 
  private:
   const AuthHost& host_;
-  Errand errand_;
+  BackgroundTask task_;
 };
 
 }  // namespace holdfast::server

@@ -22,8 +22,8 @@ using google::protobuf::Message;
 // The request fields that may appear in the audit log. A new field stays secret until it is listed
 // here (Audit A2). Each pair holds the name in the request and the name in the log. An empty second
 // name marks a nested message whose fields are searched in turn.
-using ShownField = std::pair<std::string_view, std::string_view>;
-constexpr ShownField kShownFields[] = {
+using LoggedField = std::pair<std::string_view, std::string_view>;
+constexpr LoggedField kLoggedFields[] = {
     {"name", "name"},
     {"user", "name"},
     {"role", "role"},
@@ -50,8 +50,8 @@ constexpr ShownField kShownFields[] = {
 };
 
 // Formats a field's value. `hex` is set for ids, which command-line tools show in hexadecimal.
-std::string ShownValue(const Message& message, const FieldDescriptor* field, bool hex) {
-  const google::protobuf::Reflection& read = *message.GetReflection();
+std::string FormatFieldValue(const Message& message, const FieldDescriptor* field, bool hex) {
+  const google::protobuf::Reflection& reflection = *message.GetReflection();
   const auto number = [hex](auto value) {
     if (value == 0) return std::string();
     return hex ? fmt::format("{:x}", value) : std::to_string(value);
@@ -59,23 +59,24 @@ std::string ShownValue(const Message& message, const FieldDescriptor* field, boo
   if (field->is_repeated()) {
     if (field->cpp_type() != FieldDescriptor::CPPTYPE_STRING) return "";
     std::string list;
-    for (int i = 0; i < read.FieldSize(message, field); ++i) {
-      list += (i == 0 ? "" : ",") + read.GetRepeatedString(message, field, i);
+    for (int i = 0; i < reflection.FieldSize(message, field); ++i) {
+      list += (i == 0 ? "" : ",") + reflection.GetRepeatedString(message, field, i);
     }
     return list;
   }
   switch (field->cpp_type()) {
     case FieldDescriptor::CPPTYPE_STRING:
-      return read.GetString(message, field);
+      return reflection.GetString(message, field);
     case FieldDescriptor::CPPTYPE_INT64:
-      return number(read.GetInt64(message, field));
+      return number(reflection.GetInt64(message, field));
     case FieldDescriptor::CPPTYPE_UINT64:
-      return number(read.GetUInt64(message, field));
+      return number(reflection.GetUInt64(message, field));
     case FieldDescriptor::CPPTYPE_BOOL:
-      return read.GetBool(message, field) ? "true" : "";
+      return reflection.GetBool(message, field) ? "true" : "";
     case FieldDescriptor::CPPTYPE_ENUM: {
       // Avoids GetEnum, which would keep a descriptor for each unknown number forever.
-      const auto* known = field->enum_type()->FindValueByNumber(read.GetEnumValue(message, field));
+      const auto* known =
+          field->enum_type()->FindValueByNumber(reflection.GetEnumValue(message, field));
       return known != nullptr ? std::string(known->name()) : "";
     }
     default:
@@ -83,19 +84,19 @@ std::string ShownValue(const Message& message, const FieldDescriptor* field, boo
   }
 }
 
-void ShowFields(const Message& message, AuditFields* fields) {
+void AddLoggedFields(const Message& message, AuditFields* fields) {
   const google::protobuf::Descriptor& type = *message.GetDescriptor();
   for (int i = 0; i < type.field_count(); ++i) {
     const FieldDescriptor* const field = type.field(i);
-    const auto* shown =
-        std::ranges::find(kShownFields, field->lowercase_name(), &ShownField::first);
-    if (shown == std::end(kShownFields)) continue;
-    std::string_view name = shown->second;
+    const auto* logged =
+        std::ranges::find(kLoggedFields, field->lowercase_name(), &LoggedField::first);
+    if (logged == std::end(kLoggedFields)) continue;
+    std::string_view name = logged->second;
     if (name == "name" && type.name().starts_with("AuthRole")) name = "role";
     if (!name.empty()) {
-      fields->emplace_back(name, ShownValue(message, field, name == "id"));
+      fields->emplace_back(name, FormatFieldValue(message, field, name == "id"));
     } else if (field->message_type() != nullptr && !field->is_repeated()) {
-      ShowFields(message.GetReflection()->GetMessage(message, field), fields);
+      AddLoggedFields(message.GetReflection()->GetMessage(message, field), fields);
     }
   }
 }
@@ -108,7 +109,7 @@ bool IsDenial(const absl::Status& status) {
 }
 
 // Returns the value of a line's `outcome` field. An unknown outcome is never reported as a failure.
-const char* OutcomeWord(const absl::Status& status, bool may_have_effect) {
+const char* OutcomeName(const absl::Status& status, bool may_have_effect) {
   if (status.ok()) return "ok";
   if (IsDenial(status)) return "denied";
   const bool certain = absl::IsInvalidArgument(status) || absl::IsFailedPrecondition(status) ||
@@ -116,66 +117,66 @@ const char* OutcomeWord(const absl::Status& status, bool may_have_effect) {
   return certain || !may_have_effect ? "refused" : "unknown";
 }
 
-class CallAudit final : public Witness {
+class CallAudit final : public AuditHook {
  public:
-  CallAudit(const AuthHost& host, const RpcRight& method, const CallContext& context,
-            const Caller& caller, const Message* request, bool let_in);
+  CallAudit(const AuthHost& host, const RpcPermission& method, const CallContext& context,
+            const Caller& caller, const Message* request, bool admitted);
 
-  void Note(std::string_view field, std::string_view value) override {
+  void AddField(std::string_view field, std::string_view value) override {
     fields_.emplace_back(field, value);
   }
   void OnRefused(const Message& request, const absl::Status& why) override {
     if (IsDenial(why)) Write(&request, why);
   }
   void OnEnd(const absl::Status& status) override {
-    if (administers_ || logs_in_ || IsDenial(status)) Write(unshown_, status);
+    if (is_admin_call_ || is_login_ || IsDenial(status)) Write(deferred_request_, status);
   }
 
  private:
-  void Show(const Message& request, AuditFields* fields) const;
+  void AddRequestFields(const Message& request, AuditFields* fields) const;
   void Write(const Message* request, const absl::Status& status) const;
 
   const AuthHost& host_;
   const std::string_view path_;
   Caller caller_;
-  const bool logs_in_;
-  const bool administers_;
+  const bool is_login_;
+  const bool is_admin_call_;
   // The request, if its fields are not extracted yet. Most calls get no line, so this is deferred.
-  const Message* unshown_ = nullptr;
+  const Message* deferred_request_ = nullptr;
   AuditFields fields_;
 };
 
 // Looks up the caller's name immediately, because the call may delete that user.
-CallAudit::CallAudit(const AuthHost& host, const RpcRight& method, const CallContext& context,
-                     const Caller& caller, const Message* request, bool let_in)
+CallAudit::CallAudit(const AuthHost& host, const RpcPermission& method, const CallContext& context,
+                     const Caller& caller, const Message* request, bool admitted)
     : host_(host),
       path_(method.path),
       caller_(caller),
-      logs_in_(path_.ends_with("/Authenticate")),
-      administers_(let_in && method.Administers(request)) {
+      is_login_(path_.ends_with("/Authenticate")),
+      is_admin_call_(admitted && method.IsAdminCall(request)) {
   const std::shared_ptr<const AuthTables> tables = host.machine->auth();
   const UserRecord* const user = tables->FindUser(caller.user_id);
   fields_ = {{"address", context.peer()},
              {"user", user != nullptr ? user->name() : ""},
              {"certificate", std::string(context.certificate_name())}};
-  if (logs_in_) return;  // The user name of a login may be a password typed into the wrong field.
+  if (is_login_) return;  // The user name of a login may be a password typed into the wrong field.
   fields_.emplace_back("token", Tokens::SerialOf(TokenOf(context)));
   const bool denied = caller.kind == Caller::Kind::kDeniedUser;
   if (denied) caller_.kind = Caller::Kind::kUser;
-  unshown_ = request;
+  deferred_request_ = request;
   // Extracts the fields immediately, because the service may move them out of the request.
-  if (request != nullptr && (administers_ || denied))
-    Show(*std::exchange(unshown_, nullptr), &fields_);
+  if (request != nullptr && (is_admin_call_ || denied))
+    AddRequestFields(*std::exchange(deferred_request_, nullptr), &fields_);
 }
 
 // Adds the request's fields. For a transaction, it adds only the first key range that the caller
 // may not access.
-void CallAudit::Show(const Message& request, AuditFields* fields) const {
+void CallAudit::AddRequestFields(const Message& request, AuditFields* fields) const {
   const auto* const txn = dynamic_cast<const etcdserverpb::TxnRequest*>(&request);
-  if (txn == nullptr) return ShowFields(request, fields);
-  const Rights rights = host_.admission->RightsOf(caller_, *host_.machine);
+  if (txn == nullptr) return AddLoggedFields(request, fields);
+  const CallerPermissions permissions = host_.admission->RightsOf(caller_, *host_.machine);
   VisitAccesses(*txn, [&](const KeyAccess& access) {
-    if (rights.OverKeys(access.use, access.keys).ok()) return true;
+    if (permissions.CheckKeys(access.mode, access.keys).ok()) return true;
     fields->emplace_back("key", access.keys.begin);
     fields->emplace_back("range_end", access.keys.end);
     return false;
@@ -183,32 +184,34 @@ void CallAudit::Show(const Message& request, AuditFields* fields) const {
 }
 
 void CallAudit::Write(const Message* request, const absl::Status& status) const {
-  using Rank = AuditLog::Rank;
+  using Priority = AuditLog::Priority;
   AuditFields fields = {{"call", std::string(path_.substr(path_.rfind('.') + 1))},
-                        {"outcome", OutcomeWord(status, administers_)}};
+                        {"outcome", OutcomeName(status, is_admin_call_)}};
   fields.insert(fields.end(), fields_.begin(), fields_.end());
-  if (request != nullptr) Show(*request, &fields);
+  if (request != nullptr) AddRequestFields(*request, &fields);
   fields.emplace_back("error", base::Message(status));
-  Rank rank = caller_.user_id != 0 ? Rank::kRefusalOfUser : Rank::kRefusalOfStranger;
-  if (status.ok() || administers_) rank = logs_in_ ? Rank::kLogin : Rank::kAdministration;
-  host_.audit->Add(rank, logs_in_ ? "login" : "call", fields);
+  Priority priority =
+      caller_.user_id != 0 ? Priority::kUserDenial : Priority::kUnauthenticatedDenial;
+  if (status.ok() || is_admin_call_)
+    priority = is_login_ ? Priority::kLogin : Priority::kAdministration;
+  host_.audit->Add(priority, is_login_ ? "login" : "call", fields);
 }
 
 }  // namespace
 
-std::shared_ptr<Witness> AuditCall(const AuthHost& host, const RpcRight& method,
-                                   const CallContext& context, const Caller& caller,
-                                   const Message* request, bool let_in) {
-  return std::make_shared<CallAudit>(host, method, context, caller, request, let_in);
+std::shared_ptr<AuditHook> AuditCall(const AuthHost& host, const RpcPermission& method,
+                                     const CallContext& context, const Caller& caller,
+                                     const Message* request, bool admitted) {
+  return std::make_shared<CallAudit>(host, method, context, caller, request, admitted);
 }
 
 void AuditHandshakes(const char* port, TlsContext* tls, AuditLog* audit) {
   if (tls == nullptr) return;
   tls->OnRefused([port, audit](const TlsContext::Refused& refused) {
-    audit->Add(AuditLog::Rank::kRefusalOfStranger, "handshake",
+    audit->Add(AuditLog::Priority::kUnauthenticatedDenial, "handshake",
                {{"port", port},
                 {"outcome", "denied"},
-                {"address", Remote::Of(refused.fd).ToString()},
+                {"address", RemoteAddress::Of(refused.fd).ToString()},
                 {"certificate", refused.subject},
                 {"issuer", refused.issuer},
                 {"error", refused.why}});

@@ -13,9 +13,9 @@ namespace holdfast::server {
 
 // Returns the audit hook for a call that the auth interceptor has admitted or denied. `request` is
 // null for a stream. REQUIRES: host.audit is not null.
-std::shared_ptr<Witness> AuditCall(const AuthHost& host, const RpcRight& method,
-                                   const CallContext& context, const Caller& caller,
-                                   const google::protobuf::Message* request, bool let_in);
+std::shared_ptr<AuditHook> AuditCall(const AuthHost& host, const RpcPermission& method,
+                                     const CallContext& context, const Caller& caller,
+                                     const google::protobuf::Message* request, bool admitted);
 
 // Logs every certificate that `tls` rejects. Does nothing if `tls` is null. `port` names the port
 // in the log, and must be a string literal.

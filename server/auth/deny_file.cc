@@ -20,8 +20,8 @@ absl::StatusOr<std::string> DenyFile::Read() const {
   return bytes.ok() ? base::DecodeText(*bytes) : bytes;
 }
 
-std::optional<std::set<std::string>> DenyFile::Look(const AuthTables& tables) {
-  constexpr size_t kLinesToldMax = 20;
+std::optional<std::set<std::string>> DenyFile::ReadIfChanged(const AuthTables& tables) {
+  constexpr size_t kLinesLoggedMax = 20;
   absl::StatusOr<std::string> text = Read();
   if (text == text_) return std::nullopt;
   text_ = std::move(text);
@@ -42,7 +42,7 @@ std::optional<std::set<std::string>> DenyFile::Look(const AuthTables& tables) {
     ++count;
     names.insert({name, line});  // A user name can begin or end with white space.
     const bool known = tables.FindUser(name) != nullptr || tables.FindUser(line) != nullptr;
-    if (!known && tables.enabled() && unknown.size() < kLinesToldMax) unknown.push_back(number);
+    if (!known && tables.enabled() && unknown.size() < kLinesLoggedMax) unknown.push_back(number);
   }
   LOG_WARN("{}: number of users denied on this member while auth is on: {}", path_, count);
   if (!unknown.empty()) {

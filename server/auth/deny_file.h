@@ -24,7 +24,7 @@ class DenyFile {
   // Returns the denied names if the file has changed since the last call, and nullopt otherwise. A
   // missing file is an empty list. If the file cannot be read, it returns nullopt, so the previous
   // list stays in effect. It logs changes, read errors, and lines that match no user in `tables`.
-  std::optional<std::set<std::string>> Look(const AuthTables& tables);
+  std::optional<std::set<std::string>> ReadIfChanged(const AuthTables& tables);
   // Returns true if the last attempt to read the file failed.
   bool failing() const { return !text_.ok(); }
 

@@ -16,13 +16,13 @@ using Fingerprint = std::array<uint8_t, 32>;
 // An LRU cache from fingerprints to values. It holds at most `max` values, and evicts the least
 // recently used one. Not thread-safe.
 template <class Value>
-class RecentByFingerprint {
+class FingerprintCache {
  public:
-  explicit RecentByFingerprint(size_t max) : max_(max) {}
+  explicit FingerprintCache(size_t max) : max_(max) {}
 
   Value* Find(const Fingerprint& key) {
-    const auto it = places_.find(key);
-    if (it == places_.end()) return nullptr;
+    const auto it = index_.find(key);
+    if (it == index_.end()) return nullptr;
     order_.splice(order_.end(), order_, it->second);
     return &it->second->second;
   }
@@ -30,10 +30,10 @@ class RecentByFingerprint {
   Value& FindOrAdd(const Fingerprint& key) {
     if (Value* value = Find(key)) return *value;
     if (order_.size() == max_) {
-      places_.erase(order_.front().first);
+      index_.erase(order_.front().first);
       order_.pop_front();
     }
-    places_[key] = order_.emplace(order_.end(), key, Value());
+    index_[key] = order_.emplace(order_.end(), key, Value());
     return order_.back().second;
   }
 
@@ -44,7 +44,7 @@ class RecentByFingerprint {
 
   const size_t max_;
   Order order_;
-  absl::flat_hash_map<Fingerprint, typename Order::iterator> places_;
+  absl::flat_hash_map<Fingerprint, typename Order::iterator> index_;
 };
 
 }  // namespace holdfast::server

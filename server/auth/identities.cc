@@ -26,14 +26,14 @@ Identities::Identities(const MemberContext& member, Options options)
       member_(member),
       tokens_(options_.token_ttl + absl::Milliseconds(kSessionAdvanceMsMax)) {}
 
-TokenVerdict Identities::Find(const CallContext& context, const AuthTables& tables) {
+TokenCheckResult Identities::Identify(const CallContext& context, const AuthTables& tables) {
   const Caller& relayed = context.caller();  // Already set for an internal call (Auth I3).
   if (relayed.kind == Caller::Kind::kUser || relayed.kind == Caller::Kind::kMember)
     return {relayed};
   const std::string_view token = TokenOf(context);
   if (token.empty()) return {ByCertificate(context, tables)};
-  if (tables.enabled() && !Tokens::LooksLikeOne(token)) return ByJwt(token, tables);
-  TokenVerdict verdict = tokens_.Check(token, tables, member_.machine->logged_time_ms());
+  if (tables.enabled() && !Tokens::LooksLikeToken(token)) return ByJwt(token, tables);
+  TokenCheckResult verdict = tokens_.Check(token, tables, member_.machine->logged_time_ms());
   // With auth disabled, a token identifies no user. It may still show that auth was just enabled.
   if (!tables.enabled()) verdict.caller = {};
   return verdict;
@@ -45,14 +45,14 @@ Caller Identities::ByCertificate(const CallContext& context, const AuthTables& t
   if (!options_.by_certificate || context.certificate_name().empty()) return {};
   const UserRecord* const user = tables.FindUser(context.certificate_name());
   if (user != nullptr) return {Caller::Kind::kUser, user->id()};
-  return {tables.enabled() ? Caller::Kind::kUnknownCertificate : Caller::Kind::kNobody};
+  return {tables.enabled() ? Caller::Kind::kUnknownCertificate : Caller::Kind::kAnonymous};
 }
 
-TokenVerdict Identities::ByJwt(std::string_view token, const AuthTables& tables) {
+TokenCheckResult Identities::ByJwt(std::string_view token, const AuthTables& tables) {
   const std::shared_ptr<const JwtTokens> jwt = Jwt();
   const auto claims = jwt != nullptr ? jwt->Verify(token, UnixSeconds()) : std::nullopt;
   if (!claims.has_value()) return {};
-  TokenVerdict verdict = {.from_the_future = claims->revision > tables.state.revision()};
+  TokenCheckResult verdict = {.newer_than_tables = claims->revision > tables.state.revision()};
   const UserRecord* const user = tables.FindUser(claims->username);
   if (user != nullptr && claims->revision >= tables.PasswordId(*user)) {
     verdict.caller = {Caller::Kind::kUser, user->id(), tables.PasswordId(*user)};
@@ -92,10 +92,12 @@ void Identities::ReloadJwtKeys() {
 
 void Identities::LoadJwtKeys() {
   const Fingerprint keys = JwtTokens::FingerprintOfKeys(options_.auth_token);
-  if (std::exchange(jwt_keys_, keys) == keys && member_.runtime->Now() < open_jwt_at_) return;
+  if (std::exchange(jwt_keys_fingerprint_, keys) == keys && member_.runtime->Now() < retry_jwt_at_)
+    return;
   absl::StatusOr<std::unique_ptr<JwtTokens>> opened = JwtTokens::Open(options_.auth_token);
   jwt_keys_failing_ = !opened.ok();
-  open_jwt_at_ = opened.ok() ? absl::InfiniteDuration() : member_.runtime->Now() + kOpenAgainAfter;
+  retry_jwt_at_ =
+      opened.ok() ? absl::InfiniteDuration() : member_.runtime->Now() + kKeyRetryInterval;
   const std::lock_guard lock(jwt_mutex_);
   if (opened.ok()) {
     if (jwt_needed_) LOG_INFO("the JWT keys have changed, and are in use");

@@ -27,7 +27,7 @@ std::string_view TokenOf(const CallContext& context);
 class Identities {
  public:
   // Unusable JWT key files are tried again after this time, even if they have not changed.
-  static constexpr absl::Duration kOpenAgainAfter = absl::Minutes(1);
+  static constexpr absl::Duration kKeyRetryInterval = absl::Minutes(1);
 
   struct Options {
     std::string auth_token = {};  // The value of --auth-token.
@@ -37,7 +37,7 @@ class Identities {
   Identities(const MemberContext& member, Options options);
 
   // Returns the caller of the RPC according to `tables`. It does not check any permissions.
-  TokenVerdict Find(const CallContext& context, const AuthTables& tables);
+  TokenCheckResult Identify(const CallContext& context, const AuthTables& tables);
   // Returns a JWT if this member has a key to sign one, and a Holdfast token otherwise.
   // REQUIRES: auth is enabled, and `password` is the user's password.
   absl::StatusOr<std::string> Issue(const AuthTables& tables, const UserRecord& user,
@@ -52,7 +52,7 @@ class Identities {
   // Only JWTs use the wall clock, because other programs that issue or verify them do.
   int64_t UnixSeconds() const { return absl::ToUnixSeconds(member_.runtime->WallTime()); }
   Caller ByCertificate(const CallContext& context, const AuthTables& tables) const;
-  TokenVerdict ByJwt(std::string_view token, const AuthTables& tables);
+  TokenCheckResult ByJwt(std::string_view token, const AuthTables& tables);
   // Returns null if JWTs are not in use. Opens the key files on first use, so that --auth-token has
   // no effect while auth is disabled.
   std::shared_ptr<const JwtTokens> Jwt();
@@ -65,9 +65,9 @@ class Identities {
   // Held while the key files are read. It is separate so that no call waits for the disk.
   std::mutex load_mutex_;
   // The fingerprint of the key files at the last attempt to load them.
-  std::optional<Fingerprint> jwt_keys_;
+  std::optional<Fingerprint> jwt_keys_fingerprint_;
   // The time of the next retry, on the steady clock.
-  absl::Duration open_jwt_at_ = absl::InfiniteDuration();
+  absl::Duration retry_jwt_at_ = absl::InfiniteDuration();
   std::atomic<bool> jwt_needed_ = false;
   std::atomic<bool> jwt_keys_failing_ = false;
   std::mutex jwt_mutex_;

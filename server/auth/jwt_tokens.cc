@@ -80,7 +80,7 @@ absl::StatusOr<base::Secret> ReadKeyFile(const JwtOptions& options, std::string_
     LOG_WARN(
         "--auth-token: every user of this machine can read {} and sign tokens as any user: run "
         "chmod o-r on it",
-        base::Legible(path));
+        base::EscapeForMessage(path));
   }
   return key;
 }
@@ -88,9 +88,9 @@ absl::StatusOr<base::Secret> ReadKeyFile(const JwtOptions& options, std::string_
 Fingerprint Sha256Of(std::string_view bytes) {
   // Fetches the algorithm only once, because that takes longer than computing a digest.
   static const EVP_MD* const kSha256 = EVP_MD_fetch(nullptr, "SHA256", nullptr);
-  Fingerprint print;
-  CHECK(EVP_Digest(bytes.data(), bytes.size(), print.data(), nullptr, kSha256, nullptr) == 1);
-  return print;
+  Fingerprint fingerprint;
+  CHECK(EVP_Digest(bytes.data(), bytes.size(), fingerprint.data(), nullptr, kSha256, nullptr) == 1);
+  return fingerprint;
 }
 
 // Times may have a fraction (RFC 7519 2), and Go may write any number with an exponent.
@@ -104,7 +104,7 @@ std::optional<double> NumberIn(const nlohmann::json& claims, const char* name) {
 
 absl::StatusOr<std::unique_ptr<JwtTokens>> JwtTokens::Open(std::string_view auth_token_flag) {
   if (base::Trim(auth_token_flag).empty()) return nullptr;
-  const std::vector<std::string_view> items = base::ListItems(auth_token_flag);
+  const std::vector<std::string_view> items = base::SplitCommaList(auth_token_flag);
   const std::string_view kind = items.empty() ? "" : items.front();
   if (kind == "simple") return nullptr;
   if (kind != "jwt") return BadFlag("write simple, or jwt,priv-key=FILE,sign-method=METHOD");
@@ -117,7 +117,7 @@ absl::StatusOr<std::unique_ptr<JwtTokens>> JwtTokens::Open(std::string_view auth
   if (const std::string_view text = options->at("ttl"); !text.empty()) {
     if (!base::ParseDuration(text, &ttl) || ttl < absl::ZeroDuration() || ttl > kJwtTtlMax) {
       return BadFlag(fmt::format("ttl={} is not a valid duration: write 30s, 10m or 24h",
-                                 base::Legible(text)));
+                                 base::EscapeForMessage(text)));
     }
   }
   const int64_t ttl_s = absl::ToInt64Seconds(absl::Ceil(ttl, absl::Seconds(1)));
@@ -133,7 +133,7 @@ absl::StatusOr<std::unique_ptr<JwtTokens>> JwtTokens::Open(std::string_view auth
 
 Fingerprint JwtTokens::FingerprintOfKeys(std::string_view auth_token_flag) {
   std::string contents;
-  for (const std::string_view item : base::ListItems(auth_token_flag)) {
+  for (const std::string_view item : base::SplitCommaList(auth_token_flag)) {
     const size_t equals = item.find('=');
     if (equals == std::string_view::npos || !base::Trim(item.substr(0, equals)).ends_with("-key")) {
       continue;
@@ -143,9 +143,9 @@ Fingerprint JwtTokens::FingerprintOfKeys(std::string_view auth_token_flag) {
     contents += bytes.ok() ? *bytes : bytes.status().ToString();
     if (bytes.ok()) base::Wipe(&*bytes);
   }
-  const Fingerprint print = Sha256Of(contents);
+  const Fingerprint fingerprint = Sha256Of(contents);
   base::Wipe(&contents);
-  return print;
+  return fingerprint;
 }
 
 absl::StatusOr<std::string> JwtTokens::Sign(std::string_view username, uint64_t revision,
@@ -154,13 +154,13 @@ absl::StatusOr<std::string> JwtTokens::Sign(std::string_view username, uint64_t 
       {"username", username}, {"revision", revision}, {"exp", now_unix_s + ttl_s_}};
   try {
     return key_.Sign(claims.dump());
-  // Replacing the invalid bytes could produce another user's name.
+    // Replacing the invalid bytes could produce another user's name.
   } catch (const nlohmann::json::type_error&) {
     return absl::InvalidArgumentError("holdfast: a JWT can only name a user whose name is UTF-8");
   }
 }
 
-std::optional<JwtTokens::Verified> JwtTokens::Read(std::string_view token) const {
+std::optional<JwtTokens::Verified> JwtTokens::Parse(std::string_view token) const {
   const std::optional<std::string> payload = key_.Verify(token);
   if (!payload.has_value() || !base::IsShallowJson(*payload)) return std::nullopt;
   const auto claims = nlohmann::json::parse(*payload, nullptr, /*allow_exceptions=*/false);
@@ -177,17 +177,17 @@ std::optional<JwtTokens::Verified> JwtTokens::Read(std::string_view token) const
                   .not_before_unix_s = static_cast<int64_t>(*begins)};
 }
 
-std::optional<JwtTokens::Verified> JwtTokens::Recall(std::string_view token) const {
-  const Fingerprint print = Sha256Of(token);
+std::optional<JwtTokens::Verified> JwtTokens::FindOrParse(std::string_view token) const {
+  const Fingerprint fingerprint = Sha256Of(token);
   {
     const std::lock_guard lock(mutex_);
-    if (const Verified* known = verified_.Find(print)) return *known;
+    if (const Verified* known = verified_.Find(fingerprint)) return *known;
   }
-  std::optional<Verified> verified = Read(token);
+  std::optional<Verified> verified = Parse(token);
   // Caches only tokens with a valid signature, so unauthenticated clients cannot evict entries.
   if (verified.has_value()) {
     const std::lock_guard lock(mutex_);
-    verified_.FindOrAdd(print) = *verified;
+    verified_.FindOrAdd(fingerprint) = *verified;
   }
   return verified;
 }
@@ -195,13 +195,13 @@ std::optional<JwtTokens::Verified> JwtTokens::Recall(std::string_view token) con
 std::optional<JwtTokens::Claims> JwtTokens::Verify(std::string_view token,
                                                    int64_t now_unix_s) const {
   if (token.size() > base::JwtKey::kTokenBytesMax) return std::nullopt;
-  std::optional<Verified> verified = Recall(token);
+  std::optional<Verified> verified = FindOrParse(token);
   if (!verified.has_value() || now_unix_s < verified->not_before_unix_s) return std::nullopt;
   if (now_unix_s >= verified->claims.expires_unix_s) return std::nullopt;
   return std::move(verified->claims);
 }
 
-size_t JwtTokens::remembered() const {
+size_t JwtTokens::cache_size() const {
   const std::lock_guard lock(mutex_);
   return verified_.size();
 }

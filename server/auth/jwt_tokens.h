@@ -22,7 +22,7 @@ class JwtTokens {
   static constexpr int64_t kTtlDefaultSeconds = 300;  // The same as in etcd.
   static constexpr size_t kKeyFileBytesMax = 64 << 10;
   static constexpr size_t kUsernameBytesMax = 1024;  // No user has a longer name.
-  static constexpr size_t kRememberedMax = 100'000;
+  static constexpr size_t kCachedMax = 100'000;
 
   struct Claims {
     std::string username;
@@ -49,20 +49,20 @@ class JwtTokens {
   // token cost one SHA-256.
   std::optional<Claims> Verify(std::string_view token, int64_t now_unix_s) const;
 
-  size_t remembered() const;
+  size_t cache_size() const;
 
  private:
   struct Verified {
     Claims claims;
     int64_t not_before_unix_s = 0;
   };
-  std::optional<Verified> Recall(std::string_view token) const;
-  std::optional<Verified> Read(std::string_view token) const;
+  std::optional<Verified> FindOrParse(std::string_view token) const;
+  std::optional<Verified> Parse(std::string_view token) const;
 
   const base::JwtKey key_;
   const int64_t ttl_s_;
   mutable std::mutex mutex_;
-  mutable RecentByFingerprint<Verified> verified_{kRememberedMax};
+  mutable FingerprintCache<Verified> verified_{kCachedMax};
 };
 
 }  // namespace holdfast::server

@@ -18,76 +18,77 @@
 
 namespace holdfast::server {
 
-class Guessing {
+class LoginThrottle {
  public:
-  static constexpr int kHeldFromFailure = 5;
-  static constexpr absl::Duration kHoldMin = absl::Seconds(1);
-  static constexpr absl::Duration kHoldMax = absl::Seconds(30);
+  static constexpr int kFailuresBeforeDelay = 5;
+  static constexpr absl::Duration kDelayMin = absl::Seconds(1);
+  static constexpr absl::Duration kDelayMax = absl::Seconds(30);
   // Counted from the last attempt.
   static constexpr absl::Duration kFailuresKeptFor = absl::Hours(1);
   // A client counts as guessing once it has tried this many distinct passwords without success.
   static constexpr size_t kGuessesMax = 16;
-  static constexpr absl::Duration kOneGuessForgottenIn = absl::Minutes(1);
+  static constexpr absl::Duration kForgetGuessInterval = absl::Minutes(1);
 
   // Returns true if the client has tried too many distinct passwords. A correct password must then
   // get no faster response than a wrong one.
-  bool TriesMany(absl::Duration now) {
-    for (; !guesses_.empty() && now >= forget_at_; forget_at_ += kOneGuessForgottenIn) {
+  bool IsGuessing(absl::Duration now) {
+    for (; !guesses_.empty() && now >= forget_at_; forget_at_ += kForgetGuessInterval) {
       guesses_.erase(guesses_.begin());
     }
     return guesses_.size() >= kGuessesMax;
   }
 
   // Records an attempt when it arrives. REQUIRES: !IsGuessing(now).
-  void Tries(const Fingerprint& password, absl::Duration now) {
-    if (guesses_.empty()) forget_at_ = now + kOneGuessForgottenIn;
-    if (std::ranges::count(guesses_, Short(password)) == 0) guesses_.push_back(Short(password));
+  void RecordAttempt(const Fingerprint& password, absl::Duration now) {
+    if (guesses_.empty()) forget_at_ = now + kForgetGuessInterval;
+    if (std::ranges::count(guesses_, Truncate(password)) == 0)
+      guesses_.push_back(Truncate(password));
   }
 
   // Limits a guessing client to one password hash per delay. Returns false if it is too early for
   // the next one.
-  bool TakeTurn(absl::Duration now) {
-    if (now < next_turn_) return false;
-    next_turn_ = now + std::max(hold_, kHoldMin);
+  bool TryStartHash(absl::Duration now) {
+    if (now < next_hash_at_) return false;
+    next_hash_at_ = now + std::max(delay_, kDelayMin);
     return true;
   }
 
   // Records the result of a password check, and returns how long to delay the response. Once
   // responses are being delayed, a success is delayed as long as a failure would be.
-  absl::Duration Judged(const Fingerprint& password, bool matches, absl::Duration now) {
-    if (now - judged_at_ >= kFailuresKeptFor) EndRow();
-    judged_at_ = now;
-    if (!matches) failures_ = std::min(failures_ + 1, kHeldFromFailure);
-    if (failures_ == kHeldFromFailure) hold_ = std::clamp(2 * hold_, kHoldMin, kHoldMax);
-    const absl::Duration hold = hold_;
-    if (matches) Passed(password);
-    return hold;
+  absl::Duration RecordResult(const Fingerprint& password, bool matches, absl::Duration now) {
+    if (now - last_result_at_ >= kFailuresKeptFor) ResetFailures();
+    last_result_at_ = now;
+    if (!matches) failures_ = std::min(failures_ + 1, kFailuresBeforeDelay);
+    if (failures_ == kFailuresBeforeDelay) delay_ = std::clamp(2 * delay_, kDelayMin, kDelayMax);
+    const absl::Duration delay = delay_;
+    if (matches) RecordSuccess(password);
+    return delay;
   }
 
   // Records a correct password. The other guesses are kept, so that a successful login from the
   // same address gives an attacker no new attempts.
-  void Passed(const Fingerprint& password) {
-    std::erase(guesses_, Short(password));
-    EndRow();
+  void RecordSuccess(const Fingerprint& password) {
+    std::erase(guesses_, Truncate(password));
+    ResetFailures();
   }
 
  private:
-  static uint64_t Short(const Fingerprint& print) {
+  static uint64_t Truncate(const Fingerprint& fingerprint) {
     uint64_t front = 0;
-    std::memcpy(&front, print.data(), sizeof(front));
+    std::memcpy(&front, fingerprint.data(), sizeof(front));
     return front;
   }
-  void EndRow() {
+  void ResetFailures() {
     failures_ = 0;
-    hold_ = absl::ZeroDuration();
+    delay_ = absl::ZeroDuration();
   }
 
   int failures_ = 0;  // Counts consecutive failures.
-  absl::Duration hold_;
-  absl::Duration judged_at_;
+  absl::Duration delay_;
+  absl::Duration last_result_at_;
   std::vector<uint64_t> guesses_;  // Oldest first.
   absl::Duration forget_at_;
-  absl::Duration next_turn_;
+  absl::Duration next_hash_at_;
 };
 
 }  // namespace holdfast::server

@@ -10,7 +10,7 @@ namespace {
 
 // etcd accepts a password that is too long for bcrypt and hashes its beginning, so the password is
 // truncated for etcd's $2a$ hashes. Holdfast's own hashes begin with $2b$.
-base::Secret AsItWasHashed(const base::Secret& password, const UserRecord& user) {
+base::Secret TruncateForEtcdHash(const base::Secret& password, const UserRecord& user) {
   if (!user.password_hash().starts_with("$2a$")) return password;
   return base::Secret(password.Reveal().substr(0, base::kPasswordBytesMax));
 }
@@ -28,16 +28,16 @@ struct Logins::Login {
   // next two fields hold the result of that check.
   std::optional<Caller> tried = std::nullopt;
   bool matched = false;
-  bool proven = false;
+  bool proven_by_token = false;
 };
 
 UnaryReactor* Logins::Start(CallContext* context, const std::string& name, base::Secret password,
                             etcdserverpb::AuthenticateResponse* response) {
-  const std::shared_ptr<Witness> witness = context->witness();
+  const std::shared_ptr<AuditHook> audit_hook = context->audit_hook();
   // Logs only the name of an existing user. Any other name may be a password typed into the wrong
   // field (Audit A2).
-  if (witness != nullptr && host_.machine->auth()->FindUser(name) != nullptr)
-    witness->Note("user", name);
+  if (audit_hook != nullptr && host_.machine->auth()->FindUser(name) != nullptr)
+    audit_hook->AddField("user", name);
   // Logins also work during an alarm and on a fenced member, because an operator has to log in to
   // investigate those.
   const absl::Status admitted = host_.admission->Admit(*context, Admission::Call::kLocal);
@@ -47,12 +47,12 @@ UnaryReactor* Logins::Start(CallContext* context, const std::string& name, base:
   return reactor;
 }
 
-const UserRecord* Logins::Account(const AuthTables& tables, const std::string& name) const {
+const UserRecord* Logins::FindAllowedUser(const AuthTables& tables, const std::string& name) const {
   const UserRecord* const user = tables.FindUser(name);
   if (user == nullptr) return nullptr;
-  const Rights rights =
+  const CallerPermissions permissions =
       host_.admission->RightsOf({Caller::Kind::kUser, user->id()}, *host_.machine);
-  return absl::IsPermissionDenied(rights.AsUser()) ? nullptr : user;
+  return absl::IsPermissionDenied(permissions.CheckUser()) ? nullptr : user;
 }
 
 // Runs again after each wait. It repeats the password check only if the user or its password has
@@ -60,7 +60,7 @@ const UserRecord* Logins::Account(const AuthTables& tables, const std::string& n
 void Logins::Try(const LoginPtr& login) {
   const std::shared_ptr<const AuthTables> tables = host_.machine->auth();
   if (!tables->enabled()) return Fail(login, ErrAuthNotEnabled());
-  const UserRecord* const found = Account(*tables, login->name);
+  const UserRecord* const found = FindAllowedUser(*tables, login->name);
   const UserRecord& user = found != nullptr ? *found : UserRecord::default_instance();
   const Caller account = {Caller::Kind::kUser, user.id(), tables->PasswordId(user)};
   if (login->tried == account) {
@@ -71,15 +71,16 @@ void Logins::Try(const LoginPtr& login) {
     return;
   }
   login->tried = account;
-  login->proven = Tokens::Proves(TokenOf(*login->context), *tables, user, login->password);
+  login->proven_by_token =
+      Tokens::ProvesPassword(TokenOf(*login->context), *tables, user, login->password);
   const std::string peer = login->context->peer();
   pool_->Check({.address = peer.substr(0, peer.rfind(':')),
                 .user = login->name,
                 .password_id = user.password_id(),
                 .hash = user.password_hash(),
-                .password = AsItWasHashed(login->password, user),
+                .password = TruncateForEtcdHash(login->password, user),
                 .abandoned = [context = login->context] { return context->IsCancelled(); },
-                .proven = login->proven},
+                .proven_by_token = login->proven_by_token},
                [this, login](const absl::StatusOr<bool>& matched) {
                  if (!matched.ok()) return login->reactor->Finish(ToGrpc(matched.status()));
                  login->matched = *matched;
@@ -89,19 +90,21 @@ void Logins::Try(const LoginPtr& login) {
 
 void Logins::Succeed(const LoginPtr& login) {
   if (login->context->IsCancelled()) return login->reactor->Finish(grpc::Status::CANCELLED);
-  const Rights rights = host_.admission->RightsOf(login->tried.value_or(Caller()), *host_.machine);
+  const CallerPermissions permissions =
+      host_.admission->RightsOf(login->tried.value_or(Caller()), *host_.machine);
   // Checks the user's age limit (Auth O2) only after the password, because the error reveals that
   // the user exists.
-  if (absl::IsUnavailable(rights.AsUser())) return Fail(login, rights.AsUser());
-  if (rights.user() == nullptr || !rights.AsUser().ok()) return Fail(login, ErrAuthFailed());
+  if (absl::IsUnavailable(permissions.CheckUser())) return Fail(login, permissions.CheckUser());
+  if (permissions.user() == nullptr || !permissions.CheckUser().ok())
+    return Fail(login, ErrAuthFailed());
   absl::StatusOr<std::string> token =
-      identities_->Issue(rights.tables(), *rights.user(), login->password);
+      identities_->Issue(permissions.tables(), *permissions.user(), login->password);
   if (!token.ok()) return login->reactor->Finish(ToGrpc(token.status()));
-  (login->proven ? counts_.proof : counts_.hashed).Add();
-  if (const std::shared_ptr<Witness> witness = login->context->witness()) {
-    witness->Note("user", login->name);
-    witness->Note("by", login->proven ? "proof" : "hash");
-    witness->Note("token", Tokens::SerialOf(*token));
+  (login->proven_by_token ? counts_.reauthenticated : counts_.hashed).Add();
+  if (const std::shared_ptr<AuditHook> audit_hook = login->context->audit_hook()) {
+    audit_hook->AddField("user", login->name);
+    audit_hook->AddField("by", login->proven_by_token ? "proof" : "hash");
+    audit_hook->AddField("token", Tokens::SerialOf(*token));
   }
   login->response->set_token(*std::move(token));
   host_.FillHeader(host_.machine->applied_state().revision, login->response->mutable_header());
@@ -117,7 +120,7 @@ void Logins::Fail(const LoginPtr& login, const absl::Status& why) {
     });
   }
   if (why == ErrAuthFailed()) counts_.failed.Add();
-  host_.TellAge(login->context, host_.admission->Age());
+  host_.AddAgeTrailers(login->context, host_.admission->Age());
   login->reactor->Finish(ToGrpc(Admission::Settled(why, *login->caught_up)));
 }
 

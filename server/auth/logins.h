@@ -25,7 +25,7 @@ class Logins {
   struct Counts {
     base::Counter hashed;  // The password was checked with bcrypt, or found in the cache.
     // An earlier token proved the password, so bcrypt was skipped.
-    base::Counter proof;
+    base::Counter reauthenticated;
     base::Counter failed;
   };
 
@@ -45,7 +45,7 @@ class Logins {
   using LoginPtr = std::shared_ptr<Login>;
 
   // Returns null if there is no such user, or if this member's deny list names it.
-  const UserRecord* Account(const AuthTables& tables, const std::string& name) const;
+  const UserRecord* FindAllowedUser(const AuthTables& tables, const std::string& name) const;
   void Try(const LoginPtr& login);
   void Succeed(const LoginPtr& login);
   void Fail(const LoginPtr& login, const absl::Status& why);

@@ -45,12 +45,13 @@ absl::StatusOr<std::string> ReadOperatorsFile(const std::string& path, size_t by
 absl::StatusOr<std::string> HashRootPasswordFile(const std::string& path, int cost,
                                                  size_t min_length) {
   absl::StatusOr<std::string> bytes = ReadOperatorsFile(path, base::kSecretFileBytesMax);
-  const auto password = bytes.ok() ? base::SecretOfFile(&*bytes, /*token=*/false) : bytes.status();
+  const auto password =
+      bytes.ok() ? base::ParseSecretFile(&*bytes, /*is_token=*/false) : bytes.status();
   const absl::Status status =
       password.ok() ? CheckPassword(*password, min_length) : password.status();
   if (status.ok()) return base::HashPassword(*password, cost);
-  return absl::InvalidArgumentError(
-      fmt::format("--root-password-file={}: {}", base::Legible(path), base::Message(status)));
+  return absl::InvalidArgumentError(fmt::format(
+      "--root-password-file={}: {}", base::EscapeForMessage(path), base::Message(status)));
 }
 
 }  // namespace holdfast::server

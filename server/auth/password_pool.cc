@@ -27,7 +27,7 @@ namespace {
 constexpr int kHashingNice = 10;
 constexpr int kCoresPerHashingThread = 4;
 // The queue for hashing new passwords. No client address can have this name.
-constexpr char kLineOfNewPasswords[] = "new passwords";
+constexpr char kNewPasswordQueue[] = "new passwords";
 
 int HashingThreads() {
   cpu_set_t cores;
@@ -43,8 +43,8 @@ class PasswordPool::Impl {
     CHECK(RAND_priv_bytes(key_.data(), key_.size()) == 1);
   }
 
-  void Check(Attempt attempt, Checked done);
-  void Hash(base::Secret password, Hashed done);
+  void Check(Attempt attempt, CheckCallback done);
+  void Hash(base::Secret password, HashCallback done);
   void Stop();
   bool Step();
 
@@ -53,56 +53,56 @@ class PasswordPool::Impl {
 
  private:
   struct Waiter {
-    Fingerprint pair;
+    Fingerprint throttle_key;
     bool guessing = false;
     std::function<bool()> abandoned;
-    Checked done;
+    CheckCallback done;
   };
-  struct Line;
+  struct AddressQueue;
   // One bcrypt computation: either the hash of a new password, or a check with all its waiters.
   struct Job {
     base::Secret password;
-    Hashed hashed;
+    HashCallback on_hashed;
     std::string hash;
-    Fingerprint print = {};
+    Fingerprint fingerprint = {};
     std::list<Waiter> waiters;
     bool joinable = false;
-    Line* line = nullptr;  // Null once the job has started.
+    AddressQueue* queue = nullptr;  // Null once the job has started.
   };
   using Jobs = std::list<Job>;  // Jobs are spliced between lists, so their addresses never change.
-  struct Line {
+  struct AddressQueue {
     std::string address;
     Jobs jobs;  // Never empty.
   };
-  struct Held {
+  struct DelayedResponse {
     bool matches = false;
-    Checked done;
+    CheckCallback done;
   };
 
   absl::Duration Now() const { return absl::Nanoseconds(runtime_->Sample().mono_ns); }
-  Fingerprint PrintOf(std::initializer_list<std::string_view> parts) const;
+  Fingerprint FingerprintOf(std::initializer_list<std::string_view> parts) const;
 
   // These functions require mutex_. Admit either returns the result immediately, or takes over the
   // waiter and returns nullopt.
-  std::optional<absl::StatusOr<bool>> Admit(Attempt& attempt, const Fingerprint& print,
+  std::optional<absl::StatusOr<bool>> Admit(Attempt& attempt, const Fingerprint& fingerprint,
                                             Waiter& waiter);
   void Join(Jobs::iterator job, const std::string& address, Waiter waiter);
-  Line& LineOf(const std::string& address);
+  AddressQueue& QueueOf(const std::string& address);
   Jobs::iterator NewJob(const std::string& address);
-  void TakeFromLine(Jobs::iterator job, Jobs& to);
+  void Dequeue(Jobs::iterator job, Jobs& to);
   void Close(Job& job);
-  Jobs Overflow(const std::string& newest_address);
+  Jobs EvictIfFull(const std::string& newest_address);
   absl::Duration UntilDue() const;
 
   // These functions must be called without mutex_.
-  template <class Done, class Answer>
-  void Tell(Done& done, Answer answer) {
+  template <class Done, class Result>
+  void Respond(Done& done, Result result) {
     --waiting_;
-    std::move(done)(std::move(answer));
+    std::move(done)(std::move(result));
   }
-  void Refuse(Jobs jobs, const absl::Status& why);
-  bool CloseIfAllLeft(Job& job);
-  void Conclude(Job& job, bool matches);
+  void FailJobs(Jobs jobs, const absl::Status& why);
+  bool CloseIfAbandoned(Job& job);
+  void FinishCheck(Job& job, bool matches);
   void Work();
 
   base::Runtime* const runtime_;
@@ -114,20 +114,20 @@ class PasswordPool::Impl {
   std::mutex mutex_;
   base::SteadyCondVar changed_;
   bool stopped_ = false;
-  std::list<Line> turns_;  // In round-robin order. The front is served next.
-  absl::flat_hash_map<std::string, std::list<Line>::iterator> lines_;
+  std::list<AddressQueue> queues_;  // In round-robin order. The front is served next.
+  absl::flat_hash_map<std::string, std::list<AddressQueue>::iterator> queue_by_address_;
   absl::flat_hash_map<Fingerprint, Jobs::iterator> joinable_;
   size_t queued_ = 0;   // The number of jobs in all queues.
   size_t callers_ = 0;  // The number of waiters of jobs that are not closed.
-  std::multimap<absl::Duration, Held> held_;
-  RecentByFingerprint<absl::Duration> passed_until_{kPassedMax};
-  RecentByFingerprint<Guessing> pairs_{kPairsMax};
+  std::multimap<absl::Duration, DelayedResponse> delayed_;
+  FingerprintCache<absl::Duration> cached_until_{kCachedMax};
+  FingerprintCache<LoginThrottle> throttles_{kThrottlesMax};
   // Started with the first job, so a member without users has no hashing threads.
   std::list<base::Thread> threads_;
 };
 
 // Uses an HMAC with a random secret key, so the duration of a cache lookup reveals nothing.
-Fingerprint PasswordPool::Impl::PrintOf(std::initializer_list<std::string_view> parts) const {
+Fingerprint PasswordPool::Impl::FingerprintOf(std::initializer_list<std::string_view> parts) const {
   size_t size = 0;
   for (const std::string_view part : parts) size += sizeof(uint64_t) + part.size();
   std::string text;
@@ -136,49 +136,50 @@ Fingerprint PasswordPool::Impl::PrintOf(std::initializer_list<std::string_view> 
     base::AppendBigEndian64(text, part.size());
     text += part;
   }
-  Fingerprint print;
+  Fingerprint fingerprint;
   CHECK(HMAC(EVP_sha256(), key_.data(), key_.size(), reinterpret_cast<uint8_t*>(text.data()),
-             text.size(), print.data(), nullptr) != nullptr);
+             text.size(), fingerprint.data(), nullptr) != nullptr);
   base::Wipe(&text);
-  return print;
+  return fingerprint;
 }
 
-void PasswordPool::Impl::Check(Attempt attempt, Checked done) {
+void PasswordPool::Impl::Check(Attempt attempt, CheckCallback done) {
   ++waiting_;
   // An invalid password never matches. Neither does the empty one, which takes no memory.
   if (!base::CheckNewPassword(attempt.password.Reveal()).ok()) attempt.password = base::Secret();
-  if (attempt.hash.empty() || attempt.password.empty()) attempt.proven = false;
+  if (attempt.hash.empty() || attempt.password.empty()) attempt.proven_by_token = false;
   if (attempt.hash.empty()) attempt.hash = base::UnmatchableHash(options_.cost);
   const std::string id = std::to_string(attempt.password_id);
-  const Fingerprint print = PrintOf({attempt.user, id, attempt.hash, attempt.password.Reveal()});
-  Waiter waiter = {.pair = PrintOf({attempt.address, attempt.user}),
+  const Fingerprint fingerprint =
+      FingerprintOf({attempt.user, id, attempt.hash, attempt.password.Reveal()});
+  Waiter waiter = {.throttle_key = FingerprintOf({attempt.address, attempt.user}),
                    .abandoned = std::move(attempt.abandoned),
                    .done = std::move(done)};
   std::unique_lock lock(mutex_);
-  std::optional<absl::StatusOr<bool>> answer = Admit(attempt, print, waiter);
-  Jobs refused = Overflow(attempt.address);
+  std::optional<absl::StatusOr<bool>> result = Admit(attempt, fingerprint, waiter);
+  Jobs rejected = EvictIfFull(attempt.address);
   lock.unlock();
-  if (answer.has_value()) Tell(waiter.done, *std::move(answer));
-  if (!refused.empty()) Refuse(std::move(refused), ErrTooManyRequests());
+  if (result.has_value()) Respond(waiter.done, *std::move(result));
+  if (!rejected.empty()) FailJobs(std::move(rejected), ErrTooManyRequests());
 }
 
 std::optional<absl::StatusOr<bool>> PasswordPool::Impl::Admit(Attempt& attempt,
-                                                              const Fingerprint& print,
+                                                              const Fingerprint& fingerprint,
                                                               Waiter& waiter) {
   if (stopped_) return ErrStopped();
   const absl::Duration now = Now();
-  Guessing* pair = pairs_.Find(waiter.pair);
-  waiter.guessing = pair != nullptr && pair->TriesMany(now);
+  LoginThrottle* throttle = throttles_.Find(waiter.throttle_key);
+  waiter.guessing = throttle != nullptr && throttle->IsGuessing(now);
   if (waiter.guessing) {
-    if (!pair->TakeTurn(now)) return ErrTooManyRequests();
+    if (!throttle->TryStartHash(now)) return ErrTooManyRequests();
   } else {
-    const absl::Duration* until = passed_until_.Find(print);
-    if (attempt.proven || (until != nullptr && now < *until)) {
-      if (pair != nullptr) pair->Passed(print);
+    const absl::Duration* until = cached_until_.Find(fingerprint);
+    if (attempt.proven_by_token || (until != nullptr && now < *until)) {
+      if (throttle != nullptr) throttle->RecordSuccess(fingerprint);
       return true;
     }
-    pairs_.FindOrAdd(waiter.pair).Tries(print, now);
-    if (const auto equal = joinable_.find(print); equal != joinable_.end()) {
+    throttles_.FindOrAdd(waiter.throttle_key).RecordAttempt(fingerprint, now);
+    if (const auto equal = joinable_.find(fingerprint); equal != joinable_.end()) {
       if (callers_ >= kCallersMax) return ErrTooManyRequests();
       Join(equal->second, attempt.address, std::move(waiter));
       return std::nullopt;
@@ -187,9 +188,9 @@ std::optional<absl::StatusOr<bool>> PasswordPool::Impl::Admit(Attempt& attempt,
   const auto job = NewJob(attempt.address);
   job->password = std::move(attempt.password);
   job->hash = std::move(attempt.hash);
-  job->print = print;
+  job->fingerprint = fingerprint;
   job->joinable = !waiter.guessing;
-  if (job->joinable) joinable_[print] = job;
+  if (job->joinable) joinable_[fingerprint] = job;
   Join(job, attempt.address, std::move(waiter));
   return std::nullopt;
 }
@@ -199,13 +200,15 @@ void PasswordPool::Impl::Join(Jobs::iterator job, const std::string& address, Wa
   ++callers_;
   // Moves the job to a new queue for this address, so that the caller does not wait in a long queue
   // only because another address requested the same check first.
-  if (job->line == nullptr || job == job->line->jobs.begin() || lines_.contains(address)) return;
-  Line& own = LineOf(address);
-  own.jobs.splice(own.jobs.end(), job->line->jobs, job);
-  job->line = &own;
+  if (job->queue == nullptr || job == job->queue->jobs.begin() ||
+      queue_by_address_.contains(address))
+    return;
+  AddressQueue& own = QueueOf(address);
+  own.jobs.splice(own.jobs.end(), job->queue->jobs, job);
+  job->queue = &own;
 }
 
-void PasswordPool::Impl::Hash(base::Secret password, Hashed done) {
+void PasswordPool::Impl::Hash(base::Secret password, HashCallback done) {
   absl::Status status = base::CheckNewPassword(password.Reveal());
   std::unique_lock lock(mutex_);
   if (stopped_) status = ErrStopped();
@@ -214,17 +217,17 @@ void PasswordPool::Impl::Hash(base::Secret password, Hashed done) {
     return std::move(done)(status);
   }
   ++waiting_;
-  const auto job = NewJob(kLineOfNewPasswords);
+  const auto job = NewJob(kNewPasswordQueue);
   job->password = std::move(password);
-  job->hashed = std::move(done);
-  Jobs refused = Overflow(kLineOfNewPasswords);
+  job->on_hashed = std::move(done);
+  Jobs rejected = EvictIfFull(kNewPasswordQueue);
   lock.unlock();
-  Refuse(std::move(refused), ErrTooManyRequests());
+  FailJobs(std::move(rejected), ErrTooManyRequests());
 }
 
-PasswordPool::Impl::Line& PasswordPool::Impl::LineOf(const std::string& address) {
-  const auto [place, is_new] = lines_.try_emplace(address);
-  if (is_new) place->second = turns_.insert(turns_.end(), Line{address, {}});
+PasswordPool::Impl::AddressQueue& PasswordPool::Impl::QueueOf(const std::string& address) {
+  const auto [place, is_new] = queue_by_address_.try_emplace(address);
+  if (is_new) place->second = queues_.insert(queues_.end(), AddressQueue{address, {}});
   return *place->second;
 }
 
@@ -234,46 +237,46 @@ PasswordPool::Impl::Jobs::iterator PasswordPool::Impl::NewJob(const std::string&
       threads_.emplace_back().Start(runtime_, "passwords", [this] { Work(); });
     }
   }
-  Line& line = LineOf(address);
-  line.jobs.emplace_back().line = &line;
+  AddressQueue& queue = QueueOf(address);
+  queue.jobs.emplace_back().queue = &queue;
   ++queued_;
   changed_.Signal();
-  return std::prev(line.jobs.end());
+  return std::prev(queue.jobs.end());
 }
 
-void PasswordPool::Impl::TakeFromLine(Jobs::iterator job, Jobs& to) {
-  Line* line = std::exchange(job->line, nullptr);
-  to.splice(to.end(), line->jobs, job);
+void PasswordPool::Impl::Dequeue(Jobs::iterator job, Jobs& to) {
+  AddressQueue* queue = std::exchange(job->queue, nullptr);
+  to.splice(to.end(), queue->jobs, job);
   --queued_;
-  if (line->jobs.empty()) turns_.erase(lines_.extract(line->address).mapped());
+  if (queue->jobs.empty()) queues_.erase(queue_by_address_.extract(queue->address).mapped());
 }
 
 // Prevents further callers from joining the job.
 void PasswordPool::Impl::Close(Job& job) {
-  if (job.joinable) joinable_.erase(job.print);
+  if (job.joinable) joinable_.erase(job.fingerprint);
   callers_ -= job.waiters.size();
 }
 
-PasswordPool::Impl::Jobs PasswordPool::Impl::Overflow(const std::string& newest_address) {
-  Jobs refused;
-  if (queued_ <= kJobsMax) return refused;
-  Line* longest = &LineOf(newest_address);
-  for (Line& line : turns_) {
-    if (line.jobs.size() > longest->jobs.size()) longest = &line;
+PasswordPool::Impl::Jobs PasswordPool::Impl::EvictIfFull(const std::string& newest_address) {
+  Jobs rejected;
+  if (queued_ <= kJobsMax) return rejected;
+  AddressQueue* longest = &QueueOf(newest_address);
+  for (AddressQueue& queue : queues_) {
+    if (queue.jobs.size() > longest->jobs.size()) longest = &queue;
   }
-  TakeFromLine(std::prev(longest->jobs.end()), refused);
-  Close(refused.front());
-  return refused;
+  Dequeue(std::prev(longest->jobs.end()), rejected);
+  Close(rejected.front());
+  return rejected;
 }
 
-void PasswordPool::Impl::Refuse(Jobs jobs, const absl::Status& why) {
+void PasswordPool::Impl::FailJobs(Jobs jobs, const absl::Status& why) {
   for (Job& job : jobs) {
-    if (job.hashed) Tell(job.hashed, why);
-    for (Waiter& waiter : job.waiters) Tell(waiter.done, why);
+    if (job.on_hashed) Respond(job.on_hashed, why);
+    for (Waiter& waiter : job.waiters) Respond(waiter.done, why);
   }
 }
 
-bool PasswordPool::Impl::CloseIfAllLeft(Job& job) {
+bool PasswordPool::Impl::CloseIfAbandoned(Job& job) {
   std::unique_lock lock(mutex_);
   // More waiters may be appended while the mutex is released.
   for (const Waiter& waiter : job.waiters) {
@@ -285,61 +288,62 @@ bool PasswordPool::Impl::CloseIfAllLeft(Job& job) {
   return true;
 }
 
-void PasswordPool::Impl::Conclude(Job& job, bool matches) {
+void PasswordPool::Impl::FinishCheck(Job& job, bool matches) {
   const absl::Duration now = Now();
   {
     const std::lock_guard lock(mutex_);
     Close(job);
-    if (matches) passed_until_.FindOrAdd(job.print) = now + kPassedFor;
+    if (matches) cached_until_.FindOrAdd(job.fingerprint) = now + kCacheTtl;
   }
   // A check counts as one failure per address and user, however many of their calls waited for it.
-  absl::flat_hash_map<Fingerprint, absl::Duration> holds;
+  absl::flat_hash_map<Fingerprint, absl::Duration> delays;
   for (Waiter& waiter : job.waiters) {
     // Locks once per waiter, because event loops wait for this mutex.
     std::unique_lock lock(mutex_);
-    const auto [known, is_new] = holds.try_emplace(waiter.pair);
-    absl::Duration& hold = known->second;
-    if (is_new) hold = pairs_.FindOrAdd(waiter.pair).Judged(job.print, matches, now);
-    if (waiter.guessing) hold = std::max(hold, Guessing::kHoldMin);
-    const bool at_once = hold == absl::ZeroDuration();
-    if (!at_once && held_.size() < kHeldMax) {
-      held_.emplace(now + hold, Held{matches, std::move(waiter.done)});
+    const auto [known, is_new] = delays.try_emplace(waiter.throttle_key);
+    absl::Duration& delay = known->second;
+    if (is_new)
+      delay = throttles_.FindOrAdd(waiter.throttle_key).RecordResult(job.fingerprint, matches, now);
+    if (waiter.guessing) delay = std::max(delay, LoginThrottle::kDelayMin);
+    const bool at_once = delay == absl::ZeroDuration();
+    if (!at_once && delayed_.size() < kDelayedMax) {
+      delayed_.emplace(now + delay, DelayedResponse{matches, std::move(waiter.done)});
       changed_.Signal();
       continue;
     }
     lock.unlock();
-    Tell(waiter.done, at_once ? absl::StatusOr<bool>(matches) : ErrTooManyRequests());
+    Respond(waiter.done, at_once ? absl::StatusOr<bool>(matches) : ErrTooManyRequests());
   }
 }
 
 absl::Duration PasswordPool::Impl::UntilDue() const {
-  return held_.empty() ? absl::InfiniteDuration() : held_.begin()->first - Now();
+  return delayed_.empty() ? absl::InfiniteDuration() : delayed_.begin()->first - Now();
 }
 
 bool PasswordPool::Impl::Step() {
   std::unique_lock lock(mutex_);
   if (UntilDue() <= absl::ZeroDuration()) {
-    Held due = std::move(held_.extract(held_.begin()).mapped());
+    DelayedResponse due = std::move(delayed_.extract(delayed_.begin()).mapped());
     lock.unlock();
-    Tell(due.done, due.matches);
+    Respond(due.done, due.matches);
     return true;
   }
-  if (turns_.empty()) return false;
-  const auto next = turns_.front().jobs.begin();
-  turns_.splice(turns_.end(), turns_, turns_.begin());
+  if (queues_.empty()) return false;
+  const auto next = queues_.front().jobs.begin();
+  queues_.splice(queues_.end(), queues_, queues_.begin());
   Jobs begun;
-  TakeFromLine(next, begun);
+  Dequeue(next, begun);
   lock.unlock();
 
   Job& job = begun.front();
-  if (job.hashed) {
+  if (job.on_hashed) {
     ++hashes_;
-    Tell(job.hashed, base::HashPassword(job.password, options_.cost));
-  } else if (CloseIfAllLeft(job)) {
-    Refuse(std::move(begun), ErrTooManyRequests());
+    Respond(job.on_hashed, base::HashPassword(job.password, options_.cost));
+  } else if (CloseIfAbandoned(job)) {
+    FailJobs(std::move(begun), ErrTooManyRequests());
   } else {
     ++hashes_;
-    Conclude(job, base::PasswordMatches(job.password, job.hash));
+    FinishCheck(job, base::PasswordMatches(job.password, job.hash));
   }
   return true;
 }
@@ -349,7 +353,7 @@ void PasswordPool::Impl::Work() {
   if (nice(kHashingNice) < 0) LOG_DEBUG("cannot lower the priority of password hashing");
   std::unique_lock lock(mutex_);
   while (!stopped_) {
-    const absl::Duration idle = turns_.empty() ? UntilDue() : absl::ZeroDuration();
+    const absl::Duration idle = queues_.empty() ? UntilDue() : absl::ZeroDuration();
     if (idle > absl::ZeroDuration()) {
       changed_.WaitFor(&lock, idle);
     } else {
@@ -364,29 +368,29 @@ void PasswordPool::Impl::Stop() {
   std::unique_lock lock(mutex_);
   stopped_ = true;
   changed_.SignalAll();
-  Jobs refused;
-  while (!turns_.empty()) {
-    TakeFromLine(turns_.front().jobs.begin(), refused);
-    Close(refused.back());
+  Jobs rejected;
+  while (!queues_.empty()) {
+    Dequeue(queues_.front().jobs.begin(), rejected);
+    Close(rejected.back());
   }
   lock.unlock();
-  Refuse(std::move(refused), ErrStopped());
+  FailJobs(std::move(rejected), ErrStopped());
   for (base::Thread& thread : threads_) thread.Join();
 
   lock.lock();
-  auto held = std::exchange(held_, {});
+  auto delayed = std::exchange(delayed_, {});
   lock.unlock();
-  for (auto& [due, answer] : held) Tell(answer.done, ErrStopped());
+  for (auto& [due, result] : delayed) Respond(result.done, ErrStopped());
 }
 
 PasswordPool::PasswordPool(base::Runtime* runtime, Options options)
     : impl_(std::make_unique<Impl>(runtime, options)) {}
 PasswordPool::~PasswordPool() { Stop(); }
 
-void PasswordPool::Check(Attempt attempt, Checked done) {
+void PasswordPool::Check(Attempt attempt, CheckCallback done) {
   impl_->Check(std::move(attempt), std::move(done));
 }
-void PasswordPool::Hash(base::Secret password, Hashed done) {
+void PasswordPool::Hash(base::Secret password, HashCallback done) {
   impl_->Hash(std::move(password), std::move(done));
 }
 void PasswordPool::Stop() { impl_->Stop(); }

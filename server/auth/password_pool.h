@@ -32,14 +32,14 @@ class PasswordPool {
   // still accepts its first caller.
   static constexpr size_t kCallersMax = 100'000;
   // The size of the cache of correct passwords, and the lifetime of its entries.
-  static constexpr size_t kPassedMax = 100'000;
-  static constexpr absl::Duration kPassedFor = absl::Minutes(10);
+  static constexpr size_t kCachedMax = 100'000;
+  static constexpr absl::Duration kCacheTtl = absl::Minutes(10);
   // The limit on tracked pairs of address and user. login_throttle.h defines the state and the
   // delays for each pair.
-  static constexpr size_t kPairsMax = 100'000;
+  static constexpr size_t kThrottlesMax = 100'000;
   // The limit on delayed responses. Beyond it, a response that would be delayed is replaced by an
   // error, which reveals nothing about the password.
-  static constexpr size_t kHeldMax = 100'000;
+  static constexpr size_t kDelayedMax = 100'000;
 
   struct Options {
     // The bcrypt cost for new hashes, and for checks of users that do not exist.
@@ -60,19 +60,19 @@ class PasswordPool {
     std::function<bool()> abandoned = {};
     // True if an earlier token proves this password (Auth L3). It is then treated like a cached
     // correct password.
-    bool proven = false;
+    bool proven_by_token = false;
   };
 
-  using Checked = absl::AnyInvocable<void(absl::StatusOr<bool>) &&>;
-  using Hashed = absl::AnyInvocable<void(absl::StatusOr<std::string>) &&>;
+  using CheckCallback = absl::AnyInvocable<void(absl::StatusOr<bool>) &&>;
+  using HashCallback = absl::AnyInvocable<void(absl::StatusOr<std::string>) &&>;
 
   PasswordPool(base::Runtime* runtime, Options options);
   ~PasswordPool();  // Calls Stop().
 
   // Calls `done` with true if the attempt's password matches its hash.
-  void Check(Attempt attempt, Checked done);
+  void Check(Attempt attempt, CheckCallback done);
   // Hashes a new password. `done` may also get the errors of base::HashPassword.
-  void Hash(base::Secret password, Hashed done);
+  void Hash(base::Secret password, HashCallback done);
   // Fails all queued jobs and waits for the hashes in progress. Every `done` has run when it
   // returns. Only the owner may call it, any number of times, but not from a `done` callback.
   void Stop();
@@ -82,7 +82,7 @@ class PasswordPool {
   bool Step();
 
   uint64_t hashes() const;  // The number of hashes computed so far.
-  size_t waiting() const;  // The number of callers that have no response yet.
+  size_t waiting() const;   // The number of callers that have no response yet.
 
  private:
   class Impl;

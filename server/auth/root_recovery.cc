@@ -15,46 +15,48 @@
 namespace holdfast::server {
 namespace {
 
-std::string AnswerOf(std::string_view word, std::string_view text) {
-  return fmt::format("{}: {}", word, text);
+std::string FormatRecoveryResult(std::string_view outcome, std::string_view text) {
+  return fmt::format("{}: {}", outcome, text);
 }
 
-bool IsCarriedOut(const auth::v1::Change& vote, const AuthTables& tables) {
+bool IsRecoveryApplied(const auth::v1::Change& vote, const AuthTables& tables) {
   const UserRecord* const root = tables.FindUser(kRoot);
   return root != nullptr && root->password_hash() == vote.password_hash();
 }
 
 }  // namespace
 
-RootRecovery::RootRecovery(const AuthHost* host, Errands* errands, std::string data_dir)
+RootRecovery::RootRecovery(const AuthHost* host, BlockingCalls* blocking_calls,
+                           std::string data_dir)
     : host_(*host),
-      errands_(*errands),
+      blocking_calls_(*blocking_calls),
       data_dir_(std::move(data_dir)),
-      recoveries_told_(host->machine->auth()->state.recoveries()) {}
+      recoveries_logged_(host->machine->auth()->state.recoveries()) {}
 
-void RootRecovery::TellOfRecovery() {
+void RootRecovery::LogCompletedRecovery() {
   const uint64_t recoveries = host_.machine->auth()->state.recoveries();
-  if (std::exchange(recoveries_told_, recoveries) == recoveries) return;
+  if (std::exchange(recoveries_logged_, recoveries) == recoveries) return;
   LOG_WARN("a majority of the members has set root's password: recovery {} of this cluster",
            recoveries);
   host_.Audit("root-recovered", {{"number", std::to_string(recoveries)}});
 }
 
-void RootRecovery::TakeRequest() {
+void RootRecovery::ProcessRequest() {
   const std::string path = fmt::format("{}/{}", data_dir_, protocol::kRecoveryRequestFile);
   const absl::StatusOr<std::string> file = ReadOperatorsFile(path, protocol::kRecoveryBytesMax);
   // If unlink fails, the request may have been withdrawn.
   if (absl::IsNotFound(file.status()) || unlink(path.c_str()) != 0) return;
   const absl::StatusOr<auth::v1::Change> vote = PrepareVote(file);
-  const std::string answer =
-      vote.ok() ? Cast(*vote) : AnswerOf(protocol::kRecoveryRefused, base::Message(vote.status()));
-  LOG_WARN("a request to recover root's password: {}", answer);
-  const size_t colon = answer.find(": ");
+  const std::string result =
+      vote.ok() ? CastVote(*vote)
+                : FormatRecoveryResult(protocol::kRecoveryRefused, base::Message(vote.status()));
+  LOG_WARN("a request to recover root's password: {}", result);
+  const size_t colon = result.find(": ");
   host_.Audit("recovery-vote",
-              {{"outcome", answer.substr(0, colon)}, {"answer", answer.substr(colon + 2)}});
-  const absl::Status told =
-      DataDir::WriteFile(data_dir_, protocol::kRecoveryAnswerFile, answer + "\n");
-  if (!told.ok()) LOG_ERROR("{}", base::Message(told));
+              {{"outcome", result.substr(0, colon)}, {"answer", result.substr(colon + 2)}});
+  const absl::Status written =
+      DataDir::WriteFile(data_dir_, protocol::kRecoveryResponseFile, result + "\n");
+  if (!written.ok()) LOG_ERROR("{}", base::Message(written));
 }
 
 // The wall clock decides only whether this member votes. Applying a vote never reads it.
@@ -79,7 +81,7 @@ absl::StatusOr<auth::v1::Change> RootRecovery::PrepareVote(
   const auto request = file.ok() ? protocol::RecoveryRequest::Parse(*file) : file.status();
   if (!request.ok()) return request.status();
   if (absl::Status status = CheckOrigin(*request); !status.ok()) return status;
-  if (const absl::Status status = errands_.CatchUp(); !status.ok()) {
+  if (const absl::Status status = blocking_calls_.CatchUp(); !status.ok()) {
     return absl::UnavailableError(fmt::format(
         "a recovery needs a leader ({}): start a majority of the members", base::Message(status)));
   }
@@ -95,31 +97,32 @@ absl::StatusOr<auth::v1::Change> RootRecovery::PrepareVote(
   return vote;
 }
 
-std::string RootRecovery::Cast(const auth::v1::Change& vote) {
-  AuthTables trial = *host_.machine->auth();
-  if (IsCarriedOut(vote, trial)) {
-    return AnswerOf(protocol::kRecoveryDone,
-                    "root has this request's password already; nothing was changed");
+std::string RootRecovery::CastVote(const auth::v1::Change& vote) {
+  AuthTables dry_run = *host_.machine->auth();
+  if (IsRecoveryApplied(vote, dry_run)) {
+    return FormatRecoveryResult(protocol::kRecoveryDone,
+                                "root has this request's password already; nothing was changed");
   }
   // The dry run ensures that a rejected request does not raise the cluster version (Auth G3).
-  absl::Status status = ChangeAuth(vote, 0, &trial).status();
-  if (status.ok()) status = errands_.Require(kRootRecovery);
-  if (!status.ok()) return AnswerOf(protocol::kRecoveryRefused, base::Message(status));
+  absl::Status status = ChangeAuth(vote, 0, &dry_run).status();
+  if (status.ok()) status = blocking_calls_.Require(kRootRecovery);
+  if (!status.ok()) return FormatRecoveryResult(protocol::kRecoveryRefused, base::Message(status));
 
-  status = errands_.Propose(vote);
+  status = blocking_calls_.Propose(vote);
   const std::shared_ptr<const AuthTables> tables = host_.machine->auth();
-  if (IsCarriedOut(vote, *tables)) {
-    return AnswerOf(protocol::kRecoveryDone,
-                    "root has the new password, and its earlier logins have ended");
+  if (IsRecoveryApplied(vote, *tables)) {
+    return FormatRecoveryResult(protocol::kRecoveryDone,
+                                "root has the new password, and its earlier logins have ended");
   }
   if (absl::IsFailedPrecondition(status))
-    return AnswerOf(protocol::kRecoveryRefused, base::Message(status));
+    return FormatRecoveryResult(protocol::kRecoveryRefused, base::Message(status));
   if (!status.ok()) {
-    return AnswerOf(protocol::kRecoveryUnknown,
-                    fmt::format("{}; it is safe to run the command again", base::Message(status)));
+    return FormatRecoveryResult(
+        protocol::kRecoveryUnknown,
+        fmt::format("{}; it is safe to run the command again", base::Message(status)));
   }
-  const Tally tally = CountVotes(vote, tables->state);
-  return AnswerOf(
+  const RecoveryTally tally = CountVotes(vote, tables->state);
+  return FormatRecoveryResult(
       protocol::kRecoveryCounted,
       fmt::format("{} of {} votes; within an hour, give the same request to another voting member",
                   tally.votes, tally.needed));

@@ -16,25 +16,25 @@ namespace holdfast::server {
 class RootRecovery {
  public:
   // `host` and `blocking_calls` must outlive this object.
-  RootRecovery(const AuthHost* host, Errands* errands, std::string data_dir);
+  RootRecovery(const AuthHost* host, BlockingCalls* blocking_calls, std::string data_dir);
 
   // If there is a request file, removes it, votes and writes the result. Blocks until the vote has
   // a result.
-  void TakeRequest();
+  void ProcessRequest();
   // Writes to the log and the audit log if a recovery was applied since the last call, whichever
   // member completed it.
-  void TellOfRecovery();
+  void LogCompletedRecovery();
 
  private:
   absl::Status CheckOrigin(const protocol::RecoveryRequest& request) const;
   absl::StatusOr<auth::v1::Change> PrepareVote(const absl::StatusOr<std::string>& file);
   // Proposes the vote, and returns the text for the result file.
-  std::string Cast(const auth::v1::Change& vote);
+  std::string CastVote(const auth::v1::Change& vote);
 
   const AuthHost& host_;
-  Errands& errands_;
+  BlockingCalls& blocking_calls_;
   const std::string data_dir_;
-  uint64_t recoveries_told_;
+  uint64_t recoveries_logged_;
 };
 
 }  // namespace holdfast::server

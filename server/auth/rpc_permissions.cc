@@ -8,117 +8,124 @@ namespace holdfast::server {
 namespace {
 
 using google::protobuf::Message;
-using Manner = RpcRight::Manner;
+using CheckMode = RpcPermission::CheckMode;
 
 template <class Request>
 const Request& As(const Message* request) {
   return dynamic_cast<const Request&>(*request);
 }
 
-constexpr decltype(RpcRight::judge) kAnybody = nullptr;
-absl::Status AnyKnown(const Rights& rights, const Message*) { return rights.AsKnown(); }
-absl::Status AnyUser(const Rights& rights, const Message*) { return rights.AsUser(); }
-absl::Status RootOnly(const Rights& rights, const Message*) { return rights.AsRoot(); }
+constexpr decltype(RpcPermission::check) kAnybody = nullptr;
+absl::Status AnyAuthenticated(const CallerPermissions& permissions, const Message*) {
+  return permissions.CheckAuthenticated();
+}
+absl::Status AnyUser(const CallerPermissions& permissions, const Message*) {
+  return permissions.CheckUser();
+}
+absl::Status RootOnly(const CallerPermissions& permissions, const Message*) {
+  return permissions.CheckRoot();
+}
 // The service checks the permissions on keys, because the interceptor cannot see those keys.
-constexpr auto kKeysInside = AnyUser;
+constexpr auto kServiceChecksKeys = AnyUser;
 
 // The keys are checked again when the request is read or applied (Auth P3, P4).
 template <class Request>
-absl::Status ByKeys(const Rights& rights, const Message* request) {
+absl::Status ByKeys(const CallerPermissions& permissions, const Message* request) {
   const auto& typed = As<Request>(request);
   if constexpr (requires { typed.key(); }) {
     // The service has a better error for an empty key.
-    if (typed.key().empty()) return rights.AsUser();
+    if (typed.key().empty()) return permissions.CheckUser();
   }
-  return rights.Over(typed);
+  return permissions.CheckRequest(typed);
 }
 
-absl::Status ByPrefix(const Rights& rights, const Message* request) {
-  return rights.ToReadPrefix(As<v1::LoadRequest>(request).prefix());
+absl::Status ByPrefix(const CallerPermissions& permissions, const Message* request) {
+  return permissions.CheckReadPrefix(As<v1::LoadRequest>(request).prefix());
 }
 
 bool ChangesAlarm(const Message* request) {
   return As<etcdserverpb::AlarmRequest>(request).action() != etcdserverpb::AlarmRequest::GET;
 }
 
-absl::Status ByAction(const Rights& rights, const Message* request) {
-  return ChangesAlarm(request) ? rights.AsRoot() : rights.AsKnown();
+absl::Status ByAction(const CallerPermissions& permissions, const Message* request) {
+  return ChangesAlarm(request) ? permissions.CheckRoot() : permissions.CheckAuthenticated();
 }
 
-absl::Status RootOrSelf(const Rights& rights, const Message* request) {
-  return rights.AsRootOrUser(As<etcdserverpb::AuthUserGetRequest>(request).name());
+absl::Status RootOrSelf(const CallerPermissions& permissions, const Message* request) {
+  return permissions.CheckRootOrUser(As<etcdserverpb::AuthUserGetRequest>(request).name());
 }
 
-absl::Status RootOrHolder(const Rights& rights, const Message* request) {
-  return rights.AsRootOrHolder(As<etcdserverpb::AuthRoleGetRequest>(request).role());
+absl::Status RootOrRoleHolder(const CallerPermissions& permissions, const Message* request) {
+  return permissions.CheckRootOrRole(As<etcdserverpb::AuthRoleGetRequest>(request).role());
 }
 
-constexpr RpcRight kRpcRights[] = {
-    {"/grpc.health.v1.Health/Check", kAnybody, Manner::kHealth},
-    {"/grpc.health.v1.Health/Watch", kAnybody, Manner::kHealth},
+constexpr RpcPermission kRpcPermissions[] = {
+    {"/grpc.health.v1.Health/Check", kAnybody, CheckMode::kHealth},
+    {"/grpc.health.v1.Health/Watch", kAnybody, CheckMode::kHealth},
 
     {"/etcdserverpb.KV/Range", ByKeys<etcdserverpb::RangeRequest>},
     {"/etcdserverpb.KV/RangeStream", ByKeys<etcdserverpb::RangeRequest>},
-    {"/etcdserverpb.KV/Put", ByKeys<etcdserverpb::PutRequest>, Manner::kStampable},
-    {"/etcdserverpb.KV/DeleteRange", ByKeys<etcdserverpb::DeleteRangeRequest>, Manner::kStampable},
-    {"/etcdserverpb.KV/Txn", ByKeys<etcdserverpb::TxnRequest>, Manner::kStampable},
+    {"/etcdserverpb.KV/Put", ByKeys<etcdserverpb::PutRequest>, CheckMode::kSessionWrite},
+    {"/etcdserverpb.KV/DeleteRange", ByKeys<etcdserverpb::DeleteRangeRequest>,
+     CheckMode::kSessionWrite},
+    {"/etcdserverpb.KV/Txn", ByKeys<etcdserverpb::TxnRequest>, CheckMode::kSessionWrite},
     {"/etcdserverpb.KV/Compact", RootOnly},
-    {"/holdfast.v1.Exchange/Stream", kKeysInside},
+    {"/holdfast.v1.Exchange/Stream", kServiceChecksKeys},
     {"/holdfast.v1.Sessions/Open", AnyUser},
     {"/holdfast.v1.Sessions/Close", AnyUser},
 
-    {"/etcdserverpb.Watch/Watch", kKeysInside, Manner::kRefusesInside},
+    {"/etcdserverpb.Watch/Watch", kServiceChecksKeys, CheckMode::kDeniedPerRequest},
     {"/holdfast.v1.Mirror/Load", ByPrefix},
     {"/holdfast.v1.Mirror/Report", AnyUser},
     {"/holdfast.v1.Mirror/Clients", RootOnly},
 
-    {"/holdfast.v1.Changes/History", kKeysInside},
-    {"/holdfast.v1.Changes/Diff", kKeysInside},
-    {"/holdfast.v1.Changes/Restore", kKeysInside},
-    {"/holdfast.v1.Changes/Accept", kKeysInside},
-    {"/holdfast.v1.Changes/Repairs", kKeysInside},
-    {"/holdfast.v1.Changes/Abandon", kKeysInside},
+    {"/holdfast.v1.Changes/History", kServiceChecksKeys},
+    {"/holdfast.v1.Changes/Diff", kServiceChecksKeys},
+    {"/holdfast.v1.Changes/Restore", kServiceChecksKeys},
+    {"/holdfast.v1.Changes/Accept", kServiceChecksKeys},
+    {"/holdfast.v1.Changes/Repairs", kServiceChecksKeys},
+    {"/holdfast.v1.Changes/Abandon", kServiceChecksKeys},
 
-    {"/holdfast.v1.Rollouts/SetRule", kKeysInside},
-    {"/holdfast.v1.Rollouts/RemoveRule", kKeysInside},
-    {"/holdfast.v1.Rollouts/Propose", kKeysInside},
-    {"/holdfast.v1.Rollouts/Steer", kKeysInside},
-    {"/holdfast.v1.Rollouts/Status", kKeysInside},
-    {"/holdfast.v1.Rollouts/CheckIn", kKeysInside},
+    {"/holdfast.v1.Rollouts/SetRule", kServiceChecksKeys},
+    {"/holdfast.v1.Rollouts/RemoveRule", kServiceChecksKeys},
+    {"/holdfast.v1.Rollouts/Propose", kServiceChecksKeys},
+    {"/holdfast.v1.Rollouts/Steer", kServiceChecksKeys},
+    {"/holdfast.v1.Rollouts/Status", kServiceChecksKeys},
+    {"/holdfast.v1.Rollouts/CheckIn", kServiceChecksKeys},
     {"/holdfast.v1.Rollouts/MarkBad", AnyUser},
 
     {"/etcdserverpb.Lease/LeaseGrant", AnyUser},
-    {"/etcdserverpb.Lease/LeaseRevoke", kKeysInside},
-    {"/etcdserverpb.Lease/LeaseKeepAlive", kKeysInside},
-    {"/etcdserverpb.Lease/LeaseTimeToLive", kKeysInside},
-    {"/etcdserverpb.Lease/LeaseLeases", kKeysInside},
+    {"/etcdserverpb.Lease/LeaseRevoke", kServiceChecksKeys},
+    {"/etcdserverpb.Lease/LeaseKeepAlive", kServiceChecksKeys},
+    {"/etcdserverpb.Lease/LeaseTimeToLive", kServiceChecksKeys},
+    {"/etcdserverpb.Lease/LeaseLeases", kServiceChecksKeys},
 
-    {"/v3electionpb.Election/Campaign", kKeysInside},
-    {"/v3electionpb.Election/Proclaim", kKeysInside},
-    {"/v3electionpb.Election/Leader", kKeysInside},
-    {"/v3electionpb.Election/Observe", kKeysInside},
-    {"/v3electionpb.Election/Resign", kKeysInside},
-    {"/v3lockpb.Lock/Lock", kKeysInside},
-    {"/v3lockpb.Lock/Unlock", kKeysInside},
+    {"/v3electionpb.Election/Campaign", kServiceChecksKeys},
+    {"/v3electionpb.Election/Proclaim", kServiceChecksKeys},
+    {"/v3electionpb.Election/Leader", kServiceChecksKeys},
+    {"/v3electionpb.Election/Observe", kServiceChecksKeys},
+    {"/v3electionpb.Election/Resign", kServiceChecksKeys},
+    {"/v3lockpb.Lock/Lock", kServiceChecksKeys},
+    {"/v3lockpb.Lock/Unlock", kServiceChecksKeys},
 
-    {"/etcdserverpb.Cluster/MemberList", AnyKnown, Manner::kMemberList},
-    {"/etcdserverpb.Cluster/MemberAdd", RootOnly, Manner::kAfterReadIndex},
-    {"/etcdserverpb.Cluster/MemberRemove", RootOnly, Manner::kAfterReadIndex},
-    {"/etcdserverpb.Cluster/MemberUpdate", RootOnly, Manner::kAfterReadIndex},
-    {"/etcdserverpb.Cluster/MemberPromote", RootOnly, Manner::kAfterReadIndex},
-    {"/holdfast.v1.Members/MemberReplace", RootOnly, Manner::kAfterReadIndex},
-    {"/holdfast.v1.Members/MemberDemote", RootOnly, Manner::kAfterReadIndex},
-    {"/holdfast.v1.Members/MemberRoles", AnyKnown},
+    {"/etcdserverpb.Cluster/MemberList", AnyAuthenticated, CheckMode::kMemberList},
+    {"/etcdserverpb.Cluster/MemberAdd", RootOnly, CheckMode::kAfterReadIndex},
+    {"/etcdserverpb.Cluster/MemberRemove", RootOnly, CheckMode::kAfterReadIndex},
+    {"/etcdserverpb.Cluster/MemberUpdate", RootOnly, CheckMode::kAfterReadIndex},
+    {"/etcdserverpb.Cluster/MemberPromote", RootOnly, CheckMode::kAfterReadIndex},
+    {"/holdfast.v1.Members/MemberReplace", RootOnly, CheckMode::kAfterReadIndex},
+    {"/holdfast.v1.Members/MemberDemote", RootOnly, CheckMode::kAfterReadIndex},
+    {"/holdfast.v1.Members/MemberRoles", AnyAuthenticated},
     {"/holdfast.v1.Revisions/Raise", RootOnly},
-    {"/holdfast.v1.Overview/Get", AnyKnown},
+    {"/holdfast.v1.Overview/Get", AnyAuthenticated},
 
-    {"/etcdserverpb.Maintenance/Status", AnyKnown},
+    {"/etcdserverpb.Maintenance/Status", AnyAuthenticated},
     {"/etcdserverpb.Maintenance/Alarm", ByAction},
     {"/etcdserverpb.Maintenance/Defragment", RootOnly},
     {"/etcdserverpb.Maintenance/Hash", RootOnly},
     {"/etcdserverpb.Maintenance/HashKV", RootOnly},
     {"/etcdserverpb.Maintenance/Snapshot", RootOnly},
-    {"/etcdserverpb.Maintenance/MoveLeader", RootOnly, Manner::kAfterReadIndex},
+    {"/etcdserverpb.Maintenance/MoveLeader", RootOnly, CheckMode::kAfterReadIndex},
     {"/etcdserverpb.Maintenance/Downgrade", RootOnly},
 
     {"/etcdserverpb.Auth/Authenticate", kAnybody},
@@ -133,7 +140,7 @@ constexpr RpcRight kRpcRights[] = {
     {"/etcdserverpb.Auth/UserGrantRole", RootOnly},
     {"/etcdserverpb.Auth/UserRevokeRole", RootOnly},
     {"/etcdserverpb.Auth/RoleAdd", RootOnly},
-    {"/etcdserverpb.Auth/RoleGet", RootOrHolder},
+    {"/etcdserverpb.Auth/RoleGet", RootOrRoleHolder},
     {"/etcdserverpb.Auth/RoleList", RootOnly},
     {"/etcdserverpb.Auth/RoleDelete", RootOnly},
     {"/etcdserverpb.Auth/RoleGrantPermission", RootOnly},
@@ -147,13 +154,13 @@ constexpr RpcRight kRpcRights[] = {
 
 }  // namespace
 
-bool RpcRight::Administers(const Message* request) const {
-  return judge == RootOnly || (judge == ByAction && ChangesAlarm(request));
+bool RpcPermission::IsAdminCall(const Message* request) const {
+  return check == RootOnly || (check == ByAction && ChangesAlarm(request));
 }
 
-const RpcRight* FindRpcRight(std::string_view path) {
-  for (const RpcRight& right : kRpcRights) {
-    if (right.path == path) return &right;
+const RpcPermission* FindRpcPermission(std::string_view path) {
+  for (const RpcPermission& entry : kRpcPermissions) {
+    if (entry.path == path) return &entry;
   }
   return nullptr;
 }

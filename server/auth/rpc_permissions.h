@@ -11,10 +11,10 @@
 
 namespace holdfast::server {
 
-struct RpcRight {
+struct RpcPermission {
   // Special cases in how the auth interceptor treats a method.
-  enum class Manner {
-    kPlain,
+  enum class CheckMode {
+    kDefault,
     // The method reveals nothing about the store, so it is served in any state.
     kHealth,
     // The call is not authorized again when it is applied. Even allowing it therefore needs the
@@ -22,23 +22,24 @@ struct RpcRight {
     kAfterReadIndex,
     // A write with a write session's request id may be a retry that has already taken effect, so
     // only the state machine can deny it (Auth P7).
-    kStampable,
+    kSessionWrite,
     // Any client may open the stream, and the service denies individual requests (Auth P6).
-    kRefusesInside,
+    kDeniedPerRequest,
     // With --auth-open-member-list, callers need not be logged in (Auth P9).
     kMemberList,
   };
   std::string_view path;
   // Returns OK if the caller may make the call. `request` has the method's request type, and is
   // null for a stream. If `check` itself is null, the method is open to all and tokens are ignored.
-  absl::Status (*judge)(const Rights& rights, const google::protobuf::Message* request);
-  Manner manner = Manner::kPlain;
+  absl::Status (*check)(const CallerPermissions& permissions,
+                        const google::protobuf::Message* request);
+  CheckMode mode = CheckMode::kDefault;
 
   // Returns true if only the root role may send this request.
-  bool Administers(const google::protobuf::Message* request) const;
+  bool IsAdminCall(const google::protobuf::Message* request) const;
 };
 
 // Returns the table's entry for a path such as "/etcdserverpb.KV/Put", or null if there is none.
-const RpcRight* FindRpcRight(std::string_view path);
+const RpcPermission* FindRpcPermission(std::string_view path);
 
 }  // namespace holdfast::server

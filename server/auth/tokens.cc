@@ -18,12 +18,12 @@ namespace {
 constexpr std::string_view kTokenPrefix = "hf1.";
 constexpr size_t kTokenKeyBytes = 32;
 // The byte offsets of the fields in a decoded token.
-constexpr size_t kUserAt = 4, kPasswordAt = 12, kIssuedAt = 20, kRandomAt = 28, kProofAt = 36,
-                 kMacAt = 44, kTokenBytes = 60;
+constexpr size_t kUserAt = 4, kPasswordAt = 12, kIssuedAt = 20, kRandomAt = 28,
+                 kPasswordProofAt = 36, kMacAt = 44, kTokenBytes = 60;
 // The position of a character of the encoded token that holds bits of the HMAC.
-constexpr size_t kShardLetter = 70;
+constexpr size_t kShardCharIndex = 70;
 
-std::string DrawBytes(size_t count) {
+std::string SecureRandomBytes(size_t count) {
   std::string bytes(count, '\0');
   CHECK(RAND_bytes(reinterpret_cast<unsigned char*>(bytes.data()), static_cast<int>(count)) == 1);
   return bytes;
@@ -44,10 +44,10 @@ std::string KeyedHash(const std::string& key, char purpose, std::string_view hea
   return hash;
 }
 
-std::string ProofFor(const AuthTables& tables, std::string_view token,
-                     const base::Secret& password) {
-  return KeyedHash(tables.state.token_key(), 'p', token.substr(0, kProofAt), password.Reveal(),
-                   kMacAt - kProofAt);
+std::string PasswordProofFor(const AuthTables& tables, std::string_view token,
+                             const base::Secret& password) {
+  return KeyedHash(tables.state.token_key(), 'p', token.substr(0, kPasswordProofAt),
+                   password.Reveal(), kMacAt - kPasswordProofAt);
 }
 
 std::string MacFor(const std::string& key, std::string_view token) {
@@ -57,7 +57,7 @@ std::string MacFor(const std::string& key, std::string_view token) {
 struct DecodedToken {
   static std::optional<DecodedToken> Of(std::string_view text) {
     DecodedToken token;
-    if (!Tokens::LooksLikeOne(text) ||
+    if (!Tokens::LooksLikeToken(text) ||
         !absl::WebSafeBase64Unescape(base::ToAbsl(text.substr(kTokenPrefix.size())),
                                      &token.bytes) ||
         token.bytes.size() != kTokenBytes) {
@@ -89,16 +89,16 @@ struct DecodedToken {
 
 }  // namespace
 
-std::string Tokens::NewKey() { return DrawBytes(kTokenKeyBytes); }
+std::string Tokens::NewKey() { return SecureRandomBytes(kTokenKeyBytes); }
 
-bool Tokens::LooksLikeOne(std::string_view text) {
+bool Tokens::LooksLikeToken(std::string_view text) {
   return text.size() == kTextBytes && text.starts_with(kTokenPrefix);
 }
 
 std::string Tokens::SerialOf(std::string_view text) {
   const std::optional<DecodedToken> decoded = DecodedToken::Of(text);
   if (!decoded.has_value()) return "";
-  return absl::BytesToHexString(decoded->bytes.substr(kRandomAt, kProofAt - kRandomAt));
+  return absl::BytesToHexString(decoded->bytes.substr(kRandomAt, kPasswordProofAt - kRandomAt));
 }
 
 std::string Tokens::Issue(const AuthTables& tables, const UserRecord& user,
@@ -109,43 +109,43 @@ std::string Tokens::Issue(const AuthTables& tables, const UserRecord& user,
   for (const uint64_t number : {user.id(), tables.PasswordId(user), now_ms}) {
     base::AppendBigEndian64(bytes, number);
   }
-  bytes += DrawBytes(kProofAt - kRandomAt);
-  bytes += ProofFor(tables, bytes, password);
+  bytes += SecureRandomBytes(kPasswordProofAt - kRandomAt);
+  bytes += PasswordProofFor(tables, bytes, password);
   bytes += MacFor(tables.state.token_key(), bytes);
   return std::string(kTokenPrefix) + absl::WebSafeBase64Escape(bytes);
 }
 
-bool Tokens::Proves(std::string_view token, const AuthTables& tables, const UserRecord& user,
-                    const base::Secret& password) {
+bool Tokens::ProvesPassword(std::string_view token, const AuthTables& tables,
+                            const UserRecord& user, const base::Secret& password) {
   const std::optional<DecodedToken> decoded = DecodedToken::Of(token);
   return decoded.has_value() && decoded->IsSigned(tables) &&
          decoded->Number(kUserAt) == user.id() &&
          decoded->Number(kPasswordAt) == tables.PasswordId(user) &&
-         decoded->Has(kProofAt, ProofFor(tables, decoded->bytes, password));
+         decoded->Has(kPasswordProofAt, PasswordProofFor(tables, decoded->bytes, password));
 }
 
-TokenVerdict Tokens::Check(std::string_view token, const AuthTables& tables, uint64_t now_ms) {
-  if (!LooksLikeOne(token)) return {};
+TokenCheckResult Tokens::Check(std::string_view token, const AuthTables& tables, uint64_t now_ms) {
+  if (!LooksLikeToken(token)) return {};
   Text text;
   std::memcpy(text.bytes.data(), token.data(), kTextBytes);
-  Shard& shard = shards_[static_cast<unsigned char>(token[kShardLetter]) % kShards];
+  Shard& shard = shards_[static_cast<unsigned char>(token[kShardCharIndex]) % kShards];
   const std::lock_guard lock(shard.mutex);
-  Known* known = shard.Find(text);
-  if (known == nullptr) {
+  CacheEntry* entry = shard.Find(text);
+  if (entry == nullptr) {
     const std::optional<DecodedToken> decoded = DecodedToken::Of(token);
     if (!decoded.has_value()) return {};
-    if (decoded->key_number() > tables.state.token_key_number()) return {.from_the_future = true};
+    if (decoded->key_number() > tables.state.token_key_number()) return {.newer_than_tables = true};
     if (!decoded->IsSigned(tables)) return {};
     const Caller caller = {Caller::Kind::kUser, decoded->Number(kUserAt),
                            decoded->Number(kPasswordAt)};
-    known = shard.Add(text, {caller, decoded->key_number(), decoded->IssuedMs(tables.state)});
+    entry = shard.Add(text, {caller, decoded->key_number(), decoded->IssuedMs(tables.state)});
   }
   // Another thread may have cached the token while it had newer tables.
-  if (known->key_number > tables.state.token_key_number()) return {.from_the_future = true};
-  if (known->key_number + tables.state.rotations() < tables.state.token_key_number()) return {};
-  if (now_ms >= known->used_ms + ttl_ms_) return {};
-  known->used_ms = std::max(known->used_ms, now_ms);
-  return {known->caller, known->caller.password_id > tables.state.revision()};
+  if (entry->key_number > tables.state.token_key_number()) return {.newer_than_tables = true};
+  if (entry->key_number + tables.state.rotations() < tables.state.token_key_number()) return {};
+  if (now_ms >= entry->used_ms + ttl_ms_) return {};
+  entry->used_ms = std::max(entry->used_ms, now_ms);
+  return {entry->caller, entry->caller.password_id > tables.state.revision()};
 }
 
 // Compares in pieces of 16 bytes, which OpenSSL handles by words rather than by bytes. It skips the
@@ -160,15 +160,15 @@ bool Tokens::Text::operator==(const Text& other) const {
   return differs == 0;
 }
 
-Tokens::Known* Tokens::Shard::Find(const Text& text) {
+Tokens::CacheEntry* Tokens::Shard::Find(const Text& text) {
   if (const auto it = recent.find(text); it != recent.end()) return &it->second;
   const auto it = older.find(text);
-  return it == older.end() ? nullptr : Add(text, Known(it->second));
+  return it == older.end() ? nullptr : Add(text, CacheEntry(it->second));
 }
 
-Tokens::Known* Tokens::Shard::Add(const Text& text, const Known& known) {
-  if (recent.size() >= kRemembered / kShards) older = std::exchange(recent, {});
-  return &recent.emplace(text, known).first->second;
+Tokens::CacheEntry* Tokens::Shard::Add(const Text& text, const CacheEntry& entry) {
+  if (recent.size() >= kCacheSize / kShards) older = std::exchange(recent, {});
+  return &recent.emplace(text, entry).first->second;
 }
 
 }  // namespace holdfast::server

@@ -29,25 +29,25 @@
 
 namespace holdfast::server {
 
-struct TokenVerdict {
+struct TokenCheckResult {
   Caller caller = {.kind = Caller::Kind::kBadToken};
   // True if the token refers to a key or password that the tables do not contain yet. `caller` is
   // then correct only if the tables are up to date (Auth T4).
-  bool from_the_future = false;
+  bool newer_than_tables = false;
 };
 
 class Tokens {
  public:
   // The cache keeps the most recently used tokens: at least about this many, and at most twice as
   // many.
-  static constexpr size_t kRemembered = 100'000;
+  static constexpr size_t kCacheSize = 100'000;
 
   explicit Tokens(absl::Duration ttl) : ttl_ms_(absl::ToInt64Milliseconds(ttl)) {}
 
   // Returns a new random signing key.
   static std::string NewKey();
   // Returns true if `text` has the prefix and the length of a token. It does not verify the token.
-  static bool LooksLikeOne(std::string_view text);
+  static bool LooksLikeToken(std::string_view text);
   // Returns the token's random serial number in hexadecimal, or an empty string if `text` is not a
   // token. The number identifies the token in the audit log, and grants no access.
   static std::string SerialOf(std::string_view text);
@@ -57,12 +57,12 @@ class Tokens {
                            const base::Secret& password, uint64_t now_ms);
   // Returns true if `token` was issued under the current key for `password`, and that is still the
   // user's password. A login with such a token can skip bcrypt (Auth L3).
-  static bool Proves(std::string_view token, const AuthTables& tables, const UserRecord& user,
-                     const base::Secret& password);
+  static bool ProvesPassword(std::string_view token, const AuthTables& tables,
+                             const UserRecord& user, const base::Secret& password);
 
   // Verifies the token's signature and TTL, and restarts the TTL on this member. CallerPermissions
   // checks whether the user and its password are still current.
-  TokenVerdict Check(std::string_view token, const AuthTables& tables, uint64_t now_ms);
+  TokenCheckResult Check(std::string_view token, const AuthTables& tables, uint64_t now_ms);
 
  private:
   static constexpr size_t kTextBytes = 84;
@@ -76,18 +76,18 @@ class Tokens {
       return H::combine_contiguous(std::move(state), text.bytes.data(), text.bytes.size());
     }
   };
-  struct Known {
+  struct CacheEntry {
     Caller caller;
     uint32_t key_number = 0;
     uint64_t used_ms = 0;
   };
   struct Shard {
-    Known* Find(const Text& text);
-    Known* Add(const Text& text, const Known& known);
+    CacheEntry* Find(const Text& text);
+    CacheEntry* Add(const Text& text, const CacheEntry& entry);
 
     std::mutex mutex;
-    absl::flat_hash_map<Text, Known> recent;
-    absl::flat_hash_map<Text, Known> older;  // Dropped when `recent` is full.
+    absl::flat_hash_map<Text, CacheEntry> recent;
+    absl::flat_hash_map<Text, CacheEntry> older;  // Dropped when `recent` is full.
   };
 
   const uint64_t ttl_ms_;

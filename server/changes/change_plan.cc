@@ -28,9 +28,9 @@ constexpr size_t kKeyOverheadBytes = 40;
 // Kubernetes keeps its objects here, and assumes that each revision changes one object.
 constexpr std::string_view kKubernetesPrefix = "/registry/";
 
-absl::Status MayChange(const Rights& rights, storage::KeySpan keys) {
-  absl::Status verdict = rights.OverKeys(Use::kRead, keys);
-  return verdict.ok() ? rights.OverKeys(Use::kWrite, keys) : verdict;
+absl::Status MayChange(const CallerPermissions& permissions, storage::KeySpan keys) {
+  absl::Status verdict = permissions.CheckKeys(AccessMode::kRead, keys);
+  return verdict.ok() ? permissions.CheckKeys(AccessMode::kWrite, keys) : verdict;
 }
 
 absl::Status CheckPrefixAndWhy(std::string_view prefix, std::string_view why) {
@@ -40,16 +40,17 @@ absl::Status CheckPrefixAndWhy(std::string_view prefix, std::string_view why) {
                   kChangePrefixBytesMax));
 }
 
-const RepairMark* FindRepair(const std::vector<RepairMark>& marks, std::string_view prefix) {
-  const auto it = std::find_if(marks.begin(), marks.end(), [prefix](const RepairMark& mark) {
-    return mark.repair.prefix() == prefix;
-  });
-  return it == marks.end() ? nullptr : &*it;
+const RollbackMarker* FindRollbackMarker(const std::vector<RollbackMarker>& markers,
+                                         std::string_view prefix) {
+  const auto it = std::find_if(
+      markers.begin(), markers.end(),
+      [prefix](const RollbackMarker& marker) { return marker.rollback.prefix() == prefix; });
+  return it == markers.end() ? nullptr : &*it;
 }
 
-absl::Status NoRepair(std::string_view prefix) {
-  return absl::FailedPreconditionError(
-      fmt::format("holdfast: there is no unfinished rollback of '{}'", base::Legible(prefix)));
+absl::Status NoUnfinishedRollback(std::string_view prefix) {
+  return absl::FailedPreconditionError(fmt::format(
+      "holdfast: there is no unfinished rollback of '{}'", base::EscapeForMessage(prefix)));
 }
 
 bool Leased(const KeyState& state) { return state.has_value() && state->lease != 0; }
@@ -75,10 +76,10 @@ std::optional<protocol::Manifest> ManifestOf(const ChangedKey& changed) {
 
 class RestorePlanner {
  public:
-  RestorePlanner(Search* search, const PlanTerms& terms, const v1::RestoreRequest& request,
-                 v1::RestoreResponse* response)
+  RestorePlanner(HistorySearch* search, const PlanContext& context,
+                 const v1::RestoreRequest& request, v1::RestoreResponse* response)
       : search_(search),
-        terms_(terms),
+        context_(context),
         request_(request),
         response_(response),
         scope_(request.prefix(), request.one_key()),
@@ -90,83 +91,84 @@ class RestorePlanner {
   absl::Status ChooseTask();
   absl::Status ChooseUndo();
   absl::Status ChooseResumed();
-  bool LookAt(const ChangedKey& changed);
-  absl::Status CheckUntouched(const ChangedKey& changed);
+  bool VisitKey(const ChangedKey& changed);
+  absl::Status CheckNoConflict(const ChangedKey& changed);
   // Returns whether the key must be written in a revision of its own (Changes H11).
-  bool GoesAlone(std::string_view key) const;
+  bool NeedsOwnRevision(std::string_view key) const;
   // Assigns the key to a batch. Returns true if that is the batch being planned.
-  bool Place(const ChangedKey& changed);
+  bool AssignToBatch(const ChangedKey& changed);
   void AddWrite(const ChangedKey& changed);
   bool IsNeededPart(const ChangedKey& part, const Upload& upload);
   void RequireParts(const Upload& upload, size_t parts);
-  absl::Status TellOfTarget();
-  absl::Status AddRepairMark();
+  absl::Status DescribeTarget();
+  absl::Status AddRollbackMarker();
   absl::Status AddOwnAcceptance();
   // Returns the marker of the unfinished rollback that this one resumes or replaces, or null.
-  const RepairMark* OwnMark() const;
+  const RollbackMarker* OwnMarker() const;
 
-  Search* const search_;
-  const PlanTerms& terms_;
+  HistorySearch* const search_;
+  const PlanContext& context_;
   const v1::RestoreRequest& request_;
   v1::RestoreResponse* const response_;
   const KeyScope scope_;
   DifferencePage page_;
-  std::vector<RepairMark> repairs_;
+  std::vector<RollbackMarker> markers_;
   v1::Repair task_;  // The rollback's state before this batch.
   ChangePlan plan_;
   etcdserverpb::TxnRequest missing_parts_;  // Of large values. They are written first.
   size_t missing_bytes_ = 0;
 
-  int64_t parts_ = 0;
-  int64_t part_keys_ = 0;
-  size_t part_bytes_ = 0;
-  bool last_went_alone_ = false;
-  bool first_went_alone_ = false;
-  std::string next_key_;               // The first key of the second batch.
-  std::optional<std::string> common_;  // The common prefix of all keys that differ.
+  int64_t batches_ = 0;
+  int64_t batch_keys_ = 0;
+  size_t batch_bytes_ = 0;
+  bool last_had_own_revision_ = false;
+  bool first_had_own_revision_ = false;
+  std::string next_key_;                      // The first key of the second batch.
+  std::optional<std::string> common_prefix_;  // The common prefix of all keys that differ.
 };
 
 absl::StatusOr<ChangePlan> RestorePlanner::Run() {
-  auto repairs = ReadRepairs(search_->view(), terms_.incarnation);
-  if (!repairs.ok()) return repairs.status();
-  repairs_ = *std::move(repairs);
+  auto markers = ReadRollbackMarkers(search_->view(), context_.incarnation);
+  if (!markers.ok()) return markers.status();
+  markers_ = *std::move(markers);
   if (absl::Status status = ChooseTask(); !status.ok()) return status;
   const int64_t newer = task_.undo() ? task_.to_revision() + 1 : search_->state().revision;
   absl::Status status = ForEachChangedKey(
       search_, scope_, task_.to_revision(), newer, task_.next_key(),
       [this](const ChangedKey& changed) {
-        if (!HasExpired(changed.older, terms_.cluster_time) || WasRenewed(changed)) {
-          return LookAt(changed);
+        if (!HasExpired(changed.older, context_.cluster_time) || WasRenewed(changed)) {
+          return VisitKey(changed);
         }
         ChangedKey without_old_version = changed;
         without_old_version.older.reset();
-        return LookAt(without_old_version);
+        return VisitKey(without_old_version);
       },
-      /*few=*/request_.resume() && GoesAlone(task_.next_key()));
+      /*only_a_few=*/request_.resume() && NeedsOwnRevision(task_.next_key()));
   if (!status.ok()) return status;
-  const RepairMark* const mark = OwnMark();
+  const RollbackMarker* const marker = OwnMarker();
   // The same rollback keeps its first revision, even if its first call is sent again.
-  if (mark != nullptr && !mark->repair.lost() && mark->repair.undo() == task_.undo() &&
-      mark->repair.to_revision() == task_.to_revision()) {
-    task_.set_first_revision(mark->repair.first_revision());
+  if (marker != nullptr && !marker->rollback.lost() && marker->rollback.undo() == task_.undo() &&
+      marker->rollback.to_revision() == task_.to_revision()) {
+    task_.set_first_revision(marker->rollback.first_revision());
   }
-  if (status = TellOfTarget(); !status.ok()) return status;
+  if (status = DescribeTarget(); !status.ok()) return status;
   if (request_.dry_run()) {
     // The marker key has to be deleted even if no key is left to restore.
-    response_->set_parts(std::max<int64_t>(parts_, mark != nullptr ? 1 : 0));
+    response_->set_parts(std::max<int64_t>(batches_, marker != nullptr ? 1 : 0));
     return ChangePlan();
   }
   status = AddOwnAcceptance();
-  if (status.ok() && !next_key_.empty()) status = AddRepairMark();
+  if (status.ok() && !next_key_.empty()) status = AddRollbackMarker();
   if (status.ok() && !missing_parts_.success().empty()) {
     plan_.txn = std::move(missing_parts_);
     plan_.is_preparation = true;
     status = AddOwnAcceptance();
   }
   if (!status.ok()) return status;
-  if (next_key_.empty() && mark != nullptr && !plan_.is_preparation) {
-    RequireUnchanged(RepairKey(mark->repair.prefix()), mark->mod_revision, &plan_.txn);
-    AddDelete(RepairKey(mark->repair.prefix()), &plan_.txn);
+  if (next_key_.empty() && marker != nullptr && !plan_.is_preparation) {
+    RequireUnchanged(RollbackMarkerKey(marker->rollback.prefix()), marker->mod_revision,
+                     &plan_.txn);
+    AddDelete(RollbackMarkerKey(marker->rollback.prefix()), &plan_.txn);
   }
   plan_.note.set_kind(task_.undo() ? Note::UNDO : Note::ROLLBACK);
   plan_.note.set_revision(task_.undo() ? newer : task_.to_revision());
@@ -178,17 +180,17 @@ absl::Status RestorePlanner::ChooseTask() {
   task_.set_prefix(request_.prefix());
   task_.set_why(request_.why());
   task_.set_force(request_.force());
-  task_.set_incarnation(terms_.incarnation);
+  task_.set_incarnation(context_.incarnation);
   // A caller that cannot resume gets a single revision by default.
   const bool whole = request_.grouping() == v1::GROUPING_DEFAULT && !request_.in_parts();
   task_.set_grouping(whole ? v1::KEYS_TOGETHER : request_.grouping());
   // An undo affects only the keys of its revision, so their permissions are checked one by one.
   if (request_.has_undo()) return ChooseUndo();
-  if (absl::Status verdict = MayChange(*terms_.rights, scope_.span()); !verdict.ok()) {
+  if (absl::Status verdict = MayChange(*context_.permissions, scope_.span()); !verdict.ok()) {
     return verdict;
   }
   if (request_.resume()) return ChooseResumed();
-  const absl::StatusOr<int64_t> to = RevisionOf(search_->view(), request_.to(), terms_.now);
+  const absl::StatusOr<int64_t> to = RevisionOf(search_->view(), request_.to(), context_.now);
   task_.set_to_revision(to.value_or(0));
   return to.status();
 }
@@ -197,7 +199,7 @@ absl::Status RestorePlanner::ChooseUndo() {
   // Without this check, a caller could discover key names letter by letter from the difference
   // between "denied" and "nothing to do".
   if (!scope_.prefix().empty()) {
-    absl::Status verdict = terms_.rights->OverKeys(Use::kRead, scope_.span());
+    absl::Status verdict = context_.permissions->CheckKeys(AccessMode::kRead, scope_.span());
     if (!verdict.ok()) return verdict;
   }
   const int64_t revision = request_.undo();
@@ -213,36 +215,38 @@ absl::Status RestorePlanner::ChooseUndo() {
 }
 
 absl::Status RestorePlanner::ChooseResumed() {
-  const RepairMark* const mark = FindRepair(repairs_, scope_.prefix());
-  if (mark == nullptr) return NoRepair(scope_.prefix());
-  if (request_.resume_to() != 0 && request_.resume_to() != mark->repair.to_revision()) {
+  const RollbackMarker* const marker = FindRollbackMarker(markers_, scope_.prefix());
+  if (marker == nullptr) return NoUnfinishedRollback(scope_.prefix());
+  if (request_.resume_to() != 0 && request_.resume_to() != marker->rollback.to_revision()) {
     return absl::AbortedError(
         fmt::format("holdfast: another rollback of '{}', to revision {}, replaced this one {}",
-                    base::Legible(scope_.prefix()), mark->repair.to_revision(),
-                    DescribeRevision(search_->view(), mark->repair.first_revision())));
+                    base::EscapeForMessage(scope_.prefix()), marker->rollback.to_revision(),
+                    DescribeRevision(search_->view(), marker->rollback.first_revision())));
   }
-  if (mark->repair.lost()) {
+  if (marker->rollback.lost()) {
     return absl::OutOfRangeError(fmt::format(
         "holdfast: the rollback of '{}' cannot be finished, because revision {} is compacted or "
         "predates a restore: roll back to a later revision, or abandon the rollback",
-        base::Legible(scope_.prefix()), mark->repair.to_revision()));
+        base::EscapeForMessage(scope_.prefix()), marker->rollback.to_revision()));
   }
-  task_ = mark->repair;
+  task_ = marker->rollback;
   if (request_.force()) task_.set_force(true);
   if (!request_.why().empty()) task_.set_why(request_.why());
   return absl::OkStatus();
 }
 
-bool RestorePlanner::LookAt(const ChangedKey& changed) {
+bool RestorePlanner::VisitKey(const ChangedKey& changed) {
   // This check comes first, so that nothing is revealed about a key that the caller may not read.
-  if (task_.undo() &&
-      !search_->Keep(MayChange(*terms_.rights, storage::KeySpan::Of(changed.key, "")))) {
+  if (task_.undo() && !search_->UpdateStatus(MayChange(*context_.permissions,
+                                                       storage::KeySpan::Of(changed.key, "")))) {
     return false;
   }
-  if (!common_.has_value()) common_.emplace(changed.key.substr(0, kChangePrefixBytesMax));
-  while (!changed.key.starts_with(*common_)) common_->pop_back();
+  if (!common_prefix_.has_value())
+    common_prefix_.emplace(changed.key.substr(0, kChangePrefixBytesMax));
+  while (!changed.key.starts_with(*common_prefix_)) common_prefix_->pop_back();
   if (ManifestOf(changed).has_value())
-    common_->resize(std::min(common_->size(), protocol::NamespacePrefixOf(changed.key).size()));
+    common_prefix_->resize(
+        std::min(common_prefix_->size(), protocol::NamespacePrefixOf(changed.key).size()));
   if (SameContent(changed.now, changed.older)) return true;  // The key is already undone.
   const std::optional<Upload> upload = Upload::OfPart(changed.key);
   if (upload.has_value() && !IsNeededPart(changed, *upload)) return search_->status().ok();
@@ -254,22 +258,22 @@ bool RestorePlanner::LookAt(const ChangedKey& changed) {
     if (request_.dry_run() || next_key_.empty()) tally->set_leased(tally->leased() + 1);
     return true;
   }
-  if (!search_->Keep(CheckUntouched(changed))) return false;
-  const bool in_this_part = Place(changed);
-  if (request_.dry_run() || in_this_part) Count(changed.now, changed.older, tally);
+  if (!search_->UpdateStatus(CheckNoConflict(changed))) return false;
+  const bool in_this_batch = AssignToBatch(changed);
+  if (request_.dry_run() || in_this_batch) CountDifference(changed.now, changed.older, tally);
   if (request_.dry_run()) {
     page_.Add(changed.key, changed.now, changed.older);
-  } else if (in_this_part) {
+  } else if (in_this_batch) {
     AddWrite(changed);
   }
   // The first call checks all batches, so that a problem in a later batch is found before anything
   // is written.
-  return in_this_part || request_.dry_run() || !request_.resume();
+  return in_this_batch || request_.dry_run() || !request_.resume();
 }
 
-absl::Status RestorePlanner::CheckUntouched(const ChangedKey& changed) {
+absl::Status RestorePlanner::CheckNoConflict(const ChangedKey& changed) {
   const auto who = [&] {
-    return fmt::format("'{}' was changed {}", base::Legible(changed.key),
+    return fmt::format("'{}' was changed {}", base::EscapeForMessage(changed.key),
                        DescribeRevision(search_->view(), changed.last_revision));
   };
   const char* const effect =
@@ -293,35 +297,35 @@ absl::Status RestorePlanner::CheckUntouched(const ChangedKey& changed) {
   v1::Conflict* const conflict = response_->add_conflicts();
   conflict->set_key(std::string(changed.key));
   conflict->set_revision(changed.last_revision);
-  auto note = NoteAt(search_->view(), changed.last_revision);
+  auto note = RevisionMetadataAt(search_->view(), changed.last_revision);
   if (note.ok() && note->has_value()) conflict->mutable_note()->Swap(&**note);
   return note.status();
 }
 
-bool RestorePlanner::GoesAlone(std::string_view key) const {
+bool RestorePlanner::NeedsOwnRevision(std::string_view key) const {
   return task_.grouping() == v1::KEY_BY_KEY ||
          (task_.grouping() == v1::GROUPING_DEFAULT && key.starts_with(kKubernetesPrefix));
 }
 
-bool RestorePlanner::Place(const ChangedKey& changed) {
+bool RestorePlanner::AssignToBatch(const ChangedKey& changed) {
   const SearchLimits& limits = search_->limits();
   const size_t bytes =
       2 * changed.key.size() + kKeyOverheadBytes +
       ManifestOf(changed).value_or(protocol::Manifest()).bytes +
       (changed.older.has_value() ? changed.older->value.size() + changed.older->metadata.size()
                                  : 0);
-  const bool alone = GoesAlone(changed.key);
-  if (parts_ == 0) first_went_alone_ = alone;
-  const bool apart = std::exchange(last_went_alone_, alone) || alone;
-  if (parts_ == 0 || apart || part_keys_ == limits.part_keys ||
-      part_bytes_ + bytes > limits.part_bytes) {
-    if (++parts_ == 2) next_key_ = changed.key;
-    part_keys_ = 0;
-    part_bytes_ = 0;
+  const bool alone = NeedsOwnRevision(changed.key);
+  if (batches_ == 0) first_had_own_revision_ = alone;
+  const bool apart = std::exchange(last_had_own_revision_, alone) || alone;
+  if (batches_ == 0 || apart || batch_keys_ == limits.batch_keys ||
+      batch_bytes_ + bytes > limits.batch_bytes) {
+    if (++batches_ == 2) next_key_ = changed.key;
+    batch_keys_ = 0;
+    batch_bytes_ = 0;
   }
-  ++part_keys_;
-  part_bytes_ += bytes;
-  return parts_ == 1;
+  ++batch_keys_;
+  batch_bytes_ += bytes;
+  return batches_ == 1;
 }
 
 void RestorePlanner::AddWrite(const ChangedKey& changed) {
@@ -352,18 +356,18 @@ void RestorePlanner::AddWrite(const ChangedKey& changed) {
 bool RestorePlanner::IsNeededPart(const ChangedKey& part, const Upload& upload) {
   if (part.now.has_value()) return false;
   const absl::StatusOr<KeyState> owner = search_->view().Get(upload.key);
-  if (!search_->Keep(owner.status())) return false;
+  if (!search_->UpdateStatus(owner.status())) return false;
   return Upload::NamedBy(upload.key, owner->value_or(storage::KeyValue()).value) == upload;
 }
 
 void RestorePlanner::RequireParts(const Upload& upload, size_t parts) {
   const auto read = [this](const std::string& key, int64_t revision) {
     storage::RangeResult found;
-    search_->Keep(search_->view().Range(
+    search_->UpdateStatus(search_->view().Range(
         {.key = key, .range_end = "", .revision = revision, .keys_only = revision == 0}, &found));
     return found.kvs;
   };
-  for (size_t part = 0; part < parts && missing_bytes_ < search_->limits().part_bytes; ++part) {
+  for (size_t part = 0; part < parts && missing_bytes_ < search_->limits().batch_bytes; ++part) {
     const std::string key = upload.PartKey(part);
     if (const auto present = read(key, 0); !present.empty()) {
       RequireUnchanged(key, present.front().mod_revision, &plan_.txn);
@@ -374,14 +378,15 @@ void RestorePlanner::RequireParts(const Upload& upload, size_t parts) {
   }
 }
 
-absl::Status RestorePlanner::TellOfTarget() {
+absl::Status RestorePlanner::DescribeTarget() {
   response_->set_to_revision(task_.to_revision());
   response_->set_first_revision(task_.first_revision());
   response_->mutable_tally();
-  const auto note = NoteAt(search_->view(), task_.to_revision() + (task_.undo() ? 1 : 0));
+  const auto note =
+      RevisionMetadataAt(search_->view(), task_.to_revision() + (task_.undo() ? 1 : 0));
   if (!note.ok() || !note->has_value()) return note.status();
   // Only a caller who may read what the revision changed gets its author and reason.
-  if (task_.undo() && common_.has_value()) {
+  if (task_.undo() && common_prefix_.has_value()) {
     *response_->mutable_to_note() = **note;
   } else {
     response_->mutable_to_note()->set_at_ms((*note)->at_ms());
@@ -391,62 +396,64 @@ absl::Status RestorePlanner::TellOfTarget() {
 
 // Records the progress in the batch's own transaction, so that a half-finished rollback is always
 // visible (Changes H6).
-absl::Status RestorePlanner::AddRepairMark() {
+absl::Status RestorePlanner::AddRollbackMarker() {
   if (!request_.in_parts() && !request_.resume()) {
     return absl::FailedPreconditionError(
         fmt::format("holdfast: this takes {} revisions, because one revision holds at most {} keys "
                     "and {} bytes; nothing was written: set in_parts to write it in batches",
-                    parts_, task_.grouping() == v1::KEY_BY_KEY ? 1 : search_->limits().part_keys,
-                    search_->limits().part_bytes));
+                    batches_, task_.grouping() == v1::KEY_BY_KEY ? 1 : search_->limits().batch_keys,
+                    search_->limits().batch_bytes));
   }
   if (request_.has_undo()) {
-    task_.set_prefix(*common_);
-    absl::Status verdict = MayChange(*terms_.rights, KeyScope(*common_, false).span());
+    task_.set_prefix(*common_prefix_);
+    absl::Status verdict =
+        MayChange(*context_.permissions, KeyScope(*common_prefix_, false).span());
     if (!verdict.ok()) return verdict;  // The caller could not resume it.
   }
-  const RepairMark* const mark = FindRepair(repairs_, task_.prefix());
-  if (mark != OwnMark()) {
+  const RollbackMarker* const marker = FindRollbackMarker(markers_, task_.prefix());
+  if (marker != OwnMarker()) {
     return absl::FailedPreconditionError(
         fmt::format("holdfast: a rollback of '{}' is unfinished; nothing was written: resume or "
                     "abandon it first",
-                    base::Legible(task_.prefix())));
+                    base::EscapeForMessage(task_.prefix())));
   }
-  if (mark == nullptr && repairs_.size() >= kRepairsMax) {
+  if (marker == nullptr && markers_.size() >= kUnfinishedRollbacksMax) {
     return absl::ResourceExhaustedError(fmt::format(
         "holdfast: {} rollbacks are unfinished; nothing was written: resume or abandon some",
-        repairs_.size()));
+        markers_.size()));
   }
   // A very long key is truncated. Resuming from an earlier key is safe, because restored keys are
   // not written twice.
   task_.set_next_key(next_key_.substr(0, kChangePrefixBytesMax));
-  task_.set_at_ms(absl::ToUnixMillis(terms_.now));
-  const std::string key = RepairKey(task_.prefix());
+  task_.set_at_ms(absl::ToUnixMillis(context_.now));
+  const std::string key = RollbackMarkerKey(task_.prefix());
   if (absl::Status status = RequireAsInView(search_->view(), key, &plan_.txn); !status.ok()) {
     return status;
   }
-  AddPut(key, EncodeMark(task_), &plan_.txn);
+  AddPut(key, EncodeMarker(task_), &plan_.txn);
   *response_->mutable_unfinished() = task_;
   return absl::OkStatus();
 }
 
-const RepairMark* RestorePlanner::OwnMark() const {
+const RollbackMarker* RestorePlanner::OwnMarker() const {
   if (scope_.one_key()) return nullptr;
-  if (!request_.has_undo()) return FindRepair(repairs_, scope_.prefix());
-  const RepairMark* const mark = common_.has_value() ? FindRepair(repairs_, *common_) : nullptr;
-  const bool same =
-      mark != nullptr && mark->repair.undo() && mark->repair.to_revision() == task_.to_revision();
-  return same ? mark : nullptr;
+  if (!request_.has_undo()) return FindRollbackMarker(markers_, scope_.prefix());
+  const RollbackMarker* const marker =
+      common_prefix_.has_value() ? FindRollbackMarker(markers_, *common_prefix_) : nullptr;
+  const bool same = marker != nullptr && marker->rollback.undo() &&
+                    marker->rollback.to_revision() == task_.to_revision();
+  return same ? marker : nullptr;
 }
 
 // Adds an acceptance of this revision only (Changes K1). Earlier changes are the ones being
 // reverted, and nobody has reviewed what other clients write in the meantime.
 absl::Status RestorePlanner::AddOwnAcceptance() {
   // One acceptance for each key would push out all others.
-  const bool one_of_many = first_went_alone_ && !next_key_.empty();
+  const bool one_of_many = first_had_own_revision_ && !next_key_.empty();
   if (plan_.txn.success().empty() || one_of_many) return absl::OkStatus();
   v1::Acceptance acceptance;
-  acceptance.set_incarnation(terms_.incarnation);
-  acceptance.set_prefix(*common_);
+  acceptance.set_incarnation(context_.incarnation);
+  acceptance.set_prefix(*common_prefix_);
   const std::string key = AcceptedOnlyKey(search_->state().revision);
   // If two rollbacks are planned at the same revision, this compare makes one of them plan again.
   const absl::Status status = RequireAsInView(search_->view(), key, &plan_.txn);
@@ -455,7 +462,7 @@ absl::Status RestorePlanner::AddOwnAcceptance() {
 
 }  // namespace
 
-absl::StatusOr<ChangePlan> PlanRestore(Search* search, const PlanTerms& terms,
+absl::StatusOr<ChangePlan> PlanRestore(HistorySearch* search, const PlanContext& context,
                                        const v1::RestoreRequest& request,
                                        v1::RestoreResponse* response) {
   absl::Status valid = CheckPrefixAndWhy(request.one_key() ? "" : request.prefix(), request.why());
@@ -473,7 +480,7 @@ absl::StatusOr<ChangePlan> PlanRestore(Search* search, const PlanTerms& terms,
         "holdfast: one_key needs a key, and cannot be combined with resume");
   }
   response->Clear();
-  return RestorePlanner(search, terms, request, response).Run();
+  return RestorePlanner(search, context, request, response).Run();
 }
 
 void FinishRestore(int64_t written_revision, v1::RestoreResponse* response) {
@@ -484,36 +491,36 @@ void FinishRestore(int64_t written_revision, v1::RestoreResponse* response) {
   }
 }
 
-absl::StatusOr<ChangePlan> PlanAccept(const Search& search, const PlanTerms& terms,
+absl::StatusOr<ChangePlan> PlanAccept(const HistorySearch& search, const PlanContext& context,
                                       const v1::AcceptRequest& request) {
   absl::Status status = CheckPrefixAndWhy(request.prefix(), request.why());
-  status.Update(MayChange(*terms.rights, KeyScope(request.prefix(), false).span()));
+  status.Update(MayChange(*context.permissions, KeyScope(request.prefix(), false).span()));
   if (!status.ok()) return status;
   ChangePlan plan;
   plan.note.set_kind(Note::ACCEPT);
   plan.note.set_why(request.why());
   v1::Acceptance acceptance;
   acceptance.set_prefix(request.prefix());
-  acceptance.set_incarnation(terms.incarnation);
+  acceptance.set_incarnation(context.incarnation);
   status = AddAcceptance(search.view(), AcceptedKey(request.prefix()), acceptance, &plan.txn);
   if (!status.ok()) return status;
   return plan;
 }
 
-absl::StatusOr<ChangePlan> PlanAbandon(const Search& search, const PlanTerms& terms,
+absl::StatusOr<ChangePlan> PlanAbandon(const HistorySearch& search, const PlanContext& context,
                                        const v1::AbandonRequest& request) {
   absl::Status status = CheckPrefixAndWhy(request.prefix(), request.why());
-  status.Update(MayChange(*terms.rights, KeyScope(request.prefix(), false).span()));
+  status.Update(MayChange(*context.permissions, KeyScope(request.prefix(), false).span()));
   if (!status.ok()) return status;
-  const auto repairs = ReadRepairs(search.view(), terms.incarnation);
-  if (!repairs.ok()) return repairs.status();
-  const RepairMark* const mark = FindRepair(*repairs, request.prefix());
-  if (mark == nullptr) return NoRepair(request.prefix());
+  const auto markers = ReadRollbackMarkers(search.view(), context.incarnation);
+  if (!markers.ok()) return markers.status();
+  const RollbackMarker* const marker = FindRollbackMarker(*markers, request.prefix());
+  if (marker == nullptr) return NoUnfinishedRollback(request.prefix());
   ChangePlan plan;
   plan.note.set_kind(Note::ABANDON);
   plan.note.set_why(request.why());
-  RequireUnchanged(RepairKey(request.prefix()), mark->mod_revision, &plan.txn);
-  AddDelete(RepairKey(request.prefix()), &plan.txn);
+  RequireUnchanged(RollbackMarkerKey(request.prefix()), marker->mod_revision, &plan.txn);
+  AddDelete(RollbackMarkerKey(request.prefix()), &plan.txn);
   return plan;
 }
 

@@ -24,8 +24,8 @@ inline constexpr int kConflictsShownMax = 10;
 
 // The inputs of a plan other than the data. The permissions are those at the view's position in the
 // Raft log.
-struct PlanTerms {
-  const Rights* rights = nullptr;
+struct PlanContext {
+  const CallerPermissions* permissions = nullptr;
   uint64_t incarnation = 0;
   absl::Time now = {};           // This member's wall clock.
   absl::Time cluster_time = {};  // The time by which keys expire.
@@ -43,17 +43,17 @@ struct ChangePlan {
 
 // Plans a rollback or an undo. Fills `response` as it will be once the transaction has succeeded,
 // except for the fields that FinishRestore adds.
-absl::StatusOr<ChangePlan> PlanRestore(Search* search, const PlanTerms& terms,
+absl::StatusOr<ChangePlan> PlanRestore(HistorySearch* search, const PlanContext& context,
                                        const v1::RestoreRequest& request,
                                        v1::RestoreResponse* response);
 // Completes `response` with the revision that the transaction has written.
 void FinishRestore(int64_t written_revision, v1::RestoreResponse* response);
 
 // Plans the marker key that lets all changes so far under a prefix pass the guards of mirrors.
-absl::StatusOr<ChangePlan> PlanAccept(const Search& search, const PlanTerms& terms,
+absl::StatusOr<ChangePlan> PlanAccept(const HistorySearch& search, const PlanContext& context,
                                       const v1::AcceptRequest& request);
 // Plans the deletion of an unfinished rollback's marker key.
-absl::StatusOr<ChangePlan> PlanAbandon(const Search& search, const PlanTerms& terms,
+absl::StatusOr<ChangePlan> PlanAbandon(const HistorySearch& search, const PlanContext& context,
                                        const v1::AbandonRequest& request);
 
 }  // namespace holdfast::server

@@ -21,39 +21,40 @@ KeyState Copy(const std::optional<storage::KeyValueView>& kv) {
 
 // Scans some more of the prefix's keys, and advances `*from` past them. Returns false if there are
 // no more.
-bool HasMoreKeys(Search* search, const KeyScope& scope, std::string* from) {
+bool HasMoreKeys(HistorySearch* search, const KeyScope& scope, std::string* from) {
   // Fewer keys than events are scanned in each round, because this work is wasted if the history
   // scan finishes first.
-  constexpr size_t kEventsAKey = 4;
-  size_t left = search->limits().events / kEventsAKey + 1;
+  constexpr size_t kEventsPerKey = 4;
+  size_t left = search->limits().events / kEventsPerKey + 1;
   const std::string begin = *from;
   storage::KeySpan span = scope.span();
   span.begin = begin;
-  search->Keep(search->view().ScanChanged(span, 0, [&](std::string_view key, int64_t /*last*/) {
-    if (--left == 0) from->assign(key).push_back('\0');
-    return left > 0;
-  }));
+  search->UpdateStatus(
+      search->view().ScanChanged(span, 0, [&](std::string_view key, int64_t /*last*/) {
+        if (--left == 0) from->assign(key).push_back('\0');
+        return left > 0;
+      }));
   return left == 0;
 }
 
 // Returns the sorted keys of the events in (older, newer]. Returns nullopt if it is cheaper to scan
 // the prefix's keys, or if there are too many keys to keep in memory.
-std::optional<std::vector<std::string>> KeysByHistory(Search* search, const KeyScope& scope,
+std::optional<std::vector<std::string>> KeysByHistory(HistorySearch* search, const KeyScope& scope,
                                                       int64_t older, int64_t newer,
                                                       std::string_view start_key) {
   std::vector<std::string> keys;
   size_t kept_bytes = 0;
-  Detour detour(search->limits());
+  WastedReads wasted(search->limits());
   std::string counted_to(std::max<std::string_view>(scope.prefix(), start_key));
   bool worth_it = true;
   const auto of_none = [](std::string_view /*key*/) { return false; };
-  search->Keep(search->view().ScanHistory(older + 1, of_none, [&](const EventView& event) {
+  search->UpdateStatus(search->view().ScanHistory(older + 1, of_none, [&](const EventView& event) {
     if (event.revision > newer) return false;
     if (event.kv.key >= start_key && scope.Contains(event.kv.key)) {
       keys.emplace_back(event.kv.key);
       kept_bytes += event.kv.key.size() + kKeptKeyOverhead;
       worth_it = kept_bytes <= search->limits().kept_bytes;
-    } else if (detour.Add(event)) {
+    } else if (wasted.Add(event)) {
       worth_it = HasMoreKeys(search, scope, &counted_to);
     }
     return worth_it && search->Step();
@@ -64,9 +65,9 @@ std::optional<std::vector<std::string>> KeysByHistory(Search* search, const KeyS
   return keys;
 }
 
-ChangedKey ReadStates(Search* search, std::string_view key, int64_t older, int64_t newer) {
+ChangedKey ReadStates(HistorySearch* search, std::string_view key, int64_t older, int64_t newer) {
   ChangedKey states = {.key = key};
-  search->Keep(search->view().ScanKeyHistory(key, older, [&](const EventView& event) {
+  search->UpdateStatus(search->view().ScanKeyHistory(key, older, [&](const EventView& event) {
     if (states.last_revision == 0) {
       states.last_revision = event.revision;
       if (!event.is_delete) states.now = Copy(event.kv);
@@ -90,26 +91,26 @@ bool SameContent(const KeyState& a, const KeyState& b) {
          a->value == b->value;
 }
 
-absl::Status ForEachChangedKey(Search* search, const KeyScope& scope, int64_t older, int64_t newer,
-                               std::string_view start_key,
-                               absl::FunctionRef<bool(const ChangedKey&)> visit, bool few) {
-  const auto look_at = [&](std::string_view key) {
+absl::Status ForEachChangedKey(HistorySearch* search, const KeyScope& scope, int64_t older,
+                               int64_t newer, std::string_view start_key,
+                               absl::FunctionRef<bool(const ChangedKey&)> visit, bool only_a_few) {
+  const auto visit_key = [&](std::string_view key) {
     if (!scope.Contains(key)) return true;
     const ChangedKey states = ReadStates(search, key, older, newer);
     return search->status().ok() && (SameContent(states.older, states.newer) || visit(states));
   };
   if (scope.one_key()) {
-    if (scope.prefix() >= start_key) look_at(scope.prefix());
-  } else if (const auto keys =
-                 few ? std::nullopt : KeysByHistory(search, scope, older, newer, start_key)) {
+    if (scope.prefix() >= start_key) visit_key(scope.prefix());
+  } else if (const auto keys = only_a_few ? std::nullopt
+                                          : KeysByHistory(search, scope, older, newer, start_key)) {
     for (const std::string& key : *keys) {
-      if (!look_at(key)) break;
+      if (!visit_key(key)) break;
     }
   } else {
     storage::KeySpan span = scope.span();
     span.begin = std::max(span.begin, start_key);
-    search->Keep(search->view().ScanChanged(
-        span, older, [&](std::string_view key, int64_t /*revision*/) { return look_at(key); }));
+    search->UpdateStatus(search->view().ScanChanged(
+        span, older, [&](std::string_view key, int64_t /*revision*/) { return visit_key(key); }));
   }
   return search->status();
 }

@@ -36,8 +36,9 @@ struct ChangedKey {
 // up to SearchLimits::kept_bytes of keys. Set `only_a_few` if `visit` wants only the next few keys,
 // so that scanning the history since `older` would not pay off.
 // REQUIRES: both revisions are readable, and older <= newer.
-absl::Status ForEachChangedKey(Search* search, const KeyScope& scope, int64_t older, int64_t newer,
-                               std::string_view start_key,
-                               absl::FunctionRef<bool(const ChangedKey&)> visit, bool few = false);
+absl::Status ForEachChangedKey(HistorySearch* search, const KeyScope& scope, int64_t older,
+                               int64_t newer, std::string_view start_key,
+                               absl::FunctionRef<bool(const ChangedKey&)> visit,
+                               bool only_a_few = false);
 
 }  // namespace holdfast::server

@@ -30,23 +30,24 @@ absl::StatusOr<ChangePlan> NothingToWrite(const absl::Status& status) {
 }
 
 template <class Request>
-absl::Status MayRead(const Rights& rights, const Request& request) {
-  return rights.OverKeys(Use::kRead, KeyScope(request.prefix(), request.one_key()).span());
+absl::Status MayRead(const CallerPermissions& permissions, const Request& request) {
+  return permissions.CheckKeys(AccessMode::kRead,
+                               KeyScope(request.prefix(), request.one_key()).span());
 }
 
 // Returns the error for a call that has run out of attempts. It names the key of the transaction
 // that was written most recently after the revision `since`.
-absl::Status Overtaken(const storage::MvccStore::View& view, const etcdserverpb::TxnRequest& txn,
-                       int64_t since) {
+absl::Status TooManyConflicts(const storage::MvccStore::View& view,
+                              const etcdserverpb::TxnRequest& txn, int64_t since) {
   std::string who = "the keys keep changing";
   for (const etcdserverpb::Compare& compare : txn.compare()) {
     const auto name = [&](const storage::EventView& event) {
       since = event.revision;
-      who = fmt::format("'{}' was changed again {}", base::Legible(compare.key()),
+      who = fmt::format("'{}' was changed again {}", base::EscapeForMessage(compare.key()),
                         DescribeRevision(view, since));
       return false;
     };
-    if (IsMarkKey(compare.key())) continue;
+    if (IsMarkerKey(compare.key())) continue;
     if (absl::Status read = view.ScanKeyHistory(compare.key(), since, name); !read.ok())
       return read;
   }
@@ -60,11 +61,11 @@ absl::Status Overtaken(const storage::MvccStore::View& view, const etcdserverpb:
 struct ChangesService::Call {
   CallContext* context = nullptr;
   Reactor* reactor = nullptr;
-  Manner manner = Manner::kWrite;
+  CallKind kind = CallKind::kWrite;
   Work work;
   std::function<void(int64_t revision)> on_written;
   std::function<etcdserverpb::ResponseHeader*()> header;
-  ReadTerms terms;
+  ReadTerms read_options;
   // The data was at most `age` old at the time `aged_from`. nullopt means that the age is unknown.
   base::ClockSample aged_from;
   std::optional<absl::Duration> age = absl::ZeroDuration();
@@ -95,18 +96,18 @@ void ChangesService::Stop() {
 ChangesService::Reactor* ChangesService::History(CallContext* context,
                                                  const v1::HistoryRequest* request,
                                                  v1::HistoryResponse* response) {
-  const Manner manner = request->serializable() ? Manner::kSerializable : Manner::kLinearizable;
-  return Begin(context, manner, response, [=](Search* search, const PlanTerms& terms) {
-    const absl::Status verdict = MayRead(*terms.rights, *request);
+  const CallKind kind = request->serializable() ? CallKind::kSerializable : CallKind::kLinearizable;
+  return Begin(context, kind, response, [=](HistorySearch* search, const PlanContext& terms) {
+    const absl::Status verdict = MayRead(*terms.permissions, *request);
     return NothingToWrite(verdict.ok() ? ListHistory(search, *request, response) : verdict);
   });
 }
 
 ChangesService::Reactor* ChangesService::Diff(CallContext* context, const v1::DiffRequest* request,
                                               v1::DiffResponse* response) {
-  const Manner manner = request->serializable() ? Manner::kSerializable : Manner::kLinearizable;
-  return Begin(context, manner, response, [=](Search* search, const PlanTerms& terms) {
-    const absl::Status verdict = MayRead(*terms.rights, *request);
+  const CallKind kind = request->serializable() ? CallKind::kSerializable : CallKind::kLinearizable;
+  return Begin(context, kind, response, [=](HistorySearch* search, const PlanContext& terms) {
+    const absl::Status verdict = MayRead(*terms.permissions, *request);
     return NothingToWrite(verdict.ok() ? ListDifferences(search, *request, terms.now, response)
                                        : verdict);
   });
@@ -115,10 +116,11 @@ ChangesService::Reactor* ChangesService::Diff(CallContext* context, const v1::Di
 ChangesService::Reactor* ChangesService::Restore(CallContext* context,
                                                  const v1::RestoreRequest* request,
                                                  v1::RestoreResponse* response) {
-  const Manner look = request->serializable() ? Manner::kSerializable : Manner::kLinearizable;
+  const CallKind read_kind =
+      request->serializable() ? CallKind::kSerializable : CallKind::kLinearizable;
   return Begin(
-      context, request->dry_run() ? look : Manner::kWrite, response,
-      [=](Search* search, const PlanTerms& terms) {
+      context, request->dry_run() ? read_kind : CallKind::kWrite, response,
+      [=](HistorySearch* search, const PlanContext& terms) {
         return PlanRestore(search, terms, *request, response);
       },
       [response](int64_t revision) { FinishRestore(revision, response); });
@@ -127,29 +129,31 @@ ChangesService::Reactor* ChangesService::Restore(CallContext* context,
 ChangesService::Reactor* ChangesService::Accept(CallContext* context,
                                                 const v1::AcceptRequest* request,
                                                 v1::AcceptResponse* response) {
-  return Begin(context, Manner::kWrite, response, [=](Search* search, const PlanTerms& terms) {
-    return PlanAccept(*search, terms, *request);
-  });
+  return Begin(context, CallKind::kWrite, response,
+               [=](HistorySearch* search, const PlanContext& terms) {
+                 return PlanAccept(*search, terms, *request);
+               });
 }
 
 ChangesService::Reactor* ChangesService::Abandon(CallContext* context,
                                                  const v1::AbandonRequest* request,
                                                  v1::AbandonResponse* response) {
-  return Begin(context, Manner::kWrite, response, [=](Search* search, const PlanTerms& terms) {
-    return PlanAbandon(*search, terms, *request);
-  });
+  return Begin(context, CallKind::kWrite, response,
+               [=](HistorySearch* search, const PlanContext& terms) {
+                 return PlanAbandon(*search, terms, *request);
+               });
 }
 
 ChangesService::Reactor* ChangesService::Repairs(CallContext* context,
                                                  const v1::RepairsRequest* /*request*/,
                                                  v1::RepairsResponse* response) {
-  return Begin(context, Manner::kSerializable, response,
-               [=](Search* search, const PlanTerms& terms) {
-                 const auto marks = ReadRepairs(search->view(), terms.incarnation);
-                 if (!marks.ok()) return NothingToWrite(marks.status());
-                 for (const RepairMark& mark : *marks) {
-                   if (!terms.rights->ToReadPrefix(mark.repair.prefix()).ok()) continue;
-                   *response->add_repairs() = mark.repair;
+  return Begin(context, CallKind::kSerializable, response,
+               [=](HistorySearch* search, const PlanContext& terms) {
+                 const auto markers = ReadRollbackMarkers(search->view(), terms.incarnation);
+                 if (!markers.ok()) return NothingToWrite(markers.status());
+                 for (const RollbackMarker& marker : *markers) {
+                   if (!terms.permissions->CheckReadPrefix(marker.rollback.prefix()).ok()) continue;
+                   *response->add_repairs() = marker.rollback;
                  }
                  return NothingToWrite(absl::OkStatus());
                });
@@ -158,55 +162,56 @@ ChangesService::Reactor* ChangesService::Repairs(CallContext* context,
 // ---------------------------------------------------------------- The steps of a call
 
 template <class Response>
-ChangesService::Reactor* ChangesService::Begin(CallContext* context, Manner manner,
+ChangesService::Reactor* ChangesService::Begin(CallContext* context, CallKind kind,
                                                Response* response, Work work,
                                                std::function<void(int64_t)> on_written) {
   const absl::StatusOr<ReadTerms> terms = ParseReadTerms(*context);
   absl::Status admitted = member_.admission->Admit(
-      *context, manner == Manner::kWrite ? Admission::Call::kWrite : Admission::Call::kRead);
+      *context, kind == CallKind::kWrite ? Admission::Call::kWrite : Admission::Call::kRead);
   admitted.Update(terms.status());
   if (!admitted.ok()) return FinishWith(context, ToGrpc(admitted));
   const auto call = std::make_shared<Call>();
   call->context = context;
   call->reactor = context->DefaultReactor();
-  call->manner = manner;
+  call->kind = kind;
   call->work = std::move(work);
   call->on_written = std::move(on_written);
   call->header = [response] { return response->mutable_header(); };
-  call->terms = *terms;
+  call->read_options = *terms;
   call->aged_from = member_.runtime->Sample();
   AwaitState(call);
   return call->reactor;
 }
 
 void ChangesService::AwaitState(const CallPtr& call) {
-  if (call->manner == Manner::kSerializable) return Queue(call);
-  member_.pipeline->LinearizableRead(
-      [this, call](const absl::Status& status) { status.ok() ? Queue(call) : End(call, status); });
+  if (call->kind == CallKind::kSerializable) return Enqueue(call);
+  member_.pipeline->LinearizableRead([this, call](const absl::Status& status) {
+    status.ok() ? Enqueue(call) : End(call, status);
+  });
 }
 
-void ChangesService::Queue(const CallPtr& call) {
-  ScanPool& pool = call->manner == Manner::kWrite ? plans_ : reads_;
+void ChangesService::Enqueue(const CallPtr& call) {
+  ScanPool& pool = call->kind == CallKind::kWrite ? plans_ : reads_;
   if (absl::Status posted = pool.Post([this, call] { Evaluate(call); }); !posted.ok()) {
     End(call, posted);
   }
 }
 
 void ChangesService::Evaluate(const CallPtr& call) {
-  const auto wanted = [this, &call] { return !stopping_ && !call->context->IsCancelled(); };
-  if (!wanted()) return End(call, ErrStopped());
-  if (call->manner == Manner::kSerializable) {
+  const auto still_wanted = [this, &call] { return !stopping_ && !call->context->IsCancelled(); };
+  if (!still_wanted()) return End(call, ErrStopped());
+  if (call->kind == CallKind::kSerializable) {
     call->aged_from = member_.runtime->Sample();
     call->age = member_.admission->Age();
   }
   const Admission::Reading reading =
       member_.admission->BeginReading(call->context->caller(), *member_.machine);
   const int64_t revision = reading.view->applied().revision;
-  if (!reading.rights.AsUser().ok()) return End(call, reading.rights.AsUser());
-  if (revision < call->terms.min_revision) {
-    return End(call, Behind(revision, call->terms.min_revision));
+  if (!reading.rights.CheckUser().ok()) return End(call, reading.rights.CheckUser());
+  if (revision < call->read_options.min_revision) {
+    return End(call, Behind(revision, call->read_options.min_revision));
   }
-  Search search(reading.view.get(), wanted);
+  HistorySearch search(reading.view.get(), still_wanted);
   const absl::Time now = member_.runtime->WallTime();
   const AttributeGate* const gate = member_.admission->attribute_gate();
   const std::optional<ClusterTime> voted = gate != nullptr ? gate->Now() : std::nullopt;
@@ -218,15 +223,15 @@ void ChangesService::Evaluate(const CallPtr& call) {
   // A marker key must name an incarnation.
   if (member_.machine->incarnation() == 0) return End(call, ErrNoLeader());
   if (++call->attempts > kAttemptsMax) {
-    return End(call, Overtaken(*reading.view, plan->txn, call->planned_at));
+    return End(call, TooManyConflicts(*reading.view, plan->txn, call->planned_at));
   }
   call->planned_at = revision;
   // Older members would check the caller's permissions on the marker keys, and deny the write
   // (Changes M2).
-  if (member_.features->IsEnabled(kUserMarks) || reading.rights.Over(plan->txn).ok()) {
+  if (member_.features->IsEnabled(kUserMarkerKeys) || reading.rights.CheckRequest(plan->txn).ok()) {
     return Propose(call, *std::move(plan));
   }
-  member_.features->Require(kUserMarks, [this, call](const absl::Status& raised) {
+  member_.features->Require(kUserMarkerKeys, [this, call](const absl::Status& raised) {
     raised.ok() ? AwaitState(call) : End(call, raised);
   });
 }
@@ -234,51 +239,51 @@ void ChangesService::Evaluate(const CallPtr& call) {
 void ChangesService::Propose(const CallPtr& call, ChangePlan plan) {
   const Caller& caller = call->context->caller();
   if (Puts(plan.txn)) {
-    const absl::Status room = member_.admission->CheckSpace(caller, plan.txn.ByteSizeLong());
-    if (!room.ok()) return End(call, room);
+    const absl::Status space = member_.admission->CheckSpace(caller, plan.txn.ByteSizeLong());
+    if (!space.ok()) return End(call, space);
   }
-  plan.note.MergeFrom(NoteOf(*call->context));
+  plan.note.MergeFrom(RevisionMetadataOf(*call->context));
   command::v1::Command command;
   command.mutable_txn()->Swap(&plan.txn);
   command.set_with_marks(true);
-  command.set_note(Dated(plan.note, member_.runtime->WallTime()));
+  command.set_note(EncodeWithTime(plan.note, member_.runtime->WallTime()));
   Sign(caller, &command);
   const bool is_preparation = plan.is_preparation;
   member_.pipeline->Propose(
       std::move(command), [this, call, is_preparation](const ApplyResult& result) {
         if (!result.status.ok()) return End(call, result.status);
-        const auto& answer = dynamic_cast<const etcdserverpb::TxnResponse&>(*result.response);
+        const auto& txn_response = dynamic_cast<const etcdserverpb::TxnResponse&>(*result.response);
         // The conflicting write is already applied on this member, so there is no need to catch up.
-        if (!answer.succeeded()) return Queue(call);
+        if (!txn_response.succeeded()) return Enqueue(call);
         if (is_preparation) {
           --call->attempts;
-          return Queue(call);
+          return Enqueue(call);
         }
-        if (call->on_written) call->on_written(answer.header().revision());
-        End(call, absl::OkStatus(), answer.header().revision());
+        if (call->on_written) call->on_written(txn_response.header().revision());
+        End(call, absl::OkStatus(), txn_response.header().revision());
       });
 }
 
 void ChangesService::End(const CallPtr& call, absl::Status status, int64_t revision) {
   member_.StopIfDamaged(status);
-  if (call->manner == Manner::kSerializable && absl::IsPermissionDenied(status)) {
+  if (call->kind == CallKind::kSerializable && absl::IsPermissionDenied(status)) {
     // Newer permissions might allow the call, so catch up with the leader before denying it (Auth
     // P3).
     if (!call->caught_up.has_value()) {
       return member_.admission->CatchUp([this, call](absl::Status caught_up) {
         call->caught_up = std::move(caught_up);
-        Queue(call);
+        Enqueue(call);
       });
     }
     status = Admission::Settled(status, *call->caught_up);
   }
   const raft::NodeStatus node = member_.node->status();
-  if (call->manner != Manner::kWrite && status.ok()) {
+  if (call->kind != CallKind::kWrite && status.ok()) {
     std::optional<absl::Duration> age = call->age;
     if (age.has_value()) *age += base::Elapsed(call->aged_from, member_.runtime->Sample());
     AddFreshness(call->context, age, node.role == raft::Role::kLeader);
-    if (call->manner == Manner::kSerializable && call->terms.TooOld(age)) {
-      status = TooStale(age, *call->terms.max_age);
+    if (call->kind == CallKind::kSerializable && call->read_options.TooOld(age)) {
+      status = TooStale(age, *call->read_options.max_age);
     }
   }
   AddStore(call->context, member_.machine->store_id());

@@ -50,8 +50,9 @@ class ChangesService : public Component, public RpcService {
   using CallPtr = std::shared_ptr<Call>;
   // Fills in the response except for its header. A read-only call returns a plan without
   // operations.
-  using Work = std::function<absl::StatusOr<ChangePlan>(Search* search, const PlanTerms& terms)>;
-  enum class Manner { kSerializable, kLinearizable, kWrite };
+  using Work =
+      std::function<absl::StatusOr<ChangePlan>(HistorySearch* search, const PlanContext& terms)>;
+  enum class CallKind { kSerializable, kLinearizable, kWrite };
 
   Reactor* History(CallContext* context, const v1::HistoryRequest* request,
                    v1::HistoryResponse* response);
@@ -67,10 +68,10 @@ class ChangesService : public Component, public RpcService {
 
   // The steps of a call. Each continues with the next one, or with End.
   template <class Response>
-  Reactor* Begin(CallContext* context, Manner manner, Response* response, Work work,
+  Reactor* Begin(CallContext* context, CallKind kind, Response* response, Work work,
                  std::function<void(int64_t revision)> on_written = nullptr);
   void AwaitState(const CallPtr& call);
-  void Queue(const CallPtr& call);
+  void Enqueue(const CallPtr& call);
   void Evaluate(const CallPtr& call);
   void Propose(const CallPtr& call, ChangePlan plan);
   void End(const CallPtr& call, absl::Status status, int64_t revision = 0);

@@ -45,7 +45,7 @@ void DifferencePage::Fill(const storage::KeyValue& kv, v1::Difference::Side* sid
   bytes_ += side->value().size() + kv.metadata.size();
 }
 
-void Count(const KeyState& before, const KeyState& after, v1::Tally* tally) {
+void CountDifference(const KeyState& before, const KeyState& after, v1::Tally* tally) {
   if (!before.has_value()) {
     tally->set_added(tally->added() + 1);
   } else if (!after.has_value()) {
@@ -55,7 +55,7 @@ void Count(const KeyState& before, const KeyState& after, v1::Tally* tally) {
   }
 }
 
-absl::Status ListDifferences(Search* search, const v1::DiffRequest& request, absl::Time now,
+absl::Status ListDifferences(HistorySearch* search, const v1::DiffRequest& request, absl::Time now,
                              v1::DiffResponse* response) {
   absl::Status valid = DifferencePage::Check(request.limit(), request.max_value_bytes());
   if (!valid.ok()) return valid;
@@ -73,7 +73,7 @@ absl::Status ListDifferences(Search* search, const v1::DiffRequest& request, abs
     if (response->next_key().empty() && !page.Add(changed.key, before, after)) {
       response->set_next_key(std::string(changed.key));
     }
-    if (tally != nullptr) Count(before, after, tally);
+    if (tally != nullptr) CountDifference(before, after, tally);
     return tally != nullptr || response->next_key().empty();
   };
   return ForEachChangedKey(search, KeyScope(request.prefix(), request.one_key()),

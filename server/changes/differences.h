@@ -41,10 +41,10 @@ class DifferencePage {
 };
 
 // Counts one key in `tally` as added, removed or changed.
-void Count(const KeyState& before, const KeyState& after, v1::Tally* tally);
+void CountDifference(const KeyState& before, const KeyState& after, v1::Tally* tally);
 
 // Fills in all of `response` except its header. `now` is the wall clock time.
-absl::Status ListDifferences(Search* search, const v1::DiffRequest& request, absl::Time now,
+absl::Status ListDifferences(HistorySearch* search, const v1::DiffRequest& request, absl::Time now,
                              v1::DiffResponse* response);
 
 }  // namespace holdfast::server

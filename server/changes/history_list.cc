@@ -23,22 +23,22 @@ class NewestRevisions {
 
   size_t limit() const { return limit_; }
   // Events up to this revision no longer change the list.
-  int64_t floor() const { return passed_over_; }
+  int64_t floor() const { return dropped_up_to_; }
   // Drops this revision and all older ones. The caller knows that it has an event, and that there
   // are `limit` newer revisions.
-  void PassOver(int64_t revision) {
-    passed_over_ = std::max(passed_over_, revision);
+  void DropUpTo(int64_t revision) {
+    dropped_up_to_ = std::max(dropped_up_to_, revision);
     while (!revisions_.empty() && revisions_.begin()->first <= revision) {
       Forget(revisions_.begin()->first);
     }
   }
 
   void Add(const EventView& event) {
-    if (event.revision <= passed_over_) return;
+    if (event.revision <= dropped_up_to_) return;
     Entry& entry = revisions_[event.revision];
     ++entry.count;
-    Name(event, &entry);
-    if (revisions_.size() > limit_) PassOver(revisions_.begin()->first);
+    AddKey(event, &entry);
+    if (revisions_.size() > limit_) DropUpTo(revisions_.begin()->first);
   }
 
   void Forget(int64_t revision) {
@@ -48,7 +48,7 @@ class NewestRevisions {
   }
 
   void Fill(v1::HistoryResponse* response) const {
-    response->set_more(passed_over_ != 0);
+    response->set_more(dropped_up_to_ != 0);
     for (auto it = revisions_.rbegin(); it != revisions_.rend(); ++it) {
       v1::Revision* const revision = response->add_revisions();
       revision->set_revision(it->first);
@@ -67,7 +67,7 @@ class NewestRevisions {
     std::map<std::string, v1::Revision::Key, std::less<>> keys;  // The first `keys_` keys.
   };
 
-  void Name(const EventView& event, Entry* entry) {
+  void AddKey(const EventView& event, Entry* entry) {
     const std::string_view key = event.kv.key;
     auto& keys = entry->keys;
     if (keys.size() == keys_ && key >= keys.rbegin()->first) return;
@@ -90,30 +90,31 @@ class NewestRevisions {
   const size_t limit_;
   const size_t keys_;
   std::map<int64_t, Entry> revisions_;
-  int64_t passed_over_ = 0;
+  int64_t dropped_up_to_ = 0;
   size_t key_bytes_ = 0;
 };
 
 // Returns the revision below which the search has to continue by keys, or 0 if it is complete.
-int64_t CollectFromHistory(Search* search, const KeyScope& scope, int64_t before,
+int64_t CollectFromHistory(HistorySearch* search, const KeyScope& scope, int64_t before,
                            NewestRevisions* newest) {
-  Detour detour(search->limits());
+  WastedReads wasted(search->limits());
   int64_t rest = 0;
   const auto in_scope = [&scope](std::string_view key) { return scope.Contains(key); };
-  search->Keep(search->view().ScanHistoryBack(before, in_scope, [&](const EventView& event) {
-    if (scope.Contains(event.kv.key)) {
-      newest->Add(event);
-      return newest->floor() == 0 && search->Step();
-    }
-    if (!detour.Add(event)) return search->Step();
-    newest->Forget(event.revision);  // Only some of its events were seen.
-    rest = event.revision + 1;
-    return false;
-  }));
+  search->UpdateStatus(
+      search->view().ScanHistoryBack(before, in_scope, [&](const EventView& event) {
+        if (scope.Contains(event.kv.key)) {
+          newest->Add(event);
+          return newest->floor() == 0 && search->Step();
+        }
+        if (!wasted.Add(event)) return search->Step();
+        newest->Forget(event.revision);  // Only some of its events were seen.
+        rest = event.revision + 1;
+        return false;
+      }));
   return rest;
 }
 
-void CollectFromKeys(Search* search, const KeyScope& scope, int64_t before,
+void CollectFromKeys(HistorySearch* search, const KeyScope& scope, int64_t before,
                      NewestRevisions* newest) {
   const storage::MvccStore::View& view = search->view();
   const auto add = [&](const EventView& event) {
@@ -128,13 +129,14 @@ void CollectFromKeys(Search* search, const KeyScope& scope, int64_t before,
   const auto look_up_all = [&] {
     for (auto it = waiting.rbegin(); it != waiting.rend(); ++it) {
       for (const std::string& key : it->second) {
-        if (search->status().ok()) search->Keep(view.ScanKeyHistory(key, newest->floor(), add));
+        if (search->status().ok())
+          search->UpdateStatus(view.ScanKeyHistory(key, newest->floor(), add));
       }
     }
     waiting.clear();
     revisions = kept_bytes = 0;
   };
-  search->Keep(view.ScanChanged(scope.span(), 0, [&](std::string_view key, int64_t last) {
+  search->UpdateStatus(view.ScanChanged(scope.span(), 0, [&](std::string_view key, int64_t last) {
     if (last <= newest->floor() || !scope.Contains(key)) return search->Step();
     std::vector<std::string>& keys = waiting[last];
     if (keys.empty() && last < before) ++revisions;
@@ -142,8 +144,9 @@ void CollectFromKeys(Search* search, const KeyScope& scope, int64_t before,
     kept_bytes += key.size() + kKeptKeyOverhead;
     if (revisions > newest->limit()) {
       const auto oldest = waiting.extract(waiting.begin());
-      newest->PassOver(oldest.key());
-      for (const std::string& gone : oldest.mapped()) kept_bytes -= gone.size() + kKeptKeyOverhead;
+      newest->DropUpTo(oldest.key());
+      for (const std::string& dropped : oldest.mapped())
+        kept_bytes -= dropped.size() + kKeptKeyOverhead;
       --revisions;
     }
     if (kept_bytes > search->limits().kept_bytes) look_up_all();
@@ -154,27 +157,28 @@ void CollectFromKeys(Search* search, const KeyScope& scope, int64_t before,
 
 // An accept, an abandon and a rule change no key under the prefix, so they are listed as changes to
 // their marker keys.
-void CollectMarks(Search* search, const KeyScope& scope, int64_t before, NewestRevisions* newest) {
+void CollectMarkers(HistorySearch* search, const KeyScope& scope, int64_t before,
+                    NewestRevisions* newest) {
   const storage::MvccStore::View& view = search->view();
-  const auto collect = [&](const std::string& marks, command::v1::Note::Kind kind) {
+  const auto collect = [&](const std::string& marker_prefix, command::v1::Note::Kind kind) {
     const auto add = [&](const EventView& event) {
       // An accept that evicts an old marker belongs to another prefix.
       if (event.revision < before && !(event.is_delete && kind == command::v1::Note::ACCEPT) &&
           (event.is_delete || kind != command::v1::Note::ABANDON)) {
-        const auto note = NoteAt(view, event.revision);
-        if (!search->Keep(note.status())) return false;
+        const auto note = RevisionMetadataAt(view, event.revision);
+        if (!search->UpdateStatus(note.status())) return false;
         if (note->has_value() && (*note)->kind() == kind) newest->Add(event);
       }
       return event.revision > newest->floor() && search->Step();
     };
-    search->Keep(view.ScanChanged(KeyScope(marks, false).span(), newest->floor(),
-                                  [&](std::string_view key, int64_t /*revision*/) {
-                                    return search->Keep(
-                                        view.ScanKeyHistory(key, newest->floor(), add));
-                                  }));
+    search->UpdateStatus(view.ScanChanged(KeyScope(marker_prefix, false).span(), newest->floor(),
+                                          [&](std::string_view key, int64_t /*revision*/) {
+                                            return search->UpdateStatus(
+                                                view.ScanKeyHistory(key, newest->floor(), add));
+                                          }));
   };
   collect(AcceptedKey(scope.prefix()), command::v1::Note::ACCEPT);
-  collect(RepairKey(scope.prefix()), command::v1::Note::ABANDON);
+  collect(RollbackMarkerKey(scope.prefix()), command::v1::Note::ABANDON);
   collect(RuleKey(scope.prefix()), command::v1::Note::RULE);
 }
 
@@ -186,7 +190,7 @@ absl::Status CheckNumber(std::string_view name, int64_t number, int64_t max) {
 
 }  // namespace
 
-absl::Status ListHistory(Search* search, const v1::HistoryRequest& request,
+absl::Status ListHistory(HistorySearch* search, const v1::HistoryRequest& request,
                          v1::HistoryResponse* response) {
   absl::Status valid = CheckNumber("limit", request.limit(), kHistoryLimitMax);
   valid.Update(CheckNumber("keys", request.keys(), kHistoryKeysMax));
@@ -200,13 +204,13 @@ absl::Status ListHistory(Search* search, const v1::HistoryRequest& request,
   const int64_t rest =
       scope.one_key() ? before : CollectFromHistory(search, scope, before, &newest);
   if (rest != 0) CollectFromKeys(search, scope, rest, &newest);
-  if (!scope.one_key()) CollectMarks(search, scope, before, &newest);
+  if (!scope.one_key()) CollectMarkers(search, scope, before, &newest);
   if (!search->status().ok()) return search->status();
 
   newest.Fill(response);
   response->set_compact_revision(search->state().compact_revision);
   for (v1::Revision& revision : *response->mutable_revisions()) {
-    auto note = NoteAt(search->view(), revision.revision());
+    auto note = RevisionMetadataAt(search->view(), revision.revision());
     if (!note.ok()) return note.status();
     if (note->has_value()) revision.mutable_note()->Swap(&**note);
   }

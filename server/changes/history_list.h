@@ -24,7 +24,7 @@ inline constexpr int64_t kHistoryKeysMax = 100;
 inline constexpr size_t kHistoryKeyBytesMax = size_t{16} << 20;
 
 // Fills in all of `response` except its header.
-absl::Status ListHistory(Search* search, const v1::HistoryRequest& request,
+absl::Status ListHistory(HistorySearch* search, const v1::HistoryRequest& request,
                          v1::HistoryResponse* response);
 
 }  // namespace holdfast::server

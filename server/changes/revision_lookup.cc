@@ -25,7 +25,7 @@ std::string TimeText(int64_t unix_ms) {
 
 // Returns 0 if the time is unknown.
 absl::StatusOr<int64_t> TimeOf(const MvccStore::View& view, int64_t revision) {
-  const auto note = NoteAt(view, revision);
+  const auto note = RevisionMetadataAt(view, revision);
   if (!note.ok()) return note.status();
   return note->has_value() ? (*note)->at_ms() : 0;
 }

@@ -31,7 +31,7 @@ class KeyScope {
   // The result points into this object.
   storage::KeySpan span() const { return storage::KeySpan::Of(prefix_, end_); }
   bool Contains(std::string_view key) const {
-    return (one_key() ? key == prefix_ : key.starts_with(prefix_)) && !IsMarkKey(key) &&
+    return (one_key() ? key == prefix_ : key.starts_with(prefix_)) && !IsMarkerKey(key) &&
            !IsStagingKey(key);
   }
 
@@ -53,17 +53,18 @@ struct SearchLimits {
   // The memory for the keys that a search keeps. Each counts as its size plus kKeptKeyOverhead.
   size_t kept_bytes = size_t{16} << 20;
   // The limits of one transaction of a rollback or an undo (Changes H6).
-  int64_t part_keys = 10'000;
-  size_t part_bytes = size_t{8} << 20;
+  int64_t batch_keys = 10'000;
+  size_t batch_bytes = size_t{8} << 20;
 };
 
-class Search {
+class HistorySearch {
  public:
   // `still_wanted` returns whether the caller is still waiting. If it is null, the search is never
   // cancelled. The view must outlive this object.
-  explicit Search(const storage::MvccStore::View* view, std::function<bool()> wanted = nullptr,
-                  const SearchLimits& limits = {})
-      : view_(view), wanted_(std::move(wanted)), limits_(limits) {}
+  explicit HistorySearch(const storage::MvccStore::View* view,
+                         std::function<bool()> still_wanted = nullptr,
+                         const SearchLimits& limits = {})
+      : view_(view), still_wanted_(std::move(still_wanted)), limits_(limits) {}
 
   const storage::MvccStore::View& view() const { return *view_; }
   const storage::AppliedState& state() const { return view_->applied(); }
@@ -72,32 +73,32 @@ class Search {
   // Call this for each step of a scan. Returns false if the scan must end, and status() then has
   // the reason.
   bool Step() {
-    if (++steps_ % kStepsPerLook == 0 && wanted_ && !wanted_()) {
+    if (++steps_ % kStepsPerCancelCheck == 0 && still_wanted_ && !still_wanted_()) {
       status_.Update(absl::CancelledError("holdfast: the request was cancelled"));
     }
     return status_.ok();
   }
   // Records `status` if it is the first error. Returns true if there has been no error.
-  bool Keep(const absl::Status& status) {
+  bool UpdateStatus(const absl::Status& status) {
     status_.Update(status);
     return status_.ok();
   }
   const absl::Status& status() const { return status_; }
 
  private:
-  static constexpr uint64_t kStepsPerLook = 256;
+  static constexpr uint64_t kStepsPerCancelCheck = 256;
 
   const storage::MvccStore::View* view_;
-  std::function<bool()> wanted_;
+  std::function<bool()> still_wanted_;
   SearchLimits limits_;
   uint64_t steps_ = 0;
   absl::Status status_;
 };
 
 // Counts the events of unrelated keys that a scan of the history has read.
-class Detour {
+class WastedReads {
  public:
-  explicit Detour(const SearchLimits& limits) : limits_(limits) {}
+  explicit WastedReads(const SearchLimits& limits) : limits_(limits) {}
 
   // Returns true, and resets the counts, if this event exceeds SearchLimits::events or
   // SearchLimits::bytes.

@@ -12,7 +12,7 @@ namespace holdfast::server {
 struct CallerTerms {
   // What the doorkeeper has found out about the caller (Auth I3), and etcd's keys `token`,
   // `authorization`, `hasleader` and `client-api-version` as they came.
-  LocalTerms local;
+  LocalCallOptions local;
   absl::Duration deadline = absl::InfiniteDuration();  // by Runtime::Now()
 
   static CallerTerms Of(const CallContext& context, const base::Runtime& runtime);

@@ -32,8 +32,8 @@ absl::Status InnerClient::Stopped() {
   return absl::FailedPreconditionError("holdfast: the member has stopped");
 }
 
-LocalTerms InnerClient::TermsFor(const CallerTerms& terms, absl::Duration at_most) const {
-  LocalTerms local = terms.local;
+LocalCallOptions InnerClient::TermsFor(const CallerTerms& terms, absl::Duration at_most) const {
+  LocalCallOptions local = terms.local;
   local.timeout = std::min(terms.deadline - runtime_->Now(), at_most);
   return local;
 }

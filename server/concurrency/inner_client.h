@@ -61,7 +61,7 @@ class InnerClient {
 
  private:
   std::shared_ptr<LocalChannel> channel() const;
-  LocalTerms TermsFor(const CallerTerms& terms, absl::Duration at_most) const;
+  LocalCallOptions TermsFor(const CallerTerms& terms, absl::Duration at_most) const;
   template <class Response>
   Call Start(std::string_view path, const CallerTerms& terms,
              const google::protobuf::MessageLite& request, Done<Response> done);

@@ -13,7 +13,7 @@ using Mode = CompactionPolicy::Mode;
 
 absl::Status Bad(std::string_view retention, std::string_view why) {
   return absl::InvalidArgumentError(
-      fmt::format("--auto-compaction-retention={} {}", base::Legible(retention), why));
+      fmt::format("--auto-compaction-retention={} {}", base::EscapeForMessage(retention), why));
 }
 
 bool Is(std::string_view mode, std::string_view word) {
@@ -26,11 +26,12 @@ absl::StatusOr<CompactionPolicy> ParseCompactionPolicy(std::string_view mode,
                                                        std::string_view retention) {
   CompactionPolicy policy;
   if (!mode.empty() && !Is(mode, "periodic") && !Is(mode, "revision")) {
-    return absl::InvalidArgumentError(fmt::format(
-        "--auto-compaction-mode={} is unknown: write periodic or revision", base::Legible(mode)));
+    return absl::InvalidArgumentError(
+        fmt::format("--auto-compaction-mode={} is unknown: write periodic or revision",
+                    base::EscapeForMessage(mode)));
   }
   if (retention.empty()) return policy;
-  const absl::StatusOr<int64_t> number = base::ParseWhole<int64_t>(retention, 0);
+  const absl::StatusOr<int64_t> number = base::ParseInteger<int64_t>(retention, 0);
   if (number.ok() && *number == 0) {
     policy.mode = Mode::kOff;
     return policy;

@@ -72,10 +72,10 @@ absl::Status CheckName(std::string_view name) {
   }
   if (const size_t at = name.find_first_of(" =,/"); at != std::string_view::npos) {
     return Bad("--name={} contains '{}': use letters, digits, '-', '_' and '.'",
-               base::Legible(name), name[at]);
+               base::EscapeForMessage(name), name[at]);
   }
   // It becomes a string of Protobuf and JSON, and people compare it by eye.
-  if (const std::string shown = base::Legible(name); shown != name) {
+  if (const std::string shown = base::EscapeForMessage(name); shown != name) {
     return Bad(
         "--name={} contains invalid UTF-8 or invisible characters (shown here as \\xNN): type it "
         "again",
@@ -250,14 +250,14 @@ absl::Status CheckAdvertisedClientPorts(const Config& config) {
 absl::StatusOr<std::vector<ClusterMember>> ParseInitialCluster(std::string_view text) {
   std::vector<ClusterMember> members;
   std::set<std::string> seen;
-  for (const std::string_view item : base::ListItems(text)) {
+  for (const std::string_view item : base::SplitCommaList(text)) {
     const size_t equals = item.find('=');
     const std::string_view name = base::Trim(item.substr(0, equals));
     if (equals == std::string_view::npos || name.empty()) {
       return Bad(
           "'{}' is not NAME=URL: write for example "
           "a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380",
-          base::Legible(item));
+          base::EscapeForMessage(item));
     }
     absl::StatusOr<Url> url = ParseUrl(base::Trim(item.substr(equals + 1)));
     if (!url.ok()) return url.status();

@@ -44,10 +44,10 @@ absl::StatusOr<std::string> ReadText(const std::string& path) {
   file.read(text.data(), static_cast<std::streamsize>(text.size()));
   if (file.bad() || !file.is_open() || (file.fail() && !file.eof())) {
     const int error = errno;
-    const std::string flaw = base::FlawOf(path);
-    return absl::InvalidArgumentError(fmt::format("cannot read the configuration file {}: {}{}",
-                                                  base::Legible(path), std::strerror(error),
-                                                  flaw.empty() ? "" : "; its name " + flaw));
+    const std::string flaw = base::DescribeStrayCharacters(path);
+    return absl::InvalidArgumentError(
+        fmt::format("cannot read the configuration file {}: {}{}", base::EscapeForMessage(path),
+                    std::strerror(error), flaw.empty() ? "" : "; its name " + flaw));
   }
   text.resize(static_cast<size_t>(file.gcount()));
   if (text.size() > kConfigFileBytesMax) {
@@ -72,7 +72,7 @@ std::string_view LineOf(std::string_view text, size_t number) {
 
 // `bare` as TOML writes it.
 std::string TomlValue(std::string_view bare) {
-  const bool plain = base::ParseWhole<int64_t>(bare).ok() || bare == "true" || bare == "false";
+  const bool plain = base::ParseInteger<int64_t>(bare).ok() || bare == "true" || bare == "false";
   return plain ? std::string(bare) : fmt::format("\"{}\"", bare);
 }
 
@@ -80,7 +80,7 @@ std::string TomlValue(std::string_view bare) {
 std::string InToml(std::string_view line, char separator) {
   const size_t end = line.find_first_of(":=");
   if (end == std::string_view::npos || line[end] != separator) return "";
-  const std::string key = FlagLike(base::Trim(line.substr(0, end)));
+  const std::string key = NormalizeFlagName(base::Trim(line.substr(0, end)));
   if (FindFlag(key) == nullptr) return "";
   std::string_view value = base::Trim(line.substr(end + 1));
   value = value.substr(0, value.find(" #"));
@@ -151,7 +151,7 @@ absl::StatusOr<std::vector<FileSetting>> ReadConfigFile(const std::string& path)
                       path, line, key.str()));
     }
     const toml::array* list = node.as_array();
-    settings.push_back({.key = FlagLike(key.str()),
+    settings.push_back({.key = NormalizeFlagName(key.str()),
                         .value = *std::move(value),
                         .items = list == nullptr ? 1 : list->size(),
                         .line = line});

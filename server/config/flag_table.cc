@@ -16,7 +16,7 @@
 namespace holdfast::server {
 namespace {
 
-constexpr std::string_view kYesOrNo = "BOOL";
+constexpr std::string_view kBooleanValue = "BOOL";
 constexpr std::string_view kName = "NAME";
 constexpr std::string_view kDir = "DIR";
 constexpr std::string_view kFile = "FILE";
@@ -26,13 +26,13 @@ constexpr std::string_view kList = "LIST";
 constexpr int64_t kMilliMax = int64_t{1} << 31;
 
 template <class... Args>
-absl::Status Bad(fmt::format_string<Args...> format, Args&&... args) {
+absl::Status InvalidFlagValue(fmt::format_string<Args...> format, Args&&... args) {
   return absl::InvalidArgumentError(fmt::format(format, std::forward<Args>(args)...));
 }
 
 // Stores the value of `found` in `out`, or returns its error.
 template <class T>
-absl::Status Take(absl::StatusOr<T> found, T* out) {
+absl::Status AssignOrError(absl::StatusOr<T> found, T* out) {
   if (!found.ok()) return found.status();
   *out = *std::move(found);
   return absl::OkStatus();
@@ -55,11 +55,11 @@ absl::Status SetSite(std::string_view text, std::string* out) {
 }
 
 absl::Status SetNumber(std::string_view text, uint64_t min, uint64_t max, uint64_t* out) {
-  return Take(base::ParseWhole<uint64_t>(text, min, max), out);
+  return AssignOrError(base::ParseInteger<uint64_t>(text, min, max), out);
 }
 
 absl::Status SetSize(std::string_view text, uint64_t min, uint64_t max, uint64_t* out) {
-  return Take(base::ParseSize<uint64_t>(text, min, max), out);
+  return AssignOrError(base::ParseSize<uint64_t>(text, min, max), out);
 }
 
 // Parses a rate in bytes per second, where 0 means no limit.
@@ -69,21 +69,23 @@ absl::Status SetRate(std::string_view text, uint64_t min, uint64_t max, uint64_t
     return absl::OkStatus();
   }
   const absl::Status status = SetSize(text, min, max, out);
-  return status.ok() ? status : Bad("{}, or 0 for no limit", base::Message(status));
+  return status.ok() ? status : InvalidFlagValue("{}, or 0 for no limit", base::Message(status));
 }
 
 // As in etcd, a negative size turns a limit off.
 absl::Status SetSignedSize(std::string_view text, int64_t* out) {
-  return Take(base::ParseSize<int64_t>(text), out);
+  return AssignOrError(base::ParseSize<int64_t>(text), out);
 }
 
 // Parses a duration in the format of etcd's flags: "10m", "1h30m", "100ms".
 absl::Status SetDuration(std::string_view text, absl::Duration* out) {
   absl::Duration duration;
   if (!base::ParseDuration(text, &duration)) {
-    return Bad("'{}' is not a duration: write 10m, 30s or 100ms", base::Legible(text));
+    return InvalidFlagValue("'{}' is not a duration: write 10m, 30s or 100ms",
+                            base::EscapeForMessage(text));
   }
-  if (duration == absl::InfiniteDuration()) return Bad("'{}' is too long", base::Legible(text));
+  if (duration == absl::InfiniteDuration())
+    return InvalidFlagValue("'{}' is too long", base::EscapeForMessage(text));
   *out = duration;
   return absl::OkStatus();
 }
@@ -91,7 +93,7 @@ absl::Status SetDuration(std::string_view text, absl::Duration* out) {
 // etcd's flag takes a number without a unit. A duration with a unit is unambiguous, so it is
 // accepted too.
 absl::Status SetMilliseconds(std::string_view text, absl::Duration* out) {
-  const absl::StatusOr<int64_t> ms = base::ParseWhole<int64_t>(text, 0, kMilliMax);
+  const absl::StatusOr<int64_t> ms = base::ParseInteger<int64_t>(text, 0, kMilliMax);
   if (ms.ok()) {
     *out = absl::Milliseconds(*ms);
     return absl::OkStatus();
@@ -103,18 +105,18 @@ absl::Status SetMilliseconds(std::string_view text, absl::Duration* out) {
     *out = duration;
     return absl::OkStatus();
   }
-  return Bad("'{}' is not a number of milliseconds", base::Legible(text));
+  return InvalidFlagValue("'{}' is not a number of milliseconds", base::EscapeForMessage(text));
 }
 
 absl::Status SetUrls(std::string_view text, std::vector<Url>* out) {
-  return Take(ParseUrlList(text), out);
+  return AssignOrError(ParseUrlList(text), out);
 }
 
 absl::StatusOr<std::string> AsWritten(std::string_view text) { return std::string(text); }
 
 // An empty name would admit every certificate that has no common name.
 absl::StatusOr<std::string> CommonNameIn(std::string_view text) {
-  if (text.empty()) return Bad("a name is empty: write one comma between two names");
+  if (text.empty()) return InvalidFlagValue("a name is empty: write one comma between two names");
   return AsWritten(text);
 }
 
@@ -124,8 +126,9 @@ absl::StatusOr<std::string> HostIn(std::string_view text) {
       ParseUrl(bare_ipv6 ? fmt::format("http://[{}]:1", text) : fmt::format("http://{}:1", text));
   // OpenSSL would treat a leading dot as matching every subdomain.
   if (url.ok() && !text.starts_with('.')) return absl::AsciiStrToLower(url->host);
-  return Bad("'{}' is not a host: write a full host name or an address, without scheme and port",
-             base::Legible(text));
+  return InvalidFlagValue(
+      "'{}' is not a host: write a full host name or an address, without scheme and port",
+      base::EscapeForMessage(text));
 }
 
 absl::StatusOr<std::string> HostOrAllIn(std::string_view text) {
@@ -140,8 +143,8 @@ absl::StatusOr<std::string> OriginIn(std::string_view text) {
   if (origin.ends_with('/')) origin.pop_back();
   const std::string usual_port = origin.starts_with("https:") ? ":443" : ":80";
   if (!ParseUrl(origin).ok() && !ParseUrl(origin + usual_port).ok()) {
-    return Bad("'{}' is not an origin: write https://HOST, http://HOST:PORT or *",
-               base::Legible(text));
+    return InvalidFlagValue("'{}' is not an origin: write https://HOST, http://HOST:PORT or *",
+                            base::EscapeForMessage(text));
   }
   if (origin.ends_with(usual_port)) origin.resize(origin.size() - usual_port.size());
   return origin;
@@ -150,21 +153,22 @@ absl::StatusOr<std::string> OriginIn(std::string_view text) {
 absl::Status SetEach(std::string_view text, absl::StatusOr<std::string> (*read)(std::string_view),
                      std::vector<std::string>* out) {
   std::vector<std::string> all;
-  for (const std::string_view item : base::ListItems(text)) {
-    if (absl::Status status = Take(read(item), &all.emplace_back()); !status.ok()) return status;
+  for (const std::string_view item : base::SplitCommaList(text)) {
+    if (absl::Status status = AssignOrError(read(item), &all.emplace_back()); !status.ok())
+      return status;
   }
   *out = std::move(all);
   return absl::OkStatus();
 }
 
 absl::Status SetCluster(std::string_view text, std::vector<ClusterMember>* out) {
-  return Take(ParseInitialCluster(text), out);
+  return AssignOrError(ParseInitialCluster(text), out);
 }
 
 // One allowed value of a flag with a fixed set of values, and what it means.
 template <class T>
-using Word = std::pair<std::string_view, T>;
-constexpr Word<bool> kTruths[] = {{"true", true}, {"false", false}};
+using FlagChoice = std::pair<std::string_view, T>;
+constexpr Word<bool> kBooleanChoices[] = {{"true", true}, {"false", false}};
 constexpr Word<bool> kMetricsLevels[] = {{"basic", false}, {"extensive", true}};
 constexpr Word<ClusterState> kClusterStates[] = {{"new", ClusterState::kNew},
                                                  {"existing", ClusterState::kExisting}};
@@ -181,34 +185,34 @@ constexpr Word<bool> kClientTransports[] = {{"wire", false}, {"grpc", true}};
 constexpr Word<TlsVersion> kTlsVersions[] = {{"TLS1.2", TlsVersion::kTls12},
                                              {"TLS1.3", TlsVersion::kTls13}};
 
-template <const auto& kWords>
+template <const auto& kChoices>
 std::vector<std::string_view> NamesOf() {
   std::vector<std::string_view> names;
-  for (const auto& [word, value] : kWords) names.push_back(word);
+  for (const auto& [word, value] : kChoices) names.push_back(word);
   return names;
 }
 
 // Matches `text` against two or more choices, ignoring case.
 template <class T, size_t kCount, class Out>
-absl::Status SetWord(std::string_view text, const Word<T> (&words)[kCount], Out* out) {
+absl::Status SetChoice(std::string_view text, const Word<T> (&choices)[kCount], Out* out) {
   std::string known;
-  for (const auto& [word, value] : words) {
+  for (const auto& [word, value] : choices) {
     if (absl::EqualsIgnoreCase(base::ToAbsl(text), base::ToAbsl(word))) {
       *out = value;
       return absl::OkStatus();
     }
-    const bool last = &word == &words[kCount - 1].first;
+    const bool last = &word == &choices[kCount - 1].first;
     known += fmt::format("{}{}", known.empty() ? "" : last ? " or " : ", ", word);
   }
-  return Bad("'{}' is unknown: write {}", base::Legible(text), known);
+  return InvalidFlagValue("'{}' is unknown: write {}", base::EscapeForMessage(text), known);
 }
 
 // Also accepts 1, 0, t and f, as Go's flags do.
 absl::Status SetBool(std::string_view text, bool* out) {
   bool ignored = false;
-  if (SetWord<bool>(text, {{"1", true}, {"t", true}}, &ignored).ok()) text = "true";
-  if (SetWord<bool>(text, {{"0", false}, {"f", false}}, &ignored).ok()) text = "false";
-  return SetWord(text, kTruths, out);
+  if (SetChoice<bool>(text, {{"1", true}, {"t", true}}, &ignored).ok()) text = "true";
+  if (SetChoice<bool>(text, {{"0", false}, {"f", false}}, &ignored).ok()) text = "false";
+  return SetChoice(text, kBooleanChoices, out);
 }
 
 // Validates only the token type. The options name files, which are not opened until they are
@@ -217,17 +221,17 @@ absl::Status SetAuthToken(std::string_view text, std::string* out) {
   const std::string_view kind = base::Trim(text.substr(0, text.find(',')));
   if (kind == "simple") return SetText(kind, out);
   if (kind == "jwt") return SetText(text, out);
-  return Bad("write simple, or jwt,priv-key=FILE,sign-method=METHOD");
+  return InvalidFlagValue("write simple, or jwt,priv-key=FILE,sign-method=METHOD");
 }
 
 // etcd's flag is in seconds.
 absl::Status SetTokenTtl(std::string_view text, absl::Duration* out) {
-  const absl::StatusOr<int64_t> seconds = base::ParseWhole<int64_t>(text);
+  const absl::StatusOr<int64_t> seconds = base::ParseInteger<int64_t>(text);
   absl::Duration ttl = absl::Seconds(seconds.value_or(0));
   if ((!seconds.ok() && !SetDuration(text, &ttl).ok()) || ttl < absl::Seconds(1) ||
       ttl > Config::kAuthTokenTtlMax) {
-    return Bad("write 1 to {} seconds, or a time such as 12h",
-               absl::ToInt64Seconds(Config::kAuthTokenTtlMax));
+    return InvalidFlagValue("write 1 to {} seconds, or a time such as 12h",
+                            absl::ToInt64Seconds(Config::kAuthTokenTtlMax));
   }
   *out = ttl;
   return absl::OkStatus();
@@ -235,7 +239,7 @@ absl::Status SetTokenTtl(std::string_view text, absl::Duration* out) {
 
 absl::Status SetBcryptCost(std::string_view text, int* out) {
   const absl::StatusOr<int64_t> cost =
-      base::ParseWhole<int64_t>(text, base::kBcryptCostMin, base::kBcryptCostMax);
+      base::ParseInteger<int64_t>(text, base::kBcryptCostMin, base::kBcryptCostMax);
   if (cost.ok()) *out = static_cast<int>(*cost);
   return cost.status();
 }
@@ -245,17 +249,17 @@ constexpr Flag Lenient(Flag flag) {
   return flag;
 }
 
-constexpr Flag OfTls(Flag flag) {
+constexpr Flag NeedsClientTls(Flag flag) {
   flag.needs_tls.clients = true;
   return flag;
 }
 
-constexpr Flag OfPeerTls(Flag flag) {
+constexpr Flag NeedsPeerTls(Flag flag) {
   flag.needs_tls.peers = true;
   return flag;
 }
 
-constexpr Flag OfAnyTls(Flag flag) { return OfTls(OfPeerTls(flag)); }
+constexpr Flag NeedsAnyTls(Flag flag) { return NeedsClientTls(NeedsPeerTls(flag)); }
 
 constexpr Flag kFlags[] = {
     {"name", kName, "Name of this member, as in --initial-cluster (default: default)",
@@ -287,11 +291,11 @@ constexpr Flag kFlags[] = {
      "Has no effect, and is accepted for earlier releases' sake: wire or grpc",
      [](std::string_view v, Config*) {
        bool unused = false;
-       return SetWord(v, kClientTransports, &unused);
+       return SetChoice(v, kClientTransports, &unused);
      },
      NamesOf<kClientTransports>},
-    {"ui", kYesOrNo, "Serve the web UI at /ui/ on the client port (default: true)",
-     [](std::string_view v, Config* c) { return SetBool(v, &c->ui); }, NamesOf<kTruths>},
+    {"ui", kBooleanValue, "Serve the web UI at /ui/ on the client port (default: true)",
+     [](std::string_view v, Config* c) { return SetBool(v, &c->ui); }, NamesOf<kBooleanChoices>},
     {"listen-metrics-urls", kUrls,
      "Additional URLs that serve only /metrics, /health, /livez, /readyz and /version. The client "
      "port always serves these too (default: none)",
@@ -303,7 +307,7 @@ constexpr Flag kFlags[] = {
         // Holdfast does not keep the gRPC latency histograms that "extensive" adds in etcd.
         Config*) {
        bool ignored = false;
-       return SetWord(v, kMetricsLevels, &ignored);
+       return SetChoice(v, kMetricsLevels, &ignored);
      },
      NamesOf<kMetricsLevels>},
     {"listen-peer-urls", kUrls,
@@ -320,7 +324,7 @@ constexpr Flag kFlags[] = {
     {"initial-cluster-state", "STATE",
      "new to bootstrap a cluster, or existing to join a running one (default: new)",
      [](std::string_view v, Config* c) {
-       return SetWord(v, kClusterStates, &c->initial_cluster_state);
+       return SetChoice(v, kClusterStates, &c->initial_cluster_state);
      },
      NamesOf<kClusterStates>},
     {"initial-cluster-token", kText,
@@ -421,7 +425,7 @@ constexpr Flag kFlags[] = {
      "Store format, 2 or 3. The cluster moves to format 3 once every member agrees. Set 2 on any "
      "member to prevent that, so that you can still downgrade to a release before 0.12.0; keys "
      "cannot expire and prefixes cannot be staged then (default: 3)",
-     [](std::string_view v, Config* c) { return SetWord(v, kStoreFormats, &c->use_segments); },
+     [](std::string_view v, Config* c) { return SetChoice(v, kStoreFormats, &c->use_segments); },
      NamesOf<kStoreFormats>},
     {"watch-progress-notify-interval", "DURATION",
      "Interval between progress notifications for watches that request them, at least 100ms "
@@ -435,26 +439,26 @@ constexpr Flag kFlags[] = {
      "only while the cluster has a leader; 1m to 720h (default: 1h)",
      [](std::string_view v, Config* c) { return SetDuration(v, &c->session_ttl); }},
     {"log-level", "LEVEL", "Minimum level to log: debug, info, warn or error (default: info)",
-     [](std::string_view v, Config* c) { return SetWord(v, kLogLevels, &c->log_level); },
+     [](std::string_view v, Config* c) { return SetChoice(v, kLogLevels, &c->log_level); },
      NamesOf<kLogLevels>},
     {"repair", "MODE",
      "What to do when this member's data is damaged: auto replaces the member and copies the data "
      "from the others; manual logs instructions and exits (default: auto)",
-     [](std::string_view v, Config* c) { return SetWord(v, kRepairModes, &c->repair); },
+     [](std::string_view v, Config* c) { return SetChoice(v, kRepairModes, &c->repair); },
      NamesOf<kRepairModes>},
     {"cpu-scheduling", "MODE",
      "Thread scheduling: auto uses SCHED_BATCH under load, so that threads do not preempt each "
      "other, and batches more writes when cores are scarce; normal does neither (default: auto)",
      [](std::string_view v, Config* c) {
-       return SetWord(v, kSchedulingModes, &c->batch_scheduling);
+       return SetChoice(v, kSchedulingModes, &c->batch_scheduling);
      },
      NamesOf<kSchedulingModes>},
-    {"force-new-cluster", kYesOrNo,
+    {"force-new-cluster", kBooleanValue,
      "Last resort when a majority of the members is lost permanently: start a new incarnation of "
      "the cluster from this member's data alone. Writes that this member lacks are lost (default: "
      "false)",
      [](std::string_view v, Config* c) { return SetBool(v, &c->force_new_cluster); },
-     NamesOf<kTruths>},
+     NamesOf<kBooleanChoices>},
     Lenient({"auth-token", kList,
              "Type of token that a login returns: simple, or as in etcd "
              "jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=5m (default: simple)",
@@ -476,46 +480,50 @@ constexpr Flag kFlags[] = {
      "File with root's password. Enables authentication before the first client is served. Has no "
      "effect once the cluster has had a user or a role",
      [](std::string_view v, Config* c) { return SetText(v, &c->root_password_file); }},
-    {"auth-open-member-list", kYesOrNo,
+    {"auth-open-member-list", kBooleanValue,
      "Give the members' ids, names and client URLs to clients that have not logged in, as Patroni "
      "and etcdctl --cluster need (default: false)",
      [](std::string_view v, Config* c) { return SetBool(v, &c->auth_open_member_list); },
-     NamesOf<kTruths>},
+     NamesOf<kBooleanChoices>},
     {"audit-log", kFile,
      "File that records logins, root's requests and denied requests as JSON lines, or stderr "
      "(default: no audit log)",
      [](std::string_view v, Config* c) { return SetText(v, &c->audit_log); }},
-    OfTls({"cert-file", kFile,
-           "Server certificate for https:// URLs, followed by its intermediates. The flags from "
-           "here to --auto-tls apply only if this member listens on an https:// URL",
-           [](std::string_view v, Config* c) { return SetText(v, &c->client_tls.cert_file); }}),
-    OfTls({"key-file", kFile, "Unencrypted private key for --cert-file",
-           [](std::string_view v, Config* c) { return SetText(v, &c->client_tls.key_file); }}),
-    OfTls(
+    NeedsClientTls(
+        {"cert-file", kFile,
+         "Server certificate for https:// URLs, followed by its intermediates. The flags from "
+         "here to --auto-tls apply only if this member listens on an https:// URL",
+         [](std::string_view v, Config* c) { return SetText(v, &c->client_tls.cert_file); }}),
+    NeedsClientTls(
+        {"key-file", kFile, "Unencrypted private key for --cert-file",
+         [](std::string_view v, Config* c) { return SetText(v, &c->client_tls.key_file); }}),
+    NeedsClientTls(
         {"trusted-ca-file", kFile,
          "CA certificates. Every client of an https:// URL must present a certificate issued by "
          "one of them (default: no client certificate is requested)",
          [](std::string_view v, Config* c) { return SetText(v, &c->client_tls.trusted_ca_file); }}),
-    OfTls(
-        {"client-cert-auth", kYesOrNo,
+    NeedsClientTls(
+        {"client-cert-auth", kBooleanValue,
          "Require client certificates. The member does not start without --trusted-ca-file "
          "(default: false)",
          [](std::string_view v, Config* c) { return SetBool(v, &c->client_tls.client_cert_auth); },
-         NamesOf<kTruths>}),
-    OfTls({"client-crl-file", kFile,
-           "Revocation lists (CRLs) for client certificates (default: none)",
-           [](std::string_view v, Config* c) { return SetText(v, &c->client_tls.crl_file); }}),
-    OfTls(
+         NamesOf<kBooleanChoices>}),
+    NeedsClientTls(
+        {"client-crl-file", kFile,
+         "Revocation lists (CRLs) for client certificates (default: none)",
+         [](std::string_view v, Config* c) { return SetText(v, &c->client_tls.crl_file); }}),
+    NeedsClientTls(
         {"client-cert-allowed-hostname", kList,
          "Accept only client certificates for one of these host names or addresses (default: any)",
          [](std::string_view v, Config* c) {
            return SetEach(v, HostIn, &c->client_tls.allowed_hostnames);
          }}),
-    OfTls({"auto-tls", kYesOrNo,
-           "If --cert-file is not set, create a self-signed certificate in the data directory "
-           "(default: false)",
-           [](std::string_view v, Config* c) { return SetBool(v, &c->auto_tls); },
-           NamesOf<kTruths>}),
+    NeedsClientTls(
+        {"auto-tls", kBooleanValue,
+         "If --cert-file is not set, create a self-signed certificate in the data directory "
+         "(default: false)",
+         [](std::string_view v, Config* c) { return SetBool(v, &c->auto_tls); },
+         NamesOf<kBooleanChoices>}),
     Lenient({"cors", kList,
              "Origins of web pages that may call this member, or * for all (default: none)",
              [](std::string_view v, Config* c) { return SetEach(v, OriginIn, &c->cors); }}),
@@ -524,74 +532,75 @@ constexpr Flag kFlags[] = {
              [](std::string_view v, Config* c) {
                return SetEach(v, HostOrAllIn, &c->host_whitelist);
              }}),
-    OfPeerTls({"peer-cert-file", kFile,
-               "Certificate presented to other members, followed by its intermediates. The flags "
-               "from here to --peer-auto-tls apply only with an https:// peer URL",
-               [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.cert_file); }}),
-    OfPeerTls({"peer-key-file", kFile, "Unencrypted private key for --peer-cert-file",
-               [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.key_file); }}),
-    OfPeerTls(
+    NeedsPeerTls(
+        {"peer-cert-file", kFile,
+         "Certificate presented to other members, followed by its intermediates. The flags "
+         "from here to --peer-auto-tls apply only with an https:// peer URL",
+         [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.cert_file); }}),
+    NeedsPeerTls({"peer-key-file", kFile, "Unencrypted private key for --peer-cert-file",
+                  [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.key_file); }}),
+    NeedsPeerTls(
         {"peer-trusted-ca-file", kFile,
          "CA certificates. Every other member must present a certificate issued by one of them. "
          "Required with --peer-cert-file",
          [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.trusted_ca_file); }}),
-    OfPeerTls(
-        {"peer-client-cert-auth", kYesOrNo,
+    NeedsPeerTls(
+        {"peer-client-cert-auth", kBooleanValue,
          "Require verification of other members' certificates. They are always verified, except "
          "with --peer-auto-tls (default: false)",
          [](std::string_view v, Config* c) { return SetBool(v, &c->peer_tls.client_cert_auth); },
-         NamesOf<kTruths>}),
-    OfPeerTls(
+         NamesOf<kBooleanChoices>}),
+    NeedsPeerTls(
         {"peer-client-cert-file", kFile,
          "Certificate presented when this member connects to another member (default: "
          "--peer-cert-file)",
-         [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.dialing_cert_file); }}),
-    OfPeerTls(
+         [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.client_cert_file); }}),
+    NeedsPeerTls(
         {"peer-client-key-file", kFile, "Unencrypted private key for --peer-client-cert-file",
-         [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.dialing_key_file); }}),
-    OfPeerTls({"peer-crl-file", kFile,
-               "Revocation lists (CRLs) for member certificates (default: none)",
-               [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.crl_file); }}),
-    OfPeerTls({"peer-cert-allowed-cn", kList,
-               "Accept only member certificates with one of these common names (default: any)",
-               [](std::string_view v, Config* c) {
-                 return SetEach(v, CommonNameIn, &c->peer_tls.allowed_common_names);
-               }}),
-    OfPeerTls(
+         [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.client_key_file); }}),
+    NeedsPeerTls({"peer-crl-file", kFile,
+                  "Revocation lists (CRLs) for member certificates (default: none)",
+                  [](std::string_view v, Config* c) { return SetText(v, &c->peer_tls.crl_file); }}),
+    NeedsPeerTls({"peer-cert-allowed-cn", kList,
+                  "Accept only member certificates with one of these common names (default: any)",
+                  [](std::string_view v, Config* c) {
+                    return SetEach(v, CommonNameIn, &c->peer_tls.allowed_common_names);
+                  }}),
+    NeedsPeerTls(
         {"peer-cert-allowed-hostname", kList,
          "Accept only member certificates for one of these host names or addresses (default: any)",
          [](std::string_view v, Config* c) {
            return SetEach(v, HostIn, &c->peer_tls.allowed_hostnames);
          }}),
-    OfPeerTls({"peer-auto-tls", kYesOrNo,
-               "If --peer-cert-file is not set, encrypt peer traffic with a self-signed "
-               "certificate. Other members are not authenticated (default: false)",
-               [](std::string_view v, Config* c) { return SetBool(v, &c->peer_auto_tls); },
-               NamesOf<kTruths>}),
-    OfAnyTls({"self-signed-cert-validity", "N",
-              "Validity in years of the certificates that --auto-tls and --peer-auto-tls create "
-              "(default: 1)",
-              [](std::string_view v, Config* c) {
-                return SetNumber(v, 1, Config::kSelfSignedYearsMax, &c->self_signed_years);
-              }}),
-    OfAnyTls({"tls-min-version", "VERSION",
-              "Minimum TLS version: TLS1.2 or TLS1.3 (default: TLS1.2)",
-              [](std::string_view v, Config* c) {
-                return SetWord(v, kTlsVersions, &c->client_tls.min_version);
-              },
-              NamesOf<kTlsVersions>}),
-    OfAnyTls({"tls-max-version", "VERSION",
-              "Maximum TLS version: TLS1.2 or TLS1.3 (default: TLS1.3)",
-              [](std::string_view v, Config* c) {
-                return SetWord(v, kTlsVersions, &c->client_tls.max_version);
-              },
-              NamesOf<kTlsVersions>}),
-    OfAnyTls({"cipher-suites", kList,
-              "TLS 1.2 cipher suites by their Go names, in order of preference (default: ECDHE "
-              "with AES-GCM or ChaCha20)",
-              [](std::string_view v, Config* c) {
-                return SetEach(v, AsWritten, &c->client_tls.cipher_suites);
-              }}),
+    NeedsPeerTls({"peer-auto-tls", kBooleanValue,
+                  "If --peer-cert-file is not set, encrypt peer traffic with a self-signed "
+                  "certificate. Other members are not authenticated (default: false)",
+                  [](std::string_view v, Config* c) { return SetBool(v, &c->peer_auto_tls); },
+                  NamesOf<kBooleanChoices>}),
+    NeedsAnyTls({"self-signed-cert-validity", "N",
+                 "Validity in years of the certificates that --auto-tls and --peer-auto-tls create "
+                 "(default: 1)",
+                 [](std::string_view v, Config* c) {
+                   return SetNumber(v, 1, Config::kSelfSignedYearsMax, &c->self_signed_years);
+                 }}),
+    NeedsAnyTls({"tls-min-version", "VERSION",
+                 "Minimum TLS version: TLS1.2 or TLS1.3 (default: TLS1.2)",
+                 [](std::string_view v, Config* c) {
+                   return SetChoice(v, kTlsVersions, &c->client_tls.min_version);
+                 },
+                 NamesOf<kTlsVersions>}),
+    NeedsAnyTls({"tls-max-version", "VERSION",
+                 "Maximum TLS version: TLS1.2 or TLS1.3 (default: TLS1.3)",
+                 [](std::string_view v, Config* c) {
+                   return SetChoice(v, kTlsVersions, &c->client_tls.max_version);
+                 },
+                 NamesOf<kTlsVersions>}),
+    NeedsAnyTls({"cipher-suites", kList,
+                 "TLS 1.2 cipher suites by their Go names, in order of preference (default: ECDHE "
+                 "with AES-GCM or ChaCha20)",
+                 [](std::string_view v, Config* c) {
+                   return SetEach(v, AsWritten, &c->client_tls.cipher_suites);
+                 }}),
 };
 
 // A name that ends in '-' matches every flag that begins with it.
@@ -636,7 +645,7 @@ constexpr std::string_view kEtcdOnly[] = {
 
 }  // namespace
 
-bool Flag::IsYesOrNo() const { return value == kYesOrNo; }
+bool Flag::IsBoolean() const { return value == kBooleanValue; }
 bool Flag::IsList() const { return value == kUrls || value == kList; }
 bool Flag::IsText() const { return value == kName || value == kDir || value == kText; }
 
@@ -647,7 +656,7 @@ const Flag* FindFlag(std::string_view name) {
   return flag == std::end(kFlags) ? nullptr : flag;
 }
 
-bool HasValue(std::string_view name) {
+bool IsKnownFlag(std::string_view name) {
   return name == kConfigFileFlag || FindFlag(name) != nullptr;
 }
 
@@ -658,7 +667,7 @@ bool NeedsTls(std::string_view name) {
 
 bool HasNoEffect(std::string_view name) {
   // Some flags that begin with `experimental-` do have an effect here.
-  return !HasValue(name) && std::ranges::any_of(kEtcdOnly, [name](std::string_view item) {
+  return !IsKnownFlag(name) && std::ranges::any_of(kEtcdOnly, [name](std::string_view item) {
     return item.ends_with('-') ? name.starts_with(item) : name == item;
   });
 }
@@ -677,17 +686,17 @@ std::string VariableOf(std::string_view flag) {
   return variable;
 }
 
-std::string FlagLike(std::string_view name) {
+std::string NormalizeFlagName(std::string_view name) {
   std::string flag(name);
   std::ranges::replace(flag, '_', '-');
   absl::AsciiStrToLower(&flag);
   return flag;
 }
 
-std::string Hint(std::string_view unknown, std::string_view dashes) {
+std::string UnknownFlagHint(std::string_view unknown, std::string_view dashes) {
   const std::vector<std::string_view> names = FlagNames();
   const std::vector<std::string> known(names.begin(), names.end());
-  const std::string_view nearest = base::Nearest(FlagLike(unknown), known);
+  const std::string_view nearest = base::ClosestMatch(NormalizeFlagName(unknown), known);
   return nearest.empty() ? "holdfastd --help lists them all"
                          : fmt::format("did you mean {}{}?", dashes, nearest);
 }

@@ -32,7 +32,7 @@ struct Flag {
   absl::Status (*set)(std::string_view text, Config* config);
   // Returns the allowed values, for shell completion. Null unless the flag has a fixed set of
   // values.
-  std::vector<std::string_view> (*words)() = nullptr;
+  std::vector<std::string_view> (*choices)() = nullptr;
   // The flag takes effect only if the member has an https:// URL of one of these kinds. If none is
   // set, it always takes effect.
   TlsSides needs_tls = {};
@@ -41,7 +41,7 @@ struct Flag {
   bool lenient = false;
 
   // A boolean flag may be given without a value.
-  bool IsYesOrNo() const;
+  bool IsBoolean() const;
   bool IsList() const;
   // The value of a text flag is used as it is. Other values are stripped of surrounding whitespace
   // and quotes.
@@ -52,7 +52,7 @@ absl::Span<const Flag> Flags();
 // Returns null for an unknown flag, and for --config-file.
 const Flag* FindFlag(std::string_view name);
 // Returns whether `name` is one of holdfastd's own flags, including --config-file.
-bool HasValue(std::string_view name);
+bool IsKnownFlag(std::string_view name);
 // Returns whether the flag has an effect only with an https:// URL (TLS T1, T10).
 bool NeedsTls(std::string_view name);
 // Returns true for flags of etcd that can safely be ignored, because what they ask for is either
@@ -67,10 +67,10 @@ std::string_view Unquoted(std::string_view text);
 // prefix. A configuration file spells it some-flag.
 std::string VariableOf(std::string_view flag);
 // The inverse of VariableOf: converts to lower case and replaces '_' with '-'.
-std::string FlagLike(std::string_view name);
+std::string NormalizeFlagName(std::string_view name);
 
 // Returns "did you mean --X?" for an unknown flag, or refers to --help. `dashes` is put before the
 // suggested name, and should match how the unknown flag was written.
-std::string Hint(std::string_view unknown, std::string_view dashes);
+std::string UnknownFlagHint(std::string_view unknown, std::string_view dashes);
 
 }  // namespace holdfast::server

@@ -63,7 +63,7 @@ bool IsLenient(std::string_view name) {
 
 // For messages. Its name invites people to give --auth-token a secret.
 std::string Shown(std::string_view flag, std::string_view value) {
-  return flag == "auth-token" ? "..." : base::Legible(value);
+  return flag == "auth-token" ? "..." : base::EscapeForMessage(value);
 }
 
 struct Setting {
@@ -100,11 +100,11 @@ absl::StatusOr<std::vector<std::string>> Normalize(const std::vector<std::string
       if (value_follows) value = args[++i];
       // Behind a bare '=' CLI11 would take the next flag for the value.
       normal.push_back(fmt::format("--{}={}", *name, value.empty() ? " " : value));
-    } else if (name.has_value() && HasValue(*name)) {
+    } else if (name.has_value() && IsKnownFlag(*name)) {
       if (args[i].find('=') + 1 == args[i].size()) {
         return absl::InvalidArgumentError(fmt::format("--{}=: the value is empty", *name));
       }
-      if (!joined && FindFlag(*name) != nullptr && FindFlag(*name)->IsYesOrNo() &&
+      if (!joined && FindFlag(*name) != nullptr && FindFlag(*name)->IsBoolean() &&
           !(value_follows && NeedsTls(*name))) {
         normal.push_back("--" + std::string(*name) + "=true");
         continue;
@@ -132,18 +132,20 @@ absl::Status UnknownArgument(const std::string& arg) {
     std::string_view name = std::string_view(arg).substr(dash.size());
     while (name.starts_with('-')) name.remove_prefix(1);
     return absl::InvalidArgumentError(fmt::format("'{}' begins with a long dash: write --{}",
-                                                  base::Legible(arg), base::Legible(name)));
+                                                  base::EscapeForMessage(arg),
+                                                  base::EscapeForMessage(name)));
   }
   const std::optional<std::string_view> name = FlagNameOf(arg);
   if (!name.has_value()) {
     return absl::InvalidArgumentError(
         fmt::format("'{}' is not a flag: every setting is --flag=value, and holdfastd --help lists "
                     "them all",
-                    base::Legible(arg)));
+                    base::EscapeForMessage(arg)));
   }
   const std::string_view dashes = arg.starts_with("--") ? "--" : "-";
-  return absl::InvalidArgumentError(
-      fmt::format("{}{} is an unknown flag: {}", dashes, base::Legible(*name), Hint(*name, "--")));
+  return absl::InvalidArgumentError(fmt::format("{}{} is an unknown flag: {}", dashes,
+                                                base::EscapeForMessage(*name),
+                                                UnknownFlagHint(*name, "--")));
 }
 
 struct FromFlags {
@@ -191,8 +193,8 @@ void WarnOfIgnored(std::string_view variable, std::vector<std::string>* warnings
   const bool etcd = variable.starts_with(kEtcdPrefix);
   if (!etcd && !upper.starts_with(kVariablePrefix)) return;
   const std::string flag =
-      FlagLike(variable.substr(etcd ? kEtcdPrefix.size() : kVariablePrefix.size()));
-  if (HasValue(flag)) {
+      NormalizeFlagName(variable.substr(etcd ? kEtcdPrefix.size() : kVariablePrefix.size()));
+  if (IsKnownFlag(flag)) {
     warnings->push_back(
         fmt::format("the environment variable {} has no effect: holdfastd reads {}{}", variable,
                     kVariablePrefix, VariableOf(flag)));
@@ -215,10 +217,10 @@ absl::StatusOr<Settings> ReadEnvironment(const std::vector<std::string>& environ
       WarnOfIgnored(variable, warnings);
       continue;
     }
-    const std::string flag = FlagLike(variable.substr(kVariablePrefix.size()));
+    const std::string flag = NormalizeFlagName(variable.substr(kVariablePrefix.size()));
     if (IsSkipped(flag, tls)) {
       warnings->push_back(fmt::format("{}: --{}", variable, WhySkipped(flag)));
-    } else if (HasValue(flag) &&
+    } else if (IsKnownFlag(flag) &&
                variable == fmt::format("{}{}", kVariablePrefix, VariableOf(flag))) {
       const bool text = FindFlag(flag) == nullptr || FindFlag(flag)->IsText();
       if (!text && Unquoted(value).empty()) continue;
@@ -228,7 +230,8 @@ absl::StatusOr<Settings> ReadEnvironment(const std::vector<std::string>& environ
     } else if (!IsForeign(variable)) {
       return absl::InvalidArgumentError(
           fmt::format("the environment variable {} is unknown (it would be the flag --{}): {}",
-                      base::Legible(variable), base::Legible(flag), Hint(flag, "--")));
+                      base::EscapeForMessage(variable), base::EscapeForMessage(flag),
+                      UnknownFlagHint(flag, "--")));
     }
   }
   return settings;
@@ -250,9 +253,9 @@ absl::StatusOr<Settings> ReadFile(const std::string& path, TlsSides tls,
     }
     const Flag* flag = FindFlag(setting.key);
     if (flag == nullptr) {
-      return absl::InvalidArgumentError(fmt::format("{} line {}: the key '{}' is unknown: {}", path,
-                                                    setting.line, base::Legible(setting.key),
-                                                    Hint(setting.key, "")));
+      return absl::InvalidArgumentError(
+          fmt::format("{} line {}: the key '{}' is unknown: {}", path, setting.line,
+                      base::EscapeForMessage(setting.key), UnknownFlagHint(setting.key, "")));
     }
     std::string origin = fmt::format("{} line {}: {} = {}", path, setting.line, setting.key,
                                      Shown(setting.key, setting.value));
@@ -275,7 +278,7 @@ absl::Status CheckFounding(const Settings& settings, const Config& config,
     if (it == settings.end()) continue;
     const auto& [value, origin] = it->second;
     const bool is_dir = name == "data-dir";
-    std::string flaw = name == "name" ? "" : base::FlawOf(value);
+    std::string flaw = name == "name" ? "" : base::DescribeStrayCharacters(value);
     if (flaw.empty() && Unquoted(value) != base::Trim(value)) {
       if (!is_dir) warnings->push_back(fmt::format("{}: the quotes are part of the value", origin));
       if (is_dir) flaw = "is enclosed in quotes";
@@ -286,9 +289,9 @@ absl::Status CheckFounding(const Settings& settings, const Config& config,
       const std::string_view meant = Unquoted(value);
       return absl::InvalidArgumentError(fmt::format(
           "{}: the value {}; {}{}", origin, flaw,
-          meant.empty() || !base::FlawOf(meant).empty()
+          meant.empty() || !base::DescribeStrayCharacters(meant).empty()
               ? "type it again"
-              : fmt::format("write {}", base::Legible(meant)),
+              : fmt::format("write {}", base::EscapeForMessage(meant)),
           is_dir ? "" : ", or --initial-cluster-state=existing if the cluster is already running"));
     }
     warnings->push_back(
@@ -395,7 +398,7 @@ void Declare(CLI::App& app, GivenFlags& given) {
     CLI::Option* option = app.add_option("--" + std::string(flag.name), given.values[flag.name],
                                          std::string(flag.help))
                               ->type_name(std::string(flag.value));
-    if (flag.IsYesOrNo()) option->expected(0, 1);
+    if (flag.IsBoolean()) option->expected(0, 1);
     option->multi_option_policy(CLI::MultiOptionPolicy::TakeLast);
   }
   app.add_option("--" + std::string(kConfigFileFlag), given.config_file,

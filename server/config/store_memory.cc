@@ -14,31 +14,31 @@ constexpr uint64_t kMebibyte = uint64_t{1} << 20;
 constexpr uint64_t kDefaultBudgetMax = 640 * kMebibyte;
 // The store uses at most a quarter of the machine's memory, because other programs may need the
 // rest.
-constexpr uint64_t kMachinePart = 4;
+constexpr uint64_t kMachineDivisor = 4;
 // A member needs this much for its code, the log's entries and its clients. The store gets half of
 // what a cgroup allows beyond that, and the other half is for peaks and the page cache.
 constexpr uint64_t kMemberBytes = 128 * kMebibyte;
 
 // A larger write buffer is slower to search, and saves little work when it is flushed.
-constexpr uint64_t kWriteBufferPart = 16;
+constexpr uint64_t kWriteBufferDivisor = 16;
 constexpr uint64_t kWriteBufferBytesMax = 16 * kMebibyte;
 constexpr uint64_t kWriteBuffersHeld = 4;
 // Memtables count toward the quota, and a flush has to fit into the disk reserve.
-constexpr uint64_t kMemtablePart = 8;
+constexpr uint64_t kMemtableDivisor = 8;
 constexpr uint64_t kMemtableBytesMax = 32 * kMebibyte;
 constexpr uint64_t kMemtablesHeld = 2;
 // The block cache's share of what the buffers leave. The record cache gets more, because a hit
 // there is ten times cheaper.
-constexpr uint64_t kBlockCachePart = 8;
+constexpr uint64_t kBlockCacheDivisor = 8;
 // A small budget gives the block cache a larger share, because it also holds the indexes and
 // filters of RocksDB's files.
-constexpr uint64_t kBlockCachePartOfSmallBudget = 2;
+constexpr uint64_t kSmallBudgetBlockCacheDivisor = 2;
 constexpr uint64_t kBlockCacheBytesEnough = 64 * kMebibyte;
 
 }  // namespace
 
 uint64_t DefaultStoreMemory(uint64_t machine_bytes, std::optional<uint64_t> limit) {
-  uint64_t budget = machine_bytes / kMachinePart;
+  uint64_t budget = machine_bytes / kMachineDivisor;
   if (limit.has_value()) budget = std::min(budget, (*limit - std::min(*limit, kMemberBytes)) / 2);
   return std::clamp(budget, Config::kStoreMemoryMin, kDefaultBudgetMax);
 }
@@ -46,13 +46,13 @@ uint64_t DefaultStoreMemory(uint64_t machine_bytes, std::optional<uint64_t> limi
 StoreMemory DivideStoreMemory(const Config& config, uint64_t default_budget) {
   StoreMemory memory;
   memory.budget = config.store_memory_bytes != 0 ? config.store_memory_bytes : default_budget;
-  memory.write_buffer = std::min(memory.budget / kWriteBufferPart, kWriteBufferBytesMax);
-  memory.memtables = std::min(memory.budget / kMemtablePart, kMemtableBytesMax);
+  memory.write_buffer = std::min(memory.budget / kWriteBufferDivisor, kWriteBufferBytesMax);
+  memory.memtables = std::min(memory.budget / kMemtableDivisor, kMemtableBytesMax);
   const uint64_t caches =
       memory.budget - kWriteBuffersHeld * memory.write_buffer - kMemtablesHeld * memory.memtables;
   memory.block_cache =
-      std::max(caches / kBlockCachePart,
-               std::min(caches / kBlockCachePartOfSmallBudget, kBlockCacheBytesEnough));
+      std::max(caches / kBlockCacheDivisor,
+               std::min(caches / kSmallBudgetBlockCacheDivisor, kBlockCacheBytesEnough));
   memory.record_cache = caches - memory.block_cache;
   if (config.cache_bytes != 0) memory.block_cache = config.cache_bytes;
   return memory;

@@ -12,12 +12,13 @@ void ClockVotes::Record(NodeId member, absl::Time wall, absl::Duration uptime) {
 
 std::optional<absl::Time> ClockVotes::ClockOf(NodeId member, absl::Duration uptime) const {
   const auto found = readings_.find(member);
-  if (found == readings_.end() || uptime - found->second.uptime > kReadingLife) return std::nullopt;
+  if (found == readings_.end() || uptime - found->second.uptime > kReadingLifetime)
+    return std::nullopt;
   return found->second.wall + (uptime - found->second.uptime);
 }
 
-std::optional<ClusterTime> ClockVotes::At(absl::Duration uptime,
-                                          const raft::Membership& membership) const {
+std::optional<ClusterTime> ClockVotes::TimeAt(absl::Duration uptime,
+                                              const raft::Membership& membership) const {
   if (membership.voters.empty()) return std::nullopt;
   ClusterTime time = {absl::InfiniteFuture(), absl::InfinitePast()};
   for (const std::set<NodeId>* voters : {&membership.voters, &membership.voters_outgoing}) {

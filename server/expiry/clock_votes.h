@@ -19,13 +19,14 @@ class ClockVotes {
  public:
   // A clock reading is used for this long, so that it outlasts a member's restart. Clocks drift by
   // a fraction of a second in this time.
-  static constexpr absl::Duration kReadingLife = absl::Hours(1);
+  static constexpr absl::Duration kReadingLifetime = absl::Hours(1);
 
   // Records that the clock of `member` showed `wall`. `uptime` is this machine's CLOCK_BOOTTIME at
   // that moment, or just after it.
   void Record(NodeId member, absl::Time wall, absl::Duration uptime);
   // Returns the cluster's time at `uptime`, or nullopt without recent readings from a majority.
-  std::optional<ClusterTime> At(absl::Duration uptime, const raft::Membership& membership) const;
+  std::optional<ClusterTime> TimeAt(absl::Duration uptime,
+                                    const raft::Membership& membership) const;
   // Returns the member's last reading extrapolated to `uptime`, or nullopt if there is no recent
   // one.
   std::optional<absl::Time> ClockOf(NodeId member, absl::Duration uptime) const;

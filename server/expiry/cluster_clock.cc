@@ -25,7 +25,7 @@ struct ClusterClock::State {
   std::optional<ClusterTime> Now(const raft::Membership& voters) {
     const absl::Duration uptime = UptimeNow();
     votes.Record(self, runtime->WallTime(), uptime);
-    return votes.At(uptime, voters);
+    return votes.TimeAt(uptime, voters);
   }
 
   // REQUIRES: `mutex` is held.
@@ -34,19 +34,19 @@ struct ClusterClock::State {
     return now.has_value() && now->IsAgreed();
   }
   // REQUIRES: `mutex` is held.
-  bool IsSettled() { return UptimeNow() - first_asked_at >= kAskTimeout || IsCertain(); }
+  bool IsSettled() { return UptimeNow() - first_polled_at >= kPollTimeout || IsCertain(); }
 
   // Calls the waiters' callbacks if their wait is over.
-  void Settle() {
-    std::vector<Done> over;
+  void NotifyIfSettled() {
+    std::vector<Done> ready;
     absl::Status status;
     {
       const std::lock_guard lock(mutex);
       // Uses ErrNoLeader because nothing was proposed. ErrStopped would leave that in doubt.
       if (stopped || membership == nullptr) status = ErrNoLeader();
-      if (!status.ok() || IsSettled()) over.swap(waiting);
+      if (!status.ok() || IsSettled()) ready.swap(waiting);
     }
-    for (Done& done : over) std::move(done)(status);
+    for (Done& done : ready) std::move(done)(status);
   }
 
   const base::Runtime* const runtime;
@@ -54,8 +54,8 @@ struct ClusterClock::State {
   std::mutex mutex;
   ClockVotes votes;
   std::shared_ptr<const raft::Membership> membership;  // The membership at the last poll.
-  absl::Duration asked_at = -absl::InfiniteDuration();
-  absl::Duration first_asked_at = absl::InfiniteDuration();
+  absl::Duration polled_at = -absl::InfiniteDuration();
+  absl::Duration first_polled_at = absl::InfiniteDuration();
   std::vector<Done> waiting;
   bool stopped = false;
 };
@@ -65,12 +65,12 @@ ClusterClock::ClusterClock(const MemberContext& member)
       state_(std::make_shared<State>(member.runtime, member.ids.self)),
       ticker_(member_.runtime, kClockTick, [this] { Tick(); }) {
   kAskTime.Serve(member.peers->messenger(),
-                 [this](const LinkCallRef& call, const raft::v1::TimeRequest&) {
+                 [this](const PeerCallRef& call, const raft::v1::TimeRequest&) {
                    raft::v1::TimeReply reply;
                    reply.set_cluster_id(member_.ids.cluster_id);
                    reply.set_member_id(member_.ids.self.value);
                    reply.set_unix_ms(absl::ToUnixMillis(member_.runtime->WallTime()));
-                   kAskTime.Answer(call, reply);
+                   kAskTime.Respond(call, reply);
                  });
 }
 
@@ -92,10 +92,10 @@ void ClusterClock::WhenSettled(Done done) {
     return std::move(done)(ErrTooManyRequests());
   }
   state_->waiting.push_back(std::move(done));
-  const bool asks = !state_->stopped && state_->membership == nullptr;
+  const bool needs_poll = !state_->stopped && state_->membership == nullptr;
   lock.unlock();
-  if (asks) AskVoters();
-  state_->Settle();
+  if (needs_poll) PollVoters();
+  state_->NotifyIfSettled();
 }
 
 void ClusterClock::Stop() {
@@ -104,7 +104,7 @@ void ClusterClock::Stop() {
     const std::lock_guard lock(state_->mutex);
     state_->stopped = true;
   }
-  state_->Settle();
+  state_->NotifyIfSettled();
 }
 
 void ClusterClock::Tick() {
@@ -113,20 +113,20 @@ void ClusterClock::Tick() {
   if (membership == nullptr) return;
   std::unique_lock lock(state_->mutex);
   const bool due = state_->membership == nullptr || *state_->membership != *membership ||
-                   state_->UptimeNow() - state_->asked_at >= kAskInterval || !state_->IsCertain();
+                   state_->UptimeNow() - state_->polled_at >= kPollInterval || !state_->IsCertain();
   lock.unlock();
-  if (due) AskVoters();
-  state_->Settle();
+  if (due) PollVoters();
+  state_->NotifyIfSettled();
 }
 
-void ClusterClock::AskVoters() {
+void ClusterClock::PollVoters() {
   const std::shared_ptr<const raft::Membership> membership = member_.node->status().membership;
   if (membership == nullptr) return;
   {
     const std::lock_guard lock(state_->mutex);
     state_->membership = membership;
-    state_->asked_at = state_->UptimeNow();
-    state_->first_asked_at = std::min(state_->first_asked_at, state_->asked_at);
+    state_->polled_at = state_->UptimeNow();
+    state_->first_polled_at = std::min(state_->first_polled_at, state_->polled_at);
   }
   for (const NodeId id : member_.peers->Others()) {
     if (!membership->IsVoter(id)) continue;
@@ -136,9 +136,9 @@ void ClusterClock::AskVoters() {
         const std::lock_guard lock(state->mutex);
         state->votes.Record(id, absl::FromUnixMillis(reply->unix_ms()), state->UptimeNow());
       }
-      state->Settle();
+      state->NotifyIfSettled();
     };
-    member_.peers->Ask(kAskTime, id, {}, kAskTimeout, record);
+    member_.peers->Ask(kAskTime, id, {}, kPollTimeout, record);
   }
 }
 

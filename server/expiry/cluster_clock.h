@@ -21,8 +21,8 @@ namespace holdfast::server {
 
 class ClusterClock {
  public:
-  static constexpr absl::Duration kAskInterval = absl::Seconds(10);
-  static constexpr absl::Duration kAskTimeout = absl::Seconds(3);
+  static constexpr absl::Duration kPollInterval = absl::Seconds(10);
+  static constexpr absl::Duration kPollTimeout = absl::Seconds(3);
   static constexpr size_t kWaitingMax = 10000;
 
   explicit ClusterClock(const MemberContext& member);
@@ -46,7 +46,7 @@ class ClusterClock {
   struct State;  // Shared with response callbacks, which may run after Stop.
 
   void Tick();
-  void AskVoters();
+  void PollVoters();
 
   const MemberContext member_;
   const std::shared_ptr<State> state_;

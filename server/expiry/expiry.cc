@@ -64,19 +64,19 @@ absl::Status ResolveAttributes(const std::optional<ClusterTime>& now,
 
 absl::Duration Expiry::Step() {
   const absl::Duration start = member_.runtime->Now();
-  if (!DeleteSome()) {
+  if (!DeleteExpiredKeys()) {
     keys_after_step_ = INT64_MAX;
-    return kLookInterval;
+    return kPollInterval;
   }
   const int64_t keys = member_.machine->store()->expiry().keys;
   const bool falls_behind = keys >= std::exchange(keys_after_step_, keys);
   const absl::Duration took = member_.runtime->Now() - start;
   return std::min(took * (falls_behind ? kHurriedPausePerStepTime : kPausePerStepTime),
-                  kLookInterval);
+                  kPollInterval);
 }
 
 void Expiry::Stop() {
-  errand_.Stop();
+  task_.Stop();
   timer_.Stop();
   clock_.Stop();
 }
@@ -116,8 +116,9 @@ void Expiry::Open(const Caller& caller, const etcdserverpb::PutRequest* put,
   member_.admission->CatchUp(
       [=, this, done = std::move(done)](const absl::Status& caught_up) mutable {
         if (!caught_up.ok()) return std::move(done)(ErrNoLeader());
-        const Rights rights = member_.admission->RightsOf(caller, *member_.machine);
-        absl::Status verdict = put != nullptr ? rights.Over(*put) : rights.Over(*txn);
+        const CallerPermissions permissions = member_.admission->RightsOf(caller, *member_.machine);
+        absl::Status verdict =
+            put != nullptr ? permissions.CheckRequest(*put) : permissions.CheckRequest(*txn);
         if (!verdict.ok()) return std::move(done)(std::move(verdict));
         member_.features->Require(
             kKeyAttributes, [this, done = std::move(done)](const absl::Status& status) mutable {
@@ -127,7 +128,7 @@ void Expiry::Open(const Caller& caller, const etcdserverpb::PutRequest* put,
       });
 }
 
-bool Expiry::DeleteSome() {
+bool Expiry::DeleteExpiredKeys() {
   if (!member_.machine->has_attributes() || member_.node->status().role != raft::Role::kLeader)
     return false;
   const std::optional<ClusterTime> now = clock_.Now();
@@ -137,9 +138,9 @@ bool Expiry::DeleteSome() {
   command::v1::Note note;
   note.set_kind(command::v1::Note::EXPIRY);
   command::v1::Command command;
-  command.set_note(Dated(note, member_.runtime->WallTime()));
+  command.set_note(EncodeWithTime(note, member_.runtime->WallTime()));
   command.mutable_expire()->set_until(until);
-  return errand_.Propose(*member_.pipeline, std::move(command)).ok();
+  return task_.Propose(*member_.pipeline, std::move(command)).ok();
 }
 
 }  // namespace holdfast::server

@@ -27,13 +27,13 @@ namespace holdfast::server {
 // protocol::kAttributesRequiredLease, the invalid lease that makes older servers reject such a put.
 //
 // It can fail only if there is a TTL: with ErrNoLeader if `now` is nullopt, and with
-// FailedPrecondition if the members' clocks differ by more than kClockDoubtMax.
+// FailedPrecondition if the members' clocks differ by more than kClockDisagreementMax.
 absl::Status ResolveAttributes(const std::optional<ClusterTime>& now,
                                command::v1::Command* command);
 
 class Expiry : public Component, public AttributeGate {
  public:
-  static constexpr absl::Duration kLookInterval = absl::Milliseconds(250);
+  static constexpr absl::Duration kPollInterval = absl::Milliseconds(250);
 
   explicit Expiry(const MemberContext& member) : member_(member) { timer_.Wake(); }
   ~Expiry() override { Expiry::Stop(); }
@@ -53,12 +53,12 @@ class Expiry : public Component, public AttributeGate {
   // Returns the pause until the next step.
   absl::Duration Step();
   // Proposes one deletion of expired keys. Returns false if none is due or the proposal failed.
-  bool DeleteSome();
+  bool DeleteExpiredKeys();
 
   const MemberContext member_;
   ClusterClock clock_{member_};
   int64_t keys_after_step_ = INT64_MAX;  // Only the timer uses it.
-  Errand errand_;
+  BackgroundTask task_;
   base::Timer timer_{member_.runtime, [this] { return Step(); }};
 };
 

@@ -79,9 +79,9 @@ void ClearExpiryOfParts(const Upload& upload, std::string_view manifest,
 
 void WarnOfFailedRemoval(const absl::Status& status) {
   static base::LogLimit limit;
-  if (const auto left_out = limit.Pass()) {
+  if (const auto suppressed = limit.Allow()) {
     LOG_WARN("the parts of a large value cannot be cleaned up for now, and are tried again: {}{}",
-             base::Message(status), base::LeftOut(*left_out));
+             base::Message(status), base::SuppressedSuffix(*suppressed));
   }
 }
 
@@ -93,7 +93,7 @@ PartSweeper::PartSweeper(const MemberContext& member)
 }
 
 void PartSweeper::Stop() {
-  errand_.Stop();
+  task_.Stop();
   ticker_.Stop();
 }
 
@@ -101,10 +101,10 @@ void PartSweeper::OnEvent(const storage::EventView& event) {
   if (!event.kv.key.starts_with(kWorkersKvDataPrefix)) return;
   if (const std::optional<Upload> upload = Upload::OfPart(event.kv.key)) {
     if (!event.is_delete)
-      Suspect(*upload, {member_.runtime->Now() + kUploadPauseMax}, /*replaces=*/true);
+      AddCandidate(*upload, {member_.runtime->Now() + kUploadPauseMax}, /*replaces=*/true);
   } else if (event.previous.has_value()) {
     if (const std::optional<Upload> former = Upload::NamedBy(event.kv.key, event.previous->value))
-      Suspect(*former, {member_.runtime->Now(), event.revision}, /*replaces=*/true);
+      AddCandidate(*former, {member_.runtime->Now(), event.revision}, /*replaces=*/true);
   }
 }
 
@@ -114,22 +114,22 @@ void PartSweeper::OnApplied(const storage::AppliedState& /*state*/, const ApplyE
   if (!events && is_active_) has_missed_events_ = true;
 }
 
-void PartSweeper::Suspect(const Upload& upload, Due due, bool replaces) {
+void PartSweeper::AddCandidate(const Upload& upload, Due due, bool replaces) {
   const std::lock_guard lock(mutex_);
-  if (suspects_.size() >= kSuspectsMax && !suspects_.contains(upload)) {
+  if (candidates_.size() >= kCandidatesMax && !candidates_.contains(upload)) {
     has_missed_events_ = true;
     return;
   }
-  const auto entry = suspects_.try_emplace(upload, due).first;
+  const auto entry = candidates_.try_emplace(upload, due).first;
   if (replaces) entry->second = due;
 }
 
 // Activates or deactivates the sweeper, and returns true if it is active.
-bool PartSweeper::BeginOrEnd() {
+bool PartSweeper::UpdateActive() {
   if (member_.node->status().role != raft::Role::kLeader || !member_.admission->CheckTrust().ok()) {
     is_active_ = false;
     const std::lock_guard lock(mutex_);
-    suspects_.clear();
+    candidates_.clear();
   } else if (!is_active_ && HasKeysOfWorkersKv(*member_.machine->store()->NewView())) {
     is_active_ = true;
     has_missed_events_ = true;
@@ -138,22 +138,22 @@ bool PartSweeper::BeginOrEnd() {
 }
 
 void PartSweeper::Tick() {
-  if (!BeginOrEnd()) return;
+  if (!UpdateActive()) return;
   if (scan_from_.empty() && has_missed_events_.exchange(false)) scan_from_ = kWorkersKvDataPrefix;
   // After an error, the next sweep continues at the same key.
-  member_.StopIfDamaged(ScanSome());
-  for (const Upload& upload : TakeDue()) {
+  member_.StopIfDamaged(ContinueScan());
+  for (const Upload& upload : TakeDueCandidates()) {
     const absl::StatusOr<bool> again = Examine(upload, /*is_over=*/true);
     if (!again.ok()) WarnOfFailedRemoval(again.status());
     if (again.value_or(true)) {
       const absl::Duration pause = again.ok() ? absl::ZeroDuration() : kUploadPauseMax;
-      Suspect(upload, {member_.runtime->Now() + pause}, /*replaces=*/false);
+      AddCandidate(upload, {member_.runtime->Now() + pause}, /*replaces=*/false);
     }
   }
 }
 
 // Reads one key of each namespace and one part of each upload.
-absl::Status PartSweeper::ScanSome() {
+absl::Status PartSweeper::ContinueScan() {
   for (int step = 0; step < kScanStepsPerSweep && !scan_from_.empty(); ++step) {
     const auto first = FirstRecordIn(*member_.machine->store()->NewView(), scan_from_,
                                      base::PrefixEnd(kWorkersKvDataPrefix));
@@ -161,7 +161,7 @@ absl::Status PartSweeper::ScanSome() {
     const std::string key = first->value_or(storage::KeyValue()).key;
     if (const std::optional<Upload> upload = Upload::OfPart(key)) {
       if (Examine(*upload, /*is_over=*/false).value_or(true))
-        Suspect(*upload, {member_.runtime->Now() + kUploadPauseMax}, /*replaces=*/false);
+        AddCandidate(*upload, {member_.runtime->Now() + kUploadPauseMax}, /*replaces=*/false);
       scan_from_ = base::PrefixEnd(upload->PartsPrefix());
     } else if (!key.empty()) {
       const std::string_view prefix = protocol::NamespacePrefixOf(key);
@@ -173,14 +173,14 @@ absl::Status PartSweeper::ScanSome() {
   return absl::OkStatus();
 }
 
-std::vector<Upload> PartSweeper::TakeDue() {
+std::vector<Upload> PartSweeper::TakeDueCandidates() {
   const absl::Duration now = member_.runtime->Now();
   const int64_t applied = member_.machine->applied_state().revision;
   std::vector<Upload> due;
   const std::lock_guard lock(mutex_);
-  std::erase_if(suspects_, [&](const auto& suspect) {
-    const bool is_due = suspect.second.at <= now && suspect.second.revision <= applied;
-    if (is_due) due.push_back(suspect.first);
+  std::erase_if(candidates_, [&](const auto& candidate) {
+    const bool is_due = candidate.second.at <= now && candidate.second.revision <= applied;
+    if (is_due) due.push_back(candidate.first);
     return is_due;
   });
   return due;
@@ -214,8 +214,8 @@ absl::StatusOr<bool> PartSweeper::Examine(const Upload& upload, bool is_over) {
     }
   }
   command.set_by_member(true);
-  command.set_note(Dated(note, member_.runtime->WallTime()));
-  const absl::Status status = errand_.Propose(*member_.pipeline, std::move(command));
+  command.set_note(EncodeWithTime(note, member_.runtime->WallTime()));
+  const absl::Status status = task_.Propose(*member_.pipeline, std::move(command));
   if (!status.ok()) return status;
   return true;  // The transaction's compares may have failed.
 }

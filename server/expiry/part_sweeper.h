@@ -31,7 +31,7 @@ class PartSweeper : public Component, public ApplyListener {
   static constexpr absl::Duration kUploadPauseMax = absl::Minutes(10);
   // The limit on uploads that wait to be examined. Further ones are not tracked, and another full
   // scan finds them.
-  static constexpr size_t kSuspectsMax = 100'000;
+  static constexpr size_t kCandidatesMax = 100'000;
 
   explicit PartSweeper(const MemberContext& member);
   ~PartSweeper() override { PartSweeper::Stop(); }
@@ -51,15 +51,15 @@ class PartSweeper : public Component, public ApplyListener {
   };
 
   void Tick();
-  bool BeginOrEnd();
-  absl::Status ScanSome();
-  std::vector<protocol::Upload> TakeDue();
+  bool UpdateActive();
+  absl::Status ContinueScan();
+  std::vector<protocol::Upload> TakeDueCandidates();
   // Deletes the upload's parts if no key refers to them, and returns true if it must be examined
   // again. Unless `is_over` is set, the upload may still be in progress.
   absl::StatusOr<bool> Examine(const protocol::Upload& upload, bool is_over);
   // Schedules the upload to be examined. If it is already scheduled, `due` takes effect only with
   // `replaces`.
-  void Suspect(const protocol::Upload& upload, Due due, bool replaces);
+  void AddCandidate(const protocol::Upload& upload, Due due, bool replaces);
 
   const MemberContext member_;
   // True if this member is the leader and the store has Workers KV keys.
@@ -67,8 +67,8 @@ class PartSweeper : public Component, public ApplyListener {
   std::atomic<bool> has_missed_events_ = false;
   std::string scan_from_;  // Empty if no scan is in progress. Only the timer uses it.
   std::mutex mutex_;
-  std::map<protocol::Upload, Due> suspects_;
-  Errand errand_;
+  std::map<protocol::Upload, Due> candidates_;
+  BackgroundTask task_;
   base::Ticker ticker_;  // Declared last, because it uses the members above.
 };
 

@@ -22,7 +22,7 @@ namespace {
 // has no name yet.
 std::string NameOf(NodeId id, const raft::Membership& membership, const KvStateMachine& machine) {
   if (const std::optional<MemberAttributes> published = machine.member(id.value)) {
-    return fmt::format("{} ({:x})", base::Legible(published->name), id.value);
+    return fmt::format("{} ({:x})", base::EscapeForMessage(published->name), id.value);
   }
   const auto urls = membership.peer_urls.find(id);
   if (urls == membership.peer_urls.end()) return fmt::format("{:x}", id.value);
@@ -52,7 +52,8 @@ command::v1::Command RaisingCommand(const Feature& feature) {
 bool Features::IsEnabled(const Feature& feature) const {
   if (feature.record == Feature::Record::kNowhere) return false;
   const bool with_users = feature.record == Feature::Record::kWithUsers;
-  return (with_users ? member_.machine->level() : member_.machine->store_level()) >= feature.level;
+  return (with_users ? member_.machine->level() : member_.machine->store_level()) >=
+         feature.cluster_version;
 }
 
 void Features::Require(const Feature& feature, Done done) {
@@ -95,34 +96,35 @@ absl::Status Features::Enable(const Feature& feature) {
 absl::Status Features::CheckConsent(const Feature& feature) {
   using Replies = Peers::Replies<raft::v1::MembersReply>;
   raft::v1::MembersRequest request;
-  request.set_level(kProgramLevel);
-  auto said = waits_.Await<absl::StatusOr<Replies>>(
-      [&](auto answer) { member_.peers->AskAll(kAskMembers, request, ask_timeout_, answer); });
-  if (!said.ok()) return said.status();
-  raft::v1::MembersReply& own = (*said)[member_.ids.self].emplace();
-  own.set_level(agreed_level_);
-  own.set_keeps_format(agreed_level_ < kProgramLevel);
+  request.set_level(kMaxClusterVersion);
+  auto replies = waits_.Await<absl::StatusOr<Replies>>(
+      [&](auto respond) { member_.peers->AskAll(kAskMembers, request, ask_timeout_, respond); });
+  if (!replies.ok()) return replies.status();
+  raft::v1::MembersReply& own = (*replies)[member_.ids.self].emplace();
+  own.set_level(allowed_version_);
+  own.set_keeps_format(allowed_version_ < kMaxClusterVersion);
 
   // The membership is read again, because a member that was added during the round has not
   // responded.
   const std::shared_ptr<const raft::Membership> membership = member_.node->status().membership;
   std::vector<std::string> old;
   std::vector<std::string> flagged;
-  std::vector<std::string> silent;
-  size_t voters_heard = 0;
+  std::vector<std::string> unreachable;
+  size_t voters_responding = 0;
   for (const NodeId id : membership->All()) {
-    const absl::StatusOr<raft::v1::MembersReply>& reply = (*said)[id];
-    voters_heard += reply.ok() && membership->voters.contains(id) ? 1 : 0;
+    const absl::StatusOr<raft::v1::MembersReply>& reply = (*replies)[id];
+    voters_responding += reply.ok() && membership->voters.contains(id) ? 1 : 0;
     if (reply.ok() && reply->level() >= feature.raises_to) continue;
     // Older releases do not report that they have --store-format=2.
-    auto& names = !reply.ok() ? silent : reply->keeps_format() ? flagged : old;
+    auto& names = !reply.ok() ? unreachable : reply->keeps_format() ? flagged : old;
     names.push_back(NameOf(id, *membership, *member_.machine));
   }
   std::vector<std::string> to_do;
   if (!old.empty()) {
-    to_do.push_back(
-        fmt::format("upgrade {}{}", fmt::join(old, ", "),
-                    feature.level >= kSegments.level ? " and remove --store-format=2" : ""));
+    to_do.push_back(fmt::format("upgrade {}{}", fmt::join(old, ", "),
+                                feature.cluster_version >= kSegments.cluster_version
+                                    ? " and remove --store-format=2"
+                                    : ""));
   }
   if (!flagged.empty()) {
     to_do.push_back(fmt::format(
@@ -130,20 +132,20 @@ absl::Status Features::CheckConsent(const Feature& feature) {
         fmt::join(flagged, ", ")));
   }
   const bool enough = feature.consent == Consent::kMajority && !membership->joint() &&
-                      2 * voters_heard > membership->voters.size();
-  if (!silent.empty() && !enough) {
+                      2 * voters_responding > membership->voters.size();
+  if (!unreachable.empty() && !enough) {
     to_do.push_back(
-        fmt::format("start or remove {}, which did not respond", fmt::join(silent, ", ")));
+        fmt::format("start or remove {}, which did not respond", fmt::join(unreachable, ", ")));
   }
   if (!to_do.empty()) {
     return absl::FailedPreconditionError(
         fmt::format("{}: {}", feature.message, fmt::join(to_do, "; ")));
   }
-  if (!silent.empty()) {
+  if (!unreachable.empty()) {
     LOG_WARN(
         "raising the cluster version to level {} without a response from {}: do not start an older "
         "holdfastd there",
-        feature.raises_to, fmt::join(silent, ", "));
+        feature.raises_to, fmt::join(unreachable, ", "));
   }
   return absl::OkStatus();
 }

@@ -39,9 +39,9 @@ class Features : public Component {
 
   // `allowed_version` is the highest cluster version that this member agrees to: see
   // AllowedClusterVersion.
-  Features(const MemberContext& member, uint32_t agreed_level,
+  Features(const MemberContext& member, uint32_t allowed_version,
            absl::Duration ask_timeout = kAskTimeout)
-      : member_(member), agreed_level_(agreed_level), ask_timeout_(ask_timeout) {}
+      : member_(member), allowed_version_(allowed_version), ask_timeout_(ask_timeout) {}
   ~Features() override { Features::Stop(); }
 
   // Returns whether the feature is enabled, according to the entries that this member has applied.
@@ -66,11 +66,11 @@ class Features : public Component {
   absl::Status CheckConsent(const Feature& feature);
 
   const MemberContext member_;
-  const uint32_t agreed_level_;
+  const uint32_t allowed_version_;
   const absl::Duration ask_timeout_;
   std::mutex mutex_;
   std::map<const Feature*, std::vector<Done>> waiting_;  // The calls that wait for the next round.
-  Errand waits_;
+  BackgroundTask waits_;
   // The pool treats each feature as one caller. It is declared last, because its jobs use all the
   // fields above.
   ScanPool rounds_{member_.runtime, kFeatures.size(), 1, /*threads_per_caller=*/1};

@@ -34,7 +34,7 @@ class FormatRaiser {
   const MemberContext member_;
   absl::Duration pause_ = kPauseMin;
   absl::Status logged_;
-  Errand waits_;
+  BackgroundTask waits_;
   base::Timer timer_{member_.runtime, [this] { return Try(); }};
 };
 

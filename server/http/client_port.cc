@@ -58,7 +58,7 @@ absl::StatusOr<std::unique_ptr<ClientPort>> ClientPort::Open(const Options& opti
 absl::StatusOr<std::vector<ClientAcceptor::Port>> ClientPort::OpenSockets(const Options& options) {
   std::vector<ClientAcceptor::Port> ports;
   const auto open = [&](std::string_view flag, std::vector<Url> urls, std::vector<Url>* bound,
-                        Serves serves) {
+                        PortKind serves) {
     for (Url& url : urls) {
       absl::StatusOr<ListenSockets> sockets = ListenSockets::Open(flag, &url);
       if (!sockets.ok()) return sockets.status();
@@ -69,10 +69,11 @@ absl::StatusOr<std::vector<ClientAcceptor::Port>> ClientPort::OpenSockets(const 
     return absl::OkStatus();
   };
   absl::Status status = open(options.flag, options.urls, &bound_,
-                             options.http_urls.empty() ? Serves::kAll : Serves::kGrpc);
-  if (status.ok()) status = open(options.http_flag, options.http_urls, &http_bound_, Serves::kHttp);
+                             options.http_urls.empty() ? PortKind::kAll : PortKind::kGrpc);
+  if (status.ok())
+    status = open(options.http_flag, options.http_urls, &http_bound_, PortKind::kHttp);
   if (status.ok()) {
-    status = open(options.metrics_flag, options.metrics_urls, &metrics_bound_, Serves::kMetrics);
+    status = open(options.metrics_flag, options.metrics_urls, &metrics_bound_, PortKind::kMetrics);
   }
   if (!status.ok()) return status;
   return ports;
@@ -156,16 +157,16 @@ absl::Status ClientPort::StartHttp2(const Options& options, const HttpServer::Op
 
 void ClientPort::RegisterMetrics() {
   metrics_->AddGauge("holdfast_wire_connections", "Open HTTP/2 client connections.",
-                     [this] { return static_cast<double>(http2_->ledger().Count()); });
+                     [this] { return static_cast<double>(http2_->tracker().Count()); });
   metrics_->AddGauge(
       "holdfast_wire_bytes",
       "Memory used by in-flight requests and responses on HTTP/2 client connections.",
-      [this] { return static_cast<double>(http2_->ledger().bytes()); });
+      [this] { return static_cast<double>(http2_->tracker().bytes()); });
   metrics_->AddSamples(
       "holdfast_wire_refusals_total", "Connections and requests that the client port has rejected.",
       MetricKind::kCounter, [this] {
         std::vector<MetricSample> samples;
-        for (int reason = 0; reason < Refusals::kReasons; ++reason) {
+        for (int reason = 0; reason < Refusals::kReasonCount; ++reason) {
           const uint64_t count = counts_->refusals.count(static_cast<Refusals::Reason>(reason));
           samples.push_back(
               {{{"reason", std::string(Refusals::kNames[reason])}}, static_cast<double>(count)});
@@ -177,8 +178,8 @@ void ClientPort::RegisterMetrics() {
 absl::Status ClientPort::StartAccepting(const Options& options,
                                         std::vector<ClientAcceptor::Port> ports) {
   ClientAcceptor::Options acceptor;
-  acceptor.on_http2 = [this](Socket socket) { http2_->Take(std::move(socket)); };
-  acceptor.http2_connections = &http2_->ledger();
+  acceptor.on_http2 = [this](Socket socket) { http2_->AddConnection(std::move(socket)); };
+  acceptor.http2_connections = &http2_->tracker();
   acceptor.on_http1 = [this](Socket socket) { http_->Take(std::move(socket)); };
   acceptor.on_brief_http1 = [this](Socket socket) {
     http_->Take(std::move(socket), /*brief=*/true);
@@ -240,14 +241,14 @@ void ClientPort::Drain(absl::Duration at_most) {
     for (HttpServer* http : Http1Servers()) http->Drain();
   }
   for (HttpServer* http : Http1Servers()) http->AwaitEnd(left());
-  if (http2_ != nullptr) http2_->AwaitEnd(left());
+  if (http2_ != nullptr) http2_->AwaitAllClosed(left());
 }
 
 // From the outside to the inside: whoever is stopped has no callers left.
 void ClientPort::Shutdown(absl::Duration grace) {
   Drain(grace);
   for (HttpServer* http : Http1Servers()) http->Stop(std::chrono::milliseconds(0));
-  if (http2_ != nullptr) http2_->Cut();
+  if (http2_ != nullptr) http2_->CloseAll();
   // A call on HTTP/2 may be waiting for a local one, so Http2Server::Stop comes last.
   if (local_ != nullptr) local_->Stop();
   if (http2_ != nullptr) http2_->Stop();

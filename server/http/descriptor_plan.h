@@ -32,7 +32,7 @@ struct DescriptorPlan {
   int store_files = 0;
   int peer_connections = 0;
   int clients_end = 0;  // Client connections must have numbers below this.
-  int peers_end = 0;  // Peer connections must have numbers below this.
+  int peers_end = 0;    // Peer connections must have numbers below this.
 
   std::string ToString() const;
 };

@@ -101,8 +101,8 @@ namespace {
 // Whoever probes without a pause would fill the disk with it.
 void LogRefusal(std::string_view path, std::string_view reason) {
   static base::LogLimit limit;
-  if (const auto left_out = limit.Pass()) {
-    LOG_WARN("{} returned 503: {}{}", path, reason, base::LeftOut(*left_out));
+  if (const auto left_out = limit.Allow()) {
+    LOG_WARN("{} returned 503: {}{}", path, reason, base::SuppressedSuffix(*left_out));
   }
 }
 

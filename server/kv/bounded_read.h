@@ -24,7 +24,7 @@ namespace holdfast::server {
 // Returns a function that computes an upper bound on the age of any state that is read after this
 // call, or nullopt if the age is unknown. It uses the node's current freshness proof
 // (RaftNode::claim).
-inline auto AgeByClaim(const raft::RaftNode& node, base::Clock* clock) {
+inline auto AgeFromProof(const raft::RaftNode& node, base::Clock* clock) {
   return [clock, claim = node.claim()] {
     return claim.has_value() ? std::optional(claim->AgeAt(clock->Sample())) : std::nullopt;
   };
@@ -34,28 +34,28 @@ inline auto AgeByClaim(const raft::RaftNode& node, base::Clock* clock) {
 // its bool argument if the response is for a past revision. Sets `*age` to the age of the response.
 // Returns nullopt if the data is too old for the caller.
 template <class AgeOf, class Read>
-std::optional<absl::Status> ReadWithin(const ReadTerms& terms, const AgeOf& age_of, Read read,
-                                       std::optional<absl::Duration>* age) {
-  if (terms.max_age.has_value()) *age = age_of();
-  if (terms.TooOld(*age)) return std::nullopt;
+std::optional<absl::Status> ReadWithinMaxAge(const ReadTerms& options, const AgeOf& age_of,
+                                             Read read, std::optional<absl::Duration>* age) {
+  if (options.max_age.has_value()) *age = age_of();
+  if (options.TooOld(*age)) return std::nullopt;
   bool past = false;
   absl::Status status = read(&past);
   *age = age_of();
   if (!status.ok()) return status;
   if (past) {
     age->reset();
-    return terms.max_age.has_value() ? PastHasNoAge() : status;
+    return options.max_age.has_value() ? PastHasNoAge() : status;
   }
-  if (terms.TooOld(*age)) return std::nullopt;
+  if (options.TooOld(*age)) return std::nullopt;
   return status;
 }
 
 // Calls `then` once the freshness proof is at most `max_age` old, or when such a proof cannot be
 // obtained in time. `time_left` is how much longer the caller will wait. If no time is left,
 // returns false and does not call `then`.
-inline bool RefreshClaim(RequestPipeline* pipeline, absl::Duration max_age, absl::Duration left,
-                         absl::AnyInvocable<void() &&> then) {
-  const absl::Duration wait = std::min(left, KvService::kFreshClaimWait);
+inline bool RefreshProof(RequestPipeline* pipeline, absl::Duration max_age,
+                         absl::Duration time_left, absl::AnyInvocable<void() &&> then) {
+  const absl::Duration wait = std::min(time_left, KvService::kFreshClaimWait);
   if (wait <= absl::ZeroDuration()) return false;
   pipeline->FreshClaim(max_age, wait, std::move(then));
   return true;

@@ -8,48 +8,51 @@
 namespace holdfast::server {
 namespace {
 
-absl::Status JudgeKeys(const Rights& rights, const v1::ExchangeRequest& request) {
+absl::Status CheckKeyPermissions(const CallerPermissions& permissions,
+                                 const v1::ExchangeRequest& request) {
   switch (request.request_case()) {
     case v1::ExchangeRequest::kRange:
-      return rights.Over(request.range());
+      return permissions.CheckRequest(request.range());
     case v1::ExchangeRequest::kPut:
-      return rights.Over(request.put());
+      return permissions.CheckRequest(request.put());
     case v1::ExchangeRequest::kDeleteRange:
-      return rights.Over(request.delete_range());
+      return permissions.CheckRequest(request.delete_range());
     case v1::ExchangeRequest::kTxn:
-      return rights.Over(request.txn());
+      return permissions.CheckRequest(request.txn());
     case v1::ExchangeRequest::REQUEST_NOT_SET:
       break;
   }
-  return rights.AsUser();
+  return permissions.CheckUser();
 }
 
 }  // namespace
 
 void ExchangeStream::Judge(const BatchPtr& batch, const Slots& slots,
                            const std::optional<absl::Status>& caught_up) {
-  const Rights rights = host_->admission->RightsOf(caller_, *host_->machine);
+  const CallerPermissions permissions = host_->admission->RightsOf(caller_, *host_->machine);
   const Caller as_denied = {Caller::Kind::kDeniedUser, caller_.user_id, caller_.password_id};
-  Slots writes, linearizable, serializable, doubtful, denied;
+  Slots writes, linearizable, serializable, to_recheck, denied;
   for (const uint32_t slot : slots) {
     const v1::ExchangeRequest& request = batch->request(slot);
     const bool write = IsWrite(request);
     Slots& kind = write ? writes : WantsSerializable(request) ? serializable : linearizable;
     // A linearizable read is authorized when it is executed, which is after a ReadIndex anyway.
-    const bool later = &kind == &linearizable && !rights.limited() && witness_ == nullptr;
-    absl::Status verdict = later ? rights.AsUser() : JudgeKeys(rights, request);
+    const bool later =
+        &kind == &linearizable && !permissions.has_age_limit() && witness_ == nullptr;
+    absl::Status verdict =
+        later ? permissions.CheckUser() : CheckKeyPermissions(permissions, request);
     if (!verdict.ok() && !caught_up.has_value()) {
-      doubtful.push_back(slot);
+      to_recheck.push_back(slot);
       continue;
     }
     if (caught_up.has_value()) verdict = Admission::Settled(std::move(verdict), *caught_up);
     if (!verdict.ok() && witness_ != nullptr) witness_->OnRefused(RequestIn(request), verdict);
     // A denied write in a write session is still proposed, because an earlier attempt may have
     // taken effect and only the state machine knows that (Auth P7).
-    const bool stamp_only = write && request.has_session() && absl::IsPermissionDenied(verdict);
-    if (verdict.ok() || stamp_only) verdict = Admit(request, stamp_only ? as_denied : caller_);
+    const bool lookup_only = write && request.has_session() && absl::IsPermissionDenied(verdict);
+    if (verdict.ok() || lookup_only) verdict = Admit(request, lookup_only ? as_denied : caller_);
     if (verdict.ok()) {
-      (stamp_only ? denied : kind).push_back(slot);
+      (lookup_only ? denied : kind).push_back(slot);
     } else {
       AnswerError(batch, slot, verdict);
     }
@@ -58,9 +61,9 @@ void ExchangeStream::Judge(const BatchPtr& batch, const Slots& slots,
   if (!denied.empty()) Propose(batch, denied, as_denied);
   if (!linearizable.empty()) ReadLinearizable(batch, std::move(linearizable));
   if (!serializable.empty()) ReadSerializable(batch, serializable, /*may_refresh=*/true);
-  if (doubtful.empty()) return;
-  host_->admission->CatchUp([self = shared_from_this(), batch, doubtful](absl::Status status) {
-    self->Judge(batch, doubtful, std::move(status));
+  if (to_recheck.empty()) return;
+  host_->admission->CatchUp([self = shared_from_this(), batch, to_recheck](absl::Status status) {
+    self->Judge(batch, to_recheck, std::move(status));
     absl::MutexLock lock(&self->mutex_);
     self->Flush();
   });

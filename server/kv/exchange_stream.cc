@@ -383,8 +383,8 @@ void ExchangeStream::OnResults(const BatchPtr& batch, const Slots& slots,
     ApplyResult& result = one.result;
     const uint64_t id = batch->request(slot).id();
     std::optional<bool> deduplicated;
-    if (result.stamp != ApplyResult::Stamp::kNone) {
-      deduplicated = result.stamp == ApplyResult::Stamp::kRepeated;
+    if (result.finality != ApplyResult::Finality::kNone) {
+      deduplicated = result.finality == ApplyResult::Finality::kRepeated;
     }
     const auto* put = dynamic_cast<etcdserverpb::PutResponse*>(result.response.get());
     if (result.status.ok() && put != nullptr && !put->has_prev_kv() &&
@@ -427,7 +427,7 @@ void ExchangeStream::ReadLinearizable(const BatchPtr& batch, Slots slots) {
 }
 
 void ExchangeStream::ReadSerializable(const BatchPtr& batch, const Slots& slots, bool may_refresh) {
-  const Slots too_old = ReadNow(batch, slots, AgeByClaim(*host_->node, host_->runtime),
+  const Slots too_old = ReadNow(batch, slots, AgeFromProof(*host_->node, host_->runtime),
                                 /*refuse=*/!may_refresh);
   if (!too_old.empty()) Refresh(batch, too_old);
 }
@@ -443,7 +443,7 @@ void ExchangeStream::Refresh(const BatchPtr& batch, const Slots& slots) {
   }
   for (const auto& [bound, bounded] : by_bound) {
     const auto& [max_age, left] = bound;
-    const bool asked = RefreshClaim(host_->pipeline, max_age, left,
+    const bool asked = RefreshProof(host_->pipeline, max_age, left,
                                     [self = shared_from_this(), batch, bounded = bounded] {
                                       self->ReadSerializable(batch, bounded, /*may_refresh=*/false);
                                       absl::MutexLock lock(&self->mutex_);
@@ -660,7 +660,7 @@ bool ExchangeStream::ReadOne(const BatchPtr& batch, uint32_t slot, const AgeFn& 
     return status;
   };
   std::optional<absl::Duration> now;
-  std::optional<absl::Status> status = ReadWithin(terms, age, read, &now);
+  std::optional<absl::Status> status = ReadWithinMaxAge(terms, age, read, &now);
   if (!status.has_value()) {
     if (!refuse) return false;
     status = TooStale(now, *terms.max_age);
@@ -691,7 +691,7 @@ void ExchangeStream::ReadScan(const BatchPtr& batch, uint32_t slot, const AgeFn&
       self->ReadOne(batch, slot, age, /*refuse=*/true, std::move(reservation));
     } else {
       // The claim that the batch began with has aged in the queue.
-      const AgeFn fresher = AgeByClaim(*self->host_->node, self->host_->runtime);
+      const AgeFn fresher = AgeFromProof(*self->host_->node, self->host_->runtime);
       if (!self->ReadOne(batch, slot, fresher, refuse, std::move(reservation))) {
         self->Refresh(batch, {slot});
       }

@@ -133,8 +133,8 @@ class ExchangeStream : public BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>,
       : host_(host),
         caller_(context.caller()),
         peer_(context.peer()),
-        note_(NoteOf(context)),
-        witness_(context.witness()) {}
+        note_(RevisionMetadataOf(context)),
+        witness_(context.audit_hook()) {}
 
   void OnBatch(grpc::ByteBuffer bytes);
   void Begin(const BatchPtr& batch);
@@ -154,7 +154,7 @@ class ExchangeStream : public BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>,
   // Has the attribute gate opened for the next write, and then goes on with the queue.
   void OpenGate(Writes& writes);
   void ProposeNow(const BatchPtr& batch, const Slots& slots, const Caller& caller,
-                  WritePacer::Turn turn);
+                  WritePacer::Permit turn);
   // In the scan pool. The slices of a batch must not wait for the same caller's long reads.
   std::string BatchQueue() const { return peer_ + " batches"; }
   void OnResults(const BatchPtr& batch, const Slots& slots,
@@ -217,9 +217,9 @@ class ExchangeStream : public BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>,
   const Caller caller_;
   const std::string peer_;
   const command::v1::Note note_;
-  const std::shared_ptr<Witness> witness_;  // may be null
-  std::shared_ptr<ExchangeStream> self_;    // until OnDone
-  grpc::ByteBuffer incoming_;               // of the read that is out
+  const std::shared_ptr<AuditHook> witness_;  // may be null
+  std::shared_ptr<ExchangeStream> self_;      // until OnDone
+  grpc::ByteBuffer incoming_;                 // of the read that is out
 
   absl::Mutex mutex_;
   std::vector<BatchPtr> timed_ ABSL_GUARDED_BY(mutex_);  // batches with a timeout in them

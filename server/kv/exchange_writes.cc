@@ -83,7 +83,7 @@ bool ExchangeStream::ProposeSome(Writes& writes, absl::Duration slice_end) {
       continue;
     }
     const uint32_t slot = writes.slots[writes.next++];
-    auto go = [self, batch, slot, caller = writes.caller](WritePacer::Turn turn) {
+    auto start = [self, batch, slot, caller = writes.caller](WritePacer::Permit turn) {
       if (self->IsAbandoned(*batch, slot)) {
         self->AnswerError(batch, slot, absl::CancelledError("the caller has disconnected"));
       } else {
@@ -92,7 +92,7 @@ bool ExchangeStream::ProposeSome(Writes& writes, absl::Duration slice_end) {
       turn.reset();
       self->ProposeQueued();
     };
-    const absl::Status paced = pacer.Pace(WriteIn(batch->request(slot)), peer_, std::move(go));
+    const absl::Status paced = pacer.Pace(WriteIn(batch->request(slot)), peer_, std::move(start));
     if (paced.ok()) return false;
     AnswerError(batch, slot, paced);
   }
@@ -102,34 +102,34 @@ bool ExchangeStream::ProposeSome(Writes& writes, absl::Duration slice_end) {
 void ExchangeStream::OpenGate(Writes& writes) {
   const v1::ExchangeRequest& first = writes.batch->request(writes.slots[writes.next]);
   // `writes` stays at the front of the queue until ProposeQueued continues.
-  auto go_on = [self = shared_from_this(), &writes](const absl::Status& status) {
+  auto resume = [self = shared_from_this(), &writes](const absl::Status& status) {
     if (absl::IsPermissionDenied(status)) {
       self->AnswerError(writes.batch, writes.slots[writes.next++], status);
     } else if (!status.ok()) {
       // Fail the other writes with attributes too, because each would wait as long for the same
       // error.
       const auto rest = writes.slots.begin() + static_cast<ptrdiff_t>(writes.next);
-      const auto refuse = [&](uint32_t slot) {
+      const auto reject = [&](uint32_t slot) {
         if (!IsAttributed(writes.batch->request(slot))) return false;
         self->AnswerError(writes.batch, slot, status);
         return true;
       };
-      writes.slots.erase(std::remove_if(rest, writes.slots.end(), refuse), writes.slots.end());
+      writes.slots.erase(std::remove_if(rest, writes.slots.end(), reject), writes.slots.end());
     }
     self->ProposeQueued();
   };
   host_->admission->attribute_gate()->Open(writes.caller, first.has_put() ? &first.put() : nullptr,
-                                           first.has_txn() ? &first.txn() : nullptr, go_on);
+                                           first.has_txn() ? &first.txn() : nullptr, resume);
 }
 
 void ExchangeStream::ProposeNow(const BatchPtr& batch, const Slots& asked, const Caller& caller,
-                                WritePacer::Turn turn) {
+                                WritePacer::Permit turn) {
   std::vector<command::v1::Command*> commands;
   commands.reserve(asked.size());
   Slots slots;
   slots.reserve(asked.size());
   const AttributeGate* const gate = host_->admission->attribute_gate();
-  const std::string note = Dated(note_, host_->runtime->WallTime());
+  const std::string note = EncodeWithTime(note_, host_->runtime->WallTime());
   for (const uint32_t slot : asked) {
     const bool attributed = gate != nullptr && IsAttributed(batch->request(slot));
     command::v1::Command* const command = ToCommand(batch->mutable_request(slot), &batch->arena);
@@ -146,14 +146,14 @@ void ExchangeStream::ProposeNow(const BatchPtr& batch, const Slots& asked, const
   }
   if (commands.empty()) return;
   // The audit hook has already recorded the denial of a caller that was denied on arrival.
-  Witness* const witness = caller == caller_ ? witness_.get() : nullptr;
+  AuditHook* const audit_hook = caller == caller_ ? witness_.get() : nullptr;
   host_->pipeline->ProposeBatch(
-      commands, [self = shared_from_this(), batch, slots, witness,
+      commands, [self = shared_from_this(), batch, slots, audit_hook,
                  turn = std::move(turn)](absl::Span<RequestPipeline::SlotResult> results) mutable {
         turn.reset();
         for (const RequestPipeline::SlotResult& one : results) {
-          if (witness == nullptr || one.result.status.ok()) continue;
-          witness->OnRefused(RequestIn(batch->request(slots[one.slot])), one.result.status);
+          if (audit_hook == nullptr || one.result.status.ok()) continue;
+          audit_hook->OnRefused(RequestIn(batch->request(slots[one.slot])), one.result.status);
         }
         self->OnResults(batch, slots, results);
       });

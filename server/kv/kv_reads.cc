@@ -107,7 +107,7 @@ absl::Status KvReads::EvaluateOne(const Caller& caller, const Request& request,
                                   int64_t min_revision, const LongRead* long_read,
                                   Response* response) {
   const auto [store, view, rights] = member_.admission->BeginReading(caller, *member_.machine);
-  if (absl::Status verdict = rights.Over(request); !verdict.ok()) return verdict;
+  if (absl::Status verdict = rights.CheckRequest(request); !verdict.ok()) return verdict;
   const int64_t revision = view->applied().revision;
   if (revision < min_revision) return Behind(revision, min_revision);
   if (absl::Status status = member_.admission->CheckTrust(); !status.ok()) return status;
@@ -144,7 +144,8 @@ void KvReads::GetMany(const Caller& caller, absl::Span<const Get> gets, Answer a
   for (size_t i = 0; i < gets.size(); ++i) {
     absl::Status refused = trusted;
     if (revision < gets[i].min_revision) refused = Behind(revision, gets[i].min_revision);
-    if (refused.ok()) refused = rights.OverKeys(Use::kRead, storage::KeySpan::Of(gets[i].key, ""));
+    if (refused.ok())
+      refused = rights.CheckKeys(AccessMode::kRead, storage::KeySpan::Of(gets[i].key, ""));
     if (refused.ok()) {
       keys.push_back(gets[i].key);
       index.push_back(i);

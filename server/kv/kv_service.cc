@@ -139,7 +139,7 @@ class KvServiceImpl : public KvService, public RpcService {
             WritePacer::Write write);
   template <class Response>
   void Propose(CallContext* context, Command command, Response* response, UnaryReactor* reactor,
-               WritePacer::Turn turn);
+               WritePacer::Permit turn);
 
   template <class Request>
   absl::Status CheckSize(const Request& request) const {
@@ -236,7 +236,7 @@ void KvServiceImpl::Run(const R& read) {
   if (!posted.ok()) read.reactor->Finish(ToGrpc(posted));
 }
 
-// As ReadWithin.
+// As ReadWithinMaxAge.
 template <class R>
 std::optional<absl::Status> KvServiceImpl::Evaluate(const R& read,
                                                     std::optional<absl::Duration>* age) {
@@ -250,14 +250,15 @@ std::optional<absl::Status> KvServiceImpl::Evaluate(const R& read,
     return status;
   };
   if (read.serializable) {
-    return ReadWithin(read.terms, AgeByClaim(*member_.node, member_.runtime), evaluate, age);
+    return ReadWithinMaxAge(read.terms, AgeFromProof(*member_.node, member_.runtime), evaluate,
+                            age);
   }
   // Freshness 5: the index was asked for after the arrival, so every write acknowledged before the
   // arrival is in the answer.
   const auto since_arrival = [this, &read] {
     return std::optional(base::Elapsed(read.arrival, member_.runtime->Sample()));
   };
-  return ReadWithin(read.terms, since_arrival, evaluate, age);
+  return ReadWithinMaxAge(read.terms, since_arrival, evaluate, age);
 }
 
 // A small response needs no room. Finding out costs a read, of which a burst may bring thousands,
@@ -270,7 +271,7 @@ void KvServiceImpl::AnswerIfSmall(const R& read) {
     const std::string queue = read.context->peer() + " trials";
     if (reads_.scans().Post([this, trial] { Answer(trial); }, queue).ok()) return;
   }
-  read.context->WaitForRoom([this, read] { Run(read); });
+  read.context->WaitForSendCapacity([this, read] { Run(read); });
 }
 
 template <class R>
@@ -278,7 +279,7 @@ void KvServiceImpl::Answer(R read) {
   // Nobody is there any more: spare the store a range that may be large.
   if (read.context->IsCancelled()) return read.reactor->Finish(grpc::Status::CANCELLED);
   const bool only_if_small = std::exchange(read.only_if_small, false);
-  if (!only_if_small && !read.context->HasRoomForResponse()) return AnswerIfSmall(read);
+  if (!only_if_small && !read.context->HasSendCapacity()) return AnswerIfSmall(read);
   std::optional<absl::Duration> age;
   std::optional<absl::Status> status = Evaluate(read, &age);
   if (only_if_small && read.response->ByteSizeLong() > kSmallResponseBytes) {
@@ -294,7 +295,7 @@ void KvServiceImpl::Answer(R read) {
   if (!status.has_value()) {
     read.response->Clear();
     if (std::exchange(read.may_refresh, false) &&
-        RefreshClaim(member_.pipeline, *read.terms.max_age, read.context->TimeLeft(),
+        RefreshProof(member_.pipeline, *read.terms.max_age, read.context->TimeLeft(),
                      [this, read] { Run(read); })) {
       return;
     }
@@ -319,7 +320,7 @@ UnaryReactor* KvServiceImpl::ProposeWrite(CallContext* context, Command command,
   if (stamp->has_value()) *command.mutable_session() = **std::move(stamp);
   const absl::StatusOr<std::string> why = WhyOf(*context);
   if (!why.ok()) return FinishWith(context, ToGrpc(why.status()));
-  command.set_note(Dated(NoteOf(*context, *why), member_.runtime->WallTime()));
+  command.set_note(EncodeWithTime(RevisionMetadataOf(*context, *why), member_.runtime->WallTime()));
   Sign(context->caller(), &command);
   UnaryReactor* reactor = context->DefaultReactor();
   AttributeGate* const gate = member_.admission->attribute_gate();
@@ -345,7 +346,7 @@ void KvServiceImpl::Pace(CallContext* context, Command command, Response* respon
   if (!reads_.pacer().IsCostly(write)) {
     return Propose(context, std::move(command), response, reactor, nullptr);
   }
-  auto go = [=, this, command = std::move(command)](WritePacer::Turn turn) mutable {
+  auto go = [=, this, command = std::move(command)](WritePacer::Permit turn) mutable {
     if (context->IsCancelled()) return reactor->Finish(grpc::Status::CANCELLED);
     Propose(context, std::move(command), response, reactor, std::move(turn));
   };
@@ -355,14 +356,14 @@ void KvServiceImpl::Pace(CallContext* context, Command command, Response* respon
 
 template <class Response>
 void KvServiceImpl::Propose(CallContext* context, Command command, Response* response,
-                            UnaryReactor* reactor, WritePacer::Turn turn) {
+                            UnaryReactor* reactor, WritePacer::Permit turn) {
   member_.pipeline->ProposeShort(
       std::move(command),
       [this, context, response, reactor, turn = std::move(turn)](ApplyResult result) mutable {
         turn.reset();
-        if (result.stamp != ApplyResult::Stamp::kNone) {
-          context->AddTrailingMetadata(kDeduplicatedKey,
-                                       result.stamp == ApplyResult::Stamp::kRepeated ? "1" : "0");
+        if (result.finality != ApplyResult::Finality::kNone) {
+          context->AddTrailingMetadata(
+              kDeduplicatedKey, result.finality == ApplyResult::Finality::kRepeated ? "1" : "0");
         }
         if (result.status.ok()) {
           AddStore(context, member_.machine->store_id());

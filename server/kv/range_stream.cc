@@ -72,7 +72,7 @@ class RangeStream : public WriteReactor<RangeStreamResponse> {
     // The claim first, the state after it (RaftNode::claim).
     claim_ = member_.node->claim();
     if (terms_.TooOld(Age()) &&
-        RefreshClaim(member_.pipeline, *terms_.max_age, context_->TimeLeft(), [this] {
+        RefreshProof(member_.pipeline, *terms_.max_age, context_->TimeLeft(), [this] {
           claim_ = member_.node->claim();
           Post();
         })) {
@@ -112,7 +112,7 @@ class RangeStream : public WriteReactor<RangeStreamResponse> {
     if (absl::Status status = member_.admission->CheckTrust(); !status.ok()) return status;
     const auto [store, view, rights] =
         member_.admission->BeginReading(context_->caller(), *member_.machine);
-    if (absl::Status verdict = rights.Over(*request_); !verdict.ok()) return verdict;
+    if (absl::Status verdict = rights.CheckRequest(*request_); !verdict.ok()) return verdict;
     if (header_revision_ == 0) {
       if (absl::Status status = Begin(view->applied().revision); !status.ok()) return status;
     }

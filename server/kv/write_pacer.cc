@@ -76,26 +76,27 @@ bool WritePacer::Exceeds(Write write, size_t work) const {
   return exceeded;
 }
 
-absl::Status WritePacer::Pace(Write write, std::string_view caller, Go go) {
-  return lanes_.Post(
-      [this, write, go = std::move(go)]() mutable { GiveTurn(write, std::move(go)); }, caller);
+absl::Status WritePacer::Pace(Write write, std::string_view caller, StartWrite start) {
+  return pool_.Post(
+      [this, write, start = std::move(start)]() mutable { GrantPermit(write, std::move(start)); },
+      caller);
 }
 
-void WritePacer::GiveTurn(Write write, Go go) {
+void WritePacer::GrantPermit(Write write, StartWrite start) {
   const bool pauses = Exceeds(write, kVeryCostlyWork);
   const absl::Duration begin = member_.runtime->Now();
-  const auto give_turn = [&go](auto end) {
+  const auto grant_permit = [&start](auto end) {
     std::exchange(
-        go, nullptr)(Turn(nullptr, [end](const void* /*nothing*/) { end(absl::OkStatus()); }));
+        start, nullptr)(Permit(nullptr, [end](const void* /*nothing*/) { end(absl::OkStatus()); }));
   };
-  waits_.Await(give_turn).IgnoreError();
-  if (go != nullptr) return std::move(go)(nullptr);  // The pacer has been stopped.
+  waits_.Await(grant_permit).IgnoreError();
+  if (start != nullptr) return std::move(start)(nullptr);  // The pacer has been stopped.
   if (pauses) waits_.Pause(std::min(kPauseFactor * (member_.runtime->Now() - begin), kPauseMax));
 }
 
 void WritePacer::Stop() {
   waits_.Stop();
-  lanes_.Stop();
+  pool_.Stop();
 }
 
 }  // namespace holdfast::server

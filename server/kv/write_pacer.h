@@ -36,8 +36,8 @@ class WritePacer {
     const etcdserverpb::DeleteRangeRequest* deletion = nullptr;
   };
   // The caller must hold the permit until the write has its result.
-  using Turn = std::shared_ptr<const void>;
-  using Go = absl::AnyInvocable<void(Turn) &&>;
+  using Permit = std::shared_ptr<const void>;
+  using StartWrite = absl::AnyInvocable<void(Permit) &&>;
 
   explicit WritePacer(const MemberContext& member) : member_(member) {}
   ~WritePacer() { Stop(); }
@@ -49,7 +49,7 @@ class WritePacer {
   bool IsCostly(Write write) const { return MayBeCostly(write) && Exceeds(write, kCostlyWork); }
   // Calls `start` on another thread when the write may proceed. `write` must stay valid until then.
   // Errors are those of ScanPool::Post, and `start` is then not called.
-  absl::Status Pace(Write write, std::string_view caller, Go go);
+  absl::Status Pace(Write write, std::string_view caller, StartWrite start);
   // Lets all waiting writes proceed at once. Idempotent.
   void Stop();
 
@@ -58,11 +58,11 @@ class WritePacer {
   static constexpr size_t kWaitingMax = 4096;
 
   bool Exceeds(Write write, size_t work) const;
-  void GiveTurn(Write write, Go go);
+  void GrantPermit(Write write, StartWrite start);
 
   const MemberContext member_;
-  Errand waits_;
-  ScanPool lanes_{member_.runtime, kCallersAtOnce, kWaitingMax, /*threads_per_caller=*/1};
+  BackgroundTask waits_;
+  ScanPool pool_{member_.runtime, kCallersAtOnce, kWaitingMax, /*threads_per_caller=*/1};
 };
 
 }  // namespace holdfast::server

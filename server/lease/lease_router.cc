@@ -33,7 +33,7 @@ absl::Status RefusalIn(const absl::StatusOr<Reply>& reply) {
 }
 
 // Of a call that is over.
-Batch ResultOf(Kind kind, const LinkCallRef& call) {
+Batch ResultOf(Kind kind, const PeerCallRef& call) {
   std::vector<LeaseTime> times;
   if (kind == kRenew) {
     const auto reply = kAskRenew.Await(call);
@@ -112,7 +112,7 @@ class LeaseRouter::Loop {
   // In the order of their coming, those to be tried again in front.
   std::array<std::deque<Item>, kKinds> queues_;
   std::array<bool, kKinds> in_flight_ = {};
-  std::array<LinkCallRef, kKinds> calls_;
+  std::array<PeerCallRef, kKinds> calls_;
   size_t url_number_ = 0;  // which of the leader's URLs is tried
 };
 
@@ -265,7 +265,7 @@ void LeaseRouter::Loop::AskLeader(Kind kind, const Messenger::Destination& leade
     for (const Item& item : items) request.add_ids(item.id);
     return question.Ask(state_->member.peers->messenger(), to, request, kCallTimeout);
   };
-  const LinkCallRef call = kind == kRenew ? ask(kAskRenew, raft::v1::RenewLeasesRequest())
+  const PeerCallRef call = kind == kRenew ? ask(kAskRenew, raft::v1::RenewLeasesRequest())
                                           : ask(kAskTimes, raft::v1::LeaseTimesRequest());
   calls_[kind] = call;
   auto done = [state = state_, kind, call, items = std::move(items)](const absl::Status&) mutable {
@@ -309,7 +309,7 @@ void LeaseRouter::Loop::Answer(Item item, absl::StatusOr<LeaseTime> result) {
 }
 
 void LeaseRouter::Loop::AnswerAllStopped() {
-  for (const LinkCallRef& call : calls_) {
+  for (const PeerCallRef& call : calls_) {
     if (call != nullptr) call->Cancel(ErrStopped());
   }
   // A cancelled call ends at once; what the lessor has, it answers at its own Stop at the latest.

@@ -116,7 +116,8 @@ template <class Response>
 UnaryReactor* LeaseServiceImpl::Propose(CallContext* context, Command command, Response* response) {
   Sign(context->caller(), &command);
   if (command.has_lease_revoke())
-    command.set_note(DatedLeaseEnd(NoteOf(*context), member_.runtime->WallTime()));
+    command.set_note(
+        EncodeLeaseEndWithTime(RevisionMetadataOf(*context), member_.runtime->WallTime()));
   UnaryReactor* reactor = context->DefaultReactor();
   member_.pipeline->Propose(
       std::move(command), [this, context, response, reactor](ApplyResult result) {
@@ -170,7 +171,7 @@ BidiReactor<LeaseKeepAliveRequest, LeaseKeepAliveResponse>* LeaseServiceImpl::Le
 absl::Status LeaseServiceImpl::MayRenew(const Caller& caller, int64_t id) const {
   if (!member_.machine->auth()->enabled()) return absl::OkStatus();
   const auto [store, view, rights] = member_.admission->BeginReading(caller, *member_.machine);
-  return ReadError(rights.OverLease(Use::kWrite, id, *view));
+  return ReadError(rights.CheckLease(AccessMode::kWrite, id, *view));
 }
 
 void LeaseServiceImpl::Renew(const Caller& caller, int64_t id, LeaseRouter::Done done) {
@@ -221,7 +222,8 @@ absl::Status LeaseServiceImpl::FillTimeToLive(const Caller& caller, int64_t id, 
                                               const LeaseTime& time,
                                               LeaseTimeToLiveResponse* response) const {
   const auto [store, view, rights] = member_.admission->BeginReading(caller, *member_.machine);
-  absl::Status verdict = keys ? rights.OverLease(Use::kRead, id, *view) : rights.AsUser();
+  absl::Status verdict =
+      keys ? rights.CheckLease(AccessMode::kRead, id, *view) : rights.CheckUser();
   if (!verdict.ok()) return ReadError(std::move(verdict));
   const auto record = view->GetMeta(LeaseMetaKey(id));
   if (!record.ok()) return ReadError(record.status());
@@ -258,7 +260,7 @@ UnaryReactor* LeaseServiceImpl::LeaseLeases(CallContext* context, const LeaseLea
   };
   // Auth P3. Beforehand for whoever may be denied: a second scan would cost more.
   const bool may_read_all =
-      member_.admission->RightsOf(context->caller(), *member_.machine).ToReadPrefix("").ok();
+      member_.admission->RightsOf(context->caller(), *member_.machine).CheckReadPrefix("").ok();
   may_read_all ? list(absl::OkStatus()) : member_.admission->CatchUp(list);
   return reactor;
 }
@@ -277,9 +279,9 @@ absl::Status LeaseServiceImpl::FillLeases(const Caller& caller,
         return !too_many;
       });
   if (!scanned.ok()) return ReadError(scanned);
-  absl::Status verdict = rights.AsUser();
+  absl::Status verdict = rights.CheckUser();
   for (int i = 0; verdict.ok() && i < response->leases_size(); ++i) {
-    verdict = rights.OverLease(Use::kRead, response->leases(i).id(), *view);
+    verdict = rights.CheckLease(AccessMode::kRead, response->leases(i).id(), *view);
   }
   return verdict.ok() && too_many ? TooLarge() : ReadError(std::move(verdict));
 }

@@ -294,7 +294,7 @@ void Lessor::Loop::ProposeExpiry(const std::vector<int64_t>& ids) {
   command.mutable_lease_expiry()->set_term(core_.term().value);
   command.mutable_lease_expiry()->set_as_of(core_.as_of().value);
   command.mutable_lease_expiry()->mutable_ids()->Assign(ids.begin(), ids.end());
-  command.set_note(DatedLeaseEnd({}, lessor_.member_.runtime->WallTime()));
+  command.set_note(EncodeLeaseEndWithTime({}, lessor_.member_.runtime->WallTime()));
   lessor_.member_.pipeline->Propose(
       std::move(command), [this, state = state_, term = core_.term(), ids](ApplyResult result) {
         state->Post([this, term, ids, ok = result.status.ok()] {

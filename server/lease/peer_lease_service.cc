@@ -24,14 +24,14 @@ void AddTimes(const LeaseTime& time, raft::v1::LeaseTimesReply* reply) {
 }  // namespace
 
 template <class Request, class Reply>
-void PeerLeaseService::Ask(const LinkCallRef& call, const Request& request, bool renew,
+void PeerLeaseService::Ask(const PeerCallRef& call, const Request& request, bool renew,
                            void (*fill)(const LeaseTime&, Reply*)) {
   // Peers N9: a member that is cut off from the leader asks through this one.
   const NodeId to(request.to());
   if (request.cluster_id() == member_.ids.cluster_id && to != member_.ids.self &&
-      call->vouched_member()) {
-    return member_.peers->PassOn(call, renew ? kAskRenew.path : kAskTimes.path, to,
-                                 request.SerializeAsString());
+      call->identified_member()) {
+    return member_.peers->Forward(call, renew ? kAskRenew.path : kAskTimes.path, to,
+                                  request.SerializeAsString());
   }
   const auto answer = [call, fill](const absl::StatusOr<std::vector<LeaseTime>>& times) {
     Reply reply;
@@ -54,10 +54,10 @@ void PeerLeaseService::Ask(const LinkCallRef& call, const Request& request, bool
 
 PeerLeaseService::PeerLeaseService(const MemberContext& member, Lessor* lessor)
     : member_(member), lessor_(lessor) {
-  kAskRenew.Serve(member.peers->messenger(), [this](const LinkCallRef& call, const auto& request) {
+  kAskRenew.Serve(member.peers->messenger(), [this](const PeerCallRef& call, const auto& request) {
     Ask(call, request, /*renew=*/true, AddRenewal);
   });
-  kAskTimes.Serve(member.peers->messenger(), [this](const LinkCallRef& call, const auto& request) {
+  kAskTimes.Serve(member.peers->messenger(), [this](const PeerCallRef& call, const auto& request) {
     Ask(call, request, /*renew=*/false, AddTimes);
   });
 }

@@ -20,7 +20,7 @@ class PeerLeaseService {
 
  private:
   template <class Request, class Reply>
-  void Ask(const LinkCallRef& call, const Request& request, bool renew,
+  void Ask(const PeerCallRef& call, const Request& request, bool renew,
            void (*fill)(const LeaseTime&, Reply*));
 
   const MemberContext member_;

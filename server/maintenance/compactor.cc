@@ -181,7 +181,7 @@ class Compactor::Impl {
     const auto disk = is_default ? ReadDiskSpace(options_.data_dir) : std::nullopt;
     const uint64_t store_bytes = store->current_bytes();
     const uint64_t room =
-        keeps_more_ ? RoomForHistory(options_.space, disk, store_bytes, bytes) : 0;
+        keeps_more_ ? SpaceForHistory(options_.space, disk, store_bytes, bytes) : 0;
     const uint64_t ceiling =
         is_default ? HistoryCeiling(options_.space, disk, store_bytes, bytes) : UINT64_MAX;
     const bool has_grown = std::exchange(last_revision_, applied.revision) != applied.revision;
@@ -192,8 +192,9 @@ class Compactor::Impl {
     const bool cramped = keeps_more_ && bytes > room && IsCurrent();
     const auto restrain = [&](int64_t furthest) {
       if (keeps_more_) {
-        furthest = LeastCompaction(applied.compact_revision, furthest, leading ? bytes_max : room,
-                                   [&](int64_t from) { return store->history_bytes(from); });
+        furthest =
+            SmallestCompaction(applied.compact_revision, furthest, leading ? bytes_max : room,
+                               [&](int64_t from) { return store->history_bytes(from); });
       }
       return BeforeRepairs(*store, cramped ? furthest : std::min(furthest, options_.needed_from()));
     };
@@ -207,8 +208,8 @@ class Compactor::Impl {
     if (bytes > ceiling) {
       // The newest revision can still be undone. It may be a deletion by mistake.
       const int64_t wanted =
-          LeastCompaction(applied.compact_revision, applied.revision - 1, ceiling - ceiling / 4,
-                          [&](int64_t from) { return store->history_bytes(from); });
+          SmallestCompaction(applied.compact_revision, applied.revision - 1, ceiling - ceiling / 4,
+                             [&](int64_t from) { return store->history_bytes(from); });
       const int64_t allowed = BeforeRepairs(*store, wanted);
       // A rollback holds the values that it restores, and writes them into the history once more.
       // History beyond that comes from other writes, which must stop before they fill the disk.
@@ -229,11 +230,11 @@ class Compactor::Impl {
 
   static void WarnOfShortHistory(uint64_t bytes) {
     static base::LogLimit limit;
-    if (const auto left_out = limit.Pass()) {
+    if (const auto left_out = limit.Allow()) {
       LOG_WARN(
           "space is short, and the history takes {} MiB, so recent revisions are compacted too: "
           "a rollback cannot reach them any more{}",
-          bytes >> 20, base::LeftOut(*left_out));
+          bytes >> 20, base::SuppressedSuffix(*left_out));
     }
   }
 
@@ -243,9 +244,10 @@ class Compactor::Impl {
   }
 
   int64_t BeforeRepairs(storage::MvccStore& store, int64_t furthest) const {
-    const absl::StatusOr<std::vector<RepairMark>> repairs =
-        ReadRepairs(*store.NewView(), member_.machine->incarnation());
-    if (repairs.ok()) return SpareRepairs(furthest, *repairs, member_.runtime->WallTime());
+    const absl::StatusOr<std::vector<RollbackMarker>> repairs =
+        ReadRollbackMarkers(*store.NewView(), member_.machine->incarnation());
+    if (repairs.ok())
+      return LimitCompactionForRollbacks(furthest, *repairs, member_.runtime->WallTime());
     LOG_WARN("skipping compaction, because unfinished rollbacks cannot be looked up: {}",
              base::Message(repairs.status()));
     return 0;

@@ -169,7 +169,7 @@ class DivergenceChecker::Impl {
 
   // Empty: the member did not answer.
   template <class Request, class Reply>
-  Reply Call(NodeId to, const PeerQuestion<Request, Reply>& question, const Request& request) {
+  Reply Call(NodeId to, const PeerRpc<Request, Reply>& question, const Request& request) {
     const auto ask = [&](auto answer) {
       member_.peers->Ask(question, to, request, kCallMax, answer);
     };
@@ -210,7 +210,7 @@ class DivergenceChecker::Impl {
   const CheckLog* const checks_;
   const std::string data_dir_;
 
-  Errand waits_;
+  BackgroundTask waits_;
   std::mutex mutex_;
   std::optional<Divergence::Fence> ordered_;  // under mutex_
 
@@ -236,11 +236,11 @@ PeerCheckService::PeerCheckService(const MemberContext& member, const CheckLog* 
                                    DivergenceChecker* checker)
     : member_(member), checks_(checks), checker_(checker) {
   kAskDigests.Serve(member.peers->messenger(),
-                    [this](const LinkCallRef& call, const auto& request) {
-                      kAskDigests.Answer(call, Digests(request));
+                    [this](const PeerCallRef& call, const auto& request) {
+                      kAskDigests.Respond(call, Digests(request));
                     });
-  kAskFence.Serve(member.peers->messenger(), [this](const LinkCallRef& call, const auto& request) {
-    kAskFence.Answer(call, Fence(request));
+  kAskFence.Serve(member.peers->messenger(), [this](const PeerCallRef& call, const auto& request) {
+    kAskFence.Respond(call, Fence(request));
   });
 }
 

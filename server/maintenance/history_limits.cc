@@ -9,9 +9,9 @@ namespace {
 
 // Returns the space left for writes, or nullopt if there is no limit. The history counts as free
 // space, because its own growth would otherwise lower its limit.
-std::optional<uint64_t> RoomWithoutHistory(const SpaceLimits& limits,
-                                           const std::optional<DiskSpace>& disk,
-                                           uint64_t store_bytes, uint64_t history_bytes) {
+std::optional<uint64_t> SpaceWithoutHistory(const SpaceLimits& limits,
+                                            const std::optional<DiskSpace>& disk,
+                                            uint64_t store_bytes, uint64_t history_bytes) {
   int64_t left = RoomLeft(limits, disk, store_bytes);
   // A disk can fill up even if no reserve is configured.
   if (disk.has_value()) left = std::min(left, static_cast<int64_t>(disk->free_bytes));
@@ -21,33 +21,33 @@ std::optional<uint64_t> RoomWithoutHistory(const SpaceLimits& limits,
 
 }  // namespace
 
-uint64_t RoomForHistory(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
-                        uint64_t store_bytes, uint64_t history_bytes) {
-  const uint64_t room = disk.has_value() ? disk->total_bytes / kHistoryPartOfDisk : UINT64_MAX;
-  const auto without = RoomWithoutHistory(limits, disk, store_bytes, history_bytes);
-  return without.has_value() ? std::min(room, *without / kHistoryPartOfRoom) : room;
+uint64_t SpaceForHistory(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
+                         uint64_t store_bytes, uint64_t history_bytes) {
+  const uint64_t space = disk.has_value() ? disk->total_bytes / kHistoryDiskDivisor : UINT64_MAX;
+  const auto without = SpaceWithoutHistory(limits, disk, store_bytes, history_bytes);
+  return without.has_value() ? std::min(space, *without / kHistoryFreeSpaceDivisor) : space;
 }
 
 uint64_t HistoryFloor(const SpaceLimits& limits) {
   constexpr uint64_t kBytesMax = uint64_t{64} << 20;
-  constexpr uint64_t kPartOfQuota = 16;
+  constexpr uint64_t kQuotaDivisor = 16;
   if (limits.quota_bytes <= 0) return kBytesMax;
-  return std::min(kBytesMax, static_cast<uint64_t>(limits.quota_bytes) / kPartOfQuota);
+  return std::min(kBytesMax, static_cast<uint64_t>(limits.quota_bytes) / kQuotaDivisor);
 }
 
 uint64_t HistoryCeiling(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
                         uint64_t store_bytes, uint64_t history_bytes) {
   uint64_t ceiling = UINT64_MAX;
-  if (const auto room = RoomWithoutHistory(limits, std::nullopt, store_bytes, history_bytes))
-    ceiling = *room - *room / 8;
+  if (const auto space = SpaceWithoutHistory(limits, std::nullopt, store_bytes, history_bytes))
+    ceiling = *space - *space / 8;
   const SpaceLimits of_disk = {.reserve_bytes = limits.reserve_bytes};
-  if (const auto room = RoomWithoutHistory(of_disk, disk, store_bytes, history_bytes))
-    ceiling = std::min(ceiling, *room / 2);
+  if (const auto space = SpaceWithoutHistory(of_disk, disk, store_bytes, history_bytes))
+    ceiling = std::min(ceiling, *space / 2);
   return std::max(ceiling, HistoryFloor(limits));
 }
 
-int64_t LeastCompaction(int64_t compacted, int64_t furthest, uint64_t bytes_max,
-                        const std::function<uint64_t(int64_t)>& bytes_from) {
+int64_t SmallestCompaction(int64_t compacted, int64_t furthest, uint64_t bytes_max,
+                           const std::function<uint64_t(int64_t)>& bytes_from) {
   if (furthest <= compacted) return furthest;
   if (bytes_from(compacted) <= bytes_max) return compacted;
   // The estimate need not decrease with every revision. Any revision that fits and follows one that
@@ -61,12 +61,14 @@ int64_t LeastCompaction(int64_t compacted, int64_t furthest, uint64_t bytes_max,
   return enough;
 }
 
-int64_t SpareRepairs(int64_t furthest, const std::vector<RepairMark>& repairs, absl::Time now) {
-  for (const RepairMark& mark : repairs) {
+int64_t LimitCompactionForRollbacks(int64_t furthest, const std::vector<RollbackMarker>& rollbacks,
+                                    absl::Time now) {
+  for (const RollbackMarker& marker : rollbacks) {
     // The difference may be negative, because the timestamp comes from another member's clock.
-    const absl::Duration idle = absl::AbsDuration(now - absl::FromUnixMillis(mark.repair.at_ms()));
-    if (mark.repair.lost() || idle > kRepairHoldMax) continue;
-    furthest = std::min(furthest, mark.repair.to_revision());
+    const absl::Duration idle =
+        absl::AbsDuration(now - absl::FromUnixMillis(marker.rollback.at_ms()));
+    if (marker.rollback.lost() || idle > kRollbackHoldMax) continue;
+    furthest = std::min(furthest, marker.rollback.to_revision());
   }
   return furthest;
 }

@@ -17,16 +17,16 @@ namespace holdfast::server {
 
 // The history may use at most 1/20 of the disk, and 1/4 of the space that would be left for writes
 // without it.
-inline constexpr uint64_t kHistoryPartOfDisk = 20;
-inline constexpr uint64_t kHistoryPartOfRoom = 4;
+inline constexpr uint64_t kHistoryDiskDivisor = 20;
+inline constexpr uint64_t kHistoryFreeSpaceDivisor = 4;
 // A rollback that has made no progress for this long stops holding back compaction, so that the
 // history does not grow forever.
-inline constexpr absl::Duration kRepairHoldMax = absl::Hours(24);
+inline constexpr absl::Duration kRollbackHoldMax = absl::Hours(24);
 
 // Returns the most bytes that the history may use on this member, regardless of the configured
 // size. `store_bytes` is the size of the store, as for RoomLeft, and includes `history_bytes`.
-uint64_t RoomForHistory(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
-                        uint64_t store_bytes, uint64_t history_bytes);
+uint64_t SpaceForHistory(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
+                         uint64_t store_bytes, uint64_t history_bytes);
 
 // Returns the size up to which history is never compacted for lack of space. Without this floor,
 // every write to a nearly full store would cancel the watches. Only this much history counts
@@ -43,11 +43,12 @@ uint64_t HistoryCeiling(const SpaceLimits& limits, const std::optional<DiskSpace
 // Returns the lowest revision in [`compacted`, `furthest`] at which a compaction leaves at most
 // `bytes_max` of history, or `furthest` if there is none. `bytes_from` estimates the size of the
 // history from a revision on, as MvccStore::history_bytes does.
-int64_t LeastCompaction(int64_t compacted, int64_t furthest, uint64_t bytes_max,
-                        const std::function<uint64_t(int64_t)>& bytes_from);
+int64_t SmallestCompaction(int64_t compacted, int64_t furthest, uint64_t bytes_max,
+                           const std::function<uint64_t(int64_t)>& bytes_from);
 
 // Returns `furthest`, or the oldest earlier revision that one of the unfinished rollbacks still has
 // to read.
-int64_t SpareRepairs(int64_t furthest, const std::vector<RepairMark>& repairs, absl::Time now);
+int64_t LimitCompactionForRollbacks(int64_t furthest, const std::vector<RollbackMarker>& rollbacks,
+                                    absl::Time now);
 
 }  // namespace holdfast::server

@@ -44,7 +44,7 @@ MaintenanceService::MaintenanceService(const MemberContext& member, const Option
                  {.version = StorageVersion(),
                   .on_damage = member.on_fatal,
                   .permits = [this](const Caller& caller) {
-                    return member_.admission->RightsOf(caller, *member_.machine).AsRoot();
+                    return member_.admission->RightsOf(caller, *member_.machine).CheckRoot();
                   }}) {
   Serve("Status", &MaintenanceService::Status);
   Serve("Alarm", &MaintenanceService::Alarm);
@@ -206,7 +206,7 @@ UnaryReactor* MaintenanceService::OnHashThread(CallContext* context, Run run) {
     const auto [store, view, rights] =
         member_.admission->BeginReading(context->caller(), *member_.machine);
     const auto stopped = [this, context] { return stopping_ || context->IsCancelled(); };
-    absl::Status status = rights.AsRoot();
+    absl::Status status = rights.CheckRoot();
     if (status.ok()) status = run(*view, stopped);
     member_.StopIfDamaged(status);
     reactor->Finish(ToGrpc(stopping_ ? ErrStopped() : status));

@@ -123,7 +123,7 @@ absl::Status SnapshotExportImpl::AddHeader() {
   header.set_version(origin_.version);
   header.set_wall_time_unix_ms(origin_.wall_time_unix_ms);
   step_ = Step::kRecords;
-  if (origin_.auth != nullptr && !origin_.auth->untouched()) {
+  if (origin_.auth != nullptr && !origin_.auth->never_modified()) {
     auth_ = std::make_unique<AuthExport>(origin_.auth);
     header.set_format(protocol::BackupFormatFor(/*auth=*/true, attributes && !origin_.auth_only));
     if (origin_.auth_only) header.set_after_revision(header.revision());

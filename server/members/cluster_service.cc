@@ -32,7 +32,8 @@ UnaryReactor* ClusterService::MemberList(CallContext* context,
       !status.ok()) {
     return FinishWith(context, ToGrpc(status));
   }
-  const auto fill = [this, response, stranger = context->caller().kind == Caller::Kind::kStranger] {
+  const auto fill = [this, response,
+                     stranger = context->caller().kind == Caller::Kind::kMemberListOnly] {
     answers_.Fill(*answers_.node->status().membership, response);
     if (!stranger) return;
     for (etcdserverpb::Member& member : *response->mutable_members()) {

@@ -155,7 +155,7 @@ Led MemberChanger::ForwardTo(const std::string& url, NodeId leader, const Member
   };
   // The link to a dead machine stands for some seconds, and a change sent there would be unknown.
   raft::v1::MembersRequest probe;
-  probe.set_level(kProgramLevel);
+  probe.set_level(kMaxClusterVersion);
   const absl::Status alive =
       kAskMembers
           .Ask(member_.peers->messenger(), {url, leader}, probe, std::min(timeout, kSignOfLifeMax))
@@ -168,8 +168,8 @@ Led MemberChanger::ForwardTo(const std::string& url, NodeId leader, const Member
   request.set_id(change.id.value);
   request.mutable_peer_urls()->Assign(change.peer_urls.begin(), change.peer_urls.end());
   request.set_replaces(change.replaces.value);
-  request.set_level(kProgramLevel);
-  const LinkCallRef call =
+  request.set_level(kMaxClusterVersion);
+  const PeerCallRef call =
       kAskChange.Ask(member_.peers->messenger(), {url, leader}, request, timeout);
   const auto reply = kAskChange.Await(call);
   if (reply.ok()) return FromWire(*reply);

@@ -71,7 +71,7 @@ class MemberChanger {
 
   const MemberContext member_;
   const Options options_;
-  Errand waits_;
+  BackgroundTask waits_;
   ScanPool changes_{member_.runtime, kWaitingMax, /*max_waiting=*/0};
 };
 

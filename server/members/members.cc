@@ -13,8 +13,8 @@ Members::Members(const MemberContext& member, Options options)
       member_(member),
       changer_(member, {.timeout = RequestTimeout(options_.election_timeout),
                         .leaderless_max = 2 * options_.election_timeout}),
-      peer_service_(member, &changer_, options_.data_dir, AgreedLevel(options_.use_segments),
-                    options_.store),
+      peer_service_(member, &changer_, options_.data_dir,
+                    AllowedClusterVersion(options_.use_segments), options_.store),
       cluster_({member, &changer_, options_.peer_tls}),
       members_({member, &changer_, options_.peer_tls}),
       revisions_(member) {}
@@ -33,7 +33,7 @@ void Members::OnServing(const std::vector<Url>& bound,
   }
   std::vector<command::v1::Command> birth;
   if (!options_.store().known()) {
-    birth = BirthCommands(
+    birth = NewStoreCommands(
         NewStoreId(member_.runtime, options_.predecessor.store, member_.ids.cluster_id),
         /*current=*/0, options_.predecessor.given_up);
   }

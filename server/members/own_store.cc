@@ -12,12 +12,12 @@ namespace holdfast::server {
 namespace {
 
 constexpr size_t kScanLogBytes = size_t{1} << 20;
-constexpr absl::Duration kGivenUpFor = absl::Hours(30 * 24);
-constexpr size_t kGivenUpUrlsMax = 64;
+constexpr absl::Duration kAbandonedUrlsKeptFor = absl::Hours(30 * 24);
+constexpr size_t kAbandonedUrlsMax = 64;
 // Releases up to 0.13.0 list the abandoned members in this file, and only on the surviving member.
 constexpr char kGivenUpFile[] = "given-up";
 
-bool LogReachesArrival(NodeId self, const storage::RecoveredLog& log, Index limit) {
+bool LogReachesJoin(NodeId self, const storage::RecoveredLog& log, Index limit) {
   const auto names_self = [self](const std::string& encoded) {
     const absl::StatusOr<raft::Membership> membership = raft::Membership::Decode(encoded);
     return membership.ok() && membership->Contains(self);
@@ -30,7 +30,7 @@ bool LogReachesArrival(NodeId self, const storage::RecoveredLog& log, Index limi
 
 // --force-new-cluster appends a membership entry and then two commands, so only the two entries
 // after each membership entry have to be read.
-Index NextPlaceOfForce(const storage::RecoveredLog& log, Index from) {
+Index NextForcedRecoveryIndex(const storage::RecoveredLog& log, Index from) {
   for (const storage::EntryRef& entry : log.config_entries) {
     if (entry->index + 2 >= from) return std::max(from, entry->index + 1);
   }
@@ -44,7 +44,7 @@ absl::StatusOr<protocol::StoreId> StoreAt(Index limit, const storage::LogStore& 
   protocol::StoreId store = machine.store_id();
   std::map<uint64_t, uint64_t> times;
   for (Index next = machine.applied() + 1;;) {
-    if (store.known()) next = NextPlaceOfForce(log.recovered(), next);
+    if (store.known()) next = NextForcedRecoveryIndex(log.recovered(), next);
     if (next > limit) return store;
     const auto entries = log.Read(next, store.known() ? next : limit, kScanLogBytes);
     // The log does not match the state machine. The Raft node fixes or reports that when it starts.
@@ -74,9 +74,10 @@ absl::StatusOr<OwnStore> OwnStore::Find(NodeId self, const raft::Membership& boo
   const storage::RecoveredLog& recovered = log.recovered();
   const Index committed = std::min(recovered.hard_state.commit, recovered.last);
   OwnStore own(self, machine);
-  own.arrived_ = bootstrap.IsVoter(self) || LogReachesArrival(self, recovered, committed);
-  const absl::StatusOr<protocol::StoreId> store =
-      own.arrived_ ? StoreAt(committed, log, *machine) : absl::StatusOr<protocol::StoreId>(joined);
+  own.log_reaches_join_ = bootstrap.IsVoter(self) || LogReachesJoin(self, recovered, committed);
+  const absl::StatusOr<protocol::StoreId> store = own.log_reaches_join_
+                                                      ? StoreAt(committed, log, *machine)
+                                                      : absl::StatusOr<protocol::StoreId>(joined);
   if (!store.ok()) return store.status();
   own.at_start_ = *store;
   return own;
@@ -85,7 +86,7 @@ absl::StatusOr<OwnStore> OwnStore::Find(NodeId self, const raft::Membership& boo
 protocol::StoreId OwnStore::Get() const {
   if (at_start_.known()) return at_start_;
   // A member publishes its attributes after it has joined, so they prove that it has caught up.
-  const bool caught_up = arrived_ || machine_->member(self_.value).has_value();
+  const bool caught_up = log_reaches_join_ || machine_->member(self_.value).has_value();
   const protocol::StoreId applied = machine_->store_id();
   return caught_up ? applied : protocol::StoreId{.cluster_id = applied.cluster_id};
 }
@@ -97,16 +98,16 @@ protocol::StoreId NewStoreId(base::Runtime* runtime, const protocol::StoreId& pr
                                runtime->Random());
 }
 
-std::vector<command::v1::Command> BirthCommands(const protocol::StoreId& store, uint64_t current,
-                                                const std::vector<std::string>& given_up) {
+std::vector<command::v1::Command> NewStoreCommands(const protocol::StoreId& store, uint64_t current,
+                                                   const std::vector<std::string>& abandoned_urls) {
   std::vector<command::v1::Command> commands;
   if (store.since_ms != 0) {
     command::v1::MemberAttributes& record = *commands.emplace_back().mutable_member_attributes();
     record.set_id(store.incarnation);
     record.set_disk_id(store.since_ms);
-    for (const std::string& url : given_up) {
+    for (const std::string& url : abandoned_urls) {
       const auto& urls = record.client_urls();
-      if (std::cmp_less(urls.size(), kGivenUpUrlsMax) && std::ranges::count(urls, url) == 0) {
+      if (std::cmp_less(urls.size(), kAbandonedUrlsMax) && std::ranges::count(urls, url) == 0) {
         record.add_client_urls(url);
       }
     }
@@ -117,9 +118,9 @@ std::vector<command::v1::Command> BirthCommands(const protocol::StoreId& store, 
   return commands;
 }
 
-std::vector<std::string> GivenUpUrls(const KvStateMachine& machine, const std::string& data_dir,
-                                     absl::Time now) {
-  const auto is_recent = [now](absl::Time time) { return now - time < kGivenUpFor; };
+std::vector<std::string> AbandonedPeerUrls(const KvStateMachine& machine,
+                                           const std::string& data_dir, absl::Time now) {
+  const auto is_recent = [now](absl::Time time) { return now - time < kAbandonedUrlsKeptFor; };
   const protocol::StoreId store = machine.store_id();
   std::vector<std::string> urls;
   if (const std::optional<MemberAttributes> record = machine.member(store.incarnation);

@@ -43,7 +43,7 @@ class OwnStore {
   protocol::StoreId at_start_;
   // True if the log reaches the point at which this member joined. The member then passes through
   // no earlier store as it catches up.
-  bool arrived_ = false;
+  bool log_reaches_join_ = false;
 };
 
 // The store that `machine` will have once it has applied `log` up to `limit`.
@@ -57,12 +57,12 @@ protocol::StoreId NewStoreId(base::Runtime* runtime, const protocol::StoreId& pr
 
 // Returns the commands, in order, that replace the incarnation `current` with `store`.
 // `abandoned_urls` has the peer URLs at which members of the replaced stores may come back.
-std::vector<command::v1::Command> BirthCommands(const protocol::StoreId& store, uint64_t current,
-                                                const std::vector<std::string>& given_up);
+std::vector<command::v1::Command> NewStoreCommands(const protocol::StoreId& store, uint64_t current,
+                                                   const std::vector<std::string>& abandoned_urls);
 
 // Returns those abandoned peer URLs for the current store of `machine`. Returns none after 30 days,
 // because the addresses have probably been reassigned by then.
-std::vector<std::string> GivenUpUrls(const KvStateMachine& machine, const std::string& data_dir,
-                                     absl::Time now);
+std::vector<std::string> AbandonedPeerUrls(const KvStateMachine& machine,
+                                           const std::string& data_dir, absl::Time now);
 
 }  // namespace holdfast::server

@@ -36,22 +36,22 @@ PeerMemberService::PeerMemberService(const MemberContext& member, MemberChanger*
 bool PeerMemberService::ReadRound() const {
   if (!member_.node->status().leader) return false;
   const auto read = [this](auto answer) { member_.node->ReadIndex(kReadWaitMax, answer); };
-  return Errand().Await<absl::StatusOr<Index>>(read).ok();
+  return BackgroundTask().Await<absl::StatusOr<Index>>(read).ok();
 }
 
-absl::Status PeerMemberService::CheckAsker(const LinkCall& call, uint32_t level) const {
-  absl::Status status =
-      CheckProgramLevel(NodeId(), level, std::max(member_.machine->store_level(), data_level()));
+absl::Status PeerMemberService::CheckAsker(const PeerCall& call, uint32_t level) const {
+  absl::Status status = CheckSupportsClusterVersion(
+      NodeId(), level, std::max(member_.machine->store_level(), data_level()));
   static base::LogLimit limit(/*lines=*/1);  // it asks again and again
-  if (const auto left_out = status.ok() ? std::nullopt : limit.Pass()) {
+  if (const auto left_out = status.ok() ? std::nullopt : limit.Allow()) {
     LOG_WARN("peer call from {} refused: {}{}", call.remote(), base::Message(status),
-             base::LeftOut(*left_out));
+             base::SuppressedSuffix(*left_out));
   }
   return status;
 }
 
 absl::StatusOr<raft::v1::MembersReply> PeerMemberService::Members(
-    const LinkCall& call, const raft::v1::MembersRequest& request) {
+    const PeerCall& call, const raft::v1::MembersRequest& request) {
   raft::v1::MembersReply reply;
   reply.set_linearizable(ReadRound());
   if (absl::Status old = CheckAsker(call, request.level()); !old.ok()) return old;
@@ -63,7 +63,7 @@ absl::StatusOr<raft::v1::MembersReply> PeerMemberService::Members(
   if (store.known()) reply.set_store(store.ToText());
   reply.set_membership(status.membership->Encode());
   reply.set_level(agreed_level_);
-  reply.set_keeps_format(agreed_level_ < kProgramLevel);
+  reply.set_keeps_format(agreed_level_ < kMaxClusterVersion);
   reply.set_data_level(data_level());
   // The status may be a turn old, and this member may have only just joined itself.
   const Index joined_at = data_dir_ != nullptr ? data_dir_->joined_at() : Index();
@@ -84,7 +84,7 @@ absl::StatusOr<raft::v1::MembersReply> PeerMemberService::Members(
 }
 
 raft::v1::ChangeMembersReply PeerMemberService::ChangeMembers(
-    const LinkCall& call, const raft::v1::ChangeMembersRequest& request) {
+    const PeerCall& call, const raft::v1::ChangeMembersRequest& request) {
   raft::v1::ChangeMembersReply reply;
   if (request.cluster_id() != member_.ids.cluster_id || request.to() != member_.ids.self.value) {
     // An answer, and no error of the call: nothing was done, and the caller can be sure of it.

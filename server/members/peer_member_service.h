@@ -28,17 +28,17 @@ class PeerMemberService {
   // is 0. `agreed_level`: the highest that this member lets the cluster rise to.
   PeerMemberService(
       const MemberContext& member, MemberChanger* changer, const DataDir* data_dir = nullptr,
-      uint32_t agreed_level = kProgramLevel,
+      uint32_t agreed_level = kMaxClusterVersion,
       std::function<protocol::StoreId()> store = [] { return protocol::StoreId(); });
 
  private:
-  absl::StatusOr<raft::v1::MembersReply> Members(const LinkCall& call,
+  absl::StatusOr<raft::v1::MembersReply> Members(const PeerCall& call,
                                                  const raft::v1::MembersRequest& request);
-  raft::v1::ChangeMembersReply ChangeMembers(const LinkCall& call,
+  raft::v1::ChangeMembersReply ChangeMembers(const PeerCall& call,
                                              const raft::v1::ChangeMembersRequest& request);
   bool ReadRound() const;
   uint32_t data_level() const { return data_dir_ != nullptr ? data_dir_->level() : 0; }
-  absl::Status CheckAsker(const LinkCall& call, uint32_t level) const;
+  absl::Status CheckAsker(const PeerCall& call, uint32_t level) const;
 
   const MemberContext member_;
   MemberChanger* const changer_;

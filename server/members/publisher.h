@@ -37,7 +37,7 @@ class Publisher {
   const MemberContext member_;
   const MemberAttributes attributes_;
   const std::vector<command::v1::Command> birth_;
-  Errand errand_;
+  BackgroundTask errand_;
 };
 
 }  // namespace holdfast::server

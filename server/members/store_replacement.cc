@@ -70,11 +70,11 @@ std::optional<StoreId> ReadReplacedMarker(const std::string& data_dir) {
   return StoreId::Parse(*word).value_or(StoreId());
 }
 
-absl::Status NoteSourceIsRunning(const std::string& data_dir) {
+absl::Status RecordSourceIsRunning(const std::string& data_dir) {
   // Without the marker, a later start during a network fault would replace the running cluster.
-  const absl::Status noted =
+  const absl::Status written =
       DataDir::WriteFile(data_dir, kReplacedFile, fmt::format("{}\n", kSourceRunningWord));
-  if (!noted.ok()) LOG_ERROR("{}", base::Message(noted));
+  if (!written.ok()) LOG_ERROR("{}", base::Message(written));
   return SourceIsRunning(data_dir);
 }
 
@@ -98,17 +98,18 @@ StoreId StoreIn(const raft::v1::MembersReply& reply) {
   return StoreId::Parse(reply.store()).value_or(StoreId{reply.cluster_id(), reply.incarnation()});
 }
 
-Succession::Succession(const MemberContext& member, Options options)
+StoreReplacement::StoreReplacement(const MemberContext& member, Options options)
     : options_(std::move(options)), member_(member) {
-  kTellReplaced.Serve(member.peers->messenger(), [this](const LinkCallRef& call,
-                                                        const raft::v1::ReplacedRequest& request) {
-    const absl::Status status = OnNotice(request);
-    status.ok() ? kTellReplaced.Answer(call, raft::v1::ReplacedReply()) : call->Finish(status);
-  });
-  telling_.Start(member_.runtime, [this] { NotifyGivenUp(); });
+  kNotifyReplaced.Serve(member.peers->messenger(),
+                        [this](const PeerCallRef& call, const raft::v1::ReplacedRequest& request) {
+                          const absl::Status status = OnNotice(request);
+                          status.ok() ? kNotifyReplaced.Respond(call, raft::v1::ReplacedReply())
+                                      : call->Finish(status);
+                        });
+  notify_task_.Start(member_.runtime, [this] { NotifyAbandonedMembers(); });
 }
 
-absl::Status Succession::OnNotice(const raft::v1::ReplacedRequest& request) {
+absl::Status StoreReplacement::OnNotice(const raft::v1::ReplacedRequest& request) {
   if (request.cluster_id() != member_.ids.cluster_id || request.to() != member_.ids.self.value) {
     return absl::OkStatus();
   }
@@ -117,92 +118,94 @@ absl::Status Succession::OnNotice(const raft::v1::ReplacedRequest& request) {
   const std::optional<StoreId> newer = StoreId::Parse(request.newer_store());
   const bool replaced = newer.has_value() ? protocol::Compare(own, *newer) == Lineage::kOlder
                                           : own.incarnation == request.incarnation();
-  if (replaced) StandDown(newer.value_or(StoreId()));
+  if (replaced) ShutDownAsReplaced(newer.value_or(StoreId()));
   return absl::OkStatus();
 }
 
-void Succession::NotifyGivenUp() {
+void StoreReplacement::NotifyAbandonedMembers() {
   // The URLs are in the replicated state, so the replay has to reach this member's store first.
   while (!options_.store().known() || member_.machine->store_id() != options_.store()) {
-    if (!telling_.Pause(kTellEvery / 20)) return;
+    if (!notify_task_.Pause(kNotifyEvery / 20)) return;
   }
   // An old member that has stopped may be restored or forced into a new cluster, so its URL is
   // still checked.
-  std::set<std::string> strangers;
+  std::set<std::string> unrelated_urls;
   do {
-    const std::vector<std::string> given_up =
-        GivenUpUrls(*member_.machine, options_.data_dir, member_.runtime->WallTime());
-    if (given_up.empty()) return;
-    std::set<std::string> urls(given_up.begin(), given_up.end());
-    for (const std::string& url : strangers) urls.erase(url);
+    const std::vector<std::string> abandoned_urls =
+        AbandonedPeerUrls(*member_.machine, options_.data_dir, member_.runtime->WallTime());
+    if (abandoned_urls.empty()) return;
+    std::set<std::string> urls(abandoned_urls.begin(), abandoned_urls.end());
+    for (const std::string& url : unrelated_urls) urls.erase(url);
     // Current members are skipped. One of an earlier release that has joined at such a URL reports
     // a past store for a while.
     for (const std::string& url : member_.node->status().membership->AllPeerUrls()) urls.erase(url);
-    NotifyOnce(urls, &strangers);
-  } while (telling_.Pause(kTellEvery));
+    NotifyOnce(urls, &unrelated_urls);
+  } while (notify_task_.Pause(kNotifyEvery));
 }
 
-void Succession::NotifyOnce(const std::set<std::string>& urls, std::set<std::string>* strangers) {
+void StoreReplacement::NotifyOnce(const std::set<std::string>& urls,
+                                  std::set<std::string>* unrelated_urls) {
   const StoreId own = options_.store();
-  raft::v1::MembersRequest question;
-  question.set_level(kProgramLevel);
-  std::map<std::string, LinkCallRef> calls;
+  raft::v1::MembersRequest request;
+  request.set_level(kMaxClusterVersion);
+  std::map<std::string, PeerCallRef> calls;
   for (const std::string& url : urls) {
-    calls[url] = kAskMembers.Ask(member_.peers->messenger(), {url}, question, kTellTimeout);
+    calls[url] = kAskMembers.Ask(member_.peers->messenger(), {url}, request, kNotifyTimeout);
   }
   for (const auto& [url, call] : calls) {
     const auto reply = kAskMembers.Await(call);
     if (!reply.ok()) continue;
     const StoreId theirs = StoreIn(*reply);
     const Lineage lineage = protocol::Compare(theirs, own);
-    if (lineage == Lineage::kUnrelated && theirs.known()) strangers->insert(url);
-    if (lineage == Lineage::kNewer) StandDown(theirs);
+    if (lineage == Lineage::kUnrelated && theirs.known()) unrelated_urls->insert(url);
+    if (lineage == Lineage::kNewer) ShutDownAsReplaced(theirs);
     if (lineage != Lineage::kOlder) continue;
     // Release 0.12.0 does not have this call. Such a member finds out when it connects to the newer
     // store.
     const auto notice = NoticeFor(NodeId(reply->member_id()), theirs, own);
-    kTellReplaced.Ask(member_.peers->messenger(), {url}, notice, kTellTimeout)
+    kNotifyReplaced.Ask(member_.peers->messenger(), {url}, notice, kNotifyTimeout)
         ->Wait()
         .IgnoreError();
   }
 }
 
-void Succession::StandDown(const StoreId& newer) {
+void StoreReplacement::ShutDownAsReplaced(const StoreId& newer) {
   const std::lock_guard lock(mutex_);
   if (std::exchange(ending_, true)) return;
-  options_.refuse_clients();
-  standing_down_.Start(member_.runtime, [this, newer] { NotifyPeersAndStop(newer); });
+  options_.reject_clients();
+  shutdown_task_.Start(member_.runtime, [this, newer] { NotifyPeersAndStop(newer); });
 }
 
-void Succession::NotifyPeersAndStop(const StoreId& newer) {
+void StoreReplacement::NotifyPeersAndStop(const StoreId& newer) {
   const StoreId own = options_.store();
   LOG_ERROR("stopping: {}", ReplacedAdvice(options_.data_dir, own, newer));
-  const absl::Status noted =
+  const absl::Status written =
       DataDir::WriteFile(options_.data_dir, kReplacedFile, newer.ToText() + "\n");
-  if (!noted.ok()) {
-    LOG_ERROR("cannot record the replacement in the data directory: {}", base::Message(noted));
+  if (!written.ok()) {
+    LOG_ERROR("cannot record the replacement in the data directory: {}", base::Message(written));
   }
-  std::vector<LinkCallRef> calls;
+  std::vector<PeerCallRef> calls;
   const raft::NodeStatus status = member_.node->status();
   for (const auto& [id, urls] : status.membership->peer_urls) {
     if (id == member_.ids.self) continue;
     raft::v1::ReplacedRequest notice = NoticeFor(id, own, newer);
     notice.set_relayed_by(member_.ids.self.value);
     for (const std::string& url : urls) {
-      calls.push_back(kTellReplaced.Ask(member_.peers->messenger(), {url}, notice, kTellTimeout));
+      calls.push_back(
+          kNotifyReplaced.Ask(member_.peers->messenger(), {url}, notice, kNotifyTimeout));
     }
   }
-  for (const LinkCallRef& call : calls) call->Wait().IgnoreError();
+  for (const PeerCallRef& call : calls) call->Wait().IgnoreError();
   options_.stop();
 }
 
-void Succession::Stop() {
+void StoreReplacement::Stop() {
   {
     const std::lock_guard lock(mutex_);
     ending_ = true;
   }
-  telling_.Stop();
-  standing_down_.Stop();
+  notify_task_.Stop();
+  shutdown_task_.Stop();
 }
 
 }  // namespace holdfast::server

@@ -34,47 +34,47 @@ std::optional<protocol::StoreId> ReadReplacedMarker(const std::string& data_dir)
 absl::Status RemoveReplacedMarker(const std::string& data_dir);
 // Writes the marker file for a member that was restored from a backup, and has then been contacted
 // by the backup's source cluster. Returns the error that CheckNotReplaced returns from then on.
-absl::Status NoteSourceIsRunning(const std::string& data_dir);
+absl::Status RecordSourceIsRunning(const std::string& data_dir);
 // Returns FailedPrecondition, with instructions for the operator, if the marker file exists.
 absl::Status CheckNotReplaced(const std::string& data_dir);
 
 // Returns the store of the member that sent `reply`, as far as that member's release reports it.
 protocol::StoreId StoreIn(const raft::v1::MembersReply& reply);
 
-class Succession : public Component {
+class StoreReplacement : public Component {
  public:
-  static constexpr absl::Duration kTellEvery = absl::Seconds(1);
-  static constexpr absl::Duration kTellTimeout = absl::Seconds(2);
+  static constexpr absl::Duration kNotifyEvery = absl::Seconds(1);
+  static constexpr absl::Duration kNotifyTimeout = absl::Seconds(2);
 
   struct Options {
     std::string data_dir;
     std::function<protocol::StoreId()> store;  // Returns this member's store.
-    std::function<void()> refuse_clients;
+    std::function<void()> reject_clients;
     std::function<void()> stop;  // Stops the member. It must not block.
   };
   // This object must not be destroyed before the messenger is stopped.
-  Succession(const MemberContext& member, Options options);
-  ~Succession() override { Succession::Stop(); }
+  StoreReplacement(const MemberContext& member, Options options);
+  ~StoreReplacement() override { StoreReplacement::Stop(); }
 
   // Shuts this member down because `newer` has replaced its store. `newer` is unknown if the notice
   // came from an earlier release. Does not block, and only the first call has an effect.
-  void StandDown(const protocol::StoreId& newer);
+  void ShutDownAsReplaced(const protocol::StoreId& newer);
   void Stop() override;
 
  private:
   absl::Status OnNotice(const raft::v1::ReplacedRequest& request);
-  void NotifyGivenUp();
+  void NotifyAbandonedMembers();
   // Notifies the old members at `urls` once. Adds the URLs at which an unrelated store responds to
   // `unrelated_urls`.
-  void NotifyOnce(const std::set<std::string>& urls, std::set<std::string>* strangers);
+  void NotifyOnce(const std::set<std::string>& urls, std::set<std::string>* unrelated_urls);
   void NotifyPeersAndStop(const protocol::StoreId& newer);
 
   const Options options_;
   const MemberContext member_;
   std::mutex mutex_;
   bool ending_ = false;  // Guarded by mutex_. True once ShutDownAsReplaced or Stop has been called.
-  Errand telling_;
-  Errand standing_down_;
+  BackgroundTask notify_task_;
+  BackgroundTask shutdown_task_;
 };
 
 }  // namespace holdfast::server

@@ -14,42 +14,43 @@ bool Concerns(const v1::Acceptance& acceptance, const v1::PrefixReport& mirror) 
 
 }  // namespace
 
-absl::StatusOr<Acceptances::Marks> Acceptances::Recent() {
+absl::StatusOr<Acceptances::Markers> Acceptances::Recent() {
   const std::lock_guard lock(mutex_);
   const absl::Duration now = member_.runtime->Now();
   if (now - read_at_ < kReadEvery || member_.machine->applied_state().revision == revision_)
-    return marks_;
+    return markers_;
   const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
   const std::unique_ptr<storage::MvccStore::View> view = store->NewView();
-  auto marks = ReadAcceptances(*view);
-  if (!marks.ok()) return marks.status();
-  marks_ = std::make_shared<std::vector<AcceptanceMark>>(*std::move(marks));
+  auto markers = ReadAcceptances(*view);
+  if (!markers.ok()) return markers.status();
+  markers_ = std::make_shared<std::vector<AcceptanceMarker>>(*std::move(markers));
   revision_ = view->applied().revision;
   read_at_ = now;
-  return marks_;
+  return markers_;
 }
 
 absl::Status Acceptances::Fill(const Caller& caller, const v1::ReportRequest& report,
                                v1::ReportResponse* response) {
-  std::vector<const v1::PrefixReport*> refusing;
+  std::vector<const v1::PrefixReport*> rejecting;
   for (const v1::PrefixReport& mirror : report.prefixes()) {
-    if (mirror.refused_revision() != 0 &&
-        member_.admission->RightsOf(caller, *member_.machine).ToReadPrefix(mirror.prefix()).ok()) {
-      refusing.push_back(&mirror);
+    if (mirror.refused_revision() != 0 && member_.admission->RightsOf(caller, *member_.machine)
+                                              .CheckReadPrefix(mirror.prefix())
+                                              .ok()) {
+      rejecting.push_back(&mirror);
     }
   }
   // A member whose data may be corrupt does not hand out acceptances.
-  if (refusing.empty() || !member_.admission->CheckTrust().ok()) return absl::OkStatus();
-  const absl::StatusOr<Marks> marks = Recent();
-  if (!marks.ok()) return marks.status();
+  if (rejecting.empty() || !member_.admission->CheckTrust().ok()) return absl::OkStatus();
+  const absl::StatusOr<Markers> markers = Recent();
+  if (!markers.ok()) return markers.status();
   const uint64_t incarnation = member_.machine->incarnation();
-  for (const AcceptanceMark& mark : **marks) {
-    const auto concerned = [&mark](const auto* mirror) {
-      return Concerns(mark.acceptance, *mirror);
+  for (const AcceptanceMarker& marker : **markers) {
+    const auto concerned = [&marker](const auto* mirror) {
+      return Concerns(marker.acceptance, *mirror);
     };
-    if (mark.acceptance.incarnation() == incarnation &&
-        std::any_of(refusing.begin(), refusing.end(), concerned)) {
-      *response->add_accepted() = mark.acceptance;
+    if (marker.acceptance.incarnation() == incarnation &&
+        std::any_of(rejecting.begin(), rejecting.end(), concerned)) {
+      *response->add_accepted() = marker.acceptance;
     }
   }
   return absl::OkStatus();

@@ -33,12 +33,12 @@ class Acceptances {
                     v1::ReportResponse* response);
 
  private:
-  using Marks = std::shared_ptr<const std::vector<AcceptanceMark>>;
-  absl::StatusOr<Marks> Recent();
+  using Markers = std::shared_ptr<const std::vector<AcceptanceMarker>>;
+  absl::StatusOr<Markers> Recent();
 
   const MemberContext member_;
   std::mutex mutex_;
-  Marks marks_;  // This and the next two fields are guarded by mutex_.
+  Markers markers_;  // This and the next two fields are guarded by mutex_.
   int64_t revision_ = 0;
   absl::Duration read_at_ = -absl::InfiniteDuration();
 };

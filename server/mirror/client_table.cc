@@ -30,7 +30,7 @@ void CutText(std::string* text, size_t max) {
   while (max > 0 && max < text->size() && ((*text)[max] & 0xC0) == 0x80) --max;
   Cut(text, max);
   // Letters of every script stay, if nothing among them is hidden.
-  if (base::Legible(*text, max) == *text) return;
+  if (base::EscapeForMessage(*text, max) == *text) return;
   for (char& c : *text) {
     if (c < ' ' || c > '~') c = '?';
   }
@@ -134,13 +134,13 @@ void ClientTable::Visit(const Visitor& visit) {
   }
 }
 
-Revocations ClientTable::FindRevocations() {
-  Revocations held;
+CredentialPrefixes ClientTable::FindRevocations() {
+  CredentialPrefixes held;
   Visit([&](const v1::ReportRequest& report, std::string_view peer, absl::Duration /*ago*/) {
     for (const v1::PrefixReport& mirror : report.prefixes()) {
       if (!mirror.revocations() || held.contains(mirror.prefix())) continue;
-      held[mirror.prefix()] =
-          fmt::format("{} at {}", base::Legible(report.name()), peer.substr(0, peer.rfind(':')));
+      held[mirror.prefix()] = fmt::format("{} at {}", base::EscapeForMessage(report.name()),
+                                          peer.substr(0, peer.rfind(':')));
     }
   });
   return held;

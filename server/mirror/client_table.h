@@ -51,7 +51,7 @@ class ClientTable {
   void Visit(const Visitor& visit);
 
   // The prefixes that clients mirror with a fail-closed policy, or as accounts.
-  Revocations FindRevocations();
+  CredentialPrefixes FindRevocations();
 
   // The links that are told apart; everything else counts as `other`.
   static constexpr std::array<std::string_view, 7> kLinks = {

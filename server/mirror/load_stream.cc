@@ -212,8 +212,8 @@ void LoadStream::OnSummary(const absl::StatusOr<PrefixSummary>& summary) {
   if (!summary.ok()) return Fail(summary.status());
   if (absl::Status trust = host_->admission->CheckTrust(); !trust.ok()) return Fail(trust);
   // Auth P5: the summary may be newer than the rights that the door saw.
-  const Rights rights = host_->admission->RightsOf(context_->caller(), *host_->machine);
-  if (absl::Status may = rights.ToReadPrefix(request_->prefix()); !may.ok()) return Fail(may);
+  const CallerPermissions rights = host_->admission->RightsOf(context_->caller(), *host_->machine);
+  if (absl::Status may = rights.CheckReadPrefix(request_->prefix()); !may.ok()) return Fail(may);
   summary_ = *summary;
   const absl::StatusOr<uint64_t> epoch = host_->machine->EpochOf(summary_.revision);
   if (!epoch.ok()) return Fail(epoch.status());
@@ -274,7 +274,7 @@ absl::Status LoadStream::FillPart() {
   if (absl::Status status = host_->admission->CheckTrust(); !status.ok()) return status;
   const auto [store, view, rights] =
       host_->admission->BeginReading(context_->caller(), *host_->machine);
-  if (absl::Status may = rights.ToReadPrefix(request_->prefix()); !may.ok()) return may;
+  if (absl::Status may = rights.CheckReadPrefix(request_->prefix()); !may.ok()) return may;
   const absl::StatusOr<uint64_t> incarnation = IncarnationOf(*view);
   if (!incarnation.ok()) return incarnation.status();
   storage::RangeOptions range;

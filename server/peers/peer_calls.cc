@@ -4,17 +4,18 @@
 
 namespace holdfast::server {
 
-absl::Status CheckProgramLevel(NodeId member, uint32_t program_level, uint32_t data_level) {
-  if (program_level >= data_level) return absl::OkStatus();
+absl::Status CheckSupportsClusterVersion(NodeId member, uint32_t supported_version,
+                                         uint32_t data_version) {
+  if (supported_version >= data_version) return absl::OkStatus();
   // Release 0.5.0 shows only 200 bytes of this message.
   return absl::FailedPreconditionError(
       fmt::format("the holdfastd of {} is too old for this cluster (it supports level {}, the data "
                   "has level {}): upgrade it",
                   member ? fmt::format("member {:x}", member.value) : "the requesting member",
-                  program_level, data_level));
+                  supported_version, data_version));
 }
 
-bool ReadMessage(LinkCall* call, google::protobuf::MessageLite* message) {
+bool ReadMessage(PeerCall* call, google::protobuf::MessageLite* message) {
   const std::optional<std::string> bytes = call->Read();
   if (!bytes.has_value()) return false;
   if (message->ParseFromString(*bytes)) return true;

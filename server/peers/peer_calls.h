@@ -23,7 +23,7 @@ inline constexpr uint32_t kPeerProtocol = 2;
 inline constexpr size_t kFrameSlackBytes = size_t{64} << 10;
 // The limit for a unary request or its reply. The largest one, with about 10,000 leases, needs a
 // fifth of it.
-inline constexpr size_t kQuestionBytesMax = size_t{1} << 20;
+inline constexpr size_t kPeerRpcBytesMax = size_t{1} << 20;
 
 inline constexpr std::string_view kStreamPath = "/holdfast.raft.v1.Peer/Stream";
 inline constexpr std::string_view kEntriesPath = "/holdfast.raft.v1.Peer/Entries";
@@ -33,25 +33,26 @@ inline constexpr std::string_view kCensusPath = "/holdfast.raft.v1.PeerRollouts/
 // Returns FailedPrecondition if the binary of `member` is too old for the cluster version of the
 // data (Auth G2). The message suits the logs of both ends. `member` is 0 if the peer has not
 // identified itself.
-absl::Status CheckProgramLevel(NodeId member, uint32_t program_level, uint32_t data_level);
+absl::Status CheckSupportsClusterVersion(NodeId member, uint32_t supported_version,
+                                         uint32_t data_version);
 
 // Blocks until the next message arrives. Returns false if there will be no more. A message that
 // cannot be parsed cancels the call.
-bool ReadMessage(LinkCall* call, google::protobuf::MessageLite* message);
+bool ReadMessage(PeerCall* call, google::protobuf::MessageLite* message);
 
 // A unary RPC between members, identified by its path.
 template <class Request, class Reply>
-struct PeerQuestion {
+struct PeerRpc {
   std::string_view path;
 
-  LinkCallRef Ask(Messenger* messenger, const Messenger::Destination& to, const Request& request,
+  PeerCallRef Ask(Messenger* messenger, const Messenger::Destination& to, const Request& request,
                   absl::Duration timeout) const {
-    LinkCallRef call = messenger->Call(to, {path, kQuestionBytesMax}, timeout);
+    PeerCallRef call = messenger->Call(to, {path, kPeerRpcBytesMax}, timeout);
     call->WriteLast(request.SerializeAsString());
     return call;
   }
   // Blocks until the call has ended, and returns its reply.
-  static absl::StatusOr<Reply> Await(const LinkCallRef& call) {
+  static absl::StatusOr<Reply> Await(const PeerCallRef& call) {
     if (absl::Status status = call->Wait(); !status.ok()) return status;
     Reply reply;
     if (!ReadMessage(call.get(), &reply)) return absl::InternalError("cannot parse the response");
@@ -61,8 +62,8 @@ struct PeerQuestion {
   // Registers `handler` for this RPC. It runs on the messenger's event loop, and must end the call,
   // either at once or later.
   void Serve(Messenger* messenger,
-             const std::function<void(const LinkCallRef&, const Request&)>& handler) const {
-    messenger->Serve({path, kQuestionBytesMax}, [handler](const LinkCallRef& call) {
+             const std::function<void(const PeerCallRef&, const Request&)>& handler) const {
+    messenger->Serve({path, kPeerRpcBytesMax}, [handler](const PeerCallRef& call) {
       call->Listen({[handler, call, asked = false](const std::vector<std::string>& all) mutable {
         if (std::exchange(asked, true)) return;
         if (Request request; request.ParseFromString(all.front())) return handler(call, request);
@@ -70,36 +71,36 @@ struct PeerQuestion {
       }});
     });
   }
-  static void Answer(const LinkCallRef& call, const absl::StatusOr<Reply>& reply) {
+  static void Respond(const PeerCallRef& call, const absl::StatusOr<Reply>& reply) {
     reply.ok() ? call->WriteLast(reply->SerializeAsString()) : call->Finish(reply.status());
   }
   // Like Serve, but runs the handler on another thread, so that it may block.
   void ServeOnThread(
       Messenger* messenger,
-      const std::function<absl::StatusOr<Reply>(const LinkCall&, const Request&)>& handler) const {
-    Serve(messenger, [messenger, handler](const LinkCallRef& call, const Request& request) {
-      messenger->RunOnThread(call, [=] { Answer(call, handler(*call, request)); });
+      const std::function<absl::StatusOr<Reply>(const PeerCall&, const Request&)>& handler) const {
+    Serve(messenger, [messenger, handler](const PeerCallRef& call, const Request& request) {
+      messenger->RunOnThread(call, [=] { Respond(call, handler(*call, request)); });
     });
   }
 };
 
-inline constexpr PeerQuestion<raft::v1::MembersRequest, raft::v1::MembersReply> kAskMembers = {
+inline constexpr PeerRpc<raft::v1::MembersRequest, raft::v1::MembersReply> kAskMembers = {
     "/holdfast.raft.v1.PeerMembers/Members"};
-inline constexpr PeerQuestion<raft::v1::ChangeMembersRequest, raft::v1::ChangeMembersReply>
-    kAskChange = {"/holdfast.raft.v1.PeerMembers/ChangeMembers"};
-inline constexpr PeerQuestion<raft::v1::ReplacedRequest, raft::v1::ReplacedReply> kTellReplaced = {
+inline constexpr PeerRpc<raft::v1::ChangeMembersRequest, raft::v1::ChangeMembersReply> kAskChange =
+    {"/holdfast.raft.v1.PeerMembers/ChangeMembers"};
+inline constexpr PeerRpc<raft::v1::ReplacedRequest, raft::v1::ReplacedReply> kNotifyReplaced = {
     "/holdfast.raft.v1.PeerMembers/Replaced"};
-inline constexpr PeerQuestion<raft::v1::RenewLeasesRequest, raft::v1::RenewLeasesReply> kAskRenew =
-    {"/holdfast.raft.v1.PeerLeases/Renew"};
-inline constexpr PeerQuestion<raft::v1::LeaseTimesRequest, raft::v1::LeaseTimesReply> kAskTimes = {
+inline constexpr PeerRpc<raft::v1::RenewLeasesRequest, raft::v1::RenewLeasesReply> kAskRenew = {
+    "/holdfast.raft.v1.PeerLeases/Renew"};
+inline constexpr PeerRpc<raft::v1::LeaseTimesRequest, raft::v1::LeaseTimesReply> kAskTimes = {
     "/holdfast.raft.v1.PeerLeases/Times"};
-inline constexpr PeerQuestion<raft::v1::DigestsRequest, raft::v1::DigestsReply> kAskDigests = {
+inline constexpr PeerRpc<raft::v1::DigestsRequest, raft::v1::DigestsReply> kAskDigests = {
     "/holdfast.raft.v1.PeerChecks/Digests"};
-inline constexpr PeerQuestion<raft::v1::FenceRequest, raft::v1::FenceReply> kAskFence = {
+inline constexpr PeerRpc<raft::v1::FenceRequest, raft::v1::FenceReply> kAskFence = {
     "/holdfast.raft.v1.PeerChecks/Fence"};
-inline constexpr PeerQuestion<raft::v1::TimeRequest, raft::v1::TimeReply> kAskTime = {
+inline constexpr PeerRpc<raft::v1::TimeRequest, raft::v1::TimeReply> kAskTime = {
     "/holdfast.raft.v1.PeerClock/Time"};
-inline constexpr PeerQuestion<raft::v1::GlanceRequest, raft::v1::GlanceReply> kAskGlance = {
+inline constexpr PeerRpc<raft::v1::GlanceRequest, raft::v1::GlanceReply> kAskOverview = {
     "/holdfast.raft.v1.PeerOverview/Glance"};
 
 }  // namespace holdfast::server

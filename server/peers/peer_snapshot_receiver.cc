@@ -37,21 +37,21 @@ struct SnapshotReceiver::Installation {
   std::optional<absl::Status> result;  // guarded by mutex
 };
 
-absl::Status SnapshotReceiver::Receive(LinkCall* call) {
+absl::Status SnapshotReceiver::Receive(PeerCall* call) {
   absl::Status status;
   if (Enter(call, &status)) {
     status = ReceiveAll(call);
     Leave(call);
   }
   static base::LogLimit limit;  // strangers may ask too
-  if (const auto left_out = status.ok() ? std::nullopt : limit.Pass()) {
+  if (const auto left_out = status.ok() ? std::nullopt : limit.Allow()) {
     LOG_WARN("snapshot from {} not installed: {}{}", call->remote(), base::Message(status),
-             base::LeftOut(*left_out));
+             base::SuppressedSuffix(*left_out));
   }
   return status;
 }
 
-bool SnapshotReceiver::Enter(LinkCall* call, absl::Status* refused) {
+bool SnapshotReceiver::Enter(PeerCall* call, absl::Status* refused) {
   std::lock_guard lock(mutex_);
   if (stopping_ || node_.load() == nullptr) {
     *refused = absl::UnavailableError(stopping_ ? "this member is stopping"
@@ -67,18 +67,18 @@ bool SnapshotReceiver::Enter(LinkCall* call, absl::Status* refused) {
   return true;
 }
 
-void SnapshotReceiver::Leave(LinkCall* call) {
+void SnapshotReceiver::Leave(PeerCall* call) {
   std::lock_guard lock(mutex_);
   active_.erase(call);
   std::erase_if(by_sender_, [call](const auto& item) { return item.second == call; });
   left_.SignalAll();
 }
 
-bool SnapshotReceiver::Replace(NodeId from, LinkCall* call) {
+bool SnapshotReceiver::Replace(NodeId from, PeerCall* call) {
   std::unique_lock lock(mutex_);
   // The older one leaves what it received, for this one to go on with.
   while (by_sender_.contains(from)) {
-    if (call->over()) return false;
+    if (call->ended()) return false;
     by_sender_[from]->Cancel(Gone());
     left_.WaitFor(&lock, kCancelPoll);
   }
@@ -89,7 +89,7 @@ bool SnapshotReceiver::Replace(NodeId from, LinkCall* call) {
 void SnapshotReceiver::Stop() {
   std::unique_lock lock(mutex_);
   stopping_ = true;
-  for (LinkCall* call : active_) call->Cancel(Gone());
+  for (PeerCall* call : active_) call->Cancel(Gone());
   left_.Wait(&lock, [this] { return active_.empty(); });
 }
 
@@ -106,12 +106,13 @@ absl::Status SnapshotReceiver::CheckSender(const SnapshotMeta& meta) const {
                                  meta.from(), meta.to(), options_.self.value)));
   }
   absl::Status levels =
-      CheckProgramLevel(NodeId(meta.from()), meta.level(), options_.NeededLevel());
-  levels.Update(CheckProgramLevel(options_.self, options_.program_level, meta.data_level()));
+      CheckSupportsClusterVersion(NodeId(meta.from()), meta.level(), options_.NeededLevel());
+  levels.Update(
+      CheckSupportsClusterVersion(options_.self, options_.program_level, meta.data_level()));
   return levels;
 }
 
-absl::Status SnapshotReceiver::ReceiveAll(LinkCall* call) {
+absl::Status SnapshotReceiver::ReceiveAll(PeerCall* call) {
   SnapshotChunk chunk;
   if (!ReadMessage(call, &chunk) || !chunk.has_meta()) {
     return absl::InvalidArgumentError("a snapshot must start with its metadata");
@@ -140,7 +141,7 @@ absl::Status SnapshotReceiver::ReceiveAll(LinkCall* call) {
   return call->Write(answer.SerializeAsString()) ? absl::OkStatus() : Gone();
 }
 
-absl::StatusOr<std::string> SnapshotReceiver::ReceiveFiles(LinkCall* call,
+absl::StatusOr<std::string> SnapshotReceiver::ReceiveFiles(PeerCall* call,
                                                            const SnapshotMeta& meta) {
   auto assembler = partials_.Claim(meta);
   if (!assembler.ok()) return assembler.status();
@@ -162,7 +163,7 @@ absl::StatusOr<std::string> SnapshotReceiver::ReceiveFiles(LinkCall* call,
                              : (*assembler)->Take(chunk);
   }
   const bool incomplete = (*assembler)->have_bytes() < SnapshotBytes(meta);
-  if (taken.ok() && call->over()) taken = Gone();
+  if (taken.ok() && call->ended()) taken = Gone();
   if (taken.ok() && incomplete) taken = (*assembler)->Finish().status();  // says what is missing
   if (!taken.ok()) {
     // What came before a break or a damaged chunk is good. After anything else nothing is: the
@@ -212,11 +213,11 @@ std::shared_ptr<SnapshotReceiver::Installation> SnapshotReceiver::Install(const 
   return installation;
 }
 
-absl::Status SnapshotReceiver::Await(LinkCall* call, Installation* installation) const {
+absl::Status SnapshotReceiver::Await(PeerCall* call, Installation* installation) const {
   std::unique_lock lock(installation->mutex);
   while (!installation->result) {
     // Stop and Replace cancel the call, so this sees them too.
-    if (call->over()) {
+    if (call->ended()) {
       return absl::CancelledError("the sender stopped waiting for the installation");
     }
     installation->changed.WaitFor(&lock, kCancelPoll);

@@ -40,7 +40,7 @@ class SnapshotReceiver {
   void SetNode(raft::RaftNode* node) { node_.store(node); }
 
   // The method's handler: blocks until the snapshot is installed, or failed.
-  absl::Status Receive(LinkCall* call);
+  absl::Status Receive(PeerCall* call);
   // To be called about once a second: removes what nobody went on with.
   void Tend(SteadyTime now) { partials_.Expire(now); }
   // Cancels what is being received and waits for it; no call into the node afterwards.
@@ -49,19 +49,19 @@ class SnapshotReceiver {
  private:
   struct Installation;
 
-  absl::Status ReceiveAll(LinkCall* call);
+  absl::Status ReceiveAll(PeerCall* call);
   absl::Status CheckSender(const raft::v1::SnapshotMeta& meta) const;
   // The directory, complete.
-  absl::StatusOr<std::string> ReceiveFiles(LinkCall* call, const raft::v1::SnapshotMeta& meta);
+  absl::StatusOr<std::string> ReceiveFiles(PeerCall* call, const raft::v1::SnapshotMeta& meta);
   // Null if this very snapshot is not being installed, nor was.
   std::shared_ptr<Installation> Find(const raft::v1::SnapshotMeta& meta);
   std::shared_ptr<Installation> Install(const raft::v1::SnapshotMeta& meta, std::string dir);
-  absl::Status Await(LinkCall* call, Installation* installation) const;
+  absl::Status Await(PeerCall* call, Installation* installation) const;
   // Makes `call` the one snapshot of this sender: cancels an older one, and waits for its end.
   // False: `call` is over itself.
-  bool Replace(NodeId from, LinkCall* call);
-  bool Enter(LinkCall* call, absl::Status* refused);
-  void Leave(LinkCall* call);
+  bool Replace(NodeId from, PeerCall* call);
+  bool Enter(PeerCall* call, absl::Status* refused);
+  void Leave(PeerCall* call);
 
   const PeerTransport::Options options_;
   SnapshotPartials partials_;
@@ -70,8 +70,8 @@ class SnapshotReceiver {
   std::mutex mutex_;
   base::SteadyCondVar left_;
   bool stopping_ = false;                       // guarded by mutex_
-  std::set<LinkCall*> active_;                  // guarded by mutex_
-  std::map<NodeId, LinkCall*> by_sender_;       // guarded by mutex_; subset of active_
+  std::set<PeerCall*> active_;                  // guarded by mutex_
+  std::map<NodeId, PeerCall*> by_sender_;       // guarded by mutex_; subset of active_
   std::shared_ptr<Installation> installation_;  // guarded by mutex_; the newest
 };
 

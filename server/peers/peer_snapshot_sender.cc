@@ -124,7 +124,7 @@ void SnapshotSender::Send(raft::Transport::SnapshotToSend snapshot, Done done) {
       Job* const job = &jobs_.emplace_back();
       job->snapshot = std::move(snapshot);
       job->done = std::move(done);
-      CHECK(threads_.TryPost([this, job] { Run(job); }) == base::Pool::Verdict::kTaken);
+      CHECK(threads_.TryPost([this, job] { Run(job); }) == base::Pool::PostResult::kAccepted);
       return;
     }
   }
@@ -196,8 +196,8 @@ absl::Status SnapshotSender::Try(Job* job) {
     if (options_.snapshot_needs_stream && !world_.connected(job->snapshot.to)) {
       return absl::UnavailableError("there is no direct connection to the member yet");
     }
-    const LinkCallRef call =
-        messenger_->Call({url, job->snapshot.to}, {kSnapshotPath, kQuestionBytesMax},
+    const PeerCallRef call =
+        messenger_->Call({url, job->snapshot.to}, {kSnapshotPath, kPeerRpcBytesMax},
                          absl::FromChrono(job->deadline - SteadyNow(options_.runtime)));
     status = TryOn(job, call);
     if (call->sent()) break;
@@ -205,7 +205,7 @@ absl::Status SnapshotSender::Try(Job* job) {
   return status;
 }
 
-absl::Status SnapshotSender::TryOn(Job* job, const LinkCallRef& call) {
+absl::Status SnapshotSender::TryOn(Job* job, const PeerCallRef& call) {
   {
     std::lock_guard lock(mutex_);
     job->call = call;
@@ -224,7 +224,7 @@ absl::Status SnapshotSender::TryOn(Job* job, const LinkCallRef& call) {
   return answer;
 }
 
-absl::Status SnapshotSender::Push(Job* job, LinkCall* call, uint64_t* installed) {
+absl::Status SnapshotSender::Push(Job* job, PeerCall* call, uint64_t* installed) {
   const SteadyTime::duration stall = ToSteady(options_.snapshot_stall_timeout);
   SnapshotChunk first;
   *first.mutable_meta() = job->meta;
@@ -236,7 +236,7 @@ absl::Status SnapshotSender::Push(Job* job, LinkCall* call, uint64_t* installed)
     return absl::OkStatus();
   // Asked of this very call: the program that greeted on the stream may have been replaced since.
   if (absl::Status old =
-          CheckProgramLevel(job->snapshot.to, answer.level(), options_.NeededLevel());
+          CheckSupportsClusterVersion(job->snapshot.to, answer.level(), options_.NeededLevel());
       !old.ok()) {
     return old;
   }
@@ -257,7 +257,7 @@ absl::Status SnapshotSender::Push(Job* job, LinkCall* call, uint64_t* installed)
   return absl::OkStatus();
 }
 
-bool SnapshotSender::SendFiles(Job* job, uint64_t have_bytes, LinkCall* call, absl::Status* error) {
+bool SnapshotSender::SendFiles(Job* job, uint64_t have_bytes, PeerCall* call, absl::Status* error) {
   uint64_t before = 0;
   for (int i = 0; i < job->meta.files_size(); ++i) {
     const uint64_t size = job->meta.files(i).size();
@@ -268,7 +268,7 @@ bool SnapshotSender::SendFiles(Job* job, uint64_t have_bytes, LinkCall* call, ab
   return true;
 }
 
-bool SnapshotSender::SendFile(Job* job, int number, uint64_t skip, uint64_t before, LinkCall* call,
+bool SnapshotSender::SendFile(Job* job, int number, uint64_t skip, uint64_t before, PeerCall* call,
                               absl::Status* error) {
   const raft::v1::SnapshotFile& due = job->meta.files(number);
   const std::string path = job->snapshot.dir + "/" + due.name();

@@ -63,7 +63,7 @@ class SnapshotSender {
     Done done;
     // When Tend cancels the call, unless it moves before.
     std::atomic<SteadyTime> stall_at{SteadyTime::max()};
-    LinkCallRef call;   // guarded by mutex_; of the last try
+    PeerCallRef call;   // guarded by mutex_; of the last try
     absl::Status over;  // guarded by mutex_; not OK: give up, and why
 
     // The thread's own.
@@ -78,13 +78,13 @@ class SnapshotSender {
   void Run(Job* job);
   absl::Status SendWithRetries(Job* job);
   absl::Status Try(Job* job);
-  absl::Status TryOn(Job* job, const LinkCallRef& call);
+  absl::Status TryOn(Job* job, const PeerCallRef& call);
   // An error of ours. OK: everything was sent and answered with `installed`, or the call is over
   // and its status tells why.
-  absl::Status Push(Job* job, LinkCall* call, uint64_t* installed);
+  absl::Status Push(Job* job, PeerCall* call, uint64_t* installed);
   // False, with `*error` still OK, when the receiver has ended the call.
-  bool SendFiles(Job* job, uint64_t have_bytes, LinkCall* call, absl::Status* error);
-  bool SendFile(Job* job, int number, uint64_t skip, uint64_t before, LinkCall* call,
+  bool SendFiles(Job* job, uint64_t have_bytes, PeerCall* call, absl::Status* error);
+  bool SendFile(Job* job, int number, uint64_t skip, uint64_t before, PeerCall* call,
                 absl::Status* error);
   void Report(Job* job, uint64_t at, SteadyTime now) const;
   // Until `moment`, or until the job is over, whose reason is returned then.

@@ -21,7 +21,7 @@ absl::Status Refusal(const std::string& text) {
 
 }  // namespace
 
-PeerStream::PeerStream(const PeerTransport::Options& options, Owner* owner, LinkCallRef call,
+PeerStream::PeerStream(const PeerTransport::Options& options, Owner* owner, PeerCallRef call,
                        NodeId dialed)
     : options_(options),
       self_(options.self),
@@ -34,7 +34,7 @@ PeerStream::PeerStream(const PeerTransport::Options& options, Owner* owner, Link
 void PeerStream::Start() {
   if (dialed_) call_->Write(EncodeHello(OwnHello()));
   const auto on_end = [self = shared_from_this()](const absl::Status& why) {
-    if (const LinkCallRef entries = self->entries_call()) entries->Cancel(absl::CancelledError());
+    if (const PeerCallRef entries = self->entries_call()) entries->Cancel(absl::CancelledError());
     // That the peer broke it off is no refusal: the next one may stand.
     const bool lost = why.ok() || absl::IsCancelled(why);
     self->owner_->OnStreamDone(
@@ -47,13 +47,13 @@ void PeerStream::Start() {
 absl::Status PeerStream::CheckLevel() const {
   const uint32_t level = peer_level_.load();
   if (level >= options_.program_level) return absl::OkStatus();  // we hold no data above our own
-  return CheckProgramLevel(peer_, level, options_.NeededLevel());
+  return CheckSupportsClusterVersion(peer_, level, options_.NeededLevel());
 }
 
 void PeerStream::Send(const std::vector<const raft::Message*>& messages) {
   if (!opened_ || closed_) return;
   if (const absl::Status level = CheckLevel(); !level.ok()) return Close(level);
-  const LinkCallRef entries = entries_call();
+  const PeerCallRef entries = entries_call();
   if (entries == nullptr) return SendOn(*call_, messages);
   std::vector<const raft::Message*> urgent;
   std::vector<const raft::Message*> bulk;
@@ -64,13 +64,13 @@ void PeerStream::Send(const std::vector<const raft::Message*>& messages) {
   if (!bulk.empty()) SendOn(*entries, bulk);
 }
 
-LinkCallRef PeerStream::entries_call() const {
+PeerCallRef PeerStream::entries_call() const {
   const std::lock_guard lock(entries_mutex_);
   return entries_;
 }
 
-void PeerStream::UseForEntries(const LinkCallRef& call) {
-  if (!opened_ || call_->over() || entries_call() != nullptr) {
+void PeerStream::UseForEntries(const PeerCallRef& call) {
+  if (!opened_ || call_->ended() || entries_call() != nullptr) {
     return call->Cancel(absl::FailedPreconditionError("the stream takes no call for entries"));
   }
   {
@@ -80,14 +80,14 @@ void PeerStream::UseForEntries(const LinkCallRef& call) {
   const std::shared_ptr<PeerStream> self = shared_from_this();
   // Once call_ is over, the owner may have had OnStreamDone, and nothing may follow that.
   call->Listen({[self](const std::vector<std::string>& frames) {
-                  if (!self->call_->over()) self->OnFrames(frames);
+                  if (!self->call_->ended()) self->OnFrames(frames);
                 },
                 [self](const absl::Status&) {
                   self->call_->Cancel(absl::UnavailableError("its call for entries has ended"));
                 }});
 }
 
-void PeerStream::SendOn(LinkCall& call, const std::vector<const raft::Message*>& messages) {
+void PeerStream::SendOn(PeerCall& call, const std::vector<const raft::Message*>& messages) {
   size_t queued = call.unsent();
   std::string frame;
   PeerTraffic::Totals traffic;
@@ -100,14 +100,14 @@ void PeerStream::SendOn(LinkCall& call, const std::vector<const raft::Message*>&
     if (message->type == raft::MessageType::kReport && !peer_routes_) continue;
     const size_t bytes = MaxEncodedBytes(*message);
     if (bytes > options_.max_frame_bytes) {
-      if (!warnings_.Pass()) continue;
+      if (!warnings_.Allow()) continue;
       LOG_ERROR(
           "a message to member {:x} is longer than max_frame_bytes ({}) and is never sent: raise "
           "it",
           peer_.value, options_.max_frame_bytes);
     } else if (queued > 0 && queued + bytes > options_.max_queued_bytes) {
       ++traffic.unsent_messages;
-      if (!warnings_.Pass()) continue;
+      if (!warnings_.Allow()) continue;
       LOG_WARN("dropped messages to member {:x}: {} bytes are queued already", peer_.value, queued);
     } else {
       if (frame.size() + bytes > options_.max_frame_bytes) write();
@@ -223,12 +223,12 @@ absl::Status PeerStream::CheckMessages(const PeerFrame& frame) const {
 }
 
 void PeerStream::Open() {
-  call_->Vouch(peer_);
+  call_->IdentifyMember(peer_);
   if (!dialed_) call_->Write(EncodeHello(OwnHello()));
   opened_ = true;
   if (!dialed_ || !peer_knows_entries_ || call_->protocol() == "grpc") return;
-  const LinkCallRef entries =
-      call_->OpenOnSameLink({kEntriesPath, options_.max_frame_bytes + kFrameSlackBytes});
+  const PeerCallRef entries =
+      call_->OpenOnSameConnection({kEntriesPath, options_.max_frame_bytes + kFrameSlackBytes});
   entries->Write("");  // The other end closes a call that has no first message.
   UseForEntries(entries);
 }

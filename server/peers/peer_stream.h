@@ -50,7 +50,7 @@ class PeerStream : public std::enable_shared_from_this<PeerStream> {
   };
 
   // `dialed`: whom this end calls; 0 for a call of the other end. `options` outlive the stream.
-  PeerStream(const PeerTransport::Options& options, Owner* owner, LinkCallRef call, NodeId dialed);
+  PeerStream(const PeerTransport::Options& options, Owner* owner, PeerCallRef call, NodeId dialed);
   // Once, without a lock of the owner's.
   void Start();
 
@@ -75,7 +75,7 @@ class PeerStream : public std::enable_shared_from_this<PeerStream> {
 
   void Open();
   // On the loop, once it is open. From now on `call` carries the entries.
-  void UseForEntries(const LinkCallRef& call);
+  void UseForEntries(const PeerCallRef& call);
   // Never blocks. Drops what does not fit, and everything unless it is open.
   void Send(const std::vector<const raft::Message*>& messages);
   // Never blocks, and drops nothing. REQUIRES: the stream was opened.
@@ -86,8 +86,8 @@ class PeerStream : public std::enable_shared_from_this<PeerStream> {
   void Refuse(const absl::Status& why);
 
  private:
-  LinkCallRef entries_call() const;
-  void SendOn(LinkCall& call, const std::vector<const raft::Message*>& messages);
+  PeerCallRef entries_call() const;
+  void SendOn(PeerCall& call, const std::vector<const raft::Message*>& messages);
   void OnFrames(const std::vector<std::string>& frames);
   raft::v1::Hello OwnHello() const;
   absl::Status TakeHello(const PeerFrame& frame);
@@ -96,7 +96,7 @@ class PeerStream : public std::enable_shared_from_this<PeerStream> {
   const PeerTransport::Options& options_;
   const NodeId self_;
   Owner* const owner_;
-  const LinkCallRef call_;
+  const PeerCallRef call_;
   const bool dialed_;
   const SteadyTime created_ = SteadyNow(options_.runtime);
   NodeId peer_;                                // written once, before OnGreeted
@@ -107,7 +107,7 @@ class PeerStream : public std::enable_shared_from_this<PeerStream> {
   bool peer_reads_refusals_ = false;           // likewise
   bool contradicts_ = false;                   // likewise
   mutable std::mutex entries_mutex_;
-  LinkCallRef entries_;               // null: everything takes call_
+  PeerCallRef entries_;               // null: everything takes call_
   std::atomic<uint32_t> peer_level_;  // ours until it has greeted; written after peer_
   std::atomic<bool> opened_ = false;
   std::atomic<bool> closed_ = false;

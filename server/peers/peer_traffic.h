@@ -22,7 +22,7 @@ class PeerTraffic {
     uint64_t received_bytes = 0;
     uint64_t unsent_messages = 0;  // There was no connection, or its queue was full.
   };
-  struct OfPeer {
+  struct PeerStats {
     Totals totals;
     base::DurationHistogram::Values round_trips;
   };
@@ -48,9 +48,9 @@ class PeerTraffic {
     if (peer != peers_.end()) peer->second.round_trips.Observe(time);
   }
 
-  std::map<NodeId, OfPeer> Read() const {
+  std::map<NodeId, PeerStats> Read() const {
     const std::lock_guard lock(mutex_);
-    std::map<NodeId, OfPeer> all;
+    std::map<NodeId, PeerStats> all;
     for (const auto& [id, peer] : peers_) all[id] = {peer.totals, peer.round_trips.values()};
     return all;
   }

@@ -137,11 +137,11 @@ class PeerTransportImpl final : public PeerTransport, public PeerStream::Owner {
   void OnNeighbors(const PeerStream& stream, const raft::v1::Neighbors& neighbors) override;
   void OnStreamDone(PeerStream* stream, const absl::Status& why) override;
 
-  LinkMethod Method(std::string_view path) const {
+  PeerMethod Method(std::string_view path) const {
     return {path, options_.max_frame_bytes + kFrameSlackBytes};
   }
-  void Accept(const LinkCallRef& call);
-  void AcceptEntries(const LinkCallRef& call);
+  void Accept(const PeerCallRef& call);
+  void AcceptEntries(const PeerCallRef& call);
   // OK: `stream` is now its peer's stream; true if it has taken the place of an open one.
   absl::StatusOr<bool> Admit(PeerStream* stream, const raft::NodeStatus& status,
                              const absl::Status& disk) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -210,9 +210,9 @@ void PeerTransportImpl::SetNode(raft::RaftNode* node) {
   receiver_.SetNode(node);
   absl::MutexLock lock(&mutex_);  // no link is dialed before its calls can be served
   node_.store(node);
-  messenger_->Serve(Method(kEntriesPath), [this](const LinkCallRef& call) { AcceptEntries(call); });
-  messenger_->Serve(Method(kStreamPath), [this](const LinkCallRef& call) { Accept(call); });
-  messenger_->Serve(Method(kSnapshotPath), [this](const LinkCallRef& call) {
+  messenger_->Serve(Method(kEntriesPath), [this](const PeerCallRef& call) { AcceptEntries(call); });
+  messenger_->Serve(Method(kStreamPath), [this](const PeerCallRef& call) { Accept(call); });
+  messenger_->Serve(Method(kSnapshotPath), [this](const PeerCallRef& call) {
     messenger_->RunOnThread(call, [this, call] { call->Finish(receiver_.Receive(call.get())); });
   });
   housekeeper_.Wake();
@@ -408,7 +408,7 @@ void PeerTransportImpl::CloseOtherStores() {
 
 // --- streams ---
 
-void PeerTransportImpl::Accept(const LinkCallRef& call) {
+void PeerTransportImpl::Accept(const PeerCallRef& call) {
   const auto stream = std::make_shared<PeerStream>(options_, this, call, NodeId());
   {
     absl::MutexLock lock(&mutex_);
@@ -421,11 +421,11 @@ void PeerTransportImpl::Accept(const LinkCallRef& call) {
   stream->Start();
 }
 
-void PeerTransportImpl::AcceptEntries(const LinkCallRef& call) {
+void PeerTransportImpl::AcceptEntries(const PeerCallRef& call) {
   StreamRef stream;
   {
     absl::MutexLock lock(&mutex_);
-    const auto peer = peers_.find(call->vouched_member());
+    const auto peer = peers_.find(call->identified_member());
     if (peer != peers_.end()) stream = peer->second.stream;
   }
   // The remote address tells a newer stream on another link from the one that this call follows.
@@ -499,26 +499,27 @@ absl::Status PeerTransportImpl::Screen(const raft::v1::Hello& hello, bool dialed
   protocol::StoreId own = options_.store();
   own.cluster_id = options_.cluster_id;
   static const raft::Membership kNoMembers;
-  const Meeting meeting = Meet({.self = options_.self,
-                                .store = own,
-                                .membership = status.membership ? *status.membership : kNoMembers,
-                                .has_leader = static_cast<bool>(status.leader),
-                                .presumed_source = options_.presumed_source()},
-                               hello, dialed, contradicts);
+  const PeerValidation meeting =
+      ValidatePeer({.self = options_.self,
+                    .store = own,
+                    .membership = status.membership ? *status.membership : kNoMembers,
+                    .has_leader = static_cast<bool>(status.leader),
+                    .presumed_source = options_.presumed_source()},
+                   hello, dialed, contradicts);
   const NodeId peer(hello.from());
   switch (meeting.consequence) {
-    case Meeting::Consequence::kNone:
+    case PeerValidation::Consequence::kNone:
       break;
-    case Meeting::Consequence::kReplaced:
+    case PeerValidation::Consequence::kReplaced:
       options_.on_replaced(StoreIn(hello));
       break;
-    case Meeting::Consequence::kLostHistory:
+    case PeerValidation::Consequence::kLostHistory:
       options_.on_lost_history();
       break;
-    case Meeting::Consequence::kSourceIsRunning:
+    case PeerValidation::Consequence::kSourceIsRunning:
       options_.on_source_is_running();
       break;
-    case Meeting::Consequence::kSecondStore: {
+    case PeerValidation::Consequence::kSecondStore: {
       if (!options_.on_second_store) return absl::OkStatus();
       const absl::Status noted =
           WriteKnownPeers(options_.data_dir, {hello.peer_urls().begin(), hello.peer_urls().end()});
@@ -531,7 +532,7 @@ absl::Status PeerTransportImpl::Screen(const raft::v1::Hello& hello, bool dialed
     it->second.contradicts = true;
     ScreenRelayed(status);
   }
-  return meeting.refusal;
+  return meeting.rejection;
 }
 
 void PeerTransportImpl::Introduce(raft::v1::Hello* hello) {
@@ -592,7 +593,7 @@ void PeerTransportImpl::OnNeighbors(const PeerStream& stream,
 // A relay has admitted these members, but this one may know more about them than it does.
 void PeerTransportImpl::ScreenRelayed(const raft::NodeStatus& status) {
   const uint64_t ours = options_.store().incarnation;
-  routes_.Screen([&](const Routes::Member& member) ABSL_NO_THREAD_SAFETY_ANALYSIS {
+  routes_.FilterReachable([&](const Routes::Member& member) ABSL_NO_THREAD_SAFETY_ANALYSIS {
     const NodeId id(member.id());
     const uint64_t disk = options_.published_disk ? options_.published_disk(id) : 0;
     if (const auto it = peers_.find(id); it != peers_.end() && it->second.contradicts) return false;
@@ -759,8 +760,8 @@ std::vector<PeerTransportImpl::StreamRef> PeerTransportImpl::DialDue(SteadyTime 
   for (auto& [id, peer] : peers_) {
     if (!peer.member || peer.urls.empty() || peer.stream != nullptr || now < peer.dial_at) continue;
     const std::string& url = peer.urls[peer.next_url % peer.urls.size()];
-    auto stream = std::make_shared<PeerStream>(options_, this,
-                                               messenger_->Dial(url, Method(kStreamPath)), id);
+    auto stream = std::make_shared<PeerStream>(
+        options_, this, messenger_->CallOnNewConnection(url, Method(kStreamPath)), id);
     peer.stream = stream;
     live_.emplace(stream.get(), stream);
     dialing.push_back(std::move(stream));

@@ -8,17 +8,18 @@
 namespace holdfast::server {
 namespace {
 
-using Consequence = Meeting::Consequence;
+using Consequence = PeerValidation::Consequence;
 
 // A sole voter has itself added every member that its cluster ever had. If an unknown member
 // connects to it, it must have lost that part of its log, because its disk was wiped or restored to
 // an earlier state.
-bool ShowsSecondStore(const Meeting::Self& self, const raft::v1::Hello& hello) {
+bool ShowsSecondStore(const PeerValidation::Self& self, const raft::v1::Hello& hello) {
   const raft::Membership& membership = self.membership;
-  const NodeId dialer(hello.from());
+  const NodeId connecting_member(hello.from());
   const bool sole =
       !membership.joint() && membership.voters.size() == 1 && membership.IsVoter(self.self);
-  if (!sole || membership.Contains(dialer) || membership.Removed(dialer)) return false;
+  if (!sole || membership.Contains(connecting_member) || membership.Removed(connecting_member))
+    return false;
   if (hello.incarnation() == 0) return false;
   const bool same_store = self.store.incarnation == hello.incarnation();
   // The connecting member may have been removed long ago, or belong to a store that this member has
@@ -34,7 +35,7 @@ bool ShowsSecondStore(const Meeting::Self& self, const raft::v1::Hello& hello) {
 // Two majorities of the same voters have a member in common, so only one history can have a leader.
 // A leader of other voters proves nothing. An example is a member whose disk was restored to a time
 // when it was alone.
-bool PeerHasTheLeader(const Meeting::Self& self, const raft::v1::Hello& hello) {
+bool PeerHasTheLeader(const PeerValidation::Self& self, const raft::v1::Hello& hello) {
   const std::set<NodeId>& voters = self.membership.voters;
   const auto shared = static_cast<size_t>(std::ranges::count_if(voters, [&hello](NodeId voter) {
     return std::ranges::count(hello.led_voters(), voter.value) > 0;
@@ -49,8 +50,8 @@ protocol::StoreId StoreIn(const raft::v1::Hello& hello) {
       .value_or(protocol::StoreId{hello.cluster_id(), hello.incarnation()});
 }
 
-Meeting Meet(const Meeting::Self& self, const raft::v1::Hello& hello, bool dialed,
-             bool contradicts) {
+PeerValidation ValidatePeer(const PeerValidation::Self& self, const raft::v1::Hello& hello,
+                            bool outgoing, bool contradicts) {
   const protocol::StoreId theirs = StoreIn(hello);
   const NodeId peer(hello.from());
   const bool same_cluster = theirs.cluster_id == self.store.cluster_id;
@@ -65,14 +66,14 @@ Meeting Meet(const Meeting::Self& self, const raft::v1::Hello& hello, bool diale
   // A store restored from a backup counts as replacing this one only if it responds where this
   // member expects a peer. An incoming connection from it only shows that an address leads to the
   // wrong place.
-  if (lineage == protocol::Lineage::kNewer && (same_cluster || dialed)) {
+  if (lineage == protocol::Lineage::kNewer && (same_cluster || outgoing)) {
     return {
         absl::FailedPreconditionError(fmt::format("the store of member {:x} {}", self.self.value,
                                                   protocol::ReplacedBy(self.store, theirs))),
         Consequence::kReplaced};
   }
   // A current member that runs an earlier release reports a past store while it replays its log.
-  if (lineage == protocol::Lineage::kOlder && !dialed && (!is_member || !hello.store().empty())) {
+  if (lineage == protocol::Lineage::kOlder && !outgoing && (!is_member || !hello.store().empty())) {
     return {absl::PermissionDeniedError(fmt::format("{}{} or a restore, says member {:x}",
                                                     kRemovedText, kReplacedText, self.self.value))};
   }
@@ -82,7 +83,7 @@ Meeting Meet(const Meeting::Self& self, const raft::v1::Hello& hello, bool diale
                     "check the peer URLs and the initial cluster of both",
                     peer.value, theirs.cluster_id, self.self.value, self.store.cluster_id))};
   }
-  if (!dialed && ShowsSecondStore(self, hello)) {
+  if (!outgoing && ShowsSecondStore(self, hello)) {
     return {absl::UnavailableError("this member has lost its data"), Consequence::kSecondStore};
   }
   if (theirs.known() && self.store.known() && lineage != protocol::Lineage::kSame) {
@@ -99,7 +100,7 @@ Meeting Meet(const Meeting::Self& self, const raft::v1::Hello& hello, bool diale
             PeerHasTheLeader(self, hello) ? Consequence::kLostHistory : Consequence::kNone};
   }
   // The peer may turn out to belong to a store that this one has replaced.
-  if (!dialed && !theirs.known() && self.store.since_ms != 0 && !is_member &&
+  if (!outgoing && !theirs.known() && self.store.since_ms != 0 && !is_member &&
       !self.membership.Removed(peer)) {
     return {absl::UnavailableError(
         fmt::format("member {:x} does not know yet which store it belongs to", peer.value))};

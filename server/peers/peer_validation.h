@@ -21,7 +21,7 @@ inline constexpr std::string_view kRemovedText = "this member was removed from t
 // Releases up to 0.13.0 depend on these exact texts.
 inline constexpr std::string_view kReplacedText = " by --force-new-cluster";
 
-struct Meeting {
+struct PeerValidation {
   // What this member has to conclude about itself.
   enum class Consequence : uint8_t {
     kNone,
@@ -44,7 +44,7 @@ struct Meeting {
     protocol::StoreId presumed_source = {};
   };
 
-  absl::Status refusal;  // OK if the two may exchange Raft messages.
+  absl::Status rejection;  // OK if the two may exchange Raft messages.
   Consequence consequence = Consequence::kNone;
 };
 
@@ -54,7 +54,7 @@ protocol::StoreId StoreIn(const raft::v1::Hello& hello);
 // Validates the peer that sent `hello`. `outgoing` is true if this member opened the connection, to
 // one of its peer URLs. `contradicts` is true if one of the two has proof that their histories
 // differ.
-Meeting Meet(const Meeting::Self& self, const raft::v1::Hello& hello, bool dialed,
-             bool contradicts);
+PeerValidation ValidatePeer(const PeerValidation::Self& self, const raft::v1::Hello& hello,
+                            bool outgoing, bool contradicts);
 
 }  // namespace holdfast::server

@@ -7,13 +7,13 @@
 namespace holdfast::server {
 namespace {
 
-constexpr PeerQuestion<raft::v1::RelayRequest, raft::v1::RelayedReply> kAskThroughRelay = {
+constexpr PeerRpc<raft::v1::RelayRequest, raft::v1::RelayedReply> kAskThroughRelay = {
     "/holdfast.raft.v1.PeerRelay/Ask"};
-constexpr std::array kRelayedPaths = {kAskMembers.path, kAskDigests.path, kAskFence.path,
-                                      kAskTime.path,    kAskGlance.path,  kCensusPath};
+constexpr std::array kRelayedPaths = {kAskMembers.path, kAskDigests.path,  kAskFence.path,
+                                      kAskTime.path,    kAskOverview.path, kCensusPath};
 
 // REQUIRES: the call has ended.
-absl::StatusOr<std::string> ReplyOf(LinkCall* call) {
+absl::StatusOr<std::string> ReplyOf(PeerCall* call) {
   if (absl::Status status = call->Wait(); !status.ok()) return status;
   std::optional<std::string> reply = call->Read();
   if (!reply.has_value()) return absl::InternalError("cannot parse the response");
@@ -23,7 +23,7 @@ absl::StatusOr<std::string> ReplyOf(LinkCall* call) {
 }  // namespace
 
 // One request to one member, with its calls on all routes.
-struct Peers::Question {
+struct Peers::PendingRequest {
   void OnEnd(size_t route) {
     const absl::StatusOr<std::string> reply = ReplyOf(calls[route].get());
     std::unique_lock lock(mutex);
@@ -43,17 +43,17 @@ struct Peers::Question {
   }
 
   void Finish(std::unique_lock<std::mutex>& lock, const absl::Status& status) {
-    const auto tell = std::exchange(done, nullptr);
+    const auto callback = std::exchange(done, nullptr);
     runtime->Cancel(timeout);
     lock.unlock();
-    for (const LinkCallRef& call : calls) {
-      if (!call->over()) call->Cancel(absl::CancelledError("the reply is no longer needed"));
+    for (const PeerCallRef& call : calls) {
+      if (!call->ended()) call->Cancel(absl::CancelledError("the reply is no longer needed"));
     }
-    tell(status);
+    callback(status);
   }
 
   base::Runtime* runtime = nullptr;
-  std::vector<LinkCallRef> calls;
+  std::vector<PeerCallRef> calls;
   Accept accept;
   std::mutex mutex;  // Guards the fields below.
   std::function<void(const absl::Status&)> done;
@@ -77,16 +77,16 @@ std::vector<NodeId> Peers::Others() const {
 void Peers::Send(std::string_view path, NodeId to, const std::string& request,
                  absl::Duration timeout, Accept accept,
                  std::function<void(const absl::Status&)> done) const {
-  const auto question = std::make_shared<Question>();
+  const auto pending = std::make_shared<PendingRequest>();
   const auto call_at = [&](std::string_view url) {
-    question->calls.push_back(messenger_->Call({url, to}, {path, kQuestionBytesMax}, timeout));
-    question->calls.back()->WriteLast(request);
+    pending->calls.push_back(messenger_->Call({url, to}, {path, kPeerRpcBytesMax}, timeout));
+    pending->calls.back()->WriteLast(request);
   };
   const std::shared_ptr<const raft::Membership> membership = node_->status().membership;
   if (const auto urls = membership->peer_urls.find(to); urls != membership->peer_urls.end()) {
     for (const std::string& url : urls->second) {
       call_at(url);
-      if (question->calls.back()->vouched_member() == to) break;
+      if (pending->calls.back()->identified_member() == to) break;
     }
   }
   if (const NodeId hop = next_hop_(to); hop != to) {
@@ -95,37 +95,37 @@ void Peers::Send(std::string_view path, NodeId to, const std::string& request,
     relayed.set_path(path.data(), path.size());
     relayed.set_request(request);
     // A relay is connected already, so it needs no URL.
-    question->calls.push_back(kAskThroughRelay.Ask(messenger_, {"", hop}, relayed, timeout));
+    pending->calls.push_back(kAskThroughRelay.Ask(messenger_, {"", hop}, relayed, timeout));
   }
-  if (question->calls.empty()) return done(absl::NotFoundError("it has no peer URL"));
-  question->runtime = messenger_->runtime();
-  question->accept = std::move(accept);
+  if (pending->calls.empty()) return done(absl::NotFoundError("it has no peer URL"));
+  pending->runtime = messenger_->runtime();
+  pending->accept = std::move(accept);
   {
-    const std::lock_guard lock(question->mutex);
-    question->done = std::move(done);
+    const std::lock_guard lock(pending->mutex);
+    pending->done = std::move(done);
     // The messenger's own deadlines are too coarse for a waiting caller.
-    question->timeout = question->runtime->RunAfter(timeout, [question] { question->OnTimeout(); });
+    pending->timeout = pending->runtime->RunAfter(timeout, [pending] { pending->OnTimeout(); });
   }
-  for (size_t route = 0; route < question->calls.size(); ++route) {
-    question->calls[route]->Listen(
-        {.on_end = [question, route](const absl::Status&) { question->OnEnd(route); }});
+  for (size_t route = 0; route < pending->calls.size(); ++route) {
+    pending->calls[route]->Listen(
+        {.on_end = [pending, route](const absl::Status&) { pending->OnEnd(route); }});
   }
 }
 
-void Peers::Relay(const LinkCallRef& call, const raft::v1::RelayRequest& request) const {
+void Peers::Relay(const PeerCallRef& call, const raft::v1::RelayRequest& request) const {
   const auto* const path = std::ranges::find(kRelayedPaths, request.path());
-  if (!call->vouched_member() || path == kRelayedPaths.end()) {
+  if (!call->identified_member() || path == kRelayedPaths.end()) {
     return call->Finish(absl::FailedPreconditionError(
         "only a connected member's questions are relayed, and only those that can be repeated"));
   }
-  PassOn(call, *path, NodeId(request.to()), request.request());
+  Forward(call, *path, NodeId(request.to()), request.request());
 }
 
 // Without a URL the messenger opens no connection, so the request either uses the existing one or
 // fails.
-void Peers::PassOn(const LinkCallRef& call, std::string_view path, NodeId to,
-                   std::string request) const {
-  const LinkCallRef onward = messenger_->Call({"", to}, {path, kQuestionBytesMax}, call->timeout());
+void Peers::Forward(const PeerCallRef& call, std::string_view path, NodeId to,
+                    std::string request) const {
+  const PeerCallRef onward = messenger_->Call({"", to}, {path, kPeerRpcBytesMax}, call->timeout());
   onward->WriteLast(std::move(request));
   onward->Listen({.on_end = [call, onward](const absl::Status&) {
     absl::StatusOr<std::string> reply = ReplyOf(onward.get());

@@ -48,8 +48,8 @@ class Peers {
   // `cluster_id` and `to`, if it has those fields, and checks the reply's `cluster_id` and
   // `member_id`.
   template <class Request, class Reply, class Done>
-  void Ask(const PeerQuestion<Request, Reply>& question, NodeId to, Request request,
-           absl::Duration timeout, Done done) const {
+  void Ask(const PeerRpc<Request, Reply>& rpc, NodeId to, Request request, absl::Duration timeout,
+           Done done) const {
     if constexpr (requires { request.cluster_id(); }) request.set_cluster_id(ids_.cluster_id);
     if constexpr (requires { request.to(); }) request.set_to(to.value);
     const auto reply = std::make_shared<Reply>();
@@ -59,7 +59,7 @@ class Peers {
                  ? absl::OkStatus()
                  : absl::FailedPreconditionError("its address now belongs to another member");
     };
-    Send(question.path, to, request.SerializeAsString(), timeout, accept,
+    Send(rpc.path, to, request.SerializeAsString(), timeout, accept,
          [reply, done](const absl::Status& status) {
            done(status.ok() ? absl::StatusOr<Reply>(std::move(*reply)) : status);
          });
@@ -67,8 +67,8 @@ class Peers {
 
   // Sends `request` to each of Others(), and calls `done` with their Replies.
   template <class Request, class Reply, class Done>
-  void AskAll(const PeerQuestion<Request, Reply>& question, const Request& request,
-              absl::Duration timeout, Done done) const {
+  void AskAll(const PeerRpc<Request, Reply>& rpc, const Request& request, absl::Duration timeout,
+              Done done) const {
     const std::vector<NodeId> others = Others();
     if (others.empty()) return done(Replies<Reply>());
     struct Round {
@@ -77,7 +77,7 @@ class Peers {
     };
     const auto round = std::make_shared<Round>();
     for (const NodeId to : others) {
-      Ask(question, to, request, timeout,
+      Ask(rpc, to, request, timeout,
           [round, to, all = others.size(), done](absl::StatusOr<Reply> reply) {
             std::unique_lock lock(round->mutex);
             round->replies.emplace(to, std::move(reply));
@@ -90,10 +90,11 @@ class Peers {
 
   // Forwards `request` to a member that this one is connected to, and ends `call` with its reply.
   // `path` must refer to a constant.
-  void PassOn(const LinkCallRef& call, std::string_view path, NodeId to, std::string request) const;
+  void Forward(const PeerCallRef& call, std::string_view path, NodeId to,
+               std::string request) const;
 
  private:
-  struct Question;
+  struct PendingRequest;
   using Accept = std::function<absl::Status(const std::string& reply)>;
 
   template <class Reply>
@@ -106,7 +107,7 @@ class Peers {
   }
   void Send(std::string_view path, NodeId to, const std::string& request, absl::Duration timeout,
             Accept accept, std::function<void(const absl::Status&)> done) const;
-  void Relay(const LinkCallRef& call, const raft::v1::RelayRequest& request) const;
+  void Relay(const PeerCallRef& call, const raft::v1::RelayRequest& request) const;
 
   const MemberIds ids_;
   const raft::RaftNode* const node_;

@@ -38,7 +38,7 @@ void Routes::SetAdvertised(const PeerStream& stream, std::vector<Member> members
   it->second.advertised = std::move(members);
 }
 
-void Routes::Screen(absl::FunctionRef<bool(const Member&)> admit) {
+void Routes::FilterReachable(absl::FunctionRef<bool(const Member&)> admit) {
   const std::lock_guard lock(mutex_);
   for (auto& [id, neighbor] : neighbors_) {
     neighbor.reaches.clear();

@@ -33,7 +33,7 @@ class Routes {
   void SetAdvertised(const PeerStream& stream, std::vector<Member> members);
   // Recomputes which of the advertised members this member exchanges messages with. `admit` is
   // called with the lock held.
-  void Screen(absl::FunctionRef<bool(const Member&)> admit);
+  void FilterReachable(absl::FunctionRef<bool(const Member&)> admit);
 
   // Returns the stream to a member that is connected to `to`, or null if there is none.
   std::shared_ptr<PeerStream> RelayFor(NodeId to) const;

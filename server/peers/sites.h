@@ -14,7 +14,7 @@ namespace holdfast::server {
 
 // What one member knows about the sites and network distances in its cluster.
 struct Topology {
-  std::map<NodeId, std::string> sites;  // Only for members that have named a site.
+  std::map<NodeId, std::string> sites;           // Only for members that have named a site.
   std::map<NodeId, absl::Duration> round_trips;  // Only for connected members.
   // The relay for each member that is reachable only through another one.
   std::map<NodeId, NodeId> relays;

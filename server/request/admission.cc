@@ -48,10 +48,10 @@ absl::Status Admission::RefuseForSpace() const {
 absl::Status Admission::CheckRevocations(const command::v1::Command& command) const {
   if (!has_revocations_.load(std::memory_order_relaxed)) return absl::OkStatus();
   const std::lock_guard lock(revocations_mutex_);
-  return CheckNoRevocation(command, revocations_);
+  return CheckNoCredentialWrite(command, revocations_);
 }
 
-void Admission::SetRevocations(Revocations held) {
+void Admission::SetRevocations(CredentialPrefixes held) {
   const std::lock_guard lock(revocations_mutex_);
   revocations_ = std::move(held);
   has_revocations_ = !revocations_.empty();
@@ -79,11 +79,11 @@ std::optional<absl::Duration> Admission::Age() const {
 
 // A claim holds for what is read after it: so who has a limit is looked up twice, and who has none
 // needs no clock.
-Rights Admission::RightsOf(const Caller& caller, const KvStateMachine& machine) const {
-  Rights rights(machine.auth(), caller);
-  if (rights.limited()) {
+CallerPermissions Admission::RightsOf(const Caller& caller, const KvStateMachine& machine) const {
+  CallerPermissions rights(machine.auth(), caller);
+  if (rights.has_age_limit()) {
     const std::optional<absl::Duration> age = Age();
-    rights = Rights(machine.auth(), caller);
+    rights = CallerPermissions(machine.auth(), caller);
     rights.SetAge(age);
   }
   DenyIfListed(&rights);
@@ -95,11 +95,11 @@ Admission::Reading Admission::BeginReading(const Caller& caller,
   const auto pin = [&] {
     KvStateMachine::Pinned pinned = machine.Pin();
     Reading reading = {std::move(pinned.store), std::move(pinned.view),
-                       Rights(std::move(pinned.auth), caller)};
+                       CallerPermissions(std::move(pinned.auth), caller)};
     DenyIfListed(&reading.rights);
     return reading;
   };
-  if (Reading reading = pin(); !reading.rights.limited()) return reading;
+  if (Reading reading = pin(); !reading.rights.has_age_limit()) return reading;
   const std::optional<absl::Duration> age = Age();
   Reading reading = pin();
   reading.rights.SetAge(age);
@@ -135,10 +135,10 @@ void Admission::SetDeniedUsers(std::set<std::string> names) {
   ++denials_version_;
 }
 
-void Admission::DenyIfListed(Rights* rights) const {
+void Admission::DenyIfListed(CallerPermissions* rights) const {
   if (rights->user() == nullptr || !denies_some_) return;
   const std::lock_guard lock(denied_mutex_);
-  if (denied_users_.contains(rights->user()->name())) rights->Deny();
+  if (denied_users_.contains(rights->user()->name())) rights->DenyAll();
 }
 
 }  // namespace holdfast::server

@@ -62,15 +62,15 @@ class Admission {
 
   // Rollout S12: a plain write must not become a proposal if it may be a revocation.
   absl::Status CheckRevocations(const command::v1::Command& command) const;
-  void SetRevocations(Revocations held);
+  void SetRevocations(CredentialPrefixes held);
 
   // By the newest users and roles, their age, and who is denied on this member.
-  Rights RightsOf(const Caller& caller, const KvStateMachine& machine) const;
+  CallerPermissions RightsOf(const Caller& caller, const KvStateMachine& machine) const;
   // Auth P4: the same, with the data of the same instant.
   struct Reading {
     std::shared_ptr<storage::MvccStore> store;
     std::unique_ptr<storage::MvccStore::View> view;
-    Rights rights;
+    CallerPermissions rights;
   };
   Reading BeginReading(const Caller& caller, const KvStateMachine& machine) const;
   // Auth O1: of what is looked at after this call. nullopt: unknown.
@@ -106,7 +106,7 @@ class Admission {
 
  private:
   absl::Status RefuseForSpace() const;
-  void DenyIfListed(Rights* rights) const;
+  void DenyIfListed(CallerPermissions* rights) const;
 
   const base::Clock* const clock_;
   const raft::RaftNode* const node_;
@@ -118,7 +118,7 @@ class Admission {
   std::set<std::string> denied_users_;
   std::atomic<bool> has_revocations_ = false;
   mutable std::mutex revocations_mutex_;
-  Revocations revocations_;
+  CredentialPrefixes revocations_;
   std::function<void()> on_no_space_;
   AttributeGate* attribute_gate_ = nullptr;
   std::atomic<bool> fenced_ = false;

@@ -2,7 +2,7 @@
 
 namespace holdfast::server {
 
-void Errand::Stop() {
+void BackgroundTask::Stop() {
   {
     const std::lock_guard lock(state_->mutex);
     state_->stopping = true;
@@ -11,19 +11,19 @@ void Errand::Stop() {
   thread_.Join();
 }
 
-bool Errand::Pause(absl::Duration duration) {
+bool BackgroundTask::Pause(absl::Duration duration) {
   std::unique_lock lock(state_->mutex);
   return !state_->changed.WaitFor(&lock, duration, [this] { return state_->stopping; });
 }
 
-absl::Status Errand::CatchUp(RequestPipeline& pipeline) {
-  return Await([&](auto answer) { pipeline.LinearizableRead(answer); });
+absl::Status BackgroundTask::CatchUp(RequestPipeline& pipeline) {
+  return Await([&](auto done) { pipeline.LinearizableRead(done); });
 }
 
-absl::Status Errand::Propose(RequestPipeline& pipeline, command::v1::Command command) {
-  return Await([&](auto answer) {
+absl::Status BackgroundTask::Propose(RequestPipeline& pipeline, command::v1::Command command) {
+  return Await([&](auto done) {
     pipeline.Propose(std::move(command),
-                     [answer](const ApplyResult& result) { answer(result.status); });
+                     [done](const ApplyResult& result) { done(result.status); });
   });
 }
 

@@ -20,12 +20,12 @@
 
 namespace holdfast::server {
 
-class Errand {
+class BackgroundTask {
  public:
-  Errand() = default;
-  ~Errand() { Stop(); }
-  Errand(const Errand&) = delete;
-  Errand& operator=(const Errand&) = delete;
+  BackgroundTask() = default;
+  ~BackgroundTask() { Stop(); }
+  BackgroundTask(const BackgroundTask&) = delete;
+  BackgroundTask& operator=(const BackgroundTask&) = delete;
 
   void Start(base::Runtime* runtime, std::function<void()> run) {
     thread_.Start(runtime, "hf-errand", std::move(run));
@@ -39,18 +39,18 @@ class Errand {
   // Runs an asynchronous operation and waits for its Result. `start` receives a callback, which
   // must be called once with the Result. That may happen on any thread, and even after Stop.
   // Returns ErrStopped if Stop comes first. Once the task is stopped, `start` is no longer called.
-  template <class Result = absl::Status, class Ask>
-  Result Await(Ask ask) {
+  template <class Result = absl::Status, class StartOperation>
+  Result Await(StartOperation start) {
     if (!Pause(absl::ZeroDuration())) return ErrStopped();
-    const auto answer = std::make_shared<std::optional<Result>>();
-    ask([state = state_, answer](Result result) {
+    const auto outcome = std::make_shared<std::optional<Result>>();
+    start([state = state_, outcome](Result result) {
       const std::lock_guard lock(state->mutex);
-      *answer = std::move(result);
+      *outcome = std::move(result);
       state->changed.SignalAll();
     });
     std::unique_lock lock(state_->mutex);
-    state_->changed.Wait(&lock, [&] { return state_->stopping || answer->has_value(); });
-    return std::move(*answer).value_or(Result(ErrStopped()));
+    state_->changed.Wait(&lock, [&] { return state_->stopping || outcome->has_value(); });
+    return std::move(*outcome).value_or(Result(ErrStopped()));
   }
   // Waits until this member has applied every write that was acknowledged before the call.
   absl::Status CatchUp(RequestPipeline& pipeline);

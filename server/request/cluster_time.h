@@ -7,7 +7,7 @@ namespace holdfast::server {
 
 // Clocks that differ by more than this disagree, and a TTL then cannot be converted to an expiry
 // time.
-inline constexpr absl::Duration kClockDoubtMax = absl::Seconds(60);
+inline constexpr absl::Duration kClockDisagreementMax = absl::Seconds(60);
 
 // The two bounds are equal if there is an odd number of voters and all of them have reported their
 // clocks.
@@ -16,7 +16,7 @@ struct ClusterTime {
   absl::Time earliest;
   absl::Time latest;  // A majority's clocks have not passed this time, so TTLs are counted from it.
 
-  bool IsAgreed() const { return latest - earliest <= kClockDoubtMax; }
+  bool IsAgreed() const { return latest - earliest <= kClockDisagreementMax; }
 };
 
 }  // namespace holdfast::server

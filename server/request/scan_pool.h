@@ -21,9 +21,9 @@ class ScanPool : public base::Pool {
 
   // Not OK, and the job does not run: ErrTooManyRequests, or ErrStopped after Stop.
   absl::Status Post(Job job, std::string_view caller = {}) {
-    const Verdict verdict = TryPost(std::move(job), caller);
-    if (verdict == Verdict::kTaken) return absl::OkStatus();
-    return verdict == Verdict::kFull ? ErrTooManyRequests() : ErrStopped();
+    const PostResult verdict = TryPost(std::move(job), caller);
+    if (verdict == PostResult::kAccepted) return absl::OkStatus();
+    return verdict == PostResult::kFull ? ErrTooManyRequests() : ErrStopped();
   }
 };
 

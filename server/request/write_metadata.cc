@@ -51,7 +51,7 @@ absl::StatusOr<std::string> WhyOf(const CallContext& context) {
   return why;
 }
 
-command::v1::Note NoteOf(const CallContext& context, std::string_view why) {
+command::v1::Note RevisionMetadataOf(const CallContext& context, std::string_view why) {
   command::v1::Note note;
   // The port is left out. It is of no use to a reader, and would make otherwise equal metadata
   // differ.
@@ -59,12 +59,12 @@ command::v1::Note NoteOf(const CallContext& context, std::string_view why) {
   note.set_from(peer.data(), std::min(peer.rfind(':'), peer.size()));
   if (!why.empty()) note.set_why(why.data(), why.size());
   if (context.caller().user_id == 0 && !context.certificate_name().empty()) {
-    note.set_certificate(base::Legible(context.certificate_name(), kCertificateBytesMax));
+    note.set_certificate(base::EscapeForMessage(context.certificate_name(), kCertificateBytesMax));
   }
   return note;
 }
 
-std::string Dated(const command::v1::Note& note, absl::Time now) {
+std::string EncodeWithTime(const command::v1::Note& note, absl::Time now) {
   command::v1::Note time;
   time.set_at_ms(absl::ToUnixMillis(now));
   std::string encoded = time.SerializeAsString();
@@ -72,9 +72,9 @@ std::string Dated(const command::v1::Note& note, absl::Time now) {
   return encoded;
 }
 
-std::string DatedLeaseEnd(command::v1::Note note, absl::Time now) {
+std::string EncodeLeaseEndWithTime(command::v1::Note note, absl::Time now) {
   note.set_kind(command::v1::Note::LEASE_END);
-  return Dated(note, now);
+  return EncodeWithTime(note, now);
 }
 
 }  // namespace holdfast::server

@@ -27,11 +27,11 @@ absl::Status CheckWhy(std::string_view why);
 absl::StatusOr<std::string> WhyOf(const CallContext& context);
 
 // Returns the revision metadata for a call, without a time. REQUIRES: CheckWhy(why).ok().
-command::v1::Note NoteOf(const CallContext& context, std::string_view why = {});
+command::v1::Note RevisionMetadataOf(const CallContext& context, std::string_view why = {});
 
 // Encodes `note` for Command.note, with the time `now` from this member's wall clock.
-std::string Dated(const command::v1::Note& note, absl::Time now);
+std::string EncodeWithTime(const command::v1::Note& note, absl::Time now);
 // The same, for a command that revokes or expires a lease.
-std::string DatedLeaseEnd(command::v1::Note note, absl::Time now);
+std::string EncodeLeaseEndWithTime(command::v1::Note note, absl::Time now);
 
 }  // namespace holdfast::server

@@ -30,28 +30,28 @@ bool VisitOperation(const etcdserverpb::RequestOp& op, AccessVisitor visit) {
 }
 
 bool VisitWrite(const KeyAccess& write, bool prev_kv, AccessVisitor visit) {
-  return visit(write) && (!prev_kv || visit({Use::kRead, write.keys}));
+  return visit(write) && (!prev_kv || visit({AccessMode::kRead, write.keys}));
 }
 
 }  // namespace
 
 bool VisitAccesses(const etcdserverpb::RangeRequest& request, AccessVisitor visit) {
-  return visit({Use::kRead, SpanOf(request)});
+  return visit({AccessMode::kRead, SpanOf(request)});
 }
 
 bool VisitAccesses(const etcdserverpb::PutRequest& request, AccessVisitor visit) {
   const auto key = storage::KeySpan::Of(request.key(), "");
   const int64_t lease = protocol::RequiresAttributes(request) ? 0 : request.lease();
-  return VisitWrite({Use::kWrite, key, lease}, request.prev_kv(), visit);
+  return VisitWrite({AccessMode::kWrite, key, lease}, request.prev_kv(), visit);
 }
 
 bool VisitAccesses(const etcdserverpb::DeleteRangeRequest& request, AccessVisitor visit) {
-  return VisitWrite({Use::kWrite, SpanOf(request)}, request.prev_kv(), visit);
+  return VisitWrite({AccessMode::kWrite, SpanOf(request)}, request.prev_kv(), visit);
 }
 
 bool VisitAccesses(const etcdserverpb::TxnRequest& request, AccessVisitor visit) {
   for (const etcdserverpb::Compare& compare : request.compare()) {
-    if (!visit({Use::kRead, SpanOf(compare)})) return false;
+    if (!visit({AccessMode::kRead, SpanOf(compare)})) return false;
   }
   for (const auto* branch : {&request.success(), &request.failure()}) {
     for (const etcdserverpb::RequestOp& op : *branch) {
@@ -62,23 +62,23 @@ bool VisitAccesses(const etcdserverpb::TxnRequest& request, AccessVisitor visit)
 }
 
 bool VisitAccesses(const etcdserverpb::WatchCreateRequest& request, AccessVisitor visit) {
-  return visit({Use::kRead, SpanOf(request)});
+  return visit({AccessMode::kRead, SpanOf(request)});
 }
 
-bool VisitShownRecords(const google::protobuf::Message& answer, AccessVisitor visit) {
-  if (const auto* record = dynamic_cast<const mvccpb::KeyValue*>(&answer)) {
-    return visit({Use::kRead, storage::KeySpan::Of(record->key(), "")});
+bool VisitReturnedRecords(const google::protobuf::Message& response, AccessVisitor visit) {
+  if (const auto* record = dynamic_cast<const mvccpb::KeyValue*>(&response)) {
+    return visit({AccessMode::kRead, storage::KeySpan::Of(record->key(), "")});
   }
-  const google::protobuf::Reflection& parts = *answer.GetReflection();
+  const google::protobuf::Reflection& parts = *response.GetReflection();
   std::vector<const google::protobuf::FieldDescriptor*> fields;
-  parts.ListFields(answer, &fields);
+  parts.ListFields(response, &fields);
   for (const auto* field : fields) {
     if (field->message_type() == nullptr) continue;
     const bool many = field->is_repeated();
-    for (int i = 0; i < (many ? parts.FieldSize(answer, field) : 1); ++i) {
+    for (int i = 0; i < (many ? parts.FieldSize(response, field) : 1); ++i) {
       const google::protobuf::Message& part =
-          many ? parts.GetRepeatedMessage(answer, field, i) : parts.GetMessage(answer, field);
-      if (!VisitShownRecords(part, visit)) return false;
+          many ? parts.GetRepeatedMessage(response, field, i) : parts.GetMessage(response, field);
+      if (!VisitReturnedRecords(part, visit)) return false;
     }
   }
   return true;

@@ -11,10 +11,10 @@
 
 namespace holdfast::server {
 
-enum class Use { kRead, kWrite };
+enum class AccessMode { kRead, kWrite };
 
 struct KeyAccess {
-  Use use = Use::kRead;
+  AccessMode mode = AccessMode::kRead;
   storage::KeySpan keys;
   int64_t lease = 0;  // The lease that a put attaches its key to, or 0.
 };
@@ -29,6 +29,6 @@ bool VisitAccesses(const etcdserverpb::TxnRequest& request, AccessVisitor visit)
 bool VisitAccesses(const etcdserverpb::WatchCreateRequest& request, AccessVisitor visit);
 
 // Visits each key-value record in a response of any type, as a read.
-bool VisitShownRecords(const google::protobuf::Message& answer, AccessVisitor visit);
+bool VisitReturnedRecords(const google::protobuf::Message& response, AccessVisitor visit);
 
 }  // namespace holdfast::server

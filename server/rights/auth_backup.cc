@@ -57,7 +57,7 @@ std::optional<SavedAuth::Item> AuthExport::Next() {
   return item;
 }
 
-absl::Status AuthImport::Take(const SavedAuth::Item& item) {
+absl::Status AuthImport::Add(const SavedAuth::Item& item) {
   if (item.has_permission()) {
     auth::v1::Permission permission;
     CopyPermission(item.permission(), &permission);
@@ -66,7 +66,7 @@ absl::Status AuthImport::Take(const SavedAuth::Item& item) {
     permissions_.push_back(std::make_shared<KeyPermission>(std::move(permission)));
     return absl::OkStatus();
   }
-  CloseRole();
+  FinishRole();
   if (item.has_state()) {
     *this = AuthImport();
     tables_.state.set_enabled(item.state().enabled());
@@ -76,12 +76,12 @@ absl::Status AuthImport::Take(const SavedAuth::Item& item) {
     CopyRole(item.role(), &role_);
     role_.set_id(++last_id_);
   } else {
-    TakeUser(item.user());
+    AddUser(item.user());
   }
   return absl::OkStatus();
 }
 
-void AuthImport::TakeUser(const SavedAuth::User& saved) {
+void AuthImport::AddUser(const SavedAuth::User& saved) {
   UserRecord user;
   CopyUser(saved, &user);
   user.set_id(++last_id_);
@@ -94,23 +94,23 @@ void AuthImport::TakeUser(const SavedAuth::User& saved) {
   tables_.Put(std::move(user));
 }
 
-void AuthImport::CloseRole() {
+void AuthImport::FinishRole() {
   if (role_.id() != 0) tables_.Put(std::exchange(role_, {}), std::exchange(permissions_, {}));
 }
 
 void AuthImport::DropUsers() {
-  CloseRole();
+  FinishRole();
   tables_ = AuthTables();
 }
 
 absl::StatusOr<AuthTables> AuthImport::Finish(const std::string& root_hash) && {
-  CloseRole();
+  FinishRole();
   if (!root_hash.empty()) {
     tables_.state.set_revision(revision_);
     InstallRoot(root_hash, &tables_);
   }
   const UserRecord* const root = tables_.FindUser(kRoot);
-  if (tables_.enabled() && (root == nullptr || !tables_.Holds(*root, kRoot))) {
+  if (tables_.enabled() && (root == nullptr || !tables_.HasRole(*root, kRoot))) {
     return absl::DataLossError(
         "the backup has authentication enabled but no root user: restore it with "
         "--root-password-file");

@@ -38,12 +38,12 @@ class AuthImport {
  public:
   // A restore adds this to the auth revision. The result exceeds any revision that the old cluster
   // can have reached, so none of that cluster's JWTs is valid.
-  static constexpr uint64_t kRevisionLeap = 1'000'000'000;
+  static constexpr uint64_t kRevisionBump = 1'000'000'000;
 
   // Adds one item. A state item discards all earlier items, so the last backup file wins. Returns
   // DataLoss for an item that no cluster could have contained.
   // REQUIRES: items arrive in the order that protocol::BackupRules defines.
-  absl::Status Take(const backup::v1::Auth::Item& item);
+  absl::Status Add(const backup::v1::Auth::Item& item);
   // Discards all users and roles, as if there had never been any.
   void DropUsers();
   // Returns the tables, which have no token signing key and no cluster version. If `root_hash` is
@@ -51,11 +51,11 @@ class AuthImport {
   absl::StatusOr<AuthTables> Finish(const std::string& root_hash) &&;
 
  private:
-  void TakeUser(const backup::v1::Auth::User& saved);
-  void CloseRole();
+  void AddUser(const backup::v1::Auth::User& saved);
+  void FinishRole();
 
   AuthTables tables_;
-  uint64_t revision_ = kRevisionLeap;
+  uint64_t revision_ = kRevisionBump;
   uint64_t last_id_ = 1;
   auth::v1::Role role_;  // The role whose permissions are being read.
   AuthRole::Permissions permissions_;

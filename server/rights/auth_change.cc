@@ -16,14 +16,14 @@ namespace {
 
 using auth::v1::Change;
 
-absl::Status TooMany(std::string_view what, size_t most) {
+absl::Status TooMany(std::string_view what, size_t limit) {
   return absl::FailedPreconditionError(
-      fmt::format("holdfast: the limit of {} {} is reached: remove some", most, what));
+      fmt::format("holdfast: the limit of {} {} is reached: remove some", limit, what));
 }
 
-absl::Status TooLong(std::string_view what, size_t most) {
+absl::Status TooLong(std::string_view what, size_t limit) {
   return absl::InvalidArgumentError(
-      fmt::format("holdfast: {} can have at most {} bytes", what, most));
+      fmt::format("holdfast: {} can have at most {} bytes", what, limit));
 }
 
 // Prevents an unset variable in a script from locking everyone out.
@@ -56,7 +56,7 @@ class AuthEditor {
   std::vector<MetaWrite> TakeWrites() { return std::move(writes_); }
 
  private:
-  absl::Status RaiseLevel();
+  absl::Status RaiseClusterVersion();
   absl::Status Enable(uint64_t now_ms);
   absl::Status Disable();
   absl::Status AddUser();
@@ -68,14 +68,14 @@ class AuthEditor {
   absl::Status DeleteRole();
   absl::Status GrantPermission();
   absl::Status RevokePermission();
-  absl::Status Limit();
+  absl::Status SetAgeLimit();
   absl::Status RotateKey(uint64_t now_ms);
   absl::Status EndTokens();
   absl::Status EndAllTokens(uint64_t now_ms);
-  absl::Status Found(uint64_t now_ms);
+  absl::Status Bootstrap(uint64_t now_ms);
   absl::Status RecoverRoot(uint64_t now_ms);
 
-  void TakeKey(uint64_t now_ms);
+  void InstallNewKey(uint64_t now_ms);
   // Returns a copy of the user without the change's role and without deleted roles.
   UserRecord UserWithoutRole() const;
   // Returns the role's permissions except the one for the change's range, and the index at which
@@ -85,7 +85,7 @@ class AuthEditor {
   absl::Status StoreRoot();
   absl::Status Store(UserRecord user);
   absl::Status Store(auth::v1::Role head, AuthRole::Permissions permissions);
-  absl::Status CountRevision();
+  absl::Status BumpRevision();
   absl::Status StoreState();
 
   const Change& change_;
@@ -99,7 +99,7 @@ class AuthEditor {
 absl::Status AuthEditor::Run(uint64_t now_ms) {
   switch (change_.kind()) {
     case Change::RAISE_LEVEL:
-      return RaiseLevel();
+      return RaiseClusterVersion();
     case Change::ENABLE:
       return Enable(now_ms);
     case Change::DISABLE:
@@ -124,7 +124,7 @@ absl::Status AuthEditor::Run(uint64_t now_ms) {
       return RevokePermission();
     case Change::LIMIT_USER:
     case Change::LIMIT_ROLE:
-      return Limit();
+      return SetAgeLimit();
     case Change::ROTATE_KEY:
       return RotateKey(now_ms);
     case Change::END_TOKENS:
@@ -132,7 +132,7 @@ absl::Status AuthEditor::Run(uint64_t now_ms) {
     case Change::END_ALL_TOKENS:
       return EndAllTokens(now_ms);
     case Change::FOUND:
-      return Found(now_ms);
+      return Bootstrap(now_ms);
     case Change::RECOVER_ROOT:
       return RecoverRoot(now_ms);
     default:
@@ -140,7 +140,7 @@ absl::Status AuthEditor::Run(uint64_t now_ms) {
   }
 }
 
-absl::Status AuthEditor::RaiseLevel() {
+absl::Status AuthEditor::RaiseClusterVersion() {
   if (change_.level() <= tables_.state.level()) return absl::OkStatus();
   tables_.state.set_level(change_.level());
   return StoreState();
@@ -150,10 +150,10 @@ absl::Status AuthEditor::Enable(uint64_t now_ms) {
   if (tables_.enabled()) return absl::OkStatus();
   const UserRecord* const root = tables_.FindUser(kRoot);
   if (root == nullptr) return ErrRootUserNotExist();
-  if (!tables_.Holds(*root, kRoot)) return ErrRootRoleNotExist();
+  if (!tables_.HasRole(*root, kRoot)) return ErrRootRoleNotExist();
   if (absl::Status status = CheckRootCanLogIn(*root); !status.ok()) return status;
   tables_.state.set_enabled(true);
-  TakeKey(now_ms);
+  InstallNewKey(now_ms);
   return StoreState();  // As in etcd, this does not raise the auth revision.
 }
 
@@ -164,7 +164,7 @@ absl::Status AuthEditor::Disable() {
   tables_.state.clear_previous_token_key();
   // The time in the Raft log may stop advancing, so the votes might never expire.
   tables_.state.clear_recovery_votes();
-  return CountRevision();
+  return BumpRevision();
 }
 
 absl::Status AuthEditor::AddUser() {
@@ -186,7 +186,7 @@ absl::Status AuthEditor::DeleteUser() {
   if (user_ == nullptr) return ErrUserNotFound();
   writes_.push_back({kMetaUserPrefix + change_.user(), std::nullopt});
   tables_.EraseUser(change_.user());
-  return CountRevision();
+  return BumpRevision();
 }
 
 absl::Status AuthEditor::ChangePassword() {
@@ -204,7 +204,8 @@ UserRecord AuthEditor::UserWithoutRole() const {
   UserRecord user = *user_;
   user.clear_grants();
   for (const UserRecord::Grant& grant : user_->grants()) {
-    if (grant.role() != change_.role() && tables_.Counts(grant, tables_.FindRole(grant.role()))) {
+    if (grant.role() != change_.role() &&
+        tables_.IsGrantValid(grant, tables_.FindRole(grant.role()))) {
       *user.add_grants() = grant;
     }
   }
@@ -214,7 +215,7 @@ UserRecord AuthEditor::UserWithoutRole() const {
 absl::Status AuthEditor::GrantRole() {
   if (user_ == nullptr) return ErrUserNotFound();
   if (role_ == nullptr && change_.role() != kRoot) return ErrRoleNotFound();
-  if (tables_.Holds(*user_, change_.role())) return absl::OkStatus();
+  if (tables_.HasRole(*user_, change_.role())) return absl::OkStatus();
   UserRecord user = UserWithoutRole();
   if (static_cast<size_t>(user.grants_size()) >= kRolesOfUserMax) {
     return TooMany("roles per user", kRolesOfUserMax);
@@ -228,7 +229,7 @@ absl::Status AuthEditor::RevokeRole() {
     return ErrInvalidAuthManagement();
   }
   if (user_ == nullptr) return ErrUserNotFound();
-  if (!tables_.Holds(*user_, change_.role())) return ErrRoleNotGranted();
+  if (!tables_.HasRole(*user_, change_.role())) return ErrRoleNotGranted();
   return Store(UserWithoutRole());
 }
 
@@ -252,7 +253,7 @@ absl::Status AuthEditor::DeleteRole() {
   writes_.push_back({kMetaRolePrefix + change_.role(), std::nullopt});
   tables_.EraseRole(change_.role());
   if (change_.role() == kRoot) tables_.state.set_root_role_deleted_at(next_revision_);
-  return CountRevision();
+  return BumpRevision();
 }
 
 std::pair<AuthRole::Permissions, ptrdiff_t> AuthEditor::OtherPermissions() const {
@@ -287,7 +288,7 @@ absl::Status AuthEditor::RevokePermission() {
   return Store(role_->record, std::move(others));
 }
 
-absl::Status AuthEditor::Limit() {
+absl::Status AuthEditor::SetAgeLimit() {
   if (change_.max_age_ms() != 0 && change_.max_age_ms() < kAgeLimitMsMin) {
     return absl::InvalidArgumentError(fmt::format(
         "holdfast: the maximum age of permissions must be at least {} ms, or 0 for no limit",
@@ -305,7 +306,7 @@ absl::Status AuthEditor::Limit() {
   return Store(std::move(head), role_->permissions);
 }
 
-void AuthEditor::TakeKey(uint64_t now_ms) {
+void AuthEditor::InstallNewKey(uint64_t now_ms) {
   ReplaceTokenKey(change_.token_key(), &tables_.state);
   tables_.state.set_token_key_born_ms(now_ms);
 }
@@ -315,7 +316,7 @@ absl::Status AuthEditor::RotateKey(uint64_t now_ms) {
   const auth::v1::State before = tables_.state;
   const uint32_t number = change_.token_key_number();
   if (number != 0 && number != before.token_key_number() + 1) return absl::OkStatus();
-  TakeKey(now_ms);
+  InstallNewKey(now_ms);
   tables_.state.set_previous_token_key(before.token_key());
   tables_.state.set_rotations(before.rotations() + 1);
   return StoreState();
@@ -330,20 +331,20 @@ absl::Status AuthEditor::EndTokens() {
 
 absl::Status AuthEditor::EndAllTokens(uint64_t now_ms) {
   if (!tables_.enabled()) return ErrAuthNotEnabled();
-  TakeKey(now_ms);
+  InstallNewKey(now_ms);
   tables_.state.set_tokens_ended_at(next_revision_);
-  return CountRevision();
+  return BumpRevision();
 }
 
-absl::Status AuthEditor::Found(uint64_t now_ms) {
-  if (!tables_.untouched()) return absl::OkStatus();
-  TakeKey(now_ms);
+absl::Status AuthEditor::Bootstrap(uint64_t now_ms) {
+  if (!tables_.never_modified()) return absl::OkStatus();
+  InstallNewKey(now_ms);
   return StoreRoot();
 }
 
 absl::Status AuthEditor::RecoverRoot(uint64_t now_ms) {
   if (absl::Status status = RecordVote(change_, now_ms, &tables_); !status.ok()) return status;
-  const Tally tally = CountVotes(change_, tables_.state);
+  const RecoveryTally tally = CountVotes(change_, tables_.state);
   if (tally.votes < tally.needed) return StoreState();
   tables_.state.set_recoveries(tables_.state.recoveries() + 1);
   return StoreRoot();
@@ -362,16 +363,16 @@ absl::Status AuthEditor::Store(UserRecord user) {
     tables_.state.clear_recovery_votes();
   writes_.push_back({kMetaUserPrefix + user.name(), user.SerializeAsString()});
   tables_.Put(std::move(user));
-  return CountRevision();
+  return BumpRevision();
 }
 
 absl::Status AuthEditor::Store(auth::v1::Role head, AuthRole::Permissions permissions) {
   writes_.push_back({kMetaRolePrefix + head.name(), head.SerializeAsString()});
   tables_.Put(std::move(head), std::move(permissions));
-  return CountRevision();
+  return BumpRevision();
 }
 
-absl::Status AuthEditor::CountRevision() {
+absl::Status AuthEditor::BumpRevision() {
   tables_.state.set_revision(next_revision_);
   return StoreState();
 }
@@ -414,7 +415,7 @@ void InstallRoot(const std::string& password_hash, AuthTables* tables) {
   root.set_password_id(revision);
   root.set_password_hash(password_hash);
   root.set_no_password(false);
-  if (!tables->Holds(root, kRoot)) AddGrant(kRoot, revision, &root);
+  if (!tables->HasRole(root, kRoot)) AddGrant(kRoot, revision, &root);
   tables->Put(std::move(root));
   tables->state.set_enabled(true);
   tables->state.set_revision(revision);

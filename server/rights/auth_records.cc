@@ -19,14 +19,14 @@ std::string PermissionPrefix(uint64_t role_id) {
 
 template <class Record, class Take>
 absl::Status ReadEach(const storage::MvccStore::View& view, std::string_view prefix, Take take) {
-  bool sound = true;
+  bool intact = true;
   absl::Status status = view.ScanMeta(prefix, [&](std::string_view, std::string_view bytes) {
     Record record;
-    sound = record.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
-    if (sound) take(std::move(record));
-    return sound;
+    intact = record.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
+    if (intact) take(std::move(record));
+    return intact;
   });
-  if (sound) return status;
+  if (intact) return status;
   return storage::DamageError({.part = storage::Damage::Part::kData,
                                .what = "a user or role is not in a form this program ever wrote"});
 }
@@ -41,7 +41,7 @@ std::string PermissionMetaKey(uint64_t role_id, const auth::v1::Permission& perm
 
 absl::StatusOr<AuthTables> ReadAuthTables(const storage::MvccStore::View& view) {
   AuthTables tables;
-  tables.since = view.applied().index;
+  tables.valid_from = view.applied().index;
   absl::Status status = ReadEach<auth::v1::State>(
       view, kMetaAuthState, [&](auth::v1::State state) { tables.state = std::move(state); });
   status.Update(ReadEach<UserRecord>(view, kMetaUserPrefix,

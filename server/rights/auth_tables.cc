@@ -12,7 +12,7 @@ std::string EndOfPermission(const auth::v1::Permission& permission) {
   using Kind = storage::KeySpan::Kind;
   const auto span = storage::KeySpan::Of(permission.key(), permission.range_end());
   if (span.kind == Kind::kSingle) return permission.key() + '\0';
-  return std::string(span.kind == Kind::kBounded ? span.end : KeyIntervals::kOpen);
+  return std::string(span.kind == Kind::kBounded ? span.end : KeyIntervals::kUnbounded);
 }
 
 template <class Value, class Name>
@@ -45,7 +45,7 @@ std::vector<const AuthRole*> AuthTables::SortedRoles() const {
                   roles_);
 }
 
-bool AuthTables::Counts(const UserRecord::Grant& grant, const AuthRole* role) const {
+bool AuthTables::IsGrantValid(const UserRecord::Grant& grant, const AuthRole* role) const {
   // As a special case, the root role can be granted without having been created.
   if (grant.role() == kRoot) return grant.granted_at() > state.root_role_deleted_at();
   return role != nullptr && grant.granted_at() > role->record.id();
@@ -54,14 +54,14 @@ bool AuthTables::Counts(const UserRecord::Grant& grant, const AuthRole* role) co
 std::vector<std::string> AuthTables::RolesOf(const UserRecord& user) const {
   std::vector<std::string> names;
   for (const UserRecord::Grant& grant : user.grants()) {
-    if (Counts(grant, FindRole(grant.role()))) names.push_back(grant.role());
+    if (IsGrantValid(grant, FindRole(grant.role()))) names.push_back(grant.role());
   }
   return names;
 }
 
-bool AuthTables::Holds(const UserRecord& user, std::string_view role) const {
+bool AuthTables::HasRole(const UserRecord& user, std::string_view role) const {
   return std::any_of(user.grants().begin(), user.grants().end(), [&](const auto& grant) {
-    return grant.role() == role && Counts(grant, FindRole(role));
+    return grant.role() == role && IsGrantValid(grant, FindRole(role));
   });
 }
 

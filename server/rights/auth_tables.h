@@ -49,7 +49,7 @@ class AuthTables {
 
   bool enabled() const { return state.enabled(); }
   // Returns true if there has never been a user or a role.
-  bool untouched() const { return state.revision() == 1; }
+  bool never_modified() const { return state.revision() == 1; }
   bool lacks_token_key() const {
     return enabled() && state.token_key().empty();
   }  // This is true after a restore, until a leader has generated a token signing key.
@@ -69,10 +69,10 @@ class AuthTables {
 
   // Returns true unless the granted role has been deleted since the grant. `role` must be
   // FindRole(grant.role()).
-  bool Counts(const UserRecord::Grant& grant, const AuthRole* role) const;
+  bool IsGrantValid(const UserRecord::Grant& grant, const AuthRole* role) const;
   // Returns the names of the user's roles, sorted.
   std::vector<std::string> RolesOf(const UserRecord& user) const;
-  bool Holds(const UserRecord& user, std::string_view role) const;
+  bool HasRole(const UserRecord& user, std::string_view role) const;
 
   void Put(UserRecord user);
   void Put(auth::v1::Role head, AuthRole::Permissions sorted);
@@ -81,7 +81,7 @@ class AuthTables {
   void EraseRole(std::string_view name) { roles_.Erase(name); }
 
   auth::v1::State state;
-  Index since;  // In a published copy, the first log index whose data these tables apply to.
+  Index valid_from;  // In a published copy, the first log index whose data these tables apply to.
 
  private:
   SharedMap<std::string_view, UserRecord> users_;

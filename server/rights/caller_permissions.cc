@@ -11,26 +11,26 @@
 
 namespace holdfast::server {
 
-Rights::Rights(std::shared_ptr<const AuthTables> tables, const Caller& caller)
+CallerPermissions::CallerPermissions(std::shared_ptr<const AuthTables> tables, const Caller& caller)
     : tables_(std::move(tables)),
-      everything_(!tables_->enabled() || caller.kind == Caller::Kind::kMember) {
-  if (everything_) return;
-  standing_ = FindUser(caller);
+      allows_all_(!tables_->enabled() || caller.kind == Caller::Kind::kMember) {
+  if (allows_all_) return;
+  user_status_ = FindUser(caller);
   if (user_ == nullptr) return;
-  limited_ = user_->max_age_ms() != 0;
+  has_age_limit_ = user_->max_age_ms() != 0;
   for (const UserRecord::Grant& grant : user_->grants()) {
     const AuthRole* const role = tables_->FindRole(grant.role());
-    if (!tables_->Counts(grant, role)) continue;
+    if (!tables_->IsGrantValid(grant, role)) continue;
     roles_.push_back({.role = role, .is_root = grant.role() == kRoot});
-    everything_ |= roles_.back().is_root;
+    allows_all_ |= roles_.back().is_root;
     if (role == nullptr) continue;
-    limited_ |= role->record.max_age_ms() != 0;
+    has_age_limit_ |= role->record.max_age_ms() != 0;
     lookups_before_union_ += std::ssize(role->permissions);
   }
 }
 
-absl::Status Rights::FindUser(const Caller& caller) {
-  if (caller.kind == Caller::Kind::kNobody) return ErrUserEmpty();
+absl::Status CallerPermissions::FindUser(const Caller& caller) {
+  if (caller.kind == Caller::Kind::kAnonymous) return ErrUserEmpty();
   unknown_certificate_ = caller.kind == Caller::Kind::kUnknownCertificate;
   if (unknown_certificate_ || caller.kind == Caller::Kind::kDeniedUser)
     return ErrPermissionDenied();
@@ -43,25 +43,25 @@ absl::Status Rights::FindUser(const Caller& caller) {
   return absl::OkStatus();
 }
 
-void Rights::SetAge(std::optional<absl::Duration> age) {
-  if (!limited_) return;
+void CallerPermissions::SetAge(std::optional<absl::Duration> age) {
+  if (!has_age_limit_) return;
   age_ = age;
   unions_.clear();
   const auto beyond = [&age](uint64_t limit_ms) {
     if (limit_ms == 0) return false;
     return !age.has_value() || absl::ToDoubleMilliseconds(*age) > static_cast<double>(limit_ms);
   };
-  if (beyond(user_->max_age_ms())) standing_.Update(TooOld());
-  for (HeldRole& held : roles_) {
-    held.too_old = held.role != nullptr && beyond(held.role->record.max_age_ms());
-    if (held.is_root && held.too_old) everything_ = false;
+  if (beyond(user_->max_age_ms())) user_status_.Update(TooOldError());
+  for (GrantedRole& granted : roles_) {
+    granted.too_old = granted.role != nullptr && beyond(granted.role->record.max_age_ms());
+    if (granted.is_root && granted.too_old) allows_all_ = false;
   }
 }
 
-void Rights::Deny() { standing_ = ErrPermissionDenied(); }
+void CallerPermissions::DenyAll() { user_status_ = ErrPermissionDenied(); }
 
 // Never reports "permission denied", which would mean that the permission was revoked (Auth O3).
-absl::Status Rights::TooOld() const {
+absl::Status CallerPermissions::TooOldError() const {
   const std::string age = age_.has_value()
                               ? fmt::format("{} ms old", absl::ToInt64Milliseconds(*age_) + 1)
                               : "of unknown age";
@@ -71,35 +71,35 @@ absl::Status Rights::TooOld() const {
                   age));
 }
 
-bool Rights::SameAs(const Rights& other) const {
-  return standing_.code() == other.standing_.code() && everything_ == other.everything_ &&
+bool CallerPermissions::SameAs(const CallerPermissions& other) const {
+  return user_status_.code() == other.user_status_.code() && allows_all_ == other.allows_all_ &&
          roles_ == other.roles_;
 }
 
-absl::Status Rights::AsRoot() const {
+absl::Status CallerPermissions::CheckRoot() const {
   if (unknown_certificate_) return ErrUserNotFound();
-  if (!standing_.ok() || everything_) return standing_;
-  return std::ranges::any_of(roles_, &HeldRole::is_root) ? TooOld() : ErrPermissionDenied();
+  if (!user_status_.ok() || allows_all_) return user_status_;
+  return std::ranges::any_of(roles_, &GrantedRole::is_root) ? TooOldError() : ErrPermissionDenied();
 }
 
-absl::Status Rights::AsRootOrUser(std::string_view name) const {
-  return user_ != nullptr && user_->name() == name ? standing_ : AsRoot();
+absl::Status CallerPermissions::CheckRootOrUser(std::string_view name) const {
+  return user_ != nullptr && user_->name() == name ? user_status_ : CheckRoot();
 }
 
-absl::Status Rights::AsRootOrHolder(std::string_view role) const {
-  return user_ != nullptr && tables_->Holds(*user_, role) ? standing_ : AsRoot();
+absl::Status CallerPermissions::CheckRootOrRole(std::string_view role) const {
+  return user_ != nullptr && tables_->HasRole(*user_, role) ? user_status_ : CheckRoot();
 }
 
 template <class Visit>
-void Rights::ForEachIntervals(Use use, Counting counting, Visit visit) const {
+void CallerPermissions::ForEachIntervals(AccessMode mode, RoleFilter filter, Visit visit) const {
   const auto each_role = [&](auto take) {
-    for (const HeldRole& held : roles_) {
-      if (!held.too_old || counting == Counting::kAllRoles) take(held.keys(use));
+    for (const GrantedRole& granted : roles_) {
+      if (!granted.too_old || filter == RoleFilter::kAllRoles) take(granted.keys(mode));
     }
   };
   lookups_before_union_ -= std::ssize(roles_);
   if (roles_.size() < 2 || lookups_before_union_ > 0) return each_role(visit);
-  const auto [it, is_new] = unions_.try_emplace({use, counting});
+  const auto [it, is_new] = unions_.try_emplace({mode, filter});
   if (is_new) {
     std::vector<const KeyIntervals*> parts;
     each_role([&parts](const KeyIntervals& keys) { parts.push_back(&keys); });
@@ -108,48 +108,51 @@ void Rights::ForEachIntervals(Use use, Counting counting, Visit visit) const {
   visit(it->second);
 }
 
-std::optional<std::string_view> Rights::Reach(Use use, std::string_view key,
-                                              Counting counting) const {
-  std::optional<std::string_view> reach;
-  ForEachIntervals(use, counting, [&](const KeyIntervals& keys) {
-    const std::optional<std::string_view> end = keys.EndAround(key);
-    if (end.has_value()) reach = reach.has_value() ? KeyIntervals::Later(*reach, *end) : *end;
+std::optional<std::string_view> CallerPermissions::PermittedEnd(AccessMode mode,
+                                                                std::string_view key,
+                                                                RoleFilter filter) const {
+  std::optional<std::string_view> permitted_end;
+  ForEachIntervals(mode, filter, [&](const KeyIntervals& keys) {
+    const std::optional<std::string_view> end = keys.EndOfIntervalAt(key);
+    if (end.has_value())
+      permitted_end = permitted_end.has_value() ? KeyIntervals::MaxEnd(*permitted_end, *end) : *end;
   });
-  return reach;
+  return permitted_end;
 }
 
 // Walks from the end of one role's interval into the next role's (Auth P1). An empty range ends at
 // the first step, so it is treated as its first key.
-bool Rights::Covers(Use use, storage::KeySpan keys, Counting counting) const {
+bool CallerPermissions::Covers(AccessMode mode, storage::KeySpan keys, RoleFilter filter) const {
   using Kind = storage::KeySpan::Kind;
   for (std::string_view at = keys.begin.empty() ? storage::KeySpan::kZero : keys.begin;;) {
-    const std::optional<std::string_view> reach = Reach(use, at, counting);
-    if (!reach.has_value()) return false;
-    if (keys.kind == Kind::kSingle || *reach == KeyIntervals::kOpen) return true;
-    if (keys.kind == Kind::kBounded && keys.end <= *reach) return true;
-    at = *reach;
+    const std::optional<std::string_view> permitted_end = PermittedEnd(mode, at, filter);
+    if (!permitted_end.has_value()) return false;
+    if (keys.kind == Kind::kSingle || *permitted_end == KeyIntervals::kUnbounded) return true;
+    if (keys.kind == Kind::kBounded && keys.end <= *permitted_end) return true;
+    at = *permitted_end;
   }
 }
 
-absl::Status Rights::OverKeys(Use use, storage::KeySpan keys) const {
-  if (!standing_.ok() || everything_ || Covers(use, keys, Counting::kYoungRoles)) return standing_;
-  const bool once = limited_ && (std::ranges::any_of(roles_, &HeldRole::is_root) ||
-                                 Covers(use, keys, Counting::kAllRoles));
-  return once ? TooOld() : ErrPermissionDenied();
+absl::Status CallerPermissions::CheckKeys(AccessMode mode, storage::KeySpan keys) const {
+  if (!user_status_.ok() || allows_all_ || Covers(mode, keys, RoleFilter::kWithinAgeLimit))
+    return user_status_;
+  const bool only_too_old = has_age_limit_ && (std::ranges::any_of(roles_, &GrantedRole::is_root) ||
+                                               Covers(mode, keys, RoleFilter::kAllRoles));
+  return only_too_old ? TooOldError() : ErrPermissionDenied();
 }
 
-absl::Status Rights::ToReadPrefix(std::string_view prefix) const {
-  return OverKeys(Use::kRead, storage::KeySpan::Of(prefix, base::PrefixEnd(prefix)));
+absl::Status CallerPermissions::CheckReadPrefix(std::string_view prefix) const {
+  return CheckKeys(AccessMode::kRead, storage::KeySpan::Of(prefix, base::PrefixEnd(prefix)));
 }
 
-void Rights::ForEachReadable(ReadableVisitor visit) const {
-  for (const HeldRole& held : roles_) {
-    const uint64_t max_age_ms = held.role != nullptr ? held.role->record.max_age_ms() : 0;
-    if (held.is_root) {
-      visit(storage::KeySpan::kZero, KeyIntervals::kOpen, max_age_ms);
+void CallerPermissions::ForEachReadable(ReadableVisitor visit) const {
+  for (const GrantedRole& granted : roles_) {
+    const uint64_t max_age_ms = granted.role != nullptr ? granted.role->record.max_age_ms() : 0;
+    if (granted.is_root) {
+      visit(storage::KeySpan::kZero, KeyIntervals::kUnbounded, max_age_ms);
       continue;
     }
-    held.keys(Use::kRead).ForEach([&](std::string_view begin, std::string_view end) {
+    granted.keys(AccessMode::kRead).ForEach([&](std::string_view begin, std::string_view end) {
       visit(begin, end, max_age_ms);
     });
   }
@@ -158,26 +161,26 @@ void Rights::ForEachReadable(ReadableVisitor visit) const {
 // Scans only the gaps between the permitted intervals, so the lease's current and deleted keys
 // inside those intervals cost nothing. If there are many gaps, it uses the lease's next key to skip
 // to the next gap that needs a scan.
-absl::Status Rights::OverEachKey(Use use, FirstKeyIn first_in) const {
+absl::Status CallerPermissions::CheckEachKey(AccessMode mode, FirstKeyIn first_in) const {
   constexpr int kGapsOneByOne = 16;
-  if (!standing_.ok() || everything_) return standing_;
+  if (!user_status_.ok() || allows_all_) return user_status_;
   std::string at(storage::KeySpan::kZero);
   for (int gaps = 0;; ++gaps) {
-    while (const auto reach = Reach(use, at, Counting::kYoungRoles)) {
-      if (*reach == KeyIntervals::kOpen) return absl::OkStatus();
-      at = *reach;
+    while (const auto permitted_end = PermittedEnd(mode, at, RoleFilter::kWithinAgeLimit)) {
+      if (*permitted_end == KeyIntervals::kUnbounded) return absl::OkStatus();
+      at = *permitted_end;
     }
-    std::string_view end = KeyIntervals::kOpen;
+    std::string_view end = KeyIntervals::kUnbounded;
     if (gaps < kGapsOneByOne) {
-      ForEachIntervals(use, Counting::kYoungRoles, [&](const KeyIntervals& keys) {
-        const std::string_view begin = keys.BeginBehind(at);
-        if (KeyIntervals::Later(begin, end) == end) end = begin;
+      ForEachIntervals(mode, RoleFilter::kWithinAgeLimit, [&](const KeyIntervals& keys) {
+        const std::string_view begin = keys.NextBeginAfter(at);
+        if (KeyIntervals::MaxEnd(begin, end) == end) end = begin;
       });
     }
     std::optional<std::string> key;
     absl::Status status = first_in(at, end, &key);
-    if (key.has_value()) status.Update(OverKeys(use, storage::KeySpan::Of(*key, "")));
-    if (!status.ok() || (!key.has_value() && end == KeyIntervals::kOpen)) return status;
+    if (key.has_value()) status.Update(CheckKeys(mode, storage::KeySpan::Of(*key, "")));
+    if (!status.ok() || (!key.has_value() && end == KeyIntervals::kUnbounded)) return status;
     at = key.value_or(std::string(end));
   }
 }

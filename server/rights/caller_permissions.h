@@ -23,40 +23,42 @@
 
 namespace holdfast::server {
 
-class Rights {
+class CallerPermissions {
  public:
   // Age limits have no effect until SetAge is called, because applying a write must give the same
   // result on every member (Auth O2).
-  Rights(std::shared_ptr<const AuthTables> tables, const Caller& caller);
+  CallerPermissions(std::shared_ptr<const AuthTables> tables, const Caller& caller);
 
   // Returns true if the user or one of its roles has an age limit, which restricts how stale a
   // member's auth tables may be when they are used.
-  bool limited() const { return limited_; }
+  bool has_age_limit() const { return has_age_limit_; }
   // Sets an upper bound on how stale the tables are, or nullopt if that is unknown. Checks that
   // depend on a user or role whose age limit is exceeded then fail with UNAVAILABLE.
   void SetAge(std::optional<absl::Duration> age);
   // Denies everything, for a user on this member's deny list (Auth O5).
-  void Deny();
+  void DenyAll();
 
   const AuthTables& tables() const { return *tables_; }
   // Returns null if auth is disabled or the caller is not a user.
   const UserRecord* user() const { return user_; }
   // Returns true only if both objects give the same result for every check.
-  bool SameAs(const Rights& other) const;
+  bool SameAs(const CallerPermissions& other) const;
 
   // Requires a valid user that is neither on the deny list nor beyond its age limit.
-  const absl::Status& AsUser() const { return standing_; }
+  const absl::Status& CheckUser() const { return user_status_; }
   // Like CheckUser, but also accepts a verified certificate that matches no user, as etcd does.
   // Monitoring probes often have only that.
-  absl::Status AsKnown() const { return unknown_certificate_ ? absl::OkStatus() : standing_; }
+  absl::Status CheckAuthenticated() const {
+    return unknown_certificate_ ? absl::OkStatus() : user_status_;
+  }
   // Requires the root role. The next two also accept the user `name`, or any user who has `role`.
-  absl::Status AsRoot() const;
-  absl::Status AsRootOrUser(std::string_view name) const;
-  absl::Status AsRootOrHolder(std::string_view role) const;
+  absl::Status CheckRoot() const;
+  absl::Status CheckRootOrUser(std::string_view name) const;
+  absl::Status CheckRootOrRole(std::string_view role) const;
 
   // Requires that the user's roles together permit this access to the whole range.
-  absl::Status OverKeys(Use use, storage::KeySpan keys) const;
-  absl::Status ToReadPrefix(std::string_view prefix) const;
+  absl::Status CheckKeys(AccessMode mode, storage::KeySpan keys) const;
+  absl::Status CheckReadPrefix(std::string_view prefix) const;
   // ForEachReadable visits each interval that one of the user's roles may read, with that role's
   // age limit, or 0 if it has none.
   using ReadableVisitor =
@@ -65,11 +67,11 @@ class Rights {
   // Checks all keys that the request names. It does not check the keys attached to the request's
   // leases, which only the store knows: use CheckLease for those.
   template <class Request>
-  absl::Status Over(const Request& request) const {
-    absl::Status verdict = standing_;
-    if (!verdict.ok() || everything_) return verdict;
+  absl::Status CheckRequest(const Request& request) const {
+    absl::Status verdict = user_status_;
+    if (!verdict.ok() || allows_all_) return verdict;
     VisitAccesses(request, [&](const KeyAccess& access) {
-      verdict = OverKeys(access.use, access.keys);
+      verdict = CheckKeys(access.mode, access.keys);
       return verdict.ok();
     });
     return verdict;
@@ -77,8 +79,8 @@ class Rights {
   // Checks all keys attached to `lease` in `store`, which is a View or a Writer of the MVCC store.
   // It may also return an error of the store.
   template <class Store>
-  absl::Status OverLease(Use use, int64_t lease, const Store& store) const {
-    return OverEachKey(use, [&](std::string_view from, std::string_view end, auto* first) {
+  absl::Status CheckLease(AccessMode mode, int64_t lease, const Store& store) const {
+    return CheckEachKey(mode, [&](std::string_view from, std::string_view end, auto* first) {
       return store.ScanLeaseKeys(lease, from, end, [first](std::string_view key) {
         first->emplace(key);
         return false;
@@ -87,16 +89,16 @@ class Rights {
   }
 
  private:
-  struct HeldRole {
+  struct GrantedRole {
     const AuthRole* role = nullptr;  // Null for the root role if that was never created.
     bool is_root = false;
     bool too_old = false;
-    const KeyIntervals& keys(Use use) const {
-      return use == Use::kRead ? role->readable : role->writable;
+    const KeyIntervals& keys(AccessMode mode) const {
+      return mode == AccessMode::kRead ? role->readable : role->writable;
     }
-    bool operator==(const HeldRole&) const = default;
+    bool operator==(const GrantedRole&) const = default;
   };
-  enum class Counting { kYoungRoles, kAllRoles };
+  enum class RoleFilter { kWithinAgeLimit, kAllRoles };
   using FirstKeyIn = absl::FunctionRef<absl::Status(std::string_view from, std::string_view end,
                                                     std::optional<std::string>* first)>;
 
@@ -104,24 +106,25 @@ class Rights {
   // Visits the intervals that the roles permit: one set per role, or their union once building it
   // has become cheaper. REQUIRES: `filter` does not select the root role.
   template <class Visit>
-  void ForEachIntervals(Use use, Counting counting, Visit visit) const;
+  void ForEachIntervals(AccessMode mode, RoleFilter filter, Visit visit) const;
   // Returns a key up to which access is permitted at least, starting at `key`. Returns nullopt if
   // `key` itself is not permitted.
-  std::optional<std::string_view> Reach(Use use, std::string_view key, Counting counting) const;
-  bool Covers(Use use, storage::KeySpan keys, Counting counting) const;
-  absl::Status OverEachKey(Use use, FirstKeyIn first_in) const;
-  absl::Status TooOld() const;
+  std::optional<std::string_view> PermittedEnd(AccessMode mode, std::string_view key,
+                                               RoleFilter filter) const;
+  bool Covers(AccessMode mode, storage::KeySpan keys, RoleFilter filter) const;
+  absl::Status CheckEachKey(AccessMode mode, FirstKeyIn first_in) const;
+  absl::Status TooOldError() const;
 
   std::shared_ptr<const AuthTables> tables_;
   const UserRecord* user_ = nullptr;
-  absl::InlinedVector<HeldRole, 4> roles_;
+  absl::InlinedVector<GrantedRole, 4> roles_;
   // The constructor adds one for each permission, which approximates the cost of building a union.
   mutable int64_t lookups_before_union_ = 64;
-  mutable std::map<std::pair<Use, Counting>, KeyIntervals> unions_;
-  absl::Status standing_;
+  mutable std::map<std::pair<AccessMode, RoleFilter>, KeyIntervals> unions_;
+  absl::Status user_status_;
   std::optional<absl::Duration> age_;
-  bool everything_ = false;  // Applies only if user_status_ is OK.
-  bool limited_ = false;
+  bool allows_all_ = false;  // Applies only if user_status_ is OK.
+  bool has_age_limit_ = false;
   bool unknown_certificate_ = false;
 };
 

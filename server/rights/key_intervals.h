@@ -12,35 +12,36 @@ namespace holdfast::server {
 class KeyIntervals {
  public:
   // As the end of an interval, this means that there is no upper bound.
-  static constexpr std::string_view kOpen{};
+  static constexpr std::string_view kUnbounded{};
 
-  static std::string_view Later(std::string_view a, std::string_view b) {
-    return a == kOpen || b == kOpen ? kOpen : std::max(a, b);
+  static std::string_view MaxEnd(std::string_view a, std::string_view b) {
+    return a == kUnbounded || b == kUnbounded ? kUnbounded : std::max(a, b);
   }
 
   // Adds [begin, end), and merges it with the last interval if they overlap or touch.
   // REQUIRES: `begin` is not less than in any earlier call.
   void Append(std::string_view begin, std::string_view end) {
-    if (intervals_.empty() || (intervals_.back().end != kOpen && intervals_.back().end < begin)) {
+    if (intervals_.empty() ||
+        (intervals_.back().end != kUnbounded && intervals_.back().end < begin)) {
       intervals_.push_back({begin, end});
     } else {
-      intervals_.back().end = Later(intervals_.back().end, end);
+      intervals_.back().end = MaxEnd(intervals_.back().end, end);
     }
   }
 
   // Returns the end of the interval that contains `key`, or nullopt if there is none.
-  std::optional<std::string_view> EndAround(std::string_view key) const {
-    const auto behind = FirstBehind(key);
-    if (behind == intervals_.begin()) return std::nullopt;
-    const std::string_view end = (behind - 1)->end;
-    return end == kOpen || key < end ? std::optional(end) : std::nullopt;
+  std::optional<std::string_view> EndOfIntervalAt(std::string_view key) const {
+    const auto next = FirstAfter(key);
+    if (next == intervals_.begin()) return std::nullopt;
+    const std::string_view end = (next - 1)->end;
+    return end == kUnbounded || key < end ? std::optional(end) : std::nullopt;
   }
 
   // Returns the start of the first interval that begins after `key`, or kUnbounded if there is
   // none.
-  std::string_view BeginBehind(std::string_view key) const {
-    const auto behind = FirstBehind(key);
-    return behind == intervals_.end() ? kOpen : behind->begin;
+  std::string_view NextBeginAfter(std::string_view key) const {
+    const auto next = FirstAfter(key);
+    return next == intervals_.end() ? kUnbounded : next->begin;
   }
 
   template <class Visit>
@@ -64,7 +65,7 @@ class KeyIntervals {
     std::string_view begin;
     std::string_view end;
   };
-  std::vector<Interval>::const_iterator FirstBehind(std::string_view key) const {
+  std::vector<Interval>::const_iterator FirstAfter(std::string_view key) const {
     return std::ranges::upper_bound(intervals_, key, {}, &Interval::begin);
   }
 

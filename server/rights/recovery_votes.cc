@@ -27,7 +27,7 @@ absl::Status RecordVote(const auth::v1::Change& vote, uint64_t now_ms, AuthTable
   }
   auto& votes = *tables->state.mutable_recovery_votes();
   const auto is_void = [&](const auth::v1::State::Vote& earlier) {
-    return earlier.member() == recovery.member() || earlier.cast_ms() + kVoteLifeMs < now_ms;
+    return earlier.member() == recovery.member() || earlier.cast_ms() + kVoteLifetimeMs < now_ms;
   };
   votes.erase(std::remove_if(votes.begin(), votes.end(), is_void), votes.end());
   auth::v1::State::Vote& cast = *votes.Add();
@@ -37,8 +37,8 @@ absl::Status RecordVote(const auth::v1::Change& vote, uint64_t now_ms, AuthTable
   return absl::OkStatus();
 }
 
-Tally CountVotes(const auth::v1::Change& vote, const auth::v1::State& state) {
-  Tally tally = {.needed = vote.recovery().voters_size() / 2 + 1};
+RecoveryTally CountVotes(const auth::v1::Change& vote, const auth::v1::State& state) {
+  RecoveryTally tally = {.needed = vote.recovery().voters_size() / 2 + 1};
   for (const auth::v1::State::Vote& cast : state.recovery_votes()) {
     if (cast.password_hash() == vote.password_hash() && IsVoter(cast.member(), vote.recovery())) {
       ++tally.votes;

@@ -11,17 +11,17 @@
 namespace holdfast::server {
 
 // Measured by the time in the Raft log.
-inline constexpr uint64_t kVoteLifeMs = uint64_t{3600} * 1000;
+inline constexpr uint64_t kVoteLifetimeMs = uint64_t{3600} * 1000;
 
 // Records the vote in place of that member's earlier one, and drops expired votes. Returns
 // FailedPrecondition and changes nothing if the vote is not valid.
 absl::Status RecordVote(const auth::v1::Change& vote, uint64_t now_ms, AuthTables* tables);
 
 // The number of current voters that have voted for one request, and the number that is a majority.
-struct Tally {
+struct RecoveryTally {
   int votes = 0;
   int needed = 0;
 };
-Tally CountVotes(const auth::v1::Change& vote, const auth::v1::State& state);
+RecoveryTally CountVotes(const auth::v1::Change& vote, const auth::v1::State& state);
 
 }  // namespace holdfast::server

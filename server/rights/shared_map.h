@@ -21,7 +21,7 @@ class SharedMap {
   size_t size() const { return size_; }
 
   const Value* Find(Key key) const {
-    const auto [upper, lower] = PlaceOf(key);
+    const auto [upper, lower] = SlotOf(key);
     const Leaf* const leaf = root_[upper] == nullptr ? nullptr : (*root_[upper])[lower].get();
     if (leaf == nullptr) return nullptr;
     const auto it = leaf->find(key);
@@ -30,10 +30,10 @@ class SharedMap {
 
   void Put(Key key, std::shared_ptr<const Value> value) {
     Erase(key);
-    OwnLeaf(key).emplace(key, std::move(value));
+    MutableLeaf(key).emplace(key, std::move(value));
     ++size_;
   }
-  void Erase(Key key) { size_ -= OwnLeaf(key).erase(key); }
+  void Erase(Key key) { size_ -= MutableLeaf(key).erase(key); }
 
   // Visits all values, in an order that differs between processes.
   template <class Visit>
@@ -48,30 +48,30 @@ class SharedMap {
   }
 
  private:
-  static constexpr size_t kWays = 64;
+  static constexpr size_t kFanout = 64;
   using Leaf = absl::flat_hash_map<Key, std::shared_ptr<const Value>>;
-  using Branch = std::array<std::shared_ptr<Leaf>, kWays>;
+  using Branch = std::array<std::shared_ptr<Leaf>, kFanout>;
 
   // Chooses the branch and the leaf by the upper bits of the hash, because the leaf's own table
   // uses the lower ones.
-  static std::pair<size_t, size_t> PlaceOf(Key key) {
+  static std::pair<size_t, size_t> SlotOf(Key key) {
     const size_t bits = absl::Hash<Key>()(key) >> 40;
-    return {bits / kWays % kWays, bits % kWays};
+    return {bits / kFanout % kFanout, bits % kFanout};
   }
   template <class Node>
-  static Node& Own(std::shared_ptr<Node>& node) {
+  static Node& MakeExclusive(std::shared_ptr<Node>& node) {
     if (node == nullptr) node = std::make_shared<Node>();
     // Takes a reference before it reads the count. Unlike use_count() alone, that orders the
     // following writes after the last read by a thread that has just released the node.
     if (std::shared_ptr<Node>(node).use_count() > 2) node = std::make_shared<Node>(*node);
     return *node;
   }
-  Leaf& OwnLeaf(Key key) {
-    const auto [upper, lower] = PlaceOf(key);
-    return Own(Own(root_[upper])[lower]);
+  Leaf& MutableLeaf(Key key) {
+    const auto [upper, lower] = SlotOf(key);
+    return MakeExclusive(MakeExclusive(root_[upper])[lower]);
   }
 
-  std::array<std::shared_ptr<Branch>, kWays> root_;
+  std::array<std::shared_ptr<Branch>, kFanout> root_;
   size_t size_ = 0;
 };
 

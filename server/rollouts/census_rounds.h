@@ -29,19 +29,19 @@ class CensusRounds {
  public:
   // The timeout is long because a large census takes several round trips.
   static constexpr absl::Duration kAskTimeout = absl::Seconds(5);
-  static constexpr size_t kWaitingQuestionsMax = 4 * kRulesMax;
+  static constexpr size_t kWaitingRequestsMax = 4 * kRulesMax;
 
   // Returns the prefixes that this member's clients mirror as credentials.
-  using FindRevocations = std::function<Revocations()>;
+  using FindCredentialPrefixes = std::function<CredentialPrefixes()>;
   // The census of each member that has responded, by member id.
   using Censuses = std::map<uint64_t, v1::Census>;
 
-  CensusRounds(const MemberContext& member, const RolloutBoard* board, const CheckIns* check_ins,
-               FindRevocations find_revocations);
+  CensusRounds(const MemberContext& member, const RolloutCache* cache, const CheckIns* check_ins,
+               FindCredentialPrefixes find_credentials);
 
   // The state that Poll keeps between calls. It is shared with the response callbacks, which may
   // run at any time.
-  struct Open {
+  struct PollState {
     std::set<NodeId> asked;  // Only Poll uses it.
     std::mutex mutex;
     Peers::Replies<v1::Census> arrived;
@@ -49,44 +49,44 @@ class CensusRounds {
   // Returns this member's census and the responses that have arrived since the last call. Sends a
   // new request to every member that has none in flight. Never blocks, so an unreachable member
   // causes no delay.
-  Censuses Poll(const v1::CensusRequest& question, const std::shared_ptr<Open>& open);
+  Censuses Poll(const v1::CensusRequest& request, const std::shared_ptr<PollState>& poll);
   // Asks every member once, and waits up to `timeout` for the responses.
-  Censuses Ask(const v1::CensusRequest& question, absl::Duration patience);
-  void Stop() { answers_.Stop(); }
+  Censuses Ask(const v1::CensusRequest& request, absl::Duration timeout);
+  void Stop() { pool_.Stop(); }
 
  private:
   // Returns the successful replies together with this member's own census.
-  Censuses Collect(const v1::CensusRequest& question, Peers::Replies<v1::Census> replies) const;
-  v1::Census Answer(const v1::CensusRequest& question) const;
+  Censuses Collect(const v1::CensusRequest& request, Peers::Replies<v1::Census> replies) const;
+  v1::Census LocalCensus(const v1::CensusRequest& request) const;
 
   const MemberContext member_;
-  const RolloutBoard* const board_;
+  const RolloutCache* const cache_;
   const CheckIns* const check_ins_;
-  const FindRevocations find_revocations_;
-  ScanPool answers_{member_.runtime, 1,
-                    // Declared last, because its jobs use all the fields above.
-                    kWaitingQuestionsMax};
+  const FindCredentialPrefixes find_credentials_;
+  ScanPool pool_{member_.runtime, 1,
+                 // Declared last, because its jobs use all the fields above.
+                 kWaitingRequestsMax};
 };
 
 // Returns all credential prefixes that the censuses report.
-Revocations RevocationsIn(const CensusRounds::Censuses& censuses);
+CredentialPrefixes CredentialPrefixesIn(const CensusRounds::Censuses& censuses);
 
 // Holds the staged prefixes that the clients of any member mirror as credentials. The rollout
 // driver refreshes it every second. Thread-safe.
-class KnownRevocations {
+class KnownCredentialPrefixes {
  public:
-  Revocations Get() const {
+  CredentialPrefixes Get() const {
     const std::lock_guard lock(mutex_);
-    return held_;
+    return prefixes_;
   }
-  void Set(Revocations held) {
+  void Set(CredentialPrefixes credentials) {
     const std::lock_guard lock(mutex_);
-    held_ = std::move(held);
+    prefixes_ = std::move(credentials);
   }
 
  private:
   mutable std::mutex mutex_;
-  Revocations held_;
+  CredentialPrefixes prefixes_;
 };
 
 }  // namespace holdfast::server

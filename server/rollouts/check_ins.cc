@@ -16,7 +16,7 @@
 namespace holdfast::server {
 namespace {
 
-using Heard = v1::Census::Mirror;
+using CensusReport = v1::Census::Mirror;
 using Trial = v1::MirrorCheckIn::Trial;
 
 constexpr size_t kClientNameBytesMax = 64;
@@ -54,23 +54,23 @@ uint32_t KindOf(const v1::CheckInRequest& request, const v1::MirrorCheckIn& mirr
   return static_cast<uint32_t>(protocol::DigestOfContent(name, mirror.prefix()).low) | 1;
 }
 
-bool HoldsRevocations(const v1::MirrorCheckIn& mirror) {
+bool MirrorsCredentials(const v1::MirrorCheckIn& mirror) {
   // Libraries up to 0.13.0 report this only in the text of `unable`.
   return mirror.holds_revocations() || mirror.unable().starts_with("it holds credentials");
 }
 
-void SetState(Heard::State state, std::string_view why, Heard* said) {
-  said->set_state(state);
-  said->set_why(base::Legible(why, CheckIns::kReasonBytesMax));
+void SetState(CensusReport::State state, std::string_view why, CensusReport* report) {
+  report->set_state(state);
+  report->set_why(base::EscapeForMessage(why, CheckIns::kReasonBytesMax));
 }
 
 // Returns true, and fills in `report`, if the mirror has failed on the committed change (Rollout
 // G5).
 bool FillFailureAfterCommit(const StagedPrefix& staged, const v1::Rollout& rollout,
-                            const v1::MirrorCheckIn& mirror, Heard* said) {
+                            const v1::MirrorCheckIn& mirror, CensusReport* report) {
   using Rejection = v1::MirrorCheckIn::Rejection;
   if (mirror.bad_revision() >= rollout.committed_revision()) {
-    SetState(Heard::BAD, mirror.bad_why(), said);
+    SetState(CensusReport::BAD, mirror.bad_why(), report);
     return true;
   }
   const Rejection& rejection = mirror.rejection();
@@ -79,87 +79,91 @@ bool FillFailureAfterCommit(const StagedPrefix& staged, const v1::Rollout& rollo
     return false;
   }
   if (rejection.kind() == Rejection::QUARANTINE) {
-    const bool is_own_mark = mirror.has_up_ms() && rejection.crash() == 0;
-    if (is_own_mark || !(rejection.key().empty() || staged.changes->contains(rejection.key())))
+    const bool marked_bad_itself = mirror.has_up_ms() && rejection.crash() == 0;
+    if (marked_bad_itself ||
+        !(rejection.key().empty() || staged.changes->contains(rejection.key())))
       return false;
-    said->set_crash(rejection.crash() != 0 ? rejection.crash() : mirror.id());
-    SetState(Heard::CRASHED, rejection.why(), said);
+    report->set_crash(rejection.crash() != 0 ? rejection.crash() : mirror.id());
+    SetState(CensusReport::CRASHED, rejection.why(), report);
     return true;
   }
   // A guard's rejection does not count in two cases. It checks all changes since the data that the
   // mirror serves, which may be older than the rollout. And an accepted change is about to pass it.
   const bool is_at_start = mirror.revision() < rollout.id();
   if (rejection.kind() == Rejection::GUARD && (rollout.accept() || is_at_start)) return false;
-  said->set_rejects_at_start(is_at_start);
-  SetState(Heard::REJECTED, rejection.why(), said);
+  report->set_rejects_at_start(is_at_start);
+  SetState(CensusReport::REJECTED, rejection.why(), report);
   return true;
 }
 
 void FillState(const StagedPrefix& staged, const v1::Rollout& rollout,
-               const v1::MirrorCheckIn& mirror, Heard* said) {
+               const v1::MirrorCheckIn& mirror, CensusReport* report) {
   const Trial* const trial = FindTrial(mirror, rollout.id());
   const bool has_failed = trial != nullptr && !IsCurrentTrial(*trial);
   if (has_failed && trial->state() != Trial::CRASHED && !trial->was_broken() &&
       staged.chosen.contains(mirror.id())) {
-    return SetState(trial->state() == Trial::BAD ? Heard::BAD : Heard::REJECTED, trial->why(),
-                    said);
+    return SetState(trial->state() == Trial::BAD ? CensusReport::BAD : CensusReport::REJECTED,
+                    trial->why(), report);
   }
   if (rollout.state() == v1::Rollout::WATCHING &&
-      FillFailureAfterCommit(staged, rollout, mirror, said)) {
+      FillFailureAfterCommit(staged, rollout, mirror, report)) {
     return;
   }
   if (has_failed) {
-    SetState(Heard::UNABLE,
+    SetState(CensusReport::UNABLE,
              trial->was_broken() ? "it was failing before, and still is: " + trial->why()
                                  : "an earlier trial of it has failed there",
-             said);
+             report);
   } else if (trial != nullptr) {
-    said->set_state(trial->state() == Trial::SERVING ? Heard::SERVING : Heard::READY);
-    said->set_served_ms(Clamped(trial->served_ms()));
-    said->set_unused_keys(trial->unused_keys());
-    if (trial->has_used_ms()) said->set_used_ms(Clamped(trial->used_ms()));
+    report->set_state(trial->state() == Trial::SERVING ? CensusReport::SERVING
+                                                       : CensusReport::READY);
+    report->set_served_ms(Clamped(trial->served_ms()));
+    report->set_unused_keys(trial->unused_keys());
+    if (trial->has_used_ms()) report->set_used_ms(Clamped(trial->used_ms()));
   } else if (std::ranges::any_of(mirror.trials(), IsCurrentTrial)) {
-    SetState(Heard::UNABLE, "it is trying the change of another prefix", said);
+    SetState(CensusReport::UNABLE, "it is trying the change of another prefix", report);
   } else if (!mirror.unable().empty() && !mirror.is_broken()) {
-    SetState(Heard::UNABLE, mirror.unable(), said);
+    SetState(CensusReport::UNABLE, mirror.unable(), report);
   }
 }
 
-Heard DescribeCheckIn(const StagedPrefix& staged, const v1::Rollout& rollout,
-                      const v1::CheckInRequest& request, const v1::MirrorCheckIn& mirror,
-                      const CheckIns::Visit& visit) {
+CensusReport DescribeCheckIn(const StagedPrefix& staged, const v1::Rollout& rollout,
+                             const v1::CheckInRequest& request, const v1::MirrorCheckIn& mirror,
+                             const CheckIns::CallInfo& call) {
   const auto has_label = [&](std::string_view name, std::string_view value) {
     const auto found = request.labels().find(std::string(name));
     if (found != request.labels().end()) return found->second == value;
-    return name == protocol::kSiteLabel && visit.site == value;
+    return name == protocol::kSiteLabel && call.site == value;
   };
-  Heard said;
-  said.set_id(mirror.id());
-  said.set_who(fmt::format("{} at {}", base::Legible(request.name(), kClientNameBytesMax),
-                           visit.peer.substr(0, visit.peer.rfind(':'))));
-  said.set_canary(has_label(protocol::kCanaryLabel, protocol::kCanaryValue));
-  said.set_kind(KindOf(request, mirror));
-  said.set_client(static_cast<uint32_t>(request.mirrors(0).id()) | 1);
-  said.set_connection(static_cast<uint32_t>(protocol::DigestOfContent(visit.peer, "").low) | 1);
-  if (mirror.has_up_ms()) said.set_up_ms(Clamped(mirror.up_ms()));
-  said.set_is_new(mirror.first_revision() >= rollout.id());
-  said.set_is_idle(mirror.is_idle());
-  said.set_is_broken(mirror.is_broken());
-  said.set_was_broken(rollout.state() == v1::Rollout::TRYING &&
-                      (mirror.is_broken() || mirror.has_rejection()));
-  said.set_opts_out(mirror.opts_out() || mirror.unable().starts_with("its settings"));
+  CensusReport report;
+  report.set_id(mirror.id());
+  report.set_who(fmt::format("{} at {}",
+                             base::EscapeForMessage(request.name(), kClientNameBytesMax),
+                             call.peer.substr(0, call.peer.rfind(':'))));
+  report.set_canary(has_label(protocol::kCanaryLabel, protocol::kCanaryValue));
+  report.set_kind(KindOf(request, mirror));
+  report.set_client(static_cast<uint32_t>(request.mirrors(0).id()) | 1);
+  report.set_connection(static_cast<uint32_t>(protocol::DigestOfContent(call.peer, "").low) | 1);
+  if (mirror.has_up_ms()) report.set_up_ms(Clamped(mirror.up_ms()));
+  report.set_is_new(mirror.first_revision() >= rollout.id());
+  report.set_is_idle(mirror.is_idle());
+  report.set_is_broken(mirror.is_broken());
+  report.set_was_broken(rollout.state() == v1::Rollout::TRYING &&
+                        (mirror.is_broken() || mirror.has_rejection()));
+  report.set_opts_out(mirror.opts_out() || mirror.unable().starts_with("its settings"));
   for (size_t i = 0; i < staged.steps.size(); ++i) {
     const RolloutStep& step = staged.steps[i];
     if (step.label.empty() || has_label(step.label, step.value)) {
-      said.set_steps(said.steps() | (uint32_t{1} << i));
+      report.set_steps(report.steps() | (uint32_t{1} << i));
     }
   }
-  FillState(staged, rollout, mirror, &said);
-  if (request.leaving() && said.state() < Heard::LEFT) SetState(Heard::LEFT, "", &said);
-  return said;
+  FillState(staged, rollout, mirror, &report);
+  if (request.leaving() && report.state() < CensusReport::LEFT)
+    SetState(CensusReport::LEFT, "", &report);
+  return report;
 }
 
-absl::Status CheckCheckIn(const v1::CheckInRequest& request) {
+absl::Status ValidateCheckIn(const v1::CheckInRequest& request) {
   const auto too_many_trials = [](const v1::MirrorCheckIn& mirror) {
     return mirror.trials_size() > kTrialsPerMirrorMax;
   };
@@ -174,79 +178,82 @@ absl::Status CheckCheckIn(const v1::CheckInRequest& request) {
 
 }  // namespace
 
-absl::Status CheckIns::Take(const StagingState& state, const v1::CheckInRequest& request,
-                            const Visit& visit, v1::CheckInResponse* response) {
-  if (absl::Status status = CheckCheckIn(request); !status.ok()) return status;
-  const absl::Duration age = visit.age.value_or(absl::InfiniteDuration());
+absl::Status CheckIns::HandleCheckIn(const StagingState& state, const v1::CheckInRequest& request,
+                                     const CallInfo& call, v1::CheckInResponse* response) {
+  if (absl::Status status = ValidateCheckIn(request); !status.ok()) return status;
+  const absl::Duration age = call.age.value_or(absl::InfiniteDuration());
   const bool may_offer = age <= kOfferDataAgeMax;
-  if (may_offer) response->set_valid_ms(absl::ToInt64Milliseconds(kOfferHolds - age));
-  response->set_incarnation(visit.incarnation);
+  if (may_offer) response->set_valid_ms(absl::ToInt64Milliseconds(kOfferValidFor - age));
+  response->set_incarnation(call.incarnation);
   absl::Duration every = kCheckInEvery;
   for (const v1::MirrorCheckIn& mirror : request.mirrors()) {
-    if (const absl::Status verdict = visit.may_read(mirror.prefix()); !verdict.ok()) {
+    if (const absl::Status verdict = call.may_read(mirror.prefix()); !verdict.ok()) {
       v1::CheckInResponse::Ignored* const ignored = response->add_ignored();
       ignored->set_mirror(mirror.id());
       ignored->set_why(fmt::format("only a client that may read {} takes part in its rollouts: {}",
-                                   base::Legible(mirror.prefix()), base::Message(verdict)));
+                                   base::EscapeForMessage(mirror.prefix()),
+                                   base::Message(verdict)));
       continue;
     }
     bool offered = !may_offer;
     for (const auto& [prefix, staged] : state.prefixes) {
       const v1::Rollout* const rollout = staged.in_progress();
-      if (rollout == nullptr || rollout->incarnation() != visit.incarnation ||
+      if (rollout == nullptr || rollout->incarnation() != call.incarnation ||
           !HasKeysOf(mirror, *staged.changes)) {
         continue;
       }
       const bool chosen = staged.chosen.contains(mirror.id());
       const absl::Duration step_time = absl::Milliseconds(rollout->rule().step_ms());
       if (chosen) every = std::clamp(step_time / 4, kCheckInEveryMin, every);
-      Heard said = DescribeCheckIn(staged, *rollout, request, mirror, visit);
-      if (HoldsRevocations(mirror)) NoteRevocations(*rollout, mirror.prefix(), said.who());
+      CensusReport report = DescribeCheckIn(staged, *rollout, request, mirror, call);
+      if (MirrorsCredentials(mirror)) AddCredentialPrefix(*rollout, mirror.prefix(), report.who());
       for (const Trial& trial : mirror.trials()) {
         if (rollout->state() != v1::Rollout::TRYING || trial.rollout() != rollout->id() ||
             trial.state() != Trial::CRASHED || !staged.chosen.contains(trial.predecessor())) {
           continue;
         }
-        Heard predecessor = said;
+        CensusReport predecessor = report;
         predecessor.set_id(trial.predecessor());
         predecessor.clear_client();
-        SetState(Heard::CRASHED, "", &predecessor);
-        Record(staged, std::move(predecessor), visit.now);
+        SetState(CensusReport::CRASHED, "", &predecessor);
+        Record(staged, std::move(predecessor), call.now);
       }
-      if (chosen && rollout->state() == v1::Rollout::TRYING && said.state() <= Heard::SERVING &&
-          !std::exchange(offered, true)) {
-        Offer(staged, mirror, visit.now, response);
+      if (chosen && rollout->state() == v1::Rollout::TRYING &&
+          report.state() <= CensusReport::SERVING && !std::exchange(offered, true)) {
+        Offer(staged, mirror, call.now, response);
       }
-      Record(staged, std::move(said), visit.now);
+      Record(staged, std::move(report), call.now);
     }
   }
   response->set_next_ms(absl::ToInt64Milliseconds(every));
   return absl::OkStatus();
 }
 
-void CheckIns::Record(const StagedPrefix& staged, Heard said, absl::Duration now) {
-  const bool chosen = staged.chosen.contains(said.id());
+void CheckIns::Record(const StagedPrefix& staged, CensusReport report, absl::Duration now) {
+  const bool chosen = staged.chosen.contains(report.id());
   const std::lock_guard lock(mutex_);
   Entries& entries = rollouts_[staged.in_progress()->id()].entries;
-  auto entry = entries.find(said.id());
+  auto entry = entries.find(report.id());
   if (entry == entries.end()) {
     if (!chosen && (entries.size() >= kMirrorsMax || entries_ >= kEntriesMax)) return;
-    entry = entries.try_emplace(said.id()).first;
+    entry = entries.try_emplace(report.id()).first;
     ++entries_;
   }
   // An orderly exit or a failure is final, even if an earlier check-in arrives after it.
-  const Heard::State before = entry->second.said.state();
-  if (before >= Heard::REJECTED || (before == Heard::LEFT && said.state() < Heard::LEFT)) return;
-  if (said.client() == 0) said.set_client(entry->second.said.client());
-  if (entry->second.said.was_broken()) said.set_was_broken(true);
-  entry->second = {std::move(said), now, chosen};
+  const CensusReport::State before = entry->second.report.state();
+  if (before >= CensusReport::REJECTED ||
+      (before == CensusReport::LEFT && report.state() < CensusReport::LEFT))
+    return;
+  if (report.client() == 0) report.set_client(entry->second.report.client());
+  if (entry->second.report.was_broken()) report.set_was_broken(true);
+  entry->second = {std::move(report), now, chosen};
 }
 
-void CheckIns::NoteRevocations(const v1::Rollout& rollout, const std::string& prefix,
-                               const std::string& who) {
+void CheckIns::AddCredentialPrefix(const v1::Rollout& rollout, const std::string& prefix,
+                                   const std::string& who) {
   const std::lock_guard lock(mutex_);
-  Revocations& held = rollouts_[rollout.id()].revocations;
-  if (held.size() < kRevocationPrefixesMax) held.try_emplace(prefix, who);
+  CredentialPrefixes& credentials = rollouts_[rollout.id()].credential_prefixes;
+  if (credentials.size() < kCredentialPrefixesMax) credentials.try_emplace(prefix, who);
 }
 
 void CheckIns::Offer(const StagedPrefix& staged, const v1::MirrorCheckIn& mirror,
@@ -260,9 +267,10 @@ void CheckIns::Offer(const StagedPrefix& staged, const v1::MirrorCheckIn& mirror
   if (FindTrial(mirror, rollout.id()) != nullptr) return;
   {
     const std::lock_guard lock(mutex_);
-    if (offers_paid_at_ > now + kOfferBurst) return;
-    offers_paid_at_ = std::max(offers_paid_at_, now) +
-                      absl::Seconds(static_cast<double>(rollout.bytes()) / kOfferedBytesPerSecond);
+    if (rate_limit_until_ > now + kOfferBurst) return;
+    rate_limit_until_ =
+        std::max(rate_limit_until_, now) +
+        absl::Seconds(static_cast<double>(rollout.bytes()) / kOfferedBytesPerSecond);
   }
   for (auto entry = staged.changes->lower_bound(mirror.prefix());
        entry != staged.changes->end() && entry->first.starts_with(mirror.prefix()); ++entry) {
@@ -282,31 +290,31 @@ v1::Census CheckIns::TakeCensus(int64_t rollout, absl::Duration now) const {
     return Clamped(absl::ToInt64Milliseconds(std::max(now - then, absl::ZeroDuration())));
   };
   census.set_watched_ms(ms_since(found->second.committed_at));
-  for (const auto& [prefix, who] : found->second.revocations) {
-    v1::Census::Revocations* const held = census.add_revocations();
-    held->set_prefix(prefix);
-    held->set_who(who);
+  for (const auto& [prefix, who] : found->second.credential_prefixes) {
+    v1::Census::Revocations* const credentials = census.add_revocations();
+    credentials->set_prefix(prefix);
+    credentials->set_who(who);
   }
   // Failed, silent, unable and chosen mirrors each get an equal share of kNamedMax.
   std::array<size_t, 4> named = {};
   for (const auto& [id, entry] : found->second.entries) {
-    const Heard::State state = entry.said.state();
-    const bool is_silent = now - entry.heard_at > kHeardLately && state != Heard::LEFT;
-    const size_t group = state >= Heard::REJECTED ? 0
-                         : is_silent              ? 1
-                         : state == Heard::UNABLE ? 2
-                                                  : 3;
-    Heard* const said = census.add_mirrors();
-    *said = entry.said;
-    said->set_heard_ms_ago(ms_since(entry.heard_at));
+    const CensusReport::State state = entry.report.state();
+    const bool is_silent = now - entry.reported_at > kAliveWithin && state != CensusReport::LEFT;
+    const size_t group = state >= CensusReport::REJECTED ? 0
+                         : is_silent                     ? 1
+                         : state == CensusReport::UNABLE ? 2
+                                                         : 3;
+    CensusReport* const report = census.add_mirrors();
+    *report = entry.report;
+    report->set_heard_ms_ago(ms_since(entry.reported_at));
     if ((group < 3 || entry.chosen) && named.at(group)++ < kNamedMax / named.size()) continue;
-    said->clear_who();
-    said->clear_why();
+    report->clear_who();
+    report->clear_why();
   }
   return census;
 }
 
-void CheckIns::Follow(const StagingState& state, absl::Duration now) {
+void CheckIns::SyncWithState(const StagingState& state, absl::Duration now) {
   const std::lock_guard lock(mutex_);
   std::set<int64_t> in_progress;
   for (const auto& [prefix, staged] : state.prefixes) {

@@ -40,7 +40,7 @@ class CheckIns {
   static constexpr double kOfferedBytesPerSecond = 64 << 20;
 
   // The circumstances of one check-in call.
-  struct Visit {
+  struct CallInfo {
     absl::Duration now;
     std::string peer = {};
     std::string site = {};  // This member's site.
@@ -52,38 +52,39 @@ class CheckIns {
   };
   // Records a check-in, and fills in all of the response except `revision`. Returns InvalidArgument
   // if the request exceeds a limit.
-  absl::Status Take(const StagingState& state, const v1::CheckInRequest& request,
-                    const Visit& visit, v1::CheckInResponse* response);
+  absl::Status HandleCheckIn(const StagingState& state, const v1::CheckInRequest& request,
+                             const CallInfo& call, v1::CheckInResponse* response);
 
   // Returns the latest report of each mirror for the rollout with the id `rollout`.
   v1::Census TakeCensus(int64_t rollout, absl::Duration now) const;
   // Records when a rollout is first seen as committed, and drops the reports of rollouts that are
   // no longer in progress.
-  void Follow(const StagingState& state, absl::Duration now);
+  void SyncWithState(const StagingState& state, absl::Duration now);
 
  private:
   struct Entry {
-    v1::Census::Mirror said;
-    absl::Duration heard_at;
+    v1::Census::Mirror report;
+    absl::Duration reported_at;
     bool chosen = false;
   };
   using Entries = absl::flat_hash_map<uint64_t, Entry>;
-  struct OfRollout {
+  struct RolloutReports {
     Entries entries;
-    Revocations revocations;
+    CredentialPrefixes credential_prefixes;
     absl::Duration committed_at = absl::InfiniteDuration();
   };
 
-  void NoteRevocations(const v1::Rollout& rollout, const std::string& prefix,
-                       const std::string& who);
-  void Record(const StagedPrefix& staged, v1::Census::Mirror said, absl::Duration now);
+  void AddCredentialPrefix(const v1::Rollout& rollout, const std::string& prefix,
+                           const std::string& who);
+  void Record(const StagedPrefix& staged, v1::Census::Mirror report, absl::Duration now);
   void Offer(const StagedPrefix& staged, const v1::MirrorCheckIn& mirror, absl::Duration now,
              v1::CheckInResponse* response);
 
   mutable std::mutex mutex_;
-  std::map<int64_t, OfRollout> rollouts_;  // This and the next two fields are guarded by mutex_.
+  std::map<int64_t, RolloutReports>
+      rollouts_;  // This and the next two fields are guarded by mutex_.
   size_t entries_ = 0;
-  absl::Duration offers_paid_at_ =
+  absl::Duration rate_limit_until_ =
       // The time at which the rate limit has caught up with the bytes sent so far.
       -absl::InfiniteDuration();
 };

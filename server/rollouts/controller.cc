@@ -11,126 +11,127 @@
 namespace holdfast::server {
 namespace {
 
-using Said = v1::Census::Mirror;
+using CensusReport = v1::Census::Mirror;
 using Action = RolloutDecision::Action;
 
 // The mirrors that have crashed or gone silent since the commit (Rollout G5).
-struct Casualties {
-  RollCall::Group crashed;  // One restarted process for each crash.
-  RollCall::Group lost;
+struct PostCommitLosses {
+  FleetStatus::Group crashed;  // One restarted process for each crash.
+  FleetStatus::Group lost;
   // The number of losses. A crash leaves a silent mirror and may also be reported by the next
   // process, so it must not be counted twice.
   int64_t count = 0;
-  int64_t count_with_missed = 0;  // What `count` becomes if the overdue mirrors stay silent.
+  int64_t count_with_overdue = 0;  // What `count` becomes if the overdue mirrors stay silent.
 };
 
 // Clients that go silent together with their shared connection, as behind an agent that has
 // stopped, count as one loss.
-int64_t CountLosses(const RollCall& roll, const RollCall::Group& silent) {
+int64_t CountLosses(const FleetStatus& fleet, const FleetStatus::Group& silent) {
   if (silent.empty()) return 0;
   std::set<uint32_t> working = {0};
-  for (const auto& [kind, mirrors] : roll.kinds()) {
-    for (const RollCall::Mirror* const mirror : mirrors) {
-      if (roll.IsAlive(*mirror)) working.insert(mirror->said.connection());
+  for (const auto& [kind, mirrors] : fleet.kinds()) {
+    for (const FleetStatus::Mirror* const mirror : mirrors) {
+      if (fleet.IsAlive(*mirror)) working.insert(mirror->report.connection());
     }
   }
   std::set<uint64_t> losses;
-  for (const RollCall::Mirror* const mirror : silent) {
-    const Said& said = mirror->said;
-    losses.insert(working.contains(said.connection()) ? ClientOf(said) : said.connection());
+  for (const FleetStatus::Mirror* const mirror : silent) {
+    const CensusReport& report = mirror->report;
+    losses.insert(working.contains(report.connection()) ? ClientOf(report) : report.connection());
   }
   return std::ssize(losses);
 }
 
-Casualties CountCasualties(const v1::Rollout& rollout, const RollCall& roll,
-                           absl::Duration committed_at) {
+PostCommitLosses CountPostCommitLosses(const v1::Rollout& rollout, const FleetStatus& fleet,
+                                       absl::Duration committed_at) {
   const std::set<uint64_t> chosen(rollout.chosen().begin(), rollout.chosen().end());
-  const auto was_healthy = [&](const RollCall::Mirror* mirror) {
-    return !mirror->said.opts_out() && !mirror->said.was_broken() &&
-           mirror->heard_at >= committed_at - kHeardLately;
+  const auto was_healthy = [&](const FleetStatus::Mirror* mirror) {
+    return !mirror->report.opts_out() && !mirror->report.was_broken() &&
+           mirror->last_seen_at >= committed_at - kAliveWithin;
   };
-  const auto is_witness = [&](const RollCall::Mirror* mirror) {
-    const Said& said = mirror->said;
+  const auto is_witness = [&](const FleetStatus::Mirror* mirror) {
+    const CensusReport& report = mirror->report;
     return was_healthy(mirror) &&
-           (!said.is_new() || chosen.contains(said.id()) || roll.IsSteady(*mirror));
+           (!report.is_new() || chosen.contains(report.id()) || fleet.IsLongRunning(*mirror));
   };
-  Casualties all;
-  RollCall::Group missed;
+  PostCommitLosses all;
+  FleetStatus::Group overdue;
   std::set<uint64_t> crashes;
-  for (const auto& [kind, mirrors] : roll.kinds()) {
+  for (const auto& [kind, mirrors] : fleet.kinds()) {
     if (std::ranges::none_of(mirrors, is_witness)) continue;
     // If all witnesses of this kind are overdue, a young process is probably the replacement for
     // one of them and not a short job.
-    const bool has_lost_all = std::ranges::all_of(mirrors, [&](const RollCall::Mirror* mirror) {
-      return !is_witness(mirror) || roll.IsMissed(*mirror);
+    const bool has_lost_all = std::ranges::all_of(mirrors, [&](const FleetStatus::Mirror* mirror) {
+      return !is_witness(mirror) || fleet.IsOverdue(*mirror);
     });
-    for (const RollCall::Mirror* const mirror : mirrors) {
-      const Said& said = mirror->said;
+    for (const FleetStatus::Mirror* const mirror : mirrors) {
+      const CensusReport& report = mirror->report;
       // An older member does not report crash ids.
-      const bool is_after_commit = said.crash() != 0 || (kind == 0 && !chosen.contains(said.id()));
-      if (said.state() == Said::CRASHED && is_after_commit && !said.opts_out() &&
-          crashes.insert(said.crash() != 0 ? said.crash() : said.id()).second) {
+      const bool is_after_commit =
+          report.crash() != 0 || (kind == 0 && !chosen.contains(report.id()));
+      if (report.state() == CensusReport::CRASHED && is_after_commit && !report.opts_out() &&
+          crashes.insert(report.crash() != 0 ? report.crash() : report.id()).second) {
         all.crashed.push_back(mirror);
       }
-      if (!roll.IsMissed(*mirror) || !(has_lost_all ? was_healthy(mirror) : is_witness(mirror)))
+      if (!fleet.IsOverdue(*mirror) || !(has_lost_all ? was_healthy(mirror) : is_witness(mirror)))
         continue;
-      missed.push_back(mirror);
-      if (roll.IsLost(*mirror)) all.lost.push_back(mirror);
+      overdue.push_back(mirror);
+      if (fleet.IsLost(*mirror)) all.lost.push_back(mirror);
     }
   }
-  all.count = std::max(CountLosses(roll, all.lost), CountClients(all.crashed));
-  all.count_with_missed = std::max(CountLosses(roll, missed), all.count);
+  all.count = std::max(CountLosses(fleet, all.lost), CountClients(all.crashed));
+  all.count_with_overdue = std::max(CountLosses(fleet, overdue), all.count);
   return all;
 }
 
 // Copies the credential prefixes into the record, because members forget check-ins when they
 // restart (Rollout S12). Returns whether it has added any.
-bool AddCredentialPrefixes(const Revocations& held, v1::Rollout* record) {
+bool AddCredentialPrefixes(const CredentialPrefixes& credentials, v1::Rollout* record) {
   const std::set<std::string> known(record->credential_prefixes().begin(),
                                     record->credential_prefixes().end());
-  for (const auto& [prefix, who] : held) {
+  for (const auto& [prefix, who] : credentials) {
     if (!known.contains(prefix) &&
-        std::cmp_less(record->credential_prefixes_size(), kRevocationPrefixesMax)) {
+        std::cmp_less(record->credential_prefixes_size(), kCredentialPrefixesMax)) {
       record->add_credential_prefixes(prefix);
     }
   }
   return std::cmp_greater(record->credential_prefixes_size(), known.size());
 }
 
-RolloutDecision JudgeWatch(const v1::Rollout& rollout, const ControllerRound& round,
-                           const ControllerMemory& memory) {
-  const RollCall roll(rollout, memory, round.now);
-  const Casualties casualties = CountCasualties(rollout, roll, memory.phase_since);
+RolloutDecision DecideWatch(const v1::Rollout& rollout, const ControllerRound& round,
+                            const ControllerMemory& memory) {
+  const FleetStatus fleet(rollout, memory, round.now);
+  const PostCommitLosses losses = CountPostCommitLosses(rollout, fleet, memory.phase_since);
   RolloutDecision decision = {.next = rollout};
   v1::RolloutProgress& progress = decision.progress;
-  roll.Describe({roll.objectors(), casualties.crashed, casualties.lost}, &progress);
-  progress.set_failed(std::ssize(roll.objectors()) + std::ssize(casualties.crashed));
-  progress.set_silent(std::ssize(casualties.lost));
+  fleet.FillProgress({fleet.objectors(), losses.crashed, losses.lost}, &progress);
+  progress.set_failed(std::ssize(fleet.objectors()) + std::ssize(losses.crashed));
+  progress.set_silent(std::ssize(losses.lost));
   const int64_t tolerated = rollout.rule().tolerate();
   // One loss may be an accident, and in a large fleet some process is always being killed.
   const int64_t accidents = tolerated + 1 + (progress.mirrors() + progress.silent()) / 100;
   absl::Duration length = absl::Milliseconds(rollout.rule().watch_ms());
-  if (round.proposal_waits) length = std::min(length, kWatchTimeIfHurried);
-  if (std::ssize(roll.objectors()) > tolerated) {
+  if (round.proposal_waits) length = std::min(length, kWatchTimeIfProposalWaits);
+  if (std::ssize(fleet.objectors()) > tolerated) {
     decision.action = Action::kRevert;
-    decision.why = roll.ObjectionText();
-  } else if (casualties.count > accidents) {
+    decision.why = fleet.ObjectionText();
+  } else if (losses.count > accidents) {
     decision.action = Action::kRevert;
-    decision.why = LossText(casualties.crashed.size() >= casualties.lost.size() ? casualties.crashed
-                                                                                : casualties.lost);
-  } else if (round.now - memory.phase_since >= length &&
-             casualties.count_with_missed <= accidents &&
+    decision.why =
+        LossText(losses.crashed.size() >= losses.lost.size() ? losses.crashed : losses.lost);
+  } else if (round.now - memory.phase_since >= length && losses.count_with_overdue <= accidents &&
              round.now - memory.since >= kFirstCheckInsWithin) {
     decision.action = Action::kFinish;
-  } else if (AddCredentialPrefixes(memory.revocations, &decision.next)) {
+  } else if (AddCredentialPrefixes(memory.credential_prefixes, &decision.next)) {
     decision.action = Action::kUpdate;
   }
   return decision;
 }
 
-void Prepare(const v1::Rollout& rollout, const ControllerRound& round, ControllerMemory* memory) {
+void UpdateMemory(const v1::Rollout& rollout, const ControllerRound& round,
+                  ControllerMemory* memory) {
   // After this member was paused, the mirrors need time to check in again.
-  if (round.now - std::exchange(memory->last_round, round.now) > kHeardLately)
+  if (round.now - std::exchange(memory->last_round, round.now) > kAliveWithin)
     memory->since = round.now;
   if (memory->state != rollout.state() || memory->step != rollout.step()) {
     memory->state = rollout.state();
@@ -142,29 +143,29 @@ void Prepare(const v1::Rollout& rollout, const ControllerRound& round, Controlle
     memory->phase_since =
         std::min(memory->phase_since, round.now - absl::Milliseconds(census.watched_ms()));
   }
-  Remember(round, memory);
+  MergeCensuses(round, memory);
 }
 
-RolloutDecision Judge(const v1::Rollout& rollout, const ControllerRound& round,
-                      const ControllerMemory& memory) {
-  return rollout.state() == v1::Rollout::WATCHING ? JudgeWatch(rollout, round, memory)
-                                                  : JudgeTrial(rollout, round, memory);
+RolloutDecision DecideFromMemory(const v1::Rollout& rollout, const ControllerRound& round,
+                                 const ControllerMemory& memory) {
+  return rollout.state() == v1::Rollout::WATCHING ? DecideWatch(rollout, round, memory)
+                                                  : DecideTrial(rollout, round, memory);
 }
 
 }  // namespace
 
 RolloutDecision Decide(const v1::Rollout& rollout, const ControllerRound& round,
                        ControllerMemory* memory) {
-  Prepare(rollout, round, memory);
-  return Judge(rollout, round, *memory);
+  UpdateMemory(rollout, round, memory);
+  return DecideFromMemory(rollout, round, *memory);
 }
 
 v1::RolloutProgress ProgressOf(const v1::Rollout& rollout, const ControllerRound& round) {
   ControllerMemory memory;
-  Prepare(rollout, round, &memory);
+  UpdateMemory(rollout, round, &memory);
   memory.since = -absl::InfiniteDuration();
   for (auto& [id, member] : memory.members) member.since = memory.since;
-  return Judge(rollout, round, memory).progress;
+  return DecideFromMemory(rollout, round, memory).progress;
 }
 
 }  // namespace holdfast::server

@@ -20,18 +20,18 @@ namespace holdfast::server {
 // What one leader has learned about one rollout. A new leader begins with an empty memory.
 struct ControllerMemory {
   struct Mirror {
-    v1::Census::Mirror said;
-    absl::Duration heard_at;
+    v1::Census::Mirror report;
+    absl::Duration last_seen_at;
     uint64_t member = 0;  // The id of the member that received the report.
   };
   struct Member {
     // The member has responded without a break since then.
     absl::Duration since = absl::ZeroDuration();
-    absl::Duration heard_at = -absl::InfiniteDuration();
+    absl::Duration last_seen_at = -absl::InfiniteDuration();
   };
   std::map<uint64_t, Mirror> mirrors = {};
   std::map<uint64_t, Member> members = {};
-  Revocations revocations = {};
+  CredentialPrefixes credential_prefixes = {};
   // The time of the first round, or of the first round after this member was paused.
   absl::Duration since = absl::ZeroDuration();
   absl::Duration last_round = -absl::InfiniteDuration();
@@ -61,8 +61,8 @@ struct RolloutDecision {
   };
   Action action = Action::kWait;
   v1::Rollout next = {};
-  std::string why = {};        // The reason for kHalt or kRevert, or a caveat for kCommit.
-  Blame blame = Blame::kNone;  // For kHalt: whether the change itself is at fault.
+  std::string why = {};  // The reason for kHalt or kRevert, or a caveat for kCommit.
+  ChangeFault fault = ChangeFault::kNone;  // For kHalt: whether the change itself is at fault.
   v1::RolloutProgress progress = {};
 };
 

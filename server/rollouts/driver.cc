@@ -17,7 +17,7 @@ namespace {
 // The caller has no password id, so that a password change does not stop the rollout (Rollout S8).
 Caller ProposerOf(const v1::Rollout& rollout) {
   const uint64_t id = rollout.proposer_id();
-  return {.kind = id != 0 ? Caller::Kind::kUser : Caller::Kind::kNobody, .user_id = id};
+  return {.kind = id != 0 ? Caller::Kind::kUser : Caller::Kind::kAnonymous, .user_id = id};
 }
 
 bool IsLostPermission(const absl::Status& status) {
@@ -33,12 +33,12 @@ constexpr std::string_view kOutOfSpace = "the store is out of space";
 
 }  // namespace
 
-absl::Duration RolloutDriver::Round() {
-  const absl::StatusOr<RolloutBoard::State> state = parts_.board->Current();
+absl::Duration RolloutDriver::RunRound() {
+  const absl::StatusOr<RolloutCache::State> state = parts_.cache->Current();
   if (!state.ok()) return kRoundPause;
   const auto& prefixes = (*state)->prefixes;
-  parts_.check_ins->Follow(**state, parts_.runtime->Now());
-  FollowRevocations(**state);
+  parts_.check_ins->SyncWithState(**state, parts_.runtime->Now());
+  RefreshCredentialPrefixes(**state);
   const raft::NodeStatus status = parts_.node->status();
   const bool leads = status.role == raft::Role::kLeader && parts_.admission->CheckTrust().ok() &&
                      parts_.machine->incarnation() != 0;
@@ -46,22 +46,22 @@ absl::Duration RolloutDriver::Round() {
   const auto is_over = [&](const auto& entry) {
     return !leads || !same_term || !prefixes.contains(entry.first);
   };
-  std::erase_if(followed_, is_over);
+  std::erase_if(tracked_, is_over);
   std::erase_if(queued_, is_over);
   if (!leads) return kRoundPause;
   int64_t mirrors = 0;
   for (const auto& [prefix, staged] : prefixes) {
-    if (staged.in_progress() == nullptr) followed_.erase(prefix);
-    NoteWaiting(staged);
+    if (staged.in_progress() == nullptr) tracked_.erase(prefix);
+    TrackWaiting(staged);
     const absl::Status done =
         staged.in_progress() != nullptr ? Drive(staged) : StartWhenDue(staged);
-    if (followed_.contains(prefix)) mirrors += std::ssize(followed_[prefix].memory.mirrors);
+    if (tracked_.contains(prefix)) mirrors += std::ssize(tracked_[prefix].memory.mirrors);
     // After a conflict, the next round plans the write again.
-    if (done.ok() || WasOvertaken(done)) continue;
+    if (done.ok() || IsPlanConflict(done)) continue;
     static base::LogLimit limit;
-    if (const auto left_out = limit.Pass()) {
-      LOG_WARN("{}: the rollout cannot go on for now: {}{}", base::Legible(prefix),
-               base::Message(done), base::LeftOut(*left_out));
+    if (const auto left_out = limit.Allow()) {
+      LOG_WARN("{}: the rollout cannot go on for now: {}{}", base::EscapeForMessage(prefix),
+               base::Message(done), base::SuppressedSuffix(*left_out));
     }
     if (absl::IsUnavailable(done)) break;
   }
@@ -69,30 +69,30 @@ absl::Duration RolloutDriver::Round() {
 }
 
 // Every member does this, because any of them may have to reject a write.
-void RolloutDriver::FollowRevocations(const StagingState& state) {
+void RolloutDriver::RefreshCredentialPrefixes(const StagingState& state) {
   const absl::Duration now = parts_.runtime->Now();
-  if (now < ask_for_revocations_at_ && !state.prefixes.empty()) return;
-  ask_for_revocations_at_ = now + kAskForRevocationsEvery;
-  v1::CensusRequest question;
-  question.set_all_revocations(true);
-  Revocations held;
+  if (now < poll_credentials_at_ && !state.prefixes.empty()) return;
+  poll_credentials_at_ = now + kPollCredentialsEvery;
+  v1::CensusRequest request;
+  request.set_all_revocations(true);
+  CredentialPrefixes credentials;
   if (!state.prefixes.empty())
-    held = RevocationsIn(parts_.censuses->Poll(question, revocation_questions_));
-  Revocations of_plain_writes;
-  for (const auto& [prefix, who] : held) {
+    credentials = CredentialPrefixesIn(parts_.censuses->Poll(request, credentials_poll_));
+  CredentialPrefixes of_plain_writes;
+  for (const auto& [prefix, who] : credentials) {
     const StagedPrefix* const staged = state.Find(prefix);
     // The client's name is left out, because the write is rejected before its permissions are
     // checked.
     if (staged != nullptr && staged->rule.propose_plain_writes()) of_plain_writes[prefix] = "";
   }
   parts_.admission->SetRevocations(std::move(of_plain_writes));
-  parts_.revocations->Set(std::move(held));
+  parts_.credential_prefixes->Set(std::move(credentials));
 }
 
-void RolloutDriver::NoteWaiting(const StagedPrefix& staged) {
+void RolloutDriver::TrackWaiting(const StagedPrefix& staged) {
   if (!staged.waiting.has_value()) return;
   const absl::Duration now = parts_.runtime->Now();
-  Queued& queued = queued_[staged.rule.prefix()];
+  QueuedProposal& queued = queued_[staged.rule.prefix()];
   if (std::exchange(queued.rollout, staged.waiting->id()) != staged.waiting->id())
     queued.since = now;
   if (std::exchange(queued.revision, staged.waiting_revision) != staged.waiting_revision) {
@@ -103,13 +103,13 @@ void RolloutDriver::NoteWaiting(const StagedPrefix& staged) {
 absl::Status RolloutDriver::StartWhenDue(const StagedPrefix& staged) {
   if (!staged.waiting.has_value()) return absl::OkStatus();
   const absl::Duration now = parts_.runtime->Now();
-  const Queued& queued = queued_[staged.rule.prefix()];
+  const QueuedProposal& queued = queued_[staged.rule.prefix()];
   // A job may still be adding plain writes to the proposal (Rollout S2).
   if (staged.waiting->plain() && now - queued.changed_at < kPlainWritesPause &&
       now - queued.since < kPlainWritesWaitMax) {
     return absl::OkStatus();
   }
-  absl::Status status = parts_.log->StartWaiting(staged);
+  absl::Status status = parts_.writer->StartWaiting(staged);
   // Drop the proposal, because its proposer may be waiting for it and the store may stay full for a
   // long time.
   if (status != ErrNoSpace()) return status;
@@ -124,28 +124,28 @@ absl::Status RolloutDriver::Drive(const StagedPrefix& staged) {
                   : End(staged, v1::Rollout::COMMITTED, "");
   }
   const std::string& prefix = staged.rule.prefix();
-  if (followed_[prefix].rollout != rollout.id()) followed_.erase(prefix);
-  Followed& followed = followed_[prefix];
-  followed.rollout = rollout.id();
-  if (const std::string why = trying ? Obstacle(staged, &followed) : ""; !why.empty()) {
+  if (tracked_[prefix].rollout != rollout.id()) tracked_.erase(prefix);
+  TrackedRollout& tracked = tracked_[prefix];
+  tracked.rollout = rollout.id();
+  if (const std::string why = trying ? ReasonToHalt(staged, &tracked) : ""; !why.empty()) {
     return End(staged, v1::Rollout::HALTED, why);
   }
-  v1::CensusRequest question;
-  question.set_rollout(rollout.id());
+  v1::CensusRequest request;
+  request.set_rollout(rollout.id());
   const ControllerRound round = {.now = parts_.runtime->Now(),
-                                 .censuses = parts_.censuses->Poll(question, followed.questions),
+                                 .censuses = parts_.censuses->Poll(request, tracked.poll),
                                  .proposal_waits = staged.waiting.has_value()};
-  const RolloutDecision decision = Decide(rollout, round, &followed.memory);
-  return Carry(staged, decision, followed.memory.revocations);
+  const RolloutDecision decision = Decide(rollout, round, &tracked.memory);
+  return Execute(staged, decision, tracked.memory.credential_prefixes);
 }
 
-std::string RolloutDriver::Obstacle(const StagedPrefix& staged, Followed* followed) const {
-  if (parts_.runtime->Now() < followed->check_keys_at) return "";
-  followed->check_keys_at = parts_.runtime->Now() + kCheckKeysEvery;
+std::string RolloutDriver::ReasonToHalt(const StagedPrefix& staged, TrackedRollout* tracked) const {
+  if (parts_.runtime->Now() < tracked->check_keys_at) return "";
+  tracked->check_keys_at = parts_.runtime->Now() + kCheckKeysEvery;
   const v1::Rollout& rollout = *staged.in_progress();
-  const Rights rights = parts_.admission->RightsOf(ProposerOf(rollout), *parts_.machine);
+  const CallerPermissions rights = parts_.admission->RightsOf(ProposerOf(rollout), *parts_.machine);
   for (const auto& [key, value] : *staged.changes) {
-    if (IsLostPermission(rights.OverKeys(Use::kWrite, storage::KeySpan::Of(key, "")))) {
+    if (IsLostPermission(rights.CheckKeys(AccessMode::kWrite, storage::KeySpan::Of(key, "")))) {
       return LostPermissionText(rollout);
     }
   }
@@ -153,12 +153,12 @@ std::string RolloutDriver::Obstacle(const StagedPrefix& staged, Followed* follow
     if (absl::Status status = planner.CheckKeys(); !status.ok()) return status;
     return RolloutPlan();
   };
-  const absl::Status keys = parts_.log->MakePlan(staged, check).status();
+  const absl::Status keys = parts_.writer->MakePlan(staged, check).status();
   return absl::IsAborted(keys) ? std::string(base::Message(keys)) : "";
 }
 
-absl::Status RolloutDriver::Carry(const StagedPrefix& staged, const RolloutDecision& decision,
-                                  const Revocations& held) {
+absl::Status RolloutDriver::Execute(const StagedPrefix& staged, const RolloutDecision& decision,
+                                    const CredentialPrefixes& credentials) {
   using Action = RolloutDecision::Action;
   absl::Status status;
   switch (decision.action) {
@@ -166,13 +166,13 @@ absl::Status RolloutDriver::Carry(const StagedPrefix& staged, const RolloutDecis
       return absl::OkStatus();
     case Action::kHalt:
       return Write(staged, [&](const RolloutPlanner& plan) {
-        return plan.End(v1::Rollout::HALTED, decision.why, decision.blame);
+        return plan.End(v1::Rollout::HALTED, decision.why, decision.fault);
       });
     case Action::kFinish:
       return End(staged, v1::Rollout::COMMITTED, "");
     case Action::kRevert:
       return Write(staged, [&](const RolloutPlanner& plan) {
-        return plan.Revert(decision.why, Blame::kFailed, held);
+        return plan.Revert(decision.why, ChangeFault::kFailed, credentials);
       });
     case Action::kUpdate:
       status =
@@ -195,16 +195,16 @@ absl::Status RolloutDriver::Commit(const StagedPrefix& staged, std::string_view 
   if (IsLostPermission(status)) {
     return End(staged, v1::Rollout::HALTED, LostPermissionText(rollout));
   }
-  if (absl::IsAborted(status) && !WasOvertaken(status)) {
+  if (absl::IsAborted(status) && !IsPlanConflict(status)) {
     return End(staged, v1::Rollout::HALTED, base::Message(status));
   }
   return status;
 }
 
-absl::Status RolloutDriver::Write(const StagedPrefix& staged, RolloutLog::Plan plan,
+absl::Status RolloutDriver::Write(const StagedPrefix& staged, RolloutWriter::Plan plan,
                                   const Caller& caller) {
-  absl::StatusOr<RolloutPlan> made = parts_.log->MakePlan(staged, plan);
-  return made.ok() ? parts_.log->Write(*std::move(made), caller).status() : made.status();
+  absl::StatusOr<RolloutPlan> made = parts_.writer->MakePlan(staged, plan);
+  return made.ok() ? parts_.writer->Write(*std::move(made), caller).status() : made.status();
 }
 
 absl::Status RolloutDriver::End(const StagedPrefix& staged, v1::Rollout::State state,

@@ -23,11 +23,11 @@ namespace holdfast::server {
 
 // The objects that the driver and the RPC service share. They all outlive both.
 struct RolloutParts : MemberContext {
-  RolloutBoard* board = nullptr;
+  RolloutCache* cache = nullptr;
   CheckIns* check_ins = nullptr;
   CensusRounds* censuses = nullptr;
-  RolloutLog* log = nullptr;
-  KnownRevocations* revocations = nullptr;
+  RolloutWriter* writer = nullptr;
+  KnownCredentialPrefixes* credential_prefixes = nullptr;
 };
 
 class RolloutDriver {
@@ -39,20 +39,20 @@ class RolloutDriver {
   // The interval between checks of a change's keys, of which there may be thousands.
   static constexpr absl::Duration kCheckKeysEvery = absl::Seconds(1);
 
-  static constexpr absl::Duration kAskForRevocationsEvery = absl::Seconds(1);
+  static constexpr absl::Duration kPollCredentialsEvery = absl::Seconds(1);
 
   explicit RolloutDriver(const RolloutParts& parts) : parts_(parts) { timer_.Wake(); }
   // REQUIRES: the RolloutWriter has been stopped.
   void Stop() { timer_.Stop(); }
 
  private:
-  struct Followed {
+  struct TrackedRollout {
     int64_t rollout = 0;
     ControllerMemory memory = {};
-    std::shared_ptr<CensusRounds::Open> questions = std::make_shared<CensusRounds::Open>();
+    std::shared_ptr<CensusRounds::PollState> poll = std::make_shared<CensusRounds::PollState>();
     absl::Duration check_keys_at = -absl::InfiniteDuration();
   };
-  struct Queued {
+  struct QueuedProposal {
     int64_t rollout = 0;
     int64_t revision = 0;
     absl::Duration since;
@@ -60,29 +60,29 @@ class RolloutDriver {
   };
 
   // Runs one round, and returns the pause until the next one.
-  absl::Duration Round();
-  void FollowRevocations(const StagingState& state);
-  void NoteWaiting(const StagedPrefix& staged);
+  absl::Duration RunRound();
+  void RefreshCredentialPrefixes(const StagingState& state);
+  void TrackWaiting(const StagedPrefix& staged);
   absl::Status StartWhenDue(const StagedPrefix& staged);
   absl::Status Drive(const StagedPrefix& staged);
   // Returns the reason why a change on trial must be halted, or an empty string if it may continue.
-  std::string Obstacle(const StagedPrefix& staged, Followed* followed) const;
-  absl::Status Carry(const StagedPrefix& staged, const RolloutDecision& decision,
-                     const Revocations& held);
+  std::string ReasonToHalt(const StagedPrefix& staged, TrackedRollout* tracked) const;
+  absl::Status Execute(const StagedPrefix& staged, const RolloutDecision& decision,
+                       const CredentialPrefixes& credentials);
   absl::Status Commit(const StagedPrefix& staged, std::string_view caveat);
-  absl::Status Write(const StagedPrefix& staged, RolloutLog::Plan plan,
-                     const Caller& caller = RolloutLog::kMember);
+  absl::Status Write(const StagedPrefix& staged, RolloutWriter::Plan plan,
+                     const Caller& caller = RolloutWriter::kMember);
   absl::Status End(const StagedPrefix& staged, v1::Rollout::State state, std::string_view why);
 
   const RolloutParts parts_;
-  std::shared_ptr<CensusRounds::Open> revocation_questions_ =
-      std::make_shared<CensusRounds::Open>();
-  absl::Duration ask_for_revocations_at_ = -absl::InfiniteDuration();
+  std::shared_ptr<CensusRounds::PollState> credentials_poll_ =
+      std::make_shared<CensusRounds::PollState>();
+  absl::Duration poll_credentials_at_ = -absl::InfiniteDuration();
   // This member's current term as leader, and its state for each prefix in that term.
   Term term_;
-  std::map<std::string, Followed> followed_;
-  std::map<std::string, Queued> queued_;
-  base::Timer timer_{parts_.runtime, [this] { return Round(); }};
+  std::map<std::string, TrackedRollout> tracked_;
+  std::map<std::string, QueuedProposal> queued_;
+  base::Timer timer_{parts_.runtime, [this] { return RunRound(); }};
 };
 
 }  // namespace holdfast::server

@@ -13,7 +13,7 @@ namespace {
 std::set<uint64_t> DigestsOf(const ChangeSet& changes) {
   std::set<uint64_t> digests;
   for (const auto& [key, value] : changes)
-    digests.insert(protocol::DigestOfContent(key, EncodeSetEntry(value)).low);
+    digests.insert(protocol::DigestOfContent(key, EncodeChangeSetEntry(value)).low);
   return digests;
 }
 
@@ -30,9 +30,9 @@ std::vector<uint64_t> CommonTo(const v1::Rollout::Failure& failure,
 
 }  // namespace
 
-void RememberFailure(const ChangeSet& changes, v1::Rollout* record, Blame blame) {
-  if (changes.empty() || blame == Blame::kNone) return;
-  const bool is_suspicion = blame == Blame::kSuspected;
+void RememberFailure(const ChangeSet& changes, v1::Rollout* record, ChangeFault fault) {
+  if (changes.empty() || fault == ChangeFault::kNone) return;
+  const bool is_suspicion = fault == ChangeFault::kSuspected;
   if (record->failures_size() >= kFailedChangesMax)
     record->mutable_failures()->erase(record->failures().begin());
   const std::set<uint64_t> digests = DigestsOf(changes);
@@ -51,12 +51,12 @@ void RememberFailure(const ChangeSet& changes, v1::Rollout* record, Blame blame)
   }
 }
 
-int64_t FindFailure(const ChangeSet& changes, const v1::Rollout& record, Blame blame) {
+int64_t FindFailure(const ChangeSet& changes, const v1::Rollout& record, ChangeFault fault) {
   if (record.failures().empty() || record.accept()) return 0;
   std::set<uint64_t> digests = DigestsOf(changes);
   digests.insert(SumOf(digests));
   for (const v1::Rollout::Failure& failure : record.failures()) {
-    if (failure.is_suspicion() != (blame == Blame::kSuspected)) continue;
+    if (failure.is_suspicion() != (fault == ChangeFault::kSuspected)) continue;
     if (std::ranges::all_of(failure.digests(), [&](uint64_t one) { return digests.contains(one); }))
       return failure.rollout();
   }

@@ -16,23 +16,24 @@ inline constexpr int kFailedChangesMax = 16;
 inline constexpr size_t kFailedKeysMax = 64;
 
 // Whether a rollout's change is at fault for the way the rollout ended.
-enum class Blame {
+enum class ChangeFault {
   kNone,
   // The failure may have been an accident. The next trial of the change tolerates no accident.
   kSuspected,
-  kFailed,     // The change is not tried again.
+  kFailed,  // The change is not tried again.
 };
 
 // Records `changes`, the change of `record` itself, as failed, and drops the oldest entry if there
 // are too many. If the change overlaps an earlier failure, the overlap alone counts as failed from
 // then on.
-void RememberFailure(const ChangeSet& changes, v1::Rollout* record, Blame blame = Blame::kFailed);
+void RememberFailure(const ChangeSet& changes, v1::Rollout* record,
+                     ChangeFault fault = ChangeFault::kFailed);
 
 // Returns the id of an earlier rollout whose change was recorded with `fault` and is contained in
 // `changes`, or 0 if there is none. Always returns 0 if `record` has `accept` set, because such a
 // change is always tried.
 int64_t FindFailure(const ChangeSet& changes, const v1::Rollout& record,
-                    Blame blame = Blame::kFailed);
+                    ChangeFault fault = ChangeFault::kFailed);
 
 // Removes the failures that overlap `changes`, or all failures if none overlaps.
 void ForgetFailuresOf(const ChangeSet& changes, v1::Rollout* record);

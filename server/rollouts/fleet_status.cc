@@ -10,59 +10,62 @@
 namespace holdfast::server {
 namespace {
 
-using Said = v1::Census::Mirror;
+using CensusReport = v1::Census::Mirror;
 
 constexpr int kProgressNotesMax = 10;
 
 // A report of a failure overrides one of an orderly exit, and neither is replaced by an ordinary
 // report.
-int WeightOf(const Said& said) {
-  return said.state() >= Said::REJECTED ? 2 : said.state() == Said::LEFT ? 1 : 0;
+int WeightOf(const CensusReport& report) {
+  return report.state() >= CensusReport::REJECTED ? 2
+         : report.state() == CensusReport::LEFT   ? 1
+                                                  : 0;
 }
 
 // Prefers a report with a name, because a census names only some of its mirrors.
-const Said& BestNamed(const RollCall::Group& mirrors) {
+const CensusReport& BestNamed(const FleetStatus::Group& mirrors) {
   const auto named = std::ranges::find_if(
-      mirrors, [](const RollCall::Mirror* mirror) { return !mirror->said.who().empty(); });
-  return (named != mirrors.end() ? *named : mirrors.front())->said;
+      mirrors, [](const FleetStatus::Mirror* mirror) { return !mirror->report.who().empty(); });
+  return (named != mirrors.end() ? *named : mirrors.front())->report;
 }
 
 }  // namespace
 
 // A mirror may move between members, so the newest report at any member is used.
-void Remember(const ControllerRound& round, ControllerMemory* memory) {
+void MergeCensuses(const ControllerRound& round, ControllerMemory* memory) {
   for (const auto& [id, census] : round.censuses) {
     ControllerMemory::Member& member = memory->members[id];
-    if (round.now - member.heard_at > kHeardLately) member.since = round.now;
-    member.heard_at = round.now;
-    for (const v1::Census::Revocations& held : census.revocations())
-      memory->revocations.try_emplace(held.prefix(), held.who());
-    for (const Said& said : census.mirrors()) {
-      const ControllerMemory::Mirror heard = {
-          said, round.now - absl::Milliseconds(said.heard_ms_ago()), id};
-      ControllerMemory::Mirror& known = memory->mirrors.try_emplace(said.id(), heard).first->second;
-      const bool was_broken = known.said.was_broken() || said.was_broken();
-      if (std::pair(WeightOf(said), heard.heard_at) >=
-          std::pair(WeightOf(known.said), known.heard_at)) {
-        known = heard;
+    if (round.now - member.last_seen_at > kAliveWithin) member.since = round.now;
+    member.last_seen_at = round.now;
+    for (const v1::Census::Revocations& credentials : census.revocations())
+      memory->credential_prefixes.try_emplace(credentials.prefix(), credentials.who());
+    for (const CensusReport& report : census.mirrors()) {
+      const ControllerMemory::Mirror received = {
+          report, round.now - absl::Milliseconds(report.heard_ms_ago()), id};
+      ControllerMemory::Mirror& known =
+          memory->mirrors.try_emplace(report.id(), received).first->second;
+      const bool was_broken = known.report.was_broken() || report.was_broken();
+      if (std::pair(WeightOf(report), received.last_seen_at) >=
+          std::pair(WeightOf(known.report), known.last_seen_at)) {
+        known = received;
       }
-      known.said.set_was_broken(was_broken);
+      known.report.set_was_broken(was_broken);
     }
   }
 }
 
-std::string DescribeMirror(const Said& said) {
-  const std::string who = said.who().empty() ? "a mirror" : said.who();
-  switch (said.state()) {
-    case Said::REJECTED:
-      return fmt::format("{} rejected it: {}", who, said.why());
-    case Said::BAD:
-      return fmt::format("{} marked it bad: {}", who, said.why());
-    case Said::CRASHED:
+std::string DescribeMirror(const CensusReport& report) {
+  const std::string who = report.who().empty() ? "a mirror" : report.who();
+  switch (report.state()) {
+    case CensusReport::REJECTED:
+      return fmt::format("{} rejected it: {}", who, report.why());
+    case CensusReport::BAD:
+      return fmt::format("{} marked it bad: {}", who, report.why());
+    case CensusReport::CRASHED:
       return fmt::format("{} crashed while it had the change", who);
-    case Said::UNABLE:
-      return fmt::format("{} cannot try it: {}", who, said.why());
-    case Said::LEFT:
+    case CensusReport::UNABLE:
+      return fmt::format("{} cannot try it: {}", who, report.why());
+    case CensusReport::LEFT:
       return who + " has stopped since the rollout began";
     default:
       return who + " went silent";
@@ -73,17 +76,18 @@ std::string MirrorsText(int64_t count) {
   return fmt::format("{} mirror{}", count, count == 1 ? "" : "s");
 }
 
-int64_t CountClients(const RollCall::Group& mirrors) {
+int64_t CountClients(const FleetStatus::Group& mirrors) {
   std::set<uint64_t> clients;
-  for (const RollCall::Mirror* const mirror : mirrors) clients.insert(ClientOf(mirror->said));
+  for (const FleetStatus::Mirror* const mirror : mirrors) clients.insert(ClientOf(mirror->report));
   return std::ssize(clients);
 }
 
-std::string LossText(const RollCall::Group& mirrors) {
-  const auto crashed = std::ranges::find(
-      mirrors, Said::CRASHED, [](const RollCall::Mirror* mirror) { return mirror->said.state(); });
+std::string LossText(const FleetStatus::Group& mirrors) {
+  const auto crashed =
+      std::ranges::find(mirrors, CensusReport::CRASHED,
+                        [](const FleetStatus::Mirror* mirror) { return mirror->report.state(); });
   if (crashed != mirrors.end()) {
-    std::string first = DescribeMirror((*crashed)->said);
+    std::string first = DescribeMirror((*crashed)->report);
     if (mirrors.size() == 1) return first;
     return fmt::format("{} failed, such as this one: {}", MirrorsText(std::ssize(mirrors)), first);
   }
@@ -94,73 +98,78 @@ std::string LossText(const RollCall::Group& mirrors) {
       who.empty() ? "" : fmt::format(": {}{}", who, mirrors.size() > 1 ? ", ..." : ""));
 }
 
-RollCall::RollCall(const v1::Rollout& rollout, const ControllerMemory& memory, absl::Duration now)
+FleetStatus::FleetStatus(const v1::Rollout& rollout, const ControllerMemory& memory,
+                         absl::Duration now)
     : rollout_(rollout), memory_(memory), now_(now) {
   // A new process also rejects the data if something else in it was invalid before the commit.
   std::set<uint32_t> broken_kinds;
   for (const auto& [id, mirror] : memory.mirrors) {
-    if (!mirror.said.canary()) kinds_[mirror.said.kind()].push_back(&mirror);
-    if (mirror.said.was_broken()) broken_kinds.insert(mirror.said.kind());
+    if (!mirror.report.canary()) kinds_[mirror.report.kind()].push_back(&mirror);
+    if (mirror.report.was_broken()) broken_kinds.insert(mirror.report.kind());
   }
   for (const auto& [id, mirror] : memory.mirrors) {
-    const Said& said = mirror.said;
-    const bool is_excused = said.rejects_at_start() && broken_kinds.contains(said.kind());
-    if (said.state() == Said::BAD || (said.state() == Said::REJECTED && !is_excused))
+    const CensusReport& report = mirror.report;
+    const bool was_already_broken =
+        report.rejects_at_start() && broken_kinds.contains(report.kind());
+    if (report.state() == CensusReport::BAD ||
+        (report.state() == CensusReport::REJECTED && !was_already_broken))
       objectors_.push_back(&mirror);
   }
 }
 
-const RollCall::Mirror* RollCall::Find(uint64_t id) const {
+const FleetStatus::Mirror* FleetStatus::Find(uint64_t id) const {
   const auto found = memory_.mirrors.find(id);
   return found != memory_.mirrors.end() ? &found->second : nullptr;
 }
 
-bool RollCall::IsAlive(const Mirror& mirror) const {
-  return IsRunning(mirror) && QuietFor(mirror) <= kHeardLately;
+bool FleetStatus::IsAlive(const Mirror& mirror) const {
+  return IsRunning(mirror) && TimeSinceReport(mirror) <= kAliveWithin;
 }
 
-bool RollCall::IsSteady(const Mirror& mirror) const {
-  return !mirror.said.has_up_ms() ||
-         absl::Milliseconds(mirror.said.up_ms()) >=
-             std::max(kSteadyAfterMin, absl::Milliseconds(rollout_.rule().step_ms()));
+bool FleetStatus::IsLongRunning(const Mirror& mirror) const {
+  return !mirror.report.has_up_ms() ||
+         absl::Milliseconds(mirror.report.up_ms()) >=
+             std::max(kLongRunningMin, absl::Milliseconds(rollout_.rule().step_ms()));
 }
 
-bool RollCall::IsMissed(const Mirror& mirror) const {
+bool FleetStatus::IsOverdue(const Mirror& mirror) const {
   return IsRunning(mirror) && !IsAlive(mirror) &&
-         now_ - memory_.members.at(mirror.member).heard_at <= kHeardLately;
+         now_ - memory_.members.at(mirror.member).last_seen_at <= kAliveWithin;
 }
 
-bool RollCall::IsLost(const Mirror& mirror) const {
-  const absl::Duration audible_since = memory_.members.at(mirror.member).since;
-  return IsMissed(mirror) && now_ - std::max(mirror.heard_at, audible_since) > kMirrorLostAfter;
+bool FleetStatus::IsLost(const Mirror& mirror) const {
+  const absl::Duration reachable_since = memory_.members.at(mirror.member).since;
+  return IsOverdue(mirror) &&
+         now_ - std::max(mirror.last_seen_at, reachable_since) > kMirrorLostAfter;
 }
 
-std::string RollCall::ObjectionText() const {
+std::string FleetStatus::ObjectionText() const {
   std::string first = DescribeMirror(BestNamed(objectors_));
   if (objectors_.size() == 1) return first;
   return fmt::format("{} failed, such as this one: {}", MirrorsText(std::ssize(objectors_)), first);
 }
 
-void RollCall::Describe(const std::vector<Group>& groups, v1::RolloutProgress* progress) const {
-  const auto note = [progress](const Said& said) {
-    if (progress->notes_size() < kProgressNotesMax && !said.who().empty())
-      progress->add_notes(DescribeMirror(said));
+void FleetStatus::FillProgress(const std::vector<Group>& groups,
+                               v1::RolloutProgress* progress) const {
+  const auto add_note = [progress](const CensusReport& report) {
+    if (progress->notes_size() < kProgressNotesMax && !report.who().empty())
+      progress->add_notes(DescribeMirror(report));
   };
   for (const Group& group : groups) {
-    for (const Mirror* const mirror : group) note(mirror->said);
+    for (const Mirror* const mirror : group) add_note(mirror->report);
   }
   progress->set_chosen(rollout_.chosen_size());
   for (const auto& [id, mirror] : memory_.mirrors) {
     if (!IsAlive(mirror)) continue;
     progress->set_mirrors(progress->mirrors() + 1);
-    const Said& said = mirror.said;
-    if (said.state() == Said::SERVING) {
+    const CensusReport& report = mirror.report;
+    if (report.state() == CensusReport::SERVING) {
       progress->set_serving(progress->serving() + 1);
-      if (!said.who().empty() && progress->on_trial_size() < kProgressNotesMax)
-        progress->add_on_trial(said.who() + (said.unused_keys() > 0 ? " (not read yet)" : ""));
-    } else if (said.state() == Said::UNABLE && rollout_.state() == v1::Rollout::TRYING) {
+      if (!report.who().empty() && progress->on_trial_size() < kProgressNotesMax)
+        progress->add_on_trial(report.who() + (report.unused_keys() > 0 ? " (not read yet)" : ""));
+    } else if (report.state() == CensusReport::UNABLE && rollout_.state() == v1::Rollout::TRYING) {
       progress->set_unable(progress->unable() + 1);
-      note(said);
+      add_note(report);
     }
   }
 }

@@ -16,35 +16,35 @@
 namespace holdfast::server {
 
 // Adds the mirrors' reports from the censuses of one round to `memory`.
-void Remember(const ControllerRound& round, ControllerMemory* memory);
+void MergeCensuses(const ControllerRound& round, ControllerMemory* memory);
 
-std::string DescribeMirror(const v1::Census::Mirror& said);
+std::string DescribeMirror(const v1::Census::Mirror& report);
 // Returns a text such as "1 mirror" or "3 mirrors".
 std::string MirrorsText(int64_t count);
 
-class RollCall {
+class FleetStatus {
  public:
-  using Said = v1::Census::Mirror;
+  using CensusReport = v1::Census::Mirror;
   using Mirror = ControllerMemory::Mirror;
   using Group = std::vector<const Mirror*>;
 
   // The arguments must outlive this object.
-  RollCall(const v1::Rollout& rollout, const ControllerMemory& memory, absl::Duration now);
+  FleetStatus(const v1::Rollout& rollout, const ControllerMemory& memory, absl::Duration now);
 
   const Mirror* Find(uint64_t id) const;
-  absl::Duration QuietFor(const Mirror& mirror) const { return now_ - mirror.heard_at; }
+  absl::Duration TimeSinceReport(const Mirror& mirror) const { return now_ - mirror.last_seen_at; }
   // Returns whether the mirror has neither exited nor failed.
-  static bool IsRunning(const Mirror& mirror) { return mirror.said.state() < Said::LEFT; }
+  static bool IsRunning(const Mirror& mirror) { return mirror.report.state() < CensusReport::LEFT; }
   // Returns whether the mirror is running and has checked in recently.
   bool IsAlive(const Mirror& mirror) const;
   // Returns whether the mirror is alive and able to try the change.
-  bool IsAble(const Mirror& mirror) const {
-    return IsAlive(mirror) && mirror.said.state() != Said::UNABLE;
+  bool CanTry(const Mirror& mirror) const {
+    return IsAlive(mirror) && mirror.report.state() != CensusReport::UNABLE;
   }
   // Returns whether the mirror's process has run for so long that it is unlikely to be a short job.
-  bool IsSteady(const Mirror& mirror) const;
+  bool IsLongRunning(const Mirror& mirror) const;
   // Returns whether the mirror has not checked in recently, although its member is responding.
-  bool IsMissed(const Mirror& mirror) const;
+  bool IsOverdue(const Mirror& mirror) const;
   // Returns whether the mirror has been overdue for so long that it is assumed to have crashed or
   // hung. Only the time in which both this leader and the mirror's member were responding is
   // counted.
@@ -59,7 +59,7 @@ class RollCall {
 
   // Counts the live mirrors in `progress`, and adds descriptions of those in `groups` and of those
   // that cannot try the change.
-  void Describe(const std::vector<Group>& groups, v1::RolloutProgress* progress) const;
+  void FillProgress(const std::vector<Group>& groups, v1::RolloutProgress* progress) const;
 
  private:
   const v1::Rollout& rollout_;
@@ -70,12 +70,12 @@ class RollCall {
 };
 
 // Returns an id that is the same for all mirrors of one client, because those are lost together.
-inline uint64_t ClientOf(const v1::Census::Mirror& said) {
-  return said.client() != 0 ? said.client() : said.id();
+inline uint64_t ClientOf(const v1::Census::Mirror& report) {
+  return report.client() != 0 ? report.client() : report.id();
 }
-int64_t CountClients(const RollCall::Group& mirrors);
+int64_t CountClients(const FleetStatus::Group& mirrors);
 
 // Returns the reason for stopping a rollout because these mirrors have crashed or are lost.
-std::string LossText(const RollCall::Group& mirrors);
+std::string LossText(const FleetStatus::Group& mirrors);
 
 }  // namespace holdfast::server

@@ -31,7 +31,7 @@ absl::StatusOr<std::vector<v1::Rollout>> FindDropped(const MvccStore::View& view
   std::vector<v1::Rollout> found;
   std::optional<v1::Rollout> successor;
   int64_t ended_at = 0;
-  const auto look_at = [&](std::optional<v1::Rollout> version, int64_t revision) {
+  const auto visit_version = [&](std::optional<v1::Rollout> version, int64_t revision) {
     if (!version.has_value() || version->id() != id) {
       successor = std::move(version);
       ended_at = revision;
@@ -43,14 +43,15 @@ absl::StatusOr<std::vector<v1::Rollout>> FindDropped(const MvccStore::View& view
       version->set_state(v1::Rollout::REPLACED);
       version->set_outcome(fmt::format("{} changes the same keys", NameOfRollout(*successor)));
     } else if (ended_at != 0) {
-      const auto note = NoteAt(view, ended_at).value_or(std::nullopt);
+      const auto note = RevisionMetadataAt(view, ended_at).value_or(std::nullopt);
       version->set_state(v1::Rollout::HALTED);
       version->set_outcome(note.has_value() ? note->why() : "");
     }
     found.push_back(*std::move(version));
     return false;
   };
-  absl::Status status = ForEachVersion(view, WaitingKey(staged.rule.prefix()), id - 1, look_at);
+  absl::Status status =
+      ForEachVersion(view, WaitingKey(staged.rule.prefix()), id - 1, visit_version);
   if (!status.ok()) return status;
   return found;
 }
@@ -82,12 +83,12 @@ absl::StatusOr<std::vector<v1::Rollout>> FindRollout(const MvccStore::View& view
   for (const auto* const known : {&staged.waiting, &staged.current}) {
     if (known->has_value() && (*known)->id() == id) return std::vector{**known};
   }
-  const auto look_at = [&](std::optional<v1::Rollout> version, int64_t /*revision*/) {
+  const auto visit_version = [&](std::optional<v1::Rollout> version, int64_t /*revision*/) {
     if (!version.has_value()) return false;
     if (version->id() == id) found.push_back(*std::move(version));
     return found.empty();
   };
-  absl::Status status = ForEachVersion(view, RolloutKey(staged.rule.prefix()), id, look_at);
+  absl::Status status = ForEachVersion(view, RolloutKey(staged.rule.prefix()), id, visit_version);
   if (!status.ok()) return status;
   return found.empty() ? FindDropped(view, staged, id) : found;
 }

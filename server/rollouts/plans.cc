@@ -44,7 +44,7 @@ uint64_t BaseDigestOf(std::string_view key, const StoredRecord& record) {
   return protocol::DigestOfContent(key, std::to_string(ModRevisionOf(record))).low;
 }
 
-bool HoldsAlready(const StoredRecord& record, const std::optional<std::string>& value) {
+bool AlreadyHasValue(const StoredRecord& record, const std::optional<std::string>& value) {
   if (!record.has_value() || !value.has_value()) return record.has_value() == value.has_value();
   return record->value == *value && record->lease == 0 && record->expires == 0 &&
          record->metadata.empty();
@@ -53,7 +53,7 @@ bool HoldsAlready(const StoredRecord& record, const std::optional<std::string>& 
 void DeleteChangeSet(int64_t rollout, etcdserverpb::TxnRequest* txn) {
   etcdserverpb::DeleteRangeRequest* const range =
       txn->add_success()->mutable_request_delete_range();
-  range->set_key(SetPrefix(rollout));
+  range->set_key(ChangeSetPrefix(rollout));
   range->set_range_end(base::PrefixEnd(range->key()));
 }
 
@@ -71,7 +71,7 @@ RolloutPlan RolloutPlanner::Store(v1::Rollout record) const {
   RolloutPlan plan;
   const std::string key = RolloutKey(staged_.rule.prefix());
   RequireUnchanged(key, staged_.current_revision, &plan.txn);
-  AddPut(key, EncodeMark(record), &plan.txn);
+  AddPut(key, EncodeMarker(record), &plan.txn);
   plan.note.set_kind(Note::ROLLOUT);
   plan.note.set_revision(record.id());
   plan.record = std::move(record);
@@ -107,10 +107,11 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
   std::string large_key;
   record.clear_keys();
   record.clear_bytes();
-  const absl::StatusOr<std::string> overtaken = DescribeChangeSince(*changes, record.id());
-  if (!overtaken.ok()) return overtaken.status();
-  const auto look_at = [&](const std::string& key, const auto& value, const StoredRecord& now) {
-    if (HoldsAlready(now, value)) return AddDelete(SetPrefix(record.id()) + key, &unchanged);
+  const absl::StatusOr<std::string> conflict = DescribeChangeSince(*changes, record.id());
+  if (!conflict.ok()) return conflict.status();
+  const auto visit_key = [&](const std::string& key, const auto& value, const StoredRecord& now) {
+    if (AlreadyHasValue(now, value))
+      return AddDelete(ChangeSetPrefix(record.id()) + key, &unchanged);
     effective.emplace(key, value);
     if (now.has_value() && protocol::Upload::NamedBy(key, now->value)) large_key = key;
     std::string& scope = *record.mutable_scope();
@@ -121,7 +122,7 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
     record.set_base_digest(record.base_digest() + BaseDigestOf(key, now));
     if (now.has_value()) revert_bytes += kRevertKeyOverhead + now->value.size();
   };
-  if (absl::Status status = ForEachRecord(view_, *changes, look_at); !status.ok()) return status;
+  if (absl::Status status = ForEachRecord(view_, *changes, visit_key); !status.ok()) return status;
   *record.mutable_rule() = staged_.rule;
   record.set_state(v1::Rollout::TRYING);
   record.set_base_revision(view_.applied().revision);
@@ -133,15 +134,15 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
   }
   if (even_if_failed && FindFailure(effective, record) != 0) ForgetFailuresOf(effective, &record);
   const int64_t failed_in = FindFailure(effective, record);
-  record.set_is_suspected(FindFailure(effective, record, Blame::kSuspected) != 0);
+  record.set_is_suspected(FindFailure(effective, record, ChangeFault::kSuspected) != 0);
   RolloutPlan plan;
   if (record.incarnation() != incarnation_) {
     plan = Conclude(record, v1::Rollout::HALTED, "the store was restored after it was proposed");
   } else if (record.keys() == 0) {
     plan = Conclude(record, v1::Rollout::UNCHANGED, "");
-  } else if (!overtaken->empty()) {
+  } else if (!conflict->empty()) {
     // The rollout must not undo a push or a rollback that its proposer did not know about.
-    plan = Conclude(record, v1::Rollout::HALTED, *overtaken + ", after it was proposed");
+    plan = Conclude(record, v1::Rollout::HALTED, *conflict + ", after it was proposed");
   } else if (failed_in != 0) {
     plan =
         Conclude(record, v1::Rollout::HALTED,
@@ -152,7 +153,7 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Start(bool even_if_failed) const {
     plan = Conclude(record, v1::Rollout::HALTED,
                     fmt::format("the value of '{}' is stored in parts, which a revert could not "
                                 "bring back: push this change",
-                                base::Legible(large_key)));
+                                base::EscapeForMessage(large_key)));
   } else if (revert_bytes > kRevertBytesMax) {
     plan = Conclude(record, v1::Rollout::HALTED,
                     fmt::format("it replaces or deletes more than {} MiB, which could not be "
@@ -199,19 +200,19 @@ RolloutPlan RolloutPlanner::ForgetFailures(const ChangeSet& retried) const {
 }
 
 RolloutPlan RolloutPlanner::End(v1::Rollout::State state, std::string_view outcome,
-                                Blame blame) const {
+                                ChangeFault fault) const {
   v1::Rollout record = *staged_.in_progress();
-  RememberFailure(*staged_.changes, &record, blame);
+  RememberFailure(*staged_.changes, &record, fault);
   return Conclude(std::move(record), state, outcome);
 }
 
-RolloutPlan RolloutPlanner::Release(const std::vector<std::string>& keys,
-                                    std::string_view why) const {
+RolloutPlan RolloutPlanner::ExcludeKeys(const std::vector<std::string>& keys,
+                                        std::string_view why) const {
   if (keys.size() == staged_.changes->size()) return End(v1::Rollout::COMMITTED, why);
   v1::Rollout record = *staged_.in_progress();
   record.set_keys(record.keys() - std::ssize(keys));
   RolloutPlan plan = Store(std::move(record));
-  for (const std::string& key : keys) AddDelete(SetPrefix(plan.record.id()) + key, &plan.txn);
+  for (const std::string& key : keys) AddDelete(ChangeSetPrefix(plan.record.id()) + key, &plan.txn);
   plan.staging = command::v1::ROLLOUT_END;
   return plan;
 }
@@ -220,7 +221,7 @@ RolloutPlan RolloutPlanner::Release(const std::vector<std::string>& keys,
 // change, as with `git revert` (Rollout S14).
 absl::Status RolloutPlanner::CheckNotRestored() const {
   if (!staged_.waiting.has_value()) return absl::OkStatus();
-  const std::string set = SetPrefix(staged_.waiting->id());
+  const std::string set = ChangeSetPrefix(staged_.waiting->id());
   for (const auto& [key, value] : *staged_.changes) {
     const absl::StatusOr<StoredRecord> entry = view_.Get(set + key);
     if (!entry.ok()) return entry.status();
@@ -229,10 +230,12 @@ absl::Status RolloutPlanner::CheckNotRestored() const {
     const absl::StatusOr<StoredRecord> now = view_.Get(key);
     if (!now.ok()) return now.status();
     const StoredRecord& stored = *now;
-    if (next != EncodeSetEntry(stored.has_value() ? std::optional(stored->value) : std::nullopt))
+    if (next !=
+        EncodeChangeSetEntry(stored.has_value() ? std::optional(stored->value) : std::nullopt))
       continue;
     return absl::AbortedError(fmt::format("{} takes back its change of '{}'",
-                                          NameOfRollout(*staged_.waiting), base::Legible(key)));
+                                          NameOfRollout(*staged_.waiting),
+                                          base::EscapeForMessage(key)));
   }
   return absl::OkStatus();
 }
@@ -262,7 +265,7 @@ absl::StatusOr<std::string> RolloutPlanner::DescribeChangeSince(const ChangeSet&
           event.revision == last.reverted_revision()) {
         return true;
       }
-      what = fmt::format("'{}' was changed {}", base::Legible(entry.first),
+      what = fmt::format("'{}' was changed {}", base::EscapeForMessage(entry.first),
                          DescribeRevision(view_, event.revision));
       return false;
     };
@@ -314,11 +317,12 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(std::string_view push_reason,
   return plan;
 }
 
-absl::StatusOr<RolloutPlan> RolloutPlanner::Revert(std::string_view why, Blame blame,
-                                                   Revocations held) const {
+absl::StatusOr<RolloutPlan> RolloutPlanner::Revert(std::string_view why, ChangeFault fault,
+                                                   CredentialPrefixes credential_prefixes) const {
   v1::Rollout record = *staged_.in_progress();
-  for (const std::string& prefix : record.credential_prefixes()) held.try_emplace(prefix);
-  RememberFailure(*staged_.changes, &record, blame);
+  for (const std::string& prefix : record.credential_prefixes())
+    credential_prefixes.try_emplace(prefix);
+  RememberFailure(*staged_.changes, &record, fault);
   const int64_t committed = record.committed_revision();
   etcdserverpb::TxnRequest writes;
   int64_t kept = 0;
@@ -333,7 +337,7 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Revert(std::string_view why, Blame b
       ++kept;
       return;
     }
-    if (HoldsKey(held, key)) {
+    if (IsCredentialKey(credential_prefixes, key)) {
       ++credentials;
       return;
     }
@@ -378,7 +382,7 @@ absl::StatusOr<RolloutPlan> PlanSetRule(const StagingState& state, const v1::Rul
     return absl::FailedPreconditionError(
         fmt::format("holdfast: {} overlaps {}, which has a rule, and rules cannot nest: remove "
                     "that rule first",
-                    base::Legible(rule.prefix()), base::Legible(prefix)));
+                    base::EscapeForMessage(rule.prefix()), base::EscapeForMessage(prefix)));
   }
   if (state.prefixes.size() >= kRulesMax && !state.prefixes.contains(rule.prefix())) {
     return absl::ResourceExhaustedError(
@@ -391,7 +395,7 @@ absl::StatusOr<RolloutPlan> PlanSetRule(const StagingState& state, const v1::Rul
   no_newer_rule->set_target(etcdserverpb::Compare::MOD);
   no_newer_rule->set_result(etcdserverpb::Compare::LESS);
   no_newer_rule->set_mod_revision(state.revision + 1);
-  AddPut(RuleKey(rule.prefix()), EncodeMark(rule), &plan.txn);
+  AddPut(RuleKey(rule.prefix()), EncodeMarker(rule), &plan.txn);
   plan.note.set_kind(Note::RULE);
   return plan;
 }
@@ -426,7 +430,7 @@ absl::Status CheckNoForeignKeys(const MvccStore::View& view) {
         fmt::format("holdfast: rules need the keys under {0} for themselves, but there are {1} "
                     "already, such as '{2}'; nothing was changed: move them, or delete them with "
                     "`holdfastctl del {0} --prefix`",
-                    kind, found.count, base::Legible(found.kvs.front().key)));
+                    kind, found.count, base::EscapeForMessage(found.kvs.front().key)));
   }
   return absl::OkStatus();
 }

@@ -60,7 +60,7 @@ class RolloutPlanner {
   // Ends the rollout. `state` is HALTED, or COMMITTED for a rollout that was being watched after
   // its commit.
   RolloutPlan End(v1::Rollout::State state, std::string_view outcome,
-                  Blame blame = Blame::kNone) const;
+                  ChangeFault fault = ChangeFault::kNone) const;
   // Writes the change for all readers. A non-empty `push_reason` makes this a push, an emergency
   // commit that is not watched afterwards. Returns Aborted if CheckKeys fails.
   absl::StatusOr<RolloutPlan> Commit(std::string_view push_reason = {},
@@ -68,9 +68,10 @@ class RolloutPlanner {
   // Restores the values from before the commit. It skips keys that are under `credential_prefixes`,
   // that the record lists as credentials, or that were changed after the commit. If the revert is
   // impossible, the rollout ends as COMMITTED.
-  absl::StatusOr<RolloutPlan> Revert(std::string_view why, Blame blame, Revocations held) const;
+  absl::StatusOr<RolloutPlan> Revert(std::string_view why, ChangeFault fault,
+                                     CredentialPrefixes credential_prefixes) const;
   // Removes keys from a committed change, so that a revert leaves them alone.
-  RolloutPlan Release(const std::vector<std::string>& keys, std::string_view why) const;
+  RolloutPlan ExcludeKeys(const std::vector<std::string>& keys, std::string_view why) const;
   // Returns Aborted if a key of the change was written after the rollout started, or if the waiting
   // proposal would restore one. The message names the key and its author.
   absl::Status CheckKeys() const;

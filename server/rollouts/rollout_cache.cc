@@ -70,18 +70,18 @@ absl::StatusOr<StagingState> ReadStagingState(const storage::MvccStore::View& vi
   return state;
 }
 
-RolloutBoard::RolloutBoard(const MemberContext& member)
+RolloutCache::RolloutCache(const MemberContext& member)
     : member_(member),
-      ticker_(member_.runtime, kFollowEvery, [this] { Current().IgnoreError(); }) {}
+      ticker_(member_.runtime, kRefreshEvery, [this] { Current().IgnoreError(); }) {}
 
-RolloutBoard::State RolloutBoard::Recent() const {
+RolloutCache::State RolloutCache::Recent() const {
   const std::lock_guard lock(mutex_);
   return state_;
 }
 
-absl::StatusOr<RolloutBoard::State> RolloutBoard::Current() {
-  if (member_.machine->level() < kStagedRollouts.level) return Recent();
-  const std::lock_guard reading(reading_);
+absl::StatusOr<RolloutCache::State> RolloutCache::Current() {
+  if (member_.machine->level() < kStagedRollouts.cluster_version) return Recent();
+  const std::lock_guard reading(read_mutex_);
   // The version is read first, so that the data read after it is at least as new.
   const uint64_t version = member_.machine->staging_version();
   const State before = Recent();
@@ -99,7 +99,7 @@ absl::StatusOr<RolloutBoard::State> RolloutBoard::Current() {
   return state;
 }
 
-int64_t RolloutBoard::Announce(const storage::KeySpan& keys) const {
+int64_t RolloutCache::BookmarkValue(const storage::KeySpan& keys) const {
   const State state = Recent();
   uint64_t sum = 0;
   for (const auto& [prefix, staged] : state->prefixes) {
@@ -111,7 +111,7 @@ int64_t RolloutBoard::Announce(const storage::KeySpan& keys) const {
   return static_cast<int64_t>(sum);
 }
 
-int64_t RolloutBoard::NeededFrom() const {
+int64_t RolloutCache::OldestNeededRevision() const {
   const State state = Recent();
   int64_t oldest = INT64_MAX;
   for (const auto& [prefix, staged] : state->prefixes) {
@@ -123,7 +123,7 @@ int64_t RolloutBoard::NeededFrom() const {
   return oldest;
 }
 
-void RolloutBoard::RegisterMetrics(MetricsRegistry* registry) {
+void RolloutCache::RegisterMetrics(MetricsRegistry* registry) {
   const auto add = [&](const char* name, const char* help, auto value_of) {
     registry->AddSamples(name, help, MetricKind::kGauge, [this, value_of] {
       const State state = Recent();
@@ -131,7 +131,7 @@ void RolloutBoard::RegisterMetrics(MetricsRegistry* registry) {
       for (const auto& [prefix, staged] : state->prefixes) {
         const v1::Rollout& last =
             staged.current ? *staged.current : v1::Rollout::default_instance();
-        samples.push_back({{{"prefix", base::Legible(prefix, 4 * kRulePrefixBytesMax)}},
+        samples.push_back({{{"prefix", base::EscapeForMessage(prefix, 4 * kRulePrefixBytesMax)}},
                            static_cast<double>(value_of(staged, last))});
       }
       return samples;

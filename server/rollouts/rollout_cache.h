@@ -49,7 +49,7 @@ struct StagedPrefix {
 
 struct StagingState {
   uint64_t version = UINT64_MAX;  // The KvStateMachine::staging_version that it was read at.
-  int64_t revision = 0;  // The revision that it was read at.
+  int64_t revision = 0;           // The revision that it was read at.
   std::map<std::string, StagedPrefix, std::less<>> prefixes;
 
   // Returns the staged prefix that contains `key`, or null if there is none.
@@ -61,13 +61,13 @@ struct StagingState {
 absl::StatusOr<StagingState> ReadStagingState(const storage::MvccStore::View& view,
                                               const StagingState& before);
 
-class RolloutBoard : public Component {
+class RolloutCache : public Component {
  public:
   using State = std::shared_ptr<const StagingState>;
-  static constexpr absl::Duration kFollowEvery = absl::Milliseconds(100);
+  static constexpr absl::Duration kRefreshEvery = absl::Milliseconds(100);
 
-  explicit RolloutBoard(const MemberContext& member);
-  ~RolloutBoard() override { RolloutBoard::Stop(); }
+  explicit RolloutCache(const MemberContext& member);
+  ~RolloutCache() override { RolloutCache::Stop(); }
 
   void RegisterMetrics(MetricsRegistry* registry) override;
   void Stop() override { ticker_.Stop(); }
@@ -80,13 +80,13 @@ class RolloutBoard : public Component {
 
   // Returns the value of WatchBookmark.rollouts for a watch on `keys`. It is 0 unless a rollout in
   // progress touches the keys, and it changes with that rollout's record.
-  int64_t Announce(const storage::KeySpan& keys) const;
+  int64_t BookmarkValue(const storage::KeySpan& keys) const;
   // Returns the oldest revision that reverting a rollout may need, or INT64_MAX if none is needed.
-  int64_t NeededFrom() const;
+  int64_t OldestNeededRevision() const;
 
  private:
   const MemberContext member_;
-  std::mutex reading_;
+  std::mutex read_mutex_;
   mutable std::mutex mutex_;
   State state_ = std::make_shared<StagingState>();  // Guarded by mutex_.
   base::Ticker ticker_;  // Declared last, because it uses all the fields above.

@@ -22,63 +22,63 @@ void LogRollout(const v1::Rollout& rollout) {
       : state == v1::Rollout::WATCHING ? "committed, and being watched"
                                        : absl::AsciiStrToLower(v1::Rollout::State_Name(state));
   base::Log(failed ? base::LogLevel::kWarn : base::LogLevel::kInfo, "{}: {} is {}{}{}",
-            base::Legible(rollout.prefix()), NameOfRollout(rollout), what,
-            rollout.outcome().empty() ? "" : ": ", base::Legible(rollout.outcome(), 1000));
+            base::EscapeForMessage(rollout.prefix()), NameOfRollout(rollout), what,
+            rollout.outcome().empty() ? "" : ": ", base::EscapeForMessage(rollout.outcome(), 1000));
 }
 
 }  // namespace
 
-absl::Status ErrOvertaken() {
+absl::Status ErrPlanConflict() {
   return absl::AbortedError(
       "holdfast: the rollout or its keys keep changing; nothing was written: try again");
 }
 
-absl::Status RolloutLog::Require(const Feature& feature) {
-  return waits_.Await([&](auto answer) { member_.features->Require(feature, answer); });
+absl::Status RolloutWriter::Require(const Feature& feature) {
+  return waits_.Await([&](auto done) { member_.features->Require(feature, done); });
 }
 
-absl::Status RolloutLog::CatchUp() { return waits_.CatchUp(*member_.pipeline); }
+absl::Status RolloutWriter::CatchUp() { return waits_.CatchUp(*member_.pipeline); }
 
-absl::StatusOr<etcdserverpb::ResponseHeader> RolloutLog::Propose(command::v1::Command command,
-                                                                 const Caller& caller) {
+absl::StatusOr<etcdserverpb::ResponseHeader> RolloutWriter::Propose(command::v1::Command command,
+                                                                    const Caller& caller) {
   if (command.has_txn() && command.staging() != command::v1::ROLLOUT_END) {
-    absl::Status room = member_.admission->CheckSpace(caller, command.ByteSizeLong());
-    if (!room.ok()) return room;
+    absl::Status space = member_.admission->CheckSpace(caller, command.ByteSizeLong());
+    if (!space.ok()) return space;
   }
   Sign(caller, &command);
   const auto header = std::make_shared<etcdserverpb::ResponseHeader>();
-  absl::Status status = waits_.Await([&](auto answer) {
+  absl::Status status = waits_.Await([&](auto done) {
     member_.pipeline->Propose(
-        std::move(command), [header, answer = std::move(answer)](const ApplyResult& result) {
+        std::move(command), [header, done = std::move(done)](const ApplyResult& result) {
           const auto* const txn = dynamic_cast<etcdserverpb::TxnResponse*>(result.response.get());
           if (txn != nullptr) *header = txn->header();
-          answer(txn != nullptr && !txn->succeeded() ? ErrOvertaken() : result.status);
+          done(txn != nullptr && !txn->succeeded() ? ErrPlanConflict() : result.status);
         });
   });
   if (!status.ok()) return status;
   return *header;
 }
 
-absl::StatusOr<int64_t> RolloutLog::Write(RolloutPlan plan, const Caller& caller) {
+absl::StatusOr<int64_t> RolloutWriter::Write(RolloutPlan plan, const Caller& caller) {
   command::v1::Command command;
   command.mutable_txn()->Swap(&plan.txn);
   command.set_with_marks(true);
   command.set_staging(plan.staging);
-  command.set_note(Dated(plan.note, member_.runtime->WallTime()));
+  command.set_note(EncodeWithTime(plan.note, member_.runtime->WallTime()));
   const auto header = Propose(std::move(command), caller);
   if (!header.ok()) return header.status();
   LogRollout(plan.record);
   return header->revision();
 }
 
-absl::StatusOr<RolloutPlan> RolloutLog::MakePlan(const StagedPrefix& staged, Plan plan) const {
+absl::StatusOr<RolloutPlan> RolloutWriter::MakePlan(const StagedPrefix& staged, Plan plan) const {
   const std::shared_ptr<storage::MvccStore> store = member_.machine->store();
   const std::unique_ptr<storage::MvccStore::View> view = store->NewView();
   return plan(RolloutPlanner(*view, staged, member_.machine->incarnation(),
                              absl::ToUnixMillis(member_.runtime->WallTime())));
 }
 
-absl::Status RolloutLog::StartWaiting(const StagedPrefix& staged) {
+absl::Status RolloutWriter::StartWaiting(const StagedPrefix& staged) {
   absl::StatusOr<RolloutPlan> plan =
       MakePlan(staged, [](const RolloutPlanner& planner) { return planner.Start(); });
   return plan.ok() ? Write(*std::move(plan), kMember).status() : plan.status();

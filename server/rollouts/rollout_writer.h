@@ -21,14 +21,14 @@
 namespace holdfast::server {
 
 // The error for a write that failed only because its compares did, and so can be planned again.
-absl::Status ErrOvertaken();
-inline bool WasOvertaken(const absl::Status& status) { return status == ErrOvertaken(); }
+absl::Status ErrPlanConflict();
+inline bool IsPlanConflict(const absl::Status& status) { return status == ErrPlanConflict(); }
 
-class RolloutLog {
+class RolloutWriter {
  public:
   static constexpr Caller kMember = {.kind = Caller::Kind::kMember};
 
-  explicit RolloutLog(const MemberContext& member) : member_(member) {}
+  explicit RolloutWriter(const MemberContext& member) : member_(member) {}
 
   // Makes all current and future waits return ErrStopped.
   void Stop() { waits_.Stop(); }
@@ -52,7 +52,7 @@ class RolloutLog {
 
  private:
   const MemberContext member_;
-  Errand waits_;
+  BackgroundTask waits_;
 };
 
 }  // namespace holdfast::server

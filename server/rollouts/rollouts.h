@@ -16,17 +16,17 @@ class Rollouts : public Component {
  public:
   // `site` is this member's site. `cache` must outlive this object.
   Rollouts(const MemberContext& member, std::string site,
-           CensusRounds::FindRevocations find_revocations, RolloutBoard* board)
-      : censuses_(member, board, &check_ins_, std::move(find_revocations)),
-        log_(member),
-        parts_{member, board, &check_ins_, &censuses_, &log_, &revocations_},
+           CensusRounds::FindCredentialPrefixes find_credentials, RolloutCache* cache)
+      : censuses_(member, cache, &check_ins_, std::move(find_credentials)),
+        writer_(member),
+        parts_{member, cache, &check_ins_, &censuses_, &writer_, &credential_prefixes_},
         service_(parts_, std::move(site)),
         driver_(parts_) {}
   ~Rollouts() override { Rollouts::Stop(); }
 
   std::vector<RpcService*> client_services() override { return {&service_}; }
   void Stop() override {
-    log_.Stop();
+    writer_.Stop();
     driver_.Stop();
     service_.Stop();
     censuses_.Stop();
@@ -35,8 +35,8 @@ class Rollouts : public Component {
  private:
   CheckIns check_ins_;
   CensusRounds censuses_;
-  RolloutLog log_;
-  KnownRevocations revocations_;
+  RolloutWriter writer_;
+  KnownCredentialPrefixes credential_prefixes_;
   const RolloutParts parts_;
   RolloutsService service_;
   RolloutDriver driver_;

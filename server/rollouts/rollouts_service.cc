@@ -25,13 +25,14 @@ namespace {
 
 using Order = v1::SteerRequest;
 
-absl::Status MaySetRule(const Rights& rights, const std::string& prefix) {
-  absl::Status verdict = rights.OverKeys(Use::kWrite, storage::KeySpan::Of(RuleKey(prefix), ""));
+absl::Status MaySetRule(const CallerPermissions& permissions, const std::string& prefix) {
+  absl::Status verdict =
+      permissions.CheckKeys(AccessMode::kWrite, storage::KeySpan::Of(RuleKey(prefix), ""));
   if (!absl::IsPermissionDenied(verdict)) return verdict;
   return absl::PermissionDeniedError(
       fmt::format("holdfast: permission denied: changing this rule needs permission to write the "
                   "key {}",
-                  base::Legible(RuleKey(prefix))));
+                  base::EscapeForMessage(RuleKey(prefix))));
 }
 
 absl::StatusOr<etcdserverpb::TxnRequest> ProposedWrites(const v1::ProposeRequest& request) {
@@ -61,7 +62,7 @@ absl::StatusOr<etcdserverpb::TxnRequest> ProposedWrites(const v1::ProposeRequest
 
 // Adds up to `count` keys of a rollout that has not ended, with their old and new values.
 absl::Status AddDifferences(const storage::MvccStore::View& view, int count, v1::Rollout* rollout) {
-  const std::string set = SetPrefix(rollout->id());
+  const std::string set = ChangeSetPrefix(rollout->id());
   storage::RangeResult entries;
   absl::Status status = view.Range({.key = set, .range_end = base::PrefixEnd(set)}, &entries);
   const auto fill = [](std::string_view value, v1::Difference::Side* side) {
@@ -76,7 +77,7 @@ absl::Status AddDifferences(const storage::MvccStore::View& view, int count, v1:
         {.key = key, .range_end = "", .revision = rollout->committed_revision() - 1}, &old);
     const std::optional<std::string> before =
         old.kvs.empty() ? std::nullopt : std::optional(old.kvs.front().value);
-    if (!status.ok() || EncodeSetEntry(before) == entry.value) continue;
+    if (!status.ok() || EncodeChangeSetEntry(before) == entry.value) continue;
     v1::Difference* const difference = rollout->add_differences();
     difference->set_key(key);
     if (before.has_value()) fill(*before, difference->mutable_before());
@@ -88,22 +89,23 @@ absl::Status AddDifferences(const storage::MvccStore::View& view, int count, v1:
 
 }  // namespace
 
-absl::Status RolloutsService::OverScope(const Rights& rights, Use use, const v1::Rollout& rollout) {
-  if (rights.user() != nullptr && rights.user()->id() == rollout.proposer_id()) {
-    return rights.AsUser();
+absl::Status RolloutsService::CheckScopePermission(const CallerPermissions& permissions,
+                                                   AccessMode use, const v1::Rollout& rollout) {
+  if (permissions.user() != nullptr && permissions.user()->id() == rollout.proposer_id()) {
+    return permissions.CheckUser();
   }
   const std::string end = rollout.keys() == 1 ? "" : base::PrefixEnd(rollout.scope());
-  return rights.OverKeys(use, storage::KeySpan::Of(rollout.scope(), end));
+  return permissions.CheckKeys(use, storage::KeySpan::Of(rollout.scope(), end));
 }
 
 absl::Status RolloutsService::NotStaged(std::string_view key) {
   return absl::FailedPreconditionError(
       fmt::format("holdfast: '{}' is not under a staged prefix; nothing was written: `holdfastctl "
                   "rule list` shows the staged prefixes",
-                  base::Legible(key)));
+                  base::EscapeForMessage(key)));
 }
 
-v1::Rollout RolloutsService::ForCallers(v1::Rollout rollout) {
+v1::Rollout RolloutsService::WithoutInternalFields(v1::Rollout rollout) {
   rollout.clear_chosen();
   rollout.clear_step_first();
   rollout.clear_base_digest();
@@ -115,8 +117,8 @@ v1::Rollout RolloutsService::ForCallers(v1::Rollout rollout) {
 }
 
 template <auto kWork, ScanPool RolloutsService::*kPool, class Request, class Response>
-RolloutsService::Reactor* RolloutsService::Queue(CallContext* context, const Request* request,
-                                                 Response* response) {
+RolloutsService::Reactor* RolloutsService::Enqueue(CallContext* context, const Request* request,
+                                                   Response* response) {
   absl::Status status = parts_.admission->Admit(*context, Admission::Call::kWrite);
   if constexpr (!std::is_same_v<Request, v1::RolloutStatusRequest>) {
     status.Update(CheckWhy(request->why()));
@@ -128,7 +130,7 @@ RolloutsService::Reactor* RolloutsService::Queue(CallContext* context, const Req
     for (int attempt = 0; attempt < kAttemptsMax && !context->IsCancelled(); ++attempt) {
       response->Clear();
       done = (this->*kWork)(*context, *request, response);
-      if (!WasOvertaken(done)) break;
+      if (!IsPlanConflict(done)) break;
     }
     parts_.StopIfDamaged(done);
     const int64_t revision = response->header().revision();
@@ -147,21 +149,21 @@ RolloutsService::RolloutsService(const RolloutParts& parts, std::string site)
     : RpcService("holdfast.v1.Rollouts"), parts_(parts), site_(std::move(site)) {
   using Self = RolloutsService;
   Serve("SetRule",
-        &Self::Queue<&Self::SetRule, &Self::proposals_, v1::SetRuleRequest, v1::SetRuleResponse>);
-  Serve("RemoveRule", &Self::Queue<&Self::RemoveRule, &Self::orders_, v1::RemoveRuleRequest,
-                                   v1::RemoveRuleResponse>);
+        &Self::Enqueue<&Self::SetRule, &Self::proposals_, v1::SetRuleRequest, v1::SetRuleResponse>);
+  Serve("RemoveRule", &Self::Enqueue<&Self::RemoveRule, &Self::steering_, v1::RemoveRuleRequest,
+                                     v1::RemoveRuleResponse>);
   Serve("Propose",
-        &Self::Queue<&Self::Propose, &Self::proposals_, v1::ProposeRequest, v1::ProposeResponse>);
-  Serve("Steer", &Self::Queue<&Self::Steer, &Self::orders_, Order, v1::SteerResponse>);
-  Serve("Status", &Self::Queue<&Self::Status, &Self::reads_, v1::RolloutStatusRequest,
-                               v1::RolloutStatusResponse>);
+        &Self::Enqueue<&Self::Propose, &Self::proposals_, v1::ProposeRequest, v1::ProposeResponse>);
+  Serve("Steer", &Self::Enqueue<&Self::Steer, &Self::steering_, Order, v1::SteerResponse>);
+  Serve("Status", &Self::Enqueue<&Self::Status, &Self::reads_, v1::RolloutStatusRequest,
+                                 v1::RolloutStatusResponse>);
   Serve("CheckIn", &Self::CheckIn);
   Serve("MarkBad", &Self::MarkBad);
 }
 
 void RolloutsService::Stop() {
   proposals_.Stop();
-  orders_.Stop();
+  steering_.Stop();
   reads_.Stop();
 }
 
@@ -173,18 +175,19 @@ RolloutsService::Reactor* RolloutsService::CheckIn(CallContext* context,
   // The order matters: each of these values is valid for whatever is read after it.
   const std::optional<absl::Duration> age = parts_.admission->Age();
   const int64_t revision = parts_.machine->applied_state().revision;
-  const RolloutBoard::State state = parts_.board->Recent();
+  const RolloutCache::State state = parts_.cache->Recent();
   const bool is_current = state->version == parts_.machine->staging_version();
   response->set_revision(is_current ? revision : state->revision);
-  const Rights rights = RightsOf(*context);
-  status = parts_.check_ins->Take(
+  const CallerPermissions permissions = PermissionsOf(*context);
+  status = parts_.check_ins->HandleCheckIn(
       *state, *request,
       {.now = parts_.runtime->Now(),
        .peer = context->peer(),
        .site = site_,
        .age = age,
        .incarnation = parts_.machine->incarnation(),
-       .may_read = [&rights](std::string_view prefix) { return rights.ToReadPrefix(prefix); }},
+       .may_read =
+           [&permissions](std::string_view prefix) { return permissions.CheckReadPrefix(prefix); }},
       response);
   return FinishWith(context, ToGrpc(status));
 }
@@ -197,19 +200,19 @@ RolloutsService::Reactor* RolloutsService::MarkBad(CallContext* context,
                                  "agent that the program reads from, or halt the rollout")));
 }
 
-absl::StatusOr<RolloutBoard::State> RolloutsService::NewestState() const {
-  if (absl::Status status = parts_.log->CatchUp(); !status.ok()) return status;
-  return parts_.board->Current();
+absl::StatusOr<RolloutCache::State> RolloutsService::NewestState() const {
+  if (absl::Status status = parts_.writer->CatchUp(); !status.ok()) return status;
+  return parts_.cache->Current();
 }
 
-Rights RolloutsService::RightsOf(const CallContext& context) const {
+CallerPermissions RolloutsService::PermissionsOf(const CallContext& context) const {
   return parts_.admission->RightsOf(context.caller(), *parts_.machine);
 }
 
 absl::Status RolloutsService::Write(CallContext& context, RolloutPlan plan,
                                     etcdserverpb::ResponseHeader* header) const {
-  plan.note.MergeFrom(NoteOf(context));
-  const absl::StatusOr<int64_t> revision = parts_.log->Write(std::move(plan), context.caller());
+  plan.note.MergeFrom(RevisionMetadataOf(context));
+  const absl::StatusOr<int64_t> revision = parts_.writer->Write(std::move(plan), context.caller());
   header->set_revision(revision.value_or(0));
   return revision.status();
 }
@@ -218,12 +221,12 @@ absl::Status RolloutsService::SetRule(CallContext& context, const v1::SetRuleReq
                                       v1::SetRuleResponse* response) {
   const absl::StatusOr<v1::Rule> rule = CompleteRule(request.rule());
   if (!rule.ok()) return rule.status();
-  absl::Status status = parts_.log->CatchUp();
-  if (status.ok()) status = MaySetRule(RightsOf(context), rule->prefix());
-  if (status.ok()) status = CheckNoRevocations(rule->prefix());
-  if (status.ok()) status = RaiseLevel();
+  absl::Status status = parts_.writer->CatchUp();
+  if (status.ok()) status = MaySetRule(PermissionsOf(context), rule->prefix());
+  if (status.ok()) status = CheckNoCredentials(rule->prefix());
+  if (status.ok()) status = RaiseClusterVersion();
   if (!status.ok()) return status;
-  const absl::StatusOr<RolloutBoard::State> state = parts_.board->Current();
+  const absl::StatusOr<RolloutCache::State> state = parts_.cache->Current();
   absl::StatusOr<RolloutPlan> plan = state.ok() ? PlanSetRule(**state, *rule) : state.status();
   if (!plan.ok()) return plan.status();
   plan->note.set_why(request.why());
@@ -231,39 +234,39 @@ absl::Status RolloutsService::SetRule(CallContext& context, const v1::SetRuleReq
   return Write(context, *std::move(plan), response->mutable_header());
 }
 
-absl::Status RolloutsService::CheckNoRevocations(const std::string& prefix) const {
-  if (parts_.board->Recent()->prefixes.contains(prefix)) return absl::OkStatus();
-  v1::CensusRequest question;
-  question.set_revocations_in(prefix);
-  for (const auto& [member, census] : parts_.censuses->Ask(question, kCensusPatience)) {
+absl::Status RolloutsService::CheckNoCredentials(const std::string& prefix) const {
+  if (parts_.cache->Recent()->prefixes.contains(prefix)) return absl::OkStatus();
+  v1::CensusRequest census_request;
+  census_request.set_revocations_in(prefix);
+  for (const auto& [member, census] : parts_.censuses->Ask(census_request, kCensusTimeout)) {
     if (census.holds_revocations().empty()) continue;
     return absl::FailedPreconditionError(fmt::format(
         "holdfast: {} cannot be staged, because {} mirrors keys of it as credentials, with a "
         "fail-closed policy or as accounts, and a revocation must take effect at once",
-        base::Legible(prefix), base::Legible(census.holds_revocations())));
+        base::EscapeForMessage(prefix), base::EscapeForMessage(census.holds_revocations())));
   }
   return absl::OkStatus();
 }
 
-absl::Status RolloutsService::RaiseLevel() const {
+absl::Status RolloutsService::RaiseClusterVersion() const {
   absl::Status foreign = CheckNoForeignKeys(*parts_.machine->store()->NewView());
   // The cluster version is checked after the keys, because another member may have raised it and
   // written them in the meantime.
   if (!foreign.ok() && !parts_.features->IsEnabled(kStagedRollouts)) return foreign;
-  return parts_.log->Require(kStagedRollouts);
+  return parts_.writer->Require(kStagedRollouts);
 }
 
 absl::Status RolloutsService::RemoveRule(CallContext& context, const v1::RemoveRuleRequest& request,
                                          v1::RemoveRuleResponse* response) {
-  const absl::StatusOr<RolloutBoard::State> state = NewestState();
+  const absl::StatusOr<RolloutCache::State> state = NewestState();
   if (!state.ok()) return state.status();
-  absl::Status verdict = MaySetRule(RightsOf(context), request.prefix());
+  absl::Status verdict = MaySetRule(PermissionsOf(context), request.prefix());
   if (!verdict.ok()) return verdict;
   const auto found = (*state)->prefixes.find(request.prefix());
   if (found == (*state)->prefixes.end()) {
     return absl::NotFoundError(
         fmt::format("holdfast: there is no rule for '{}': `holdfastctl rule list` shows the rules",
-                    base::Legible(request.prefix())));
+                    base::EscapeForMessage(request.prefix())));
   }
   const StagedPrefix& staged = found->second;
   if (staged.current.has_value() && staged.current->state() == v1::Rollout::TRYING) {
@@ -276,20 +279,21 @@ absl::Status RolloutsService::RemoveRule(CallContext& context, const v1::RemoveR
 }
 
 void RolloutsService::StartIfIdle(const std::string& key) const {
-  const absl::StatusOr<RolloutBoard::State> state = parts_.board->Current();
+  const absl::StatusOr<RolloutCache::State> state = parts_.cache->Current();
   const StagedPrefix* const staged = state.ok() ? (*state)->Find(key) : nullptr;
   if (staged == nullptr || staged->in_progress() != nullptr || !staged->waiting.has_value()) return;
   // If this fails, the leader starts it.
-  parts_.log->StartWaiting(*staged).IgnoreError();
+  parts_.writer->StartWaiting(*staged).IgnoreError();
 }
 
 absl::Status RolloutsService::Propose(CallContext& context, const v1::ProposeRequest& request,
                                       v1::ProposeResponse* response) {
   absl::StatusOr<etcdserverpb::TxnRequest> writes = ProposedWrites(request);
   if (!writes.ok()) return writes.status();
-  const absl::StatusOr<RolloutBoard::State> state = NewestState();
+  const absl::StatusOr<RolloutCache::State> state = NewestState();
   if (!state.ok()) return state.status();
-  if (absl::Status verdict = RightsOf(context).Over(*writes); !verdict.ok()) return verdict;
+  if (absl::Status verdict = PermissionsOf(context).CheckRequest(*writes); !verdict.ok())
+    return verdict;
   const std::string& key = request.changes(0).key();
   // Without a rule the cluster version may be too low for proposals, and the writes would then be
   // executed directly.
@@ -298,25 +302,28 @@ absl::Status RolloutsService::Propose(CallContext& context, const v1::ProposeReq
   command::v1::Command command;
   command.mutable_txn()->Swap(&*writes);
   command.set_staging(request.accept() ? command::v1::ACCEPTED_PROPOSAL : command::v1::PROPOSAL);
-  command.set_note(Dated(NoteOf(context, request.why()), parts_.runtime->WallTime()));
-  if (absl::Status held = CheckNoRevocation(command, parts_.revocations->Get()); !held.ok())
-    return held;
+  command.set_note(
+      EncodeWithTime(RevisionMetadataOf(context, request.why()), parts_.runtime->WallTime()));
+  if (absl::Status credentials_check =
+          CheckNoCredentialWrite(command, parts_.credential_prefixes->Get());
+      !credentials_check.ok())
+    return credentials_check;
   if (request.retry() && staged->current.has_value() && !staged->current->failures().empty()) {
     ChangeSet retried;
     for (const v1::KeyChange& one : request.changes())
       retried[one.key()] = one.deleted() ? std::nullopt : std::optional(one.value());
-    absl::StatusOr<RolloutPlan> plan = parts_.log->MakePlan(
+    absl::StatusOr<RolloutPlan> plan = parts_.writer->MakePlan(
         *staged, [&](const auto& planner) { return planner.ForgetFailures(retried); });
     absl::Status forgot =
         plan.ok() ? Write(context, *std::move(plan), response->mutable_header()) : plan.status();
     if (!forgot.ok()) return forgot;
   }
-  auto header = parts_.log->Propose(command, context.caller());
+  auto header = parts_.writer->Propose(command, context.caller());
   // If two proposals arrive at the same moment, the first may still occupy the slot for the waiting
   // proposal.
   if (absl::IsFailedPrecondition(header.status())) {
     StartIfIdle(key);
-    header = parts_.log->Propose(command, context.caller());
+    header = parts_.writer->Propose(command, context.caller());
   }
   if (!header.ok()) return header.status();
   StartIfIdle(key);
@@ -338,11 +345,11 @@ absl::Status RolloutsService::Status(CallContext& context, const v1::RolloutStat
   }
   const absl::Duration began = parts_.runtime->Now();
   const auto age = request.serializable() ? parts_.admission->Age() : absl::ZeroDuration();
-  const auto state = request.serializable() ? parts_.board->Current() : NewestState();
+  const auto state = request.serializable() ? parts_.cache->Current() : NewestState();
   if (!state.ok()) return state.status();
   const Admission::Reading reading =
       parts_.admission->BeginReading(context.caller(), *parts_.machine);
-  if (!reading.rights.AsUser().ok()) return reading.rights.AsUser();
+  if (!reading.rights.CheckUser().ok()) return reading.rights.CheckUser();
   response->mutable_header()->set_revision(reading.view->applied().revision);
   for (const auto& [prefix, staged] : (*state)->prefixes) {
     if (!PrefixesOverlap(prefix, request.prefix())) continue;
@@ -352,22 +359,23 @@ absl::Status RolloutsService::Status(CallContext& context, const v1::RolloutStat
     if (!rollouts.ok()) return rollouts.status();
     v1::RolloutStatusResponse::Prefix shown;
     for (const v1::Rollout& rollout : *rollouts) {
-      if (!OverScope(reading.rights, Use::kRead, rollout).ok()) continue;
+      if (!CheckScopePermission(reading.rights, AccessMode::kRead, rollout).ok()) continue;
       if (IsInProgress(rollout)) {
-        *shown.mutable_progress() = ProgressNow(rollout, began + kCensusPatience);
+        *shown.mutable_progress() = CurrentProgress(rollout, began + kCensusTimeout);
       }
-      v1::Rollout* const told = shown.add_rollouts();
-      *told = ForCallers(rollout);
+      v1::Rollout* const listed = shown.add_rollouts();
+      *listed = WithoutInternalFields(rollout);
       // The proposer can always see the rollout, but may not be allowed to read the old values.
       const std::string end = rollout.keys() == 1 ? "" : base::PrefixEnd(rollout.scope());
       if (request.differences() == 0 || rollout.state() > v1::Rollout::WATCHING ||
-          !reading.rights.OverKeys(Use::kRead, storage::KeySpan::Of(rollout.scope(), end)).ok()) {
+          !reading.rights.CheckKeys(AccessMode::kRead, storage::KeySpan::Of(rollout.scope(), end))
+               .ok()) {
         continue;
       }
-      absl::Status read = AddDifferences(*reading.view, request.differences(), told);
+      absl::Status read = AddDifferences(*reading.view, request.differences(), listed);
       if (!read.ok()) return read;
     }
-    if (shown.rollouts().empty() && !reading.rights.ToReadPrefix(prefix).ok()) continue;
+    if (shown.rollouts().empty() && !reading.rights.CheckReadPrefix(prefix).ok()) continue;
     *shown.mutable_rule() = staged.rule;
     *response->add_prefixes() = std::move(shown);
   }
@@ -377,17 +385,17 @@ absl::Status RolloutsService::Status(CallContext& context, const v1::RolloutStat
   return absl::OkStatus();
 }
 
-v1::RolloutProgress RolloutsService::ProgressNow(const v1::Rollout& rollout,
-                                                 absl::Duration give_up) const {
+v1::RolloutProgress RolloutsService::CurrentProgress(const v1::Rollout& rollout,
+                                                     absl::Duration deadline) const {
   // This leaves enough time for the members that respond, even if an unreachable one has used up
   // the deadline.
-  constexpr absl::Duration kPatienceMin = absl::Milliseconds(50);
-  v1::CensusRequest question;
-  question.set_rollout(rollout.id());
+  constexpr absl::Duration kTimeoutMin = absl::Milliseconds(50);
+  v1::CensusRequest census_request;
+  census_request.set_rollout(rollout.id());
   const ControllerRound round = {
       .now = parts_.runtime->Now(),
-      .censuses =
-          parts_.censuses->Ask(question, std::max(give_up - parts_.runtime->Now(), kPatienceMin))};
+      .censuses = parts_.censuses->Ask(census_request,
+                                       std::max(deadline - parts_.runtime->Now(), kTimeoutMin))};
   v1::RolloutProgress progress = ProgressOf(rollout, round);
   const int64_t elapsed_ms = absl::ToUnixMillis(parts_.runtime->WallTime()) - rollout.changed_ms();
   // So early in a rollout, it is normal that mirrors have not checked in yet.

@@ -32,7 +32,7 @@ class RolloutsService : public RpcService {
   static constexpr size_t kValueBytesShown = size_t{16} << 10;
   // How long a call waits for the other members' censuses, which summarize what mirrors have
   // reported to them.
-  static constexpr absl::Duration kCensusPatience = absl::Milliseconds(900);
+  static constexpr absl::Duration kCensusTimeout = absl::Milliseconds(900);
 
   RolloutsService(const RolloutParts& parts, std::string site);
   // REQUIRES: the RolloutWriter has been stopped.
@@ -47,7 +47,7 @@ class RolloutsService : public RpcService {
                    v1::MarkBadResponse* response);
   // Handles a call by running `kWork` on a thread of `kPool`.
   template <auto kWork, ScanPool RolloutsService::*kPool, class Request, class Response>
-  Reactor* Queue(CallContext* context, const Request* request, Response* response);
+  Reactor* Enqueue(CallContext* context, const Request* request, Response* response);
 
   // The RPC handlers. Each is called again if its write conflicts with another one.
   absl::Status SetRule(CallContext& context, const v1::SetRuleRequest& request,
@@ -63,10 +63,11 @@ class RolloutsService : public RpcService {
 
   // Checks the caller's permission on the common prefix of the rollout's keys. Its proposer needs
   // only a valid login.
-  static absl::Status OverScope(const Rights& rights, Use use, const v1::Rollout& rollout);
+  static absl::Status CheckScopePermission(const CallerPermissions& permissions, AccessMode use,
+                                           const v1::Rollout& rollout);
   static absl::Status NotStaged(std::string_view key);
   // Returns the record without the fields that only members need.
-  static v1::Rollout ForCallers(v1::Rollout rollout);
+  static v1::Rollout WithoutInternalFields(v1::Rollout rollout);
 
   // Steer, and the methods from here to Advance, are defined in steering.cc.
   absl::Status SteerOne(CallContext& context, v1::SteerRequest* order, v1::SteerResponse* response);
@@ -78,8 +79,9 @@ class RolloutsService : public RpcService {
                         v1::SteerResponse* response);
   // Makes a plan and writes it. Sets `written` to the stored record, as far as the caller may see
   // it.
-  absl::Status Carry(CallContext& context, const StagedPrefix& staged, RolloutLog::Plan plan,
-                     etcdserverpb::ResponseHeader* header, v1::Rollout* written) const;
+  absl::Status PlanAndWrite(CallContext& context, const StagedPrefix& staged,
+                            RolloutWriter::Plan plan, etcdserverpb::ResponseHeader* header,
+                            v1::Rollout* written) const;
   // Makes one attempt to carry out `order`. Records in `order` and `step` which rollout and step it
   // has found, and the keys of a push, so that a retry acts on the same ones.
   absl::Status TryToSteer(CallContext& context, v1::SteerRequest* order,
@@ -89,20 +91,20 @@ class RolloutsService : public RpcService {
   absl::Status Advance(CallContext& context, const StagedPrefix& staged, bool is_push,
                        etcdserverpb::ResponseHeader* header) const;
 
-  absl::StatusOr<RolloutBoard::State> NewestState() const;
-  Rights RightsOf(const CallContext& context) const;
-  absl::Status CheckNoRevocations(const std::string& prefix) const;
-  absl::Status RaiseLevel() const;
+  absl::StatusOr<RolloutCache::State> NewestState() const;
+  CallerPermissions PermissionsOf(const CallContext& context) const;
+  absl::Status CheckNoCredentials(const std::string& prefix) const;
+  absl::Status RaiseClusterVersion() const;
   // Starts the waiting proposal of the key's prefix, unless a rollout is in progress.
   void StartIfIdle(const std::string& key) const;
   absl::Status Write(CallContext& context, RolloutPlan plan,
                      etcdserverpb::ResponseHeader* header) const;
-  v1::RolloutProgress ProgressNow(const v1::Rollout& rollout, absl::Duration give_up) const;
+  v1::RolloutProgress CurrentProgress(const v1::Rollout& rollout, absl::Duration deadline) const;
 
   const RolloutParts parts_;
   const std::string site_;
   ScanPool proposals_{parts_.runtime, 1, kWaitingMax};
-  ScanPool orders_{parts_.runtime, 1, kWaitingMax};
+  ScanPool steering_{parts_.runtime, 1, kWaitingMax};
   ScanPool reads_{parts_.runtime, 2, kWaitingMax};
 };
 

@@ -16,8 +16,8 @@ namespace holdfast::server {
 namespace {
 
 // The prefixes under which the manual and `holdfastctl accounts` keep credentials.
-constexpr std::array<std::string_view, 3> kRevocationPrefixes = {"/accounts/", "/accounts-signing/",
-                                                                 "/auth/"};
+constexpr std::array<std::string_view, 3> kWellKnownCredentialPrefixes = {
+    "/accounts/", "/accounts-signing/", "/auth/"};
 constexpr std::string_view kApprovalStep = "approval";
 constexpr std::string_view kMembersPrefix = "holdfast/";
 
@@ -32,7 +32,7 @@ bool ParseAmount(std::string_view text, RolloutStep* step) {
     return absl::SimpleAtod(base::ToAbsl(text), &step->percent) && step->percent > 0 &&
            step->percent <= 100;
   }
-  step->count = base::ParseWhole<int64_t>(text, 1, INT32_MAX).value_or(0);
+  step->count = base::ParseInteger<int64_t>(text, 1, INT32_MAX).value_or(0);
   return step->count > 0;
 }
 
@@ -49,7 +49,7 @@ absl::StatusOr<RolloutStep> ParseStep(std::string_view text) {
         "the step '{}' is invalid: write a number of mirrors (3) or a share of them (10%), "
         "optionally after a label (site=fra1:10%), or the word approval, and put commas between "
         "the steps",
-        base::Legible(text)));
+        base::EscapeForMessage(text)));
   }
   if (!has_label) return step;
   step.label = base::Trim(text.substr(0, equal));
@@ -66,23 +66,24 @@ absl::Status CheckRulePrefix(std::string_view prefix) {
   }
   if (PrefixesOverlap(prefix, kMembersPrefix)) {
     return InvalidRule(fmt::format("{} cannot be staged, because members keep their own keys in {}",
-                                   base::Legible(prefix), kMembersPrefix));
+                                   base::EscapeForMessage(prefix), kMembersPrefix));
   }
-  for (const std::string_view credentials : kRevocationPrefixes) {
+  for (const std::string_view credentials : kWellKnownCredentialPrefixes) {
     if (!PrefixesOverlap(prefix, credentials)) continue;
     return InvalidRule(
         fmt::format("{} cannot be staged, because it overlaps {}, where a revocation must take "
                     "effect at once: stage only a prefix that holds configuration",
-                    base::Legible(prefix), credentials));
+                    base::EscapeForMessage(prefix), credentials));
   }
   return absl::OkStatus();
 }
 
-absl::Status CheckRuleTime(std::string_view name, int64_t ms, absl::Duration least) {
-  if (absl::Milliseconds(ms) >= least && absl::Milliseconds(ms) <= kRuleTimeMax) {
+absl::Status CheckRuleTime(std::string_view name, int64_t ms, absl::Duration minimum) {
+  if (absl::Milliseconds(ms) >= minimum && absl::Milliseconds(ms) <= kRuleTimeMax) {
     return absl::OkStatus();
   }
-  return InvalidRule(fmt::format("the {} must be from {} to {}", name, absl::FormatDuration(least),
+  return InvalidRule(fmt::format("the {} must be from {} to {}", name,
+                                 absl::FormatDuration(minimum),
                                  absl::FormatDuration(kRuleTimeMax)));
 }
 
@@ -100,7 +101,7 @@ std::string RolloutStep::ToString() const {
 }
 
 absl::StatusOr<std::vector<RolloutStep>> ParseSteps(std::string_view text) {
-  std::vector<std::string_view> items = base::ListItems(text);
+  std::vector<std::string_view> items = base::SplitCommaList(text);
   if (items.size() > 1 && items.back() == "all") items.pop_back();
   if (items.empty() || items.size() > kRolloutStepsMax) {
     return InvalidRule(fmt::format("a rule needs 1 to {} steps before the commit, such as '{}'",

@@ -18,8 +18,8 @@ namespace {
 
 // A halted change from plain writes counts as failed, because the job that wrote it would write it
 // again and so undo the operator's halt (Rollout S13).
-Blame BlameOfHalt(const v1::Rollout& rollout) {
-  return rollout.plain() ? Blame::kFailed : Blame::kNone;
+ChangeFault FaultOfHalt(const v1::Rollout& rollout) {
+  return rollout.plain() ? ChangeFault::kFailed : ChangeFault::kNone;
 }
 
 using Steering = v1::SteerRequest;
@@ -34,15 +34,18 @@ absl::StatusOr<const v1::Rollout*> TargetOf(const StagedPrefix& staged, const St
   }
   return absl::FailedPreconditionError(fmt::format(
       "holdfast: {} has no rollout {}{}; nothing was changed: see `holdfastctl rollout status`",
-      base::Legible(staged.rule.prefix()), order.id() != 0 ? fmt::format("{} ", order.id()) : "",
+      base::EscapeForMessage(staged.rule.prefix()),
+      order.id() != 0 ? fmt::format("{} ", order.id()) : "",
       order.action() == Steering::HALT      ? "in progress"
       : order.action() == Steering::CONFIRM ? "that is being watched"
                                             : "that is still being tried"));
 }
 
 // Returns a text such as "stopped by ann: error rate".
-std::string DoneBy(std::string_view verb, const Rights& rights, const command::v1::Note& note) {
-  const std::string who = rights.user() != nullptr      ? base::Legible(rights.user()->name())
+std::string DoneBy(std::string_view verb, const CallerPermissions& permissions,
+                   const command::v1::Note& note) {
+  const std::string who = permissions.user() != nullptr
+                              ? base::EscapeForMessage(permissions.user()->name())
                           : !note.certificate().empty() ? note.certificate()
                                                         : "a client at " + note.from();
   return fmt::format("{} by {}{}{}", verb, who, note.why().empty() ? "" : ": ", note.why());
@@ -95,14 +98,14 @@ absl::StatusOr<bool> CameInBetween(const storage::MvccStore::View& view, const S
   if (std::max(rollout.committed_revision(), rollout.reverted_revision()) <= order.revision())
     return false;
   bool found = false;
-  const auto look_at = [&](std::string_view key, int64_t revision) {
+  const auto visit_key = [&](std::string_view key, int64_t revision) {
     found = key.starts_with(rollout.scope()) &&
             (revision == rollout.committed_revision() || revision == rollout.reverted_revision());
     return !found;
   };
   for (const v1::KeyChange& range : order.keys()) {
     const auto keys = storage::KeySpan::Of(range.key(), range.range_end());
-    if (absl::Status status = view.ScanChanged(keys, order.revision(), look_at); !status.ok())
+    if (absl::Status status = view.ScanChanged(keys, order.revision(), visit_key); !status.ok())
       return status;
     if (found) break;
   }
@@ -162,18 +165,20 @@ absl::Status RolloutsService::Steer(CallContext& context, const Steering& reques
 // is halted first, because it would otherwise start.
 absl::Status RolloutsService::HaltWaitingToo(CallContext& context, Steering* order,
                                              std::vector<v1::Rollout>* halted) {
-  const absl::StatusOr<RolloutBoard::State> state = NewestState();
+  const absl::StatusOr<RolloutCache::State> state = NewestState();
   if (!state.ok()) return state.status();
   const StagedPrefix* const staged = (*state)->Find(order->prefix());
   if (staged == nullptr || staged->in_progress() == nullptr || !staged->waiting.has_value())
     return absl::OkStatus();
-  const Rights rights = RightsOf(context);
-  absl::Status status = OverScope(rights, Use::kWrite, *staged->in_progress());
+  const CallerPermissions permissions = PermissionsOf(context);
+  absl::Status status =
+      CheckScopePermission(permissions, AccessMode::kWrite, *staged->in_progress());
   if (!status.ok()) return status;
   Steering of_waiting = *order;
   of_waiting.set_id(staged->waiting->id());
   order->set_id(staged->in_progress()->id());
-  if (!OverScope(rights, Use::kWrite, *staged->waiting).ok()) return absl::OkStatus();
+  if (!CheckScopePermission(permissions, AccessMode::kWrite, *staged->waiting).ok())
+    return absl::OkStatus();
   v1::SteerResponse response;
   status = SteerOne(context, &of_waiting, &response);
   if (status.ok()) halted->push_back(response.rollout());
@@ -185,8 +190,8 @@ absl::Status RolloutsService::OverruleAfterPush(CallContext& context, Steering o
                                                 v1::SteerResponse* response) {
   order.set_revision(response->header().revision());
   v1::SteerResponse overruled;
-  absl::Status status = ErrOvertaken();
-  for (int attempt = 0; attempt < kAttemptsMax && WasOvertaken(status); ++attempt) {
+  absl::Status status = ErrPlanConflict();
+  for (int attempt = 0; attempt < kAttemptsMax && IsPlanConflict(status); ++attempt) {
     overruled.Clear();
     status = Overrule(context, order, &overruled);
   }
@@ -205,7 +210,7 @@ absl::Status RolloutsService::SteerOne(CallContext& context, Steering* order,
   for (int attempt = 0; attempt < kAttemptsMax && !context.IsCancelled(); ++attempt) {
     response->Clear();
     absl::Status status = TryToSteer(context, order, &step, response);
-    if (!WasOvertaken(status)) return status;
+    if (!IsPlanConflict(status)) return status;
   }
   return absl::AbortedError("holdfast: the rollout keeps changing; nothing was changed: try again");
 }
@@ -214,16 +219,16 @@ absl::Status RolloutsService::TryToSteer(CallContext& context, Steering* order,
                                          std::optional<int32_t>* step,
                                          v1::SteerResponse* response) {
   const Steering::Action action = order->action();
-  const absl::StatusOr<RolloutBoard::State> state = NewestState();
+  const absl::StatusOr<RolloutCache::State> state = NewestState();
   if (!state.ok()) return state.status();
   const StagedPrefix* const staged = (*state)->Find(order->prefix());
   if (staged == nullptr) return NotStaged(order->prefix());
   const absl::StatusOr<const v1::Rollout*> found = TargetOf(*staged, *order);
   if (!found.ok()) return found.status();
   const v1::Rollout& target = **found;
-  const Rights rights = RightsOf(context);
-  absl::Status verdict = OverScope(rights, Use::kWrite, target);
-  if (verdict.ok() && action != Steering::HALT) verdict = MayPush(rights);
+  const CallerPermissions permissions = PermissionsOf(context);
+  absl::Status verdict = CheckScopePermission(permissions, AccessMode::kWrite, target);
+  if (verdict.ok() && action != Steering::HALT) verdict = MayPush(permissions);
   if (!verdict.ok()) return verdict;
   order->set_id(target.id());
   const bool is_waiting = target.state() == v1::Rollout::WAITING;
@@ -245,20 +250,20 @@ absl::Status RolloutsService::TryToSteer(CallContext& context, Steering* order,
         Advance(context, *staged, action == Steering::PUSH, response->mutable_header());
     response->mutable_rollout()->set_id(target.id());
     // A push is planned again until it reaches the commit. NEXT must not skip the first step.
-    return status.ok() && action == Steering::PUSH ? ErrOvertaken() : status;
+    return status.ok() && action == Steering::PUSH ? ErrPlanConflict() : status;
   }
   if (action == Steering::PUSH) {
     order->clear_keys();
     for (const auto& [key, value] : *staged->changes) order->add_keys()->set_key(key);
   }
-  Revocations held;
+  CredentialPrefixes credentials;
   if (action == Steering::HALT && target.state() == v1::Rollout::WATCHING) {
-    v1::CensusRequest question;
-    question.set_rollout(target.id());
-    held = RevocationsIn(parts_.censuses->Ask(question, kCensusPatience));
+    v1::CensusRequest census_request;
+    census_request.set_rollout(target.id());
+    credentials = CredentialPrefixesIn(parts_.censuses->Ask(census_request, kCensusTimeout));
   }
-  const std::string by = DoneBy(action == Steering::CONFIRM ? "confirmed" : "stopped", rights,
-                                NoteOf(context, order->why()));
+  const std::string by = DoneBy(action == Steering::CONFIRM ? "confirmed" : "stopped", permissions,
+                                RevisionMetadataOf(context, order->why()));
   // A person can propose the change again, but a job must not undo the halt automatically.
   const auto plan = [&](const RolloutPlanner& planner) -> absl::StatusOr<RolloutPlan> {
     if (action == Steering::PUSH) return planner.Commit(order->why());
@@ -266,28 +271,29 @@ absl::Status RolloutsService::TryToSteer(CallContext& context, Steering* order,
     if (action == Steering::CONFIRM) return planner.End(v1::Rollout::COMMITTED, by);
     if (is_waiting) return planner.DropWaiting(by);
     if (target.state() == v1::Rollout::WATCHING)
-      return planner.Revert(by, BlameOfHalt(target), held);
-    return planner.End(v1::Rollout::HALTED, by, BlameOfHalt(target));
+      return planner.Revert(by, FaultOfHalt(target), credentials);
+    return planner.End(v1::Rollout::HALTED, by, FaultOfHalt(target));
   };
   v1::Rollout* const written = response->mutable_rollout();
-  absl::Status status = Carry(context, *staged, plan, response->mutable_header(), written);
+  absl::Status status = PlanAndWrite(context, *staged, plan, response->mutable_header(), written);
   const int64_t revision = response->header().revision();
   if (action == Steering::PUSH) written->set_committed_revision(revision);
   if (written->state() == v1::Rollout::REVERTED) written->set_reverted_revision(revision);
   return status;
 }
 
-absl::Status RolloutsService::Carry(CallContext& context, const StagedPrefix& staged,
-                                    RolloutLog::Plan plan, etcdserverpb::ResponseHeader* header,
-                                    v1::Rollout* written) const {
-  absl::StatusOr<RolloutPlan> made = parts_.log->MakePlan(staged, plan);
+absl::Status RolloutsService::PlanAndWrite(CallContext& context, const StagedPrefix& staged,
+                                           RolloutWriter::Plan plan,
+                                           etcdserverpb::ResponseHeader* header,
+                                           v1::Rollout* written) const {
+  absl::StatusOr<RolloutPlan> made = parts_.writer->MakePlan(staged, plan);
   if (absl::IsAborted(made.status())) {
     return absl::AbortedError(fmt::format("holdfast: {}; nothing was written: propose it again",
                                           base::Message(made.status())));
   }
   if (!made.ok()) return made.status();
-  if (OverScope(RightsOf(context), Use::kRead, made->record).ok()) {
-    *written = ForCallers(made->record);
+  if (CheckScopePermission(PermissionsOf(context), AccessMode::kRead, made->record).ok()) {
+    *written = WithoutInternalFields(made->record);
   } else {
     written->set_id(made->record.id());
     written->set_state(made->record.state());
@@ -304,7 +310,7 @@ absl::Status RolloutsService::Advance(CallContext& context, const StagedPrefix& 
                     NameOfRollout(*before)));
   }
   absl::StatusOr<RolloutPlan> plan =
-      parts_.log->MakePlan(staged, [&](const RolloutPlanner& planner) {
+      parts_.writer->MakePlan(staged, [&](const RolloutPlanner& planner) {
         return before != nullptr ? planner.End(v1::Rollout::COMMITTED, "") : planner.Start(is_push);
       });
   return plan.ok() ? Write(context, *std::move(plan), header) : plan.status();
@@ -314,21 +320,22 @@ absl::Status RolloutsService::Advance(CallContext& context, const StagedPrefix& 
 // anyway, with a rollback that changes the key.
 absl::Status RolloutsService::Overrule(CallContext& context, const Steering& order,
                                        v1::SteerResponse* response) {
-  const absl::StatusOr<RolloutBoard::State> state = NewestState();
+  const absl::StatusOr<RolloutCache::State> state = NewestState();
   if (!state.ok()) return state.status();
-  const Rights rights = RightsOf(context);
-  const std::string by = DoneBy("overruled", rights, NoteOf(context, order.why()));
+  const CallerPermissions permissions = PermissionsOf(context);
+  const std::string by = DoneBy("overruled", permissions, RevisionMetadataOf(context, order.why()));
   const auto overrule = [&](const StagedPrefix& staged, const std::vector<std::string>& keys,
-                            RolloutLog::Plan plan) {
+                            RolloutWriter::Plan plan) {
     absl::Status status;
     for (const std::string& key : keys)
-      status.Update(rights.OverKeys(Use::kWrite, storage::KeySpan::Of(key, "")));
+      status.Update(permissions.CheckKeys(AccessMode::kWrite, storage::KeySpan::Of(key, "")));
     if (keys.empty() || !status.ok()) return status;
-    return Carry(context, staged, plan, response->mutable_header(), response->add_others());
+    return PlanAndWrite(context, staged, plan, response->mutable_header(), response->add_others());
   };
   // The write itself, or the same order from the library, may have stopped a rollout already.
   const auto mention = [&](const v1::Rollout& rollout) {
-    if (OverScope(rights, Use::kRead, rollout).ok()) *response->add_others() = ForCallers(rollout);
+    if (CheckScopePermission(permissions, AccessMode::kRead, rollout).ok())
+      *response->add_others() = WithoutInternalFields(rollout);
   };
   const std::shared_ptr<storage::MvccStore> store = parts_.machine->store();
   absl::Status too_late;
@@ -341,7 +348,7 @@ absl::Status RolloutsService::Overrule(CallContext& context, const Steering& ord
     if (staged.waiting.has_value() && is_meant(*staged.waiting)) {
       const auto changes = ReadChangeSet(RangesOf(*store->NewView()), staged.waiting->id());
       if (!changes.ok()) return changes.status();
-      if (changes->empty()) return ErrOvertaken();
+      if (changes->empty()) return ErrPlanConflict();
       status = overrule(staged, NamedKeys(order, *changes),
                         [&](const RolloutPlanner& planner) { return planner.DropWaiting(by); });
     } else if (const auto dropped = DroppedSince(*store->NewView(), staged, order.revision())) {
@@ -366,8 +373,8 @@ absl::Status RolloutsService::Overrule(CallContext& context, const Steering& ord
     if (keys.empty() && was_stopped && staged.current_revision > order.revision()) mention(rollout);
     status = overrule(staged, keys, [&](const RolloutPlanner& planner) {
       return rollout.state() == v1::Rollout::WATCHING
-                 ? planner.Release(keys, by)
-                 : planner.End(v1::Rollout::HALTED, by, BlameOfHalt(rollout));
+                 ? planner.ExcludeKeys(keys, by)
+                 : planner.End(v1::Rollout::HALTED, by, FaultOfHalt(rollout));
     });
     if (!status.ok()) return status;
   }

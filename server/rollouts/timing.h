@@ -9,7 +9,7 @@ namespace holdfast::server {
 // Mirrors check in with a member at least this often during a rollout.
 inline constexpr absl::Duration kCheckInEvery = absl::Seconds(5);
 // A mirror that has checked in within this time counts as alive.
-inline constexpr absl::Duration kHeardLately = absl::Seconds(7);
+inline constexpr absl::Duration kAliveWithin = absl::Seconds(7);
 // A mirror that is silent for longer, and has not reported an orderly exit, is assumed to have
 // crashed.
 inline constexpr absl::Duration kMirrorLostAfter = absl::Seconds(15);
@@ -18,17 +18,17 @@ inline constexpr absl::Duration kMirrorLostAfter = absl::Seconds(15);
 inline constexpr absl::Duration kRestartWithin = absl::Seconds(60);
 // A process that has run for this long, and for the rule's step time, is assumed not to be a short
 // job.
-inline constexpr absl::Duration kSteadyAfterMin = absl::Seconds(10);
+inline constexpr absl::Duration kLongRunningMin = absl::Seconds(10);
 // Within this time, every mirror has learned of a rollout from a watch bookmark and has checked in.
 inline constexpr absl::Duration kFirstCheckInsWithin = absl::Milliseconds(1500);
 // If the next proposal is waiting, a committed change is watched for failures for at most this
 // long.
-inline constexpr absl::Duration kWatchTimeIfHurried = absl::Seconds(30);
+inline constexpr absl::Duration kWatchTimeIfProposalWaits = absl::Seconds(30);
 
 // A member offers a change to mirrors only while its own data is at most this old. An offer is
 // valid for kOfferValidFor minus that age (Rollout S7).
 inline constexpr absl::Duration kOfferDataAgeMax = absl::Seconds(10);
-inline constexpr absl::Duration kOfferHolds = absl::Seconds(60);
+inline constexpr absl::Duration kOfferValidFor = absl::Seconds(60);
 
 // A proposal that is collected from ordinary writes starts once no write has arrived for
 // kPlainWritesPause, or after kPlainWritesWaitMax at the latest.

@@ -17,9 +17,9 @@
 namespace holdfast::server {
 namespace {
 
-using Said = v1::Census::Mirror;
-using Mirror = RollCall::Mirror;
-using Group = RollCall::Group;
+using CensusReport = v1::Census::Mirror;
+using Mirror = FleetStatus::Mirror;
+using Group = FleetStatus::Group;
 using Action = RolloutDecision::Action;
 
 // The most kinds of mirror that are on trial at once, until more than this many have passed. This
@@ -28,24 +28,24 @@ constexpr int64_t kKindsAtOnce = 8;
 
 // Returns a pseudo-random rank that differs for each rollout, so that the same processes are not
 // always the ones at risk.
-uint64_t LotOf(uint64_t mirror, int64_t rollout) {
+uint64_t RandomRankOf(uint64_t mirror, int64_t rollout) {
   uint64_t x = mirror ^ (static_cast<uint64_t>(rollout) * 0x9e3779b97f4a7c15);
   x = (x ^ (x >> 30)) * 0xbf58476d1ce4e5b9;
   x = (x ^ (x >> 27)) * 0x94d049bb133111eb;
   return x ^ (x >> 31);
 }
 
-class TrialVerdict {
+class TrialEvaluator {
  public:
-  TrialVerdict(const v1::Rollout& rollout, const ControllerRound& round,
-               const ControllerMemory& memory)
+  TrialEvaluator(const v1::Rollout& rollout, const ControllerRound& round,
+                 const ControllerMemory& memory)
       : rollout_(rollout),
         now_(round.now),
         memory_(memory),
-        roll_(rollout, memory, round.now),
+        fleet_(rollout, memory, round.now),
         steps_(ParseSteps(rollout.rule().steps()).value_or(std::vector<RolloutStep>())),
         step_time_(absl::Milliseconds(rollout.rule().step_ms())),
-        patience_(absl::Milliseconds(rollout.rule().give_up_ms())),
+        give_up_after_(absl::Milliseconds(rollout.rule().give_up_ms())),
         tolerated_(rollout.rule().tolerate()),
         canaries_first_(std::ranges::none_of(
             steps_, [](const RolloutStep& step) { return step.label == protocol::kCanaryLabel; })),
@@ -54,13 +54,13 @@ class TrialVerdict {
   }
 
   RolloutDecision Run() && {
-    Count();
+    CountMirrors();
     if (!HaltsForFailures() && now_ - memory_.since >= kFirstCheckInsWithin) Advance();
     return std::move(decision_);
   }
 
  private:
-  enum class Standing { kPassed, kNotNeeded, kWaiting, kNeedsMirror };
+  enum class KindStatus { kPassed, kNotNeeded, kWaiting, kNeedsMirror };
   // The state of the trial for one kind of mirror.
   struct Kind {
     Group candidates;  // Able to try the change, and not chosen yet.
@@ -73,30 +73,31 @@ class TrialVerdict {
 
   const RolloutStep& step() const { return steps_[static_cast<size_t>(next_.step())]; }
   bool HasStep() const { return std::cmp_less(next_.step(), steps_.size()); }
-  bool IsChosen(const Mirror& mirror) const { return chosen_.contains(mirror.said.id()); }
+  bool IsChosen(const Mirror& mirror) const { return chosen_.contains(mirror.report.id()); }
   // Returns true for a chosen mirror that has not dropped out, even if it has not checked in yet.
   bool IsOnTrial(uint64_t id) const;
   bool IsLoss(const Mirror& mirror) const {
-    return IsChosen(mirror) && (mirror.said.state() == Said::CRASHED ||
-                                (mirror.said.state() != Said::UNABLE && roll_.IsLost(mirror)));
+    return IsChosen(mirror) &&
+           (mirror.report.state() == CensusReport::CRASHED ||
+            (mirror.report.state() != CensusReport::UNABLE && fleet_.IsLost(mirror)));
   }
   bool HasQuit(const Mirror& mirror) const {
-    return IsChosen(mirror) && mirror.said.state() == Said::LEFT &&
-           absl::Milliseconds(mirror.said.served_ms()) < step_time_;
+    return IsChosen(mirror) && mirror.report.state() == CensusReport::LEFT &&
+           absl::Milliseconds(mirror.report.served_ms()) < step_time_;
   }
   bool IsRequiredCheck(const Mirror& mirror) const;
   bool CountsForStep(const Mirror& mirror) const;
   // Returns how much longer the mirror has to serve the change, or to survive after its first use
   // of it.
-  absl::Duration TimeLeftOf(const Said& said) const;
+  absl::Duration TimeLeftOf(const CensusReport& report) const;
 
-  void Count();
+  void CountMirrors();
   bool HaltsForFailures();
-  void Halt(std::string why, Blame blame);
+  void Halt(std::string why, ChangeFault fault);
   // A change from plain writes counts as failed at once, because the job that wrote it cannot be
   // asked whether it wants another try (Rollout S13).
   void HaltForLoss(const Group& lost) {
-    Halt(LossText(lost), rollout_.plain() ? Blame::kFailed : Blame::kSuspected);
+    Halt(LossText(lost), rollout_.plain() ? ChangeFault::kFailed : ChangeFault::kSuspected);
   }
   void Advance();
   // Each of these returns whether its part of the step is done.
@@ -109,7 +110,7 @@ class TrialVerdict {
   bool WaitForMirrors();
 
   Kind Assess(const Group& mirrors) const;
-  Standing StandingOf(const Kind& kind);
+  KindStatus StatusOf(const Kind& kind);
   std::string Caveat() const;
   // Adds up to `count` of the candidates to the chosen mirrors. Returns false if it added none.
   bool Choose(int64_t count, Group candidates, bool youngest_first = false);
@@ -122,10 +123,10 @@ class TrialVerdict {
   const v1::Rollout& rollout_;
   const absl::Duration now_;
   const ControllerMemory& memory_;
-  const RollCall roll_;
+  const FleetStatus fleet_;
   const std::vector<RolloutStep> steps_;
   const absl::Duration step_time_;
-  const absl::Duration patience_;
+  const absl::Duration give_up_after_;
   const int64_t tolerated_;
   const bool canaries_first_;  // True unless the rule has its own step for canaries.
   std::set<uint64_t> chosen_;
@@ -134,63 +135,64 @@ class TrialVerdict {
   v1::RolloutProgress& progress_ = decision_.progress;
 
   Group losses_;
-  Group quits_;                   // The early exits of the kind that has the most.
-  const Said* unable_ = nullptr;  // One of the mirrors that cannot try the change.
+  Group quits_;                           // The early exits of the kind that has the most.
+  const CensusReport* unable_ = nullptr;  // One of the mirrors that cannot try the change.
   bool only_canaries_ = true;
 };
 
-bool TrialVerdict::IsOnTrial(uint64_t id) const {
-  const Mirror* const mirror = roll_.Find(id);
+bool TrialEvaluator::IsOnTrial(uint64_t id) const {
+  const Mirror* const mirror = fleet_.Find(id);
   if (mirror == nullptr) return now_ - memory_.since <= kMirrorLostAfter;
-  if (mirror->said.state() > Said::SERVING || roll_.IsLost(*mirror)) return false;
+  if (mirror->report.state() > CensusReport::SERVING || fleet_.IsLost(*mirror)) return false;
   // A mirror that became unreachable together with its member is replaced, but does not count
   // against the change.
-  return roll_.IsMissed(*mirror) || roll_.QuietFor(*mirror) <= kMirrorLostAfter;
+  return fleet_.IsOverdue(*mirror) || fleet_.TimeSinceReport(*mirror) <= kMirrorLostAfter;
 }
 
-bool TrialVerdict::IsRequiredCheck(const Mirror& mirror) const {
-  for (size_t i = 0; mirror.said.canary() && i < steps_.size(); ++i) {
-    if (steps_[i].label == protocol::kCheckLabel && ((mirror.said.steps() >> i) & 1) != 0)
+bool TrialEvaluator::IsRequiredCheck(const Mirror& mirror) const {
+  for (size_t i = 0; mirror.report.canary() && i < steps_.size(); ++i) {
+    if (steps_[i].label == protocol::kCheckLabel && ((mirror.report.steps() >> i) & 1) != 0)
       return true;
   }
   return false;
 }
 
-bool TrialVerdict::CountsForStep(const Mirror& mirror) const {
+bool TrialEvaluator::CountsForStep(const Mirror& mirror) const {
   if (!HasStep()) return true;
   if (step().label != protocol::kCheckLabel && IsRequiredCheck(mirror)) return false;
   // A canary, which only runs a check, cannot stand in for a process that uses the data.
-  if (canaries_first_ && step().label.empty() && mirror.said.canary() && !only_canaries_)
+  if (canaries_first_ && step().label.empty() && mirror.report.canary() && !only_canaries_)
     return false;
-  return ((mirror.said.steps() >> next_.step()) & 1) != 0;
+  return ((mirror.report.steps() >> next_.step()) & 1) != 0;
 }
 
-absl::Duration TrialVerdict::TimeLeftOf(const Said& said) const {
-  const absl::Duration left = step_time_ - absl::Milliseconds(said.served_ms());
-  if (!said.has_used_ms()) return left;
-  return std::max(left, step_time_ / 2 - absl::Milliseconds(said.used_ms()));
+absl::Duration TrialEvaluator::TimeLeftOf(const CensusReport& report) const {
+  const absl::Duration left = step_time_ - absl::Milliseconds(report.served_ms());
+  if (!report.has_used_ms()) return left;
+  return std::max(left, step_time_ / 2 - absl::Milliseconds(report.used_ms()));
 }
 
-void TrialVerdict::Count() {
+void TrialEvaluator::CountMirrors() {
   Group all_quits;
   for (const auto& [id, mirror] : memory_.mirrors) {
     if (IsLoss(mirror)) losses_.push_back(&mirror);
     if (HasQuit(mirror)) all_quits.push_back(&mirror);
-    if (roll_.IsAble(mirror) && !mirror.said.canary()) only_canaries_ = false;
-    const bool is_unable = roll_.IsAlive(mirror) && !roll_.IsAble(mirror);
-    if (is_unable && (unable_ == nullptr || unable_->who().empty())) unable_ = &mirror.said;
+    if (fleet_.CanTry(mirror) && !mirror.report.canary()) only_canaries_ = false;
+    const bool is_unable = fleet_.IsAlive(mirror) && !fleet_.CanTry(mirror);
+    if (is_unable && (unable_ == nullptr || unable_->who().empty())) unable_ = &mirror.report;
   }
-  for (const auto& [id, mirrors] : roll_.kinds()) {
+  for (const auto& [id, mirrors] : fleet_.kinds()) {
     Group quits;
     std::ranges::copy_if(mirrors, std::back_inserter(quits), [this](const Mirror* mirror) {
-      return HasQuit(*mirror) && (!mirror->said.is_new() || roll_.IsSteady(*mirror));
+      return HasQuit(*mirror) && (!mirror->report.is_new() || fleet_.IsLongRunning(*mirror));
     });
     if (quits.size() > quits_.size()) quits_ = std::move(quits);
   }
-  roll_.Describe({roll_.objectors(), losses_, all_quits}, &progress_);
-  const int64_t crashed = std::ranges::count_if(
-      losses_, [](const Mirror* mirror) { return mirror->said.state() == Said::CRASHED; });
-  progress_.set_failed(std::ssize(roll_.objectors()) + crashed);
+  fleet_.FillProgress({fleet_.objectors(), losses_, all_quits}, &progress_);
+  const int64_t crashed = std::ranges::count_if(losses_, [](const Mirror* mirror) {
+    return mirror->report.state() == CensusReport::CRASHED;
+  });
+  progress_.set_failed(std::ssize(fleet_.objectors()) + crashed);
   progress_.set_silent(std::ssize(losses_) - crashed);
   progress_.set_steps(static_cast<int32_t>(steps_.size()));
   if (HasStep()) progress_.set_step(step().ToString());
@@ -202,39 +204,40 @@ void TrialVerdict::Count() {
 
 // Whatever the reason for the halt, a lost mirror is remembered, and a second loss is not treated
 // as an accident (Rollout S13).
-void TrialVerdict::Halt(std::string why, Blame blame) {
+void TrialEvaluator::Halt(std::string why, ChangeFault fault) {
   const bool misses_one = std::ranges::any_of(memory_.mirrors, [this](const auto& entry) {
-    return IsChosen(entry.second) && entry.second.said.state() != Said::UNABLE &&
-           roll_.IsMissed(entry.second);
+    return IsChosen(entry.second) && entry.second.report.state() != CensusReport::UNABLE &&
+           fleet_.IsOverdue(entry.second);
   });
-  if (blame == Blame::kNone && (misses_one || !losses_.empty())) blame = Blame::kSuspected;
-  if (blame == Blame::kSuspected && rollout_.is_suspected()) blame = Blame::kFailed;
+  if (fault == ChangeFault::kNone && (misses_one || !losses_.empty()))
+    fault = ChangeFault::kSuspected;
+  if (fault == ChangeFault::kSuspected && rollout_.is_suspected()) fault = ChangeFault::kFailed;
   decision_.action = Action::kHalt;
   decision_.why = std::move(why);
-  decision_.blame = blame;
+  decision_.fault = fault;
 }
 
-bool TrialVerdict::HaltsForFailures() {
+bool TrialEvaluator::HaltsForFailures() {
   const int64_t accidents = (rollout_.is_suspected() ? 0 : 1) + std::ssize(chosen_) / 100;
   if (steps_.empty()) {
-    Halt("this release does not understand its steps", Blame::kNone);
-  } else if (!memory_.revocations.empty()) {
-    Halt(RevocationsText(*memory_.revocations.begin()), Blame::kNone);
-  } else if (std::ssize(roll_.objectors()) > tolerated_) {
-    Halt(roll_.ObjectionText(), Blame::kFailed);
+    Halt("this release does not understand its steps", ChangeFault::kNone);
+  } else if (!memory_.credential_prefixes.empty()) {
+    Halt(CredentialPrefixMessage(*memory_.credential_prefixes.begin()), ChangeFault::kNone);
+  } else if (std::ssize(fleet_.objectors()) > tolerated_) {
+    Halt(fleet_.ObjectionText(), ChangeFault::kFailed);
   } else if (CountClients(losses_) > tolerated_ + accidents) {
-    Halt(LossText(losses_), Blame::kFailed);
+    Halt(LossText(losses_), ChangeFault::kFailed);
   } else if (std::ssize(quits_) > tolerated_ + 2 + std::ssize(chosen_) / 10) {
     // The change may also cause a process to exit in an orderly way.
-    const std::string& who = quits_.front()->said.who();
+    const std::string& who = quits_.front()->report.who();
     Halt(fmt::format("{} stopped soon after getting the change, perhaps because of it{}",
                      MirrorsText(std::ssize(quits_)), who.empty() ? "" : ": " + who + ", ..."),
-         Blame::kSuspected);
+         ChangeFault::kSuspected);
   }
   return decision_.action == Action::kHalt;
 }
 
-void TrialVerdict::Advance() {
+void TrialEvaluator::Advance() {
   while (HasStep() && RunStep()) {
     next_.set_step(next_.step() + 1);
     next_.clear_step_first();
@@ -252,14 +255,14 @@ void TrialVerdict::Advance() {
   if (HasStep() && step().is_approval) return;
   const bool has_begun = rollout_.has_step_first() || !HasStep();
   const absl::Duration waited = now_ - std::max(memory_.phase_since, memory_.since);
-  if (waited <= patience_ + (has_begun ? 2 * step_time_ : absl::ZeroDuration())) return;
-  Halt(fmt::format("it waited {} for {}", absl::FormatDuration(patience_),
+  if (waited <= give_up_after_ + (has_begun ? 2 * step_time_ : absl::ZeroDuration())) return;
+  Halt(fmt::format("it waited {} for {}", absl::FormatDuration(give_up_after_),
                    progress_.waiting_for().empty() ? "its mirrors to stay up for the step time"
                                                    : progress_.waiting_for()),
-       Blame::kNone);
+       ChangeFault::kNone);
 }
 
-bool TrialVerdict::RunStep() {
+bool TrialEvaluator::RunStep() {
   if (!TryOnCanaries() || step().is_approval) return false;
   const bool has_chosen = ChooseForStep();
   if (!next_.has_step_first()) return false;
@@ -273,39 +276,42 @@ bool TrialVerdict::RunStep() {
 
 // This runs before each step and before the commit, so that a canary that appears late is not left
 // out.
-bool TrialVerdict::TryOnCanaries() {
+bool TrialEvaluator::TryOnCanaries() {
   if (!canaries_first_ || next_.has_step_first()) return true;
   const auto goes_first = [this](const Mirror& mirror) {
-    return mirror.said.canary() && !IsRequiredCheck(mirror);
+    return mirror.report.canary() && !IsRequiredCheck(mirror);
   };
   if (Choose(INT64_MAX, Candidates(goes_first))) return false;
-  const auto has_failed = [](const Said& said) { return said.state() >= Said::REJECTED; };
+  const auto has_failed = [](const CensusReport& report) {
+    return report.state() >= CensusReport::REJECTED;
+  };
   std::vector<uint64_t> chosen;
-  const Said* known = nullptr;
+  const CensusReport* known = nullptr;
   bool one_has_passed = false;
   for (const auto& [id, mirror] : memory_.mirrors) {
     if (!goes_first(mirror)) continue;
-    if (known == nullptr || !has_failed(*known)) known = &mirror.said;
+    if (known == nullptr || !has_failed(*known)) known = &mirror.report;
     if (chosen_.contains(id)) chosen.push_back(id);
-    one_has_passed |= mirror.said.state() == Said::SERVING || mirror.said.served_ms() > 0;
+    one_has_passed |=
+        mirror.report.state() == CensusReport::SERVING || mirror.report.served_ms() > 0;
   }
   if (!HaveServed(chosen, absl::ZeroDuration())) return false;
   if (known == nullptr || one_has_passed) return true;
   if (has_failed(*known)) {
     Halt(DescribeMirror(*known),
-         known->state() == Said::CRASHED ? Blame::kSuspected : Blame::kFailed);
+         known->state() == CensusReport::CRASHED ? ChangeFault::kSuspected : ChangeFault::kFailed);
   }
   progress_.set_waiting_for(
       fmt::format("a canary to accept the change ({})", DescribeMirror(*known)));
   return false;
 }
 
-bool TrialVerdict::ChooseForStep() {
+bool TrialEvaluator::ChooseForStep() {
   if (next_.has_step_first()) return true;
   int64_t mirrors = 0;
   int64_t on_trial = 0;
   for (const auto& [id, mirror] : memory_.mirrors) {
-    if (!roll_.IsAble(mirror) || !CountsForStep(mirror)) continue;
+    if (!fleet_.CanTry(mirror) || !CountsForStep(mirror)) continue;
     ++mirrors;
     on_trial += chosen_.contains(id) ? 1 : 0;
   }
@@ -316,17 +322,17 @@ bool TrialVerdict::ChooseForStep() {
 
 // Tries the change on one mirror of each kind (Rollout G7). During a step, it considers the mirrors
 // with the step's label. After the last step, it considers all.
-bool TrialVerdict::TryOnEachKind() {
+bool TrialEvaluator::TryOnEachKind() {
   if (rollout_.hurried()) return true;
   std::vector<Kind> untried;
   int64_t passed = 0;
   int64_t waiting = 0;
-  for (const auto& [id, mirrors] : roll_.kinds()) {
+  for (const auto& [id, mirrors] : fleet_.kinds()) {
     Kind kind = Assess(mirrors);
-    const Standing standing = StandingOf(kind);
-    passed += standing == Standing::kPassed ? 1 : 0;
-    waiting += standing == Standing::kWaiting ? 1 : 0;
-    if (standing == Standing::kNeedsMirror) untried.push_back(std::move(kind));
+    const KindStatus kind_status = StatusOf(kind);
+    passed += kind_status == KindStatus::kPassed ? 1 : 0;
+    waiting += kind_status == KindStatus::kWaiting ? 1 : 0;
+    if (kind_status == KindStatus::kNeedsMirror) untried.push_back(std::move(kind));
   }
   for (Kind& kind : untried) {
     if (waiting++ >= std::max(kKindsAtOnce, passed)) break;
@@ -336,77 +342,77 @@ bool TrialVerdict::TryOnEachKind() {
   return waiting == 0 && decision_.action != Action::kHalt;
 }
 
-TrialVerdict::Kind TrialVerdict::Assess(const Group& mirrors) const {
+TrialEvaluator::Kind TrialEvaluator::Assess(const Group& mirrors) const {
   Kind kind;
   for (const Mirror* const mirror : mirrors) {
     if (!IsChosen(*mirror)) {
-      if (roll_.IsAble(*mirror) && CountsForStep(*mirror)) kind.candidates.push_back(mirror);
+      if (fleet_.CanTry(*mirror) && CountsForStep(*mirror)) kind.candidates.push_back(mirror);
       continue;
     }
-    const bool is_on_trial = IsOnTrial(mirror->said.id());
+    const bool is_on_trial = IsOnTrial(mirror->report.id());
     if (is_on_trial) kind.on_trial.push_back(mirror);
     if (IsLoss(*mirror)) {
       kind.lost.push_back(mirror);
-    } else if (!is_on_trial && mirror->said.state() <= Said::SERVING) {
+    } else if (!is_on_trial && mirror->report.state() <= CensusReport::SERVING) {
       ++kind.vanished;
     }
-    if (HasQuit(*mirror) && roll_.IsSteady(*mirror)) kind.quit.push_back(mirror);
-    const bool has_survived = mirror->said.state() == Said::LEFT
+    if (HasQuit(*mirror) && fleet_.IsLongRunning(*mirror)) kind.quit.push_back(mirror);
+    const bool has_survived = mirror->report.state() == CensusReport::LEFT
                                   ? !HasQuit(*mirror)
-                                  : is_on_trial && roll_.IsAlive(*mirror) &&
-                                        TimeLeftOf(mirror->said) <= absl::ZeroDuration();
+                                  : is_on_trial && fleet_.IsAlive(*mirror) &&
+                                        TimeLeftOf(mirror->report) <= absl::ZeroDuration();
     kind.has_passed |= has_survived;
   }
   return kind;
 }
 
-TrialVerdict::Standing TrialVerdict::StandingOf(const Kind& kind) {
-  if (kind.has_passed) return Standing::kPassed;
+TrialEvaluator::KindStatus TrialEvaluator::StatusOf(const Kind& kind) {
+  if (kind.has_passed) return KindStatus::kPassed;
   if (!kind.on_trial.empty()) {
     const Mirror& mirror = *kind.on_trial.front();
-    if (HaveServed({mirror.said.id()}, step_time_)) {
+    if (HaveServed({mirror.report.id()}, step_time_)) {
       progress_.set_left_ms(
-          std::max(progress_.left_ms(), absl::ToInt64Milliseconds(TimeLeftOf(mirror.said))));
+          std::max(progress_.left_ms(), absl::ToInt64Milliseconds(TimeLeftOf(mirror.report))));
     }
-    return Standing::kWaiting;
+    return KindStatus::kWaiting;
   }
   // They may have crashed on the change too, so no further process is put at risk.
   if (kind.vanished > 0 && kind.vanished + std::ssize(kind.lost) > tolerated_ + 1) {
     progress_.set_waiting_for("chosen mirrors whose member does not respond");
-    return Standing::kWaiting;
+    return KindStatus::kWaiting;
   }
   const bool has_dropout = !kind.lost.empty() || !kind.quit.empty();
-  const auto may_be_drawn = [&](const Mirror* mirror) {
-    return has_dropout || roll_.IsSteady(*mirror);
+  const auto may_be_chosen = [&](const Mirror* mirror) {
+    return has_dropout || fleet_.IsLongRunning(*mirror);
   };
-  if (std::ranges::any_of(kind.candidates, may_be_drawn)) return Standing::kNeedsMirror;
+  if (std::ranges::any_of(kind.candidates, may_be_chosen)) return KindStatus::kNeedsMirror;
   if (!has_dropout) {
     // The rollout waits until it is known whether a young process is a service or a short job.
     const bool may_be_service = std::ranges::any_of(
-        kind.candidates, [](const Mirror* mirror) { return !mirror->said.is_new(); });
-    if (!may_be_service) return Standing::kNotNeeded;
+        kind.candidates, [](const Mirror* mirror) { return !mirror->report.is_new(); });
+    if (!may_be_service) return KindStatus::kNotNeeded;
     progress_.set_waiting_for("processes that have only just started");
-    return Standing::kWaiting;
+    return KindStatus::kWaiting;
   }
   // The restarted process may still check in. One that has reported the crash would already be a
   // candidate (Rollout G3).
   for (const Group* const dropouts : {&kind.lost, &kind.quit}) {
     for (const Mirror* const mirror : *dropouts) {
-      if (mirror->said.state() == Said::CRASHED ||
-          roll_.QuietFor(*mirror) >= std::min(kRestartWithin, patience_)) {
+      if (mirror->report.state() == CensusReport::CRASHED ||
+          fleet_.TimeSinceReport(*mirror) >= std::min(kRestartWithin, give_up_after_)) {
         continue;
       }
       progress_.set_waiting_for(
-          fmt::format("a process to restart ({})", DescribeMirror(mirror->said)));
-      return Standing::kWaiting;
+          fmt::format("a process to restart ({})", DescribeMirror(mirror->report)));
+      return KindStatus::kWaiting;
     }
   }
   // No other mirror of the kind can show that the loss was an accident.
   if (std::ssize(kind.lost) > tolerated_) HaltForLoss(kind.lost);
-  return Standing::kNotNeeded;
+  return KindStatus::kNotNeeded;
 }
 
-bool TrialVerdict::AwaitStep(bool may_replace) {
+bool TrialEvaluator::AwaitStep(bool may_replace) {
   std::vector<uint64_t> earlier;
   std::vector<uint64_t> own;
   for (int i = 0; i < next_.chosen_size(); ++i) {
@@ -420,7 +426,7 @@ bool TrialVerdict::AwaitStep(bool may_replace) {
     // G3).
     if (adds_mirrors && ChooseInStep(1)) return false;
     std::ranges::copy_if(earlier, std::back_inserter(own), [this](uint64_t id) {
-      return roll_.Find(id) == nullptr || CountsForStep(*roll_.Find(id));
+      return fleet_.Find(id) == nullptr || CountsForStep(*fleet_.Find(id));
     });
     if (own.empty()) return !ChooseInStep(1) && WaitForMirrors();
     // A later step that adds no mirror takes no time.
@@ -431,13 +437,13 @@ bool TrialVerdict::AwaitStep(bool may_replace) {
 }
 
 // The mirrors measure the time themselves, so one that has crashed never completes it (Rollout G4).
-bool TrialVerdict::HaveServed(const std::vector<uint64_t>& ids, absl::Duration time) {
+bool TrialEvaluator::HaveServed(const std::vector<uint64_t>& ids, absl::Duration time) {
   bool all = true;
   for (const uint64_t id : ids) {
     if (!IsOnTrial(id)) continue;
-    const Mirror* const mirror = roll_.Find(id);
-    const bool is_alive = mirror != nullptr && roll_.IsAlive(*mirror);
-    if (!is_alive || mirror->said.state() != Said::SERVING) {
+    const Mirror* const mirror = fleet_.Find(id);
+    const bool is_alive = mirror != nullptr && fleet_.IsAlive(*mirror);
+    if (!is_alive || mirror->report.state() != CensusReport::SERVING) {
       all = false;
       progress_.set_left_ms(std::max(progress_.left_ms(), absl::ToInt64Milliseconds(time)));
       progress_.set_waiting_for(is_alive ? "a chosen mirror to accept the change"
@@ -445,22 +451,22 @@ bool TrialVerdict::HaveServed(const std::vector<uint64_t>& ids, absl::Duration t
       continue;
     }
     if (IsRequiredCheck(*mirror)) continue;
-    const absl::Duration left = time - absl::Milliseconds(mirror->said.served_ms());
+    const absl::Duration left = time - absl::Milliseconds(mirror->report.served_ms());
     all &= left <= absl::ZeroDuration();
-    progress_.set_left_ms(
-        std::max(progress_.left_ms(), absl::ToInt64Milliseconds(left - roll_.QuietFor(*mirror))));
+    progress_.set_left_ms(std::max(
+        progress_.left_ms(), absl::ToInt64Milliseconds(left - fleet_.TimeSinceReport(*mirror))));
   }
   return all;
 }
 
 // Reports that the step is waiting for a mirror. Always returns false.
-bool TrialVerdict::WaitForMirrors() {
+bool TrialEvaluator::WaitForMirrors() {
   // The check for each kind has not handled the loss if the lost mirror is a canary, or after
   // `rollout next`.
   if (std::ssize(losses_) > tolerated_) HaltForLoss(losses_);
-  const Said* const example = quits_.empty() ? unable_ : &quits_.front()->said;
+  const CensusReport* const example = quits_.empty() ? unable_ : &quits_.front()->report;
   progress_.set_waiting_for(fmt::format(
-      "a mirror of {}{} that can try the change ({})", base::Legible(rollout_.prefix()),
+      "a mirror of {}{} that can try the change ({})", base::EscapeForMessage(rollout_.prefix()),
       step().label.empty() ? "" : fmt::format(" with the label {}={}", step().label, step().value),
       example != nullptr ? DescribeMirror(*example)
                          : "plain etcd clients and older libraries take no part, but "
@@ -470,46 +476,48 @@ bool TrialVerdict::WaitForMirrors() {
 
 // Serving a change that nothing reads proves nothing, so the operator is warned if that was all
 // that happened.
-std::string TrialVerdict::Caveat() const {
+std::string TrialEvaluator::Caveat() const {
   const bool was_used = std::ranges::any_of(chosen_, [this](uint64_t id) {
-    const Mirror* const mirror = roll_.Find(id);
-    return mirror == nullptr || (mirror->said.served_ms() > 0 && mirror->said.unused_keys() == 0) ||
-           mirror->said.canary();
+    const Mirror* const mirror = fleet_.Find(id);
+    return mirror == nullptr ||
+           (mirror->report.served_ms() > 0 && mirror->report.unused_keys() == 0) ||
+           mirror->report.canary();
   });
   return was_used || rollout_.hurried() ? "" : "no mirror on trial has read all of its keys";
 }
 
 template <class Fits>
-Group TrialVerdict::Candidates(Fits fits) const {
+Group TrialEvaluator::Candidates(Fits fits) const {
   Group candidates;
   for (const auto& [id, mirror] : memory_.mirrors) {
-    if (roll_.IsAble(mirror) && !IsChosen(mirror) && fits(mirror)) candidates.push_back(&mirror);
+    if (fleet_.CanTry(mirror) && !IsChosen(mirror) && fits(mirror)) candidates.push_back(&mirror);
   }
   return candidates;
 }
 
 // Prefers the mirrors whose trial is the most informative (Rollout S4).
-bool TrialVerdict::Choose(int64_t count, Group candidates, bool youngest_first) {
+bool TrialEvaluator::Choose(int64_t count, Group candidates, bool youngest_first) {
   std::ranges::sort(candidates, {}, [&](const Mirror* mirror) {
-    const Said& said = mirror->said;
+    const CensusReport& report = mirror->report;
     // Among young processes, the oldest is the least likely to be a short job.
-    const int64_t youth = roll_.IsSteady(*mirror) ? INT64_MIN : -int64_t{said.up_ms() / 1000};
-    return std::tuple(said.is_broken(), youngest_first ? said.up_ms() : youth, said.is_idle(),
-                      LotOf(said.id(), rollout_.id()));
+    const int64_t youth =
+        fleet_.IsLongRunning(*mirror) ? INT64_MIN : -int64_t{report.up_ms() / 1000};
+    return std::tuple(report.is_broken(), youngest_first ? report.up_ms() : youth, report.is_idle(),
+                      RandomRankOf(report.id(), rollout_.id()));
   });
   candidates.resize(static_cast<size_t>(std::clamp<int64_t>(count, 0, std::ssize(candidates))));
   for (const Mirror* const mirror : candidates) {
-    next_.add_chosen(mirror->said.id());
-    chosen_.insert(mirror->said.id());
+    next_.add_chosen(mirror->report.id());
+    chosen_.insert(mirror->report.id());
   }
   return !candidates.empty();
 }
 
 }  // namespace
 
-RolloutDecision JudgeTrial(const v1::Rollout& rollout, const ControllerRound& round,
-                           const ControllerMemory& memory) {
-  return TrialVerdict(rollout, round, memory).Run();
+RolloutDecision DecideTrial(const v1::Rollout& rollout, const ControllerRound& round,
+                            const ControllerMemory& memory) {
+  return TrialEvaluator(rollout, round, memory).Run();
 }
 
 }  // namespace holdfast::server

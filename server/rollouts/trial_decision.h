@@ -8,7 +8,7 @@
 namespace holdfast::server {
 
 // REQUIRES: the censuses of `round` have been merged into `memory`.
-RolloutDecision JudgeTrial(const v1::Rollout& rollout, const ControllerRound& round,
-                           const ControllerMemory& memory);
+RolloutDecision DecideTrial(const v1::Rollout& rollout, const ControllerRound& round,
+                            const ControllerMemory& memory);
 
 }  // namespace holdfast::server

@@ -105,7 +105,7 @@ absl::StatusOr<Identity> FindIdentity(Messenger* messenger, const Config& config
   return identity;
 }
 
-absl::Status SecondStoreError(const std::string& data_dir, NodeId dialer) {
+absl::Status SecondStoreError(const std::string& data_dir, NodeId connecting_member) {
   return storage::DamageError(
       {.part = storage::Damage::Part::kLog,
        .file = data_dir,
@@ -114,7 +114,7 @@ absl::Status SecondStoreError(const std::string& data_dir, NodeId dialer) {
            "member {:x} knows this member as part of a larger cluster, so the directory was "
            "emptied or put back and has run as a second store "
            "(docs/internals/recovery.md)",
-           dialer.value)});
+           connecting_member.value)});
 }
 
 absl::Status CheckForDamage(const std::string& data_dir) {
@@ -129,7 +129,7 @@ absl::Status CheckForDamage(const std::string& data_dir) {
   return damage.has_value() ? storage::DamageError(*damage) : absl::OkStatus();
 }
 
-absl::Status RepairSelf(Messenger* messenger, const Config& flags, const storage::Damage& damage) {
+absl::Status RebuildSelf(Messenger* messenger, const Config& flags, const storage::Damage& damage) {
   const Config config = WithKnownPeers(flags);
   absl::StatusOr<std::optional<DataDir::Owner>> owner = DataDir::ReadOwner(config.data_dir);
   // If the identity file is damaged, the other members know which member this was.
@@ -142,12 +142,12 @@ absl::Status RepairSelf(Messenger* messenger, const Config& flags, const storage
     // The marker file keeps a later start from overlooking the damage if the disk becomes readable
     // again. A rebuild plan has the same effect, and with a plan the directory may already belong
     // to the new, undamaged member.
-    const absl::Status noted =
+    const absl::Status written =
         plan->has_value()
             ? absl::OkStatus()
             : WriteDamageMarker(config.data_dir, damage, messenger->runtime()->WallTime());
-    if (!noted.ok()) {
-      LOG_WARN("cannot record the damage in the data directory: {}", base::Message(noted));
+    if (!written.ok()) {
+      LOG_WARN("cannot record the damage in the data directory: {}", base::Message(written));
     }
     // A member that has run as a cluster of its own has the id that its flags give. The real
     // cluster may have replaced that id.

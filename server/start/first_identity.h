@@ -26,13 +26,13 @@ absl::StatusOr<Identity> FindIdentity(Messenger* messenger, const Config& config
 
 // Returns the damage error for a member that runs as a cluster of its own, although
 // `connecting_member` knows it as a member of a larger one.
-absl::Status SecondStoreError(const std::string& data_dir, NodeId dialer);
+absl::Status SecondStoreError(const std::string& data_dir, NodeId connecting_member);
 
 // Returns a storage::DamageError if damage was detected earlier and the member has not been rebuilt
 // yet.
 absl::Status CheckForDamage(const std::string& data_dir);
 // Rebuilds this member under a new id. On success, the data directory belongs to that new member.
 // REQUIRES: nothing in the directory is open.
-absl::Status RepairSelf(Messenger* messenger, const Config& flags, const storage::Damage& damage);
+absl::Status RebuildSelf(Messenger* messenger, const Config& flags, const storage::Damage& damage);
 
 }  // namespace holdfast::server

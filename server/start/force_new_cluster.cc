@@ -97,12 +97,12 @@ absl::StatusOr<bool> ForceNewCluster(Messenger* messenger, const Config& config,
         base::Message(alone)));
   }
 
-  std::ranges::copy(GivenUpUrls(machine, config.data_dir, messenger->runtime()->WallTime()),
+  std::ranges::copy(AbandonedPeerUrls(machine, config.data_dir, messenger->runtime()->WallTime()),
                     std::back_inserter(given_up));
   const protocol::StoreId store =
       NewStoreId(messenger->runtime(), NewestKnown(*old, self, config.data_dir), self.cluster_id);
   std::vector<std::string> birth;
-  for (const command::v1::Command& command : BirthCommands(store, old->incarnation, given_up)) {
+  for (const command::v1::Command& command : NewStoreCommands(store, old->incarnation, given_up)) {
     birth.push_back(command.SerializeAsString());
   }
   std::vector<std::string> urls = ToStrings(config.initial_advertise_peer_urls);

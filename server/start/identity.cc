@@ -60,11 +60,11 @@ absl::StatusOr<Identity> IdentityOf(const Config& config) {
 }
 
 absl::StatusOr<Identity> IdentityOf(const Config& config, const DataDir::Owner& found) {
-  if (!KnowsStoredLevel(found.level)) {
+  if (!IsKnownStoredVersion(found.level)) {
     return absl::FailedPreconditionError(
         fmt::format("{} has cluster version level {}, and this holdfastd supports levels up to {}: "
                     "start the release that wrote it",
-                    config.data_dir, found.level, kProgramLevel));
+                    config.data_dir, found.level, kMaxClusterVersion));
   }
   Identity identity;
   identity.cluster_id = found.cluster_id;
@@ -81,8 +81,8 @@ absl::StatusOr<Identity> IdentityOf(const Config& config, const DataDir::Owner& 
     return absl::FailedPreconditionError(
         fmt::format("{} belongs to member {:x} ('{}'), but --name={} is member {:x} of this "
                     "cluster: every member needs a --data-dir of its own",
-                    config.data_dir, found.member_id.value, base::Legible(found.name), config.name,
-                    flags->self.value));
+                    config.data_dir, found.member_id.value, base::EscapeForMessage(found.name),
+                    config.name, flags->self.value));
   }
   if (found.bootstrap.empty()) {
     if (founding) identity.bootstrap = flags->bootstrap;

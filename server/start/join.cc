@@ -165,15 +165,15 @@ std::vector<UrlAnswer> AskUrls(Messenger* messenger, const std::vector<std::stri
                                NodeId about, absl::Duration timeout) {
   raft::v1::MembersRequest request;
   request.set_about(about.value);
-  request.set_level(kProgramLevel);
-  std::vector<LinkCallRef> calls;
+  request.set_level(kMaxClusterVersion);
+  std::vector<PeerCallRef> calls;
   for (const std::string& url : urls)
     calls.push_back(kAskMembers.Ask(messenger, {url}, request, timeout));
   std::vector<UrlAnswer> answers;
   for (size_t i = 0; i < urls.size(); ++i) {
     const auto reply = kAskMembers.Await(calls[i]);
     answers.push_back({urls[i], reply.ok() ? Decode(*reply) : reply.status()});
-    if (reply.ok() || IsBarred(reply.status())) continue;
+    if (reply.ok() || IsTlsMismatch(reply.status())) continue;
     answers.back().view =
         absl::UnavailableError(base::Printable(base::Message(reply.status()), 200));
   }
@@ -288,7 +288,7 @@ absl::Status CheckNobodyResponds(Messenger* messenger, const std::vector<std::st
                                  absl::FunctionRef<bool(const ClusterView&)> counts,
                                  const JoinTimes& times) {
   for (const auto& [url, view] : AskUrls(messenger, urls, NodeId(), times.ask)) {
-    if (IsBarred(view.status())) {
+    if (IsTlsMismatch(view.status())) {
       return Refuse(
           "a process at {} is running and cannot be queried ({}; fix this member's TLS settings, "
           "or, if that process is not a member, stop it or block the address)",
@@ -309,7 +309,7 @@ absl::Status CheckNeverStarted(Messenger* messenger, const Config& config, const
       AskUrls(messenger, OtherUrls(config), identity.self, times.ask);
   // Not for one of several: a member with a wrong certificate would keep the sound ones from
   // starting.
-  const auto barred = [](const UrlAnswer& answer) { return IsBarred(answer.view.status()); };
+  const auto barred = [](const UrlAnswer& answer) { return IsTlsMismatch(answer.view.status()); };
   if (answers.size() > 1 && std::ranges::all_of(answers, barred)) {
     return Refuse(
         "the other members are running, but none can be asked whether this member has started "

@@ -175,7 +175,7 @@ absl::Status AskFor(Messenger* messenger, const std::string& url, uint64_t clust
   request.set_id(change.id.value);
   request.mutable_peer_urls()->Assign(change.peer_urls.begin(), change.peer_urls.end());
   request.set_replaces(change.replaces.value);
-  request.set_level(kProgramLevel);
+  request.set_level(kMaxClusterVersion);
   const auto answer = kAskChange.Await(kAskChange.Ask(messenger, {url}, request, timeout));
   if (!answer.ok()) {
     return absl::UnavailableError(base::Printable(base::Message(answer.status()), 200));

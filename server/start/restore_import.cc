@@ -135,7 +135,9 @@ class Importer {
   absl::Status Run();
   // After Run: the cluster version that the keys need, apart from users and roles.
   uint32_t level() const {
-    return has_rules_ ? kStagedRollouts.level : has_attributes_ ? kKeyAttributes.level : 0;
+    return has_rules_        ? kStagedRollouts.cluster_version
+           : has_attributes_ ? kKeyAttributes.cluster_version
+                             : 0;
   }
 
  private:
@@ -248,7 +250,7 @@ absl::Status Importer::TakeFrame(const Frame& frame) {
     leases_[lease.id()] = lease.granted_ttl_s();
   }
   for (const backup::v1::Auth::Item& item : frame.auth().items()) {
-    if (absl::Status status = auth_.Take(item); !status.ok()) return status;
+    if (absl::Status status = auth_.Add(item); !status.ok()) return status;
   }
   return TakeEvents(frame.revisions());
 }
@@ -281,8 +283,9 @@ absl::Status Importer::WriteLeases() {
 absl::Status Importer::WriteAuth() {
   if (plan_.without_users) auth_.DropUsers();
   absl::StatusOr<AuthTables> tables = std::move(auth_).Finish(plan_.root_password_hash);
-  if (!tables.ok() || (tables->untouched() && !has_rules_)) return tables.status();
-  tables->state.set_level(has_rules_ ? kStagedRollouts.level : kTokenUpkeep.level);
+  if (!tables.ok() || (tables->never_modified() && !has_rules_)) return tables.status();
+  tables->state.set_level(has_rules_ ? kStagedRollouts.cluster_version
+                                     : kTokenMaintenance.cluster_version);
   LOG_INFO("restoring {} user(s) and {} role(s); auth is {}", tables->users().size(),
            tables->roles().size(), tables->enabled() ? "on" : "off");
   return WriteAuthTables(*tables, [this](const std::string& key, const std::string& value) {
@@ -306,9 +309,9 @@ absl::Status ImportData(const RestorePlan& plan, const std::string& data_dir,
     return absl::FailedPreconditionError(fmt::format(
         "the backup has {}, which --store-format=2 does not allow: start the member '{}' without "
         "that flag, or restore an earlier backup",
-        importer.level() == kStagedRollouts.level ? "rules for staged prefixes"
-                                                  : "keys with an expiry or metadata",
-        base::Legible(plan.name)));
+        importer.level() == kStagedRollouts.cluster_version ? "rules for staged prefixes"
+                                                            : "keys with an expiry or metadata",
+        base::EscapeForMessage(plan.name)));
   }
   const int64_t revision = plan.revision + plan.bump_revision;
   return (*import)->Finish({.index = kFirstIndex,
@@ -377,7 +380,7 @@ absl::StatusOr<Config> ConfigFor(const RestorePlan& plan, Config config) {
     return absl::FailedPreconditionError(fmt::format(
         "{} was restored for the member '{}', and --name is '{}': every member needs a --data-dir "
         "of its own, restored with its own --name",
-        config.data_dir, base::Legible(plan.name), config.name));
+        config.data_dir, base::EscapeForMessage(plan.name), config.name));
   }
   auto cluster = ParseInitialCluster(plan.initial_cluster);
   if (!cluster.ok()) return cluster.status();

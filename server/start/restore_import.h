@@ -93,6 +93,7 @@ using RestoreStep = std::function<void(const char* step)>;
 // FailedPrecondition: the backup needs a level above `agreed_level` (Store V2); the plan is kept.
 absl::Status ImportRestore(const RestorePlan& plan, const std::string& data_dir, const DataDir& dir,
                            const Identity& identity, storage::MvccStore::Options store,
-                           const RestoreStep& step = {}, uint32_t agreed_level = kProgramLevel);
+                           const RestoreStep& step = {},
+                           uint32_t agreed_level = kMaxClusterVersion);
 
 }  // namespace holdfast::server

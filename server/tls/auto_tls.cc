@@ -40,7 +40,8 @@ std::string AutoTls::cert_file() const { return fmt::format("{}/{}", dir_, kCert
 std::string AutoTls::key_file() const { return fmt::format("{}/{}", dir_, kKeyName); }
 
 absl::Status AutoTls::Renew(absl::Time now) const {
-  if (PairServes(cert_file(), key_file(), hosts_, now, now + kRenewBefore)) return absl::OkStatus();
+  if (IsUsableKeyPair(cert_file(), key_file(), hosts_, now, now + kRenewBefore))
+    return absl::OkStatus();
   // A crash between the two writes leaves a mismatched pair, which the next call replaces.
   const auto keep = [this](std::string_view certificate, std::string_view key) {
     absl::Status status = DataDir::MakeDirectory(fixtures_);

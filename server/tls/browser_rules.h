@@ -24,12 +24,12 @@ class BrowserRules {
 
   // Returns the response to send if the request is rejected or is a CORS preflight, and nullopt if
   // it may proceed. Headers appended to `response_headers` belong on the response in either case.
-  std::optional<HttpResponse> Screen(
+  std::optional<HttpResponse> CheckRequest(
       const HttpRequest& request,
-      std::vector<std::pair<std::string, std::string>>* answer_headers) const;
+      std::vector<std::pair<std::string, std::string>>* response_headers) const;
 
  private:
-  bool Knows(std::string_view authority) const;
+  bool IsKnownHost(std::string_view authority) const;
 
   // For compatibility, programs may call a member without TLS by any host name. Such a member
   // checks Host only for browsers and Workers KV, unless --host-whitelist is given.

@@ -10,7 +10,7 @@
 namespace holdfast::server {
 
 struct Exposure {
-  std::string what;  // The label value in the holdfast_exposed metric.
+  std::string what;     // The label value in the holdfast_exposed metric.
   std::string warning;  // Empty if the member is not exposed in this way.
 };
 

@@ -21,7 +21,7 @@ std::string DateWarning(const TlsContext::Validity& validity, absl::Time now) {
   constexpr std::string_view kReplace = "replace it; the file is reloaded without a restart";
   if (validity.end <= now) return text("expired", validity.end, kReplace);
   if (validity.begin > now) return text("only becomes valid", validity.begin, "check the clocks");
-  if (validity.end <= now + MemberTls::kWarnBeforeEnd)
+  if (validity.end <= now + MemberTls::kWarnBeforeExpiry)
     return text("expires", validity.end, kReplace);
   return "";
 }
@@ -55,8 +55,8 @@ absl::StatusOr<std::unique_ptr<MemberTls>> MemberTls::Open(base::Runtime* runtim
     status = tls->OpenSide(config, PeerOptionsOf(config), config.peer_auto_tls, &tls->peers_);
   }
   if (!status.ok()) return status;
-  if (!tls->open_.empty()) {
-    tls->Report(absl::OkStatus(), runtime->WallTime());
+  if (!tls->active_sides_.empty()) {
+    tls->LogProblems(absl::OkStatus(), runtime->WallTime());
     // Skips the first tick, which fires immediately, when the files have only just been read.
     tls->ticker_.emplace(runtime, kReloadInterval, [self = tls.get(), first = true]() mutable {
       if (!std::exchange(first, false)) self->Refresh(self->runtime_->WallTime());
@@ -80,8 +80,8 @@ absl::Status MemberTls::OpenSide(const Config& config, TlsOptions options, bool 
     if (absl::Status status = own.Renew(runtime_->WallTime()); !status.ok()) return status;
     options.cert_file = own.cert_file();
     options.key_file = own.key_file();
-    options.trusts_anybody = options.between_members;
-    if (options.trusts_anybody) {
+    options.skip_verify = options.between_members;
+    if (options.skip_verify) {
       LOG_WARN(
           "--peer-auto-tls encrypts traffic but does not verify certificates: any client that "
           "reaches the peer port can act as a member");
@@ -98,13 +98,13 @@ absl::Status MemberTls::OpenSide(const Config& config, TlsOptions options, bool 
   absl::StatusOr<std::shared_ptr<TlsContext>> context = TlsContext::Open(options);
   if (!context.ok()) return context.status();
   side->context = *std::move(context);
-  open_.push_back(side);
+  active_sides_.push_back(side);
   return absl::OkStatus();
 }
 
 std::vector<TlsContext::Validity> MemberTls::validities() const {
   std::vector<TlsContext::Validity> all;
-  for (const Side* side : open_) {
+  for (const Side* side : active_sides_) {
     for (const TlsContext::Validity& one : side->context->validities()) {
       const auto same = std::ranges::find(all, one.file, &TlsContext::Validity::file);
       if (same == all.end()) {
@@ -120,43 +120,45 @@ std::vector<TlsContext::Validity> MemberTls::validities() const {
 void MemberTls::Refresh(absl::Time now) {
   const std::lock_guard lock(refresh_mutex_);
   absl::Status status;
-  for (const Side* side : open_) {
+  for (const Side* side : active_sides_) {
     if (side->auto_tls.has_value()) status.Update(side->auto_tls->Renew(now));
     status.Update(side->context->Reload(now));
   }
   if (reload_failing_.exchange(!status.ok()) && status.ok()) {
     LOG_INFO("TLS: all files are valid again");
   }
-  Report(status, now);
+  LogProblems(status, now);
 }
 
-void MemberTls::Report(const absl::Status& reload, absl::Time now) {
-  const std::map<std::string, absl::Time> before = std::exchange(said_, {});
-  const auto say = [&](base::LogLevel level, const std::string& line) {
-    if (line.empty() || said_.contains(line)) return;
+void MemberTls::LogProblems(const absl::Status& reload, absl::Time now) {
+  const std::map<std::string, absl::Time> before = std::exchange(logged_at_, {});
+  const auto log_problem = [&](base::LogLevel level, const std::string& line) {
+    if (line.empty() || logged_at_.contains(line)) return;
     const auto last = before.find(line);
     const bool due =
         last == before.end() || absl::AbsDuration(now - last->second) >= kRepeatInterval;
     if (due) base::Log(level, "TLS: {}", line);
-    said_[line] = due ? now : last->second;
+    logged_at_[line] = due ? now : last->second;
   };
   if (!reload.ok()) {
-    say(base::LogLevel::kError,
-        fmt::format("the last valid TLS files remain in use, but only until a restart: {}",
-                    base::Message(reload)));
+    log_problem(base::LogLevel::kError,
+                fmt::format("the last valid TLS files remain in use, but only until a restart: {}",
+                            base::Message(reload)));
   }
-  for (const Side* side : open_) {
-    for (const std::string& line : side->context->Warnings()) say(base::LogLevel::kWarn, line);
+  for (const Side* side : active_sides_) {
+    for (const std::string& line : side->context->Warnings())
+      log_problem(base::LogLevel::kWarn, line);
   }
   if (clients_.context != nullptr && peers_.context != nullptr &&
-      peers_.context->LetsInClientsOf(*clients_.context)) {
-    say(base::LogLevel::kWarn,
+      peers_.context->AcceptsClientsOf(*clients_.context)) {
+    log_problem(
+        base::LogLevel::kWarn,
         "--peer-trusted-ca-file trusts a CA that is also in --trusted-ca-file, so a client can act "
         "as a member and bypass authentication: give the members a CA of their own, or restrict "
         "them with --peer-cert-allowed-cn or --peer-cert-allowed-hostname");
   }
   for (const TlsContext::Validity& validity : validities()) {
-    say(base::LogLevel::kWarn, DateWarning(validity, now));
+    log_problem(base::LogLevel::kWarn, DateWarning(validity, now));
   }
 }
 
@@ -172,7 +174,7 @@ void MemberTls::RegisterMetrics(MetricsRegistry* registry, std::function<bool()>
       "holdfast_exposed",
       "1 if other machines can reach a port that lacks the protection named by the label.",
       MetricKind::kGauge, samples_of_exposures);
-  if (open_.empty()) return;
+  if (active_sides_.empty()) return;
   registry->AddSamples(
       "holdfast_tls_expiry_seconds",
       "Seconds until the first certificate in use from this file expires; "
@@ -191,10 +193,10 @@ void MemberTls::RegisterMetrics(MetricsRegistry* registry, std::function<bool()>
       [this] { return reload_failing_ ? 1.0 : 0.0; });
 }
 
-std::optional<HttpResponse> MemberTls::Screen(
+std::optional<HttpResponse> MemberTls::CheckBrowserRequest(
     const HttpRequest& request,
-    std::vector<std::pair<std::string, std::string>>* answer_headers) const {
-  return browsers_.Screen(request, answer_headers);
+    std::vector<std::pair<std::string, std::string>>* response_headers) const {
+  return browsers_.CheckRequest(request, response_headers);
 }
 
 }  // namespace holdfast::server

@@ -31,7 +31,7 @@ namespace holdfast::server {
 class MemberTls {
  public:
   static constexpr absl::Duration kReloadInterval = absl::Seconds(10);
-  static constexpr absl::Duration kWarnBeforeEnd = absl::Hours(24 * 14);
+  static constexpr absl::Duration kWarnBeforeExpiry = absl::Hours(24 * 14);
   // A warning about a problem that persists is logged again after this time.
   static constexpr absl::Duration kRepeatInterval = absl::Hours(6);
 
@@ -46,7 +46,7 @@ class MemberTls {
   // Return the context for incoming and outgoing peer connections, or nullptr unless
   // Config::HasPeerTls(). One context serves both directions.
   std::shared_ptr<TlsContext> peer_accepting() const { return peers_.context; }
-  std::shared_ptr<TlsContext> peer_dialing() const { return peers_.context; }
+  std::shared_ptr<TlsContext> peer_connecting() const { return peers_.context; }
   // This object must outlive the registry's last scrape.
   void RegisterMetrics(MetricsRegistry* registry, std::function<bool()> auth_enabled);
   // Logs a warning for each unprotected port (TLS T9). Call it once the store shows whether auth is
@@ -56,9 +56,9 @@ class MemberTls {
   // Applies BrowserRules. Call it for every HTTP request, including OPTIONS, with HTTP/2's
   // :authority as the Host. If it returns a response, send that instead of handling the request.
   // Headers appended to `response_headers` belong on the response in either case.
-  std::optional<HttpResponse> Screen(
+  std::optional<HttpResponse> CheckBrowserRequest(
       const HttpRequest& request,
-      std::vector<std::pair<std::string, std::string>>* answer_headers) const;
+      std::vector<std::pair<std::string, std::string>>* response_headers) const;
 
   // Renews self-signed certificates, reloads the files and logs problems. The timer calls this
   // every kReloadInterval.
@@ -74,17 +74,18 @@ class MemberTls {
   absl::Status OpenSide(const Config& config, TlsOptions options, bool auto_tls, Side* side);
   // Returns one entry per file, even if both the client and the peer side use it.
   std::vector<TlsContext::Validity> validities() const;
-  void Report(const absl::Status& reload, absl::Time now);
+  void LogProblems(const absl::Status& reload, absl::Time now);
 
   base::Runtime* const runtime_;
   const std::array<std::vector<Exposure>, 2> exposures_;  // Indexed by whether auth is enabled.
   const BrowserRules browsers_;
   Side clients_;
   Side peers_;
-  std::vector<const Side*> open_;  // The sides that have a context.
+  std::vector<const Side*> active_sides_;  // The sides that have a context.
   std::atomic<bool> reload_failing_ = false;
   std::mutex refresh_mutex_;
-  std::map<std::string, absl::Time> said_;  // The current problems, and when each was last logged.
+  std::map<std::string, absl::Time>
+      logged_at_;                       // The current problems, and when each was last logged.
   std::optional<base::Ticker> ticker_;  // Declared last, because it uses the members above.
 };
 

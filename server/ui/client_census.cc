@@ -28,7 +28,7 @@ uint64_t Fnv1a(std::string_view text) {
   return hash;
 }
 
-bool Refuses(const v1::ReportRequest& report) {
+bool HasRejectedUpdate(const v1::ReportRequest& report) {
   return std::ranges::any_of(report.prefixes(), [](const v1::PrefixReport& mirror) {
     return mirror.refused_revision() != 0;
   });
@@ -39,32 +39,32 @@ class CensusWriter {
   explicit CensusWriter(size_t bytes_max) : bytes_max_(bytes_max) {}
 
   // Once a client does not fit, all later ones are ignored, because they are less important.
-  void Add(const v1::ReportRequest& report, std::string_view peer, absl::Duration heard_ago) {
+  void Add(const v1::ReportRequest& report, std::string_view peer, absl::Duration report_age) {
     if (census_.cut()) return;
     ClientCensus::Client client;
     client.set_id(Fnv1a(report.client_id()));
-    if (!taken_.insert(client.id()).second) return;
-    client.set_heard_ms_ago(static_cast<uint64_t>(absl::ToInt64Milliseconds(heard_ago)));
-    const int sayings_before = census_.sayings_size();
+    if (!added_ids_.insert(client.id()).second) return;
+    client.set_heard_ms_ago(static_cast<uint64_t>(absl::ToInt64Milliseconds(report_age)));
+    const int states_before = census_.sayings_size();
     for (const v1::PrefixReport& mirror : report.prefixes()) {
-      Known& known = Intern(report.name(), mirror);
-      if (++known.sayers <= kGroupPeersMax) client.set_peer(std::string(peer));
-      client.add_sayings(known.index);
+      InternedState& interned = Intern(report.name(), mirror);
+      if (++interned.reporters <= kGroupPeersMax) client.set_peer(std::string(peer));
+      client.add_sayings(interned.index);
       client.add_revisions(mirror.revision());
     }
     bytes_ += kEntryHeadBytes + client.ByteSizeLong();
     if (bytes_ <= bytes_max_) return census_.mutable_clients()->Add(std::move(client));
-    census_.mutable_sayings()->DeleteSubrange(sayings_before,
-                                              census_.sayings_size() - sayings_before);
+    census_.mutable_sayings()->DeleteSubrange(states_before,
+                                              census_.sayings_size() - states_before);
     census_.set_cut(true);
   }
 
   ClientCensus Take() && { return std::move(census_); }
 
  private:
-  struct Known {
+  struct InternedState {
     uint32_t index = 0;
-    int sayers = 0;
+    int reporters = 0;
   };
   // The name, prefix, connection state, source and rejected revision. The reason is not part of the
   // key, because its details may differ for each client and a group shows only one.
@@ -76,26 +76,27 @@ class CensusWriter {
     return {name, mirror.prefix(), mirror.link(), mirror.source(), mirror.refused_revision()};
   }
 
-  Known& Intern(const std::string& name, const v1::PrefixReport& mirror) {
-    if (const auto it = known_.find(KeyOf(name, mirror)); it != known_.end()) return it->second;
+  InternedState& Intern(const std::string& name, const v1::PrefixReport& mirror) {
+    if (const auto it = interned_.find(KeyOf(name, mirror)); it != interned_.end())
+      return it->second;
     const auto index = static_cast<uint32_t>(census_.sayings_size());
-    ClientCensus::Saying& saying = *census_.add_sayings();
-    saying.set_name(name);
-    saying.set_prefix(mirror.prefix());
-    saying.set_link(mirror.link());
-    saying.set_source(mirror.source());
-    saying.set_refused_revision(mirror.refused_revision());
-    if (mirror.refused_revision() != 0) saying.set_refused_why(mirror.refused_why());
-    bytes_ += kEntryHeadBytes + saying.ByteSizeLong();
-    return known_[KeyOf(saying.name(), saying)] = {.index = index};
+    ClientCensus::Saying& mirror_state = *census_.add_sayings();
+    mirror_state.set_name(name);
+    mirror_state.set_prefix(mirror.prefix());
+    mirror_state.set_link(mirror.link());
+    mirror_state.set_source(mirror.source());
+    mirror_state.set_refused_revision(mirror.refused_revision());
+    if (mirror.refused_revision() != 0) mirror_state.set_refused_why(mirror.refused_why());
+    bytes_ += kEntryHeadBytes + mirror_state.ByteSizeLong();
+    return interned_[KeyOf(mirror_state.name(), mirror_state)] = {.index = index};
   }
 
   const size_t bytes_max_;
   size_t bytes_ = kEntryHeadBytes;
   ClientCensus census_;
   // The keys point into census_, and are valid until that is truncated.
-  absl::flat_hash_map<Key, Known> known_;
-  absl::flat_hash_set<uint64_t> taken_;
+  absl::flat_hash_map<Key, InternedState> interned_;
+  absl::flat_hash_set<uint64_t> added_ids_;
 };
 
 // Sorts groups in the order of the response: those that reject an update first, then by name,
@@ -103,13 +104,13 @@ class CensusWriter {
 using GroupKey =
     std::tuple<bool, std::string_view, std::string_view, std::string_view, std::string_view>;
 
-void AddToGroup(const ClientCensus::Client& client, const ClientCensus::Saying& saying,
+void AddToGroup(const ClientCensus::Client& client, const ClientCensus::Saying& mirror_state,
                 uint64_t revision, v1::ClientGroup* group) {
   if (group->count() == 0) {
-    group->set_name(saying.name());
-    group->set_prefix(saying.prefix());
-    group->set_link(saying.link());
-    group->set_source(saying.source());
+    group->set_name(mirror_state.name());
+    group->set_prefix(mirror_state.prefix());
+    group->set_link(mirror_state.link());
+    group->set_source(mirror_state.source());
     group->set_lowest_revision(revision);
     group->set_heard_ms_ago(client.heard_ms_ago());
   }
@@ -117,9 +118,9 @@ void AddToGroup(const ClientCensus::Client& client, const ClientCensus::Saying& 
   group->set_lowest_revision(std::min(group->lowest_revision(), revision));
   group->set_highest_revision(std::max(group->highest_revision(), revision));
   group->set_heard_ms_ago(std::min(group->heard_ms_ago(), client.heard_ms_ago()));
-  if (saying.refused_revision() > group->refused_revision()) {
-    group->set_refused_revision(saying.refused_revision());
-    group->set_refused_why(saying.refused_why());
+  if (mirror_state.refused_revision() > group->refused_revision()) {
+    group->set_refused_revision(mirror_state.refused_revision());
+    group->set_refused_why(mirror_state.refused_why());
   }
   if (!client.peer().empty() && group->peers_size() < kGroupPeersMax &&
       std::ranges::count(group->peers(), client.peer()) == 0) {
@@ -127,13 +128,13 @@ void AddToGroup(const ClientCensus::Client& client, const ClientCensus::Saying& 
   }
 }
 
-absl::flat_hash_map<uint64_t, const ClientCensus::Client*> NewestWords(
+absl::flat_hash_map<uint64_t, const ClientCensus::Client*> NewestReports(
     absl::Span<const ClientCensus> censuses) {
   absl::flat_hash_map<uint64_t, const ClientCensus::Client*> newest;
   for (const ClientCensus& census : censuses) {
     for (const ClientCensus::Client& client : census.clients()) {
-      const ClientCensus::Client*& word = newest[client.id()];
-      if (word == nullptr || client.heard_ms_ago() < word->heard_ms_ago()) word = &client;
+      const ClientCensus::Client*& latest = newest[client.id()];
+      if (latest == nullptr || client.heard_ms_ago() < latest->heard_ms_ago()) latest = &client;
     }
   }
   return newest;
@@ -143,15 +144,15 @@ absl::flat_hash_map<uint64_t, const ClientCensus::Client*> NewestWords(
 
 ClientCensus TakeCensus(const ClientSource& source, size_t bytes_max) {
   CensusWriter writer(bytes_max);
-  source([&](const v1::ReportRequest& report, std::string_view peer, absl::Duration heard_ago) {
-    if (Refuses(report)) writer.Add(report, peer, heard_ago);
+  source([&](const v1::ReportRequest& report, std::string_view peer, absl::Duration report_age) {
+    if (HasRejectedUpdate(report)) writer.Add(report, peer, report_age);
   });
   source(std::bind_front(&CensusWriter::Add, &writer));
   return std::move(writer).Take();
 }
 
 void GroupClients(absl::Span<const ClientCensus> censuses, v1::OverviewResponse* overview) {
-  const auto newest = NewestWords(censuses);
+  const auto newest = NewestReports(censuses);
   std::map<GroupKey, v1::ClientGroup> groups;
   bool cut = false;
   for (const ClientCensus& census : censuses) {
@@ -161,10 +162,11 @@ void GroupClients(absl::Span<const ClientCensus> censuses, v1::OverviewResponse*
       for (int i = 0; i < std::min(client.sayings_size(), client.revisions_size()); ++i) {
         // The index came from another process, so it may be out of range.
         if (std::cmp_greater_equal(client.sayings(i), census.sayings_size())) continue;
-        const ClientCensus::Saying& saying = census.sayings(static_cast<int>(client.sayings(i)));
-        const GroupKey key = {saying.refused_revision() == 0, saying.name(), saying.prefix(),
-                              saying.link(), saying.source()};
-        AddToGroup(client, saying, client.revisions(i), &groups[key]);
+        const ClientCensus::Saying& mirror_state =
+            census.sayings(static_cast<int>(client.sayings(i)));
+        const GroupKey key = {mirror_state.refused_revision() == 0, mirror_state.name(),
+                              mirror_state.prefix(), mirror_state.link(), mirror_state.source()};
+        AddToGroup(client, mirror_state, client.revisions(i), &groups[key]);
         if (std::ssize(groups) <= kClientGroupsMax) continue;
         // The last group can never be among the first kClientGroupsMax again, so the remaining
         // groups are complete.

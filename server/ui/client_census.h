@@ -26,7 +26,7 @@ inline constexpr int kClientGroupsMax = 500;
 inline constexpr int kGroupPeersMax = 5;
 
 using ClientVisitor = std::function<void(const v1::ReportRequest& report, std::string_view peer,
-                                         absl::Duration heard_ago)>;
+                                         absl::Duration report_age)>;
 // Calls the visitor for each client of this member, starting with the most recent report.
 using ClientSource = std::function<void(const ClientVisitor&)>;
 

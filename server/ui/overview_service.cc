@@ -17,9 +17,9 @@
 namespace holdfast::server {
 namespace {
 
-constexpr size_t kSilentWhyBytesMax = 200;
+constexpr size_t kUnreachableReasonBytesMax = 200;
 constexpr size_t kStateBytesMax = 8192;
-static_assert(kCensusBytesMax + kStateBytesMax <= kQuestionBytesMax);
+static_assert(kCensusBytesMax + kStateBytesMax <= kPeerRpcBytesMax);
 
 void FillAlarms(const AlarmSet& alarms, v1::OverviewResponse* overview) {
   for (const auto& [member, type] : alarms.alarms()) {
@@ -31,25 +31,25 @@ void FillAlarms(const AlarmSet& alarms, v1::OverviewResponse* overview) {
 
 }  // namespace
 
-std::string WhySilent(const absl::Status& status) {
+std::string UnreachableReason(const absl::Status& status) {
   if (absl::IsUnimplemented(status))
     return "it runs an older release, which does not report its status";
   if (absl::IsDeadlineExceeded(status)) return "no answer within 1 s";
-  return base::Printable(base::Message(status), kSilentWhyBytesMax);
+  return base::Printable(base::Message(status), kUnreachableReasonBytesMax);
 }
 
 OverviewService::OverviewService(const MemberContext& member, Options options)
     : RpcService("holdfast.v1.Overview"), options_(std::move(options)), member_(member) {
   Serve("Get", &OverviewService::Get);
-  kAskGlance.Serve(member.peers->messenger(),
-                   std::bind_front(&OverviewService::AnswerMember, this));
+  kAskOverview.Serve(member.peers->messenger(),
+                     std::bind_front(&OverviewService::HandlePeerQuery, this));
 }
 
 void OverviewService::Stop() {
   waits_.Stop();
   with_clients_.Stop();
   without_clients_.Stop();
-  answers_.Stop();
+  peer_query_pool_.Stop();
 }
 
 UnaryReactor* OverviewService::Get(CallContext* context, const v1::OverviewRequest* request,
@@ -62,7 +62,7 @@ UnaryReactor* OverviewService::Get(CallContext* context, const v1::OverviewReque
   // rejected update may quote a value.
   const bool denied =
       request->with_clients() &&
-      !member_.admission->RightsOf(context->caller(), *member_.machine).AsRoot().ok();
+      !member_.admission->RightsOf(context->caller(), *member_.machine).CheckRoot().ok();
   SharedRounds& rounds = request->with_clients() && !denied ? with_clients_ : without_clients_;
   UnaryReactor* const reactor = context->DefaultReactor();
   rounds.Join([denied, response, reactor](const SharedRounds::Result& overview) {
@@ -75,16 +75,16 @@ UnaryReactor* OverviewService::Get(CallContext* context, const v1::OverviewReque
   return reactor;
 }
 
-SharedRounds::Result OverviewService::Round(bool with_clients) {
+SharedRounds::Result OverviewService::CollectOverview(bool with_clients) {
   const raft::NodeStatus status = member_.node->status();
   raft::v1::GlanceRequest request;
   request.set_with_clients(with_clients);
   raft::v1::GlanceReply own;
   auto replies =
-      waits_.Await<absl::StatusOr<Peers::Replies<raft::v1::GlanceReply>>>([&](auto answer) {
-        member_.peers->AskAll(kAskGlance, request, kAskTimeout, answer);
+      waits_.Await<absl::StatusOr<Peers::Replies<raft::v1::GlanceReply>>>([&](auto on_replies) {
+        member_.peers->AskAll(kAskOverview, request, kQueryTimeout, on_replies);
         // Reads the local status before waiting, so that all statuses describe the same moment.
-        own = Glance(with_clients);
+        own = LocalStatus(with_clients);
       });
   if (!replies.ok()) return replies.status();
   (*replies)[member_.ids.self] = std::move(own);
@@ -99,7 +99,8 @@ SharedRounds::Result OverviewService::Round(bool with_clients) {
       continue;
     }
     member.clear_state();
-    member.set_silent_why(reply.ok() ? "cannot parse its response" : WhySilent(reply.status()));
+    member.set_silent_why(reply.ok() ? "cannot parse its response"
+                                     : UnreachableReason(reply.status()));
   }
 
   std::stable_sort(overview.mutable_members()->begin(), overview.mutable_members()->end(),
@@ -126,20 +127,21 @@ v1::MemberOverview OverviewService::Describe(NodeId id, const raft::Membership& 
   return member;
 }
 
-void OverviewService::AnswerMember(const LinkCallRef& call,
-                                   const raft::v1::GlanceRequest& request) {
+void OverviewService::HandlePeerQuery(const PeerCallRef& call,
+                                      const raft::v1::GlanceRequest& request) {
   if (request.cluster_id() != member_.ids.cluster_id || request.to() != member_.ids.self.value) {
     return call->Finish(absl::FailedPreconditionError(
         fmt::format("its address now belongs to member {:x} of cluster {:x}",
                     member_.ids.self.value, member_.ids.cluster_id)));
   }
-  const absl::Status posted = answers_.Post([this, call, with_clients = request.with_clients()] {
-    if (!call->over()) kAskGlance.Answer(call, Glance(with_clients));
-  });
+  const absl::Status posted =
+      peer_query_pool_.Post([this, call, with_clients = request.with_clients()] {
+        if (!call->ended()) kAskOverview.Respond(call, LocalStatus(with_clients));
+      });
   if (!posted.ok()) call->Finish(posted);
 }
 
-raft::v1::GlanceReply OverviewService::Glance(bool with_clients) const {
+raft::v1::GlanceReply OverviewService::LocalStatus(bool with_clients) const {
   v1::MemberState state;
   // Reads the age first, so that everything read afterwards is at least that fresh.
   if (const std::optional<absl::Duration> age = member_.admission->Age()) {

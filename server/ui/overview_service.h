@@ -32,14 +32,14 @@
 namespace holdfast::server {
 
 // Returns the text for MemberOverview.silent_why, given the error of the query to that member.
-std::string WhySilent(const absl::Status& status);
+std::string UnreachableReason(const absl::Status& status);
 
 class OverviewService : public Component, public RpcService {
  public:
-  static constexpr absl::Duration kAskTimeout = absl::Seconds(1);
+  static constexpr absl::Duration kQueryTimeout = absl::Seconds(1);
   static constexpr absl::Duration kRoundSpacing = absl::Milliseconds(100);
   // Each other member has at most two queries in flight, plus those that it has abandoned.
-  static constexpr size_t kWaitingQuestionsMax = 256;
+  static constexpr size_t kWaitingQueriesMax = 256;
 
   struct Options {
     std::string data_dir;
@@ -56,20 +56,22 @@ class OverviewService : public Component, public RpcService {
   UnaryReactor* Get(CallContext* context, const v1::OverviewRequest* request,
                     v1::OverviewResponse* response);
   // These two functions block.
-  SharedRounds::Result Round(bool with_clients);
-  raft::v1::GlanceReply Glance(bool with_clients) const;
+  SharedRounds::Result CollectOverview(bool with_clients);
+  raft::v1::GlanceReply LocalStatus(bool with_clients) const;
 
-  void AnswerMember(const LinkCallRef& call, const raft::v1::GlanceRequest& request);
+  void HandlePeerQuery(const PeerCallRef& call, const raft::v1::GlanceRequest& request);
   v1::MemberOverview Describe(NodeId id, const raft::Membership& membership) const;
 
   const Options options_;
   const MemberContext member_;
 
-  Errand waits_;
+  BackgroundTask waits_;
   // Declared last, because their work uses the members above.
-  ScanPool answers_{member_.runtime, 1, kWaitingQuestionsMax};
-  SharedRounds without_clients_{member_.runtime, kRoundSpacing, [this] { return Round(false); }};
-  SharedRounds with_clients_{member_.runtime, kRoundSpacing, [this] { return Round(true); }};
+  ScanPool peer_query_pool_{member_.runtime, 1, kWaitingQueriesMax};
+  SharedRounds without_clients_{member_.runtime, kRoundSpacing,
+                                [this] { return CollectOverview(false); }};
+  SharedRounds with_clients_{member_.runtime, kRoundSpacing,
+                             [this] { return CollectOverview(true); }};
 };
 
 }  // namespace holdfast::server

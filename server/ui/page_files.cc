@@ -10,7 +10,7 @@ namespace holdfast::server {
 
 namespace {
 
-constexpr int kMovedForGood = 301;
+constexpr int kHttpMovedPermanently = 301;
 constexpr int kNotAllowed = 405;
 constexpr char kHome[] = "/ui/";
 constexpr std::string_view kHomeWithoutSlash = "/ui";
@@ -44,7 +44,7 @@ HttpHeaders HeadersOfFiles() {
 
 }  // namespace
 
-std::optional<HttpResponse> AnswerForPage(const HttpRequest& request) {
+std::optional<HttpResponse> ServeWebUiFile(const HttpRequest& request) {
   const PageFile* const file = std::ranges::find(kPageFiles, request.path, &PageFile::path);
   const bool is_file = file != std::end(kPageFiles);
   if (!is_file && request.path != kHomeWithoutSlash) return std::nullopt;
@@ -55,7 +55,7 @@ std::optional<HttpResponse> AnswerForPage(const HttpRequest& request) {
   }
   // Redirects to the path with a slash, because the HTML refers to its files by relative URLs.
   if (!is_file) {
-    HttpResponse redirect = PlainError(kMovedForGood, kHome);
+    HttpResponse redirect = PlainError(kHttpMovedPermanently, kHome);
     redirect.headers.emplace_back("Location", kHome);
     return redirect;
   }

@@ -9,6 +9,6 @@
 namespace holdfast::server {
 
 // Returns nullopt if the request's path does not belong to the web UI.
-std::optional<HttpResponse> AnswerForPage(const HttpRequest& request);
+std::optional<HttpResponse> ServeWebUiFile(const HttpRequest& request);
 
 }  // namespace holdfast::server

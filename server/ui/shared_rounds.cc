@@ -23,7 +23,7 @@ void SharedRounds::Stop() {
     stopping_ = true;
   }
   timer_.Stop();
-  Tell(ErrStopped());
+  NotifyWaiters(ErrStopped());
 }
 
 absl::Duration SharedRounds::Run() {
@@ -31,11 +31,11 @@ absl::Duration SharedRounds::Run() {
   const absl::Duration now = runtime_->Now();
   if (now < next_round_) return next_round_ - now;
   next_round_ = now + spacing_;
-  Tell(round_());
+  NotifyWaiters(round_());
   return base::Timer::kUntilWoken;
 }
 
-void SharedRounds::Tell(const Result& result) {
+void SharedRounds::NotifyWaiters(const Result& result) {
   std::unique_lock lock(mutex_);
   const std::vector<Done> served = std::exchange(waiting_, {});
   lock.unlock();

@@ -38,13 +38,13 @@ class SharedRounds {
 
  private:
   absl::Duration Run();
-  void Tell(const Result& result);
+  void NotifyWaiters(const Result& result);
 
   base::Runtime* const runtime_;
   const absl::Duration spacing_;
   const std::function<Result()> round_;
   std::mutex mutex_;
-  bool stopping_ = false;  // Guarded by mutex_.
+  bool stopping_ = false;      // Guarded by mutex_.
   std::vector<Done> waiting_;  // Guarded by mutex_.
   absl::Duration next_round_ = -absl::InfiniteDuration();
   base::Timer timer_{runtime_, [this] { return Run(); }};

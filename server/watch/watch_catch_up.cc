@@ -172,7 +172,7 @@ void WatchHubImpl::ReadHistory(Pass& pass) const {
     found.clear();
     pass.index.Find(event.kv.key, &found);
     if (found.empty()) return true;
-    event.is_decision = any_decisions && decisions.IsAt(event.revision);
+    event.is_decision = any_decisions && decisions.IsDecisionAt(event.revision);
     bytes += Give(EncodedEvent(event, any_previous), found);
     return true;
   };

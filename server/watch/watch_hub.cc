@@ -76,7 +76,7 @@ bool WatchHubImpl::DispatchHere(const storage::AppliedState& state) {
 bool WatchHubImpl::IsLight() {
   // Auth P6: changed rights have every audience reviewed first.
   if (collecting_.size() >= limits().light_deliveries || !progress_owed_.empty() || closed_ ||
-      reviewed_ != member_.machine->auth()->since) {
+      reviewed_ != member_.machine->auth()->valid_from) {
     return false;
   }
   found_.clear();

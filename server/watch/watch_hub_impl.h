@@ -1,6 +1,6 @@
 // The hub itself (internal). watch_hub.cc takes what is applied and dispatches it,
 // watch_catch_up.cc serves those who lag, watch_stream.cc answers what clients ask,
-// watch_rights.cc ends what they may no longer see.
+// watch_permissions.cc ends what they may no longer see.
 #pragma once
 
 #include <atomic>
@@ -54,7 +54,7 @@ class WatchHubImpl : public WatchHub {
   void Mark(StreamState& stream, const etcdserverpb::WatchMark& mark);
   void Close(StreamState& stream);
   void WakeCatchUp();
-  Rights RightsOf(const Caller& caller) const;
+  CallerPermissions RightsOf(const Caller& caller) const;
   const WatchLimits& limits() const { return options_.limits; }
   std::atomic<size_t>* queued_bytes() { return &queued_bytes_; }
 
@@ -129,7 +129,7 @@ class WatchHubImpl : public WatchHub {
   bool IsLight() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   ResponseHead Head(int64_t watch_id, int64_t revision) const;
 
-  // watch_rights.cc.
+  // watch_permissions.cc.
   absl::Status JoinAudience(StreamState& stream) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void LeaveAudience(StreamState& stream) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // False: the client is told why not.
@@ -140,7 +140,7 @@ class WatchHubImpl : public WatchHub {
   // For what changes beside the log: ages, and who is denied.
   void ReviewOnTick() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Review(const Caller& caller, Audience& audience) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  void ReviewStream(StreamState& stream, const Rights& rights)
+  void ReviewStream(StreamState& stream, const CallerPermissions& rights)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Dismiss(StreamState& stream, const absl::Status& why) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 

@@ -13,7 +13,7 @@
 
 namespace holdfast::server::watch {
 
-Rights WatchHubImpl::RightsOf(const Caller& caller) const {
+CallerPermissions WatchHubImpl::RightsOf(const Caller& caller) const {
   if (options_.admission == nullptr) return {member_.machine->auth(), caller};
   return options_.admission->RightsOf(caller, *member_.machine);
 }
@@ -21,7 +21,8 @@ Rights WatchHubImpl::RightsOf(const Caller& caller) const {
 absl::Status WatchHubImpl::JoinAudience(StreamState& stream) {
   const auto [it, first] = audiences_.try_emplace(stream.caller, Audience{RightsOf(stream.caller)});
   auto& [rights, streams] = it->second;
-  if (!rights.AsUser().ok() && streams.size() >= limits().refused_streams) return rights.AsUser();
+  if (!rights.CheckUser().ok() && streams.size() >= limits().refused_streams)
+    return rights.CheckUser();
   streams.insert(&stream);
   return absl::OkStatus();
 }
@@ -35,7 +36,7 @@ void WatchHubImpl::LeaveAudience(StreamState& stream) {
 bool WatchHubImpl::AdmitWatch(StreamState& stream, const WatchRange& range) {
   Audience& audience = audiences_.at(stream.caller);
   Review(stream.caller, audience);
-  const absl::Status verdict = audience.rights.OverKeys(Use::kRead, range.span());
+  const absl::Status verdict = audience.rights.CheckKeys(AccessMode::kRead, range.span());
   if (absl::IsUnavailable(verdict)) {
     Dismiss(stream, verdict);
   } else if (!verdict.ok()) {
@@ -45,7 +46,7 @@ bool WatchHubImpl::AdmitWatch(StreamState& stream, const WatchRange& range) {
 }
 
 void WatchHubImpl::ReviewIfChanged() {
-  const Index since = member_.machine->auth()->since;
+  const Index since = member_.machine->auth()->valid_from;
   if (std::exchange(reviewed_, since) == since) return;
   for (auto& [caller, audience] : audiences_) Review(caller, audience);
 }
@@ -55,18 +56,18 @@ void WatchHubImpl::ReviewOnTick() {
       options_.admission != nullptr ? options_.admission->denials_version() : 0;
   const bool all = std::exchange(reviewed_denials_, denials) != denials;
   for (auto& [caller, audience] : audiences_) {
-    if (all || audience.rights.limited()) Review(caller, audience);
+    if (all || audience.rights.has_age_limit()) Review(caller, audience);
   }
 }
 
 void WatchHubImpl::Review(const Caller& caller, Audience& audience) {
-  const Rights before = std::exchange(audience.rights, RightsOf(caller));
+  const CallerPermissions before = std::exchange(audience.rights, RightsOf(caller));
   if (audience.rights.SameAs(before)) return;
   for (StreamState* stream : audience.streams) ReviewStream(*stream, audience.rights);
 }
 
-void WatchHubImpl::ReviewStream(StreamState& stream, const Rights& rights) {
-  const absl::Status& standing = rights.AsUser();
+void WatchHubImpl::ReviewStream(StreamState& stream, const CallerPermissions& rights) {
+  const absl::Status& standing = rights.CheckUser();
   if (absl::IsUnavailable(standing)) return Dismiss(stream, standing);
   if (!standing.ok() && !absl::IsPermissionDenied(standing)) {
     // After UNAVAILABLE, clients open another stream, log in again, and resume without a gap.
@@ -74,7 +75,7 @@ void WatchHubImpl::ReviewStream(StreamState& stream, const Rights& rights) {
   }
   for (auto it = stream.watches.begin(); it != stream.watches.end();) {
     const auto [id, watch] = *it++;
-    const absl::Status verdict = rights.OverKeys(Use::kRead, watch->range.span());
+    const absl::Status verdict = rights.CheckKeys(AccessMode::kRead, watch->range.span());
     if (verdict.ok()) continue;
     if (absl::IsUnavailable(verdict)) return Dismiss(stream, verdict);
     etcdserverpb::WatchResponse response;

@@ -82,7 +82,7 @@ class Reactor : public BidiReactor<ByteBuffer, ByteBuffer>,
                 public std::enable_shared_from_this<Reactor> {
  public:
   Reactor(CallContext* context, const Admission* admission, Open* open)
-      : context_(context), witness_(context->witness()), admission_(admission), open_(open) {}
+      : context_(context), witness_(context->audit_hook()), admission_(admission), open_(open) {}
 
   // In the method's handler.
   void Begin(WatchHub* hub);
@@ -110,8 +110,8 @@ class Reactor : public BidiReactor<ByteBuffer, ByteBuffer>,
   void ReadOn() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void FinishIfIdle() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
-  CallContext* const context_;              // lives until OnDone
-  const std::shared_ptr<Witness> witness_;  // may be null
+  CallContext* const context_;                // lives until OnDone
+  const std::shared_ptr<AuditHook> witness_;  // may be null
   const Admission* const admission_;
   Open* const open_;
   std::shared_ptr<WatchStream> stream_;  // set in Begin, under mutex_; null: not begun

@@ -137,7 +137,7 @@ class StreamState : public WatchStream, public std::enable_shared_from_this<Stre
 
 // The streams of one caller. Invariant: `rights` permit all their watches.
 struct Audience {
-  Rights rights;
+  CallerPermissions rights;
   std::set<StreamState*> streams = {};
 };
 

@@ -108,7 +108,7 @@ void StreamState::Handle(const WatchRequest& request) {
 }
 
 absl::Status StreamState::MayWatch(const WatchCreateRequest& request) const {
-  return hub->RightsOf(caller).Over(request);
+  return hub->RightsOf(caller).CheckRequest(request);
 }
 
 void StreamState::Refuse(const absl::Status& why) { hub->Refuse(*this, why); }

@@ -16,7 +16,7 @@ HistoryAppender::HistoryAppender(HistoryFiles* files, const MvccStore::SegmentOp
                                  const HistoryEnd& end)
     : files_(files), options_(options), end_(end) {}
 
-uint64_t HistoryAppender::Place(ModRevision mod) {
+uint64_t HistoryAppender::AssignPosition(ModRevision mod) {
   HistoryBlock& tail = end_.tail;
   // A revision never spans segments, so a segment is needed only for revisions from its first one
   // on.
@@ -34,7 +34,7 @@ uint64_t HistoryAppender::Place(ModRevision mod) {
     new_segments_.push_back({pending_.size(), header});
     end_.last = header.name;
     tail.begin = tail.end = header.name.begin + kSegmentHeaderBytes;
-    segment_bytes_max_ = std::clamp((files_->bytes() + pending_.size()) / kSegmentPart,
+    segment_bytes_max_ = std::clamp((files_->bytes() + pending_.size()) / kSegmentSizeDivisor,
                                     options_.segment_bytes_min, options_.segment_bytes_max);
   }
   last_ = mod;
@@ -44,21 +44,22 @@ uint64_t HistoryAppender::Place(ModRevision mod) {
 void HistoryAppender::Append(std::string_view key, std::string_view record,
                              std::string_view previous, uint64_t previous_position) {
   const uint64_t position = end_.tail.end;
-  const SegmentEntry entry = Reaches(previous_position)
+  const SegmentEntry entry = CanPointTo(previous_position)
                                  ? SegmentEntry{key, record, position - previous_position}
                                  : SegmentEntry{key, record, 0, previous};
   const size_t before = pending_.size();
   const size_t body_bytes = SegmentBodyBytes(entry);
-  const bool is_long = body_bytes >= kPackedBodyBytesMin;
-  const bool pack = is_long && (not_packed_ < kPackTries || not_packed_ % kPackTries == 0);
-  const bool packed = AppendSegmentEntry(end_.last.id, position, entry, pack, &pending_);
+  const bool is_long = body_bytes >= kCompressedBodyBytesMin;
+  const bool compress = is_long && (uncompressed_streak_ < kCompressionTries ||
+                                    uncompressed_streak_ % kCompressionTries == 0);
+  const bool compressed = AppendSegmentEntry(end_.last.id, position, entry, compress, &pending_);
   const size_t bytes = pending_.size() - before;
-  if (is_long) not_packed_ = packed ? 0 : not_packed_ + 1;
-  if (packed) saved_bytes_ += body_bytes - bytes;
+  if (is_long) uncompressed_streak_ = compressed ? 0 : uncompressed_streak_ + 1;
+  if (compressed) saved_bytes_ += body_bytes - bytes;
   end_.tail.end += bytes;
 }
 
-absl::StatusOr<HistoryAppender::Written> HistoryAppender::Write() {
+absl::StatusOr<HistoryAppender::WriteResult> HistoryAppender::Write() {
   size_t done = 0;
   const auto append_to = [&](size_t at) {
     const std::string_view bytes = std::string_view(pending_).substr(done, at - done);
@@ -74,7 +75,7 @@ absl::StatusOr<HistoryAppender::Written> HistoryAppender::Write() {
   new_segments_.clear();
   pending_.clear();
   if (pending_.capacity() > kPendingBytesKeptMax) pending_.shrink_to_fit();
-  return Written{std::exchange(blocks_, {}), end_};
+  return WriteResult{std::exchange(blocks_, {}), end_};
 }
 
 }  // namespace holdfast::storage::mvcc

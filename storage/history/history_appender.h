@@ -27,9 +27,9 @@ class HistoryAppender {
   // A segment is closed when it reaches the size of all segments divided by this, within the bounds
   // in the options. So a compaction leaves at most that fraction behind, and a large history has
   // large segments, in which most events can point to their key's previous event.
-  static constexpr uint64_t kSegmentPart = 8;
+  static constexpr uint64_t kSegmentSizeDivisor = 8;
   // After this many consecutive entries that LZ4 could not shrink, only one in this many is tried.
-  static constexpr uint64_t kPackTries = 8;
+  static constexpr uint64_t kCompressionTries = 8;
 
   // `end` is the end of the history as of the last commit. `files` must outlive this object.
   HistoryAppender(HistoryFiles* files, const MvccStore::SegmentOptions& options,
@@ -37,10 +37,10 @@ class HistoryAppender {
 
   // Returns the position of the next event, and starts a new block or segment if one is due. Call
   // it before each Append().
-  uint64_t Place(ModRevision mod);
+  uint64_t AssignPosition(ModRevision mod);
   // Returns whether the event that was last given a position can point to the record at
   // `previous_position`, which must be in the same segment. Otherwise Append() copies that record.
-  bool Reaches(uint64_t previous_position) const { return previous_position > end_.last.begin; }
+  bool CanPointTo(uint64_t previous_position) const { return previous_position > end_.last.begin; }
   // Buffers an event. `previous` is the key's previous record, or empty. `previous_position` is the
   // position of that record, or 0.
   void Append(std::string_view key, std::string_view record, std::string_view previous,
@@ -48,12 +48,12 @@ class HistoryAppender {
 
   // What the commit must store in RocksDB: the completed blocks, each with the revision of its last
   // event, and the new end of the history.
-  struct Written {
+  struct WriteResult {
     std::vector<std::pair<ModRevision, HistoryBlock>> blocks;
     HistoryEnd end;
   };
   // Writes the buffered events to the files, without syncing them.
-  absl::StatusOr<Written> Write();
+  absl::StatusOr<WriteResult> Write();
 
  private:
   struct NewSegment {
@@ -70,7 +70,8 @@ class HistoryAppender {
   // The bytes that compression saved in the last block. They count toward the block's size, because
   // a reader holds the entries uncompressed.
   uint64_t saved_bytes_ = 0;
-  uint64_t not_packed_ = 0;  // Consecutive entries that were long enough but not compressed.
+  uint64_t uncompressed_streak_ =
+      0;                 // Consecutive entries that were long enough but not compressed.
   std::string pending_;  // Encoded entries that are not written yet.
   std::vector<NewSegment> new_segments_;
   std::vector<std::pair<ModRevision, HistoryBlock>> blocks_;

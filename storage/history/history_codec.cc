@@ -19,8 +19,8 @@ constexpr uint64_t kSegmentMagic = 0x4846'4849'5354'0001;  // "HFHIST", then 1.
 constexpr size_t kCrcBytes = 4;
 constexpr size_t kNameDigits = 16;
 constexpr int kHex = 16;
-constexpr size_t kSavedPart = 8;
-constexpr uint64_t kPackRatioMax = 255;  // LZ4's maximum.
+constexpr size_t kMinSavingDivisor = 8;
+constexpr uint64_t kLz4RatioMax = 255;  // LZ4's maximum.
 
 std::string EncodeNumbers(std::initializer_list<uint64_t> numbers) {
   std::string out;
@@ -45,23 +45,24 @@ void AppendVarint(uint64_t value, std::string* out) {
 }
 
 // Returns an empty string if compression saves too little.
-std::string Pack(std::string_view body) {
+std::string CompressEntryBody(std::string_view body) {
   if (body.size() > LZ4_MAX_INPUT_SIZE) return {};
-  std::string packed(body.size() - body.size() / kSavedPart, '\0');
-  packed.resize(static_cast<size_t>(LZ4_compress_default(
-      body.data(), packed.data(), static_cast<int>(body.size()), static_cast<int>(packed.size()))));
-  return packed;
+  std::string compressed(body.size() - body.size() / kMinSavingDivisor, '\0');
+  compressed.resize(static_cast<size_t>(LZ4_compress_default(body.data(), compressed.data(),
+                                                             static_cast<int>(body.size()),
+                                                             static_cast<int>(compressed.size()))));
+  return compressed;
 }
 
-bool Unpack(std::string_view packed, uint64_t bytes, std::vector<char>* out) {
-  if (bytes > LZ4_MAX_INPUT_SIZE || bytes < packed.size() ||
-      bytes > kPackRatioMax * packed.size()) {
+bool DecompressEntryBody(std::string_view compressed, uint64_t bytes, std::vector<char>* out) {
+  if (bytes > LZ4_MAX_INPUT_SIZE || bytes < compressed.size() ||
+      bytes > kLz4RatioMax * compressed.size()) {
     return false;
   }
   out->resize(bytes);
   const auto size = static_cast<int>(bytes);
-  return LZ4_decompress_safe(packed.data(), out->data(), static_cast<int>(packed.size()), size) ==
-         size;
+  return LZ4_decompress_safe(compressed.data(), out->data(), static_cast<int>(compressed.size()),
+                             size) == size;
 }
 
 }  // namespace
@@ -122,7 +123,7 @@ size_t SegmentBodyBytes(const SegmentEntry& entry) {
 }
 
 bool AppendSegmentEntry(uint64_t segment_id, uint64_t position, const SegmentEntry& entry,
-                        bool pack, std::string* out) {
+                        bool compress, std::string* out) {
   const size_t at = out->size();
   const size_t body_bytes = SegmentBodyBytes(entry);
   out->append(kCrcBytes, '\0');
@@ -134,18 +135,18 @@ bool AppendSegmentEntry(uint64_t segment_id, uint64_t position, const SegmentEnt
   out->append(entry.record);
   AppendVarint(entry.back, out);
   out->append(entry.previous);
-  const std::string packed =
-      pack ? Pack(std::string_view(*out).substr(out->size() - body_bytes)) : "";
-  if (!packed.empty()) {
+  const std::string compressed =
+      compress ? CompressEntryBody(std::string_view(*out).substr(out->size() - body_bytes)) : "";
+  if (!compressed.empty()) {
     out->resize(at + kCrcBytes);
-    AppendVarint(VarintBytes(body_bytes) + packed.size(), out);
+    AppendVarint(VarintBytes(body_bytes) + compressed.size(), out);
     AppendVarint(body_bytes, out);
-    out->append(packed);
+    out->append(compressed);
   }
   const uint32_t crc =
       EntryCrc(segment_id, position, std::string_view(*out).substr(at + kCrcBytes));
   for (size_t i = 0; i < kCrcBytes; ++i) (*out)[at + i] = static_cast<char>(crc >> (24 - 8 * i));
-  return !packed.empty();
+  return !compressed.empty();
 }
 
 std::optional<uint64_t> SegmentEntryBytes(std::string_view bytes) {
@@ -158,18 +159,18 @@ std::optional<uint64_t> SegmentEntryBytes(std::string_view bytes) {
 
 std::optional<SegmentEntry> DecodeSegmentEntry(uint64_t segment_id, uint64_t position,
                                                std::string_view bytes,
-                                               std::vector<char>* unpacked) {
+                                               std::vector<char>* decompressed) {
   if (bytes.size() < kCrcBytes) return std::nullopt;
   std::string_view rest = bytes.substr(kCrcBytes);
   if (base::ReadBigEndian32(bytes) != EntryCrc(segment_id, position, rest)) return std::nullopt;
   std::string_view body;
-  uint64_t unpacked_bytes = 0;
-  if (!TakeSized(&rest, &body) || !rest.empty() || !TakeVarint(&body, &unpacked_bytes)) {
+  uint64_t decompressed_bytes = 0;
+  if (!TakeSized(&rest, &body) || !rest.empty() || !TakeVarint(&body, &decompressed_bytes)) {
     return std::nullopt;
   }
-  if (unpacked_bytes != 0) {
-    if (!Unpack(body, unpacked_bytes, unpacked)) return std::nullopt;
-    body = {unpacked->data(), unpacked->size()};
+  if (decompressed_bytes != 0) {
+    if (!DecompressEntryBody(body, decompressed_bytes, decompressed)) return std::nullopt;
+    body = {decompressed->data(), decompressed->size()};
   }
   SegmentEntry entry;
   if (!TakeSized(&body, &entry.key) || !TakeSized(&body, &entry.record) ||

@@ -73,18 +73,19 @@ struct SegmentEntry {
   std::string_view previous = {};  // The previous record, if `back` is 0.
 };
 // Shorter bodies are not compressed, because LZ4 saves too little on them.
-inline constexpr size_t kPackedBodyBytesMin = 512;
+inline constexpr size_t kCompressedBodyBytesMin = 512;
 size_t SegmentBodyBytes(const SegmentEntry& entry);
 // Appends the encoded entry to `out`. If `compress` is set, it compresses the body, provided that
 // this saves an eighth. Returns whether the body was compressed.
 bool AppendSegmentEntry(uint64_t segment_id, uint64_t position, const SegmentEntry& entry,
-                        bool pack, std::string* out);
+                        bool compress, std::string* out);
 // Returns the total size that the entry at the start of `bytes` declares, without verifying it.
 // Returns nullopt if no size can be read.
 std::optional<uint64_t> SegmentEntryBytes(std::string_view bytes);
 // Decodes `bytes`, which must be exactly one entry. Returns nullopt if they are corrupt or were
 // written for another location. The result points into `bytes` or into `decompressed`.
 std::optional<SegmentEntry> DecodeSegmentEntry(uint64_t segment_id, uint64_t position,
-                                               std::string_view bytes, std::vector<char>* unpacked);
+                                               std::string_view bytes,
+                                               std::vector<char>* decompressed);
 
 }  // namespace holdfast::storage::mvcc

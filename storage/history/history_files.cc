@@ -18,8 +18,8 @@ constexpr size_t kCopyBytes = size_t{1} << 20;
 
 }  // namespace
 
-absl::Status HistoryFiles::Damaged(SegmentName segment, uint64_t begin, uint64_t end,
-                                   std::string what) const {
+absl::Status HistoryFiles::DamagedRange(SegmentName segment, uint64_t begin, uint64_t end,
+                                        std::string what) const {
   return DamageError({.part = Damage::Part::kData,
                       .file = PathOf(segment.begin),
                       .first_byte = begin - segment.begin,
@@ -30,30 +30,32 @@ absl::Status HistoryFiles::Damaged(SegmentName segment, uint64_t begin, uint64_t
 absl::StatusOr<std::shared_ptr<File>> HistoryFiles::OpenToRead(SegmentName name) const {
   absl::StatusOr<std::unique_ptr<File>> file = fs_->Open(PathOf(name.begin), OpenMode::kExisting);
   if (absl::IsNotFound(file.status())) {
-    return Damaged(name, name.begin, name.begin, "this segment of the history is missing");
+    return DamagedRange(name, name.begin, name.begin, "this segment of the history is missing");
   }
   if (!file.ok()) return file.status();
   return std::shared_ptr<File>(*std::move(file));
 }
 
-absl::StatusOr<HistoryFiles::Segment> HistoryFiles::Examine(SegmentName name, uint64_t end) const {
+absl::StatusOr<HistoryFiles::Segment> HistoryFiles::CheckSegment(SegmentName name,
+                                                                 uint64_t end) const {
   const absl::StatusOr<std::shared_ptr<File>> file = OpenToRead(name);
   if (!file.ok()) return file.status();
   const uint64_t header_end = name.begin + kSegmentHeaderBytes;
   const absl::StatusOr<std::string> bytes = (*file)->ReadAt(0, kSegmentHeaderBytes);
   if (absl::IsDataLoss(bytes.status())) {
-    return Damaged(name, name.begin, header_end, std::string(base::Message(bytes.status())));
+    return DamagedRange(name, name.begin, header_end, std::string(base::Message(bytes.status())));
   }
   if (!bytes.ok()) return bytes.status();
   const std::optional<SegmentHeader> header = DecodeSegmentHeader(*bytes);
-  if (!header.has_value()) return Damaged(name, name.begin, header_end, "its header is damaged");
+  if (!header.has_value())
+    return DamagedRange(name, name.begin, header_end, "its header is damaged");
   if (header->name != name || header_end > end) {
-    return Damaged(name, name.begin, name.begin, "this segment is of another store, or time");
+    return DamagedRange(name, name.begin, name.begin, "this segment is of another store, or time");
   }
   const absl::StatusOr<uint64_t> size = (*file)->Size();
   if (!size.ok()) return size.status();
   if (name.begin + *size < end) {
-    return Damaged(name, name.begin + *size, end, "this segment of the history is cut short");
+    return DamagedRange(name, name.begin + *size, end, "this segment of the history is cut short");
   }
   return Segment{*header, end, *size};
 }
@@ -62,7 +64,7 @@ absl::Status HistoryFiles::Recover(const HistoryEnd& end, int64_t compact_revisi
   std::set<uint64_t> kept;
   uint64_t segment_end = end.tail.end;
   for (SegmentName name = end.last; name.id != 0;) {
-    const absl::StatusOr<Segment> segment = Examine(name, segment_end);
+    const absl::StatusOr<Segment> segment = CheckSegment(name, segment_end);
     if (!segment.ok()) return segment.status();
     segments_.push_front(*segment);
     bytes_ += segment->file_bytes;
@@ -81,7 +83,7 @@ absl::Status HistoryFiles::Recover(const HistoryEnd& end, int64_t compact_revisi
   return absl::OkStatus();
 }
 
-absl::Status HistoryFiles::Keep(absl::Status status) {
+absl::Status HistoryFiles::RecordFailure(absl::Status status) {
   const std::lock_guard lock(mutex_);
   failure_.Update(std::move(status));
   return failure_;
@@ -90,8 +92,8 @@ absl::Status HistoryFiles::Keep(absl::Status status) {
 absl::Status HistoryFiles::Begin(const SegmentHeader& header) {
   absl::StatusOr<std::unique_ptr<File>> file =
       fs_->Open(PathOf(header.name.begin), OpenMode::kCreate);
-  if (absl::Status status = Keep(file.status()); !status.ok()) return status;
-  bool crowded = false;
+  if (absl::Status status = RecordFailure(file.status()); !status.ok()) return status;
+  bool too_many_unsynced = false;
   {
     const std::lock_guard lock(mutex_);
     CHECK(segments_.empty() || segments_.back().end == header.name.begin);
@@ -99,9 +101,9 @@ absl::Status HistoryFiles::Begin(const SegmentHeader& header) {
     appending_ = *std::move(file);
     written_back_ = 0;
     names_unsynced_ = true;
-    crowded = unsynced_.size() >= kUnsyncedMax;
+    too_many_unsynced = unsynced_.size() >= kUnsyncedMax;
   }
-  const absl::Status status = crowded ? Sync() : absl::OkStatus();
+  const absl::Status status = too_many_unsynced ? Sync() : absl::OkStatus();
   return status.ok() ? Append(EncodeSegmentHeader(header)) : status;
 }
 
@@ -116,7 +118,8 @@ absl::Status HistoryFiles::Append(std::string_view bytes) {
   const uint64_t from = std::exchange(written_back_, size / kWriteBackBytes * kWriteBackBytes);
   const uint64_t to = written_back_;
   lock.unlock();
-  if (absl::Status status = file->WriteAt(offset, bytes); !status.ok()) return Keep(status);
+  if (absl::Status status = file->WriteAt(offset, bytes); !status.ok())
+    return RecordFailure(status);
   if (from < to) file->StartWriteBack(from, to - from);
   lock.lock();
   segments_.back().end += bytes.size();
@@ -134,12 +137,12 @@ absl::Status HistoryFiles::Sync() {
   const bool names = std::exchange(names_unsynced_, false);
   lock.unlock();
   for (const std::shared_ptr<File>& file : files) {
-    if (absl::Status status = file->SyncData(); !status.ok()) return Keep(status);
+    if (absl::Status status = file->SyncData(); !status.ok()) return RecordFailure(status);
   }
-  return names ? Keep(fs_->SyncDir(dir_)) : absl::OkStatus();
+  return names ? RecordFailure(fs_->SyncDir(dir_)) : absl::OkStatus();
 }
 
-absl::StatusOr<HistoryFiles::Piece> HistoryFiles::Read(uint64_t position, size_t bytes) const {
+absl::StatusOr<HistoryFiles::ReadResult> HistoryFiles::Read(uint64_t position, size_t bytes) const {
   std::unique_lock lock(mutex_);
   const auto segment = std::partition_point(
       segments_.begin(), segments_.end(), [&](const Segment& one) { return one.end <= position; });
@@ -148,7 +151,7 @@ absl::StatusOr<HistoryFiles::Piece> HistoryFiles::Read(uint64_t position, size_t
                         .file = dir_,
                         .what = fmt::format("no segment holds position {:x}", position)});
   }
-  Piece piece = {segment->header.name, segment->end, {}};
+  ReadResult piece = {segment->header.name, segment->end, {}};
   const uint64_t begin = piece.segment.begin;
   const auto known = std::find_if(open_.begin(), open_.end(),
                                   [begin](const Handle& one) { return one.begin == begin; });
@@ -170,12 +173,12 @@ absl::StatusOr<HistoryFiles::Piece> HistoryFiles::Read(uint64_t position, size_t
   const uint64_t end = std::min(piece.segment_end, position + bytes);
   absl::StatusOr<std::string> read = file->ReadAt(position - begin, end - position);
   if (absl::IsDataLoss(read.status())) {
-    return Damaged(piece.segment, position, end, std::string(base::Message(read.status())));
+    return DamagedRange(piece.segment, position, end, std::string(base::Message(read.status())));
   }
   if (!read.ok()) return read.status();
   if (position + read->size() < end) {
-    return Damaged(piece.segment, position + read->size(), end,
-                   "this segment of the history is cut short");
+    return DamagedRange(piece.segment, position + read->size(), end,
+                        "this segment of the history is cut short");
   }
   piece.bytes = *std::move(read);
   return piece;
@@ -198,8 +201,8 @@ bool HistoryFiles::DropOldest(int64_t revision, bool gently) {
   return true;
 }
 
-std::vector<HistoryBlock> HistoryFiles::Needed(const HistoryEnd& end,
-                                               int64_t compact_revision) const {
+std::vector<HistoryBlock> HistoryFiles::NeededRanges(const HistoryEnd& end,
+                                                     int64_t compact_revision) const {
   std::vector<HistoryBlock> needed;
   const std::lock_guard lock(mutex_);
   for (const Segment& segment : segments_) {
@@ -216,7 +219,8 @@ absl::Status HistoryFiles::CopyFile(const HistoryBlock& entries, const std::stri
   if (!copy.ok()) return copy.status();
   const uint64_t begin = entries.begin - kSegmentHeaderBytes;
   for (uint64_t at = begin; at < entries.end; at += kCopyBytes) {
-    const absl::StatusOr<Piece> piece = Read(at, std::min<uint64_t>(kCopyBytes, entries.end - at));
+    const absl::StatusOr<ReadResult> piece =
+        Read(at, std::min<uint64_t>(kCopyBytes, entries.end - at));
     if (!piece.ok()) return piece.status();
     if (absl::Status status = (*copy)->WriteAt(at - begin, piece->bytes); !status.ok())
       return status;
@@ -227,7 +231,7 @@ absl::Status HistoryFiles::CopyFile(const HistoryBlock& entries, const std::stri
 
 absl::Status HistoryFiles::CopyTo(const std::string& dir, const HistoryEnd& end,
                                   int64_t compact_revision) const {
-  for (const HistoryBlock& entries : Needed(end, compact_revision)) {
+  for (const HistoryBlock& entries : NeededRanges(end, compact_revision)) {
     const uint64_t begin = entries.begin - kSegmentHeaderBytes;
     const std::string to = dir + "/" + SegmentFileName(begin);
     if (begin != end.last.begin && fs_->Link(PathOf(begin), to).ok()) continue;

@@ -54,15 +54,16 @@ class HistoryFiles {
   // On success, everything that was appended before the call survives a power loss.
   absl::Status Sync();
 
-  struct Piece {
+  struct ReadResult {
     SegmentName segment;
     uint64_t segment_end = 0;
     std::string bytes;
   };
   // Reads `bytes` bytes at `position`, or fewer if their segment ends earlier.
-  absl::StatusOr<Piece> Read(uint64_t position, size_t bytes) const;
+  absl::StatusOr<ReadResult> Read(uint64_t position, size_t bytes) const;
   // Returns a DataLoss error that names the file and the byte range of the positions [begin, end).
-  absl::Status Damaged(SegmentName segment, uint64_t begin, uint64_t end, std::string what) const;
+  absl::Status DamagedRange(SegmentName segment, uint64_t begin, uint64_t end,
+                            std::string what) const;
 
   // Removes the oldest segment if it has no events at or after `revision`, and returns whether that
   // was the case. `gently` frees the file in steps, so that it does not delay syncs. A failed
@@ -71,7 +72,7 @@ class HistoryFiles {
 
   // Returns the range of entries in each segment that a store with this end and compact revision
   // needs. REQUIRES: none of those segments is dropped meanwhile. The same applies to CopyTo().
-  std::vector<HistoryBlock> Needed(const HistoryEnd& end, int64_t compact_revision) const;
+  std::vector<HistoryBlock> NeededRanges(const HistoryEnd& end, int64_t compact_revision) const;
   // Puts the needed segments into `dir` and syncs them. They are hard-linked, except that the last
   // one is copied, because it may still grow.
   absl::Status CopyTo(const std::string& dir, const HistoryEnd& end,
@@ -91,10 +92,10 @@ class HistoryFiles {
   };
 
   std::string PathOf(uint64_t begin) const { return dir_ + "/" + SegmentFileName(begin); }
-  absl::StatusOr<Segment> Examine(SegmentName name, uint64_t end) const;
+  absl::StatusOr<Segment> CheckSegment(SegmentName name, uint64_t end) const;
   absl::StatusOr<std::shared_ptr<File>> OpenToRead(SegmentName name) const;
   absl::Status CopyFile(const HistoryBlock& entries, const std::string& to) const;
-  absl::Status Keep(absl::Status status);
+  absl::Status RecordFailure(absl::Status status);
 
   FileSystem* const fs_;
   const std::string dir_;

@@ -13,25 +13,26 @@ constexpr size_t kVerifyBytes = size_t{1} << 20;
 // read.
 absl::Status BadEntry(const HistoryFiles& files, SegmentName segment, uint64_t position,
                       uint64_t end) {
-  return files.Damaged(segment, position, end, "an event of the history fails its checksum");
+  return files.DamagedRange(segment, position, end, "an event of the history fails its checksum");
 }
 
 // Decodes the entry at the start of `rest` and removes it from `rest`. Returns nullopt if it is
 // incomplete or damaged.
 std::optional<SegmentEntry> TakeEntry(SegmentName segment, uint64_t position,
-                                      std::string_view* rest, std::vector<char>* unpacked) {
+                                      std::string_view* rest, std::vector<char>* decompressed) {
   const std::optional<uint64_t> bytes = SegmentEntryBytes(*rest);
   if (!bytes.has_value() || *bytes > rest->size()) return std::nullopt;
-  const auto entry = DecodeSegmentEntry(segment.id, position, rest->substr(0, *bytes), unpacked);
+  const auto entry =
+      DecodeSegmentEntry(segment.id, position, rest->substr(0, *bytes), decompressed);
   if (!entry.has_value() || entry->back > position - segment.begin) return std::nullopt;
   rest->remove_prefix(*bytes);
   return entry;
 }
 
 // Reads at least `bytes` bytes and the whole first entry, as far as the segment contains them.
-absl::StatusOr<HistoryFiles::Piece> ReadWholeEntry(const HistoryFiles& files, uint64_t position,
-                                                   size_t bytes) {
-  absl::StatusOr<HistoryFiles::Piece> piece = files.Read(position, bytes);
+absl::StatusOr<HistoryFiles::ReadResult> ReadWholeEntry(const HistoryFiles& files,
+                                                        uint64_t position, size_t bytes) {
+  absl::StatusOr<HistoryFiles::ReadResult> piece = files.Read(position, bytes);
   if (!piece.ok()) return piece;
   const uint64_t needed = SegmentEntryBytes(piece->bytes).value_or(0);
   if (needed <= piece->bytes.size() || needed > piece->segment_end - position) return piece;
@@ -43,12 +44,12 @@ absl::StatusOr<HistoryFiles::Piece> ReadWholeEntry(const HistoryFiles& files, ui
 absl::Status EntryReader::Load(const HistoryFiles& files, uint64_t position, Loaded* loaded) {
   if (loaded->position == position) return absl::OkStatus();
   loaded->position = 0;
-  absl::StatusOr<HistoryFiles::Piece> piece = ReadWholeEntry(files, position, kFirstReadBytes);
+  absl::StatusOr<HistoryFiles::ReadResult> piece = ReadWholeEntry(files, position, kFirstReadBytes);
   if (!piece.ok()) return piece.status();
   loaded->piece = *std::move(piece);
   std::string_view rest = loaded->piece.bytes;
   const std::optional<SegmentEntry> entry =
-      TakeEntry(loaded->piece.segment, position, &rest, &loaded->unpacked);
+      TakeEntry(loaded->piece.segment, position, &rest, &loaded->decompressed);
   if (!entry.has_value()) {
     return BadEntry(files, loaded->piece.segment, position, position + rest.size());
   }
@@ -80,16 +81,18 @@ absl::Status EntryReader::ReadRecord(const HistoryFiles& files, uint64_t positio
 absl::Status BlockReader::Load(const HistoryBlock& block) {
   entries_.clear();
   if (block.begin == block.end) return absl::OkStatus();
-  absl::StatusOr<HistoryFiles::Piece> piece = files_->Read(block.begin, block.end - block.begin);
+  absl::StatusOr<HistoryFiles::ReadResult> piece =
+      files_->Read(block.begin, block.end - block.begin);
   if (!piece.ok()) return piece.status();
   piece_ = *std::move(piece);
   std::string_view rest = piece_.bytes;
   for (uint64_t position = block.begin; position < block.end;) {
     const size_t left = rest.size();
-    std::vector<char> unpacked;
-    const std::optional<SegmentEntry> entry = TakeEntry(piece_.segment, position, &rest, &unpacked);
+    std::vector<char> decompressed;
+    const std::optional<SegmentEntry> entry =
+        TakeEntry(piece_.segment, position, &rest, &decompressed);
     if (!entry.has_value()) return BadEntry(*files_, piece_.segment, position, block.end);
-    entries_.push_back({position, *entry, std::move(unpacked)});
+    entries_.push_back({position, *entry, std::move(decompressed)});
     position += left - rest.size();
   }
   return absl::OkStatus();
@@ -101,26 +104,26 @@ HistoryEntry BlockReader::at(size_t index) const {
 }
 
 absl::Status BlockReader::FindPrevious(size_t index, HistoryEntry* entry) {
-  const Placed& placed = entries_[index];
-  if (placed.entry.back == 0) return absl::OkStatus();
-  const uint64_t position = placed.position - placed.entry.back;
+  const LocatedEntry& located = entries_[index];
+  if (located.entry.back == 0) return absl::OkStatus();
+  const uint64_t position = located.position - located.entry.back;
   const auto near =
       std::partition_point(entries_.begin(), entries_.end(),
-                           [position](const Placed& one) { return one.position < position; });
+                           [position](const LocatedEntry& one) { return one.position < position; });
   if (near->position != position) return before_.ReadRecord(*files_, position, &entry->previous);
   entry->previous = near->entry.record;
   return absl::OkStatus();
 }
 
 absl::Status VerifyEntries(const HistoryFiles& files, const HistoryBlock& entries) {
-  std::vector<char> unpacked;
+  std::vector<char> decompressed;
   for (uint64_t position = entries.begin; position < entries.end;) {
     const auto piece =
         ReadWholeEntry(files, position, std::min<uint64_t>(kVerifyBytes, entries.end - position));
     if (!piece.ok()) return piece.status();
     const uint64_t end = position + piece->bytes.size();
     std::string_view rest = piece->bytes;
-    while (TakeEntry(piece->segment, end - rest.size(), &rest, &unpacked).has_value()) {
+    while (TakeEntry(piece->segment, end - rest.size(), &rest, &decompressed).has_value()) {
     }
     // An entry that was only cut off by the read is the first of the next read, which gets all of
     // it.

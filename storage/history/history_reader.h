@@ -33,8 +33,8 @@ class EntryReader {
 
   struct Loaded {
     uint64_t position = 0;
-    HistoryFiles::Piece piece;
-    std::vector<char> unpacked;
+    HistoryFiles::ReadResult piece;
+    std::vector<char> decompressed;
     SegmentEntry entry;  // Points into `piece` or `decompressed`.
   };
   static absl::Status Load(const HistoryFiles& files, uint64_t position, Loaded* loaded);
@@ -57,16 +57,16 @@ class BlockReader {
   absl::Status FindPrevious(size_t index, HistoryEntry* entry);
 
  private:
-  struct Placed {
+  struct LocatedEntry {
     uint64_t position = 0;
     SegmentEntry entry;
     // A vector, so that the bytes keep their address when this struct moves.
-    std::vector<char> unpacked;
+    std::vector<char> decompressed;
   };
 
   const HistoryFiles* const files_;
-  HistoryFiles::Piece piece_;
-  std::vector<Placed> entries_;
+  HistoryFiles::ReadResult piece_;
+  std::vector<LocatedEntry> entries_;
   EntryReader before_;  // Reads previous records that are located before the block.
 };
 

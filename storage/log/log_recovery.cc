@@ -355,7 +355,7 @@ class Recovery {
     const bool length_known = torn_body && frame.write_number == out_.next_write_number;
     const uint64_t skip = length_known ? std::min(frame.bytes, scan.end() - offset) : 0;
     const absl::StatusOr<std::optional<uint64_t>> later =
-        scan.LaterFrame(offset + skip, out_.next_write_number);
+        scan.FindLaterFrame(offset + skip, out_.next_write_number);
     if (!later.ok()) return Unreadable(i, later.status());
     if (later->has_value()) return Hole(i, scan, offset, **later);
     out_.row = RecoveryRow::kCleanEnd;

@@ -62,8 +62,8 @@ absl::StatusOr<Frame> SegmentScan::FrameAt(uint64_t offset) {
   return ParseFrame(salt_, *bytes);
 }
 
-absl::StatusOr<std::optional<uint64_t>> SegmentScan::LaterFrame(uint64_t offset,
-                                                                uint64_t write_number) {
+absl::StatusOr<std::optional<uint64_t>> SegmentScan::FindLaterFrame(uint64_t offset,
+                                                                    uint64_t write_number) {
   while (offset < bounds_.written && offset + kFrameHeaderBytes <= bounds_.end) {
     const absl::StatusOr<std::string_view> bytes = BytesAt(offset, kFrameHeaderBytes);
     if (!bytes.ok()) return bytes.status();

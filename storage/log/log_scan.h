@@ -25,7 +25,7 @@ class SegmentScan {
   static constexpr size_t kBlockBytes = size_t{256} << 10;
 
   struct Bounds {
-    uint64_t end = 0;  // All frames are before this offset. Nothing after it is read.
+    uint64_t end = 0;      // All frames are before this offset. Nothing after it is read.
     uint64_t written = 0;  // Nothing was ever written from this offset on (File::WrittenEnd).
   };
   // Tests pass a smaller `block_bytes`.
@@ -38,7 +38,7 @@ class SegmentScan {
   // Returns the offset of the first intact frame at or after `offset` whose write number is above
   // `write_number`, or nullopt. It searches everything that was ever written to the file.
   // REQUIRES: `offset` is aligned for a frame, or is at or after the end.
-  absl::StatusOr<std::optional<uint64_t>> LaterFrame(uint64_t offset, uint64_t write_number);
+  absl::StatusOr<std::optional<uint64_t>> FindLaterFrame(uint64_t offset, uint64_t write_number);
 
   const SegmentSalt& salt() const { return salt_; }
   uint64_t end() const { return bounds_.end; }

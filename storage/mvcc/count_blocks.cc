@@ -59,12 +59,12 @@ std::optional<CountBlock> CountBlock::Decode(std::string_view bytes) {
 }
 
 PrefixCursor::PrefixCursor(const Database& database, const rocksdb::Snapshot* snapshot, char prefix)
-    : first_(prefix), behind_(static_cast<char>(prefix + 1)) {
+    : prefix_(prefix), next_prefix_(static_cast<char>(prefix + 1)) {
   rocksdb::ReadOptions options;
   options.snapshot = snapshot;
   options.iterate_lower_bound = &lower_;
   options.iterate_upper_bound = &upper_;
-  it_ = database.NewIterator(Family::kMeta, options);
+  it_ = database.NewIterator(ColumnFamily::kMeta, options);
 }
 
 BlockCursor::BlockCursor(const Database& database, const rocksdb::Snapshot* snapshot)

@@ -28,7 +28,7 @@ struct CountBlock {
   static constexpr uint64_t kEntriesMax = 512;
 
   uint64_t live = 0;
-  uint64_t entries = 0;  // Index entries, including deleted keys. May be too high.
+  uint64_t entries = 0;    // Index entries, including deleted keys. May be too high.
   int64_t changed_at = 0;  // `live` is correct from this revision on.
 
   std::string Encode() const;
@@ -52,13 +52,13 @@ class PrefixCursor {
   absl::Status status() const { return ToStatus(it_->status(), "cannot read the index of keys"); }
   std::string_view key() const { return it_->key().ToStringView().substr(1); }
   std::string_view value() const { return it_->value().ToStringView(); }
-  std::string Prefixed(std::string_view key) const { return std::string(1, first_).append(key); }
+  std::string Prefixed(std::string_view key) const { return std::string(1, prefix_).append(key); }
 
  private:
-  const char first_;
-  const char behind_;
-  const rocksdb::Slice lower_{&first_, 1};
-  const rocksdb::Slice upper_{&behind_, 1};
+  const char prefix_;
+  const char next_prefix_;
+  const rocksdb::Slice lower_{&prefix_, 1};
+  const rocksdb::Slice upper_{&next_prefix_, 1};
   std::unique_ptr<rocksdb::Iterator> it_;
 };
 

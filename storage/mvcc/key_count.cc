@@ -21,13 +21,13 @@ class KeyCounter {
 
   KeyCounter(const RecordReader& reader, const KeySpan& span, int64_t revision)
       : reader_(reader),
-        sight_(reader.sight_),
+        view_(reader.sight_),
         span_(span),
         end_(span.kind == KeySpan::Kind::kBounded ? End(span.end) : std::nullopt),
         revision_(revision) {}
 
   absl::StatusOr<int64_t> Count() {
-    absl::Status status = sight_.database->has_key_index() ? CountByIndex() : CountRecords();
+    absl::Status status = view_.database->has_key_index() ? CountByIndex() : CountRecords();
     if (!status.ok()) return status;
     return count_;
   }
@@ -45,21 +45,21 @@ class KeyCounter {
     if (!reader_.Spend(4 * RecordReader::kLookupWork)) return RecordReader::StoppedByMeter();
     // The writer has no snapshot of its own, and a fold may change RocksDB during the count.
     std::optional<rocksdb::ManagedSnapshot> own;
-    snapshot_ = sight_.snapshot;
-    if (snapshot_ == nullptr) snapshot_ = own.emplace(sight_.database->db()).snapshot();
-    const absl::StatusOr<int64_t> folded = KeyIndexRevision(*sight_.database, snapshot_);
+    snapshot_ = view_.snapshot;
+    if (snapshot_ == nullptr) snapshot_ = own.emplace(view_.database->db()).snapshot();
+    const absl::StatusOr<int64_t> folded = KeyIndexRevision(*view_.database, snapshot_);
     if (!folded.ok()) return folded.status();
     absl::Status status = CountBlocks();
     if (revision_ <= *folded) return status;
-    for (const std::shared_ptr<Layer>& layer : *sight_.layers) {
-      if (status.ok()) status = CountChanges((*layer)[Family::kCurrent], *folded);
+    for (const std::shared_ptr<WriteBuffer>& buffer : *view_.buffers) {
+      if (status.ok()) status = CountChanges((*buffer)[ColumnFamily::kCurrent], *folded);
     }
     return status;
   }
 
   absl::Status CountBlocks() {
-    BlockCursor blocks(*sight_.database, snapshot_);
-    PrefixCursor entries(*sight_.database, snapshot_, kKeyIndexPrefix);
+    BlockCursor blocks(*view_.database, snapshot_);
+    PrefixCursor entries(*view_.database, snapshot_, kKeyIndexPrefix);
     absl::Status status = blocks.Seek(span_.begin);
     while (status.ok()) {
       if (!reader_.Spend(RecordReader::kStepWork)) return RecordReader::StoppedByMeter();
@@ -93,12 +93,12 @@ class KeyCounter {
   }
 
   // Counts the creations and deletions after the revision `folded`.
-  absl::Status CountChanges(const LayerTable& table, int64_t folded) {
+  absl::Status CountChanges(const WriteBufferTable& table, int64_t folded) {
     constexpr size_t kVersionWork = 64;
     Record record;
     for (const auto* node = table.FirstFrom(span_.begin);
          node != nullptr && IsBefore(node->key(), end_); node = node->Next()) {
-      for (const Version* version = node->At(sight_.commit); version != nullptr;
+      for (const Version* version = node->At(view_.commit); version != nullptr;
            version = version->older) {
         if (!reader_.Spend(kVersionWork)) return RecordReader::StoppedByMeter();
         CHECK(DecodeRecord(version->bytes(), &record));
@@ -112,7 +112,7 @@ class KeyCounter {
   }
 
   const RecordReader& reader_;
-  const Sight& sight_;
+  const MergedView& view_;
   const KeySpan span_;
   const End end_;
   const int64_t revision_;

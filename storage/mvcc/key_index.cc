@@ -26,8 +26,8 @@ class IndexRebuild {
     rocksdb::ReadOptions options;
     options.fill_cache = false;
     options.readahead_size = kRebuildReadBytes;
-    records_ = database.NewIterator(Family::kCurrent, options);
-    entries_ = database.NewIterator(Family::kMeta, options);
+    records_ = database.NewIterator(ColumnFamily::kCurrent, options);
+    entries_ = database.NewIterator(ColumnFamily::kMeta, options);
   }
 
   absl::Status Run() {
@@ -83,7 +83,7 @@ class IndexRebuild {
 
 // Requires as much free space as the records take, which is more than the index needs. A member
 // whose disk is full must still be able to start.
-absl::Status CheckRoomForIndex(const Database& database) {
+absl::Status CheckSpaceForIndex(const Database& database) {
   uint64_t needed = 0;
   database.db()->GetIntProperty(database.current(), rocksdb::DB::Properties::kLiveSstFilesSize,
                                 &needed);
@@ -140,7 +140,7 @@ absl::Status OpenKeyIndex(Database& database, int64_t revision) {
   const absl::StatusOr<int64_t> reached = KeyIndexRevision(database, nullptr);
   if (!reached.ok()) return reached.status();
   if (*reached != revision) {
-    if (absl::Status status = CheckRoomForIndex(database); !status.ok()) return status;
+    if (absl::Status status = CheckSpaceForIndex(database); !status.ok()) return status;
     LOG_INFO("building the index of keys, which reads the whole store once");
     absl::Status status = IndexRebuild(database).Run();
     if (status.ok()) status = RebuildCountBlocks(database);

@@ -334,7 +334,7 @@ absl::Status Database::CheckContents(AppliedState* applied) {
   }
 
   // Cheap, and it would catch data that reached the disk without its applied index.
-  const std::unique_ptr<rocksdb::Iterator> newest = NewIterator(Family::kHistory);
+  const std::unique_ptr<rocksdb::Iterator> newest = NewIterator(ColumnFamily::kHistory);
   newest->SeekToLast();
   if (!newest->status().ok()) return ToStatus(newest->status(), "cannot read the history");
   ModRevision mod;
@@ -351,12 +351,12 @@ absl::Status Database::RecoverSegments(const AppliedState& applied) {
   return status.ok() ? segments_->Recover(history_end_at_open_, applied.compact_revision) : status;
 }
 
-rocksdb::ColumnFamilyHandle* Database::handle(Family family) const {
-  if (family == Family::kCurrent) return current_;
-  return family == Family::kHistory ? history_ : meta_;
+rocksdb::ColumnFamilyHandle* Database::handle(ColumnFamily family) const {
+  if (family == ColumnFamily::kCurrent) return current_;
+  return family == ColumnFamily::kHistory ? history_ : meta_;
 }
 
-std::unique_ptr<rocksdb::Iterator> Database::NewIterator(Family family,
+std::unique_ptr<rocksdb::Iterator> Database::NewIterator(ColumnFamily family,
                                                          rocksdb::ReadOptions options) const {
   // When it looks for range deletes, RocksDB 7.8 loses the error of a table's first block.
   options.ignore_range_deletions = true;
@@ -447,7 +447,7 @@ absl::Status Database::Checkpoint(const std::string& dir, AppliedState* applied)
 absl::Status Database::CopySegments(const std::string& dir, const HistoryEnd& end,
                                     int64_t compact_revision) {
   absl::Status status;
-  for (const HistoryBlock& entries : segments_->Needed(end, compact_revision)) {
+  for (const HistoryBlock& entries : segments_->NeededRanges(end, compact_revision)) {
     if (status.ok()) status = VerifyEntries(*segments_, entries);
   }
   if (status.ok()) status = segments_->CopyTo(dir, end, compact_revision);

@@ -103,14 +103,14 @@ class Database {
 
   // The only way to make an iterator, because a plain one can end early without an error (decision
   // 019). It also shows the history below the compact revision, which callers must not visit.
-  std::unique_ptr<rocksdb::Iterator> NewIterator(Family family,
+  std::unique_ptr<rocksdb::Iterator> NewIterator(ColumnFamily family,
                                                  rocksdb::ReadOptions options = {}) const;
 
   rocksdb::DB* db() const { return db_.get(); }
   rocksdb::ColumnFamilyHandle* current() const { return current_; }
   rocksdb::ColumnFamilyHandle* history() const { return history_; }
   rocksdb::ColumnFamilyHandle* meta() const { return meta_; }
-  rocksdb::ColumnFamilyHandle* handle(Family family) const;
+  rocksdb::ColumnFamilyHandle* handle(ColumnFamily family) const;
   ReclaimHorizon& horizon() { return *horizon_; }
   // Of `current`.
   RecordCache& records() const { return *records_; }

@@ -29,7 +29,7 @@ uint64_t SegmentBytes(const PinnedState& state, int64_t from_revision) {
   if (end.first_revision == 0) return 0;
   const int64_t first_revision =
       std::max({from_revision, end.first_revision, state.committed().applied.compact_revision});
-  FamilyCursor blocks(state.sight(), Family::kHistory, {}, {});
+  ColumnFamilyCursor blocks(state.merged_view(), ColumnFamily::kHistory, {}, {});
   blocks.Seek(AsView(EncodeHistoryKey({first_revision, 0})));
   const HistoryBlock first =
       blocks.Valid() ? DecodeHistoryBlock(blocks.value()).value_or(end.tail) : end.tail;
@@ -38,14 +38,14 @@ uint64_t SegmentBytes(const PinnedState& state, int64_t from_revision) {
 
 EventScan::EventScan(const PinnedState& state, int64_t first, int64_t last,
                      View::KeyFilter with_previous, View::EventVisitor visit)
-    : sight_(state.sight()),
+    : view_(state.merged_view()),
       end_(state.committed().history_end),
       compact_revision_(state.committed().applied.compact_revision),
       first_(first),
       last_(last),
       with_previous_(with_previous),
       visit_(visit),
-      block_(&sight_.database->segments()) {}
+      block_(&view_.database->segments()) {}
 
 bool EventScan::Fail(const absl::Status& status) {
   status_ = status;
@@ -61,43 +61,43 @@ bool EventScan::Visit(const EventView& event, bool wants_previous) {
 }
 
 absl::Status EventScan::Forward() {
-  FamilyCursor cursor(sight_, Family::kHistory, {}, {});
+  ColumnFamilyCursor cursor(view_, ColumnFamily::kHistory, {}, {});
   // A block's key is that of its last event.
   for (cursor.Seek(AsView(EncodeHistoryKey({first_, 0}))); cursor.Valid(); cursor.Step()) {
-    if (!VisitValue(cursor, Way::kForward)) return status_;
+    if (!VisitValue(cursor, Direction::kForward)) return status_;
   }
   if (!cursor.status().ok()) return ToStatus(cursor.status(), "cannot read the history");
-  VisitBlock(end_.tail, Way::kForward);
+  VisitBlock(end_.tail, Direction::kForward);
   return status_;
 }
 
 absl::Status EventScan::Backward() {
   if (last_ < first_) return absl::OkStatus();
   const HistoryKey lowest = EncodeHistoryKey({first_, 0});
-  FamilyCursor cursor(sight_, Family::kHistory, AsView(lowest), {});
+  ColumnFamilyCursor cursor(view_, ColumnFamily::kHistory, AsView(lowest), {});
   if (end_.first_revision != 0 && last_ >= end_.first_revision) {
     // The block that ends after `last_` may begin before it.
     cursor.Seek(AsView(EncodeHistoryKey({last_ + 1, 0})));
     if (!cursor.status().ok()) return ToStatus(cursor.status(), "cannot read the history");
-    const bool go_on =
-        cursor.Valid() ? VisitValue(cursor, Way::kBackward) : VisitBlock(end_.tail, Way::kBackward);
-    if (!go_on) return status_;
+    const bool keep_going = cursor.Valid() ? VisitValue(cursor, Direction::kBackward)
+                                           : VisitBlock(end_.tail, Direction::kBackward);
+    if (!keep_going) return status_;
   }
   const HistoryKey highest = EncodeHistoryKey({last_, UINT32_MAX});
   for (cursor.SeekBack(AsView(highest)); cursor.Valid(); cursor.Step()) {
-    if (!VisitValue(cursor, Way::kBackward)) return status_;
+    if (!VisitValue(cursor, Direction::kBackward)) return status_;
   }
   return ToStatus(cursor.status(), "cannot read the history");
 }
 
-bool EventScan::VisitValue(const FamilyCursor& at, Way way) {
+bool EventScan::VisitValue(const ColumnFamilyCursor& at, Direction direction) {
   const std::string_view key = at.key();
   const std::string_view value = at.value();
   ModRevision mod;
   if (!DecodeHistoryKey(key, &mod)) return Fail(UndecodableEvent(key));
   if (end_.first_revision != 0 && mod.main >= end_.first_revision) {
     const std::optional<HistoryBlock> block = DecodeHistoryBlock(value);
-    return block.has_value() ? VisitBlock(*block, way) : Fail(UndecodableEvent(key));
+    return block.has_value() ? VisitBlock(*block, direction) : Fail(UndecodableEvent(key));
   }
   HistoryEntry entry;
   EventView event;
@@ -107,10 +107,10 @@ bool EventScan::VisitValue(const FamilyCursor& at, Way way) {
   return Visit(event, entry.previous.empty() && with_previous_(entry.key));
 }
 
-bool EventScan::VisitBlock(const HistoryBlock& block, Way way) {
+bool EventScan::VisitBlock(const HistoryBlock& block, Direction direction) {
   if (absl::Status status = block_.Load(block); !status.ok()) return Fail(status);
   for (size_t step = 0; step < block_.size(); ++step) {
-    const size_t index = way == Way::kForward ? step : block_.size() - 1 - step;
+    const size_t index = direction == Direction::kForward ? step : block_.size() - 1 - step;
     HistoryEntry entry = block_.at(index);
     Record record;
     if (!DecodeRecord(entry.record, &record)) return Fail(UndecodableEvent(entry.key));

@@ -32,15 +32,15 @@ class EventScan {
   absl::Status Backward();
 
  private:
-  enum class Way { kForward, kBackward };
+  enum class Direction { kForward, kBackward };
 
   // Each of these returns false if the scan is over. status_ then holds any error.
-  bool VisitValue(const FamilyCursor& at, Way way);
-  bool VisitBlock(const HistoryBlock& block, Way way);
+  bool VisitValue(const ColumnFamilyCursor& at, Direction direction);
+  bool VisitBlock(const HistoryBlock& block, Direction direction);
   bool Visit(const EventView& event, bool wants_previous);
   bool Fail(const absl::Status& status);
 
-  const Sight sight_;
+  const MergedView view_;
   const HistoryEnd end_;
   const int64_t compact_revision_;
   const int64_t first_;

@@ -63,11 +63,11 @@ absl::StatusOr<int64_t> RocksWriter::Expire(int64_t until, size_t max_keys, size
   std::vector<std::string_view> keys(due.begin(), due.end());
   for (std::string_view& key : keys) key.remove_prefix(kExpiryPrefixBytes);
   size_t read_bytes = 0;
-  const auto has_room = [&](size_t, const FoundRecord* found) {
+  const auto within_budget = [&](size_t, const FoundRecord* found) {
     read_bytes += found != nullptr ? found->bytes.size() : 0;
     return read_bytes < max_bytes;
   };
-  reader_.FindMany(keys, has_room).IgnoreError();
+  reader_.FindMany(keys, within_budget).IgnoreError();
 
   int64_t deleted = 0;
   size_t bytes = 0;

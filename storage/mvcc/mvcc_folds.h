@@ -27,7 +27,7 @@
 namespace holdfast::storage::mvcc {
 
 // The state of the store after a commit, apart from the keys and values that it wrote.
-struct Committed {
+struct CommitState {
   CommitNumber number = 0;
   AppliedState applied;
   HistoryEnd history_end;
@@ -44,24 +44,27 @@ struct Committed {
 class PinnedState {
  public:
   // `database` must outlive this object.
-  PinnedState(Database& database, const Committed& committed, std::shared_ptr<const Layers> layers,
+  PinnedState(Database& database, const CommitState& committed,
+              std::shared_ptr<const WriteBuffers> buffers,
               std::shared_ptr<const rocksdb::Snapshot> snapshot);
   ~PinnedState();
   PinnedState(const PinnedState&) = delete;
   PinnedState& operator=(const PinnedState&) = delete;
 
-  Sight sight() const { return {&database_, snapshot_.get(), layers_.get(), committed_.number}; }
-  const Committed& committed() const { return committed_; }
+  MergedView merged_view() const {
+    return {&database_, snapshot_.get(), buffers_.get(), committed_.number};
+  }
+  const CommitState& committed() const { return committed_; }
 
  private:
   Database& database_;
-  const Committed committed_;
-  const std::shared_ptr<const Layers> layers_;
+  const CommitState committed_;
+  const std::shared_ptr<const WriteBuffers> buffers_;
   const std::shared_ptr<const rocksdb::Snapshot> snapshot_;
 };
 
 // Owns the write buffers and the thread that folds them.
-class Folds {
+class FoldPipeline {
  public:
   // The maximum number of full buffers that wait for their fold. If the writer fills another, it
   // waits (Store F4).
@@ -69,42 +72,42 @@ class Folds {
 
   // `applied` is the state that `database` holds. `database` must outlive this object and have no
   // other writer. A buffer is sealed when it reaches `buffer_bytes`.
-  Folds(Database& database, const AppliedState& applied, size_t layer_bytes);
+  FoldPipeline(Database& database, const AppliedState& applied, size_t buffer_bytes);
   // Folds all remaining commits.
-  ~Folds();
-  Folds(const Folds&) = delete;
-  Folds& operator=(const Folds&) = delete;
+  ~FoldPipeline();
+  FoldPipeline(const FoldPipeline&) = delete;
+  FoldPipeline& operator=(const FoldPipeline&) = delete;
 
   struct Progress {
-    Committed newest;
-    Committed folded;  // The newest commit that is in RocksDB.
+    CommitState newest;
+    CommitState folded;  // The newest commit that is in RocksDB.
   };
   Progress progress() const;
   // Returns the state of the newest commit, which stays readable while the pointer is held.
   std::shared_ptr<const PinnedState> Pin() const;
-  std::shared_ptr<const Layers> layers() const;
+  std::shared_ptr<const WriteBuffers> buffers() const;
 
   // Makes this commit visible to views that are created from now on. Sets `buffers` to the list
   // that the writer must use next. Fails only if the database has already failed.
-  absl::Status Commit(const Committed& commit, std::shared_ptr<const Layers>* layers);
+  absl::Status Commit(const CommitState& commit, std::shared_ptr<const WriteBuffers>* buffers);
   // Folds all commits up to `number` on the caller's thread. New commits can continue meanwhile.
   absl::Status FoldUpTo(CommitNumber number);
 
  private:
   void Run();
-  absl::Status FoldOldestLayer() ABSL_EXCLUSIVE_LOCKS_REQUIRED(fold_mu_);
+  absl::Status FoldOldestBuffer() ABSL_EXCLUSIVE_LOCKS_REQUIRED(fold_mu_);
   std::shared_ptr<const rocksdb::Snapshot> TakeSnapshot() const;
 
   Database& database_;
-  const size_t layer_bytes_;
+  const size_t buffer_bytes_;
   absl::Mutex fold_mu_ ABSL_ACQUIRED_BEFORE(mu_);  // Allows one fold at a time.
   mutable absl::Mutex mu_;                         // Never held during a write to RocksDB.
   absl::CondVar changed_;  // Signaled when sealed_, stopping_ or failed_ changes.
   Progress progress_ ABSL_GUARDED_BY(mu_);
   // These hold every commit after progress_.folded.
-  std::shared_ptr<const Layers> layers_ ABSL_GUARDED_BY(mu_);
+  std::shared_ptr<const WriteBuffers> buffers_ ABSL_GUARDED_BY(mu_);
   // The last commit of each buffer except the newest, oldest first.
-  std::deque<Committed> sealed_ ABSL_GUARDED_BY(mu_);
+  std::deque<CommitState> sealed_ ABSL_GUARDED_BY(mu_);
   // As of progress_.folded.
   std::shared_ptr<const rocksdb::Snapshot> snapshot_ ABSL_GUARDED_BY(mu_);
   // The state of progress_.newest. Null until a view asks for it.

@@ -67,7 +67,7 @@ class MvccImportImpl : public MvccImport {
 
   absl::Status VisitLeases(const std::function<void(int64_t lease)>& visit) override {
     if (absl::Status status = WriteBatch(); !status.ok()) return status;
-    const std::unique_ptr<rocksdb::Iterator> it = database_->NewIterator(mvcc::Family::kMeta);
+    const std::unique_ptr<rocksdb::Iterator> it = database_->NewIterator(mvcc::ColumnFamily::kMeta);
     std::string from(1, mvcc::kLeasePrefix);
     for (it->Seek(from); it->Valid(); it->Seek(from)) {
       const std::string_view key = it->key().ToStringView();
@@ -159,7 +159,8 @@ absl::StatusOr<std::unique_ptr<MvccImport>> MvccImport::Open(const MvccStore::Op
   AppliedState applied;
   absl::StatusOr<std::unique_ptr<Database>> database = Database::Open(options, &applied);
   if (!database.ok()) return database.status();
-  const std::unique_ptr<rocksdb::Iterator> any = (*database)->NewIterator(mvcc::Family::kCurrent);
+  const std::unique_ptr<rocksdb::Iterator> any =
+      (*database)->NewIterator(mvcc::ColumnFamily::kCurrent);
   any->SeekToFirst();
   if (!any->status().ok()) return mvcc::ToStatus(any->status(), "cannot read the store");
   if (applied.revision != AppliedState{}.revision || applied.index || any->Valid()) {

@@ -4,25 +4,26 @@
 
 namespace holdfast::storage::mvcc {
 
-rocksdb::ReadOptions Sight::options() const {
+rocksdb::ReadOptions MergedView::options() const {
   rocksdb::ReadOptions options;
   options.snapshot = snapshot;
   return options;
 }
 
-const Version* Sight::FindInLayers(Family family, const HashedKey& key) const {
-  for (const std::shared_ptr<Layer>& layer : *layers) {
-    const LayerTable::Node* const node = (*layer)[family].Find(key);
+const Version* MergedView::FindInBuffers(ColumnFamily family, const HashedKey& key) const {
+  for (const std::shared_ptr<WriteBuffer>& buffer : *buffers) {
+    const WriteBufferTable::Node* const node = (*buffer)[family].Find(key);
     const Version* const version = node != nullptr ? node->At(commit) : nullptr;
     if (version != nullptr) return version;
   }
   return nullptr;
 }
 
-absl::StatusOr<std::optional<std::string_view>> Sight::Get(Family family, std::string_view key,
-                                                           rocksdb::PinnableSlice* pin) const {
+absl::StatusOr<std::optional<std::string_view>> MergedView::Get(ColumnFamily family,
+                                                                std::string_view key,
+                                                                rocksdb::PinnableSlice* pin) const {
   using Found = std::optional<std::string_view>;
-  if (const Version* const version = FindInLayers(family, HashedKey(key)); version != nullptr) {
+  if (const Version* const version = FindInBuffers(family, HashedKey(key)); version != nullptr) {
     return version->kind == Version::Kind::kDeletion ? Found() : version->bytes();
   }
   pin->Reset();
@@ -33,11 +34,11 @@ absl::StatusOr<std::optional<std::string_view>> Sight::Get(Family family, std::s
   return Found(pin->ToStringView());
 }
 
-FamilyCursor::FamilyCursor(const Sight& sight, Family family, std::string_view begin,
-                           std::string_view end, Access access)
-    : commit_(sight.commit), begin_(begin), end_(end) {
+ColumnFamilyCursor::ColumnFamilyCursor(const MergedView& view, ColumnFamily family,
+                                       std::string_view begin, std::string_view end, Access access)
+    : commit_(view.commit), begin_(begin), end_(end) {
   // Without the bounds, a step beyond the last key would walk over all tombstones there.
-  rocksdb::ReadOptions options = sight.options();
+  rocksdb::ReadOptions options = view.options();
   if (!begin.empty()) options.iterate_lower_bound = &begin_;
   if (!end.empty()) options.iterate_upper_bound = &end_;
   if (access == Access::kBulk) {
@@ -45,48 +46,48 @@ FamilyCursor::FamilyCursor(const Sight& sight, Family family, std::string_view b
     options.fill_cache = false;
     options.readahead_size = kBulkReadBytes;
   }
-  base_ = sight.database->NewIterator(family, options);
-  for (auto layer = sight.layers->rbegin(); layer != sight.layers->rend(); ++layer) {
-    heads_.push_back({.table = &(**layer)[family]});
+  base_ = view.database->NewIterator(family, options);
+  for (auto buffer = view.buffers->rbegin(); buffer != view.buffers->rend(); ++buffer) {
+    heads_.push_back({.table = &(**buffer)[family]});
   }
 }
 
-const LayerTable::Node* FamilyCursor::Behind(const Head& head) const {
-  return up_ ? head.node->Next() : head.table->LastBefore(head.node->key());
+const WriteBufferTable::Node* ColumnFamilyCursor::NextNode(const Head& head) const {
+  return forward_ ? head.node->Next() : head.table->LastBefore(head.node->key());
 }
 
-void FamilyCursor::Place(Head* head, const LayerTable::Node* node) const {
-  for (head->node = node; head->node != nullptr; head->node = Behind(*head)) {
+void ColumnFamilyCursor::MoveHead(Head* head, const WriteBufferTable::Node* node) const {
+  for (head->node = node; head->node != nullptr; head->node = NextNode(*head)) {
     const std::string_view key = head->node->key();
-    if (up_ ? !end_.empty() && key >= end_.ToStringView() : key < begin_.ToStringView()) break;
+    if (forward_ ? !end_.empty() && key >= end_.ToStringView() : key < begin_.ToStringView()) break;
     head->version = head->node->At(commit_);
     if (head->version != nullptr) return;
   }
   head->node = nullptr;
 }
 
-void FamilyCursor::Seek(std::string_view key) {
-  up_ = true;
+void ColumnFamilyCursor::Seek(std::string_view key) {
+  forward_ = true;
   base_->Seek(rocksdb::Slice(key));
-  for (Head& head : heads_) Place(&head, head.table->FirstFrom(key));
-  Settle();
+  for (Head& head : heads_) MoveHead(&head, head.table->FirstFrom(key));
+  FindLiveKey();
 }
 
-void FamilyCursor::SeekBack(std::string_view key) {
-  up_ = false;
+void ColumnFamilyCursor::SeekBack(std::string_view key) {
+  forward_ = false;
   base_->SeekForPrev(rocksdb::Slice(key));
-  const std::string behind = std::string(key) + '\0';
-  for (Head& head : heads_) Place(&head, head.table->LastBefore(behind));
-  Settle();
+  const std::string successor = std::string(key) + '\0';
+  for (Head& head : heads_) MoveHead(&head, head.table->LastBefore(successor));
+  FindLiveKey();
 }
 
-void FamilyCursor::Step() {
-  LeaveKey();
-  Settle();
+void ColumnFamilyCursor::Step() {
+  SkipCurrentKey();
+  FindLiveKey();
 }
 
-void FamilyCursor::Settle() {
-  for (;; LeaveKey()) {
+void ColumnFamilyCursor::FindLiveKey() {
+  for (;; SkipCurrentKey()) {
     valid_ = base_at_key_ = base_->Valid();
     version_ = nullptr;
     if (valid_) {
@@ -96,9 +97,9 @@ void FamilyCursor::Settle() {
     }
     for (const Head& head : heads_) {
       if (head.node == nullptr) continue;
-      const int order = !valid_ ? -1
-                        : up_   ? head.node->key().compare(key_)
-                                : key_.compare(head.node->key());
+      const int order = !valid_    ? -1
+                        : forward_ ? head.node->key().compare(key_)
+                                   : key_.compare(head.node->key());
       if (order > 0) continue;
       if (order < 0) base_at_key_ = false;
       valid_ = true;
@@ -109,13 +110,13 @@ void FamilyCursor::Settle() {
   }
 }
 
-void FamilyCursor::LeaveKey() {
-  if (in_layer()) {
+void ColumnFamilyCursor::SkipCurrentKey() {
+  if (in_buffer()) {
     for (Head& head : heads_) {
-      if (head.node != nullptr && head.node->key() == key_) Place(&head, Behind(head));
+      if (head.node != nullptr && head.node->key() == key_) MoveHead(&head, NextNode(head));
     }
   }
-  if (base_at_key_) up_ ? base_->Next() : base_->Prev();
+  if (base_at_key_) forward_ ? base_->Next() : base_->Prev();
 }
 
 }  // namespace holdfast::storage::mvcc

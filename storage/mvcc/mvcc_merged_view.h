@@ -22,35 +22,35 @@
 namespace holdfast::storage::mvcc {
 
 // Everything that it points to must outlive it.
-struct Sight {
+struct MergedView {
   const Database* database = nullptr;
   // A snapshot of a commit after which `buffers` has every write. It is null for the writer, whose
   // buffers cover whatever a fold may add to RocksDB.
   const rocksdb::Snapshot* snapshot = nullptr;
-  const Layers* layers = nullptr;
+  const WriteBuffers* buffers = nullptr;
   CommitNumber commit = kEveryCommit;
 
   rocksdb::ReadOptions options() const;
   // Returns the key's newest visible version in the buffers, or null if RocksDB must be asked.
-  const Version* FindInLayers(Family family, const HashedKey& key) const;
+  const Version* FindInBuffers(ColumnFamily family, const HashedKey& key) const;
   // Returns the key's value, or nullopt if it has none. The bytes are in a write buffer or in
   // `pin`.
-  absl::StatusOr<std::optional<std::string_view>> Get(Family family, std::string_view key,
+  absl::StatusOr<std::optional<std::string_view>> Get(ColumnFamily family, std::string_view key,
                                                       rocksdb::PinnableSlice* pin) const;
 };
 
 // Iterates over the keys of one column family in [begin, end), forward or backward. Between two
 // steps, the writer may add versions to keys that the cursor has already reached.
-class FamilyCursor {
+class ColumnFamilyCursor {
  public:
   // kBulk reads table files in large chunks, and leaves the block cache to other readers.
   enum class Access { kCached, kBulk };
 
   // An empty `end` means no upper bound. All arguments must outlive this object.
-  FamilyCursor(const Sight& sight, Family family, std::string_view begin, std::string_view end,
-               Access access = Access::kCached);
-  FamilyCursor(const FamilyCursor&) = delete;
-  FamilyCursor& operator=(const FamilyCursor&) = delete;
+  ColumnFamilyCursor(const MergedView& view, ColumnFamily family, std::string_view begin,
+                     std::string_view end, Access access = Access::kCached);
+  ColumnFamilyCursor(const ColumnFamilyCursor&) = delete;
+  ColumnFamilyCursor& operator=(const ColumnFamilyCursor&) = delete;
 
   // Moves to the first key at or after `key`. Step() then moves forward. REQUIRES: `key` is not
   // before `begin`.
@@ -66,32 +66,32 @@ class FamilyCursor {
   // The key and the value are valid until the cursor moves.
   std::string_view key() const { return key_; }
   std::string_view value() const {
-    return in_layer() ? version_->bytes() : base_->value().ToStringView();
+    return in_buffer() ? version_->bytes() : base_->value().ToStringView();
   }
-  bool in_layer() const { return version_ != nullptr; }
+  bool in_buffer() const { return version_ != nullptr; }
 
  private:
   // The cursor's position in one write buffer.
   struct Head {
-    const LayerTable* table = nullptr;
+    const WriteBufferTable* table = nullptr;
     // Null at the end. Otherwise it has a version that the view can see.
-    const LayerTable::Node* node = nullptr;
+    const WriteBufferTable::Node* node = nullptr;
     const Version* version = nullptr;
   };
 
-  const LayerTable::Node* Behind(const Head& head) const;
+  const WriteBufferTable::Node* NextNode(const Head& head) const;
   // Moves `head` to `node`, or to the first node after it that the view can see.
-  void Place(Head* head, const LayerTable::Node* node) const;
+  void MoveHead(Head* head, const WriteBufferTable::Node* node) const;
   // Moves to the nearest key that is not deleted.
-  void Settle();
-  void LeaveKey();
+  void FindLiveKey();
+  void SkipCurrentKey();
 
   const CommitNumber commit_;
   const rocksdb::Slice begin_;
   const rocksdb::Slice end_;
   std::unique_ptr<rocksdb::Iterator> base_;
   absl::InlinedVector<Head, 4> heads_;  // Oldest buffer first.
-  bool up_ = true;
+  bool forward_ = true;
   bool valid_ = false;
   bool base_at_key_ = false;
   std::string_view key_;

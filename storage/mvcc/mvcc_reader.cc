@@ -76,11 +76,11 @@ absl::Status RecordReader::FindInGroups(
   for (size_t first = 0; first < keys.size(); first += kGroup) {
     absl::InlinedVector<HashedKey, kGroup> group;
     for (const std::string_view key : keys.subspan(first, kGroup)) group.emplace_back(key);
-    for (const auto& layer : *sight_.layers) (*layer)[Family::kCurrent].Prefetch(group);
+    for (const auto& layer : *sight_.buffers) (*layer)[ColumnFamily::kCurrent].Prefetch(group);
     std::array<const Version*, kGroup> newest{};
     absl::InlinedVector<HashedKey, kGroup> older;
     for (size_t i = 0; i < group.size(); ++i) {
-      newest[i] = sight_.FindInLayers(Family::kCurrent, group[i]);
+      newest[i] = sight_.FindInBuffers(ColumnFamily::kCurrent, group[i]);
       if (newest[i] == nullptr) older.push_back(group[i]);
     }
     if (older.size() > 1) sight_.database->records().Prefetch(older);
@@ -202,8 +202,8 @@ absl::StatusOr<bool> RecordReader::FindNewest(const HashedKey& key, FoundRecord*
 absl::StatusOr<bool> RecordReader::FindAnyAt(const HashedKey& key, int64_t at,
                                              FoundRecord* found) const {
   bool in_layers = false;
-  for (const std::shared_ptr<Layer>& layer : *sight_.layers) {
-    const LayerTable::Node* const node = (*layer)[Family::kCurrent].Find(key);
+  for (const std::shared_ptr<WriteBuffer>& layer : *sight_.buffers) {
+    const WriteBufferTable::Node* const node = (*layer)[ColumnFamily::kCurrent].Find(key);
     if (node == nullptr) continue;
     for (const Version* version = node->At(sight_.commit); version != nullptr;
          version = version->older) {
@@ -234,7 +234,7 @@ absl::Status RecordReader::ReadEntry(FoundRecord* found, HistoryEntry* entry) co
   }
   const ModRevision mod = found->record.mod;
   const HistoryKey key = EncodeHistoryKey(mod);
-  const auto undo = sight_.Get(Family::kHistory, AsView(key), &found->pin);
+  const auto undo = sight_.Get(ColumnFamily::kHistory, AsView(key), &found->pin);
   if (!undo.ok()) return undo.status();
   const std::optional<std::string_view>& bytes = *undo;
   if (!bytes.has_value()) {
@@ -272,7 +272,7 @@ absl::StatusOr<std::optional<KeyValue>> RecordReader::Get(std::string_view key) 
 
 absl::StatusOr<std::optional<std::string>> RecordReader::GetMeta(std::string_view key) const {
   rocksdb::PinnableSlice pin;
-  const auto bytes = sight_.Get(Family::kMeta, UserMetaKey(key), &pin);
+  const auto bytes = sight_.Get(ColumnFamily::kMeta, UserMetaKey(key), &pin);
   if (!bytes.ok()) return bytes.status();
   return std::optional<std::string>(*bytes);
 }
@@ -290,7 +290,7 @@ absl::Status RecordReader::ScanLeaseKeys(int64_t lease, std::string_view from, s
 absl::Status RecordReader::ScanMeta(std::string_view prefix, std::string_view from,
                                     const MvccStore::MetaVisitor& visit, std::string end) const {
   if (end.empty()) end = base::PrefixEnd(prefix);
-  FamilyCursor cursor(sight_, Family::kMeta, {}, end);
+  ColumnFamilyCursor cursor(sight_, ColumnFamily::kMeta, {}, end);
   for (cursor.Seek(std::max(prefix, from)); cursor.Valid(); cursor.Step()) {
     if (!visit(cursor.key(), cursor.value())) break;
   }
@@ -347,7 +347,7 @@ absl::Status RecordReader::ScanChanged(const KeySpan& keys, int64_t since,
   std::string end(keys.end);
   if (keys.kind == KeySpan::Kind::kSingle) end.assign(keys.begin).push_back('\0');
   if (keys.kind == KeySpan::Kind::kUnbounded) end.clear();
-  FamilyCursor cursor(sight_, Family::kCurrent, {}, end);
+  ColumnFamilyCursor cursor(sight_, ColumnFamily::kCurrent, {}, end);
   for (cursor.Seek(keys.begin); cursor.Valid(); cursor.Step()) {
     const std::string_view key = cursor.key();
     Record record;
@@ -358,7 +358,7 @@ absl::Status RecordReader::ScanChanged(const KeySpan& keys, int64_t since,
 }
 
 absl::StatusOr<std::optional<RevisionNote>> RecordReader::FindNote(int64_t revision) const {
-  FamilyCursor cursor(sight_, Family::kMeta, {&kNotesPrefix, 1}, {});
+  ColumnFamilyCursor cursor(sight_, ColumnFamily::kMeta, {&kNotesPrefix, 1}, {});
   cursor.SeekBack(EncodeNotesKey(revision));
   if (!cursor.status().ok()) return ToStatus(cursor.status(), "cannot read the revision metadata");
   if (!cursor.Valid()) return std::optional<RevisionNote>();
@@ -372,9 +372,10 @@ RecordCursor::RecordCursor(const RecordReader& reader, const KeySpan& span, int6
   CHECK(span.kind != KeySpan::Kind::kSingle);
 }
 
-void RecordCursor::OpenAt(std::string_view key, FamilyCursor::Access access) {
+void RecordCursor::OpenAt(std::string_view key, ColumnFamilyCursor::Access access) {
   const std::string_view end = span_.kind == KeySpan::Kind::kBounded ? span_.end : "";
-  keys_ = std::make_unique<FamilyCursor>(reader_.sight_, Family::kCurrent, "", end, access);
+  keys_ =
+      std::make_unique<ColumnFamilyCursor>(reader_.sight_, ColumnFamily::kCurrent, "", end, access);
   keys_->Seek(key);
 }
 
@@ -385,13 +386,13 @@ bool RecordCursor::Next() {
       status_ = RecordReader::StoppedByMeter();
       return false;
     }
-    OpenAt(span_.begin, FamilyCursor::Access::kCached);
+    OpenAt(span_.begin, ColumnFamilyCursor::Access::kCached);
   } else if (keys_->Valid()) {
     keys_->Step();
   }
   if (!bulk_ && bytes_read_ > kCachedBytesMax && keys_->Valid()) {
     bulk_ = true;
-    OpenAt(std::string(key()), FamilyCursor::Access::kBulk);
+    OpenAt(std::string(key()), ColumnFamilyCursor::Access::kBulk);
   }
   for (; keys_->Valid(); keys_->Step()) {
     const absl::StatusOr<bool> exists = ReadKey();
@@ -413,8 +414,8 @@ absl::StatusOr<bool> RecordCursor::ReadKey() {
     return RecordReader::StoppedByMeter();
   }
   if (found_.record.mod.main <= at_) return true;
-  return keys_->in_layer() ? reader_.FindAnyAt(HashedKey(key()), at_, &found_)
-                           : reader_.WalkBack(at_, &found_);
+  return keys_->in_buffer() ? reader_.FindAnyAt(HashedKey(key()), at_, &found_)
+                            : reader_.WalkBack(at_, &found_);
 }
 
 }  // namespace holdfast::storage::mvcc

@@ -43,7 +43,7 @@ struct FoundRecord {
 class RecordReader {
  public:
   // `sight` outlives the reader. `revision` is its own; kNewest for the writer (RecordCache).
-  RecordReader(const Sight* sight, int64_t revision) : sight_(*sight), revision_(revision) {}
+  RecordReader(const MergedView* sight, int64_t revision) : sight_(*sight), revision_(revision) {}
 
   void SetWorkMeter(WorkMeter meter) { meter_ = std::move(meter); }
   // Null for the writer, whose newest revision may still change.
@@ -128,7 +128,7 @@ class RecordReader {
   // From found->record back to the last one not younger than `at`. False: there was none.
   absl::StatusOr<bool> WalkBack(int64_t at, FoundRecord* found) const;
 
-  const Sight& sight_;
+  const MergedView& sight_;
   const int64_t revision_;
   WorkMeter meter_;
 };
@@ -153,14 +153,14 @@ class RecordCursor {
   // Store D4: a scan that has read this much goes on in bulk.
   static constexpr size_t kCachedBytesMax = size_t{1} << 20;
 
-  void OpenAt(std::string_view key, FamilyCursor::Access access);
+  void OpenAt(std::string_view key, ColumnFamilyCursor::Access access);
   // The record of the key at hand as of at_. False: it had none.
   absl::StatusOr<bool> ReadKey();
 
   const RecordReader& reader_;
   const KeySpan span_;
   const int64_t at_;
-  std::unique_ptr<FamilyCursor> keys_;  // from the first Next() on
+  std::unique_ptr<ColumnFamilyCursor> keys_;  // from the first Next() on
   size_t bytes_read_ = 0;
   bool bulk_ = false;
   FoundRecord found_;

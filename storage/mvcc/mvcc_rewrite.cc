@@ -8,7 +8,7 @@
 namespace holdfast::storage::mvcc {
 namespace {
 
-constexpr absl::Duration kLookAgain = absl::Milliseconds(10);
+constexpr absl::Duration kRewriteRetryPause = absl::Milliseconds(10);
 // Files that RocksDB's own compactions keep blocking are left to those compactions.
 constexpr int kMaxAttempts = 100;
 
@@ -72,7 +72,7 @@ rocksdb::Status FileRewriter::RewriteEach(const std::vector<std::string>& files,
 
 rocksdb::Status FileRewriter::Rewrite(std::vector<std::string> files, int level, int to_level) {
   for (int attempt = 0; attempt < kMaxAttempts && !files.empty() && !*stop_; ++attempt) {
-    if (attempt > 0) absl::SleepFor(kLookAgain);
+    if (attempt > 0) absl::SleepFor(kRewriteRetryPause);
     std::vector<std::string> made;
     rocksdb::Status status =
         db_->CompactFiles(options_, family_, files, to_level, /*output_path_id=*/-1, &made);
@@ -100,7 +100,7 @@ void FileRewriter::AwaitOtherCompactions(const std::vector<std::string>& files) 
       return std::ranges::any_of(level.files, is_at_work);
     });
   };
-  while (!*stop_ && any_at_work()) absl::SleepFor(kLookAgain);
+  while (!*stop_ && any_at_work()) absl::SleepFor(kRewriteRetryPause);
 }
 
 }  // namespace holdfast::storage::mvcc

@@ -58,7 +58,7 @@ class RocksMvccStore : public MvccStore {
   }
 
   absl::StatusOr<Index> Flush() override {
-    const mvcc::Committed covered = folds_.progress().newest;
+    const mvcc::CommitState covered = folds_.progress().newest;
     if (absl::Status status = folds_.FoldUpTo(covered.number); !status.ok()) return status;
     if (absl::Status status = database_->Flush(); !status.ok()) return database_->Fail(status);
     database_->horizon().RaiseFlushed(covered.applied.compact_revision);
@@ -135,7 +135,7 @@ class RocksMvccStore : public MvccStore {
   }
 
   const std::unique_ptr<mvcc::Database> database_;
-  mvcc::Folds folds_;
+  mvcc::FoldPipeline folds_;
 };
 
 }  // namespace

@@ -11,7 +11,7 @@ namespace holdfast::storage::mvcc {
 
 RocksView::RocksView(std::shared_ptr<const PinnedState> pinned)
     : pinned_(std::move(pinned)),
-      sight_(pinned_->sight()),
+      sight_(pinned_->merged_view()),
       reader_(&sight_, pinned_->committed().applied.revision) {}
 
 absl::Status RocksView::Range(const RangeOptions& options, RangeResult* result) const {

@@ -49,7 +49,7 @@ class RocksView : public MvccStore::View {
   int64_t NotCompacted(int64_t revision) const;
 
   const std::shared_ptr<const PinnedState> pinned_;
-  const Sight sight_;
+  const MergedView sight_;
   RecordReader reader_;
 };
 

@@ -13,7 +13,7 @@
 namespace holdfast::storage::mvcc {
 
 static_assert(std::is_trivially_destructible_v<Version> &&
-                  std::is_trivially_destructible_v<LayerTable::Node>,
+                  std::is_trivially_destructible_v<WriteBufferTable::Node>,
               "the arena runs no destructors");
 
 HashedKey::HashedKey(std::string_view key)
@@ -34,12 +34,12 @@ char* Arena::Allocate(size_t bytes) {
   return result;
 }
 
-LayerTable::LayerTable() : head_(NewNode({}, kHeightMax)) {
+WriteBufferTable::WriteBufferTable() : head_(NewNode({}, kHeightMax)) {
   last_added_.fill(head_);
   slots_ = all_slots_.emplace_back(std::make_unique<Slots>(kSlotsMin)).get();
 }
 
-LayerTable::Node* LayerTable::Lookup(const HashedKey& key) const {
+WriteBufferTable::Node* WriteBufferTable::Lookup(const HashedKey& key) const {
   const Slots& slots = *slots_.load(std::memory_order_acquire);
   const size_t mask = slots.size() - 1;
   for (size_t at = key.hash & mask;; at = (at + 1) & mask) {
@@ -48,10 +48,12 @@ LayerTable::Node* LayerTable::Lookup(const HashedKey& key) const {
   }
 }
 
-const LayerTable::Node* LayerTable::Find(const HashedKey& key) const { return Lookup(key); }
+const WriteBufferTable::Node* WriteBufferTable::Find(const HashedKey& key) const {
+  return Lookup(key);
+}
 
 // Each pass prefetches the memory that the next pass reads.
-void LayerTable::Prefetch(absl::Span<const HashedKey> keys) const {
+void WriteBufferTable::Prefetch(absl::Span<const HashedKey> keys) const {
   constexpr size_t kNodeBytes = 128;
   const Slots& slots = *slots_.load(std::memory_order_acquire);
   const size_t mask = slots.size() - 1;
@@ -70,13 +72,13 @@ void LayerTable::Prefetch(absl::Span<const HashedKey> keys) const {
   }
 }
 
-void LayerTable::Node::Prefetch() const {
+void WriteBufferTable::Node::Prefetch() const {
   constexpr size_t kVersionBytes = 384;
   const Version* const newest = newest_.load(std::memory_order_acquire);
   if (newest != nullptr) base::PrefetchMemory(newest, kVersionBytes);
 }
 
-void LayerTable::Descend(std::string_view key, Path* path) const {
+void WriteBufferTable::Descend(std::string_view key, Path* path) const {
   Node* at = head_;
   const Node* beyond = nullptr;  // Known to be at or after `key`.
   for (size_t level = kHeightMax; level-- > 0;) {
@@ -90,7 +92,7 @@ void LayerTable::Descend(std::string_view key, Path* path) const {
   }
 }
 
-const LayerTable::Node* LayerTable::FirstFrom(std::string_view key) const {
+const WriteBufferTable::Node* WriteBufferTable::FirstFrom(std::string_view key) const {
   Path path{};
   Descend(key, &path);
   const Node* node = path[0]->Next();
@@ -99,13 +101,13 @@ const LayerTable::Node* LayerTable::FirstFrom(std::string_view key) const {
   return node;
 }
 
-const LayerTable::Node* LayerTable::LastBefore(std::string_view key) const {
+const WriteBufferTable::Node* WriteBufferTable::LastBefore(std::string_view key) const {
   Path path{};
   Descend(key, &path);
   return path[0] == head_ ? nullptr : path[0];
 }
 
-LayerTable::Node* LayerTable::NewNode(std::string_view key, size_t height) {
+WriteBufferTable::Node* WriteBufferTable::NewNode(std::string_view key, size_t height) {
   using Link = std::atomic<Node*>;
   char* const memory = nodes_.Allocate(sizeof(Node) + height * sizeof(Link) + key.size());
   char* const links = memory + sizeof(Node);
@@ -118,7 +120,7 @@ LayerTable::Node* LayerTable::NewNode(std::string_view key, size_t height) {
   return node;
 }
 
-void LayerTable::Index(Node* node, size_t hash) {
+void WriteBufferTable::AddToHashTable(Node* node, size_t hash) {
   const auto enter = [](Slots& slots, Node* entered, size_t its_hash) {
     const size_t mask = slots.size() - 1;
     size_t at = its_hash & mask;
@@ -138,11 +140,11 @@ void LayerTable::Index(Node* node, size_t hash) {
   enter(*all_slots_.back(), node, hash);
 }
 
-LayerTable::Node* LayerTable::FindOrAdd(const HashedKey& key) {
+WriteBufferTable::Node* WriteBufferTable::FindOrAdd(const HashedKey& key) {
   if (Node* const known = Lookup(key); known != nullptr) return known;
   Path& path = last_added_;
-  const Node* const behind = path[0]->Next();
-  if (key.key < path[0]->key_ || (behind != nullptr && behind->key_ < key.key)) {
+  const Node* const following = path[0]->Next();
+  if (key.key < path[0]->key_ || (following != nullptr && following->key_ < key.key)) {
     Descend(key.key, &path);
   }
   // The hash's high bits choose the height, because its low bits choose the slot.
@@ -155,12 +157,12 @@ LayerTable::Node* LayerTable::FindOrAdd(const HashedKey& key) {
     link.store(node, std::memory_order_release);
     path[level] = node;
   }
-  Index(node, key.hash);
+  AddToHashTable(node, key.hash);
   return node;
 }
 
-const Version* LayerTable::PushOn(Node* node, CommitNumber commit, Version::Kind kind,
-                                  std::initializer_list<std::string_view> parts) {
+const Version* WriteBufferTable::PushOn(Node* node, CommitNumber commit, Version::Kind kind,
+                                        std::initializer_list<std::string_view> parts) {
   size_t size = 0;
   for (const std::string_view part : parts) size += part.size();
   CHECK(size <= UINT32_MAX);
@@ -172,13 +174,13 @@ const Version* LayerTable::PushOn(Node* node, CommitNumber commit, Version::Kind
   return version;
 }
 
-const Version* LayerTable::Push(const HashedKey& key, CommitNumber commit, Version::Kind kind,
-                                std::initializer_list<std::string_view> parts) {
+const Version* WriteBufferTable::Push(const HashedKey& key, CommitNumber commit, Version::Kind kind,
+                                      std::initializer_list<std::string_view> parts) {
   return PushOn(FindOrAdd(key), commit, kind, parts);
 }
 
-const Version* LayerTable::Set(const HashedKey& key, CommitNumber commit, Version::Kind kind,
-                               std::string_view bytes) {
+const Version* WriteBufferTable::Set(const HashedKey& key, CommitNumber commit, Version::Kind kind,
+                                     std::string_view bytes) {
   Node* const node = FindOrAdd(key);
   Version* const newest = node->newest_.load(std::memory_order_relaxed);
   if (newest == nullptr || newest->commit != commit || newest->kind != kind ||
@@ -190,7 +192,7 @@ const Version* LayerTable::Set(const HashedKey& key, CommitNumber commit, Versio
   return newest;
 }
 
-void LayerTable::Abandon(CommitNumber commit) {
+void WriteBufferTable::Abandon(CommitNumber commit) {
   for (Node* node = head_->next_[0].load(); node != nullptr; node = node->next_[0].load()) {
     Version* kept = node->newest_.load();
     while (kept != nullptr && kept->commit == commit) kept = kept->older;
@@ -198,13 +200,13 @@ void LayerTable::Abandon(CommitNumber commit) {
   }
 }
 
-void Layer::Abandon(CommitNumber commit) {
-  for (LayerTable& table : tables_) table.Abandon(commit);
+void WriteBuffer::Abandon(CommitNumber commit) {
+  for (WriteBufferTable& table : tables_) table.Abandon(commit);
 }
 
-size_t Layer::bytes() const {
+size_t WriteBuffer::bytes() const {
   size_t bytes = 0;
-  for (const LayerTable& table : tables_) bytes += table.bytes();
+  for (const WriteBufferTable& table : tables_) bytes += table.bytes();
   return bytes;
 }
 

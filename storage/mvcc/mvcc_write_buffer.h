@@ -31,7 +31,7 @@ inline constexpr CommitNumber kEveryCommit = UINT64_MAX;
 
 // The store's RocksDB column families: the newest record of each key, the history of events (or its
 // index), and all other state.
-enum class Family : uint8_t { kCurrent, kHistory, kMeta };
+enum class ColumnFamily : uint8_t { kCurrent, kHistory, kMeta };
 
 // A key with its hash, which is computed once for all the tables that the key is looked up in.
 struct HashedKey {
@@ -77,7 +77,7 @@ struct Version {
 };
 
 // The keys and versions of one column family in a write buffer.
-class LayerTable {
+class WriteBufferTable {
  public:
   class Node {
    public:
@@ -93,15 +93,15 @@ class LayerTable {
     const Node* Next() const { return next_[0].load(std::memory_order_acquire); }
 
    private:
-    friend class LayerTable;
+    friend class WriteBufferTable;
     std::atomic<Version*> newest_ = nullptr;
     std::string_view key_;
     std::atomic<Node*>* next_ = nullptr;  // One link for each skip list level of this node.
   };
 
-  LayerTable();
-  LayerTable(const LayerTable&) = delete;
-  LayerTable& operator=(const LayerTable&) = delete;
+  WriteBufferTable();
+  WriteBufferTable(const WriteBufferTable&) = delete;
+  WriteBufferTable& operator=(const WriteBufferTable&) = delete;
 
   // These find `key` itself, the first key at or after it, and the last key before it. Each returns
   // null if there is none.
@@ -144,7 +144,7 @@ class LayerTable {
   void Descend(std::string_view key, Path* path) const;
   Node* NewNode(std::string_view key, size_t height);
   Node* FindOrAdd(const HashedKey& key);
-  void Index(Node* node, size_t hash);
+  void AddToHashTable(Node* node, size_t hash);
   const Version* PushOn(Node* node, CommitNumber commit, Version::Kind kind,
                         std::initializer_list<std::string_view> parts);
 
@@ -160,20 +160,22 @@ class LayerTable {
   std::atomic<Slots*> slots_ = nullptr;
 };
 
-class Layer {
+class WriteBuffer {
  public:
-  LayerTable& operator[](Family family) { return tables_[static_cast<size_t>(family)]; }
-  const LayerTable& operator[](Family family) const { return tables_[static_cast<size_t>(family)]; }
+  WriteBufferTable& operator[](ColumnFamily family) { return tables_[static_cast<size_t>(family)]; }
+  const WriteBufferTable& operator[](ColumnFamily family) const {
+    return tables_[static_cast<size_t>(family)];
+  }
 
   // Discards everything that was written for `commit`. Only the writer may call it.
   void Abandon(CommitNumber commit);
   size_t bytes() const;
 
  private:
-  std::array<LayerTable, 3> tables_;
+  std::array<WriteBufferTable, 3> tables_;
 };
 
 // Newest first. The writer writes to the first one.
-using Layers = std::vector<std::shared_ptr<Layer>>;
+using WriteBuffers = std::vector<std::shared_ptr<WriteBuffer>>;
 
 }  // namespace holdfast::storage::mvcc

@@ -20,12 +20,12 @@ constexpr size_t kPrefetchKeysMin = 2;
 
 }  // namespace
 
-RocksWriter::RocksWriter(Database& database, Folds& folds)
+RocksWriter::RocksWriter(Database& database, FoldPipeline& folds)
     : database_(database),
       folds_(folds),
       next_(folds.progress().newest),
-      layers_(folds.layers()),
-      sight_{.database = &database, .layers = layers_.get()},
+      layers_(folds.buffers()),
+      sight_{.database = &database, .buffers = layers_.get()},
       expiry_cursor_(EncodeExpiryPrefix(next_.expiry.first)),
       reader_(&sight_, kNewest) {
   ++next_.number;
@@ -79,20 +79,20 @@ void RocksWriter::Prefetch(absl::Span<const std::string_view> keys) {
   reader_.LoadMany(keys).IgnoreError();
 }
 
-LayerTable& RocksWriter::TableFor(Family family, size_t bytes) {
+WriteBufferTable& RocksWriter::TableFor(ColumnFamily family, size_t bytes) {
   written_ = true;
   next_.bytes += bytes;
-  if (family == Family::kHistory) next_.history_bytes += bytes;
+  if (family == ColumnFamily::kHistory) next_.history_bytes += bytes;
   return (*layers_->front())[family];
 }
 
 void RocksWriter::Append(const HashedKey& key, Record record, std::string_view previous,
                          uint64_t previous_position) {
-  if (appender_.has_value()) record.position = appender_->Place(record.mod);
+  if (appender_.has_value()) record.position = appender_->AssignPosition(record.mod);
   std::array<char, kRecordHeaderBytesMax> header;
   const size_t header_bytes = EncodeRecordHeader(record, header.data());
   const std::string_view bytes =
-      TableFor(Family::kCurrent,
+      TableFor(ColumnFamily::kCurrent,
                key.key.size() + header_bytes + record.metadata.size() + record.value.size())
           .Push(key, next_.number, Version::Kind::kValue,
                 {{header.data(), header_bytes}, record.metadata, record.value})
@@ -102,7 +102,7 @@ void RocksWriter::Append(const HashedKey& key, Record record, std::string_view p
     CHECK(MakeEventView(key.key, record, previous, &event));
     sink_(event);
   }
-  const bool copies = !appender_.has_value() || !appender_->Reaches(previous_position);
+  const bool copies = !appender_.has_value() || !appender_->CanPointTo(previous_position);
   if (!record.live && copies && !TakeRoomForDeleted(previous.size())) {
     previous = {};
     database_.NoteDropped(record.mod.main);
@@ -128,7 +128,7 @@ void RocksWriter::AddToHistory(ModRevision mod, std::initializer_list<std::strin
   const HistoryKey key = EncodeHistoryKey(mod);
   size_t bytes = key.size();
   for (const std::string_view part : parts) bytes += part.size();
-  TableFor(Family::kHistory, bytes)
+  TableFor(ColumnFamily::kHistory, bytes)
       .Push(HashedKey(AsView(key)), next_.number, Version::Kind::kValue, parts);
 }
 
@@ -240,7 +240,7 @@ std::string_view RocksWriter::MetaKey(std::string_view key) const {
 }
 
 void RocksWriter::SetMeta(std::string_view key, Version::Kind kind, std::string_view value) {
-  LayerTable& table = TableFor(Family::kMeta, 0);
+  WriteBufferTable& table = TableFor(ColumnFamily::kMeta, 0);
   const size_t before = table.bytes();
   const Version* const version = table.Set(HashedKey(key), next_.number, kind, value);
   if (table.bytes() > before) next_.bytes += key.size() + value.size();
@@ -261,7 +261,8 @@ void RocksWriter::DeleteMeta(std::string_view key) {
 
 absl::StatusOr<std::optional<std::string>> RocksWriter::GetMeta(std::string_view key) const {
   const std::string_view meta_key = MetaKey(key);
-  if (const Version* const newest = sight_.FindInLayers(Family::kMeta, HashedKey(meta_key))) {
+  if (const Version* const newest =
+          sight_.FindInBuffers(ColumnFamily::kMeta, HashedKey(meta_key))) {
     if (newest->kind == Version::Kind::kDeletion) return std::optional<std::string>();
     return std::optional<std::string>(newest->bytes());
   }
@@ -301,7 +302,7 @@ absl::Status RocksWriter::ScanLeaseKeys(int64_t lease, std::string_view from, st
 
 absl::Status RocksWriter::WriteSegments() {
   if (!appender_.has_value()) return absl::OkStatus();
-  const absl::StatusOr<HistoryAppender::Written> written = appender_->Write();
+  const absl::StatusOr<HistoryAppender::WriteResult> written = appender_->Write();
   if (!written.ok()) return database_.Fail(Annotate(written.status(), "cannot write the history"));
   for (const auto& [last, block] : written->blocks) AddToHistory(last, {EncodeHistoryBlock(block)});
   next_.history_end = written->end;
@@ -321,7 +322,7 @@ absl::Status RocksWriter::Commit(Index index, Term term) {
   }
   previous_.pin.Reset();
   if (absl::Status status = folds_.Commit(next_, &layers_); !status.ok()) return status;
-  sight_.layers = layers_.get();
+  sight_.buffers = layers_.get();
   written_ = false;
   room_for_deleted_.reset();
   ++next_.number;

@@ -28,7 +28,7 @@ namespace holdfast::storage::mvcc {
 class RocksWriter : public MvccStore::Writer {
  public:
   // Both outlive the writer's last use.
-  RocksWriter(Database& database, Folds& folds);
+  RocksWriter(Database& database, FoldPipeline& folds);
   ~RocksWriter() override;
   RocksWriter(const RocksWriter&) = delete;
   RocksWriter& operator=(const RocksWriter&) = delete;
@@ -68,7 +68,7 @@ class RocksWriter : public MvccStore::Writer {
   // The place of the next event in the open revision.
   ModRevision NextMod();
   // The newest layer's table, for a version of so many bytes.
-  LayerTable& TableFor(Family family, size_t bytes);
+  WriteBufferTable& TableFor(ColumnFamily family, size_t bytes);
   // Enters one event of `key`: record and history. `previous`: its encoded record before, or
   // empty; `previous_position`: that one's.
   void Append(const HashedKey& key, Record record, std::string_view previous,
@@ -90,10 +90,10 @@ class RocksWriter : public MvccStore::Writer {
   void KnowMeta(std::string_view key, const std::optional<std::string>& value) const;
 
   Database& database_;
-  Folds& folds_;
-  Committed next_;  // what the next Commit would publish, but for index and term
-  std::shared_ptr<const Layers> layers_;
-  Sight sight_;            // of layers_
+  FoldPipeline& folds_;
+  CommitState next_;  // what the next Commit would publish, but for index and term
+  std::shared_ptr<const WriteBuffers> layers_;
+  MergedView sight_;       // of layers_
   bool written_ = false;   // to the layer, since the last commit
   bool open_ = false;      // between BeginRevision and EndRevision
   uint32_t next_sub_ = 0;  // of the open revision; 0: nothing written in it

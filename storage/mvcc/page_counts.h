@@ -22,7 +22,7 @@ class PageCounts {
 
   // At `revision`, there is no key between `last_key` and `next_key`, and there are `count` keys
   // from `next_key` to `range_end`.
-  struct Rest {
+  struct Remainder {
     int64_t revision = 0;
     std::string last_key;
     std::string next_key;
@@ -32,14 +32,14 @@ class PageCounts {
 
   // Evicts the oldest entry if the cache is full. Ignores an entry whose keys exceed
   // kEntryBytesMax.
-  void Add(Rest rest);
+  void Add(Remainder remainder);
   // If the range is the remainder of a cached page, returns its number of keys and removes the
   // entry.
   std::optional<int64_t> Take(int64_t revision, std::string_view key, std::string_view range_end);
 
  private:
   std::mutex mutex_;
-  std::deque<Rest> rests_;  // Oldest first.
+  std::deque<Remainder> remainders_;  // Oldest first.
 };
 
 }  // namespace holdfast::storage::mvcc

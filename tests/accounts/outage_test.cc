@@ -7,12 +7,12 @@
 namespace holdfast::accounts {
 namespace {
 
-using Outage = Service;
+using Outage = AccountsServiceTest;
 
-TEST_F(Outage, PeopleLogInAndNobodyRisesUntilThePolicyEndsIt) {
+TEST_F(Outage, LoginsWorkWithoutFreshScopesUntilTheAgeLimit) {
   ann.scopes.emplace_back("admin");  // A scope that is in both lists counts as a fresh scope.
   Put("users/ann", ann);
-  const std::string before = Issue(Login());
+  const std::string before = IssueToken(Login());
   store.StopServing();
   clock.Advance(absl::Seconds(30));
   EXPECT_TRUE(Login().value().Has("admin"));
@@ -21,14 +21,14 @@ TEST_F(Outage, PeopleLogInAndNobodyRisesUntilThePolicyEndsIt) {
     EXPECT_EQ(who.value().scopes, (Scopes{"read", "write"}));
     EXPECT_EQ(who.value().withheld_scopes, Scopes{"admin"});
   }
-  const std::string during = Issue(Login(), absl::Hours(48));
-  EXPECT_TRUE(Refused(Login("bob"), "may be newer", Code::kUnavailable));
-  EXPECT_TRUE(Refused(accounts->CheckApiKey("x" + key.text), "may be newer", Code::kUnavailable));
-  EXPECT_TRUE(Refused(accounts->CheckPassword("ann", "x"), "up to 1m3"));
+  const std::string during = IssueToken(Login(), absl::Hours(48));
+  EXPECT_TRUE(FailsWith(Login("bob"), "may be newer", Code::kUnavailable));
+  EXPECT_TRUE(FailsWith(accounts->CheckApiKey("x" + key.text), "may be newer", Code::kUnavailable));
+  EXPECT_TRUE(FailsWith(accounts->CheckPassword("ann", "x"), "up to 1m3"));
   clock.Advance(absl::Hours(24));
   for (const auto& who :
        {Login(), accounts->CheckApiKey(key.text), accounts->CheckSession(during)}) {
-    EXPECT_TRUE(Refused(who, "policy", Code::kFailedPrecondition));
+    EXPECT_TRUE(FailsWith(who, "policy", Code::kFailedPrecondition));
   }
   store.ResumeServing();
   Start();
@@ -44,32 +44,33 @@ TEST_F(Outage, FreshScopesEndWithoutReducedAfterToo) {
   EXPECT_FALSE(Login().value().Has("admin"));
 }
 
-TEST_F(Outage, ASignerThatACopyLacksMayBeNew) {
-  const std::string token = Issue(Login());
-  Await(store.Delete("/a/signers/" + signer.id));
+TEST_F(Outage, ASignerThatAStaleMirrorLacksMayBeNew) {
+  const std::string token = IssueToken(Login());
+  AwaitRevision(store.Delete("/a/signers/" + signer.id));
   store.StopServing();
   clock.Advance(absl::Minutes(1));
-  EXPECT_TRUE(Refused(accounts->CheckSession(token), "may be newer", Code::kUnavailable));
+  EXPECT_TRUE(FailsWith(accounts->CheckSession(token), "may be newer", Code::kUnavailable));
 }
 
-TEST_F(Outage, AWipeOfFewUsersAndOfThePrivateKeysIsHeldToo) {
+TEST_F(Outage, AWipeOfFewUsersOrOfThePrivateKeysIsRejected) {
   Put("users/bob", ann);
   for (const char* lost : {"/a/users/", "/a/", "/a-signing/"}) {
     const uint64_t revision = store.DeletePrefix(lost);
-    ASSERT_TRUE(store.WaitUntil(
-        [&] { return client->mirror(lost)->status().refused_revision == revision; }, kPatience));
-    EXPECT_TRUE(accounts->CheckSession(Issue(Login())).ok());
+    ASSERT_TRUE(
+        store.WaitUntil([&] { return client->mirror(lost)->status().refused_revision == revision; },
+                        kAccountsWaitMax));
+    EXPECT_TRUE(accounts->CheckSession(IssueToken(Login())).ok());
   }
   clock.Advance(absl::Hours(25));
-  EXPECT_TRUE(Refused(Login(), "accounts approve", Code::kFailedPrecondition));
+  EXPECT_TRUE(FailsWith(Login(), "accounts approve", Code::kFailedPrecondition));
   EXPECT_TRUE(BestAvailable(Login().status()).has_value());
 }
 
-struct Losses : Service {
+struct Losses : AccountsServiceTest {
   // Brings the number of users to 100 in two large steps. The guard never rejects growth.
   Losses() {
-    Await(PutMany("users/x", 69, ToJson(ann)));
-    Await(PutMany("users/y", 30, ToJson(ann)));
+    AwaitRevision(PutMany("users/x", 69, ToJson(ann)));
+    AwaitRevision(PutMany("users/y", 30, ToJson(ann)));
   }
 
   uint64_t PutMany(const std::string& stem, int count, const std::string& value) {
@@ -78,96 +79,97 @@ struct Losses : Service {
     return store.Put(records);
   }
 
-  void ExpectHeld(uint64_t revision, std::string_view why) {
+  void ExpectUpdateRejected(uint64_t revision, std::string_view why) {
     const Mirror* mirror = client->mirror("/a/");
-    ASSERT_TRUE(
-        store.WaitUntil([&] { return mirror->status().refused_revision == revision; }, kPatience));
-    EXPECT_TRUE(Says(mirror->status().refused_why, Code::kFailedPrecondition, why));
+    ASSERT_TRUE(store.WaitUntil([&] { return mirror->status().refused_revision == revision; },
+                                kAccountsWaitMax));
+    EXPECT_TRUE(IsAccountsError(mirror->status().refused_why, Code::kFailedPrecondition, why));
   }
 };
 
-TEST_F(Losses, ThirtyPerCentPassAndMoreWaitForAnApprovalThatFits) {
+TEST_F(Losses, LosingOverThirtyPercentNeedsAMatchingApproval) {
   Put("approved", Approval{.at = 2});  // Left from an earlier occasion.
-  Await(store.DeletePrefix("/a/users/y"));
-  ExpectHeld(store.DeletePrefix("/a/users/x"), "accounts approve");
+  AwaitRevision(store.DeletePrefix("/a/users/y"));
+  ExpectUpdateRejected(store.DeletePrefix("/a/users/x"), "accounts approve");
   EXPECT_TRUE(Login("x1").ok());
-  ExpectHeld(store.Put("/a/approved", ToJson(Approval{.users = 70, .at = 3})), "69 records");
+  ExpectUpdateRejected(store.Put("/a/approved", ToJson(Approval{.users = 70, .at = 3})),
+                       "69 records");
   // An older approval, as a backup would bring it back.
-  ExpectHeld(store.Put("/a/approved", ToJson(Approval{.at = 1})), "69 records");
+  ExpectUpdateRejected(store.Put("/a/approved", ToJson(Approval{.at = 1})), "69 records");
   Put("approved", Approval{.users = 1, .at = 3});
-  EXPECT_TRUE(Refused(Login("x1"), "no such user"));
+  EXPECT_TRUE(FailsWith(Login("x1"), "no such user"));
 }
 
-TEST_F(Losses, WhatIsHeldBackAgesAndGivesNothingButStillTakesAway) {
-  ExpectHeld(PutMany("users/x", 31, "{"), "invalid JSON");
+TEST_F(Losses, ARejectedUpdateGrantsNothingButStillRevokes) {
+  ExpectUpdateRejected(PutMany("users/x", 31, "{"), "invalid JSON");
   store.Put("/a/users/new", ToJson(ann));
   ann.scopes = {"read", "more"};
   store.Put("/a/users/y1", ToJson(ann));
   ann.disabled = true;
   const uint64_t last = store.Put("/a/users/ann", ToJson(ann));
-  ExpectHeld(last, "31 records");
-  EXPECT_TRUE(Refused(Login(), "disabled"));
-  EXPECT_TRUE(Refused(accounts->CheckApiKey(key.text), "disabled"));
-  EXPECT_TRUE(Refused(Login("new"), "may be newer", Code::kUnavailable));
+  ExpectUpdateRejected(last, "31 records");
+  EXPECT_TRUE(FailsWith(Login(), "disabled"));
+  EXPECT_TRUE(FailsWith(accounts->CheckApiKey(key.text), "disabled"));
+  EXPECT_TRUE(FailsWith(Login("new"), "may be newer", Code::kUnavailable));
   clock.Advance(absl::Minutes(2));
   const int marks = store.marks();
-  ASSERT_TRUE(store.WaitUntil([&] { return store.marks() > marks + 2; }, kPatience));
+  ASSERT_TRUE(store.WaitUntil([&] { return store.marks() > marks + 2; }, kAccountsWaitMax));
   EXPECT_GE(Login("x1").value().fresh.MaxAge(), absl::Minutes(2));
   EXPECT_EQ(Login("y1").value().scopes, Scopes{"read"});
   client->mirror("/a/")->MarkAccepted(last);
-  Await(last);
+  AwaitRevision(last);
   EXPECT_TRUE(Login("new").ok());
 }
 
-TEST_F(Losses, WhatIsRemovedOrSpoiltAfterTheAccidentCountsButNoSecondAccident) {
-  const std::string session = Issue(Login("x1"));
-  ExpectHeld(store.DeletePrefix("/a/users/x"), "were deleted");
+TEST_F(Losses, LaterRevocationsApplyButASecondMassDeletionDoesNot) {
+  const std::string session = IssueToken(Login("x1"));
+  ExpectUpdateRejected(store.DeletePrefix("/a/users/x"), "were deleted");
   store.Delete("/a/keys/" + key.id);
   store.Delete("/a/signers/" + signer.id);
   store.Put("/a/users/y2", R"({"disabled": "true"})");
-  ExpectHeld(store.Delete("/a/users/y1"), "were deleted");
-  ExpectHeld(store.DeletePrefix("/a/users/y"), "were deleted");
-  EXPECT_TRUE(Refused(accounts->CheckApiKey(key.text), "API key was removed"));
-  EXPECT_TRUE(Refused(accounts->CheckSession(session), "signer was removed"));
-  for (const char* name : {"y1", "y2"}) EXPECT_TRUE(Refused(Login(name), "removed"));
+  ExpectUpdateRejected(store.Delete("/a/users/y1"), "were deleted");
+  ExpectUpdateRejected(store.DeletePrefix("/a/users/y"), "were deleted");
+  EXPECT_TRUE(FailsWith(accounts->CheckApiKey(key.text), "API key was removed"));
+  EXPECT_TRUE(FailsWith(accounts->CheckSession(session), "signer was removed"));
+  for (const char* name : {"y1", "y2"}) EXPECT_TRUE(FailsWith(Login(name), "removed"));
   for (const char* name : {"x1", "y3"}) EXPECT_TRUE(Login(name).ok());
 }
 
-TEST_F(Losses, AnAcceptanceLetsALossThroughAndNoneThatFollowsIt) {
-  ExpectHeld(store.DeletePrefix("/a/users/x"), "`holdfastctl accept /a/`");
+TEST_F(Losses, AcceptingALossDoesNotCoverALaterOne) {
+  ExpectUpdateRejected(store.DeletePrefix("/a/users/x"), "`holdfastctl accept /a/`");
   const uint64_t second = store.DeletePrefix("/a/users/y1");
   store.Accept("/a/users/x");
   // The second deletion is compared with the users that are left. Out of the original 100, its 11
   // users would pass the guard.
   ASSERT_TRUE(store.WaitUntil(
       [&] {
-        return Says(client->mirror("/a/")->status().refused_why, Code::kFailedPrecondition,
-                    "11 records");
+        return IsAccountsError(client->mirror("/a/")->status().refused_why,
+                               Code::kFailedPrecondition, "11 records");
       },
-      kPatience));
+      kAccountsWaitMax));
   EXPECT_TRUE(Login("x1").ok());
   store.Accept("/");
-  Await(second);
-  EXPECT_TRUE(Refused(Login("x1"), "no such user"));
+  AwaitRevision(second);
+  EXPECT_TRUE(FailsWith(Login("x1"), "no such user"));
 }
 
-TEST_F(Losses, AnAcceptanceLetsDamageAndAWipeThrough) {
+TEST_F(Losses, AcceptCoversInvalidRecordsAndAWipe) {
   const uint64_t damaged = PutMany("users/x", 69, "{");
-  ExpectHeld(damaged, "invalid JSON");
+  ExpectUpdateRejected(damaged, "invalid JSON");
   store.Accept("/a/");
-  Await(damaged);
+  AwaitRevision(damaged);
   store.DeletePrefix("/a/");
   const uint64_t wiped = store.DeletePrefix("/a-signing/");
   store.Accept("/a");
-  Await(wiped);
-  Await(wiped, "/a-signing/");
+  AwaitRevision(wiped);
+  AwaitRevision(wiped, "/a-signing/");
 }
 
-TEST_F(Losses, KeysAreMissedUnlessTheyGoWithTheirUser) {
-  Await(PutMany("keys/k", 200, ToJson(key.record)));
-  ExpectHeld(store.DeletePrefix("/a/keys/"), "201 records");
+TEST_F(Losses, LostApiKeysCountUnlessTheirUserIsRemovedToo) {
+  AwaitRevision(PutMany("keys/k", 200, ToJson(key.record)));
+  ExpectUpdateRejected(store.DeletePrefix("/a/keys/"), "201 records");
   EXPECT_TRUE(accounts->CheckApiKey(key.text).ok());
-  Await(store.Delete("/a/users/ann"));
+  AwaitRevision(store.Delete("/a/users/ann"));
 }
 
 }  // namespace

@@ -12,8 +12,9 @@ namespace {
 
 void ExpectBad(const EntryView& entry, std::string_view cause) {
   const absl::Status status = CheckRecord("/a/", entry);
-  EXPECT_TRUE(Says(status, absl::StatusCode::kInvalidArgument, cause)) << entry.value.substr(0, 99);
-  EXPECT_TRUE(Says(status, absl::StatusCode::kInvalidArgument, entry.key));
+  EXPECT_TRUE(IsAccountsError(status, absl::StatusCode::kInvalidArgument, cause))
+      << entry.value.substr(0, 99);
+  EXPECT_TRUE(IsAccountsError(status, absl::StatusCode::kInvalidArgument, entry.key));
 }
 
 TEST(AccountRecords, ABadUserIsNamedWithItsCause) {
@@ -50,7 +51,7 @@ TEST(AccountRecords, ABadUserIsNamedWithItsCause) {
   for (const auto& [value, cause] : cases) ExpectBad({"/a/users/ann", value}, cause);
 }
 
-TEST(AccountRecords, SoAreOtherKindsPlacesAndLeases) {
+TEST(AccountRecords, OtherBadRecordsKeysAndLeasesAreNamedWithTheirCause) {
   ExpectBad({"/a/user/ann", "{}"}, "is not used");
   ExpectBad({"/a/users/", "{}"}, "its name");
   ExpectBad({"/a/users/ann ", "{}"}, "spaces");
@@ -74,7 +75,7 @@ TEST(AccountRecords, WhatEditorsAddIsHarmlessAndZeroIsKept) {
   EXPECT_FALSE(NewUser(kPassword, 17).ok());
 }
 
-TEST(ParseMemo, NoTextGetsTheMeaningOfAnotherAndABusySlotHoldsNobodyUp) {
+TEST(ParseMemo, NeverMixesUpTextsAndNeverBlocksOnABusySlot) {
   using Memo = internal::ParseMemo<size_t>;
   Memo memo;
   for (size_t i = 1; i < 3 * Memo::kEntriesMax; ++i) {
@@ -84,23 +85,23 @@ TEST(ParseMemo, NoTextGetsTheMeaningOfAnotherAndABusySlotHoldsNobodyUp) {
   }
 }
 
-TEST(RememberedChecks, OnlyAYesIsKeptForAWhileAndOnlySoMany) {
-  using internal::RememberedChecks;
-  RememberedChecks checks;
+TEST(VerificationCache, CachesOnlySuccessesWithinTimeAndSizeLimits) {
+  using internal::VerificationCache;
+  VerificationCache checks;
   const auto yes = [] { return true; };
   const auto no = [] { return false; };
-  EXPECT_FALSE(checks.Passes("h", "p", 0, no));
-  EXPECT_FALSE(checks.Passes("h", "p", 0, no));
-  EXPECT_TRUE(checks.Passes("h", "p", 0, yes));
-  EXPECT_TRUE(checks.Passes("h", "p", 1, no));
-  EXPECT_FALSE(checks.Passes("i", "p", 1, no));
-  EXPECT_FALSE(checks.Passes("h", "p", absl::ToInt64Nanoseconds(RememberedChecks::kKeptFor), no));
-  constexpr int64_t kMany = 2 * RememberedChecks::kEntriesMax;
+  EXPECT_FALSE(checks.Verify("h", "p", 0, no));
+  EXPECT_FALSE(checks.Verify("h", "p", 0, no));
+  EXPECT_TRUE(checks.Verify("h", "p", 0, yes));
+  EXPECT_TRUE(checks.Verify("h", "p", 1, no));
+  EXPECT_FALSE(checks.Verify("i", "p", 1, no));
+  EXPECT_FALSE(checks.Verify("h", "p", absl::ToInt64Nanoseconds(VerificationCache::kKeptFor), no));
+  constexpr int64_t kMany = 2 * VerificationCache::kEntriesMax;
   size_t kept = 0;
-  for (int64_t i = 0; i < kMany; ++i) checks.Passes("h", std::to_string(i), i, yes);
-  for (int64_t i = 0; i < kMany; ++i) kept += checks.Passes("h", std::to_string(i), i, no) ? 1 : 0;
-  EXPECT_LE(kept, RememberedChecks::kEntriesMax);
-  EXPECT_GT(kept, RememberedChecks::kEntriesMax / 2);
+  for (int64_t i = 0; i < kMany; ++i) checks.Verify("h", std::to_string(i), i, yes);
+  for (int64_t i = 0; i < kMany; ++i) kept += checks.Verify("h", std::to_string(i), i, no) ? 1 : 0;
+  EXPECT_LE(kept, VerificationCache::kEntriesMax);
+  EXPECT_GT(kept, VerificationCache::kEntriesMax / 2);
 }
 
 }  // namespace

@@ -20,30 +20,31 @@
 
 namespace holdfast::accounts {
 
-inline constexpr absl::Duration kPatience = absl::Seconds(60);
+inline constexpr absl::Duration kAccountsWaitMax = absl::Seconds(60);
 inline constexpr char kPassword[] = "sesame";
 
 // Succeeds if `status` has `code`, and its message contains `substring` but not the password.
-inline ::testing::AssertionResult Says(const absl::Status& status, absl::StatusCode code,
-                                       std::string_view words) {
+inline ::testing::AssertionResult IsAccountsError(const absl::Status& status, absl::StatusCode code,
+                                                  std::string_view substring) {
   const std::string text(status.message());
-  if (status.code() == code && text.find(words) != text.npos && text.find(kPassword) == text.npos) {
+  if (status.code() == code && text.find(substring) != text.npos &&
+      text.find(kPassword) == text.npos) {
     return ::testing::AssertionSuccess();
   }
-  return ::testing::AssertionFailure() << status << "; expected: " << words;
+  return ::testing::AssertionFailure() << status << "; expected: " << substring;
 }
 
 template <class T>
-::testing::AssertionResult Refused(const absl::StatusOr<T>& result, std::string_view words,
-                                   absl::StatusCode code = absl::StatusCode::kUnauthenticated) {
-  return Says(result.status(), code, words);
+::testing::AssertionResult FailsWith(const absl::StatusOr<T>& result, std::string_view substring,
+                                     absl::StatusCode code = absl::StatusCode::kUnauthenticated) {
+  return IsAccountsError(result.status(), code, substring);
 }
 
-struct Service : ::testing::Test {
+struct AccountsServiceTest : ::testing::Test {
   using Code = absl::StatusCode;
   using Scopes = std::vector<std::string>;
 
-  Service() {
+  AccountsServiceTest() {
     ann.scopes = {"write", "read"};
     ann.fresh_scopes = {"admin"};
     key.record.scopes = {"read", "other"};
@@ -57,12 +58,13 @@ struct Service : ::testing::Test {
   // keys in "/a-signing/".
   void Connect(Policy policy) {
     accounts.reset();
-    client = Client::Open({.endpoints = store.endpoints(),
-                           .prefixes = {{"/a/", policy.MemoryOnly().StartupWait(kPatience)},
-                                        {"/a-signing/",
-                                         Policy::FailStatic().MemoryOnly().StartupWait(kPatience)}},
-                           .handle_termination = false,
-                           .clock = clock.clock()})
+    client = Client::Open(
+                 {.endpoints = store.endpoints(),
+                  .prefixes = {{"/a/", policy.MemoryOnly().StartupWait(kAccountsWaitMax)},
+                               {"/a-signing/",
+                                Policy::FailStatic().MemoryOnly().StartupWait(kAccountsWaitMax)}},
+                  .handle_termination = false,
+                  .clock = clock.clock()})
                  .value();
   }
   // Starts or restarts the service, and waits until its mirror is fresh.
@@ -70,34 +72,36 @@ struct Service : ::testing::Test {
                  Policy::FailClosedAfter(absl::Hours(24)).ReducedAfter(absl::Minutes(1))) {
     Connect(policy);
     accounts = Accounts::Open(client.get(), "/a/").value();
-    ASSERT_TRUE(client->mirror("/a/")->WaitFresh(kFreshWithin, kPatience).ok());
+    ASSERT_TRUE(client->mirror("/a/")->WaitFresh(kFreshWithin, kAccountsWaitMax).ok());
   }
 
   // Waits until the mirror of `prefix` serves `revision`. Does nothing before the first start.
-  void Await(uint64_t revision, std::string_view prefix = "/a/") const {
+  void AwaitRevision(uint64_t revision, std::string_view prefix = "/a/") const {
     if (client == nullptr) return;
-    ASSERT_EQ(client->mirror(prefix)->WaitFor({revision}, kPatience), absl::OkStatus());
+    ASSERT_EQ(client->mirror(prefix)->WaitFor({revision}, kAccountsWaitMax), absl::OkStatus());
   }
   template <class Record>
   void Put(const std::string& path, const Record& record) {
-    Await(store.Put("/a/" + path, ToJson(record)));
+    AwaitRevision(store.Put("/a/" + path, ToJson(record)));
   }
   void PutSigner(const MadeSigner& made) {
     Put("signers/" + made.id, made.record);
-    Await(store.Put("/a-signing/" + made.id, ToJson(made.key)), "/a-signing/");
+    AwaitRevision(store.Put("/a-signing/" + made.id, ToJson(made.key)), "/a-signing/");
   }
 
   absl::StatusOr<Identity> Login(std::string_view name = "ann") const {
     return accounts->CheckPassword(name, kPassword);
   }
   // Returns the token of a new login session.
-  std::string Issue(const absl::StatusOr<Identity>& who,
-                    absl::Duration life = absl::Hours(1)) const {
-    return accounts->IssueSession(who.value(), life).value();
+  std::string IssueToken(const absl::StatusOr<Identity>& who,
+                         absl::Duration lifetime = absl::Hours(1)) const {
+    return accounts->IssueSession(who.value(), lifetime).value();
   }
-  int64_t In(absl::Duration time) const { return absl::ToUnixSeconds(clock.wall() + time); }
+  int64_t UnixSecondsIn(absl::Duration time) const {
+    return absl::ToUnixSeconds(clock.wall() + time);
+  }
   // Moves only the wall clock, so that the mirror stays fresh.
-  void Shift(absl::Duration by) { clock.SetWall(clock.wall() + by); }
+  void ShiftWallClock(absl::Duration by) { clock.SetWall(clock.wall() + by); }
 
   testing::FakeClock clock;
   testing::FakeStore store{{.clock = clock.clock()}};

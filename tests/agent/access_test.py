@@ -14,7 +14,7 @@ import time
 import unittest
 
 from agents import (AGENT, BUILD, SOURCE, AgentTest, eventually, holdfastctl, main,
-                    once, output, prefix, refusal_of, run)
+                    await_result, output, prefix, refusal_of, run)
 
 from calls import fetch
 from manual import FUNCTIONS, SET_UP
@@ -27,7 +27,7 @@ CLOSED = {"policy": "fail-closed", "max_age": "4h"}
 class Tokens(WithUsers):
     def setUp(self) -> None:
         super().setUp()
-        self.found_with_users()
+        self.start_store_with_users()
         self.subject = self.new_agent(prefix(), prefix("/secrets/"), credentials=EDGE)
         self.by_token = self.subject.listen(readers="by-token")
         self.subject.start().await_store()
@@ -51,14 +51,14 @@ class Tokens(WithUsers):
             end()
             if end in (self.subject.kill, self.subject.stop):
                 self.subject.start()
-            self.assertEqual(once(lambda: alice.local(KEY)).value, "plain")
+            self.assertEqual(await_result(lambda: alice.local(KEY)).value, "plain")
             with self.refused("UNAUTHENTICATED"):
                 self.caller(bob.token).local(SECRET)
 
     def test_a_caller_from_before_auth_was_turned_on_stays_out(self) -> None:
         self.store.ask("AuthDisable")
         nobody = self.caller("")
-        self.assertEqual(once(lambda: nobody.local(SECRET)).value, "secret")
+        self.assertEqual(await_result(lambda: nobody.local(SECRET)).value, "secret")
         self.store.ask("AuthEnable")
         self.await_saved_denials(1)
         self.kill_store()
@@ -88,7 +88,7 @@ class Tokens(WithUsers):
             shutil.rmtree(self.member.data)
             self.member.flags = flags
             self.member.start()
-            self.subject.await_a_hold()
+            self.subject.await_rejected_or_denied()
             for _ in range(2):
                 for unauthenticated in (self.caller(""), self.caller("made up")):
                     self.assertIsNotNone(refusal_of(lambda: unauthenticated.local(SECRET)))
@@ -137,7 +137,7 @@ class Tokens(WithUsers):
 class LibraryThroughAgent(AgentTest):
     def setUp(self) -> None:
         super().setUp()
-        self.found_store()
+        self.start_store()
         self.store.put_all({"/auth/ann": "ok", "/auth/eve": "ok"})
         self.proxy = self.line()
         self.subject = self.new_agent(prefix("/auth/", **CLOSED), through=self.proxy)
@@ -179,7 +179,7 @@ class LibraryThroughAgent(AgentTest):
             age, response = time.monotonic() - cut, service.local("/auth/many/2/99")
             self.assertEqual((len(response["value"]), response["proof"]), (10_000, "proven"))
             self.assertGreater(response["max_age"], age)
-        self.proxy.mend()
+        self.proxy.restore_connectivity()
         self.store.delete("/auth/eve")
         eventually(lambda: whole.local("/auth/eve")["value"] is None)
 
@@ -192,7 +192,7 @@ class LibraryThroughAgent(AgentTest):
         for one in (service, self.service("new", prefix("/auth/", **CLOSED))):
             self.assertEqual(one.local("/auth/eve")["source"], "override")
             self.assertEqual(one.local("/auth/ann")["proof"], "proven")
-        exported = once(lambda: run("holdfastctl", "cache", "export", self.folder / "new").stdout)
+        exported = await_result(lambda: run("holdfastctl", "cache", "export", self.folder / "new").stdout)
         self.assertEqual(exported.count('"b2s="'), 2, exported)
         self.subject.kill()
         service.kill()
@@ -202,13 +202,13 @@ class LibraryThroughAgent(AgentTest):
         eventually(lambda: service.local("/auth/eve")["value"] == "ok")
 
     def test_a_revocation_after_a_rejected_value_reaches_the_service(self) -> None:
-        self.subject.settings["prefixes"][0]["check"] = self.refusing_check()
+        self.subject.settings["prefixes"][0]["check"] = self.rejecting_check()
         self.subject.write()
         self.subject.reload()
         self.subject.await_predecessors()
         service = self.service("pod", prefix("/auth/", **CLOSED))
         bad_revision = self.store.put("/auth/ann", "bad")
-        self.subject.says("is rejected")
+        self.subject.await_log("is rejected")
         self.store.delete("/auth/eve")
         eventually(lambda: "error" in service.local("/auth/eve"))
         self.assertIn("of /auth/ is rejected", fetch(self.subject.address, "/readyz").text)
@@ -224,7 +224,7 @@ class LibraryThroughAgent(AgentTest):
         holdfastctl("cache", "override", self.subject.disk, "--prefix", "/auth/", "--put", "/auth/x=1",
                     "--note", "no revision is known before the ring")
         eventually(lambda: self.subject.client().local("/auth/x").value)
-        self.new_agent(prefix("/auth/"), endpoints=[self.socket]).start().says("/auth/ is live")
+        self.new_agent(prefix("/auth/"), endpoints=[self.socket]).start().await_log("/auth/ is live")
 
     def test_an_agent_with_an_older_cache_does_not_roll_a_service_back(self) -> None:
         service = self.service("pod", prefix("/auth/", **CLOSED))
@@ -239,7 +239,7 @@ class LibraryThroughAgent(AgentTest):
         (self.folder / "older").rename(self.subject.disk)
         client = self.subject.start().client()
         self.assertEqual(client.local("/auth/eve").value, "ok")
-        incarnation = int(client.local("/auth/eve").marks["holdfast-incarnation"], 16)
+        incarnation = int(client.local("/auth/eve").trailers["holdfast-incarnation"], 16)
         with self.refused("UNAVAILABLE", "holdfast: the agent cannot serve /auth/"):
             client.parts("Load", prefix=b"/auth/", incarnation=incarnation,
                          revision=service.local("/auth/eve")["revision"])
@@ -248,15 +248,15 @@ class LibraryThroughAgent(AgentTest):
 
 class Process(AgentTest):
     def test_a_wrapper_sees_one_process_through_all_reloads(self) -> None:
-        self.found_store()
+        self.start_store()
         for end, code in ((signal.SIGTERM, 0), (signal.SIGKILL, -signal.SIGKILL)):
             agent = self.agent()
             first = agent.first
             for _ in range(2):
                 since = len(agent.log)
                 os.kill(first.pid, signal.SIGHUP)
-                last = agent.says(r"handed over to pid (\d+)", since)[1]
-                agent.says(r"pid \d+ has stopped", since)
+                last = agent.await_log(r"handed over to pid (\d+)", since)[1]
+                agent.await_log(r"pid \d+ has stopped", since)
                 self.assertIsNone(os.waitid(os.P_PID, first.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT))
                 self.assertEqual(fetch(agent.address, "/readyz").status, 200)
             os.kill(first.pid, end)
@@ -266,14 +266,14 @@ class Process(AgentTest):
             self.assertEqual(f"pid {last} has stopped" in agent.log, end == signal.SIGTERM)
 
     def test_the_first_process_exits_when_its_successor_dies(self) -> None:
-        self.found_store()
+        self.start_store()
         agent = self.agent()
         agent.reload()
         os.kill(agent.pid, signal.SIGKILL)
         self.assertEqual(agent.exit_code(), 128 + signal.SIGKILL)
 
     def test_a_failed_cache_write_shows_in_the_metrics_and_the_probe(self) -> None:
-        self.found_store()
+        self.start_store()
         agent = self.new_agent()
         agent.install(self.script("limited", f'ulimit -f 64; exec {AGENT} "$@"'))
         agent.start().await_store()

@@ -24,7 +24,7 @@ os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # Child processes only call exec.
 import members
 from calls import NOT_SENT, Client, Refusal, fetch, load_api
 from members import PATIENCE, eventually
-from stand_ins import Line, Relay
+from stand_ins import CuttableProxy, Relay
 
 AGENT = BUILD / "bin/holdfast-agent"
 ENVIRONMENT = {"PATH": f"{BUILD}/bin:{os.environ['PATH']}", "ETCDCTL_API": "3",
@@ -54,7 +54,7 @@ def holdfastctl(*words) -> str:
     return output("holdfastctl", f"--timeout={PATIENCE}s", *words)
 
 
-def once(attempt):
+def await_result(attempt):
     """Retries `attempt` until it returns a true value without a Refusal, and returns that value."""
     last = None
 
@@ -126,7 +126,7 @@ class Loops(contextlib.ExitStack):
         eventually(lambda: self._errors or condition())
         self._raise()
 
-    def go_on(self, rounds: int) -> None:
+    def await_progress(self, rounds: int) -> None:
         """Waits until each thread has run its step `rounds` more times."""
         before = self._rounds[:]
         self.until(lambda: all(now >= then + rounds for now, then in zip(self._rounds, before)))
@@ -171,7 +171,7 @@ class Agent:
         self.pid = self._process.pid
         self._reader = threading.Thread(target=self._read_log, args=[self._process.stderr], daemon=True)
         self._reader.start()
-        line = self.says(r".*ready to serve.*", since)[0]
+        line = self.await_log(r".*ready to serve.*", since)[0]
         assert re.search(rf"pid {self.pid}\b", line), line
         return self
 
@@ -184,7 +184,7 @@ class Agent:
         with self._written:
             self._written.notify_all()
 
-    def says(self, pattern: str, since: int = 0) -> re.Match:
+    def await_log(self, pattern: str, since: int = 0) -> re.Match:
         """Waits until the log matches `pattern` after offset `since`, and returns the match."""
         def found() -> re.Match | None:
             return re.compile(pattern).search(self.log, since)
@@ -198,7 +198,7 @@ class Agent:
         """Requests a graceful reload. Returns the reason if it fails, and otherwise None."""
         since = len(self.log)
         os.kill(self.pid, signal.SIGHUP)
-        successor, reason = self.says(r"handed over to pid (\d+)|reload failed: (.*)", since).groups()
+        successor, reason = self.await_log(r"handed over to pid (\d+)|reload failed: (.*)", since).groups()
         if successor:
             predecessor, self.pid = self.pid, int(successor)
             self._exiting.append(predecessor)
@@ -214,12 +214,12 @@ class Agent:
 
         The process is not reaped, so that the id of its process group cannot be reused.
         """
-        ended = once(lambda: os.waitid(os.P_PID, self._process.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT))
+        ended = await_result(lambda: os.waitid(os.P_PID, self._process.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT))
         return ended.si_status if ended.si_code == os.CLD_EXITED else -ended.si_status
 
     def await_predecessors(self) -> None:
         while self._exiting:
-            self.says(f"pid {self._exiting.pop(0)} has stopped", self._started_at)
+            self.await_log(f"pid {self._exiting.pop(0)} has stopped", self._started_at)
 
     def stop(self) -> None:
         self.await_predecessors()
@@ -249,11 +249,11 @@ class Agent:
         with contextlib.closing(Client(self.address)) as client:
             for one in self.settings["prefixes"]:
                 if one.get("policy") != "never-stale":
-                    once(lambda: client.get(one["prefix"]).consistency == "linearizable")
+                    await_result(lambda: client.get(one["prefix"]).consistency == "linearizable")
             eventually(lambda: reaches_a_member(client))
         return self
 
-    def await_a_hold(self) -> None:
+    def await_rejected_or_denied(self) -> None:
         """Waits until the agent has met a cluster whose data it rejects, or that denies it access."""
         eventually(lambda: re.search(r"mirror_(superseded|denied)\S* 1\n", fetch(self.address, "/metrics").text))
 
@@ -291,11 +291,11 @@ class AgentTest(members.Cluster):
                 logs = "".join(f"\n{agent.settings['name']}:\n{agent.log[-4000:]}" for agent in self._agents)
                 one[-1] = (one[-1][0], one[-1][1] + logs)
 
-    def found_store(self, size: int = 1, *flags: str) -> None:
+    def start_store(self, size: int = 1, *flags: str) -> None:
         """Starts a new cluster. Sets `member` to its first member, and `store` to a client of that."""
         self.members = [self.new_member(name) for name in "abc"[:size]]
         for member in self.members:
-            member.flags += [self.everybody(), *flags]
+            member.flags += [self.initial_cluster_flag(), *flags]
             member.start()
         self.settle()
         self.member = self.members[0]
@@ -305,7 +305,7 @@ class AgentTest(members.Cluster):
         for member in self.members:
             member.kill()
 
-    def revive_store(self) -> None:
+    def restart_store(self) -> None:
         for member in self.members:
             member.start()
         self.settle()
@@ -321,13 +321,13 @@ class AgentTest(members.Cluster):
     def client(self, address: str, token: str = "") -> Client:
         return self.enterContext(contextlib.closing(Client(address, token)))
 
-    def line(self) -> Line:
-        return self.enterContext(Line(self.address(), self.member.client))
+    def line(self) -> CuttableProxy:
+        return self.enterContext(CuttableProxy(self.address(), self.member.client))
 
     def relay(self) -> Relay:
         return self.enterContext(contextlib.closing(Relay(self.member.client)))
 
-    def new_agent(self, *prefixes: dict, through: Line | Relay | None = None, **settings) -> Agent:
+    def new_agent(self, *prefixes: dict, through: CuttableProxy | Relay | None = None, **settings) -> Agent:
         endpoints = [through.address] if through else [member.client for member in self.members]
         settings = {"endpoints": endpoints, "prefixes": list(prefixes or [prefix()]), **settings}
         self._agents.append(Agent(self, next(self._names), **settings))
@@ -343,7 +343,7 @@ class AgentTest(members.Cluster):
         path.chmod(0o700)
         return str(path)
 
-    def refusing_check(self) -> list[str]:
+    def rejecting_check(self) -> list[str]:
         """Returns a check command that rejects a snapshot in which any key has the value `bad`."""
         return [self.script("check", """if grep -q '"YmFk"'; then
                                           printf 'no bad values in %s\\nsecond line\\n' "$HOLDFAST_CHECK_PREFIX" >&2

@@ -11,7 +11,7 @@ import threading
 
 import grpc
 import judge_doors
-from judge_doors import METHODS, PATIENCE, answer_type, request_of
+from judge_doors import METHODS, PATIENCE, response_type, request_of
 
 MIRROR_SOURCES = ("mirror", "disk", "default", "override")
 CHANNEL = [("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1),
@@ -51,7 +51,7 @@ class Refusal(Exception):
     """A failed gRPC call, with its status code, message and trailing metadata."""
 
     def __init__(self, error: grpc.RpcError) -> None:
-        self.code, self.text, self.marks = error.code().name, error.details(), dict(error.trailing_metadata() or ())
+        self.code, self.text, self.trailers = error.code().name, error.details(), dict(error.trailing_metadata() or ())
         super().__init__(self.code, self.text)
 
 
@@ -60,16 +60,16 @@ class Response:
     """A response message and its trailing metadata."""
 
     body: object
-    marks: dict  # The trailing metadata.
+    trailers: dict  # The trailing metadata.
 
     revision = property(lambda self: self.body.header.revision)
     values = property(lambda self: {kv.key.decode(): kv.value.decode() for kv in self.body.kvs})
     value = property(lambda self: self.body.kvs[0].value.decode() if self.body.kvs else None)
-    source = property(lambda self: self.marks.get("holdfast-source"))
-    consistency = property(lambda self: self.marks.get("holdfast-consistency"))
-    age_ms = property(lambda self: int(self.marks["holdfast-age-ms"]))
-    ageless = property(lambda self: self.marks["holdfast-proof"] == "unknown" and "holdfast-age-ms" not in self.marks)
-    of_copy = property(lambda self: self.source in MIRROR_SOURCES)
+    source = property(lambda self: self.trailers.get("holdfast-source"))
+    consistency = property(lambda self: self.trailers.get("holdfast-consistency"))
+    age_ms = property(lambda self: int(self.trailers["holdfast-age-ms"]))
+    age_unknown = property(lambda self: self.trailers["holdfast-proof"] == "unknown" and "holdfast-age-ms" not in self.trailers)
+    from_mirror = property(lambda self: self.source in MIRROR_SOURCES)
 
 
 class Stream:
@@ -135,7 +135,7 @@ class Watches(Stream):
             events += map(told, response.events)
         return events
 
-    def events_of(self, count: int) -> dict[int, list[tuple]]:
+    def events_by_watch(self, count: int) -> dict[int, list[tuple]]:
         """Returns the next `count` events, grouped by watch id. Fails on a response without events."""
         events = {}
         while count > 0:
@@ -164,7 +164,7 @@ class Client:
 
     def stub(self, shape: str, method: str):
         return getattr(self.channel, shape)(path_of(method), lambda request: request.SerializeToString(),
-                                            answer_type(method).FromString)
+                                            response_type(method).FromString)
 
     def metadata(self, more) -> list:
         return [*more, *([("token", self.token)] if self.token else [])]
@@ -199,10 +199,10 @@ class Client:
             raise Refusal(error) from None
 
     def range_stream(self, **fields) -> Response:
-        parts, whole = self.parts("RangeStream", **fields), answer_type("Range")()
+        parts, whole = self.parts("RangeStream", **fields), response_type("Range")()
         for part in parts.body:
             whole.MergeFrom(part.range_response)
-        return Response(whole, parts.marks)
+        return Response(whole, parts.trailers)
 
     def get(self, key: str, **fields) -> Response:
         return self.ask("Range", **span(key), **fields)

@@ -21,7 +21,7 @@ absl::StatusOr<Config> Parsed(const std::string& fields, std::optional<size_t> m
   return ParseConfig("// one\n{\"endpoints\": [\"a:1\"], /* two */\n" + fields + "}", "f", memory);
 }
 
-std::string FaultOf(const std::string& fields) {
+std::string ConfigErrorOf(const std::string& fields) {
   return std::string(Parsed(fields).status().message());
 }
 
@@ -33,8 +33,8 @@ TEST(AgentFile, HasNoProbationAndListensWhereEtcdsClientsLook) {
   EXPECT_EQ(config->listeners.at(0).identity, Identity::kCaller);
 }
 
-TEST(AgentFile, AFaultIsToldWithItsLine) {
-  for (const auto& [fields, fault] : std::vector<std::pair<std::string, std::string>>{
+TEST(AgentFile, AnErrorNamesItsLine) {
+  for (const auto& [fields, error] : std::vector<std::pair<std::string, std::string>>{
            {"\n\"prefixs\": []", "f:4: prefixs is unknown"},
            {"\"prefixes\": [{\"prefix\": \"/a/\"},\n{\"prefix\": \"/b/\",\n\"chek\": 1}]",
             "f:5: prefixes[1].chek is unknown"},
@@ -56,11 +56,11 @@ TEST(AgentFile, AFaultIsToldWithItsLine) {
            {R"("listen": [{"address": "unix:s"}, {"address": "unix://s"}])",
             "f:3: listen[1].address is already used"},
            {"\"retry\": " + std::string(100'000, '['), "f:3: a setting is nested too deeply"}}) {
-    EXPECT_THAT(FaultOf(fields), StartsWith(fault));
+    EXPECT_THAT(ConfigErrorOf(fields), StartsWith(error));
   }
 }
 
-TEST(AgentFile, AnAgentIsNotItsOwnStore) {
+TEST(AgentFile, TheAgentsOwnAddressIsRejectedAsAnEndpoint) {
   for (const char* host : {"127.0.0.1", "http://localhost"}) {
     const auto config =
         ParseConfig("{\"endpoints\": [\"a:2379\",\n\"" + std::string(host) + ":2379\"]}", "f");
@@ -71,7 +71,7 @@ TEST(AgentFile, AnAgentIsNotItsOwnStore) {
 
 TEST(AgentFile, NoPasswordIsShown) {
   const std::string login = R"("credentials": {"user": "u", "password": "sesame)";
-  EXPECT_THAT(FaultOf(login + "\n"),
+  EXPECT_THAT(ConfigErrorOf(login + "\n"),
               testing::AllOf(HasSubstr("invalid JSON"), Not(HasSubstr("sesame"))));
   const auto config = Parsed(login + "\"}");
   ASSERT_TRUE(config.ok()) << config.status();
@@ -79,7 +79,7 @@ TEST(AgentFile, NoPasswordIsShown) {
               testing::AllOf(HasSubstr("logs in as u"), Not(HasSubstr("sesame"))));
 }
 
-TEST(AgentFile, CopiesWithoutALimitShareHalfOfTheMemory) {
+TEST(AgentFile, MirrorsWithoutALimitShareHalfOfTheMemory) {
   const auto config =
       Parsed(R"("prefixes": [{"prefix": "/a/"}, {"prefix": "/b/", "max_bytes": 9000},
       {"prefix": "/c/", "policy": "never-stale"}, {"prefix": "/d/"}])",
@@ -91,46 +91,46 @@ TEST(AgentFile, CopiesWithoutALimitShareHalfOfTheMemory) {
   EXPECT_EQ(prefixes.at(3).policy.max_bytes(), 1000u);
 }
 
-absl::Status Checked(const std::string& script, absl::Duration time_max = absl::Minutes(1)) {
+absl::Status RunCheckScript(const std::string& script, absl::Duration time_max = absl::Minutes(1)) {
   internal::VersionStore store;
   store.Put({.key = "/a/k", .value = std::string_view("\0\n", 2), .mod_revision = 3});
   return RunCheck({"sh", "-c", script}, "/a/", store.Build(3), time_max);
 }
 
-TEST(CheckProgram, GetsTheSetAndItsPrefixAndGivesItsFirstLine) {
+TEST(CheckProgram, ReceivesTheDataAndPrefixAndItsFirstLineIsTheError) {
   EXPECT_EQ(
-      Checked("cat >&2; echo more >&2; exit 1"),
+      RunCheckScript("cat >&2; echo more >&2; exit 1"),
       absl::FailedPreconditionError(
           R"({"create_revision":0,"key":"L2Evaw==","mod_revision":3,"value":"AAo=","version":0})"));
-  EXPECT_EQ(Checked(R"(test "$HOLDFAST_CHECK_PREFIX" = /a/)"), absl::OkStatus());
-  EXPECT_EQ(Checked("kill -9 $$"),
+  EXPECT_EQ(RunCheckScript(R"(test "$HOLDFAST_CHECK_PREFIX" = /a/)"), absl::OkStatus());
+  EXPECT_EQ(RunCheckScript("kill -9 $$"),
             absl::FailedPreconditionError("the check program sh was killed by signal 9"));
 }
 
-TEST(CheckProgram, NeitherAFloodNorAChildThatStaysHoldsItUp) {
-  EXPECT_EQ(Checked("head -c 3000000 /dev/zero >&2; tail -f /dev/null &"), absl::OkStatus());
+TEST(CheckProgram, IsNotBlockedByLargeOutputOrALingeringChild) {
+  EXPECT_EQ(RunCheckScript("head -c 3000000 /dev/zero >&2; tail -f /dev/null &"), absl::OkStatus());
 }
 
-TEST(CheckProgram, OneThatSaysNothingIsAskedAgain) {
-  EXPECT_TRUE(absl::IsDeadlineExceeded(Checked("tail -f /dev/null", absl::Milliseconds(1))));
+TEST(CheckProgram, AHangOrAMissingProgramCountsAsATimeout) {
+  EXPECT_TRUE(absl::IsDeadlineExceeded(RunCheckScript("tail -f /dev/null", absl::Milliseconds(1))));
   EXPECT_TRUE(absl::IsDeadlineExceeded(RunCheck({"/no/such"}, "/a/", MirrorSnapshot())));
   EXPECT_FALSE(CheckCanRun("/no/such").ok());
   EXPECT_FALSE(CheckCanRun("/").ok());
   EXPECT_TRUE(CheckCanRun("sh").ok());
 }
 
-TEST(Estate, ComesBackWholeOrNotAtAll) {
-  v1::AgentEstate estate;
-  estate.add_rings()->add_events()->mutable_kv()->set_key("/a/k");
+TEST(HandoffStateFile, IsReadBackIntactOrNotAtAll) {
+  v1::AgentEstate state;
+  state.add_rings()->add_events()->mutable_kv()->set_key("/a/k");
   std::string bytes;
-  ASSERT_TRUE(WriteEstate(estate, [&](std::string_view more) {
+  ASSERT_TRUE(WriteHandoffState(state, [&](std::string_view more) {
                 return bytes += more, absl::OkStatus();
               }).ok());
   const auto read = [](const std::string& from) {
     base::FrameReader frames(base::SourceOf(from));
-    return ReadEstate(&frames);
+    return ReadHandoffState(&frames);
   };
-  EXPECT_EQ(read(bytes).value().SerializeAsString(), estate.SerializeAsString());
+  EXPECT_EQ(read(bytes).value().SerializeAsString(), state.SerializeAsString());
   for (size_t at = 0; at < bytes.size(); ++at) {
     std::string flipped = bytes;
     flipped[at] ^= 1;

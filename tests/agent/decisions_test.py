@@ -23,7 +23,7 @@ KEY = "/config/a"
 class Decisions(AgentTest):
     def setUp(self):
         super().setUp()
-        self.found_store()
+        self.start_store()
         self.ctl("put", KEY, "first")
 
     def ctl(self, *words):
@@ -74,7 +74,7 @@ class Decisions(AgentTest):
         revision = self.store.put(KEY, "third")
         self.ctl("undo", str(revision), "/config/", "--yes")
         self.kill_store()
-        self.revive_store()
+        self.restart_store()
         _, mirror = self.open(self.members[0].client)
         self.assert_reverts_only_to(mirror, b"second")
 

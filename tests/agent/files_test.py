@@ -8,7 +8,7 @@ import os
 import shutil
 import unittest
 
-from agents import NO_GUARDS, AgentTest, Loops, holdfastctl, main, once, prefix, run
+from agents import NO_GUARDS, AgentTest, Loops, holdfastctl, main, await_result, prefix, run
 from calls import fetch
 from members import eventually
 
@@ -16,7 +16,7 @@ from members import eventually
 class Files(AgentTest):
     def setUp(self):
         super().setUp()
-        self.found_store()
+        self.start_store()
         self.store.put_all({"/config/a": "1", "/config/sub/b": "1"})
         self.out, self.reloads = self.folder / "out", self.folder / "reloads"
         self.reloads.write_text("")
@@ -77,7 +77,7 @@ class Files(AgentTest):
         shutil.rmtree(self.out)
         self.await_reloads("111")
         self.assertEqual(self.on_disk(), {"a": "1", "sub/b": "1"})
-        agent.says("somebody has changed them")
+        agent.await_log("somebody has changed them")
 
     def test_a_reload_that_changes_the_files_is_reported(self):
         self.files["reload"] = [self.script("spoil", 'echo 9 > "$1"/a'), "{}"]
@@ -135,7 +135,7 @@ class Files(AgentTest):
         for command, cause in (("check", "did not finish within 123ms"), ("reload", "within 123ms")):
             files = {"directory": str(self.folder / f"{command}-out"), command: ["sleep", "1h"],
                      f"{command}_timeout": "123ms"}
-            self.new_agent(prefix(files=files)).start().says(cause)
+            self.new_agent(prefix(files=files)).start().await_log(cause)
 
     def test_a_revert_is_checked_and_a_failed_check_is_repeated(self):
         agent = self.start_agent()
@@ -191,7 +191,7 @@ class Files(AgentTest):
     def test_a_failed_check_keeps_the_old_files_and_is_reported(self):
         self.start_agent()
         self.store.put("/config/sub/$(touch x)", "bad `touch x`")
-        listing = once(lambda: "check of the files" in (listing := self.ctl("clients")) and listing)
+        listing = await_result(lambda: "check of the files" in (listing := self.ctl("clients")) and listing)
         self.assertIn("sub/$(touch x):bad `touch x`", listing)
         self.assertEqual(self.on_disk(), {"a": "1", "sub/b": "1"})
         self.assertFalse((self.folder / "x").exists())
@@ -219,7 +219,7 @@ class Files(AgentTest):
         self.assertEqual(os.listdir(self.folder / "elsewhere"), [])
         (self.out / "new").unlink()
         self.await_reloads("12")
-        agent.says("up to date again")
+        agent.await_log("up to date again")
 
     def test_after_a_reboot_in_an_outage_the_files_are_there(self):
         agent = self.start_agent()
@@ -247,8 +247,8 @@ class Files(AgentTest):
         self.store.delete("/config/")
         # Without a restart, the member may send the agent the snapshot that it sent last.
         self.kill_store()
-        self.revive_store()
-        agent.start().says("the files of the last run are kept")
+        self.restart_store()
+        agent.start().await_log("the files of the last run are kept")
         self.assertEqual(self.on_disk(), {"a": "1", "sub/b": "1"})
 
     def test_a_failed_reload_is_repeated_even_by_the_next_process(self):
@@ -256,7 +256,7 @@ class Files(AgentTest):
         agent = self.start_agent()
         (self.folder / "broken").touch()
         agent.await_disk(self.store.put("/config/a", "2"))
-        agent.says("the reload command exited with code 1")
+        agent.await_log("the reload command exited with code 1")
         agent.kill()
         (self.folder / "broken").unlink()
         agent.start()
@@ -292,7 +292,7 @@ class Files(AgentTest):
         self.assertEqual(self.on_disk(), {"a": "1", "sub/b": "1"})
 
     def test_a_prefix_without_keys_gets_a_warning(self):
-        self.agent(prefix("/confgi/", files={"directory": str(self.out)})).says("has no keys")
+        self.agent(prefix("/confgi/", files={"directory": str(self.out)})).await_log("has no keys")
 
     def test_settings_that_cannot_work_are_named_with_their_line(self):
         for prefixes, cause in (

@@ -17,7 +17,7 @@ import stat
 import threading
 from pathlib import Path
 
-from agents import (AGENT, NO_GUARDS, PATIENCE, SOURCE, AgentTest, Loops, eventually, holdfastctl, main, once, output,
+from agents import (AGENT, NO_GUARDS, PATIENCE, SOURCE, AgentTest, Loops, eventually, holdfastctl, main, await_result, output,
                     prefix, run)
 
 from calls import Client, Refusal, fetch, get_op, put_op, span
@@ -36,7 +36,7 @@ def open_if_it_has_a_reader(fifo: Path) -> int | None:
 class WithStore(AgentTest):
     def setUp(self) -> None:
         super().setUp()
-        self.found_store()
+        self.start_store()
         self.first = self.store.put(KEY, "good")
 
     def clients(self) -> str:
@@ -71,18 +71,18 @@ class Checks(WithStore):
         self.store.put("/config/limits", "200")
         agent = self.agent(prefix(check=[str(check)]))
         self.store.put("/config/limits", "many")
-        agent.says("rejected.*limits must be a whole number")
+        agent.await_log("rejected.*limits must be a whole number")
         self.assertEqual(agent.client().get("/config/limits").value, "200")
 
     def test_a_rejected_update_is_never_served(self) -> None:
         self.store.put("/strict/k", "good")
-        check = self.refusing_check()
+        check = self.rejecting_check()
         agent = self.agent(prefix(check=check), prefix("/strict/", check=check, linearizable="strict"))
         client = agent.client()
         watch = client.watch("/config/")
         bad = client.put_all({KEY: "bad", "/config/with-it": "1", "/strict/k": "bad"})
         for name in ("/config/", "/strict/"):
-            agent.says(f"rejected.*no bad values in {name}")
+            agent.await_log(f"rejected.*no bad values in {name}")
             eventually(lambda: client.local(name).consistency == "held")
         for response in (client.get("/config/"), client.range_stream(**span("/config/"))):
             self.assertEqual((response.values, response.consistency), ({KEY: "good"}, "held"))
@@ -92,7 +92,7 @@ class Checks(WithStore):
         with self.refused("UNAVAILABLE"):
             client.get("/strict/k")
         self.assertIn("no bad values in /config/", output(AGENT, "--config", agent.file, "--dump"))
-        listed = once(lambda: re.search(rf"agent-1 \(\d+ callers\).*/config/.* {bad} \((.*)\)", self.clients()))
+        listed = await_result(lambda: re.search(rf"agent-1 \(\d+ callers\).*/config/.* {bad} \((.*)\)", self.clients()))
         self.assertIn("no bad values in /config/", listed[1])
         self.assertNotIn("second line", listed[1])
 
@@ -104,10 +104,10 @@ class Checks(WithStore):
             self.assertGreater(watch.canceled().compact_revision, bad)
 
     def test_a_rejected_update_stays_rejected_after_a_kill(self) -> None:
-        agent = self.agent(prefix(check=self.refusing_check()))
+        agent = self.agent(prefix(check=self.rejecting_check()))
         agent.await_disk(self.first)
         self.store.put(KEY, "bad")
-        agent.says("rejected")
+        agent.await_log("rejected")
         agent.kill()
         client = agent.start().client()
 
@@ -120,16 +120,16 @@ class Checks(WithStore):
 
     def test_what_was_never_accepted_is_not_fetched_from_a_member(self) -> None:
         self.store.put(KEY, "bad")
-        agent = self.new_agent(prefix(check=self.refusing_check())).start()
+        agent = self.new_agent(prefix(check=self.rejecting_check())).start()
         client = agent.client()
-        agent.says("rejected")
-        once(lambda: client.get("/other"))
+        agent.await_log("rejected")
+        await_result(lambda: client.get("/other"))
         for read in (client.get, client.local):
             with self.refused("UNAVAILABLE"):
                 read(KEY)
         self.assertEqual(fetch(agent.address, "/readyz").status, 503)
         self.store.put(KEY, "mended")
-        self.assertEqual(once(lambda: client.get(KEY)).value, "mended")
+        self.assertEqual(await_result(lambda: client.get(KEY)).value, "mended")
 
     def test_a_check_that_hangs_is_killed_with_its_children_and_tried_again(self) -> None:
         def read_from_child() -> bytes | None:
@@ -150,7 +150,7 @@ class Checks(WithStore):
         if response.value != "good":
             self.assertEqual(reader.read(1), b"", "served while its check still runs")
         self.assertEqual(read_from_child(), b"", "the end of the file, when nobody has it open any more")
-        agent.says("rejected")
+        agent.await_log("rejected")
         self.assertEqual(watch.events(revision), [(revision, KEY, "slow")])
 
     def test_a_check_that_cannot_start_rejects_the_update(self) -> None:
@@ -159,7 +159,7 @@ class Checks(WithStore):
         client = agent.client()
         away = check.rename(self.folder / "away")
         self.store.put(KEY, "new")
-        agent.says("rejected.*" + re.escape(str(check)))
+        agent.await_log("rejected.*" + re.escape(str(check)))
         self.assertEqual(client.get(KEY).value, "good")
         away.rename(check)
         eventually(lambda: client.get(KEY).value == "new")
@@ -195,8 +195,8 @@ class Checks(WithStore):
         # This agent's mirror is the one that the client library uses.
         chained = self.agent(endpoints=[agent.address])
         self.store.delete("/config/many/")
-        agent.says("`holdfastctl accept /config/`")
-        ignoring.says("is rejected")
+        agent.await_log("`holdfastctl accept /config/`")
+        ignoring.await_log("is rejected")
         holdfastctl("--endpoints", self.member.client, "accept", "/config/", "--why", "they are retired")
         for client in agent.client(), chained.client():
             eventually(lambda: client.local("/config/").values == {KEY: "good"})
@@ -269,7 +269,7 @@ class ConfigFile(AgentTest):
                 self.assertRegex(self.config_error(self.text().encode(encoding), "--check-config"), "UTF-(8|16)")
 
     def test_check_config_asks_no_server_and_disturbs_no_agent(self) -> None:
-        self.found_store()
+        self.start_store()
         line = self.line()
         agent = self.new_agent(through=line)
         output(AGENT, "--config", agent.file, "--check-config")
@@ -279,7 +279,7 @@ class ConfigFile(AgentTest):
         agent.stop()
 
     def test_dump_shows_no_secret(self) -> None:
-        self.found_store()
+        self.start_store()
         secret, file = "open-sesame-4711", self.folder / "secret"
         file.write_text(secret)
         for credentials in ({"user": "edge-7", "password": secret}, {"user": "edge-7", "password_file": str(file)},
@@ -326,7 +326,7 @@ class Crashes(WithStore):
             wanted = history.write({"/config/round": str(history.revision)})
             with Loops(history.write_something) as writer:
                 agent.start().await_disk(wanted)
-                writer.go_on(self.random.randrange(150))
+                writer.await_progress(self.random.randrange(150))
                 on_disk = agent.revision_on_disk()
                 agent.kill()
             line.cut()
@@ -335,7 +335,7 @@ class Crashes(WithStore):
             self.assertEqual((response.values, response.source), (history.state("/config/", response.revision), "disk"))
             holdfastctl("cache", "verify", agent.disk)
             agent.kill()
-            line.mend()
+            line.restore_connectivity()
         client = agent.start().client()
         eventually(lambda: client.local("/config/").values == history.state("/config/", history.revision))
 
@@ -365,22 +365,22 @@ class GracefulReload(WithStore):
                 response = client.get(KEY, serializable=serializable)
                 revision = response.body.kvs[0].mod_revision
                 self.assertGreaterEqual(revision, minimum if response.consistency == "stale" else acknowledged)
-                if response.of_copy:
+                if response.from_mirror:
                     served.append(revision)
             return read
 
         def read_on_a_new_connection() -> None:
             with contextlib.closing(Client(agent.address)) as client:
-                self.assertTrue(client.local(KEY).of_copy)
+                self.assertTrue(client.local(KEY).from_mirror)
 
         with Loops(lambda: written.append(writer.put(KEY, "load")), read_on_a_new_connection, reader(agent.address, True),
                    reader(agent.address, False), reader(unix, True)) as load:
             for _ in range(2):
-                load.go_on(20)
+                load.await_progress(20)
                 before_the_reload = max(served)
                 agent.reload()
                 agent.await_predecessors()
-            load.go_on(20)
+            load.await_progress(20)
         self.assertEqual(self.store.get(KEY).body.kvs[0].version, len(written))
 
     def test_the_new_process_serves_nothing_older_than_the_old_one_served(self) -> None:
@@ -398,16 +398,16 @@ class GracefulReload(WithStore):
 
         with concurrent.futures.ThreadPoolExecutor() as pool:
             reloaded = pool.submit(agent.reload)
-            with open(once(lambda: open_if_it_has_a_reader(waiting)), "w") as fifo_writer:
+            with open(await_result(lambda: open_if_it_has_a_reader(waiting)), "w") as fifo_writer:
                 self.store.put(KEY, "meanwhile")
                 eventually(lambda: read() == "meanwhile")
                 fifo_writer.write("go on\n")
             with Loops(lambda: self.assertEqual(read(), "meanwhile")) as reads:
                 reads.until(loads.reached.is_set)
-                reads.go_on(20)
+                reads.await_progress(20)
                 loads.open()
                 reloaded.result()
-                reads.go_on(20)
+                reads.await_progress(20)
 
     def test_a_call_in_flight_is_finished_by_the_old_process(self) -> None:
         agent = self.agent()
@@ -424,13 +424,13 @@ class GracefulReload(WithStore):
         self.store.put_all({"/flags/k": "1", "/gone/k": "2"})
         agent = self.agent(prefix(), prefix("/gone/"))
         client = agent.client()
-        self.assertEqual([client.local(key).of_copy for key in ("/flags/k", "/gone/k")], [False, True])
+        self.assertEqual([client.local(key).from_mirror for key in ("/flags/k", "/gone/k")], [False, True])
         agent.settings["prefixes"] = [prefix(), prefix("/flags/")]
         added = agent.listen()
         agent.reload()
         agent.await_predecessors()
         agent.await_store()
-        self.assertEqual([client.local(key).of_copy for key in ("/flags/k", "/gone/k")], [True, False])
+        self.assertEqual([client.local(key).from_mirror for key in ("/flags/k", "/gone/k")], [True, False])
         self.kill_store()
         self.assertEqual(agent.client(address=added).get("/flags/k").value, "1")
 
@@ -448,7 +448,7 @@ class GracefulReload(WithStore):
             with self.refused("UNAVAILABLE"):
                 watch.next()
             agent.await_predecessors()
-            reads.go_on(5)
+            reads.await_progress(5)
         self.assertEqual(client.watch(KEY, start_revision=events[0][0]).events(events[-1][0]), events)
 
     def test_updates_received_under_an_override_are_not_lost_in_an_outage(self) -> None:
@@ -540,9 +540,9 @@ class Locks(WithStore):
             lines[0].cut()
             await_acquisitions(agents[1])
             lines[1].cut()
-            contest.go_on(5)
+            contest.await_progress(5)
             for line in lines:
-                line.mend()
+                line.restore_connectivity()
             await_acquisitions(*agents)
             for line in lines:  # This ends the calls that still wait for the lock.
                 line.cut()

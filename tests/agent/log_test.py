@@ -53,7 +53,7 @@ class BlockedLog(AgentTest):
     def start_blocked(self, member: Member, *flags: str) -> subprocess.Popen:
         commands = []
         member.run = commands.append
-        member.launch(NEW, self.everybody(), *flags)
+        member.launch(NEW, self.initial_cluster_flag(), *flags)
         return self.spawn(commands[0])
 
     def start_alone(self, *flags: str) -> tuple[Member, subprocess.Popen]:
@@ -69,7 +69,7 @@ class BlockedLog(AgentTest):
     def test_a_member_votes_serves_and_stops(self) -> None:
         a, b = self.members = [self.new_member(name) for name in "ab"]
         process = self.start_blocked(a)
-        b.start(NEW, self.everybody())
+        b.start(NEW, self.initial_cluster_flag())
         eventually(lambda: page(a.client, "/readyz"))
         a.put("value")
         self.assertIn("[+]raft_thread ok\n[+]apply_thread ok\n", page(a.client, "/livez?verbose"))
@@ -105,7 +105,7 @@ class BlockedLog(AgentTest):
         self.assertEqual(self.start_blocked(member).wait(PATIENCE), 1)
 
     def test_an_agent_serves_reloads_counts_lost_lines_and_stops(self) -> None:
-        self.found_store()
+        self.start_store()
         agent = self.new_agent()
         process = self.spawn([AGENT, "--config", agent.file])
         eventually(lambda: page(agent.address, "/readyz"))
@@ -121,7 +121,7 @@ class BlockedLog(AgentTest):
         self.assert_stops(process)
 
     def test_an_agent_stops(self) -> None:
-        self.found_store()
+        self.start_store()
         agent = self.new_agent()
         process = self.spawn([AGENT, "--config", agent.file])
         eventually(lambda: page(agent.address, "/readyz"))

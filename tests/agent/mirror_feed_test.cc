@@ -17,35 +17,35 @@ class MirrorFeed : public MirrorSetTest {
     Open({{"/a/", Policy::FailStatic()}});
     uplinks_->on_request = [this](Line& to, const WatchRequest& request) {
       if (!request.has_holdfast_mark()) return;
-      ++marks_;
-      AnswerMark(to, request);
+      ++probes_;
+      RespondToProbe(to, request);
     };
   }
-  int marks_ = 0;
+  int probes_ = 0;
 };
 
-TEST_F(MirrorFeed, WhoWaitsForAWriteToOtherKeysDoesNotWaitForTheBeat) {
+TEST_F(MirrorFeed, WaitingForAWriteToOtherKeysSendsAProbeAtOnce) {
   Begin();
   revision_ = 12;
   EXPECT_FALSE(mirror().WaitFor({.revision = 12}, absl::Nanoseconds(1)).ok());
   scheduler_->Drain();
   EXPECT_TRUE(mirror().WaitFor({.revision = 12}, absl::ZeroDuration()).ok());
-  EXPECT_EQ(marks_, 1);
+  EXPECT_EQ(probes_, 1);
 }
 
-TEST_F(MirrorFeed, AMemberThatIsNotThatFarIsAskedEverMoreSeldom) {
+TEST_F(MirrorFeed, ALaggingMemberIsProbedWithBackoff) {
   Begin();
-  mirror().Hurry(12);
+  mirror().RequestBookmarks(12);
   scheduler_->Advance(absl::Milliseconds(900));
-  EXPECT_GT(marks_, 5);
-  EXPECT_LT(marks_, 15);
+  EXPECT_GT(probes_, 5);
+  EXPECT_LT(probes_, 15);
 }
 
-TEST_F(MirrorFeed, AnEventOfAnotherPrefixOrOfThePastBreaksTheConnectionAndIsNotTaken) {
+TEST_F(MirrorFeed, AForeignOrOldEventIsDroppedAndCausesAReconnect) {
   Begin();
   for (const auto& [key, revision] : {std::pair("/b/k", 11), std::pair("/a/k", 10)}) {
     const size_t before = connects();
-    Event(line(), 1, key, "nonsense", revision);
+    SendEvent(line(), 1, key, "nonsense", revision);
     revision_ = 10;
     scheduler_->Advance(absl::Seconds(5));
     EXPECT_EQ(connects(), before + 1);
@@ -54,21 +54,21 @@ TEST_F(MirrorFeed, AnEventOfAnotherPrefixOrOfThePastBreaksTheConnectionAndIsNotT
   }
 }
 
-TEST_F(MirrorFeed, ALoadWithAKeyOfAnotherPrefixIsNotTaken) {
+TEST_F(MirrorFeed, ALoadWithAKeyOfAnotherPrefixIsRejected) {
   uplinks_->on_load = [this](Line& to, const Line::Load& load) {
-    AnswerLoad(to, load, v1::LoadHead::SNAPSHOT, {{"/a/k", "v"}, {"/b/k", "v"}});
+    RespondToLoad(to, load, v1::LoadHead::SNAPSHOT, {{"/a/k", "v"}, {"/b/k", "v"}});
   };
   Open({{"/a/", Policy::FailStatic()}});
   EXPECT_EQ(Value("/a/k"), "none");
   EXPECT_THAT(set_->Dump(), testing::HasSubstr(R"(the key "/b/k" for the prefix "/a/")"));
 }
 
-TEST_F(MirrorFeed, WithoutProbationNothingIsEverOnTrial) {
-  KeepOnDisk();
+TEST_F(MirrorFeed, WithoutProbationEveryCacheFileIsGoodAtOnce) {
+  EnableDiskCache();
   Serve();
   Open({{"/a/", Policy::FailStatic().Probation(absl::ZeroDuration())}});
   scheduler_->Advance(absl::Seconds(1));
-  Event(line(), 1, "/a/k", "new", 11);
+  SendEvent(line(), 1, "/a/k", "new", 11);
   scheduler_->Drain();
   // Looks at the files that a kill would leave at this instant, before the next tick.
   done_ = false;

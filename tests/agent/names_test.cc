@@ -17,73 +17,74 @@ using testing::IsEmpty;
 using testing::Pair;
 
 // These tests open no connections.
-class Passing : public testing::Test {
+class ForwardingTest : public testing::Test {
  protected:
-  ~Passing() override { engine_.Close(); }
+  ~ForwardingTest() override { engine_.Close(); }
 
-  std::multimap<std::string, std::string> Sent(bool has_certificate, Identity identity,
-                                               const std::string& token) {
-    const Members::Way way = {.endpoint = 0,
-                              .channel = nullptr,
-                              .pass = {std::make_shared<const base::Secret>("agent's"), 1}};
+  std::multimap<std::string, std::string> SentMetadata(bool has_certificate, Identity identity,
+                                                       const std::string& token) {
+    const MemberClient::Connection connection = {
+        .endpoint = 0,
+        .channel = nullptr,
+        .pass = {std::make_shared<const base::Secret>("agent's"), 1}};
     grpc::ClientContext context;
-    Members(base::Runtime::System(), &engine_.dispatcher(), has_certificate)
-        .Address({.path = "/etcdserverpb.KV/Put", .identity = identity, .token = token}, way,
-                 &context);
+    MemberClient(base::Runtime::System(), &engine_.dispatcher(), has_certificate)
+        .PrepareContext({.path = "/etcdserverpb.KV/Put", .identity = identity, .token = token},
+                        connection, &context);
     return grpc::testing::ClientContextTestPeer(&context).GetSendInitialMetadata();
   }
 
   internal::Engine engine_{{.endpoints = {"127.0.0.1:1"}}};
 };
 
-TEST_F(Passing, TheAgentsNameIsLentOnlyWhereTheFileSaysSo) {
-  EXPECT_THAT(Sent(false, Identity::kCaller, ""), IsEmpty());
-  EXPECT_THAT(Sent(true, Identity::kCaller, "mine"), ElementsAre(Pair("token", "mine")));
-  EXPECT_THAT(Sent(true, Identity::kCaller, ""), ElementsAre(Pair("token", "none")));
-  EXPECT_THAT(Sent(true, Identity::kCaller, "\xff"), ElementsAre(Pair("token", "none")));
-  EXPECT_THAT(Sent(true, Identity::kAgent, "mine"), ElementsAre(Pair("token", "agent's")));
+TEST_F(ForwardingTest, TheAgentsIdentityIsUsedOnlyWhereConfigured) {
+  EXPECT_THAT(SentMetadata(false, Identity::kCaller, ""), IsEmpty());
+  EXPECT_THAT(SentMetadata(true, Identity::kCaller, "mine"), ElementsAre(Pair("token", "mine")));
+  EXPECT_THAT(SentMetadata(true, Identity::kCaller, ""), ElementsAre(Pair("token", "none")));
+  EXPECT_THAT(SentMetadata(true, Identity::kCaller, "\xff"), ElementsAre(Pair("token", "none")));
+  EXPECT_THAT(SentMetadata(true, Identity::kAgent, "mine"), ElementsAre(Pair("token", "agent's")));
 }
 
-TEST_F(Passing, CallsAndBytesAreBoundedAndComeBack) {
-  Members members(base::Runtime::System(), &engine_.dispatcher(), false);
-  std::vector<Members::Ticket> tickets = {members.Admit(kPassedBytesMax)};
+TEST_F(ForwardingTest, CallsAndBytesInFlightAreLimitedAndReleased) {
+  MemberClient members(base::Runtime::System(), &engine_.dispatcher(), false);
+  std::vector<MemberClient::Ticket> tickets = {members.Admit(kForwardedBytesMax)};
   EXPECT_EQ(members.Admit(1), nullptr);
   while (tickets.back() != nullptr) tickets.push_back(members.Admit(0));
-  EXPECT_EQ(tickets.size(), kPassedCallsMax + 1);
+  EXPECT_EQ(tickets.size(), kForwardedCallsMax + 1);
   tickets.clear();
-  EXPECT_NE(members.Admit(kPassedBytesMax), nullptr);
+  EXPECT_NE(members.Admit(kForwardedBytesMax), nullptr);
 }
 
-TEST(Metadata, OfOneHopOrOfNoLegalFormStaysHere) {
-  EXPECT_TRUE(MayPassOn("hasleader", "true"));
-  EXPECT_TRUE(MayPassOn("x-bin", "\xff\n"));
+TEST(Metadata, HopByHopAndInvalidEntriesAreNotForwarded) {
+  EXPECT_TRUE(MayForward("hasleader", "true"));
+  EXPECT_TRUE(MayForward("x-bin", "\xff\n"));
   for (const char* key : {":path", "grpc-timeout", "te", "a!b", ""}) {
-    EXPECT_FALSE(MayPassOn(key, "v")) << key;
+    EXPECT_FALSE(MayForward(key, "v")) << key;
   }
-  EXPECT_FALSE(MayPassOn("x", "\xff"));
+  EXPECT_FALSE(MayForward("x", "\xff"));
 }
 
-TEST(MemberList, LeadsNoClientAwayFromTheAgent) {
+TEST(MemberList, ClientUrlsPointAtTheAgent) {
   etcdserverpb::MemberListResponse list;
   list.add_members()->add_clienturls("https://a:2379");
   list.add_members();
   ListenerConfig listener;
   listener.path = "/run/agent.sock";
-  PointAt(listener, &list);
+  RewriteClientUrls(listener, &list);
   EXPECT_THAT(list.members(0).clienturls(), ElementsAre("unix:///run/agent.sock"));
   EXPECT_THAT(list.members(1).clienturls(), IsEmpty());
 }
 
-TEST(ByToken, KeysMustLieInTheUnionOfTheRolesThatAreYoungEnough) {
-  v1::WhoAmIResponse rights;
-  const auto code = [&rights](const KeySpan& keys, int age_ms = 0) {
-    return MayRead(rights, absl::Milliseconds(age_ms), keys).code();
+TEST(ByToken, KeysMustBeCoveredByPermissionsThatAreFreshEnough) {
+  v1::WhoAmIResponse permissions;
+  const auto code = [&permissions](const KeySpan& keys, int age_ms = 0) {
+    return MayRead(permissions, absl::Milliseconds(age_ms), keys).code();
   };
   EXPECT_EQ(code({"a", ""}), absl::StatusCode::kOk) << "auth is off";
-  rights.set_auth_enabled(true);
+  permissions.set_auth_enabled(true);
   EXPECT_EQ(code({"a", "b"}), absl::StatusCode::kFailedPrecondition) << "an old member";
   for (const auto& [begin, end, limit] : {std::tuple("b", "d", 0), {"c", "f", 100}, {"x", "", 0}}) {
-    v1::Readable::Interval* const interval = rights.mutable_readable()->add_intervals();
+    v1::Readable::Interval* const interval = permissions.mutable_readable()->add_intervals();
     interval->set_begin(begin);
     interval->set_end(end);
     interval->set_max_age_ms(limit);
@@ -97,11 +98,11 @@ TEST(ByToken, KeysMustLieInTheUnionOfTheRolesThatAreYoungEnough) {
   }
   EXPECT_EQ(code({"b", "d"}, 101), absl::StatusCode::kOk);
   EXPECT_EQ(code({"b", "e"}, 101), absl::StatusCode::kUnavailable) << "too old is not denied";
-  rights.set_max_age_ms(50);
+  permissions.set_max_age_ms(50);
   EXPECT_EQ(code({"b", "d"}, 51), absl::StatusCode::kUnavailable);
 }
 
-TEST(LocalRead, AnAnswerBeyondItsLimitIsRefusedBeforeItIsMade) {
+TEST(LocalRead, AnOversizedResponseIsRejectedBeforeItIsBuilt) {
   internal::VersionStore store;
   const std::string value(1000, 'v');
   for (const char* key : {"a", "b", "c"}) store.Put({.key = key, .value = value});
@@ -110,10 +111,10 @@ TEST(LocalRead, AnAnswerBeyondItsLimitIsRefusedBeforeItIsMade) {
   request.set_key("a");
   request.set_range_end("z");
   etcdserverpb::RangeResponse response;
-  EXPECT_TRUE(absl::IsResourceExhausted(LocalRead(records, 1, 2500).Answer(request, &response)));
+  EXPECT_TRUE(absl::IsResourceExhausted(LocalRead(records, 1, 2500).Evaluate(request, &response)));
   EXPECT_EQ(response.kvs_size(), 0);
   request.set_limit(2);
-  EXPECT_TRUE(LocalRead(records, 1, 2500).Answer(request, &response).ok());
+  EXPECT_TRUE(LocalRead(records, 1, 2500).Evaluate(request, &response).ok());
   EXPECT_EQ(response.count(), 3);
 }
 

@@ -14,7 +14,7 @@
 namespace holdfast::agent {
 namespace {
 
-class RightsTableTest : public testing::Test {
+class PermissionCacheTest : public testing::Test {
  protected:
   static base::ClockSample At(int seconds) {
     const int64_t ns = absl::ToInt64Nanoseconds(absl::Seconds(seconds));
@@ -24,86 +24,89 @@ class RightsTableTest : public testing::Test {
     std::string path = testing::TempDir() + "rightsXXXXXX";
     return mkdtemp(path.data());
   }
-  RightsTableTest() { file_.Rewrite(table_); }
-  ~RightsTableTest() override { std::filesystem::remove_all(dir_); }
+  PermissionCacheTest() { file_.Rewrite(cache_); }
+  ~PermissionCacheTest() override { std::filesystem::remove_all(dir_); }
 
   // Returns the result from a member whose data is `age` seconds old.
-  static Said Answer(int now, int age, uint64_t version, bool may_read) {
-    Said said = {.claim = {At(now), absl::Seconds(age), Proof::kProven}, .arrival = At(now)};
-    said.rights.set_auth_enabled(true);
-    said.rights.set_auth_version(version);
-    said.rights.set_max_age_ms(60'000);
-    said.rights.mutable_readable()->add_intervals()->set_begin(may_read ? "a" : "z");
-    return said;
+  static AuthResult ResultWithPermissions(int now, int age, uint64_t version, bool may_read) {
+    AuthResult result = {.freshness = {At(now), absl::Seconds(age), Proof::kProven},
+                         .arrival = At(now)};
+    result.permissions.set_auth_enabled(true);
+    result.permissions.set_auth_version(version);
+    result.permissions.set_max_age_ms(60'000);
+    result.permissions.mutable_readable()->add_intervals()->set_begin(may_read ? "a" : "z");
+    return result;
   }
-  static Said Refusal(int now) {
-    return {.refusal = server::ErrInvalidAuthToken(), .arrival = At(now)};
+  static AuthResult RejectedResult(int now) {
+    return {.rejection = server::ErrInvalidAuthToken(), .arrival = At(now)};
   }
-  void Hear(const Said& said, uint64_t incarnation = 1, const std::string& digest = "ann") {
-    table_.NoteReader(digest, table_.NoteStore(incarnation, said), said);
+  void Receive(const AuthResult& result, uint64_t incarnation = 1,
+               const std::string& digest = "ann") {
+    cache_.RecordToken(digest, cache_.RecordStore(incarnation, result), result);
   }
-  absl::StatusCode Verdict(int now, Era era = {1}) {
-    const Reader* const reader = table_.Find("ann");
-    if (reader == nullptr || !reader->answers.contains(era)) return absl::StatusCode::kNotFound;
-    return table_.Judge(era, reader->answers.at(era), KeySpan::Of("k", ""), At(now)).code();
+  absl::StatusCode AuthorizeAt(int now, AuthEra era = {1}) {
+    const TokenEntry* const entry = cache_.Find("ann");
+    if (entry == nullptr || !entry->results.contains(era)) return absl::StatusCode::kNotFound;
+    return cache_.Authorize(era, entry->results.at(era), KeySpan::Of("k", ""), At(now)).code();
   }
 
   using enum absl::StatusCode;
   const std::string dir_ = NewDirectory();
-  RightsFile file_{base::Runtime::System(), dir_};
-  RightsTable table_{std::bind_front(&RightsFile::Append, &file_)};
+  PermissionFile file_{base::Runtime::System(), dir_};
+  PermissionCache cache_{std::bind_front(&PermissionFile::Append, &file_)};
 };
 
-TEST_F(RightsTableTest, AMemberThatIsCutOffBringsBackNoRight) {
-  Hear(Answer(10, 0, 5, true));
-  Hear(Answer(20, 0, 7, false));
-  Hear(Answer(21, 6, 5, true));
-  EXPECT_EQ(Verdict(21), kPermissionDenied);
-  Hear(Refusal(30));
-  Hear(Answer(31, 2, 7, true));
-  EXPECT_EQ(Verdict(31), kUnauthenticated);
-  Hear(Answer(40, 1, 9, true));
-  EXPECT_EQ(Verdict(40), kOk);
+TEST_F(PermissionCacheTest, AStaleMemberDoesNotRestoreARevokedPermission) {
+  Receive(ResultWithPermissions(10, 0, 5, true));
+  Receive(ResultWithPermissions(20, 0, 7, false));
+  Receive(ResultWithPermissions(21, 6, 5, true));
+  EXPECT_EQ(AuthorizeAt(21), kPermissionDenied);
+  Receive(RejectedResult(30));
+  Receive(ResultWithPermissions(31, 2, 7, true));
+  EXPECT_EQ(AuthorizeAt(31), kUnauthenticated);
+  Receive(ResultWithPermissions(40, 1, 9, true));
+  EXPECT_EQ(AuthorizeAt(40), kOk);
 }
 
-TEST_F(RightsTableTest, AnotherStoreNeitherGrantsNorRefusesForThisOne) {
-  Hear(Answer(10, 0, 5, true));
-  Hear(Refusal(11), /*incarnation=*/2);
-  EXPECT_EQ(Verdict(12), kOk);
-  Hear(Answer(13, 0, 7, false));
-  Hear(Answer(14, 0, 99, true), /*incarnation=*/3);
-  EXPECT_EQ(Verdict(15), kPermissionDenied);
+TEST_F(PermissionCacheTest, AnotherStoreNeitherGrantsNorRefusesForThisOne) {
+  Receive(ResultWithPermissions(10, 0, 5, true));
+  Receive(RejectedResult(11), /*incarnation=*/2);
+  EXPECT_EQ(AuthorizeAt(12), kOk);
+  Receive(ResultWithPermissions(13, 0, 7, false));
+  Receive(ResultWithPermissions(14, 0, 99, true), /*incarnation=*/3);
+  EXPECT_EQ(AuthorizeAt(15), kPermissionDenied);
 }
 
-TEST_F(RightsTableTest, AStoreThatWentBackBeginsAnotherEra) {
-  Hear(Answer(10, 0, 7, false));
-  Hear(Answer(20, 1, 5, true));
-  EXPECT_EQ(table_.EraOf(1), (Era{1, 1}));
-  EXPECT_EQ(Verdict(20, {1, 0}), kPermissionDenied);
-  EXPECT_EQ(Verdict(20, {1, 1}), kOk);
+TEST_F(PermissionCacheTest, AStoreThatWentBackBeginsAnotherEra) {
+  Receive(ResultWithPermissions(10, 0, 7, false));
+  Receive(ResultWithPermissions(20, 1, 5, true));
+  EXPECT_EQ(cache_.EraOf(1), (AuthEra{1, 1}));
+  EXPECT_EQ(AuthorizeAt(20, {1, 0}), kPermissionDenied);
+  EXPECT_EQ(AuthorizeAt(20, {1, 1}), kOk);
 }
 
-TEST_F(RightsTableTest, AnUnchangedVersionRenewsEveryAnswer) {
-  Hear(Answer(10, 0, 5, true));
-  EXPECT_EQ(Verdict(100), kUnavailable);
-  table_.NoteStore(1, Answer(100, 0, 5, false));
-  EXPECT_EQ(Verdict(100), kOk);
-  table_.NoteStore(1, Answer(200, 0, 7, false));
-  EXPECT_EQ(Verdict(200), kUnavailable);
+TEST_F(PermissionCacheTest, AnUnchangedAuthVersionRenewsEveryCachedResult) {
+  Receive(ResultWithPermissions(10, 0, 5, true));
+  EXPECT_EQ(AuthorizeAt(100), kUnavailable);
+  cache_.RecordStore(1, ResultWithPermissions(100, 0, 5, false));
+  EXPECT_EQ(AuthorizeAt(100), kOk);
+  cache_.RecordStore(1, ResultWithPermissions(200, 0, 7, false));
+  EXPECT_EQ(AuthorizeAt(200), kUnavailable);
 }
 
-TEST_F(RightsTableTest, TheFileHasRefusalsAndForgetsWhatTheTableForgets) {
-  Hear(Answer(10, 0, 5, true));
-  Hear(Refusal(11), 1, "made up");
-  EXPECT_EQ(table_.Find("made up"), nullptr);
-  for (size_t i = 0; i < kReadersMax; ++i) Hear(Answer(12, 0, 5, true), 1, std::to_string(i));
-  Hear(Refusal(13), 1, "7");
-  RightsTable restored([](auto...) {});
-  RightsFile(base::Runtime::System(), dir_).Load(&restored);
-  EXPECT_EQ(restored.readers().size(), kReadersMax);
+TEST_F(PermissionCacheTest, TheFileKeepsRejectionsAndDropsEvictedTokens) {
+  Receive(ResultWithPermissions(10, 0, 5, true));
+  Receive(RejectedResult(11), 1, "made up");
+  EXPECT_EQ(cache_.Find("made up"), nullptr);
+  for (size_t i = 0; i < kCachedTokensMax; ++i)
+    Receive(ResultWithPermissions(12, 0, 5, true), 1, std::to_string(i));
+  Receive(RejectedResult(13), 1, "7");
+  PermissionCache restored([](auto...) {});
+  PermissionFile(base::Runtime::System(), dir_).Load(&restored);
+  EXPECT_EQ(restored.entries().size(), kCachedTokensMax);
   EXPECT_EQ(restored.Find("ann"), nullptr);
-  EXPECT_EQ(restored.Find("7")->answers.at({1}).refusal, server::ErrInvalidAuthToken());
-  EXPECT_TRUE(restored.Find("8")->answers.at({1}).refusal.ok());
+  EXPECT_EQ(restored.Find("7")->results.at({1}).rejection, server::ErrInvalidAuthToken());
+  EXPECT_TRUE(restored.Find("8")->results.at({1}).rejection.ok());
 }
 
 }  // namespace

@@ -13,11 +13,11 @@ import re
 import threading
 import time
 
-from agents import (BUILD, NO_GUARDS, PATIENCE, SOURCE, AgentTest, eventually, holdfastctl, main, once, output, prefix,
+from agents import (BUILD, NO_GUARDS, PATIENCE, SOURCE, AgentTest, eventually, holdfastctl, main, await_result, output, prefix,
                     refusal_of)
 
 import grpc
-from calls import (HAS_LEADER, NO_LEADER, NOT_SENT, Refusal, Stream, answer_type, base64_of, connect, fetch, get_op,
+from calls import (HAS_LEADER, NO_LEADER, NOT_SENT, Refusal, Stream, response_type, base64_of, connect, fetch, get_op,
                    path_of, put_op, span, told)
 from manual import blocks, commands
 
@@ -45,7 +45,7 @@ def outcome(attempt):
 class Routing(AgentTest):
     def setUp(self) -> None:
         super().setUp()
-        self.found_store()
+        self.start_store()
 
     def test_which_ranges_are_served_from_the_mirror(self) -> None:
         old = self.store.put_all({"/config/a": "2", "/config/b": "1", "/flags/a": "3", "/other": "4", "/config0": "5"})
@@ -68,7 +68,7 @@ class Routing(AgentTest):
                     self.assertEqual(outcome(lambda: ask(client)), outcome(lambda: ask(self.store)))
                     if not refusal_of(lambda: ask(self.store)):
                         txn_at_a_revision = shape == "Txn" and "revision" in keys
-                        self.assertEqual(ask(client).of_copy, keys in mirrored and not txn_at_a_revision)
+                        self.assertEqual(ask(client).from_mirror, keys in mirrored and not txn_at_a_revision)
 
     def test_a_txn_is_served_from_the_mirror_only_if_each_part_could_be(self) -> None:
         self.store.put_all({"/config/a": "1", "/flags/a": "2", "/other": "3"})
@@ -81,7 +81,7 @@ class Routing(AgentTest):
                         {"success": [inside], "failure": [put_op("/config/a", "never")]}):
             with self.subTest(**request):
                 response = client.ask("Txn", **request)
-                self.assertFalse(response.of_copy)
+                self.assertFalse(response.from_mirror)
                 self.assertEqual(normalized(response.body), normalized(self.store.ask("Txn", **request).body))
 
     def test_an_invalid_request_gets_the_same_error_as_from_a_member(self) -> None:
@@ -124,7 +124,7 @@ class Routing(AgentTest):
             return {"compare": [some_compare() for _ in range(choose([0, 1, 1, 2]))], "success": branch(),
                     "failure": branch()}
 
-        of_copy = 0
+        from_mirror = 0
         for _ in range(5):
             self.store.ask("DeleteRange", **some_keys())
             now = self.store.ask("Txn", success=[
@@ -137,9 +137,9 @@ class Routing(AgentTest):
                                     (request, lambda who: who.range_stream(**{**request, "sort_order": "NONE"})),
                                     (txn, lambda who: who.ask("Txn", **txn))):
                     response = ask(client)
-                    of_copy += response.of_copy
+                    from_mirror += response.from_mirror
                     self.assertEqual(normalized(response.body), normalized(ask(self.store).body), fields)
-        self.assertGreater(of_copy, 600, "of 750; a range that ends before it begins may be passed on")
+        self.assertGreater(from_mirror, 600, "of 750; a range that ends before it begins may be passed on")
 
     def test_a_large_range_comes_in_parts(self) -> None:
         for number in range(12):
@@ -147,7 +147,7 @@ class Routing(AgentTest):
         client = self.agent().client()
         request = {**span("/config/"), "serializable": True, "limit": 11}
         parts = client.parts("RangeStream", **request)
-        self.assertTrue(parts.of_copy)
+        self.assertTrue(parts.from_mirror)
         self.assertLess(max(part.ByteSize() for part in parts.body), 4 << 20, "what gRPC's clients take")
         self.assertEqual([(part.range_response.more, part.range_response.count) for part in parts.body],
                          [(False, 0)] * (len(parts.body) - 1) + [(True, 12)])
@@ -165,7 +165,7 @@ class Routing(AgentTest):
         while page.body.more:
             page = client.ask("Range", key=page.body.kvs[-1].key + b"\0", range_end=b"/config0", limit=2,
                               revision=revision)
-            self.assertTrue(page.ageless, "a past revision has no age")
+            self.assertTrue(page.age_unknown, "a past revision has no age")
             listed |= page.values
         self.assertEqual(listed, values)
 
@@ -180,7 +180,7 @@ class Routing(AgentTest):
 
         def is_served() -> float:
             page = client.get("/config/1", revision=revision)
-            self.assertEqual((page.value, page.of_copy), ("alive", True))
+            self.assertEqual((page.value, page.from_mirror), ("alive", True))
             return time.monotonic() - begin
 
         eventually(lambda: is_served() > 3.5)  # The limit in Agent R3 is 3 s.
@@ -227,7 +227,7 @@ class Routing(AgentTest):
 
 class CostlyRequests(AgentTest):
     def test_a_request_with_too_many_fields_is_refused_without_a_member(self) -> None:
-        self.found_store()
+        self.start_store()
         revision = self.store.put(KEY, "200")
         agent = self.agent()
         agent.await_disk(revision)
@@ -246,7 +246,7 @@ class CostlyRequests(AgentTest):
             middle = {"success": [{"request_txn": innermost}] * 40}
             return {"success": [{"request_txn": middle}] * 40}
 
-        self.found_store()
+        self.start_store()
         revision = self.store.put(KEY, "200")
         agent = self.agent()
         agent.await_disk(revision)
@@ -266,7 +266,7 @@ class CostlyRequests(AgentTest):
 class BehindARelay(AgentTest):
     def setUp(self) -> None:
         super().setUp()
-        self.found_store()
+        self.start_store()
         self.store.put(KEY, "old")
         self.mock = self.relay()
 
@@ -300,7 +300,7 @@ class Linearizable(BehindARelay):
                 # The mirror receives no event for this write.
                 revision = self.store.put("/other", value)
             response = self.reader.get(KEY)
-            return self.confirmed(response, value, revision) and response.of_copy
+            return self.confirmed(response, value, revision) and response.from_mirror
 
         for _ in range(50):
             eventually(confirmed_by_the_mirror)
@@ -316,7 +316,7 @@ class Linearizable(BehindARelay):
                 self.reader.ask("Status")
             events.open()
             response = read()
-            return self.confirmed(response, value, revision) and response.of_copy
+            return self.confirmed(response, value, revision) and response.from_mirror
 
         eventually(served_by_the_mirror)
 
@@ -395,7 +395,7 @@ class Forwarding(BehindARelay):
         self.store.put("/locks/a", "mine")
         client = self.agent(prefix(), prefix("/locks/", policy="never-stale"), through=self.mock).client()
         for key, serializable in (("/locks/a", False), ("/", False), ("/other", True)):
-            self.assertFalse(client.local(key).of_copy)
+            self.assertFalse(client.local(key).from_mirror)
             self.assertEqual([request.serializable for request in self.reads_of(key)], [serializable], key)
         client.range_stream(**span("/locks/"), serializable=True)
         self.assertFalse(self.mock.requests("RangeStream")[-1].serializable)
@@ -448,11 +448,11 @@ class Forwarding(BehindARelay):
         eventually(lambda: any(gate.reached.is_set() for gate in gates))
         used = [gate.reached.is_set() for gate in gates].index(True)
         gates[1 - used].open()
-        relays[used].vanish()
+        relays[used].simulate_crash()
         with self.refused("UNAVAILABLE") as caught:
             put()
         self.assertNotIn("not sent", caught.exception.text)
-        once(lambda: client.put("/next", "1"))
+        await_result(lambda: client.put("/next", "1"))
         self.assertEqual({request.key for request in relays[1 - used].requests("Put")}, {b"/next"})
         self.assertEqual(self.store.get("/once").body.kvs[0].version, 1)
 
@@ -514,9 +514,9 @@ class InvalidResponses(BehindARelay):
             head = {"kind": "SNAPSHOT", "revision": revision, "incarnation": response.head.incarnation,
                     "cluster_id": response.head.cluster_id, "records": len(records),
                     "bytes": sum(len(record["key"] + record["value"]) for record in records)}
-            return [answer_type("Load")(head=head), answer_type("Load")(records=records, last=True)]
+            return [response_type("Load")(head=head), response_type("Load")(records=records, last=True)]
 
-        self.survives("Load", corrupt, lambda client: self.mock.hang_up("Watch"))
+        self.survives("Load", corrupt, lambda client: self.mock.cancel_calls("Watch"))
 
     @staticmethod
     def record(key: str, revision: int) -> dict:
@@ -527,7 +527,7 @@ class InvalidResponses(BehindARelay):
         def corrupt(response):
             yield self.GARBAGE
             # Otherwise the mirror would wait for its timeout of ten seconds.
-            self.mock.hang_up("Watch")
+            self.mock.cancel_calls("Watch")
 
         self.corrupt_events(corrupt)
 
@@ -539,11 +539,11 @@ class InvalidResponses(BehindARelay):
         self.corrupt_events(corrupt)
 
     def test_an_event_of_a_revision_that_is_past(self) -> None:
-        self.corrupt_events(lambda response: [response, answer_type("Watch")(header=response.header, watch_id=response.watch_id,
-                                                                             events=[{"kv": self.record(KEY, 2)}])])
+        self.corrupt_events(lambda response: [response, response_type("Watch")(header=response.header, watch_id=response.watch_id,
+                                                                               events=[{"kv": self.record(KEY, 2)}])])
 
     def test_a_load_that_does_not_parse(self) -> None:
-        self.survives("Load", lambda response: [self.GARBAGE], lambda client: self.mock.hang_up("Watch"))
+        self.survives("Load", lambda response: [self.GARBAGE], lambda client: self.mock.cancel_calls("Watch"))
 
     def test_a_load_with_a_key_outside_the_prefix(self) -> None:
         now = self.store.put(KEY, "true")
@@ -557,8 +557,8 @@ class InvalidResponses(BehindARelay):
         def read(client) -> None:
             self.assertEqual(client.get(KEY).value, "old")
 
-        for corrupt in (self.GARBAGE, b"", answer_type("Range")(header={"revision": -5}),
-                        answer_type("Range")(header={"revision": (1 << 63) - 1})):
+        for corrupt in (self.GARBAGE, b"", response_type("Range")(header={"revision": -5}),
+                        response_type("Range")(header={"revision": (1 << 63) - 1})):
             with self.subTest(corrupt):
                 self.survives("Range", lambda response: [corrupt], read)
 
@@ -577,13 +577,13 @@ class InvalidResponses(BehindARelay):
 
 class Outage(AgentTest):
     def test_the_reported_age_is_never_too_low(self) -> None:
-        self.found_store()
+        self.start_store()
         revision = self.store.put(KEY, "old")
         line = self.line()
         agent = self.agent(through=line)
         client = agent.client()
-        response = once(lambda: client.get(KEY, metadata=[("holdfast-max-age-ms", "60000")]))
-        self.assertEqual((response.source, response.marks["holdfast-proof"]), ("mirror", "proven"))
+        response = await_result(lambda: client.get(KEY, metadata=[("holdfast-max-age-ms", "60000")]))
+        self.assertEqual((response.source, response.trailers["holdfast-proof"]), ("mirror", "proven"))
         self.assertEqual((response.revision, response.body.header.cluster_id),
                          (revision, self.store.get(KEY).body.header.cluster_id))
         self.assertEqual(client.local(KEY).consistency, "stale")
@@ -608,11 +608,11 @@ class Outage(AgentTest):
             end()
             client = agent.start().client()
             age_ms("disk")
-        line.mend()
+        line.restore_connectivity()
         eventually(lambda: client.get(KEY).value == "missed")
 
     def test_every_policy(self) -> None:
-        self.found_store()
+        self.start_store()
         lease = self.store.lease()
         names = ("/config/", "/auth/", "/limits/", "/locks/", "/strict/", "/services/", "/other/")
         self.store.put_all({name + "k": "stored" for name in names})
@@ -623,8 +623,8 @@ class Outage(AgentTest):
                             prefix("/locks/", policy="never-stale"), prefix("/strict/", linearizable="strict"),
                             prefix("/services/", leased="keep")).client()
         for name in names:
-            once(lambda: client.get(name + "k", metadata=HAS_LEADER).value == "stored")
-        self.assertEqual(once(lambda: client.local("/config/leased")).value, "alive")
+            await_result(lambda: client.get(name + "k", metadata=HAS_LEADER).value == "stored")
+        self.assertEqual(await_result(lambda: client.local("/config/leased")).value, "alive")
         self.kill_store()
 
         def expired(key: str, age_ms: int) -> bool:
@@ -644,7 +644,7 @@ class Outage(AgentTest):
                           compare=[{**span("/config/leased"), "result": "GREATER", "version": 0}])
         eventually(lambda: client.get("/limits/k").value == "safe")
         response = client.get("/limits/k")
-        self.assertEqual((response.source, response.ageless), ("default", True))
+        self.assertEqual((response.source, response.age_unknown), ("default", True))
         self.assertEqual([client.get("/config/k").value, client.local("/strict/k").value,
                           client.get("/services/leased").value], ["stored", "stored", "alive"])
         for read in (lambda: client.get("/strict/k"), lambda: client.get("/config/k", metadata=HAS_LEADER)):
@@ -655,14 +655,14 @@ class Outage(AgentTest):
             with self.refused("UNAVAILABLE", NOT_SENT):
                 call()
 
-        self.revive_store()
+        self.restart_store()
         for name in names:
-            once(lambda: client.get(name + "k", metadata=HAS_LEADER).value == "stored")
+            await_result(lambda: client.get(name + "k", metadata=HAS_LEADER).value == "stored")
         self.assertIsNone(self.store.get(KEY).value, "a write that was not sent")
 
     def test_a_member_without_a_quorum(self) -> None:
-        self.found_store(2)
-        once(lambda: self.store.put_all({KEY: "1", "/strict/k": "2", "/other": "3"}))
+        self.start_store(2)
+        await_result(lambda: self.store.put_all({KEY: "1", "/strict/k": "2", "/other": "3"}))
         client = self.agent(prefix(), prefix("/strict/", linearizable="strict"),
                             endpoints=[self.member.client]).client()
         self.members[1].kill()
@@ -675,7 +675,7 @@ class Outage(AgentTest):
         eventually(lambda: client.get(KEY).consistency == "linearizable")
 
     def test_an_agent_that_has_no_data_yet(self) -> None:
-        self.found_store()
+        self.start_store()
         self.store.put_all({KEY: "1", "/flags/k": "stored"})
         line = self.line()
         line.cut()
@@ -685,9 +685,9 @@ class Outage(AgentTest):
             with self.refused("UNAVAILABLE", "holdfast: no data for /config/ yet"):
                 read(KEY)
         response = client.get("/flags/k")
-        self.assertEqual((response.value, response.source, response.ageless), ("default", "default", True))
+        self.assertEqual((response.value, response.source, response.age_unknown), ("default", "default", True))
         self.assertEqual([fetch(agent.address, path).status for path in ("/livez", "/readyz")], [200, 503])
-        line.mend()
+        line.restore_connectivity()
         eventually(lambda: fetch(agent.address, "/readyz").status == 200)
         self.assertEqual(client.local(KEY).value, "1")
         eventually(lambda: client.local("/flags/k").value == "stored")
@@ -695,20 +695,20 @@ class Outage(AgentTest):
         self.assertEqual(fetch(agent.address, "/readyz").status, 200)
 
     def test_reads_are_forwarded_until_the_mirror_is_loaded(self) -> None:
-        self.found_store()
+        self.start_store()
         self.store.put(KEY, "1")
         relay = self.relay()
         loads = relay.hold("Load")
         client = self.new_agent(through=relay).start().client()
-        response = once(lambda: client.local(KEY))
+        response = await_result(lambda: client.local(KEY))
         self.assertEqual((response.value, response.source), ("1", "leader"))
         loads.open()
-        eventually(lambda: client.local(KEY).of_copy)
+        eventually(lambda: client.local(KEY).from_mirror)
 
 
 class Clients(AgentTest):
     def test_json_and_grpc_on_both_kinds_of_socket(self) -> None:
-        self.found_store()
+        self.start_store()
         agent = self.new_agent()
         unix = agent.listen(address=f"unix:{self.folder}/agent.sock")
         agent.start().await_store()
@@ -736,7 +736,7 @@ class Clients(AgentTest):
             self.assertEqual(fetch(address, "/v3/kv/put", key).status, 503)
 
     def reads_with_every_server_killed(self, command) -> None:
-        self.found_store()
+        self.start_store()
         revision = self.store.put(KEY, "200")
         agent = self.agent()
         agent.await_disk(revision)
@@ -757,7 +757,7 @@ class Clients(AgentTest):
             lambda address: ["node", SOURCE / "tests/agent/node_reader.js", module, address, KEY])
 
     def test_the_tutorial_of_the_manual_with_etcdctl_python_and_curl(self) -> None:
-        self.found_store(3)
+        self.start_store(3)
         agent = self.new_agent()
         ports = {"2379": self.members[0].client, "2479": agent.address}
 
@@ -773,7 +773,7 @@ class Clients(AgentTest):
         agent.file, agent.disk = self.folder / "agent.json", self.folder / "cache"
         agent.start()
         self.assertIn("OK", output("sh", "-ec", use))
-        agent.await_disk(once(lambda: self.store.get(KEY)).revision)
+        agent.await_disk(await_result(lambda: self.store.get(KEY)).revision)
         self.kill_store()
         for source in ("mirror", "disk"):
             printed = output("sh", "-ec", read).lower()

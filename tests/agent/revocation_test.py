@@ -24,7 +24,7 @@ import signal
 import time
 import uuid
 
-from agents import BUILD, SOURCE, eventually, holdfastctl, main, once, prefix
+from agents import BUILD, SOURCE, eventually, holdfastctl, main, await_result, prefix
 
 from calls import Client, Refusal, fetch
 from rights_test import EDGE, WithUsers
@@ -40,7 +40,7 @@ TOKENS_MAX = 6
 class Revocations(WithUsers):
     def setUp(self) -> None:
         super().setUp()
-        self.found_with_users(3)
+        self.start_store_with_users(3)
         self.store.delete("/secrets/")
         self.writes = {key: [(None, 0.0)] for key in KEYS}  # Each value, and when it was acknowledged.
         # For each reader and key, the index in `writes` of the last value seen.
@@ -93,7 +93,7 @@ class Revocations(WithUsers):
                 response = client.get(key, serializable=self.random.random() < 0.9)
             except Refusal as refusal:
                 return {"error": f"{refusal.code}: {refusal.text}"}
-        age = None if response.ageless else response.age_ms / 1000
+        age = None if response.age_unknown else response.age_ms / 1000
         return {"value": response.value, "max_age": age, "source": response.source}
 
     def read(self, name: str, key: str) -> bool | None:
@@ -146,7 +146,7 @@ class Revocations(WithUsers):
         others = sum(self.writes[other][-1][0] is not None for other in KEYS if other != key)
         deletes = self.writes[key][-1][0] is not None and others > 1 and self.random.random() < 0.4
         value = None if deletes else str(len(self.writes[key]))
-        once(lambda: self.store.delete(key) if deletes else self.store.put(key, value))
+        await_result(lambda: self.store.delete(key) if deletes else self.store.put(key, value))
         self.writes[key].append((value, time.monotonic()))
 
     def crash_right_after_a_change(self) -> None:
@@ -158,13 +158,13 @@ class Revocations(WithUsers):
         self.kill_store()
         self.processes[name].start()
         self.assert_valid_readers_are_served()
-        self.revive_store()
+        self.restart_store()
 
     def import_many_and_remove_them(self) -> None:
-        once(lambda: self.store.put_all({f"/secrets/many/{i}": "x" * 500 for i in range(100)}))
+        await_result(lambda: self.store.put_all({f"/secrets/many/{i}": "x" * 500 for i in range(100)}))
         self.change()
         self.await_all_readers()
-        once(lambda: self.store.delete("/secrets/many/"))
+        await_result(lambda: self.store.delete("/secrets/many/"))
         self.change()
 
     def add_token(self) -> None:
@@ -267,13 +267,13 @@ class Revocations(WithUsers):
             member.kill()
         self.inject_faults()
         self.kill_store()
-        self.revive_store()
+        self.restart_store()
 
     def reboot_in_an_outage(self) -> None:
         self.kill_store()
         self.reboot()
         self.assert_valid_readers_are_served()
-        self.revive_store()
+        self.restart_store()
 
     def empty_store(self) -> None:
         """Starts the members as if their volumes were not mounted.
@@ -286,14 +286,14 @@ class Revocations(WithUsers):
             member.data.rename(f"{member.data}.away")
             member.flags = [flag for flag in member.flags if with_auth or "root-password" not in flag]
             member.start()
-        self.subject.await_a_hold()
+        self.subject.await_rejected_or_denied()
         self.inject_faults()
         self.kill_store()
         for member, its_flags in zip(self.members, flags):
             shutil.rmtree(member.data)
             os.rename(f"{member.data}.away", member.data)
             member.flags = its_flags
-        self.revive_store()
+        self.restart_store()
 
     def test_no_revocation_is_undone_or_delayed_and_no_valid_reader_is_locked_out(self) -> None:
         actions = [self.change, self.crash_right_after_a_change, self.import_many_and_remove_them,

@@ -8,7 +8,7 @@ import os
 import pwd
 import time
 
-from agents import AgentTest, Loops, eventually, main, once, output, prefix, refusal_of
+from agents import AgentTest, Loops, eventually, main, await_result, output, prefix, refusal_of
 
 import grpc
 from calls import DENIED, HAS_LEADER, NO_LEADER, Refusal, Stream, base64_of, fetch, get_op, put_op, span
@@ -26,9 +26,9 @@ class WithUsers(AgentTest):
     `alice` may use /config/, and `bob` may use /secrets/.
     """
 
-    def found_with_users(self, size: int = 1, *flags: str) -> None:
+    def start_store_with_users(self, size: int = 1, *flags: str) -> None:
         (self.folder / "root").write_text("password of root")
-        self.found_store(size, f"--root-password-file={self.folder}/root", *flags)
+        self.start_store(size, f"--root-password-file={self.folder}/root", *flags)
         self.store.token = self.login("root")
         self.add_user("edge", "/config/", "/secrets/", "/other/")
         self.add_user("alice", "/config/")
@@ -88,7 +88,7 @@ class CallerIdentity(WithUsers):
         self.assertEqual(self.store.get("/").values, {KEY: "of alice", SECRET: "secret", "/other/k": "other"})
 
     def test_the_agent_does_not_lend_its_password(self) -> None:
-        self.found_with_users()
+        self.start_store_with_users()
         agent = self.new_agent(*BOTH, credentials=EDGE)
         own = agent.listen(identity="agent")
         agent.start().await_store()
@@ -99,12 +99,12 @@ class CallerIdentity(WithUsers):
         issue = "".join(SET_UP[2:5]).replace("alice", "edge")
         output("sh", "-ec", FUNCTIONS + issue, cwd=self.folder)
         secure = "https://" + self.address()
-        self.found_with_users()
+        self.start_store_with_users()
         self.member.stop()
         self.member.flags += [f"--listen-client-urls=http://{self.member.client},{secure}", "--client-cert-auth=true",
                               f"--cert-file={self.folder}/a.crt", f"--key-file={self.folder}/a.key",
                               f"--trusted-ca-file={self.folder}/ca.crt"]
-        self.revive_store()
+        self.restart_store()
         agent = self.new_agent(*BOTH, endpoints=[secure], tls={
             "ca_file": f"{self.folder}/ca.crt", "cert_file": f"{self.folder}/edge.crt",
             "key_file": f"{self.folder}/edge.key"})
@@ -123,7 +123,7 @@ class AgentIdentity(WithUsers):
         return agent.start().await_store().client()
 
     def test_no_login_is_needed_and_errors_match_those_of_etcd(self) -> None:
-        self.found_with_users()
+        self.start_store_with_users()
         client, edge = self.client_with_agent_identity(), self.client(self.member.client, self.login("edge"))
         watch, lease = client.watch("/other/k"), client.lease()
         put = client.ask("Put", key=b"/other/k", value=b"new", prev_kv=True, lease=lease)
@@ -149,7 +149,7 @@ class AgentIdentity(WithUsers):
             self.assertEqual(caught.exception.text, expected.text)
 
     def test_it_logs_in_again_by_itself(self) -> None:
-        self.found_with_users()
+        self.start_store_with_users()
         client = self.client_with_agent_identity()
         watch = client.watch(KEY)
         for call in (lambda: client.get("/other/k"), lambda: client.put("/other/k", "1"), client.lease):
@@ -166,7 +166,7 @@ class AgentIdentity(WithUsers):
                 call.context.abort(grpc.StatusCode.UNAVAILABLE, "etcdserver: request timed out")
             return [response]
 
-        self.found_with_users()
+        self.start_store_with_users()
         relay = self.relay()
         relay.filter("Put", lose_the_first)
         revision = self.client_with_agent_identity(through=relay).put("/other/once", "1")
@@ -180,7 +180,7 @@ class AgentIdentity(WithUsers):
                 call.context.abort(grpc.StatusCode.UNAVAILABLE, NO_LEADER)
             return [response]
 
-        self.found_with_users()
+        self.start_store_with_users()
         relay = self.relay()
         for method in ("Open", "Put"):
             relay.filter(method, as_in_an_election)
@@ -192,7 +192,7 @@ class AgentIdentity(WithUsers):
             client.put("/other/impatient", "1", metadata=HAS_LEADER)
 
     def test_without_a_quorum_writes_are_refused_in_the_end(self) -> None:
-        self.found_store(3)
+        self.start_store(3)
         client = self.client_with_agent_identity()
         client.put(KEY, "1")
         for member in self.members[1:]:
@@ -200,7 +200,7 @@ class AgentIdentity(WithUsers):
         eventually(lambda: refusal_of(lambda: client.put(KEY, "2")).text == NO_LEADER)
 
     def test_writes_outlast_a_change_of_leader(self) -> None:
-        self.found_store(3)
+        self.start_store(3)
         client = self.client_with_agent_identity()
         revisions = [[], [], []]
 
@@ -208,19 +208,19 @@ class AgentIdentity(WithUsers):
             return lambda: revisions[index].append(client.put(f"/config/{index}", "1"))
 
         with Loops(*map(writer, range(len(revisions)))) as writers:
-            writers.go_on(10)
-            leader = once(lambda: [one for one in self.members if one.status().get("leader") == one.id()])[0]
+            writers.await_progress(10)
+            leader = await_result(lambda: [one for one in self.members if one.status().get("leader") == one.id()])[0]
             leader.kill()
-            writers.go_on(10)
+            writers.await_progress(10)
         survivor = self.client(next(one for one in self.members if one is not leader).client)
-        self.assertEqual([(kv.version, kv.mod_revision) for kv in once(lambda: survivor.get("/config/")).body.kvs],
+        self.assertEqual([(kv.version, kv.mod_revision) for kv in await_result(lambda: survivor.get("/config/")).body.kvs],
                          [(len(own), own[-1]) for own in revisions])
 
 
 class ByToken(WithUsers):
     def setUp(self) -> None:
         super().setUp()
-        self.found_with_users()
+        self.start_store_with_users()
         self.proxy = self.line()
         self.subject = self.new_agent(*BOTH, credentials=EDGE, through=self.proxy)
         self.address_by_token = self.subject.listen(readers="by-token")
@@ -231,7 +231,7 @@ class ByToken(WithUsers):
 
     def assert_reads_only_config(self, client) -> None:
         response = client.local(KEY)
-        self.assertEqual((response.value, response.of_copy), ("plain", True))
+        self.assertEqual((response.value, response.from_mirror), ("plain", True))
         secret_is = {**span(SECRET), "target": "VALUE", "value": b"secret"}
         for read in (lambda: client.get(SECRET), lambda: client.local("/secrets/", count_only=True),
                      lambda: client.range_stream(**span(SECRET), serializable=True),
@@ -299,8 +299,8 @@ class ByToken(WithUsers):
         self.subject.reload()  # The new process asks for the permissions again, which fails here.
         self.subject.await_predecessors()
         self.assertEqual(idle.local(KEY).value, "plain")
-        self.proxy.mend()
-        once(lambda: clock.local(KEY))
+        self.proxy.restore_connectivity()
+        await_result(lambda: clock.local(KEY))
         self.store.ask("UserRevokeRole", name="alice", role="alice")
         eventually(lambda: refusal_of(lambda: clock.local(KEY)))
         with self.refused("PERMISSION_DENIED", DENIED):
@@ -313,7 +313,7 @@ class ByToken(WithUsers):
             self.store.ask("SetLimit", limit={**of, "max_age_ms": limit * 1000})
         alice, bob = self.caller("alice"), self.caller("bob")
         for client in (alice, bob):
-            once(lambda: client.local(KEY))
+            await_result(lambda: client.local(KEY))
         self.proxy.cut()
         cut = time.monotonic()
 
@@ -328,14 +328,14 @@ class ByToken(WithUsers):
         self.subject.await_predecessors()
         self.assertTrue(too_old(alice) and too_old(bob))
         self.assertEqual(bob.local(SECRET).value, "secret", "by a role without a limit")
-        self.proxy.mend()
-        self.assertEqual(once(lambda: alice.local(KEY)).value, "plain")
+        self.proxy.restore_connectivity()
+        self.assertEqual(await_result(lambda: alice.local(KEY)).value, "plain")
 
 
 class Listeners(AgentTest):
     def setUp(self) -> None:
         super().setUp()
-        self.found_store()
+        self.start_store()
         self.store.put(KEY, "plain")
         self.subject = self.new_agent()
 
@@ -371,7 +371,7 @@ class Listeners(AgentTest):
     def test_by_token_without_auth_lets_everybody_read(self) -> None:
         address = self.subject.listen(readers="by-token")
         response = self.subject.start().await_store().client(address=address).local(KEY)
-        self.assertEqual((response.value, response.of_copy), ("plain", True))
+        self.assertEqual((response.value, response.from_mirror), ("plain", True))
 
     def test_requests_from_web_pages_are_rejected(self) -> None:
         unix = self.subject.listen(address=f"unix:{self.folder}/agent.sock")

@@ -17,7 +17,7 @@ SOONER_THAN_TIMEOUTS = 8
 class SilentMember(AgentTest):
     def setUp(self) -> None:
         super().setUp()
-        self.found_store(3)
+        self.start_store(3)
         self.store.put("/config/k", "1")
         self.store.put("/elsewhere", "1")
         self.subject = self.agent(endpoint_choice="random")

@@ -8,7 +8,7 @@ import threading
 
 import grpc
 from calls import CHANNEL, path_of
-from judge_doors import answer_type, request_of
+from judge_doors import response_type, request_of
 from members import eventually
 from network import Network, address_of
 
@@ -17,7 +17,7 @@ BATCH_STREAM = "/holdfast.v1.Exchange/Stream"
 NO_DEADLINE = 1e6  # In seconds. gRPC reports a huge remaining time for a call without a deadline.
 
 
-class Line(Network):
+class CuttableProxy(Network):
     """A TCP proxy in front of a member.
 
     While it is cut, its port is closed as if the member were down, but the member still accepts
@@ -28,9 +28,9 @@ class Line(Network):
         super().__init__()
         self.address, self._member = address, member
         self._listening = self.enter_context(contextlib.ExitStack())
-        self.mend()
+        self.restore_connectivity()
 
-    def mend(self) -> None:
+    def restore_connectivity(self) -> None:
         front = self._listening.enter_context(socket.create_server(address_of(self.address)))
         thread = threading.Thread(target=self._accept, args=[front, address_of(self._member)], daemon=True)
         thread.start()
@@ -41,7 +41,7 @@ class Line(Network):
         """Closes the port and all connections. No byte passes once this has returned."""
         self._listening.close()
         self.reset()
-        eventually(lambda: not self.standing())
+        eventually(lambda: not self.open_connections())
 
 
 @dataclasses.dataclass
@@ -99,7 +99,7 @@ class Relay(grpc.GenericRpcHandler):
         self._server.stop(0).wait()
         self._channel.close()
 
-    def vanish(self) -> None:
+    def simulate_crash(self) -> None:
         """Stops like a member that crashes. Responses that are held back are lost."""
         self._server.stop(0)
 
@@ -121,7 +121,7 @@ class Relay(grpc.GenericRpcHandler):
     def requests(self, method: str) -> list:
         return [call.request(method) for call in self.calls[:] if call.path == path_of(method) and call.requests]
 
-    def hang_up(self, method: str) -> None:
+    def cancel_calls(self, method: str) -> None:
         for call in self.calls[:]:
             if call.path == path_of(method):
                 call.context.cancel()
@@ -139,9 +139,9 @@ class Relay(grpc.GenericRpcHandler):
                     call.requests.append(request)
                     yield request
 
-        return self.mocks.get(path, self._pass_on)(call, recorded())
+        return self.mocks.get(path, self._forward_call)(call, recorded())
 
-    def _pass_on(self, call: Call, requests):
+    def _forward_call(self, call: Call, requests):
         metadata = [pair for pair in call.metadata.items() if pair[0] != "user-agent"]
         upstream = self._channel.stream_stream(call.path)(requests, min(call.seconds_left, NO_DEADLINE), metadata)
         if not call.context.add_callback(upstream.cancel):
@@ -156,5 +156,5 @@ class Relay(grpc.GenericRpcHandler):
     def _filtered(self, call: Call, response: bytes):
         if not (responses := self._filters.get(call.path)):
             return [response]
-        parsed = answer_type(call.path.rpartition("/")[2]).FromString(response)
+        parsed = response_type(call.path.rpartition("/")[2]).FromString(response)
         return (one if isinstance(one, bytes) else one.SerializeToString() for one in responses(call, parsed))

@@ -32,43 +32,43 @@ class Hub : public testing::Test {
   WatchHub::Stream stream_{&hub_, [this] { ++wakes_; }};
 };
 
-TEST_F(Hub, AnEventIsHeardOnlyOnceItsSetIsAccepted) {
+TEST_F(Hub, AnEventIsDeliveredOnlyAfterItsUpdateIsAccepted) {
   FakePrefix a(&hub_);
-  ASSERT_TRUE(stream_.Create(a.topic(), 1, OfPrefix("/a/")).ok());
-  EXPECT_THAT(Heard(stream_), ElementsAre("1@10 created"));
+  ASSERT_TRUE(stream_.Create(a.topic(), 1, PrefixWatchRequest("/a/")).ok());
+  EXPECT_THAT(DrainResponses(stream_), ElementsAre("1@10 created"));
   a.Send("/a/x", "1");
-  const FakePrefix::Set first = a.Candidate();
+  const FakePrefix::Update first = a.Candidate();
   a.Send("/a/y", "2");
-  EXPECT_THAT(Heard(stream_), IsEmpty());
+  EXPECT_THAT(DrainResponses(stream_), IsEmpty());
   a.Accept(first);
-  EXPECT_THAT(Heard(stream_), ElementsAre("1@11 /a/x=1"));
-  a.Refuse();
-  EXPECT_THAT(Heard(stream_), IsEmpty());
+  EXPECT_THAT(DrainResponses(stream_), ElementsAre("1@11 /a/x=1"));
+  a.Reject();
+  EXPECT_THAT(DrainResponses(stream_), IsEmpty());
   a.Send("/a/z", "what y needs");
   a.Accept();
-  EXPECT_THAT(Heard(stream_), ElementsAre("1@13 /a/y=2 /a/z=what y needs"));
+  EXPECT_THAT(DrainResponses(stream_), ElementsAre("1@13 /a/y=2 /a/z=what y needs"));
   EXPECT_EQ(wakes_, 2);
 }
 
-TEST_F(Hub, ARefusedValueThatWasMendedIsNeverHeardNorAskedOfAMember) {
+TEST_F(Hub, ARejectedValueIsNeverDeliveredNorFetchedFromAMember) {
   FakePrefix a(&hub_);
-  Watch(a, 1, OfPrefix("/a/"));
+  Watch(a, 1, PrefixWatchRequest("/a/"));
   a.Send("/a/x", "poison");
-  a.Refuse();
+  a.Reject();
   a.Send("/a/x", "good");
   a.Accept();
-  EXPECT_THAT(Heard(stream_), ElementsAre("1@12 canceled 13"));
-  EXPECT_FALSE(stream_.IsForMember(a.topic(), 11));
-  Watch(a, 2, OfPrefix("/a/", 11));
-  EXPECT_THAT(Heard(stream_), ElementsAre("2@12 canceled 13"));
+  EXPECT_THAT(DrainResponses(stream_), ElementsAre("1@12 canceled 13"));
+  EXPECT_FALSE(stream_.NeedsMember(a.topic(), 11));
+  Watch(a, 2, PrefixWatchRequest("/a/", 11));
+  EXPECT_THAT(DrainResponses(stream_), ElementsAre("2@12 canceled 13"));
 }
 
-TEST_F(Hub, AValueThatNoCheckHasSeenIsAGapAndWithoutACheckAnEvent) {
+TEST_F(Hub, AnUnvalidatedValueCancelsWatchesOnlyIfThePrefixHasACheck) {
   FakePrefix checked(&hub_, /*checked=*/true);
   FakePrefix plain(&hub_);
-  WatchCreateRequest with_previous = OfPrefix("/b/");
+  WatchCreateRequest with_previous = PrefixWatchRequest("/b/");
   with_previous.set_prev_kv(true);
-  Watch(checked, 1, OfPrefix("/a/"));
+  Watch(checked, 1, PrefixWatchRequest("/a/"));
   Watch(plain, 2, with_previous);
   for (const char* value : {"1", "2", "", "3"}) {
     checked.Send("/a/x", value);
@@ -78,95 +78,97 @@ TEST_F(Hub, AValueThatNoCheckHasSeenIsAGapAndWithoutACheckAnEvent) {
   plain.Accept();
   plain.Send("/b/x", "4");
   plain.Accept();
-  EXPECT_THAT(Heard(stream_),
+  EXPECT_THAT(DrainResponses(stream_),
               ElementsAre("1@14 canceled 15",
                           "2@15 /b/x=1 /b/x=2(was 1) /b/x=(was 2) /b/x=3 /b/x=4(was 3)"));
 }
 
-TEST_F(Hub, ALoadIsAGapForThoseBelowItAndAnotherIncarnationForAll) {
+TEST_F(Hub, AFullSyncCancelsEarlierWatchesAndANewIncarnationCancelsAll) {
   FakePrefix a(&hub_);
-  Watch(a, 1, OfPrefix("/a/"));
-  Watch(a, 2, OfPrefix("/a/", 21));
+  Watch(a, 1, PrefixWatchRequest("/a/"));
+  Watch(a, 2, PrefixWatchRequest("/a/", 21));
   a.Load(10);
   a.Accept();
-  EXPECT_THAT(Heard(stream_), IsEmpty()) << "nothing lies between";
+  EXPECT_THAT(DrainResponses(stream_), IsEmpty()) << "nothing lies between";
   a.Load(20);
   a.Accept();
-  EXPECT_THAT(Heard(stream_), ElementsAre("1@20 canceled 21"));
-  EXPECT_TRUE(stream_.IsForMember(a.topic(), 20));
-  EXPECT_FALSE(stream_.IsForMember(a.topic(), 21));
-  EXPECT_FALSE(stream_.IsForMember(a.topic(), 0));
+  EXPECT_THAT(DrainResponses(stream_), ElementsAre("1@20 canceled 21"));
+  EXPECT_TRUE(stream_.NeedsMember(a.topic(), 20));
+  EXPECT_FALSE(stream_.NeedsMember(a.topic(), 21));
+  EXPECT_FALSE(stream_.NeedsMember(a.topic(), 0));
   a.Load(5, /*incarnation=*/2);
   a.Accept();
-  EXPECT_THAT(Heard(stream_), ElementsAre("2@5 canceled 6"));
+  EXPECT_THAT(DrainResponses(stream_), ElementsAre("2@5 canceled 6"));
 }
 
-TEST_F(Hub, TheOperatorsFileAndEventsOfItsKeysAreGaps) {
+TEST_F(Hub, AnOverrideAndEventsOfItsKeysCancelWatches) {
   FakePrefix a(&hub_);
-  Watch(a, 1, OfPrefix("/a/"));
+  Watch(a, 1, PrefixWatchRequest("/a/"));
   a.Override("/a/x");
-  EXPECT_THAT(Heard(stream_), ElementsAre("1@10 canceled 11"));
-  Watch(a, 2, OfPrefix("/a/"));
+  EXPECT_THAT(DrainResponses(stream_), ElementsAre("1@10 canceled 11"));
+  Watch(a, 2, PrefixWatchRequest("/a/"));
   a.Send("/a/y", "1");
   a.Accept();
-  EXPECT_THAT(Heard(stream_), ElementsAre("2@11 /a/y=1"));
+  EXPECT_THAT(DrainResponses(stream_), ElementsAre("2@11 /a/y=1"));
   a.Send("/a/x", "hidden");
   a.Accept();
-  EXPECT_THAT(Heard(stream_), ElementsAre("2@12 canceled 13"));
+  EXPECT_THAT(DrainResponses(stream_), ElementsAre("2@12 canceled 13"));
 }
 
-TEST_F(Hub, OnlyAWatchThatMissesSomethingFallsOffTheRing) {
-  FakePrefix a(&hub_, /*checked=*/false, /*ring_bytes=*/2000);
-  Watch(a, 1, OfPrefix("/a/busy"));
-  Watch(a, 2, OfPrefix("/a/idle"));
+TEST_F(Hub, BufferOverflowCancelsOnlyWatchesThatMissEvents) {
+  FakePrefix a(&hub_, /*checked=*/false, /*buffer_bytes=*/2000);
+  Watch(a, 1, PrefixWatchRequest("/a/busy"));
+  Watch(a, 2, PrefixWatchRequest("/a/idle"));
   for (int i = 0; i < 20; ++i) {
     a.Send("/a/busy", "v");
     a.Accept();
   }
   a.Send("/a/idle", "v");
   a.Accept();
-  EXPECT_THAT(Heard(stream_), ElementsAre(testing::StartsWith("1@31 canceled"), "2@31 /a/idle=v"));
+  EXPECT_THAT(DrainResponses(stream_),
+              ElementsAre(testing::StartsWith("1@31 canceled"), "2@31 /a/idle=v"));
 }
 
 TEST_F(Hub, ProgressIsNeitherAheadOfAWatchNorBehindOne) {
   FakePrefix a(&hub_);
   FakePrefix b(&hub_);
-  Watch(a, 1, OfPrefix("/a/"));
-  Watch(b, 2, OfPrefix("/b/"));
+  Watch(a, 1, PrefixWatchRequest("/a/"));
+  Watch(b, 2, PrefixWatchRequest("/b/"));
   a.Send("/a/x", "not judged yet");
   stream_.RequestProgress();
-  EXPECT_THAT(Heard(stream_), ElementsAre("-1@10"));
+  EXPECT_THAT(DrainResponses(stream_), ElementsAre("-1@10"));
   stream_.RequestProgress();
   a.Accept();
-  EXPECT_THAT(Heard(stream_), ElementsAre("1@11 /a/x=not judged yet", "1@11", "2@10"));
+  EXPECT_THAT(DrainResponses(stream_), ElementsAre("1@11 /a/x=not judged yet", "1@11", "2@10"));
   b.Skip(1);
   b.Accept();
-  Watch(a, 3, OfPrefix("/a/", 100));
+  Watch(a, 3, PrefixWatchRequest("/a/", 100));
   stream_.RequestProgress();
-  EXPECT_THAT(Heard(stream_), ElementsAre("1@11", "2@11")) << "the third would resume too early";
+  EXPECT_THAT(DrainResponses(stream_), ElementsAre("1@11", "2@11"))
+      << "the third would resume too early";
   stream_.Cancel(3);
-  stream_.SetShared(true);
+  stream_.SetHasForwardedWatches(true);
   stream_.RequestProgress();
-  EXPECT_THAT(Heard(stream_), ElementsAre("3@11 canceled 0", "1@11", "2@11"));
+  EXPECT_THAT(DrainResponses(stream_), ElementsAre("3@11 canceled 0", "1@11", "2@11"));
 }
 
 TEST_F(Hub, ALargeRevisionStaysWholeAndABookmarkBeforeTheRestHasNoAge) {
   FakePrefix a(&hub_);
-  WatchCreateRequest in_fragments = OfPrefix("/a/");
+  WatchCreateRequest in_fragments = PrefixWatchRequest("/a/");
   in_fragments.set_fragment(true);
-  Watch(a, 1, OfPrefix("/a/"));
+  Watch(a, 1, PrefixWatchRequest("/a/"));
   const std::string large(size_t{900} << 10, 'v');
   a.Send({{"/a/1", large}, {"/a/2", large}, {"/a/3", large}});
   a.Send("/a/4", "v");
   const auto clock = std::make_shared<base::FakeClock>();
   a.Accept(a.Candidate(), internal::FreshnessAccess::Make(
                               {clock->Sample(), absl::Seconds(2), Proof::kProven}, clock, 0));
-  etcdserverpb::WatchMark mark;
-  mark.set_watch_id(1);
+  etcdserverpb::WatchMark probe;
+  probe.set_watch_id(1);
   WatchResponse response;
   for (const auto& [events, delivered, aged] :
        {std::tuple(3, 11, false), std::tuple(1, 12, true)}) {
-    stream_.Mark(mark);
+    stream_.RequestBookmark(probe);
     ASSERT_TRUE(stream_.Next(&response));
     EXPECT_EQ(response.events_size(), events);
     ASSERT_TRUE(stream_.Next(&response));
@@ -181,102 +183,105 @@ TEST_F(Hub, ALargeRevisionStaysWholeAndABookmarkBeforeTheRestHasNoAge) {
   EXPECT_THAT(fragments, ElementsAre(true, true, false, false));
 }
 
-TEST_F(Hub, AFloodFromAMemberDoesNotStarveTheRing) {
+TEST_F(Hub, ForwardedResponsesDoNotStarveBufferedEvents) {
   FakePrefix a(&hub_);
-  Watch(a, 1, OfPrefix("/a/"));
+  Watch(a, 1, PrefixWatchRequest("/a/"));
   a.Send("/a/x", "1");
   a.Accept();
   stream_.Push({});
-  EXPECT_THAT(Heard(stream_), ElementsAre("1@11 /a/x=1", "0@0"));
+  EXPECT_THAT(DrainResponses(stream_), ElementsAre("1@11 /a/x=1", "0@0"));
 }
 
-TEST_F(Hub, APredecessorsEventsCountOnlyIfTheyLeadUpToTheRing) {
+TEST_F(Hub, APredecessorsEventsAreUsedOnlyIfTheyLeaveNoGap) {
   FakePrefix old(&hub_);
   for (const char* value : {"1", "2", "3"}) old.Send("/a/x", value);
   old.Accept();
-  v1::AgentEstate::Ring estate;
-  hub_.Bequeath(old.topic(), &estate);
+  v1::AgentEstate::Ring saved;
+  hub_.SaveForReload(old.topic(), &saved);
   for (const auto& [revision, incarnation, first] :
        {std::tuple(12, 1, 11), std::tuple(14, 1, 15), std::tuple(12, 2, 13)}) {
     FakePrefix next(&hub_);
     next.Load(revision, incarnation);
     next.Accept();
-    hub_.Inherit(next.topic(), estate);
-    Watch(next, 1, OfPrefix("/a/", 11));
-    EXPECT_THAT(Heard(stream_),
+    hub_.Restore(next.topic(), saved);
+    Watch(next, 1, PrefixWatchRequest("/a/", 11));
+    EXPECT_THAT(DrainResponses(stream_),
                 ElementsAre(first == 11 ? "1@12 /a/x=1 /a/x=2"
                                         : fmt::format("1@{} canceled {}", revision, first)));
     stream_.Cancel(1);
-    Heard(stream_);
+    DrainResponses(stream_);
   }
 }
 
-TEST_F(Hub, TheRevisionBeforeTheRingIsServedWholeOrNotAtAll) {
+TEST_F(Hub, TheBaseRevisionIsServedCompletelyOrNotAtAll) {
   FakePrefix a(&hub_, /*checked=*/true);
   a.Send("/a/x", "loaded");
   a.Load(11);
   a.Accept();
   {
     WatchHub::Stream passing(&hub_, [] {});
-    ASSERT_TRUE(passing.Create(a.topic(), 1, OfPrefix("/a/")).ok());
+    ASSERT_TRUE(passing.Create(a.topic(), 1, PrefixWatchRequest("/a/")).ok());
   }
-  Watch(a, 1, OfPrefix("/a/", 11));
-  EXPECT_THAT(Heard(stream_), ElementsAre("1@11 canceled 12")) << "it may have had deletions";
+  Watch(a, 1, PrefixWatchRequest("/a/", 11));
+  EXPECT_THAT(DrainResponses(stream_), ElementsAre("1@11 canceled 12"))
+      << "it may have had deletions";
 
-  WatchResponse opening;
+  WatchResponse base_events;
   for (const char* key : {"/a/gone", "/a/x"}) {
-    mvccpb::KeyValue& kv = *opening.add_events()->mutable_kv();
+    mvccpb::KeyValue& kv = *base_events.add_events()->mutable_kv();
     kv.set_key(key);
     kv.set_mod_revision(11);
   }
-  opening.mutable_events(0)->set_type(mvccpb::Event::DELETE);
-  hub_.OnOpening(a.topic(), 11, opening);
-  v1::AgentEstate::Ring estate;
-  hub_.Bequeath(a.topic(), &estate);
+  base_events.mutable_events(0)->set_type(mvccpb::Event::DELETE);
+  hub_.OnBaseEvents(a.topic(), 11, base_events);
+  v1::AgentEstate::Ring saved;
+  hub_.SaveForReload(a.topic(), &saved);
   FakePrefix successor(&hub_);
   successor.Load(11);
   successor.Accept();
-  hub_.Inherit(successor.topic(), estate);
-  EXPECT_TRUE(stream_.IsForMember(successor.topic(), 11)) << "a member has prev_kv too";
-  WatchCreateRequest request = OfPrefix("/a/", 11);
+  hub_.Restore(successor.topic(), saved);
+  EXPECT_TRUE(stream_.NeedsMember(successor.topic(), 11)) << "a member has prev_kv too";
+  WatchCreateRequest request = PrefixWatchRequest("/a/", 11);
   ASSERT_TRUE(stream_.Create(successor.topic(), 2, request).ok());
   request.set_prev_kv(true);
   ASSERT_TRUE(stream_.Create(successor.topic(), 3, request).ok());
-  EXPECT_THAT(Heard(stream_), ElementsAre("2@11 created", "2@11 /a/gone= /a/x=", "3@11 created",
-                                          "3@11 canceled 12"));
+  EXPECT_THAT(
+      DrainResponses(stream_),
+      ElementsAre("2@11 created", "2@11 /a/gone= /a/x=", "3@11 created", "3@11 canceled 12"));
 }
 
-TEST_F(Hub, CreatedTakesNoClientBackBeforeItsStart) {
+TEST_F(Hub, TheCreatedResponseDoesNotRewindAFutureWatch) {
   FakePrefix a(&hub_);
-  ASSERT_TRUE(stream_.Create(a.topic(), 1, OfPrefix("/a/", 15)).ok());
-  EXPECT_THAT(Heard(stream_), ElementsAre("1@14 created"));
+  ASSERT_TRUE(stream_.Create(a.topic(), 1, PrefixWatchRequest("/a/", 15)).ok());
+  EXPECT_THAT(DrainResponses(stream_), ElementsAre("1@14 created"));
 }
 
-TEST_F(Hub, ASuccessorMustReachTheLastChangeUnderAnOperatorsFileToo) {
+TEST_F(Hub, TheHandoffStateHasTheLastChangeDespiteAnOverride) {
   FakePrefix a(&hub_);
   a.Skip(1);
   a.Override("/a/x");
-  v1::AgentEstate::Ring estate;
-  hub_.Bequeath(a.topic(), &estate);
-  EXPECT_EQ(estate.changed_at(), 10);
+  v1::AgentEstate::Ring saved;
+  hub_.SaveForReload(a.topic(), &saved);
+  EXPECT_EQ(saved.changed_at(), 10);
   a.Send("/a/y", "new");
   a.Accept();
-  hub_.Bequeath(a.topic(), &estate);
-  EXPECT_EQ(estate.changed_at(), 12);
+  hub_.SaveForReload(a.topic(), &saved);
+  EXPECT_EQ(saved.changed_at(), 12);
 }
 
 // The model client trusts every response: it assumes that it has all events up to the revision in
 // the response's header.
-TEST(HubModel, EachEventOnceAndInOrderOrTheWordToListAnew) {
+TEST(HubModel, EachEventArrivesOnceAndInOrderOrTheWatchIsCanceled) {
   const char* const given = getenv("HOLDFAST_SEED");
   const uint64_t first_seed = given != nullptr ? strtoull(given, nullptr, 10) : base::RandomSeed();
-  size_t events_heard = 0;
+  size_t events_received = 0;
   size_t lists = 0;
   for (uint64_t seed = first_seed; seed != first_seed + 100; ++seed) {
     SCOPED_TRACE(fmt::format("HOLDFAST_SEED={}", seed));
     base::Rng rng(seed);
     WatchHub hub;
-    FakePrefix store(&hub, /*checked=*/rng.Below(4) == 0, /*ring_bytes=*/5000 + rng.Below(50'000));
+    FakePrefix store(&hub, /*checked=*/rng.Below(4) == 0,
+                     /*buffer_bytes=*/5000 + rng.Below(50'000));
     bool woken = false;
     bool idle = true;  // Next has returned false, and the stream has had no request since.
     WatchHub::Stream stream(&hub, [&woken] { woken = true; });
@@ -287,8 +292,8 @@ TEST(HubModel, EachEventOnceAndInOrderOrTheWordToListAnew) {
     };
     std::map<int64_t, Client> clients;
     int64_t accepted = store.head();
-    std::optional<FakePrefix::Set> judged;
-    const auto believe = [&](Client& client, int64_t through) {
+    std::optional<FakePrefix::Update> candidate;
+    const auto advance_to = [&](Client& client, int64_t through) {
       ASSERT_LE(through, accepted);
       ASSERT_GE(through + 1, client.next) << "it would resume too early";
       for (; client.next <= through; ++client.next) {
@@ -306,18 +311,18 @@ TEST(HubModel, EachEventOnceAndInOrderOrTheWordToListAnew) {
       } else if (choice < 37) {
         history[store.head() + 1] = key;
         store.Load(store.head() + 1);
-      } else if (choice < 60 && !judged.has_value()) {
-        judged = store.Candidate();
+      } else if (choice < 60 && !candidate.has_value()) {
+        candidate = store.Candidate();
       } else if (choice < 60) {
-        if (choice >= 40) accepted = judged->revision;
-        choice < 40 ? store.Refuse() : store.Accept(*judged);
-        judged.reset();
+        if (choice >= 40) accepted = candidate->revision;
+        choice < 40 ? store.Reject() : store.Accept(*candidate);
+        candidate.reset();
       } else if (choice < 65) {
         const int64_t start =
             rng.Below(2) == 0 ? 0 : accepted + 3 - static_cast<int64_t>(rng.Below(10));
         const std::string prefix = key.substr(0, 1 + rng.Below(3));
         clients[step] = {prefix, start == 0 ? accepted + 1 : start};
-        WatchCreateRequest request = OfPrefix(prefix, start);
+        WatchCreateRequest request = PrefixWatchRequest(prefix, start);
         if (prefix == key) request.clear_range_end();
         ASSERT_TRUE(stream.Create(store.topic(), step, request).ok());
         idle = false;
@@ -327,7 +332,8 @@ TEST(HubModel, EachEventOnceAndInOrderOrTheWordToListAnew) {
       } else if (WatchResponse response; !stream.Next(&response)) {
         for (const auto& [id, client] : clients) {
           // No event may be outstanding.
-          if (Client told = client; told.next <= accepted) believe(told, accepted);
+          if (Client client_copy = client; client_copy.next <= accepted)
+            advance_to(client_copy, accepted);
         }
         idle = true;
         woken = false;
@@ -338,17 +344,17 @@ TEST(HubModel, EachEventOnceAndInOrderOrTheWordToListAnew) {
         for (auto& [id, client] : clients) {
           if (id != response.watch_id() && response.watch_id() != kNoWatchId) continue;
           for (const mvccpb::Event& event : response.events()) {
-            believe(client, RevisionOf(event) - 1);
+            advance_to(client, RevisionOf(event) - 1);
             ASSERT_EQ(history[client.next++], event.kv().key());
             ASSERT_TRUE(event.kv().key().starts_with(client.prefix));
-            ++events_heard;
+            ++events_received;
           }
-          believe(client, response.header().revision());
+          advance_to(client, response.header().revision());
         }
       }
     }
   }
-  EXPECT_GT(events_heard, 1000u);
+  EXPECT_GT(events_received, 1000u);
   EXPECT_GT(lists, 100u);
 }
 

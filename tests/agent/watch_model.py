@@ -33,13 +33,13 @@ class History:
         return {key: value for key, value in values.items() if value is not None}
 
 
-class Follower:
+class ListWatcher:
     """Lists a prefix and then watches it. A single thread calls `step` repeatedly."""
 
     def __init__(self, client: Client, folder: str, random) -> None:
         # The client assumes that it has seen everything up to this revision.
         self.folder, self.revision = folder, 0
-        self.told_to_list = 0
+        self.relist_count = 0
         self._client, self._random, self._stream, self._must_list = client, random, None, True
         self._received = []  # Each is (kind, revision, the listed values or the events).
         self._refusal = None
@@ -78,7 +78,7 @@ class Follower:
     def _handle(self, response) -> None:
         if response.canceled:
             assert response.compact_revision > 0 and not response.events, response
-            self.told_to_list, self._must_list = self.told_to_list + 1, True
+            self.relist_count, self._must_list = self.relist_count + 1, True
             self._close_stream()
         elif response.events:
             self._received.append(("events", response.events[-1].kv.mod_revision, list(map(told, response.events))))
@@ -87,7 +87,7 @@ class Follower:
             self._received.append(("progress", response.header.revision, []))
             self.revision = max(self.revision, response.header.revision)
 
-    def judge(self, history: History) -> None:
+    def verify_history(self, history: History) -> None:
         known = 0
         for index, (kind, revision, content) in enumerate(self._received):
             expected = (history.state(self.folder, revision) if kind == "list"
@@ -98,13 +98,13 @@ class Follower:
             known = revision if kind == "list" else max(known, revision)
 
 
-class Wanderer:
+class BriefWatcher:
     """Watches briefly, from the current or any earlier revision, and then closes the stream."""
 
     def __init__(self, client: Client, history: History, random) -> None:
         self._client, self._history, self._random = client, history, random
         self._stream, self._steps_left = None, 0
-        self.visits = []  # Each is (prefix, the revision after which the watch began, its events).
+        self.past_watches = []  # Each is (prefix, the revision after which the watch began, its events).
 
     def step(self) -> None:
         try:
@@ -137,10 +137,10 @@ class Wanderer:
             if response.created:
                 assert response.header.revision >= self._start - 1, (self._start, response)
                 after = self._start - 1 if self._start else response.header.revision
-                self.visits.append((self._folder, after, []))
-            self.visits[-1][2].extend(map(told, response.events))
+                self.past_watches.append((self._folder, after, []))
+            self.past_watches[-1][2].extend(map(told, response.events))
 
-    def judge(self, history: History) -> None:
-        for folder, after, events in self.visits:
+    def verify_history(self, history: History) -> None:
+        for folder, after, events in self.past_watches:
             expected = history.between(folder, after, events[-1][0]) if events else []
             assert events == expected, f"{folder} behind {after}: {events}, and not {expected}"

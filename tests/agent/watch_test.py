@@ -16,10 +16,10 @@ import subprocess
 import sys
 import time
 
-from agents import ENVIRONMENT, NO_GUARDS, AgentTest, Loops, eventually, holdfastctl, main, once, prefix
+from agents import ENVIRONMENT, NO_GUARDS, AgentTest, Loops, eventually, holdfastctl, main, await_result, prefix
 
 from calls import HAS_LEADER, NO_LEADER, fetch, put_op, span, told
-from watch_model import Follower, History, Wanderer
+from watch_model import ListWatcher, History, BriefWatcher
 
 KEY = "/config/k"
 WATCHERS = "etcd_debugging_mvcc_watcher_total"
@@ -29,7 +29,7 @@ ROUNDS = 0  # 0 runs each kind of round once.
 class Watching(AgentTest):
     def setUp(self) -> None:
         super().setUp()
-        self.found_store()
+        self.start_store()
         self.first = self.store.put(KEY, "first")
 
     def await_revision(self, client, revision: int) -> int:
@@ -87,7 +87,7 @@ class EventBuffer(Watching):
         ids = [{stream.next().watch_id for _ in range(250)} for stream in streams]
         revision = self.store.put(KEY, "all")
         for stream, own in zip(streams, ids):
-            self.assertEqual(stream.events_of(250), dict.fromkeys(own, [(revision, KEY, "all")]))
+            self.assertEqual(stream.events_by_watch(250), dict.fromkeys(own, [(revision, KEY, "all")]))
         eventually(lambda: self.watchers() == 1)
 
     def test_a_watch_begins_after_the_revision_of_its_created_response(self) -> None:
@@ -95,7 +95,7 @@ class EventBuffer(Watching):
         watches = []
         with Loops(history.write_something) as writer:
             for _ in range(20):
-                writer.go_on(1)
+                writer.await_progress(1)
                 stream = client.watches()
                 watches.append((stream, stream.create("/config/").header.revision))
         last = history.write({KEY: "last"})
@@ -135,7 +135,7 @@ class EventBuffer(Watching):
         self.assertEqual(stream.canceled().compact_revision, third)
         stream.create(KEY, start_revision=third)
         self.assertEqual(stream.events(third), [(third, KEY, "third")])
-        line.mend()
+        line.restore_connectivity()
         fourth = self.store.put(KEY, "fourth")
         self.assertEqual(forwarded.events(fourth), [(fourth, KEY, "fourth")])
 
@@ -245,7 +245,7 @@ class Streams(Watching):
 
         def assert_all_receive(value: str) -> None:
             revision = self.store.put_all(dict.fromkeys(keys, value))
-            self.assertEqual(stream.events_of(len(ids)), {ids[key]: [(revision, key, value)] for key in ids})
+            self.assertEqual(stream.events_by_watch(len(ids)), {ids[key]: [(revision, key, value)] for key in ids})
 
         keys = list(ids)
         assert_all_receive("at first")
@@ -276,7 +276,7 @@ class Streams(Watching):
             response = stream.canceled()
             self.assertEqual((response.watch_id, response.compact_revision), (own, compacted))
             revision = self.store.put_all(dict.fromkeys(ids, key))
-            self.assertEqual(stream.events_of(2), {ids[one]: [(revision, one, key)] for one in ids})
+            self.assertEqual(stream.events_by_watch(2), {ids[one]: [(revision, one, key)] for one in ids})
 
     def test_a_stream_that_ends_leaves_nothing_at_the_store(self) -> None:
         stream = self.agent().client().watch("/other")
@@ -292,7 +292,7 @@ class Gaps(Watching):
         watch = client.watch("/config/")
         line.cut()
         events = [(self.store.put(KEY, value), KEY, value) for value in "ab"]
-        line.mend()
+        line.restore_connectivity()
         self.assertEqual(watch.events(events[-1][0]), events)
 
         line.cut()
@@ -300,7 +300,7 @@ class Gaps(Watching):
         self.store.put("/config/lock", "taken")
         self.store.delete("/config/lock")
         self.store.ask("Compact", revision=self.store.put("/other", ""))
-        line.mend()
+        line.restore_connectivity()
         self.assert_must_list_again(client, watch, {KEY: "b"})
 
     def test_another_incarnation(self) -> None:
@@ -312,9 +312,9 @@ class Gaps(Watching):
         watch = client.watch("/config/")
         self.kill_store()
         member.data = self.folder / "restored"
-        holdfastctl("snapshot", "restore", backup, "--data-dir", member.data, "--name", member.name, self.everybody(),
+        holdfastctl("snapshot", "restore", backup, "--data-dir", member.data, "--name", member.name, self.initial_cluster_flag(),
                     "--initial-advertise-peer-urls", member.peer, "--bump-revision=0")
-        self.revive_store()
+        self.restart_store()
         response = client.get(KEY)
         self.assertTrue(response.value == "first" or response.consistency == "stale", "the copy's revision is the higher")
         self.assert_must_list_again(client, watch, {KEY: "first"})
@@ -343,7 +343,7 @@ class Gaps(Watching):
             change()
             self.assert_must_list_again(client, watch, {KEY: value})
             response = client.local(KEY)
-            self.assertEqual((response.source, response.ageless),
+            self.assertEqual((response.source, response.age_unknown),
                              ("mirror", False) if value == "beneath" else ("override", True))
             watch.close()
         stream = client.watches()
@@ -394,7 +394,7 @@ class Progress(Watching):
         self.assertEqual(quiet.events(revision), [(revision, KEY, "2")])
 
     def test_watches_at_different_revisions_each_get_their_own_progress(self) -> None:
-        client = self.agent(prefix(check=self.refusing_check()), prefix("/flags/")).client()
+        client = self.agent(prefix(check=self.rejecting_check()), prefix("/flags/")).client()
         stream = client.watches()
         ids = [stream.create(key).watch_id for key in (KEY, "/flags/k", "/other")]
         self.store.put(KEY, "bad")
@@ -439,7 +439,7 @@ class Progress(Watching):
         self.assertEqual(stream.events(revision), [(revision, KEY, "seen")])
         bookmark = stream.next().holdfast_bookmark
         self.assertEqual((bookmark.nonce, bookmark.delivered_revision, bookmark.incarnation),
-                         (probe["nonce"], revision, int(self.store.get(KEY).marks["holdfast-incarnation"], 16)))
+                         (probe["nonce"], revision, int(self.store.get(KEY).trailers["holdfast-incarnation"], 16)))
         line.cut()
         self.store.put(KEY, "missed")
         missed = time.monotonic()
@@ -468,14 +468,14 @@ class Outage(Watching):
         waiting.ask(KEY, watch_id=2)
         self.assertEqual(client.get(KEY).value, "first")
         self.assertFalse(before.has_more() or waiting.has_more())
-        self.revive_store()
+        self.restart_store()
         for watch_id in (1, 2):
             response = waiting.next()
             self.assertEqual((response.watch_id, response.created, response.canceled), (watch_id, True, False))
         revision = self.store.put_all({KEY: "back", "/other": "back"})
         for stream in (before, during):
             self.assertEqual(stream.events(revision), [(revision, KEY, "back")])
-        self.assertEqual(waiting.events_of(2), {1: [(revision, "/other", "back")], 2: [(revision, KEY, "back")]})
+        self.assertEqual(waiting.events_by_watch(2), {1: [(revision, "/other", "back")], 2: [(revision, KEY, "back")]})
 
 
 class Model(AgentTest):
@@ -485,37 +485,37 @@ class Model(AgentTest):
     """
 
     def test_every_watcher_gets_each_event_once_or_has_to_list_again(self) -> None:
-        self.found_store()
+        self.start_store()
         self.history, self.proxy = History(self.store, random.Random(self.random.random())), self.line()
         self.history.write({"/config/a/0": "first"})
         self.subject = self.agent(prefix(**NO_GUARDS), through=self.proxy, progress_notify_interval="100ms")
-        list_watchers = [Follower(self.subject.client(), folder, random.Random(self.random.random()))
+        list_watchers = [ListWatcher(self.subject.client(), folder, random.Random(self.random.random()))
                          for folder in ("/config/", "/config/", "/config/a/", "/config/b/")]
         harmless = [self.compaction, self.outage, self.reload, self.restart, self.reload_in_an_outage,
                     self.restart_in_an_outage]
         kinds = harmless + [self.compaction_in_an_outage, self.kill, self.kill_in_an_outage]
         rounds = self.random.choices(kinds, k=ROUNDS) or self.random.sample(kinds, len(kinds))
-        brief_watchers = [Wanderer(self.subject.client(), self.history, random.Random(self.random.random()))
+        brief_watchers = [BriefWatcher(self.subject.client(), self.history, random.Random(self.random.random()))
                           for _ in range(2)]
         with Loops(*(one.step for one in list_watchers + brief_watchers), pace=0.01) as watching:
             self.catch_up(watching, list_watchers)
             for number, disrupt in enumerate(rounds):
-                relists_before = [watcher.told_to_list for watcher in list_watchers]
+                relists_before = [watcher.relist_count for watcher in list_watchers]
                 with Loops(self.history.write_something, pace=0.01) as self.writer:
                     self.await_more_writes()
                     disrupt()
                     self.await_more_writes()
                 self.catch_up(watching, list_watchers)
-                relists_now = [watcher.told_to_list for watcher in list_watchers]
+                relists_now = [watcher.relist_count for watcher in list_watchers]
                 if disrupt in harmless:
                     self.assertEqual(relists_now, relists_before, f"told to list in round {number}, {disrupt.__name__}")
                 elif disrupt == self.compaction_in_an_outage:
                     self.assertNotEqual(relists_now, relists_before)
         for one in list_watchers + brief_watchers:
-            one.judge(self.history)
-        self.assertTrue(any(events for one in brief_watchers for _, _, events in one.visits))
+            one.verify_history(self.history)
+        self.assertTrue(any(events for one in brief_watchers for _, _, events in one.past_watches))
 
-    def catch_up(self, watching: Loops, list_watchers: list[Follower]) -> None:
+    def catch_up(self, watching: Loops, list_watchers: list[ListWatcher]) -> None:
         self.settled = self.history.write({"/config/a/0": "settled", "/config/b/0": "settled"})
         try:
             watching.until(lambda: all(watcher.revision >= self.settled for watcher in list_watchers))
@@ -526,10 +526,10 @@ class Model(AgentTest):
             raise
         # Forwarded watches may be ahead of the mirror.
         with contextlib.closing(self.subject.client()) as client:
-            once(lambda: client.local("/config/").revision >= self.settled)
+            await_result(lambda: client.local("/config/").revision >= self.settled)
 
     def await_more_writes(self) -> None:
-        self.writer.go_on(self.random.randrange(2, 15))
+        self.writer.await_progress(self.random.randrange(2, 15))
 
     def compaction(self) -> None:
         self.store.ask("Compact", revision=self.settled)
@@ -539,7 +539,7 @@ class Model(AgentTest):
         self.await_more_writes()
         meanwhile()
         self.await_more_writes()
-        self.proxy.mend()
+        self.proxy.restore_connectivity()
 
     def reload(self) -> None:
         self.subject.reload()
@@ -574,7 +574,7 @@ class Model(AgentTest):
 
     def compaction_in_an_outage(self) -> None:
         def compact() -> None:
-            self.writer.go_on(3)
+            self.writer.await_progress(3)
             self.store.ask("Compact", revision=self.history.revision)
 
         self.outage(compact)

@@ -22,8 +22,8 @@ class FakePrefix {
  public:
   // Starts with an empty prefix, loaded at revision 10. `checked` says whether the prefix's updates
   // are validated.
-  explicit FakePrefix(WatchHub* hub, bool checked = false, size_t ring_bytes = kRingBytes)
-      : hub_(*hub), topic_(hub->AddTopic(checked, ring_bytes)) {
+  explicit FakePrefix(WatchHub* hub, bool checked = false, size_t buffer_bytes = kEventBufferBytes)
+      : hub_(*hub), topic_(hub->AddTopic(checked, buffer_bytes)) {
     Load(10);
     Accept();
   }
@@ -57,28 +57,28 @@ class FakePrefix {
   // Advances the revision without events, as a bookmark does after writes to other keys.
   void Skip(int64_t revisions) { head_ += revisions; }
 
-  struct Set {
+  struct Update {
     MirrorSnapshot records;
     int64_t revision = 0;
   };
   // Returns the newest data, which the test may pass to Accept later.
-  Set Candidate() { return {store_.Build(head_), head_}; }
-  void Accept(const Set& set, Freshness fresh = {}) {
-    served_ = set.records;
-    info_.revision = set.revision;
+  Update Candidate() { return {store_.Build(head_), head_}; }
+  void Accept(const Update& update, Freshness fresh = {}) {
+    served_ = update.records;
+    info_.revision = update.revision;
     info_.usable = true;
     info_.superseded = false;
     hub_.OnPublished(topic_, served_, info_, std::move(fresh));
   }
   void Accept() { Accept(Candidate()); }
   // Rejects the newest update and keeps serving the previous data.
-  void Refuse() {
+  void Reject() {
     info_.superseded = true;
     hub_.OnPublished(topic_, served_, info_, {});
   }
   // Applies an override that deletes `key`, and accepts the newest data.
   void Override(const std::string& key) {
-    auto layer = std::make_shared<internal::OperatorsLayer>();
+    auto layer = std::make_shared<internal::OverrideLayer>();
     layer->file.deleted = {key};
     info_.layer = std::move(layer);
     Accept();
@@ -93,7 +93,8 @@ class FakePrefix {
   int64_t head_ = 0;
 };
 
-inline etcdserverpb::WatchCreateRequest OfPrefix(const std::string& prefix, int64_t start = 0) {
+inline etcdserverpb::WatchCreateRequest PrefixWatchRequest(const std::string& prefix,
+                                                           int64_t start = 0) {
   etcdserverpb::WatchCreateRequest request;
   request.set_key(prefix);
   request.set_range_end(base::PrefixEnd(prefix));
@@ -102,7 +103,7 @@ inline etcdserverpb::WatchCreateRequest OfPrefix(const std::string& prefix, int6
 }
 
 // Formats `response` as "WATCH_ID@REVISION", followed by its flags and its events.
-inline std::string TextOf(const etcdserverpb::WatchResponse& response) {
+inline std::string FormatWatchResponse(const etcdserverpb::WatchResponse& response) {
   std::string text = fmt::format("{}@{}", response.watch_id(), response.header().revision());
   if (response.created()) text += " created";
   if (response.canceled()) text += fmt::format(" canceled {}", response.compact_revision());
@@ -114,11 +115,11 @@ inline std::string TextOf(const etcdserverpb::WatchResponse& response) {
 }
 
 // Takes all pending responses from `stream`, and returns them as text.
-inline std::vector<std::string> Heard(WatchHub::Stream& stream) {
-  std::vector<std::string> heard;
+inline std::vector<std::string> DrainResponses(WatchHub::Stream& stream) {
+  std::vector<std::string> responses;
   for (etcdserverpb::WatchResponse response; stream.Next(&response);)
-    heard.push_back(TextOf(response));
-  return heard;
+    responses.push_back(FormatWatchResponse(response));
+  return responses;
 }
 
 }  // namespace holdfast::agent

@@ -14,7 +14,7 @@ namespace {
 
 class AuditLogTest : public ::testing::Test {
  protected:
-  using Rank = AuditLog::Rank;
+  using Priority = AuditLog::Priority;
 
   // Returns the lines of the log file, each without the text before the event's name.
   std::vector<std::string> Lines(const std::string& suffix = "") const {
@@ -26,7 +26,7 @@ class AuditLogTest : public ::testing::Test {
     }
     return lines;
   }
-  void FlushWithRoomFor(rlim_t bytes) {
+  void FlushWithFileSizeLimit(rlim_t bytes) {
     rlimit usual = {};
     getrlimit(RLIMIT_FSIZE, &usual);
     const rlimit small = {bytes, usual.rlim_max};
@@ -42,8 +42,8 @@ class AuditLogTest : public ::testing::Test {
   std::unique_ptr<AuditLog> log_ = AuditLog::Open(base::Runtime::System(), path_, "a").value();
 };
 
-TEST_F(AuditLogTest, UsersTextStaysText) {
-  log_->Add(Rank::kLogin, "e",
+TEST_F(AuditLogTest, UserInputIsEscapedAndTruncated) {
+  log_->Add(Priority::kLogin, "e",
             {{"user", "Zoë\"}\n\xff"}, {"none", ""}, {"key", std::string(999, 'k')}});
   log_->Flush();
   EXPECT_EQ(Lines(), std::vector{R"("e","user":"Zoë\"}\\x0a\\xff","key":")" +
@@ -51,8 +51,8 @@ TEST_F(AuditLogTest, UsersTextStaysText) {
 }
 
 TEST_F(AuditLogTest, AFullDiskLeavesNoHalfLineAndLosesNone) {
-  for (const char* event : {"one", "two"}) log_->Add(Rank::kLogin, event, {});
-  FlushWithRoomFor(90);
+  for (const char* event : {"one", "two"}) log_->Add(Priority::kLogin, event, {});
+  FlushWithFileSizeLimit(90);
   EXPECT_TRUE(log_->failing());
   EXPECT_THAT(Lines(), ::testing::ElementsAre("\"one\"}"));
   log_->Flush();
@@ -60,11 +60,11 @@ TEST_F(AuditLogTest, AFullDiskLeavesNoHalfLineAndLosesNone) {
   EXPECT_THAT(Lines(), ::testing::ElementsAre("\"one\"}", "\"two\"}"));
 }
 
-TEST_F(AuditLogTest, AFloodIsCountedAndPushesOutNoAdministrator) {
+TEST_F(AuditLogTest, AFloodIsCountedAndDisplacesNoAdminEvent) {
   const AuditFields fields = {{"key", std::string(128, '\0')}};
   for (size_t i = 0; i < AuditLog::kQueueBytesMax / 640; ++i)
-    log_->Add(Rank::kLogin, "flood", fields);
-  log_->Add(Rank::kAdministration, "administration", fields);
+    log_->Add(Priority::kLogin, "flood", fields);
+  log_->Add(Priority::kAdministration, "administration", fields);
   log_->Flush();
   const std::vector<std::string> lines = Lines();
   EXPECT_EQ(lines.size() - 2 + log_->lost(), AuditLog::kQueueBytesMax / 640);
@@ -72,19 +72,19 @@ TEST_F(AuditLogTest, AFloodIsCountedAndPushesOutNoAdministrator) {
   EXPECT_EQ(lines.back(), R"("lost","lines":")" + std::to_string(log_->lost()) + "\"}");
 }
 
-TEST_F(AuditLogTest, StrangersDoNotUseUpTheLinesOfUsers) {
-  for (int i = 0; i < 10 * AuditLog::kRefusalsPerPeriod; ++i)
-    log_->Add(Rank::kRefusalOfStranger, "flood", {});
-  log_->Add(Rank::kRefusalOfUser, "user", {});
+TEST_F(AuditLogTest, UnauthenticatedDenialsDoNotUseUpTheLimitForUsers) {
+  for (int i = 0; i < 10 * AuditLog::kDenialsPerPeriod; ++i)
+    log_->Add(Priority::kUnauthenticatedDenial, "flood", {});
+  log_->Add(Priority::kUserDenial, "user", {});
   log_->Flush();
   EXPECT_GT(log_->lost(), 0u);
   EXPECT_THAT(Lines(), ::testing::Contains("\"user\"}"));
 }
 
-TEST_F(AuditLogTest, FollowsItsNameAndBeginsOnALineOfItsOwn) {
+TEST_F(AuditLogTest, ReopensARotatedFileAndStartsOnANewLine) {
   std::filesystem::rename(path_, path_ + ".1");
   std::ofstream(path_) << "{torn";
-  log_->Add(Rank::kLogin, "next", {});
+  log_->Add(Priority::kLogin, "next", {});
   log_->Flush();
   EXPECT_THAT(Lines(".1"), ::testing::IsEmpty());
   EXPECT_THAT(Lines(), ::testing::ElementsAre("{torn", "\"next\"}"));

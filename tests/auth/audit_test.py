@@ -32,13 +32,13 @@ class Audit(OneMember):
 
     def assert_logs_who_did_what(self, *flags):
         self.start("--audit-log=audit", *flags)
-        root, ann, _ = self.turn_on()
+        root, ann, _ = self.enable_auth_with_users()
         ann.ask("Put", key=b"a-ordinary", value=b"hush")
         root.ask("Range", key=b"a-ordinary")
         ann.ask("Authenticate", name="ann", password="hush-ann")
         for name in ("bob", "hush-in-the-wrong-box"):
             with self.refused(".*authentication failed.*"):
-                self.doors().json("Authenticate", request_of("Authenticate", name=name, password="hush"))
+                self.api_client().json("Authenticate", request_of("Authenticate", name=name, password="hush"))
         with self.refused(".*already exists"):
             root.ask("UserAdd", name="bob", hashedPassword="$2b$04$" + "." * 53)
         root.ask("Compact", revision=2)
@@ -61,7 +61,7 @@ class Audit(OneMember):
 
     def test_a_denial_has_one_line_over_every_protocol(self):
         self.start("--audit-log=audit")
-        root, ann, _ = self.turn_on()
+        root, ann, _ = self.enable_auth_with_users()
         root.ask("Put", key=b"z", lease=root.ask("LeaseGrant", ID=255, TTL=600).ID)
         keys = []
         for way in (ann.unary, ann.json, ann.exchange):
@@ -80,7 +80,7 @@ class Audit(OneMember):
         with self.refused(DENIED):
             ann.ask("LeaseRevoke", ID=255)
         with self.refused(BAD_TOKEN):
-            self.doors("hush-token").ask("UserList")
+            self.api_client("hush-token").ask("UserList")
         denials = [line for line in self.lines() if line["outcome"] == "denied"]
         for key in (*keys, "z watch", "z stamped"):
             self.only_match(denials, key=key, user="ann", error=DENIED)
@@ -89,7 +89,7 @@ class Audit(OneMember):
 
     def test_every_method_logs_an_unauthenticated_call(self):
         self.start("--audit-log=audit")
-        self.turn_on()
+        self.enable_auth_with_users()
         refused = [method for package, method in client_methods() if NO_NAME in self.raw(package, method, "")]
         self.assertGreater(len(refused), 55)
         self.assertEqual([line["call"] for line in self.lines() if line.get("error") == NO_NAME], refused)
@@ -97,10 +97,10 @@ class Audit(OneMember):
     def test_a_full_disk_neither_blocks_calls_nor_admits_denied_ones(self):
         Path("audit").symlink_to("/dev/full")
         self.start("--audit-log=audit")
-        _, ann, _ = self.turn_on()
+        _, ann, _ = self.enable_auth_with_users()
         with self.refused(DENIED):
             ann.ask("Put", key=b"z")
-        self.member.says("cannot write --audit-log=audit: No space left")
+        self.member.await_log("cannot write --audit-log=audit: No space left")
         self.assertIn("\nholdfast_audit_failing 1\n", self.shell(f"curl -sS {self.url}/metrics"))
         Path("audit").unlink()
         self.only_match(self.lines(), key="z", outcome="denied")

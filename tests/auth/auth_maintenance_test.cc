@@ -9,21 +9,21 @@
 namespace holdfast::server::testing {
 namespace {
 
-class AuthUpkeep : public AuthMember {
+class AuthMaintenanceTest : public AuthMember {
  protected:
-  std::string Get(const Metadata& who) { return Ask(who, "KV.Range", "key: 'a'"); }
-  void Pass(uint64_t ms) {
+  std::string Get(const Metadata& who) { return Call(who, "KV.Range", "key: 'a'"); }
+  void AdvanceLoggedTime(uint64_t ms) {
     Apply(std::vector<std::string>(ms / 20'000, "session_time { term: 3 advance_ms: 20000 }"));
   }
   uint32_t key_number() const { return machine_->auth()->state.token_key_number(); }
 };
 
-TEST_F(AuthUpkeep, ARotationLogsNobodyOut) {
-  TurnOn();
+TEST_F(AuthMaintenanceTest, ARotationLogsNobodyOut) {
+  EnableAuthWithUsers();
   const Metadata unused = Login("ann", "pw-ann");
-  EXPECT_EQ(Ask(root_, "Access.RotateKey"), "OK");
+  EXPECT_EQ(Call(root_, "Access.RotateKey"), "OK");
   EXPECT_EQ(Get(ann_), "OK") << "by the key before";
-  EXPECT_EQ(Ask(root_, "Access.RotateKey"), "OK");
+  EXPECT_EQ(Call(root_, "Access.RotateKey"), "OK");
   EXPECT_EQ(Get(ann_), "OK") << "remembered";
   EXPECT_EQ(Get(unused), kBadToken);
   EXPECT_EQ(Get(Login("ann", "pw-ann", ann_)), "OK");
@@ -31,11 +31,11 @@ TEST_F(AuthUpkeep, ARotationLogsNobodyOut) {
   EXPECT_EQ(Get(ann_), kBadToken);
 }
 
-TEST_F(AuthUpkeep, ARetiredKeyMakesNothingNew) {
-  TurnOn();
+TEST_F(AuthMaintenanceTest, NewTokensSignedWithARetiredKeyAreInvalid) {
+  EnableAuthWithUsers();
   const std::shared_ptr<const AuthTables> stolen = machine_->auth();
-  EXPECT_EQ(Ask(root_, "Access.RotateKey"), "OK");
-  Pass(80'000);
+  EXPECT_EQ(Call(root_, "Access.RotateKey"), "OK");
+  AdvanceLoggedTime(80'000);
   const Metadata made = {
       {"token", Tokens::Issue(*stolen, *stolen->FindUser(kRoot), base::Secret("guess"),
                               machine_->logged_time_ms())}};
@@ -43,61 +43,61 @@ TEST_F(AuthUpkeep, ARetiredKeyMakesNothingNew) {
   EXPECT_EQ(Login("root", "guess", made)["refused"], kLoginFailed);
 }
 
-TEST_F(AuthUpkeep, TheLeaderRotatesOnceInThirtyDays) {
-  TurnOn();
-  Pass(Upkeep::kKeyLifeMs - 20'000);
-  auth_->RunErrands();
+TEST_F(AuthMaintenanceTest, TheLeaderRotatesOnceInThirtyDays) {
+  EnableAuthWithUsers();
+  AdvanceLoggedTime(AuthMaintenance::kKeyLifetimeMs - 20'000);
+  auth_->RunBackgroundTasks();
   EXPECT_EQ(key_number(), 1u);
-  Pass(20'000);
+  AdvanceLoggedTime(20'000);
   const Metadata ann = Login("ann", "pw-ann");
-  auth_->RunErrands();
-  auth_->RunErrands();
+  auth_->RunBackgroundTasks();
+  auth_->RunBackgroundTasks();
   EXPECT_EQ(key_number(), 2u);
   Apply({"kind: ROTATE_KEY token_key: 'of the leader before' token_key_number: 2"});
   EXPECT_EQ(key_number(), 2u);
   EXPECT_EQ(Get(ann), "OK");
 }
 
-TEST_F(AuthUpkeep, OnlyACommandRaisesLevelOne) {
+TEST_F(AuthMaintenanceTest, ClusterVersionOneIsRaisedOnlyOnRequest) {
   Apply({"kind: RAISE_LEVEL level: 1"});
-  TurnOn();
-  Pass(Upkeep::kKeyLifeMs);
-  auth_->RunErrands();
+  EnableAuthWithUsers();
+  AdvanceLoggedTime(AuthMaintenance::kKeyLifetimeMs);
+  auth_->RunBackgroundTasks();
   root_ = Login("root", "pw-root");
-  EXPECT_EQ(Ask(root_, "Access.EndTokens", "user: 'nobody'"), "9 etcdserver: user name not found");
-  AgreeToRaise(false);
-  EXPECT_THAT(Ask(root_, "Access.RotateKey"),
+  EXPECT_EQ(Call(root_, "Access.EndTokens", "user: 'nobody'"), "9 etcdserver: user name not found");
+  AllowVersionRaise(false);
+  EXPECT_THAT(Call(root_, "Access.RotateKey"),
               ::testing::StartsWith("9 holdfast: before the first use of"));
-  EXPECT_EQ(machine_->level(), kUsers.level);
+  EXPECT_EQ(machine_->level(), kUsers.cluster_version);
   EXPECT_EQ(key_number(), 1u);
-  AgreeToRaise(true);
-  EXPECT_EQ(Ask(root_, "Access.RotateKey"), "OK");
-  EXPECT_EQ(machine_->level(), kUserMarks.level);
+  AllowVersionRaise(true);
+  EXPECT_EQ(Call(root_, "Access.RotateKey"), "OK");
+  EXPECT_EQ(machine_->level(), kUserMarkerKeys.cluster_version);
 }
 
-TEST_F(AuthUpkeep, EndedTokensTakeTheirStreamsAlongAndPasswordsStay) {
-  TurnOn();
-  EXPECT_EQ(Ask(root_, "Access.EndTokens"), "3 holdfast: specify either one user or all users");
+TEST_F(AuthMaintenanceTest, EndTokensClosesStreamsAndKeepsPasswords) {
+  EnableAuthWithUsers();
+  EXPECT_EQ(Call(root_, "Access.EndTokens"), "3 holdfast: specify either one user or all users");
   for (const bool all : {false, true}) {
     const auto watch = Open(ann_, "Watch.Watch", "create_request { key: 'b' }");
     EXPECT_EQ(watch->Read(), "OK created: true");
-    EXPECT_EQ(Ask(root_, "Access.EndTokens", all ? "all: true" : "user: 'ann'"), "OK");
+    EXPECT_EQ(Call(root_, "Access.EndTokens", all ? "all: true" : "user: 'ann'"), "OK");
     Apply({"put { key: 'b' }"});
-    Dispatch();
+    DispatchWatches();
     EXPECT_EQ(watch->Read(), "14 holdfast: this stream needs a new login");
     EXPECT_EQ(Get(ann_), kBadToken);
     EXPECT_EQ(Get(root_), all ? kBadToken : "OK");
     ann_ = Login("ann", "pw-ann", ann_);
-    EXPECT_EQ(Ask(ann_, "KV.Put", "key: 'b'"), "OK");
+    EXPECT_EQ(Call(ann_, "KV.Put", "key: 'b'"), "OK");
   }
 }
 
-TEST_F(AuthUpkeep, WithoutAKeyNobodyIsServedAndNoneIsDerived) {
-  TurnOn();
+TEST_F(AuthMaintenanceTest, WithoutATokenKeyLoginsFailAndAZeroKeyIsInvalid) {
+  EnableAuthWithUsers();
   // As after a restore.
   Apply({"kind: END_ALL_TOKENS", "cluster_birth { incarnation: 2 replaces: 1 }"});
   EXPECT_THAT(Login("ann", "pw-ann")["refused"], ::testing::HasSubstr("needs a leader"));
-  auth_->RunErrands();
+  auth_->RunBackgroundTasks();
   EXPECT_EQ(Get(Login("ann", "pw-ann")), "OK");
 
   // HMAC treats an empty key and a key of zero bytes as the same key.
@@ -107,20 +107,20 @@ TEST_F(AuthUpkeep, WithoutAKeyNobodyIsServedAndNoneIsDerived) {
   EXPECT_EQ(Get({{"token", Tokens::Issue(keyless, *keyless.FindUser(kRoot), {}, 0)}}), kBadToken);
 }
 
-TEST_F(AuthUpkeep, ALongPasswordFromEtcdIsCutAsThere) {
-  TurnOn();
+TEST_F(AuthMaintenanceTest, ALongPasswordFromEtcdIsTruncatedAsInEtcd) {
+  EnableAuthWithUsers();
   const std::string read(base::kPasswordBytesMax, 'x');
   std::string hash = base::HashPassword(base::Secret(read), base::kBcryptCostMin).value();
-  Admin("UserAdd", "name: 'ours' hashedPassword: '" + hash + "'");
-  Admin("UserAdd", "name: 'moved' hashedPassword: '" + hash.replace(0, 3, "$2a") + "'");
+  CallAsRoot("UserAdd", "name: 'ours' hashedPassword: '" + hash + "'");
+  CallAsRoot("UserAdd", "name: 'moved' hashedPassword: '" + hash.replace(0, 3, "$2a") + "'");
   EXPECT_TRUE(Login("moved", read + "more").contains("token"));
   EXPECT_EQ(Login("moved", read.substr(1) + "more")["refused"], kLoginFailed);
   EXPECT_EQ(Login("ours", read + "more")["refused"], kLoginFailed);
 }
 
-class FoundedTables : public ::testing::Test {
+class BootstrappedTables : public ::testing::Test {
  protected:
-  FoundedTables() { Make("kind: FOUND password_hash: 'lost' token_key: 'key'"); }
+  BootstrappedTables() { Make("kind: FOUND password_hash: 'lost' token_key: 'key'"); }
   absl::Status Try(const std::string& change) {
     return ChangeAuth(Parse<auth::v1::Change>(change), now_ms_, &tables_).status();
   }
@@ -138,7 +138,7 @@ class FoundedTables : public ::testing::Test {
     std::vector<std::string> items;
     AuthExport out(std::make_shared<AuthTables>(tables));
     while (const auto item = out.Next()) {
-      if (into != nullptr) CHECK_OK(into->Take(*item));
+      if (into != nullptr) CHECK_OK(into->Add(*item));
       if (!item->has_state()) items.push_back(Text(*item));
     }
     return items;
@@ -150,15 +150,15 @@ class FoundedTables : public ::testing::Test {
   uint64_t made_at_ = 2;
 };
 
-TEST_F(FoundedTables, AreFoundedOnce) {
-  EXPECT_TRUE(tables_.enabled() && tables_.Holds(*tables_.FindUser(kRoot), kRoot));
+TEST_F(BootstrappedTables, AreBootstrappedOnlyOnce) {
+  EXPECT_TRUE(tables_.enabled() && tables_.HasRole(*tables_.FindUser(kRoot), kRoot));
   Make("kind: DISABLE");
   Make("kind: FOUND password_hash: 'of a late member' token_key: 'key'");
   EXPECT_FALSE(tables_.enabled());
   EXPECT_EQ(tables_.FindUser(kRoot)->password_hash(), "lost");
 }
 
-TEST_F(FoundedTables, RootNeedsAMajorityForOneRequest) {
+TEST_F(BootstrappedTables, RootRecoveryNeedsAMajorityForTheSameRequest) {
   voters_ = "1, 2, 3, 4";
   EXPECT_EQ(Vote(1), "lost");
   EXPECT_EQ(Vote(1), "lost");
@@ -171,17 +171,17 @@ TEST_F(FoundedTables, RootNeedsAMajorityForOneRequest) {
   EXPECT_THAT(Vote(1, "other"), ::testing::HasSubstr("out of date"));
 }
 
-TEST_F(FoundedTables, AVoteEndsAfterAnHourAndWithItsMember) {
+TEST_F(BootstrappedTables, AVoteExpiresAfterAnHourOrWhenItsMemberIsRemoved) {
   EXPECT_EQ(Vote(1), "lost");
-  now_ms_ += kVoteLifeMs + 1;
+  now_ms_ += kVoteLifetimeMs + 1;
   EXPECT_EQ(Vote(2), "lost");
   voters_ = "1, 3, 4";
   EXPECT_EQ(Vote(4), "lost");
-  now_ms_ += kVoteLifeMs;
+  now_ms_ += kVoteLifetimeMs;
   EXPECT_EQ(Vote(3), "new");
 }
 
-TEST_F(FoundedTables, RootCallsARecoveryOff) {
+TEST_F(BootstrappedTables, EndingRootsTokensCancelsARecovery) {
   EXPECT_EQ(Vote(1), "lost");
   Make("kind: END_TOKENS user: 'root'");
   EXPECT_THAT(Vote(2), ::testing::HasSubstr("out of date"));
@@ -191,7 +191,7 @@ TEST_F(FoundedTables, RootCallsARecoveryOff) {
   EXPECT_EQ(Vote(2), "lost") << "an edited request revives no vote";
 }
 
-TEST_F(FoundedTables, ARootThatHadOnlyACertificateGetsAPassword) {
+TEST_F(BootstrappedTables, ARootThatHadOnlyACertificateGetsAPassword) {
   Make("kind: DISABLE");
   Make("kind: DELETE_USER user: 'root'");
   EXPECT_THAT(Vote(1), ::testing::HasSubstr("auth is off"));
@@ -204,7 +204,7 @@ TEST_F(FoundedTables, ARootThatHadOnlyACertificateGetsAPassword) {
   EXPECT_FALSE(tables_.FindUser(kRoot)->no_password());
 }
 
-TEST_F(FoundedTables, ABackupRevivesNoGrantAndNoToken) {
+TEST_F(BootstrappedTables, ABackupRevivesNoGrantAndNoToken) {
   AuthImport in;
   Make("kind: ADD_USER user: 'gone'");
   Exported(tables_, &in);
@@ -228,7 +228,7 @@ TEST_F(FoundedTables, ABackupRevivesNoGrantAndNoToken) {
           R"(user { name: "ann" no_password: true roles: "r" max_age_ms: 3000 })",
           R"(user { name: "root" password_hash: "lost" roles: "root" })"));
   EXPECT_TRUE(restored.lacks_token_key());
-  EXPECT_GT(restored.FindUser(kRoot)->password_id(), AuthImport::kRevisionLeap);
+  EXPECT_GT(restored.FindUser(kRoot)->password_id(), AuthImport::kRevisionBump);
 }
 
 }  // namespace

@@ -92,9 +92,9 @@ AuthMember::AuthMember()
   pipeline_->SetNode(&node_);
   member_ = {base::Runtime::System(), {11, FakeNode::kSelf}, &node_, machine_.get(),
              pipeline_.get(),         &admission_,           &peers_};
-  AgreeToRaise(true);
+  AllowVersionRaise(true);
   member_.features = &*features_;
-  auth_ = std::make_unique<Auth>(AuthHost{member_, [this] { return awaits_rights_; }},
+  auth_ = std::make_unique<Auth>(AuthHost{member_, [this] { return is_replaying_log_; }},
                                  Auth::Options{.data_dir = dir_.path(),
                                                .identities = {.token_ttl = absl::Minutes(1)},
                                                .bcrypt_cost = base::kBcryptCostMin,
@@ -111,7 +111,7 @@ AuthMember::AuthMember()
   std::vector<RpcService*> services = auth_->client_services();
   services.insert(services.end(), {kv_->service(), exchange_->service(), sessions_.get(),
                                    mirrors_->service(), watches_->service()});
-  for (RpcService* service : services) CHECK_OK(auth_->door()->Guard(service));
+  for (RpcService* service : services) CHECK_OK(auth_->interceptor()->Install(service));
   server_ = std::make_unique<TestServer>(services);
   // A small, fixed flow-control window keeps the member from sending far ahead of a test that reads
   // a stream.
@@ -132,24 +132,25 @@ AuthMember::~AuthMember() {
   server_->Shutdown();
 }
 
-void AuthMember::TurnOn() {
-  Admin("UserAdd", "name: 'root' password: 'pw-root'");
-  Admin("UserGrantRole", "user: 'root' role: 'root'");
-  Admin("UserAdd", "name: 'ann' password: 'pw-ann'");
-  Admin("RoleAdd", "name: 'r'");
-  Admin("RoleGrantPermission", "name: 'r' perm { permType: READWRITE key: 'a' range_end: 'c' }");
-  Admin("UserGrantRole", "user: 'ann' role: 'r'");
-  Admin("AuthEnable");
+void AuthMember::EnableAuthWithUsers() {
+  CallAsRoot("UserAdd", "name: 'root' password: 'pw-root'");
+  CallAsRoot("UserGrantRole", "user: 'root' role: 'root'");
+  CallAsRoot("UserAdd", "name: 'ann' password: 'pw-ann'");
+  CallAsRoot("RoleAdd", "name: 'r'");
+  CallAsRoot("RoleGrantPermission",
+             "name: 'r' perm { permType: READWRITE key: 'a' range_end: 'c' }");
+  CallAsRoot("UserGrantRole", "user: 'ann' role: 'r'");
+  CallAsRoot("AuthEnable");
   root_ = Login("root", "pw-root");
   ann_ = Login("ann", "pw-ann");
 }
 
 Metadata AuthMember::Login(const std::string& user, const std::string& password,
                            const Metadata& with) {
-  const std::string answer =
-      Ask(with, "Auth.Authenticate", fmt::format("name: '{}' password: '{}'", user, password));
-  if (!answer.starts_with("OK")) return {{"refused", answer}};
-  return {{"token", Parse<etcdserverpb::AuthenticateResponse>(answer.substr(2)).token()}};
+  const std::string response =
+      Call(with, "Auth.Authenticate", fmt::format("name: '{}' password: '{}'", user, password));
+  if (!response.starts_with("OK")) return {{"refused", response}};
+  return {{"token", Parse<etcdserverpb::AuthenticateResponse>(response.substr(2)).token()}};
 }
 
 std::unique_ptr<TextCall> AuthMember::Open(const Metadata& who, const std::string& method,
@@ -159,13 +160,13 @@ std::unique_ptr<TextCall> AuthMember::Open(const Metadata& who, const std::strin
   return call;
 }
 
-std::string AuthMember::Ask(const Metadata& who, const std::string& method,
-                            const std::string& request) {
+std::string AuthMember::Call(const Metadata& who, const std::string& method,
+                             const std::string& request) {
   return Open(who, method, request)->Read();
 }
 
-void AuthMember::Admin(const std::string& method, const std::string& request) {
-  EXPECT_EQ(Ask(root_, "Auth." + method, request), "OK") << method << " " << request;
+void AuthMember::CallAsRoot(const std::string& method, const std::string& request) {
+  EXPECT_EQ(Call(root_, "Auth." + method, request), "OK") << method << " " << request;
 }
 
 void AuthMember::Apply(const std::vector<std::string>& commands, KvStateMachine* to) {
@@ -186,7 +187,7 @@ void AuthMember::Apply(const std::vector<std::string>& commands, KvStateMachine*
   CHECK_OK(machine->Apply(entries));
 }
 
-void AuthMember::ApplyWhenAsked(const std::vector<std::string>& commands) {
+void AuthMember::ApplyOnCatchUp(const std::vector<std::string>& commands) {
   node_.catch_up = [this, commands] { Apply(commands); };
 }
 
@@ -197,7 +198,7 @@ void AuthMember::LoseQuorum(absl::Duration age) {
   node_.set_claim(raft::Claim{base::RealClock::Get()->Sample(), age, Index()});
 }
 
-void AuthMember::Dispatch() {
+void AuthMember::DispatchWatches() {
   while (hub_->StepDispatch() || hub_->StepCatchUp()) {
   }
   hub_->Tick();

@@ -29,7 +29,7 @@ using Metadata = std::map<std::string, std::string>;
 
 // Common errors, as TextCall::Read returns them: the gRPC status code and the message.
 inline constexpr char kDenied[] = "7 etcdserver: permission denied";
-inline constexpr char kNoName[] = "3 etcdserver: user name is empty";
+inline constexpr char kEmptyUserName[] = "3 etcdserver: user name is empty";
 inline constexpr char kBadToken[] = "16 etcdserver: invalid auth token";
 inline constexpr char kLoginFailed[] =
     "3 etcdserver: authentication failed, invalid user ID or password";
@@ -74,7 +74,7 @@ class AuthMember : public ::testing::Test {
 
   // Creates the users root and ann, enables auth, and logs both in (root_, ann_). Ann has the role
   // r, which may read and write the keys in [a, c).
-  void TurnOn();
+  void EnableAuthWithUsers();
   // Logs in, and returns the token as call metadata. If the login fails, the result has the error
   // under the key "refused" instead.
   Metadata Login(const std::string& user, const std::string& password, const Metadata& with = {});
@@ -82,20 +82,22 @@ class AuthMember : public ::testing::Test {
   std::unique_ptr<TextCall> Open(const Metadata& who, const std::string& method,
                                  const std::string& request);
   // Like Open, but returns the first result of TextCall::Read.
-  std::string Ask(const Metadata& who, const std::string& method, const std::string& request = "");
+  std::string Call(const Metadata& who, const std::string& method, const std::string& request = "");
   // Calls a method of the Auth service as root, and expects it to succeed.
-  void Admin(const std::string& method, const std::string& request = "");
+  void CallAsRoot(const std::string& method, const std::string& request = "");
   // Applies commands as root in one batch, to `to` or else to this member. A command that begins
   // with "kind:" is an auth.v1.Change.
   void Apply(const std::vector<std::string>& commands, KvStateMachine* to = nullptr);
   // Applies the commands when the member next requests a read index or makes a proposal.
-  void ApplyWhenAsked(const std::vector<std::string>& commands);
+  void ApplyOnCatchUp(const std::vector<std::string>& commands);
   // Sets whether this member allows the cluster version to be raised.
-  void AgreeToRaise(bool agrees) { features_.emplace(member_, agrees ? kProgramLevel : 0); }
+  void AllowVersionRaise(bool allowed) {
+    features_.emplace(member_, allowed ? kMaxClusterVersion : 0);
+  }
   // Leaves the member without a leader, with data of the given age.
   void LoseQuorum(absl::Duration age);
   // Does all pending work of the watch hub, which has no threads in this fixture.
-  void Dispatch();
+  void DispatchWatches();
 
   TempDir dir_;
   std::unique_ptr<RequestPipeline> pipeline_;
@@ -106,7 +108,7 @@ class AuthMember : public ::testing::Test {
   Peers peers_{{11, LaggingNode::kSelf}, &node_, messenger_.get()};
   std::optional<Features> features_;
   MemberContext member_;
-  bool awaits_rights_ = false;
+  bool is_replaying_log_ = false;
   std::unique_ptr<Auth> auth_;
   std::unique_ptr<KvService> kv_;
   std::unique_ptr<ExchangeService> exchange_;

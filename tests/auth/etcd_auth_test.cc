@@ -20,23 +20,23 @@ using WithoutQuorum = AuthMember;
 constexpr char kStaleGet[] = "key: 'a' serializable: true";
 
 TEST_F(EtcdAuth, EnableNeedsRootWithRole) {
-  EXPECT_EQ(Ask({}, "Auth.AuthEnable"), "9 etcdserver: root user does not exist");
-  Admin("UserAdd", "name: 'root' password: 'pw'");
-  EXPECT_EQ(Ask({}, "Auth.AuthEnable"), "9 etcdserver: root user does not have root role");
-  Admin("UserGrantRole", "user: 'root' role: 'root'");
-  Admin("UserGrantRole", "user: 'root' role: 'root'");
-  Admin("AuthEnable");
-  EXPECT_EQ(Ask({{"token", "x"}}, "Auth.AuthStatus"), "OK enabled: true authRevision: 3");
+  EXPECT_EQ(Call({}, "Auth.AuthEnable"), "9 etcdserver: root user does not exist");
+  CallAsRoot("UserAdd", "name: 'root' password: 'pw'");
+  EXPECT_EQ(Call({}, "Auth.AuthEnable"), "9 etcdserver: root user does not have root role");
+  CallAsRoot("UserGrantRole", "user: 'root' role: 'root'");
+  CallAsRoot("UserGrantRole", "user: 'root' role: 'root'");
+  CallAsRoot("AuthEnable");
+  EXPECT_EQ(Call({{"token", "x"}}, "Auth.AuthStatus"), "OK enabled: true authRevision: 3");
 }
 
-TEST_F(EtcdAuth, EachRefusalHasItsCodeAndText) {
-  TurnOn();
-  const std::string before = Ask({}, "Auth.AuthStatus");
+TEST_F(EtcdAuth, EachErrorHasItsCodeAndMessage) {
+  EnableAuthWithUsers();
+  const std::string before = Call({}, "Auth.AuthStatus");
   const char* const no_user = "9 etcdserver: user name not found";
   const char* const no_role = "9 etcdserver: role name not found";
   const char* const invalid = "3 etcdserver: invalid auth management";
   const std::vector<std::array<std::string, 3>> cases = {
-      {"UserAdd", "password: 'pw'", kNoName},
+      {"UserAdd", "password: 'pw'", kEmptyUserName},
       {"UserAdd", "name: 'x'", "3 holdfast: the password must have at least 2"},
       {"UserAdd", "name: 'ann' password: 'pw'", "9 etcdserver: user name already exists"},
       {"UserAdd", "password: 'pw' name: '" + std::string(1025, 'n') + "'",
@@ -66,71 +66,71 @@ TEST_F(EtcdAuth, EachRefusalHasItsCodeAndText) {
       {"RoleRevokePermission", "role: 'r' key: 'a'",
        "9 etcdserver: permission is not granted to the role"},
   };
-  for (const auto& [method, request, answer] : cases) {
-    EXPECT_THAT(Ask(root_, "Auth." + method, request), StartsWith(answer)) << method << request;
+  for (const auto& [method, request, response] : cases) {
+    EXPECT_THAT(Call(root_, "Auth." + method, request), StartsWith(response)) << method << request;
   }
-  EXPECT_EQ(Ask({}, "Auth.AuthStatus"), before);
+  EXPECT_EQ(Call({}, "Auth.AuthStatus"), before);
 }
 
-TEST_F(EtcdAuth, DisableOpensAgainAndEndsAllTokens) {
-  TurnOn();
-  EXPECT_EQ(Ask({}, "KV.Range", "key: 'a'"), kNoName);
-  EXPECT_EQ(Ask({{"authorization", "Bearer " + ann_["token"]}}, "KV.Range", "key: 'a'"), "OK");
-  EXPECT_EQ(Ask(ann_, "Auth.AuthDisable"), kDenied);
-  Admin("AuthDisable");
-  EXPECT_EQ(Ask({{"token", "nonsense"}}, "KV.Put", "key: 'z'"), "OK");
+TEST_F(EtcdAuth, DisableAllowsEverythingAndInvalidatesAllTokens) {
+  EnableAuthWithUsers();
+  EXPECT_EQ(Call({}, "KV.Range", "key: 'a'"), kEmptyUserName);
+  EXPECT_EQ(Call({{"authorization", "Bearer " + ann_["token"]}}, "KV.Range", "key: 'a'"), "OK");
+  EXPECT_EQ(Call(ann_, "Auth.AuthDisable"), kDenied);
+  CallAsRoot("AuthDisable");
+  EXPECT_EQ(Call({{"token", "nonsense"}}, "KV.Put", "key: 'z'"), "OK");
   EXPECT_EQ(Login("ann", "pw-ann")["refused"], "9 etcdserver: authentication is not enabled");
-  Admin("AuthEnable");
-  EXPECT_EQ(Ask(ann_, "KV.Range", "key: 'a'"), kBadToken);
+  CallAsRoot("AuthEnable");
+  EXPECT_EQ(Call(ann_, "KV.Range", "key: 'a'"), kBadToken);
 }
 
-TEST_F(EtcdAuth, SelfAndHoldersMayLookAndLearnOfNobodyElse) {
-  TurnOn();
-  Admin("RoleGrantPermission", "name: 'r' perm { permType: WRITE key: 'a' range_end: 'c' }");
-  Admin("RoleGrantPermission", "name: 'r' perm { key: 'a' }");
-  EXPECT_EQ(Ask(ann_, "Auth.RoleGet", "role: 'r'"),
+TEST_F(EtcdAuth, AUserCanReadOnlyItsOwnRecordAndRoles) {
+  EnableAuthWithUsers();
+  CallAsRoot("RoleGrantPermission", "name: 'r' perm { permType: WRITE key: 'a' range_end: 'c' }");
+  CallAsRoot("RoleGrantPermission", "name: 'r' perm { key: 'a' }");
+  EXPECT_EQ(Call(ann_, "Auth.RoleGet", "role: 'r'"),
             "OK perm { key: 'a' } perm { permType: WRITE key: 'a' range_end: 'c' }");
-  EXPECT_EQ(Ask(ann_, "Auth.UserGet", "name: 'ann'"), "OK roles: 'r'");
-  EXPECT_THAT(Ask(ann_, "Access.WhoAmI"),
+  EXPECT_EQ(Call(ann_, "Auth.UserGet", "name: 'ann'"), "OK roles: 'r'");
+  EXPECT_THAT(Call(ann_, "Access.WhoAmI"),
               ::testing::StartsWith("OK auth_enabled: true user: 'ann' roles: 'r' auth_version: "));
   for (const std::string name : {"'root'", "'nobody'"}) {
-    EXPECT_EQ(Ask(ann_, "Auth.UserGet", "name: " + name), kDenied);
-    EXPECT_EQ(Ask(ann_, "Auth.RoleGet", "role: " + name), kDenied);
+    EXPECT_EQ(Call(ann_, "Auth.UserGet", "name: " + name), kDenied);
+    EXPECT_EQ(Call(ann_, "Auth.RoleGet", "role: " + name), kDenied);
   }
 }
 
-TEST_F(EtcdAuth, ARoleMadeAnewHasNoHolders) {
-  TurnOn();
-  Admin("UserGrantRole", "user: 'ann' role: 'root'");
-  Admin("AuthDisable");
-  Admin("RoleAdd", "name: 'root'");
-  EXPECT_EQ(Ask({}, "Auth.UserGet", "name: 'ann'"), "OK roles: 'r' roles: 'root'");
+TEST_F(EtcdAuth, ARecreatedRoleIsGrantedToNoUser) {
+  EnableAuthWithUsers();
+  CallAsRoot("UserGrantRole", "user: 'ann' role: 'root'");
+  CallAsRoot("AuthDisable");
+  CallAsRoot("RoleAdd", "name: 'root'");
+  EXPECT_EQ(Call({}, "Auth.UserGet", "name: 'ann'"), "OK roles: 'r' roles: 'root'");
   for (const std::string name : {"'r'", "'root'"}) {
-    Admin("RoleDelete", "role: " + name);
-    Admin("RoleAdd", "name: " + name);
+    CallAsRoot("RoleDelete", "role: " + name);
+    CallAsRoot("RoleAdd", "name: " + name);
   }
-  EXPECT_EQ(Ask({}, "Auth.UserGet", "name: 'ann'"), "OK");
+  EXPECT_EQ(Call({}, "Auth.UserGet", "name: 'ann'"), "OK");
 }
 
-TEST_F(EtcdAuth, AChangeEndsTheTokensOfWhomItIsAboutAndNoOthers) {
-  TurnOn();
-  Admin("RoleGrantPermission", "name: 'r' perm { key: 'x' range_end: '\\000' }");
-  EXPECT_EQ(Ask(ann_, "KV.Range", "key: 'y' range_end: '\\000'"), "OK");
-  Admin("UserChangePassword", "name: 'ann' password: 'new'");
-  EXPECT_EQ(Ask(ann_, "KV.Range", "key: 'a'"), kBadToken);
+TEST_F(EtcdAuth, AChangeInvalidatesOnlyTheTokensOfItsUser) {
+  EnableAuthWithUsers();
+  CallAsRoot("RoleGrantPermission", "name: 'r' perm { key: 'x' range_end: '\\000' }");
+  EXPECT_EQ(Call(ann_, "KV.Range", "key: 'y' range_end: '\\000'"), "OK");
+  CallAsRoot("UserChangePassword", "name: 'ann' password: 'new'");
+  EXPECT_EQ(Call(ann_, "KV.Range", "key: 'a'"), kBadToken);
   EXPECT_EQ(Login("ann", "pw-ann", ann_)["refused"], kLoginFailed);
   ann_ = Login("ann", "new", ann_);
-  EXPECT_EQ(Ask(ann_, "KV.Range", "key: 'a'"), "OK");
-  Admin("UserDelete", "name: 'ann'");
-  Admin("UserAdd", "name: 'ann' password: 'new'");
-  EXPECT_EQ(Ask(ann_, "Access.WhoAmI"), kBadToken);
+  EXPECT_EQ(Call(ann_, "KV.Range", "key: 'a'"), "OK");
+  CallAsRoot("UserDelete", "name: 'ann'");
+  CallAsRoot("UserAdd", "name: 'ann' password: 'new'");
+  EXPECT_EQ(Call(ann_, "Access.WhoAmI"), kBadToken);
 }
 
-TEST_F(EtcdAuth, EveryFailedLoginSaysTheSame) {
-  TurnOn();
+TEST_F(EtcdAuth, EveryFailedLoginReturnsTheSameError) {
+  EnableAuthWithUsers();
   Apply({"kind: ADD_USER user: 'empty'"});
-  Admin("UserAdd", "name: 'none' options { no_password: true }");
-  Admin("UserChangePassword", "name: 'none' password: 'pw'");
+  CallAsRoot("UserAdd", "name: 'none' options { no_password: true }");
+  CallAsRoot("UserChangePassword", "name: 'none' password: 'pw'");
   for (const auto& [user, password] : {std::pair{"ann", "wrong"},
                                        {"ann", "pw-ann\\000x"},
                                        {"nobody", "pw"},
@@ -142,9 +142,9 @@ TEST_F(EtcdAuth, EveryFailedLoginSaysTheSame) {
   }
 }
 
-TEST_F(EtcdAuth, NoKeyHidesInARequest) {
-  TurnOn();
-  Admin("RoleGrantPermission", "name: 'r' perm { permType: WRITE key: 'w' }");
+TEST_F(EtcdAuth, EveryKeyOfARequestIsChecked) {
+  EnableAuthWithUsers();
+  CallAsRoot("RoleGrantPermission", "name: 'r' perm { permType: WRITE key: 'w' }");
   Apply(
       {"lease_grant { id: 1 ttl_s: 9 }", "put { key: 'a' lease: 1 }", "put { key: 'z' lease: 1 }"});
   for (const std::string hidden : {
@@ -157,18 +157,19 @@ TEST_F(EtcdAuth, NoKeyHidesInARequest) {
            "success { request_delete_range { key: 'w' prev_kv: true } }",
            "success { request_delete_range { key: 'a' range_end: '\\000' } }",
        }) {
-    EXPECT_EQ(Ask(ann_, "KV.Txn", hidden), kDenied) << hidden;
-    EXPECT_EQ(Ask(ann_, "KV.Txn", "success { request_txn { " + hidden + " } }"), kDenied) << hidden;
+    EXPECT_EQ(Call(ann_, "KV.Txn", hidden), kDenied) << hidden;
+    EXPECT_EQ(Call(ann_, "KV.Txn", "success { request_txn { " + hidden + " } }"), kDenied)
+        << hidden;
   }
   EXPECT_EQ(machine_->applied_state().revision, 3);
-  EXPECT_EQ(Ask(ann_, "KV.Put", "key: 'w'"), "OK");
-  EXPECT_EQ(Ask(ann_, "KV.Put"), "3 etcdserver: key is not provided");
+  EXPECT_EQ(Call(ann_, "KV.Put", "key: 'w'"), "OK");
+  EXPECT_EQ(Call(ann_, "KV.Put"), "3 etcdserver: key is not provided");
   Apply({"delete_range { key: 'z' }"});
-  EXPECT_EQ(Ask(ann_, "KV.Put", "key: 'b' lease: 1"), "OK");
+  EXPECT_EQ(Call(ann_, "KV.Put", "key: 'b' lease: 1"), "OK");
 }
 
 TEST_F(EtcdAuth, ARefusedWatchLeavesTheOthersAlone) {
-  TurnOn();
+  EnableAuthWithUsers();
   const auto refused = [](const char* code, std::string_view status) {
     return fmt::format(
         "OK watch_id: -1 created: true canceled: true cancel_reason: 'rpc error: code = {} desc "
@@ -176,41 +177,42 @@ TEST_F(EtcdAuth, ARefusedWatchLeavesTheOthersAlone) {
         code, status.substr(status.find(' ')));
   };
   const char* const create = "create_request { key: 'z' }";
-  EXPECT_EQ(Ask({}, "Watch.Watch", create), refused("InvalidArgument", kNoName));
-  EXPECT_EQ(Ask({{"token", "x"}}, "Watch.Watch", create), refused("Unauthenticated", kBadToken));
-  Admin("RoleGrantPermission", "name: 'r' perm { key: 'z' }");
+  EXPECT_EQ(Call({}, "Watch.Watch", create), refused("InvalidArgument", kEmptyUserName));
+  EXPECT_EQ(Call({{"token", "x"}}, "Watch.Watch", create), refused("Unauthenticated", kBadToken));
+  CallAsRoot("RoleGrantPermission", "name: 'r' perm { key: 'z' }");
   const auto watch = Open(ann_, "Watch.Watch", create);
   EXPECT_EQ(watch->Read(), "OK created: true");
   watch->Write("create_request { key: 'z' range_end: '\\000' }");
   EXPECT_EQ(watch->Read(), refused("PermissionDenied", kDenied));
   Apply({"kind: DISABLE", "put { key: 'z' }"});
-  Dispatch();
+  DispatchWatches();
   EXPECT_THAT(watch->Read(), StartsWith("OK events { kv { key: 'z'"));
 }
 
-TEST_F(EtcdAuth, StrangersHoldNeitherManyStreamsNorMuchMemory) {
-  TurnOn();
+TEST_F(EtcdAuth, UnauthenticatedClientsGetFewStreamsAndLittleMemory) {
+  EnableAuthWithUsers();
   std::array<std::unique_ptr<TextCall>, 2> held;
   for (auto& stream : held) {
     stream = Open({}, "Watch.Watch", "create_request {}");
     EXPECT_THAT(stream->Read(), HasSubstr("canceled: true"));
   }
-  EXPECT_EQ(Ask({}, "Watch.Watch", "create_request {}"), kNoName);
-  EXPECT_EQ(Ask(ann_, "Watch.Watch", "create_request { key: 'a' }"), "OK created: true");
+  EXPECT_EQ(Call({}, "Watch.Watch", "create_request {}"), kEmptyUserName);
+  EXPECT_EQ(Call(ann_, "Watch.Watch", "create_request { key: 'a' }"), "OK created: true");
   node_.set_reads(FakeNode::Mode::kHold);  // Any other failed login would wait for the leader.
   EXPECT_EQ(Login(std::string(5000, 'n'), "pw")["refused"], kLoginFailed);
 }
 
-TEST_F(EtcdAuth, AMethodWithoutARowKeepsThePortShut) {
+TEST_F(EtcdAuth, AServiceWithAMethodThatHasNoPermissionIsRejected) {
   struct Forgotten : RpcService {
     Forgotten() : RpcService("etcdserverpb.KV") { Serve("Dump", &Forgotten::Dump); }
     UnaryReactor* Dump(CallContext*, const mvccpb::KeyValue*, mvccpb::KeyValue*) { return nullptr; }
   } service;
-  EXPECT_THAT(auth_->door()->Guard(&service).ToString(), HasSubstr("KV/Dump has no permission"));
+  EXPECT_THAT(auth_->interceptor()->Install(&service).ToString(),
+              HasSubstr("KV/Dump has no permission"));
 }
 
-TEST_F(EtcdAuth, ALocalCallIsMadeInItsCallersName) {
-  TurnOn();
+TEST_F(EtcdAuth, ALocalCallHasThePermissionsOfItsCaller) {
+  EnableAuthWithUsers();
   const Caller root = {Caller::Kind::kUser, machine_->auth()->FindUser(kRoot)->id()};
   const auto channel = std::make_shared<LocalChannel>(
       base::Runtime::System(), std::vector<RpcService*>{kv_->service()}, SIZE_MAX);
@@ -231,30 +233,30 @@ TEST_F(EtcdAuth, ALocalCallIsMadeInItsCallersName) {
   channel->Stop();
 }
 
-TEST_F(EtcdAuth, NothingIsProposedBeforeAllKnowTheLevel) {
+TEST_F(EtcdAuth, NothingIsProposedUntilAllSupportTheClusterVersion) {
   const Index before = machine_->applied();
-  Admin("AuthDisable");
-  EXPECT_EQ(Ask({}, "Auth.UserDelete", "name: 'x'"), "9 etcdserver: user name not found");
-  AgreeToRaise(false);
-  EXPECT_THAT(Ask({}, "Auth.RoleAdd", "name: 'r'"),
+  CallAsRoot("AuthDisable");
+  EXPECT_EQ(Call({}, "Auth.UserDelete", "name: 'x'"), "9 etcdserver: user name not found");
+  AllowVersionRaise(false);
+  EXPECT_THAT(Call({}, "Auth.RoleAdd", "name: 'r'"),
               ::testing::StartsWith("9 holdfast: before the first use of"));
   EXPECT_EQ(machine_->applied(), before);
 }
 
-TEST_F(EtcdAuth, AMemberThatReplaysShowsNothing) {
-  awaits_rights_ = true;
-  EXPECT_THAT(Ask({}, "KV.Range", kStaleGet), StartsWith("14 holdfast: RIGHTS_TOO_OLD"));
+TEST_F(EtcdAuth, AMemberThatReplaysItsLogServesNoReads) {
+  is_replaying_log_ = true;
+  EXPECT_THAT(Call({}, "KV.Range", kStaleGet), StartsWith("14 holdfast: RIGHTS_TOO_OLD"));
 }
 
-TEST_F(EtcdAuth, AnotherIncarnationEndsAllTokens) {
-  TurnOn();
+TEST_F(EtcdAuth, ANewIncarnationInvalidatesAllTokens) {
+  EnableAuthWithUsers();
   Apply({"cluster_birth { incarnation: 2 replaces: 1 }"});
-  EXPECT_EQ(Ask(root_, "KV.Range", "key: 'a'"), kBadToken);
-  EXPECT_EQ(Ask(Login("root", "pw-root"), "KV.Range", "key: 'a'"), "OK");
+  EXPECT_EQ(Call(root_, "KV.Range", "key: 'a'"), kBadToken);
+  EXPECT_EQ(Call(Login("root", "pw-root"), "KV.Range", "key: 'a'"), "OK");
 }
 
 TEST_F(EtcdAuth, TimeIsLoggedWhileAuthIsOn) {
-  TurnOn();
+  EnableAuthWithUsers();
   const Index before = machine_->applied();
   node_.set_claim(raft::Claim{base::RealClock::Get()->Sample(), absl::ZeroDuration(), before});
   std::promise<void> proposes;
@@ -266,7 +268,7 @@ TEST_F(EtcdAuth, TimeIsLoggedWhileAuthIsOn) {
 }
 
 TEST_F(EtcdAuth, OnlyRootAndMembersCompact) {
-  TurnOn();
+  EnableAuthWithUsers();
   Apply({"put { key: 'a' }"});
   for (const bool by_member : {false, true}) {
     auto command = Parse<command::v1::Command>("compaction { revision: 2 }");
@@ -277,46 +279,46 @@ TEST_F(EtcdAuth, OnlyRootAndMembersCompact) {
 }
 
 // In this fixture, a token lives for one minute plus one step of the logged time.
-TEST_F(WithoutQuorum, DrillA6ThreeHoursLogNobodyOut) {
-  TurnOn();
+TEST_F(WithoutQuorum, DrillA6AThreeHourOutageLogsNoUserOut) {
+  EnableAuthWithUsers();
   const std::string twenty_seconds = "session_time { term: 3 advance_ms: 20000 }";
   Apply({twenty_seconds, twenty_seconds, twenty_seconds});
   LoseQuorum(absl::Hours(3));
-  EXPECT_EQ(Ask(ann_, "KV.Range", kStaleGet), "OK");
-  EXPECT_EQ(Ask(ann_, "KV.Range", "key: 'z' serializable: true"), kDenied);
+  EXPECT_EQ(Call(ann_, "KV.Range", kStaleGet), "OK");
+  EXPECT_EQ(Call(ann_, "KV.Range", "key: 'z' serializable: true"), kDenied);
   EXPECT_EQ(Login("ann", "wrong")["refused"], kLoginFailed);
   Metadata lister = Login("root", "pw-root");
-  EXPECT_EQ(Ask(lister, "Auth.UserList"), "14 etcdserver: no leader");
+  EXPECT_EQ(Call(lister, "Auth.UserList"), "14 etcdserver: no leader");
   lister[kMaxAgeKey] = "1000";
-  EXPECT_THAT(Ask(lister, "Auth.UserList"), StartsWith("9 holdfast: answer would be"));
+  EXPECT_THAT(Call(lister, "Auth.UserList"), StartsWith("9 holdfast: answer would be"));
   lister[kMaxAgeKey] = "14400000";
-  EXPECT_EQ(Ask(lister, "Auth.UserList"), "OK users: 'ann' users: 'root'");
+  EXPECT_EQ(Call(lister, "Auth.UserList"), "OK users: 'ann' users: 'root'");
 
   Apply({twenty_seconds});  // The quorum is back, so the logged time advances.
-  EXPECT_EQ(Ask(root_, "KV.Range", kStaleGet), kBadToken) << "was never used";
-  EXPECT_EQ(Ask(ann_, "KV.Range", kStaleGet), "OK");
+  EXPECT_EQ(Call(root_, "KV.Range", kStaleGet), kBadToken) << "was never used";
+  EXPECT_EQ(Call(ann_, "KV.Range", kStaleGet), "OK");
 }
 
-TEST_F(WithoutQuorum, BeyondItsLimitAUserIsSentToAnotherMember) {
-  TurnOn();
-  ASSERT_EQ(Ask(root_, "Access.SetLimit", "limit { user: 'ann' max_age_ms: 3600000 }"), "OK");
-  EXPECT_EQ(Ask(root_, "Access.Limits"), "OK limits { user: 'ann' max_age_ms: 3600000 }");
+TEST_F(WithoutQuorum, BeyondItsAgeLimitAUserIsSentToAnotherMember) {
+  EnableAuthWithUsers();
+  ASSERT_EQ(Call(root_, "Access.SetLimit", "limit { user: 'ann' max_age_ms: 3600000 }"), "OK");
+  EXPECT_EQ(Call(root_, "Access.Limits"), "OK limits { user: 'ann' max_age_ms: 3600000 }");
   LoseQuorum(absl::Minutes(30));
-  EXPECT_EQ(Ask(ann_, "KV.Range", kStaleGet), "OK");
+  EXPECT_EQ(Call(ann_, "KV.Range", kStaleGet), "OK");
   const auto watch = Open(ann_, "Watch.Watch", "create_request { key: 'a' }");
   EXPECT_EQ(watch->Read(), "OK created: true");
   LoseQuorum(absl::Minutes(61));
-  Dispatch();
-  for (const std::string& answer :
-       {Ask(ann_, "KV.Range", kStaleGet), Login("ann", "pw-ann")["refused"], watch->Read()}) {
-    EXPECT_THAT(answer, StartsWith("14 holdfast: RIGHTS_TOO_OLD"));
+  DispatchWatches();
+  for (const std::string& response :
+       {Call(ann_, "KV.Range", kStaleGet), Login("ann", "pw-ann")["refused"], watch->Read()}) {
+    EXPECT_THAT(response, StartsWith("14 holdfast: RIGHTS_TOO_OLD"));
   }
   EXPECT_EQ(Login("ann", "wrong")["refused"], kLoginFailed);
-  EXPECT_EQ(Ask(root_, "KV.Range", kStaleGet), "OK");
+  EXPECT_EQ(Call(root_, "KV.Range", kStaleGet), "OK");
 }
 
-TEST_F(WithoutQuorum, DenyUsersAsPeopleSaveIt) {
-  TurnOn();
+TEST_F(WithoutQuorum, TheDenyFileWorksWithAnyLineEndsAndWhitespace) {
+  EnableAuthWithUsers();
   LoseQuorum(absl::Hours(1));
   const auto watch = Open(ann_, "Watch.Watch", "create_request { key: 'a' }");
   EXPECT_EQ(watch->Read(), "OK created: true");
@@ -324,8 +326,8 @@ TEST_F(WithoutQuorum, DenyUsersAsPeopleSaveIt) {
   DenyFile file(dir.path());
   const auto ann_after = [&](const std::string& bytes) {
     std::ofstream(dir / "deny-users") << bytes;
-    if (auto names = file.Look(*machine_->auth())) admission_.SetDeniedUsers(*names);
-    return Ask(ann_, "KV.Range", kStaleGet);
+    if (auto names = file.ReadIfChanged(*machine_->auth())) admission_.SetDeniedUsers(*names);
+    return Call(ann_, "KV.Range", kStaleGet);
   };
   for (const char* text : {"ann", "\uFEFFann\r\n", "bob\n\n ann\t\n", "bob\rann\r"}) {
     EXPECT_EQ(ann_after("anna\n"), "OK");
@@ -336,8 +338,8 @@ TEST_F(WithoutQuorum, DenyUsersAsPeopleSaveIt) {
     EXPECT_TRUE(file.failing());
   }
   EXPECT_EQ(Login("ann", "pw-ann", ann_)["refused"], kLoginFailed);
-  EXPECT_EQ(Ask(root_, "KV.Range", kStaleGet), "OK");
-  Dispatch();
+  EXPECT_EQ(Call(root_, "KV.Range", kStaleGet), "OK");
+  DispatchWatches();
   EXPECT_THAT(watch->Read(), HasSubstr("permission denied"));
 }
 

@@ -26,7 +26,7 @@ PROTOS = ("etcd/kv", "etcd/rpc", "etcd/auth", "holdfast/client", "holdfast/excha
 PATHS = {"Range": "kv/range", "Put": "kv/put", "DeleteRange": "kv/deleterange", "Txn": "kv/txn", "Watch": "watch",
          "LeaseGrant": "lease/grant", "LeaseRevoke": "lease/revoke", "LeaseTimeToLive": "lease/timetolive",
          "LeaseKeepAlive": "lease/keepalive", "LeaseLeases": "lease/leases", "Authenticate": "auth/authenticate"}
-EXCHANGED = {"Range": "range", "Put": "put", "DeleteRange": "delete_range", "Txn": "txn"}
+BATCH_FIELDS = {"Range": "range", "Put": "put", "DeleteRange": "delete_range", "Txn": "txn"}
 METHODS = {}
 
 
@@ -48,7 +48,7 @@ def request_of(method, **fields):
     return symbol_database.Default().GetSymbol(METHODS[method].input_type.full_name)(**fields)
 
 
-def answer_type(method):
+def response_type(method):
     return symbol_database.Default().GetSymbol(METHODS[method].output_type.full_name)
 
 
@@ -98,7 +98,7 @@ def start_members(program, folder, stack):
     return members
 
 
-class Doors:
+class ApiClient:
     """Calls one member with one token, by gRPC, the batch stream or JSON.
 
     Its streams stay open between calls, so that permissions change while they are open.
@@ -114,7 +114,7 @@ class Doors:
 
     def _begin(self, shape, method, requests):
         path = f"/{METHODS[method].containing_service.full_name}/{method}"
-        stub = shape(path, lambda request: request.SerializeToString(), answer_type(method).FromString)
+        stub = shape(path, lambda request: request.SerializeToString(), response_type(method).FromString)
         return stub(requests, timeout=PATIENCE, metadata=[("token", self.token)] if self.token else [])
 
     def _responses(self, method, requests):
@@ -135,7 +135,7 @@ class Doors:
 
     def parts(self, method, request):
         """Makes a server-streaming call, and merges its messages into one."""
-        whole = answer_type(method)()
+        whole = response_type(method)()
         with refusals():
             for part in self._begin(self.member.channel.unary_stream, method, request):
                 whole.MergeFrom(part)
@@ -155,11 +155,11 @@ class Doors:
 
     def exchange(self, method, request):
         """Sends one request on the batch stream, and returns its response."""
-        [reply] = self.stream("Stream", request_of("Stream", requests=[{"id": 1, EXCHANGED[method]: request}])).replies
+        [reply] = self.stream("Stream", request_of("Stream", requests=[{"id": 1, BATCH_FIELDS[method]: request}])).replies
         if reply.code:
             assert reply.WhichOneof("response") is None, reply
             raise Refusal(reply.message)
-        return getattr(reply, EXCHANGED[method])
+        return getattr(reply, BATCH_FIELDS[method])
 
     def watch(self, method, request):
         requests = queue.SimpleQueue()
@@ -174,7 +174,7 @@ class Doors:
             for line in map(json.loads, connection.getresponse()):
                 if "error" in line:
                     raise Refusal(line.get("message") or line["error"]["message"])
-                yield json_format.ParseDict(line.get("result", line), answer_type(method)())
+                yield json_format.ParseDict(line.get("result", line), response_type(method)())
 
     def json(self, method, request):
         with contextlib.closing(self.json_lines(method, request)) as lines:

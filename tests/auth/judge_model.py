@@ -99,15 +99,15 @@ class Epoch:
 class Outcome(enum.Enum):
     SERVED = "served"
     DENIED = "denied"  # The user lacks a permission.
-    STRANGER = "stranger"  # The caller's identity was not accepted.
-    VOID = "void"  # The call failed for a reason other than auth.
+    UNAUTHENTICATED = "stranger"  # The caller's identity was not accepted.
+    NO_EFFECT = "void"  # The call failed for a reason other than auth.
     UNKNOWN = "unknown"
 
 
 @dataclass
 class Call:
     """One request and its response. A watch creates one Call for each response."""
-    door: str
+    access_path: str
     login: Login
     request: object
     settled: int  # The epoch that the member was known to have applied when the call began.
@@ -126,7 +126,7 @@ class Call:
                    for name, part in walk(self.answer))
 
 
-class Judge:
+class HistoryChecker:
     """Checks each recorded call against the permissions that could have applied to it."""
 
     def __init__(self, epochs, events):
@@ -205,16 +205,16 @@ class Judge:
         So every change that was acknowledged before the call applies, on every member.
         """
         places = self.places(call, call.acknowledged, call.seen)
-        if call.outcome is Outcome.STRANGER:
+        if call.outcome is Outcome.UNAUTHENTICATED:
             wrongly_denied = all(self.epochs[epoch].knows(call.login) for epoch, _ in places)
         else:
             wrongly_denied = all(self.allowed(call, place) for place in places)
         return "refused with the right" if wrongly_denied else None
 
-    def fault_of(self, call):
+    def violation_of(self, call):
         if call.outcome is Outcome.SERVED:
             return self.violation_in_response(call)
-        return self.violation_in_denial(call) if call.outcome in (Outcome.DENIED, Outcome.STRANGER) else None
+        return self.violation_in_denial(call) if call.outcome in (Outcome.DENIED, Outcome.UNAUTHENTICATED) else None
 
     def may_have_written(self, call, revision):
         puts = {(part.key, part.value) for name, part in walk(call.request) if name == "PutRequest"}
@@ -222,7 +222,7 @@ class Judge:
         return (epoch >= call.acknowledged and all((kv.key, kv.value) in puts for kv in changes if kv.version)
                 and self.allowed(call, (epoch, revision - 1), {(WRITE, kv.key) for kv in changes}))
 
-    def unlawful_revisions(self, calls):
+    def unauthorized_revisions(self, calls):
         """Returns the revisions that no call had the permission to write, whatever its response was."""
         authors, unanswered = defaultdict(list), []
         for call in calls:

@@ -23,8 +23,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
-from judge_doors import EXCHANGED, PATIENCE, Doors, Refusal, load_api, request_of, start_members
-from judge_model import ATOMS, KEYS, OPEN, Call, Epoch, Judge, Login, Outcome
+from judge_doors import BATCH_FIELDS, PATIENCE, ApiClient, Refusal, load_api, request_of, start_members
+from judge_model import ATOMS, KEYS, OPEN, Call, Epoch, HistoryChecker, Login, Outcome
 
 ROOT, NOBODY = Login("root", "password-of-root"), Login("", "")
 USERS, ROLES, LEASES = 3, ("r", "s", "t"), (1, 2, 3)
@@ -34,18 +34,18 @@ CALLS_PER_ROUND = 24
 # password guessing (Auth L6).
 PASSWORDS_PER_NAME = 6
 OUTCOMES = {"permission denied": Outcome.DENIED,
-            "invalid auth token": Outcome.STRANGER,
-            "revision of auth store is old": Outcome.STRANGER,
-            "user name is empty": Outcome.STRANGER,
-            "authentication failed, invalid user ID or password": Outcome.STRANGER,
-            "requested lease not found": Outcome.VOID,
-            "lease already exists": Outcome.VOID}
+            "invalid auth token": Outcome.UNAUTHENTICATED,
+            "revision of auth store is old": Outcome.UNAUTHENTICATED,
+            "user name is empty": Outcome.UNAUTHENTICATED,
+            "authentication failed, invalid user ID or password": Outcome.UNAUTHENTICATED,
+            "requested lease not found": Outcome.NO_EFFECT,
+            "lease already exists": Outcome.NO_EFFECT}
 # Each pair is a method of ApiClient and the RPC that is called through it.
-WAYS = ([(door, method) for door in ("unary", "exchange", "json") for method in (*EXCHANGED, "Range", "Put", "Txn")]
-        + [(door, f"Lease{verb}") for door in ("unary", "json") for verb in ("Grant", "Revoke", "TimeToLive", "Leases")]
+WAYS = ([(access_path, method) for access_path in ("unary", "exchange", "json") for method in (*BATCH_FIELDS, "Range", "Put", "Txn")]
+        + [(access_path, f"Lease{verb}") for access_path in ("unary", "json") for verb in ("Grant", "Revoke", "TimeToLive", "Leases")]
         + [("parts", "RangeStream"), ("parts", "Load")] * 2
         + [("stream", "LeaseKeepAlive"), ("json", "LeaseKeepAlive")])
-WATCH_WAYS = [(door, since) for door in ("watch", "json_lines") for since in ("live", "history")]
+WATCH_WAYS = [(access_path, since) for access_path in ("watch", "json_lines") for since in ("live", "history")]
 
 
 def outcome_of(text, otherwise=Outcome.UNKNOWN):
@@ -66,8 +66,8 @@ class History:
         self.progress = threading.Semaphore(0)
         self.over = False
 
-    def begin(self, door, member, login, request):
-        return Call(door, login, request, member.settled, len(self.epochs) - 1, self.seen)
+    def begin(self, access_path, member, login, request):
+        return Call(access_path, login, request, member.settled, len(self.epochs) - 1, self.seen)
 
     def end(self, call, outcome, answer):
         call = replace(call, proposed=self.proposed, outcome=outcome, answer=answer)
@@ -76,11 +76,11 @@ class History:
             self.seen = max(self.seen, answer.header.revision)
         return call
 
-    def call(self, doors, login, door, method, fields):
-        name = "root" if login == ROOT else f"{door} {method}{' serializable' if fields.get('serializable') else ''}"
-        call = self.begin(name, doors.member, login, request_of(method, **fields))
+    def call(self, api_client, login, access_path, method, fields):
+        name = "root" if login == ROOT else f"{access_path} {method}{' serializable' if fields.get('serializable') else ''}"
+        call = self.begin(name, api_client.member, login, request_of(method, **fields))
         try:
-            return self.end(call, Outcome.SERVED, getattr(doors, door)(method, call.request))
+            return self.end(call, Outcome.SERVED, getattr(api_client, access_path)(method, call.request))
         except Refusal as refusal:
             return self.end(call, outcome_of(str(refusal)), str(refusal))
 
@@ -161,8 +161,8 @@ class Caller(Actor):
         login, token = earlier
         if login == NOBODY or self.chance(0.7):
             login = Login(*self.random.choice([pair for pair in passwords.items() if pair != ROOT]))
-        doors = Doors(self.random.choice(self.history.members), token if self.chance(0.5) else "")
-        call = self.history.call(doors, login, self.random.choice(("unary", "json")), "Authenticate",
+        api_client = ApiClient(self.random.choice(self.history.members), token if self.chance(0.5) else "")
+        call = self.history.call(api_client, login, self.random.choice(("unary", "json")), "Authenticate",
                                  {"name": login.user, "password": login.password})
         return (login, call.answer.token) if call.outcome is Outcome.SERVED else (NOBODY, "")
 
@@ -170,31 +170,31 @@ class Caller(Actor):
         login, token = NOBODY, ""
         while not self.history.over:
             login, token = self.log_in((login, token))
-            with contextlib.closing(Doors(self.random.choice(self.history.members), token)) as doors:
-                self.visit(doors, login)
+            with contextlib.closing(ApiClient(self.random.choice(self.history.members), token)) as api_client:
+                self.visit(api_client, login)
 
-    def visit(self, doors, login):
+    def visit(self, api_client, login):
         for _ in range(25):
-            door, method = self.random.choice(WAYS)
-            call = self.history.call(doors, login, door, method, self.fields(method))
+            access_path, method = self.random.choice(WAYS)
+            call = self.history.call(api_client, login, access_path, method, self.fields(method))
             self.history.progress.release()
-            if call.outcome is Outcome.STRANGER and self.chance(0.3):
+            if call.outcome is Outcome.UNAUTHENTICATED and self.chance(0.3):
                 return
 
 
 class Watcher(Caller):
-    def visit(self, doors, login):
+    def visit(self, api_client, login):
         history = self.history
-        door, since = self.random.choice(WATCH_WAYS)
+        access_path, since = self.random.choice(WATCH_WAYS)
         # The range always contains a key, because the visit ends only after enough events.
         key = self.random.choice(KEYS)
         end = self.random.choice([atom for atom in ATOMS if atom > key] + [OPEN]) if self.chance(0.5) else b""
         request = request_of("Watch", create_request={
             "key": key, "range_end": end, "prev_kv": self.chance(0.5),
             "start_revision": max(1, history.seen - self.random.randrange(50)) if since == "history" else 0})
-        call = history.begin(f"{door} {since}", doors.member, login, request)
+        call = history.begin(f"{access_path} {since}", api_client.member, login, request)
         try:
-            with contextlib.closing(getattr(doors, door)("Watch", request)) as responses:
+            with contextlib.closing(getattr(api_client, access_path)("Watch", request)) as responses:
                 for answer in itertools.islice(responses, 25):
                     if answer.canceled:
                         assert not answer.events, answer
@@ -203,20 +203,20 @@ class Watcher(Caller):
                     history.end(call, Outcome.SERVED, answer)
                     # The watch may have been opened under old permissions, so any epoch that its
                     # member applies later may end it.
-                    call = replace(call, door=f"{door} {since}, open", acknowledged=call.settled, seen=0)
+                    call = replace(call, access_path=f"{access_path} {since}, open", acknowledged=call.settled, seen=0)
         except Refusal as refusal:  # The stream of a deleted user ends with an error (Auth P6).
-            history.end(call, outcome_of(str(refusal), Outcome.STRANGER), str(refusal))
+            history.end(call, outcome_of(str(refusal), Outcome.UNAUTHENTICATED), str(refusal))
 
 
 class Administrator(Actor):
     def __init__(self, history, seed):
         super().__init__(history, seed)
-        first = Doors(history.members[0])
+        first = ApiClient(history.members[0])
         first.ask("UserAdd", name=ROOT.user, password=ROOT.password)
         first.ask("UserGrantRole", user=ROOT.user, role="root")
         self.next = Epoch(first.ask("AuthEnable").header.revision, dict([ROOT]), {ROOT.user: {"root"}})
         history.epochs.append(copy.deepcopy(self.next))
-        self.running_clients = [Doors(member, Doors(member).ask("Authenticate", name=ROOT.user, password=ROOT.password).token)
+        self.running_clients = [ApiClient(member, ApiClient(member).ask("Authenticate", name=ROOT.user, password=ROOT.password).token)
                                 for member in history.members]
         self.passwords_set = Counter()
         for role in ROLES:
@@ -227,8 +227,8 @@ class Administrator(Actor):
     def commit(self, method, **fields):
         """Sends the change that the caller has already made in `next`, and records the new epoch."""
         self.history.proposed += 1
-        doors = self.random.choice(self.running_clients)
-        self.next.revision = doors.ask(method, **fields).header.revision
+        api_client = self.random.choice(self.running_clients)
+        self.next.revision = api_client.ask(method, **fields).header.revision
         self.history.epochs.append(copy.deepcopy(self.next))
 
     def write(self):
@@ -307,32 +307,32 @@ class Administrator(Actor):
         The follower then applies revocations, secrets and grants in one batch, among the calls that
         have waited for it.
         """
-        doors = self.random.choice(self.running_clients)
-        status = doors.ask("Status")
+        api_client = self.random.choice(self.running_clients)
+        status = api_client.ask("Status")
         if status.leader == status.header.member_id:
             return
-        self.running_clients.remove(doors)
-        doors.member.signal(signal.SIGSTOP)
+        self.running_clients.remove(api_client)
+        api_client.member.signal(signal.SIGSTOP)
         for _ in range(4):
             self.change()
-        doors.member.signal(signal.SIGCONT)
-        self.running_clients.append(doors)
+        api_client.member.signal(signal.SIGCONT)
+        self.running_clients.append(api_client)
 
     def run_round(self):
         if self.chance(0.2):
             self.change_while_a_follower_is_paused()
         self.change()
-        for doors in self.running_clients:
-            doors.ask("Range", key=KEYS[0])
-            doors.member.settled = self.history.proposed
+        for api_client in self.running_clients:
+            api_client.ask("Range", key=KEYS[0])
+            api_client.member.settled = self.history.proposed
         for _ in range(CALLS_PER_ROUND):
             assert self.history.progress.acquire(timeout=PATIENCE), "the callers stand still"
 
     def all_events(self):
-        doors, events = self.running_clients[0], []
-        last = doors.ask("Range", key=KEYS[0]).header.revision
+        api_client, events = self.running_clients[0], []
+        last = api_client.ask("Range", key=KEYS[0]).header.revision
         request = request_of("Watch", create_request={"key": OPEN, "range_end": OPEN, "start_revision": 1})
-        with contextlib.closing(doors.watch("Watch", request)) as responses:
+        with contextlib.closing(api_client.watch("Watch", request)) as responses:
             while not events or events[-1].kv.mod_revision < last:
                 events += next(responses).events
         return events
@@ -352,14 +352,14 @@ def run_workload(program, seed, changes):
             while not thread.done():
                 administrator.write()
             thread.result()
-        return history, Judge(history.epochs, administrator.all_events())
+        return history, HistoryChecker(history.epochs, administrator.all_events())
 
 
 def violations(history, checker):
     for call in history.calls:
-        if violation := checker.fault_of(call):
+        if violation := checker.violation_of(call):
             yield f"{violation}: {call}\nthe last of its epochs: {checker.epochs[call.settled:call.proposed + 1][-4:]}"
-    for revision in checker.unlawful_revisions(history.calls):
+    for revision in checker.unauthorized_revisions(history.calls):
         yield f"written without the right: {checker.changes[revision]}\nin {checker.epochs[checker.epoch_of(revision)]}"
     secrets = {"password-of-"} | {call.answer.token for call in history.calls if hasattr(call.answer, "token")}
     for member in history.members:
@@ -371,14 +371,14 @@ def coverage_gaps(history, checker):
     """Prints what was checked, and yields a message wherever the run covered too little."""
     table = defaultdict(Counter)
     for call in history.calls:
-        table[call.door][call.outcome] += 1
+        table[call.access_path][call.outcome] += 1
     print(f"{'':32}", *(f"{outcome.value:>8}" for outcome in Outcome))
-    for door, counts in sorted(table.items()):
-        print(f"{door:32}", *(f"{counts[outcome]:8}" for outcome in Outcome))
-    for door in ({*table, *map(" ".join, WAYS + WATCH_WAYS)} - {"root"}):
-        refused = table[door][Outcome.DENIED] + table[door][Outcome.STRANGER]
-        if not table[door][Outcome.SERVED] or not refused:
-            yield f"too little: {door} was not both served and refused"
+    for access_path, counts in sorted(table.items()):
+        print(f"{access_path:32}", *(f"{counts[outcome]:8}" for outcome in Outcome))
+    for access_path in ({*table, *map(" ".join, WAYS + WATCH_WAYS)} - {"root"}):
+        refused = table[access_path][Outcome.DENIED] + table[access_path][Outcome.UNAUTHENTICATED]
+        if not table[access_path][Outcome.SERVED] or not refused:
+            yield f"too little: {access_path} was not both served and refused"
     for what, count, minimum in (("answers", len(history.calls), 5000), ("revisions", checker.last, 500),
                                  ("keys shown", checker.tally["keys shown"], 1000),
                                  ("answers whose right was changing", sum(map(checker.raced, history.calls)), 100)):
@@ -403,22 +403,22 @@ def undetected_faults(history, checker):
                                              for role, grants in epoch.grants.items()}) for epoch in checker.epochs]
     for how, falsified in (("one change late", late), ("read for write", swapped)):
         for kind in ("Range", "Put", "Txn", "Watch"):
-            if not any(falsified.fault_of(call) for call in served if call.kind == kind):
+            if not any(falsified.violation_of(call) for call in served if call.kind == kind):
                 yield f"blind: {kind}, {how}"
-    for door in {call.door for call in served}:
-        calls = [call for call in served if call.door == door]
-        if not checker.fault_of(replace(calls[0], login=calls[0].login._replace(password="an earlier one"))):
-            yield f"blind: {door} serves the token of another password"
-        for outcome in (Outcome.DENIED, Outcome.STRANGER):
-            if not any(checker.fault_of(replace(call, outcome=outcome)) for call in calls):
-                yield f"blind: {door} says {outcome.value} without a cause"
+    for access_path in {call.access_path for call in served}:
+        calls = [call for call in served if call.access_path == access_path]
+        if not checker.violation_of(replace(calls[0], login=calls[0].login._replace(password="an earlier one"))):
+            yield f"blind: {access_path} serves the token of another password"
+        for outcome in (Outcome.DENIED, Outcome.UNAUTHENTICATED):
+            if not any(checker.violation_of(replace(call, outcome=outcome)) for call in calls):
+                yield f"blind: {access_path} says {outcome.value} without a cause"
     read = copy.deepcopy(next(call for call in served if call.kind == "Range" and call.answer.kvs))
     read.answer.kvs[0].value = b"of a later revision"
-    if not checker.fault_of(read):
+    if not checker.violation_of(read):
         yield "blind: newer data under an older revision"
     put = next(call for call in served if call.kind == "Put")
     with_denied_put = [replace(call, outcome=Outcome.DENIED) if call is put else call for call in history.calls]
-    if put.answer.header.revision not in checker.unlawful_revisions(with_denied_put):
+    if put.answer.header.revision not in checker.unauthorized_revisions(with_denied_put):
         yield "blind: a refused put takes effect"
 
 

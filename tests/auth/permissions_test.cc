@@ -20,8 +20,8 @@ using storage::KeySpan;
 
 // Auth tables in which auth is enabled. Ann has the roles r0, r1 and r2, which have no permissions
 // yet.
-struct Directory {
-  Directory() {
+struct UserDirectory {
+  UserDirectory() {
     Do("kind: ADD_USER user: 'root' password_hash: 'h'");
     Do("kind: GRANT_ROLE user: 'root' role: 'root'");
     Do("kind: ENABLE token_key: 'k'");
@@ -47,7 +47,7 @@ struct Directory {
     change.mutable_permission()->set_range_end(end);
     return Try(change);
   }
-  Rights OfAnn() const {
+  CallerPermissions AnnsPermissions() const {
     return {std::make_shared<AuthTables>(tables),
             {Caller::Kind::kUser, tables.FindUser("ann")->id()}};
   }
@@ -73,7 +73,7 @@ std::vector<std::string> KeysUpTo(size_t length) {
 
 // Compares the range checks with a model that is a set of single keys. The keys are up to one byte
 // longer than any bound, so every gap between two bounds contains one.
-TEST(Rights, ARangeIsPermittedIfEachOfItsKeysIs) {
+TEST(CallerPermissions, ARangeIsPermittedIfEachOfItsKeysIs) {
   base::Rng rng = SeededRng();
   const std::vector<std::string> bounds = KeysUpTo(2), all = KeysUpTo(3);
   const auto keys_of = [&all](const std::string& key, const std::string& end) {
@@ -84,30 +84,31 @@ TEST(Rights, ARangeIsPermittedIfEachOfItsKeysIs) {
     return keys;
   };
   const auto bound = [&] { return bounds[rng.Below(bounds.size())]; };
-  std::map<bool, int> verdicts;
+  std::map<bool, int> outcomes;
   for (int round = 0; round < 300; ++round) {
-    Directory directory;
+    UserDirectory directory;
     std::set<std::string> granted;
     for (uint64_t left = rng.Below(10); left > 0; --left) {
       const std::string key = bound(), end = rng.OneIn(3) ? "" : bound();
       if (directory.Grant(rng.Below(3), key, end).ok()) granted.merge(keys_of(key, end));
     }
-    const Rights rights = directory.OfAnn();
+    const CallerPermissions permissions = directory.AnnsPermissions();
     for (int i = 0; i < 100; ++i) {
       const std::string key = bound(), end = rng.OneIn(5) ? "" : bound();
       const bool may = std::ranges::includes(granted, keys_of(key, end));
-      ASSERT_EQ(rights.OverKeys(Use::kRead, KeySpan::Of(key, end)).ok(), may)
+      ASSERT_EQ(permissions.CheckKeys(AccessMode::kRead, KeySpan::Of(key, end)).ok(), may)
           << ::testing::PrintToString(std::tuple(key, end, granted));
-      ASSERT_EQ(rights.OverKeys(Use::kWrite, KeySpan::Of(key, end)), ErrPermissionDenied());
-      ++verdicts[may];
+      ASSERT_EQ(permissions.CheckKeys(AccessMode::kWrite, KeySpan::Of(key, end)),
+                ErrPermissionDenied());
+      ++outcomes[may];
     }
   }
-  EXPECT_GT(std::min(verdicts[true], verdicts[false]), 3000);
+  EXPECT_GT(std::min(outcomes[true], outcomes[false]), 3000);
 }
 
 // A field that etcd adds fails this test until it is put into one of the two lists. That forces a
 // decision on whether it needs a permission check.
-TEST(Rights, EveryFieldOfARequestIsVisitedOrHarmless) {
+TEST(CallerPermissions, EveryFieldOfARequestIsVisitedOrHarmless) {
   const std::set<std::string> visited = {
       "key",        "range_end", "prev_kv",       "lease",       "compare",
       "success",    "failure",   "request_range", "request_put", "request_delete_range",
@@ -158,14 +159,14 @@ TEST(Rights, EveryFieldOfARequestIsVisitedOrHarmless) {
   EXPECT_EQ(types.size(), 7u);
 }
 
-TEST(Rights, ARoleBeyondItsLimitIsTooOldAndNotDenied) {
-  Directory directory;
+TEST(CallerPermissions, ARoleBeyondItsAgeLimitIsUnavailableAndNotDenied) {
+  UserDirectory directory;
   ASSERT_TRUE(directory.Grant(0, "a", "c").ok() && directory.Grant(1, "c", "e").ok());
   directory.Do("kind: LIMIT_ROLE role: 'r1' max_age_ms: 5000");
   const auto read = [&](std::optional<absl::Duration> age, const char* key, const char* end) {
-    Rights rights = directory.OfAnn();
-    rights.SetAge(age);
-    return rights.OverKeys(Use::kRead, KeySpan::Of(key, end)).code();
+    CallerPermissions permissions = directory.AnnsPermissions();
+    permissions.SetAge(age);
+    return permissions.CheckKeys(AccessMode::kRead, KeySpan::Of(key, end)).code();
   };
   EXPECT_EQ(read(absl::Seconds(5), "a", "e"), absl::StatusCode::kOk);
   EXPECT_EQ(read(absl::Milliseconds(5001), "a", "e"), absl::StatusCode::kUnavailable);
@@ -184,36 +185,37 @@ TEST(Rights, ARoleBeyondItsLimitIsTooOldAndNotDenied) {
 struct LeaseOfKeys {
   absl::Status ScanLeaseKeys(int64_t, std::string_view from, std::string_view end,
                              const storage::MvccStore::KeyVisitor& visit) const {
-    looks.push_back(fmt::format("{}-{}", from, end));
+    scans.push_back(fmt::format("{}-{}", from, end));
     const auto it = keys.lower_bound(std::string(from));
     if (it != keys.end() && (end.empty() || *it < end)) visit(*it);
     return absl::OkStatus();
   }
   std::set<std::string> keys;
-  mutable std::vector<std::string> looks = {};
+  mutable std::vector<std::string> scans = {};
 };
 
-TEST(Rights, ALeaseIsSearchedOnlyWhereTheCallerHasNoRight) {
-  Directory directory;
+TEST(CallerPermissions, ALeaseIsScannedOnlyWhereTheCallerHasNoPermission) {
+  UserDirectory directory;
   ASSERT_TRUE(directory.Grant(0, "a", "b").ok() && directory.Grant(1, "c", "d").ok());
   const LeaseOfKeys lease = {{"a", "a1", "c1"}};
-  EXPECT_TRUE(directory.OfAnn().OverLease(Use::kRead, 1, lease).ok());
-  EXPECT_THAT(lease.looks, ::testing::ElementsAre(std::string("\0-a", 3), "b-c", "d-"));
+  EXPECT_TRUE(directory.AnnsPermissions().CheckLease(AccessMode::kRead, 1, lease).ok());
+  EXPECT_THAT(lease.scans, ::testing::ElementsAre(std::string("\0-a", 3), "b-c", "d-"));
 }
 
-TEST(Rights, AKeyOfALeaseIsFoundInAnyOfManyGaps) {
-  Directory directory;
+TEST(CallerPermissions, AKeyOfALeaseIsFoundInAnyOfManyGaps) {
+  UserDirectory directory;
   for (int i = 100; i < 300; i += 2)
     ASSERT_TRUE(directory.Grant(i % 3, std::to_string(i), "").ok());
   for (int i = 100; i < 300; ++i) {
     const LeaseOfKeys lease = {{"110", "200", std::to_string(i)}};
-    EXPECT_EQ(directory.OfAnn().OverLease(Use::kRead, 1, lease).ok(), i % 2 == 0) << i;
-    EXPECT_LT(lease.looks.size(), 20u);
+    EXPECT_EQ(directory.AnnsPermissions().CheckLease(AccessMode::kRead, 1, lease).ok(), i % 2 == 0)
+        << i;
+    EXPECT_LT(lease.scans.size(), 20u);
   }
 }
 
 TEST(AuthTables, RootIsNotLockedOutByAnEmptyPassword) {
-  Directory directory;
+  UserDirectory directory;
   const auto empty = Parse<Change>("kind: CHANGE_PASSWORD user: 'root'");
   EXPECT_TRUE(absl::IsFailedPrecondition(directory.Try(empty)));
   directory.Do("kind: DISABLE");
@@ -233,9 +235,9 @@ std::set<std::string> ContentOf(const AuthTables& tables) {
   return lines;
 }
 
-TEST(AuthTables, RecordsSayWhatMemorySaysAndCopiesStayAsTheyWere) {
+TEST(AuthTables, StoredRecordsMatchMemoryAndCopiesDoNotChange) {
   base::Rng rng = SeededRng();
-  Directory directory;
+  UserDirectory directory;
   const auto word = [&rng] { return std::array{"", "a", "ab", "b", "root"}[rng.Below(5)]; };
   for (int i = 0; i < 3000; ++i) {
     const AuthTables copy = directory.tables;
@@ -261,7 +263,7 @@ TEST(AuthTables, RecordsSayWhatMemorySaysAndCopiesStayAsTheyWere) {
 }
 
 TEST(AuthTables, EachLimitIsReachedAndRefusesTheNext) {
-  Directory directory;
+  UserDirectory directory;
   const auto fill = [&](const char* text, auto vary) {
     auto change = Parse<Change>(text);
     for (size_t made = 0;; ++made) {
@@ -288,7 +290,8 @@ TEST(AuthTables, EachLimitIsReachedAndRefusesTheNext) {
   }
   directory.tables.Put(directory.tables.FindRole("r0")->record, most);
   EXPECT_EQ(fill("kind: GRANT_PERMISSION role: 'r0' permission { read: true }", key), 5u);
-  EXPECT_TRUE(directory.OfAnn().OverKeys(Use::kRead, KeySpan::Of("k09000", "")).ok());
+  EXPECT_TRUE(
+      directory.AnnsPermissions().CheckKeys(AccessMode::kRead, KeySpan::Of("k09000", "")).ok());
   EXPECT_TRUE(directory.Grant(1, std::string(kPermissionKeyBytesMax, 'k'), "").ok());
   EXPECT_FALSE(directory.Grant(1, std::string(kPermissionKeyBytesMax + 1, 'k'), "").ok());
 }

@@ -18,7 +18,7 @@ import unittest
 from pathlib import Path
 
 import grpc
-from judge_doors import PATIENCE, Doors, Member, Refusal, load_api, request_of
+from judge_doors import PATIENCE, ApiClient, Member, Refusal, load_api, request_of
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tls"))
 sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
@@ -59,15 +59,15 @@ class OneMember(unittest.TestCase):
         self.url = self.member.connect()
         self.enterContext(self.member.channel)
 
-    def doors(self, token=""):
-        return self.enterContext(contextlib.closing(Doors(self.member, token)))
+    def api_client(self, token=""):
+        return self.enterContext(contextlib.closing(ApiClient(self.member, token)))
 
-    def turn_on(self):
+    def enable_auth_with_users(self):
         """Enables auth, and returns clients for root, ann and bob.
 
         ann may read and write [a, c), and bob has no role.
         """
-        anonymous = self.doors()
+        anonymous = self.api_client()
         for name in ("root", "ann", "bob"):
             anonymous.ask("UserAdd", name=name, password=f"hush-{name}")
         anonymous.ask("UserGrantRole", user="root", role="root")
@@ -75,7 +75,7 @@ class OneMember(unittest.TestCase):
         anonymous.ask("RoleGrantPermission", name="r", perm={"permType": "READWRITE", "key": b"a", "range_end": b"c"})
         anonymous.ask("UserGrantRole", user="ann", role="r")
         anonymous.ask("AuthEnable")
-        return [self.doors(anonymous.ask("Authenticate", name=name, password=f"hush-{name}").token) for name in ("root", "ann", "bob")]
+        return [self.api_client(anonymous.ask("Authenticate", name=name, password=f"hush-{name}").token) for name in ("root", "ann", "bob")]
 
     def shell(self, script):
         environment = {"PATH": f"{BUILD}/bin:{os.environ['PATH']}", "HOLDFAST_ENDPOINTS": getattr(self, "url", "")}
@@ -108,7 +108,7 @@ class OneMember(unittest.TestCase):
 class Auth(OneMember):
     def assert_every_method_is_guarded(self, *flags):
         self.start(*flags)
-        _, _, bob = self.turn_on()
+        _, _, bob = self.enable_auth_with_users()
         methods = list(client_methods())
         self.assertGreater(len(methods), 60)
         for package, method in methods:
@@ -122,7 +122,7 @@ class Auth(OneMember):
 
     def test_a_lease_is_as_guarded_as_its_keys(self):
         self.start()
-        root, ann, _ = self.turn_on()
+        root, ann, _ = self.enable_auth_with_users()
         ann.ask("LeaseGrant", ID=1, TTL=600)
         ann.ask("Put", key=b"a", lease=1)
         uses = (lambda: ann.stream("LeaseKeepAlive", request_of("LeaseKeepAlive", ID=1)), lambda: ann.ask("LeaseLeases"),
@@ -137,7 +137,7 @@ class Auth(OneMember):
 
     def test_what_a_member_does_by_itself_needs_no_user(self):
         self.start()
-        root, ann, _ = self.turn_on()
+        root, ann, _ = self.enable_auth_with_users()
         ann.ask("Put", key=b"a", lease=ann.ask("LeaseGrant", TTL=2).ID)
         create = request_of("Watch", create_request={"key": b"a", "start_revision": 1, "filters": ["NOPUT"]})
         with contextlib.closing(ann.watch("Watch", create)) as responses:
@@ -151,7 +151,7 @@ class Auth(OneMember):
 
     def test_a_waiter_for_a_lock_is_removed_when_it_loses_the_permission(self):
         self.start()
-        root, ann, _ = self.turn_on()
+        root, ann, _ = self.enable_auth_with_users()
         self.assertIn("key", self.post("lock/lock", f"-H Authorization:{root.token}", name=b64("a")))
         with contextlib.closing(root.watch("Watch", request_of("Watch", create_request={"key": b"a", "range_end": b"b"}))) as queue:
             next(queue)
@@ -166,7 +166,7 @@ class Auth(OneMember):
 
     def test_no_secret_reaches_a_log_an_error_or_the_disk(self):
         self.start()
-        root, _, _ = self.turn_on()
+        root, _, _ = self.enable_auth_with_users()
         printed = self.shell(f"curl -sS {self.url}/metrics")
         for body in ('{"name":"ann","password":"hush-wrong"}', '{"name":"hush-as-name"}', '{"password":hush-bare}',
                      '{"name":"ann" "password":"hush-comma"}', '{"password":["hush-list"]}', '{"password":"hush-cut', '{"password":4711081547110815}',
@@ -184,24 +184,24 @@ class Auth(OneMember):
         secret = os.urandom(32).hex()
         Path("key").write_text(secret)
         self.start("--auth-token=jwt,priv-key=key,sign-method=HS256")
-        root, ann, _ = self.turn_on()
+        root, ann, _ = self.enable_auth_with_users()
 
         def signed(**claims):
             def part(data):
                 return base64.urlsafe_b64encode(data).decode().rstrip("=")
             text = ".".join(part(json.dumps(fields).encode()) for fields in ({"alg": "HS256"}, claims))
-            return self.doors(f"{text}.{part(hmac.digest(secret.encode(), text.encode(), 'sha256'))}")
+            return self.api_client(f"{text}.{part(hmac.digest(secret.encode(), text.encode(), 'sha256'))}")
 
         revision = root.ask("AuthStatus").authRevision
         foreign = signed(username="ann", revision=revision, exp=2**33)
         self.assertEqual(ann.token.count("."), 2)
         root.ask("RoleAdd", name="elsewhere")
-        for doors in (ann, foreign):
-            doors.ask("Put", key=b"a")
+        for api_client in (ann, foreign):
+            api_client.ask("Put", key=b"a")
         root.ask("UserChangePassword", name="ann", password="new")
-        for doors in (ann, foreign, signed(username="root", revision=revision, exp=1), signed(username="x", revision=99, exp=2**33)):
+        for api_client in (ann, foreign, signed(username="root", revision=revision, exp=1), signed(username="x", revision=99, exp=2**33)):
             with self.refused(BAD_TOKEN):
-                doors.ask("Put", key=b"a")
+                api_client.ask("Put", key=b"a")
         self.shell("export HOLDFAST_USER=root:hush-root; holdfastctl auth end-tokens --all; holdfastctl put a again")
         with self.refused(BAD_TOKEN):
             root.ask("Put", key=b"a")
@@ -209,7 +209,7 @@ class Auth(OneMember):
     def test_jwt_keys_are_reloaded_and_an_unusable_file_changes_nothing(self):
         Path("key").write_text("a" * 64)
         self.start("--auth-token=jwt,priv-key=key,sign-method=HS256")
-        _, ann, _ = self.turn_on()
+        _, ann, _ = self.enable_auth_with_users()
 
         def await_failing(value):
             line = f"holdfast_auth_jwt_keys_failing {value}"
@@ -221,13 +221,13 @@ class Auth(OneMember):
         self.shell(f"printf {'b' * 64} > next; mv next key")
         await_failing(0)
         eventually(lambda: BAD_TOKEN in self.raw("etcdserverpb", "Maintenance/Status", ann.token))
-        token = self.doors().ask("Authenticate", name="ann", password="hush-ann").token
+        token = self.api_client().ask("Authenticate", name="ann", password="hush-ann").token
         self.assertEqual(token.count("."), 2)
-        self.doors(token).ask("Put", key=b"a")
+        self.api_client(token).ask("Put", key=b"a")
 
     def test_an_open_member_list_shows_unauthenticated_clients_only_what_they_need(self):
         self.start("--auth-open-member-list")
-        _, _, bob = self.turn_on()
+        _, _, bob = self.enable_auth_with_users()
         for token in ("", bob.token[:-1]):
             for linearizable in (False, True):
                 member, = self.post("cluster/member/list", f"-H 'Authorization: {token}'",

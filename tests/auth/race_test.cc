@@ -13,36 +13,36 @@ class AuthRace : public AuthMember {
   static constexpr char kRevoke[] = "kind: REVOKE_ROLE user: 'ann' role: 'r'";
   static constexpr char kGrant[] = "kind: GRANT_ROLE user: 'ann' role: 'r'";
   static constexpr char kPutSecret[] = "put { key: 'a' value: 'secret' }";
-  static constexpr char kOld[] = "3 etcdserver: revision of auth store is old";
+  static constexpr char kAuthRevisionOld[] = "3 etcdserver: revision of auth store is old";
 
-  void SetUp() override { TurnOn(); }
+  void SetUp() override { EnableAuthWithUsers(); }
 
-  static auto Says(const char* words) { return ::testing::HasSubstr(words); }
+  static auto HasText(const char* text) { return ::testing::HasSubstr(text); }
   static std::string NewPassword(const char* password) {
     return fmt::format("kind: CHANGE_PASSWORD user: 'ann' password_hash: '{}'",
                        base::HashPassword(base::Secret(password), base::kBcryptCostMin).value());
   }
-  std::unique_ptr<TextCall> Watch(const Metadata& who, const std::string& terms = "") {
-    auto watch = Open(who, "Watch.Watch", "create_request { key: 'a' " + terms + "}");
+  std::unique_ptr<TextCall> Watch(const Metadata& who, const std::string& options = "") {
+    auto watch = Open(who, "Watch.Watch", "create_request { key: 'a' " + options + "}");
     EXPECT_EQ(watch->Read(), "OK created: true");
     return watch;
   }
   std::string Exchange(const std::string& request) {
     TextCall stream(channel_, "Exchange.Stream", ann_);
-    EXPECT_THAT(stream.Read(), Says("limits"));
+    EXPECT_THAT(stream.Read(), HasText("limits"));
     stream.Write("requests { id: 1 " + request + " }");
     return stream.Read();
   }
   uint64_t OpenSession() {
-    return Parse<v1::SessionOpenResponse>(Ask(ann_, "Sessions.Open").substr(2)).session();
+    return Parse<v1::SessionOpenResponse>(Call(ann_, "Sessions.Open").substr(2)).session();
   }
-  static Metadata Stamped(Metadata who, uint64_t session, int sequence) {
+  static Metadata WithRequestId(Metadata who, uint64_t session, int sequence) {
     who[kSessionKey] = fmt::format("{:x}-{}-1-d", session, sequence);
     return who;
   }
 };
 
-TEST_F(AuthRace, RevokeBehindTheDoor) {
+TEST_F(AuthRace, ARevokeAfterTheInterceptorDeniesTheCall) {
   for (const auto& [method, request] : {std::pair{"KV.Put", "key: 'b'"},
                                         {"KV.DeleteRange", "key: 'a'"},
                                         {"KV.Txn", "success { request_put { key: 'b' } }"},
@@ -50,158 +50,159 @@ TEST_F(AuthRace, RevokeBehindTheDoor) {
                                         {"KV.Range", "key: 'a'"},
                                         {"KV.RangeStream", "key: 'a'"},
                                         {"Auth.RoleGet", "role: 'r'"}}) {
-    ApplyWhenAsked({kRevoke, kPutSecret});
-    EXPECT_EQ(Ask(ann_, method, request), kDenied) << method;
+    ApplyOnCatchUp({kRevoke, kPutSecret});
+    EXPECT_EQ(Call(ann_, method, request), kDenied) << method;
     Apply({kGrant});
   }
   for (const char* request :
        {"put { key: 'b' }", "range { key: 'a' }", "range { key: 'a' range_end: 'b' }"}) {
-    ApplyWhenAsked({kRevoke, kPutSecret});
-    EXPECT_THAT(Exchange(request), Says("code: 7")) << request;
+    ApplyOnCatchUp({kRevoke, kPutSecret});
+    EXPECT_THAT(Exchange(request), HasText("code: 7")) << request;
     Apply({kGrant});
   }
-  EXPECT_EQ(Ask(root_, "KV.Range", "key: 'b'"), "OK");
+  EXPECT_EQ(Call(root_, "KV.Range", "key: 'b'"), "OK");
 }
 
-TEST_F(AuthRace, RootIsRevokedBehindTheDoor) {
+TEST_F(AuthRace, RevokingRootAfterTheInterceptorDeniesTheCall) {
   for (const auto& [method, request] :
        {std::pair{"KV.Compact", "revision: 1"}, {"Auth.AuthDisable", ""}, {"Auth.UserList", ""}}) {
     Apply({"kind: GRANT_ROLE user: 'ann' role: 'root'"});
-    ApplyWhenAsked({"kind: REVOKE_ROLE user: 'ann' role: 'root'"});
-    EXPECT_EQ(Ask(ann_, method, request), kDenied) << method;
+    ApplyOnCatchUp({"kind: REVOKE_ROLE user: 'ann' role: 'root'"});
+    EXPECT_EQ(Call(ann_, method, request), kDenied) << method;
   }
 }
 
-TEST_F(AuthRace, AGrantThroughAnotherMemberCountsAtOnce) {
+TEST_F(AuthRace, AGrantThroughAnotherMemberAppliesImmediately) {
   const auto granted_elsewhere = [this] {
     Apply({kRevoke});
-    ApplyWhenAsked({kGrant});
+    ApplyOnCatchUp({kGrant});
   };
   granted_elsewhere();
-  EXPECT_EQ(Ask(ann_, "KV.Range", "key: 'a' serializable: true"), "OK");
+  EXPECT_EQ(Call(ann_, "KV.Range", "key: 'a' serializable: true"), "OK");
   granted_elsewhere();
-  EXPECT_THAT(Exchange("put { key: 'a' }"), Says("put { header"));
+  EXPECT_THAT(Exchange("put { key: 'a' }"), HasText("put { header"));
   granted_elsewhere();
   Watch(ann_);
-  ApplyWhenAsked({NewPassword("new")});
+  ApplyOnCatchUp({NewPassword("new")});
   EXPECT_TRUE(Login("ann", "new").contains("token"));
 }
 
-TEST_F(AuthRace, ATokenFromTheFutureIsNeverInvalidForBeingUnknown) {
+TEST_F(AuthRace, ATokenNewerThanTheMemberIsInvalidOnlyAfterCatchingUp) {
   const auto issued_elsewhere = [this] {
     UserRecord user = *machine_->auth()->FindUser("ann");
     user.set_password_id(machine_->auth()->state.revision() + 1);
     return Metadata{{"token", Tokens::Issue(*machine_->auth(), user, base::Secret("new"), 0)}};
   };
   const char* const get = "key: 'a' serializable: true";
-  ApplyWhenAsked({NewPassword("new")});
-  EXPECT_EQ(Ask(issued_elsewhere(), "KV.Range", get), "OK");
-  EXPECT_EQ(Ask(issued_elsewhere(), "KV.Range", get), kBadToken) << "the leader knows no more";
+  ApplyOnCatchUp({NewPassword("new")});
+  EXPECT_EQ(Call(issued_elsewhere(), "KV.Range", get), "OK");
+  EXPECT_EQ(Call(issued_elsewhere(), "KV.Range", get), kBadToken) << "the leader knows no more";
   LoseQuorum(absl::Minutes(1));
-  EXPECT_EQ(Ask(issued_elsewhere(), "KV.Range", get),
+  EXPECT_EQ(Call(issued_elsewhere(), "KV.Range", get),
             "14 holdfast: this login is newer than this member's data");
 }
 
-TEST_F(AuthRace, UserMadeAnewUnderAnOldEntry) {
-  ApplyWhenAsked({"kind: DELETE_USER user: 'ann'", "kind: ADD_USER user: 'ann'", kGrant});
-  EXPECT_EQ(Ask(ann_, "KV.Put", "key: 'a'"), kOld);
+TEST_F(AuthRace, AWriteFailsIfItsUserIsRecreatedBeforeApply) {
+  ApplyOnCatchUp({"kind: DELETE_USER user: 'ann'", "kind: ADD_USER user: 'ann'", kGrant});
+  EXPECT_EQ(Call(ann_, "KV.Put", "key: 'a'"), kAuthRevisionOld);
 }
 
-TEST_F(AuthRace, EnableUnderCallsOfNobody) {
+TEST_F(AuthRace, EnablingAuthFailsAnonymousCallsInFlight) {
   for (const char* method : {"KV.Put", "KV.Range"}) {
     Apply({"kind: DISABLE"});
     const auto watch = Watch({});
-    ApplyWhenAsked({"kind: ENABLE token_key: 'k'", kPutSecret});
-    EXPECT_EQ(Ask({}, method, "key: 'a'"), kNoName);
-    Dispatch();
+    ApplyOnCatchUp({"kind: ENABLE token_key: 'k'", kPutSecret});
+    EXPECT_EQ(Call({}, method, "key: 'a'"), kEmptyUserName);
+    DispatchWatches();
     EXPECT_EQ(watch->Read(), "14 holdfast: this stream needs a new login");
   }
 }
 
-TEST_F(AuthRace, PasswordChangedBetweenDoorAndApplyIsNoStampsAnswer) {
+TEST_F(AuthRace, AWriteThatFailsOnAPasswordChangeCanReuseItsRequestId) {
   const uint64_t session = OpenSession();
-  ApplyWhenAsked({NewPassword("new")});
-  EXPECT_EQ(Ask(Stamped(ann_, session, 1), "KV.Put", "key: 'a'"), kOld);
-  EXPECT_EQ(Ask(Stamped(Login("ann", "new"), session, 1), "KV.Put", "key: 'a'"), "OK");
+  ApplyOnCatchUp({NewPassword("new")});
+  EXPECT_EQ(Call(WithRequestId(ann_, session, 1), "KV.Put", "key: 'a'"), kAuthRevisionOld);
+  EXPECT_EQ(Call(WithRequestId(Login("ann", "new"), session, 1), "KV.Put", "key: 'a'"), "OK");
 }
 
-TEST_F(AuthRace, RepeatedStampAfterRevoke) {
+TEST_F(AuthRace, ARetryAfterARevokeGetsItsOutcomeButNoData) {
   const uint64_t session = OpenSession();
   const auto put = [&](int sequence, const char* request) {
-    return Ask(Stamped(ann_, session, sequence), "KV.Put", request);
+    return Call(WithRequestId(ann_, session, sequence), "KV.Put", request);
   };
   EXPECT_EQ(put(1, "key: 'a' value: 'secret'"), "OK");
-  EXPECT_THAT(put(2, "key: 'a' prev_kv: true"), Says("secret"));
+  EXPECT_THAT(put(2, "key: 'a' prev_kv: true"), HasText("secret"));
   Apply({kRevoke});
   EXPECT_EQ(put(1, "key: 'a' value: 'secret'"), "OK") << "it did take effect";
   EXPECT_THAT(Exchange(fmt::format("put {{ key: 'a' }} session {{ session: {} sequence: 1 "
                                    "lowest_unacknowledged: 1 digest: 13 }}",
                                    session)),
-              Says("deduplicated: true"));
-  EXPECT_THAT(put(2, "key: 'a' prev_kv: true"), Says("took effect, once, at revision 3"));
+              HasText("deduplicated: true"));
+  EXPECT_THAT(put(2, "key: 'a' prev_kv: true"), HasText("took effect, once, at revision 3"));
   Apply({"kind: ADD_ROLE role: 'b'", "kind: GRANT_ROLE user: 'ann' role: 'b'",
          "kind: GRANT_PERMISSION role: 'b' permission { key: 'b' write: true }"});
-  EXPECT_THAT(put(2, "key: 'b'"), Says("permission to read")) << "whatever the digest claims";
+  EXPECT_THAT(put(2, "key: 'b'"), HasText("permission to read")) << "whatever the digest claims";
   EXPECT_EQ(put(3, "key: 'a'"), kDenied);
   Apply({kGrant});
   EXPECT_EQ(put(3, "key: 'a'"), kDenied) << "a late copy must not make that a lie";
   admission_.SetDeniedUsers({"ann"});
   EXPECT_EQ(put(1, "key: 'a' value: 'secret'"), "OK");
-  EXPECT_THAT(put(2, "key: 'a' prev_kv: true"), Says("permission to read"));
+  EXPECT_THAT(put(2, "key: 'a' prev_kv: true"), HasText("permission to read"));
   EXPECT_EQ(put(4, "key: 'a'"), kDenied);
-  EXPECT_EQ(Ask(Stamped(ann_, session, 5), "KV.Txn", "compare { key: 'a' }"), kDenied);
+  EXPECT_EQ(Call(WithRequestId(ann_, session, 5), "KV.Txn", "compare { key: 'a' }"), kDenied);
   EXPECT_EQ(machine_->applied_state().revision, 3);
 }
 
-TEST_F(AuthRace, WhatIsDeniedTakesNoRoom) {
+TEST_F(AuthRace, ADeniedWriteUsesNoSpace) {
   const uint64_t session = OpenSession();
   admission_.SetRoom(1);
-  EXPECT_EQ(Ask(Stamped(ann_, session, 1), "KV.Put", "key: 'z'"), kDenied);
-  EXPECT_THAT(Exchange("put { key: 'z' }"), Says("code: 7"));
+  EXPECT_EQ(Call(WithRequestId(ann_, session, 1), "KV.Put", "key: 'z'"), kDenied);
+  EXPECT_THAT(Exchange("put { key: 'z' }"), HasText("code: 7"));
   EXPECT_FALSE(admission_.TakeRefusedForRoom());
   auto command = Parse<command::v1::Command>("put { key: 'z' value: 'large' }");
   Sign({Caller::Kind::kDeniedUser, 5}, &command);
   EXPECT_EQ(Text(command), "put { } user_id: 5 denied: true");
 }
 
-TEST_F(AuthRace, ASessionIsItsOwners) {
+TEST_F(AuthRace, OnlyItsOwnerCanUseOrCloseAWriteSession) {
   const uint64_t session = OpenSession();
-  EXPECT_THAT(Ask(Stamped(root_, session, 1), "KV.Put", "key: 'a'"), Says("SESSION_EXPIRED"));
-  EXPECT_EQ(Ask(root_, "Sessions.Close", fmt::format("session: {}", session)), "OK");
-  EXPECT_EQ(Ask(Stamped(ann_, session, 1), "KV.Put", "key: 'a'"), "OK");
+  EXPECT_THAT(Call(WithRequestId(root_, session, 1), "KV.Put", "key: 'a'"),
+              HasText("SESSION_EXPIRED"));
+  EXPECT_EQ(Call(root_, "Sessions.Close", fmt::format("session: {}", session)), "OK");
+  EXPECT_EQ(Call(WithRequestId(ann_, session, 1), "KV.Put", "key: 'a'"), "OK");
 }
 
-TEST_F(AuthRace, RevokeThenSecretInOneBatchBeforeAWatcher) {
+TEST_F(AuthRace, AWatchGetsNoEventAfterARevokeInTheSameBatch) {
   const auto watch = Watch(ann_), bystander = Watch(root_);
   Apply({kRevoke, kPutSecret});
-  Dispatch();
+  DispatchWatches();
   EXPECT_EQ(watch->Read(),
             "OK canceled: true cancel_reason: 'rpc error: code = PermissionDenied desc = "
             "etcdserver: permission denied'");
-  EXPECT_THAT(bystander->Read(), Says("secret"));
+  EXPECT_THAT(bystander->Read(), HasText("secret"));
 }
 
-TEST_F(AuthRace, RevokeThenSecretWhileAWatcherReadsTheHistory) {
+TEST_F(AuthRace, AWatchThatReadsTheHistoryGetsNoEventAfterARevoke) {
   Apply({"put { key: 'b' }"});
-  Dispatch();
+  DispatchWatches();
   const auto watch = Watch(ann_, "start_revision: 1");
   ASSERT_TRUE(hub_->StepCatchUp());  // This step only plans the pass over the history.
   Apply({kRevoke, kPutSecret});
   while (hub_->StepCatchUp()) {
   }
-  EXPECT_THAT(watch->Read(), Says("permission denied"));
+  EXPECT_THAT(watch->Read(), HasText("permission denied"));
 }
 
-TEST_F(AuthRace, ANewPasswordEndsAWatchWithNoWordOfProgress) {
+TEST_F(AuthRace, ANewPasswordEndsAWatchWithoutAProgressNotification) {
   const auto watch = Watch(ann_);
   Apply({NewPassword("new"), kPutSecret});
   // The server reads the second request only after it has handled the first.
   for (int i = 0; i < 2; ++i) watch->Write("progress_request {}");
-  Dispatch();
+  DispatchWatches();
   EXPECT_EQ(watch->Read(), "14 holdfast: this stream needs a new login");
 }
 
-TEST_F(AuthRace, RevokeBetweenTheParts) {
+TEST_F(AuthRace, ARevokeEndsAStreamedRead) {
   const std::string value(256 << 10, 'v');  // Each response is larger than the stream's window.
   for (int i = 0; i < 20; ++i) Apply({fmt::format("put {{ key: 'a{}' value: '{}' }}", i, value)});
   for (const auto& [method, request] :
@@ -214,12 +215,12 @@ TEST_F(AuthRace, RevokeBetweenTheParts) {
     EXPECT_EQ(part.substr(0, 100), kDenied) << method;
     Apply({kGrant});
   }
-  EXPECT_EQ(Ask(ann_, "Mirror.Load", "prefix: ''"), kDenied);
+  EXPECT_EQ(Call(ann_, "Mirror.Load", "prefix: ''"), kDenied);
 }
 
 // At every log index, either ann has her role or the secret exists, but never both. Some changes
 // arrive as snapshots.
-TEST_F(AuthRace, DataAndRightsAreOfOneInstant) {
+TEST_F(AuthRace, AReadSeesDataAndPermissionsOfTheSameIndex) {
   const auto other =
       KvStateMachine::Open({.dir = dir_ / "other", .cluster_id = 11, .store = {}}).value();
   const auto copy = [](KvStateMachine& from, KvStateMachine& to) {
@@ -231,7 +232,7 @@ TEST_F(AuthRace, DataAndRightsAreOfOneInstant) {
   std::thread reader([&] {
     while (!done) {
       const Admission::Reading reading = admission_.BeginReading(ann, *machine_);
-      ASSERT_NE(reading.rights.ToReadPrefix("a").ok(), reading.view->Get("a")->has_value());
+      ASSERT_NE(reading.rights.CheckReadPrefix("a").ok(), reading.view->Get("a")->has_value());
     }
   });
   for (int round = 0; round < 3000; ++round) {

@@ -33,14 +33,14 @@ class WithRootPassword(Cluster):
         self.password.write_bytes(b"\xef\xbb\xbf" + ROOT["password"].encode() + b" \r\n")
         self.members = [self.new_member(name) for name in names]
         for member in self.members:
-            member.flags += [self.everybody(), f"--root-password-file={self.password}", "--audit-log=stderr"]
+            member.flags += [self.initial_cluster_flag(), f"--root-password-file={self.password}", "--audit-log=stderr"]
         return self.members[:]
 
     def start(self, members):
         for member in members:
             member.start()
         for member in members:
-            member.await_vote()
+            member.await_ready()
         return members
 
     def refused(self, words):
@@ -75,7 +75,7 @@ class Bootstrap(WithRootPassword):
         a.stop()
         self.password.write_text("another")
         self.start([a])
-        a.says("auth is OFF")
+        a.await_log("auth is OFF")
         a.call("auth/enable")
         a.put("as before", a.login())
 
@@ -86,7 +86,7 @@ class Bootstrap(WithRootPassword):
         for name, file in (("b", self.password), ("c", self.folder / "long gone")):
             late = self.add(learner=True, name=name)
             late.start(NEW, f"--root-password-file={file}")
-            late.says("published")
+            late.await_log("published")
             a.put("as before", late.login())
 
     def test_a_cluster_with_keys_waits_for_every_member(self):
@@ -95,9 +95,9 @@ class Bootstrap(WithRootPassword):
         c.stop()
         a.stop()
         a.start(NEW, f"--root-password-file={self.folder}/password")
-        a.says("start or remove c")
+        a.await_log("start or remove c")
         c.start()
-        a.await_vote()
+        a.await_ready()
         self.assertEqual(b.get(b.login()), "secret")
 
     def test_a_bad_file_keeps_it_from_starting(self):
@@ -138,15 +138,15 @@ class Recovery(WithRootPassword):
         with self.refused("authentication failed"):
             self.login(a)
         a.stop()  # Its vote is already in the log.
-        b.await_vote()
+        b.await_ready()
         self.request.write_bytes(b"\xef\xbb\xbf  " + self.request.read_bytes().replace(b"\n", b"\r\n\r\n"))
         self.assertIn("root has the new password", self.vote(b))
         self.assertIn("nothing was changed", self.vote(c))
         c.stop()
-        c.says('"event":"root-recovered"')
+        c.await_log('"event":"root-recovered"')
         self.start([a])
         for member in (a, b):
-            member.says('"event":"root-recovered"')
+            member.await_log('"event":"root-recovered"')
             self.assertEqual(member.metrics()["holdfast_auth_root_recoveries_total"], 1)
             member.put("mine", self.login(member))
             with self.refused("invalid auth token"):
@@ -172,7 +172,7 @@ class Recovery(WithRootPassword):
             self.assertIn(message, self.vote(a, code=5))
         (a.data / "by-hand").write_text(intact.replace("$2b$10", "$2b$04"))
         (a.data / "by-hand").rename(a.data / "recover-root")
-        a.says("refused: the request was cut or changed")
+        a.await_log("refused: the request was cut or changed")
         a.put("as before", a.login())
 
 

@@ -16,7 +16,7 @@ class TokensTest : public ::testing::Test {
     user_.set_password_id(7);
     token_ = Tokens::Issue(tables_, user_, password_, 1000);
   }
-  bool Holds(std::string_view token, uint64_t now_ms = 1000) {
+  bool IsValid(std::string_view token, uint64_t now_ms = 1000) {
     return tokens_.Check(token, tables_, now_ms).caller.kind != Caller::Kind::kBadToken;
   }
 
@@ -29,54 +29,55 @@ class TokensTest : public ::testing::Test {
 
 TEST_F(TokensTest, NamesItsUserAndPassword) {
   // As on a member whose time lags.
-  const TokenVerdict verdict = tokens_.Check(token_, tables_, 0);
-  EXPECT_EQ(verdict.caller, (Caller{Caller::Kind::kUser, 5, 7}));
-  EXPECT_FALSE(verdict.from_the_future);
+  const TokenCheckResult result = tokens_.Check(token_, tables_, 0);
+  EXPECT_EQ(result.caller, (Caller{Caller::Kind::kUser, 5, 7}));
+  EXPECT_FALSE(result.newer_than_tables);
   EXPECT_NE(Tokens::Issue(tables_, user_, password_, 1000), token_);
 }
 
-TEST_F(TokensTest, NoOtherTextHolds) {
-  ASSERT_TRUE(Holds(token_));
-  EXPECT_FALSE(Holds(token_ + "="));
+TEST_F(TokensTest, AnyAlteredTokenIsInvalid) {
+  ASSERT_TRUE(IsValid(token_));
+  EXPECT_FALSE(IsValid(token_ + "="));
   for (size_t at = 0; at < token_.size(); ++at) {
-    EXPECT_FALSE(Holds(token_.substr(0, at)));
+    EXPECT_FALSE(IsValid(token_.substr(0, at)));
     for (int bits = 1; bits < 256; ++bits) {
       std::string other = token_;
       other[at] = static_cast<char>(other[at] ^ bits);
-      ASSERT_FALSE(Holds(other) || Tokens::Proves(other, tables_, user_, password_)) << at;
+      ASSERT_FALSE(IsValid(other) || Tokens::ProvesPassword(other, tables_, user_, password_))
+          << at;
     }
   }
 }
 
-TEST_F(TokensTest, OfAnotherClusterIsBad) {
+TEST_F(TokensTest, ATokenOfAnotherClusterIsInvalid) {
   tables_.state.set_token_key(Tokens::NewKey());
-  EXPECT_FALSE(Holds(token_));
-  EXPECT_FALSE(tokens_.Check(token_, tables_, 1000).from_the_future);
+  EXPECT_FALSE(IsValid(token_));
+  EXPECT_FALSE(tokens_.Check(token_, tables_, 1000).newer_than_tables);
 }
 
-TEST_F(TokensTest, WhatIsUnknownYetIsFromTheFuture) {
+TEST_F(TokensTest, AnUnknownKeyOrRevisionIsReportedAsNewerThanTheTables) {
   tables_.state.set_token_key_number(1);
-  EXPECT_TRUE(tokens_.Check(token_, tables_, 1000).from_the_future);
+  EXPECT_TRUE(tokens_.Check(token_, tables_, 1000).newer_than_tables);
   tables_.state.set_token_key_number(2);
   tables_.state.set_revision(6);
-  EXPECT_TRUE(tokens_.Check(token_, tables_, 1000).from_the_future);
+  EXPECT_TRUE(tokens_.Check(token_, tables_, 1000).newer_than_tables);
 }
 
-TEST_F(TokensTest, LivesFromItsLastUseOnThisMember) {
-  EXPECT_TRUE(Holds(token_, 10'999));
-  EXPECT_TRUE(Holds(token_, 20'998));
+TEST_F(TokensTest, TheTtlCountsFromTheLastUseOnThisMember) {
+  EXPECT_TRUE(IsValid(token_, 10'999));
+  EXPECT_TRUE(IsValid(token_, 20'998));
   Tokens elsewhere(absl::Seconds(10));
   EXPECT_EQ(elsewhere.Check(token_, tables_, 11'000).caller.kind, Caller::Kind::kBadToken);
-  EXPECT_FALSE(Holds(token_, 30'998));
-  EXPECT_FALSE(Holds(token_, 30'998)) << "a refusal is no use";
+  EXPECT_FALSE(IsValid(token_, 30'998));
+  EXPECT_FALSE(IsValid(token_, 30'998)) << "a refusal is no use";
 }
 
 TEST_F(TokensTest, ProvesOnlyThePasswordThatItWasIssuedFor) {
-  EXPECT_TRUE(Tokens::Proves(token_, tables_, user_, password_));
-  EXPECT_FALSE(Tokens::Proves(token_, tables_, user_, base::Secret("secre")));
-  EXPECT_FALSE(Tokens::Proves(token_, tables_, user_, base::Secret({"secret\0", 7})));
+  EXPECT_TRUE(Tokens::ProvesPassword(token_, tables_, user_, password_));
+  EXPECT_FALSE(Tokens::ProvesPassword(token_, tables_, user_, base::Secret("secre")));
+  EXPECT_FALSE(Tokens::ProvesPassword(token_, tables_, user_, base::Secret({"secret\0", 7})));
   user_.set_password_id(8);
-  EXPECT_FALSE(Tokens::Proves(token_, tables_, user_, password_));
+  EXPECT_FALSE(Tokens::ProvesPassword(token_, tables_, user_, password_));
 }
 
 }  // namespace

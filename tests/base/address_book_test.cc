@@ -12,18 +12,18 @@ namespace {
 using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
-constexpr absl::Duration kAmplePatience = absl::Hours(1);
+constexpr absl::Duration kLongMaxWait = absl::Hours(1);
 
-TEST(AddressBook, AFreshAnswerWinsAndAFailureFallsBackToIt) {
+TEST(AddressBook, PrefersAFreshLookupAndFallsBackToTheLastOne) {
   const auto answer = std::make_shared<HostAddresses>(absl::NotFoundError("no DNS"));
   AddressBook book([answer](const std::string&) { return *answer; });
   EXPECT_TRUE(absl::IsNotFound(book.Resolve("a", absl::ZeroDuration()).status()));
   book.Load("a 10.0.0.1\n");
-  EXPECT_THAT(*book.Resolve("a", kAmplePatience), ElementsAre("10.0.0.1"));
+  EXPECT_THAT(*book.Resolve("a", kLongMaxWait), ElementsAre("10.0.0.1"));
   *answer = std::vector<std::string>{"10.0.0.2", "::2"};
-  EXPECT_THAT(*book.Resolve("a", kAmplePatience), ElementsAre("10.0.0.2", "::2"));
+  EXPECT_THAT(*book.Resolve("a", kLongMaxWait), ElementsAre("10.0.0.2", "::2"));
   *answer = absl::NotFoundError("no DNS");
-  EXPECT_THAT(*book.Resolve("a", kAmplePatience), ElementsAre("10.0.0.2", "::2"));
+  EXPECT_THAT(*book.Resolve("a", kLongMaxWait), ElementsAre("10.0.0.2", "::2"));
   EXPECT_EQ(book.Encode(), "a 10.0.0.2 ::2\n");
 }
 
@@ -40,12 +40,12 @@ TEST(AddressBook, ALookupThatHangsIsSharedAndNotWaitedFor) {
   }
   EXPECT_LE(*lookups, 1);
   answer.set_value(std::vector<std::string>{"10.0.0.2"});
-  EXPECT_THAT(*book.Resolve("a", kAmplePatience), ElementsAre("10.0.0.2"));
+  EXPECT_THAT(*book.Resolve("a", kLongMaxWait), ElementsAre("10.0.0.2"));
 }
 
-TEST(AddressBook, NumericHostsAreNeitherLookedUpNorKept) {
+TEST(AddressBook, NumericHostsAreNeitherLookedUpNorCached) {
   AddressBook book([](const std::string&) -> HostAddresses { return absl::NotFoundError(""); });
-  EXPECT_THAT(*book.Resolve("::1", kAmplePatience), ElementsAre("::1"));
+  EXPECT_THAT(*book.Resolve("::1", kLongMaxWait), ElementsAre("::1"));
   EXPECT_EQ(book.Encode(), "");
 }
 

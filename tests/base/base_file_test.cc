@@ -68,9 +68,9 @@ TEST_F(FileTest, AReleasedDescriptorStaysOpen) {
 
 TEST_F(FileTest, ReplaceCreatesAPrivateFileAndLeavesNoTemporary) {
   ASSERT_EQ(Replace("one"), absl::OkStatus());
-  struct stat about {};
-  ASSERT_EQ(stat(path_.c_str(), &about), 0);
-  EXPECT_EQ(about.st_mode & 0777, 0600U);
+  struct stat file_status {};
+  ASSERT_EQ(stat(path_.c_str(), &file_status), 0);
+  EXPECT_EQ(file_status.st_mode & 0777, 0600U);
   EXPECT_EQ(Read().value(), "one");
   EXPECT_FALSE(std::filesystem::exists(temporary_));
 }

@@ -27,10 +27,10 @@ using ::testing::ElementsAre;
 
 class LogQueueTest : public testing::Test {
  protected:
-  static constexpr std::chrono::milliseconds kNoPatience{0};
+  static constexpr std::chrono::milliseconds kNoWait{0};
 
   // Starts a queue whose thread is blocked in the write of the line "first".
-  void Block(std::chrono::milliseconds patience = std::chrono::minutes(1)) {
+  void Block(std::chrono::milliseconds max_wait = std::chrono::minutes(1)) {
     const auto write = [this](std::string_view text) {
       if (text == "first") {
         blocked_.release();
@@ -41,7 +41,7 @@ class LogQueueTest : public testing::Test {
       return 0;
     };
     queue_.emplace(
-        write, [](uint64_t count) { return fmt::format("[{} dropped]", count); }, patience);
+        write, [](uint64_t count) { return fmt::format("[{} dropped]", count); }, max_wait);
     queue_->Add("first");
     blocked_.acquire();
   }
@@ -99,7 +99,7 @@ TEST_F(LogQueueTest, CountsAFailedWriteAsDropped) {
 }
 
 TEST_F(LogQueueTest, FlushGivesUpAndLeavesTheLastLinesFirstEvenInAFlood) {
-  Block(kNoPatience);
+  Block(kNoWait);
   AddNumbers(100 + LogQueue::kLastLines - 1);
   queue_->Add("fatal");
   EXPECT_FALSE(queue_->Flush());
@@ -109,7 +109,7 @@ TEST_F(LogQueueTest, FlushGivesUpAndLeavesTheLastLinesFirstEvenInAFlood) {
 }
 
 TEST_F(LogQueueTest, HoldsOneAwaitedLineAndNeverDropsIt) {
-  Block(kNoPatience);
+  Block(kNoWait);
   EXPECT_EQ(queue_->AddAndWait("audit"), 0);
   EXPECT_EQ(queue_->AddAndWait("rejected"), EAGAIN);
   AddNumbers(LogQueue::kLinesMax);

@@ -12,22 +12,22 @@ using testing::ElementsAre;
 using testing::HasSubstr;
 using testing::IsEmpty;
 
-TEST(UserText, BlanksAndLineEndsAroundAValueAreNoPartOfIt) {
+TEST(UserText, TrimRemovesSurroundingWhitespace) {
   EXPECT_EQ(Trim("data\r"), "data");
   EXPECT_EQ(Trim(" \ta b \r\n"), "a b");
   EXPECT_EQ(Trim(" "), "");
 }
 
 TEST(UserText, AListMayHaveBlanksAndACommaAtItsEnd) {
-  EXPECT_THAT(ListItems("a, b ,c"), ElementsAre("a", "b", "c"));
-  EXPECT_THAT(ListItems("a,b,"), ElementsAre("a", "b"));
-  EXPECT_THAT(ListItems("a,b, \r"), ElementsAre("a", "b"));
-  EXPECT_THAT(ListItems("a,,b"), ElementsAre("a", IsEmpty(), "b"));
-  EXPECT_THAT(ListItems(",a"), ElementsAre(IsEmpty(), "a"));
-  EXPECT_THAT(ListItems(""), ElementsAre(IsEmpty()));
+  EXPECT_THAT(SplitCommaList("a, b ,c"), ElementsAre("a", "b", "c"));
+  EXPECT_THAT(SplitCommaList("a,b,"), ElementsAre("a", "b"));
+  EXPECT_THAT(SplitCommaList("a,b, \r"), ElementsAre("a", "b"));
+  EXPECT_THAT(SplitCommaList("a,,b"), ElementsAre("a", IsEmpty(), "b"));
+  EXPECT_THAT(SplitCommaList(",a"), ElementsAre(IsEmpty(), "a"));
+  EXPECT_THAT(SplitCommaList(""), ElementsAre(IsEmpty()));
 }
 
-TEST(UserText, AFileFromAnotherEditorReadsAsOnesOwn) {
+TEST(UserText, DecodeTextAcceptsBomAndCrlfAndRejectsUtf16) {
   EXPECT_EQ(*DecodeText("\xEF\xBB\xBF"
                         "a = 1\r\nb = 2\r\n"),
             "a = 1\nb = 2\n");
@@ -42,18 +42,19 @@ TEST(UserText, AFileFromAnotherEditorReadsAsOnesOwn) {
   }
 }
 
-TEST(UserText, ANumberIsWholeAndInItsRange) {
-  EXPECT_EQ(*ParseWhole<int64_t>(" -5\r"), -5);
-  EXPECT_EQ(*ParseWhole<uint64_t>("18446744073709551615"), UINT64_MAX);
+TEST(UserText, ParsesOnlyIntegersInRange) {
+  EXPECT_EQ(*ParseInteger<int64_t>(" -5\r"), -5);
+  EXPECT_EQ(*ParseInteger<uint64_t>("18446744073709551615"), UINT64_MAX);
   for (const std::string_view bad : {"", " ", "x", "5x", "5 6", "1.5", "1,000", "0x10"}) {
-    EXPECT_THAT(ParseWhole<uint64_t>(bad).status().ToString(), HasSubstr("not a whole number"));
+    EXPECT_THAT(ParseInteger<uint64_t>(bad).status().ToString(), HasSubstr("not a whole number"));
   }
-  EXPECT_EQ(Message(ParseWhole<int64_t>("999", 0, 100).status()),
+  EXPECT_EQ(Message(ParseInteger<int64_t>("999", 0, 100).status()),
             "999 is out of range: write 0 to 100");
-  EXPECT_THAT(ParseWhole<int64_t>("99999999999999999999").status().ToString(),
+  EXPECT_THAT(ParseInteger<int64_t>("99999999999999999999").status().ToString(),
               HasSubstr("out of range"));
-  EXPECT_EQ(*ParseWhole<uint64_t>("+5"), 5u);
-  EXPECT_EQ(Message(ParseWhole<uint64_t>("-1", 1, 9).status()), "-1 is out of range: write 1 to 9");
+  EXPECT_EQ(*ParseInteger<uint64_t>("+5"), 5u);
+  EXPECT_EQ(Message(ParseInteger<uint64_t>("-1", 1, 9).status()),
+            "-1 is out of range: write 1 to 9");
 }
 
 TEST(UserText, ASizeMayHaveAUnit) {
@@ -75,47 +76,47 @@ TEST(UserText, ASizeMayHaveAUnit) {
   }
 }
 
-TEST(UserText, AMessageShowsLettersOfEveryScriptAndWhatIsHidden) {
+TEST(UserText, MessagesKeepAllScriptsAndEscapeInvisibleCharacters) {
   for (const std::string_view plain :
        {"", "a b\\", "узел-1", "节点", "é", "\xF0\x9F\x90\xA2", "می\u200Cخواهم"}) {
-    EXPECT_EQ(Legible(plain), plain);
+    EXPECT_EQ(EscapeForMessage(plain), plain);
     EXPECT_TRUE(IsUtf8(plain));
   }
   EXPECT_TRUE(IsUtf8("a\r\u00A0"));
   EXPECT_FALSE(IsUtf8("n\xE9"));
-  EXPECT_EQ(Legible("a\r"), "a\\x0d");
-  EXPECT_EQ(Legible("a\u00A0b"), "a\\xc2\\xa0b");
-  EXPECT_EQ(Legible("\xd8\x9c"), "\\xd8\\x9c");  // U+061C, the Arabic letter mark.
-  EXPECT_EQ(Legible("\uFEFF"), "\\xef\\xbb\\xbf");
+  EXPECT_EQ(EscapeForMessage("a\r"), "a\\x0d");
+  EXPECT_EQ(EscapeForMessage("a\u00A0b"), "a\\xc2\\xa0b");
+  EXPECT_EQ(EscapeForMessage("\xd8\x9c"), "\\xd8\\x9c");  // U+061C, the Arabic letter mark.
+  EXPECT_EQ(EscapeForMessage("\uFEFF"), "\\xef\\xbb\\xbf");
   // Invalid UTF-8: Latin-1 text, a truncated character, overlong encodings, a surrogate, and a code
   // point above U+10FFFF.
-  EXPECT_EQ(Legible("\xE9t\xE9"), "\\xe9t\\xe9");
-  EXPECT_EQ(Legible("\xD1"), "\\xd1");
-  EXPECT_EQ(Legible("\xC0\xAF"), "\\xc0\\xaf");
-  EXPECT_EQ(Legible("\xE0\x80\xAF"), "\\xe0\\x80\\xaf");
-  EXPECT_EQ(Legible("\xED\xA0\x80"), "\\xed\\xa0\\x80");
-  EXPECT_EQ(Legible("\xF4\x90\x80\x80"), "\\xf4\\x90\\x80\\x80");
-  EXPECT_EQ(Legible("узел", 5), "уз...");
+  EXPECT_EQ(EscapeForMessage("\xE9t\xE9"), "\\xe9t\\xe9");
+  EXPECT_EQ(EscapeForMessage("\xD1"), "\\xd1");
+  EXPECT_EQ(EscapeForMessage("\xC0\xAF"), "\\xc0\\xaf");
+  EXPECT_EQ(EscapeForMessage("\xE0\x80\xAF"), "\\xe0\\x80\\xaf");
+  EXPECT_EQ(EscapeForMessage("\xED\xA0\x80"), "\\xed\\xa0\\x80");
+  EXPECT_EQ(EscapeForMessage("\xF4\x90\x80\x80"), "\\xf4\\x90\\x80\\x80");
+  EXPECT_EQ(EscapeForMessage("узел", 5), "уз...");
 }
 
-TEST(UserText, WhatAPathHoldsByAccidentIsNamed) {
+TEST(UserText, DescribesStrayCharactersInAPath) {
   for (const std::string_view fine : {"", "data", "/my data/узел", "\xE9"}) {
-    EXPECT_EQ(FlawOf(fine), "") << fine;
+    EXPECT_EQ(DescribeStrayCharacters(fine), "") << fine;
   }
-  EXPECT_THAT(FlawOf("data\r"), HasSubstr("ends with a carriage return"));
-  EXPECT_THAT(FlawOf("data "), HasSubstr("ends with a space"));
-  EXPECT_THAT(FlawOf(" "), HasSubstr("ends with a space"));
-  EXPECT_THAT(FlawOf(" data"), HasSubstr("begins with a space"));
-  EXPECT_EQ(FlawOf("da\x01ta"), "contains the control character \\x01");
+  EXPECT_THAT(DescribeStrayCharacters("data\r"), HasSubstr("ends with a carriage return"));
+  EXPECT_THAT(DescribeStrayCharacters("data "), HasSubstr("ends with a space"));
+  EXPECT_THAT(DescribeStrayCharacters(" "), HasSubstr("ends with a space"));
+  EXPECT_THAT(DescribeStrayCharacters(" data"), HasSubstr("begins with a space"));
+  EXPECT_EQ(DescribeStrayCharacters("da\x01ta"), "contains the control character \\x01");
 }
 
-TEST(UserText, AMisspeltWordIsFound) {
+TEST(UserText, FindsTheClosestMatchForATypo) {
   const std::vector<std::string> known = {"get", "put", "prefix", "list"};
-  EXPECT_EQ(Nearest("gett", known), "get");
-  EXPECT_EQ(Nearest("prefx", known), "prefix");
-  EXPECT_EQ(Nearest("lsit", known), "list");
-  EXPECT_EQ(Nearest("no-such-flag", known), "");
-  EXPECT_EQ(Nearest("xyz", known), "");
+  EXPECT_EQ(ClosestMatch("gett", known), "get");
+  EXPECT_EQ(ClosestMatch("prefx", known), "prefix");
+  EXPECT_EQ(ClosestMatch("lsit", known), "list");
+  EXPECT_EQ(ClosestMatch("no-such-flag", known), "");
+  EXPECT_EQ(ClosestMatch("xyz", known), "");
 }
 
 TEST(UserText, DurationsMayHaveDaysAndWeeks) {

@@ -6,14 +6,14 @@
 namespace holdfast {
 namespace {
 
-TEST(Eventually, SaysWhichChildIsGoneWithoutWaitingToTheEnd) {
+TEST(Eventually, ReportsAnExitedChildBeforeTheTimeout) {
   const pid_t child = fork();
   if (child == 0) _exit(3);
   EXPECT_NONFATAL_FAILURE(EXPECT_FALSE(Eventually([] { return false; }, absl::InfiniteDuration())),
                           "(unit_test) has ended, exit code 3");
   EXPECT_EQ(waitpid(child, nullptr, 0), child) << "it is left to whoever reaps it";
-  int looks = 0;
-  EXPECT_TRUE(Eventually([&] { return ++looks == 3; }));
+  int polls = 0;
+  EXPECT_TRUE(Eventually([&] { return ++polls == 3; }));
   EXPECT_FALSE(Eventually([] { return false; }, absl::ZeroDuration()));
 }
 

@@ -62,7 +62,7 @@ void ExpectNone(const std::vector<std::string>& folders, const Rule& rule,
   for (const auto& [name, reason] : exempt) EXPECT_TRUE(needed.contains(name)) << name;
 }
 
-const std::vector<std::string> kOnTheRuntime = {"agent", "server", "workers_kv"};
+const std::vector<std::string> kFoldersOnTheRuntime = {"agent", "server", "workers_kv"};
 
 TEST(RuntimeRules, OnlyTheRuntimeTheEventLoopsAndRaftsStagesStartThreads) {
   ExpectNone(
@@ -76,18 +76,20 @@ TEST(RuntimeRules, OnlyTheRuntimeTheEventLoopsAndRaftsStagesStartThreads) {
        {"replication/workers.cc", "the stages of the Raft driver"}});
 }
 
-TEST(RuntimeRules, NobodyReadsAClock) { ExpectNone(kOnTheRuntime, kReadsAClock); }
+TEST(RuntimeRules, NoCodeReadsAClockDirectly) { ExpectNone(kFoldersOnTheRuntime, kReadsAClock); }
 
-TEST(RuntimeRules, NobodySleepsOrWaitsPastTheRuntime) { ExpectNone(kOnTheRuntime, kWaits); }
+TEST(RuntimeRules, NoCodeSleepsOrWaitsDirectly) { ExpectNone(kFoldersOnTheRuntime, kWaits); }
 
-TEST(RuntimeRules, NobodyDrawsRandomNumbers) { ExpectNone(kOnTheRuntime, kDrawsRandomly); }
+TEST(RuntimeRules, NoCodeDrawsRandomNumbersDirectly) {
+  ExpectNone(kFoldersOnTheRuntime, kDrawsRandomly);
+}
 
 TEST(RuntimeRules, OnlyAProgramsMainFileChoosesTheRealRuntime) {
-  ExpectNone(kOnTheRuntime, kTakesTheRealRuntime,
+  ExpectNone(kFoldersOnTheRuntime, kTakesTheRealRuntime,
              {{"agent/main.cc", "the agent's root"}, {"server/main.cc", "the member's root"}});
 }
 
-TEST(RuntimeRules, TheRulesThemselves) {
+TEST(RuntimeRules, RulesMatchOnlyViolations) {
   EXPECT_TRUE(Breaks(kStartsAThread, "std::thread thread_;"));
   EXPECT_FALSE(Breaks(kStartsAThread, "std::thread::hardware_concurrency()"));
   EXPECT_TRUE(Breaks(kReadsAClock, "std::chrono::steady_clock::now()"));

@@ -69,7 +69,7 @@ TEST_P(RuntimeTest, AThreadThatTheSystemRefusesRunsOnAWorker) {
   EXPECT_THAT(times_, ElementsAre(1000, 2000, ::testing::Le(3020)));
 }
 
-TEST_P(RuntimeTest, WhatIsDueTogetherSharesItsThreads) {
+TEST_P(RuntimeTest, TimersThatAreDueTogetherShareThreads) {
   int runs = 0;
   std::list<Ticker> tickers;
   for (int i = 0; i < 20; ++i) tickers.emplace_back(&runtime_, Seconds(20), [&runs] { ++runs; });
@@ -154,7 +154,7 @@ TEST_P(RuntimeTest, APoolKeepsItsLimitsAndUsesEveryThreadThatItMay) {
   constexpr int kPerCaller = 2;
   constexpr int kWaiting = 4;
   struct Caller {
-    int taken = 0;
+    int accepted = 0;
     int running = 0;
   };
   std::vector<Caller> callers(3);
@@ -166,32 +166,32 @@ TEST_P(RuntimeTest, APoolKeepsItsLimitsAndUsesEveryThreadThatItMay) {
       EXPECT_LE(++caller.running, kPerCaller);
       runtime_.Sleep(Milliseconds(1 + runtime_.Random() % 6));
       --caller.running;
-      --caller.taken;
+      --caller.accepted;
     };
-    const bool has_room = caller.taken < kPerCaller + kWaiting;
+    const bool has_capacity = caller.accepted < kPerCaller + kWaiting;
     ASSERT_EQ(pool.TryPost(job, std::to_string(number)),
-              has_room ? Pool::Verdict::kTaken : Pool::Verdict::kFull);
-    caller.taken += has_room ? 1 : 0;
+              has_capacity ? Pool::PostResult::kAccepted : Pool::PostResult::kFull);
+    caller.accepted += has_capacity ? 1 : 0;
     runtime_.Sleep(absl::Microseconds(1001));  // No job ends at such a time.
     int running = 0;
     int may_run = 0;
     for (const Caller& one : callers) {
       running += one.running;
-      may_run += std::min(one.taken, kPerCaller);
+      may_run += std::min(one.accepted, kPerCaller);
     }
     ASSERT_EQ(running, std::min(may_run, kThreads));
   }
   pool.Stop();
-  for (const Caller& one : callers) EXPECT_EQ(one.taken, 0);
-  EXPECT_EQ(pool.TryPost([] {}), Pool::Verdict::kStopped);
+  for (const Caller& one : callers) EXPECT_EQ(one.accepted, 0);
+  EXPECT_EQ(pool.TryPost([] {}), Pool::PostResult::kStopped);
 }
 
-TEST_P(RuntimeTest, TheCallersOfAPoolTakeTurns) {
+TEST_P(RuntimeTest, APoolServesItsCallersRoundRobin) {
   std::string order;
   Pool pool(&runtime_, "test", 1, 10);
   for (const char name : std::string("aaabbc")) {
     EXPECT_EQ(pool.TryPost([&order, name] { order += name; }, std::string(1, name)),
-              Pool::Verdict::kTaken);
+              Pool::PostResult::kAccepted);
   }
   pool.Stop();
   EXPECT_EQ(order, "abcaba");
@@ -205,7 +205,7 @@ TEST(RuntimeDeathTest, AProcessWhoseWorkersWaitForThreadsThatItCannotGetExits) {
     runtime.LimitThreads(2);
     runtime.Run("test", [&runtime] {
       Pool inner(&runtime, "test", 1, 0);
-      if (inner.TryPost([] {}) == Pool::Verdict::kTaken) inner.Stop();
+      if (inner.TryPost([] {}) == Pool::PostResult::kAccepted) inner.Stop();
     });
     runtime.Sleep(Runtime::kStarvedMax + Seconds(1));
   };

@@ -54,7 +54,7 @@ class SimulatedRuntime final : public Runtime {
     const auto fiber = fibers_.emplace(fibers_.end());
     threads_.emplace_back([this, fiber, body = std::move(body)]() mutable {
       std::unique_lock lock(mutex_);
-      fiber->turn.wait(lock, [&] { return running_ == &*fiber; });
+      fiber->scheduled.wait(lock, [&] { return running_ == &*fiber; });
       lock.unlock();
       std::exchange(body, nullptr)();
       lock.lock();
@@ -71,7 +71,7 @@ class SimulatedRuntime final : public Runtime {
     self->word = word;
     self->deadline = deadline;
     Switch();
-    self->turn.wait(lock, [&] { return running_ == self; });
+    self->scheduled.wait(lock, [&] { return running_ == self; });
     return std::exchange(self->word, nullptr) == nullptr;
   }
 
@@ -83,7 +83,7 @@ class SimulatedRuntime final : public Runtime {
 
  private:
   struct Fiber {
-    std::condition_variable turn;
+    std::condition_variable scheduled;
     std::atomic<int32_t>* word = nullptr;  // The futex that it waits on. Null if runnable.
     absl::Duration deadline;
   };
@@ -102,7 +102,7 @@ class SimulatedRuntime final : public Runtime {
       if (ready_at(fiber) == now_) ready.push_back(&fiber);
     }
     running_ = ready[rng_.Below(ready.size())];
-    running_->turn.notify_one();
+    running_->scheduled.notify_one();
   }
 
   // Only the running thread uses these fields. The mutex makes its changes visible to the next one.

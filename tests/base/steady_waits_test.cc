@@ -90,7 +90,7 @@ TEST(SteadyWaits, NoSourceWaitsByTheWallClock) {
   for (const auto& [name, reason] : kDates) EXPECT_TRUE(dates.contains(name)) << name;
 }
 
-TEST(SteadyWaits, TheRulesThemselves) {
+TEST(SteadyWaits, RulesMatchOnlyViolations) {
   for (const char* wrong :
        {"ready_.WaitWithTimeout(&mutex_, timeout);", "mutex_.ReaderLockWhenWithDeadline(c, t)",
         "done.WaitForNotificationWithTimeout(kMax)", "mutex_.AwaitWithTimeout(c, t)",

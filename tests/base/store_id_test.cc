@@ -62,7 +62,7 @@ TEST(StoreOrder, ACopyAndAnUnknownStoreAreUnrelated) {
   EXPECT_TRUE(SuccessorOf({}, 7, 0, 0).known());
 }
 
-TEST(StoreText, IsReadBackAndNothingElseIs) {
+TEST(StoreText, RoundTripsAndRejectsMalformedText) {
   const StoreId forced = SuccessorOf(kFirstStore, 7, 1000, 1);
   const StoreId read = StoreId::Parse(forced.ToText()).value_or(StoreId());
   EXPECT_EQ(read, forced);

@@ -23,7 +23,7 @@ using testing::ContainsRegex;
 using testing::HasSubstr;
 
 constexpr absl::Duration kGiveUp = absl::Seconds(60);
-const std::atomic<bool> kGoOn{false};
+const std::atomic<bool> kNeverInterrupted{false};
 
 ParseResult Parse(const std::string& line) { return ParseCommandLine(absl::StrSplit(line, ' ')); }
 
@@ -46,8 +46,9 @@ TEST(BenchTlsTest, AFileThatIsMissingIsNamed) {
       HasSubstr("/no/ca.crt"));
 }
 
-TEST(BenchTlsTest, OnlyWithItsCertificateTheBenchGetsIn) {
-  const auto cluster = StartLocal(OptionsOf("put --local 1 --tls"), /*etcd=*/false, kGoOn);
+TEST(BenchTlsTest, TheBenchConnectsOnlyWithAClientCertificate) {
+  const auto cluster =
+      StartLocal(OptionsOf("put --local 1 --tls"), /*etcd=*/false, kNeverInterrupted);
   ASSERT_TRUE(cluster.ok()) << cluster.status();
   const std::string endpoint = (*cluster)->endpoint(0);
   const TlsOptions files = TlsOf(endpoint);
@@ -59,7 +60,8 @@ TEST(BenchTlsTest, OnlyWithItsCertificateTheBenchGetsIn) {
 
   const Options options =
       OptionsOf(line + " --cert " + files.cert_file + " --key " + files.key_file);
-  const auto session = Session::Open(options, GivenEndpoints(options).value(), {}, kGoOn);
+  const auto session =
+      Session::Open(options, GivenEndpoints(options).value(), {}, kNeverInterrupted);
   ASSERT_TRUE(session.ok()) << session.status();
   for (const Api api : {Api::kUnary, Api::kNative}) {
     const auto result = (*session)->RunOnce({.workload = PutWorkload(), .api = api});
@@ -70,53 +72,56 @@ TEST(BenchTlsTest, OnlyWithItsCertificateTheBenchGetsIn) {
             1);
 }
 
-TEST(SuiteGoalsTest, MediansAreJudgedUnlessATurnHasFailed) {
-  const auto turn = [](double rate) { return Turn{"1", {{"t", {{"rate", "/s", rate}}}}, {}, {}}; };
-  std::vector<SideTurns> sides = {{Side::kHoldfast, {turn(10), turn(90), turn(20)}},
-                                  {Side::kEtcd, {turn(10), turn(10), turn(10)}}};
+TEST(SuiteGoalsTest, MediansAreComparedWithGoalsUnlessARunFailed) {
+  const auto run_with_rate = [](double rate) {
+    return Turn{"1", {{"t", {{"rate", "/s", rate}}}}, {}, {}};
+  };
+  std::vector<SideTurns> sides = {
+      {Side::kHoldfast, {run_with_rate(10), run_with_rate(90), run_with_rate(20)}},
+      {Side::kEtcd, {run_with_rate(10), run_with_rate(10), run_with_rate(10)}}};
   Options options;
   options.goals = true;
-  const auto judged = [&](double bound, bool at_least, bool times_etcd) {
+  const auto report_for_goal = [&](double bound, bool at_least, bool times_etcd) {
     const BenchReport report =
         ReportOf(options, {}, "", sides, {{"t", "rate", bound, at_least, times_etcd}});
     EXPECT_TRUE(report.passed);
     return report.text;
   };
-  EXPECT_THAT(judged(2, true, true), HasSubstr("2 x etcd's  >= 2  met"));
-  EXPECT_THAT(judged(2.1, true, true), HasSubstr("MISSED"));
-  EXPECT_THAT(judged(20, false, false), HasSubstr("20 /s  <= 20  met"));
-  EXPECT_THAT(judged(19, false, false), HasSubstr("MISSED"));
+  EXPECT_THAT(report_for_goal(2, true, true), HasSubstr("2 x etcd's  >= 2  met"));
+  EXPECT_THAT(report_for_goal(2.1, true, true), HasSubstr("MISSED"));
+  EXPECT_THAT(report_for_goal(20, false, false), HasSubstr("20 /s  <= 20  met"));
+  EXPECT_THAT(report_for_goal(19, false, false), HasSubstr("MISSED"));
   options.goals = false;
-  EXPECT_THAT(judged(2.1, true, true), ContainsRegex("rate +/s +20 .* 2.00"));
-  EXPECT_THAT(judged(2.1, true, true), testing::Not(ContainsRegex("goal|MISSED|>=")));
+  EXPECT_THAT(report_for_goal(2.1, true, true), ContainsRegex("rate +/s +20 .* 2.00"));
+  EXPECT_THAT(report_for_goal(2.1, true, true), testing::Not(ContainsRegex("goal|MISSED|>=")));
   sides[1].turns[0].tables.clear();
   options.json = true;
-  EXPECT_THAT(judged(2, true, true), HasSubstr(R"("verdict": "not measured")"));
+  EXPECT_THAT(report_for_goal(2, true, true), HasSubstr(R"("verdict": "not measured")"));
 }
 
 // Runs the bench with a fake load generator. It reports 1000 calls in 2 s, unless one of `cases`
 // changes that. These are branches of a shell `case` on its arguments.
-BenchReport WithPlayedLoad(const std::string& line, const std::string& cases) {
+BenchReport RunWithFakeLoad(const std::string& line, const std::string& cases) {
   const std::string script = testing::TempDir() + "played-load-" + std::to_string(getpid());
   test::ReplaceContent(script, "#!/bin/sh\ncalls=1000\ncase \"$*\" in " + cases + R"( esac
       printf 'a log line\nready\ndone\n{"calls":%s,"seconds":2}\n' $calls)");
   chmod(script.c_str(), S_IRWXU);
   const auto report = ClientPortBench(
-      OptionsOf(line + " --goals --local 1 --key-space 10 --go-load " + script), kGoOn);
+      OptionsOf(line + " --goals --local 1 --key-space 10 --go-load " + script), kNeverInterrupted);
   unlink(script.c_str());
   return report.value();
 }
 
-TEST(ClientPortBenchTest, TlsStandsAgainstPlainWhicheverCameFirst) {
-  const BenchReport report = WithPlayedLoad(
+TEST(ClientPortBenchTest, TlsIsComparedWithPlainTextInEitherOrder) {
+  const BenchReport report = RunWithFakeLoad(
       "tls --runs 2", "*--cert=*https://*put) calls=900;; *--cert=*https://*get) calls=700;;");
   EXPECT_TRUE(report.passed) << report.text;
   EXPECT_THAT(report.text, ContainsRegex("plain: puts +0.9 x +>= 0.8 +met"));
   EXPECT_THAT(report.text, ContainsRegex("plain: gets +0.7 x +>= 0.8 +MISSED"));
 }
 
-TEST(ClientPortBenchTest, ALoadThatEndsFailsItsTurnWithTheReason) {
-  const BenchReport report = WithPlayedLoad(
+TEST(ClientPortBenchTest, ALoadThatExitsFailsItsRunWithTheReason) {
+  const BenchReport report = RunWithFakeLoad(
       "go-client --runs 1", "*--connections=100\\ --clients=1000*put) echo no space; exit;;");
   EXPECT_FALSE(report.passed);
   EXPECT_THAT(report.text, HasSubstr("the Go load generator exited: no space"));
@@ -124,16 +129,17 @@ TEST(ClientPortBenchTest, ALoadThatEndsFailsItsTurnWithTheReason) {
 
 TEST(ClientPortBenchTest, IdleConnectionsCountOnlyIfAllHaveStayed) {
   const std::string line = "idle --runs 1 --quiet-for 1ms";
-  EXPECT_THAT(WithPlayedLoad(line, "*=15000*idle) echo ready; exec tail -f /dev/null;;").text,
+  EXPECT_THAT(RunWithFakeLoad(line, "*=15000*idle) echo ready; exec tail -f /dev/null;;").text,
               ContainsRegex("puts_beside_to_without +1 x +>= 0.95 +met"));
-  const BenchReport lost = WithPlayedLoad(line, "*idle) printf 'ready\\nlost one\\n'; exit;;");
+  const BenchReport lost = RunWithFakeLoad(line, "*idle) printf 'ready\\nlost one\\n'; exit;;");
   EXPECT_THAT(lost.text, ContainsRegex("WRONG.*lost one"));
   EXPECT_THAT(lost.text, ContainsRegex("rss_each +- +<= 8 +not measured"));
 }
 
 TEST(ClientPortBenchTest, WithoutTheGoLoadItSaysHowToGetIt) {
-  EXPECT_THAT(ClientPortBench(OptionsOf("idle --go-load /no/load"), kGoOn).status().ToString(),
-              HasSubstr("./dev bench"));
+  EXPECT_THAT(
+      ClientPortBench(OptionsOf("idle --go-load /no/load"), kNeverInterrupted).status().ToString(),
+      HasSubstr("./dev bench"));
 }
 
 }  // namespace

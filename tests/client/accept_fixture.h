@@ -11,19 +11,19 @@
 namespace holdfast::test {
 
 // Within this time, a mirror that has rejected an update has polled for approvals.
-inline constexpr absl::Duration kAsked = absl::Seconds(2);
+inline constexpr absl::Duration kApprovalPollTime = absl::Seconds(2);
 
 class AcceptTest : public GuardedTest {
  protected:
   AcceptTest() {
-    store_ = {{"/a/file", File(20'000)}};
+    store_ = {{"/a/file", ValueOfSize(20'000)}};
     uplinks_->on_report = [this](Line& to, const v1::ReportRequest& request) {
       v1::ReportResponse response;
       for (const v1::PrefixReport& report : request.prefixes()) {
-        for (const v1::Acceptance& one : accepted_) {
+        for (const v1::Acceptance& approval : approvals_) {
           // The prefix is not checked, because all mirrors of a client share one response.
-          if (report.refused_revision() != 0 && one.last_revision() > report.revision()) {
-            *response.add_accepted() = one;
+          if (report.refused_revision() != 0 && approval.last_revision() > report.revision()) {
+            *response.add_accepted() = approval;
           }
         }
       }
@@ -34,37 +34,37 @@ class AcceptTest : public GuardedTest {
   }
 
   // Simulates `holdfastctl accept`, which uses up a revision. No time passes.
-  void Accept(const std::string& prefix = "/a/") { Mark(prefix, 0, ++revision_); }
+  void Accept(const std::string& prefix = "/a/") { AddApproval(prefix, 0, ++revision_); }
   // Commits `changes`, and approves all revisions so far. No time passes.
   void Rollback(const Records& changes) {
     Commit(changes, absl::ZeroDuration());
-    Mark("/a/", 0, revision_);
+    AddApproval("/a/", 0, revision_);
   }
   // Commits `changes`, and approves only their revision. No time passes.
   void Undo(const Records& changes) {
     Commit(changes, absl::ZeroDuration());
-    Mark("/a/", revision_, revision_);
+    AddApproval("/a/", revision_, revision_);
   }
-  void Mark(const std::string& prefix, uint64_t first, uint64_t last) {
-    v1::Acceptance& one = accepted_.emplace_back();
-    one.set_prefix(prefix);
-    one.set_first_revision(first);
-    one.set_last_revision(last);
-    one.set_incarnation(incarnation_);
+  void AddApproval(const std::string& prefix, uint64_t first, uint64_t last) {
+    v1::Acceptance& approval = approvals_.emplace_back();
+    approval.set_prefix(prefix);
+    approval.set_first_revision(first);
+    approval.set_last_revision(last);
+    approval.set_incarnation(incarnation_);
   }
 
   void Add(const Records& records) { store_.insert(records.begin(), records.end()); }
   // Breaks the connection and advances the revision, so that the mirror needs a full sync.
   void Reload() {
     ++revision_;
-    Fail(line(), absl::UnavailableError("gone"));
+    FailWatch(line(), absl::UnavailableError("gone"));
     scheduler_->Advance(absl::Seconds(3));
   }
-  bool TakenOnceAsked() {
-    scheduler_->Advance(kAsked);
-    return Taken();
+  bool ServesNewestAfterPoll() {
+    scheduler_->Advance(kApprovalPollTime);
+    return ServesNewest();
   }
-  std::string Why() { return std::string(mirror().status().refused_why.message()); }
+  std::string RejectionReason() { return std::string(mirror().status().refused_why.message()); }
   // Lets `time` pass, and returns how many reports the mirror sent meanwhile.
   size_t ReportsIn(absl::Duration time) {
     const size_t before = line().reports.size();
@@ -72,7 +72,7 @@ class AcceptTest : public GuardedTest {
     return line().reports.size() - before;
   }
 
-  std::vector<v1::Acceptance> accepted_;
+  std::vector<v1::Acceptance> approvals_;
 };
 
 }  // namespace holdfast::test

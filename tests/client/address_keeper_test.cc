@@ -60,14 +60,14 @@ class AddressKeeperTest : public WithTlsFiles {
   void Restart(const std::string& target) {
     if (keeper_ != nullptr) keeper_->Close();
     endpoint_.target = target;
-    endpoint_.detour = std::make_shared<internal::Detour>();
+    endpoint_.detour = std::make_shared<internal::FallbackAddress>();
     keeper_ = std::make_unique<AddressKeeper>(std::vector{endpoint_}, &loop_, dir_, [](size_t) {});
   }
-  bool ComesToUse(const std::string& target) {
+  bool EventuallyUses(const std::string& target) {
     return Eventually([&] { return endpoint_.detour->target() == target; });
   }
   std::optional<KnownAddress> OnDisk() { return internal::ReadAddressFile(dir_, endpoint_.name); }
-  void Keep(const KnownAddress& address) {
+  void SaveAddress(const KnownAddress& address) {
     ASSERT_TRUE(internal::WriteAddressFile(dir_, endpoint_.name, address).ok());
   }
 
@@ -84,21 +84,21 @@ TEST_F(AddressKeeperTest, UsesTheAddressAfterARestartUntilItHasANewOwner) {
   ASSERT_TRUE(Eventually([&] { return OnDisk() == KnownAddress{address_, 7}; }));
   EXPECT_EQ(endpoint_.detour->version(), 0U);
   Restart(FailingDns());
-  ASSERT_TRUE(ComesToUse(address_));
+  ASSERT_TRUE(EventuallyUses(address_));
   lister_.cluster_id = 8;
-  EXPECT_TRUE(ComesToUse(""));
+  EXPECT_TRUE(EventuallyUses(""));
   EXPECT_EQ(OnDisk(), (KnownAddress{address_, 7}));
 }
 
 TEST_F(AddressKeeperTest, NeverUsesAnAddressOfAnotherCluster) {
-  Keep({address_, 8});
+  SaveAddress({address_, 8});
   Restart(FailingDns());
   ASSERT_TRUE(Eventually([&] { return lister_.calls >= 2; }));
   EXPECT_EQ(endpoint_.detour->version(), 0U);
 }
 
-TEST_F(AddressKeeperTest, AFreshAnswerReplacesTheAddress) {
-  Keep({"ipv4:" + DeadEndpoint(), 3});
+TEST_F(AddressKeeperTest, ASuccessfulLookupReplacesTheAddress) {
+  SaveAddress({"ipv4:" + DeadEndpoint(), 3});
   Restart(address_);
   EXPECT_TRUE(Eventually([&] { return OnDisk() == KnownAddress{address_, 7}; }));
 }
@@ -111,9 +111,9 @@ TEST_F(AddressKeeperTest, TlsVerifiesTheNameAtTheAddress) {
   const std::string address = "ipv4:" + server.endpoint();
   endpoint_.tls = std::make_shared<internal::TlsFiles>(tls_);
   endpoint_.name = "localhost:1";
-  Keep({address, 0});
+  SaveAddress({address, 0});
   Restart(FailingDns());
-  ASSERT_TRUE(ComesToUse(address));
+  ASSERT_TRUE(EventuallyUses(address));
   // The certificate lists the address, but not this name.
   internal::Endpoint other = endpoint_;
   other.name = "member.test:1";
@@ -127,7 +127,7 @@ TEST_F(AddressKeeperTest, TlsVerifiesTheNameAtTheAddress) {
 }
 
 TEST_F(AddressKeeperTest, ADamagedFileIsIgnored) {
-  Keep({"ipv6:%5B::1%5D:2379", 7});
+  SaveAddress({"ipv6:%5B::1%5D:2379", 7});
   ASSERT_TRUE(OnDisk().has_value());
   for (const auto& file : std::filesystem::directory_iterator(dir_)) {
     if (file.path().extension() != ".address") continue;
@@ -137,11 +137,11 @@ TEST_F(AddressKeeperTest, ADamagedFileIsIgnored) {
       EXPECT_EQ(OnDisk(), std::nullopt) << size;
     }
   }
-  Keep({"unix:/run/other.sock", 7});
+  SaveAddress({"unix:/run/other.sock", 7});
   EXPECT_EQ(OnDisk(), std::nullopt);
 }
 
-TEST_F(AddressKeeperTest, OnlyNamesNeedIt) {
+TEST_F(AddressKeeperTest, OnlyHostNamesNeedDns) {
   for (const char* text : {"10.0.0.1:1", "[::1]:1", "localhost:1", "unix:///run/a"}) {
     EXPECT_FALSE(AddressKeeper::NeedsDns(*internal::ParseEndpoint(text))) << text;
   }

@@ -20,9 +20,9 @@ constexpr size_t kSmallLog = 4096;  // Holds about 40 events.
 // The size of each record in bytes, by key.
 using Sizes = std::map<std::string, size_t>;
 
-class ExcusedHead {
+class ApprovalModel {
  public:
-  explicit ExcusedHead(size_t log_bytes) : excuses(log_bytes) {}
+  explicit ApprovalModel(size_t log_bytes) : tracker(log_bytes) {}
 
   // Changes one key in a new revision. A size of 0 deletes the key.
   void Change(const std::string& key, size_t value_bytes) {
@@ -34,38 +34,38 @@ class ExcusedHead {
       store_.Put({.key = key, .value = std::string(value_bytes, 'x'), .mod_revision = revision});
       bytes = key.size() + value_bytes;
     }
-    excuses.OnEvent(head_, revision, key, bytes);
+    tracker.OnEvent(head_, revision, key, bytes);
     events_.push_back({revision, key, bytes});
   }
   void Build() {
     head_.records = store_.Build(head_.revision);
     ++head_.build;
-    excuses.Settle(served_, head_);
+    tracker.Resolve(served_, head_);
   }
   void Serve() {
     Build();
     served_ = head_.records;
-    excuses.OnServed(head_.revision);
+    tracker.OnServed(head_.revision);
     events_.clear();
   }
-  void Accept(const Excuses::Acceptance& acceptance) {
-    excuses.Add(acceptance);
-    accepted_.push_back(acceptance);
+  void Accept(const ApprovalTracker::Approval& approval) {
+    tracker.Add(approval);
+    approvals_.push_back(approval);
     Build();
   }
   uint64_t revision() const { return head_.revision; }
 
   // Returns the sizes that the guards compare an update with.
-  Sizes Measure() const {
+  Sizes Baseline() const {
     Sizes sizes = Served();
-    for (const auto& [key, change] : excuses.excused()) Set(sizes, key, change.bytes);
+    for (const auto& [key, change] : tracker.approved()) Set(sizes, key, change.bytes);
     return sizes;
   }
   // Returns what Baseline would return if the tracker knew every event.
-  Sizes ExactMeasure() const {
+  Sizes ExactBaseline() const {
     Sizes sizes = Served();
     for (const Event& event : events_) {
-      for (const auto& [last, first, prefix] : accepted_) {
+      for (const auto& [last, first, prefix] : approvals_) {
         if (event.revision < first || event.revision > last) continue;
         if (event.key.starts_with(prefix)) Set(sizes, event.key, event.bytes);
       }
@@ -73,7 +73,7 @@ class ExcusedHead {
     return sizes;
   }
 
-  Excuses excuses;
+  ApprovalTracker tracker;
 
  private:
   struct Event {
@@ -95,19 +95,19 @@ class ExcusedHead {
   Version head_;
   MirrorSnapshot served_;
   std::vector<Event> events_;
-  std::vector<Excuses::Acceptance> accepted_;
+  std::vector<ApprovalTracker::Approval> approvals_;
 };
 
 // Even with a small log, an approval of everything up to a revision is exact if the log still has
 // that revision.
-TEST(ExcusesTest, WhatIsExcusedIsWhatAListOfAllEventsSays) {
+TEST(ApprovalTrackerTest, ApprovedChangesMatchACompleteListOfEvents) {
   const char* text = std::getenv("HOLDFAST_SEEDS");
   const uint64_t seeds = text == nullptr ? 40 : std::strtoull(text, nullptr, 10);
   for (uint64_t seed = 1; seed <= seeds; ++seed) {
     SCOPED_TRACE("seed " + std::to_string(seed));
     base::Rng rng(seed);
     const size_t log_bytes = seed % 2 == 0 ? kSmallLog : kChangeLogBytesMax;
-    ExcusedHead world(log_bytes);
+    ApprovalModel world(log_bytes);
     uint64_t accepted_to = 0;
     for (int step = 0; step < 400; ++step) {
       for (uint64_t i = 0, batch = 1 + rng.Below(4); i < batch; ++i) {
@@ -122,25 +122,25 @@ TEST(ExcusesTest, WhatIsExcusedIsWhatAListOfAllEventsSays) {
                       .first = rng.Below(2) == 0 ? 0 : accepted_to - rng.Below(3),
                       .prefix = std::to_string(1 + rng.Below(3)).substr(0, rng.Below(2))});
       }
-      ASSERT_EQ(world.Measure(), world.ExactMeasure()) << "step " << step;
-      ASSERT_LE(world.excuses.log_bytes(), log_bytes);
+      ASSERT_EQ(world.Baseline(), world.ExactBaseline()) << "step " << step;
+      ASSERT_LE(world.tracker.log_bytes(), log_bytes);
     }
   }
 }
 
-TEST(ExcusesTest, WhatIsServedLeavesNothingBehind) {
-  ExcusedHead world(kSmallLog);
+TEST(ApprovalTrackerTest, ServingTheDataClearsTheLogAndTheApprovals) {
+  ApprovalModel world(kSmallLog);
   world.Change("k", 1);
   world.Accept({.last = 1});
-  ASSERT_EQ(world.excuses.excused().size(), 1u);
+  ASSERT_EQ(world.tracker.approved().size(), 1u);
   world.Serve();
-  EXPECT_EQ(world.excuses.log_bytes(), 0u);
-  EXPECT_TRUE(world.excuses.excused().empty());
-  EXPECT_FALSE(world.excuses.Add({.last = 1}));
+  EXPECT_EQ(world.tracker.log_bytes(), 0u);
+  EXPECT_TRUE(world.tracker.approved().empty());
+  EXPECT_FALSE(world.tracker.Add({.last = 1}));
 }
 
-TEST(ExcusesTest, InTheGapAllBelowThePrefixIsExcusedButWhatIsKnownToBeOlder) {
-  ExcusedHead world(kSmallLog);
+TEST(ApprovalTrackerTest, InTheGapThePrefixIsApprovedExceptForOlderChanges) {
+  ApprovalModel world(kSmallLog);
   world.Change("a/gone", 1);
   world.Serve();
   world.Change("a/older", 1);
@@ -151,17 +151,17 @@ TEST(ExcusesTest, InTheGapAllBelowThePrefixIsExcusedButWhatIsKnownToBeOlder) {
   world.Build();
   world.Change("a/busy", 1000);
   world.Accept({.last = 3, .first = 3, .prefix = "a/"});
-  EXPECT_EQ(world.Measure(), (Sizes{{"a/undone", 9}, {"a/busy", 7}}));
+  EXPECT_EQ(world.Baseline(), (Sizes{{"a/undone", 9}, {"a/busy", 7}}));
 }
 
-TEST(ExcusesTest, AnAcceptanceThatWasForgottenIsNotTakenAgain) {
-  Excuses excuses;
-  for (uint64_t last = 1; last <= kAcceptancesMax + 1; ++last) {
-    ASSERT_TRUE(excuses.Add({.last = last}));
+TEST(ApprovalTrackerTest, AnEvictedApprovalIsNotAddedAgain) {
+  ApprovalTracker tracker;
+  for (uint64_t last = 1; last <= kApprovalsMax + 1; ++last) {
+    ASSERT_TRUE(tracker.Add({.last = last}));
   }
-  EXPECT_FALSE(excuses.Add({.last = 1}));
-  EXPECT_FALSE(excuses.Add({.last = 2}));
-  EXPECT_FALSE(excuses.Add({.last = 5000, .first = 5001}));
+  EXPECT_FALSE(tracker.Add({.last = 1}));
+  EXPECT_FALSE(tracker.Add({.last = 2}));
+  EXPECT_FALSE(tracker.Add({.last = 5000, .first = 5001}));
 }
 
 }  // namespace

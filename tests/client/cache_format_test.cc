@@ -37,7 +37,7 @@ class CacheFormatTest : public CacheTest {
   std::unique_ptr<internal::LastGood> files_;
 };
 
-TEST_F(CacheFormatTest, TheFirstReleasesCopyOpens) {
+TEST_F(CacheFormatTest, TheFirstReleasesCacheFileOpens) {
   WriteFile(dir_.path() + "/config_edge-54fbd0a64d0c3ca2.000000000001.unproven",
             absl::HexStringToBytes(kFirstRelease));
   const auto loaded = Files().Load(nullptr);
@@ -49,11 +49,11 @@ TEST_F(CacheFormatTest, TheFirstReleasesCopyOpens) {
   EXPECT_TRUE(loaded->info.held_before.empty());
 }
 
-TEST_F(CacheFormatTest, WhatAPrefixHeldBeforeComesBackOlder) {
+TEST_F(CacheFormatTest, SnapshotSummariesAreRestoredWithTheElapsedTime) {
   internal::GenerationInfo info = InfoAt(3);
   info.held_before = {
-      {.keys = 2, .bytes = 20, .sample = {5, 9}, .stood = true, .ago = absl::Hours(1)},
-      {.keys = 1, .bytes = 9, .sample = {7}, .stood = false, .ago = {}}};
+      {.keys = 2, .bytes = 20, .sample = {5, 9}, .trusted = true, .ago = absl::Hours(1)},
+      {.keys = 1, .bytes = 9, .sample = {7}, .trusted = false, .ago = {}}};
   const auto one = [](internal::RecordVisitor visit) {
     visit({.key = "/config/edge/limits", .value = "100"});
   };
@@ -61,13 +61,13 @@ TEST_F(CacheFormatTest, WhatAPrefixHeldBeforeComesBackOlder) {
   machine_.Advance(absl::Minutes(30));
   const auto loaded = Files().Load(nullptr);
   ASSERT_TRUE(loaded.ok()) << loaded.status();
-  const std::vector<internal::HeldSet>& held = loaded->info.held_before;
-  ASSERT_EQ(held.size(), 2u);
-  EXPECT_EQ(held[0].sample, (std::vector<uint64_t>{5, 9}));
-  EXPECT_TRUE(held[0].stood);
-  EXPECT_GE(held[0].ago, absl::Minutes(90));
-  EXPECT_LT(held[0].ago, absl::Minutes(91));
-  EXPECT_FALSE(held[1].stood);
+  const std::vector<internal::SnapshotSummary>& summaries = loaded->info.held_before;
+  ASSERT_EQ(summaries.size(), 2u);
+  EXPECT_EQ(summaries[0].sample, (std::vector<uint64_t>{5, 9}));
+  EXPECT_TRUE(summaries[0].trusted);
+  EXPECT_GE(summaries[0].ago, absl::Minutes(90));
+  EXPECT_LT(summaries[0].ago, absl::Minutes(91));
+  EXPECT_FALSE(summaries[1].trusted);
 }
 
 }  // namespace

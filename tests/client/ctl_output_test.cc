@@ -41,7 +41,7 @@ TEST(CtlOutput, NamesInSnakeCase) {
   EXPECT_EQ(SnakeCase("raft_term"), "raft_term");
 }
 
-TEST(CtlOutput, AnIdIsANumberAndATextInHexadecimal) {
+TEST(CtlOutput, AnIdIsPrintedAsANumberAndAsAHexString) {
   const WriteResult written{.token = {.revision = 5, .cluster_id = kCluster}, .deleted = 2};
   const json header = json::parse(R"({
     "cluster_id": 18364758544493064721, "cluster_id_hex": "fedcba9876543211", "revision": 5})");

@@ -28,7 +28,7 @@ TEST_F(CtlProgramTest, AResultThatCannotBeWrittenIsAnError) {
   server_.Always(answer);
   for (const std::string command : {"get k", "get k -w json", "put k v", "del k", "--help",
                                     "--version", "get --help", "cache show . -w json"}) {
-    test::CtlShell::End end = shell_.Run("ctl " + command + " >full </dev/null");
+    test::CtlShell::Result end = shell_.Run("ctl " + command + " >full </dev/null");
     EXPECT_EQ(end.exit_code, 5) << command;
     EXPECT_EQ(end.err,
               "holdfastctl: cannot write the result to standard output: No space left on device\n")
@@ -69,7 +69,7 @@ TEST_F(CtlProgramTest, AnUnsetVariableWipesNoValue) {
   }
 }
 
-TEST_F(CtlProgramTest, ARawValueGoesRoundUnchanged) {
+TEST_F(CtlProgramTest, ARawValueSurvivesARoundTrip) {
   const std::string value("\n\0a\r\n\n", 6);
   Answer answer = Answer::Ok();
   answer.kvs = {{"k", value}};
@@ -93,7 +93,7 @@ TEST_F(CtlProgramTest, AListMayHaveBlanksAndACommaAtItsEnd) {
             "OK\n");
 }
 
-TEST_F(CtlProgramTest, WrongUsageIsToldWhatToWrite) {
+TEST_F(CtlProgramTest, UsageErrorsSayWhatToWrite) {
   const std::pair<std::string, std::string> cases[] = {
       {"get a --limit -1", "--limit: -1 is out of range: write 0 to 9223372036854775807\n"},
       {"get a --rev 99999999999999999999", "--rev: 99999999999999999999 is out of range"},

@@ -32,13 +32,13 @@ class CtlShell {
   CtlShell(const CtlShell&) = delete;
   CtlShell& operator=(const CtlShell&) = delete;
 
-  struct End {
+  struct Result {
     int exit_code = -1;
     std::string out, err;
   };
   // Runs `line`, in which `ctl` stands for holdfastctl with this shell's endpoint. The directory
   // contains `full`, a link to /dev/full that simulates a disk without free space.
-  End Run(const std::string& line) const {
+  Result Run(const std::string& line) const {
     const std::string command = fmt::format(
         "cd '{}' && export HOLDFAST_ENDPOINTS={} && ctl() {{ '{}' --timeout 20s \"$@\"; }} && {{ "
         "{}\n}} >.out 2>.err",

@@ -36,9 +36,10 @@ const Records kNew = {{"/config/a", "2"}};
 // Manages helper processes that live until this object is destroyed.
 class Helpers {
  public:
-  Helpers() { CHECK(pipe(lives_) == 0 && pipe(here_) == 0); }
+  Helpers() { CHECK(pipe(lifetime_pipe_) == 0 && pipe(ready_pipe_) == 0); }
   ~Helpers() {
-    for (const int fd : {lives_[0], lives_[1], here_[0], here_[1]}) close(fd);
+    for (const int fd : {lifetime_pipe_[0], lifetime_pipe_[1], ready_pipe_[0], ready_pipe_[1]})
+      close(fd);
   }
   Helpers(const Helpers&) = delete;
   Helpers& operator=(const Helpers&) = delete;
@@ -48,22 +49,22 @@ class Helpers {
     const pid_t pid = fork();
     CHECK(pid >= 0);
     if (pid != 0) return;
-    close(lives_[1]);
+    close(lifetime_pipe_[1]);
     char byte = 'h';
-    CHECK(write(here_[1], &byte, 1) == 1);
-    while (read(lives_[0], &byte, 1) > 0) {
+    CHECK(write(ready_pipe_[1], &byte, 1) == 1);
+    while (read(lifetime_pipe_[0], &byte, 1) > 0) {
     }
     _exit(0);
   }
   // Waits until `count` helpers have returned from fork().
   void Await(int count) const {
     char byte;
-    for (int i = 0; i < count; ++i) CHECK(read(here_[0], &byte, 1) == 1);
+    for (int i = 0; i < count; ++i) CHECK(read(ready_pipe_[0], &byte, 1) == 1);
   }
 
  private:
-  int lives_[2];
-  int here_[2];
+  int lifetime_pipe_[2];
+  int ready_pipe_[2];
 };
 
 uint64_t SeedOfRun() {
@@ -73,7 +74,7 @@ uint64_t SeedOfRun() {
 
 class DescriptorTest : public CacheTest {};
 
-TEST_F(DescriptorTest, AWritersPartIsFreeThoughItsHelperLivesOn) {
+TEST_F(DescriptorTest, TheWriterLockIsReleasedThoughAHelperSurvives) {
   const Helpers helpers;
   EXPECT_EQ(InChild([&] {
               auto writer = Open();
@@ -97,7 +98,7 @@ TEST_F(DescriptorTest, AWritersPartIsFreeThoughItsHelperLivesOn) {
   EXPECT_EQ(Open()->Load(nullptr)->info.revision, 20U);
 }
 
-TEST_F(DescriptorTest, ACrashShowsThoughAHelperLivesOn) {
+TEST_F(DescriptorTest, ACrashIsDetectedThoughAHelperSurvives) {
   ASSERT_TRUE(Write(*Open(), kOld, InfoAt(10)).ok());
   const Helpers helpers;
   EXPECT_EQ(InChild([&] {
@@ -115,9 +116,9 @@ TEST_F(DescriptorTest, ACrashShowsThoughAHelperLivesOn) {
 }
 
 // One thread opens and locks files while another forks at arbitrary moments.
-TEST_F(DescriptorTest, NoChildHoldsWhatIsLockedWhileItIsForked) {
+TEST_F(DescriptorTest, NoChildKeepsALockThatWasTakenDuringItsFork) {
   constexpr int kForks = 100;
-  constexpr int kFilesAFork = 6;
+  constexpr int kFilesPerFork = 6;
   const uint64_t seed = SeedOfRun();
   SCOPED_TRACE(testing::Message() << "HOLDFAST_SEED=" << seed);
   const Helpers helpers;
@@ -131,10 +132,10 @@ TEST_F(DescriptorTest, NoChildHoldsWhatIsLockedWhileItIsForked) {
               });
               base::Rng rng(seed);
               std::vector<Fd> locked;
-              while (locked.size() < size_t{kForks} * kFilesAFork) {
+              while (locked.size() < size_t{kForks} * kFilesPerFork) {
                 // Locks a few files for each fork, starting as soon as that fork begins.
                 const size_t due =
-                    static_cast<size_t>(std::min(forks.load(), kForks)) * kFilesAFork;
+                    static_cast<size_t>(std::min(forks.load(), kForks)) * kFilesPerFork;
                 if (locked.size() >= due) continue;
                 for (uint64_t spin = rng.Below(20'000); spin > 0; --spin) {
                   std::atomic_signal_fence(std::memory_order_seq_cst);
@@ -149,7 +150,7 @@ TEST_F(DescriptorTest, NoChildHoldsWhatIsLockedWhileItIsForked) {
             -SIGKILL);
   helpers.Await(kForks);
   int held = 0;
-  for (int file = 0; file < kForks * kFilesAFork; ++file) {
+  for (int file = 0; file < kForks * kFilesPerFork; ++file) {
     const Fd fd = open_file(file);
     ASSERT_TRUE(fd.valid());
     if (flock(fd.get(), LOCK_EX | LOCK_NB) != 0) ++held;
@@ -157,7 +158,7 @@ TEST_F(DescriptorTest, NoChildHoldsWhatIsLockedWhileItIsForked) {
   EXPECT_EQ(held, 0) << "locks of the dead process are held by its helpers";
 }
 
-TEST_F(DescriptorTest, AChildClosesNothingOfItsOwnForIt) {
+TEST_F(DescriptorTest, DestroyingAnInheritedFdClosesNoFileOfTheChild) {
   std::optional<Fd> inherited = Fd::Open(dir_.path() + "/file", O_RDWR | O_CREAT, 0600);
   const int number = inherited->get();
   EXPECT_EQ(InChild([&] {

@@ -20,7 +20,7 @@ Policy Closed() { return Policy::FailClosedAfter(absl::Hours(4)); }
 class FailClosedTest : public GuardedTest {
  protected:
   FailClosedTest() {
-    KeepOnDisk();
+    EnableDiskCache();
     with_defaults_ = false;
     store_ = {{"/a/ann", "ok"}, {"/a/bob", "ok"}, {"/a/eve", "ok"}};
   }
@@ -66,13 +66,13 @@ class FailClosedTest : public GuardedTest {
   }
   void EndOutage() {
     uplinks_->on_load = on_load_;
-    Fail(line(), absl::UnavailableError("gone"));
+    FailWatch(line(), absl::UnavailableError("gone"));
     scheduler_->Advance(absl::Seconds(40));
   }
   void ReplaceStore(std::map<std::string, std::string> records) {
     store_ = std::move(records);
     ++incarnation_;
-    Fail(line(), absl::UnavailableError("gone"));
+    FailWatch(line(), absl::UnavailableError("gone"));
     scheduler_->Advance(absl::Seconds(40));
   }
   std::string Values() { return Value("/a/ann") + " " + Value("/a/bob") + " " + Value("/a/eve"); }
@@ -84,7 +84,7 @@ class FailClosedTest : public GuardedTest {
   std::function<void(Line&, const Line::Load&)> on_load_;
 };
 
-TEST_F(FailClosedTest, ACrashUndoesNoChangeThatWasServedAndHoldsNoLaterOneBack) {
+TEST_F(FailClosedTest, ACrashUndoesNoServedChangeAndBlocksNoLaterOne) {
   Start();
   Change({{"/a/eve", ""}});
   Change({{"/a/bob", "disabled"}});
@@ -102,32 +102,32 @@ TEST_F(FailClosedTest, ACrashUndoesNoChangeThatWasServedAndHoldsNoLaterOneBack) 
   EXPECT_FALSE(fs::exists(FileOfPrefix(".journal"))) << "a generation holds it all";
 }
 
-TEST_F(FailClosedTest, NeitherAnImportNorAMassRevocationIsHeld) {
+TEST_F(FailClosedTest, NeitherAnImportNorAMassRevocationIsRejected) {
   Start();
-  Commit(Keys(0, 100, File(200)));
+  Commit(Keys(0, 100, ValueOfSize(200)));
   Commit({{"/a/eve", "disabled"}});
-  EXPECT_TRUE(Taken());
+  EXPECT_TRUE(ServesNewest());
   Commit(Keys(0, 90, ""));
-  EXPECT_TRUE(Taken());
+  EXPECT_TRUE(ServesNewest());
 }
 
-TEST_F(FailClosedTest, AnEmptyStoreWipesNoCopyHoweverSmall) {
+TEST_F(FailClosedTest, AnEmptyStoreDoesNotWipeEvenASmallMirror) {
   Start();
   ReplaceStore({});
   EXPECT_EQ(Values(), "ok ok ok");
   EXPECT_TRUE(mirror().fresh().superseded());
   ReplaceStore({{"/a/ann", "ok"}, {"/a/bob", "ok"}});
-  EXPECT_TRUE(Taken()) << "a restored store may lack some of few keys";
+  EXPECT_TRUE(ServesNewest()) << "a restored store may lack some of few keys";
 }
 
 TEST_F(FailClosedTest, TheGuardAgainstAReplacedStoreCannotBeTurnedOff) {
   Start(Policy::FailStatic().HoldIfDeletes(1));
   Commit(Keys(0, 20, "x"));
   Commit(Keys(0, 10, ""));
-  EXPECT_TRUE(Taken());
+  EXPECT_TRUE(ServesNewest());
   ReplaceStore({{"/a/ann", "ok"}});
   EXPECT_EQ(Values(), "ok ok ok");
-  EXPECT_EQ(mirror().hold()->ReasonName(), "replaced_store");
+  EXPECT_EQ(mirror().rejection_cause()->ReasonName(), "replaced_store");
 }
 
 TEST_F(FailClosedTest, AnOverrideDoesNotHideThatAllKeysAreDeleted) {
@@ -139,9 +139,9 @@ TEST_F(FailClosedTest, AnOverrideDoesNotHideThatAllKeysAreDeleted) {
 
 TEST_F(FailClosedTest, AFullSyncThatIsTooLargeWithdrawsAllKeys) {
   Start(Closed().MaxBytes(1000));
-  store_ = {{"/a/ann", "revoked"}, {"/a/large", File(2000)}};
+  store_ = {{"/a/ann", "revoked"}, {"/a/large", ValueOfSize(2000)}};
   ++revision_;
-  Fail(line(), absl::UnavailableError("gone"));
+  FailWatch(line(), absl::UnavailableError("gone"));
   scheduler_->Advance(absl::Seconds(5));
   EXPECT_EQ(Values() + " " + Value("/a/large"), "error error error error");
   store_.erase("/a/large");
@@ -166,7 +166,7 @@ TEST_F(FailClosedTest, WhatChangesBeneathAnOverrideReachesTheDisk) {
   EXPECT_EQ(Value("/a/zoe"), "none");
 }
 
-TEST_F(FailClosedTest, ARefusedRevisionIsHeldButWhatChangesBehindItIsNotServed) {
+TEST_F(FailClosedTest, KeysThatChangeAfterARejectedRevisionAreNotServed) {
   Start(Closed().Validate(
       [](const MirrorSnapshot&, const MirrorSnapshot& after) {
         const bool bad = after.Find("/a/bob").value_or(EntryView()).value == "poison";
@@ -188,13 +188,14 @@ TEST_F(FailClosedTest, ARefusedRevisionIsHeldButWhatChangesBehindItIsNotServed) 
   ++revision_;
   store_["/a/bob"] = "mended";
   EndOutage();
-  RunUntil([&] { return Taken(); });
+  RunUntil([&] { return ServesNewest(); });
   EXPECT_EQ(Values(), "ok mended none");
 }
 
-TEST_F(FailClosedTest, ARefusedOverrideHoldsNoRevocationBack) {
+TEST_F(FailClosedTest, ARejectedOverrideBlocksNoRevocation) {
   Start(Closed().MaxBytes(100));
-  std::ofstream(FileOfPrefix(".new")) << R"({"put": {"/a/large": ")" << File(200) << R"("}})";
+  std::ofstream(FileOfPrefix(".new"))
+      << R"({"put": {"/a/large": ")" << ValueOfSize(200) << R"("}})";
   fs::rename(FileOfPrefix(".new"), internal::OverridePath(dir_, "/a/"));
   scheduler_->Advance(absl::Seconds(1));
   RunUntil([&] { return mirror().status().refused_revision != 0; });
@@ -202,7 +203,7 @@ TEST_F(FailClosedTest, ARefusedOverrideHoldsNoRevocationBack) {
   EXPECT_EQ(Values(), "ok ok error");
 }
 
-TEST_F(FailClosedTest, AGuardThatWasAskedForHoldsTheAccidentAlone) {
+TEST_F(FailClosedTest, AnExplicitGuardBlocksOnlyTheMassDeletion) {
   for (const auto& [key, value] : Keys(0, 20, "ok")) store_[key] = value;
   Start(Closed().HoldIfDeletes(0.3));
   Commit(Keys(0, 20, ""));
@@ -211,7 +212,7 @@ TEST_F(FailClosedTest, AGuardThatWasAskedForHoldsTheAccidentAlone) {
   EXPECT_EQ(Values(), "ok ok error");
 }
 
-TEST_F(FailClosedTest, ACopyThatCannotBeKeptCurrentIsRemoved) {
+TEST_F(FailClosedTest, ACacheFileThatCannotBeKeptCurrentIsRemoved) {
   Start();
   fs::create_directories(FileOfPrefix(".journal") + "/in the way");
   Change({{"/a/eve", ""}});
@@ -220,7 +221,7 @@ TEST_F(FailClosedTest, ACopyThatCannotBeKeptCurrentIsRemoved) {
   EXPECT_EQ(Values(), "ok ok none");
 }
 
-TEST_F(FailClosedTest, ADamagedCopyIsNotReplacedByAnOlderOne) {
+TEST_F(FailClosedTest, ADamagedCacheFileIsNotReplacedByAnOlderOne) {
   Start();
   Commit({{"/a/eve", ""}});
   WriteCopies();
@@ -249,10 +250,10 @@ TEST_F(FailClosedTest, KeysWithALeaseMayGoInAnyNumberUnlessTheStoreIsReplaced) {
   };
   add_leased();
   Commit(Keys(0, 25, ""));  // The remaining keys match no data that was served before.
-  EXPECT_TRUE(Taken());
+  EXPECT_TRUE(ServesNewest());
   add_leased();
   ReplaceStore({{"/a/ann", "ok"}, {"/a/new", "ok"}});
-  EXPECT_FALSE(Taken());
+  EXPECT_FALSE(ServesNewest());
 }
 
 internal::JournalChange Step(uint64_t from, uint64_t to) {
@@ -261,15 +262,15 @@ internal::JournalChange Step(uint64_t from, uint64_t to) {
           .put = {{.key = "k", .value = std::to_string(to)}}};
 }
 
-std::string Replayed(internal::Journal& journal, uint64_t generation) {
-  const auto changes = journal.ChangesAfter(Step(0, generation).after);
+std::string Replayed(internal::Journal& journal, uint64_t cache_file) {
+  const auto changes = journal.ChangesAfter(Step(0, cache_file).after);
   if (!changes.ok()) return "error";
-  std::vector<Entry> entries = {{.key = "k", .value = std::to_string(generation)}};
+  std::vector<Entry> entries = {{.key = "k", .value = std::to_string(cache_file)}};
   internal::ApplyChanges(*changes, &entries);
   return entries.front().value;
 }
 
-TEST_F(FailClosedTest, TheJournalLeadsToTheNewestSetOfAnyProcess) {
+TEST_F(FailClosedTest, TheJournalReplaysToTheNewestDataOfAnyProcess) {
   internal::Journal journal(dir_, "stem");
   for (const auto& [from, to] : {std::pair(1, 3), {1, 2}, {3, 6}, {2, 4}, {8, 9}}) {
     ASSERT_TRUE(journal.Append(Step(from, to)).ok());
@@ -286,7 +287,7 @@ TEST_F(FailClosedTest, TheJournalLeadsToTheNewestSetOfAnyProcess) {
   EXPECT_EQ(journal.ChangesAfter(restored.after)->size(), 0U);
 }
 
-TEST_F(FailClosedTest, AJournalMayBeCutOffAnywhereButNotDamaged) {
+TEST_F(FailClosedTest, AJournalMayBeTruncatedAnywhereButNotDamaged) {
   internal::Journal journal(dir_, "stem");
   const std::string path = dir_ + "/stem.journal";
   ASSERT_TRUE(journal.Append(Step(1, 2)).ok());

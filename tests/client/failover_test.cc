@@ -32,14 +32,14 @@ using testing::HasSubstr;
 class FailoverTest : public testing::Test {
  protected:
   static constexpr int kMembers = 3;
-  static constexpr int kOwnEnd = kMembers;
-  static constexpr absl::Duration kPatient = absl::Minutes(1);
+  static constexpr int kClientEnd = kMembers;
+  static constexpr absl::Duration kLongTimeout = absl::Minutes(1);
 
   FailoverTest() {
     // The proxy applies rules only to parties that it knows. The client therefore gets a listener
     // too, although nothing connects to it.
-    EXPECT_TRUE(network_->Listen(kOwnEnd, bench::ReservePortUntilExit(), 1).ok());
-    network_->SetProcess(kOwnEnd, [] { return getpid(); });
+    EXPECT_TRUE(network_->Listen(kClientEnd, bench::ReservePortUntilExit(), 1).ok());
+    network_->SetProcess(kClientEnd, [] { return getpid(); });
     for (int i = 0; i < kMembers; ++i) {
       const int port = bench::ReservePortUntilExit();
       const std::string& own = Member(i).endpoint();
@@ -48,11 +48,11 @@ class FailoverTest : public testing::Test {
     }
     options_.seed = 11;
     options_.endpoint_choice = EndpointChoice::kRandom;
-    options_.retry.try_timeout = kPatient;
+    options_.retry.try_timeout = kLongTimeout;
   }
 
   FakeServer& Member(int i) { return members_[static_cast<size_t>(i % kMembers)]; }
-  bool Shows(int member, const std::string& text) {
+  bool DumpShows(int member, const std::string& text) {
     const std::string dump = client_->Dump();
     const size_t line = dump.find("endpoint " + options_.endpoints[member % kMembers]);
     return dump.substr(line, dump.find('\n', line) - line).find(text) != std::string::npos;
@@ -63,15 +63,15 @@ class FailoverTest : public testing::Test {
     client_ = Client::Open(options_).value();
     EXPECT_TRUE(client_->Put("k", "v").ok());
     for (int i = 0; i < kMembers; ++i)
-      EXPECT_TRUE(Eventually([&] { return Shows(i, "round trip"); }));
+      EXPECT_TRUE(Eventually([&] { return DumpShows(i, "round trip"); }));
     for (int i = 0; i < kMembers; ++i) {
-      if (Shows(i, "(in use)")) return i;
+      if (DumpShows(i, "(in use)")) return i;
     }
     return -1;
   }
-  void Silence(int member) { network_->Blackhole(member % kMembers, kOwnEnd); }
+  void MakeUnreachable(int member) { network_->Blackhole(member % kMembers, kClientEnd); }
   int Puts() { return Member(0).calls("Put") + Member(1).calls("Put") + Member(2).calls("Put"); }
-  void StartPut(absl::Duration deadline = kPatient) {
+  void StartPut(absl::Duration deadline = kLongTimeout) {
     client_->Put("k", "v", {.deadline = deadline}, [this](absl::StatusOr<WriteResult> result) {
       put_ = std::move(result);
       put_done_.Notify();
@@ -92,7 +92,7 @@ class FailoverTest : public testing::Test {
   std::unique_ptr<Client> client_;
 };
 
-TEST_F(FailoverTest, TheFirstTryOutlivesTheSecondAndBothHaveOneStamp) {
+TEST_F(FailoverTest, TheFirstAttemptOutlivesRetriesWithTheSameRequestId) {
   options_.retry.try_timeout = absl::Milliseconds(50);
   const int used = Open();
   for (FakeServer& member : members_) member.Always(Answer::Hold());
@@ -108,7 +108,7 @@ TEST_F(FailoverTest, TheFirstTryOutlivesTheSecondAndBothHaveOneStamp) {
   }
 }
 
-TEST_F(FailoverTest, ARefusalBesideAnOverdueWriteLeavesItsOutcomeUnknown) {
+TEST_F(FailoverTest, ARejectedRetryOfAnOverdueWriteLeavesItsOutcomeUnknown) {
   options_.retry.try_timeout = absl::Milliseconds(50);
   const int used = Open();
   for (FakeServer& member : members_) {
@@ -122,12 +122,12 @@ TEST_F(FailoverTest, ARefusalBesideAnOverdueWriteLeavesItsOutcomeUnknown) {
   EXPECT_TRUE(MaybeCommitted(AwaitPut())) << put_.status();
 }
 
-TEST_F(FailoverTest, ASilentMemberIsLeftAndGetsNoRequestUntilAProbeIsAnswered) {
+TEST_F(FailoverTest, AnUnreachableMemberGetsNoRequestUntilAProbeSucceeds) {
   const int used = Open();
-  Silence(used);
+  MakeUnreachable(used);
   // Both the deadline and try_timeout are too long to end the first attempt during this test.
   ASSERT_TRUE(client_->Get("k", ReadOptions().Deadline(absl::Hours(1))).ok());
-  EXPECT_TRUE(Shows(used, "no response to probes"));
+  EXPECT_TRUE(DumpShows(used, "no response to probes"));
   const int before = Member(used).calls();
   Member(used + 1).Always(Answer::NoLeader());
   Member(used + 2).Always(Answer::NoLeader());
@@ -136,28 +136,28 @@ TEST_F(FailoverTest, ASilentMemberIsLeftAndGetsNoRequestUntilAProbeIsAnswered) {
   EXPECT_THAT(refused.ToString(), HasSubstr("No response to probes: " + options_.endpoints[used]));
   EXPECT_EQ(Member(used).calls(), before);
   network_->HealAll();
-  EXPECT_TRUE(Eventually([&] { return !Shows(used, "no response to probes"); }));
+  EXPECT_TRUE(Eventually([&] { return !DumpShows(used, "no response to probes"); }));
 }
 
-TEST_F(FailoverTest, AWriteWithoutAStampWaitsForItsSilentMember) {
+TEST_F(FailoverTest, AWriteWithoutARequestIdWaitsForItsUnreachableMember) {
   options_.exactly_once = false;
   const int used = Open();
   const int before = Puts();
-  Silence(used);
+  MakeUnreachable(used);
   StartPut();
-  ASSERT_TRUE(Eventually([&] { return Shows(used, "no response to probes"); }));
+  ASSERT_TRUE(Eventually([&] { return DumpShows(used, "no response to probes"); }));
   ASSERT_TRUE(client_->Get("k").ok());
   network_->HealAll();
   EXPECT_TRUE(AwaitPut().ok()) << put_.status();
   EXPECT_EQ(Puts(), before + 1);
 }
 
-TEST_F(FailoverTest, AllWritesOutlastAnElectionAndUntilThenTheBudgetHolds) {
-  options_.retry.quorum_patience = kPatient;
+TEST_F(FailoverTest, AllWritesSurviveAnElectionWithinTheRetryBudget) {
+  options_.retry.quorum_patience = kLongTimeout;
   options_.retry.budget_per_second = 2;
   const int used = Open();
   for (FakeServer& member : members_) member.Always(Answer::NoLeader());
-  Silence(used);
+  MakeUnreachable(used);
   constexpr int kWrites = 100;
   const int before = Puts();
   const absl::Time began = absl::Now();
@@ -181,26 +181,26 @@ TEST_F(FailoverTest, AllWritesOutlastAnElectionAndUntilThenTheBudgetHolds) {
 TEST_F(FailoverTest, WithoutAQuorumAWriteAsksOnlyTheMemberThatResponds) {
   options_.retry.quorum_patience = absl::Milliseconds(1);
   const int used = Open();
-  Silence(used);
-  Silence(used + 1);
+  MakeUnreachable(used);
+  MakeUnreachable(used + 1);
   Member(used + 2).Always(Answer::NoLeader());
   ASSERT_FALSE(client_->Get("k").ok());
-  ASSERT_TRUE(Eventually([&] { return Shows(used + 1, "no response to probes"); }));
+  ASSERT_TRUE(Eventually([&] { return DumpShows(used + 1, "no response to probes"); }));
   const int before = Puts();
   const absl::Status status = client_->Put("k", "v", {.deadline = absl::Hours(1)}).status();
   EXPECT_TRUE(absl::IsUnavailable(status)) << status;
   EXPECT_EQ(Puts(), before + 1);
 }
 
-TEST_F(FailoverTest, UsesTheNearestMemberUnlessToldToDraw) {
+TEST_F(FailoverTest, UsesTheNearestMemberUnlessTheChoiceIsRandom) {
   const int drawn = Open();
   const int near = (drawn + 2) % kMembers;
-  network_->Delay(drawn, kOwnEnd, absl::Milliseconds(150));
-  network_->Delay((drawn + 1) % kMembers, kOwnEnd, absl::Milliseconds(150));
+  network_->Delay(drawn, kClientEnd, absl::Milliseconds(150));
+  network_->Delay((drawn + 1) % kMembers, kClientEnd, absl::Milliseconds(150));
   EXPECT_EQ(Open(), drawn);
   options_.endpoint_choice = EndpointChoice::kNearest;
   Open();
-  EXPECT_TRUE(Eventually([&] { return Shows(near, "(in use)"); })) << client_->Dump();
+  EXPECT_TRUE(Eventually([&] { return DumpShows(near, "(in use)"); })) << client_->Dump();
 }
 
 TEST(EndpointChoiceConfig, IsReadFromJson) {

@@ -94,7 +94,7 @@ class FakeServer {
 
   std::unique_ptr<Service> service_;
   std::unique_ptr<SessionService> sessions_;  // null: there is none
-  bench::ReservedPort port_ = bench::ReservedPort::Draw().value();
+  bench::ReservedPort port_ = bench::ReservedPort::Reserve().value();
   std::string endpoint_;
   const std::shared_ptr<grpc::ServerCredentials> credentials_;
   std::unique_ptr<grpc::Server> server_;

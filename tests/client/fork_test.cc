@@ -46,7 +46,7 @@ using ::testing::ElementsAre;
 constexpr unsigned kHangsAfterSeconds = 60;
 constexpr int kPrograms = 20;
 
-struct Terms {
+struct ServiceSetup {
   std::vector<std::string> endpoints;
   std::string dir;
 
@@ -64,14 +64,14 @@ struct Terms {
 };
 
 // Prints a line of the service's output, which the test compares.
-void Say(const std::string& text) { std::cout << text << std::endl; }
+void PrintLine(const std::string& text) { std::cout << text << std::endl; }
 // Prints the status code, and whether the message advises what to do about the fork.
-void Say(std::string_view what, const absl::Status& status) {
+void PrintLine(std::string_view what, const absl::Status& status) {
   const std::string text(base::Message(status));
   const bool advises = text.find("fork") != std::string::npos &&
                        text.find("open a client in each child") != std::string::npos;
-  Say(absl::StrCat(base::ToAbsl(what), ": ", absl::StatusCodeToString(status.code()),
-                   advises ? ", advised" : ""));
+  PrintLine(absl::StrCat(base::ToAbsl(what), ": ", absl::StatusCodeToString(status.code()),
+                         advises ? ", advised" : ""));
 }
 
 void InChild(const std::function<void()>& body) {
@@ -84,30 +84,30 @@ void InChild(const std::function<void()>& body) {
   }
   int status = 0;
   CHECK(waitpid(pid, &status, 0) == pid);
-  if (status != 0) Say(absl::StrCat("child ended with status ", status));
+  if (status != 0) PrintLine(absl::StrCat("child ended with status ", status));
 }
 
-void UseOwn(Terms terms, const std::string& who) {
-  absl::StrAppend(&terms.dir, "/", who);
-  auto client = terms.OpenMirrored();
-  if (!client.ok()) return Say(who, client.status());
+void UseOwnClient(ServiceSetup setup, const std::string& who) {
+  absl::StrAppend(&setup.dir, "/", who);
+  auto client = setup.OpenMirrored();
+  if (!client.ok()) return PrintLine(who, client.status());
   const auto put = (*client)->Put("/c/by", who);
-  if (!put.ok()) return Say(who, put.status());
+  if (!put.ok()) return PrintLine(who, put.status());
   const absl::Status shown = (*client)->mirror("/c/")->WaitFor(put->token, absl::Seconds(20));
-  Say(who, shown);
+  PrintLine(who, shown);
 }
 
 // The services, each of which runs in its own process.
 
 // Opens the client before it forks the workers, as gunicorn does with preload_app.
-void OpenAtTheFork(const Terms& terms) {
-  static std::unique_ptr<Client> client = *terms.OpenMirrored();
-  Say("parent", client->Put("/c/k", "1").status());
+void OpenAtTheFork(const ServiceSetup& setup) {
+  static std::unique_ptr<Client> client = *setup.OpenMirrored();
+  PrintLine("parent", client->Put("/c/k", "1").status());
   InChild([&] {
-    Say("child's own", terms.Open().status());
-    Say("child's own, mirrored", terms.OpenMirrored().status());
-    Say("inherited", client->Put("/c/k", "2").status());
-    InChild([&] { Say("grandchild's own", terms.Open().status()); });
+    PrintLine("child's own", setup.Open().status());
+    PrintLine("child's own, mirrored", setup.OpenMirrored().status());
+    PrintLine("inherited", client->Put("/c/k", "2").status());
+    InChild([&] { PrintLine("grandchild's own", setup.Open().status()); });
   });
   {
     // Locks a mutex all the time, as a thread of the client may do occasionally.
@@ -118,17 +118,17 @@ void OpenAtTheFork(const Terms& terms) {
   }
   InChild([] { client.reset(); });
   InChild([] {});  // Exits without closing the client.
-  Say("parent", client->Put("/c/k", "3").status());
+  PrintLine("parent", client->Put("/c/k", "3").status());
 }
 
-void ClosedBeforeTheFork(const Terms& terms) {
-  UseOwn(terms, "parent");
+void ClosedBeforeTheFork(const ServiceSetup& setup) {
+  UseOwnClient(setup, "parent");
   InChild([&] {
-    UseOwn(terms, "child");
-    InChild([&] { UseOwn(terms, "grandchild"); });
+    UseOwnClient(setup, "child");
+    InChild([&] { UseOwnClient(setup, "grandchild"); });
   });
-  UseOwn(terms, "parent");
-  InChild([&] { UseOwn(terms, "another child"); });
+  UseOwnClient(setup, "parent");
+  InChild([&] { UseOwnClient(setup, "another child"); });
 }
 
 // An address that refuses connections for as long as this process lives.
@@ -144,57 +144,57 @@ std::string RefusingEndpoint() {
 }
 
 // In an outage, gRPC keeps a connection that it intends to retry.
-void ClosedInAnOutage(const Terms& terms) {
+void ClosedInAnOutage(const ServiceSetup& setup) {
   {
     auto client =
         *Client::Open({.endpoints = {RefusingEndpoint()},
                        .prefixes = {{"/c/", Policy::FailOpenAfter(absl::Minutes(1),
                                                                   {{.key = "/c/k", .value = "1"}})
                                                 .StartupWait(absl::ZeroDuration())}},
-                       .disk_dir = terms.dir});
-    Say("parent", client->Get("/c/k").status());
+                       .disk_dir = setup.dir});
+    PrintLine("parent", client->Get("/c/k").status());
   }
-  InChild([&] { UseOwn(terms, "child"); });
+  InChild([&] { UseOwnClient(setup, "child"); });
 }
 
 // In a long outage, the client replaces its channel for each attempt to connect.
-void ClosedInALongOutage(const Terms& terms) {
+void ClosedInALongOutage(const ServiceSetup& setup) {
   {
     const auto clock = std::make_shared<base::FakeClock>();
     auto client = *Client::Open({.endpoints = {RefusingEndpoint()}, .clock = clock});
     for (int i = 0; i < 3; ++i) {
-      Say("parent", client->Get("/c/k").status());
+      PrintLine("parent", client->Get("/c/k").status());
       clock->Advance(absl::Minutes(1));
     }
   }
-  InChild([&] { UseOwn(terms, "child"); });
+  InChild([&] { UseOwnClient(setup, "child"); });
 }
 
 // The test's own reference stands for a thread of gRPC that is slow to end. It is released only
 // after the fork has ended, or has been waiting for a while.
-void ClosedWhileGrpcLingers(const Terms& terms, int clients) {
+void ClosedWhileGrpcLingers(const ServiceSetup& setup, int clients) {
   static std::binary_semaphore fork_begun(0);
   static std::binary_semaphore fork_ended(0);
   {
-    const auto client = *terms.Open();
+    const auto client = *setup.Open();
     grpc_init();
   }
-  for (int i = 1; i < clients; ++i) CHECK_OK(terms.Open().status());
+  for (int i = 1; i < clients; ++i) CHECK_OK(setup.Open().status());
   CHECK(pthread_atfork([] { fork_begun.release(); }, [] { fork_ended.release(); }, nullptr) == 0);
   const std::jthread lingering([] {
     fork_begun.acquire();
     (void)fork_ended.try_acquire_for(std::chrono::milliseconds(100));
     grpc_shutdown_blocking();
   });
-  InChild([&] { UseOwn(terms, "child"); });
+  InChild([&] { UseOwnClient(setup, "child"); });
 }
 
 // A thread with the name of gRPC's clean-up thread stays busy in the same way.
-void ClosedWhileAThreadEnds(const Terms& terms) {
+void ClosedWhileAThreadEnds(const ServiceSetup& setup) {
   static std::atomic<bool> fork_begun = false;
   static std::atomic<bool> fork_ended = false;
   CHECK(pthread_atfork([] { fork_begun = true; }, [] { fork_ended = true; }, nullptr) == 0);
-  auto client = *terms.Open();
+  auto client = *setup.Open();
   std::atomic<bool> named = false;
   bool ran_at_the_fork = false;
   std::thread ending([&] {
@@ -209,57 +209,57 @@ void ClosedWhileAThreadEnds(const Terms& terms) {
   client = nullptr;
   InChild([] { _exit(0); });
   ending.join();
-  Say(ran_at_the_fork ? "ran at the fork" : "ended before the fork");
+  PrintLine(ran_at_the_fork ? "ran at the fork" : "ended before the fork");
 }
 
 // The service starts to use gRPC after it has opened the client, and still uses it at the fork.
-void OthersAfterTheClient(const Terms& terms) {
-  auto client = *terms.Open();
+void OthersAfterTheClient(const ServiceSetup& setup) {
+  auto client = *setup.Open();
   const testing::FakeStore server;
   client = nullptr;
-  InChild([&] { Say("child's own", terms.Open().status()); });
+  InChild([&] { PrintLine("child's own", setup.Open().status()); });
 }
 
 // The service runs its own gRPC server at the fork.
-void OthersAtTheFork(const Terms& terms) {
+void OthersAtTheFork(const ServiceSetup& setup) {
   const testing::FakeStore server;
-  InChild([&] { Say("child's own", terms.Open().status()); });
+  InChild([&] { PrintLine("child's own", setup.Open().status()); });
 }
 
-void InC(const Terms& terms) {
-  const std::string config = absl::StrCat(R"({"endpoints": [")", terms.endpoints[0], R"("]})");
+void InC(const ServiceSetup& setup) {
+  const std::string config = absl::StrCat(R"({"endpoints": [")", setup.endpoints[0], R"("]})");
   hf_client* client = nullptr;
   hf_error* error = nullptr;
   CHECK(hf_open(config.c_str(), nullptr, &client, &error) == HF_OK);
-  const auto say = [&error](hf_code code) {
-    Say(hf_code_name(code), absl::Status(absl::StatusCode(code), hf_error_text(error)));
+  const auto print_code = [&error](hf_code code) {
+    PrintLine(hf_code_name(code), absl::Status(absl::StatusCode(code), hf_error_text(error)));
     hf_error_free(error);
   };
   InChild([&] {
     hf_client* own = nullptr;
-    say(hf_open(config.c_str(), nullptr, &own, &error));
-    say(hf_put(client, hf_str("/c/k"), hf_str("1"), 0, nullptr, &error));
+    print_code(hf_open(config.c_str(), nullptr, &own, &error));
+    print_code(hf_put(client, hf_str("/c/k"), hf_str("1"), 0, nullptr, &error));
     hf_close(client);
   });
   hf_close(client);
   InChild([&] {
-    Say(hf_code_name(hf_open(config.c_str(), nullptr, &client, &error)));
+    PrintLine(hf_code_name(hf_open(config.c_str(), nullptr, &client, &error)));
     hf_close(client);
   });
 }
 
 // The service starts other programs, which do not share its memory.
-void RunsPrograms(const Terms& terms) {
+void RunsPrograms(const ServiceSetup& setup) {
   const char* const count = "exit $(ls /proc/self/fd | wc -l)";
   const int before = system(count);
-  auto client = *terms.OpenMirrored();
+  auto client = *setup.OpenMirrored();
   // While gRPC connects, it briefly has descriptors that are not closed on exec.
   CHECK_OK(client->Put("/c/k", "connected").status());
   int wrong = 0;
   absl::BlockingCounter answered(kPrograms);
   for (int i = 0; i < kPrograms; ++i) {
     client->Put("/c/k", absl::StrCat(i), {}, [&](const absl::StatusOr<WriteResult>& put) {
-      if (!put.ok()) Say("put", put.status());
+      if (!put.ok()) PrintLine("put", put.status());
       answered.DecrementCount();
     });
     const pid_t pid = fork();
@@ -272,40 +272,40 @@ void RunsPrograms(const Terms& terms) {
     if (status != before || system(count) != before) ++wrong;
   }
   answered.Wait();
-  Say(absl::StrCat(wrong, " with more descriptors"));
+  PrintLine(absl::StrCat(wrong, " with more descriptors"));
 }
 
 // The child inherits the mirror's memory, but not the threads that keep it fresh.
-void ReadsTheParentsCopy(const Terms& terms) {
+void ReadsTheParentsMirror(const ServiceSetup& setup) {
   const auto clock = std::make_shared<base::FakeClock>();
-  auto client = *terms.OpenMirrored(Policy::FailClosedAfter(absl::Minutes(10)), clock);
+  auto client = *setup.OpenMirrored(Policy::FailClosedAfter(absl::Minutes(10)), clock);
   const Mirror& mirror = *client->mirror("/c/");
   CHECK(mirror.WaitFresh(absl::Seconds(5), absl::Seconds(20)).ok());
   InChild([&] {
     const auto read = mirror.Get("/c/k");
-    Say(read.ok() ? read->value->value : "error");
+    PrintLine(read.ok() ? read->value->value : "error");
     clock->Advance(absl::Minutes(5));
-    Say(read->fresh.MaxAge() >= absl::Minutes(5) ? "older" : "too young");
-    Say(mirror.Get("/c/k")->fresh.MaxAge() >= absl::Minutes(5) ? "older" : "too young");
-    Say("local", client->Get("/c/k", ReadOptions::Local()).status());
+    PrintLine(read->fresh.MaxAge() >= absl::Minutes(5) ? "older" : "too young");
+    PrintLine(mirror.Get("/c/k")->fresh.MaxAge() >= absl::Minutes(5) ? "older" : "too young");
+    PrintLine("local", client->Get("/c/k", ReadOptions::Local()).status());
     clock->Advance(absl::Minutes(6));
-    Say("expired", mirror.Get("/c/k").status());
-    Say(absl::StrCat("link ", base::ToAbsl(ToString(client->state("/c/")))));
+    PrintLine("expired", mirror.Get("/c/k").status());
+    PrintLine(absl::StrCat("link ", base::ToAbsl(ToString(client->state("/c/")))));
   });
 }
 
-const std::map<std::string, void (*)(const Terms&)> services = {
+const std::map<std::string, void (*)(const ServiceSetup&)> services = {
     {"c", InC},
     {"closed", ClosedBeforeTheFork},
-    {"lingers", [](const Terms& terms) { ClosedWhileGrpcLingers(terms, 1); }},
-    {"lingers-twice", [](const Terms& terms) { ClosedWhileGrpcLingers(terms, 2); }},
+    {"lingers", [](const ServiceSetup& setup) { ClosedWhileGrpcLingers(setup, 1); }},
+    {"lingers-twice", [](const ServiceSetup& setup) { ClosedWhileGrpcLingers(setup, 2); }},
     {"long-outage", ClosedInALongOutage},
     {"open", OpenAtTheFork},
     {"others", OthersAtTheFork},
     {"others-later", OthersAfterTheClient},
     {"outage", ClosedInAnOutage},
     {"programs", RunsPrograms},
-    {"reads", ReadsTheParentsCopy},
+    {"reads", ReadsTheParentsMirror},
     {"thread", ClosedWhileAThreadEnds},
 };
 
@@ -339,7 +339,7 @@ class ForkTest : public ::testing::Test {
   std::string dir_;
 };
 
-TEST_F(ForkTest, AClientOpenAtTheForkRefusesTheChildOneOfItsOwn) {
+TEST_F(ForkTest, AChildCannotOpenAClientIfOneWasOpenAtTheFork) {
   EXPECT_THAT(Run("open"),
               ElementsAre("parent: OK", "child's own: FAILED_PRECONDITION, advised",
                           "child's own, mirrored: FAILED_PRECONDITION, advised",
@@ -347,12 +347,12 @@ TEST_F(ForkTest, AClientOpenAtTheForkRefusesTheChildOneOfItsOwn) {
                           "grandchild's own: FAILED_PRECONDITION, advised", "parent: OK"));
 }
 
-TEST_F(ForkTest, AClientClosedBeforeTheForkIsNoMatter) {
+TEST_F(ForkTest, AChildOpensAClientAfterItsParentClosedOne) {
   EXPECT_THAT(Run("closed"), ElementsAre("parent: OK", "child: OK", "grandchild: OK", "parent: OK",
                                          "another child: OK"));
 }
 
-TEST_F(ForkTest, NorIsOneClosedWhileNobodyCouldBeReached) {
+TEST_F(ForkTest, AChildOpensAClientAfterItsParentClosedOneInAnOutage) {
   EXPECT_THAT(Run("outage"), ElementsAre("parent: UNAVAILABLE", "child: OK"));
 }
 
@@ -374,11 +374,11 @@ TEST_F(ForkTest, TheForkGoesOnIfGrpcStaysInUse) {
   EXPECT_THAT(Run("others-later"), ElementsAre("child's own: FAILED_PRECONDITION, advised"));
 }
 
-TEST_F(ForkTest, OthersWhoUseGrpcAtTheForkCountToo) {
+TEST_F(ForkTest, AChildCannotOpenAClientIfOtherCodeUsedGrpcAtTheFork) {
   EXPECT_THAT(Run("others"), ElementsAre("child's own: FAILED_PRECONDITION, advised"));
 }
 
-TEST_F(ForkTest, TheSameInC) {
+TEST_F(ForkTest, TheCApiFollowsTheSameRules) {
   EXPECT_THAT(Run("c"), ElementsAre("FAILED_PRECONDITION: FAILED_PRECONDITION, advised",
                                     "ABORTED: ABORTED, advised", "OK"));
 }
@@ -387,7 +387,7 @@ TEST_F(ForkTest, ProgramsThatAreStartedInterruptNothingAndInheritNothing) {
   EXPECT_THAT(Run("programs"), ElementsAre("0 with more descriptors"));
 }
 
-TEST_F(ForkTest, AChildReadsItsParentsCopyWhoseAgeGoesOn) {
+TEST_F(ForkTest, AChildReadsItsParentsMirrorWhoseAgeKeepsGrowing) {
   EXPECT_THAT(Run("reads"), ElementsAre("0", "older", "older", "local: OK",
                                         "expired: FAILED_PRECONDITION", "link expired"));
 }

@@ -16,9 +16,9 @@
 namespace holdfast::test {
 namespace {
 
-class RepairTest : public GuardedTest {
+class GuardRevertTest : public GuardedTest {
  protected:
-  RepairTest() {
+  GuardRevertTest() {
     // These tests simulate days, so the timers run less often.
     timing_.tick = timing_.mark_every = absl::Seconds(5);
     timing_.jeopardy_after = absl::Seconds(20);
@@ -26,139 +26,139 @@ class RepairTest : public GuardedTest {
   }
 };
 
-TEST_F(RepairTest, AFileThatWasCutComesBack) {
-  for (const absl::Duration lasted : {absl::Seconds(1), kProven, absl::Hours(60)}) {
-    store_ = {{"/a/file", File(20'000)}};
+TEST_F(GuardRevertTest, ATruncatedFileMayBeRestored) {
+  for (const absl::Duration lasted : {absl::Seconds(1), kPastProbation, absl::Hours(60)}) {
+    store_ = {{"/a/file", ValueOfSize(20'000)}};
     Begin();
     Commit({{"/a/file", "short"}}, lasted);
-    ASSERT_TRUE(Taken());
-    Commit({{"/a/file", File(20'016)}});
-    EXPECT_TRUE(Taken()) << lasted << "\n" << mirror().Dump();
+    ASSERT_TRUE(ServesNewest());
+    Commit({{"/a/file", ValueOfSize(20'016)}});
+    EXPECT_TRUE(ServesNewest()) << lasted << "\n" << mirror().Dump();
     Close();
   }
 }
 
-TEST_F(RepairTest, AFileThatWasCutComesBackAfterARestart) {
-  KeepOnDisk();
-  store_ = {{"/a/file", File(20'000)}};
+TEST_F(GuardRevertTest, ATruncatedFileMayBeRestoredAfterARestart) {
+  EnableDiskCache();
+  store_ = {{"/a/file", ValueOfSize(20'000)}};
   Begin();
   Commit({{"/a/file", "short"}}, absl::Hours(2));
   Restart();
-  ASSERT_TRUE(Taken());
-  Commit({{"/a/other", "1"}}, kProven);
+  ASSERT_TRUE(ServesNewest());
+  Commit({{"/a/other", "1"}}, kPastProbation);
   Restart();
-  Commit({{"/a/file", File(20'016)}});
-  EXPECT_TRUE(Taken()) << mirror().Dump();
+  Commit({{"/a/file", ValueOfSize(20'016)}});
+  EXPECT_TRUE(ServesNewest()) << mirror().Dump();
 }
 
-TEST_F(RepairTest, KeysThatABadChangeAddedGoAgain) {
-  for (const absl::Duration lasted : {absl::Seconds(1), kProven, absl::Hours(60)}) {
+TEST_F(GuardRevertTest, KeysThatABadChangeAddedMayBeDeleted) {
+  for (const absl::Duration lasted : {absl::Seconds(1), kPastProbation, absl::Hours(60)}) {
     const Records good = Keys(0, 12, "v");
     store_ = {good.begin(), good.end()};
     Begin();
     Commit(Keys(12, 24, "v"), lasted);
-    ASSERT_TRUE(Taken());
+    ASSERT_TRUE(ServesNewest());
     Commit(Keys(12, 24, ""));
-    EXPECT_TRUE(Taken()) << lasted << "\n" << mirror().Dump();
+    EXPECT_TRUE(ServesNewest()) << lasted << "\n" << mirror().Dump();
     Close();
   }
 }
 
 // The keys are added as by a job that runs every five minutes. Then one revision reverts it all.
-TEST_F(RepairTest, KeysThatWereAddedInManyStepsGoAtOnceAlsoAfterARestart) {
-  KeepOnDisk();
+TEST_F(GuardRevertTest, KeysAddedInManyStepsMayBeDeletedAtOnceAfterARestart) {
+  EnableDiskCache();
   const Records good = Keys(0, 12, "v");
   store_ = {good.begin(), good.end()};
   Begin();
   for (int i = 12; i < 60; i += 3) Commit(Keys(i, i + 3, "v"), absl::Minutes(5));
   Restart();
-  ASSERT_TRUE(Taken());
+  ASSERT_TRUE(ServesNewest());
   Commit(Keys(12, 60, ""));
-  EXPECT_TRUE(Taken()) << mirror().Dump();
+  EXPECT_TRUE(ServesNewest()) << mirror().Dump();
 }
 
 // The store is restored from a backup from before the bad change. It has other revisions but the
 // same keys.
-TEST_F(RepairTest, ARestoredStoreIsARepairToo) {
+TEST_F(GuardRevertTest, ARestoredStoreCountsAsARevert) {
   const Records good = Keys(0, 12, "v");
   store_ = {good.begin(), good.end()};
   Begin();
-  Commit(Keys(12, 24, "v"), kProven);
+  Commit(Keys(12, 24, "v"), kPastProbation);
   store_ = {good.begin(), good.end()};
   ++incarnation_;
   revision_ = 3;
-  Fail(line(), absl::UnavailableError("restored"));
+  FailWatch(line(), absl::UnavailableError("restored"));
   scheduler_->Advance(absl::Seconds(3));
-  EXPECT_TRUE(Taken()) << mirror().Dump();
+  EXPECT_TRUE(ServesNewest()) << mirror().Dump();
 }
 
 // In the outage of 18 November 2025, a file doubled in size. No earlier sequence of updates may
 // make the guard allow that.
-TEST_F(RepairTest, GrowthBeyondWhatWasThereIsHeldHoweverItComes) {
-  const std::vector<std::vector<size_t>> ways = {
+TEST_F(GuardRevertTest, DoublingIsRejectedWhateverPrecedesIt) {
+  const std::vector<std::vector<size_t>> size_sequences = {
       {41'000},                        // It doubles at once.
       {5, 41'000},                     // It is truncated first.
       {39'000, 20'000, 78'500},        // It grows and shrinks back first.
       {39'000, 9'000, 78'500},         // It shrinks even further first.
       {5, 20'000, 5, 20'000, 41'000},  // The writer flaps.
   };
-  for (const std::vector<size_t>& way : ways) {
-    store_ = {{"/a/file", File(20'000)}};
+  for (const std::vector<size_t>& sizes : size_sequences) {
+    store_ = {{"/a/file", ValueOfSize(20'000)}};
     Begin();
-    for (const size_t bytes : way) {
-      ASSERT_TRUE(Taken());
-      Commit({{"/a/file", File(bytes)}});
+    for (const size_t bytes : sizes) {
+      ASSERT_TRUE(ServesNewest());
+      Commit({{"/a/file", ValueOfSize(bytes)}});
     }
-    EXPECT_FALSE(Taken()) << way.back();
+    EXPECT_FALSE(ServesNewest()) << sizes.back();
     EXPECT_NE(mirror().status().refused_revision, 0u);
     Close();
   }
 }
 
-TEST_F(RepairTest, DeletionsThatLeadNowhereBackAreHeld) {
+TEST_F(GuardRevertTest, DeletionsThatMatchNoEarlierDataAreRejected) {
   const Records good = Keys(0, 12, "v");
   store_ = {good.begin(), good.end()};
   Begin();
-  Commit(Keys(12, 24, "v"), kProven);
+  Commit(Keys(12, 24, "v"), kPastProbation);
   Commit(Keys(0, 12, ""));  // Leaves as many keys as before, but different ones.
-  EXPECT_FALSE(Taken());
+  EXPECT_FALSE(ServesNewest());
   Commit(Keys(0, 12, "v"));
-  ASSERT_TRUE(Taken());
+  ASSERT_TRUE(ServesNewest());
   Commit(Keys(0, 24, ""));
-  EXPECT_FALSE(Taken()) << "emptied";
+  EXPECT_FALSE(ServesNewest()) << "emptied";
 }
 
-TEST_F(RepairTest, WhatWasThreeDaysAgoIsNoMeasure) {
+TEST_F(GuardRevertTest, DataFromThreeDaysAgoIsNoBaseline) {
   const Records good = Keys(0, 12, "v");
   store_ = {good.begin(), good.end()};
   Begin();
-  Commit(Keys(12, 24, "v"), internal::kHeldBeforeFor + absl::Seconds(1));
+  Commit(Keys(12, 24, "v"), internal::kSummaryRetention + absl::Seconds(1));
   Commit(Keys(12, 24, ""));
-  EXPECT_FALSE(Taken());
+  EXPECT_FALSE(ServesNewest());
   // Data that was served until just now counts as recent, however long it had been there.
   Commit(Keys(12, 24, "v"));
-  ASSERT_TRUE(Taken());
-  Commit(Keys(24, 48, "v"), kProven);
+  ASSERT_TRUE(ServesNewest());
+  Commit(Keys(24, 48, "v"), kPastProbation);
   Commit(Keys(24, 48, ""));
-  EXPECT_TRUE(Taken());
+  EXPECT_TRUE(ServesNewest());
 }
 
-TEST_F(RepairTest, WhatSomebodyLookedAtIsAMeasureAtOnce) {
-  store_ = {{"/a/file", File(20'000)}};
+TEST_F(GuardRevertTest, AcceptedDataIsABaselineAtOnce) {
+  store_ = {{"/a/file", ValueOfSize(20'000)}};
   Begin();
-  Commit({{"/a/file", File(100'000)}});
-  ASSERT_FALSE(Taken());
+  Commit({{"/a/file", ValueOfSize(100'000)}});
+  ASSERT_FALSE(ServesNewest());
   mirror().MarkAccepted(revision_);
   scheduler_->Advance(absl::Seconds(1));
-  ASSERT_TRUE(Taken());
+  ASSERT_TRUE(ServesNewest());
   Commit({{"/a/file", "short"}});
-  Commit({{"/a/file", File(150'000)}});
-  EXPECT_TRUE(Taken()) << mirror().Dump();
+  Commit({{"/a/file", ValueOfSize(150'000)}});
+  EXPECT_TRUE(ServesNewest()) << mirror().Dump();
 }
 
 // The prefix has more keys than a summary can list, so it is recognized by a sample. This must work
 // for any seed.
-TEST(HeldBeforeTest, ALargeSetIsKnownAgainByASample) {
+TEST(SnapshotHistoryTest, ALargeSnapshotIsRecognizedByASample) {
   const char* text = std::getenv("HOLDFAST_SEEDS");
   const uint64_t seeds = text == nullptr ? 20 : std::strtoull(text, nullptr, 10);
   for (uint64_t seed = 1; seed <= seeds; ++seed) {
@@ -175,20 +175,20 @@ TEST(HeldBeforeTest, ALargeSetIsKnownAgainByASample) {
     const MirrorSnapshot before = store.Build(1);
     put(3000, 6000);
     const MirrorSnapshot grown = store.Build(2);
-    internal::HeldBefore held(2, 0.3);
-    held.Remember(absl::ZeroDuration(), before, /*stood=*/true);
-    held.Remember(absl::Seconds(1), grown, /*stood=*/true);
+    internal::SnapshotHistory history(2, 0.3);
+    history.Remember(absl::ZeroDuration(), before, /*trusted=*/true);
+    history.Remember(absl::Seconds(1), grown, /*trusted=*/true);
     store.Clear();
     put(300, 3100);  // Lacks 10 % of the keys, and has some new ones.
-    EXPECT_TRUE(held.HadKeysOf(absl::Seconds(2), store.Build(3), {}));
+    EXPECT_TRUE(history.MatchesRecentKeys(absl::Seconds(2), store.Build(3), {}));
     store.Clear();
     put(1500, 4500);  // Has only half of the keys.
-    EXPECT_FALSE(held.HadKeysOf(absl::Seconds(2), store.Build(4), {}));
+    EXPECT_FALSE(history.MatchesRecentKeys(absl::Seconds(2), store.Build(4), {}));
   }
 }
 
-TEST(HeldBeforeTest, ItIsBoundedAndForgetsTheOldest) {
-  internal::HeldBefore held(2, 0.3);
+TEST(SnapshotHistoryTest, ItIsBoundedAndForgetsTheOldest) {
+  internal::SnapshotHistory history(2, 0.3);
   internal::VersionStore store;
   size_t bytes = 0;
   for (int i = 0; i < 30; ++i) {
@@ -196,16 +196,16 @@ TEST(HeldBeforeTest, ItIsBoundedAndForgetsTheOldest) {
     store.Put({.key = "k" + std::to_string(i), .value = std::string(10'000 + 10 * i, 'x')});
     const MirrorSnapshot set = store.Build(static_cast<uint64_t>(i) + 1);
     bytes = set.bytes();
-    held.Remember(absl::Seconds(i), set, /*stood=*/true);
+    history.Remember(absl::Seconds(i), set, /*trusted=*/true);
   }
-  const std::vector<internal::HeldSet> sets = held.Sets(absl::Seconds(30));
-  ASSERT_EQ(sets.size(), internal::kHeldBeforeMax);
-  EXPECT_EQ(sets.back().bytes, bytes);
-  EXPECT_EQ(sets.back().ago, absl::Seconds(1));
-  internal::HeldBefore later(2, 0.3);
-  later.Restore(absl::Hours(1), sets);
-  EXPECT_EQ(later.MeasureOfGrowth(absl::Hours(1)), bytes);
-  EXPECT_EQ(later.MeasureOfGrowth(absl::Hours(1) + internal::kHeldBeforeFor), 0u);
+  const std::vector<internal::SnapshotSummary> summaries = history.Summaries(absl::Seconds(30));
+  ASSERT_EQ(summaries.size(), internal::kSummariesMax);
+  EXPECT_EQ(summaries.back().bytes, bytes);
+  EXPECT_EQ(summaries.back().ago, absl::Seconds(1));
+  internal::SnapshotHistory later(2, 0.3);
+  later.Restore(absl::Hours(1), summaries);
+  EXPECT_EQ(later.GrowthBaseline(absl::Hours(1)), bytes);
+  EXPECT_EQ(later.GrowthBaseline(absl::Hours(1) + internal::kSummaryRetention), 0u);
 }
 
 }  // namespace

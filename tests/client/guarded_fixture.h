@@ -13,7 +13,7 @@
 namespace holdfast::test {
 
 // After this time, new data has passed its probation.
-inline constexpr absl::Duration kProven = absl::Seconds(70);
+inline constexpr absl::Duration kPastProbation = absl::Seconds(70);
 
 class GuardedTest : public MirrorSetTest {
  protected:
@@ -21,11 +21,11 @@ class GuardedTest : public MirrorSetTest {
     uplinks_->on_load = [this](Line& to, const Line::Load& load) {
       const bool same =
           load.request.revision() == revision_ && load.request.incarnation() == incarnation_;
-      AnswerLoad(to, load, same ? v1::LoadHead::RESUME : v1::LoadHead::SNAPSHOT,
-                 same ? Records() : Records(store_.begin(), store_.end()));
+      RespondToLoad(to, load, same ? v1::LoadHead::RESUME : v1::LoadHead::SNAPSHOT,
+                    same ? Records() : Records(store_.begin(), store_.end()));
     };
     uplinks_->on_request = [this](Line& to, const WatchRequest& request) {
-      if (request.has_holdfast_mark()) AnswerMark(to, request);
+      if (request.has_holdfast_mark()) RespondToProbe(to, request);
     };
   }
   using Records = std::vector<std::pair<std::string, std::string>>;
@@ -63,7 +63,7 @@ class GuardedTest : public MirrorSetTest {
     scheduler_->Advance(then);
   }
   // Commits `changes` as a decision, which means a push, a revert, a rollback or an undo.
-  void Decide(const Records& changes) {
+  void CommitDecision(const Records& changes) {
     is_decision_ = true;
     Commit(changes);
     is_decision_ = false;
@@ -74,10 +74,10 @@ class GuardedTest : public MirrorSetTest {
     for (int i = from; i < to; ++i) records.emplace_back("/a/" + std::to_string(1000 + i), value);
     return records;
   }
-  static std::string File(size_t bytes) { return std::string(bytes, 'x'); }
+  static std::string ValueOfSize(size_t bytes) { return std::string(bytes, 'x'); }
 
   // Returns whether the mirror serves the store's newest data.
-  bool Taken() {
+  bool ServesNewest() {
     const auto served = mirror().Snapshot();
     if (!served.ok() || served->fresh.superseded()) return false;
     std::map<std::string, std::string> records;

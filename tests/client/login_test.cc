@@ -31,8 +31,8 @@ constexpr int kForever = testing::FaultInjector::kForever;
 
 absl::Status BadToken() { return absl::UnauthenticatedError("etcdserver: invalid auth token"); }
 
-::testing::AssertionResult Says(const absl::Status& status, absl::StatusCode code,
-                                const std::string& part) {
+::testing::AssertionResult IsErrorWithoutSecrets(const absl::Status& status, absl::StatusCode code,
+                                                 const std::string& part) {
   const std::string text = status.ToString();
   const bool leaks = text.find("s3cret") != text.npos || text.find("fake-token") != text.npos;
   if (status.code() == code && text.find(part) != text.npos && !leaks)
@@ -40,18 +40,18 @@ absl::Status BadToken() { return absl::UnauthenticatedError("etcdserver: invalid
   return ::testing::AssertionFailure() << text;
 }
 
-class States : public Observer {
+class StateRecorder : public Observer {
  public:
   void OnState(const StateChange& change) override {
     const std::lock_guard lock(mutex_);
     seen_.push_back(change);
-    came_.notify_all();
+    changed_.notify_all();
   }
   // Waits for the next state change with this target and cause, after the one that the previous
   // call found.
   bool Await(Link to, absl::StatusCode why) {
     std::unique_lock lock(mutex_);
-    return came_.wait_for(lock, absl::ToChronoSeconds(kPatience), [&] {
+    return changed_.wait_for(lock, absl::ToChronoSeconds(kPatience), [&] {
       while (next_ < seen_.size()) {
         const StateChange& change = seen_[next_++];
         if (change.to == to && change.why.code() == why) return true;
@@ -62,7 +62,7 @@ class States : public Observer {
 
  private:
   std::mutex mutex_;
-  std::condition_variable came_;
+  std::condition_variable changed_;
   std::vector<StateChange> seen_;
   size_t next_ = 0;
 };
@@ -85,7 +85,7 @@ class LoginTest : public ::testing::Test {
 
   void Open() {
     client_.reset();
-    options_.observer = states_ = std::make_shared<States>();
+    options_.observer = states_ = std::make_shared<StateRecorder>();
     auto client = Client::Open(options_);
     CHECK_MSG(client.ok(), client.status().ToString());
     client_ = *std::move(client);
@@ -104,7 +104,7 @@ class LoginTest : public ::testing::Test {
     return client_->Get("/a/k", ReadOptions::Bounded(absl::InfiniteDuration()).NoHedge()).status();
   }
   absl::Status Put() { return client_->Put("/w/k", "v").status(); }
-  absl::Status Follows(const Mirror& mirror) {
+  absl::Status AwaitNewWrite(const Mirror& mirror) {
     return mirror.WaitFor({.revision = store_.Put("/a/new", "v")}, kPatience);
   }
   int logins() const { return store_.calls("Authenticate"); }
@@ -121,7 +121,7 @@ class LoginTest : public ::testing::Test {
                          .clock = clock_.clock(),
                          .seed = 1,
                          .credentials = Credentials::Password("ann", "s3cret")};
-  std::shared_ptr<States> states_;
+  std::shared_ptr<StateRecorder> states_;
   std::unique_ptr<Client> client_;
 };
 
@@ -146,21 +146,21 @@ TEST_F(LoginTest, CallsShareOneLoginAndTheNextBringsTheTokenAlong) {
   }
 }
 
-TEST_F(LoginTest, EachWordOfAnUnknownCallerCostsOneLoginAndOneRetry) {
+TEST_F(LoginTest, EachUnknownCallerErrorCostsOneLoginAndOneRetry) {
   options_.exactly_once = false;
   options_.retry.max_attempts = 1;
   Open();
   int expected = 1;
-  for (const absl::Status& word :
+  for (const absl::Status& error :
        {BadToken(), absl::InvalidArgumentError("etcdserver: user name is empty"),
         absl::InvalidArgumentError("etcdserver: revision of auth store is old")}) {
-    store_.faults().Fail({.method = "Put"}, word);
+    store_.faults().Fail({.method = "Put"}, error);
     EXPECT_EQ(client_->Put("/w/k", "v").value().attempts, 2);
     EXPECT_EQ(logins(), ++expected);
   }
 }
 
-TEST_F(LoginTest, AWriteKeepsItsStampAcrossALogin) {
+TEST_F(LoginTest, AWriteKeepsItsRequestIdAcrossALogin) {
   Open();
   store_.faults().LoseAnswer({.method = "Put"});
   store_.faults().Fail({.method = "Put"}, BadToken());
@@ -188,33 +188,35 @@ TEST_F(LoginTest, ALaterRefusalLeavesAnUnknownOutcomeUnknown) {
 
 TEST_F(LoginTest, ADenialIsFinalAndCostsNoLogin) {
   Open();
-  EXPECT_TRUE(Says(client_->Put("/a/k", "2").status(), kPermissionDenied, "grant-permission"));
-  EXPECT_TRUE(Says(client_->Scan("/").status(), kPermissionDenied, "permission denied"));
+  EXPECT_TRUE(IsErrorWithoutSecrets(client_->Put("/a/k", "2").status(), kPermissionDenied,
+                                    "grant-permission"));
+  EXPECT_TRUE(
+      IsErrorWithoutSecrets(client_->Scan("/").status(), kPermissionDenied, "permission denied"));
   EXPECT_EQ(store_.calls("Put") + store_.calls("Range"), 2);
   EXPECT_EQ(logins(), 1);
 }
 
-TEST_F(LoginTest, ADenialByOldRightsIsPutToTheOthers) {
+TEST_F(LoginTest, ADenialFromStalePermissionsIsRetriedOnOtherMembers) {
   Open();
   store_.SetAge(absl::Minutes(1));
   store_.Permit("ann", "/a/", kNone);
-  EXPECT_TRUE(Says(GetStale(), kPermissionDenied, "permission denied"));
+  EXPECT_TRUE(IsErrorWithoutSecrets(GetStale(), kPermissionDenied, "permission denied"));
   EXPECT_EQ(store_.calls("Range"), 3);
 }
 
-TEST_F(LoginTest, AWrongPasswordIsTriedEverywhereAndEverMoreSeldom) {
+TEST_F(LoginTest, AWrongPasswordIsTriedOnEveryMemberWithBackoff) {
   store_.SetUser("ann", "another");
   Open();
-  EXPECT_TRUE(Says(Put(), kUnauthenticated, "no effect"));
+  EXPECT_TRUE(IsErrorWithoutSecrets(Put(), kUnauthenticated, "no effect"));
   for (int member = 0; member < 3; ++member) EXPECT_EQ(store_.calls("", member), 1);
   for (int second = 0; second < 600; ++second) {
-    ASSERT_TRUE(Says(Get(), kUnauthenticated, "name and password"));
+    ASSERT_TRUE(IsErrorWithoutSecrets(Get(), kUnauthenticated, "name and password"));
     clock_.Advance(absl::Seconds(1));
   }
   EXPECT_GE(logins() / 3, 10);
   EXPECT_LE(logins() / 3, 40);
-  EXPECT_TRUE(Says(absl::UnknownError(client_->Dump() + client_->Metrics()), kUnknown,
-                   "authentication failed"));
+  EXPECT_TRUE(IsErrorWithoutSecrets(absl::UnknownError(client_->Dump() + client_->Metrics()),
+                                    kUnknown, "authentication failed"));
   store_.SetUser("ann", "s3cret");
   clock_.Advance(absl::Seconds(60));
   EXPECT_EQ(Get(), absl::OkStatus());
@@ -223,7 +225,8 @@ TEST_F(LoginTest, AWrongPasswordIsTriedEverywhereAndEverMoreSeldom) {
 TEST_F(LoginTest, AStoreThatRefusesItsOwnTokensGetsNoLoginForEachCall) {
   Open();
   store_.faults().Fail({.method = "Range"}, BadToken(), kForever);
-  for (int i = 0; i < 20; ++i) ASSERT_TRUE(Says(Get(), kUnauthenticated, "invalid auth token"));
+  for (int i = 0; i < 20; ++i)
+    ASSERT_TRUE(IsErrorWithoutSecrets(Get(), kUnauthenticated, "invalid auth token"));
   EXPECT_EQ(logins(), 2);
   // The first read was retried once, and then sent to the other two members.
   EXPECT_EQ(store_.calls("Range"), 23);
@@ -236,7 +239,7 @@ TEST_F(LoginTest, OneMemberThatRefusesEverybodyIsLeft) {
   for (int i = 0; i < 20; ++i) ASSERT_EQ(Get(), absl::OkStatus());
 }
 
-TEST_F(LoginTest, AnyLoneMemberLogsIn) {
+TEST_F(LoginTest, AnySingleMemberServesALogin) {
   store_.LoseQuorum();
   for (int member = 0; member < 3; ++member) {
     store_.StopServing();
@@ -246,37 +249,38 @@ TEST_F(LoginTest, AnyLoneMemberLogsIn) {
   }
 }
 
-TEST_F(LoginTest, AnOutageIsNoRefusalAndNoRestHidesItsEnd) {
+TEST_F(LoginTest, AnOutageCausesNoLoginBackoff) {
   Open();
   store_.faults().Fail({}, absl::UnavailableError("Socket closed"), kForever);
-  EXPECT_TRUE(Says(Put(), kUnavailable, "no effect"));
+  EXPECT_TRUE(IsErrorWithoutSecrets(Put(), kUnavailable, "no effect"));
   store_.faults().Clear();
   EXPECT_EQ(Put(), absl::OkStatus());
 }
 
-TEST_F(LoginTest, WhoWaitsForALoginKeepsItsDeadlineAndEndsWithTheClient) {
+TEST_F(LoginTest, ACallThatAwaitsALoginKeepsItsDeadlineAndEndsWithTheClient) {
   Open();
   store_.Hang();
-  EXPECT_TRUE(Says(client_->Get("/a/k", ReadOptions().Deadline(absl::Milliseconds(20))).status(),
-                   kDeadlineExceeded, "login got no response"));
+  EXPECT_TRUE(IsErrorWithoutSecrets(
+      client_->Get("/a/k", ReadOptions().Deadline(absl::Milliseconds(20))).status(),
+      kDeadlineExceeded, "login got no response"));
   absl::Status put;
   client_->Put("/w/k", "v", {kPatience}, [&put](const auto& done) { put = done.status(); });
   client_.reset();
-  EXPECT_TRUE(Says(put, kCancelled, "no effect"));
+  EXPECT_TRUE(IsErrorWithoutSecrets(put, kCancelled, "no effect"));
 }
 
-TEST_F(LoginTest, OldRightsSendEvenAWriteWithoutASessionOn) {
+TEST_F(LoginTest, StalePermissionsMakeEvenASessionlessWriteFailOver) {
   options_.exactly_once = false;
   Open();
-  for (const char* said :
+  for (const char* message :
        {"holdfast: RIGHTS_TOO_OLD: 5 h", "holdfast: this login is newer than this member's data"}) {
-    store_.faults().Fail({.method = "Put"}, absl::UnavailableError(said));
+    store_.faults().Fail({.method = "Put"}, absl::UnavailableError(message));
   }
   EXPECT_EQ(Put(), absl::OkStatus());
   for (int member = 0; member < 3; ++member) EXPECT_EQ(store_.calls("Put", member), 1);
 }
 
-TEST_F(LoginTest, StaleReadsLeaveAMemberWithOldRights) {
+TEST_F(LoginTest, StaleReadsLeaveAMemberWithStalePermissions) {
   store_.LimitRights("ann", absl::Minutes(1));
   Open();
   ASSERT_EQ(GetStale(), absl::OkStatus());
@@ -285,17 +289,17 @@ TEST_F(LoginTest, StaleReadsLeaveAMemberWithOldRights) {
   for (int i = 0; i < 20; ++i) ASSERT_EQ(GetStale(), absl::OkStatus());
   EXPECT_EQ(store_.calls("Range", member), 2);
   store_.SetAge(absl::Hours(1));
-  EXPECT_TRUE(Says(GetStale(), kUnavailable, "RIGHTS_TOO_OLD"));
+  EXPECT_TRUE(IsErrorWithoutSecrets(GetStale(), kUnavailable, "RIGHTS_TOO_OLD"));
 }
 
 TEST_F(LoginTest, WithoutCredentialsTheErrorAsksForThem) {
   options_.credentials = {};
   Open();
-  EXPECT_TRUE(Says(Put(), kUnauthenticated, "configure a user and password"));
+  EXPECT_TRUE(IsErrorWithoutSecrets(Put(), kUnauthenticated, "configure a user and password"));
   EXPECT_EQ(store_.calls(), 1);
 }
 
-TEST_F(LoginTest, WhoIsTakenForItsCertificateAfterAuthEnableLogsIn) {
+TEST_F(LoginTest, AClientDeniedAsItsCertificateAfterAuthEnableLogsIn) {
   store_.DisableAuth();
   Open();
   ASSERT_EQ(Get(), absl::OkStatus());
@@ -307,7 +311,7 @@ TEST_F(LoginTest, WhoIsTakenForItsCertificateAfterAuthEnableLogsIn) {
 
 // Tests of password files and token files.
 
-TEST_F(LoginTest, ANewPasswordInTheFileEndsTheRestAndAMissingFileHarmsNobody) {
+TEST_F(LoginTest, ANewPasswordInTheFileEndsTheBackoffAndAMissingFileIsHarmless) {
   options_.credentials = Credentials::PasswordFile("ann", Save("s3cret"));
   Open();
   ASSERT_EQ(Get(), absl::OkStatus());
@@ -315,12 +319,12 @@ TEST_F(LoginTest, ANewPasswordInTheFileEndsTheRestAndAMissingFileHarmsNobody) {
   store_.ExpireTokens();
   EXPECT_EQ(Get(), absl::OkStatus());
   store_.SetUser("ann", "s3cret two");
-  EXPECT_TRUE(Says(Get(), kUnauthenticated, "no such file"));
+  EXPECT_TRUE(IsErrorWithoutSecrets(Get(), kUnauthenticated, "no such file"));
   Save("s3cret two");
   EXPECT_EQ(Get(), absl::OkStatus());
 }
 
-TEST_F(LoginTest, APasswordThatIsMendedDuringALoginCountsForThoseWhoWait) {
+TEST_F(LoginTest, APasswordFixedDuringALoginAppliesToWaitingCalls) {
   options_.credentials = Credentials::PasswordFile("ann", Save("yesterday's"));
   Open();
   store_.Hang();
@@ -336,15 +340,15 @@ TEST_F(LoginTest, ATokenNeedsNoLoginAndItsFileRotates) {
   Open();
   EXPECT_EQ(Put(), absl::OkStatus());
   options_.credentials = Credentials::TokenFile(Save(store_.IssueToken("ann")));
-  EXPECT_EQ(Follows(OpenMirror()), absl::OkStatus());
+  EXPECT_EQ(AwaitNewWrite(OpenMirror()), absl::OkStatus());
   store_.ExpireTokens();
-  EXPECT_TRUE(Says(Put(), kUnauthenticated, "a new one"));
+  EXPECT_TRUE(IsErrorWithoutSecrets(Put(), kUnauthenticated, "a new one"));
   Save(store_.IssueToken("ann") + "\r\n");
   EXPECT_EQ(Put(), absl::OkStatus());
   EXPECT_EQ(logins(), 0);
 }
 
-TEST_F(LoginTest, FilesAsPeopleSaveThem) {
+TEST_F(LoginTest, PasswordFilesAreTrimmedAndBadOnesAreExplained) {
   using std::string_literals::operator""s;
   for (const char* bytes :
        {"s3cret\n", "s3cret\r\n", "s3cret\r", "\xEF\xBB\xBFs3cret", "\n s3cret\t\n\n"}) {
@@ -361,10 +365,11 @@ TEST_F(LoginTest, FilesAsPeopleSaveThem) {
                                                         {"s3cret\0"s, "zero byte"},
                                                         {std::string(5000, 'x'), "longer than"}}) {
     options_.credentials = Credentials::PasswordFile("ann", Save(bytes));
-    EXPECT_TRUE(Says(Client::Open(options_).status(), kInvalidArgument, cause));
+    EXPECT_TRUE(IsErrorWithoutSecrets(Client::Open(options_).status(), kInvalidArgument, cause));
   }
   options_.credentials = Credentials::TokenFile(dir_);
-  EXPECT_TRUE(Says(Client::Open(options_).status(), kInvalidArgument, "a directory"));
+  EXPECT_TRUE(
+      IsErrorWithoutSecrets(Client::Open(options_).status(), kInvalidArgument, "a directory"));
 }
 
 TEST(CredentialsInJson, MistakesAreNamed) {
@@ -381,8 +386,8 @@ TEST(CredentialsInJson, MistakesAreNamed) {
            {R"("token_file": "f\r")", "Windows line ends"}}) {
     const auto options =
         internal::ParseClientConfig(R"({"endpoints": ["a:1"], "credentials": {)" + fields + "}}");
-    EXPECT_TRUE(
-        Says(options.ok() ? options->Validate() : options.status(), kInvalidArgument, cause));
+    EXPECT_TRUE(IsErrorWithoutSecrets(options.ok() ? options->Validate() : options.status(),
+                                      kInvalidArgument, cause));
   }
 }
 
@@ -409,11 +414,11 @@ TEST_F(LoginTest, AuthIsTurnedOnAndOffUnderARunningClient) {
   const Mirror& mirror = OpenMirror();
   EXPECT_EQ(Put(), absl::OkStatus());
   store_.EnableAuth();
-  EXPECT_EQ(Follows(mirror), absl::OkStatus());
+  EXPECT_EQ(AwaitNewWrite(mirror), absl::OkStatus());
   EXPECT_EQ(Put(), absl::OkStatus());
   store_.DisableAuth();
   EXPECT_EQ(Put(), absl::OkStatus());
-  EXPECT_EQ(Follows(mirror), absl::OkStatus());
+  EXPECT_EQ(AwaitNewWrite(mirror), absl::OkStatus());
   EXPECT_EQ(logins(), 2);
   EXPECT_EQ(mirror.status().loads, 1u);
 }
@@ -434,13 +439,14 @@ TEST_F(LoginTest, DrillA8MirrorsServeOnThroughA401StormFromAllMembers) {
       ASSERT_GE(read->fresh.MaxAge(), absl::Minutes(minute));
     }
   }
-  EXPECT_TRUE(Says(mirror.status().denied, kUnauthenticated, "authentication failed"));
-  EXPECT_TRUE(Says(Put(), kUnauthenticated, "no effect"));
+  EXPECT_TRUE(
+      IsErrorWithoutSecrets(mirror.status().denied, kUnauthenticated, "authentication failed"));
+  EXPECT_TRUE(IsErrorWithoutSecrets(Put(), kUnauthenticated, "no effect"));
   EXPECT_LE(logins(), 1 + 3 * (kMinutes + 1));
   // Logins are still backing off, so it is the old token that works again.
   store_.StopRefusing();
   EXPECT_EQ(Put(), absl::OkStatus());
-  EXPECT_EQ(Follows(mirror), absl::OkStatus());
+  EXPECT_EQ(AwaitNewWrite(mirror), absl::OkStatus());
   EXPECT_EQ(mirror.status().denied, absl::OkStatus());
 }
 
@@ -453,7 +459,7 @@ TEST_F(LoginTest, AMirrorWhoseNewTokenIsRefusedDoesNotSpin) {
   EXPECT_EQ(logins(), 2);
 }
 
-TEST_F(LoginTest, ARestartBeginsFromDiskWhateverKeepsItOut) {
+TEST_F(LoginTest, ARestartUsesTheDiskCacheWhateverBlocksAccess) {
   const std::string file = Save("s3cret");
   options_.credentials = Credentials::PasswordFile("ann", file);
   OpenMirror();
@@ -469,7 +475,7 @@ TEST_F(LoginTest, ARestartBeginsFromDiskWhateverKeepsItOut) {
   EXPECT_TRUE(states_->Await(Link::kStale, kUnauthenticated));
   store_.Permit("ann", "/a/", kRead);
   Save("s3cret");
-  EXPECT_EQ(Follows(*client_->mirror("/a/")), absl::OkStatus());
+  EXPECT_EQ(AwaitNewWrite(*client_->mirror("/a/")), absl::OkStatus());
 }
 
 TEST_F(LoginTest, AFileThatCannotBeReadMakesNoMirrorForget) {
@@ -504,7 +510,7 @@ TEST_F(LoginTest, ADeletedUserForgetsAndLiveValuesFallBackToTheirDefaults) {
   ASSERT_TRUE(states_->Await(Link::kExpired, kUnauthenticated));
   EXPECT_EQ(**live, "0");
   store_.DisableAuth();
-  ASSERT_EQ(Follows(mirror), absl::OkStatus());
+  ASSERT_EQ(AwaitNewWrite(mirror), absl::OkStatus());
   EXPECT_EQ(*live.Get().value(), "1");
 }
 

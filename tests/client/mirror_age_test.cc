@@ -32,7 +32,7 @@ class MirrorAgeTest : public MirrorSetTest {
   }
   // Runs the scheduler until `condition` holds, so that the validator's thread can finish.
   template <class Condition>
-  void Until(Condition condition) {
+  void RunUntil(Condition condition) {
     while (!condition()) scheduler_->Drain();
   }
   void Delete(const std::string& key, uint64_t revision) {
@@ -47,7 +47,7 @@ class MirrorAgeTest : public MirrorSetTest {
   }
 };
 
-TEST_F(MirrorAgeTest, ALiveValueTellsItsOwnAgeWithIt) {
+TEST_F(MirrorAgeTest, ALiveValueIsReadTogetherWithItsAge) {
   Serve();
   Open({{"/a/", Policy::FailStatic()}});
   const auto live = OpenLive("/a/k");
@@ -64,7 +64,7 @@ TEST_F(MirrorAgeTest, ALiveValueWhoseKeyIsGoneHasNoAge) {
   Serve();
   Open({{"/a/", Policy::FailStatic()}});
   const auto live = OpenLive("/a/k");
-  Event(line(), 1, "/a/other", "1", 11);
+  SendEvent(line(), 1, "/a/other", "1", 11);
   Delete("/a/k", 12);
   for (int i = 0; i < 5; ++i) {
     scheduler_->Advance(absl::Seconds(1));
@@ -74,7 +74,7 @@ TEST_F(MirrorAgeTest, ALiveValueWhoseKeyIsGoneHasNoAge) {
     EXPECT_TRUE(absl::IsNotFound(live->Read().status()));
   }
   EXPECT_TRUE(mirror().Get("/a/k")->fresh.Within(absl::Seconds(2))) << "that it is gone has one";
-  Event(line(), 1, "/a/k", "v", 13);  // The same value as before.
+  SendEvent(line(), 1, "/a/k", "v", 13);  // The same value as before.
   scheduler_->Advance(absl::Seconds(2));
   EXPECT_TRUE(live->fresh().Within(absl::Seconds(2)));
   EXPECT_EQ(Text(live->Read()->value), "v");
@@ -90,7 +90,7 @@ TEST_F(MirrorAgeTest, ALiveValueBeyondItsBoundIsTheDefaultWithoutAnAge) {
   const auto live = OpenLive("/a/k");
   EXPECT_EQ(Text(live->Read()->value), "v");
   RefuseAll();
-  Fail(line(), absl::UnavailableError("gone"));
+  FailWatch(line(), absl::UnavailableError("gone"));
   scheduler_->Advance(absl::Hours(2));
   const auto now = live->Read();
   ASSERT_TRUE(now.ok()) << now.status();
@@ -110,7 +110,7 @@ absl::Status NoPoison(const MirrorSnapshot&, const MirrorSnapshot& after) {
 
 // A snapshot arrives with its own age (Freshness W3). Here the mirror rejects the next revision
 // before any bookmark arrives.
-TEST_F(MirrorAgeTest, AFirstCopyHasAnAgeIfWhatComesNextIsRefused) {
+TEST_F(MirrorAgeTest, TheFirstSnapshotHasAnAgeIfTheNextUpdateIsRejected) {
   Serve();
   load_age_ = absl::Milliseconds(200);
   uplinks_->on_request = nullptr;
@@ -118,11 +118,11 @@ TEST_F(MirrorAgeTest, AFirstCopyHasAnAgeIfWhatComesNextIsRefused) {
   Open({{"/a/", Policy::FailClosedAfter(absl::Hours(1))
                     .Validate(NoPoison, absl::Hours(1))
                     .Defaults({{.key = "/a/d", .value = "1"}})}});
-  Until([&] { return mirror().status().updates == 1; });
-  const WatchRequest mark = line().requests[1];
-  Event(line(), 1, "/a/k", "poison", 11);
-  AnswerMark(line(), mark);
-  Until([&] { return mirror().status().refused_revision == 11; });
+  RunUntil([&] { return mirror().status().updates == 1; });
+  const WatchRequest probe = line().requests[1];
+  SendEvent(line(), 1, "/a/k", "poison", 11);
+  RespondToProbe(line(), probe);
+  RunUntil([&] { return mirror().status().refused_revision == 11; });
   ASSERT_EQ(Value("/a/k"), "v") << mirror().Dump();
   const Freshness fresh = mirror().Get("/a/k")->fresh;
   EXPECT_EQ(fresh.proof(), Proof::kProven);
@@ -135,22 +135,23 @@ TEST_F(MirrorAgeTest, AFirstCopyHasAnAgeIfWhatComesNextIsRefused) {
 
 // One bookmark arrives for the snapshot that is being validated, and another for a newer revision.
 // The first one must determine the age.
-TEST_F(MirrorAgeTest, AClaimThatComesWhileItsSetIsJudgedIsKept) {
+TEST_F(MirrorAgeTest, AProofThatArrivesDuringValidationIsKept) {
   Serve();
   uplinks_->on_request = nullptr;
-  absl::Notification judge;
-  Open({{"/a/", Policy::FailStatic().Validate(
-                    [&judge](const MirrorSnapshot& before, const MirrorSnapshot& after) {
-                      judge.WaitForNotification();
-                      return NoPoison(before, after);
-                    },
-                    absl::Hours(1))}});
-  AnswerMark(line(), line().requests[1]);
+  absl::Notification release_validator;
+  Open(
+      {{"/a/", Policy::FailStatic().Validate(
+                   [&release_validator](const MirrorSnapshot& before, const MirrorSnapshot& after) {
+                     release_validator.WaitForNotification();
+                     return NoPoison(before, after);
+                   },
+                   absl::Hours(1))}});
+  RespondToProbe(line(), line().requests[1]);
   scheduler_->Advance(absl::Seconds(2));
-  Event(line(), 1, "/a/k", "poison", 11);
-  AnswerMark(line(), line().requests.back());
-  judge.Notify();
-  Until([&] { return mirror().status().refused_revision == 11; });
+  SendEvent(line(), 1, "/a/k", "poison", 11);
+  RespondToProbe(line(), line().requests.back());
+  release_validator.Notify();
+  RunUntil([&] { return mirror().status().refused_revision == 11; });
   const Freshness fresh = mirror().Get("/a/k")->fresh;
   EXPECT_EQ(fresh.proof(), Proof::kProven);
   EXPECT_GE(fresh.MaxAge(), absl::Seconds(2));

@@ -41,7 +41,7 @@ class RandomRun {
     for (int i = 0; i < 4; ++i) Store(KeyOf(i), "first");
     FullSync();
     Drain();
-    Verdict();
+    FinishValidation();
   }
 
   void Step() {
@@ -51,10 +51,11 @@ class RandomRun {
         Write(AnyKey(), AnyValue(), /*is_decision=*/rng_.Below(4) == 0);
         break;
       case 2:
-        Pass(absl::Seconds(rng_.Below(4) == 0 ? 70 : 1));
+        AdvanceTime(absl::Seconds(rng_.Below(4) == 0 ? 70 : 1));
         break;
       case 3:
-        core_.TakeClaim(revision_, 0, {.extra = absl::ZeroDuration(), .proof = Proof::kProven});
+        core_.OnFreshnessProof(revision_, 0,
+                               {.extra = absl::ZeroDuration(), .proof = Proof::kProven});
         break;
       case 4:
         CheckIn();
@@ -63,22 +64,22 @@ class RandomRun {
         if (rng_.Below(3) == 0) core_.MarkBad("errors");
         break;
       case 6:
-        Rare();
+        RareEvent();
         break;
       default:
-        Verdict();
+        FinishValidation();
     }
     Drain();
   }
 
   // Once the data is corrected and the quarantines are over, the mirror serves the store's data.
   void Finish() {
-    core_.TakeOwnOverride({});
+    core_.OnOwnOverride({});
     for (int i = 0; i < 4; ++i) Write(KeyOf(i), "last", /*is_decision=*/false);
     for (int i = 0; i < 4; ++i) {
-      Pass(absl::Hours(1));
+      AdvanceTime(absl::Hours(1));
       Drain();
-      Verdict();
+      FinishValidation();
     }
     EXPECT_EQ(store_.info().revision, revision_);
     EXPECT_FALSE(store_.info().superseded);
@@ -113,12 +114,12 @@ class RandomRun {
     head.set_incarnation(kIncarnation);
     v1::LoadResponse part;
     for (const auto& [key, record] : records_) *part.add_records() = record;
-    core_.TakeSnapshot(head, {part});
+    core_.OnSnapshot(head, {part});
   }
 
-  void Pass(absl::Duration time) {
+  void AdvanceTime(absl::Duration time) {
     now_ += time;
-    core_.SetMoment({.now = now_});
+    core_.SetEnvironment({.now = now_});
     core_.Tick();
   }
 
@@ -136,10 +137,10 @@ class RandomRun {
       offer->add_changes()->set_key(AnyKey());
       offer->mutable_changes(0)->set_value(AnyValue());
     }
-    core_.TakeCheckIn(response, now_);
+    core_.OnCheckInResponse(response, now_);
   }
 
-  void Rare() {
+  void RareEvent() {
     switch (rng_.Below(8)) {
       case 0:
         return FullSync();
@@ -150,16 +151,16 @@ class RandomRun {
       case 3:
         return core_.OnNewParser();
       case 4:
-        return core_.TakeOwnOverride({.present = true,
-                                      .put = {{.key = AnyKey(), .value = AnyValue()}},
-                                      .deleted = {},
-                                      .note = ""});
+        return core_.OnOwnOverride({.present = true,
+                                    .put = {{.key = AnyKey(), .value = AnyValue()}},
+                                    .deleted = {},
+                                    .note = ""});
       default:
-        return core_.TakeOwnOverride({});
+        return core_.OnOwnOverride({});
     }
   }
 
-  void Verdict() {
+  void FinishValidation() {
     const std::optional<effect::Validate> request = std::exchange(validating_, std::nullopt);
     if (!request.has_value()) return;
     absl::Status status = request->runs_validators ? Check({}, request->shown) : absl::OkStatus();
@@ -173,7 +174,7 @@ class RandomRun {
   void Drain() {
     core_.CheckInvariants();
     while (const std::optional<Effect> effect = core_.TakeEffect())
-      std::visit([this](const auto& one) { See(one); }, *effect);
+      std::visit([this](const auto& one) { OnEffect(one); }, *effect);
     if (const std::optional<MirrorCore::CacheFile> file = core_.TakeCacheFile()) {
       // Neither a trial nor an override reaches the disk.
       file->records.ScanFrom("", [](const EntryView& entry) {
@@ -185,21 +186,21 @@ class RandomRun {
     }
   }
 
-  void See(const effect::Validate& request) {
+  void OnEffect(const effect::Validate& request) {
     EXPECT_FALSE(validating_.has_value()) << "I1";
     validating_ = request;
     // Only a trial's records have a version here.
     for (const Entry& entry : request.records.Entries())
       EXPECT_TRUE(entry.version == 0 || has_rollout_record_ || core_.head().trial == nullptr);
   }
-  void See(const effect::BeginTrial& /*trial*/) { has_rollout_record_ = true; }
-  void See(const effect::EndTrial& /*trial*/) { has_rollout_record_ = false; }
-  void See(const effect::RecordProbation& record) { probation_ = record.trial; }
-  void See(const effect::AppendToJournal& append) { journaled_ = append.change.after.digest; }
-  void See(const effect::Publish& publish) {
+  void OnEffect(const effect::BeginTrial& /*trial*/) { has_rollout_record_ = true; }
+  void OnEffect(const effect::EndTrial& /*trial*/) { has_rollout_record_ = false; }
+  void OnEffect(const effect::RecordProbation& record) { probation_ = record.trial; }
+  void OnEffect(const effect::AppendToJournal& append) { journaled_ = append.change.after.digest; }
+  void OnEffect(const effect::Publish& publish) {
     EXPECT_TRUE(Check({}, publish.records).ok()) << "I4";
-    for (const Suspect& suspect : probation_.changes)
-      EXPECT_TRUE(ContentOf(publish.records, suspect.key) == suspect.content) << "I5";
+    for (const Suspect& blamed : probation_.changes)
+      EXPECT_TRUE(ContentOf(publish.records, blamed.key) == blamed.content) << "I5";
     const protocol::RecordDigest digest =
         StoreRecords{publish.records, publish.info.hidden}.Digest();
     if (!std::exchange(has_published_, true)) journaled_ = digest;
@@ -220,7 +221,7 @@ class RandomRun {
     store_.Publish(publish.records, publish.info);
   }
   template <class Other>
-  void See(const Other& /*effect*/) {}
+  void OnEffect(const Other& /*effect*/) {}
 
   base::Rng rng_;
   std::map<std::string, int>& reached_;

@@ -11,24 +11,24 @@
 namespace holdfast::test {
 namespace {
 
-class Troubles : public Observer {
+class ProblemRecorder : public Observer {
  public:
   void OnRejected(const Rejection& rejection) override {
     std::lock_guard lock(mutex_);
-    told_.push_back(rejection.why.ToString());
+    messages_.push_back(rejection.why.ToString());
   }
   void OnDiskProblem(std::string_view, const absl::Status& status) override {
     std::lock_guard lock(mutex_);
-    told_.push_back(status.ToString());
+    messages_.push_back(status.ToString());
   }
-  std::vector<std::string> told() const {
+  std::vector<std::string> messages() const {
     std::lock_guard lock(mutex_);
-    return told_;
+    return messages_;
   }
 
  private:
   mutable std::mutex mutex_;
-  std::vector<std::string> told_;
+  std::vector<std::string> messages_;
 };
 
 absl::Status NoPoison(const MirrorSnapshot&, const MirrorSnapshot& after) {
@@ -43,8 +43,8 @@ absl::Status NoPoison(const MirrorSnapshot&, const MirrorSnapshot& after) {
 class OverrideTest : public MirrorSetTest {
  protected:
   OverrideTest() {
-    KeepOnDisk();
-    observer_ = troubles_ = std::make_shared<Troubles>();
+    EnableDiskCache();
+    observer_ = problems_ = std::make_shared<ProblemRecorder>();
   }
 
   void Override(const std::string& json) const {
@@ -55,7 +55,7 @@ class OverrideTest : public MirrorSetTest {
   // Opens the mirror as a caller of Client::Open sees it: when this returns, no background work has
   // run yet.
   void OpenAndReadAtOnce(Policy policy = Policy::FailStatic()) {
-    Make({{"/a/", std::move(policy)}});
+    CreateMirrorSet({{"/a/", std::move(policy)}});
     opened_ = set_->Open();
     ASSERT_TRUE(opened_.ok()) << opened_;
   }
@@ -63,12 +63,12 @@ class OverrideTest : public MirrorSetTest {
   void RunBefore(Policy policy = Policy::FailStatic()) {
     Serve();
     Open({{"/a/", std::move(policy)}});
-    Event(line(), 1, "/a/old", "1", 11);
+    SendEvent(line(), 1, "/a/old", "1", 11);
     scheduler_->Advance(absl::Seconds(2));
     Close();
   }
 
-  std::shared_ptr<Troubles> troubles_;
+  std::shared_ptr<ProblemRecorder> problems_;
 };
 
 TEST_F(OverrideTest, ItIsInForceBeforeTheFirstReadOfEveryKind) {
@@ -106,10 +106,10 @@ TEST_F(OverrideTest, ItIsInForceWithNothingOnDiskAndAmongTheDefaults) {
 
 // An override exists to replace a value that crashes processes or that the service would reject, so
 // the cache file is validated with the override applied.
-TEST_F(OverrideTest, ACopyIsJudgedAsItWillBeServed) {
+TEST_F(OverrideTest, ACacheFileIsValidatedWithTheOverrideApplied) {
   Serve();
   Open({{"/a/", Policy::FailStatic()}});
-  Event(line(), 1, "/a/k", "poison", 11);
+  SendEvent(line(), 1, "/a/k", "poison", 11);
   scheduler_->Advance(absl::Seconds(2));
   Close();
   Override(R"({"put": {"/a/k": "mended"}})");
@@ -118,28 +118,28 @@ TEST_F(OverrideTest, ACopyIsJudgedAsItWillBeServed) {
   EXPECT_EQ(Value("/a/k"), "mended");
 }
 
-TEST_F(OverrideTest, AFileThatTheServiceRefusesHidesNoCopy) {
+TEST_F(OverrideTest, ARejectedOverrideDoesNotHideTheCacheFile) {
   RunBefore();
   Override(R"({"put": {"/a/k": "poison"}})");
   OpenAndReadAtOnce(Policy::FailStatic().Validate(NoPoison, absl::Hours(1)));
   EXPECT_EQ(Value("/a/k"), "v");
   EXPECT_EQ(mirror().Get("/a/k")->fresh.source(), Source::kDisk);
-  while (troubles_->told().empty()) scheduler_->Advance(absl::Milliseconds(100));
-  EXPECT_NE(troubles_->told()[0].find("poison"), std::string::npos);
+  while (problems_->messages().empty()) scheduler_->Advance(absl::Milliseconds(100));
+  EXPECT_NE(problems_->messages()[0].find("poison"), std::string::npos);
   EXPECT_EQ(Value("/a/k"), "v");
 }
 
-TEST_F(OverrideTest, AFileThatCannotBeReadIsTold) {
+TEST_F(OverrideTest, AnUnreadableFileIsReported) {
   RunBefore();
   Override("{\"put\": {");
   OpenAndReadAtOnce();
   EXPECT_EQ(Value("/a/k"), "v");
-  ASSERT_EQ(troubles_->told().size(), 1u);
-  EXPECT_NE(troubles_->told()[0].find(".override.json"), std::string::npos);
+  ASSERT_EQ(problems_->messages().size(), 1u);
+  EXPECT_NE(problems_->messages()[0].find(".override.json"), std::string::npos);
 }
 
 // An overridden value is not part of any revision of the store (Freshness W6).
-TEST_F(OverrideTest, AnOperatorsValueHasNoAgeAndTheOthersKeepTheirs) {
+TEST_F(OverrideTest, AnOverriddenValueHasNoAgeAndTheOthersKeepTheirs) {
   RunBefore();
   Override(R"({"put": {"/a/k": "mended"}, "delete": ["/a/gone"]})");
   Serve(revision_);
@@ -161,11 +161,11 @@ TEST_F(OverrideTest, AnOperatorsValueHasNoAgeAndTheOthersKeepTheirs) {
 
 // A value does not pass probation while an override hides it. Its probation begins when the
 // override file is removed.
-TEST_F(OverrideTest, WhatLiesBeneathIsNotProvenByIt) {
+TEST_F(OverrideTest, AHiddenValueDoesNotPassProbation) {
   Serve();
   Open({{"/a/", Policy::FailStatic()}});
   scheduler_->Advance(absl::Seconds(70));
-  Event(line(), 1, "/a/k", "bad", 11);
+  SendEvent(line(), 1, "/a/k", "bad", 11);
   scheduler_->Advance(absl::Seconds(2));
   Close();
   Override(R"({"put": {"/a/k": "mended"}})");
@@ -178,14 +178,14 @@ TEST_F(OverrideTest, WhatLiesBeneathIsNotProvenByIt) {
   EXPECT_EQ(Value("/a/k"), "bad");
   scheduler_->Advance(absl::Seconds(2));
   Close();
-  const auto copies =
+  const auto cache_files =
       internal::ListGenerations(dir_, {.clock = clock_,
                                        .wall = [] { return internal::WallReading{}; },
                                        .boot_id = "boot",
                                        .time_namespace = ""});
-  ASSERT_TRUE(copies.ok());
-  ASSERT_FALSE(copies->empty());
-  EXPECT_FALSE(copies->front().good);
+  ASSERT_TRUE(cache_files.ok());
+  ASSERT_FALSE(cache_files->empty());
+  EXPECT_FALSE(cache_files->front().good);
 }
 
 // The store's updates to an overridden key are kept until no override names that key.
@@ -199,22 +199,22 @@ TEST(OverlayTest, EachKeyGetsBackWhatTheStoreSentLast) {
   };
   internal::Override file;
   file.present = true;
-  const auto lay = [&](std::vector<Entry> put, std::vector<std::string> deleted) {
+  const auto set_override = [&](std::vector<Entry> put, std::vector<std::string> deleted) {
     file.put = std::move(put);
     file.deleted = std::move(deleted);
-    overlay.Lay(file, store.Build(0));
+    overlay.SetOverride(file, store.Build(0));
   };
   for (const char* key : {"a", "b", "c"}) overlay.Put({.key = key, .value = "1"});
-  lay({{.key = "a", .value = "his"}, {.key = "new", .value = "his"}}, {"b"});
+  set_override({{.key = "a", .value = "his"}, {.key = "new", .value = "his"}}, {"b"});
   overlay.Put({.key = "a", .value = "2"});
   overlay.Put({.key = "b", .value = "2"});
   EXPECT_EQ(value("a") + value("b") + value("c") + value("new"), "hisnone1his");
-  lay({{.key = "b", .value = "his"}}, {"c"});
+  set_override({{.key = "b", .value = "his"}}, {"c"});
   EXPECT_EQ(overlay.keys().size(), 4u) << "what the file before it named changes by his hand, too";
   EXPECT_EQ(value("a") + value("b") + value("c") + value("new"), "2hisnonenone");
   overlay.Delete("b");
   file = {};
-  lay({}, {});
+  set_override({}, {});
   EXPECT_EQ(value("a") + value("b") + value("c") + value("new"), "2none1none");
 }
 

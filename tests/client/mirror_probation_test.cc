@@ -12,7 +12,7 @@ namespace {
 
 constexpr absl::Duration kLength = absl::Seconds(60);
 
-class TrialTest : public ::testing::Test {
+class ProbationRecordTest : public ::testing::Test {
  protected:
   Version Put(const std::string& key, const std::string& value) {
     store_.Put({.key = key, .value = value});
@@ -22,8 +22,8 @@ class TrialTest : public ::testing::Test {
   // Serves `version` from `now` on, as if it were served as soon as it arrived. Returns the new
   // probation record, if it has changed.
   std::optional<Trial> Serve(const Version& version, absl::Duration now) {
-    probation_.Change(now);
-    return probation_.NextTrial(version);
+    probation_.NoteChange(now);
+    return probation_.NextRecord(version);
   }
 
   VersionStore store_;
@@ -31,28 +31,28 @@ class TrialTest : public ::testing::Test {
   Probation probation_{kLength};
 };
 
-TEST_F(TrialTest, TheRepairThatArrivesDuringAHangIsNotBlamed) {
-  probation_.Pass(Put("k", "good"));
+TEST_F(ProbationRecordTest, AFixThatArrivesDuringAHangIsNotBlamed) {
+  probation_.PassNow(Put("k", "good"));
   const Version bad = Put("k", "bad");
   const std::optional<Trial> blamed = Serve(bad, absl::Seconds(1));
   ASSERT_TRUE(probation_.NoteHang(bad, true, absl::Seconds(1)));
   const Version repaired = Put("k", "repaired");
   EXPECT_EQ(Serve(repaired, absl::Seconds(9)), blamed);
   ASSERT_TRUE(probation_.NoteHang(repaired, false, absl::Seconds(10)));
-  EXPECT_NE(probation_.NextTrial(repaired), blamed);
+  EXPECT_NE(probation_.NextRecord(repaired), blamed);
 }
 
-TEST_F(TrialTest, AHangRightAfterTheStartBlamesTheUnprovenCacheFile) {
+TEST_F(ProbationRecordTest, AHangRightAfterTheStartBlamesTheUnprovenCacheFile) {
   const Version cached = Put("k", "bad");
   probation_.Begin(Loaded(), cached, absl::Seconds(1));
   const Version repaired = Put("k", "repaired");
   Serve(repaired, absl::Seconds(2));
   probation_.NoteHang(repaired, true, /*last_heartbeat=*/absl::Seconds(1));
-  EXPECT_EQ(probation_.NextTrial(repaired),
+  EXPECT_EQ(probation_.NextRecord(repaired),
             Trial{.set = VersionStore::ContentDigest(cached.records)});
 }
 
-TEST_F(TrialTest, WithoutAPauseBetweenChangesSomethingPassesAllTheSame) {
+TEST_F(ProbationRecordTest, DataPassesProbationDespiteConstantChanges) {
   std::optional<uint64_t> good;
   for (int second = 0; second < 120; ++second) {
     const absl::Duration now = absl::Seconds(second);
@@ -65,37 +65,37 @@ TEST_F(TrialTest, WithoutAPauseBetweenChangesSomethingPassesAllTheSame) {
   EXPECT_LE(*good, 60u);
 }
 
-TEST_F(TrialTest, ATrialNamesWhatDiffersFromTheGoodSetButForTheOperatorsKeys) {
+TEST_F(ProbationRecordTest, ARecordNamesTheChangedKeysExceptOverriddenOnes) {
   const Version first = Put("k", "1");
   EXPECT_EQ(Serve(first, {}), std::nullopt) << "there is nothing to go back to";
-  probation_.Pass(first);
+  probation_.PassNow(first);
   Version second = Put("k", "2");
   const Suspect k{"k", protocol::DigestOfContent("k", "2")};
   EXPECT_EQ(Serve(second, {}), (Trial{.changes = {k}}));
   Version third = Put("mended", "3");
-  OperatorsLayer layer;
+  OverrideLayer layer;
   layer.file.deleted = {"mended"};
-  third.layer = std::make_shared<OperatorsLayer>(layer);
+  third.layer = std::make_shared<OverrideLayer>(layer);
   EXPECT_EQ(Serve(third, {}), (Trial{.changes = {k}}));
-  for (size_t i = 0; i < kSuspectKeysMax; ++i) third = Put(std::to_string(i), "");
+  for (size_t i = 0; i < kBlamedKeysMax; ++i) third = Put(std::to_string(i), "");
   EXPECT_EQ(Serve(third, {}), (Trial{.set = VersionStore::ContentDigest(third.records)}));
-  probation_.Pass(third);
+  probation_.PassNow(third);
   EXPECT_EQ(Serve(third, {}), Trial()) << "it is taken back, once";
   EXPECT_EQ(Serve(third, {}), std::nullopt);
 }
 
-TEST_F(TrialTest, AValueThatIsWrittenAgainIsNoSuspect) {
-  probation_.Pass(Put("same", "1"));
+TEST_F(ProbationRecordTest, AValueThatIsWrittenAgainIsNotBlamed) {
+  probation_.PassNow(Put("same", "1"));
   Put("same", "2");
   store_.Put({.key = "same", .value = "1", .mod_revision = 7});
   const Suspect k{"k", protocol::DigestOfContent("k", "bad")};
   EXPECT_EQ(Serve(Put("k", "bad"), {}), (Trial{.changes = {k}}));
 }
 
-TEST_F(TrialTest, ACopyOnTrialStaysOnTrialInOtherVersions) {
+TEST_F(ProbationRecordTest, ACacheFileStaysInProbationWhenItsVersionIsReplaced) {
   const Version copy = Put("k", "1");
   probation_.Begin(Loaded(), copy, {});
-  probation_.Reroot(copy.records);
+  probation_.ReplaceBest(copy.records);
   EXPECT_EQ(probation_.Advance(copy, kLength / 2), std::nullopt);
   EXPECT_FALSE(probation_.IsGood(copy.records));
   EXPECT_EQ(probation_.Advance(copy, kLength), copy.revision);

@@ -39,14 +39,14 @@ class MirrorSetTest : public testing::Test {
   }
 
   // Gives the mirrors that are opened afterwards a disk cache in a temporary directory.
-  void KeepOnDisk() {
+  void EnableDiskCache() {
     dir_ = testing::TempDir() + "mirrorsetXXXXXX";
     ASSERT_NE(mkdtemp(dir_.data()), nullptr);
   }
 
   // Creates and opens the mirrors. The result is stored in `opened_`.
   void Open(std::vector<PrefixOptions> prefixes, int endpoints = 3) {
-    Make(std::move(prefixes), endpoints);
+    CreateMirrorSet(std::move(prefixes), endpoints);
     // MirrorSet::Open waits for the tasks that it posts, and only this thread runs the scheduler.
     // The call therefore needs another thread.
     done_ = false;
@@ -58,7 +58,7 @@ class MirrorSetTest : public testing::Test {
     opener.join();
     scheduler_->Drain();
   }
-  void Make(std::vector<PrefixOptions> prefixes, int endpoints = 3) {
+  void CreateMirrorSet(std::vector<PrefixOptions> prefixes, int endpoints = 3) {
     for (PrefixOptions& one : prefixes) {
       if (dir_.empty()) one.policy.MemoryOnly();
       one.policy.StartupWait(absl::ZeroDuration());
@@ -107,16 +107,16 @@ class MirrorSetTest : public testing::Test {
     revision_ = revision;
     uplinks_->on_load = [this](Line& to, const Line::Load& load) {
       if (load.request.revision() == revision_ && load.request.incarnation() == incarnation_) {
-        return AnswerLoad(to, load, v1::LoadHead::RESUME, {});
+        return RespondToLoad(to, load, v1::LoadHead::RESUME, {});
       }
-      AnswerLoad(to, load, v1::LoadHead::SNAPSHOT, {{load.request.prefix() + "k", "v"}});
+      RespondToLoad(to, load, v1::LoadHead::SNAPSHOT, {{load.request.prefix() + "k", "v"}});
     };
     uplinks_->on_request = [this](Line& to, const WatchRequest& request) {
-      if (request.has_holdfast_mark()) AnswerMark(to, request);
+      if (request.has_holdfast_mark()) RespondToProbe(to, request);
     };
   }
-  void AnswerLoad(Line& to, const Line::Load& load, v1::LoadHead::Kind kind,
-                  const std::vector<std::pair<std::string, std::string>>& records) {
+  void RespondToLoad(Line& to, const Line::Load& load, v1::LoadHead::Kind kind,
+                     const std::vector<std::pair<std::string, std::string>>& records) {
     to.answered = true;
     v1::LoadResponse head;
     head.mutable_head()->set_kind(kind);
@@ -140,7 +140,7 @@ class MirrorSetTest : public testing::Test {
     }
     sink->OnLoadEnd(to.number, load.feed, {absl::OkStatus(), std::nullopt, load_age_});
   }
-  void AnswerMark(Line& to, const WatchRequest& request) {
+  void RespondToProbe(Line& to, const WatchRequest& request) {
     WatchResponse response;
     response.set_watch_id(request.holdfast_mark().watch_id());
     auto* bookmark = response.mutable_holdfast_bookmark();
@@ -153,8 +153,8 @@ class MirrorSetTest : public testing::Test {
     }
     to.sink.lock()->OnWatch(to.number, response);
   }
-  void Event(Line& to, int64_t watch, const std::string& key, const std::string& value,
-             uint64_t revision) {
+  void SendEvent(Line& to, int64_t watch, const std::string& key, const std::string& value,
+                 uint64_t revision) {
     WatchResponse response;
     response.set_watch_id(watch);
     mvccpb::Event* event = response.add_events();
@@ -164,7 +164,7 @@ class MirrorSetTest : public testing::Test {
     revision_ = std::max(revision_, revision);
     to.sink.lock()->OnWatch(to.number, response);
   }
-  void Fail(Line& to, const absl::Status& why) { to.sink.lock()->OnWatchEnd(to.number, why); }
+  void FailWatch(Line& to, const absl::Status& why) { to.sink.lock()->OnWatchEnd(to.number, why); }
   // Makes every load fail with UNAVAILABLE, and stops responding to freshness probes.
   void RefuseAll() {
     uplinks_->on_request = nullptr;

@@ -48,7 +48,7 @@ TEST_F(MirrorSetTest, AnAgeCountsFromTheMarkNotFromItsAnswer) {
   EXPECT_EQ(mirror().fresh().MaxAge(), absl::InfiniteDuration());
   const WatchRequest mark = line().requests[1];
   scheduler_->Advance(absl::Seconds(2));
-  AnswerMark(line(), mark);
+  RespondToProbe(line(), mark);
   EXPECT_GE(mirror().fresh().MaxAge(), absl::Milliseconds(2100));
   EXPECT_LE(mirror().fresh().MaxAge(), absl::Milliseconds(2120));
 }
@@ -59,11 +59,11 @@ TEST_F(MirrorSetTest, AnUnknownNonceMakesNoClaim) {
   Open({{"/a/", Policy::FailStatic()}});
   WatchRequest mark = line().requests[1];
   mark.mutable_holdfast_mark()->set_nonce(mark.holdfast_mark().nonce() + 1);
-  AnswerMark(line(), mark);
+  RespondToProbe(line(), mark);
   EXPECT_EQ(mirror().fresh().proof(), Proof::kUnknown);
   // The same mark answered twice counts once.
   scheduler_->Advance(absl::Seconds(1));
-  AnswerMark(line(), line().requests[1]);
+  RespondToProbe(line(), line().requests[1]);
   const absl::Duration age = mirror().fresh().MaxAge();
   EXPECT_GE(age, absl::Seconds(1));
 }
@@ -75,8 +75,8 @@ TEST_F(MirrorSetTest, ABookmarkComesAfterTheEventsBeforeIt) {
   uplinks_->on_request = nullptr;
   scheduler_->Advance(absl::Seconds(2));
   const WatchRequest mark = line().requests.back();
-  Event(line(), 1, "/a/k", "new", 12);
-  AnswerMark(line(), mark);
+  SendEvent(line(), 1, "/a/k", "new", 12);
+  RespondToProbe(line(), mark);
   EXPECT_EQ(Value("/a/k"), "new");
   EXPECT_EQ(mirror().fresh().revision(), 12u);
 }
@@ -102,9 +102,9 @@ TEST_F(MirrorSetTest, ADeadMemberIsLeftAtOnceAndTheWatchGoesOn) {
   Serve();
   Open({{"/a/", Policy::FailStatic()}});
   scheduler_->Advance(absl::Seconds(61));
-  Event(line(), 1, "/a/k", "2", 15);
+  SendEvent(line(), 1, "/a/k", "2", 15);
   scheduler_->Drain();
-  Fail(line(), absl::UnavailableError("gone"));
+  FailWatch(line(), absl::UnavailableError("gone"));
   scheduler_->Advance(absl::Milliseconds(60));
   ASSERT_EQ(connects(), 2u);
   ASSERT_EQ(line().loads.size(), 1u);
@@ -122,7 +122,7 @@ TEST_F(MirrorSetTest, ALongOutageCostsFewConnectsAndIsOverAtOnce) {
   Open({{"/a/", Policy::FailStatic()}});
   scheduler_->Advance(absl::Seconds(61));
   RefuseAll();
-  Fail(line(), absl::UnavailableError("gone"));
+  FailWatch(line(), absl::UnavailableError("gone"));
   scheduler_->Advance(absl::Minutes(5));
   const size_t before = connects();
   for (int i = 0; i < 100; ++i) EXPECT_EQ(Value("/a/k"), "v");
@@ -141,7 +141,7 @@ TEST_F(MirrorSetTest, MembersThatWereSilentForLongAreTriedAgainSoon) {
   Open({{"/a/", Policy::FailStatic()}});
   uplinks_->on_request = nullptr;
   uplinks_->on_load = nullptr;
-  Fail(line(), absl::UnavailableError("gone"));
+  FailWatch(line(), absl::UnavailableError("gone"));
   for (int attempt = 0; attempt < 30; ++attempt) {
     scheduler_->Advance(absl::Milliseconds(2300));
     ASSERT_TRUE(line().open) << attempt;
@@ -157,7 +157,7 @@ TEST_F(MirrorSetTest, AHandshakeThatFailsIsTriedSeldom) {
   uplinks_->on_load = [refused](Line& to, const Line::Load& load) {
     to.sink.lock()->OnLoadEnd(to.number, load.feed, {refused});
   };
-  Fail(line(), refused);
+  FailWatch(line(), refused);
   scheduler_->Advance(absl::Hours(1));
   EXPECT_LT(connects(), 360u);
   Serve(revision_);
@@ -173,7 +173,7 @@ TEST_F(MirrorSetTest, MembersThatAnswerWithErrorsAreLeftAlone) {
     to.answered = true;
     to.sink.lock()->OnLoadEnd(to.number, load.feed, {absl::UnavailableError("not yet")});
   };
-  Fail(line(), absl::UnavailableError("gone"));
+  FailWatch(line(), absl::UnavailableError("gone"));
   scheduler_->Advance(absl::Minutes(5));
   const size_t before = connects();
   scheduler_->Advance(absl::Hours(1));
@@ -185,7 +185,7 @@ TEST_F(MirrorSetTest, AConnectionThatKeepsBreakingIsNotTriedInATightLoop) {
   uplinks_->on_connect = nullptr;
   Open({{"/a/", Policy::FailStatic()}});
   for (int i = 0; i < 100; ++i) {
-    if (line().open) Fail(line(), absl::UnavailableError("again"));
+    if (line().open) FailWatch(line(), absl::UnavailableError("again"));
     scheduler_->Advance(absl::Seconds(3));
   }
   EXPECT_LT(connects(), 80u) << "300 s of flapping, three members";
@@ -199,7 +199,7 @@ TEST_F(MirrorSetTest, AuthLoadsFirst) {
   EXPECT_EQ(line().loads[0].request.prefix(), "/auth/");
   EXPECT_EQ(line().loads[0].klass, "auth");
   EXPECT_EQ(line().loads[1].request.prefix(), "/config/");
-  AnswerLoad(line(), line().loads[0], v1::LoadHead::SNAPSHOT, {{"/auth/k", "v"}});
+  RespondToLoad(line(), line().loads[0], v1::LoadHead::SNAPSHOT, {{"/auth/k", "v"}});
   ASSERT_EQ(line().loads.size(), 3u);
   EXPECT_EQ(line().loads[2].request.prefix(), "/bulk/");
 }
@@ -211,7 +211,7 @@ TEST_F(MirrorSetTest, PushBackIsObeyedAndHoldsUpNothingElse) {
   const Line::Load config = line().loads[1];
   line().sink.lock()->OnLoadEnd(line().number, config.feed,
                                 {absl::ResourceExhaustedError("later"), absl::Seconds(8)});
-  AnswerLoad(line(), line().loads[0], v1::LoadHead::SNAPSHOT, {{"/auth/k", "v"}});
+  RespondToLoad(line(), line().loads[0], v1::LoadHead::SNAPSHOT, {{"/auth/k", "v"}});
   scheduler_->Advance(absl::Milliseconds(7900));
   EXPECT_EQ(Value("/auth/k"), "v");
   EXPECT_EQ(line().loads.size(), 2u);
@@ -239,13 +239,13 @@ TEST_F(MirrorSetTest, WhatAnOldConnectionSaysIsDropped) {
   Open({{"/a/", Policy::FailStatic()}});
   scheduler_->Advance(absl::Seconds(61));
   const std::shared_ptr<Line> old = uplinks_->lines[0];
-  Fail(*old, absl::UnavailableError("gone"));
+  FailWatch(*old, absl::UnavailableError("gone"));
   scheduler_->Advance(absl::Seconds(1));
   ASSERT_EQ(connects(), 2u);
-  Event(*old, 1, "/a/k", "ghost", 30);
+  SendEvent(*old, 1, "/a/k", "ghost", 30);
   scheduler_->Drain();
   EXPECT_EQ(Value("/a/k"), "v");
-  Fail(*old, absl::UnavailableError("gone again"));
+  FailWatch(*old, absl::UnavailableError("gone again"));
   EXPECT_TRUE(line().open);
 }
 
@@ -257,7 +257,7 @@ TEST_F(MirrorSetTest, ABookmarkOfAnotherIncarnationEndsTheConnection) {
   incarnation_ = kIncarnation + 1;
   revision_ = 4;
   uplinks_->on_load = [this](Line& to, const Line::Load& load) {
-    AnswerLoad(to, load, v1::LoadHead::SNAPSHOT, {{"/a/k", "restored"}});
+    RespondToLoad(to, load, v1::LoadHead::SNAPSHOT, {{"/a/k", "restored"}});
   };
   scheduler_->Advance(absl::Seconds(2));
   EXPECT_EQ(connects(), 2u);
@@ -271,11 +271,11 @@ TEST_F(MirrorSetTest, EventsCountOnceABookmarkSaysWhoseTheyAre) {
   uplinks_->on_request = nullptr;
   Open({{"/a/", Policy::FailStatic()}});
   const WatchRequest mark = line().requests[1];
-  Event(line(), 1, "/a/k", "whose?", 11);
+  SendEvent(line(), 1, "/a/k", "whose?", 11);
   scheduler_->Drain();
   EXPECT_EQ(Value("/a/k"), "v");
   incarnation_ = kIncarnation + 1;
-  AnswerMark(line(), mark);
+  RespondToProbe(line(), mark);
   EXPECT_EQ(Value("/a/k"), "v");
   EXPECT_FALSE(line().open);
 }
@@ -285,7 +285,7 @@ TEST_F(MirrorSetTest, LeavesItsStoreOnceACallHasSeenANewerOne) {
   Open({{"/a/", Policy::FailStatic()}});
   const protocol::StoreId newer = protocol::SuccessorOf({7, kIncarnation}, 7, 1000, 1);
   ASSERT_TRUE(stores_.Admit(newer).ok());
-  Event(line(), 1, "/a/k", "of the replaced store", 11);
+  SendEvent(line(), 1, "/a/k", "of the replaced store", 11);
   scheduler_->Advance(absl::Seconds(60));
   EXPECT_EQ(Value("/a/k"), "v");
   EXPECT_GE(mirror().fresh().MaxAge(), absl::Seconds(60));
@@ -302,9 +302,9 @@ TEST_F(MirrorSetTest, ARevisionThatGoesBackWithinOneIncarnationIsAnError) {
   scheduler_->Advance(absl::Seconds(61));
   revision_ = 15;
   uplinks_->on_load = [this](Line& to, const Line::Load& load) {
-    AnswerLoad(to, load, v1::LoadHead::SNAPSHOT, {{"/a/k", "older"}});
+    RespondToLoad(to, load, v1::LoadHead::SNAPSHOT, {{"/a/k", "older"}});
   };
-  Fail(line(), absl::UnavailableError("gone"));
+  FailWatch(line(), absl::UnavailableError("gone"));
   scheduler_->Advance(absl::Seconds(10));
   EXPECT_EQ(Value("/a/k"), "v");
   EXPECT_EQ(mirror().fresh().revision(), 20u);
@@ -331,7 +331,7 @@ TEST_F(MirrorSetTest, TheDigestIsOfEverythingThatCame) {
   Serve();
   Open({{"/a/", Policy::FailStatic()}});
   const std::string before = mirror().position().digest;
-  Event(line(), 1, "/a/new", "x", 12);
+  SendEvent(line(), 1, "/a/new", "x", 12);
   WatchResponse gone;
   gone.set_watch_id(1);
   gone.set_canceled(true);
@@ -358,7 +358,7 @@ TEST_F(MirrorSetTest, AWatchThatIsRefusedEndsTheConnectionAndSaysWhy) {
 TEST_F(MirrorSetTest, WhatSomebodyLookedAtIsAcceptedWhateverHappensElsewhere) {
   Serve();
   Open({{"/a/", Policy::FailStatic()}});
-  Event(line(), 1, "/a/k", std::string(5000, 'x'), 11);
+  SendEvent(line(), 1, "/a/k", std::string(5000, 'x'), 11);
   scheduler_->Advance(absl::Seconds(1));
   ASSERT_EQ(mirror().status().refused_revision, 11u);
   revision_ = 150;
@@ -378,9 +378,9 @@ TEST_F(MirrorSetTest, AWaiverIsOfOneIncarnation) {
   scheduler_->Drain();
   incarnation_ = kIncarnation + 1;
   uplinks_->on_load = [this](Line& to, const Line::Load& load) {
-    AnswerLoad(to, load, v1::LoadHead::SNAPSHOT, {{"/a/k", std::string(5000, 'x')}});
+    RespondToLoad(to, load, v1::LoadHead::SNAPSHOT, {{"/a/k", std::string(5000, 'x')}});
   };
-  Fail(line(), absl::UnavailableError("restarted"));
+  FailWatch(line(), absl::UnavailableError("restarted"));
   scheduler_->Advance(absl::Seconds(3));
   EXPECT_EQ(Value("/a/k"), "v");
   EXPECT_TRUE(mirror().fresh().superseded());
@@ -393,7 +393,7 @@ TEST_F(MirrorSetTest, ALongRefusalDoesNotEatTheMemory) {
   scheduler_->Advance(absl::Seconds(3));
   size_t most = 0;
   for (uint64_t i = 0; i < 300; ++i) {
-    Event(line(), 1, "/a/big", std::string(1 << 20, 'a' + static_cast<char>(i % 20)), 20 + i);
+    SendEvent(line(), 1, "/a/big", std::string(1 << 20, 'a' + static_cast<char>(i % 20)), 20 + i);
     scheduler_->Advance(absl::Milliseconds(300));
     const std::string dump = mirror().Dump();
     const size_t at = dump.find("memory: ");
@@ -401,7 +401,7 @@ TEST_F(MirrorSetTest, ALongRefusalDoesNotEatTheMemory) {
   }
   EXPECT_LT(most, size_t{100} << 20);
   EXPECT_EQ(Value("/a/k"), "v");
-  Event(line(), 1, "/a/big", "small", 400);
+  SendEvent(line(), 1, "/a/big", "small", 400);
   scheduler_->Advance(absl::Seconds(3));
   EXPECT_EQ(Value("/a/big"), "small");
   EXPECT_FALSE(mirror().fresh().superseded());
@@ -419,9 +419,9 @@ TEST_F(MirrorSetTest, AWorseClaimDoesNotReplaceABetterOne) {
   EXPECT_EQ(mirror().fresh().proof(), Proof::kProven);
   EXPECT_GE(mirror().fresh().MaxAge(), absl::Seconds(2));
   // Nor when new data comes on top of it: it stays true while the data moves forward.
-  Event(line(), 1, "/a/k", "2", 12);
+  SendEvent(line(), 1, "/a/k", "2", 12);
   scheduler_->Advance(absl::Seconds(1));
-  Event(line(), 1, "/a/k", "3", 13);
+  SendEvent(line(), 1, "/a/k", "3", 13);
   scheduler_->Drain();
   EXPECT_EQ(Value("/a/k"), "3");
   EXPECT_EQ(mirror().fresh().proof(), Proof::kProven);
@@ -448,7 +448,7 @@ TEST_F(MirrorSetTest, WhileARevisionIsRefusedTheAgeGrows) {
   Serve();
   Open({{"/a/", Policy::FailStatic().MaxBytes(100)}});
   scheduler_->Advance(absl::Seconds(1));
-  Event(line(), 1, "/a/big", std::string(200, 'x'), 11);
+  SendEvent(line(), 1, "/a/big", std::string(200, 'x'), 11);
   scheduler_->Advance(absl::Seconds(20));
   EXPECT_EQ(mirror().link(), Link::kLive);
   EXPECT_TRUE(mirror().fresh().superseded());
@@ -460,8 +460,8 @@ TEST_F(MirrorSetTest, WhileARevisionIsRefusedTheAgeGrows) {
   ASSERT_FALSE(line().reports.empty());
   EXPECT_EQ(line().reports.back().prefixes(0).refused_revision(), 11u);
   // What mends it brings everything along.
-  Event(line(), 1, "/a/k", "2", 12);
-  Event(line(), 1, "/a/big", "small", 13);
+  SendEvent(line(), 1, "/a/k", "2", 12);
+  SendEvent(line(), 1, "/a/big", "small", 13);
   scheduler_->Advance(absl::Seconds(2));
   EXPECT_FALSE(mirror().fresh().superseded());
   EXPECT_EQ(Value("/a/k"), "2");

@@ -30,7 +30,9 @@ class MirrorTrial : public GuardedTest {
  protected:
   MirrorTrial() {
     store_ = {{"/a/k", "old"}, {"/a/other", "old"}};
-    uplinks_->on_check_in = [this](const v1::CheckInRequest& request) { return Answer(request); };
+    uplinks_->on_check_in = [this](const v1::CheckInRequest& request) {
+      return RespondToCheckIn(request);
+    };
     scheduler_->StandStillWhile([this] { return mirror().validating(); });
   }
 
@@ -41,7 +43,7 @@ class MirrorTrial : public GuardedTest {
 
   void Begin(Policy policy = Policy::FailStatic()) {
     GuardedTest::Begin(std::move(policy));
-    scheduler_->Advance(kProven);
+    scheduler_->Advance(kPastProbation);
     mirror().OnChange([this](const MirrorSnapshot&, const MirrorSnapshot& after) {
       const std::string value(after.Find("/a/k").value_or(EntryView()).value);
       if (seen_.empty() || seen_.back() != value) seen_.push_back(value);
@@ -69,8 +71,8 @@ class MirrorTrial : public GuardedTest {
     ++revision_;
     scheduler_->Advance(kCheckedIn);
   }
-  v1::CheckInResponse Answer(const v1::CheckInRequest& request) {
-    said_ = request;
+  v1::CheckInResponse RespondToCheckIn(const v1::CheckInRequest& request) {
+    last_check_in_ = request;
     ++check_ins_;
     v1::CheckInResponse response;
     response.set_revision(static_cast<int64_t>(revision_));
@@ -83,7 +85,7 @@ class MirrorTrial : public GuardedTest {
     response.mutable_offers(0)->set_mirror(request.mirrors(0).id());
     return response;
   }
-  const TrialState& Said() const { return said_.mirrors(0).trials(0); }
+  const TrialState& ReportedTrial() const { return last_check_in_.mirrors(0).trials(0); }
   // Restarts with the disk as it is at this moment, as if the process had been killed.
   void CrashAndRestart() {
     OnAnotherThread([this] { set_->WriteCopies(); });
@@ -115,7 +117,7 @@ class MirrorTrial : public GuardedTest {
 
   v1::CheckInResponse::Offer offer_;
   bool member_is_stale_ = false;
-  v1::CheckInRequest said_;
+  v1::CheckInRequest last_check_in_;
   int check_ins_ = 0;
   std::vector<std::string> seen_;  // The successive values of /a/k.
 };
@@ -134,14 +136,14 @@ TEST_F(MirrorTrial, TheChangeIsServedAndLabelledUntilTheRolloutIsHalted) {
   EXPECT_FALSE(mirror().Get("/a/other")->fresh.trial());
   EXPECT_EQ(mirror().status().trial, offer_.rollout());
   scheduler_->Advance(absl::Minutes(3));
-  EXPECT_EQ(Said().state(), TrialState::SERVING);
-  EXPECT_NEAR(static_cast<double>(Said().served_ms()), 180'000, 6000);
+  EXPECT_EQ(ReportedTrial().state(), TrialState::SERVING);
+  EXPECT_NEAR(static_cast<double>(ReportedTrial().served_ms()), 180'000, 6000);
   Commit({{"/a/other", "changed meanwhile"}});
   EXPECT_EQ(Value("/a/other"), "changed meanwhile");
   EndRollout();
   EXPECT_THAT(seen_, ElementsAre("old", "new", "old"));
   EXPECT_FALSE(mirror().Snapshot()->fresh.trial());
-  EXPECT_TRUE(Taken());
+  EXPECT_TRUE(ServesNewest());
 }
 
 TEST_F(MirrorTrial, ReadersSeeNothingOfTheCommit) {
@@ -163,12 +165,12 @@ TEST_F(MirrorTrial, ReadersSeeNothingOfTheCommit) {
 TEST_F(MirrorTrial, ARejectedChangeIsNeverServedNorTriedAgain) {
   Begin(RejectingBad());
   Offer({{"/a/k", "bad"}});
-  EXPECT_EQ(Said().state(), TrialState::REJECTED);
-  EXPECT_THAT(Said().why(), HasSubstr("no good"));
+  EXPECT_EQ(ReportedTrial().state(), TrialState::REJECTED);
+  EXPECT_THAT(ReportedTrial().why(), HasSubstr("no good"));
   scheduler_->Advance(absl::Minutes(1));
-  EXPECT_EQ(said_.mirrors(0).trials_size(), 1);
+  EXPECT_EQ(last_check_in_.mirrors(0).trials_size(), 1);
   EXPECT_THAT(seen_, ElementsAre("old"));
-  EXPECT_TRUE(Taken()) << "the store's own data is not held back";
+  EXPECT_TRUE(ServesNewest()) << "the store's own data is not held back";
 }
 
 TEST_F(MirrorTrial, AChangeThatAnUpdateOfTheStoreMakesInvalidIsRejected) {
@@ -178,8 +180,8 @@ TEST_F(MirrorTrial, AChangeThatAnUpdateOfTheStoreMakesInvalidIsRejected) {
   }));
   Offer({{"/a/x", "1"}});
   Commit({{"/a/y", "1"}}, absl::Seconds(10));
-  EXPECT_EQ(Said().state(), TrialState::REJECTED);
-  EXPECT_TRUE(Taken());
+  EXPECT_EQ(ReportedTrial().state(), TrialState::REJECTED);
+  EXPECT_TRUE(ServesNewest());
 }
 
 TEST_F(MirrorTrial, ALiveValueGoesBackEvenIfOnlyTheTrialHadItsKey) {
@@ -187,33 +189,33 @@ TEST_F(MirrorTrial, ALiveValueGoesBackEvenIfOnlyTheTrialHadItsKey) {
   const auto parse = [](std::string_view text) -> absl::StatusOr<internal::AnyValue> {
     return internal::AnyValue(std::make_shared<std::string>(text));
   };
-  std::vector<std::shared_ptr<internal::LiveCore>> lives;
+  std::vector<std::shared_ptr<internal::LiveCore>> live_values;
   for (const char* key : {"/a/k", "/a/other"}) {
-    lives.push_back(OnAnotherThread([&] { return mirror().OpenLive(key, parse); }).value());
+    live_values.push_back(OnAnotherThread([&] { return mirror().OpenLive(key, parse); }).value());
   }
   Commit({{"/a/other", ""}});
   Offer({{"/a/k", "new"}, {"/a/other", "new"}});
   for (const char* value : {"new", "old"}) {
-    for (const auto& live : lives) {
+    for (const auto& live : live_values) {
       EXPECT_EQ(*std::static_pointer_cast<const std::string>(live->Current()), value);
     }
     EndRollout();
   }
 }
 
-TEST_F(MirrorTrial, GuardsJudgeTheWayInButNotTheWayBack) {
+TEST_F(MirrorTrial, GuardsCheckTheStartOfATrialButNotItsEnd) {
   Begin();
-  Offer(Keys(0, 5000, File(100)));
-  EXPECT_THAT(Said().why(), HasSubstr("propose it again with --accept"));
+  Offer(Keys(0, 5000, ValueOfSize(100)));
+  EXPECT_THAT(ReportedTrial().why(), HasSubstr("propose it again with --accept"));
   EndRollout();
-  Offer(Keys(0, 5000, File(100)), /*accept=*/true);
+  Offer(Keys(0, 5000, ValueOfSize(100)), /*accept=*/true);
   EXPECT_EQ(mirror().status().records, 5002);
-  scheduler_->Advance(kProven);
+  scheduler_->Advance(kPastProbation);
   EndRollout();
-  EXPECT_TRUE(Taken());
+  EXPECT_TRUE(ServesNewest());
 }
 
-TEST_F(MirrorTrial, ItEndsWithinAMinuteIfNoMemberCanRenewIt) {
+TEST_F(MirrorTrial, ATrialEndsWithinAMinuteIfNoMemberCanRenewIt) {
   Begin();
   for (const bool reachable : {true, false}) {
     member_is_stale_ = false;
@@ -221,7 +223,7 @@ TEST_F(MirrorTrial, ItEndsWithinAMinuteIfNoMemberCanRenewIt) {
     member_is_stale_ = true;
     if (!reachable) {
       RefuseAll();
-      Fail(line(), absl::UnavailableError("gone"));
+      FailWatch(line(), absl::UnavailableError("gone"));
     }
     scheduler_->Advance(absl::Seconds(50));
     EXPECT_EQ(Value("/a/k"), "new") << "an election does not end it";
@@ -230,16 +232,16 @@ TEST_F(MirrorTrial, ItEndsWithinAMinuteIfNoMemberCanRenewIt) {
   }
 }
 
-TEST_F(MirrorTrial, APushToOneOfItsKeysEndsItAtOnce) {
+TEST_F(MirrorTrial, APushToOneOfItsKeysEndsATrialAtOnce) {
   Begin();
   Offer({{"/a/k", "new"}, {"/a/other", "new"}});
   Commit({{"/a/k", "pushed"}}, absl::ZeroDuration());
-  EXPECT_TRUE(Taken());
+  EXPECT_TRUE(ServesNewest());
   scheduler_->Advance(absl::Seconds(10));
-  EXPECT_TRUE(Taken()) << "although the member still offers it";
+  EXPECT_TRUE(ServesNewest()) << "although the member still offers it";
 }
 
-TEST_F(MirrorTrial, ItSurvivesAReloadButNotARestoreOfTheStore) {
+TEST_F(MirrorTrial, ATrialSurvivesAFullSyncButNotARestoreOfTheStore) {
   Begin();
   Offer({{"/a/more", "new"}});
   for (const bool restored : {false, true}) {
@@ -248,17 +250,17 @@ TEST_F(MirrorTrial, ItSurvivesAReloadButNotARestoreOfTheStore) {
       ++incarnation_;
       offer_.Clear();
     }
-    Fail(line(), absl::UnavailableError("gone"));
+    FailWatch(line(), absl::UnavailableError("gone"));
     scheduler_->Advance(absl::Seconds(3));
     EXPECT_EQ(Value("/a/more"), restored ? "none" : "new");
   }
 }
 
 TEST_F(MirrorTrial, TheChangeNeverReachesTheDisk) {
-  KeepOnDisk();
+  EnableDiskCache();
   Begin();
   Offer({{"/a/k", "proposed"}});
-  Commit({{"/a/other", "changed meanwhile"}}, kProven);
+  Commit({{"/a/other", "changed meanwhile"}}, kPastProbation);
   OnAnotherThread([this] { set_->WriteCopies(); });
   std::string on_disk;
   for (const auto& file : std::filesystem::directory_iterator(dir_)) {
@@ -270,47 +272,47 @@ TEST_F(MirrorTrial, TheChangeNeverReachesTheDisk) {
 }
 
 TEST_F(MirrorTrial, ASuccessorReportsACrashAndTriesTheChangeOnceMore) {
-  KeepOnDisk();
+  EnableDiskCache();
   Begin();
   Offer({{"/a/k", "new"}});
-  const uint64_t predecessor = said_.mirrors(0).id();
+  const uint64_t predecessor = last_check_in_.mirrors(0).id();
   CrashAndRestart();
-  ASSERT_EQ(said_.mirrors(0).trials_size(), 2);
-  EXPECT_EQ(said_.mirrors(0).trials(1).state(), TrialState::CRASHED);
-  EXPECT_EQ(said_.mirrors(0).trials(1).predecessor(), predecessor);
+  ASSERT_EQ(last_check_in_.mirrors(0).trials_size(), 2);
+  EXPECT_EQ(last_check_in_.mirrors(0).trials(1).state(), TrialState::CRASHED);
+  EXPECT_EQ(last_check_in_.mirrors(0).trials(1).predecessor(), predecessor);
   EXPECT_EQ(Value("/a/k"), "new");
   CrashAndRestart();
-  EXPECT_EQ(Said().state(), TrialState::CRASHED);
-  EXPECT_TRUE(Taken());
+  EXPECT_EQ(ReportedTrial().state(), TrialState::CRASHED);
+  EXPECT_TRUE(ServesNewest());
 }
 
 TEST_F(MirrorTrial, ItReportsWhichKeysTheServiceHasNotUsed) {
   GuardedTest::Begin();
   Offer({{"/a/k", "new"}, {"/a/other", "new"}});
-  EXPECT_EQ(Said().unused_keys(), 2U);
-  EXPECT_TRUE(said_.mirrors(0).is_idle());
+  EXPECT_EQ(ReportedTrial().unused_keys(), 2U);
+  EXPECT_TRUE(last_check_in_.mirrors(0).is_idle());
   Value("/a/k");
   scheduler_->Advance(absl::Seconds(6));
-  EXPECT_EQ(Said().unused_keys(), 1U);
-  EXPECT_FALSE(said_.mirrors(0).is_idle() || Said().has_used_ms());
+  EXPECT_EQ(ReportedTrial().unused_keys(), 1U);
+  EXPECT_FALSE(last_check_in_.mirrors(0).is_idle() || ReportedTrial().has_used_ms());
   ASSERT_TRUE(mirror().Scan("/a/o").ok());
   scheduler_->Advance(absl::Seconds(6));
-  EXPECT_EQ(Said().unused_keys(), 0U);
-  EXPECT_LE(Said().used_ms(), 6000U);
+  EXPECT_EQ(ReportedTrial().unused_keys(), 0U);
+  EXPECT_LE(ReportedTrial().used_ms(), 6000U);
 }
 
-TEST_F(MirrorTrial, AServiceThatHangsIsSilentAndItsTimeStandsStill) {
+TEST_F(MirrorTrial, AHungServiceStopsCheckingInAndAccruesNoTrialTime) {
   Begin();
   mirror().Heartbeat(absl::Seconds(20));
   Offer({{"/a/k", "new"}});
   scheduler_->Advance(absl::Seconds(20));
-  EXPECT_EQ(Said().served_ms(), 0U);
+  EXPECT_EQ(ReportedTrial().served_ms(), 0U);
   const auto before = check_ins_;
   scheduler_->Advance(absl::Seconds(20));
   EXPECT_EQ(check_ins_, before);
   mirror().Heartbeat(absl::Seconds(20));
   scheduler_->Advance(kCheckedIn);
-  EXPECT_GT(Said().served_ms(), 0U);
+  EXPECT_GT(ReportedTrial().served_ms(), 0U);
 }
 
 TEST_F(MirrorTrial, AFailureThatBeginsJustAfterAWithdrawalIsReportedIfItLasts) {
@@ -322,13 +324,13 @@ TEST_F(MirrorTrial, AFailureThatBeginsJustAfterAWithdrawalIsReportedIfItLasts) {
   Commit({{"/a/k", "bad"}});
   mirror().ReportHealth(absl::UnknownError("the callback has failed"));
   scheduler_->Advance(kCheckedIn);
-  EXPECT_EQ(said_.mirrors(0).bad_revision(), 0);
+  EXPECT_EQ(last_check_in_.mirrors(0).bad_revision(), 0);
   scheduler_->Advance(absl::Seconds(10));
-  EXPECT_EQ(said_.mirrors(0).bad_revision(), revision_);
+  EXPECT_EQ(last_check_in_.mirrors(0).bad_revision(), revision_);
 }
 
 TEST_F(MirrorTrial, AHangOnTrialIsNotBlamedOnDataInProbation) {
-  KeepOnDisk();
+  EnableDiskCache();
   Begin();
   Commit({{"/a/other", "harmless"}});
   mirror().Heartbeat(absl::Seconds(10));
@@ -336,7 +338,7 @@ TEST_F(MirrorTrial, AHangOnTrialIsNotBlamedOnDataInProbation) {
   scheduler_->Advance(absl::Seconds(20));
   EndRollout();
   CrashAndRestart();
-  EXPECT_TRUE(Taken());
+  EXPECT_TRUE(ServesNewest());
 }
 
 TEST_F(MirrorTrial, AServiceThatWasFailingBlamesNoChangeAndCountsOnlyIfItRecovers) {
@@ -345,21 +347,21 @@ TEST_F(MirrorTrial, AServiceThatWasFailingBlamesNoChangeAndCountsOnlyIfItRecover
   Offer({{"/a/k", "new"}});
   mirror().ReportHealth(absl::UnknownError("the program is not running"));
   scheduler_->Advance(absl::Seconds(10));
-  EXPECT_LT(Said().served_ms(), 500U);
-  EXPECT_EQ(said_.mirrors(0).bad_revision(), 0);
+  EXPECT_LT(ReportedTrial().served_ms(), 500U);
+  EXPECT_EQ(last_check_in_.mirrors(0).bad_revision(), 0);
   scheduler_->Advance(absl::Seconds(15));
-  EXPECT_TRUE(Said().was_broken());
-  EXPECT_TRUE(Taken());
+  EXPECT_TRUE(ReportedTrial().was_broken());
+  EXPECT_TRUE(ServesNewest());
   Offer({{"/a/k", "the cure"}});
   mirror().ReportHealth(absl::OkStatus());
   scheduler_->Advance(absl::Seconds(30));
-  EXPECT_GT(Said().served_ms(), 20'000U);
+  EXPECT_GT(ReportedTrial().served_ms(), 20'000U);
 }
 
 // An agent cancels its watches at every start at which it finds the record of a crash during a
 // trial, so that record must not outlive the rollout.
-TEST_F(MirrorTrial, WithoutProbationTheMarkOfACrashGoesWithTheRollout) {
-  KeepOnDisk();
+TEST_F(MirrorTrial, WithoutProbationTheCrashRecordEndsWithTheRollout) {
+  EnableDiskCache();
   Begin(Policy::FailStatic().Probation(absl::ZeroDuration()));
   Offer({{"/a/k", "new"}});
   CrashAndRestart();
@@ -369,15 +371,15 @@ TEST_F(MirrorTrial, WithoutProbationTheMarkOfACrashGoesWithTheRollout) {
   EXPECT_FALSE(mirror().follows_crashed_trial());
 }
 
-TEST_F(MirrorTrial, ACleanStopIsAFarewellAndNoCrash) {
-  KeepOnDisk();
+TEST_F(MirrorTrial, ACleanStopIsReportedAndIsNotACrash) {
+  EnableDiskCache();
   Begin();
   Offer({{"/a/k", "new"}});
   Close();
-  EXPECT_TRUE(said_.leaving());
+  EXPECT_TRUE(last_check_in_.leaving());
   offer_.Clear();
   GuardedTest::Begin();
-  EXPECT_EQ(said_.mirrors(0).trials_size(), 0);
+  EXPECT_EQ(last_check_in_.mirrors(0).trials_size(), 0);
 }
 
 TEST_F(MirrorTrial, AnUpdateThatIsValidOnlyWithTheTrialIsRejected) {
@@ -399,9 +401,9 @@ TEST_F(MirrorTrial, MarkBadDropsTheTrial) {
   Offer({{"/a/k", "new"}});
   for (int failures = 0; failures < 3; ++failures) mirror().MarkBad("errors rose");
   scheduler_->Advance(kCheckedIn);
-  EXPECT_EQ(said_.mirrors(0).bad_revision(), 0) << "the committed data is not to blame";
-  EXPECT_EQ(Said().state(), TrialState::BAD);
-  EXPECT_EQ(Said().why(), "errors rose");
+  EXPECT_EQ(last_check_in_.mirrors(0).bad_revision(), 0) << "the committed data is not to blame";
+  EXPECT_EQ(ReportedTrial().state(), TrialState::BAD);
+  EXPECT_EQ(ReportedTrial().why(), "errors rose");
   EXPECT_THAT(seen_, ElementsAre("old", "new", "old"));
 }
 
@@ -411,18 +413,18 @@ TEST_F(MirrorTrial, MarkBadOfCommittedDataGoesBackToTheLastGoodDataWithItsAge) {
   Commit({{"/a/k", "harmful"}}, absl::Seconds(20));
   for (int failures = 0; failures < 3; ++failures) mirror().MarkBad("errors rose");
   scheduler_->Advance(kCheckedIn);
-  EXPECT_EQ(said_.mirrors(0).bad_revision(), revision_);
+  EXPECT_EQ(last_check_in_.mirrors(0).bad_revision(), revision_);
   EXPECT_EQ(Value("/a/k"), "old");
   EXPECT_TRUE(mirror().fresh().superseded());
   EXPECT_GE(mirror().fresh().MaxAge(), absl::Seconds(22));
   Commit({{"/a/k", "repaired"}});
-  EXPECT_TRUE(Taken());
+  EXPECT_TRUE(ServesNewest());
 }
 
 TEST_F(MirrorTrial, CredentialsAreNeverTriedAndNeverGoBack) {
   Begin(Policy::FailClosedAfter(absl::Minutes(5)));
   Offer({{"/a/k", "new"}});
-  EXPECT_THAT(said_.mirrors(0).unable(), HasSubstr("credentials"));
+  EXPECT_THAT(last_check_in_.mirrors(0).unable(), HasSubstr("credentials"));
   Commit({{"/a/k", "revoked"}});
   mirror().MarkBad("by mistake");
   scheduler_->Advance(kCheckedIn);
@@ -432,12 +434,12 @@ TEST_F(MirrorTrial, CredentialsAreNeverTriedAndNeverGoBack) {
 TEST_F(MirrorTrial, APolicyCanTurnTrialsOff) {
   Begin(Policy::FailStatic().NoTrials());
   Offer({{"/a/k", "new"}});
-  EXPECT_THAT(said_.mirrors(0).unable(), HasSubstr("turn trials off"));
-  EXPECT_TRUE(Taken());
+  EXPECT_THAT(last_check_in_.mirrors(0).unable(), HasSubstr("turn trials off"));
+  EXPECT_TRUE(ServesNewest());
 }
 
 TEST_F(MirrorTrial, WhateverHappensItEndsUpWithTheDataOfTheStore) {
-  KeepOnDisk();
+  EnableDiskCache();
   Begin(RejectingBad().HoldIfDeletes(1));
   base::Rng rng(1);
   for (int round = 0; round < 300; ++round) {
@@ -447,11 +449,11 @@ TEST_F(MirrorTrial, WhateverHappensItEndsUpWithTheDataOfTheStore) {
     Offer(change);
     if (rng.OneIn(2)) Commit({{"/a/other", value}}, absl::Seconds(rng.Below(90)));
     if (rng.OneIn(5)) Commit({{"/a/k", "pushed " + value}}, absl::Seconds(rng.Below(2)));
-    if (rng.OneIn(5)) Fail(line(), absl::UnavailableError("gone"));
+    if (rng.OneIn(5)) FailWatch(line(), absl::UnavailableError("gone"));
     scheduler_->Advance(absl::Seconds(3));
     if (change[0].second != "bad" && rng.OneIn(2)) Commit(change, absl::Seconds(rng.Below(2)));
     EndRollout();
-    ASSERT_TRUE(Taken()) << round;
+    ASSERT_TRUE(ServesNewest()) << round;
     ASSERT_FALSE(mirror().fresh().trial()) << round;
   }
   EXPECT_THAT(seen_, ::testing::Not(::testing::Contains("bad")));

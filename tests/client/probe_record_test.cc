@@ -23,12 +23,12 @@ class ProbedNetwork {
  public:
   explicit ProbedNetwork(const std::vector<double>& round_trips_ms, uint64_t seed = 1)
       : rng_(seed), record(round_trips_ms.size(), now, &rng_) {
-    for (const double ms : round_trips_ms) ends.push_back({.round_trip = Milliseconds(ms)});
+    for (const double ms : round_trips_ms) endpoints.push_back({.round_trip = Milliseconds(ms)});
   }
 
-  struct End {
+  struct SimulatedEndpoint {
     absl::Duration round_trip;
-    bool dark = false;
+    bool drops_packets = false;
     bool refuses = false;
     bool connected = false;
     int probes = 0;
@@ -40,10 +40,10 @@ class ProbedNetwork {
   }
   // Returns how long it takes until the endpoint counts as unreachable, while a request waits for
   // it.
-  absl::Duration TimeToSilence(size_t endpoint) {
+  absl::Duration TimeUntilUnreachable(size_t endpoint) {
     const absl::Duration since = now;
     while (!record.silent()[endpoint] && now - since < Seconds(20)) {
-      record.OnOwed(endpoint, since, now);
+      record.OnRequestWaiting(endpoint, since, now);
       Step();
     }
     return now - since;
@@ -52,21 +52,21 @@ class ProbedNetwork {
  private:
   void Step() {
     now += Milliseconds(1);
-    for (size_t i = 0; i < ends.size(); ++i) {
-      End& end = ends[i];
+    for (size_t i = 0; i < endpoints.size(); ++i) {
+      SimulatedEndpoint& end = endpoints[i];
       if (!end.began.has_value()) continue;
       const absl::Duration took = end.round_trip * (end.connected ? 1 : 3);
-      if (now - *end.began < (end.dark ? Seconds(end.connected ? 3 : 1) : took)) continue;
+      if (now - *end.began < (end.drops_packets ? Seconds(end.connected ? 3 : 1) : took)) continue;
       end.began.reset();
-      end.connected = !end.dark && !end.refuses;
+      end.connected = !end.drops_packets && !end.refuses;
       record.OnProbeEnd(i, end.connected ? std::optional(took) : std::nullopt, now);
     }
     if (now < record.NextDue()) return;
     const EndpointFlags due = record.Advance(now);
-    for (size_t i = 0; i < ends.size(); ++i) {
+    for (size_t i = 0; i < endpoints.size(); ++i) {
       if (!due[i]) continue;
-      ends[i].began = now;
-      ++ends[i].probes;
+      endpoints[i].began = now;
+      ++endpoints[i].probes;
     }
   }
 
@@ -74,7 +74,7 @@ class ProbedNetwork {
 
  public:
   absl::Duration now = Seconds(100);
-  std::vector<End> ends;
+  std::vector<SimulatedEndpoint> endpoints;
   ProbeRecord record;
 };
 
@@ -85,52 +85,52 @@ TEST(ProbeRecord, BeginsWithTheEndpointThatRespondsMuchSooner) {
   EXPECT_EQ(net.record.FirstChoice(net.now), 2U);
 }
 
-TEST(ProbeRecord, KeepsTheDrawWithinOneRack) {
+TEST(ProbeRecord, KeepsTheRandomChoiceWithinOneRack) {
   ProbedNetwork net({2, 0.3, 0.3});
   net.Run(Milliseconds(3));
   EXPECT_EQ(net.record.FirstChoice(net.now), std::nullopt);
   net.Run(Seconds(1));
   EXPECT_EQ(net.record.FirstChoice(net.now), 0U);
-  EXPECT_EQ(net.record.Nearer(0, net.now), std::nullopt);
+  EXPECT_EQ(net.record.FindNearer(0, net.now), std::nullopt);
 }
 
 TEST(ProbeRecord, ChoosesSoonEvenIfNobodyResponds) {
   ProbedNetwork net({1, 1});
-  net.ends[0].dark = net.ends[1].dark = true;
+  net.endpoints[0].drops_packets = net.endpoints[1].drops_packets = true;
   net.Run(ProbeRecord::kFirstChoiceMax);
   EXPECT_EQ(net.record.FirstChoice(net.now), 0U);
 }
 
-TEST(ProbeRecord, FindsASilentEndpointWithinASecondAndThenProbesTheOthers) {
+TEST(ProbeRecord, FindsAnUnreachableEndpointWithinASecondAndProbesTheOthers) {
   for (const double ms : {0.3, 10.0, 80.0, 150.0}) {
     ProbedNetwork net({ms, ms, ms});
     net.Run(Seconds(5));
-    net.ends[0].dark = net.ends[1].dark = true;
-    EXPECT_LT(net.TimeToSilence(0), Seconds(1)) << ms;
+    net.endpoints[0].drops_packets = net.endpoints[1].drops_packets = true;
+    EXPECT_LT(net.TimeUntilUnreachable(0), Seconds(1)) << ms;
     net.Run(Seconds(1));
     EXPECT_EQ(net.record.silent(), EndpointFlags(0b011)) << ms;
   }
 }
 
-TEST(ProbeRecord, ASlowRequestDoesNotMakeItsEndpointSilent) {
+TEST(ProbeRecord, ASlowRequestDoesNotMakeItsEndpointUnreachable) {
   for (const double ms : {0.3, 80.0, 250.0, 900.0}) {
     ProbedNetwork net({ms, ms});
     net.Run(Seconds(10));
-    const int before = net.ends[0].probes;
-    EXPECT_EQ(net.TimeToSilence(0), Seconds(20)) << ms;
-    EXPECT_LE(net.ends[0].probes - before, 20 * 4) << ms;
+    const int before = net.endpoints[0].probes;
+    EXPECT_EQ(net.TimeUntilUnreachable(0), Seconds(20)) << ms;
+    EXPECT_LE(net.endpoints[0].probes - before, 20 * 4) << ms;
   }
 }
 
 TEST(ProbeRecord, OtherResponsesCountAsMuchAsThoseToProbes) {
   ProbedNetwork net({1, 1});
   net.Run(Seconds(1));
-  net.ends[0].dark = true;
-  net.TimeToSilence(0);
-  net.record.OnHeard(0, net.now - Milliseconds(1));
+  net.endpoints[0].drops_packets = true;
+  net.TimeUntilUnreachable(0);
+  net.record.OnTraffic(0, net.now - Milliseconds(1));
   EXPECT_TRUE(net.record.silent()[0]) << "that response came before the silence";
   for (int i = 0; i < 100; ++i) {
-    net.record.OnHeard(0, net.now);
+    net.record.OnTraffic(0, net.now);
     net.Run(Milliseconds(100));
     ASSERT_FALSE(net.record.silent()[0]);
   }
@@ -138,44 +138,44 @@ TEST(ProbeRecord, OtherResponsesCountAsMuchAsThoseToProbes) {
 
 TEST(ProbeRecord, ProbesRarelyInALongOutageAndNoticesItsEnd) {
   ProbedNetwork net({1, 1});
-  net.ends[0].dark = net.ends[1].refuses = true;
+  net.endpoints[0].drops_packets = net.endpoints[1].refuses = true;
   net.Run(Seconds(200));
-  const int dark = net.ends[0].probes;
-  const int refusing = net.ends[1].probes;
+  const int dark = net.endpoints[0].probes;
+  const int refusing = net.endpoints[1].probes;
   net.Run(Seconds(120));
-  EXPECT_LE(net.ends[0].probes - dark, 12);
-  EXPECT_LE(net.ends[1].probes - refusing, 2);
+  EXPECT_LE(net.endpoints[0].probes - dark, 12);
+  EXPECT_LE(net.endpoints[1].probes - refusing, 2);
   EXPECT_EQ(net.record.silent(), EndpointFlags(0b01));
-  net.ends[0].dark = false;
-  net.Run(ProbeRecord::kSilentGapMax + Seconds(1));
+  net.endpoints[0].drops_packets = false;
+  net.Run(ProbeRecord::kSilentIntervalMax + Seconds(1));
   EXPECT_TRUE(net.record.silent().none());
 }
 
-TEST(ProbeRecord, ReturnsToANearEndpointOnlyOnceItHasBeenWell) {
+TEST(ProbeRecord, ReturnsToANearEndpointOnlyOnceItHasStayedHealthy) {
   ProbedNetwork net({1, 80, 10});
   net.Run(Seconds(1));
-  net.ends[0].dark = true;
-  net.TimeToSilence(0);
+  net.endpoints[0].drops_packets = true;
+  net.TimeUntilUnreachable(0);
   EXPECT_LT(net.record.Distance(2), net.record.Distance(1));
-  EXPECT_EQ(net.record.Nearer(1, net.now), 2U);
-  net.ends[0].dark = false;
-  net.Run(ProbeRecord::kWellFor - Seconds(1));
-  EXPECT_EQ(net.record.Nearer(2, net.now), std::nullopt);
+  EXPECT_EQ(net.record.FindNearer(1, net.now), 2U);
+  net.endpoints[0].drops_packets = false;
+  net.Run(ProbeRecord::kHealthyFor - Seconds(1));
+  EXPECT_EQ(net.record.FindNearer(2, net.now), std::nullopt);
   net.Run(Seconds(2));
-  EXPECT_EQ(net.record.Nearer(2, net.now), 0U);
-  net.record.OnCutOff(0, net.now);
-  EXPECT_EQ(net.record.Nearer(2, net.now), std::nullopt);
+  EXPECT_EQ(net.record.FindNearer(2, net.now), 0U);
+  net.record.OnNoLeader(0, net.now);
+  EXPECT_EQ(net.record.FindNearer(2, net.now), std::nullopt);
 }
 
 TEST(ProbeRecord, LeavesAnEndpointThatHasBecomeSlowWithinAMinute) {
   ProbedNetwork net({1, 10});
   net.Run(Seconds(1));
-  net.ends[0].round_trip = Milliseconds(100);
+  net.endpoints[0].round_trip = Milliseconds(100);
   net.Run(ProbeRecord::kMeasureEvery + Seconds(1));
-  EXPECT_EQ(net.record.Nearer(0, net.now), 1U);
+  EXPECT_EQ(net.record.FindNearer(0, net.now), 1U);
 }
 
-TEST(ProbeRecord, AMoveNeverInvitesAnother) {
+TEST(ProbeRecord, OneSwitchNeverLeadsToAnother) {
   const uint64_t seed = testing::UnitTest::GetInstance()->random_seed();
   SCOPED_TRACE(testing::Message() << "--gtest_random_seed=" << seed);
   base::Rng rng(seed);
@@ -185,9 +185,9 @@ TEST(ProbeRecord, AMoveNeverInvitesAnother) {
     ProbedNetwork net(round_trips, rng.Next());
     net.Run(Seconds(2));
     const size_t first = rng.Below(round_trips.size());
-    const size_t chosen = net.record.Nearer(first, net.now).value_or(first);
+    const size_t chosen = net.record.FindNearer(first, net.now).value_or(first);
     EXPECT_LE(round_trips[chosen], std::ranges::min(round_trips) * 1.25 + 5);
-    EXPECT_EQ(net.record.Nearer(chosen, net.now), std::nullopt);
+    EXPECT_EQ(net.record.FindNearer(chosen, net.now), std::nullopt);
   }
 }
 

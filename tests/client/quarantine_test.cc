@@ -13,16 +13,16 @@ namespace {
 class QuarantineTest : public GuardedTest {
  protected:
   QuarantineTest() {
-    KeepOnDisk();
+    EnableDiskCache();
     store_ = {{"/a/k", "good"}, {"/a/other", "1"}};
   }
 
   void Start(const Policy& policy = Policy::FailStatic()) {
     policy_ = policy;
     Begin(policy);
-    Pass(kProven);
+    AdvanceAndSave(kPastProbation);
   }
-  void Pass(absl::Duration time) {
+  void AdvanceAndSave(absl::Duration time) {
     WriteCopies();
     scheduler_->Advance(time);
     WriteCopies();
@@ -66,32 +66,32 @@ class QuarantineTest : public GuardedTest {
   Policy policy_ = Policy::FailStatic();
 };
 
-TEST_F(QuarantineTest, OneAccidentHoldsAChangeBackForAMinute) {
+TEST_F(QuarantineTest, OneCrashQuarantinesAChangeForAMinute) {
   Start();
   Commit({{"/a/k", "new"}});
   Crash(/*processes=*/3);
   EXPECT_EQ(Value("/a/k"), "good");
-  EXPECT_EQ(mirror().hold()->DescribeEnd({}), "until it is tried again in 48s");
+  EXPECT_EQ(mirror().rejection_cause()->DescribeEnd({}), "until it is tried again in 48s");
   EXPECT_THAT(set_->Metrics(), ::testing::HasSubstr(R"(held{prefix="/a/",reason="quarantine"} 1)"));
-  Pass(absl::Seconds(47));
+  AdvanceAndSave(absl::Seconds(47));
   EXPECT_EQ(Value("/a/k"), "good");
-  Pass(absl::Seconds(2));
-  EXPECT_TRUE(Taken());
+  AdvanceAndSave(absl::Seconds(2));
+  EXPECT_TRUE(ServesNewest());
   // Once the change has passed its probation, the crash is forgotten.
-  Pass(kProven);
+  AdvanceAndSave(kPastProbation);
   uplinks_->on_load = nullptr;
   Restart();
   EXPECT_EQ(Value("/a/k"), "new");
 }
 
-TEST_F(QuarantineTest, ShortProcessesGetTheChangeToo) {
+TEST_F(QuarantineTest, ShortLivedProcessesGetTheChangeToo) {
   Start();
   Commit({{"/a/k", "new"}});
   Crash();
   Restart();
-  EXPECT_FALSE(Taken());
+  EXPECT_FALSE(ServesNewest());
   for (int i = 0; i < 9; ++i) Restart();
-  EXPECT_TRUE(Taken());
+  EXPECT_TRUE(ServesNewest());
   const auto serve = std::exchange(uplinks_->on_load, nullptr);
   Restart();
   EXPECT_EQ(Value("/a/k"), "new") << "from the disk";
@@ -100,41 +100,41 @@ TEST_F(QuarantineTest, ShortProcessesGetTheChangeToo) {
   scheduler_->Advance(absl::Hours(3));
   Begin();
   Crash();
-  Pass(absl::Seconds(50));
-  EXPECT_TRUE(Taken()) << "so much later, another accident is no repeat";
+  AdvanceAndSave(absl::Seconds(50));
+  EXPECT_TRUE(ServesNewest()) << "so much later, another accident is no repeat";
 }
 
-TEST_F(QuarantineTest, ASecondCrashHoldsBackForAnHourWhatBothHaveInCommon) {
+TEST_F(QuarantineTest, ASecondCrashQuarantinesTheCommonChangesForAnHour) {
   Start();
   Commit({{"/a/k", "bad"}, {"/a/other", "2"}});
   Crash(/*processes=*/20);
   Commit({{"/a/other", "3"}}, absl::Seconds(50));
-  ASSERT_TRUE(Taken());
+  ASSERT_TRUE(ServesNewest());
   Crash(/*processes=*/20);
   Commit({{"/a/other", "4"}}, absl::Minutes(59));
   EXPECT_EQ(Value("/a/k"), "good");
-  Pass(absl::Minutes(1));
-  EXPECT_TRUE(Taken());
+  AdvanceAndSave(absl::Minutes(1));
+  EXPECT_TRUE(ServesNewest());
 }
 
-TEST_F(QuarantineTest, ARepairBringsTheHarmlessChangesAlong) {
+TEST_F(QuarantineTest, AFixAlsoReleasesTheHarmlessChanges) {
   Start();
   Commit({{"/a/k", "bad"}, {"/a/other", "2"}});
   Crash();
-  Pass(absl::Seconds(50));
+  AdvanceAndSave(absl::Seconds(50));
   Crash();
-  Pass(absl::Minutes(2));
-  EXPECT_FALSE(Taken());
+  AdvanceAndSave(absl::Minutes(2));
+  EXPECT_FALSE(ServesNewest());
   Commit({{"/a/k", "repaired"}});
-  EXPECT_TRUE(Taken());
+  EXPECT_TRUE(ServesNewest());
 }
 
-TEST_F(QuarantineTest, TheFileOfACrashStaysAwayAfterItsKeyIsDeletedAgain) {
+TEST_F(QuarantineTest, ACrashedCacheFileStaysUnusedAfterItsKeyIsDeleted) {
   Start(Policy::FailStatic().Probation(absl::Seconds(5)));
   Commit({{"/a/added", "deadly"}});
   Crash();
   Commit({{"/a/added", ""}});
-  Pass(absl::Seconds(10));
+  AdvanceAndSave(absl::Seconds(10));
   uplinks_->on_load = nullptr;
   Restart();
   EXPECT_EQ(Value("/a/added"), "none");
@@ -144,28 +144,28 @@ TEST_F(QuarantineTest, AnOptionMakesTheFirstQuarantineLastAnHour) {
   Start(Policy::FailStatic().QuarantineAtOnce());
   Commit({{"/a/k", "new"}});
   Crash();
-  Pass(absl::Minutes(59));
+  AdvanceAndSave(absl::Minutes(59));
   EXPECT_EQ(Value("/a/k"), "good");
-  Pass(absl::Minutes(1));
-  EXPECT_TRUE(Taken());
+  AdvanceAndSave(absl::Minutes(1));
+  EXPECT_TRUE(ServesNewest());
 }
 
 TEST_F(QuarantineTest, MarkBadDoesNotLeadBackToDataThatWasMarkedBad) {
   Start();
   Commit({{"/a/k", "bad"}});
-  Pass(kProven);
+  AdvanceAndSave(kPastProbation);
   MarkBadFor(absl::Seconds(3));
   Commit({{"/a/k", "good"}});
   MarkBadFor(absl::Seconds(30));
-  EXPECT_TRUE(Taken());
+  EXPECT_TRUE(ServesNewest());
   // The fixed data becomes the fallback.
-  Pass(kProven);
+  AdvanceAndSave(kPastProbation);
   Commit({{"/a/k", "bad again"}});
   MarkBadFor(absl::Seconds(1));
   EXPECT_EQ(Value("/a/k"), "good");
 }
 
-TEST_F(QuarantineTest, AMarkByMistakeDoesNotCostTheProtectionAgainstCrashes) {
+TEST_F(QuarantineTest, AMistakenMarkBadKeepsTheProtectionAgainstCrashes) {
   Start();
   MarkBadFor(absl::Seconds(1));
   Commit({{"/a/k", "deadly"}});
@@ -173,88 +173,88 @@ TEST_F(QuarantineTest, AMarkByMistakeDoesNotCostTheProtectionAgainstCrashes) {
   EXPECT_EQ(Value("/a/k"), "good");
 }
 
-TEST_F(QuarantineTest, LateErrorsDoNotCostTheFallback) {
+TEST_F(QuarantineTest, LateErrorsDoNotDiscardTheFallback) {
   Start();
   Commit({{"/a/k", "bad"}});
   MarkBadFor(absl::Seconds(30));
   Commit({{"/a/other", "2"}}, absl::Minutes(5));
   EXPECT_EQ(Value("/a/k"), "good");
   Commit({{"/a/k", "worse"}});
-  EXPECT_TRUE(Taken());
+  EXPECT_TRUE(ServesNewest());
   MarkBadFor(absl::Seconds(1));
   EXPECT_EQ(Value("/a/k"), "good");
 }
 
-TEST_F(QuarantineTest, ChangesThatWereBlamedInVainDoNotHoldTheRepairBack) {
+TEST_F(QuarantineTest, WronglyBlamedChangesDoNotBlockTheFix) {
   Start();
   Commit({{"/a/k", "bad"}});
-  Pass(kProven);
+  AdvanceAndSave(kPastProbation);
   Commit({{"/a/other", "2"}});
   MarkBadFor(absl::Seconds(65));
   EXPECT_EQ(Value("/a/other"), "1");
   Commit({{"/a/k", "good"}});
-  EXPECT_TRUE(Taken());
+  EXPECT_TRUE(ServesNewest());
 }
 
-TEST_F(QuarantineTest, MarksOfNewerDataCountInTheMinuteAfterGoingBack) {
+TEST_F(QuarantineTest, MarkBadOfNewerDataAppliesInTheMinuteAfterGoingBack) {
   Start(Policy::FailStatic().Probation(absl::Seconds(5)));
   Commit({{"/a/k", "bad"}});
   MarkBadFor(absl::Seconds(1));
   Commit({{"/a/k", "also bad"}});
   MarkBadFor(absl::Seconds(20));
-  ASSERT_TRUE(Taken()) << "the first marks were taken to be about the earlier value";
+  ASSERT_TRUE(ServesNewest()) << "the first marks were taken to be about the earlier value";
   Commit({{"/a/k", "repaired"}});
   MarkBadFor(absl::Seconds(2));
-  EXPECT_TRUE(Taken());
+  EXPECT_TRUE(ServesNewest());
 }
 
 TEST_F(QuarantineTest, MarkBadGoesBackToADecisionAndNoFurther) {
   Start();
-  Decide({{"/a/k", "pushed"}});
+  CommitDecision({{"/a/k", "pushed"}});
   Commit({{"/a/other", "bad"}});
   MarkBadFor(absl::Seconds(30));
   EXPECT_EQ(Value("/a/k"), "pushed");
   EXPECT_EQ(Value("/a/other"), "1");
-  Decide({{"/a/other", "2"}});
+  CommitDecision({{"/a/other", "2"}});
   MarkBadFor(absl::Seconds(30));
-  EXPECT_TRUE(Taken());
+  EXPECT_TRUE(ServesNewest());
 }
 
-TEST_F(QuarantineTest, AnAccidentDoesNotUndoADecision) {
+TEST_F(QuarantineTest, OneCrashDoesNotUndoADecision) {
   Start();
   for (const char* value : {"pushed", "pushed later"}) {
-    Decide({{"/a/k", value}});
+    CommitDecision({{"/a/k", value}});
     const auto serve = std::exchange(uplinks_->on_load, nullptr);
     Crash(/*processes=*/3);
     EXPECT_EQ(Value("/a/k"), value) << "from the disk";
     uplinks_->on_load = serve;
     Restart();
-    Commit({{"/a/other", value}}, kProven);
-    ASSERT_TRUE(Taken());
+    Commit({{"/a/other", value}}, kPastProbation);
+    ASSERT_TRUE(ServesNewest());
   }
 }
 
 TEST_F(QuarantineTest, ADecisionThatCrashesEveryProcessIsQuarantinedAfterTheSecond) {
   Start();
-  Decide({{"/a/k", "deadly"}});
+  CommitDecision({{"/a/k", "deadly"}});
   Crash();
   ASSERT_EQ(Value("/a/k"), "deadly");
   Crash();
   EXPECT_EQ(Value("/a/k"), "good");
 }
 
-TEST_F(QuarantineTest, NorDoesAnAccidentAfterOtherWritesARestartOrAnEarlierCrash) {
+TEST_F(QuarantineTest, ADecisionSurvivesACrashAfterWritesRestartsAndCrashes) {
   Start();
   for (const char* value : {"pushed", "pushed again", "pushed once more"}) {
     Commit({{"/a/other", "before"}});
-    Decide({{"/a/k", value}});
+    CommitDecision({{"/a/k", value}});
     Commit({{"/a/other", value}});
     if (value == std::string("pushed again")) Restart();
     Crash();
-    ASSERT_TRUE(Taken()) << value;
+    ASSERT_TRUE(ServesNewest()) << value;
   }
   // Once these changes have passed their probation, a crash causes a quarantine again.
-  Pass(kProven);
+  AdvanceAndSave(kPastProbation);
   Commit({{"/a/other", "deadly"}});
   Crash();
   EXPECT_EQ(Value("/a/k"), "pushed once more");
@@ -265,8 +265,8 @@ TEST_F(QuarantineTest, ARejectedDecisionDoesNotClearTheRecordOfACrash) {
   Start();
   Commit({{"/a/k", "deadly"}});
   Crash();
-  Decide({{"/a/k", File(100'000)}});
-  ASSERT_FALSE(Taken());
+  CommitDecision({{"/a/k", ValueOfSize(100'000)}});
+  ASSERT_FALSE(ServesNewest());
   Restart();
   EXPECT_EQ(Value("/a/k"), "good");
 }
@@ -275,16 +275,16 @@ TEST_F(QuarantineTest, ADecisionAboutAQuarantinedKeyEndsItsQuarantine) {
   Start(Policy::FailStatic().QuarantineAtOnce());
   Commit({{"/a/k", "new"}});
   MarkBadFor(absl::Seconds(1));
-  Decide({{"/a/other", "2"}});
+  CommitDecision({{"/a/other", "2"}});
   EXPECT_EQ(Value("/a/k"), "good");
-  Decide({{"/a/k", "new"}});
-  EXPECT_TRUE(Taken());
-  Pass(kProven);
+  CommitDecision({{"/a/k", "new"}});
+  EXPECT_TRUE(ServesNewest());
+  AdvanceAndSave(kPastProbation);
   Commit({{"/a/k", "newer"}});
   Crash();
   ASSERT_EQ(Value("/a/k"), "new");
-  Decide({{"/a/k", "newer"}});
-  EXPECT_TRUE(Taken());
+  CommitDecision({{"/a/k", "newer"}});
+  EXPECT_TRUE(ServesNewest());
 }
 
 }  // namespace

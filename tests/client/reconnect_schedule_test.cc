@@ -11,65 +11,66 @@
 namespace holdfast::internal {
 namespace {
 
-using End = EndpointTurns::End;
+using EndReason = ReconnectSchedule::EndReason;
 
-constexpr EndpointTurns::Timing kTiming;
+constexpr ReconnectSchedule::Timing kTiming;
 
-TEST(EndpointTurnsTest, TheOthersAreAskedAtOnceWhenAConnectionThatWasWellBreaks) {
+TEST(ReconnectScheduleTest, OthersAreTriedAtOnceWhenAHealthyConnectionBreaks) {
   base::Rng rng(1);
-  EndpointTurns turns(3, kTiming, &rng);
+  ReconnectSchedule schedule(3, kTiming, &rng);
   absl::Duration now = absl::Hours(1);
-  EndpointTurns::Turn turn = turns.After(1, End::kWell, now);
-  EXPECT_EQ(turn.endpoint, 2u);
-  EXPECT_LE(turn.wait, kTiming.first);
-  now += turn.wait;
-  turn = turns.After(2, End::kNobody, now);
-  EXPECT_EQ(turn.endpoint, 0u);
-  EXPECT_LE(turn.wait, kTiming.first);
+  ReconnectSchedule::Attempt attempt = schedule.NextAttempt(1, EndReason::kWasHealthy, now);
+  EXPECT_EQ(attempt.endpoint, 2u);
+  EXPECT_LE(attempt.wait, kTiming.first);
+  now += attempt.wait;
+  attempt = schedule.NextAttempt(2, EndReason::kRefused, now);
+  EXPECT_EQ(attempt.endpoint, 0u);
+  EXPECT_LE(attempt.wait, kTiming.first);
 }
 
-TEST(EndpointTurnsTest, OneInTroubleIsLeftAloneAndTheOthersAreNot) {
+TEST(ReconnectScheduleTest, BackoffAppliesOnlyToTheFailingEndpoint) {
   base::Rng rng(1);
-  EndpointTurns turns(3, kTiming, &rng);
+  ReconnectSchedule schedule(3, kTiming, &rng);
   absl::Duration now;
   size_t endpoint = 0;
   int asked[3] = {};
   while (now < absl::Hours(1)) {
     ++asked[endpoint];
-    const auto turn = turns.After(endpoint, endpoint == 1 ? End::kTrouble : End::kNobody, now);
-    now += turn.wait;
-    endpoint = turn.endpoint;
+    const auto attempt = schedule.NextAttempt(
+        endpoint, endpoint == 1 ? EndReason::kFailed : EndReason::kRefused, now);
+    now += attempt.wait;
+    endpoint = attempt.endpoint;
   }
   // The backoff is 30 s with full jitter, plus the time until the rotation reaches this endpoint.
   EXPECT_NEAR(asked[1], 3600 / 17.5, 50);
-  EXPECT_NEAR(asked[0] + asked[1] + asked[2], 3600 / absl::ToDoubleSeconds(kTiming.away), 40);
+  EXPECT_NEAR(asked[0] + asked[1] + asked[2], 3600 / absl::ToDoubleSeconds(kTiming.interval), 40);
 }
 
-TEST(EndpointTurnsTest, WhoIsBehindIsLeftForAnotherAtOnceButNotAgainAndAgain) {
+TEST(ReconnectScheduleTest, ALaggingMemberIsLeftAtOnceButNotRepeatedly) {
   base::Rng rng(1);
-  EndpointTurns turns(3, kTiming, &rng);
+  ReconnectSchedule schedule(3, kTiming, &rng);
   absl::Duration now;
   size_t endpoint = 0;
-  const auto end = [&](End how) {
-    const auto turn = turns.After(endpoint, how, now);
-    now += turn.wait;
-    endpoint = turn.endpoint;
-    return turn.wait;
+  const auto end = [&](EndReason how) {
+    const auto attempt = schedule.NextAttempt(endpoint, how, now);
+    now += attempt.wait;
+    endpoint = attempt.endpoint;
+    return attempt.wait;
   };
-  while (now < absl::Minutes(5)) end(End::kNobody);
+  while (now < absl::Minutes(5)) end(EndReason::kRefused);
   const size_t behind = endpoint;
-  EXPECT_LE(end(End::kBehind), kTiming.first);
+  EXPECT_LE(end(EndReason::kBehind), kTiming.first);
   EXPECT_NE(endpoint, behind);
   const absl::Duration since = now;
   int asked = 0;
-  for (; now < since + absl::Hours(1); ++asked) end(End::kBehind);
+  for (; now < since + absl::Hours(1); ++asked) end(EndReason::kBehind);
   EXPECT_LT(asked, 3600 / 5 * 5 / 4);
 }
 
-TEST(EndpointTurnsTest, AStoreInTroubleHearsAsMuchAsOneMemberWould) {
+TEST(ReconnectScheduleTest, AFailingClusterGetsNoMoreAttemptsThanOneMemberWould) {
   for (const size_t members : {1, 3, 5}) {
     base::Rng rng(members);
-    EndpointTurns turns(members, kTiming, &rng);
+    ReconnectSchedule schedule(members, kTiming, &rng);
     absl::Duration now;
     size_t endpoint = 0;
     int asked = 0;
@@ -77,52 +78,54 @@ TEST(EndpointTurnsTest, AStoreInTroubleHearsAsMuchAsOneMemberWould) {
     while (now < absl::Hours(1)) {
       ++asked;
       if (now > absl::Seconds(20) && now < absl::Seconds(40)) ++asked_in_20_to_40_s;
-      const auto turn = turns.After(endpoint, End::kTrouble, now);
-      now += turn.wait;
-      endpoint = turn.endpoint;
+      const auto attempt = schedule.NextAttempt(endpoint, EndReason::kFailed, now);
+      now += attempt.wait;
+      endpoint = attempt.endpoint;
     }
     EXPECT_NEAR(asked, 3600 / 15, 40) << members;
     EXPECT_LE(asked_in_20_to_40_s, 3) << members;
   }
 }
 
-TEST(EndpointTurnsTest, AnEndpointThatIsAloneIsAskedAgain) {
+TEST(ReconnectScheduleTest, ASingleEndpointIsTriedAgain) {
   base::Rng rng(1);
-  EndpointTurns turns(1, kTiming, &rng);
+  ReconnectSchedule schedule(1, kTiming, &rng);
   absl::Duration now;
   for (int i = 0; i < 100; ++i) {
-    const auto turn = turns.After(0, i % 2 == 0 ? End::kNobody : End::kTrouble, now);
-    EXPECT_EQ(turn.endpoint, 0u);
-    EXPECT_LE(turn.wait, kTiming.trouble_max);
-    now += turn.wait;
+    const auto attempt =
+        schedule.NextAttempt(0, i % 2 == 0 ? EndReason::kRefused : EndReason::kFailed, now);
+    EXPECT_EQ(attempt.endpoint, 0u);
+    EXPECT_LE(attempt.wait, kTiming.backoff_max);
+    now += attempt.wait;
   }
 }
 
 // Each client notices the end of an outage on its own schedule, so that none is late and they do
 // not all reconnect at once.
-TEST(EndpointTurnsTest, AThousandClientsComeBackSpreadOverTheBeat) {
+TEST(ReconnectScheduleTest, AThousandClientsReconnectSpreadOverTheInterval) {
   for (const absl::Duration outage : {absl::Seconds(20), absl::Minutes(5), absl::Hours(3)}) {
     std::vector<absl::Duration> late;
     for (uint64_t seed = 0; seed < 1000; ++seed) {
       base::Rng rng(seed);
-      EndpointTurns turns(3, kTiming, &rng);
-      EndpointTurns::Turn turn = turns.After(seed % 3, End::kWell, absl::ZeroDuration());
-      absl::Duration now = turn.wait;
+      ReconnectSchedule schedule(3, kTiming, &rng);
+      ReconnectSchedule::Attempt attempt =
+          schedule.NextAttempt(seed % 3, EndReason::kWasHealthy, absl::ZeroDuration());
+      absl::Duration now = attempt.wait;
       while (now < outage) {
-        turn = turns.After(turn.endpoint, End::kNobody, now);
-        now += turn.wait;
+        attempt = schedule.NextAttempt(attempt.endpoint, EndReason::kRefused, now);
+        now += attempt.wait;
       }
       late.push_back(now - outage);
     }
     std::ranges::sort(late);
-    EXPECT_LE(late.back(), 1.1 * kTiming.away);
-    EXPECT_NEAR(absl::FDivDuration(late[500], kTiming.away), 0.5, 0.06);
+    EXPECT_LE(late.back(), 1.1 * kTiming.interval);
+    EXPECT_NEAR(absl::FDivDuration(late[500], kTiming.interval), 0.5, 0.06);
     // No second may get more than 125 % of an even share of the clients.
     ptrdiff_t most = 0;
     for (auto begin = late.begin(); begin != late.end(); ++begin) {
       most = std::max(most, std::upper_bound(begin, late.end(), *begin + absl::Seconds(1)) - begin);
     }
-    EXPECT_LT(static_cast<double>(most), 1250 / absl::ToDoubleSeconds(kTiming.away));
+    EXPECT_LT(static_cast<double>(most), 1250 / absl::ToDoubleSeconds(kTiming.interval));
   }
 }
 

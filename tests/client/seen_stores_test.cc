@@ -57,13 +57,13 @@ TEST_F(SeenStoresTest, ACacheFileDoesNotUndoARevertAndAForce) {
   const protocol::StoreId reverted_and_forced = protocol::SuccessorOf(first_, 7, 5000, 5);
   ASSERT_TRUE(SeenStores(dir_).Admit(reverted_and_forced).ok());
   SeenStores restarted(dir_);
-  restarted.Recall({7, forced_twice_.incarnation});
+  restarted.AddFromFile({7, forced_twice_.incarnation});
   EXPECT_TRUE(restarted.Admit(reverted_and_forced).ok());
 }
 
 TEST_F(SeenStoresTest, ACacheFileOfAnEarlierReleaseIsEnough) {
   SeenStores seen;
-  seen.Recall({7, forced_.incarnation});
+  seen.AddFromFile({7, forced_.incarnation});
   EXPECT_FALSE(seen.Admit(first_).ok());
 }
 
@@ -77,7 +77,7 @@ TEST_F(SeenStoresTest, ClientsOfSeveralClustersShareADirectory) {
   EXPECT_FALSE(restarted.Check(unrelated_).ok());
 }
 
-TEST_F(SeenStoresTest, ManyForcesPushOutNoOtherCluster) {
+TEST_F(SeenStoresTest, ManyForcedRecoveriesEvictNoOtherCluster) {
   SeenStores seen(dir_);
   ASSERT_TRUE(seen.Admit(protocol::SuccessorOf(unrelated_, 9, 1, 1)).ok());
   protocol::StoreId store = first_;
@@ -94,9 +94,9 @@ TEST_F(SeenStoresTest, ManyForcesPushOutNoOtherCluster) {
 TEST_F(SeenStoresTest, WorksWithADamagedFileAndWithoutADisk) {
   std::ofstream(dir_ + "/stores") << "holdfast-stores 1\nnonsense\n" << forced_.ToText() << "\n7.";
   EXPECT_FALSE(SeenStores(dir_).Check(first_).ok());
-  SeenStores homeless(dir_ + "/stores/below-a-file");
-  ASSERT_TRUE(homeless.Admit(forced_).ok());
-  EXPECT_FALSE(homeless.Check(first_).ok());
+  SeenStores without_disk(dir_ + "/stores/below-a-file");
+  ASSERT_TRUE(without_disk.Admit(forced_).ok());
+  EXPECT_FALSE(without_disk.Check(first_).ok());
 }
 
 }  // namespace

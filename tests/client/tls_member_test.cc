@@ -15,9 +15,9 @@ constexpr absl::Duration kPatience = absl::Seconds(60);
 
 // A cluster whose members keep and advertise their plain-text address, and serve TLS on a second
 // address.
-class TwoFaced {
+class PlainAndTlsCluster {
  public:
-  explicit TwoFaced(const Authority& ca, int members = 1)
+  explicit PlainAndTlsCluster(const Authority& ca, int members = 1)
       : cluster_(bench::LocalCluster::Start({.binary = bench::BinaryBesideOwn("holdfastd"),
                                              .members = members,
                                              .root = {},
@@ -46,41 +46,41 @@ class TwoFaced {
 
 class TlsMemberTest : public WithTlsFiles {
  protected:
-  absl::StatusOr<std::unique_ptr<Client>> Service(const std::string& endpoint,
-                                                  const TlsOptions& tls,
-                                                  absl::Duration wait = kPatience) {
+  absl::StatusOr<std::unique_ptr<Client>> OpenService(const std::string& endpoint,
+                                                      const TlsOptions& tls,
+                                                      absl::Duration wait = kPatience) {
     return Client::Open({.endpoints = {endpoint},
                          .prefixes = {{"/c/", Policy::FailStatic().StartupWait(wait)}},
                          .disk_dir = dir_ + "/cache",
                          .tls = tls});
   }
-  CtlShell::End Shell(const std::string& line) {
+  CtlShell::Result Shell(const std::string& line) {
     return shell_.Run(
         fmt::format("export HOLDFAST_CACERT='{}' HOLDFAST_CERT='{}' HOLDFAST_KEY='{}'; {}",
                     tls_.ca_file, tls_.cert_file, tls_.key_file, line));
   }
   void Expect(const std::string& line, int exit_code, const std::string& text = "") {
-    const CtlShell::End end = Shell(line);
+    const CtlShell::Result end = Shell(line);
     EXPECT_EQ(end.exit_code, exit_code) << line << "\n" << end.err;
     EXPECT_THAT(end.out + end.err, HasSubstr(text)) << line;
   }
 
-  TwoFaced store_{ca_};
+  PlainAndTlsCluster store_{ca_};
   const CtlShell shell_{store_.https()};
 };
 
-TEST_F(TlsMemberTest, TheCopyOnDiskOutlivesTheMoveToTlsAndBadFiles) {
+TEST_F(TlsMemberTest, TheDiskCacheSurvivesTheMoveToTlsAndBadFiles) {
   Expect("ctl put /c/k plain", 0);
-  ASSERT_EQ(Service(store_.http(), {}).status(), absl::OkStatus());
+  ASSERT_EQ(OpenService(store_.http(), {}).status(), absl::OkStatus());
   std::string before = "plain";
   for (const std::string cause : {"renew it", "no such file"}) {
     const auto written =
         Client::Open({.endpoints = {store_.https()}, .tls = tls_}).value()->Put("/c/k", cause);
     ASSERT_EQ(written.status(), absl::OkStatus());
-    ca_.Ended("client");
+    ca_.Expired("client");
     if (cause == "no such file") std::filesystem::remove(tls_.key_file);
 
-    const auto service = Service(store_.https(), tls_).value();
+    const auto service = OpenService(store_.https(), tls_).value();
     const Mirror& mirror = *service->mirror("/c/");
     EXPECT_EQ(mirror.Get("/c/k").value().value.value_or(Entry()).value, before);
     const absl::Status refused = service->Put("k", "v").status();
@@ -94,13 +94,13 @@ TEST_F(TlsMemberTest, TheCopyOnDiskOutlivesTheMoveToTlsAndBadFiles) {
   }
 }
 
-TEST_F(TlsMemberTest, AServiceWithoutACopyIsToldTheCause) {
-  ca_.Ended("client");
-  EXPECT_THAT(Service(store_.https(), tls_, absl::Seconds(3)).status().ToString(),
+TEST_F(TlsMemberTest, AServiceWithoutADiskCacheGetsTheCause) {
+  ca_.Expired("client");
+  EXPECT_THAT(OpenService(store_.https(), tls_, absl::Seconds(3)).status().ToString(),
               HasSubstr("renew it"));
 }
 
-TEST_F(TlsMemberTest, EveryCommandGetsInOrSaysWhyNot) {
+TEST_F(TlsMemberTest, EveryCommandConnectsOrSaysWhyNot) {
   const std::vector<std::string> commands = {
       "put k v",      "get k",
       "txn < script", "del k",
@@ -116,7 +116,7 @@ TEST_F(TlsMemberTest, EveryCommandGetsInOrSaysWhyNot) {
       0, "b");  // The CA is trusted as one of the system's CAs.
   Expect("unset HOLDFAST_CACERT; ctl --insecure-skip-tls-verify get a", 0, "b");
 
-  ca_.Ended("client");
+  ca_.Expired("client");
   for (const std::string& command : commands) Expect("ctl --timeout 2s " + command, 3, "renew it");
   Expect("ctl --timeout 1s watch k", 3, "renew it");
   Expect("ctl move-leader 1", 3, "renew it");
@@ -127,10 +127,10 @@ TEST_F(TlsMemberTest, EveryCommandGetsInOrSaysWhyNot) {
   Expect("ctl --key none snapshot status file && ctl --key none backup list dir", 0);
 }
 
-TEST_F(TlsMemberTest, ACommandThatRunsOnTakesNewFiles) {
+TEST_F(TlsMemberTest, ALongRunningCommandPicksUpNewFiles) {
   Expect("ctl put k v", 0);
   const Credentials next = ca_.Client("next");
-  ca_.Ended("client");
+  ca_.Expired("client");
   // The files are replaced once holdfastctl has reported that it was rejected.
   Expect(fmt::format("ctl watch k --rev 1 2>&1 > full | {{ read -r refused; mv '{}' '{}'; mv '{}' "
                      "'{}'; cat; }}",
@@ -140,7 +140,7 @@ TEST_F(TlsMemberTest, ACommandThatRunsOnTakesNewFiles) {
 
 TEST_F(TlsMemberTest, TheSourceOfAMigrationHasFilesOfItsOwn) {
   const Authority other(dir_ + "/other");
-  const TwoFaced source(other);
+  const PlainAndTlsCluster source(other);
   const Credentials there = other.Client();
   ASSERT_EQ(shell_.Run("ctl put k moved --endpoints " + source.http()).exit_code, 0);
   const std::string migrate = "ctl migrate --until-caught-up --verify --from " + source.https();
@@ -152,7 +152,7 @@ TEST_F(TlsMemberTest, TheSourceOfAMigrationHasFilesOfItsOwn) {
 }
 
 TEST_F(TlsMemberTest, MoveLeaderFollowsNoPlainAddress) {
-  TwoFaced three(ca_, 3);
+  PlainAndTlsCluster three(ca_, 3);
   const int leader = three.Leader();
   const std::string follower = three.https((leader + 1) % 3);
   const std::string move = fmt::format(

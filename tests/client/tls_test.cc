@@ -34,7 +34,7 @@ std::string DerOf(const std::string& pem) {
 
 using TlsFilesTest = WithTlsFiles;
 
-TEST_F(TlsFilesTest, TheSchemeDecidesAndElseTheFiles) {
+TEST_F(TlsFilesTest, TheSchemeOrElseTheFilesDecideOnTls) {
   const auto files = std::make_shared<TlsFiles>(tls_);
   EXPECT_EQ(internal::ParseEndpoint("a:1", files)->tls, files);
   EXPECT_EQ(internal::ParseEndpoint("https://a:1", files)->tls, files);
@@ -44,23 +44,23 @@ TEST_F(TlsFilesTest, TheSchemeDecidesAndElseTheFiles) {
 }
 
 TEST_F(TlsFilesTest, OptionsThatMakeNoSenseAreRefused) {
-  const auto said = [](const char* endpoint, const TlsOptions& tls) {
+  const auto open_error = [](const char* endpoint, const TlsOptions& tls) {
     return Client::Open({.endpoints = {endpoint}, .tls = tls}).status().ToString();
   };
-  EXPECT_THAT(said("http://a:1", tls_), HasSubstr("write https://"));
-  EXPECT_THAT(said("a:1", {.cert_file = "c"}), HasSubstr("the key file is missing"));
-  EXPECT_THAT(said("a:1", {.ca_file = "ca\r"}), HasSubstr("Windows line ends"));
-  EXPECT_THAT(said("a:1", {.ca_file = dir_ + "/none"}), HasSubstr("no such file"));
-  EXPECT_THAT(said("a:1", {.cert_file = "c", .key_file = ContentOf(own_.key_file)}),
+  EXPECT_THAT(open_error("http://a:1", tls_), HasSubstr("write https://"));
+  EXPECT_THAT(open_error("a:1", {.cert_file = "c"}), HasSubstr("the key file is missing"));
+  EXPECT_THAT(open_error("a:1", {.ca_file = "ca\r"}), HasSubstr("Windows line ends"));
+  EXPECT_THAT(open_error("a:1", {.ca_file = dir_ + "/none"}), HasSubstr("no such file"));
+  EXPECT_THAT(open_error("a:1", {.cert_file = "c", .key_file = ContentOf(own_.key_file)}),
               AllOf(HasSubstr("not its content"), Not(HasSubstr("PRIVATE"))));
   ASSERT_EQ(mkfifo((dir_ + "/fifo").c_str(), 0600), 0);
-  EXPECT_THAT(said("a:1", {.ca_file = dir_ + "/fifo"}), HasSubstr("a pipe"));
+  EXPECT_THAT(open_error("a:1", {.ca_file = dir_ + "/fifo"}), HasSubstr("a pipe"));
   EXPECT_THAT(internal::ParseClientConfig(R"({"tls": {"ca_file": ""}})").status().ToString(),
               HasSubstr("tls.ca_file is empty"));
   EXPECT_FALSE(internal::ParseClientConfig(R"({"tls": {"cacert": "x"}})").ok());
 }
 
-TEST_F(TlsFilesTest, FilesAsPeopleSaveThemGiveTheSame) {
+TEST_F(TlsFilesTest, CommonVariantsOfAFileAreReadAlike) {
   TlsFiles files(tls_);
   const auto clean = files.Read().material;
   ASSERT_NE(clean, nullptr);
@@ -112,9 +112,9 @@ TEST_F(TlsFilesTest, ABadFileNamesItsCauseAndLeavesTheLastGoodOnes) {
 TEST_F(TlsFilesTest, ACertificateOutsideItsDatesDoesNotReplaceAValidOne) {
   TlsFiles files(tls_);
   const auto good = files.Read().material;
-  ca_.Ended("client");
+  ca_.Expired("client");
   EXPECT_THAT(files.Read().problem.ToString(), HasSubstr("it has expired"));
-  ca_.Issue("client", {.begins = absl::Hours(1)});
+  ca_.Issue("client", {.not_before = absl::Hours(1)});
   EXPECT_THAT(files.Read().problem.ToString(), HasSubstr("not valid yet"));
   EXPECT_EQ(files.last().material, good);
   ca_.Client("client");
@@ -133,7 +133,7 @@ TEST_F(TlsFilesTest, TheOwnCheckOfAServerAcceptsShortWildcardsAndNothingElseNew)
   EXPECT_EQ(check(ca_.Issue("a.etcd", {.hosts = {}}), "a.etcd"), "OK");
   EXPECT_THAT(check(ca_.Issue("a.other", spec), "a.other"), HasSubstr("is not in peer"));
   EXPECT_THAT(check(ca_.Issue("10.0.0.1", {.hosts = {}}), "10.0.0.1"), HasSubstr("is not in peer"));
-  for (const Credentials& bad : {Authority(dir_ + "/twin").Issue("s", spec), ca_.Ended(),
+  for (const Credentials& bad : {Authority(dir_ + "/twin").Issue("s", spec), ca_.Expired(),
                                  ca_.Client("localhost"), ca_.Issue("weak", {.rsa_bits = 1024})}) {
     EXPECT_THAT(check(bad, "localhost"), HasSubstr("verify failed")) << bad.cert_file;
   }
@@ -162,7 +162,7 @@ class TlsCallTest : public WithTlsFiles, public ::testing::WithParamInterface<bo
   }
   static absl::Status Write(Client& client) { return client.Put("k", "v").status(); }
   // Sends a write that must fail with the certainty that it had no effect, and returns the error.
-  std::string Refusal(Client& client) {
+  std::string WriteError(Client& client) {
     const absl::Status status = Write(client);
     EXPECT_TRUE(absl::IsUnavailable(status)) << status;
     EXPECT_FALSE(MaybeCommitted(status)) << status;
@@ -173,9 +173,9 @@ class TlsCallTest : public WithTlsFiles, public ::testing::WithParamInterface<bo
   const std::shared_ptr<base::FakeClock> clock_ = std::make_shared<base::FakeClock>();
   std::unique_ptr<FakeServer> server_ = std::make_unique<FakeServer>();
 };
-INSTANTIATE_TEST_SUITE_P(BothDoors, TlsCallTest, ::testing::Bool());
+INSTANTIATE_TEST_SUITE_P(UnaryAndBatchStream, TlsCallTest, ::testing::Bool());
 
-TEST_P(TlsCallTest, ChainsAreShownAndFollowed) {
+TEST_P(TlsCallTest, CertificateChainsAreSentAndVerified) {
   const Authority below(ca_, "below");
   below.Client("client");
   Serve(below.Server());
@@ -184,22 +184,22 @@ TEST_P(TlsCallTest, ChainsAreShownAndFollowed) {
 }
 
 TEST_P(TlsCallTest, NeverFallsBackToPlainText) {
-  EXPECT_THAT(Refusal(*Open("")), HasSubstr("does not speak TLS"));
+  EXPECT_THAT(WriteError(*Open("")), HasSubstr("does not speak TLS"));
   tls_ = {};
-  EXPECT_THAT(Refusal(*Open()), HasSubstr("does not speak TLS"));
+  EXPECT_THAT(WriteError(*Open()), HasSubstr("does not speak TLS"));
   Serve(ca_.Server());
-  EXPECT_THAT(Refusal(*Open("")), HasSubstr("write https://"));
+  EXPECT_THAT(WriteError(*Open("")), HasSubstr("write https://"));
 }
 
 TEST_P(TlsCallTest, TheServerIsVerifiedUnlessToldOtherwise) {
   Serve(Authority(dir_, "other").Server());
-  EXPECT_THAT(Refusal(*Open()), HasSubstr("not signed by a CA in " + tls_.ca_file));
-  Serve(ca_.Ended());
-  EXPECT_THAT(Refusal(*Open()), HasSubstr("is expired"));
+  EXPECT_THAT(WriteError(*Open()), HasSubstr("not signed by a CA in " + tls_.ca_file));
+  Serve(ca_.Expired());
+  EXPECT_THAT(WriteError(*Open()), HasSubstr("is expired"));
   Serve(ca_.Issue("server", {.hosts = {"elsewhere.example"}}));
-  EXPECT_THAT(Refusal(*Open()), HasSubstr("is not valid for 127.0.0.1"));
+  EXPECT_THAT(WriteError(*Open()), HasSubstr("is not valid for 127.0.0.1"));
   tls_.ca_file = "";
-  EXPECT_THAT(Refusal(*Open()), HasSubstr("a CA of this system"));
+  EXPECT_THAT(WriteError(*Open()), HasSubstr("a CA of this system"));
   tls_.insecure_skip_verify = true;
   EXPECT_EQ(Write(*Open()), absl::OkStatus());
 }
@@ -209,9 +209,9 @@ TEST_P(TlsCallTest, TwoCasOfOneNameAreBothTrustedAndAThirdIsNot) {
   tls_.ca_file = dir_ + "/both";
   ReplaceContent(tls_.ca_file, ContentOf(ca_.ca_file()) + ContentOf(second.ca_file()));
   Serve(Authority(dir_ + "/third").Server());
-  EXPECT_THAT(Refusal(*Open()), HasSubstr("not signed by a CA in " + tls_.ca_file));
+  EXPECT_THAT(WriteError(*Open()), HasSubstr("not signed by a CA in " + tls_.ca_file));
   Serve(second.Issue("server", {.hosts = {"elsewhere.example"}}));
-  EXPECT_THAT(Refusal(*Open()), HasSubstr("is not valid for 127.0.0.1"));
+  EXPECT_THAT(WriteError(*Open()), HasSubstr("is not valid for 127.0.0.1"));
   Serve(Authority(second, "below").Server());
   EXPECT_EQ(Write(*Open()), absl::OkStatus());
 }
@@ -219,23 +219,23 @@ TEST_P(TlsCallTest, TwoCasOfOneNameAreBothTrustedAndAThirdIsNot) {
 TEST_P(TlsCallTest, ARefusedCertificateIsNamed) {
   Serve(ca_.Server());
   Authority(dir_, "other").Client("client");
-  EXPECT_THAT(Refusal(*Open()), HasSubstr("another CA"));
+  EXPECT_THAT(WriteError(*Open()), HasSubstr("another CA"));
   ca_.Issue("client", {.usage = "serverAuth"});
-  EXPECT_THAT(Refusal(*Open()), HasSubstr("clientAuth"));
-  ca_.Issue("client", {.begins = absl::Hours(1)});
-  EXPECT_THAT(Refusal(*Open()), HasSubstr("not valid before"));
+  EXPECT_THAT(WriteError(*Open()), HasSubstr("clientAuth"));
+  ca_.Issue("client", {.not_before = absl::Hours(1)});
+  EXPECT_THAT(WriteError(*Open()), HasSubstr("not valid before"));
   tls_ = {.ca_file = ca_.ca_file()};
-  EXPECT_THAT(Refusal(*Open()), HasSubstr("none is configured"));
+  EXPECT_THAT(WriteError(*Open()), HasSubstr("none is configured"));
 }
 
 TEST_P(TlsCallTest, ARenewalEndsALongOutageAtOnce) {
   Serve(ca_.Server());
-  ca_.Ended("client");
+  ca_.Expired("client");
   const auto client = Open();
-  EXPECT_THAT(Refusal(*client), HasSubstr("renew it"));
+  EXPECT_THAT(WriteError(*client), HasSubstr("renew it"));
   clock_->Advance(absl::Hours(1));
-  EXPECT_THAT(Refusal(*client), HasSubstr("renew it"));
-  EXPECT_THAT(Refusal(*client), HasSubstr("renew it"));  // During the endpoint's backoff.
+  EXPECT_THAT(WriteError(*client), HasSubstr("renew it"));
+  EXPECT_THAT(WriteError(*client), HasSubstr("renew it"));  // During the endpoint's backoff.
   EXPECT_THAT(client->Dump(), HasSubstr("renew it"));
   EXPECT_THAT(client->Metrics(), HasSubstr("holdfast_client_tls_expiry_seconds -"));
   ca_.Client("client");
@@ -243,11 +243,11 @@ TEST_P(TlsCallTest, ARenewalEndsALongOutageAtOnce) {
   EXPECT_EQ(Write(*client), absl::OkStatus());
 }
 
-TEST_P(TlsCallTest, ANewCaIsTakenBesideHalfOfANewPair) {
+TEST_P(TlsCallTest, ANewCaIsUsedWhileTheKeyPairIsHalfReplaced) {
   const Authority next(dir_, "next");
   Serve(next.Server());
   const auto client = Open();
-  EXPECT_THAT(Refusal(*client), HasSubstr("not signed by"));
+  EXPECT_THAT(WriteError(*client), HasSubstr("not signed by"));
   ReplaceContent(tls_.ca_file, ContentOf(tls_.ca_file) + ContentOf(next.ca_file()));
   ReplaceContent(tls_.cert_file, ContentOf(next.Client("half").cert_file));
   clock_->Advance(absl::Seconds(1));

@@ -45,7 +45,7 @@ std::shared_ptr<OneLoad> LoadFrom(const std::string& endpoint) {
 
 // The two need different backoffs. Retrying a closed port soon costs nothing, but a member that
 // returns an error may be overloaded.
-TEST(Uplink, AnErrorIsAnAnswerAndARefusedConnectionIsNone) {
+TEST(Uplink, AnErrorIsAResponseAndARefusedConnectionIsNot) {
   test::FakeServer server;
   server.Always(test::Answer::NoLeader());
   const auto refused = LoadFrom(server.endpoint());
@@ -53,9 +53,9 @@ TEST(Uplink, AnErrorIsAnAnswerAndARefusedConnectionIsNone) {
   EXPECT_TRUE(refused->answered);
 
   server.Stop();
-  const auto nobody = LoadFrom(server.endpoint());
-  EXPECT_TRUE(absl::IsUnavailable(nobody->status)) << nobody->status;
-  EXPECT_FALSE(nobody->answered);
+  const auto closed_port = LoadFrom(server.endpoint());
+  EXPECT_TRUE(absl::IsUnavailable(closed_port->status)) << closed_port->status;
+  EXPECT_FALSE(closed_port->answered);
 }
 
 }  // namespace

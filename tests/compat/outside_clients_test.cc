@@ -110,12 +110,13 @@ class OutsideClientsTest : public testing::TestWithParam<bool> {
     const auto post = [&](const std::string& path, const std::string& body) {
       return OutputOf(Joined(Curl(protocol, path), {"--data-binary", "@-"}), body);
     };
-    const auto answers = [&](const std::string& status, const std::string& text) {
+    const auto responds_with = [&](const std::string& status, const std::string& text) {
       return AllOf(HasSubstr(text), EndsWith(" " + status + " " + version));
     };
-    ASSERT_THAT(OutputOf(Curl(protocol, "/health")), answers("200", R"("health":"true")"));
-    EXPECT_THAT(OutputOf(Curl(protocol, "/metrics")), answers("200", "etcd_server_has_leader 1"));
-    EXPECT_THAT(OutputOf(Curl(protocol, "/unknown")), answers("404", ""));
+    ASSERT_THAT(OutputOf(Curl(protocol, "/health")), responds_with("200", R"("health":"true")"));
+    EXPECT_THAT(OutputOf(Curl(protocol, "/metrics")),
+                responds_with("200", "etcd_server_has_leader 1"));
+    EXPECT_THAT(OutputOf(Curl(protocol, "/unknown")), responds_with("404", ""));
 
     Program watch(
         Joined(Curl(protocol, "/v3/watch"), {"-d", R"({"create_request":{"key":"aw=="}})"}));
@@ -123,16 +124,16 @@ class OutsideClientsTest : public testing::TestWithParam<bool> {
     for (const std::string& value : {std::string("v"), Megabyte()}) {
       const std::string field = R"("value":")" + absl::Base64Escape(value) + '"';
       EXPECT_THAT(post("/v3/kv/put", R"({"key":"aw==",)" + field + "}"),
-                  answers("200", "revision"));
+                  responds_with("200", "revision"));
       EXPECT_NE(post("/v3/kv/range", R"({"key":"aw=="})").find(field), std::string::npos);
       EXPECT_NE(NextLine(watch).find(field), std::string::npos);
     }
 
-    const auto lease = answers("200", R"("ID":"7","TTL":"600")");
+    const auto lease = responds_with("200", R"("ID":"7","TTL":"600")");
     EXPECT_THAT(post("/v3/lease/grant", R"({"ID":7,"TTL":600})"), lease);
     EXPECT_THAT(post("/v3/lease/keepalive", R"({"ID":7})"), lease);
     EXPECT_THAT(post("/v3/kv/range", R"({"key":"aw==","revision":1000})"),
-                AllOf(answers("400", kFuture), HasSubstr(R"("code":11)")));
+                AllOf(responds_with("400", kFuture), HasSubstr(R"("code":11)")));
     if (!tls()) return;
     EXPECT_THAT(OutputOf(Curl(protocol, "/health", /*certificate=*/false), "", /*succeeds=*/false),
                 Not(HasSubstr("true")));
@@ -147,7 +148,9 @@ class OutsideClientsTest : public testing::TestWithParam<bool> {
       OutputOf(Etcdctl(SplitCommand(line)));
     }
   }
-  static const char* StrangerIsTold() { return tls() ? kDenied : "etcdserver: user name is empty"; }
+  static const char* ErrorWithoutLogin() {
+    return tls() ? kDenied : "etcdserver: user name is empty";
+  }
 
  private:
   std::unique_ptr<bench::LocalCluster> cluster_;
@@ -206,7 +209,7 @@ TEST_P(OutsideClientsTest, EtcdctlLogsIn) {
   };
   EXPECT_THAT(refusal({"--user=ann:ann-pw", "get", "other"}), HasSubstr(kDenied));
   EXPECT_THAT(refusal({"--user=ann:wrong", "get", "k"}), HasSubstr(kWrongPassword));
-  EXPECT_THAT(refusal({"get", "k"}), HasSubstr(StrangerIsTold()));
+  EXPECT_THAT(refusal({"get", "k"}), HasSubstr(ErrorWithoutLogin()));
 }
 
 TEST_P(OutsideClientsTest, PythonsEtcd3LogsIn) {
@@ -236,7 +239,7 @@ TEST_P(OutsideClientsTest, CurlLogsIn) {
     EXPECT_THAT(post("/v3/kv/range", key, "Bearer " + token), HasSubstr(R"("count":"1")"));
     EXPECT_THAT(post("/v3/kv/range", R"({"key":"bA=="})", token), HasSubstr(" 403 "));
     EXPECT_THAT(post("/v3/kv/range", key, token.substr(0, token.size() - 1)), HasSubstr(" 401 "));
-    EXPECT_THAT(post("/v3/kv/range", key), HasSubstr(StrangerIsTold()));
+    EXPECT_THAT(post("/v3/kv/range", key), HasSubstr(ErrorWithoutLogin()));
     EXPECT_THAT(OutputOf(Curl(protocol, "/health")), HasSubstr(R"("health":"true")"));
   }
 }

@@ -65,7 +65,7 @@ std::shared_ptr<grpc::Channel> Target::channel(int member) {
     // A member that was down is tried again soon.
     arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 50);
     arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 200);
-    channel = bench::Dial(cluster_->endpoint(member), arguments);
+    channel = bench::ConnectChannel(cluster_->endpoint(member), arguments);
   }
   return channel;
 }

@@ -10,8 +10,8 @@
 namespace holdfast::protocol {
 namespace {
 
-bool IsSoundAuth(const std::string& items, uint32_t format = kBackupFormatWithAuth,
-                 int more_told = 0) {
+bool IsValidBackupAuth(const std::string& items, uint32_t format = kBackupFormatWithAuth,
+                       int extra_declared = 0) {
   backup::v1::Auth all;
   EXPECT_TRUE(google::protobuf::TextFormat::ParseFromString("items: [" + items + "]", &all));
   BackupRules rules;
@@ -22,31 +22,31 @@ bool IsSoundAuth(const std::string& items, uint32_t format = kBackupFormatWithAu
     *one.add_items() = item;
     status.Update(rules.OnAuth(one));
   }
-  const int told = all.items_size() + more_told;
-  status.Update(rules.OnEnd({.auth_items = static_cast<uint64_t>(told)}));
+  const int declared = all.items_size() + extra_declared;
+  status.Update(rules.OnEnd({.auth_items = static_cast<uint64_t>(declared)}));
   return status.ok();
 }
 
 TEST(BackupAuth, StateThenRolesWithTheirPermissionsThenUsers) {
-  EXPECT_TRUE(IsSoundAuth(R"({state{}}, {role{name:'a'}}, {permission{key:'k'}},
+  EXPECT_TRUE(IsValidBackupAuth(R"({state{}}, {role{name:'a'}}, {permission{key:'k'}},
       {permission{key:'k' range_end:'l'}}, {role{name:'b'}}, {permission{key:'j'}},
       {user{name:'a'}}, {user{name:'b'}})"));
-  EXPECT_FALSE(IsSoundAuth("{user{name:'a'}}"));
+  EXPECT_FALSE(IsValidBackupAuth("{user{name:'a'}}"));
   for (const std::string rest :
        {"{state{}}", "{}", "{user{}}", "{role{}}", "{permission{key:'k'}}",
         "{user{name:'a'}}, {user{name:'a'}}", "{role{name:'b'}}, {role{name:'a'}}",
         "{user{name:'a'}}, {role{name:'b'}}", "{user{name:'a'}}, {permission{key:'k'}}",
         "{role{name:'a'}}, {permission{}}",
         "{role{name:'a'}}, {permission{key:'k'}}, {permission{key:'k'}}"}) {
-    EXPECT_FALSE(IsSoundAuth("{state{}}, " + rest)) << rest;
+    EXPECT_FALSE(IsValidBackupAuth("{state{}}, " + rest)) << rest;
   }
 }
 
-TEST(BackupAuth, TheFormatAndTheEndAgreeWithIt) {
-  EXPECT_TRUE(IsSoundAuth("", kBackupFormat));
-  EXPECT_FALSE(IsSoundAuth(""));
-  EXPECT_FALSE(IsSoundAuth("{state{}}", kBackupFormat));
-  EXPECT_FALSE(IsSoundAuth("{state{}}", kBackupFormatWithAuth, 1));
+TEST(BackupAuth, TheFormatAndTheFinalCountMustMatchTheRecords) {
+  EXPECT_TRUE(IsValidBackupAuth("", kBackupFormat));
+  EXPECT_FALSE(IsValidBackupAuth(""));
+  EXPECT_FALSE(IsValidBackupAuth("{state{}}", kBackupFormat));
+  EXPECT_FALSE(IsValidBackupAuth("{state{}}", kBackupFormatWithAuth, 1));
   EXPECT_FALSE(BackupRules().OnHeader({kBackupFormat, 7, 7}).ok());
   EXPECT_TRUE(BackupRules().OnHeader({kBackupFormatWithAuth, 7, 7}).ok());
 }

@@ -83,17 +83,17 @@ std::string BucketIn(const std::string& bytes, const char* bucket = "b") {
   const int fd = memfd_create("bolt", MFD_CLOEXEC);
   EXPECT_TRUE(WriteAll(fd, "bolt", bytes).ok());
   std::string seen;
-  const auto note = [&seen](const std::string& key, const std::string& value) {
+  const auto append_entry = [&seen](const std::string& key, const std::string& value) {
     seen += key + "=" + value + " ";
     return absl::OkStatus();
   };
   const auto file = BoltFile::Open(fd);
-  const absl::Status status = file.ok() ? file->ForEach(bucket, note) : file.status();
+  const absl::Status status = file.ok() ? file->ForEach(bucket, append_entry) : file.status();
   close(fd);
   return status.ok() ? seen : status.ToString();
 }
 
-TEST(BoltFile, TheNewerSoundMetaPageCountsAtAnyPageSize) {
+TEST(BoltFile, TheNewerIntactMetaPageIsUsedAtAnyPageSize) {
   for (const size_t size : {512, 4096, 16384, 65536}) {
     Sample sample(size);
     EXPECT_EQ(BucketIn(sample.bytes), sample.Newer());
@@ -111,7 +111,7 @@ TEST(BoltFile, TheNewerSoundMetaPageCountsAtAnyPageSize) {
   }
 }
 
-TEST(BoltFile, EveryCutIsTold) {
+TEST(BoltFile, EveryTruncationIsReported) {
   const std::string whole = Sample().WithHash();
   for (size_t size = 0; size < whole.size(); ++size) {
     // The file is valid if only its hash is missing, because a member stores it that way.
@@ -122,7 +122,7 @@ TEST(BoltFile, EveryCutIsTold) {
   }
 }
 
-TEST(BoltFile, PagesThatAreNoTreeAreTold) {
+TEST(BoltFile, PagesThatFormNoTreeAreReported) {
   for (const auto& [page, words] : {std::pair(Branch(4, {4}), "cycle"),
                                     {Branch(4, {5, 5}), "out of order"},
                                     {Branch(4, {8}), "beyond the end"},

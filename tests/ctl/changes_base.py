@@ -35,7 +35,7 @@ class Changes(Base):
         return {base64.b64decode(kv["key"]).decode()[len(prefix):]: base64.b64decode(kv.get("value", ""))
                 for kv in found}
 
-    def offered(self, label: str, text: str) -> str:
+    def suggested(self, label: str, text: str) -> str:
         """Returns the command line that follows `label` in `text`."""
         self.assertIn(f"{label}: holdfastctl ", text)
         return re.search(f"{label}: (holdfastctl .*)", text)[1]

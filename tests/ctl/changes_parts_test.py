@@ -26,17 +26,17 @@ class WriteRelay(Relay):
         self._waiting = queue.Queue()
         super().__init__(member.removeprefix("http://"))
 
-    def _pass_on(self, call, requests):
+    def _forward_call(self, call, requests):
         requests = list(requests)
         if WHY.encode() not in b"".join(requests) or call.path.endswith("/Steer"):
-            return super()._pass_on(call, iter(requests))
+            return super()._forward_call(call, iter(requests))
         write = Write(lambda: self._channel.unary_unary(call.path)(requests[0], PATIENCE))
         if call.context.add_callback(write.lose):
             self._waiting.put(write)
             write.decided.wait()
         if not write.passes:
             call.context.abort(grpc.StatusCode.UNAVAILABLE, "Socket closed")
-        return super()._pass_on(call, iter(requests))
+        return super()._forward_call(call, iter(requests))
 
     def next(self) -> "Write":
         return self._waiting.get(timeout=PATIENCE)
@@ -81,7 +81,7 @@ class InterruptedRollbacks(Changes):
         """Checks that the rollback is complete, and that the suggested command reverts it all."""
         self.assertTrue(self.held("/big/") == self.good)
         self.assertNotIn("unfinished_rollbacks", self.json("status")[-1])
-        self.paste(self.offered("To revert", output))
+        self.paste(self.suggested("To revert", output))
         self.assertEqual(list(self.held("/big/")), [])
 
     def test_any_client_can_resume_after_holdfastctl_is_killed(self) -> None:
@@ -96,8 +96,8 @@ class InterruptedRollbacks(Changes):
         status = self.ctl("status")
         self.assertRegex(status, f"Unfinished rollback of /big/ to revision {self.then}: {done} keys done.*\n.*{WHY}")
         self.assertEqual(self.json("status")[0]["unfinished_rollbacks"][0]["keys_done"], done)
-        self.assertEqual(self.offered("If this is interrupted, resume with", output), self.offered("To resume", status))
-        self.assert_done(self.paste(self.offered("To resume", status)))
+        self.assertEqual(self.suggested("If this is interrupted, resume with", output), self.suggested("To resume", status))
+        self.assert_done(self.paste(self.suggested("To resume", status)))
 
     def test_the_leader_is_killed_in_the_middle(self) -> None:
         self.damage(members=3)
@@ -145,7 +145,7 @@ class InterruptedRollbacks(Changes):
         self.relay.close()
         output = self.end(UNKNOWN)
         self.assertIn("may be done", output)
-        self.assertIn(WHY, self.paste(self.offered("To check", output), ""))
+        self.assertIn(WHY, self.paste(self.suggested("To check", output), ""))
 
     def test_an_undo_is_interrupted_and_resumed(self) -> None:
         self.damage(keys=9)
@@ -156,7 +156,7 @@ class InterruptedRollbacks(Changes):
         output = self.end(UNKNOWN)
         self.assertIn("may be partly done", output)
         self.assertIn(f"Unfinished undo of revision {self.then + 1}", self.ctl("status"))
-        self.assert_done(self.paste(self.offered("To resume", output)))
+        self.assert_done(self.paste(self.suggested("To resume", output)))
 
     def test_it_does_not_finish_another_rollback_that_took_its_place(self) -> None:
         self.damage(keys=17)
@@ -168,7 +168,7 @@ class InterruptedRollbacks(Changes):
         output = self.end(UNKNOWN)
         self.assertNotRegex(output.split("is partly done")[1], "--resume|--abandon")
         self.assertIn(f"to revision {self.then - 1}", self.ctl("status"))
-        self.paste(self.offered("To start again", output))
+        self.paste(self.suggested("To start again", output))
         self.assert_done(output)
 
     def test_a_compaction_stops_it_and_it_is_abandoned(self) -> None:
@@ -181,9 +181,9 @@ class InterruptedRollbacks(Changes):
         output = self.end(UNKNOWN)
         self.assertIn("is partly done", output)
         self.assertIn("It cannot be resumed", self.ctl("status"))
-        self.paste(self.offered("To abandon", output))
+        self.paste(self.suggested("To abandon", output))
         self.assertNotIn("Unfinished", self.ctl("status"))
-        self.paste(self.offered("To revert", output))
+        self.paste(self.suggested("To revert", output))
         self.assertEqual(list(self.held("/big/")), [])
 
 

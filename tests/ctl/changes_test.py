@@ -86,7 +86,7 @@ revision {good} """)
         note = self.json("history /c/")["revisions"][0]["note"]
         self.assertTrue(began - 1 <= note["time_unix_ms"] / 1000 <= time.time(), note)
         self.assertIn("and 2 more keys", self.ctl("history /c/ --limit 1 --keys 1"))
-        self.assertRegex(self.paste(self.offered("Older revisions", self.said), ""), f"^revision {good} ")
+        self.assertRegex(self.paste(self.suggested("Older revisions", self.said), ""), f"^revision {good} ")
 
         diff = self.ctl(f"diff {good} /c/")
         self.assertIn(f"--- /c/limits  (revision {good}, 16 bytes)\n+++ /c/limits  (revision {bad}, 17 bytes)\n"
@@ -107,7 +107,7 @@ revision {good} """)
         self.assertIn("No key has to be changed", self.ctl(f"rollback /c/ --to {good}"))
 
         for expected in (after, before):
-            output = self.paste(self.offered("To revert", output))
+            output = self.paste(self.suggested("To revert", output))
             self.assertEqual(self.held("/c/"), expected)
         self.assertIn(f"undo of {bad + 3}", self.ctl("history /c/ --limit 1"))
 
@@ -145,7 +145,7 @@ revision {good} """)
         keys = [one["key"] for one in self.json(f"diff {first}")["differences"]]
         self.assertEqual((len(keys), len(set(keys))), (1100, 1100))
         plan = self.ctl(f"rollback /p/ --to {first} --dry-run")
-        self.assertEqual(self.paste(self.offered("And 1080 more keys", plan), "").count("\n+++ /p/"), 1100)
+        self.assertEqual(self.paste(self.suggested("And 1080 more keys", plan), "").count("\n+++ /p/"), 1100)
 
     def test_across_a_compaction_and_to_the_future(self) -> None:
         first, second, third = (self.put("/k", value) for value in "123")
@@ -171,7 +171,7 @@ revision {good} """)
         output = self.ctl(f"undo {bad} -y", REFUSED)
         self.assertRegex(output, f"/c/a was changed since, in revision {bad + 1} .* from 127")
         self.assertEqual(self.held("/c/"), {"a": b"mended", "unseen": b"mended"})
-        self.paste(self.offered("later changes too", output))
+        self.paste(self.suggested("later changes too", output))
         self.assertEqual(self.held("/c/"), {"a": b"good", "unseen": b"mended"})
 
     def test_leases_are_left_alone(self) -> None:
@@ -210,7 +210,7 @@ revision {good} """)
                 self.assertIn(r"\x1b[2J\xc2\x9b\xe2\x80\xae\x0d\x0a<img src=x onerror=alert(1)>", shown)
                 self.assertEqual({c for c in shown if unicodedata.category(c)[0] == "C"}, {"\n"})
                 self.assertEqual(self.held(prefix + "k"), {"": b"good"})
-                self.paste(self.offered("To revert", shown))
+                self.paste(self.suggested("To revert", shown))
                 self.assertEqual(self.held(prefix + "k"), {"": hostile.encode()})
         self.assertFalse((self.folder / "made").exists())
 
@@ -223,7 +223,7 @@ revision {good} """)
         self.write("password", b"sesame-d")
         output = self.ctl(f"--endpoints {self.endpoints} --user deploy --password-file password "
                           f"rollback /app/ --to {then} -y", ENDPOINTS=self.address())
-        back = self.offered("To revert", output)
+        back = self.suggested("To revert", output)
         self.assertIn(f"--endpoints {self.endpoints} --user deploy --password-file password undo", back)
         self.paste(back)
         self.assertEqual([(one["note"]["kind"], one["note"]["user"])
@@ -273,7 +273,7 @@ class OtherSetups(Changes):
         self.serve(program="holdfastd --auto-tls", scheme="https")
         self.assertIn("certificate", self.ctl("history", UNAVAILABLE))
         self.ctl("--insecure-skip-tls-verify put /k v --why secured")
-        self.paste(self.offered("To revert", self.ctl("--insecure-skip-tls-verify undo 2 -y")))
+        self.paste(self.suggested("To revert", self.ctl("--insecure-skip-tls-verify undo 2 -y")))
         self.assertRegex(self.ctl("--insecure-skip-tls-verify history"), "(?s)undo of 3.*undo of 2.*why: secured")
 
     def test_through_an_agent(self) -> None:

@@ -24,7 +24,7 @@ using ::testing::HasSubstr;
 using namespace std::string_literals;
 using enum FileFormat;
 
-std::string FlawOfFile(FileFormat format, const std::string& text) {
+std::string DecodeErrorOf(FileFormat format, const std::string& text) {
   return std::string(DecodeFile(format, text).status().message());
 }
 
@@ -59,16 +59,16 @@ TEST(FileFormats, PropertiesAreReadAsJavaReadsThem) {
                                                        {"empty", ""},
                                                        {"list", "1,#2\\"},
                                                        {"quoted", "\"x\"\tq"}}));
-  EXPECT_THAT(FlawOfFile(kProperties, "a=1\npath=C:\\users"), HasSubstr("line 2: \\u is not"));
-  EXPECT_THAT(FlawOfFile(kProperties, "a=\\ud83d"), HasSubstr("line 1: \\u is not"));
-  EXPECT_THAT(FlawOfFile(kProperties, "a=1\na=2"), HasSubstr("given twice"));
-  EXPECT_THAT(FlawOfFile(kProperties, "a\u00a0= 1"), HasSubstr("no-break space"));
+  EXPECT_THAT(DecodeErrorOf(kProperties, "a=1\npath=C:\\users"), HasSubstr("line 2: \\u is not"));
+  EXPECT_THAT(DecodeErrorOf(kProperties, "a=\\ud83d"), HasSubstr("line 1: \\u is not"));
+  EXPECT_THAT(DecodeErrorOf(kProperties, "a=1\na=2"), HasSubstr("given twice"));
+  EXPECT_THAT(DecodeErrorOf(kProperties, "a\u00a0= 1"), HasSubstr("no-break space"));
 }
 
 TEST(FileFormats, OneOfSeveralDocumentsCanBeChosen) {
   for (const auto& [format, text] : {std::pair(kYaml, "a: 1\n---\na: 2\nb: 3\n"),
                                      std::pair(kProperties, "a=1\n#---\na=2\nb=3\n")}) {
-    EXPECT_THAT(FlawOfFile(format, text), HasSubstr("--document 1"));
+    EXPECT_THAT(DecodeErrorOf(format, text), HasSubstr("--document 1"));
     EXPECT_EQ(DecodeFile(format, text, 1).value_or(FileValues()), (FileValues{{"a", "1"}}));
     EXPECT_EQ(DecodeFile(format, text, 2).value_or(FileValues()),
               (FileValues{{"a", "2"}, {"b", "3"}}));
@@ -84,7 +84,7 @@ TEST(FileFormats, OneOfSeveralDocumentsCanBeChosen) {
 TEST(FileFormats, APlanNamesWhatTheDefaultGuardsWouldReject) {
   const std::vector<Entry> stored = {{.key = "/p/a", .value = "1"}};
   const auto guarded = [&](const FileValues& source) {
-    return GuardedPartOf(PlanApply("/p/", stored, source, /*prune=*/true));
+    return DescribeGuardViolation(PlanApply("/p/", stored, source, /*prune=*/true));
   };
   EXPECT_EQ(guarded({{"b", std::string(4000, 'x')}}), "");
   EXPECT_EQ(guarded({{"a", std::string(5000, 'x')}}), "the growth from 5 to 5004 bytes");
@@ -115,10 +115,10 @@ TEST(FileFormats, TheSameSettingsGiveTheSameKeysHoweverTheFileWasSaved) {
     for (const std::string& saved :
          {std::string(text), "\xEF\xBB\xBF" + absl::StrReplaceAll(text, {{"\n", "\r\n"}})}) {
       EXPECT_EQ(DecodeFile(format, saved).value_or(FileValues()), expected)
-          << saved << FlawOfFile(format, saved);
+          << saved << DecodeErrorOf(format, saved);
     }
-    EXPECT_THAT(FlawOfFile(format, "\xFF\xFE{\0}\0"s), HasSubstr("UTF-16"));
-    EXPECT_THAT(FlawOfFile(format, "\n\ncaf\xE9"), HasSubstr("line 3: it is not UTF-8"));
+    EXPECT_THAT(DecodeErrorOf(format, "\xFF\xFE{\0}\0"s), HasSubstr("UTF-16"));
+    EXPECT_THAT(DecodeErrorOf(format, "\n\ncaf\xE9"), HasSubstr("line 3: it is not UTF-8"));
     EXPECT_EQ(DecodeFile(format, " \n").value(), FileValues());
   }
 }
@@ -154,7 +154,8 @@ TEST(FileFormats, AScalarIsTheTextThatWasWritten) {
 TEST(FileFormats, ANoBreakSpaceInATextStaysAndIsNotBlamed) {
   EXPECT_EQ(DecodeFile(kYaml, "a\u00a0a: 5\u00a0-\u00a07\nb: '\u00a0'").value(),
             (FileValues{{"a\u00a0a", "5\u00a0-\u00a07"}, {"b", "\u00a0"}}));
-  EXPECT_THAT(FlawOfFile(kYaml, "a\u00a0b: 1\na\u00a0b: 2"), testing::EndsWith("see also line 1"));
+  EXPECT_THAT(DecodeErrorOf(kYaml, "a\u00a0b: 1\na\u00a0b: 2"),
+              testing::EndsWith("see also line 1"));
 }
 
 TEST(FileFormats, YamlAliasesAndMergesAreExpanded) {
@@ -209,16 +210,17 @@ TEST(FileFormats, AMistakeIsNamedWithItsLine) {
            {kEnv, "A=\"1\nB=\"2\"", "line 1: something follows the closing quote in line 2"},
            {kEnv, "A=\u201Cx\u201D", "typographic quote"},
        })) {
-    EXPECT_THAT(FlawOfFile(format, text), HasSubstr(message)) << text;
+    EXPECT_THAT(DecodeErrorOf(format, text), HasSubstr(message)) << text;
   }
 }
 
 TEST(FileFormats, DeepOrExplodingInputIsRefused) {
   for (const FileFormat format : {kJson, kYaml}) {
-    EXPECT_THAT(FlawOfFile(format, Repeated("[", 1'000'000)), HasSubstr("levels deep"));
+    EXPECT_THAT(DecodeErrorOf(format, Repeated("[", 1'000'000)), HasSubstr("levels deep"));
   }
   for (const std::string& text : {Repeated("a.", 500'000) + "a = 1", Repeated("'a'.", 500'000)}) {
-    EXPECT_THAT(FlawOfFile(kToml, "x = '''a'''' # '\n" + text), HasSubstr("line 2: the file is"));
+    EXPECT_THAT(DecodeErrorOf(kToml, "x = '''a'''' # '\n" + text),
+                HasSubstr("line 2: the file is"));
   }
   EXPECT_TRUE(DecodeFile(kToml, "x = '" + Repeated("1.2 ", 1000) + "'").ok());
   std::string laughs = "k0: &k0 [x]\n";
@@ -227,8 +229,8 @@ TEST(FileFormats, DeepOrExplodingInputIsRefused) {
     if (i < 40) laughs += fmt::format("k{0}: &k{0} [*k{1}, *k{1}]\n", i, i - 1);
     chain += fmt::format("k{0}: &k{0} [*k{1}]\n", i, i - 1);
   }
-  EXPECT_THAT(FlawOfFile(kYaml, laughs), HasSubstr("more than 1000000 values"));
-  EXPECT_THAT(FlawOfFile(kYaml, chain), HasSubstr("levels deep"));
+  EXPECT_THAT(DecodeErrorOf(kYaml, laughs), HasSubstr("more than 1000000 values"));
+  EXPECT_THAT(DecodeErrorOf(kYaml, chain), HasSubstr("levels deep"));
 }
 
 std::string RandomText(base::Rng& rng, size_t pieces_max) {
@@ -267,15 +269,15 @@ TEST(ApplyPlan, TheBatchesCompareEachKeyOfThePrefixOnceAndTheLargestIsFirst) {
   const std::string half(kApplyBatchBytesMax / 2, 'x');
   const FileValues source = {{"b", half}, {"d", half + half + half}, {"f", half}, {"g", ""}};
   auto txns = TxnsOfPlan("/p/", PlanApply("/p/", {}, source, false), 7, true);
-  std::string told;
+  std::string batches;
   for (const etcdserverpb::TxnRequest& txn : txns) {
     ASSERT_EQ(txn.compare_size(), 1);
     EXPECT_EQ(txn.compare(0).mod_revision(), 8);
-    told += fmt::format("[{}, {}):", txn.compare(0).key(), txn.compare(0).range_end());
-    for (const auto& operation : txn.success()) told += " " + operation.request_put().key();
-    told += "\n";
+    batches += fmt::format("[{}, {}):", txn.compare(0).key(), txn.compare(0).range_end());
+    for (const auto& operation : txn.success()) batches += " " + operation.request_put().key();
+    batches += "\n";
   }
-  EXPECT_EQ(told, "[/p/d, /p/f): /p/d\n[/p/, /p/d): /p/b\n[/p/f, /p0): /p/f /p/g\n");
+  EXPECT_EQ(batches, "[/p/d, /p/f): /p/d\n[/p/, /p/d): /p/b\n[/p/f, /p0): /p/f /p/g\n");
 }
 
 TEST(FileFormats, AnExportIsWrittenAsPeopleWouldWriteIt) {

@@ -44,7 +44,7 @@ class Files(Changes):
                          (start + 1, 3, "commit é1"))
         self.assertFalse(self.json("apply /c/ conf --prune --yes")["changed"])
         self.assertEqual(self.revision(), start + 1)
-        self.paste(self.offered("To revert", output))
+        self.paste(self.suggested("To revert", output))
         self.assertEqual(self.held("/c"), before)
 
     def test_secrets_are_hidden_in_text_and_not_in_json(self):
@@ -139,7 +139,7 @@ class Files(Changes):
         self.write("few.env", b"old=1")
         prune = "apply /c/ few.env --prune --yes --in-batches"
         self.assertIn("would hide this mass deletion", self.ctl(prune, REFUSED))
-        self.paste(self.offered("To revert", output))
+        self.paste(self.suggested("To revert", output))
         self.assertEqual(self.held("/c/"), {"old": b"1"})
         self.ctl("apply /c/ many.env --yes --in-batches")
         self.assertIn("25000 removed", self.ctl(prune + " --accept"))
@@ -161,7 +161,7 @@ class Files(Changes):
         result = json.loads(again[again.index("{"):again.rindex("}") + 1])
         self.assertEqual((result["partly_done"], result["batches"]), (True, [self.revision()]))
         self.assertIn("1 key added", self.ctl("apply /c/ conf --yes --in-batches --push now"))
-        self.paste(self.offered("its own batches", output))
+        self.paste(self.suggested("its own batches", output))
         self.assertEqual(self.held("/c/"), {})
 
     def test_on_a_staged_prefix_it_proposes_and_a_reverted_source_wins(self):

@@ -72,7 +72,7 @@ class EverydayUse(Changes):
         self.assertEqual(listed("--since 1d"), revisions[::-1])
         self.assertEqual(listed("--since 2200-01-01T00:00Z"), [])
         self.ctl(f"history --since {revisions[1]} --limit 2")
-        self.assertIn(f"--since {revisions[1]}", self.offered("Older revisions", self.said))
+        self.assertIn(f"--since {revisions[1]}", self.suggested("Older revisions", self.said))
 
     def test_secrets_come_from_pipes(self) -> None:
         self.bash("holdfastctl user add root --new-user-password-file <(echo sesame); holdfastctl auth enable")

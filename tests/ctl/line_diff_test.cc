@@ -90,7 +90,7 @@ TEST_F(LineDiff, HasThreeLinesAroundEachChange) {
   EXPECT_EQ(UnifiedDiff("", "a"), "@@ -0,0 +1,1 @@\n+a\n");
 }
 
-TEST_F(LineDiff, TellsOfTheLastNewlineOnlyWhereItDiffers) {
+TEST_F(LineDiff, MentionsTheLastNewlineOnlyIfItDiffers) {
   EXPECT_EQ(UnifiedDiff("a", "a\nb"), "@@ -1,1 +1,2 @@\n a\n+b\n");
   EXPECT_EQ(UnifiedDiff("a\n", "a"), "@@ -1,1 +1,1 @@\n-a\n+a\n\\ No newline at end of value\n");
 }
@@ -135,7 +135,7 @@ TEST_F(LineDiff, ManyRewrittenLinesAreStillFoundOneByOne) {
   EXPECT_EQ(EditsIn(UnifiedDiff(before, after)), 10'000);
 }
 
-TEST_F(LineDiff, OfALongLineThePlaceIsShownThatDiffers) {
+TEST_F(LineDiff, ShowsThePartOfALongLineThatDiffers) {
   std::string side;
   for (int i = 0; i < 200'000; ++i) side += "€";
   const std::string diff = UnifiedDiff(side + "old" + side, side + "new" + side);

@@ -54,7 +54,7 @@ TEST(Moment, ASpanCountsBackFromNow) {
   }
 }
 
-TEST(Moment, WhatIsRefusedIsToldWhy) {
+TEST(Moment, AnErrorNamesItsCause) {
   const char* const kNone = "not a revision or a time";
   for (const auto& [text, cause] : {std::pair("2025-11-18T11:20:00", "no time zone"),
                                     {"2025-11-18 11:20", "no time zone"},

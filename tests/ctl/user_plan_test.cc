@@ -18,33 +18,35 @@ UserSet SomeUsers() {
   return set;
 }
 
-std::string Obstacles(const UserSet& source, const UserSet& target = {}) {
+std::string PlanStatusText(const UserSet& source, const UserSet& target = {}) {
   return PlanUsers(source, target, {}).status().ToString();
 }
 
-TEST(UserPlan, WhatItMadeFollowsTheSourceAndTheTargetsOwnStay) {
+TEST(UserPlan, MigratedUsersFollowTheSourceAndTheTargetsOwnStay) {
   UserSet source = SomeUsers();
   const UserPlan first = PlanUsers(source, {}, {}).value();
-  EXPECT_TRUE(first.enable);
+  EXPECT_TRUE(first.enable_auth);
   UserSet target = first.wanted;
   target.users["own"] = {"o", {"app"}};
   target.users["ann"].max_age_ms = 5000;  // etcd has no such setting.
-  EXPECT_EQ(PlanUsers(source, target, first.made).value().wanted, target);
+  EXPECT_EQ(PlanUsers(source, target, first.migrated).value().wanted, target);
   source.users.erase("ann");
   source.roles.clear();
-  const UserPlan second = PlanUsers(source, target, first.made).value();
+  const UserPlan second = PlanUsers(source, target, first.migrated).value();
   ASSERT_THAT(second.wanted.users, ElementsAre(Key("own"), Key("root")));
   EXPECT_TRUE(second.wanted.users.at("own").roles.empty());
-  EXPECT_THAT(second.made, ElementsAre("user/root"));
+  EXPECT_THAT(second.migrated, ElementsAre("user/root"));
 }
 
-TEST(UserPlan, ANamesakeMustBeEqualAndStaysTheTargets) {
+TEST(UserPlan, AnExistingNameMustMatchAndIsNotTakenOver) {
   UserSet target = SomeUsers();
-  EXPECT_TRUE(PlanUsers(SomeUsers(), target, {}).value().made.empty());
+  EXPECT_TRUE(PlanUsers(SomeUsers(), target, {}).value().migrated.empty());
   target.roles["app"].permissions[{"k", ""}].write = true;
   target.users["ann"].hash = "other";
-  EXPECT_THAT(Obstacles(SomeUsers(), target), HasSubstr("role 'app' already exists in the target"));
-  EXPECT_THAT(Obstacles(SomeUsers(), target), HasSubstr("user 'ann' already exists in the target"));
+  EXPECT_THAT(PlanStatusText(SomeUsers(), target),
+              HasSubstr("role 'app' already exists in the target"));
+  EXPECT_THAT(PlanStatusText(SomeUsers(), target),
+              HasSubstr("user 'ann' already exists in the target"));
 }
 
 TEST(UserPlan, RootIsNeverLockedOut) {
@@ -55,15 +57,15 @@ TEST(UserPlan, RootIsNeverLockedOut) {
   EXPECT_EQ(plan.root_hash, "r");
   for (const bool no_password : {false, true}) {
     source.users["root"] = {"", {"root"}, no_password};
-    EXPECT_THAT(Obstacles(source), HasSubstr("lock out all users"));
+    EXPECT_THAT(PlanStatusText(source), HasSubstr("lock out all users"));
     EXPECT_EQ(PlanUsers(source, target, {}).value().wanted.users.at("root"),
               target.users.at("root"));
   }
   source.users["ann"].roles.insert("root");
-  EXPECT_EQ(Obstacles(source), "OK");
+  EXPECT_EQ(PlanStatusText(source), "OK");
 }
 
-TEST(UserPlan, RightsEndBeforeOthersBegin) {
+TEST(UserPlan, RevocationsComeBeforeGrants) {
   UserSet wanted = SomeUsers();
   EXPECT_TRUE(ChangesBetween(wanted, wanted).empty());
   wanted.users["ann"] = {"new", {"root"}};
@@ -82,18 +84,18 @@ TEST(UserPlan, WhatHoldfastRefusesIsFoundBeforehand) {
                {"empty", {base::HashPassword({}, 4).value()}},
                {"root", {good, {"gone", "root"}}}};
   set.roles["app"].permissions[{"", "z"}] = set.roles["app"].permissions[{"b", "a"}] = {true, true};
-  std::set<std::string> sound;
-  EXPECT_THAT(DropUnfit(&set, &sound),
+  std::set<std::string> valid;
+  EXPECT_THAT(DropUnsupportedAuth(&set, &valid),
               ElementsAre(HasSubstr("'app': 2 permissions"), HasSubstr("cost of at most 16"),
                           HasSubstr("user 'empty'")));
   EXPECT_EQ(set.roles, SomeUsers().roles);
   for (const auto& [name, user] : set.users) EXPECT_EQ(user.hash, name == "root" ? good : "");
   EXPECT_THAT(set.users["root"].roles, ElementsAre("root"));
   set.users[std::string(1024, 'n')] = {};
-  EXPECT_EQ(Obstacles(set), "OK");
+  EXPECT_EQ(PlanStatusText(set), "OK");
   set.users[std::string(1025, 'n')] = {};
   set.roles["\xff"].permissions[{"a", std::string(4097, 'z')}] = {true};
-  EXPECT_THAT(BeyondLimits(set),
+  EXPECT_THAT(ListExceededLimits(set),
               ElementsAre(HasSubstr("1025 bytes"), HasSubstr("UTF-8"), HasSubstr("4097 bytes")));
 }
 

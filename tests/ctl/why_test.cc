@@ -32,7 +32,7 @@ class WhyTest : public testing::Test {
       Client::Open({.endpoints = {server_.endpoint()}, .retry = {.max_attempts = 2}}).value();
 };
 
-TEST_F(WhyTest, EveryKindOfWriteCarriesItEncoded) {
+TEST_F(WhyTest, EveryKindOfWriteCarriesTheEncodedReason) {
   EXPECT_TRUE(client_->Put("k", "v", WriteOptions().Why("new limits")).ok());
   EXPECT_TRUE(client_->Delete("k", {.why = " 100% "}).ok());
   EXPECT_TRUE(client_->DeletePrefix("k", {.why = "ö\n\x7f~"}).ok());
@@ -42,7 +42,7 @@ TEST_F(WhyTest, EveryKindOfWriteCarriesItEncoded) {
               testing::ElementsAre("new limits", "%20100%25%20", "%C3%B6%0A%7F~", "%20", "none"));
 }
 
-TEST_F(WhyTest, OneThatTheHistoryCannotKeepIsNotSent) {
+TEST_F(WhyTest, AReasonThatTheHistoryCannotStoreIsNotSent) {
   for (const std::string& why : {std::string(kWhyBytesMax + 1, 'x'), std::string("\xff")}) {
     EXPECT_TRUE(absl::IsInvalidArgument(client_->Put("k", "v", {.why = why}).status()));
   }
@@ -50,7 +50,7 @@ TEST_F(WhyTest, OneThatTheHistoryCannotKeepIsNotSent) {
   EXPECT_TRUE(client_->Put("k", "v", {.why = std::string(kWhyBytesMax, 'x')}).ok());
 }
 
-TEST_F(WhyTest, ItGoesWithEveryTryUnderOneStamp) {
+TEST_F(WhyTest, EveryAttemptHasTheSameReasonAndRequestId) {
   server_.SetHandler([](const test::Seen& seen) {
     return seen.method == "Put"
                ? test::Answer::Error(grpc::StatusCode::UNAVAILABLE, "Socket closed")
@@ -61,8 +61,9 @@ TEST_F(WhyTest, ItGoesWithEveryTryUnderOneStamp) {
   server_.Always(test::Answer::Ok());
   EXPECT_TRUE(client_->Resolve(unknown).ok());
   EXPECT_THAT(Sent("holdfast-why"), testing::ElementsAre("once", "once", "once"));
-  const std::vector<std::string> stamps = Sent("holdfast-session");
-  EXPECT_THAT(std::set(stamps.begin(), stamps.end()), testing::ElementsAre(testing::Ne("none")));
+  const std::vector<std::string> request_ids = Sent("holdfast-session");
+  EXPECT_THAT(std::set(request_ids.begin(), request_ids.end()),
+              testing::ElementsAre(testing::Ne("none")));
 }
 
 }  // namespace

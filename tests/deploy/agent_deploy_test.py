@@ -122,14 +122,14 @@ class Systemd(WithAMember):
                    for line in SERVICE["ExecReload"])
 
     def reload_and_check(self) -> None:
-        old, before = self.agent.main, len(self.agent.heard)
+        old, before = self.agent.main, len(self.agent.notifications)
         self.assertTrue(self.reload())
         self.assertEqual(self.agent.wait_for("RELOADING").sender, old)
         ready = self.agent.wait_for("READY")
         self.assertNotEqual(ready.sender, old, ready)
         self.assertEqual(self.agent.main, ready.sender)
         self.assertEqual(self.agent.exit_code(old), 0)
-        self.assertEqual([name for notice in self.agent.heard[before:] for name in ("RELOADING", "STOPPING", "READY")
+        self.assertEqual([name for notice in self.agent.notifications[before:] for name in ("RELOADING", "STOPPING", "READY")
                           if name in notice.fields], ["RELOADING", "READY"])
 
     def test_the_next_agent_serves_a_call_made_while_none_runs(self) -> None:
@@ -172,7 +172,7 @@ class Systemd(WithAMember):
         last = self.agent.main
         self.assertEqual(self.agent.stop(), 0)
         self.start()
-        self.assertLessEqual({notice.sender for notice in self.agent.heard if "STOPPING" in notice.fields}, {last})
+        self.assertLessEqual({notice.sender for notice in self.agent.notifications if "STOPPING" in notice.fields}, {last})
 
     def test_a_reload_opens_a_listener_that_has_no_socket_unit(self) -> None:
         self.start_with_a_mirror()
@@ -193,7 +193,7 @@ class Systemd(WithAMember):
         ready = self.agent.wait_for("READY")
         self.assertEqual((ready.sender, self.agent.main), (first, first))
         self.assertIn("STATUS", ready.fields)
-        self.assertEqual(sum("RELOADING" in notice.fields for notice in self.agent.heard), 1)
+        self.assertEqual(sum("RELOADING" in notice.fields for notice in self.agent.notifications), 1)
         self.assertEqual(read(self.address, KEY).value(), "200")
 
     def test_a_check_inherits_neither_the_notify_socket_nor_the_listeners(self) -> None:

@@ -54,14 +54,14 @@ int TryEachOption(CLI::App& app, CLI::App& command, const Words& path) {
 TEST(EmptyValues, OfHoldfastctl) {
   CLI::App app;
   ctl::CommandLine line;
-  ctl::Declare(app, line);
+  ctl::DeclareCommandLine(app, line);
   EXPECT_GT(TryEachOption(app, app, {}), 200);
 }
 
 TEST(EmptyValues, OfTheAgent) {
   CLI::App app;
   agent::CommandLine line;
-  agent::Declare(app, line);
+  agent::DeclareFlags(app, line);
   EXPECT_GT(TryEachOption(app, app, {}), 4);
 }
 

@@ -48,7 +48,7 @@ class Service:
         os.chmod(notify, 0o666)
         self._alive: set[int] = set()
         self.main = 0
-        self.heard: list[Notice] = []
+        self.notifications: list[Notice] = []
         # When a process exits after a reload, its successor becomes a child of this process, as it
         # would become a child of systemd.
         if ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) != 0:
@@ -78,9 +78,9 @@ class Service:
             try:
                 text, [(_, _, credentials)], _, _ = self._notices.recvmsg(4096, socket.CMSG_SPACE(12))
             except TimeoutError:
-                raise AssertionError(f"no {name} after {self.heard}:\n{self.log()[-4000:]}") from None
+                raise AssertionError(f"no {name} after {self.notifications}:\n{self.log()[-4000:]}") from None
             notice = Notice(struct.unpack("3i", credentials)[0], dict(line.split("=", 1) for line in text.decode().splitlines()))
-            self.heard.append(notice)
+            self.notifications.append(notice)
             if "MAINPID" in notice.fields:
                 self.main = int(notice.fields["MAINPID"])
                 self._alive.add(self.main)

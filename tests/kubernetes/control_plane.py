@@ -84,7 +84,7 @@ class Store:
         for member, command in zip(self.members, self.commands):
             member.run(command)
         for member in self.members:
-            member.says("published")
+            member.await_log("published")
         for probe in self.probes:
             eventually(lambda: self._get(probe, "/health" if self.is_etcd else "/readyz")[0] == 200)
 
@@ -146,7 +146,7 @@ class ApiServer(Server):
                   f"--token-auth-file={self._folder}/tokens", "--authorization-mode=RBAC",
                   "--service-account-issuer=https://kubernetes.default.svc",
                   f"--service-account-key-file={pki}/sa.pub", f"--service-account-signing-key-file={pki}/sa.key"])
-        self.says("Serving securely")
+        self.await_log("Serving securely")
         eventually(lambda: self.status_of("/readyz") == 200)
 
     def start_controllers(self) -> None:

@@ -36,7 +36,7 @@ struct LoopbackPort {
   ListenSockets sockets;
 };
 
-class SteppedMessenger : public LinkFixture {
+class SteppedMessenger : public PeerConnectionFixture {
  protected:
   void Run(SteadyTime::duration passed = {}) {
     while (loop_->Turn(std::exchange(passed, {}))) {
@@ -45,12 +45,12 @@ class SteppedMessenger : public LinkFixture {
   void RunUntil(const std::function<bool()>& condition) {
     ASSERT_TRUE(Eventually([&] { return Run(), condition(); }));
   }
-  LinkCallRef Dial(const Url& url) {
-    LinkCallRef call = messenger_->Dial(url.ToString(), kSmallMethod);
+  PeerCallRef StartCall(const Url& url) {
+    PeerCallRef call = messenger_->CallOnNewConnection(url.ToString(), kSmallMethod);
     loop_->Turn();
     return call;
   }
-  void ExpectGivenUpAfter(const LinkCallRef& call, SteadyTime::duration limit, const char* why) {
+  void ExpectTimeoutAfter(const PeerCallRef& call, SteadyTime::duration limit, const char* why) {
     Run(limit - kSweep);
     EXPECT_EQ(Outcome(call), "open");
     Run(kSweep);
@@ -60,7 +60,7 @@ class SteppedMessenger : public LinkFixture {
 
   std::shared_ptr<EventLoop> loop_;
   const std::unique_ptr<Messenger> messenger_ =
-      Messenger::Start({.tls = dialing_,
+      Messenger::Start({.tls = initiator_tls_,
                         .start_loop =
                             [this](const char*, std::function<void()> sweep) {
                               return loop_ = EventLoop::Stepped(std::move(sweep));
@@ -68,36 +68,37 @@ class SteppedMessenger : public LinkFixture {
           .value();
 };
 
-TEST_F(SteppedMessenger, AnAddressHasItsTime) {
+TEST_F(SteppedMessenger, ConnectingToAnAddressTimesOut) {
   const LoopbackPort port;
   // The first connection fills the listen queue, so the kernel does not respond to the next one.
   ASSERT_EQ(listen(port.fd(), 0), 0);
-  Dial(port.url);
+  StartCall(port.url);
   RunUntil([&] {
     pollfd waiting = {port.fd(), POLLIN, 0};
     return poll(&waiting, 1, 0) == 1;
   });
-  ExpectGivenUpAfter(Dial(port.url), LinkLimits::kConnect, "no answer in time");
+  ExpectTimeoutAfter(StartCall(port.url), PeerLimits::kConnectTimeout, "no answer in time");
 }
 
-TEST_F(SteppedMessenger, AHandshakeHasItsTime) {
+TEST_F(SteppedMessenger, ATlsHandshakeTimesOut) {
   const LoopbackPort port(/*tls=*/true);
-  const LinkCallRef call = Dial(port.url);
+  const PeerCallRef call = StartCall(port.url);
   Socket silent = port.Accept();
   std::array<char, 1> byte;
   RunUntil([&] { return silent.Read(byte) == 1; });
-  ExpectGivenUpAfter(call, LinkLimits::kHandshake, "the handshake timed out");
+  ExpectTimeoutAfter(call, PeerLimits::kTlsHandshakeTimeout, "the handshake timed out");
 }
 
-TEST_F(SteppedMessenger, ALookUpHasItsTimeAndTheNextOneConnects) {
+TEST_F(SteppedMessenger, ADnsLookupTimesOutAndTheNextCallConnects) {
   Url url;
   url.host = "localhost";
   url.port = 0;
   const ListenSockets sockets = ListenSockets::Open("test", &url).value();
-  const LinkCallRef late = Dial(url);
-  loop_->Turn(LinkLimits::kLookUp);  // The loop checks timeouts before it handles the DNS response.
+  const PeerCallRef late = StartCall(url);
+  loop_->Turn(
+      PeerLimits::kDnsTimeout);  // The loop checks timeouts before it handles the DNS response.
   EXPECT_EQ(Outcome(late), "UNAVAILABLE: cannot look up localhost in time");
-  Dial(url);
+  StartCall(url);
   RunUntil([&] {
     return std::ranges::any_of(
         sockets.fds(), [](int fd) { return Socket(accept(fd, nullptr, nullptr)).fd() >= 0; });
@@ -105,26 +106,26 @@ TEST_F(SteppedMessenger, ALookUpHasItsTimeAndTheNextOneConnects) {
 }
 
 // Peers N6.
-TEST_F(SteppedMessenger, RoomIsMadeByIdleStrangersThenByTheOldestAndNeverByAMember) {
-  messenger_->Serve(kLargeMethod, [](const LinkCallRef& call) { call->Vouch(NodeId(7)); });
-  messenger_->Serve(kSmallMethod, [](const LinkCallRef&) {});
-  const auto join = [this](SteppedLink& end, const LinkMethod* method) {
-    if (method != nullptr) end.link->Open(*method, kNoDeadline);
+TEST_F(SteppedMessenger, EvictsIdleConnectionsThenTheOldestAndNeverAMembers) {
+  messenger_->Serve(kLargeMethod, [](const PeerCallRef& call) { call->IdentifyMember(NodeId(7)); });
+  messenger_->Serve(kSmallMethod, [](const PeerCallRef&) {});
+  const auto join = [this](SteppedPeerConnection& end, const PeerMethod* method) {
+    if (method != nullptr) end.connection->Open(*method, kNoDeadline);
     end.Begin();
-    messenger_->Accept(std::move(end.far));
+    messenger_->Accept(std::move(end.test_socket));
     do {
       Run();
     } while (end.Run());
   };
-  SteppedLink member(true), busy(true), idle(true), young(true);
+  SteppedPeerConnection member(true), busy(true), idle(true), young(true);
   join(member, &kLargeMethod);
   join(busy, &kSmallMethod);
   join(idle, nullptr);
-  Run(LinkLimits::kGreeting);
+  Run(PeerLimits::kProtocolHandshakeTimeout);
   join(young, nullptr);
   Run(kSweep);
   EXPECT_EQ(messenger_->Count(), 4);
-  for (SteppedLink* next : {&idle, &busy, &young}) {
+  for (SteppedPeerConnection* next : {&idle, &busy, &young}) {
     EXPECT_TRUE(messenger_->idle_since().has_value() && messenger_->CloseIdlest());
     Run();
     next->Run();
@@ -134,12 +135,12 @@ TEST_F(SteppedMessenger, RoomIsMadeByIdleStrangersThenByTheOldestAndNeverByAMemb
   EXPECT_EQ(messenger_->Count(), 1);
 }
 
-TEST(MessengerAlone, WhatCannotBeDialedIsTheStatusOfACallThatWasNotSent) {
+TEST(MessengerAlone, AnUnusableUrlFailsTheCallAsNotSent) {
   const auto messenger = Messenger::Start({}).value();
   const LoopbackPort secure(/*tls=*/true);
   for (const auto& [url, why] :
        {std::pair(secure.url.ToString(), "--peer-cert-file"), {"ftp://", "ftp://"}}) {
-    const LinkCallRef call = messenger->Call({url}, kSmallMethod, kNoDeadline);
+    const PeerCallRef call = messenger->Call({url}, kSmallMethod, kNoDeadline);
     EXPECT_TRUE(absl::IsUnavailable(call->Wait()));
     EXPECT_THAT(Outcome(call), testing::HasSubstr(why));
     EXPECT_FALSE(call->sent());
@@ -147,17 +148,18 @@ TEST(MessengerAlone, WhatCannotBeDialedIsTheStatusOfACallThatWasNotSent) {
 }
 
 // Members 1 and 2 with the stream that identifies them to each other, on real threads and TCP.
-class TwoMessengers : public LinkFixture, public testing::WithParamInterface<std::string> {
+class TwoMessengers : public PeerConnectionFixture,
+                      public testing::WithParamInterface<std::string> {
  protected:
   TwoMessengers() {
-    two_->Serve(kSmallMethod, [](const LinkCallRef& call) {
-      call->Vouch(NodeId(1));
+    two_->Serve(kSmallMethod, [](const PeerCallRef& call) {
+      call->IdentifyMember(NodeId(1));
       call->Write("hello");
     });
-    stream_ = one_->Dial(url_, kSmallMethod);
+    stream_ = one_->CallOnNewConnection(url_, kSmallMethod);
     Socket socket = port_.Accept();
     if (port_.url.tls) {
-      CHECK(socket.BeginTls(accepting_, true));
+      CHECK(socket.BeginTls(acceptor_tls_, true));
       CHECK(Eventually([&] { return socket.Handshake().value(); }));
     }
     accepted_fd_ = socket.fd();
@@ -166,8 +168,8 @@ class TwoMessengers : public LinkFixture, public testing::WithParamInterface<std
   }
 
   std::unique_ptr<Messenger> StartEchoing() {
-    auto messenger = Messenger::Start({.tls = dialing_, .keepalive = absl::Hours(1)}).value();
-    messenger->Serve(kLargeMethod, [this, self = messenger.get()](const LinkCallRef& call) {
+    auto messenger = Messenger::Start({.tls = initiator_tls_, .keepalive = absl::Hours(1)}).value();
+    messenger->Serve(kLargeMethod, [this, self = messenger.get()](const PeerCallRef& call) {
       self->RunOnThread(call, [this, call] {
         while (auto message = call->Read()) call->WriteAndWait(*std::move(message));
         call->Finish();
@@ -176,23 +178,23 @@ class TwoMessengers : public LinkFixture, public testing::WithParamInterface<std
     });
     return messenger;
   }
-  LinkCallRef ToTwo() { return one_->Call({url_}, kLargeMethod, kNoDeadline); }
-  LinkCallRef ToOne() { return two_->Call({"", NodeId(1)}, kLargeMethod, kNoDeadline); }
+  PeerCallRef ToTwo() { return one_->Call({url_}, kLargeMethod, kNoDeadline); }
+  PeerCallRef ToOne() { return two_->Call({"", NodeId(1)}, kLargeMethod, kNoDeadline); }
 
   std::atomic<size_t> ended_ = 0;
   const LoopbackPort port_{GetParam() == "tls"};
   const std::string url_ = port_.url.ToString();
   const std::unique_ptr<Messenger> one_ = StartEchoing();
   const std::unique_ptr<Messenger> two_ = StartEchoing();
-  LinkCallRef stream_;
+  PeerCallRef stream_;
   int accepted_fd_ = -1;
 };
 
-TEST_P(TwoMessengers, OneLinkCarriesTheCallsOfManyThreadsBothWays) {
+TEST_P(TwoMessengers, OneConnectionCarriesTheCallsOfManyThreadsBothWays) {
   constexpr int kMessages = 24;  // Their sizes range from 1 byte to two flow-control windows.
   std::vector<std::jthread> threads;
   for (int t = 0; t < 4; ++t) {
-    const LinkCallRef call = t % 2 == 0 ? ToOne() : ToTwo();
+    const PeerCallRef call = t % 2 == 0 ? ToOne() : ToTwo();
     const auto message = [t](int i) {
       return std::string(size_t{1} << i * 7 % kMessages, t * kMessages + i);
     };
@@ -212,51 +214,51 @@ TEST_P(TwoMessengers, OneLinkCarriesTheCallsOfManyThreadsBothWays) {
   EXPECT_FALSE(two_->Call({"", NodeId(3)}, kLargeMethod, kNoDeadline)->sent());
 }
 
-TEST_P(TwoMessengers, LittleWaitsInTheKernel) {
+TEST_P(TwoMessengers, UnsentBytesInTheKernelAreLimited) {
   int bytes = 0;
   socklen_t size = sizeof(bytes);
   ASSERT_EQ(getsockopt(accepted_fd_, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, &size), 0);
-  EXPECT_GE(bytes, LinkLimits::kUnsentBytesMin);
-  EXPECT_LE(bytes, LinkLimits::kUnsentBytesMax);
+  EXPECT_GE(bytes, PeerLimits::kUnsentBytesMin);
+  EXPECT_LE(bytes, PeerLimits::kUnsentBytesMax);
 }
 
 TEST_P(TwoMessengers, ThreadsAreLimitedAndStopWaitsForThem) {
-  LinkCallRef call;
-  for (size_t i = 0; i <= LinkLimits::kThreads; ++i) {
+  PeerCallRef call;
+  for (size_t i = 0; i <= PeerLimits::kThreads; ++i) {
     call = ToTwo();
     call->Write("x");
-    ASSERT_EQ(call->Read().has_value(), i < LinkLimits::kThreads);
+    ASSERT_EQ(call->Read().has_value(), i < PeerLimits::kThreads);
   }
   EXPECT_TRUE(absl::IsResourceExhausted(call->Wait()));
   two_->Stop();
-  EXPECT_EQ(ended_, LinkLimits::kThreads);
+  EXPECT_EQ(ended_, PeerLimits::kThreads);
   EXPECT_TRUE(absl::IsUnavailable(stream_->Wait()));
   EXPECT_EQ(Outcome(ToOne()), "UNAVAILABLE: this member is stopping");
   EXPECT_EQ(ListenTo(ToOne())->ends, 1);
 }
 
-TEST_P(TwoMessengers, StopAmidCallsFreesEveryWriterAndTellsEveryListener) {
+TEST_P(TwoMessengers, StopUnblocksEveryWriterAndNotifiesEveryListener) {
   std::atomic<int> begun = 0;
-  std::atomic<int> told = 0;
+  std::atomic<int> ends_reported = 0;
   std::vector<std::jthread> threads(4);
   for (std::jthread& thread : threads) {
     thread = std::jthread([&] {
       for (absl::Status status; !absl::IsUnavailable(status); ++begun) {
-        const LinkCallRef call = ToTwo();
+        const PeerCallRef call = ToTwo();
         call->WriteLast("x");
-        call->Listen({.on_end = [&](const absl::Status&) { ++told; }});
+        call->Listen({.on_end = [&](const absl::Status&) { ++ends_reported; }});
         status = call->Wait();
       }
     });
   }
   threads.emplace_back([unread = ToTwo()] {
-    while (unread->WriteAndWait(std::string(LinkLimits::kWindowBytes, 'x'))) {
+    while (unread->WriteAndWait(std::string(PeerLimits::kWindowBytes, 'x'))) {
     }
   });
-  EXPECT_TRUE(Eventually([&] { return ended_ > 2 * LinkLimits::kThreads; }));
+  EXPECT_TRUE(Eventually([&] { return ended_ > 2 * PeerLimits::kThreads; }));
   one_->Stop();
   threads.clear();
-  EXPECT_EQ(told, begun);
+  EXPECT_EQ(ends_reported, begun);
 }
 
 INSTANTIATE_TEST_SUITE_P(, TwoMessengers, testing::Values("frames", "tls"), NameOfProtocol);

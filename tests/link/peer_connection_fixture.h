@@ -19,69 +19,71 @@ inline constexpr absl::Duration kNoDeadline = absl::InfiniteDuration();
 inline constexpr auto kSweep = EventLoop::kSweepInterval;
 
 // Returns the call's final status as a string, or "open" if the call has not ended. Never blocks.
-inline std::string Outcome(const LinkCallRef& call) {
-  return call->over() ? call->Wait().ToString(absl::StatusToStringMode::kWithNoExtraData) : "open";
+inline std::string Outcome(const PeerCallRef& call) {
+  return call->ended() ? call->Wait().ToString(absl::StatusToStringMode::kWithNoExtraData) : "open";
 }
 
 // What a call's listener has received: the messages, and how often the call's end was reported.
-struct Told {
+struct ReceivedMessages {
   std::vector<std::string> messages;
   int ends = 0;
 };
 
 // Installs a listener on `call`, and returns the record that the listener fills.
-inline std::shared_ptr<Told> ListenTo(const LinkCallRef& call) {
-  auto told = std::make_shared<Told>();
-  call->Listen({[told](std::vector<std::string> messages) {
-                  EXPECT_EQ(told->ends, 0);
-                  for (std::string& one : messages) told->messages.push_back(std::move(one));
+inline std::shared_ptr<ReceivedMessages> ListenTo(const PeerCallRef& call) {
+  auto received = std::make_shared<ReceivedMessages>();
+  call->Listen({[received](std::vector<std::string> messages) {
+                  EXPECT_EQ(received->ends, 0);
+                  for (std::string& one : messages) received->messages.push_back(std::move(one));
                 },
-                [told](const absl::Status&) { ++told->ends; }});
-  return told;
+                [received](const absl::Status&) { ++received->ends; }});
+  return received;
 }
 
 // Both ends of one peer connection. Bytes move between them only when the test forwards them.
-struct LinkPair {
+struct PeerConnectionPair {
   // Completes a TLS handshake between the two ends.
-  void Secure(const std::shared_ptr<TlsContext>& dialing,
-              const std::shared_ptr<TlsContext>& accepting) {
-    CHECK(dialer.near.BeginTlsTo(dialing, "localhost") && acceptor.near.BeginTls(accepting, true));
-    for (bool done = false; !done; Settle()) {
-      done = dialer.near.Handshake().value();
-      done = acceptor.near.Handshake().value() && done;
+  void HandshakeTls(const std::shared_ptr<TlsContext>& initiator_tls,
+                    const std::shared_ptr<TlsContext>& acceptor_tls) {
+    CHECK(initiator.own_socket.BeginTlsTo(initiator_tls, "localhost") &&
+          acceptor.own_socket.BeginTls(acceptor_tls, true));
+    for (bool done = false; !done; RunUntilIdle()) {
+      done = initiator.own_socket.Handshake().value();
+      done = acceptor.own_socket.Handshake().value() && done;
     }
   }
   // Forwards bytes once in each direction, and runs the receiver. Returns false if nothing
   // happened.
   bool Step() {
     bool moved = false;
-    for (const auto& [from, to] : {std::pair(&dialer, &acceptor), std::pair(&acceptor, &dialer)}) {
-      moved = from->CarryTo(*to, SIZE_MAX) || moved;
+    for (const auto& [from, to] :
+         {std::pair(&initiator, &acceptor), std::pair(&acceptor, &initiator)}) {
+      moved = from->ForwardTo(*to, SIZE_MAX) || moved;
       moved = to->Run() || moved;
     }
     return moved;
   }
   // Steps until both ends are idle. No time passes, so a lost wake-up cannot be hidden by the event
   // loop's periodic timeout check.
-  void Settle() {
+  void RunUntilIdle() {
     while (Step()) {
     }
   }
   // Advances virtual time on both ends, one timeout check at a time.
-  void Pass(SteadyTime::duration time) {
+  void AdvanceTime(SteadyTime::duration time) {
     for (; time.count() > 0; time -= kSweep) {
-      dialer.Run(kSweep);
+      initiator.Run(kSweep);
       acceptor.Run(kSweep);
-      Settle();
+      RunUntilIdle();
     }
   }
 
-  SteppedLink dialer{true};
-  SteppedLink acceptor{false};
+  SteppedPeerConnection initiator{true};
+  SteppedPeerConnection acceptor{false};
 };
 
 // Provides a TLS context for each end of a peer connection.
-class LinkFixture : public TlsFixture {
+class PeerConnectionFixture : public TlsFixture {
  protected:
   // Returns a member's TLS context. It has its own empty revocation list, which is called `name`.
   std::shared_ptr<TlsContext> MemberContext(const test::Credentials& own,
@@ -97,17 +99,18 @@ class LinkFixture : public TlsFixture {
 
   // Starts both ends with `protocol`, which is "frames", "tls" or "grpc". The protocol handshake is
   // still in flight when this returns.
-  void Connect(LinkPair& pair, std::string_view protocol) const {
-    if (protocol == "tls") pair.Secure(dialing_, accepting_);
-    pair.dialer.Begin();
+  void Connect(PeerConnectionPair& pair, std::string_view protocol) const {
+    if (protocol == "tls") pair.HandshakeTls(initiator_tls_, acceptor_tls_);
+    pair.initiator.Begin();
     pair.acceptor.Begin();
     // Corrupts the offered protocol, so that the acceptor responds as an older release does.
-    if (protocol == "grpc") pair.dialer.CarryTo(pair.acceptor, SIZE_MAX, kLinkOffer.size() * 8 - 1);
+    if (protocol == "grpc")
+      pair.initiator.ForwardTo(pair.acceptor, SIZE_MAX, kHandshakeOffer.size() * 8 - 1);
   }
 
   const test::Credentials caller_ = ca_.Server("caller");
-  const std::shared_ptr<TlsContext> dialing_ = MemberContext(caller_, "dialing");
-  const std::shared_ptr<TlsContext> accepting_ = MemberContext(server_, "accepting");
+  const std::shared_ptr<TlsContext> initiator_tls_ = MemberContext(caller_, "dialing");
+  const std::shared_ptr<TlsContext> acceptor_tls_ = MemberContext(server_, "accepting");
 };
 
 // Names each instance of a parameterized test after its protocol.

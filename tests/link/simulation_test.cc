@@ -13,7 +13,7 @@
 namespace holdfast::server {
 namespace {
 
-constexpr size_t kLongestMessage = LinkLimits::kWindowBytes * 5 / 4;
+constexpr size_t kLongestMessage = PeerLimits::kWindowBytes * 5 / 4;
 
 // Returns fixed random bytes. Every message is a substring of them.
 std::string_view Noise() {
@@ -27,79 +27,81 @@ std::string_view Noise() {
 
 class Schedule {
  public:
-  Schedule(uint64_t seed, LinkPair* pair, bool grpc) : random_(seed), pair_(*pair), grpc_(grpc) {}
+  Schedule(uint64_t seed, PeerConnectionPair* pair, bool grpc)
+      : random_(seed), pair_(*pair), grpc_(grpc) {}
 
   void Run() {
     constexpr size_t kSteps = 600;
     const size_t fault_at = Below(2) == 0 ? Below(Below(4) == 0 ? 30 : kSteps) : kSteps;
     for (size_t step = 0; step < kSteps; ++step) {
-      if (step == fault_at) Fault();
+      if (step == fault_at) InjectFault();
       Step();
-      Meet();
+      PairIncomingCalls();
     }
     Drain();
-    for (auto& [timeout, talk] : talks_) {
+    for (auto& [timeout, simulated] : calls_) {
       SCOPED_TRACE(absl::FormatDuration(timeout));
-      Judge(talk);
+      CheckCall(simulated);
     }
-    EXPECT_EQ(pair_.acceptor.common.strangers_bytes, 0);
+    EXPECT_EQ(pair_.acceptor.common.unidentified_bytes, 0);
   }
 
  private:
-  struct Party {
-    LinkCallRef call;
+  struct CallEnd {
+    PeerCallRef call;
     std::vector<std::string_view> wrote;
-    std::shared_ptr<Told> told;  // Null until this end starts to read.
+    std::shared_ptr<ReceivedMessages> received;  // Null until this end starts to read.
     bool finished = false;
   };
-  struct Talk {
-    Party caller;
-    Party callee;
-    absl::Status answer;
+  struct SimulatedCall {
+    CallEnd caller;
+    CallEnd callee;
+    absl::Status callee_status;
     bool cancelled = false;
-    bool heard_out = false;  // The callee finished after the caller.
+    bool callee_finished_last = false;  // The callee finished after the caller.
   };
 
   size_t Below(size_t end) { return random_() % end; }
-  SteppedLink& End(size_t which) { return which == 0 ? pair_.dialer : pair_.acceptor; }
+  SteppedPeerConnection& End(size_t which) { return which == 0 ? pair_.initiator : pair_.acceptor; }
 
   void Step() {
     const size_t end = Below(2);
     const size_t what = Below(100);
     if (what < 35) {
-      if (!mute_[end]) End(end).CarryTo(End(1 - end), 1 + Below(size_t{4} << Below(18)));
+      if (!drops_output_[end]) End(end).ForwardTo(End(1 - end), 1 + Below(size_t{4} << Below(18)));
     } else if (what < 55) {
       End(end).loop->Turn();
     } else if (what < 58) {
       // Unless a fault was injected, no delay may be long enough to time the connection out.
       if (faulty_ || ++sweeps_[end] < kTestKeepalive / kSweep) End(end).loop->Turn(kSweep);
     } else if (what < 59) {
-      Settle();
-    } else if (what < 62 || talks_.empty()) {
+      RunUntilIdle();
+    } else if (what < 62 || calls_.empty()) {
       Open(grpc_ ? 0 : end);
     } else {
-      Talk& talk = std::next(talks_.begin(), Below(talks_.size()))->second;
-      Act(talk, end == 0 ? talk.caller : talk.callee);
+      SimulatedCall& simulated = std::next(calls_.begin(), Below(calls_.size()))->second;
+      Act(simulated, end == 0 ? simulated.caller : simulated.callee);
     }
   }
 
   void Open(size_t end) {
     // Before the handshake, the acceptor cannot have identified a member to call.
-    if (end == 1 && End(end).link->facts().protocol.empty()) return;
-    const auto timeout = absl::Milliseconds((Below(5) == 0 ? 200 : 1'000'000) + talks_.size());
-    Talk& talk = talks_[timeout];
-    talk.caller.call = End(end).link->Open(kLargeMethod, timeout);
-    if (Below(4) == 0) talk.answer = absl::NotFoundError(Below(2) == 0 ? "" : " 100% ü ");
+    if (end == 1 && End(end).connection->info().protocol.empty()) return;
+    const auto timeout = absl::Milliseconds((Below(5) == 0 ? 200 : 1'000'000) + calls_.size());
+    SimulatedCall& simulated = calls_[timeout];
+    simulated.caller.call = End(end).connection->Open(kLargeMethod, timeout);
+    if (Below(4) == 0)
+      simulated.callee_status = absl::NotFoundError(Below(2) == 0 ? "" : " 100% ü ");
   }
 
-  void Act(Talk& talk, Party& party) {
+  void Act(SimulatedCall& simulated, CallEnd& party) {
     if (party.call == nullptr) return;
     const size_t what = Below(100);
-    if (what < 2 && !party.call->over()) {
-      talk.cancelled = true;
+    if (what < 2 && !party.call->ended()) {
+      simulated.cancelled = true;
       party.call->Cancel(absl::CancelledError("enough"));
     } else if (what < 7) {
-      Finish(talk, party);
+      Finish(simulated, party);
     } else if (what < 20) {
       Listen(party);
     } else if (!party.finished) {
@@ -109,109 +111,111 @@ class Schedule {
     }
   }
 
-  static void Finish(const Talk& talk, Party& party) {
+  static void Finish(const SimulatedCall& simulated, CallEnd& party) {
     party.finished = true;
-    if (party.call != nullptr) party.call->Finish(talk.answer);
+    if (party.call != nullptr) party.call->Finish(simulated.callee_status);
   }
-  static void Listen(Party& party) {
-    if (party.call != nullptr && party.told == nullptr) party.told = ListenTo(party.call);
+  static void Listen(CallEnd& party) {
+    if (party.call != nullptr && party.received == nullptr) party.received = ListenTo(party.call);
   }
 
-  void Fault() {
+  void InjectFault() {
     const size_t end = Below(2);
     faulty_ = true;
     // Bytes are not corrupted under gRPC, which has no checksums.
     const size_t what = Below(grpc_ ? 4 : 7);
-    if (what == 0) End(end).far = Socket();
-    if (what == 1) End(end).link->Close("closed");
-    if (what == 2) mute_[end] = true;
-    if (what == 3) mute_ = {true, true};
+    if (what == 0) End(end).test_socket = Socket();
+    if (what == 1) End(end).connection->Close("closed");
+    if (what == 2) drops_output_[end] = true;
+    if (what == 3) drops_output_ = {true, true};
     if (what < 4) return;
     // Corrupts a byte only after the handshake. A corrupt protocol offer would not be a fault,
     // because it may just select gRPC.
-    faulty_ = !pair_.acceptor.link->facts().protocol.empty() &&
-              End(end).CarryTo(End(1 - end), 1, Below(8));
+    faulty_ = !pair_.acceptor.connection->info().protocol.empty() &&
+              End(end).ForwardTo(End(1 - end), 1, Below(8));
   }
 
   // Pairs the calls that have arrived with their callers. Each call has a unique timeout, which
   // identifies it.
-  void Meet() {
+  void PairIncomingCalls() {
     for (const size_t end : {0, 1}) {
-      for (const LinkCallRef& call : std::exchange(End(end).served, {})) {
-        EXPECT_EQ(std::exchange(talks_.at(call->timeout()).callee.call, call), nullptr);
+      for (const PeerCallRef& call : std::exchange(End(end).incoming_calls, {})) {
+        EXPECT_EQ(std::exchange(calls_.at(call->timeout()).callee.call, call), nullptr);
       }
     }
   }
 
-  void Settle() {
-    if (!mute_[0] && !mute_[1]) pair_.Settle();
+  void RunUntilIdle() {
+    if (!drops_output_[0] && !drops_output_[1]) pair_.RunUntilIdle();
     for (const size_t end : {0, 1}) {
-      while (!mute_[end] && End(end).CarryTo(End(1 - end), SIZE_MAX)) End(1 - end).Run();
+      while (!drops_output_[end] && End(end).ForwardTo(End(1 - end), SIZE_MAX)) End(1 - end).Run();
       End(end).Run();
     }
-    Meet();
+    PairIncomingCalls();
   }
 
   void Drain() {
-    for (auto& [timeout, talk] : talks_) Finish(talk, talk.caller);
-    Settle();
+    for (auto& [timeout, simulated] : calls_) Finish(simulated, simulated.caller);
+    RunUntilIdle();
     for (int sweep = 0; faulty_ && sweep <= 5 * kTestKeepalive / kSweep; ++sweep) {
       for (const size_t end : {0, 1}) End(end).Run(kSweep);
-      Settle();
+      RunUntilIdle();
     }
-    for (auto& [timeout, talk] : talks_) {
-      Listen(talk.caller);
-      Listen(talk.callee);
+    for (auto& [timeout, simulated] : calls_) {
+      Listen(simulated.caller);
+      Listen(simulated.callee);
     }
-    Settle();
-    for (auto& [timeout, talk] : talks_) {
-      talk.heard_out = !talk.callee.finished;
-      Finish(talk, talk.callee);
+    RunUntilIdle();
+    for (auto& [timeout, simulated] : calls_) {
+      simulated.callee_finished_last = !simulated.callee.finished;
+      Finish(simulated, simulated.callee);
     }
-    Settle();
+    RunUntilIdle();
     // A gRPC client without an open call is not pinged, so only the idle timeout closes its
     // connection.
-    if (faulty_ && grpc_ && pair_.acceptor.link->facts().idle)
-      pair_.acceptor.Run(LinkLimits::kIdleAccepted);
+    if (faulty_ && grpc_ && pair_.acceptor.connection->info().idle)
+      pair_.acceptor.Run(PeerLimits::kIncomingIdleTimeout);
     for (const size_t end : {0, 1}) EXPECT_EQ(End(end).closed(), faulty_);
   }
 
-  static void JudgeReader(const Party& reader, const Party& writer, bool whole) {
-    ASSERT_NE(reader.told, nullptr);
-    EXPECT_EQ(reader.told->ends, 1);
-    const std::vector<std::string>& heard = reader.told->messages;
-    ASSERT_LE(heard.size(), writer.wrote.size());
-    EXPECT_TRUE(std::equal(heard.begin(), heard.end(), writer.wrote.begin()));
-    EXPECT_TRUE(!whole || heard.size() == writer.wrote.size());
+  static void CheckReader(const CallEnd& reader, const CallEnd& writer, bool whole) {
+    ASSERT_NE(reader.received, nullptr);
+    EXPECT_EQ(reader.received->ends, 1);
+    const std::vector<std::string>& messages = reader.received->messages;
+    ASSERT_LE(messages.size(), writer.wrote.size());
+    EXPECT_TRUE(std::equal(messages.begin(), messages.end(), writer.wrote.begin()));
+    EXPECT_TRUE(!whole || messages.size() == writer.wrote.size());
   }
 
-  void Judge(const Talk& talk) const {
-    LinkCall& call = *talk.caller.call;
-    ASSERT_TRUE(call.over());
+  void CheckCall(const SimulatedCall& simulated) const {
+    PeerCall& call = *simulated.caller.call;
+    ASSERT_TRUE(call.ended());
     const absl::Status status = call.Wait();
-    const bool answered = status == talk.answer;
-    EXPECT_TRUE(answered || (absl::IsCancelled(status) && talk.cancelled) ||
+    const bool got_callee_status = status == simulated.callee_status;
+    EXPECT_TRUE(got_callee_status || (absl::IsCancelled(status) && simulated.cancelled) ||
                 (absl::IsUnavailable(status) && faulty_) ||
                 (absl::IsDeadlineExceeded(status) && call.timeout() < absl::Seconds(1)))
         << status;
-    JudgeReader(talk.caller, talk.callee, answered);
-    if (talk.callee.call == nullptr && !answered) return;
+    CheckReader(simulated.caller, simulated.callee, got_callee_status);
+    if (simulated.callee.call == nullptr && !got_callee_status) return;
     EXPECT_TRUE(call.sent());  // Peers N5.
-    JudgeReader(talk.callee, talk.caller, answered && talk.heard_out);
+    CheckReader(simulated.callee, simulated.caller,
+                got_callee_status && simulated.callee_finished_last);
   }
 
   std::mt19937_64 random_;
-  LinkPair& pair_;
+  PeerConnectionPair& pair_;
   const bool grpc_;
-  std::map<absl::Duration, Talk> talks_;
+  std::map<absl::Duration, SimulatedCall> calls_;
   bool faulty_ = false;
-  std::array<bool, 2> mute_ = {};
+  std::array<bool, 2> drops_output_ = {};
   std::array<int, 2> sweeps_ = {};
 };
 
-class LinkSimulation : public LinkFixture, public testing::WithParamInterface<std::string> {};
+class PeerConnectionSimulation : public PeerConnectionFixture,
+                                 public testing::WithParamInterface<std::string> {};
 
-TEST_P(LinkSimulation, EveryCallEndsOnceAndBringsWhatWasWritten) {
+TEST_P(PeerConnectionSimulation, EveryCallEndsOnceAndDeliversWhatWasWritten) {
   const char* const one = std::getenv("HOLDFAST_SEED");
   const char* const many = std::getenv("HOLDFAST_SEEDS");
   const uint64_t first = one != nullptr ? std::stoull(one) : 1;
@@ -219,18 +223,18 @@ TEST_P(LinkSimulation, EveryCallEndsOnceAndBringsWhatWasWritten) {
   fmt::print("{} seeds from HOLDFAST_SEED={}\n", count, first);
   for (uint64_t seed = first; seed - first < count && !HasFailure(); ++seed) {
     SCOPED_TRACE(fmt::format("HOLDFAST_SEED={}", seed));
-    std::array<std::weak_ptr<PeerLink>, 2> links;
+    std::array<std::weak_ptr<PeerConnection>, 2> connections;
     {
-      LinkPair pair;
-      links = {pair.dialer.link, pair.acceptor.link};
+      PeerConnectionPair pair;
+      connections = {pair.initiator.connection, pair.acceptor.connection};
       Connect(pair, GetParam());
       Schedule(seed, &pair, GetParam() == "grpc").Run();
     }
-    EXPECT_TRUE(links[0].expired() && links[1].expired());
+    EXPECT_TRUE(connections[0].expired() && connections[1].expired());
   }
 }
 
-INSTANTIATE_TEST_SUITE_P(, LinkSimulation, testing::Values("frames", "grpc", "tls"),
+INSTANTIATE_TEST_SUITE_P(, PeerConnectionSimulation, testing::Values("frames", "grpc", "tls"),
                          NameOfProtocol);
 
 }  // namespace

@@ -18,64 +18,67 @@ constexpr int kTurnsMax = 10'000;
 
 }  // namespace
 
-SteppedLink::SteppedLink(bool dialed)
-    : loop(EventLoop::Stepped([this] { link->Sweep(); })),
-      link(std::make_shared<PeerLink>(loop, &common, "other", dialed ? "other:1" : "")) {
+SteppedPeerConnection::SteppedPeerConnection(bool outgoing)
+    : loop(EventLoop::Stepped([this] { connection->Sweep(); })),
+      connection(
+          std::make_shared<PeerConnection>(loop, &common, "other", outgoing ? "other:1" : "")) {
   std::array<int, 2> ends{};
   CHECK(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, ends.data()) == 0);
-  near = Socket(ends[0]);
-  far = Socket(ends[1]);
-  setsockopt(near.fd(), SOL_SOCKET, SO_SNDBUF, &kSocketBytes, sizeof(kSocketBytes));
-  for (const LinkMethod& method : {kLargeMethod, kSmallMethod}) {
-    common.methods.push_back({method, [this](const LinkCallRef& call) { served.push_back(call); }});
+  own_socket = Socket(ends[0]);
+  test_socket = Socket(ends[1]);
+  setsockopt(own_socket.fd(), SOL_SOCKET, SO_SNDBUF, &kSocketBytes, sizeof(kSocketBytes));
+  for (const PeerMethod& method : {kLargeMethod, kSmallMethod}) {
+    common.methods.push_back(
+        {method, [this](const PeerCallRef& call) { incoming_calls.push_back(call); }});
   }
 }
 
-SteppedLink::~SteppedLink() {
-  link->Close("the test is over");
+SteppedPeerConnection::~SteppedPeerConnection() {
+  connection->Close("the test is over");
   Run();
   loop->Stop();
 }
 
-void SteppedLink::Begin() {
-  link->Begin(std::move(near));
+void SteppedPeerConnection::Begin() {
+  connection->Begin(std::move(own_socket));
   Run();
 }
 
-bool SteppedLink::Run(SteadyTime::duration passed) {
+bool SteppedPeerConnection::Run(SteadyTime::duration passed) {
   const bool worked = loop->Turn(passed);
   for (int turns = 0; loop->Turn(); ++turns) CHECK_MSG(turns < kTurnsMax, "a busy loop");
   return worked;
 }
 
-void SteppedLink::Tell(std::string_view bytes) {
+void SteppedPeerConnection::Receive(std::string_view bytes) {
   do {
-    bytes.remove_prefix(far.Write(bytes).value_or(bytes.size()));
+    bytes.remove_prefix(test_socket.Write(bytes).value_or(bytes.size()));
     Run();
   } while (!bytes.empty());
 }
 
-std::string SteppedLink::Said() {
+std::string SteppedPeerConnection::TakeSent() {
   std::string all;
   std::array<char, kSocketBytes> bytes;
-  while (const size_t count = far.Read(bytes).value_or(0)) {
+  while (const size_t count = test_socket.Read(bytes).value_or(0)) {
     all.append(bytes.data(), count);
     Run();
   }
   return all;
 }
 
-bool SteppedLink::CarryTo(SteppedLink& other, size_t bytes, std::optional<size_t> flipped_bit) {
+bool SteppedPeerConnection::ForwardTo(SteppedPeerConnection& other, size_t bytes,
+                                      std::optional<size_t> flipped_bit) {
   std::array<char, kSocketBytes> piece;
-  const Socket::Moved count = far.Peek({piece.data(), std::min(bytes, piece.size())});
-  if (!count.has_value()) other.far.EndWriting();
+  const Socket::IoResult count = test_socket.Peek({piece.data(), std::min(bytes, piece.size())});
+  if (!count.has_value()) other.test_socket.EndWriting();
   if (count.value_or(0) == 0) return false;
   if (flipped_bit.has_value()) piece[*flipped_bit / 8 % *count] ^= 1 << *flipped_bit % 8;
-  const size_t taken = other.far.Write({piece.data(), *count}).value_or(*count);
-  return taken > 0 && far.Read({piece.data(), taken}) == taken;
+  const size_t taken = other.test_socket.Write({piece.data(), *count}).value_or(*count);
+  return taken > 0 && test_socket.Read({piece.data(), taken}) == taken;
 }
 
-std::string LinkFrame(uint8_t type, uint32_t call, std::string_view body) {
+std::string EncodePeerFrame(uint8_t type, uint32_t call, std::string_view body) {
   std::string frame;
   for (const uint32_t word : {uint32_t(body.size() << 8 | type), call, base::Crc32c(body)}) {
     base::AppendBigEndian32(frame, word);

@@ -130,14 +130,14 @@ class Server:
             assert found, f"no '{pattern}' in:\n{self.log}"
             return found
 
-    def says(self, words: str) -> list[str]:
+    def await_log(self, words: str) -> list[str]:
         """Waits for a line of the log with these words, and returns the words that follow them."""
         return self.logs(re.escape(words) + "(.*)")[1].split()
 
     def urls(self) -> list[str]:
         """Waits until the member serves and has published itself, and returns its client URLs."""
-        self.says("published")
-        return self.says("ready to serve client requests on")
+        self.await_log("published")
+        return self.await_log("ready to serve client requests on")
 
     def exit_code(self, patience: float = PATIENCE) -> int:
         code = self.process.wait(patience)
@@ -182,7 +182,7 @@ class Member(Server):
 
     def start(self, program: Path = NEW, *flags: str) -> None:
         self.launch(program, *flags)
-        self.says("ready to serve client requests")
+        self.await_log("ready to serve client requests")
 
     def stop(self, patience: float = PATIENCE) -> None:
         self.process.terminate()
@@ -198,9 +198,9 @@ class Member(Server):
             response = connection.getresponse()
             return response.status, response.read()
 
-    def await_vote(self) -> None:
+    def await_ready(self) -> None:
         """Waits until the member has published itself and /readyz succeeds."""
-        self.says("published")
+        self.await_log("published")
         eventually(lambda: self._request("GET", "/readyz")[0] == 200)
 
     def call(self, path: str, token: str = "", patience: float = PATIENCE, **fields) -> dict:
@@ -255,14 +255,14 @@ class Cluster(unittest.TestCase):
     def new_member(self, name: str) -> Member:
         return Member(self, name)
 
-    def everybody(self) -> str:
+    def initial_cluster_flag(self) -> str:
         return "--initial-cluster=" + ",".join(f"{member.name}={member.peer}" for member in self.members)
 
     def found(self, *programs: Path) -> list[Member]:
         """Bootstraps a cluster with one member for each binary, and writes "secret" to KEY."""
         self.members = [self.new_member(name) for name in "abc"[:len(programs)]]
         for member, program in zip(self.members, programs):
-            member.flags.append(self.everybody())
+            member.flags.append(self.initial_cluster_flag())
             member.start(program)
         self.settle()
         self.members[0].put("secret")
@@ -271,12 +271,12 @@ class Cluster(unittest.TestCase):
     def settle(self) -> None:
         """Waits until every member is ready."""
         for member in self.members:
-            member.await_vote()
+            member.await_ready()
 
     def add(self, learner: bool = False, name: str = "late", through: Member | None = None) -> Member:
         """Adds a member to the cluster's configuration, and returns it without starting it."""
         member = self.new_member(name)
         (through or self.members[0]).call("cluster/member/add", self.token, peerURLs=[member.peer], isLearner=learner)
         self.members.append(member)
-        member.flags += [self.everybody(), "--initial-cluster-state=existing"]
+        member.flags += [self.initial_cluster_flag(), "--initial-cluster-state=existing"]
         return member

@@ -12,9 +12,9 @@ CHUNK = 16 * 1024
 # This limits the bytes that a slow connection has accepted but not yet delivered. Loopback would
 # buffer megabytes.
 BUFFER = 64 * 1024
-DIALER, LISTENER = ENDS = (0, 1)
+INITIATOR, LISTENER = ENDS = (0, 1)
 # A thread that waits for bytes checks whether it should exit at this interval, in seconds.
-LOOK_UP = 0.05
+EXIT_POLL_SECONDS = 0.05
 
 
 class Connection:
@@ -24,8 +24,8 @@ class Connection:
     """
 
     def __init__(self, network: "Network", initiator: socket.socket, listener: socket.socket) -> None:
-        self.carried = [0, 0]
-        self.struck = False  # Whether a cut or a bit flip has happened.
+        self.bytes_forwarded = [0, 0]
+        self.fault_occurred = False  # Whether a cut or a bit flip has happened.
         self.opening = b""  # What the initiator sent before it received a response.
         self._network, self._sockets = network, (initiator, listener)
         self._swallowed, self._to_reset = set(), set()
@@ -45,10 +45,10 @@ class Connection:
         return all(end.fileno() < 0 for end in self._sockets)
 
     def cut(self, end: int, after: int) -> None:
-        self._pending_faults[end] = (self.carried[end] + after, None)
+        self._pending_faults[end] = (self.bytes_forwarded[end] + after, None)
 
     def flip(self, end: int, after: int, bit: int) -> None:
-        self._pending_faults[end] = (self.carried[end] + after, bit)
+        self._pending_faults[end] = (self.bytes_forwarded[end] + after, bit)
 
     def swallow(self, *ends: int) -> None:
         """Drops all further bytes from `ends`. Neither end learns any more that the other has closed."""
@@ -63,7 +63,7 @@ class Connection:
         readable.register(source, select.POLLIN)
         with contextlib.suppress(OSError):
             while end not in self._to_reset:
-                if not readable.poll(LOOK_UP * 1000):
+                if not readable.poll(EXIT_POLL_SECONDS * 1000):
                     continue
                 data = bytearray(source.recv(CHUNK))
                 if not data:
@@ -78,11 +78,11 @@ class Connection:
                 source.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
     def _deliver(self, end: int, data: bytearray) -> None:
-        if end == DIALER and not self.opening:
+        if end == INITIATOR and not self.opening:
             self.opening = bytes(data)
         fault = self._pending_faults[end]
-        if fault and (at := max(0, fault[0] - self.carried[end])) < len(data):
-            self._pending_faults[end], self.struck = None, True
+        if fault and (at := max(0, fault[0] - self.bytes_forwarded[end])) < len(data):
+            self._pending_faults[end], self.fault_occurred = None, True
             if fault[1] is None:
                 self._send(end, data[:at])
                 raise ConnectionAbortedError
@@ -97,7 +97,7 @@ class Connection:
             # The thread that reads this socket sees the error too.
             with self._in_use[1 - end], contextlib.suppress(OSError):
                 self._sockets[1 - end].sendall(piece)
-            self.carried[end] += len(piece)
+            self.bytes_forwarded[end] += len(piece)
 
 
 def at_once(data: bytearray) -> list[tuple[float, bytearray]]:
@@ -112,14 +112,14 @@ class Network(contextlib.ExitStack):
         # seconds.
         self.shape = at_once
         # Each function in this queue is called with one new connection, before its first byte.
-        self.for_new = queue.SimpleQueue()
+        self.new_connection_hooks = queue.SimpleQueue()
         self.callback(self.reset)
 
-    def standing(self) -> list[Connection]:
+    def open_connections(self) -> list[Connection]:
         return [connection for connection in self.connections if not connection.ended()]
 
     def reset(self) -> None:
-        for connection in self.standing():
+        for connection in self.open_connections():
             connection.reset(*ENDS)
 
     def proxy(self, url: str) -> str:
@@ -153,7 +153,7 @@ class Network(contextlib.ExitStack):
                 connection = Connection(self, initiator, listener)
                 self.connections.append(connection)
                 with contextlib.suppress(queue.Empty):
-                    self.for_new.get_nowait()(connection)
+                    self.new_connection_hooks.get_nowait()(connection)
                 connection.start()
 
 

@@ -14,7 +14,7 @@ import socket
 from operator import methodcaller
 
 from members import NEW, PATIENCE, Member, eventually
-from network import DIALER, ENDS, LISTENER, Connection, Network, address_of, at_once
+from network import INITIATOR, ENDS, LISTENER, Connection, Network, address_of, at_once
 from under_load import LARGE, ClusterUnderLoad, main
 
 MIB = 1 << 20
@@ -37,9 +37,9 @@ class BehindProxies(ClusterUnderLoad):
         return member
 
     def await_one_connection_per_pair(self) -> list[Connection]:
-        self.await_links()
-        eventually(lambda: len(self.network.standing()) == math.comb(len(self.members), 2))
-        return self.network.standing()
+        self.await_peer_connections()
+        eventually(lambda: len(self.network.open_connections()) == math.comb(len(self.members), 2))
+        return self.network.open_connections()
 
     def await_closed(self, connections: list[Connection]) -> None:
         eventually(lambda: all(connection.ended() for connection in connections))
@@ -57,25 +57,25 @@ class BadNetwork(BehindProxies):
         `draw(n)` returns a fault that occurs after n more bytes.
         """
         for _ in range(rounds):
-            self.await_links()
-            self.writers.go_on(self.members)
-            affected = self.network.standing()
+            self.await_peer_connections()
+            self.writers.await_progress(self.members)
+            affected = self.network.open_connections()
             for connection in affected:
                 draw(self.rng.randrange(3000))(connection)
             # Not every fault occurs, because two followers exchange few bytes.
-            eventually(lambda: any(connection.struck for connection in affected))
-            self.await_closed([connection for connection in affected if connection.struck])
+            eventually(lambda: any(connection.fault_occurred for connection in affected))
+            self.await_closed([connection for connection in affected if connection.fault_occurred])
         self.network.reset()
 
     def break_new_connections(self, count: int, draw) -> None:
         """Injects faults into the handshake, in which the two ends identify each other."""
         for _ in range(count):
-            self.network.for_new.put(draw(self.rng.randrange(100)))
-        while not self.network.for_new.empty():
-            standing = self.network.standing()
+            self.network.new_connection_hooks.put(draw(self.rng.randrange(100)))
+        while not self.network.new_connection_hooks.empty():
+            open_connections = self.network.open_connections()
             self.network.reset()
-            self.await_closed(standing)
-            self.writers.go_on(self.members)
+            self.await_closed(open_connections)
+            self.writers.await_progress(self.members)
 
     def test_cuts_at_any_byte(self) -> None:
         def draw(after: int):
@@ -83,7 +83,7 @@ class BadNetwork(BehindProxies):
 
         self.break_busy_connections(5, draw)
         self.break_new_connections(9, draw)
-        self.judge()
+        self.verify_history()
 
     def test_a_flipped_bit_closes_the_connection_and_changes_nothing(self) -> None:
         def draw(after: int):
@@ -94,7 +94,7 @@ class BadNetwork(BehindProxies):
         # No checksum covers the initiator's first bytes. If a bit of its setting is flipped, they
         # look like those of an older member, and that one connection continues as gRPC.
         self.network.reset()
-        self.judge()
+        self.verify_history()
 
     def test_bytes_come_late_and_in_pieces(self) -> None:
         def in_delayed_pieces(data: bytearray):
@@ -105,77 +105,77 @@ class BadNetwork(BehindProxies):
 
         self.network.shape = in_delayed_pieces
         self.network.reset()
-        self.writers.go_on(self.members, puts=12)
+        self.writers.await_progress(self.members, puts=12)
         self.network.shape = at_once
-        self.judge()
+        self.verify_history()
 
     def test_both_ends_give_up_a_half_open_connection(self) -> None:
         silence = methodcaller("swallow", *ENDS)
-        for faults in ([methodcaller("swallow", DIALER), methodcaller("swallow", LISTENER), silence],
-                       [methodcaller("reset", DIALER), methodcaller("reset", LISTENER)]):
+        for faults in ([methodcaller("swallow", INITIATOR), methodcaller("swallow", LISTENER), silence],
+                       [methodcaller("reset", INITIATOR), methodcaller("reset", LISTENER)]):
             affected = self.rng.sample(self.await_one_connection_per_pair(), len(faults))
             if silence not in faults:
                 # The next connection is accepted but never gets a response.
-                self.network.for_new.put(silence)
+                self.network.new_connection_hooks.put(silence)
             for fault, connection in zip(faults, affected):
                 fault(connection)
             self.await_closed(affected)
-            self.writers.go_on(self.members)
+            self.writers.await_progress(self.members)
         self.await_one_connection_per_pair()
-        self.judge()
+        self.verify_history()
 
     def test_a_paused_member_is_disconnected_and_reconnects(self) -> None:
-        self.await_links()
+        self.await_peer_connections()
         paused, *others = sorted(self.members, key=lambda member: member.status().get("leader") != member.id())
         paused.signal(signal.SIGSTOP)
         eventually(lambda: all(member.links() == {"frames": 1} for member in others))
-        self.writers.go_on(others)
+        self.writers.await_progress(others)
         paused.signal(signal.SIGCONT)
         self.await_one_connection_per_pair()
-        self.judge()
+        self.verify_history()
 
 
 class SteadyLeader(BehindProxies):
     def setUp(self) -> None:
         super().setUp()
-        self.leader, self.follower, self.third = self.found_steady(NEW, NEW, NEW)
+        self.leader, self.follower, self.third = self.start_with_stable_leader(NEW, NEW, NEW)
         self.term = self.leader.status()["raftTerm"]
 
-    def judge(self) -> None:
+    def verify_history(self) -> None:
         self.assertEqual({member.status()["raftTerm"] for member in self.members}, {self.term})
-        super().judge()
+        super().verify_history()
 
     def test_a_snapshot_shares_a_slow_connection_and_resumes_after_a_cut(self) -> None:
         behind, lease = self.third, self.grant(self.third)
         for _ in range(8):
             self.writers.put(self.leader, LARGE)
-        self.outrun_the_log(self.leader, away=behind)
+        self.force_log_truncation(self.leader, away=behind)
         self.writers.start([self.leader, self.follower])
         self.network.shape = lambda data: [(len(data) / SLOW_BANDWIDTH, data)]
         earlier = len(self.network.connections)
         behind.start()
-        behind.says("receiving a snapshot")
+        behind.await_log("receiving a snapshot")
 
         def busiest() -> Connection:
-            return max(self.network.connections[earlier:], key=lambda connection: max(connection.carried))
+            return max(self.network.connections[earlier:], key=lambda connection: max(connection.bytes_forwarded))
 
-        eventually(lambda: max(busiest().carried) > SLOW_BANDWIDTH // 2)
+        eventually(lambda: max(busiest().bytes_forwarded) > SLOW_BANDWIDTH // 2)
         transfer = busiest()
-        while max(transfer.carried) < (LONGEST_SILENCE + 2) * SLOW_BANDWIDTH:
+        while max(transfer.bytes_forwarded) < (LONGEST_SILENCE + 2) * SLOW_BANDWIDTH:
             self.keep_alive(lease, behind)
-            self.writers.go_on([self.leader, self.follower])
+            self.writers.await_progress([self.leader, self.follower])
             self.assertFalse(transfer.ended())
         self.assertIn(transfer, self.await_one_connection_per_pair())
         self.assertNotRegex(behind.log, r"lost member|snapshot at index \d+ received")
 
-        transfer.cut(transfer.carried.index(max(transfer.carried)), self.rng.randrange(MIB, 2 * MIB))
+        transfer.cut(transfer.bytes_forwarded.index(max(transfer.bytes_forwarded)), self.rng.randrange(MIB, 2 * MIB))
         self.network.shape = at_once
-        behind.says("from an earlier attempt")
+        behind.await_log("from an earlier attempt")
         self.assertTrue(transfer.ended())
         self.assertGreater(int(re.search(r"(\d+) from an earlier attempt", behind.log)[1]), MIB)
         self.assertEqual(self.writers.failures, [])
         self.writers.start([behind])
-        self.judge()
+        self.verify_history()
 
     def test_one_connection_per_pair_carries_every_call(self) -> None:
         # This includes the leader's consistency checks: under load, it requests digests every
@@ -191,11 +191,11 @@ class SteadyLeader(BehindProxies):
             [added] = [one for one in member.call("cluster/member/list", linearizable=True)["members"]
                        if one["peerURLs"] == [learner.peer]]
             member.call("cluster/member/remove", ID=added["ID"])
-        self.outrun_the_log(self.leader)
+        self.force_log_truncation(self.leader)
         self.assertEqual(len(self.network.connections), total_before)
         self.assertIn("receiving a snapshot", self.join_and_leave(NEW, self.follower).log)
         self.assertEqual(self.await_one_connection_per_pair(), links)
-        self.judge()
+        self.verify_history()
 
     def test_garbage_and_many_idle_connections_disturb_no_member(self) -> None:
         _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -212,13 +212,13 @@ class SteadyLeader(BehindProxies):
             for _ in range(IDLE_CONNECTIONS):
                 with contextlib.suppress(ConnectionError):
                     self.enterContext(socket.create_connection(port, PATIENCE)).sendall(self.rng.choice(openings))
-        self.writers.go_on(self.members)
-        self.assertEqual(self.network.standing(), links)
+        self.writers.await_progress(self.members)
+        self.assertEqual(self.network.open_connections(), links)
         self.assertEqual(self.writers.failures, [])
         # The idle connections neither delay a shutdown nor keep a member from connecting.
         self.third.stop()
         self.third.start()
-        self.judge()
+        self.verify_history()
 
     def send_and_await_close(self, outsider: socket.socket, data: bytes) -> None:
         try:
@@ -241,12 +241,12 @@ class HostNames(ClusterUnderLoad):
         return member
 
     def test_members_join_and_come_back_by_name(self) -> None:
-        _, follower, _ = self.found_steady(NEW, NEW, NEW)
+        _, follower, _ = self.start_with_stable_leader(NEW, NEW, NEW)
         self.writers.start(self.members)
         self.use_a_lease(follower)
         follower.kill()
         follower.start()
-        self.judge()
+        self.verify_history()
 
 
 if __name__ == "__main__":

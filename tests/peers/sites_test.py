@@ -15,10 +15,10 @@ class SitesTest(Cluster):
     def start(self, *sites):
         self.members = [self.new_member(name) for name in "abcde"[:len(sites)]]
         for member, site in zip(self.members, sites):
-            member.flags = [self.everybody(), *([f"--site={site}"] if site else [])]
+            member.flags = [self.initial_cluster_flag(), *([f"--site={site}"] if site else [])]
             member.launch(NEW)
         for member in self.members:
-            member.await_vote()
+            member.await_ready()
             eventually(lambda: sum(name.startswith("holdfast_peer_round_trip_seconds{")
                                    for name in member.metrics()) == len(sites) - 1)
 
@@ -40,7 +40,7 @@ class SitesTest(Cluster):
     def test_a_site_that_half_of_the_voters_share_is_reported_also_while_one_is_down(self):
         self.start("east", "east", "west", "")
         for member in self.members:
-            member.says(WARNING)
+            member.await_log(WARNING)
         self.members[1].kill()
         eventually(lambda: sum(self.members[0].links().values()) == 2)
         self.assertIn(WARNING, self.status().stderr)

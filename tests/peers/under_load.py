@@ -69,7 +69,7 @@ class Writers:
             except (Refusal, OSError, http.client.HTTPException) as failure:
                 self.failures.append(f"{member.name}: {failure!r}")
 
-    def go_on(self, members: list[Member], puts: int = 3) -> None:
+    def await_progress(self, members: list[Member], puts: int = 3) -> None:
         """Waits until each of the members has acknowledged `puts` more writes."""
         before = self._puts_by_member.copy()
         eventually(lambda: all(self._puts_by_member[member] >= before[member] + puts for member in members))
@@ -87,10 +87,10 @@ class ClusterUnderLoad(Cluster):
         self.flags = []  # Extra flags for every member.
         self.writers = Writers()
         self.addCleanup(self.writers.stop)
-        self._judged = False
+        self._verified = False
 
     def tearDown(self) -> None:
-        for member in [] if self._judged else self.members:
+        for member in [] if self._verified else self.members:
             print(f"\nThe log of {member.name} ends:\n{member.log[-3000:]}", file=sys.stderr)
 
     def new_member(self, name: str) -> Member:
@@ -98,7 +98,7 @@ class ClusterUnderLoad(Cluster):
         member.flags += self.flags
         return member
 
-    def found_steady(self, first, *others) -> list[Member]:
+    def start_with_stable_leader(self, first, *others) -> list[Member]:
         """Starts a cluster of these binaries, with the first as its leader.
 
         A single member does not wait for an election timeout, so the first starts alone and the
@@ -111,7 +111,7 @@ class ClusterUnderLoad(Cluster):
             self.settle()
         return self.members[:]
 
-    def await_links(self) -> None:
+    def await_peer_connections(self) -> None:
         """Waits until each pair of members is connected, by frames or, before release 0.8.0, by gRPC."""
         def protocol(other: Member) -> str:
             has_frames = other.program == NEW or version_of(other.program) >= (0, 8)
@@ -142,16 +142,16 @@ class ClusterUnderLoad(Cluster):
         late = self.add(name=f"late-{self.rng.randrange(10**9)}", through=through)
         late.start(program)
         self.settle()
-        self.await_links()
+        self.await_peer_connections()
         self.writers.put(late)
         self.assert_equal_hashes()
         through.call("cluster/member/remove", ID=late.id())
         self.members.remove(late)
         late.kill()
-        self.await_links()
+        self.await_peer_connections()
         return late
 
-    def outrun_the_log(self, leader: Member, away: Member | None = None) -> None:
+    def force_log_truncation(self, leader: Member, away: Member | None = None) -> None:
         """Stops `away`, and writes until the leader truncates its log.
 
         Afterwards `away` needs a snapshot, and so does any member that joins.
@@ -182,15 +182,15 @@ class ClusterUnderLoad(Cluster):
         hashes = {member.name: member.call("maintenance/hashkv", revision=revision)["hash"] for member in self.members}
         self.assertEqual(len(set(hashes.values())), 1, hashes)
 
-    def judge(self) -> None:
+    def verify_history(self) -> None:
         """Checks that the cluster has recovered, and that each member has every acknowledged write
         once.
 
         Every test ends with this call.
         """
         self.settle()
-        self.await_links()
-        self.writers.go_on(self.members)
+        self.await_peer_connections()
+        self.writers.await_progress(self.members)
         self.writers.stop()
         self.assert_equal_hashes()
         for member in self.members:
@@ -204,7 +204,7 @@ class ClusterUnderLoad(Cluster):
             # A member whose data differed would have rebuilt itself and would agree by now, so
             # check its log.
             self.assertNotRegex(member.log, "CORRUPT|data differs")
-        self._judged = True
+        self._verified = True
 
 
 def main() -> None:

@@ -28,7 +28,7 @@ class CtlFilesTest : public testing::Test {
     ASSERT_EQ(shell_->Run("ctl put k v").out, "OK\n");
   }
   // Runs `line` under `set -e`, and expects it to succeed.
-  void Holds(const std::string& line) const {
+  void ExpectSuccess(const std::string& line) const {
     const auto end = shell_->Run("set -e; " + line);
     EXPECT_EQ(end.exit_code, 0) << line << "\n" << end.out << end.err;
   }
@@ -37,15 +37,15 @@ class CtlFilesTest : public testing::Test {
   std::unique_ptr<test::CtlShell> shell_;
 };
 
-TEST_F(CtlFilesTest, ASnapshotGoesIntoWhatIsThere) {
-  Holds(
+TEST_F(CtlFilesTest, ASnapshotIsWrittenIntoAnExistingPipeLinkOrDevice) {
+  ExpectSuccess(
       "mkfifo p; cat p >copy & ctl snapshot save p; wait $!; test -p p; ctl snapshot status copy");
-  Holds(
+  ExpectSuccess(
       "mkdir far; ln -s far/real link; ctl snapshot save link; test -L link; ctl snapshot status "
       "far/real; ctl snapshot save link; test -L link; test ! -e link.part");
-  Holds("ln -s /dev/null null; ctl snapshot save null; test -L null");
-  Holds("ctl snapshot save - >copy2; ctl snapshot status copy2");
-  Holds("ctl snapshot save /dev/stdout | cat >copy3; ctl snapshot status copy3");
+  ExpectSuccess("ln -s /dev/null null; ctl snapshot save null; test -L null");
+  ExpectSuccess("ctl snapshot save - >copy2; ctl snapshot status copy2");
+  ExpectSuccess("ctl snapshot save /dev/stdout | cat >copy3; ctl snapshot status copy3");
   const auto full = shell_->Run("ctl snapshot save full");
   EXPECT_EQ(full.exit_code, 5);
   EXPECT_THAT(full.err, HasSubstr("No space left on device"));
@@ -53,33 +53,35 @@ TEST_F(CtlFilesTest, ASnapshotGoesIntoWhatIsThere) {
 }
 
 TEST_F(CtlFilesTest, ABackupIsRestoredFromAPipeOntoAFreshDisk) {
-  Holds("ctl snapshot save whole; gzip -k whole; gzip -dc whole.gz | ctl snapshot status -");
+  ExpectSuccess(
+      "ctl snapshot save whole; gzip -k whole; gzip -dc whole.gz | ctl snapshot status -");
   for (const std::string command : {"status whole.gz", "restore whole.gz --data-dir no",
                                     "status - <whole.gz", "restore - --data-dir no <whole.gz"}) {
-    const auto packed = shell_->Run("ctl snapshot " + command);
-    EXPECT_EQ(packed.exit_code, 5) << command;
-    EXPECT_THAT(packed.err, HasSubstr("`gzip -dc FILE | holdfastctl snapshot")) << command;
+    const auto compressed = shell_->Run("ctl snapshot " + command);
+    EXPECT_EQ(compressed.exit_code, 5) << command;
+    EXPECT_THAT(compressed.err, HasSubstr("`gzip -dc FILE | holdfastctl snapshot")) << command;
   }
-  Holds(
+  ExpectSuccess(
       "mkdir -p disk/lost+found; ctl snapshot restore whole --data-dir file; "
       "gzip -dc whole.gz | ctl snapshot restore - --data-dir disk; "
       "diff -r file/restore disk/restore");
   // After a failed restore, another one into the same directory must work.
   EXPECT_EQ(shell_->Run("head -c 500 whole | ctl snapshot restore - --data-dir no").exit_code, 5);
-  Holds(
+  ExpectSuccess(
       "test ! -e no; mkfifo p; cat whole >p & ctl snapshot restore p --data-dir no "
       "--initial-cluster 'default = http://localhost:2380, '; diff -r file/restore no/restore");
 }
 
-TEST_F(CtlFilesTest, AnIncrementThatNothingLeadsToIsNotPassedOverInSilence) {
+TEST_F(CtlFilesTest, AnIncrementWithoutItsPredecessorIsReported) {
   // A new cluster gets its incarnation shortly after it starts. A backup from before then cannot be
   // continued incrementally.
   ASSERT_TRUE(Eventually([this] {
     const auto status = shell_->Run("ctl snapshot save - | ctl -w json snapshot status -");
     return nlohmann::json::parse(status.out).at("incarnation") != "0";
   }));
-  Holds("ctl backup b; ctl put k w; ctl backup b; ctl put k x; ctl backup b; ctl backup verify b");
-  Holds("gzip b/g00001-inc-*2-*3.hfb");
+  ExpectSuccess(
+      "ctl backup b; ctl put k w; ctl backup b; ctl put k x; ctl backup b; ctl backup verify b");
+  ExpectSuccess("gzip b/g00001-inc-*2-*3.hfb");
   for (const std::string command : {"backup verify b", "snapshot restore b --data-dir r"}) {
     const auto end = shell_->Run("ctl " + command);
     EXPECT_EQ(end.exit_code, command.starts_with("backup") ? 5 : 0) << command;
@@ -95,9 +97,10 @@ TEST_F(CtlFilesTest, TheSettingsOfANewMemberAreAFileForAShell) {
       "$HOLDFAST_INITIAL_CLUSTER_STATE\" && test ! -e ran && awk 'NR == 1 {print $2}' d.env && "
       "ctl member list");
   EXPECT_EQ(end.exit_code, 0) << end.out << end.err;
-  const std::string said = "a\"`touch ran`$(touch ran)\\ http://127.0.0.1:1 existing\n";
-  ASSERT_TRUE(end.out.starts_with(said)) << end.out;
-  const std::string id = end.out.substr(said.size(), end.out.find('\n', said.size()) - said.size());
+  const std::string expected = "a\"`touch ran`$(touch ran)\\ http://127.0.0.1:1 existing\n";
+  ASSERT_TRUE(end.out.starts_with(expected)) << end.out;
+  const std::string id =
+      end.out.substr(expected.size(), end.out.find('\n', expected.size()) - expected.size());
   EXPECT_THAT(end.out, HasSubstr(id + ", unstarted"));
   // Like etcdctl, holdfastctl pads an id that begins with a zero with spaces.
   EXPECT_THAT(shell_->Read("d.env"),

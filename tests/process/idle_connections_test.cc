@@ -13,7 +13,7 @@ namespace holdfast {
 namespace {
 
 constexpr int kDescriptors = 1024;
-constexpr int kCrowd = 1100;  // The number of idle connections to each member.
+constexpr int kIdlePerMember = 1100;  // The number of idle connections to each member.
 constexpr int kMembers = 3;
 constexpr rlim_t kOwnDescriptors = 4000;  // Enough for all those connections, with a margin.
 constexpr size_t kValueBytes = 500'000;
@@ -29,13 +29,13 @@ std::string WithFewDescriptors() {
 }
 
 // Holds HTTP/2 connections that make no calls.
-class Crowd {
+class IdleConnections {
  public:
-  ~Crowd() {
+  ~IdleConnections() {
     for (const int fd : sockets_) close(fd);
   }
-  void Join(int port) {
-    constexpr std::string_view kHello("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0", 33);
+  void Connect(int port) {
+    constexpr std::string_view kPreface("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0", 33);
     const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     ASSERT_GE(fd, 0);
     sockets_.push_back(fd);
@@ -45,14 +45,14 @@ class Crowd {
     address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     ASSERT_EQ(connect(fd, reinterpret_cast<sockaddr*>(&address), sizeof(address)), 0);
     // This may fail, because the member rejects some connections.
-    send(fd, kHello.data(), kHello.size(), MSG_NOSIGNAL);
+    send(fd, kPreface.data(), kPreface.size(), MSG_NOSIGNAL);
   }
 
  private:
   std::vector<int> sockets_;
 };
 
-TEST(Crowd, IdleClientsDoNotEndTheCluster) {
+TEST(IdleConnections, IdleClientsDoNotEndTheCluster) {
   rlimit own{};
   ASSERT_EQ(getrlimit(RLIMIT_NOFILE, &own), 0);
   if (own.rlim_max < kOwnDescriptors) GTEST_SKIP() << "this shell has too few descriptors";
@@ -69,9 +69,9 @@ TEST(Crowd, IdleClientsDoNotEndTheCluster) {
   ASSERT_NE(client, nullptr);
   ASSERT_TRUE(client->Put("/before", "x").ok());
 
-  Crowd crowd;
-  for (int i = 0; i < kCrowd; ++i) {
-    for (int member = 0; member < kMembers; ++member) crowd.Join(cluster.client_port(member));
+  IdleConnections idle;
+  for (int i = 0; i < kIdlePerMember; ++i) {
+    for (int member = 0; member < kMembers; ++member) idle.Connect(cluster.client_port(member));
   }
   // These writes make both the store and the Raft log open new files.
   for (int i = 0; i < kValues; ++i) {

@@ -24,7 +24,7 @@ using testing::HasSubstr;
 using testing::StartsWith;
 
 // Returns the command line of a single-member cluster in a new directory.
-std::vector<std::string> Alone(const std::string& name) {
+std::vector<std::string> SingleMemberCommand(const std::string& name) {
   const std::string dir = testing::TempDir() + name;
   std::filesystem::remove_all(dir);
   return {bench::BinaryBesideOwn("holdfastd"),
@@ -119,13 +119,13 @@ class NotifySocket {
   std::vector<std::string> read_;
 };
 
-TEST(Stop, ATerminalThatClosesAndHabitsOfOtherServersEndNothing) {
+TEST(Stop, HangupAndUserSignalsAreIgnored) {
   const std::vector<int> harmless = {SIGHUP, SIGUSR1, SIGUSR2};
   NotifySocket manager(fmt::format("@holdfast-{}", getpid()));
   size_t sent = 0;
   bool stopped = false;
   const ProgramEnd end =
-      RunToEnd(Alone("signals"), kGiveUp, [&](pid_t pid, const std::string& output) {
+      RunToEnd(SingleMemberCommand("signals"), kGiveUp, [&](pid_t pid, const std::string& output) {
         if (output.find("ready to serve client requests") == std::string::npos) return;
         // Sends one signal at a time, to see that the member survives each of them.
         if (Count(output, ": ignored. Settings") < sent) return;
@@ -143,13 +143,13 @@ TEST(Stop, ATerminalThatClosesAndHabitsOfOtherServersEndNothing) {
 
 class Notify : public testing::TestWithParam<const char*> {};
 
-TEST_P(Notify, TheServiceManagerHearsOfEachStage) {
+TEST_P(Notify, TheServiceManagerIsNotifiedOfEachStage) {
   const std::string name = fmt::format(fmt::runtime(GetParam()), getpid());
   std::filesystem::remove(name);
   NotifySocket manager(name);
   bool asked = false;
   const ProgramEnd end =
-      RunToEnd(Alone("notify"), kGiveUp, [&](pid_t pid, const std::string& output) {
+      RunToEnd(SingleMemberCommand("notify"), kGiveUp, [&](pid_t pid, const std::string& output) {
         if (output.find("ready to serve client requests") == std::string::npos) return;
         if (std::exchange(asked, true)) return;
         manager.Await("READY=1");
@@ -168,7 +168,7 @@ INSTANTIATE_TEST_SUITE_P(Names, Notify, testing::Values("/tmp/holdfast-notify-{}
 TEST(Stop, AMemberThatCannotStartTellsTheServiceManagerWhy) {
   NotifySocket manager(fmt::format("@holdfast-{}", getpid()));
   // The parent of the data directory does not exist.
-  const ProgramEnd end = RunToEnd(Alone("notify_failed/missing"));
+  const ProgramEnd end = RunToEnd(SingleMemberCommand("notify_failed/missing"));
   EXPECT_EQ(end.exit_code, 1) << end.output;
   ASSERT_EQ(manager.Read().size(), 2u);
   EXPECT_THAT(manager.Read()[1], StartsWith("STATUS=cannot start: "));
@@ -193,7 +193,7 @@ TEST(Stop, ARemovedMemberTellsTheServiceManagerWhyItLeaves) {
 TEST(Stop, AClosedStandardErrorBecomesNoFileOfTheStore) {
   NotifySocket manager(fmt::format("@holdfast-{}", getpid()));
   std::string member = "echo go; exec";
-  for (const std::string& word : Alone("closed_error")) member += " '" + word + "'";
+  for (const std::string& word : SingleMemberCommand("closed_error")) member += " '" + word + "'";
   std::string log;
   const ProgramEnd end =
       RunToEnd({"/bin/sh", "-c", member + " 2>&-"}, kGiveUp, [&](pid_t pid, const std::string&) {

@@ -89,15 +89,15 @@ class AgentApplication(Application):
         """Returns the values, and their age in seconds if it is known."""
         with as_failure():
             result = self._client.local(CONFIG, patience=DEADLINE)
-        if not result.of_copy:
+        if not result.from_mirror:
             raise Failure(f"the response came from the {result.source}")
-        return result.values, result.age_ms / 1000 if "holdfast-age-ms" in result.marks else None
+        return result.values, result.age_ms / 1000 if "holdfast-age-ms" in result.trailers else None
 
     def reads_from_mirror(self) -> bool:
         """Returns whether the agent serves linearizable reads without forwarding them."""
         with as_failure():
             result = self._client.get(CONFIG, patience=DEADLINE)
-        return result.of_copy and result.consistency == "linearizable"
+        return result.from_mirror and result.consistency == "linearizable"
 
 
 class LibraryApplication(Application):

@@ -96,7 +96,7 @@ class Deployment:
             application.start()
         self.check()
 
-    def tell(self, event: str) -> None:
+    def log_event(self, event: str) -> None:
         self.story.append(f"{time.monotonic() - self._began:6.1f} s  {event}")
         print(self.story[-1], flush=True)
 
@@ -133,8 +133,8 @@ class Deployment:
             if code != 1 or member.restarts_left == 0:
                 raise Violation("G8" if REPLACED in member.log else "G13",
                                 f"{member} of the current store exited with code {code}:\n"
-                                + member.last_words())
-            self.tell(f"  {member} has exited with code 1, and is restarted")
+                                + member.last_errors())
+            self.log_event(f"  {member} has exited with code 1, and is restarted")
             member.restarts_left -= 1
             member.boot()
 
@@ -179,7 +179,7 @@ class Deployment:
             member.disk = dataclasses.replace(member.disk, data=expected,
                                               peers=frozenset(store.members))
             # A restored store can serve reads just before it has an incarnation.
-            if incarnation := response.marks.get("holdfast-incarnation"):
+            if incarnation := response.trailers.get("holdfast-incarnation"):
                 number = self._incarnations.setdefault(incarnation, store.number)
                 require(number == store.number, "G1",
                         f"{store} may have lost writes, but has the incarnation of store {number}")

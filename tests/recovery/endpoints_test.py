@@ -72,7 +72,7 @@ class Endpoints(OperatorTest):
         self.check_all_give_up(self.unresponsive())
 
     def test_writes_fail_over_to_the_next_endpoint(self):
-        self.found_store(1)
+        self.start_store(1)
         for number, first in enumerate((self.address(), self.unresponsive())):
             for words in (f"role add r{number}", f"user add u{number}:password", "compact --all", "alarm list"):
                 done = run("holdfastctl", f"--endpoints={first},{self.member.client}", "--timeout=4s", *words.split())

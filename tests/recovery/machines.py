@@ -18,7 +18,7 @@ from pathlib import Path
 
 from operators import NEW, Member  # This import also adds the folder of `network` to the path.
 from model import Data
-from network import ENDS, LOOK_UP, Connection, Network, address_of, at_once
+from network import ENDS, EXIT_POLL_SECONDS, Connection, Network, address_of, at_once
 
 MAIN_ZONE = 0
 FORCE = "--force-new-cluster"
@@ -79,7 +79,7 @@ class Machine(Member):
     def accepts_clients(self) -> bool:
         return self.serves_clients and STARTED in self.log
 
-    def last_words(self) -> str:
+    def last_errors(self) -> str:
         """Returns the last errors in the log, or else its end."""
         lines = self.log.splitlines()
         return "\n".join(([line for line in lines if " E " in line or "CHECK" in line]
@@ -182,13 +182,13 @@ class Switch(Network):
         return initiator.zone == target.zone if initiator else target.serves_clients
 
     def _serve(self, front: socket.socket, target: Machine, is_peer: bool) -> None:
-        front.settimeout(LOOK_UP)
+        front.settimeout(EXIT_POLL_SECONDS)
         while not self._closed.is_set():
             if not target.running() or not (is_peer or target.accepts_clients()):
                 # Clients back off much longer after a reset than after a refused connection.
                 if front.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
                     front.shutdown(socket.SHUT_RDWR)  # It stops listening, and keeps its port.
-                self._closed.wait(LOOK_UP)
+                self._closed.wait(EXIT_POLL_SECONDS)
                 continue
             front.listen()
             with contextlib.suppress(OSError), contextlib.ExitStack() as unless_connected:
@@ -216,7 +216,7 @@ class Switch(Network):
                 return False
             connection = Connection(self, accepted, onward)
             connection.start()
-            self.connections = [*self.standing(), connection]
+            self.connections = [*self.open_connections(), connection]
             self._routes[connection] = (initiator, target)
             self._routes = {one: self._routes[one] for one in self.connections}
         return True

@@ -12,10 +12,10 @@ REQUEST_BYTES_MAX = 1536 * 1024
 
 class Migrate(OperatorTest):
     def begin(self, *target_flags: str) -> None:
-        self.found_store(1)
+        self.start_store(1)
         self.target = self.new_member("target")
         self.target.start(NEW, *target_flags)
-        self.target.await_vote()
+        self.target.await_ready()
         self.moved = self.client(self.target.client)
 
     def migrate(self, *words: str, code: int = 0) -> str:
@@ -35,7 +35,7 @@ class Migrate(OperatorTest):
             self.assertGreater(stream.canceled().compact_revision, last + 1)
             self.target.kill()
             self.target.start()
-            self.target.await_vote()
+            self.target.await_ready()
             self.moved = self.client(self.target.client)
         self.assertEqual(self.contents(self.target), {"/config/a": "49", "/config/b": "1"})
 

@@ -70,7 +70,7 @@ class Store:
     voters: list
     standbys: list = dataclasses.field(default_factory=list)
     absent: set = dataclasses.field(default_factory=set)  # members that are cut off or down
-    given_up: frozenset = frozenset()  # the machines that this store has promised to notify
+    to_notify: frozenset = frozenset()  # the machines that this store has promised to notify
     token: str = "first"
     # For a replaced store: "running", "killed", "paused", or "stopped" once it has been notified.
     state: str = "running"

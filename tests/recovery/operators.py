@@ -11,7 +11,7 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).resolve().parents[1] / "agent"))
 
 from agents import (ENVIRONMENT, NO_GUARDS, AgentTest, eventually, holdfastctl,  # noqa: E402, F401
-                    main, once, prefix, refusal_of, run)
+                    main, await_result, prefix, refusal_of, run)
 from members import NEW, PATIENCE, Member  # noqa: E402, F401
 
 JOIN = "--initial-cluster-state=existing"
@@ -36,13 +36,13 @@ class OperatorTest(AgentTest):
     def contents(self, member: Member) -> dict[str, str]:
         client = self.client(member.client, self.store.token)
         try:
-            return once(lambda: client.get("/config/")).values
+            return await_result(lambda: client.get("/config/")).values
         finally:
             client.close()
 
     def leader(self) -> Member:
-        return once(lambda: next((one for one in self.members
-                                  if one.status().get("leader") == one.id()), None))
+        return await_result(lambda: next((one for one in self.members
+                                          if one.status().get("leader") == one.id()), None))
 
     def copy_disk(self, member: Member) -> Path:
         """Copies the member's data directory. The member must be down."""
@@ -57,14 +57,14 @@ class OperatorTest(AgentTest):
     def snapshot_disks(self) -> list[Path]:
         self.kill_store()
         images = [self.copy_disk(member) for member in self.members]
-        self.revive_store()
+        self.restart_store()
         return images
 
     def put_disks_back(self, images: list[Path]) -> None:
         self.kill_store()
         for member, image in zip(self.members, images):
             self.put_disk_back(member, image)
-        self.revive_store()
+        self.restart_store()
 
     def supervise(self, member: Member, *flags: str) -> str:
         """Restarts the member after each failure until it is ready, as systemd does.

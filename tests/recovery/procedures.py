@@ -34,7 +34,7 @@ class Procedures(Deployment):
         self.switch.move([machine], MAIN_ZONE, serves_clients=True)
 
     def fill_log(self) -> None:
-        self.tell("  a few megabytes are written")
+        self.log_event("  a few megabytes are written")
         for _ in range(BULK_PUTS):
             self.change(self.store, "bulk", self.random.randbytes(BULK_BYTES // 2).hex())
         self.change(self.store, "bulk", None)
@@ -61,11 +61,11 @@ class Procedures(Deployment):
                 self.wait(f"{machine} starts", machine.has_started_or_exited)
                 self.observe(self.random.uniform(0, 0.3))
                 if self.chance():
-                    self.tell(f"  {machine} is killed while it catches up, and restarted")
+                    self.log_event(f"  {machine} is killed while it catches up, and restarted")
                     machine.kill()
                     machine.boot()
                 else:
-                    self.tell(f"  {machine} loses its connections while it catches up")
+                    self.log_event(f"  {machine} loses its connections while it catches up")
                     self.switch.move([machine], next(_zones))
                     self.switch.move([machine], MAIN_ZONE)
             self.wait(f"{machine} has joined", lambda: "published" in machine.log)
@@ -74,14 +74,14 @@ class Procedures(Deployment):
 
     def add(self, learner: bool = False, interrupt: bool = False) -> Machine:
         machine = self.spare()
-        self.tell(f"  {machine} is added as a {'learner' if learner else 'voter'}")
+        self.log_event(f"  {machine} is added as a {'learner' if learner else 'voter'}")
         self.announce(machine, "add", machine.name, *(["--learner"] if learner else []))
         (self.store.standbys if learner else self.store.voters).append(machine)
         self.join(machine, interrupt)
         return machine
 
     def remove(self, machine: Machine) -> None:
-        self.tell(f"  {machine} is removed")
+        self.log_event(f"  {machine} is removed")
         (self.store.voters if machine in self.store.voters else self.store.standbys).remove(machine)
         self.unlist(machine)
         machine.wipe()
@@ -94,7 +94,7 @@ class Procedures(Deployment):
     def replace(self, lost: Machine, interrupt: bool = False) -> None:
         machine, member = self.spare(), self.wait("the members are listed",
                                                   lambda: self.id_of(lost))
-        self.tell(f"  {lost} is gone for good, and {machine} replaces it")
+        self.log_event(f"  {lost} is gone for good, and {machine} replaces it")
         lost.wipe()
         self.announce(machine, "replace", member)
         self.store.voters[self.store.voters.index(lost)] = machine
@@ -112,7 +112,7 @@ class Procedures(Deployment):
 
     def snapshot_disks(self) -> tuple[Store, dict]:
         """Returns the store as it is in the images, and the image of each member."""
-        self.tell(f"  the disks of {self.store.members} are snapshotted")
+        self.log_event(f"  the disks of {self.store.members} are snapshotted")
         self.check_members()
         then = self.store.copy()
         for member in then.members:
@@ -130,7 +130,7 @@ class Procedures(Deployment):
         """Makes the members of the current store fail. They may come back later."""
         old = self.store.copy(state=how or self.random.choice(["running", "killed", "paused"]))
         old.absent = {but} if but else set()
-        self.tell(f"  {old.present} are {'cut off' if old.state == 'running' else old.state}")
+        self.log_event(f"  {old.present} are {'cut off' if old.state == 'running' else old.state}")
         self.store.absent.update(old.present)
         for member in old.present:
             if old.state == "killed":
@@ -176,16 +176,16 @@ class Procedures(Deployment):
 
     def force(self, survivor: Machine) -> None:
         """Forces a new cluster on `survivor`. Every other member must have been abandoned."""
-        self.tell(f"  store {self.store.number + 1} is forced on {survivor}")
+        self.log_event(f"  store {self.store.number + 1} is forced on {survivor}")
         self.prepare_force(survivor)
         self.reclaim(survivor, wipe=False)
         self.succeed(survivor.disk.data, [survivor], token=self.store.token,
-                     given_up=survivor.disk.peers - {survivor})
+                     to_notify=survivor.disk.peers - {survivor})
         survivor.boot(FORCE)
         self.begin_history()
         if self.chance(0.4):
             flags = [FORCE] if self.chance(0.3) else []  # A flag that was left in place is ignored.
-            self.tell(f"  {survivor} crashes, and restarts with the flags {flags}")
+            self.log_event(f"  {survivor} crashes, and restarts with the flags {flags}")
             survivor.kill()
             survivor.boot(*flags)
         self.check_members()
@@ -195,7 +195,7 @@ class Procedures(Deployment):
         old = self.abandon(how, but=survivor)
         self.force(survivor)
         if old.state == "running" and old.has_quorum():
-            self.tell(f"  {old} still takes writes")
+            self.log_event(f"  {old} still takes writes")
             self.write(old)
             self.check_members(old)
 
@@ -204,11 +204,11 @@ class Procedures(Deployment):
         is_implied = self.in_backup.intersection(machines)
         is_stated = (self.chance(0.3) or not is_implied) and restore_has("--replace-source")
         options = ["--replace-source"] if is_stated else []
-        self.tell(f"  store {self.store.number + 1} is restored on {machines} with {options}")
+        self.log_event(f"  store {self.store.number + 1} is restored on {machines} with {options}")
         for machine in machines:
             self.reclaim(machine)
         self.succeed(self.backed_up, machines, token=f"restored-{self.store.number}",
-                     given_up=self.in_backup if is_stated else frozenset())
+                     to_notify=self.in_backup if is_stated else frozenset())
         self.restore(machines, self.store.token, *options)
         self.begin_history()
 
@@ -226,13 +226,13 @@ class Procedures(Deployment):
 
     def show_to_clients(self, old: Store) -> None:
         """Lets the clients reach a replaced store, and for a while nothing else."""
-        self.tell(f"  {old} comes back, and clients can reach only replaced stores")
+        self.log_event(f"  {old} comes back, and clients can reach only replaced stores")
         self.wake(old)
         self.switch.move(self.store.present, serves_clients=False)
         self.switch.move(old.present, serves_clients=True)
         self.check_refusals(old)
         if self.chance():
-            self.tell("  the agent and the library restart")
+            self.log_event("  the agent and the library restart")
             for application in self.active:
                 application.restart(kill=False)
             self.check_refusals(old)
@@ -243,13 +243,13 @@ class Procedures(Deployment):
 
         Otherwise the two never connect.
         """
-        return member in self.store.given_up or not member.disk.peers.isdisjoint(self.store.present)
+        return member in self.store.to_notify or not member.disk.peers.isdisjoint(self.store.present)
 
     def reconnect(self, old: Store) -> None:
         """Heals the network between a replaced store and the current one."""
         finders = [member for member in old.present if self.can_find_store(member)]
         crashes, starts_late = self.chance(), self.chance()
-        self.tell(f"  {old} can reach the current store" + (", which restarts" if crashes else ""))
+        self.log_event(f"  {old} can reach the current store" + (", which restarts" if crashes else ""))
         if not (starts_late and finders == old.present):
             # Members that cannot find the current store depend on a notice from the others.
             self.wake(old)
@@ -267,7 +267,7 @@ class Procedures(Deployment):
             code = member.exit_code()
             require(code == 0 and REPLACED in member.log and (member.data / "replaced").exists(),
                     "G8", f"{member} exited with code {code}, but not as a replaced member:\n"
-                    + member.last_words())
+                    + member.last_errors())
         self.check_members()
         for member in old.present:
             member.kill()

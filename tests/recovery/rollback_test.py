@@ -6,14 +6,14 @@ Its agents and backups have seen writes that the images lack.
 
 import signal
 
-from operators import NO_GUARDS, OperatorTest, eventually, main, once, prefix, run
+from operators import NO_GUARDS, OperatorTest, eventually, main, await_result, prefix, run
 
 LOST_WRITES = 4
 
 
 class RolledBack(OperatorTest):
     def begin(self, size: int = 1) -> None:
-        self.found_store(size)
+        self.start_store(size)
         self.store.put("/config/kept", "1")
         self.images = self.snapshot_disks()
 
@@ -34,9 +34,9 @@ class Agents(RolledBack):
             response = client.get("/config/")
             if response.consistency == "linearizable":
                 self.assertEqual(response.values, wanted)
-            return response.of_copy and response.consistency == "linearizable"
+            return response.from_mirror and response.consistency == "linearizable"
 
-        once(current)
+        await_result(current)
         self.assertEqual(client.local("/config/").values, wanted)
 
     def connected_again(self, new_writes: int, size: int = 1) -> None:
@@ -73,7 +73,7 @@ class Agents(RolledBack):
         self.write_new_keys(new_writes)
         agent.start()
         if override:
-            once(lambda: agent.client().local("/config/new0").value == "y")
+            await_result(lambda: agent.client().local("/config/new0").value == "y")
             agent.override("--clear")
         self.assert_follows(agent)
 
@@ -92,7 +92,7 @@ class Agents(RolledBack):
         watch = agent.client().watch("/config/")
         self.write_what_is_lost()
         self.kill_store()
-        self.revive_store()
+        self.restart_store()
         last = self.store.put("/config/after", "1")
         self.assertEqual(len(watch.events(last)), LOST_WRITES + 1)
         self.assertNotIn("has diverged", agent.log)
@@ -108,7 +108,7 @@ class Epochs(RolledBack):
         first = self.store.put("/config/a", "1")
         before = self.epoch(self.member, first)
         self.kill_store()
-        self.revive_store()
+        self.restart_store()
         second = self.store.put("/config/a", "2")
         self.assertEqual({self.epoch(one, first) for one in self.members}, {before})
         later = {self.epoch(one, second) for one in self.members}

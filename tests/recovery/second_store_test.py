@@ -9,7 +9,7 @@ import shutil
 import signal
 
 from operators import (NEW, NO_GUARDS, REFUSED, OperatorTest, eventually, health, holdfastctl,
-                       main, once, prefix, refusal_of, run)
+                       main, await_result, prefix, refusal_of, run)
 
 REPLACED = "was replaced by --force-new-cluster"
 
@@ -17,7 +17,7 @@ REPLACED = "was replaced by --force-new-cluster"
 class Forced(OperatorTest):
     def setUp(self):
         super().setUp()
-        self.found_store(3)
+        self.start_store(3)
         self.store.put("/config/a", "old")
         *self.old, self.survivor = self.members
         self.contents(self.survivor)
@@ -25,7 +25,7 @@ class Forced(OperatorTest):
     def force(self) -> None:
         self.survivor.kill()
         self.survivor.start(NEW, "--force-new-cluster")
-        self.survivor.await_vote()
+        self.survivor.await_ready()
 
     def assert_old_members_exit(self) -> None:
         for member in self.old:
@@ -52,8 +52,8 @@ class Forced(OperatorTest):
     def test_members_that_have_removed_the_survivor_are_notified(self):
         survivor_id = f"{int(self.survivor.id()):x}"
         self.survivor.kill()
-        once(lambda: run("holdfastctl", self.endpoints(*self.old), "member", "remove",
-                         survivor_id).returncode == 0)
+        await_result(lambda: run("holdfastctl", self.endpoints(*self.old), "member", "remove",
+                                 survivor_id).returncode == 0)
         for member in self.old:
             member.signal(signal.SIGSTOP)
         self.force()
@@ -68,14 +68,14 @@ class Forced(OperatorTest):
             member.kill()
         self.force()
         self.client(self.survivor.client).put("/config/a", "new")
-        once(lambda: agent.client().local("/config/a").value == "new")
+        await_result(lambda: agent.client().local("/config/a").value == "new")
         self.ctl("backup", backups)
         self.survivor.kill()
         for member in self.old:
             member.start()
         for member in self.old:
-            member.await_vote()
-        agent.says(REPLACED)
+            member.await_ready()
+        agent.await_log(REPLACED)
         for restart in False, True:
             if restart:
                 agent.kill()
@@ -94,7 +94,7 @@ class Forced(OperatorTest):
         for member in self.members:
             member.listen = "http://" + self.address()
             member.start()
-        self.survivor.await_vote()
+        self.survivor.await_ready()
         status = run("holdfastctl", self.endpoints(), "status")
         self.assertEqual(status.returncode, REFUSED, status)
         self.assertRegex(status.stderr, f"two different stores .* older one, at {self.old[0].client}")
@@ -102,7 +102,7 @@ class Forced(OperatorTest):
     def test_a_migration_does_not_resume_from_the_replaced_source(self):
         target = self.new_member("target")
         target.start()
-        target.await_vote()
+        target.await_ready()
         source = ",".join(member.client for member in self.members)
 
         def migrate():
@@ -122,7 +122,7 @@ class Forced(OperatorTest):
 
     def test_a_client_that_names_a_newer_store_stops_no_member(self):
         response = self.store.get("/config/a")
-        incarnation = int(response.marks["holdfast-incarnation"], 16)
+        incarnation = int(response.trailers["holdfast-incarnation"], 16)
         newer = f"{response.body.header.cluster_id:x}.{incarnation ^ 1:x}.1"
         with self.refused("UNAVAILABLE", "holdfast: STORE_REPLACED"):
             self.store.ask("Put", [("holdfast-store", newer)], key=b"/config/a", value=b"lost")
@@ -137,7 +137,7 @@ class Forced(OperatorTest):
             member.signal(signal.SIGSTOP)
         self.force()
         self.client(self.survivor.client).put("/config/a", "mistake")
-        once(lambda: agent.client().local("/config/a").value == "mistake")
+        await_result(lambda: agent.client().local("/config/a").value == "mistake")
         for member in self.old:
             member.signal(signal.SIGCONT)
         self.assert_old_members_exit()
@@ -145,7 +145,7 @@ class Forced(OperatorTest):
         self.assertEqual(self.old[0].exit_code(), 1, "the newer store is still running")
         self.survivor.kill()
         self.old[0].start(NEW, "--force-new-cluster")
-        once(lambda: agent.client().local("/config/a").value == "old")
+        await_result(lambda: agent.client().local("/config/a").value == "old")
         self.survivor.launch(NEW)
         self.assertEqual(self.survivor.exit_code(), 0, self.survivor.log)
         self.assertIn(REPLACED, self.survivor.log)
@@ -156,7 +156,7 @@ class Restored(OperatorTest):
 
     def setUp(self):
         super().setUp()
-        self.found_store(3)
+        self.start_store(3)
         self.store.put("/config/a", "old")
         self.ctl("backup", self.folder / "backups")
         *self.old, self.lost = self.members
@@ -168,7 +168,7 @@ class Restored(OperatorTest):
             member.kill()
         self.restore(self.folder / "backups", [self.restored], *words)
         self.restored.start()
-        self.restored.await_vote()
+        self.restored.await_ready()
         for member in self.old:
             member.launch(NEW)
 
@@ -180,7 +180,7 @@ class Restored(OperatorTest):
 
     def assert_production_continues(self) -> None:
         for member in self.old:
-            member.says("belongs to cluster")
+            member.await_log("belongs to cluster")
         for member in *self.old, self.restored:
             self.assertEqual(self.contents(member), {"/config/a": "old"})
 
@@ -201,7 +201,7 @@ class Restored(OperatorTest):
     def test_elsewhere_it_stops_no_member_even_if_production_connects_later(self):
         self.restore_during_an_outage()
         for member in self.old:
-            member.await_vote()
+            member.await_ready()
         holdfastctl(self.endpoints(*self.old), "member", "add", "spare", "--learner", "--peer-urls",
                     self.restored.peer)
         self.assert_production_continues()
@@ -216,20 +216,20 @@ class Restored(OperatorTest):
         shutil.rmtree(self.restored.data)
         self.restore(self.folder / "backups", [self.restored])
         self.restored.start()
-        self.restored.says("independent copy")
+        self.restored.await_log("independent copy")
         self.assert_production_continues()
 
     def test_it_does_not_start_where_a_cluster_that_has_moved_expects_a_member(self):
         self.kill_store()
         shutil.rmtree(self.member.data)
-        self.found_store(1)
+        self.start_store(1)
         self.store.put("/config/a", "old")
         self.ctl("snapshot", "save", self.folder / "alone")
         grown = []
         for name in "de":
             grown.append(self.add(name=name))
             grown[-1].start()
-            grown[-1].await_vote()
+            grown[-1].await_ready()
         self.await_voters(3)
         self.member.kill()
         self.contents(grown[0])
@@ -246,7 +246,7 @@ class Restored(OperatorTest):
         for member in self.old:
             member.kill()
         self.lost.start(NEW, "--force-new-cluster")
-        self.lost.await_vote()
+        self.lost.await_ready()
         self.ctl("backup", self.folder / "backups")
         self.lost.kill()
         self.restore_during_an_outage("--replace-source")
@@ -257,7 +257,7 @@ class Restored(OperatorTest):
         self.assert_replaced()
         self.restored.kill()
         self.old[0].start(NEW, "--force-new-cluster")
-        self.old[0].await_vote()
+        self.old[0].await_ready()
         self.restored.launch(NEW)
         self.assertEqual(self.restored.exit_code(), 0, self.restored.log)
         self.assertEqual(self.contents(self.old[0]), {"/config/a": "old"})
@@ -276,7 +276,7 @@ class Restored(OperatorTest):
 
 class Joiner(OperatorTest):
     def test_it_raises_no_alarm_for_data_that_was_deleted_before_it_joined(self):
-        self.found_store(1, "--snapshot-count=100000")
+        self.start_store(1, "--snapshot-count=100000")
         for i in range(60):
             self.store.put(f"/reports/{i}", os.urandom(100_000).hex())
         self.store.put("/config/a", "1")
@@ -286,7 +286,7 @@ class Joiner(OperatorTest):
         joiner = self.add(learner=True)
         joiner.start(NEW, "--quota-backend-bytes=4MiB")
         self.assertEqual(self.contents(joiner), {"/config/a": "2"})
-        joiner.says("defragmenting")
+        joiner.await_log("defragmenting")
         eventually(lambda: int(joiner.status()["dbSize"]) < 1 << 20)
         self.client(joiner.client).put("/config/a", "3")
         self.assertEqual(self.ctl("alarm", "list"), "")
@@ -299,7 +299,7 @@ class FirstMember(OperatorTest):
         for name in "bc":
             member = self.add(name=name)
             member.start()
-            member.await_vote()
+            member.await_ready()
         self.await_voters(3)
         self.store.put("/config/a", "1")
         eventually(lambda: (self.member.data / "peer_urls").exists() and
@@ -331,7 +331,7 @@ class FirstMember(OperatorTest):
             self.assertIn("second store", self.rejoins())
 
     def test_on_a_copy_from_when_it_was_alone_it_rejoins(self):
-        self.found_store(1)
+        self.start_store(1)
         [image] = self.snapshot_disks()
         self.grow()
         self.member.kill()
@@ -340,19 +340,19 @@ class FirstMember(OperatorTest):
         self.assertIn("second store", self.rejoins())
 
     def test_with_damaged_data_it_is_rebuilt(self):
-        self.found_store(1)
+        self.start_store(1)
         self.grow()
         self.member.kill()
         shutil.rmtree(self.member.data / "log")
         self.member.start()
-        self.member.await_vote()
+        self.member.await_ready()
         self.assertEqual(self.contents(self.member), {"/config/a": "1"})
 
 
 class Advice(OperatorTest):
     def setUp(self):
         super().setUp()
-        self.found_store(3)
+        self.start_store(3)
         leader = self.leader()
         self.store = self.client(leader.client)
         self.follower = next(member for member in self.members if member is not leader)
@@ -361,7 +361,7 @@ class Advice(OperatorTest):
         self.follower.stop()
         image = self.copy_disk(self.follower)
         self.follower.start()
-        self.follower.await_vote()
+        self.follower.await_ready()
         for i in range(20):
             self.store.put("/config/a", str(i))
         self.contents(self.follower)
@@ -382,7 +382,7 @@ class Advice(OperatorTest):
 
 class Directories(OperatorTest):
     def test_no_cluster_is_bootstrapped_inside_a_restore_or_a_data_directory(self):
-        self.found_store(1)
+        self.start_store(1)
         self.ctl("snapshot", "save", self.folder / "backup")
         restored = self.new_member("restored")
         self.restore(self.folder / "backup", [restored])
@@ -395,7 +395,7 @@ class Directories(OperatorTest):
             self.assertFalse(below.data.exists())
 
     def test_status_shows_release_cluster_version_and_format(self):
-        self.found_store(1, "--store-format=2")
+        self.start_store(1, "--store-format=2")
         release = holdfastctl("--version").split()[1]
         self.assertRegex(self.ctl("status"), rf"RELEASE +LEVEL +FORMAT.*\n.* {release} +0 +2\n")
         self.member.stop()

@@ -18,7 +18,7 @@ class Quota(OperatorTest):
         self.fail("the quota was never reached")
 
     def test_the_alarm_comes_first_and_the_manual_clears_it(self):
-        self.found_store(1, "--quota-backend-bytes=4MiB")
+        self.start_store(1, "--quota-backend-bytes=4MiB")
         self.store.put("/config/small", "1")
         self.store.put("/config/other", "1")
         self.fill()
@@ -41,7 +41,7 @@ class Quota(OperatorTest):
         self.assertEqual(self.contents(self.member), {"/config/other": "1", "/config/again": "1"})
 
     def test_compact_needs_a_revision_or_all(self):
-        self.found_store(1)
+        self.start_store(1)
         revision = [self.store.put("k", str(i)) for i in range(3)][1]
         for words in ([], [str(revision), "--all"], [""]):
             self.assertEqual(run("holdfastctl", self.endpoints(), "compact", *words).returncode, 2)
@@ -64,7 +64,7 @@ class Disk(OperatorTest):
         wrapper = self.script("holdfastd", f"""exec /usr/bin/unshare -rm /bin/sh -c \\
             '/bin/mount -t tmpfs -o size={megabytes}m none {self.member.data} && exec "$0" "$@"' {NEW} "$@" """)
         self.member.start(wrapper, *flags)
-        self.member.says("has format 3")
+        self.member.await_log("has format 3")
         self.store = self.client(self.member.client)
 
     def test_the_end_of_a_lease_does_not_fill_it(self):
@@ -75,7 +75,7 @@ class Disk(OperatorTest):
             count += 1
         self.assertGreater(count, 50)
         revision = self.store.ask("LeaseRevoke", ID=lease).revision
-        self.member.says(f"compacting the history to revision {revision}")
+        self.member.await_log(f"compacting the history to revision {revision}")
         self.ctl("compact", "--all")
         self.ctl("defrag")
         eventually(lambda: self.ctl("alarm", "disarm") == "")

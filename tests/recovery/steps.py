@@ -20,7 +20,7 @@ def step(method):
 
 class Steps(Procedures):
     def take(self, name: str) -> None:
-        self.tell(name)
+        self.log_event(name)
         self.write()
         store, sleeps = self.store, self.chance()
         if sleeps:
@@ -36,7 +36,7 @@ class Steps(Procedures):
         self.check()
 
     def finish(self) -> None:
-        self.tell("finally, all old members come back, and the store grows to three voters")
+        self.log_event("finally, all old members come back, and the store grows to three voters")
         for old in self.unstopped():
             self.reconnect(old)
         self.grow()
@@ -74,7 +74,7 @@ class Steps(Procedures):
         member = self.any_voter()
         is_founder = self.store.number == 1 and self.store.members == self.machines[:3]
         state = "--initial-cluster-state=new" if self.chance() and is_founder else JOIN
-        self.tell(f"  {member} loses its disk, and starts with {state}")
+        self.log_event(f"  {member} loses its disk, and starts with {state}")
         member.wipe()
         member.restarts_left = REPAIR_RESTARTS
         self.join(member, state=state)
@@ -82,7 +82,7 @@ class Steps(Procedures):
     @step
     def put_one_back(self) -> None:
         member = self.any_voter()
-        self.tell(f"  {member} is put back to an older copy of its disk")
+        self.log_event(f"  {member} is put back to an older copy of its disk")
         member.kill()
         image = member.take_image()
         member.boot()
@@ -119,7 +119,7 @@ class Steps(Procedures):
     @step
     def fill_disk(self) -> None:
         member = self.random.choice(self.store.voters)
-        self.tell(f"  the disk of {member} is full")
+        self.log_event(f"  the disk of {member} is full")
         member.stop()
         member.boot("--disk-reserve-bytes=1000000GiB")
         self.wait("NOSPACE is raised", lambda: "NOSPACE" in self.ctl("alarm", "list"))
@@ -146,7 +146,7 @@ class Steps(Procedures):
         """Kills and restarts some members and applications."""
         members = self.random.sample(self.store.members,
                                      self.random.randint(1, len(self.store.members)))
-        self.tell(f"  {members}, the agent and the library crash")
+        self.log_event(f"  {members}, the agent and the library crash")
         self.restart(members)
         for application in self.active:
             application.restart(kill=True)
@@ -174,7 +174,7 @@ class Steps(Procedures):
             self.remove(standby)
         self.fill_log()  # After a crash, the survivor then takes a moment to replay its log.
         self.check_members()
-        self.tell(f"  {survivor} is cut off")
+        self.log_event(f"  {survivor} is cut off")
         self.store.absent.add(survivor)
         self.isolate([survivor])
         self.write()
@@ -220,7 +220,7 @@ class Steps(Procedures):
         old = self.random.choice([old for old in self.replaced if old.state == "stopped"])
         member = self.random.choice(old.present)
         if not member.disk.peers.isdisjoint(self.store.present):
-            self.tell(f"  a force on {member} is refused while the current store responds")
+            self.log_event(f"  a force on {member} is refused while the current store responds")
             self.prepare_force(member)
             self.switch.move([member], self.store.present[0].zone)
             disk = member.disk
@@ -271,7 +271,7 @@ class Steps(Procedures):
         """Nothing that is done to a copy in a test environment may disturb production."""
         copy = self.staging
         if self.chance() and restore_has("--replace-source"):
-            self.tell("  a restore with --replace-source does not start while its source runs")
+            self.log_event("  a restore with --replace-source does not start while its source runs")
             self.ctl("backup", self.backups, "--full")
             self.back_up()
             self.restore([copy], "staging", "--replace-source")
@@ -279,15 +279,15 @@ class Steps(Procedures):
                       NOTICE_SECONDS)
             require(copy.exit_code() != 0, "G8", f"the start did not fail: {copy.log}")
         options = ["--copy"] if self.chance() and restore_has("--copy") else []
-        self.tell(f"  a copy is restored at another address with {options}")
+        self.log_event(f"  a copy is restored at another address with {options}")
         self.restore([copy], "staging", *options)
         self.check_restored(copy)
         if self.chance():
-            self.tell("  the copy is forced")
+            self.log_event("  the copy is forced")
             copy.kill()
             copy.boot(FORCE)
         self.wait("the copy accepts a write", lambda: ctl([copy.client], "put", KEYS[0], "test"))
-        self.tell("  its machine is added to production by mistake, and removed again")
+        self.log_event("  its machine is added to production by mistake, and removed again")
         self.announce(copy, "add", copy.name, "--learner")
         self.observe(1)
         self.unlist(copy)
@@ -302,7 +302,7 @@ class Steps(Procedures):
 
     def revert(self, then: Store, images: dict) -> None:
         """Starts the members that have an image, as a new history of the same store."""
-        self.tell(f"  {list(images)} are put back")
+        self.log_event(f"  {list(images)} are put back")
         for member in self.store.members:
             member.kill()
         self.switch_to(then)
@@ -328,7 +328,7 @@ class Steps(Procedures):
             self.write_what_is_lost()
         self.check_members()
         self.abandon("killed")
-        self.tell(f"  {then.members} are put back")
+        self.log_event(f"  {then.members} are put back")
         for member, image in images.items():
             self.reclaim(member)
             member.put_back(image)
@@ -360,10 +360,10 @@ class Steps(Procedures):
             self.change(self.store, "filler", str(number))
         self.check_applications()
         if self.chance(0.3):
-            self.tell("  they restart")
+            self.log_event("  they restart")
             self.restart(then.present)
         self.check_members()
-        self.tell(f"  {unreverted} returns with a {'longer' if lost_is_longer else 'shorter'} log")
+        self.log_event(f"  {unreverted} returns with a {'longer' if lost_is_longer else 'shorter'} log")
         self.configure(unreverted)
         unreverted.boot()
         self.wait(f"{unreverted} exits", lambda: self.has_left_silently(unreverted), "G13",

@@ -11,7 +11,7 @@ auto AuthOf(const Config& config) {
                     config.bcrypt_cost, config.password_min_length);
 }
 
-TEST(AuthFlags, ComeFromAllThreePlacesAndOpenNoFile) {
+TEST(AuthFlags, ComeFromArgumentsEnvironmentOrConfigAndOpenNoKeyFile) {
   const test::Scratch files;
   const std::string file = files.Write("toml",
                                        "auth-token = ['jwt', 'priv-key=nowhere']\nauth-token-ttl = "
@@ -53,7 +53,7 @@ TEST(AuthFlags, WhatAnEarlierReleaseStartedWithStillStarts) {
   }
 }
 
-TEST(AuthFlags, ALeastLengthThatNoPasswordHasIsAnError) {
+TEST(AuthFlags, AMinimumLengthAboveTheMaximumIsAnError) {
   EXPECT_TRUE(ParseCommandLine({"--password-min-length=72"}, {}).ok());
   EXPECT_FALSE(ParseCommandLine({"--password-min-length=73"}, {}).ok());
 }

@@ -51,7 +51,7 @@ class Jwt : public testing::Test {
   static std::unique_ptr<JwtTokens> Signer(const std::string& method) {
     return Open(fmt::format("pub-key=@{0}.pub,priv-key=@{0}.key,sign-method={0}", method));
   }
-  static std::string Theirs(const std::string& name) { return Files().Read(name + ".theirs"); }
+  static std::string PyJwtToken(const std::string& name) { return Files().Read(name + ".theirs"); }
   static absl::StatusOr<std::string> WithPayload(const std::string& payload) {
     return JwtKey::Make("HS256", "", base::Secret(Files().Read("HS256.key")))->Sign(payload);
   }
@@ -84,7 +84,7 @@ TEST_F(Jwt, TheExamplesOfRfc7515AndRfc8037Verify) {
 TEST_F(Jwt, EveryMethodWorksBothWaysWithPyJwt) {
   for (const std::string method : kAllMethods) {
     const auto tokens = Signer(method);
-    EXPECT_THAT(tokens->Verify(Theirs(method), kSignedAt),
+    EXPECT_THAT(tokens->Verify(PyJwtToken(method), kSignedAt),
                 testing::Optional(testing::FieldsAre(kOddName, 7, 1300)))
         << method;
     Files().Write(method + ".ours", tokens->Sign(kOddName, 7, kSignedAt).value());
@@ -92,26 +92,26 @@ TEST_F(Jwt, EveryMethodWorksBothWaysWithPyJwt) {
   EXPECT_EQ(PyJwt("verify"), 0);
 }
 
-TEST_F(Jwt, TheAlgorithmIsTheFlagsAndNeverTheTokens) {
+TEST_F(Jwt, TheAlgorithmComesFromTheFlagAndNeverFromTheToken) {
   for (const std::string method : kAllMethods) {
     const auto tokens = Signer(method);
     for (const std::string other : kAllMethods) {  // The RS and PS methods share one key.
-      EXPECT_EQ(tokens->Verify(Theirs(other), kSignedAt).has_value(), other == method)
+      EXPECT_EQ(tokens->Verify(PyJwtToken(other), kSignedAt).has_value(), other == method)
           << method << other;
     }
     for (const char* other : {"none", "crit", "misnamed"}) {
-      EXPECT_FALSE(tokens->Verify(Theirs(other), kSignedAt)) << method << other;
+      EXPECT_FALSE(tokens->Verify(PyJwtToken(other), kSignedAt)) << method << other;
     }
   }
   const auto by_the_public_key = Open("sign-method=HS256,priv-key=@RS256.pub");
   EXPECT_FALSE(Signer("RS256")->Verify(by_the_public_key->Sign("root", 7, 0).value(), 0));
 }
 
-TEST_F(Jwt, NoOtherSpellingOfATokenCountsOrIsRemembered) {
+TEST_F(Jwt, AnAlteredTokenIsNeitherAcceptedNorCached) {
   for (const std::string method : {"HS256", "RS256", "PS256", "ES256", "EdDSA"}) {
     SCOPED_TRACE(method);
     const auto tokens = Signer(method);
-    const std::string token = Theirs(method);
+    const std::string token = PyJwtToken(method);
     ASSERT_TRUE(tokens->Verify(token, kSignedAt));
     for (size_t at = 0; at < token.size(); ++at) {
       EXPECT_FALSE(tokens->Verify(token.substr(0, at), kSignedAt)) << at;
@@ -126,12 +126,12 @@ TEST_F(Jwt, NoOtherSpellingOfATokenCountsOrIsRemembered) {
     }
     const std::string zeroes = token.substr(0, token.rfind('.') + 1) + std::string(86, 'A');
     EXPECT_FALSE(tokens->Verify(zeroes, kSignedAt));
-    EXPECT_EQ(tokens->remembered(), 1u);
+    EXPECT_EQ(tokens->cache_size(), 1u);
     EXPECT_EQ(ERR_peek_error(), 0u);
   }
 }
 
-TEST_F(Jwt, ARememberedTokenStillBeginsAndEnds) {
+TEST_F(Jwt, ACachedTokenIsStillCheckedForItsValidityPeriod) {
   const auto tokens = Open(" sign-method = hs256 , priv-key=@HS256.key, ttl=1m, colour=red,");
   const std::string token = tokens->Sign("ann", 1, 100).value();
   EXPECT_TRUE(tokens->Verify(token, 159));
@@ -141,7 +141,7 @@ TEST_F(Jwt, ARememberedTokenStillBeginsAndEnds) {
   EXPECT_THAT(tokens->Verify(later, 50), testing::Optional(testing::FieldsAre("a", 1'000'000, 99)));
 }
 
-TEST_F(Jwt, ASignatureMendsNoClaims) {
+TEST_F(Jwt, InvalidClaimsAreRejectedDespiteAValidSignature) {
   const auto tokens = Signer("HS256");
   // If a claim appears twice, the last one applies.
   const auto with = [](const std::string& more) {
@@ -167,23 +167,23 @@ TEST_F(Jwt, ASignatureMendsNoClaims) {
   EXPECT_TRUE(absl::IsInvalidArgument(tokens->Sign("\xff", 1, 0).status()));
 }
 
-TEST_F(Jwt, KeysCountInTheFormsThatPeopleHave) {
+TEST_F(Jwt, KeysAreAcceptedInAllCommonFormats) {
   Files().Write("windows", "\xEF\xBB\xBF " +
                                absl::StrReplaceAll(Files().Read("RS256.key"), {{"\n", " \r\n"}}));
   for (const std::string key : {"pub-key=@pkcs1.pub", "priv-key=@pkcs1.key", "priv-key=@windows"}) {
-    EXPECT_TRUE(Open("sign-method=RS256," + key)->Verify(Theirs("RS256"), kSignedAt)) << key;
+    EXPECT_TRUE(Open("sign-method=RS256," + key)->Verify(PyJwtToken("RS256"), kSignedAt)) << key;
   }
   const test::Credentials pair = test::Authority(Files().Path("ca")).Server();
   const auto verifier = Open("sign-method=ES256,pub-key=" + pair.cert_file);
   const auto signer = Open("sign-method=ES256,priv-key=" + pair.key_file);
   EXPECT_TRUE(verifier->Verify(signer->Sign("ann", 1, 0).value(), 0));
-  EXPECT_FALSE(verifier->Verify(Theirs("ES256"), 0));
+  EXPECT_FALSE(verifier->Verify(PyJwtToken("ES256"), 0));
   EXPECT_TRUE(signer->can_sign());
   EXPECT_FALSE(verifier->can_sign());
   EXPECT_TRUE(absl::IsFailedPrecondition(verifier->Sign("ann", 1, 0).status()));
 }
 
-TEST_F(Jwt, AMistakeInTheFlagIsNamedAndNoSecretWithIt) {
+TEST_F(Jwt, AFlagErrorNamesItsCauseAndRevealsNoSecret) {
   for (const char* flag : {"", " ", "simple"}) EXPECT_EQ(TryOpen(flag).value(), nullptr);
   Files().Write("blank", "\n");
   Files().Write("utf16", std::string("\xFF\xFE-\0-\0", 6));
@@ -235,8 +235,8 @@ TEST_F(Jwt, ThreadsShareOneKey) {
   }
 }
 
-TEST(RecentByFingerprint, WhatWasNotAskedForTheLongestMakesRoom) {
-  RecentByFingerprint<int> recent(2);
+TEST(FingerprintCache, EvictsTheLeastRecentlyUsedEntry) {
+  FingerprintCache<int> recent(2);
   recent.FindOrAdd({1}) = 10;
   recent.FindOrAdd({2}) = 20;
   EXPECT_EQ(recent.FindOrAdd({1}), 10);

@@ -17,7 +17,7 @@ namespace holdfast::server {
 namespace {
 
 constexpr char kBusy[] = "etcdserver: too many requests";
-constexpr char kGone[] = "etcdserver: server stopped";
+constexpr char kServerStoppedMessage[] = "etcdserver: server stopped";
 
 class Passwords : public testing::Test {
  protected:
@@ -37,38 +37,38 @@ class Passwords : public testing::Test {
   }
 
   // Submits a login attempt. The returned string stays empty until the pool responds.
-  const std::string& Ask(Attempt attempt) {
-    std::string& answer = answers_.emplace_back();
-    pool_.Check(std::move(attempt), [&answer](const absl::StatusOr<bool>& result) {
-      EXPECT_EQ(answer, "");
-      answer = !result.ok() ? std::string(result.status().message()) : *result ? "yes" : "no";
+  const std::string& Submit(Attempt attempt) {
+    std::string& outcome = outcomes_.emplace_back();
+    pool_.Check(std::move(attempt), [&outcome](const absl::StatusOr<bool>& result) {
+      EXPECT_EQ(outcome, "");
+      outcome = !result.ok() ? std::string(result.status().message()) : *result ? "yes" : "no";
     });
-    return answer;
+    return outcome;
   }
-  void Pass(absl::Duration time = absl::ZeroDuration()) {
+  void AdvanceTime(absl::Duration time = absl::ZeroDuration()) {
     clock_.Advance(time);
     while (pool_.Step()) {
     }
   }
   // Submits a login attempt, and returns the result followed by the number of seconds that it took.
   std::string Await(Attempt attempt) {
-    const std::string& answer = Ask(std::move(attempt));
+    const std::string& outcome = Submit(std::move(attempt));
     int seconds = 0;
-    for (Pass(); answer.empty() && seconds < 100; ++seconds) Pass(absl::Seconds(1));
-    return answer + " " + std::to_string(seconds);
+    for (AdvanceTime(); outcome.empty() && seconds < 100; ++seconds) AdvanceTime(absl::Seconds(1));
+    return outcome + " " + std::to_string(seconds);
   }
   void Fail(int times) {
     for (int i = 0; i < times; ++i) ASSERT_THAT(Await(Ann("wrong")), testing::StartsWith("no"));
   }
-  void GuessAndLeave(size_t from, size_t to) {
+  void GuessAndDisconnect(size_t from, size_t to) {
     for (size_t i = from; i < to; ++i) {
       Attempt guess = Ann(std::to_string(i));
       guess.abandoned = [] { return true; };
-      Ask(guess);
+      Submit(guess);
     }
-    Pass();
+    AdvanceTime();
   }
-  size_t Count(const std::string& answer) const { return std::ranges::count(answers_, answer); }
+  size_t Count(const std::string& outcome) const { return std::ranges::count(outcomes_, outcome); }
 
   void TearDown() override {
     EXPECT_EQ(pool_.waiting(), Count(""));
@@ -78,31 +78,31 @@ class Passwords : public testing::Test {
   }
 
   const std::string hash_ = base::HashPassword(base::Secret("right"), 4).value();
-  std::deque<std::string> answers_;
+  std::deque<std::string> outcomes_;
   base::FakeClockRuntime clock_;
   PasswordPool pool_{&clock_, {.cost = 4, .threads = false}};
 };
 
-TEST_F(Passwords, AStormOfOneAccountIsOneHash) {
+TEST_F(Passwords, ABurstOfIdenticalLoginsCostsOneHash) {
   for (size_t i = 0; i < PasswordPool::kCallersMax; ++i)
-    Ask(Ann("right", std::to_string(i % 20'000)));
-  EXPECT_EQ(Ask(Ann("right")), kBusy);
-  const std::string& other = Ask(Ann("wrong"));
-  Pass();
+    Submit(Ann("right", std::to_string(i % 20'000)));
+  EXPECT_EQ(Submit(Ann("right")), kBusy);
+  const std::string& other = Submit(Ann("wrong"));
+  AdvanceTime();
   EXPECT_EQ(Count("yes"), PasswordPool::kCallersMax);
   EXPECT_EQ(other, "no");
   EXPECT_EQ(pool_.hashes(), 2u);
 }
 
-TEST_F(Passwords, WhatPassedIsRememberedForTenMinutes) {
+TEST_F(Passwords, ACorrectPasswordIsCachedForTenMinutes) {
   EXPECT_EQ(Await(Ann("right")), "yes 0");
-  Pass(absl::Seconds(599));
-  EXPECT_EQ(Ask(Ann("right", "b")), "yes");
-  Pass(absl::Seconds(1));
-  EXPECT_EQ(Ask(Ann("right")), "");
+  AdvanceTime(absl::Seconds(599));
+  EXPECT_EQ(Submit(Ann("right", "b")), "yes");
+  AdvanceTime(absl::Seconds(1));
+  EXPECT_EQ(Submit(Ann("right")), "");
 }
 
-TEST_F(Passwords, ARememberedPasswordEndsWithItsChange) {
+TEST_F(Passwords, APasswordChangeInvalidatesTheCache) {
   Attempt old = Ann("right");
   EXPECT_EQ(Await(old), "yes 0");
   old.password_id = 2;
@@ -112,10 +112,10 @@ TEST_F(Passwords, ARememberedPasswordEndsWithItsChange) {
   EXPECT_EQ(Await(old), "no 0");
 }
 
-TEST_F(Passwords, AProofSparesTheHashOfAPasswordThatCanBe) {
+TEST_F(Passwords, ATokenProofSkipsTheHashOnlyForAWellFormedPassword) {
   Attempt attempt = Ann("right");
-  attempt.proven = true;
-  EXPECT_EQ(Ask(attempt), "yes");
+  attempt.proven_by_token = true;
+  EXPECT_EQ(Submit(attempt), "yes");
   for (const std::string& never :
        {std::string(), std::string("right\0", 6), std::string(73, 'x')}) {
     attempt.password = base::Secret(never);
@@ -124,7 +124,7 @@ TEST_F(Passwords, AProofSparesTheHashOfAPasswordThatCanBe) {
   EXPECT_EQ(pool_.hashes(), 3u);
 }
 
-TEST_F(Passwords, FailuresAreHeldLongerAndLongerWhetherTheUserExistsOrNot) {
+TEST_F(Passwords, TheDelayGrowsWithFailuresWhetherOrNotTheUserExists) {
   Attempt nobody = User(1);
   nobody.hash = "";
   for (const Attempt& attempt : {Ann("wrong"), nobody}) {
@@ -134,70 +134,70 @@ TEST_F(Passwords, FailuresAreHeldLongerAndLongerWhetherTheUserExistsOrNot) {
   }
   EXPECT_EQ(pool_.hashes(), 22u);
   EXPECT_EQ(Await(Ann("wrong", "b")), "no 0");
-  Pass(Guessing::kFailuresKeptFor);
+  AdvanceTime(LoginThrottle::kFailuresKeptFor);
   EXPECT_EQ(Await(Ann("wrong")), "no 0");
 }
 
-TEST_F(Passwords, AYesIsHeldAsANoAndEndsTheRow) {
+TEST_F(Passwords, ASuccessIsDelayedLikeAFailureAndResetsTheDelay) {
   Fail(6);
   EXPECT_EQ(Await(Ann("right")), "yes 4");
   EXPECT_EQ(Await(Ann("wrong")), "no 0");
 }
 
-TEST_F(Passwords, AMisconfiguredNeighbourHarmsNobody) {
+TEST_F(Passwords, ARepeatedWrongPasswordDoesNotDelayTheCorrectOne) {
   Await(Ann("right"));
-  for (int i = 0; i < 100; ++i) Ask(Ann("wrong"));
-  Pass();
+  for (int i = 0; i < 100; ++i) Submit(Ann("wrong"));
+  AdvanceTime();
   EXPECT_EQ(Count("no"), 100u);
   Fail(20);
-  EXPECT_EQ(Ask(Ann("right")), "yes");
+  EXPECT_EQ(Submit(Ann("right")), "yes");
 }
 
-TEST_F(Passwords, WhoTriesManyGetsNoQuickYes) {
+TEST_F(Passwords, AClientThatTriesManyPasswordsGetsNoFastSuccess) {
   Attempt right = Ann("right");
   Await(right);
-  GuessAndLeave(1, Guessing::kGuessesMax);
-  EXPECT_EQ(Ask(right), "yes");
-  GuessAndLeave(0, 1);
-  right.proven = true;
+  GuessAndDisconnect(1, LoginThrottle::kGuessesMax);
+  EXPECT_EQ(Submit(right), "yes");
+  GuessAndDisconnect(0, 1);
+  right.proven_by_token = true;
   EXPECT_EQ(Await(right), "yes 1");
   EXPECT_EQ(Await(Ann("wrong")), "no 1");
   EXPECT_EQ(pool_.hashes(), 3u);
 
-  EXPECT_EQ(Ask(Ann("another")), "");
-  EXPECT_EQ(Ask(Ann("another")), kBusy);
-  EXPECT_EQ(Ask(right), kBusy);
-  EXPECT_EQ(Ask(Ann("right", "b")), "yes");
+  EXPECT_EQ(Submit(Ann("another")), "");
+  EXPECT_EQ(Submit(Ann("another")), kBusy);
+  EXPECT_EQ(Submit(right), kBusy);
+  EXPECT_EQ(Submit(Ann("right", "b")), "yes");
 
-  Pass(Guessing::kOneGuessForgottenIn);
-  EXPECT_EQ(Ask(right), "yes");
-  GuessAndLeave(100, 101);
-  EXPECT_EQ(Ask(right), "");
+  AdvanceTime(LoginThrottle::kForgetGuessInterval);
+  EXPECT_EQ(Submit(right), "yes");
+  GuessAndDisconnect(100, 101);
+  EXPECT_EQ(Submit(right), "");
 }
 
-TEST_F(Passwords, PasswordsThatPassAreNoGuesses) {
-  for (Attempt next = Ann("right"); next.password_id < 3 * Guessing::kGuessesMax;
+TEST_F(Passwords, CorrectPasswordsDoNotCountAsGuesses) {
+  for (Attempt next = Ann("right"); next.password_id < 3 * LoginThrottle::kGuessesMax;
        ++next.password_id) {
     EXPECT_EQ(Await(next), "yes 0");
   }
 }
 
-TEST_F(Passwords, HeldAnswersHaveALimit) {
+TEST_F(Passwords, DelayedResponsesAreLimited) {
   Fail(4);
-  for (size_t i = 0; i < PasswordPool::kHeldMax; ++i) Ask(Ann("wrong"));
-  Pass();
+  for (size_t i = 0; i < PasswordPool::kDelayedMax; ++i) Submit(Ann("wrong"));
+  AdvanceTime();
   EXPECT_EQ(Await(Ann("wrong")), std::string(kBusy) + " 0");
   EXPECT_EQ(Await(Ann("right", "b")), "yes 0");
 }
 
-TEST_F(Passwords, AddressesTakeTurnsAndTheLongestLinePays) {
-  for (size_t i = 0; i < PasswordPool::kJobsMax; ++i) Ask(User(i));
-  const std::string& newest = answers_.back();
-  EXPECT_EQ(Ask(Ann("right")), kBusy);
+TEST_F(Passwords, AddressesAreServedRoundRobinAndTheLongestQueueIsEvicted) {
+  for (size_t i = 0; i < PasswordPool::kJobsMax; ++i) Submit(User(i));
+  const std::string& newest = outcomes_.back();
+  EXPECT_EQ(Submit(Ann("right")), kBusy);
   EXPECT_EQ(newest, "");
-  const std::string& other = Ask(Ann("right", "b"));
+  const std::string& other = Submit(Ann("right", "b"));
   EXPECT_EQ(newest, kBusy);
-  const std::string& equal = Ask(User(5000, "c"));
+  const std::string& equal = Submit(User(5000, "c"));
   for (int i = 0; i < 3; ++i) pool_.Step();
   EXPECT_EQ(other, "yes");
   EXPECT_EQ(equal, "yes");
@@ -205,37 +205,37 @@ TEST_F(Passwords, AddressesTakeTurnsAndTheLongestLinePays) {
   EXPECT_EQ(Count(kBusy), 2u);
 }
 
-TEST_F(Passwords, AHashIsSparedOnlyIfAllHaveLeft) {
-  GuessAndLeave(0, 3);
+TEST_F(Passwords, AHashIsSkippedOnlyIfAllItsCallersHaveLeft) {
+  GuessAndDisconnect(0, 3);
   EXPECT_EQ(pool_.hashes(), 0u);
   EXPECT_EQ(Count(kBusy), 3u);
   Attempt leaves = Ann("right");
   // Another caller arrives at the last moment.
-  leaves.abandoned = [this] { return Ask(Ann("right")).empty(); };
+  leaves.abandoned = [this] { return Submit(Ann("right")).empty(); };
   Await(leaves);
   EXPECT_EQ(Count("yes"), 2u);
   EXPECT_EQ(pool_.hashes(), 1u);
 }
 
-TEST_F(Passwords, StopAnswersEverybodyAndTellsNoHeldAnswer) {
+TEST_F(Passwords, StopFailsEveryCallerAndRevealsNoDelayedResult) {
   Fail(5);
-  Ask(Ann("right"));
-  Pass();
-  Ask(User(1));
-  const auto note = [this](const absl::StatusOr<std::string>& hash) {
-    answers_.emplace_back(hash.status().message());
-    Ask(Ann("right"));
+  Submit(Ann("right"));
+  AdvanceTime();
+  Submit(User(1));
+  const auto record = [this](const absl::StatusOr<std::string>& hash) {
+    outcomes_.emplace_back(hash.status().message());
+    Submit(Ann("right"));
   };
-  pool_.Hash(base::Secret("new"), note);
+  pool_.Hash(base::Secret("new"), record);
   pool_.Stop();
-  pool_.Hash(base::Secret("new"), note);
-  EXPECT_EQ(Count(kGone), 6u);
+  pool_.Hash(base::Secret("new"), record);
+  EXPECT_EQ(Count(kServerStoppedMessage), 6u);
 }
 
-TEST_F(Passwords, HashesAreMadeOnAThreadThatGivesWay) {
+TEST_F(Passwords, HashesAreComputedOnALowPriorityThread) {
   const int own = getpriority(PRIO_PROCESS, 0);
   std::promise<std::string> made;
-  absl::Status refusal;
+  absl::Status error;
   PasswordPool pool(base::Runtime::System(), {.cost = 5});
   pool.Hash(base::Secret("new"), [&](absl::StatusOr<std::string> hash) {
     EXPECT_EQ(getpriority(PRIO_PROCESS, 0), std::min(own + 10, 19));
@@ -245,14 +245,14 @@ TEST_F(Passwords, HashesAreMadeOnAThreadThatGivesWay) {
   EXPECT_THAT(hash, testing::StartsWith("$2b$05$"));
   EXPECT_TRUE(base::PasswordMatches(base::Secret("new"), hash));
   EXPECT_EQ(getpriority(PRIO_PROCESS, 0), own);
-  pool.Hash(base::Secret(std::string(73, 'x')), [&](const auto& none) { refusal = none.status(); });
-  EXPECT_TRUE(absl::IsInvalidArgument(refusal));
+  pool.Hash(base::Secret(std::string(73, 'x')), [&](const auto& none) { error = none.status(); });
+  EXPECT_TRUE(absl::IsInvalidArgument(error));
 }
 
-TEST_F(Passwords, AnIdleThreadWakesForAHeldAnswer) {
-  std::latch answered(Guessing::kHeldFromFailure);
+TEST_F(Passwords, AnIdleThreadWakesForADelayedResponse) {
+  std::latch answered(LoginThrottle::kFailuresBeforeDelay);
   PasswordPool pool(base::Runtime::System(), {.cost = 4});
-  for (int i = 0; i < Guessing::kHeldFromFailure; ++i) {
+  for (int i = 0; i < LoginThrottle::kFailuresBeforeDelay; ++i) {
     pool.Check(Ann(std::to_string(i)), [&answered](absl::StatusOr<bool> matches) {
       EXPECT_FALSE(matches.value());
       answered.count_down();
@@ -261,11 +261,11 @@ TEST_F(Passwords, AnIdleThreadWakesForAHeldAnswer) {
   answered.wait();
 }
 
-TEST_F(Passwords, StoppedAmidCallersItAnswersEachOnce) {
+TEST_F(Passwords, StopUnderLoadRespondsToEachCallerOnce) {
   std::atomic<int> unanswered = 0;
   std::atomic<bool> stopped = false;
   std::atomic_flag failed;
-  std::latch under_way(1);
+  std::latch in_flight(1);
   PasswordPool pool(base::Runtime::System(), {.cost = 4});
   std::vector<std::jthread> callers(3);
   for (std::jthread& caller : callers) {
@@ -277,12 +277,12 @@ TEST_F(Passwords, StoppedAmidCallersItAnswersEachOnce) {
                    [&, right](const absl::StatusOr<bool>& matches) {
                      EXPECT_EQ(matches.value_or(right), right);
                      --unanswered;
-                     if (!right && !failed.test_and_set()) under_way.count_down();
+                     if (!right && !failed.test_and_set()) in_flight.count_down();
                    });
       }
     });
   }
-  under_way.wait();
+  in_flight.wait();
   pool.Stop();
   stopped = true;
   callers.clear();

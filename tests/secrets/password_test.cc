@@ -9,7 +9,7 @@ namespace holdfast::base {
 namespace {
 
 // The hash of "pässword", taken from the database of an etcd 3.4.23.
-constexpr char kOfEtcd[] = "$2a$04$RODXTWrIaTNSC3LDCgdz7emROpzZD6um5DGEzHBaTNqvLJeeymWs6";
+constexpr char kEtcdHash[] = "$2a$04$RODXTWrIaTNSC3LDCgdz7emROpzZD6um5DGEzHBaTNqvLJeeymWs6";
 
 static_assert(!fmt::is_formattable<Secret>::value);
 static_assert(!std::is_convertible_v<Secret, std::string_view>);
@@ -27,7 +27,7 @@ TEST(Secret, IsCopiedAndMovedWhole) {
   EXPECT_EQ(second.Reveal(), "");
 }
 
-TEST(Secret, WipeReachesBehindTheEnd) {
+TEST(Secret, WipeAlsoClearsUnusedCapacity) {
   std::string text(100, 'x');
   text.resize(3);
   Wipe(&text);
@@ -35,9 +35,9 @@ TEST(Secret, WipeReachesBehindTheEnd) {
   EXPECT_EQ(std::string(text.data(), 100), std::string(100, '\0'));
 }
 
-TEST(Password, HashesOfOthersVerify) {
+TEST(Password, HashesFromOtherImplementationsVerify) {
   const std::pair<std::string, std::string> known[] = {
-      {"pässword", kOfEtcd},
+      {"pässword", kEtcdHash},
       // Test vectors from Go's bcrypt and from Openwall's.
       {"allmine", "$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga"},
       {"U*U", "$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW"},
@@ -63,7 +63,7 @@ TEST(Password, ANewHashHasItsCostAndItsOwnSalt) {
   }
 }
 
-TEST(Password, WhatBcryptWouldCutIsNotSetAndOpensNothing) {
+TEST(Password, APasswordThatBcryptWouldTruncateIsRejected) {
   const std::string longest = "secret" + std::string(kPasswordBytesMax - 6, 'x');
   const std::tuple<std::string, std::string, const char*> cases[] = {
       {longest, longest + "x", "72 bytes"}, {"secret", std::string("secret\0x", 8), "zero byte"}};
@@ -80,8 +80,8 @@ TEST(Password, WhatBcryptWouldCutIsNotSetAndOpensNothing) {
   EXPECT_FALSE(PasswordMatches(Secret(), HashPassword(Secret(), 4).value()));
 }
 
-TEST(Password, OnlyBcryptOfABearableCostIsImported) {
-  const std::string hash = kOfEtcd;
+TEST(Password, OnlyBcryptHashesUpToTheMaximumCostAreImported) {
+  const std::string hash = kEtcdHash;
   for (const std::string& form :
        {hash, hash + "\r\n", absl::Base64Escape(hash), absl::Base64Escape(hash + "\n")}) {
     EXPECT_EQ(ImportPasswordHash(form).value(), hash);

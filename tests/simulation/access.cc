@@ -103,8 +103,8 @@ void SetUpAccess(World& world) {
 // A write must be checked against the permissions at its position in the log, whichever member
 // receives it.
 void ChangeAccessBehindMember(World& world, Dice dice) {
-  const Turn turn(world.granting);
-  const Turn cutting(world.cutting);
+  const OperatorLock lock(world.granting);
+  const OperatorLock cutting(world.cutting);
   AwaitHealth(world);
   if (!world.IsHealthy(Now(), Now()) || world.guest.allowed_since == kNever) return;
   const Periods::Scope fault(world.faults);
@@ -112,20 +112,22 @@ void ChangeAccessBehindMember(World& world, Dice dice) {
   if (const auto status =
           WriteAfterLateChange(world, {"user", "revoke-role", "guest", "reader"}, dice);
       status.has_value() && status->ok()) {
-    Violate("G6/revoked-user-writes", "right after the revocation, before {}", SecondsText(Now()));
+    ReportViolation("G6/revoked-user-writes", "right after the revocation, before {}",
+                    SecondsText(Now()));
   }
   if (const auto status =
           WriteAfterLateChange(world, {"user", "grant-role", "guest", "reader"}, dice);
       status.has_value() && absl::IsPermissionDenied(*status)) {
-    Violate("G13/allowed-user-is-denied", "right after the grant, before {}", SecondsText(Now()));
+    ReportViolation("G13/allowed-user-is-denied", "right after the grant, before {}",
+                    SecondsText(Now()));
   }
   GrantGuest(world);
 }
 
 // The guest's mirror must keep its data while the member that it reaches cannot prove the denial.
 void RevokeGuestInOutage(World& world, Dice dice) {
-  const Turn turn(world.granting);
-  const Turn cutting(world.cutting);
+  const OperatorLock lock(world.granting);
+  const OperatorLock cutting(world.cutting);
   AwaitHealth(world);
   if (!world.IsHealthy(Now(), Now()) || world.cluster.Members().size() == 1) return;
   const Periods::Scope fault(world.faults);
@@ -143,13 +145,13 @@ void RevokeGuestInOutage(World& world, Dice dice) {
   Sleep(kForgetTime / 2);
   if (was_allowed && world.guest.forgot_at > began &&
       disturbances == world.faults.count() + world.recoveries.count())
-    Violate("G5/mirror-forgets-without-cause", "at {}, in an outage",
-            SecondsText(world.guest.forgot_at));
+    ReportViolation("G5/mirror-forgets-without-cause", "at {}, in an outage",
+                    SecondsText(world.guest.forgot_at));
   GrantGuest(world);
 }
 
 void EndTokens(World& world, Dice dice) {
-  const Turn turn(world.granting);
+  const OperatorLock lock(world.granting);
   const Periods::Scope fault(world.faults);
   const Moment began = Now();
   world.ends_tokens = true;
@@ -159,7 +161,7 @@ void EndTokens(World& world, Dice dice) {
 }
 
 void RevokeGuest(World& world, Dice dice) {
-  const Turn turn(world.granting);
+  const OperatorLock lock(world.granting);
   const int store = world.cluster.store().number;
   BeginRevocation(world);
   const Arguments command =

@@ -39,7 +39,7 @@ int RunAgent(World& world) {
   absl::StatusOr<agent::Config> config = agent::ParseConfig(AgentFile(world), "agent.json");
   if (!config.ok()) LOG_ERROR("{}", base::Message(config.status()));
   CHECK(config.ok());
-  auto directory = agent::Directory::Claim(config->client.disk_dir, base::OwnedFd());
+  auto directory = agent::Directory::Acquire(config->client.disk_dir, base::OwnedFd());
   auto sockets =
       agent::OpenSockets(config->listeners, {}, /*by_predecessor=*/false, /*managed=*/false);
   CHECK(directory.ok() && sockets.ok());
@@ -57,7 +57,8 @@ void StartAgent(World& world, Dice dice) {
   AgentMachine& machine = world.agent;
   machine.host = world.AddClientHost("agent", dice);
   machine.guards_off = dice.OneIn(2);
-  Tell("starts the agent, with its guards for Workers KV {}", machine.guards_off ? "off" : "on");
+  LogStory("starts the agent, with its guards for Workers KV {}",
+           machine.guards_off ? "off" : "on");
   Spawn([&world, &machine] {
     for (;; Sleep(kAgentPoll)) {
       if (machine.process != nullptr && machine.process->alive()) continue;
@@ -73,7 +74,7 @@ void RestartAgent(World& world, Dice dice) {
   if (world.agent.process == nullptr) return;
   const Periods::Scope fault(world.faults);
   const bool kills = dice.OneIn(2);
-  Tell("{} the agent", kills ? "kills" : "restarts");
+  LogStory("{} the agent", kills ? "kills" : "restarts");
   world.agent.asked_to_stop = true;
   if (kills) Kill(world.agent.process);
 }

@@ -20,19 +20,19 @@ void MirrorBulk(World& world, const bool& done) {
       {kBulk, Policy::FailStatic().MemoryOnly().HoldIfGrows(1e9).Probation(absl::ZeroDuration())}};
   const auto client = Client::Open(options);
   if (!client.ok()) return;
-  Reading reading = {.user = "",
-                     .path = ThisProcess()->name,
-                     .range = kBulk,
-                     .began = Now(),
-                     .ended = Now(),
-                     .from_mirror = true};
+  ObservedRead reading = {.user = "",
+                          .path = ThisProcess()->name,
+                          .range = kBulk,
+                          .began = Now(),
+                          .ended = Now(),
+                          .from_mirror = true};
   for (; !done; Sleep(absl::Milliseconds(50))) {
     const Result<MirrorSnapshot> read = (*client)->mirror(kBulk)->Snapshot();
     if (!read.ok() || read->fresh.proof() != Proof::kProven) continue;
     if (std::exchange(reading.revision, read->fresh.revision()) != reading.revision ||
         reading.values.empty()) {
       read->value.Scan(kBulk, [&](const EntryView& entry) {
-        reading.values[std::string(entry.key)] = Brief(entry.value);
+        reading.values[std::string(entry.key)] = AbbreviateValue(entry.value);
         return true;
       });
     }
@@ -79,7 +79,7 @@ void WriteBulk(World& world, Dice& dice) {
 void OverwhelmReaders(World& world, Dice dice) {
   const Periods::Scope fault(world.faults);
   Host* const host = world.AddClientHost("slow-reader", dice);
-  Tell("writes {} large transactions, while {} can hardly read", kBulkTransactions, host->name);
+  LogStory("writes {} large transactions, while {} can hardly read", kBulkTransactions, host->name);
   const auto done = std::make_shared<bool>(false);
   const auto written = std::make_shared<bool>(false);
   StartProcess(host, host->name, [&world, done, own = dice.Fork()]() mutable {

@@ -10,18 +10,19 @@ namespace {
 
 constexpr char kLiveKey[] = "/data/k0";
 
-const State kLiveKeyGone("the key of a live value is deleted");
+const State kLiveKeyDeleted("the key of a live value is deleted");
 
-Reading& Record(World& world, const MirrorSnapshot& snapshot, uint64_t revision) {
-  Reading& reading =
-      world.seen.readings.emplace_back(Reading{.user = ThisProcess()->name,
-                                               .path = ThisProcess()->name,
-                                               .range = kData,
-                                               .began = Now(),
-                                               .ended = Now(),
-                                               .revision = static_cast<int64_t>(revision),
-                                               .from_mirror = true});
-  for (const Entry& entry : snapshot.Entries()) reading.values[entry.key] = Brief(entry.value);
+ObservedRead& RecordSnapshot(World& world, const MirrorSnapshot& snapshot, uint64_t revision) {
+  ObservedRead& reading =
+      world.seen.readings.emplace_back(ObservedRead{.user = ThisProcess()->name,
+                                                    .path = ThisProcess()->name,
+                                                    .range = kData,
+                                                    .began = Now(),
+                                                    .ended = Now(),
+                                                    .revision = static_cast<int64_t>(revision),
+                                                    .from_mirror = true});
+  for (const Entry& entry : snapshot.Entries())
+    reading.values[entry.key] = AbbreviateValue(entry.value);
   return reading;
 }
 
@@ -49,12 +50,12 @@ void ReadBusily(World& world, Dice dice) {
   const auto check = [&] {
     const Result<MirrorSnapshot> read = mirror.Snapshot();
     if (!read.ok()) return;
-    Reading& reading = Record(world, read->value, read->fresh.revision());
+    ObservedRead& reading = RecordSnapshot(world, read->value, read->fresh.revision());
     if (read->fresh.proof() == Proof::kProven) reading.age = read->fresh.MaxAge();
     if (reading.age > 2 * kFreshWithin && world.IsHealthy(Now() - kHealingTime, Now()) &&
         Now() > kHealingTime && world.cluster.stores().size() == 1) {
-      Violate("G13/mirror-falls-behind", "{} had data that was {} old at {}", reading.path,
-              SecondsText(reading.age), SecondsText(Now()));
+      ReportViolation("G13/mirror-falls-behind", "{} had data that was {} old at {}", reading.path,
+                      SecondsText(reading.age), SecondsText(Now()));
     }
   };
   absl::StatusOr<Live<int>> live = absl::NotFoundError("");
@@ -62,9 +63,9 @@ void ReadBusily(World& world, Dice dice) {
     if (!live.ok()) live = (*client)->Open<int>(kLiveKey, [](std::string_view) { return 0; });
     check();
     if (!live.ok() || !absl::IsNotFound(live->Get().status())) continue;
-    kLiveKeyGone.Reach();
+    kLiveKeyDeleted.Reach();
     if (live->fresh().proof() == Proof::kProven)
-      Violate("G4/deleted-value-has-an-age", "{} at {}", kLiveKey, SecondsText(Now()));
+      ReportViolation("G4/deleted-value-has-an-age", "{} at {}", kLiveKey, SecondsText(Now()));
   }
 }
 

@@ -112,24 +112,24 @@ class EtcdClient::Impl {
   }
 
   template <class Response, class Send>
-  Answer<Response> Call(Send send) {
+  RpcResult<Response> Call(Send send) {
     grpc::ClientContext context;
     Prepare(&context, kCallTimeout);
-    Answer<Response> answer;
-    answer.status = StatusOf(send(&context, &answer.response));
-    if (absl::IsUnauthenticated(answer.status)) token.clear();
+    RpcResult<Response> result;
+    result.status = StatusOf(send(&context, &result.response));
+    if (absl::IsUnauthenticated(result.status)) token.clear();
     for (const auto& [name, value] : context.GetServerTrailingMetadata()) {
-      answer.trailers.emplace(std::string(name.begin(), name.end()),
+      result.trailers.emplace(std::string(name.begin(), name.end()),
                               std::string(value.begin(), value.end()));
     }
-    return answer;
+    return result;
   }
 
   template <class Stub, class Request, class Response>
-  Answer<Response> Call(Stub& stub,
-                        grpc::Status (Stub::*method)(grpc::ClientContext*, const Request&,
-                                                     Response*),
-                        const Request& request) {
+  RpcResult<Response> Call(Stub& stub,
+                           grpc::Status (Stub::*method)(grpc::ClientContext*, const Request&,
+                                                        Response*),
+                           const Request& request) {
     return Call<Response>([&](grpc::ClientContext* context, Response* response) {
       return (stub.*method)(context, request, response);
     });
@@ -165,12 +165,12 @@ EtcdClient::~EtcdClient() = default;
 
 void EtcdClient::ForgetToken() { impl_->token.clear(); }
 
-Answer<pb::RangeResponse> EtcdClient::Range(const pb::RangeRequest& request) {
+RpcResult<pb::RangeResponse> EtcdClient::Range(const pb::RangeRequest& request) {
   return impl_->Call(impl_->kv, &pb::KV::Stub::Range, request);
 }
 
-Answer<pb::PutResponse> EtcdClient::Put(const pb::PutRequest& request,
-                                        const std::string& request_id) {
+RpcResult<pb::PutResponse> EtcdClient::Put(const pb::PutRequest& request,
+                                           const std::string& request_id) {
   return impl_->Call<pb::PutResponse>([&](grpc::ClientContext* context, pb::PutResponse* response) {
     if (!request_id.empty()) context->AddMetadata("holdfast-session", request_id);
     return impl_->kv.Put(context, request, response);
@@ -190,36 +190,36 @@ void EtcdClient::CloseSession(uint64_t session) {
 
 bool EtcdClient::LogIn(const std::string& password) { return impl_->LogIn(password); }
 
-Answer<pb::TxnResponse> EtcdClient::Txn(const pb::TxnRequest& request) {
+RpcResult<pb::TxnResponse> EtcdClient::Txn(const pb::TxnRequest& request) {
   return impl_->Call(impl_->kv, &pb::KV::Stub::Txn, request);
 }
 
-Answer<pb::LeaseGrantResponse> EtcdClient::GrantLease(int64_t seconds, int64_t id) {
+RpcResult<pb::LeaseGrantResponse> EtcdClient::GrantLease(int64_t seconds, int64_t id) {
   pb::LeaseGrantRequest request;
   request.set_id(id);
   request.set_ttl(seconds);
   return impl_->Call(impl_->leases, &pb::Lease::Stub::LeaseGrant, request);
 }
 
-Answer<pb::LeaseRevokeResponse> EtcdClient::RevokeLease(int64_t lease) {
+RpcResult<pb::LeaseRevokeResponse> EtcdClient::RevokeLease(int64_t lease) {
   pb::LeaseRevokeRequest request;
   request.set_id(lease);
   return impl_->Call(impl_->leases, &pb::Lease::Stub::LeaseRevoke, request);
 }
 
-Answer<pb::LeaseKeepAliveResponse> EtcdClient::KeepAlive(int64_t lease) {
+RpcResult<pb::LeaseKeepAliveResponse> EtcdClient::KeepAlive(int64_t lease) {
   return impl_->Call<pb::LeaseKeepAliveResponse>([&](grpc::ClientContext* context, auto* response) {
     pb::LeaseKeepAliveRequest request;
     request.set_id(lease);
     const auto stream = impl_->leases.LeaseKeepAlive(context);
-    const bool answered = stream->Write(request) && stream->Read(response);
+    const bool has_response = stream->Write(request) && stream->Read(response);
     context->TryCancel();
     const grpc::Status end = stream->Finish();
-    return answered ? grpc::Status::OK : end.ok() ? grpc::Status::CANCELLED : end;
+    return has_response ? grpc::Status::OK : end.ok() ? grpc::Status::CANCELLED : end;
   });
 }
 
-Answer<pb::HashKVResponse> EtcdClient::Hash(int64_t revision) {
+RpcResult<pb::HashKVResponse> EtcdClient::Hash(int64_t revision) {
   pb::HashKVRequest request;
   request.set_revision(revision);
   return impl_->Call(impl_->maintenance, &pb::Maintenance::Stub::HashKV, request);
@@ -236,7 +236,7 @@ std::unique_ptr<WatchStream> EtcdClient::Watch(const pb::WatchCreateRequest& req
   return watch;
 }
 
-HttpAnswer CallHttp(const std::string& address, const std::string& request,
+HttpResult CallHttp(const std::string& address, const std::string& request,
                     const std::string& headers, const std::string& body) {
   const std::string response = ExchangeBytes(
       address,
@@ -245,17 +245,17 @@ HttpAnswer CallHttp(const std::string& address, const std::string& request,
           request, body.size(), headers, body));
   const size_t head_end = response.find("\r\n\r\n");
   if (head_end == std::string::npos) return {};
-  HttpAnswer answer;
-  answer.body = response.substr(head_end + 4);
+  HttpResult result;
+  result.body = response.substr(head_end + 4);
   const std::vector<std::string> lines = absl::StrSplit(response.substr(0, head_end), "\r\n");
   for (const std::string& line : lines) {
     const size_t colon = line.find(": ");
     if (colon == std::string::npos) continue;
-    answer.headers[absl::AsciiStrToLower(line.substr(0, colon))] = line.substr(colon + 2);
+    result.headers[absl::AsciiStrToLower(line.substr(0, colon))] = line.substr(colon + 2);
   }
-  if (answer.headers["content-length"] != std::to_string(answer.body.size())) return {};
-  answer.status = std::stoi(lines.front().substr(std::string_view("HTTP/1.1 ").size()));
-  return answer;
+  if (result.headers["content-length"] != std::to_string(result.body.size())) return {};
+  result.status = std::stoi(lines.front().substr(std::string_view("HTTP/1.1 ").size()));
+  return result;
 }
 
 CommandResult RunHoldfastctl(std::vector<std::string> arguments) {

@@ -23,7 +23,7 @@ inline constexpr char kPassword[] = "open-sesame";
 
 // The status, response and trailing metadata of a gRPC call.
 template <class Response>
-struct Answer {
+struct RpcResult {
   absl::Status status;
   Response response = {};
   std::map<std::string, std::string> trailers = {};
@@ -50,15 +50,15 @@ class EtcdClient {
   EtcdClient(const std::string& address, std::string user);
   ~EtcdClient();
 
-  Answer<etcdserverpb::RangeResponse> Range(const etcdserverpb::RangeRequest& request);
+  RpcResult<etcdserverpb::RangeResponse> Range(const etcdserverpb::RangeRequest& request);
   // If `request_id` is not empty, it identifies the write within a write session.
-  Answer<etcdserverpb::PutResponse> Put(const etcdserverpb::PutRequest& request,
-                                        const std::string& request_id = "");
-  Answer<etcdserverpb::TxnResponse> Txn(const etcdserverpb::TxnRequest& request);
-  Answer<etcdserverpb::LeaseGrantResponse> GrantLease(int64_t seconds, int64_t id = 0);
-  Answer<etcdserverpb::LeaseKeepAliveResponse> KeepAlive(int64_t lease);
-  Answer<etcdserverpb::LeaseRevokeResponse> RevokeLease(int64_t lease);
-  Answer<etcdserverpb::HashKVResponse> Hash(int64_t revision);
+  RpcResult<etcdserverpb::PutResponse> Put(const etcdserverpb::PutRequest& request,
+                                           const std::string& request_id = "");
+  RpcResult<etcdserverpb::TxnResponse> Txn(const etcdserverpb::TxnRequest& request);
+  RpcResult<etcdserverpb::LeaseGrantResponse> GrantLease(int64_t seconds, int64_t id = 0);
+  RpcResult<etcdserverpb::LeaseKeepAliveResponse> KeepAlive(int64_t lease);
+  RpcResult<etcdserverpb::LeaseRevokeResponse> RevokeLease(int64_t lease);
+  RpcResult<etcdserverpb::HashKVResponse> Hash(int64_t revision);
   std::unique_ptr<WatchStream> Watch(const etcdserverpb::WatchCreateRequest& request,
                                      absl::Duration lifetime);
   // Opens a write session and returns its id, or 0 if the call fails.
@@ -84,15 +84,15 @@ Request RequestFor(const std::string& range) {
   return request;
 }
 
-struct HttpAnswer {
-  int status = 0;  // 0 if there was no response.
+struct HttpResult {
+  int status = 0;                              // 0 if there was no response.
   std::map<std::string, std::string> headers;  // The names are in lower case.
   std::string body;
 };
 
 // Sends one HTTP/1.1 request. `request` is the method and the path, such as "GET /readyz".
 // `headers` consists of complete lines, each with its line ending.
-HttpAnswer CallHttp(const std::string& address, const std::string& request,
+HttpResult CallHttp(const std::string& address, const std::string& request,
                     const std::string& headers = "", const std::string& body = "");
 
 // The exit code, standard output and standard error of a holdfastctl command.

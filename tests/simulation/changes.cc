@@ -18,7 +18,7 @@ constexpr uint64_t kAppKeys = 3;
 // may be restarting.
 constexpr absl::Duration kApprovalTime = absl::Seconds(8);
 
-const State kRuleRefused("a member with --store-format=2 prevents a rule");
+const State kRuleRejected("a member with --store-format=2 prevents a rule");
 const State kDeletionRolledBack("the deletion of all configuration is rolled back");
 const State kGrowthApproved("an approval lifts the growth guard");
 const State kRolledBack("a rollback succeeds");
@@ -29,7 +29,7 @@ std::string LargeValue(World& world) {
   return world.NewValue("large") + std::string(2 * Policy::kGrowthGuardFloor, '.');
 }
 
-int64_t RolloutNamedBy(const CommandResult& result) {
+int64_t RolloutIdInOutput(const CommandResult& result) {
   const std::string text = absl::AsciiStrToLower(result.output + result.errors);
   for (size_t at = 0; (at = text.find("rollout ", at)) != std::string::npos;) {
     at += std::string_view("rollout ").size();
@@ -38,100 +38,101 @@ int64_t RolloutNamedBy(const CommandResult& result) {
   return 0;
 }
 
-Command& Issue(World& world, Command::Kind kind, const std::vector<std::string>& arguments,
-               Wishes wishes = {}) {
+Command& RunAndRecord(World& world, Command::Kind kind, const std::vector<std::string>& arguments,
+                      DesiredValues desired = {}) {
   Command& command = world.seen.commands.emplace_back(
       Command{.kind = kind,
               .text = fmt::format("{}", fmt::join(arguments, " ")),
-              .wishes = std::move(wishes),
+              .desired = std::move(desired),
               .waits = std::ranges::count(arguments, "--no-wait") == 0,
               .began = Now()});
   const CommandResult result = world.Run(arguments);
   command.ended = Now();
   command.exit_code = result.exit_code;
-  command.rollout = RolloutNamedBy(result);
+  command.rollout = RolloutIdInOutput(result);
   return command;
 }
 
-Wishes WishesFor(const Values& values) {
-  Wishes wishes(values.begin(), values.end());
-  for (uint64_t number = 0; number < kAppKeys; ++number) wishes.try_emplace(AppKey(number));
-  return wishes;
+DesiredValues DesiredValuesFor(const Values& values) {
+  DesiredValues desired(values.begin(), values.end());
+  for (uint64_t number = 0; number < kAppKeys; ++number) desired.try_emplace(AppKey(number));
+  return desired;
 }
 
-enum class Manner { kWait, kNoWait, kPush };
+enum class ChangeMode { kWait, kNoWait, kPush };
 
-const Command& Write(World& world, std::vector<std::string> arguments, Manner manner,
-                     Wishes wishes) {
-  const bool proposes = world.is_staged && manner != Manner::kPush;
+const Command& Write(World& world, std::vector<std::string> arguments, ChangeMode mode,
+                     DesiredValues desired) {
+  const bool proposes = world.is_staged && mode != ChangeMode::kPush;
   if (world.is_staged && !proposes) arguments.insert(arguments.end(), {"--push", "incident"});
   if (proposes && arguments.front() != "apply") arguments.emplace_back("--staged");
-  if (proposes && manner == Manner::kNoWait) arguments.emplace_back("--no-wait");
-  return Issue(world, proposes ? Command::Kind::kProposal : Command::Kind::kWrite, arguments,
-               std::move(wishes));
+  if (proposes && mode == ChangeMode::kNoWait) arguments.emplace_back("--no-wait");
+  return RunAndRecord(world, proposes ? Command::Kind::kProposal : Command::Kind::kWrite, arguments,
+                      std::move(desired));
 }
 
 // Runs `holdfastctl apply` with the newest commit of the operator's repository.
-const Command& Apply(World& world, Manner manner) {
+const Command& Apply(World& world, ChangeMode mode) {
   const Values& values = world.repository.back();
   const std::string directory = "operator/" + world.NewValue("checkout");
   std::filesystem::create_directory(directory);
   for (const auto& [key, value] : values)
     std::ofstream(directory + key.substr(key.rfind('/'))) << value;
-  Tell("has {} in {}", Summary(values), directory);
-  return Write(world, {"apply", kAppConfig, directory, "--prune", "--yes"}, manner,
-               WishesFor(values));
+  LogStory("has {} in {}", Summary(values), directory);
+  return Write(world, {"apply", kAppConfig, directory, "--prune", "--yes"}, mode,
+               DesiredValuesFor(values));
 }
 
 // Changes or deletes one key, with `apply`, `put` or `del`. Callers never delete the first key, so
 // the deletion guard has no reason to reject the change.
 const Command& ChangeKey(World& world, const std::string& key,
-                         const std::optional<std::string>& value, Manner manner, Dice& dice) {
+                         const std::optional<std::string>& value, ChangeMode mode, Dice& dice) {
   Values values = world.repository.back();
   values.erase(key);
   if (value.has_value()) values[key] = *value;
   world.repository.push_back(values);
-  if (dice.OneIn(2)) return Apply(world, manner);
+  if (dice.OneIn(2)) return Apply(world, mode);
   return Write(world,
                value.has_value() ? std::vector<std::string>{"put", key, *value}
                                  : std::vector<std::string>{"del", key},
-               manner, {{key, value}});
+               mode, {{key, value}});
 }
 
 void RollBack(World& world, int64_t revision) {
   const Values values = world.cluster.store().timeline.ValuesAt(kAppConfig, revision);
   const std::vector<std::string> arguments = {"rollback", kAppConfig, "--to",
                                               std::to_string(revision), "--yes"};
-  if (Issue(world, Command::Kind::kRollback, arguments, WishesFor(values)).exit_code == 0)
+  if (RunAndRecord(world, Command::Kind::kRollback, arguments, DesiredValuesFor(values))
+          .exit_code == 0)
     kRolledBack.Reach();
 }
 
 // Reverts the change that the command `mistake` has made, in one of the ways that an operator
 // might.
-void TakeBack(World& world, const Command& regretted, int64_t revision_before, Dice& dice) {
+void RevertChange(World& world, const Command& mistake, int64_t revision_before, Dice& dice) {
   world.repository.push_back(world.repository[world.repository.size() - 2]);
   switch (dice.Below(world.is_staged ? 6 : 3)) {
     case 0:
-      Apply(world, Manner::kWait);
+      Apply(world, ChangeMode::kWait);
       break;
     case 1:
       RollBack(world, revision_before);
       break;
     case 2:
-      for (const auto& [key, wish] : regretted.wishes) {
-        if (!wish.has_value() || !IsHarmful(*wish)) continue;
+      for (const auto& [key, desired_value] : mistake.desired) {
+        if (!desired_value.has_value() || !IsHarmful(*desired_value)) continue;
         const std::string value = world.repository.back()[key] = world.NewValue("good");
-        Write(world, {"put", key, value}, Manner::kPush, {{key, value}});
+        Write(world, {"put", key, value}, ChangeMode::kPush, {{key, value}});
       }
       break;
     case 3:
-      Apply(world, Manner::kPush);
+      Apply(world, ChangeMode::kPush);
       break;
     default: {
-      if (regretted.rollout == 0) return;
+      if (mistake.rollout == 0) return;
       std::vector<std::string> arguments = {"rollout", "halt", kAppConfig};
-      if (dice.OneIn(2)) arguments.push_back(fmt::format("--id={}", regretted.rollout));
-      Issue(world, Command::Kind::kHalt, arguments).meant_rollout = regretted.rollout;
+      if (dice.OneIn(2)) arguments.push_back(fmt::format("--id={}", mistake.rollout));
+      RunAndRecord(world, Command::Kind::kHalt, arguments).intended_rollout = mistake.rollout;
     }
   }
 }
@@ -156,8 +157,8 @@ void SetUpConfiguration(World& world) {
   world.repository.push_back(
       {{AppKey(0), world.NewValue("good")}, {AppKey(1), world.NewValue("good")}});
   world.Require("the first configuration", [&] {
-    return world.Ask({"put", fmt::format("{}k0", kFreeConfig), "first"}).ok() &&
-           Apply(world, Manner::kWait).exit_code == 0;
+    return world.RunQuietly({"put", fmt::format("{}k0", kFreeConfig), "first"}).ok() &&
+           Apply(world, ChangeMode::kWait).exit_code == 0;
   });
   if (!world.settings.staged) return;
   const std::vector<std::string> rule = {"rule",
@@ -171,30 +172,31 @@ void SetUpConfiguration(World& world) {
     world.Require("the rule", [&] { return world.Run(rule).ok(); });
     world.is_staged = true;
   } else if (world.Run(rule).ok()) {
-    Violate("G12/feature-is-used", "a rule was set");
+    ReportViolation("G12/feature-is-used", "a rule was set");
   } else {
-    kRuleRefused.Reach();
+    kRuleRejected.Reach();
   }
 }
 
 void ChangeWell(World& world, Dice dice) {
-  const Turn turn(world.configuring);
+  const OperatorLock lock(world.configuring);
   const uint64_t number = dice.Below(kAppKeys);
   const bool deletes = number != 0 && dice.OneIn(5);
   ChangeKey(world, AppKey(number), deletes ? std::nullopt : std::optional(world.NewValue("good")),
-            dice.Pick({Manner::kWait, Manner::kNoWait}), dice);
+            dice.Pick({ChangeMode::kWait, ChangeMode::kNoWait}), dice);
 }
 
 void ChangeBadly(World& world, Dice dice) {
-  const Turn turn(world.configuring);
+  const OperatorLock lock(world.configuring);
   const int64_t revision_before = world.cluster.store().timeline.last();
   const std::string key = AppKey(dice.Below(kAppKeys));
-  const std::string value = world.NewValue(HarmfulLabel(world.settings.poison));
-  const Command& command = ChangeKey(
-      world, key, value, dice.Pick({Manner::kWait, Manner::kNoWait, Manner::kNoWait}), dice);
+  const std::string value = world.NewValue(HarmfulLabel(world.settings.harm_kind));
+  const Command& command =
+      ChangeKey(world, key, value,
+                dice.Pick({ChangeMode::kWait, ChangeMode::kNoWait, ChangeMode::kNoWait}), dice);
   if (dice.OneIn(2)) {
     Sleep(dice.OneIn(2) ? dice.Seconds(0, 3) : dice.Seconds(3, 20));
-    return TakeBack(world, command, revision_before, dice);
+    return RevertChange(world, command, revision_before, dice);
   }
   // An approval does not lift a quarantine.
   if (dice.OneIn(2)) {
@@ -205,28 +207,28 @@ void ChangeBadly(World& world, Dice dice) {
   // This imitates a configuration generator that keeps writing the same value.
   for (int repeats = dice.OneIn(3) ? 3 : 0; repeats > 0; --repeats) {
     Sleep(dice.Seconds(5, 20));
-    Write(world, {"put", key, value}, Manner::kWait, {{key, value}});
+    Write(world, {"put", key, value}, ChangeMode::kWait, {{key, value}});
   }
   world.repository.push_back(world.repository[world.repository.size() - 2]);
 }
 
 void ChangeMind(World& world, Dice dice) {
-  const Turn turn(world.configuring);
+  const OperatorLock lock(world.configuring);
   const int64_t revision_before = world.cluster.store().timeline.last();
-  const Command& command =
-      ChangeKey(world, AppKey(dice.Below(kAppKeys)), world.NewValue("good"), Manner::kNoWait, dice);
+  const Command& command = ChangeKey(world, AppKey(dice.Below(kAppKeys)), world.NewValue("good"),
+                                     ChangeMode::kNoWait, dice);
   Sleep(dice.Seconds(0, 16));
   if (dice.OneIn(3)) CompactHistory(world, dice.Fork());
-  TakeBack(world, command, revision_before, dice);
+  RevertChange(world, command, revision_before, dice);
 }
 
 // The deletion guard must keep this change from the mirrors until the operator has rolled it back.
 void DeleteEverything(World& world, Dice dice) {
-  const Turn turn(world.configuring);
+  const OperatorLock lock(world.configuring);
   if (world.is_staged) {
     const std::string value = world.NewValue("unstaged");
     if (world.Run({"put", AppKey(0), value}).ok() || world.Run({"del", AppKey(0)}).ok())
-      Violate("G9/plain-write-passes", "{} was changed without a rollout", AppKey(0));
+      ReportViolation("G9/plain-write-passes", "{} was changed without a rollout", AppKey(0));
     return;
   }
   const Periods::Scope period(world.guarded);
@@ -248,7 +250,7 @@ void DeleteEverything(World& world, Dice dice) {
 // The growth guard must reject this change until the operator approves it, and no longer. A plan
 // has this step only once, because the guard allows a return to an earlier size.
 void GrowAndApprove(World& world, Dice dice) {
-  const Turn turn(world.configuring);
+  const OperatorLock lock(world.configuring);
   const Periods::Scope period(world.guarded);
   const Moment began = Now();
   const bool is_written = world.Run({"put", kLargeKey, LargeValue(world)}).ok();
@@ -279,8 +281,8 @@ void GrowAndApprove(World& world, Dice dice) {
     if (service.last_reading != nullptr && service.last_reading->values.contains(kLargeKey)) {
       kGrowthApproved.Reach();
     } else {
-      Violate("G11/approval-is-ignored", "{} does not serve {} at {}", service.host->name,
-              kLargeKey, SecondsText(Now()));
+      ReportViolation("G11/approval-is-ignored", "{} does not serve {} at {}", service.host->name,
+                      kLargeKey, SecondsText(Now()));
     }
   }
   world.Require("the removal of the large value", [&] {
@@ -291,22 +293,22 @@ void GrowAndApprove(World& world, Dice dice) {
 // The guards apply to a trial too. A mirror that serves this proposal violates G5, because no
 // recorded command has it among its desired values.
 void ProposeGrowth(World& world, Dice /*dice*/) {
-  const Turn turn(world.configuring);
+  const OperatorLock lock(world.configuring);
   if (!world.is_staged) return;
   const Periods::Scope period(world.guarded);
   const std::string key = fmt::format("{}large", kAppConfig);
   world.Run({"put", key, LargeValue(world), "--staged"});
   AwaitEndOfRollouts(world);
   world.Require("the removal of the large value", [&] {
-    return Write(world, {"del", key}, Manner::kPush, {{key, std::nullopt}}).exit_code == 0;
+    return Write(world, {"del", key}, ChangeMode::kPush, {{key, std::nullopt}}).exit_code == 0;
   });
 }
 
 // A trial must end by itself when its cluster has lost the quorum.
 void ChangeBeforeOutage(World& world, Dice dice) {
   {
-    const Turn turn(world.configuring);
-    ChangeKey(world, AppKey(0), world.NewValue("good"), Manner::kNoWait, dice);
+    const OperatorLock lock(world.configuring);
+    ChangeKey(world, AppKey(0), world.NewValue("good"), ChangeMode::kNoWait, dice);
   }
   Sleep(dice.Seconds(1, 6));
   LoseQuorumForLong(world, dice.Fork());
@@ -315,19 +317,19 @@ void ChangeBeforeOutage(World& world, Dice dice) {
 void ChangeUnstagedKey(World& world, Dice dice) {
   const std::string key = fmt::format("{}k{}", kFreeConfig, dice.Below(2));
   const std::string value = world.NewValue("free");
-  Issue(world, Command::Kind::kWrite, {"put", key, value}, {{key, value}});
+  RunAndRecord(world, Command::Kind::kWrite, {"put", key, value}, {{key, value}});
 }
 
 // The next two steps are commands of a second operator, so they run concurrently with other
 // changes.
 void HaltRollout(World& world, Dice /*dice*/) {
-  if (world.is_staged) Issue(world, Command::Kind::kHalt, {"rollout", "halt", kAppConfig});
+  if (world.is_staged) RunAndRecord(world, Command::Kind::kHalt, {"rollout", "halt", kAppConfig});
 }
 
 void HurryRollout(World& world, Dice dice) {
   if (!world.is_staged) return;
-  Issue(world, Command::Kind::kHurry,
-        {"rollout", dice.Pick({"next", "push"}), kAppConfig, "--why=hurry"});
+  RunAndRecord(world, Command::Kind::kHurry,
+               {"rollout", dice.Pick({"next", "push"}), kAppConfig, "--why=hurry"});
 }
 
 // The operator removes the harmful values that are left, and approves the result.
@@ -341,7 +343,7 @@ void SettleConfiguration(World& world) {
     if (!IsHarmful(value)) continue;
     const std::string good = world.NewValue("good");
     world.Require("a repair", [&, key = key] {
-      return Write(world, {"put", key, good}, Manner::kPush, {{key, good}}).exit_code == 0;
+      return Write(world, {"put", key, good}, ChangeMode::kPush, {{key, good}}).exit_code == 0;
     });
   }
   if (world.cluster.stores().size() > 1)

@@ -99,9 +99,9 @@ std::string Cluster::MemberList() {
   return fmt::format("{}", fmt::join(parts, ","));
 }
 
-Store* Cluster::GiveUpStore(bool replaces) {
+Store* Cluster::AbandonStore(bool replaces) {
   for (Member& member : machines_) Disable(&member);
-  store().GiveUp();
+  store().Abandon();
   const int rank = store().rank + (replaces ? 1 : 0);
   stores_.emplace_back().rank = rank;
   store().began_at = Now();
@@ -167,8 +167,9 @@ void Cluster::Supervise(Member* member, Dice dice) {
   while (true) {
     Sleep(dice.Seconds(0.2, 2));
     if (member->running() && Now() - member->stopping_since > kStopTimeMax) {
-      Violate("G13/member-hangs-in-stop", "{} began to stop at {}; --trace shows its stacks",
-              member->name(), SecondsText(member->stopping_since));
+      ReportViolation("G13/member-hangs-in-stop",
+                      "{} began to stop at {}; --trace shows its stacks", member->name(),
+                      SecondsText(member->stopping_since));
       PrintStacksAndStop(member->process);
       Kill(member->process, 0);
     }
@@ -177,17 +178,17 @@ void Cluster::Supervise(Member* member, Dice dice) {
         member->process == nullptr ? kKilled : member->process->exit_code.value_or(kKilled);
     const bool is_current = member->in_cluster && member->store == &store();
     if (code != kKilled && !member->asked_to_stop)
-      Tell("{} has exited with code {}", member->name(), code);
+      LogStory("{} has exited with code {}", member->name(), code);
     if (code == 0 && !member->asked_to_stop) {
       if (is_current)
-        Violate("G8/newer-store-stops", "{} has stopped for good by {}", member->name(),
-                SecondsText(Now()));
+        ReportViolation("G8/newer-store-stops", "{} has stopped for good by {}", member->name(),
+                        SecondsText(Now()));
       member->enabled = false;
       continue;
     }
     if (code == 1 && is_current && !member->may_fail) {
-      Violate("G13/member-fails", "{} has exited with code 1 by {}", member->name(),
-              SecondsText(Now()));
+      ReportViolation("G13/member-fails", "{} has exited with code 1 by {}", member->name(),
+                      SecondsText(Now()));
     }
     Launch(member);
   }

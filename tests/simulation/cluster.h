@@ -24,13 +24,13 @@ struct Store {
   Timeline timeline;
   // The time since which none of its members has been running, because the operator has abandoned
   // it.
-  Moment given_up_at = kNever;
+  Moment abandoned_at = kNever;
   Moment began_at;
   // The times at which its last member was stopped. The timeline may lack the last revisions before
   // each of them.
   std::vector<Moment> stops;
 
-  void GiveUp() { stops.push_back(given_up_at = Now()); }
+  void Abandon() { stops.push_back(abandoned_at = Now()); }
 };
 
 // A machine that runs a member or is a spare for one, with the state of its service manager.
@@ -83,7 +83,7 @@ class Cluster {
   Store& store() { return stores_.back(); }
   // Kills all members, and returns a new store that follows the current one. With `replaces`, the
   // new store has a higher rank.
-  Store* GiveUpStore(bool replaces);
+  Store* AbandonStore(bool replaces);
 
   // Starts the member, and keeps it running from now on.
   void Enable(Member* member);

@@ -31,8 +31,8 @@ bool MayHaveUnseen(const World& world, const Store& store, int64_t revision, Mom
                    Moment ended) {
   if (ended < store.began_at) return false;
   if (revision <= store.timeline.last())
-    return began <= store.given_up_at && store.timeline.InGap(revision);
-  if (store.given_up_at == kNever && !world.history_is_complete) return true;
+    return began <= store.abandoned_at && store.timeline.InGap(revision);
+  if (store.abandoned_at == kNever && !world.history_is_complete) return true;
   return std::ranges::any_of(store.stops, [&](Moment stop) {
     const bool had_faults = world.faults.Overlap(stop - kUnseenTimeWithFaults, stop);
     return began <= stop && ended >= stop - (had_faults ? kUnseenTimeWithFaults : kUnseenTime);
@@ -64,9 +64,9 @@ class StoreUses {
       for (const Use& use : uses) {
         for (auto newer = first_seen.upper_bound(use.newest); newer != first_seen.end(); ++newer) {
           if (use.began <= newer->second) continue;
-          Violate("G8/older-store-used-again",
-                  "{} used a newer store at {}, and an older one at {}", user,
-                  SecondsText(newer->second), SecondsText(use.began));
+          ReportViolation("G8/older-store-used-again",
+                          "{} used a newer store at {}, and an older one at {}", user,
+                          SecondsText(newer->second), SecondsText(use.began));
         }
       }
     }
@@ -82,12 +82,12 @@ class StoreUses {
   std::map<std::string, std::vector<Use>> uses_;
 };
 
-std::string Describe(const Reading& reading) {
+std::string Describe(const ObservedRead& reading) {
   return fmt::format("a read of {} by {} at {} showed {} at revision {}", reading.range,
                      reading.path, SecondsText(reading.ended), reading.values, reading.revision);
 }
 
-bool Shows(const Reading& reading, const Timeline& timeline, int64_t revision) {
+bool Shows(const ObservedRead& reading, const Timeline& timeline, int64_t revision) {
   Values expected = timeline.ValuesAt(reading.range, revision);
   Values shown = reading.values;
   for (const std::string& key : reading.marked) {
@@ -98,7 +98,7 @@ bool Shows(const Reading& reading, const Timeline& timeline, int64_t revision) {
 }
 
 // Returns the newest revision of this store whose state the read may show, or 0.
-int64_t RevisionShown(const World& world, const Reading& reading, const Timeline& timeline) {
+int64_t RevisionShown(const World& world, const ObservedRead& reading, const Timeline& timeline) {
   if (reading.revision != 0) {
     return timeline.Knows(reading.revision) && Shows(reading, timeline, reading.revision)
                ? reading.revision
@@ -115,7 +115,8 @@ int64_t RevisionShown(const World& world, const Reading& reading, const Timeline
 
 // Returns the last revision, from `revision` to the end of the read, that has the values which the
 // read shows. A mirror's disk cache stays current when the store returns to the same values.
-int64_t LastReturn(const Reading& reading, const Timeline& timeline, int64_t revision) {
+int64_t LastRevisionWithSameValues(const ObservedRead& reading, const Timeline& timeline,
+                                   int64_t revision) {
   for (const Version* change = timeline.NextChange(reading.range, revision);
        change != nullptr && change->seen_at <= reading.ended;
        change = timeline.NextChange(reading.range, change->revision)) {
@@ -126,28 +127,30 @@ int64_t LastReturn(const Reading& reading, const Timeline& timeline, int64_t rev
 
 // Returns the first requirement that the read does not meet, assuming that it comes from this
 // store. `revision` is 0 if the timeline lacks the read's revision.
-std::optional<Reading::Demand> UnmetDemand(const Reading& reading, const Store& store,
-                                           int64_t revision) {
-  std::vector<Reading::Demand> demands = reading.demands;
-  demands.insert(demands.begin(),
-                 {.violation = "G4/age-is-too-small", .time = reading.ended - reading.age});
+std::optional<ObservedRead::Requirement> UnmetRequirement(const ObservedRead& reading,
+                                                          const Store& store, int64_t revision) {
+  std::vector<ObservedRead::Requirement> requirements = reading.requirements;
+  requirements.insert(requirements.begin(),
+                      {.violation = "G4/age-is-too-small", .time = reading.ended - reading.age});
   if (reading.linearizable)
-    demands.insert(demands.begin(), {.violation = "G3/read-is-stale", .time = reading.began});
-  for (const Reading::Demand& demand : demands) {
+    requirements.insert(requirements.begin(),
+                        {.violation = "G3/read-is-stale", .time = reading.began});
+  for (const ObservedRead::Requirement& requirement : requirements) {
     const Version* missed =
         revision == 0 ? nullptr : store.timeline.NextChange(reading.range, revision);
-    while (demand.only_deletions && missed != nullptr && missed->value.has_value())
+    while (requirement.only_deletions && missed != nullptr && missed->value.has_value())
       missed = store.timeline.NextChange(reading.range, missed->revision);
-    if (demand.time > store.given_up_at) return demand;
-    if (missed != nullptr && (missed->seen_at < demand.time || missed->revision <= demand.revision))
-      return demand;
+    if (requirement.time > store.abandoned_at) return requirement;
+    if (missed != nullptr &&
+        (missed->seen_at < requirement.time || missed->revision <= requirement.revision))
+      return requirement;
   }
   return std::nullopt;
 }
 
-void CheckReading(const World& world, const Reading& reading, StoreUses& uses) {
+void CheckReading(const World& world, const ObservedRead& reading, StoreUses& uses) {
   std::set<int> ranks;
-  std::optional<Reading::Demand> unmet;
+  std::optional<ObservedRead::Requirement> unmet;
   bool fits = false;
   for (const Store& store : world.cluster.stores()) {
     if (reading.ended < store.began_at) continue;
@@ -159,54 +162,56 @@ void CheckReading(const World& world, const Reading& reading, StoreUses& uses) {
                   (reading.from_mirror && MirrorMayHaveUnseen(store, reading.revision));
     if (revision == 0 && !unknown) continue;
     ranks.insert(store.rank);
-    auto demand = UnmetDemand(reading, store, revision);
-    if (demand.has_value() && revision != 0 && reading.from_mirror && !reading.linearizable) {
-      demand = UnmetDemand(reading, store, LastReturn(reading, store.timeline, revision));
+    auto requirement = UnmetRequirement(reading, store, revision);
+    if (requirement.has_value() && revision != 0 && reading.from_mirror && !reading.linearizable) {
+      requirement = UnmetRequirement(reading, store,
+                                     LastRevisionWithSameValues(reading, store.timeline, revision));
     }
-    if (demand.has_value()) unmet = demand;
-    fits = fits || !demand.has_value();
+    if (requirement.has_value()) unmet = requirement;
+    fits = fits || !requirement.has_value();
   }
   uses.Add(reading.user, reading.began, reading.ended, ranks);
   if (fits) return;
   if (!unmet.has_value()) {
-    return Violate(reading.from_mirror ? "G5/state-never-existed" : "G3/state-never-existed", "{}",
-                   Describe(reading));
+    return ReportViolation(
+        reading.from_mirror ? "G5/state-never-existed" : "G3/state-never-existed", "{}",
+        Describe(reading));
   }
-  Violate(unmet->violation, "{}. It had to show the changes up to {}, which --trace lists",
-          Describe(reading),
-          unmet->revision != 0 ? fmt::format("revision {}", unmet->revision)
-                               : SecondsText(unmet->time));
+  ReportViolation(unmet->violation, "{}. It had to show the changes up to {}, which --trace lists",
+                  Describe(reading),
+                  unmet->revision != 0 ? fmt::format("revision {}", unmet->revision)
+                                       : SecondsText(unmet->time));
 }
 
-std::string Describe(const Writing& writing) {
+std::string Describe(const ObservedWrite& writing) {
   return fmt::format("the write of {} to {} from {} to {}", writing.value.value_or("nothing"),
                      writing.key, SecondsText(writing.began), SecondsText(writing.ended));
 }
 
-bool IsAt(const Writing& writing, const Timeline& timeline, int64_t revision) {
+bool IsStoredAt(const ObservedWrite& writing, const Timeline& timeline, int64_t revision) {
   const Version* const version = timeline.Find(writing.key, revision);
   return version != nullptr && version->revision == revision && version->value == writing.value;
 }
 
-void CheckAcknowledged(const World& world, const Writing& writing, StoreUses& uses) {
+void CheckAcknowledged(const World& world, const ObservedWrite& writing, StoreUses& uses) {
   std::set<int> ranks;
   bool is_in_newest = false;
   for (const Store& store : world.cluster.stores()) {
-    is_in_newest = IsAt(writing, store.timeline, writing.revision);
+    is_in_newest = IsStoredAt(writing, store.timeline, writing.revision);
     if (is_in_newest || MayHaveUnseen(world, store, writing.revision, writing.began, writing.ended))
       ranks.insert(store.rank);
   }
   uses.Add(writing.user, writing.began, writing.ended, ranks);
   if (ranks.empty())
-    Violate("G1/write-is-lost", "{} is not at its revision {}", Describe(writing),
-            writing.revision);
+    ReportViolation("G1/write-is-lost", "{} is not at its revision {}", Describe(writing),
+                    writing.revision);
   if (!ranks.empty() && !is_in_newest && world.cluster.stores().size() > 1)
     kWriteLostByRecovery.Reach();
 }
 
 // Checks a write whose response has no revision, as in Workers KV. The key must have had the
 // written value at some time during the call.
-void CheckEffect(const World& world, const Writing& writing) {
+void CheckEffect(const World& world, const ObservedWrite& writing) {
   const Timeline& timeline = world.cluster.stores().front().timeline;
   if (world.cluster.stores().size() > 1 || timeline.HasGaps()) return;
   const int64_t last = timeline.RevisionAt(
@@ -214,53 +219,54 @@ void CheckEffect(const World& world, const Writing& writing) {
   for (int64_t revision = timeline.RevisionAt(writing.began); revision <= last; ++revision) {
     if (timeline.ValueAt(writing.key, revision) == writing.value) return;
   }
-  Violate("G1/write-is-lost", "{} has had no effect", Describe(writing));
+  ReportViolation("G1/write-is-lost", "{} has had no effect", Describe(writing));
 }
 
 // Checks the versions of one key against the writes that may have caused them. A rejection after
 // `replaced_at` may come from the next store, so it proves nothing about this one.
 void CheckVersions(const Timeline& timeline, Moment replaced_at, const std::string& key,
-                   const std::vector<const Writing*>& writings) {
-  std::map<std::string, const Writing*> unused;
+                   const std::vector<const ObservedWrite*>& writings) {
+  std::map<std::string, const ObservedWrite*> unused;
   int64_t deletions_left = 0;
-  for (const Writing* writing : writings) {
+  for (const ObservedWrite* writing : writings) {
     if (writing->value.has_value()) unused[*writing->value] = writing;
-    if (!writing->value.has_value() && writing->outcome != Writing::Outcome::kRefused)
+    if (!writing->value.has_value() && writing->outcome != ObservedWrite::Outcome::kRejected)
       ++deletions_left;
   }
   for (const Version& version : timeline.VersionsOf(key)) {
     if (!version.value.has_value()) {
       if (InRange(key, kData) && --deletions_left < 0) {
-        Violate("G1/write-is-repeated",
-                "{} was deleted more often than anybody asked, at revision {}", key,
-                version.revision);
+        ReportViolation("G1/write-is-repeated",
+                        "{} was deleted more often than anybody asked, at revision {}", key,
+                        version.revision);
       }
       continue;
     }
     const auto found = unused.extract(*version.value);
     if (found.empty()) {
-      Violate("G1/write-is-repeated", "{} got {} again at revision {}, or nobody wrote it", key,
-              *version.value, version.revision);
+      ReportViolation("G1/write-is-repeated", "{} got {} again at revision {}, or nobody wrote it",
+                      key, *version.value, version.revision);
       continue;
     }
-    const Writing& writing = *found.mapped();
-    if (writing.outcome == Writing::Outcome::kUnknown) kUnknownWriteApplied.Reach();
-    if (writing.outcome == Writing::Outcome::kRefused && writing.ended < replaced_at) {
-      Violate("G1/refused-write-is-applied", "{} failed, but is at revision {}", Describe(writing),
-              version.revision);
+    const ObservedWrite& writing = *found.mapped();
+    if (writing.outcome == ObservedWrite::Outcome::kUnknown) kUnknownWriteApplied.Reach();
+    if (writing.outcome == ObservedWrite::Outcome::kRejected && writing.ended < replaced_at) {
+      ReportViolation("G1/refused-write-is-applied", "{} failed, but is at revision {}",
+                      Describe(writing), version.revision);
     }
     if (!writing.if_modified_at.has_value() || !timeline.Knows(version.revision - 1)) continue;
     const Version* const before = timeline.Find(key, version.revision - 1);
     if (*writing.if_modified_at !=
         (before != nullptr && before->value.has_value() ? before->revision : 0)) {
-      Violate("G3/compare-is-wrong", "{} took effect, but its compare did not hold",
-              Describe(writing));
+      ReportViolation("G3/compare-is-wrong", "{} took effect, but its compare did not hold",
+                      Describe(writing));
     }
   }
 }
 
-std::vector<Watching::Event> EventsOf(const Timeline& timeline, const Watching& watching) {
-  std::vector<Watching::Event> events;
+std::vector<ObservedWatch::Event> EventsOf(const Timeline& timeline,
+                                           const ObservedWatch& watching) {
+  std::vector<ObservedWatch::Event> events;
   for (const auto& [key, versions] : timeline.keys()) {
     if (!InRange(key, watching.range)) continue;
     for (const Version& version : versions) {
@@ -271,37 +277,38 @@ std::vector<Watching::Event> EventsOf(const Timeline& timeline, const Watching& 
           {version.revision, key, version.value, timeline.ValueAt(key, version.revision - 1)});
     }
   }
-  std::ranges::stable_sort(events, {}, &Watching::Event::revision);
+  std::ranges::stable_sort(events, {}, &ObservedWatch::Event::revision);
   return events;
 }
 
 // etcd leaves out the previous value if a compaction has removed it.
-bool AreSameEvents(const std::vector<Watching::Event>& expected,
-                   std::vector<Watching::Event> seen) {
-  if (!std::ranges::is_sorted(seen, {}, &Watching::Event::revision)) return false;
+bool AreSameEvents(const std::vector<ObservedWatch::Event>& expected,
+                   std::vector<ObservedWatch::Event> seen) {
+  if (!std::ranges::is_sorted(seen, {}, &ObservedWatch::Event::revision)) return false;
   std::ranges::sort(seen, {},
                     [](const auto& event) { return std::tie(event.revision, event.key); });
-  return std::ranges::equal(expected, seen, [](Watching::Event wanted, const Watching::Event& got) {
-    if (!got.previous.has_value()) wanted.previous.reset();
-    return wanted == got;
-  });
+  return std::ranges::equal(expected, seen,
+                            [](ObservedWatch::Event wanted, const ObservedWatch::Event& got) {
+                              if (!got.previous.has_value()) wanted.previous.reset();
+                              return wanted == got;
+                            });
 }
 
 }  // namespace
 
 void CheckReadings(const World& world) {
   StoreUses uses;
-  for (const Reading& reading : world.seen.readings) CheckReading(world, reading, uses);
-  for (const Writing& writing : world.seen.writings) {
-    if (writing.outcome != Writing::Outcome::kDone) continue;
+  for (const ObservedRead& reading : world.seen.readings) CheckReading(world, reading, uses);
+  for (const ObservedWrite& writing : world.seen.writings) {
+    if (writing.outcome != ObservedWrite::Outcome::kDone) continue;
     writing.revision == 0 ? CheckEffect(world, writing) : CheckAcknowledged(world, writing, uses);
   }
   uses.Check();
 }
 
 void CheckWritings(const World& world) {
-  std::map<std::string, std::vector<const Writing*>> by_key;
-  for (const Writing& writing : world.seen.writings) by_key[writing.key].push_back(&writing);
+  std::map<std::string, std::vector<const ObservedWrite*>> by_key;
+  for (const ObservedWrite& writing : world.seen.writings) by_key[writing.key].push_back(&writing);
   const auto& stores = world.cluster.stores();
   for (auto store = stores.begin(); store != stores.end(); ++store) {
     const Moment replaced_at =
@@ -312,7 +319,7 @@ void CheckWritings(const World& world) {
 }
 
 void CheckWatches(const World& world) {
-  for (const Watching& watching : world.seen.watches) {
+  for (const ObservedWatch& watching : world.seen.watches) {
     if (watching.after_revision == 0) continue;
     const auto fits = [&](const Store& store) {
       const Timeline& timeline = store.timeline;
@@ -325,17 +332,17 @@ void CheckWatches(const World& world) {
       return AreSameEvents(EventsOf(timeline, watching), watching.events);
     };
     if (std::ranges::none_of(world.cluster.stores(), fits)) {
-      Violate("G3/watch-events-are-wrong",
-              "a watch of {} at {} delivered {} events after revision {}, up to {}", watching.range,
-              watching.path, watching.events.size(), watching.after_revision,
-              watching.through_revision);
+      ReportViolation("G3/watch-events-are-wrong",
+                      "a watch of {} at {} delivered {} events after revision {}, up to {}",
+                      watching.range, watching.path, watching.events.size(),
+                      watching.after_revision, watching.through_revision);
     }
     if (world.cluster.stores().size() > 1) continue;
     const Version* const missed = world.cluster.stores().front().timeline.NextChange(
         watching.range, watching.through_revision);
     if (missed != nullptr && missed->seen_at < watching.current_at) {
-      Violate("G3/watch-is-silent", "a watch of {} at {} has not delivered revision {}",
-              watching.range, watching.path, missed->revision);
+      ReportViolation("G3/watch-is-silent", "a watch of {} at {} has not delivered revision {}",
+                      watching.range, watching.path, missed->revision);
     }
   }
 }

@@ -51,53 +51,53 @@ class LibraryUser {
   }
 
  private:
-  Writing& BeginWriting(const std::string& key, const std::optional<std::string>& value) {
+  ObservedWrite& BeginWriting(const std::string& key, const std::optional<std::string>& value) {
     return world_.seen.writings.emplace_back(
-        Writing{.user = name_,
-                .key = key,
-                .value = value ? std::optional(Brief(*value)) : std::nullopt,
-                .began = Now()});
+        ObservedWrite{.user = name_,
+                      .key = key,
+                      .value = value ? std::optional(AbbreviateValue(*value)) : std::nullopt,
+                      .began = Now()});
   }
 
   template <class Result>
-  void EndWriting(Writing& writing, const absl::StatusOr<Result>& result) {
+  void EndWriting(ObservedWrite& writing, const absl::StatusOr<Result>& result) {
     writing.ended = Now();
     if (!result.ok()) {
       const bool is_unknown =
           MaybeCommitted(result.status()) || absl::IsAlreadyExists(result.status());
       if (is_unknown) kUnknownOutcome.Reach();
-      if (!is_unknown) writing.outcome = Writing::Outcome::kRefused;
+      if (!is_unknown) writing.outcome = ObservedWrite::Outcome::kRejected;
       return;
     }
     if (result->deduplicated) kDeduplicated.Reach();
-    writing.outcome = Writing::Outcome::kDone;
+    writing.outcome = ObservedWrite::Outcome::kDone;
     writing.revision = static_cast<int64_t>(result->token.revision);
     token_ = result->token;
     token_store_ = world_.cluster.store().number;
   }
 
-  Reading& AddReading(const std::string& range, Moment began, uint64_t revision,
-                      const std::vector<Entry>& entries) {
-    Reading& reading =
-        world_.seen.readings.emplace_back(Reading{.user = name_,
-                                                  .path = name_,
-                                                  .range = range,
-                                                  .began = began,
-                                                  .ended = Now(),
-                                                  .revision = static_cast<int64_t>(revision)});
+  ObservedRead& AddReading(const std::string& range, Moment began, uint64_t revision,
+                           const std::vector<Entry>& entries) {
+    ObservedRead& reading =
+        world_.seen.readings.emplace_back(ObservedRead{.user = name_,
+                                                       .path = name_,
+                                                       .range = range,
+                                                       .began = began,
+                                                       .ended = Now(),
+                                                       .revision = static_cast<int64_t>(revision)});
     for (const Entry& entry : entries) {
-      reading.values[entry.key] = Brief(entry.value);
+      reading.values[entry.key] = AbbreviateValue(entry.value);
       modified_at_[entry.key] = static_cast<int64_t>(entry.mod_revision);
     }
     return reading;
   }
 
-  WriteOptions Patience() { return {.deadline = absl::Seconds(dice_.Pick({1, 5, 20}))}; }
+  WriteOptions RandomDeadline() { return {.deadline = absl::Seconds(dice_.Pick({1, 5, 20}))}; }
 
   void Put(const std::string& key) {
     const std::string value = DataValue(world_, dice_);
-    Writing& writing = BeginWriting(key, value);
-    absl::StatusOr<WriteResult> result = client_->Put(key, value, Patience());
+    ObservedWrite& writing = BeginWriting(key, value);
+    absl::StatusOr<WriteResult> result = client_->Put(key, value, RandomDeadline());
     if (MaybeCommitted(result.status()) && dice_.OneIn(2)) {
       if (auto resolved = client_->Resolve(result.status()); resolved.ok())
         result = std::move(resolved);
@@ -106,17 +106,17 @@ class LibraryUser {
   }
 
   void Delete(const std::string& key) {
-    Writing& writing = BeginWriting(key, std::nullopt);
-    const absl::StatusOr<WriteResult> result = client_->Delete(key, Patience());
+    ObservedWrite& writing = BeginWriting(key, std::nullopt);
+    const absl::StatusOr<WriteResult> result = client_->Delete(key, RandomDeadline());
     EndWriting(writing, result);
     if (!result.ok() || result->deleted > 0) return;
-    writing.outcome = Writing::Outcome::kRefused;
+    writing.outcome = ObservedWrite::Outcome::kRejected;
     AddReading(key, writing.began, result->token.revision, {}).linearizable = true;
   }
 
   void Swap(const std::string& key) {
     const std::string value = DataValue(world_, dice_);
-    Writing& writing = BeginWriting(key, value);
+    ObservedWrite& writing = BeginWriting(key, value);
     const int64_t expected = modified_at_[key];
     writing.if_modified_at = expected;
     const absl::StatusOr<TxnResult> result =
@@ -124,16 +124,17 @@ class LibraryUser {
                             .If({Compare::ModRevision(key).Equal(expected)})
                             .Then({Op::Put(key, value)})
                             .Else({Op::Get(key)}),
-                        Patience());
+                        RandomDeadline());
     EndWriting(writing, result);
     if (!result.ok() || result->succeeded) return;
     kCompareFails.Reach();
-    writing.outcome = Writing::Outcome::kRefused;
+    writing.outcome = ObservedWrite::Outcome::kRejected;
     modified_at_[key] = 0;
     AddReading(key, writing.began, result->token.revision, result->results.at(0).range.entries)
         .linearizable = true;
     if (modified_at_[key] == expected)
-      Violate("G3/compare-is-wrong", "{} was refused, but its compare held", Brief(value));
+      ReportViolation("G3/compare-is-wrong", "{} was refused, but its compare held",
+                      AbbreviateValue(value));
   }
 
   void Get(const std::string& key) {
@@ -145,20 +146,21 @@ class LibraryUser {
     const auto result =
         client_->Range(range == key ? RangeQuery::Key(key) : RangeQuery::Prefix(range), options);
     if (!result.ok()) return;
-    Reading& reading = AddReading(range, began, result->fresh.revision(), result->value.entries);
+    ObservedRead& reading =
+        AddReading(range, began, result->fresh.revision(), result->value.entries);
     reading.linearizable =
         options.level() == ReadOptions::Level::kLinearizable && !options.or_stale();
     if (result->fresh.proof() == Proof::kProven) reading.age = result->fresh.MaxAge();
     if (reading.age > kFreshWithin && reading.age != absl::InfiniteDuration()) kStaleRead.Reach();
     if (options.level() == ReadOptions::Level::kBounded) {
-      reading.demands.push_back(
+      reading.requirements.push_back(
           {.violation = "G4/bound-is-exceeded", .time = began - options.max_age()});
     }
     // Reverted disks reuse revisions within one incarnation, so a token cannot detect the new
     // store.
     if (options.level() == ReadOptions::Level::kAtLeast &&
         token_store_ == world_.cluster.store().number && !world_.recovering) {
-      reading.demands.push_back(
+      reading.requirements.push_back(
           {.violation = "G3/token-is-ignored", .revision = static_cast<int64_t>(token_.revision)});
     }
   }
@@ -209,68 +211,66 @@ const Endpoint& PickMember(World& world, const std::vector<Endpoint>& endpoints,
   return *std::ranges::find(endpoints, dice.Pick(world.cluster.Members())->name(), &Endpoint::name);
 }
 
-void StartBesideAgent(World& world, std::string_view stem, Dice dice,
+void StartOnAgentHost(World& world, std::string_view stem, Dice dice,
                       const std::function<void(Dice)>& body) {
   // The agent starts within the same two seconds, if the run has one.
   Sleep(absl::Seconds(3));
   if (world.agent.host == nullptr) return world.StartClient(stem, dice, body);
   const std::string name = world.NewValue(stem);
-  Tell("starts {} beside the agent", name);
+  LogStory("starts {} beside the agent", name);
   StartProcess(world.agent.host, name, [body, dice] {
     body(dice);
     return 0;
   });
 }
 
-const Writing& PutAndRecord(World& world, const Endpoint& endpoint,
-                            const etcdserverpb::PutRequest& request) {
-  Writing& writing =
-      world.seen.writings.emplace_back(Writing{.user = endpoint.User(),
-                                               .key = request.key(),
-                                               .value = Brief(request.value()),
-                                               .ttl = absl::Seconds(request.holdfast_ttl()),
-                                               .began = Now()});
-  const auto answer = endpoint.client->Put(request);
+const ObservedWrite& PutAndRecord(World& world, const Endpoint& endpoint,
+                                  const etcdserverpb::PutRequest& request) {
+  ObservedWrite& writing =
+      world.seen.writings.emplace_back(ObservedWrite{.user = endpoint.User(),
+                                                     .key = request.key(),
+                                                     .value = AbbreviateValue(request.value()),
+                                                     .ttl = absl::Seconds(request.holdfast_ttl()),
+                                                     .began = Now()});
+  const auto rpc = endpoint.client->Put(request);
   writing.ended = Now();
   // These are the errors for which docs/run/recover.md says that the write had no effect.
-  const bool refused = answer.status.message() == "etcdserver: no leader" ||
-                       absl::IsResourceExhausted(answer.status) ||
-                       absl::IsFailedPrecondition(answer.status) ||
-                       absl::IsPermissionDenied(answer.status);
-  if (absl::IsUnauthenticated(answer.status) && !world.ends_tokens &&
+  const bool rejected =
+      rpc.status.message() == "etcdserver: no leader" || absl::IsResourceExhausted(rpc.status) ||
+      absl::IsFailedPrecondition(rpc.status) || absl::IsPermissionDenied(rpc.status);
+  if (absl::IsUnauthenticated(rpc.status) && !world.ends_tokens &&
       world.cluster.stores().size() == 1)
-    Violate("G13/valid-token-is-refused", "by {} at {}", endpoint.name, SecondsText(Now()));
-  if (refused) writing.outcome = Writing::Outcome::kRefused;
-  if (!answer.ok()) return writing;
-  writing.outcome = Writing::Outcome::kDone;
-  writing.revision = answer->header().revision();
+    ReportViolation("G13/valid-token-is-refused", "by {} at {}", endpoint.name, SecondsText(Now()));
+  if (rejected) writing.outcome = ObservedWrite::Outcome::kRejected;
+  if (!rpc.ok()) return writing;
+  writing.outcome = ObservedWrite::Outcome::kDone;
+  writing.revision = rpc->header().revision();
   return writing;
 }
 
 absl::Status ReadAndRecord(World& world, const Endpoint& endpoint, const std::string& range,
                            const etcdserverpb::RangeRequest& request) {
   const Moment began = Now();
-  auto answer = endpoint.client->Range(request);
-  if (!answer.ok()) return answer.status;
+  auto rpc = endpoint.client->Range(request);
+  if (!rpc.ok()) return rpc.status;
   const bool is_past = request.revision() != 0;
-  const std::string consistency = answer.trailers["holdfast-consistency"];
-  Reading& reading = world.seen.readings.emplace_back(
-      Reading{.user = "",
-              .path = endpoint.name,
-              .range = range,
-              .began = began,
-              .ended = Now(),
-              .revision = is_past ? request.revision() : answer->header().revision(),
-              .values = ValuesOf(answer.response),
-              .from_mirror = !consistency.empty()});
+  const std::string consistency = rpc.trailers["holdfast-consistency"];
+  ObservedRead& reading = world.seen.readings.emplace_back(
+      ObservedRead{.user = "",
+                   .path = endpoint.name,
+                   .range = range,
+                   .began = began,
+                   .ended = Now(),
+                   .revision = is_past ? request.revision() : rpc->header().revision(),
+                   .values = ValuesOf(rpc.response),
+                   .from_mirror = !consistency.empty()});
   if (is_past) return absl::OkStatus();
   reading.linearizable =
       reading.from_mirror ? consistency == "linearizable" : !request.serializable();
   if (!reading.from_mirror || reading.linearizable) reading.user = endpoint.User();
-  if (answer.trailers["holdfast-proof"] == "proven") {
+  if (rpc.trailers["holdfast-proof"] == "proven") {
     // The age was measured at some time during the call.
-    reading.age =
-        absl::Milliseconds(std::stoll(answer.trailers["holdfast-age-ms"])) + (Now() - began);
+    reading.age = absl::Milliseconds(std::stoll(rpc.trailers["holdfast-age-ms"])) + (Now() - began);
   }
   return absl::OkStatus();
 }
@@ -282,7 +282,7 @@ void StartLibraryClient(World& world, Dice dice) {
 }
 
 void StartEtcdClient(World& world, Dice dice) {
-  StartBesideAgent(world, "etcd-client", dice, [&world](Dice own) {
+  StartOnAgentHost(world, "etcd-client", dice, [&world](Dice own) {
     const std::vector<Endpoint> endpoints = OpenEndpoints(world, world.RootUser());
     while (!world.settling) {
       (own.OneIn(3) ? PutPlainly : ReadPlainly)(world, own.Pick(endpoints), own);
@@ -292,7 +292,7 @@ void StartEtcdClient(World& world, Dice dice) {
 }
 
 void WriteBurst(World& world, Dice /*dice*/) {
-  Tell("writes {} times to one key", kBurstWrites);
+  LogStory("writes {} times to one key", kBurstWrites);
   const std::unique_ptr<Client> client = Client::Open(world.LibraryOptions()).value();
   int in_flight = 0;
   for (int sent = 0; sent < kBurstWrites || in_flight > 0; Sleep(absl::Milliseconds(20))) {

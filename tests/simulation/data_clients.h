@@ -27,11 +27,11 @@ std::vector<Endpoint> OpenEndpoints(World& world, const std::string& user,
 // Returns the endpoint of a random current member.
 const Endpoint& PickMember(World& world, const std::vector<Endpoint>& endpoints, Dice& dice);
 // Starts a client process like World::StartClient, but on the agent's machine if there is one.
-void StartBesideAgent(World& world, std::string_view stem, Dice dice,
+void StartOnAgentHost(World& world, std::string_view stem, Dice dice,
                       const std::function<void(Dice)>& body);
 
-const Writing& PutAndRecord(World& world, const Endpoint& endpoint,
-                            const etcdserverpb::PutRequest& request);
+const ObservedWrite& PutAndRecord(World& world, const Endpoint& endpoint,
+                                  const etcdserverpb::PutRequest& request);
 // Watches `range` for some seconds, from the revision after `after`, or from now if that is 0.
 // Returns the revision up to which it has all events, or 0 if the watch was cancelled.
 int64_t WatchOnce(World& world, const Endpoint& endpoint, const std::string& range, int64_t after,

@@ -39,7 +39,7 @@ void CutPowerOf(World& world, std::vector<Member*> victims, absl::Duration inter
   for (const Member* member : victims) member->host->disk_stalled_until = Now() + absl::Seconds(1);
   Sleep(dice.OneIn(2) ? dice.Seconds(0, 1) : absl::ZeroDuration());
   for (const Member* member : victims) {
-    Tell("cuts the power of {}", member->name());
+    LogStory("cuts the power of {}", member->name());
     CutPower(member->host);
   }
   while (!victims.empty()) {
@@ -47,7 +47,7 @@ void CutPowerOf(World& world, std::vector<Member*> victims, absl::Duration inter
     Member* const member = dice.Pick(victims);
     std::erase(victims, member);
     if (member->host->up) continue;
-    Tell("boots {}", member->name());
+    LogStory("boots {}", member->name());
     Boot(member->host);
   }
 }
@@ -58,7 +58,7 @@ void KillMember(World& world, Dice dice) {
   const Periods::Scope fault(world.faults);
   for (const Member* member : PickVictims(world, dice)) {
     if (!member->running()) continue;
-    Tell("kills {}", member->name());
+    LogStory("kills {}", member->name());
     Kill(member->process);
   }
 }
@@ -67,7 +67,7 @@ void RestartMember(World& world, Dice dice) {
   const Periods::Scope fault(world.faults);
   Member* const member = dice.Pick(world.cluster.Members());
   if (!member->running()) return;
-  Tell("restarts {}", member->name());
+  LogStory("restarts {}", member->name());
   member->asked_to_stop = true;
   // A member that is still starting may be waiting for other members. The real program would exit
   // at once then, so this one is killed.
@@ -81,14 +81,14 @@ void PauseMember(World& world, Dice dice) {
   const Member* const member = dice.Pick(world.cluster.Members());
   if (!member->running() || member->process->paused) return;
   const absl::Duration length = FaultLength(dice);
-  Tell("pauses {} for {}", member->name(), SecondsText(length));
+  LogStory("pauses {} for {}", member->name(), SecondsText(length));
   Process* const process = member->process;
   Pause(process);
   const Moment paused_at = Now();
   Sleep(length);
   // If the process was killed during the pause, its successor has ended the outage earlier.
   if (world.settings.members == 1 && process->alive())
-    world.standstills.emplace_back(paused_at, Now());
+    world.lease_outages.emplace_back(paused_at, Now());
   Resume(process);
 }
 
@@ -106,26 +106,26 @@ void CutAllPower(World& world, Dice dice) {
 void Isolate(World& world, const std::vector<Member*>& members, absl::Duration length) {
   const Periods::Scope fault(world.faults);
   for (Member* member : members) {
-    Tell("cuts {} off from the other members for {}", member->name(), SecondsText(length));
+    LogStory("cuts {} off from the other members for {}", member->name(), SecondsText(length));
     for (const Member& other : world.cluster.machines())
       CutBothWays(member->host, other.host, true);
     member->isolated_at = Now();
   }
   if (members.size() > 1)
-    world.standstills.emplace_back(Now() + kQuorumLossNoticed, Now() + length);
+    world.lease_outages.emplace_back(Now() + kQuorumLossNoticed, Now() + length);
   Sleep(length);
   for (Member* member : members) member->isolated_at = kNever;
   HealLinks();
 }
 
 void IsolateMember(World& world, Dice dice) {
-  const Turn turn(world.cutting);
+  const OperatorLock lock(world.cutting);
   Member* const member = dice.Pick(world.cluster.Members());
   Isolate(world, {member}, FaultLength(dice));
 }
 
 void CutOneLink(World& world, Dice dice) {
-  const Turn turn(world.cutting);
+  const OperatorLock lock(world.cutting);
   const Periods::Scope fault(world.faults);
   std::vector<Member*> members = world.cluster.Members();
   const Member* const from = dice.Pick(members);
@@ -134,8 +134,8 @@ void CutOneLink(World& world, Dice dice) {
   const Member* const to = dice.Pick(members);
   const bool both_ways = !dice.OneIn(3);
   const absl::Duration length = 2 * FaultLength(dice);
-  Tell("cuts the link from {} to {}{} for {}", from->name(), to->name(),
-       both_ways ? " and back" : "", SecondsText(length));
+  LogStory("cuts the link from {} to {}{} for {}", from->name(), to->name(),
+           both_ways ? " and back" : "", SecondsText(length));
   SetLinkCut(from->host, to->host, true);
   SetLinkCut(to->host, from->host, both_ways);
   Sleep(length);
@@ -143,12 +143,12 @@ void CutOneLink(World& world, Dice dice) {
 }
 
 void CutOffClients(World& world, Dice dice) {
-  const Turn turn(world.cutting);
+  const OperatorLock lock(world.cutting);
   const Periods::Scope fault(world.faults);
   const absl::Duration length = FaultLength(dice);
   const bool only_responses = dice.OneIn(3);
   for (const Member* member : PickVictims(world, dice)) {
-    Tell("cuts {} off from its clients for {}", member->name(), SecondsText(length));
+    LogStory("cuts {} off from its clients for {}", member->name(), SecondsText(length));
     for (const Host* client : world.client_hosts) {
       SetLinkCut(member->host, client, true);
       SetLinkCut(client, member->host, !only_responses);
@@ -159,14 +159,14 @@ void CutOffClients(World& world, Dice dice) {
 }
 
 void LoseQuorumForLong(World& world, Dice dice) {
-  const Turn turn(world.cutting);
+  const OperatorLock lock(world.cutting);
   Isolate(world, world.cluster.Members(), dice.Seconds(30, 100));
 }
 
 void DropConnections(World& world, Dice dice) {
   const Periods::Scope fault(world.faults);
   const Member* const member = dice.Pick(world.cluster.Members());
-  Tell("resets the connections of {}, several times", member->name());
+  LogStory("resets the connections of {}, several times", member->name());
   for (int i = 0; i < 5; ++i) {
     ResetConnections(member->host);
     Sleep(dice.Seconds(0, 1));
@@ -177,19 +177,20 @@ void StallDisk(World& world, Dice dice) {
   const Periods::Scope fault(world.faults);
   const absl::Duration length = FaultLength(dice);
   for (const Member* member : PickVictims(world, dice)) {
-    Tell("stalls the disk of {} for {}", member->name(), SecondsText(length));
+    LogStory("stalls the disk of {} for {}", member->name(), SecondsText(length));
     member->host->disk_stalled_until = Now() + length;
   }
   Sleep(length);
 }
 
 void FillDisk(World& world, Dice dice) {
-  const Turn turn(world.filling);
+  const OperatorLock lock(world.filling);
   const Periods::Scope fault(world.faults);
   Member* const member = dice.Pick(world.cluster.Members());
   const uint64_t left = dice.Pick<uint64_t>({0, uint64_t{100} << 20});
   const absl::Duration length = FaultLength(dice);
-  Tell("leaves {} bytes free on the disk of {} for {}", left, member->name(), SecondsText(length));
+  LogStory("leaves {} bytes free on the disk of {} for {}", left, member->name(),
+           SecondsText(length));
   if (left == 0) kDiskFull.Reach();
   member->may_fail = member->may_fail || left == 0;
   world.may_lack_space = true;
@@ -205,7 +206,7 @@ void FillDisk(World& world, Dice dice) {
 void SetClockWrong(World& world, Dice dice) {
   const Member* const member = dice.Pick(world.cluster.Members());
   const absl::Duration error = dice.Pick({-24.0, -24.0, -1.0, -1.0, 1.0, 24.0}) * absl::Hours(1);
-  Tell("sets the clock of {} off by {}", member->name(), absl::FormatDuration(error));
+  LogStory("sets the clock of {} off by {}", member->name(), absl::FormatDuration(error));
   world.has_wrong_clock = true;
   member->host->clock_error = error;
 }

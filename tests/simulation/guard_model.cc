@@ -11,14 +11,14 @@ constexpr double kGrowthMax = 2;
 constexpr double kGrowthFromUnprovenMax = 1.25;
 constexpr size_t kGuardedBytesMin = 4096;
 // A mirror remembers more snapshots than this if they differ enough from each other.
-constexpr size_t kSetsRemembered = 3;
+constexpr size_t kSnapshotsRemembered = 3;
 
-constexpr GuardVerdict kOpen = {.may_pass = true, .must_pass = false};
+constexpr GuardVerdict kUndecidedVerdict = {.may_pass = true, .must_pass = false};
 
 bool KeepsKeys(const Values& before, const Values& after) {
-  const auto gone = std::ranges::count_if(
+  const auto deleted = std::ranges::count_if(
       before, [&](const auto& entry) { return !after.contains(entry.first); });
-  return static_cast<double>(gone) <= kDeletedShareMax * static_cast<double>(before.size());
+  return static_cast<double>(deleted) <= kDeletedShareMax * static_cast<double>(before.size());
 }
 
 GuardVerdict Compare(const GuardModel& model, const Values& before, const Values& after) {
@@ -31,14 +31,15 @@ GuardVerdict Compare(const GuardModel& model, const Values& before, const Values
   bool must_pass = keeps_keys && bytes(after) <= limit;
   keeps_keys = keeps_keys || (before.size() < kGuardedKeysMin && !after.empty());
   for (size_t i = 0; i < model.served.size(); ++i) {
-    const ServedSet& earlier = model.served[i];
-    limit = std::max(
-        limit, (earlier.is_proven ? kGrowthMax : kGrowthFromUnprovenMax) * bytes(earlier.values));
+    const ServedSnapshot& earlier = model.served[i];
+    limit = std::max(limit, (earlier.may_be_past_probation ? kGrowthMax : kGrowthFromUnprovenMax) *
+                                bytes(earlier.values));
     keeps_keys =
         keeps_keys || (KeepsKeys(earlier.values, after) && KeepsKeys(after, earlier.values));
-    const bool is_recent = i + kSetsRemembered >= model.served.size();
-    must_pass = must_pass || (is_recent && !after.empty() && earlier.values == after &&
-                              std::ranges::all_of(model.served, &ServedSet::is_proven));
+    const bool is_recent = i + kSnapshotsRemembered >= model.served.size();
+    must_pass =
+        must_pass || (is_recent && !after.empty() && earlier.values == after &&
+                      std::ranges::all_of(model.served, &ServedSnapshot::may_be_past_probation));
   }
   return {.may_pass = keeps_keys && bytes(after) <= limit, .must_pass = must_pass};
 }
@@ -62,17 +63,17 @@ void AddApproved(const Timeline& timeline, const std::string& prefix, const Appr
 
 // Evaluates an update with the approvals after revision `since`. An approval that arrives after a
 // full sync covers everything that the sync has delivered, up to revision `synced`.
-GuardVerdict JudgeWithApprovals(const GuardModel& model, const Timeline& timeline, int64_t since,
-                                int64_t synced, int64_t revision) {
+GuardVerdict EvaluateWithApprovals(const GuardModel& model, const Timeline& timeline, int64_t since,
+                                   int64_t synced, int64_t revision) {
   Values base = model.served.back().values;
   std::map<std::string, Version> approved;
   for (Approval approval : model.approvals) {
-    if (approval.first > since && approval.first <= synced) return kOpen;
+    if (approval.first > since && approval.first <= synced) return kUndecidedVerdict;
     if (!approval.is_received && approval.last >= since)
       approval.last = std::max(approval.last, synced);
     approval.last = std::min(approval.last, revision);
     if (approval.last <= since) continue;
-    if (!timeline.Knows(approval.last)) return kOpen;
+    if (!timeline.Knows(approval.last)) return kUndecidedVerdict;
     AddApproved(timeline, model.prefix, approval, since, approved, base);
   }
   for (const auto& [key, version] : approved) {
@@ -102,8 +103,9 @@ size_t GuardModel::BytesOf(const Values& values) const {
   return bytes;
 }
 
-GuardVerdict GuardModel::Judge(const Timeline& timeline, int64_t revision, int64_t loaded) const {
-  const ServedSet& before = served.back();
+GuardVerdict GuardModel::Evaluate(const Timeline& timeline, int64_t revision,
+                                  int64_t loaded) const {
+  const ServedSnapshot& before = served.back();
   const GuardVerdict unapproved =
       Compare(*this, before.values, timeline.ValuesAt(prefix, revision));
   if (before.values.empty() || unapproved.must_pass) return {.may_pass = true, .must_pass = true};
@@ -118,7 +120,7 @@ GuardVerdict GuardModel::Judge(const Timeline& timeline, int64_t revision, int64
     if (since != first && !shows_served(since)) continue;
     for (const int64_t synced :
          RevisionsFrom(timeline, prefix, since, std::min(loaded, revision))) {
-      const GuardVerdict one = JudgeWithApprovals(*this, timeline, since, synced, revision);
+      const GuardVerdict one = EvaluateWithApprovals(*this, timeline, since, synced, revision);
       verdict = {verdict.may_pass || one.may_pass, verdict.must_pass && one.must_pass};
     }
   }

@@ -14,12 +14,12 @@
 namespace holdfast::simulation {
 
 // A snapshot of the prefix that the mirror has served.
-struct ServedSet {
+struct ServedSnapshot {
   Values values;
   int64_t revision = 0;
   // Whether the snapshot may have passed its probation, so that the prefix may grow to twice its
   // size again.
-  bool is_proven = true;
+  bool may_be_past_probation = true;
 };
 
 // An operator's approval of the changes under `prefix`, from revision `first` to `last`.
@@ -42,13 +42,13 @@ struct GuardModel {
   std::string prefix;
   // The full size in bytes of each value that was written, keyed by the abbreviated value.
   std::map<std::string, size_t> sizes = {};
-  std::vector<ServedSet> served = {};  // The newest is last.
+  std::vector<ServedSnapshot> served = {};  // The newest is last.
   std::vector<Approval> approvals = {};
 
   size_t BytesOf(const Values& values) const;
   // Evaluates the update from the newest served snapshot to `revision`. The mirror has had no full
   // sync after revision `loaded`.
-  GuardVerdict Judge(const Timeline& timeline, int64_t revision, int64_t loaded) const;
+  GuardVerdict Evaluate(const Timeline& timeline, int64_t revision, int64_t loaded) const;
 };
 
 }  // namespace holdfast::simulation

@@ -26,7 +26,7 @@ constexpr absl::Duration kPoll = absl::Milliseconds(200);
 constexpr absl::Duration kArrivalTime = absl::Seconds(4);
 constexpr absl::Duration kWatchLag = absl::Seconds(1);
 
-const State kGuardHolds("a guard holds back a change of the table");
+const State kGuardRejects("a guard holds back a change of the table");
 const State kApprovalArrives("an approval lets a change of the table pass");
 const State kValidatorOverruns("a validator exceeds its time limit");
 
@@ -36,7 +36,7 @@ struct Table {
   // A snapshot that the mirror has served and the model has not evaluated yet, with its time. The
   // first snapshot of a process comes from its disk cache, and is not evaluated.
   struct Change {
-    ServedSet set;
+    ServedSnapshot set;
     Moment at;
     bool is_first = false;
   };
@@ -101,22 +101,24 @@ class TableReader {
     const int start = starts_;
     Sleep(absl::Seconds(1));
     if (mirror_ != nullptr && start == starts_ && mirror_->status().refused_revision == 0)
-      Violate("G15/overrun-is-not-reported", "a validator was hanging at {}", SecondsText(Now()));
+      ReportViolation("G15/overrun-is-not-reported", "a validator was hanging at {}",
+                      SecondsText(Now()));
   }
 
   void Record(const MirrorSnapshot& snapshot, bool is_first) {
     table_.serving.clear();
     for (const Entry& entry : snapshot.Entries()) {
-      table_.serving[entry.key] = Brief(entry.value);
+      table_.serving[entry.key] = AbbreviateValue(entry.value);
       if (IsHarmful(entry.value))
-        Violate("G5/rejected-data-is-served", "{} at {}", entry.key, SecondsText(Now()));
+        ReportViolation("G5/rejected-data-is-served", "{} at {}", entry.key, SecondsText(Now()));
     }
-    Tell("serves {} keys with {} bytes", snapshot.size(), snapshot.bytes());
-    table_.changes.push_back({.set = {.values = table_.serving,
-                                      .revision = static_cast<int64_t>(snapshot.revision()),
-                                      .is_proven = is_first || probation_ == absl::ZeroDuration()},
-                              .at = Now(),
-                              .is_first = is_first});
+    LogStory("serves {} keys with {} bytes", snapshot.size(), snapshot.bytes());
+    table_.changes.push_back(
+        {.set = {.values = table_.serving,
+                 .revision = static_cast<int64_t>(snapshot.revision()),
+                 .may_be_past_probation = is_first || probation_ == absl::ZeroDuration()},
+         .at = Now(),
+         .is_first = is_first});
   }
 
   World& world_;
@@ -143,7 +145,7 @@ class TableEditor {
     });
     for (const Moment until = Now() + world_.settings.length; Now() < until;) {
       AwaitMirror();
-      for (uint64_t count = 1 + dice_.Below(3); count > 0; --count) Act();
+      for (uint64_t count = 1 + dice_.Below(3); count > 0; --count) DoRandomAction();
     }
     while (world_.recovering || !world_.IsHealthy(Now(), Now())) Sleep(kWatchLag);
     AwaitMirror();
@@ -162,9 +164,9 @@ class TableEditor {
 
   std::string NewValue(std::string_view label, size_t bytes) {
     const std::string value = world_.NewValue(label) + std::string(bytes, '.');
-    table_.model.sizes[Brief(value)] = value.size();
-    full_values_[Brief(value)] = value;
-    return Brief(value);
+    table_.model.sizes[AbbreviateValue(value)] = value.size();
+    full_values_[AbbreviateValue(value)] = value;
+    return AbbreviateValue(value);
   }
 
   // Updates the model if the store has changed, because approvals apply only in their own store. An
@@ -212,13 +214,14 @@ class TableEditor {
       put.set_key(key);
       put.set_value(full_values_.at(value));
     }
-    Tell("writes a table of {} keys with {} bytes", values.size(), table_.model.BytesOf(values));
+    LogStory("writes a table of {} keys with {} bytes", values.size(),
+             table_.model.BytesOf(values));
     return Change([&] { return Connect().Txn(transaction).ok(); });
   }
 
   void Edit() {
     Values values = Stored();
-    const std::vector<ServedSet>& served = table_.model.served;
+    const std::vector<ServedSnapshot>& served = table_.model.served;
     const std::string half = dice_.Pick({"a", "b", ""});
     const size_t bytes = table_.model.BytesOf(values);
     const uint64_t count = dice_.Pick({2, 12, 40});
@@ -276,9 +279,9 @@ class TableEditor {
   }
 
   // Stops or disconnects the reader during some changes. After a compaction, it needs a full sync.
-  void KeepReaderAway() {
+  void EditWhileReaderIsOffline() {
     const bool stops = dice_.OneIn(2);
-    Tell("{} {}", stops ? "stops" : "cuts off", host_->name);
+    LogStory("{} {}", stops ? "stops" : "cuts off", host_->name);
     table_.is_stopped = stops;
     for (Approval& approval : table_.model.approvals)
       approval.is_received = approval.is_received && !stops;
@@ -299,10 +302,10 @@ class TableEditor {
     Sleep(kArrivalTime);
   }
 
-  void Act() {
+  void DoRandomAction() {
     switch (dice_.Below(12)) {
       case 0:
-        return KeepReaderAway();
+        return EditWhileReaderIsOffline();
       case 1:
         return Revert();
       case 2:
@@ -314,12 +317,12 @@ class TableEditor {
     }
   }
 
-  GuardVerdict Judge(int64_t revision) const {
-    return table_.model.Judge(timeline(), revision,
-                              timeline().RevisionAt(table_.loaded_at + kWatchLag));
+  GuardVerdict Evaluate(int64_t revision) const {
+    return table_.model.Evaluate(timeline(), revision,
+                                 timeline().RevisionAt(table_.loaded_at + kWatchLag));
   }
 
-  void JudgeChanges() {
+  void CheckServedChanges() {
     for (; !table_.changes.empty(); table_.changes.pop_front()) {
       const Table::Change& change = table_.changes.front();
       // After a change of the store, an old approval covers everything that the full sync has
@@ -331,9 +334,9 @@ class TableEditor {
                             change.at > world_.cluster.store().began_at + kWatchLag &&
                             timeline().Knows(change.set.revision) &&
                             timeline().ValuesAt(kTable, change.set.revision) == change.set.values;
-      if (is_known && !Judge(change.set.revision).may_pass) {
-        Violate("G9/guard-lets-change-pass", "{} served revision {} at {}", host_->name,
-                change.set.revision, SecondsText(change.at));
+      if (is_known && !Evaluate(change.set.revision).may_pass) {
+        ReportViolation("G9/guard-lets-change-pass", "{} served revision {} at {}", host_->name,
+                        change.set.revision, SecondsText(change.at));
       }
       table_.model.served.push_back(change.set);
     }
@@ -348,7 +351,7 @@ class TableEditor {
     } while (table_.serving != Stored() &&
              Now() < std::max(began, table_.validating_until) + kArrivalTime);
     FollowStore();
-    JudgeChanges();
+    CheckServedChanges();
     const Values stored = Stored();
     if (table_.serving == stored) {
       if (was_behind && !table_.model.approvals.empty()) kApprovalArrives.Reach();
@@ -357,10 +360,10 @@ class TableEditor {
     if (!is_certain_ || table_.live_since > began || !world_.IsHealthy(began, Now()) ||
         std::ranges::any_of(stored, [](const auto& entry) { return IsHarmful(entry.second); }))
       return;
-    kGuardHolds.Reach();
-    if (Judge(timeline().last()).must_pass) {
-      Violate("G11/guard-holds-without-cause", "{} does not serve revision {} at {}", host_->name,
-              timeline().last(), SecondsText(Now()));
+    kGuardRejects.Reach();
+    if (Evaluate(timeline().last()).must_pass) {
+      ReportViolation("G11/guard-holds-without-cause", "{} does not serve revision {} at {}",
+                      host_->name, timeline().last(), SecondsText(Now()));
     }
     for (Approval& approval : table_.model.approvals)
       approval.is_received = approval.is_received ||

@@ -28,8 +28,8 @@ void ReadAsGuest(World& world, const Endpoint& endpoint, Dice& dice) {
       world.IsHealthy(began - kRevocationTime, Now()) ? began - kRevocationTime : -kNever;
   if (world.guest.revoked_since < (is_exact ? began : settled)) {
     if (!status.ok()) return (endpoint.is_agent ? kGuestDeniedByAgent : kGuestDenied).Reach();
-    Violate("G6/revoked-user-reads", "guest read through {} at {}, and was revoked at {}",
-            endpoint.name, SecondsText(began), SecondsText(world.guest.revoked_since));
+    ReportViolation("G6/revoked-user-reads", "guest read through {} at {}, and was revoked at {}",
+                    endpoint.name, SecondsText(began), SecondsText(world.guest.revoked_since));
   }
   const bool is_too_old = std::ranges::any_of(world.cluster.Members(), [&](const Member* member) {
     return member->name() == endpoint.name && world.cluster.Members().size() > 1 &&
@@ -38,11 +38,12 @@ void ReadAsGuest(World& world, const Endpoint& endpoint, Dice& dice) {
   });
   if (is_too_old) kGuestTooOld.Reach();
   if (is_too_old && status.ok())
-    Violate("G6/old-permissions-are-used", "by {} at {}", endpoint.name, SecondsText(began));
+    ReportViolation("G6/old-permissions-are-used", "by {} at {}", endpoint.name,
+                    SecondsText(began));
   if (absl::IsPermissionDenied(status) &&
       (world.guest.allowed_since < settled || IsNeverRevoked(world))) {
-    Violate("G13/allowed-user-is-denied", "{} denied guest at {}", endpoint.name,
-            SecondsText(began));
+    ReportViolation("G13/allowed-user-is-denied", "{} denied guest at {}", endpoint.name,
+                    SecondsText(began));
   }
   // A user that was deleted and added again needs a new token.
   if (!status.ok() && dice.OneIn(3)) endpoint.client->ForgetToken();
@@ -85,16 +86,16 @@ void WriteAsGuest(World& world, const Endpoint& endpoint, Dice& dice) {
   if (dice.OneIn(2)) {
     const etcdserverpb::TxnRequest call = ForbiddenCall(world, dice);
     if (endpoint.client->Txn(call).ok())
-      Violate("G6/forbidden-call-succeeds", "{} through {}", call.ShortDebugString(),
-              endpoint.name);
+      ReportViolation("G6/forbidden-call-succeeds", "{} through {}", call.ShortDebugString(),
+                      endpoint.name);
     return;
   }
   etcdserverpb::PutRequest put;
   put.set_key(kDropBox);
   if (endpoint.client->Put(put).ok() && world.guest.revoked_since < began &&
       world.guest.may_not_write && !world.recovering) {
-    Violate("G6/revoked-user-writes", "guest wrote through {} at {}, and was revoked at {}",
-            endpoint.name, SecondsText(began), SecondsText(world.guest.revoked_since));
+    ReportViolation("G6/revoked-user-writes", "guest wrote through {} at {}, and was revoked at {}",
+                    endpoint.name, SecondsText(began), SecondsText(world.guest.revoked_since));
   }
 }
 
@@ -107,8 +108,8 @@ void WatchAsGuest(World& world, const Endpoint& endpoint) {
       if (created_at != kNever && world.guest.allowed_since == kNever) kGuestWatchEnds.Reach();
       if (response.cancel_reason().find("permission denied") != std::string::npos &&
           IsNeverRevoked(world))
-        Violate("G13/allowed-user-is-denied", "{} ended a watch at {}", endpoint.name,
-                SecondsText(Now()));
+        ReportViolation("G13/allowed-user-is-denied", "{} ended a watch at {}", endpoint.name,
+                        SecondsText(Now()));
       endpoint.client->ForgetToken();
       return;
     }
@@ -119,13 +120,14 @@ void WatchAsGuest(World& world, const Endpoint& endpoint) {
                  created_at < world.guest.tokens_ending_at ? world.guest.tokens_ended_at : kNever);
     const Moment allowed_until =
         revoked_at + (endpoint.is_agent ? kRevocationTime : absl::ZeroDuration());
-    const std::string value = Brief(response.events().rbegin()->kv().value());
-    const bool is_secret = std::ranges::any_of(world.seen.writings, [&](const Writing& writing) {
-      return writing.value == value && writing.began > allowed_until;
-    });
+    const std::string value = AbbreviateValue(response.events().rbegin()->kv().value());
+    const bool is_secret =
+        std::ranges::any_of(world.seen.writings, [&](const ObservedWrite& writing) {
+          return writing.value == value && writing.began > allowed_until;
+        });
     if (is_secret && (!endpoint.is_agent || world.IsHealthy(revoked_at, Now()))) {
-      Violate("G6/revoked-user-watches", "guest got {} through {}, and was revoked at {}", value,
-              endpoint.name, SecondsText(revoked_at));
+      ReportViolation("G6/revoked-user-watches", "guest got {} through {}, and was revoked at {}",
+                      value, endpoint.name, SecondsText(revoked_at));
     }
   }
 }
@@ -134,7 +136,7 @@ void WatchAsGuest(World& world, const Endpoint& endpoint) {
 void MistypePassword(const Endpoint& endpoint) {
   for (int i = 0; i < 2; ++i) {
     if (endpoint.client->LogIn("mistyped"))
-      Violate("G6/wrong-password-passes", "at {}", endpoint.name);
+      ReportViolation("G6/wrong-password-passes", "at {}", endpoint.name);
   }
 }
 
@@ -151,14 +153,14 @@ void MirrorAsGuest(World& world) {
     kGuestForgets.Reach();
     world.guest.forgot_at = Now();
     if (Now() < world.guest.first_revoked_at + kForgetTime)
-      Violate("G5/mirror-forgets-without-cause", "at {}", SecondsText(Now()));
+      ReportViolation("G5/mirror-forgets-without-cause", "at {}", SecondsText(Now()));
   }
 }
 
 }  // namespace
 
 void StartGuest(World& world, Dice dice) {
-  StartBesideAgent(world, "guest", dice, [&world](Dice own) {
+  StartOnAgentHost(world, "guest", dice, [&world](Dice own) {
     const std::vector<Endpoint> endpoints = OpenEndpoints(world, "guest", kAgentTokenPort);
     Spawn([&world, watcher = own.Fork()]() mutable {
       const std::vector<Endpoint> others = OpenEndpoints(world, "guest", kAgentTokenPort);

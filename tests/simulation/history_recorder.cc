@@ -12,7 +12,7 @@ constexpr absl::Duration kWatchAgainAfter = absl::Milliseconds(100);
 
 Version VersionOf(const mvccpb::KeyValue& record) {
   return {.revision = record.mod_revision(),
-          .value = Brief(record.value()),
+          .value = AbbreviateValue(record.value()),
           .created = record.create_revision(),
           .count = record.version(),
           .expires = record.holdfast_expires(),
@@ -23,10 +23,10 @@ void LoadRevision(EtcdClient& client, int64_t revision, Timeline* timeline) {
   auto request = RequestFor<etcdserverpb::RangeRequest>("");
   request.set_serializable(true);
   request.set_revision(revision);
-  const auto answer = client.Range(request);
-  if (!answer.ok()) return;
+  const auto result = client.Range(request);
+  if (!result.ok()) return;
   Versions all;
-  for (const mvccpb::KeyValue& record : answer->kvs()) all[record.key()] = VersionOf(record);
+  for (const mvccpb::KeyValue& record : result->kvs()) all[record.key()] = VersionOf(record);
   timeline->Load(revision, all, Now());
 }
 
@@ -49,7 +49,7 @@ void AddEvents(const etcdserverpb::WatchResponse& response, const Process* membe
     if (revision > timeline->last()) LogRevision(events);
     const std::string problem = timeline->Add(revision, events);
     if (!problem.empty())
-      Violate("G2/histories-differ", "in a watch of {}, {}", member->name, problem);
+      ReportViolation("G2/histories-differ", "in a watch of {}, {}", member->name, problem);
   }
 }
 
@@ -78,7 +78,7 @@ void RecordHistory(const Process* member, const std::string& user, Timeline* tim
 Values ValuesOf(const etcdserverpb::RangeResponse& response) {
   Values values;
   for (const mvccpb::KeyValue& record : response.kvs())
-    values[record.key()] = Brief(record.value());
+    values[record.key()] = AbbreviateValue(record.value());
   return values;
 }
 

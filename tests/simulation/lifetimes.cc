@@ -19,7 +19,7 @@ const State kLeaseExpires("a lease expires");
 const State kLeaseOutlivesFault("a lease is renewed through a fault");
 const State kKeyExpires("a key expires");
 const State kKeyExpiresWithWrongClock("a key expires while a member's clock is wrong");
-const State kExpiryRefused("a member with --store-format=2 prevents an expiry");
+const State kExpiryRejected("a member with --store-format=2 prevents an expiry");
 
 void HoldLease(World& world, const std::vector<Endpoint>& endpoints, Dice& dice) {
   const absl::Duration ttl = absl::Seconds(dice.Pick({3, 5, 10}));
@@ -68,7 +68,7 @@ const Version* DeletionOf(const Timeline& timeline, const std::string& key,
 // could have been renewed.
 Moment EndOfLease(const World& world, const LeaseUse& use) {
   Moment end = use.renewed_at + use.ttl;
-  for (const auto& [from, to] : world.standstills) {
+  for (const auto& [from, to] : world.lease_outages) {
     if (from > use.confirmed_at && from + kClockUncertainty < end)
       end = std::max(end, to + (end - from) - kClockUncertainty);
   }
@@ -78,27 +78,27 @@ Moment EndOfLease(const World& world, const LeaseUse& use) {
 void CheckDeletion(const World& world, const std::string& key, const Version& deletion,
                    Moment earliest, Moment latest) {
   if (deletion.seen_at < earliest) {
-    Violate("G7/key-expires-early", "{} was deleted by {}, and had to live until {}", key,
-            SecondsText(deletion.seen_at), SecondsText(earliest));
+    ReportViolation("G7/key-expires-early", "{} was deleted by {}, and had to live until {}", key,
+                    SecondsText(deletion.seen_at), SecondsText(earliest));
   }
   if (deletion.seen_at > latest + kDeletionTime &&
       world.IsHealthy(earliest - absl::Seconds(10), deletion.seen_at)) {
-    Violate("G13/key-expires-late", "{} was due at {}, and deleted at {}", key, SecondsText(latest),
-            SecondsText(deletion.seen_at));
+    ReportViolation("G13/key-expires-late", "{} was due at {}, and deleted at {}", key,
+                    SecondsText(latest), SecondsText(deletion.seen_at));
   }
 }
 
 }  // namespace
 
 void StartLeaseHolder(World& world, Dice dice) {
-  StartBesideAgent(world, "lease-holder", dice, [&world](Dice own) {
+  StartOnAgentHost(world, "lease-holder", dice, [&world](Dice own) {
     const std::vector<Endpoint> endpoints = OpenEndpoints(world, world.RootUser());
     for (; !world.settling; Sleep(own.Seconds(0.1, 2))) HoldLease(world, endpoints, own);
   });
 }
 
 void StartExpiringWriter(World& world, Dice dice) {
-  StartBesideAgent(world, "expiring-writer", dice, [&world](Dice own) {
+  StartOnAgentHost(world, "expiring-writer", dice, [&world](Dice own) {
     const std::vector<Endpoint> endpoints = OpenEndpoints(world, world.RootUser());
     for (; !world.settling; Sleep(own.Seconds(0.1, 4))) {
       etcdserverpb::PutRequest put;
@@ -106,11 +106,11 @@ void StartExpiringWriter(World& world, Dice dice) {
       // Some keys are written again before they expire.
       put.set_key(kExpiring + (own.OneIn(2) ? put.value() : fmt::format("k{}", own.Below(2))));
       put.set_holdfast_ttl(static_cast<int64_t>(1 + own.Below(20)));
-      const Writing::Outcome outcome = PutAndRecord(world, own.Pick(endpoints), put).outcome;
+      const ObservedWrite::Outcome outcome = PutAndRecord(world, own.Pick(endpoints), put).outcome;
       if (!world.settings.keeps_format) continue;
-      if (outcome == Writing::Outcome::kRefused) kExpiryRefused.Reach();
-      if (outcome == Writing::Outcome::kDone)
-        Violate("G12/feature-is-used", "{} was written with an expiry", put.key());
+      if (outcome == ObservedWrite::Outcome::kRejected) kExpiryRejected.Reach();
+      if (outcome == ObservedWrite::Outcome::kDone)
+        ReportViolation("G12/feature-is-used", "{} was written with an expiry", put.key());
     }
   });
 }
@@ -134,7 +134,7 @@ void CheckLifetimes(const World& world) {
     if (use.revoked_at == kNever) kLeaseExpires.Reach();
     CheckDeletion(world, use.key, *deletion, EndOfLease(world, use), use.last_try_at + use.ttl);
   }
-  for (const Writing& writing : world.seen.writings) {
+  for (const ObservedWrite& writing : world.seen.writings) {
     const Version* const deletion = InRange(writing.key, kExpiring)
                                         ? DeletionOf(timeline, writing.key, writing.value)
                                         : nullptr;

@@ -64,7 +64,7 @@ class Batch {
   int Run() {
     fmt::print("seeds from {} on\n", first_);
     RunSeeds();
-    PrintFigures();
+    PrintSummary();
     ExitIfInterrupted();
     if (failure_.has_value()) {
       const std::string name = failure_->violations.begin()->first;
@@ -104,7 +104,7 @@ class Batch {
       } else if (runner.running() > 0) {
         std::optional<RunResult> result = runner.Finish();
         if (!result.has_value()) return;
-        Take(*std::move(result));
+        AddResult(*std::move(result));
       } else {
         return;
       }
@@ -119,7 +119,7 @@ class Batch {
     return next_++;
   }
 
-  void Take(RunResult result) {
+  void AddResult(RunResult result) {
     const uint64_t seed = result.request.seed;
     if (const auto earlier = digests_.extract(seed)) {
       ++replayed_;
@@ -144,7 +144,7 @@ class Batch {
     if (!failure_.has_value() && !result.violations.empty()) failure_ = std::move(result);
   }
 
-  void PrintFigures() const {
+  void PrintSummary() const {
     fmt::print("\n{:>6}  state\n", "runs");
     for (const std::string_view name : std::set(State::Names().begin(), State::Names().end())) {
       const auto found = states_.find(std::string(name));

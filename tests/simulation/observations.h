@@ -17,7 +17,7 @@
 namespace holdfast::simulation {
 
 // A successful read of a range, through any kind of client.
-struct Reading {
+struct ObservedRead {
   // The library client, mirror or agent that must not return to an older store (G8). Empty for a
   // plain etcd client.
   std::string user;
@@ -36,19 +36,19 @@ struct Reading {
 
   // An additional requirement: the read must show every change that was seen by `time`, or whose
   // revision is at most `revision`. Otherwise the checker reports `violation`.
-  struct Demand {
+  struct Requirement {
     std::string_view violation;
     Moment time = -absl::InfiniteDuration();
     int64_t revision = 0;
     // Requires only deletions, because a guard may reject the other changes.
     bool only_deletions = false;
   };
-  std::vector<Demand> demands = {};
+  std::vector<Requirement> requirements = {};
 };
 
 // A write of one key. No two writes have the same value.
-struct Writing {
-  enum class Outcome { kDone, kRefused, kUnknown };
+struct ObservedWrite {
+  enum class Outcome { kDone, kRejected, kUnknown };
 
   std::string user;
   std::string key;
@@ -62,7 +62,7 @@ struct Writing {
 };
 
 // One watch on one stream, with the events that it has delivered.
-struct Watching {
+struct ObservedWatch {
   struct Event {
     int64_t revision = 0;
     std::string key;
@@ -96,7 +96,7 @@ struct LeaseUse {
 };
 
 // The values that a command asks for, by key. A key without a value is to be deleted.
-using Wishes = std::map<std::string, std::optional<std::string>>;
+using DesiredValues = std::map<std::string, std::optional<std::string>>;
 
 // A holdfastctl command of the operator that concerns /config/.
 struct Command {
@@ -104,14 +104,14 @@ struct Command {
 
   Kind kind = Kind::kWrite;
   std::string text;
-  Wishes wishes = {};
+  DesiredValues desired = {};
   bool waits = true;  // Whether it waits until the keys have the desired values.
   Moment began;
   Moment ended = kNever;
   int exit_code = -1;
   int64_t rollout = 0;  // The id of the rollout that its output names.
   // For a halt, the id of the rollout that the operator intends to stop.
-  int64_t meant_rollout = 0;
+  int64_t intended_rollout = 0;
 
   bool IsPush() const { return text.find("--push") != std::string::npos; }
 };
@@ -136,9 +136,9 @@ struct Incident {
 // All records of a run. References to the elements of the deques stay valid, so a caller can fill
 // in the outcome later.
 struct Observations {
-  std::deque<Reading> readings;
-  std::deque<Writing> writings;
-  std::deque<Watching> watches;
+  std::deque<ObservedRead> readings;
+  std::deque<ObservedWrite> writings;
+  std::deque<ObservedWatch> watches;
   std::deque<LeaseUse> leases;
   std::deque<Command> commands;
   std::vector<Harm> harms;

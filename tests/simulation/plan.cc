@@ -11,7 +11,7 @@
 namespace holdfast::simulation {
 namespace {
 
-constexpr std::array kPoisonNames = {"crash", "hang", "errors", "invalid"};
+constexpr std::array kHarmKindNames = {"crash", "hang", "errors", "invalid"};
 
 struct StepKind {
   std::string_view name;
@@ -93,7 +93,8 @@ class Planner {
     s.small_quota = s.theme == Theme::kSpace && dice_.OneIn(2);
     s.compacts_by_time = dice_.OneIn(s.theme == Theme::kSpace ? 2 : 8);
     s.staged = Wants(Theme::kRollouts, 12);
-    s.poison = dice_.Pick({Poison::kCrash, Poison::kHang, Poison::kErrors, Poison::kInvalid});
+    s.harm_kind =
+        dice_.Pick({HarmKind::kCrash, HarmKind::kHang, HarmKind::kErrors, HarmKind::kInvalid});
     s.probation = absl::Seconds(dice_.Pick({5, 60}));
   }
 
@@ -231,7 +232,7 @@ class Planner {
 std::string Settings::ToString() const {
   std::string text = fmt::format(
       "theme {}, members {}, harm {}, probation {}", kThemeNames.at(static_cast<size_t>(theme)),
-      members, kPoisonNames.at(static_cast<size_t>(poison)), absl::FormatDuration(probation));
+      members, kHarmKindNames.at(static_cast<size_t>(harm_kind)), absl::FormatDuration(probation));
   for (const auto& [is_on, name] : {std::pair{distant, "distant hosts"},
                                     {delays_threads, "delayed threads"},
                                     {auth, "auth"},

@@ -32,7 +32,7 @@ inline constexpr std::array kThemeNames = {"data",   "recovery", "mirrors", "rol
                                            "access", "space",    "guards",  "benchmark"};
 
 // How a bad configuration value harms the applications. Each run uses only one kind.
-enum class Poison { kCrash, kHang, kErrors, kInvalid };
+enum class HarmKind { kCrash, kHang, kErrors, kInvalid };
 
 struct Settings {
   Theme theme = Theme::kData;
@@ -53,7 +53,7 @@ struct Settings {
   bool compacts_by_time = false;
   // Whether the operator makes /config/app/ a staged prefix, whose changes need a rollout.
   bool staged = false;
-  Poison poison = Poison::kCrash;
+  HarmKind harm_kind = HarmKind::kCrash;
   absl::Duration probation;
 
   std::string ToString() const;

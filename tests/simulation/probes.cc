@@ -14,32 +14,33 @@ namespace holdfast::simulation {
 namespace {
 
 // A packet that was sent before a cut may still arrive, and a paused member may read it much later.
-constexpr absl::Duration kCutTakesHold = absl::Milliseconds(500);
+constexpr absl::Duration kIsolationDelay = absl::Milliseconds(500);
 
 const State kIsolatedNotReady("a member that is cut off is not ready");
 
 void ProbeReadiness(World& world, const Member* member) {
   const Moment began = Now();
   const int status = CallHttp(member->Address(), "GET /readyz").status;
-  const bool was_alone = member->isolated_at + kCutTakesHold < began &&
+  const bool was_alone = member->isolated_at + kIsolationDelay < began &&
                          world.cluster.Members().size() > 1 &&
                          !world.recoveries.Overlap(began, Now());
   if (was_alone && status != 200) kIsolatedNotReady.Reach();
   if (was_alone && status == 200) {
-    Violate("G15/ready-without-quorum", "{} was ready at {}, while it was cut off", member->name(),
-            SecondsText(began));
+    ReportViolation("G15/ready-without-quorum", "{} was ready at {}, while it was cut off",
+                    member->name(), SecondsText(began));
   }
   if (status != 200 && world.IsHealthy(began, Now())) {
-    Violate("G13/member-is-not-ready", "/readyz of {} returned {} at {}", member->name(), status,
-            SecondsText(began));
+    ReportViolation("G13/member-is-not-ready", "/readyz of {} returned {} at {}", member->name(),
+                    status, SecondsText(began));
   }
 }
 
 void CheckFormat(const Member* member) {
-  const HttpAnswer metrics = CallHttp(member->Address(), "GET /metrics");
+  const HttpResult metrics = CallHttp(member->Address(), "GET /metrics");
   if (metrics.status == 200 &&
       metrics.body.find("\nholdfast_store_format 2\n") == std::string::npos) {
-    Violate("G12/format-has-risen", "the store of {} no longer has format 2", member->name());
+    ReportViolation("G12/format-has-risen", "the store of {} no longer has format 2",
+                    member->name());
   }
 }
 
@@ -67,7 +68,7 @@ void InspectCaches(World& world, Dice dice) {
       std::string value;
       absl::Base64Unescape(record.at("key").get<std::string>(), &key);
       absl::Base64Unescape(record.at("value").get<std::string>(), &value);
-      world.seen.cached.try_emplace({key, Brief(value)}, Now());
+      world.seen.cached.try_emplace({key, AbbreviateValue(value)}, Now());
     }
   }
 }
@@ -80,7 +81,8 @@ void CheckCaches(const World& world) {
     const auto stored = std::ranges::find(versions, entry.second, &Version::value);
     if (stored == versions.end() || (stored->seen_at > found_at + absl::Seconds(1) &&
                                      world.IsHealthy(found_at, stored->seen_at)))
-      Violate("G5/cache-holds-uncommitted-value", "{} at {}", entry.second, SecondsText(found_at));
+      ReportViolation("G5/cache-holds-uncommitted-value", "{} at {}", entry.second,
+                      SecondsText(found_at));
   }
 }
 
@@ -105,7 +107,7 @@ void CompareMembers(World& world) {
     }
     return compacted.size() == 1;
   });
-  if (hashes.size() > 1) Violate("G2/hashes-differ", "at revision {}", timeline.last());
+  if (hashes.size() > 1) ReportViolation("G2/hashes-differ", "at revision {}", timeline.last());
   Sleep(absl::Seconds(1));
   world.history_is_complete = true;
   if (world.settings.keeps_format) std::ranges::for_each(world.cluster.Members(), CheckFormat);

@@ -23,7 +23,7 @@ namespace fs = std::filesystem;
 constexpr int kDamagesMax = 2;
 
 const State kMemberRebuilt("a member is rebuilt after losing its disk");
-const State kMemberRepaired("a member repairs its damaged log");
+const State kDamagedMemberRebuilt("a member repairs its damaged log");
 const State kMachineReplaced("a machine is replaced");
 const State kStandbyPromoted("a standby is promoted");
 const State kForcedTwice("a store that has replaced another is replaced too");
@@ -33,8 +33,8 @@ const State kLostHistoryBack("a member returns from a lost history");
 
 // While this object exists, no other recovery can start, and the time counts as a recovery.
 struct Recovery {
-  explicit Recovery(World& world) : turn(world.recovering), period(world.recoveries) {}
-  const Turn turn;
+  explicit Recovery(World& world) : lock(world.recovering), period(world.recoveries) {}
+  const OperatorLock lock;
   const Periods::Scope period;
 };
 
@@ -46,7 +46,7 @@ struct ListedMember {
 
 // Returns the member list, or an empty list unless a quorum has confirmed it.
 std::vector<ListedMember> ListMembers(World& world) {
-  const CommandResult result = world.Ask({"member", "list"});
+  const CommandResult result = world.RunQuietly({"member", "list"});
   std::vector<ListedMember> listed;
   if (!result.ok() || !result.errors.empty()) return listed;
   for (const auto line : absl::StrSplit(result.output, '\n', absl::SkipEmpty())) {
@@ -94,7 +94,7 @@ void AwaitAllVoters(World& world) {
 }
 
 void StartEmpty(World& world, Member* member) {
-  Tell("starts {} with an empty data directory", member->name());
+  LogStory("starts {} with an empty data directory", member->name());
   Cluster::Disable(member);
   fs::remove_all(member->DataDir());
   member->in_cluster = member->joins = true;
@@ -116,7 +116,7 @@ void AddMember(World& world, Member* member, bool as_standby, Dice& dice) {
   });
   StartEmpty(world, member);
   if (dice.OneIn(2)) {
-    Tell("resets the connections of {} while it catches up", member->name());
+    LogStory("resets the connections of {} while it catches up", member->name());
     for (int i = 0; i < 8; ++i) {
       Sleep(dice.Seconds(0, world.settings.distant ? 1 : 0.1));
       ResetConnections(member->host);
@@ -146,8 +146,8 @@ void AwaitNewStore(World& world, const Member* member, const std::string& incarn
   world.Require("the new store",
                 [&] { return !(incarnation = IncarnationOf(world, member)).empty(); });
   if (incarnation == incarnation_before) {
-    Violate("G1/new-history-keeps-identity", "{} still has incarnation {}", member->name(),
-            incarnation);
+    ReportViolation("G1/new-history-keeps-identity", "{} still has incarnation {}", member->name(),
+                    incarnation);
   }
   if (world.cluster.store().rank >= 2) kForcedTwice.Reach();
 }
@@ -156,14 +156,14 @@ void AwaitNewStore(World& world, const Member* member, const std::string& incarn
 // store.
 void BringOldMembersBack(World& world, const std::vector<Member*>& old, Dice& dice) {
   Store* const old_store = old.front()->store;
-  old_store->given_up_at = kNever;
+  old_store->abandoned_at = kNever;
   {
-    const Turn turn(world.cutting);
+    const OperatorLock lock(world.cutting);
     const bool apart = dice.OneIn(2);
     const absl::Duration length = dice.Seconds(5, 20);
     for (Member* member : old) {
-      Tell("starts {} with its old data{}", member->name(),
-           apart ? ", cut off from the newer store" : "");
+      LogStory("starts {} with its old data{}", member->name(),
+               apart ? ", cut off from the newer store" : "");
       for (const Member* newer : world.cluster.Members()) {
         SetLinkCut(member->host, newer->host, apart);
         SetLinkCut(newer->host, member->host, apart);
@@ -174,11 +174,11 @@ void BringOldMembersBack(World& world, const std::vector<Member*>& old, Dice& di
       kOldMajorityBack.Reach();
       Member* const newer = world.cluster.Members().front();
       const bool goes_down = dice.OneIn(2);
-      if (goes_down) Tell("stops {} for {}", newer->name(), SecondsText(length));
+      if (goes_down) LogStory("stops {} for {}", newer->name(), SecondsText(length));
       if (goes_down) Cluster::Disable(newer);
       Sleep(length);
       world.cluster.Enable(newer);
-      Tell("lets the two stores reach each other");
+      LogStory("lets the two stores reach each other");
     }
     HealLinks();
   }
@@ -190,11 +190,11 @@ void BringOldMembersBack(World& world, const std::vector<Member*>& old, Dice& di
            });
   });
   for (Member* member : old) Cluster::Disable(member);
-  old_store->GiveUp();
+  old_store->Abandon();
 }
 
 // Follows steps 5 and 6 of "A majority is lost for good" in docs/run/recover.md.
-void GrowAgain(World& world, const std::vector<Member*>& old, Dice& dice) {
+void AddLostMembersAgain(World& world, const std::vector<Member*>& old, Dice& dice) {
   if (dice.OneIn(2)) BringOldMembersBack(world, old, dice);
   for (Member* member : old) AddMember(world, member, /*as_standby=*/false, dice);
 }
@@ -249,8 +249,8 @@ void CheckRestoredData(World& world, const Timeline& source, Moment began, Momen
   for (int64_t revision = first; revision <= last; ++revision) {
     if (source.ValuesAt(kData, revision) == loaded) return;
   }
-  Violate("G15/backup-is-unsound", "the restored keys are those of no revision from {} to {}",
-          first, last);
+  ReportViolation("G15/backup-is-unsound",
+                  "the restored keys are those of no revision from {} to {}", first, last);
 }
 
 }  // namespace
@@ -273,7 +273,7 @@ void DamageDisk(World& world, Dice dice) {
   static int damages = 0;
   if (++damages > kDamagesMax) return;
   Member* const member = dice.Pick(world.cluster.Members());
-  Tell("kills {}, and damages the header of each file of its log", member->name());
+  LogStory("kills {}, and damages the header of each file of its log", member->name());
   Cluster::Disable(member);
   for (const fs::directory_entry& segment : fs::directory_iterator(member->DataDir() + "/log")) {
     std::fstream(segment.path(), std::ios::in | std::ios::out).seekp(16) << "damage";
@@ -281,14 +281,14 @@ void DamageDisk(World& world, Dice dice) {
   member->may_fail = true;
   world.cluster.Enable(member);
   AwaitAllVoters(world);
-  kMemberRepaired.Reach();
+  kDamagedMemberRebuilt.Reach();
 }
 
 void ReplaceMachine(World& world, Dice dice) {
   const Recovery recovery(world);
   Member* const lost = dice.Pick(world.cluster.Members());
   Member* const spare = world.cluster.FindSpare();
-  Tell("loses {} for good", lost->name());
+  LogStory("loses {} for good", lost->name());
   Cluster::Disable(lost);
   Cluster::Disable(spare);
   lost->in_cluster = false;
@@ -320,16 +320,16 @@ void ForceNewCluster(World& world, Dice dice) {
   const Recovery recovery(world);
   Member* const survivor = dice.Pick(world.cluster.Members());
   const std::string incarnation = IncarnationOf(world, survivor);
-  Tell("loses all members but {}, and forces a new cluster from it", survivor->name());
+  LogStory("loses all members but {}, and forces a new cluster from it", survivor->name());
   const std::vector<Member*> lost = LoseAllBut(world, survivor);
-  survivor->store = world.cluster.GiveUpStore(/*replaces=*/true);
+  survivor->store = world.cluster.AbandonStore(/*replaces=*/true);
   world.guest.allowed_since = world.guest.revoked_since = kNever;
   fs::remove(survivor->DataDir() + "/forced-new-cluster");
   survivor->forces_new_cluster = true;
   world.cluster.Enable(survivor);
   AwaitNewStore(world, survivor, incarnation);
   survivor->forces_new_cluster = false;
-  GrowAgain(world, lost, dice);
+  AddLostMembersAgain(world, lost, dice);
 }
 
 void RestoreBackup(World& world, Dice dice) {
@@ -355,8 +355,8 @@ void RestoreBackup(World& world, Dice dice) {
   const std::string incarnation = IncarnationOf(world, first);
   const std::vector<Member*> lost =
       dice.OneIn(2) ? LoseAllBut(world, first) : std::vector<Member*>();
-  Tell("stops all members");
-  Store* const store = world.cluster.GiveUpStore(/*replaces=*/true);
+  LogStory("stops all members");
+  Store* const store = world.cluster.AbandonStore(/*replaces=*/true);
   world.guest.allowed_since = world.guest.revoked_since = kNever;
   const std::string token = world.NewValue("token");
   for (Member* member : world.cluster.Members()) {
@@ -370,29 +370,29 @@ void RestoreBackup(World& world, Dice dice) {
                    "--initial-cluster-token=" + token,
                    "--initial-cluster=" + member->initial_cluster, "--replace-source"})
              .ok()) {
-      Violate("G15/backup-is-unsound", "{} cannot be restored", backup);
+      ReportViolation("G15/backup-is-unsound", "{} cannot be restored", backup);
     }
   }
   for (Member* member : world.cluster.Members()) world.cluster.Enable(member);
   AwaitNewStore(world, first, incarnation);
   CheckRestoredData(world, source, began, ended);
   if (has_left && !world.faults.Overlap(began - absl::Seconds(1), ended) &&
-      world.Ask({"user", "get", "leaver"}).ok())
-    Violate("G15/backup-is-unsound", "it has a user that was deleted before it");
+      world.RunQuietly({"user", "get", "leaver"}).ok())
+    ReportViolation("G15/backup-is-unsound", "it has a user that was deleted before it");
   kBackupRestored.Reach();
-  lost.empty() ? AwaitAllVoters(world) : GrowAgain(world, lost, dice);
+  lost.empty() ? AwaitAllVoters(world) : AddLostMembersAgain(world, lost, dice);
 }
 
 void RevertDisks(World& world, Dice dice) {
   const Recovery recovery(world);
   std::vector<Member*> reverted = world.cluster.Members();
-  Tell("takes snapshots of all disks");
+  LogStory("takes snapshots of all disks");
   for (const Member* member : reverted) CopyDirectory(member->DataDir(), member->name() + "/copy");
   Sleep(dice.Seconds(2, 20));
   Member* const missed = dice.OneIn(2) ? dice.Pick(reverted) : nullptr;
-  Tell("stops all members, and reverts their disks{}",
-       missed != nullptr ? " except that of " + missed->name() : "");
-  Store* const store = world.cluster.GiveUpStore(/*replaces=*/false);
+  LogStory("stops all members, and reverts their disks{}",
+           missed != nullptr ? " except that of " + missed->name() : "");
+  Store* const store = world.cluster.AbandonStore(/*replaces=*/false);
   world.guest.allowed_since = world.guest.revoked_since = kNever;
   for (Member* member : reverted) {
     if (member != missed) {
@@ -409,7 +409,7 @@ void RevertDisks(World& world, Dice dice) {
     world.Require("a write", [&] {
       return world.Run({"put", "/reverted", world.NewValue("yes")}).ok();
     });
-    Tell("starts {} with its newer data", missed->name());
+    LogStory("starts {} with its newer data", missed->name());
     missed->may_fail = true;
     missed->is_recorded = false;
     missed->store = store;
@@ -430,12 +430,12 @@ void RevertDisks(World& world, Dice dice) {
 
 void SettleCluster(World& world) {
   AwaitAllVoters(world);
-  const CommandResult alarms = world.Ask({"alarm", "list"});
+  const CommandResult alarms = world.RunQuietly({"alarm", "list"});
   if (alarms.output.find("NOSPACE") != std::string::npos && !world.may_lack_space) {
-    Violate("G13/alarm-without-cause", "{}", alarms.output);
+    ReportViolation("G13/alarm-without-cause", "{}", alarms.output);
     world.may_lack_space = true;
   }
-  world.Require("a write", [&] { return world.Ask({"put", "/settled", "yes"}).ok(); });
+  world.Require("a write", [&] { return world.RunQuietly({"put", "/settled", "yes"}).ok(); });
 }
 
 }  // namespace holdfast::simulation

@@ -43,11 +43,11 @@ void WriteEvent(std::string_view kind, std::string_view text);
 void WriteViolation(std::string_view name, std::string_view text);
 
 // Adds one to the counter with this name. A batch of runs prints the totals at its end.
-inline void Count(std::string_view figure) { WriteLine(kCountLine, figure); }
+inline void Count(std::string_view counter) { WriteLine(kCountLine, counter); }
 
 // Adds a line to the run's story, in the name of the calling process.
 template <class... Arguments>
-void Tell(fmt::format_string<Arguments...> format, Arguments&&... arguments) {
+void LogStory(fmt::format_string<Arguments...> format, Arguments&&... arguments) {
   WriteEvent(kStoryLine, fmt::format(format, std::forward<Arguments>(arguments)...));
 }
 
@@ -55,8 +55,8 @@ void Tell(fmt::format_string<Arguments...> format, Arguments&&... arguments) {
 // docs/reference/guarantees.md and the kind of violation, as in "G1/write-is-lost". Only the first
 // violation with each name is reported, and the run continues.
 template <class... Arguments>
-void Violate(std::string_view name, fmt::format_string<Arguments...> format,
-             Arguments&&... arguments) {
+void ReportViolation(std::string_view name, fmt::format_string<Arguments...> format,
+                     Arguments&&... arguments) {
   WriteViolation(name, fmt::format(format, std::forward<Arguments>(arguments)...));
 }
 

@@ -18,7 +18,7 @@ using End = RolloutRecord::End;
 // The maximum number of processes that one bad value may harm before its commit (G9).
 constexpr size_t kHarmedOnTrialMax = 2;
 // An earlier event may still affect a rollout for this long.
-constexpr absl::Duration kAftermath = absl::Seconds(90);
+constexpr absl::Duration kEarlierEventWindow = absl::Seconds(90);
 // A watch shows a change within this time of its acknowledgement, if the cluster is healthy.
 constexpr absl::Duration kWatchLag = absl::Seconds(1);
 
@@ -45,9 +45,9 @@ class RolloutChecker {
     for (const Command& command : world_.seen.commands) {
       if (command.exit_code != 0) continue;
       if (command.kind == Command::Kind::kHalt) CheckHalt(command);
-      if (command.wishes.empty() || !command.waits) continue;
+      if (command.desired.empty() || !command.waits) continue;
       CheckResult(command);
-      CheckLastWord(command);
+      CheckNotOverwritten(command);
     }
   }
 
@@ -65,7 +65,7 @@ class RolloutChecker {
   bool HasCommand(const RolloutRecord& rollout, const std::set<Command::Kind>& kinds) const {
     return std::ranges::any_of(world_.seen.commands, [&](const Command& command) {
       const bool is_unrelated =
-          !command.wishes.empty() && InRange(command.wishes.begin()->first, kFreeConfig);
+          !command.desired.empty() && InRange(command.desired.begin()->first, kFreeConfig);
       return kinds.contains(command.kind) && !is_unrelated && command.began <= rollout.ended_at &&
              command.ended >= rollout.proposed_at;
     });
@@ -111,15 +111,15 @@ class RolloutChecker {
       // A large value is abbreviated differently when it is part of a proposal.
       if (timeline_.ValueAt(key, rollout.committed_revision) == value || key.ends_with("large"))
         continue;
-      Violate("G15/committed-change-is-missing",
-              "rollout {} is committed, but {} is not as proposed", rollout.id, key);
+      ReportViolation("G15/committed-change-is-missing",
+                      "rollout {} is committed, but {} is not as proposed", rollout.id, key);
     }
     const auto served = world_.seen.served_fail_closed.lower_bound(rollout.committed_revision);
     if (served != world_.seen.served_fail_closed.end() && *served < rollout.reverted_revision &&
         !HasCommand(rollout, {Command::Kind::kHalt})) {
-      Violate("G6/revert-undoes-revocation",
-              "a fail-closed mirror served rollout {}, and it was reverted: {}", rollout.id,
-              rollout.outcome);
+      ReportViolation("G6/revert-undoes-revocation",
+                      "a fail-closed mirror served rollout {}, and it was reverted: {}", rollout.id,
+                      rollout.outcome);
     }
   }
 
@@ -129,8 +129,9 @@ class RolloutChecker {
         HasCommand(rollout, {Command::Kind::kHurry}))
       return;
     if (timeline_.RevisionAt(trial->second + kStepTime - kWatchLag) >= rollout.committed_revision) {
-      Violate("G9/step-is-cut-short", "rollout {} was committed right after its trial began at {}",
-              rollout.id, SecondsText(trial->second));
+      ReportViolation("G9/step-is-cut-short",
+                      "rollout {} was committed right after its trial began at {}", rollout.id,
+                      SecondsText(trial->second));
     }
   }
 
@@ -145,26 +146,28 @@ class RolloutChecker {
     const size_t afterwards = HarmedBy(value, false, rollout.proposed_at, rollout.ended_at).size();
     Count(fmt::format("harmful rollouts that harmed {} processes", on_trial + afterwards));
     if (on_trial > kHarmedOnTrialMax)
-      Violate("G9/trial-harms-too-many", "{} harmed {} processes on trial", value, on_trial);
+      ReportViolation("G9/trial-harms-too-many", "{} harmed {} processes on trial", value,
+                      on_trial);
     if (rollout.committed_revision == 0 || afterwards + on_trial == 0) return;
     const std::string what =
         fmt::format("rollout {} committed {}, which harmed {} processes on trial and {} afterwards",
                     rollout.id, value, on_trial, afterwards);
-    if (world_.settings.poison == Poison::kHang)
-      return Violate("G9/hanging-service-passes", "{}", what);
+    if (world_.settings.harm_kind == HarmKind::kHang)
+      return ReportViolation("G9/hanging-service-passes", "{}", what);
     const bool has_other_readers =
         world_.agent.host != nullptr ||
         std::ranges::any_of(world_.services, [](const Service& service) {
           return service.kind == Service::Kind::kIdle || service.kind == Service::Kind::kJob;
         });
-    const bool crashed_on_trial = on_trial > 0 && world_.settings.poison == Poison::kCrash;
+    const bool crashed_on_trial = on_trial > 0 && world_.settings.harm_kind == HarmKind::kCrash;
     // If no application was there to try the change, it is enough that it is reverted.
     if (on_trial > 0 ||
         timeline_.RevisionAt(SteadyReadAfter(rollout.proposed_at)) < rollout.committed_revision) {
-      Violate(has_other_readers && on_trial == 0      ? "G9/other-reader-passes-change"
-              : has_other_readers && crashed_on_trial ? "G9/other-reader-replaces-crashed-one"
-                                                      : "G9/harmful-change-is-committed",
-              "{}", what);
+      ReportViolation(has_other_readers && on_trial == 0 ? "G9/other-reader-passes-change"
+                      : has_other_readers && crashed_on_trial
+                          ? "G9/other-reader-replaces-crashed-one"
+                          : "G9/harmful-change-is-committed",
+                      "{}", what);
     }
     const bool is_left_alone =
         !HasCommand(rollout, {Command::Kind::kWrite, Command::Kind::kRollback}) &&
@@ -172,7 +175,7 @@ class RolloutChecker {
         !world_.settings.compacts_by_time;
     if (rollout.end == End::kCommitted && afterwards > 0 && is_left_alone &&
         !world_.overrides.Overlap(rollout.proposed_at, rollout.ended_at)) {
-      Violate("G9/harmful-change-stays", "{}, and was not reverted", what);
+      ReportViolation("G9/harmful-change-stays", "{}, and was not reverted", what);
     }
   }
 
@@ -192,15 +195,15 @@ class RolloutChecker {
       const auto [entry, is_first] = harmed_by_change.try_emplace(rollout.changes);
       entry->second.merge(harmed);
       if (!is_first && entry->second.size() > kHarmedOnTrialMax) {
-        Violate("G9/failed-content-is-tried-again", "{} harmed {} processes until rollout {}",
-                value, entry->second.size(), id);
+        ReportViolation("G9/failed-content-is-tried-again",
+                        "{} harmed {} processes until rollout {}", value, entry->second.size(), id);
       }
     }
   }
 
   // Returns whether a later proposal cancels this one, by asking that one of its keys keep its
   // current value.
-  bool IsTakenBack(const RolloutRecord& rollout) const {
+  bool IsCancelledByLaterProposal(const RolloutRecord& rollout) const {
     for (const auto& [id, later] : rollouts_) {
       if (id <= rollout.id || later.proposed_at > rollout.ended_at) continue;
       for (const auto& [key, value] : later.changes) {
@@ -216,7 +219,7 @@ class RolloutChecker {
     if (MeetsIncident(rollout) && rollout.end == End::kCommitted)
       Count("harmless rollouts that met a restart or an accident, and were committed");
     if (rollout.end != End::kHalted && rollout.end != End::kReverted) return;
-    if (rollout.end == End::kHalted && IsTakenBack(rollout)) return;
+    if (rollout.end == End::kHalted && IsCancelledByLaterProposal(rollout)) return;
     if (rollout.outcome.starts_with("overruled") && HasCommand(rollout, {Command::Kind::kHurry}))
       return;
     // G6 takes precedence: a change for a fail-closed mirror must be pushed.
@@ -232,10 +235,10 @@ class RolloutChecker {
     });
     if (!has_application || world_.may_lack_space ||
         world_.guarded.Overlap(rollout.proposed_at, rollout.ended_at) ||
-        world_.overrides.Overlap(rollout.proposed_at - kAftermath, rollout.ended_at))
+        world_.overrides.Overlap(rollout.proposed_at - kEarlierEventWindow, rollout.ended_at))
       return;
     // Every application may still hang on an earlier change, so that none can try this one.
-    if (world_.settings.poison == Poison::kHang && FollowsHarm(rollout, "") &&
+    if (world_.settings.harm_kind == HarmKind::kHang && FollowsHarm(rollout, "") &&
         SteadyReadAfter(rollout.proposed_at) > rollout.ended_at)
       return;
     // The proposal may repeat a bad value that the key had at that time, and that has been reverted
@@ -251,8 +254,8 @@ class RolloutChecker {
       Count("harmless rollouts that met a restart or an accident, and were stopped");
     if (CountIncidents(rollout, Incident::Kind::kAccident) > 1) return;
     const std::string_view violation = ViolationIfStopped(rollout);
-    Violate(violation, "rollout {} was {}: {}", rollout.id,
-            rollout.end == End::kHalted ? "halted" : "reverted", rollout.outcome);
+    ReportViolation(violation, "rollout {} was {}: {}", rollout.id,
+                    rollout.end == End::kHalted ? "halted" : "reverted", rollout.outcome);
   }
 
   // Returns the violation to report if this harmless rollout was stopped. A crash leaves a
@@ -271,16 +274,17 @@ class RolloutChecker {
     if (std::ranges::all_of(values, [&](const auto& entry) {
           return !IsHarmful(entry.second) || rollout.changes.contains(entry.first);
         })) {
-      Violate("G10/repair-cannot-roll-out", "rollout {} would have removed the harmful values: {}",
-              rollout.id, rollout.outcome);
+      ReportViolation("G10/repair-cannot-roll-out",
+                      "rollout {} would have removed the harmful values: {}", rollout.id,
+                      rollout.outcome);
     }
   }
 
   void CheckHalt(const Command& halt) const {
     kHaltedByOperator.Reach();
-    const auto meant = rollouts_.find(halt.meant_rollout);
-    if (meant == rollouts_.end() || meant->second.end != End::kCommitted) return;
-    const RolloutRecord& rollout = meant->second;
+    const auto intended = rollouts_.find(halt.intended_rollout);
+    if (intended == rollouts_.end() || intended->second.end != End::kCommitted) return;
+    const RolloutRecord& rollout = intended->second;
     const int64_t revision = timeline_.RevisionAt(rollout.ended_at + kWatchLag);
     const bool stays = std::ranges::any_of(rollout.changes, [&](const auto& change) {
       const Version* const version = timeline_.Find(change.first, revision);
@@ -289,11 +293,11 @@ class RolloutChecker {
     if (!stays) return;
     const bool is_compacted = world_.settings.compacts_by_time ||
                               world_.compactions.Overlap(rollout.proposed_at, halt.ended);
-    Violate(halt.rollout != rollout.id ? "G11/halt-stops-another-rollout"
-            : is_compacted             ? "G11/halt-after-compaction-succeeds"
-                                       : "G11/halted-change-stays",
-            "`{}` exited with 0 at {}, but rollout {} is committed", halt.text,
-            SecondsText(halt.ended), rollout.id);
+    ReportViolation(halt.rollout != rollout.id ? "G11/halt-stops-another-rollout"
+                    : is_compacted             ? "G11/halt-after-compaction-succeeds"
+                                               : "G11/halted-change-stays",
+                    "`{}` exited with 0 at {}, but rollout {} is committed", halt.text,
+                    SecondsText(halt.ended), rollout.id);
   }
 
   // Checks that the keys had the desired values at some time during the command.
@@ -302,8 +306,8 @@ class RolloutChecker {
         world_.IsHealthy(command.began, command.ended) ? command.ended + kWatchLag : kNever;
     const int64_t last = timeline_.RevisionAt(until);
     for (int64_t revision = timeline_.RevisionAt(command.began); revision <= last; ++revision) {
-      if (std::ranges::all_of(command.wishes, [&](const auto& wish) {
-            return timeline_.ValueAt(wish.first, revision) == wish.second;
+      if (std::ranges::all_of(command.desired, [&](const auto& desired_value) {
+            return timeline_.ValueAt(desired_value.first, revision) == desired_value.second;
           }))
         return;
     }
@@ -311,8 +315,8 @@ class RolloutChecker {
         command.text.starts_with("apply") && std::ranges::any_of(rollouts_, [&](const auto& entry) {
           return entry.second.proposed_at < command.began && entry.second.ended_at > command.began;
         });
-    Violate(met_rollout ? "G11/apply-commits-a-mixture" : "G11/state-is-not-as-asked",
-            "`{}` exited with 0 at {}", command.text, SecondsText(command.ended));
+    ReportViolation(met_rollout ? "G11/apply-commits-a-mixture" : "G11/state-is-not-as-asked",
+                    "`{}` exited with 0 at {}", command.text, SecondsText(command.ended));
   }
 
   void CheckRevert(const Command& command, const RolloutRecord& rollout,
@@ -321,27 +325,28 @@ class RolloutChecker {
     if (version == nullptr || version->revision != rollout.reverted_revision) return;
     const Version* const before = timeline_.Find(key, rollout.reverted_revision - 1);
     if (before != nullptr && before->revision > rollout.committed_revision) {
-      Violate("G11/revert-overwrites-command", "the revert of rollout {} changed {} after `{}`",
-              rollout.id, key, command.text);
+      ReportViolation("G11/revert-overwrites-command",
+                      "the revert of rollout {} changed {} after `{}`", rollout.id, key,
+                      command.text);
     }
   }
 
   // Checks that nothing that was proposed before the command changes its keys afterwards.
-  void CheckLastWord(const Command& command) const {
+  void CheckNotOverwritten(const Command& command) const {
     for (const auto& [id, rollout] : rollouts_) {
       if (rollout.proposed_at >= command.began || rollout.committed_revision == 0) continue;
-      for (const auto& [key, wish] : command.wishes) {
+      for (const auto& [key, desired_value] : command.desired) {
         CheckRevert(command, rollout, key);
         const Version* const version = timeline_.Find(key, rollout.committed_revision);
         if (version == nullptr || version->revision != rollout.committed_revision ||
-            version->value == wish)
+            version->value == desired_value)
           continue;
         if (version->seen_at < command.ended + kWatchLag ||
             !world_.IsHealthy(command.began, version->seen_at))
           continue;
         const Version* const before = timeline_.Find(key, rollout.committed_revision - 1);
         const bool wrote_key = before != nullptr && before->seen_at > command.began;
-        Violate(
+        ReportViolation(
             wrote_key ? "G11/commit-overwrites-command" : "G11/command-without-effect-is-overruled",
             "`{}` exited with 0 at {}, and the earlier rollout {} changed {} at {}", command.text,
             SecondsText(command.ended), id, key, SecondsText(version->seen_at));

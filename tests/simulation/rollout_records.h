@@ -16,7 +16,7 @@ struct RolloutRecord {
   enum class End { kNone, kCommitted, kHalted, kReverted, kDropped };
 
   int64_t id = 0;
-  Wishes changes;
+  DesiredValues changes;
   Moment proposed_at;
   Moment ended_at = kNever;
   End end = End::kNone;

@@ -20,7 +20,7 @@ const State kRootRecovered("a majority recovers the root password");
 void RecoverRootPassword(World& world, Dice dice) {
   // This counts as a fault, because all clients log in as root and must log in again.
   const Periods::Scope fault(world.faults);
-  const Turn turn(world.recovering);
+  const OperatorLock lock(world.recovering);
   world.ends_tokens = true;
   // All requests have the password that the clients know.
   const std::string password = "operator/" + world.NewValue("password");
@@ -45,8 +45,8 @@ void RecoverRootPassword(World& world, Dice dice) {
     if (!result.output.starts_with("recovered: root has the new password")) continue;
     kRootRecovered.Reach();
     if (2 * voters[request].size() <= world.cluster.Members().size() || is_recovered) {
-      Violate("G6/root-is-recovered-wrongly", "{} took effect with {} votes{}", request,
-              voters[request].size(), is_recovered ? ", after another recovery" : "");
+      ReportViolation("G6/root-is-recovered-wrongly", "{} took effect with {} votes{}", request,
+                      voters[request].size(), is_recovered ? ", after another recovery" : "");
     }
     is_recovered = true;
   }

@@ -36,10 +36,10 @@ volatile std::sig_atomic_t ending_signal = 0;
 // of a sync matters.
 std::string MakeScratchDirectory() {
   struct statfs disk = {};
-  const bool has_room =
+  const bool has_space =
       statfs(kMemoryDirectory, &disk) == 0 && disk.f_bavail * disk.f_bsize >= kScratchBytesMin;
   std::string path =
-      (has_room ? kMemoryDirectory : std::filesystem::temp_directory_path().string()) +
+      (has_space ? kMemoryDirectory : std::filesystem::temp_directory_path().string()) +
       "/holdfast-sim-XXXXXX";
   CHECK(mkdtemp(path.data()) != nullptr);
   return path;

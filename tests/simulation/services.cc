@@ -68,7 +68,7 @@ class ServiceProcess {
       _exit(0);
     }
     if (Now() >= job_ends && dice_.OneIn(2)) {
-      Tell("fails for its own reasons");
+      LogStory("fails for its own reasons");
       world_.seen.incidents.push_back({Incident::Kind::kFailedJob, name_, Now()});
       _exit(1);
     }
@@ -84,7 +84,7 @@ class ServiceProcess {
     ClientOptions options = world_.LibraryOptions();
     options.name = name_.substr(0, name_.find_first_of("0123456789"));
     if (service_.kind == Service::Kind::kGateway) {
-      const Policy closed = Policy::FailClosedAfter(kGatewayAgeMax, least_proof_);
+      const Policy closed = Policy::FailClosedAfter(kGatewayAgeMax, min_proof_);
       options.prefixes.push_back({kCredentials, Policy(closed).Validate(std::bind_front(
                                                     &ServiceProcess::Validate, this))});
       // The gateway has started too late for `rule set` to reject the prefix.
@@ -105,20 +105,20 @@ class ServiceProcess {
       const bool is_committed =
           std::ranges::any_of(world_.cluster.store().timeline.VersionsOf(entry.key),
                               [&](const Version& version) { return version.value == entry.value; });
-      NoteHarm(entry.value, /*on_trial=*/!is_committed);
+      RecordHarm(entry.value, /*on_trial=*/!is_committed);
       return absl::InvalidArgumentError(entry.value);
     }
     return absl::OkStatus();
   }
 
-  void NoteHarm(const std::string& value, bool on_trial) {
+  void RecordHarm(const std::string& value, bool on_trial) {
     if (service_.kind != Service::Kind::kApplication || !harmed_by_.insert(value).second) return;
-    Tell("is harmed by {}{}", value, on_trial ? ", on trial" : "");
+    LogStory("is harmed by {}{}", value, on_trial ? ", on trial" : "");
     world_.seen.harms.push_back({value, ThisProcess()->id, on_trial, Now()});
   }
 
-  Reading ReadingOf(const std::string& range, const std::string& mirror,
-                    const Freshness& fresh) const {
+  ObservedRead ReadingOf(const std::string& range, const std::string& mirror,
+                         const Freshness& fresh) const {
     if (fresh.source() == Source::kDisk) kStartsFromDisk.Reach();
     if (fresh.superseded()) kUpdateRejected.Reach();
     return {.user = fmt::format("the mirror of {} in process {} of {}", mirror, ThisProcess()->id,
@@ -142,8 +142,9 @@ class ServiceProcess {
       first_read_at_ = Now();
       loads_at_first_read_ = mirror.status().loads;
     }
-    Reading reading = ReadingOf(kConfig, kConfig, read->fresh);
-    for (const Entry& entry : read->value.Entries()) reading.values[entry.key] = Brief(entry.value);
+    ObservedRead reading = ReadingOf(kConfig, kConfig, read->fresh);
+    for (const Entry& entry : read->value.Entries())
+      reading.values[entry.key] = AbbreviateValue(entry.value);
     trial_since_ = read->fresh.trial() ? std::min(trial_since_, Now()) : kNever;
     if (read->fresh.trial()) MarkTrial(mirror, reading);
     const auto overridden = reading.values.find(kOverriddenKey);
@@ -152,16 +153,16 @@ class ServiceProcess {
       kOverrideServed.Reach();
       reading.marked.insert(kOverriddenKey);
       if (reading.age != absl::InfiniteDuration())
-        Violate("G4/override-has-an-age", "in {} at {}", name_, SecondsText(Now()));
+        ReportViolation("G4/override-has-an-age", "in {} at {}", name_, SecondsText(Now()));
     } else if (began_ > service_.overridden_since && previous_ == nullptr &&
                world_.seen.harms.empty() && !world_.guarded.Overlap(-kNever, Now()) &&
                world_.overrides.count() == 1) {
-      Violate("G11/override-is-ignored", "by the first read of {} at {}", name_,
-              SecondsText(Now()));
+      ReportViolation("G11/override-is-ignored", "by the first read of {} at {}", name_,
+                      SecondsText(Now()));
     }
     const bool is_new = previous_ == nullptr || previous_->values != reading.values;
     if (is_new && service_.kind == Service::Kind::kApplication)
-      Tell("serves {}", Summary(reading.values));
+      LogStory("serves {}", Summary(reading.values));
     if (is_new || Now() - previous_->ended >= kRecordInterval) {
       if (service_.kind == Service::Kind::kApplication && Now() - began_ > kShortJobMax)
         world_.seen.steady_reads.insert(Now());
@@ -174,24 +175,27 @@ class ServiceProcess {
 
   // Marks the keys of the read that come from a trial. A trial may show only what its rollout
   // proposes.
-  void MarkTrial(const Mirror& mirror, Reading& reading) const {
+  void MarkTrial(const Mirror& mirror, ObservedRead& reading) const {
     kTrialServed.Reach();
     world_.seen.trials.emplace(mirror.status().trial, Now());
     if (std::min(reading.age, Now() - trial_since_) > kTrialAgeMax &&
         reading.age != absl::InfiniteDuration()) {
-      Violate("G9/trial-outlives-the-quorum", "{} served a trial at {}, on data that was {} old",
-              name_, SecondsText(Now()), SecondsText(reading.age));
+      ReportViolation("G9/trial-outlives-the-quorum",
+                      "{} served a trial at {}, on data that was {} old", name_, SecondsText(Now()),
+                      SecondsText(reading.age));
     }
     const Timeline& timeline = world_.cluster.store().timeline;
     const std::string set = fmt::format("holdfast/sets/{}/", mirror.status().trial);
     for (const Command& command : world_.seen.commands) {
-      for (const auto& [key, wish] : command.wishes) {
+      for (const auto& [key, desired_value] : command.desired) {
         const auto shown = reading.values.find(key);
-        if (wish != (shown == reading.values.end() ? std::nullopt : std::optional(shown->second)))
+        if (desired_value !=
+            (shown == reading.values.end() ? std::nullopt : std::optional(shown->second)))
           continue;
         const std::vector<Version>& proposed = timeline.VersionsOf(set + key);
         const bool is_of_trial =
-            !proposed.empty() && proposed.front().value == (wish.has_value() ? "+" + *wish : "-");
+            !proposed.empty() &&
+            proposed.front().value == (desired_value.has_value() ? "+" + *desired_value : "-");
         // The timeline may lack the proposal after a recovery or a compaction, or not have it yet.
         const bool is_unknown =
             world_.cluster.stores().size() > 1 || timeline.NextChange(set, 0) == nullptr;
@@ -202,22 +206,23 @@ class ServiceProcess {
 
   // Checks the read against the previous one. Within one process and one store, only MarkBad may
   // make a mirror return to older data (G5).
-  void CheckDirection(const Reading& reading) const {
+  void CheckDirection(const ObservedRead& reading) const {
     // After a full sync, an approval also covers the later changes that were compacted with it.
     const bool may_be_approved = world_.has_approved && world_.compactions.Overlap(-kNever, Now());
     if (reading.values.empty() && !previous_->values.empty() && !may_be_approved &&
         world_.cluster.stores().size() == 1) {
-      Violate("G9/guard-lets-deletion-pass", "{} served no keys at {}", name_, SecondsText(Now()));
+      ReportViolation("G9/guard-lets-deletion-pass", "{} served no keys at {}", name_,
+                      SecondsText(Now()));
     }
     if (reading.values.contains(kLargeKey) && !previous_->values.contains(kLargeKey) &&
         world_.growth_approved_at == kNever && world_.cluster.stores().size() == 1) {
-      Violate("G9/guard-lets-growth-pass", "{} served {} at {}", name_, kLargeKey,
-              SecondsText(Now()));
+      ReportViolation("G9/guard-lets-growth-pass", "{} served {} at {}", name_, kLargeKey,
+                      SecondsText(Now()));
     }
     if (reading.revision >= previous_->revision || world_.cluster.stores().size() > 1) return;
     if (marked_bad_.empty()) {
-      return Violate("G5/mirror-goes-back", "{} went from revision {} to {} at {}", name_,
-                     previous_->revision, reading.revision, SecondsText(Now()));
+      return ReportViolation("G5/mirror-goes-back", "{} went from revision {} to {} at {}", name_,
+                             previous_->revision, reading.revision, SecondsText(Now()));
     }
     kGoesBack.Reach();
     CheckPushesStay(reading);
@@ -234,48 +239,50 @@ class ServiceProcess {
                version->seen_at <= command.ended + kRequestInterval;
       };
       if (std::ranges::any_of(world_.seen.commands, has_written_it)) continue;
-      Violate("G5/mirror-returns-to-bad-data", "{} went back to {} at {}, which it had marked bad",
-              name_, value, SecondsText(Now()));
+      ReportViolation("G5/mirror-returns-to-bad-data",
+                      "{} went back to {} at {}, which it had marked bad", name_, value,
+                      SecondsText(Now()));
     }
   }
 
   // Checks that the mirror has not gone back past a push. A mirror that needed a full sync is
   // exempt, because it does not know which changes were pushed.
-  void CheckPushesStay(const Reading& reading) const {
+  void CheckPushesStay(const ObservedRead& reading) const {
     if (client_->mirror(kConfig)->status().loads > loads_at_first_read_) return;
     for (const Command& command : world_.seen.commands) {
       if (command.began < first_read_at_ || !command.IsPush()) continue;
-      for (const auto& [key, wish] : command.wishes) {
+      for (const auto& [key, desired_value] : command.desired) {
         const Version* const version =
             world_.cluster.store().timeline.Find(key, previous_->revision);
-        if (version != nullptr && version->value == wish && version->seen_at >= command.began &&
-            version->seen_at <= command.ended && version->revision > reading.revision) {
-          Violate("G5/mirror-goes-back-past-push", "{} dropped revision {} at {}", name_,
-                  version->revision, SecondsText(Now()));
+        if (version != nullptr && version->value == desired_value &&
+            version->seen_at >= command.began && version->seen_at <= command.ended &&
+            version->revision > reading.revision) {
+          ReportViolation("G5/mirror-goes-back-past-push", "{} dropped revision {} at {}", name_,
+                          version->revision, SecondsText(Now()));
         }
       }
     }
   }
 
-  void UseConfiguration(const Reading& reading) {
+  void UseConfiguration(const ObservedRead& reading) {
     for (const auto& [key, value] : reading.values) {
       if (!IsHarmful(value)) continue;
-      NoteHarm(value, reading.marked.contains(key));
+      RecordHarm(value, reading.marked.contains(key));
       service_.harmed_by.insert(value);
-      switch (world_.settings.poison) {
-        case Poison::kCrash:
+      switch (world_.settings.harm_kind) {
+        case HarmKind::kCrash:
           if (!reading.marked.contains(key)) CheckCrashLoop(key, reading);
           _exit(kCrashed);
-        case Poison::kHang:
+        case HarmKind::kHang:
           Sleep(kHangNoticedAfter);
           _exit(kKilled);
-        case Poison::kErrors:
+        case HarmKind::kErrors:
           marked_bad_.insert(value);
           errors_until_ = Now() + kErrorMemory;
           break;
-        case Poison::kInvalid:
-          Violate("G5/rejected-data-is-served", "{} served {} at {}", name_, value,
-                  SecondsText(Now()));
+        case HarmKind::kInvalid:
+          ReportViolation("G5/rejected-data-is-served", "{} served {} at {}", name_, value,
+                          SecondsText(Now()));
       }
     }
     const absl::Duration served_well =
@@ -290,7 +297,7 @@ class ServiceProcess {
 
   // After a crash, the next process must quarantine the value, unless there is no other data to
   // serve. Before any data has passed its probation, it may try each of its cache files.
-  void CheckCrashLoop(const std::string& key, const Reading& reading) const {
+  void CheckCrashLoop(const std::string& key, const ObservedRead& reading) const {
     const std::string& value = reading.values.at(key);
     const Version* const version = world_.cluster.store().timeline.Find(key, reading.revision);
     if (version == nullptr || version->value != value) return;
@@ -308,8 +315,8 @@ class ServiceProcess {
     if ((recent <= at_once && std::ssize(crashes) <= at_once + kRetriesMax) || !service_.has_data ||
         world_.cluster.stores().size() > 1)
       return;
-    Violate("G9/service-crashes-again", "{} crashed on {} again at {}", name_, value,
-            SecondsText(Now()));
+    ReportViolation("G9/service-crashes-again", "{} crashed on {} again at {}", name_, value,
+                    SecondsText(Now()));
   }
 
   void CheckCredential() {
@@ -321,22 +328,23 @@ class ServiceProcess {
     const std::string key = fmt::format("{}k{}", kCredentials, dice_.Below(kCredentialKeys));
     const Result<std::optional<Entry>> read = client_->mirror(kCredentials)->Get(key);
     if (!read.ok()) return kGatewayFailsClosed.Reach();
-    if (read->fresh.proof() > least_proof_ ||
+    if (read->fresh.proof() > min_proof_ ||
         read->fresh.MaxAge() > kGatewayAgeMax + kRequestInterval) {
-      Violate("G6/fail-closed-mirror-lacks-proof", "{} served {} at {}", name_, key,
-              SecondsText(Now()));
+      ReportViolation("G6/fail-closed-mirror-lacks-proof", "{} served {} at {}", name_, key,
+                      SecondsText(Now()));
     }
-    Reading& reading = world_.seen.readings.emplace_back(ReadingOf(key, kCredentials, read->fresh));
+    ObservedRead& reading =
+        world_.seen.readings.emplace_back(ReadingOf(key, kCredentials, read->fresh));
     if (read->value.has_value()) reading.values[key] = read->value->value;
     service_.last_reading = &reading;
-    reading.demands.push_back({.violation = "G6/fail-closed-mirror-is-too-old",
-                               .time = Now() - kGatewayAgeMax - kFreshWithin});
+    reading.requirements.push_back({.violation = "G6/fail-closed-mirror-is-too-old",
+                                    .time = Now() - kGatewayAgeMax - kFreshWithin});
     if (world_.cluster.stores().size() > 1) return;
-    reading.demands.push_back(
+    reading.requirements.push_back(
         {.violation = "G6/revocation-is-undone", .revision = service_.revision_served});
     service_.revision_served = std::max(service_.revision_served, reading.revision);
     if (world_.IsHealthy(Now() - kRevocationTime, Now()) && Now() - began_ > kRevocationTime) {
-      reading.demands.push_back(
+      reading.requirements.push_back(
           {.violation = "G6/revocation-is-delayed", .time = Now() - kRevocationTime});
     }
   }
@@ -346,8 +354,8 @@ class ServiceProcess {
   Dice dice_;
   const std::string name_ = service_.host->name;
   const Moment began_ = Now();
-  const Proof least_proof_ = dice_.Pick({Proof::kProven, Proof::kEstimated});
-  const Reading* previous_ = nullptr;
+  const Proof min_proof_ = dice_.Pick({Proof::kProven, Proof::kEstimated});
+  const ObservedRead* previous_ = nullptr;
   std::set<std::string> harmed_by_;
   std::set<std::string> marked_bad_;
   Moment first_read_at_ = kNever;
@@ -364,7 +372,7 @@ void StartService(World& world, Service::Kind kind, std::string_view stem, Dice 
   service.host->may_lose_power = true;
   service.started_at = Now();
   service.takes_trials = kind != Service::Kind::kJob || dice.OneIn(2);
-  Tell("starts {}{}", service.host->name, service.takes_trials ? "" : ", without trials");
+  LogStory("starts {}{}", service.host->name, service.takes_trials ? "" : ", without trials");
   Spawn([&world, &service, dice]() mutable {
     // A service manager waits longer after each quick failure.
     for (absl::Duration pause = absl::Seconds(1);
@@ -390,7 +398,7 @@ Service* BeginIncident(World& world, Dice& dice, Incident::Kind kind, std::strin
   if (world.services.empty()) return nullptr;
   Service& service = world.services[dice.Below(world.services.size())];
   if (service.process == nullptr || !service.process->alive()) return nullptr;
-  Tell("{} {}", what, service.host->name);
+  LogStory("{} {}", what, service.host->name);
   world.seen.incidents.push_back({kind, service.host->name, Now()});
   return &service;
 }
@@ -406,7 +414,7 @@ std::string_view ViolationIfBehind(const World& world, const Service& service) {
   if (service.kind == Service::Kind::kGateway) return "G13/mirror-stays-behind";
   if (count(Incident::Kind::kAccident) + std::ssize(service.harmed_by) > 1) return "";
   // Its mirror kept updating during the hang, and quarantined the fix when the process was killed.
-  if (!service.harmed_by.empty() && world.settings.poison == Poison::kHang)
+  if (!service.harmed_by.empty() && world.settings.harm_kind == HarmKind::kHang)
     return "G9/hanging-service-passes";
   if (count(Incident::Kind::kAccident) == 1) return "G10/one-accident-quarantines-for-long";
   if (count(Incident::Kind::kExitWithoutClose) > 0) return "G10/exit-counts-as-crash";
@@ -464,7 +472,7 @@ void ExitWithoutClose(World& world, Dice dice) {
 void ResetServiceConnections(World& world, Dice dice) {
   if (world.services.empty()) return;
   const Host* const host = world.services[dice.Below(world.services.size())].host;
-  Tell("resets the connections of {}", host->name);
+  LogStory("resets the connections of {}", host->name);
   ResetConnections(host);
 }
 
@@ -493,18 +501,18 @@ void SettleServices(World& world) {
   for (Service& service : world.services) {
     if (service.kind == Service::Kind::kJob) continue;
     const auto is_current = [&] {
-      const Reading* const last = service.last_reading;
+      const ObservedRead* const last = service.last_reading;
       return last != nullptr && Now() - last->ended <= kFreshWithin && last->age <= kFreshWithin &&
              last->values == timeline.ValuesAt(last->range, timeline.last());
     };
     const std::string_view violation = ViolationIfBehind(world, service);
     // Each attempt that CheckCrashLoop allows takes a minute if the service hangs.
-    const bool hangs = world.settings.poison == Poison::kHang && !service.harmed_by.empty();
-    const Moment give_up = began + kRecoveryTime + kHangNoticedAfter * (hangs ? kCacheFiles : 0);
-    while (!violation.empty() && !is_current() && Now() < give_up) Sleep(absl::Seconds(1));
+    const bool hangs = world.settings.harm_kind == HarmKind::kHang && !service.harmed_by.empty();
+    const Moment deadline = began + kRecoveryTime + kHangNoticedAfter * (hangs ? kCacheFiles : 0);
+    while (!violation.empty() && !is_current() && Now() < deadline) Sleep(absl::Seconds(1));
     if (!violation.empty() && !is_current()) {
-      Violate(violation, "{} does not serve the store's data as fresh at {}", service.host->name,
-              SecondsText(Now()));
+      ReportViolation(violation, "{} does not serve the store's data as fresh at {}",
+                      service.host->name, SecondsText(Now()));
     }
     service.lifts_quarantine = true;
     world.Await("G13/mirror-stays-behind",

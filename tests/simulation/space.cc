@@ -44,7 +44,7 @@ void CompactHistory(World& world, Dice dice) {
 
 void RewriteLargeValue(World& world, Dice dice) {
   const bool compacts = dice.OneIn(2);
-  Tell("writes {} KiB to one key, {} times", kLargeValueBytes >> 10, kRewrites);
+  LogStory("writes {} KiB to one key, {} times", kLargeValueBytes >> 10, kRewrites);
   world.rewrote_large_value = true;
   // Only the default compaction takes the size of the history into account.
   const bool grows = !compacts && world.settings.compacts_by_time;

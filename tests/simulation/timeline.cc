@@ -10,7 +10,7 @@ namespace holdfast::simulation {
 namespace {
 
 constexpr size_t kWholeValueBytesMax = 2048;
-constexpr size_t kBriefBytes = 24;
+constexpr size_t kAbbreviatedBytes = 24;
 // A restore skips far more revisions than any run writes.
 constexpr int64_t kRestoreBumpMin = 1'000'000;
 
@@ -20,9 +20,9 @@ auto FirstAfter(const std::vector<Version>& versions, int64_t revision) {
 
 }  // namespace
 
-std::string Brief(std::string_view value) {
+std::string AbbreviateValue(std::string_view value) {
   if (value.size() <= kWholeValueBytesMax) return std::string(value);
-  const std::string_view label = value.substr(0, std::min(value.find('.'), kBriefBytes));
+  const std::string_view label = value.substr(0, std::min(value.find('.'), kAbbreviatedBytes));
   return fmt::format("{}[{} bytes, {:x}]", label, value.size(),
                      std::hash<std::string_view>()(value));
 }

@@ -17,7 +17,7 @@ using Values = std::map<std::string, std::string>;
 
 // Shortens a large value to its beginning, its size and a hash. Returns a small value unchanged.
 // Every value that the simulation records goes through this function.
-std::string Brief(std::string_view value);
+std::string AbbreviateValue(std::string_view value);
 
 // One version of a key.
 struct Version {

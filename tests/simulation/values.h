@@ -15,8 +15,8 @@ inline constexpr char kLargeKey[] = "/config/large/value";
 // The duration of each step of a rollout, as set in the rule of the staged prefix.
 inline constexpr absl::Duration kStepTime = absl::Seconds(5);
 
-inline std::string_view HarmfulLabel(Poison poison) {
-  return poison == Poison::kInvalid ? "invalid" : "bad";
+inline std::string_view HarmfulLabel(HarmKind harm_kind) {
+  return harm_kind == HarmKind::kInvalid ? "invalid" : "bad";
 }
 inline bool IsHarmful(std::string_view value) {
   return value.starts_with("bad") || value.starts_with("invalid");

@@ -16,7 +16,7 @@ const State kWatchCompacted("a watch is refused as compacted");
 const State kAgentWatchDelivers("the agent delivers a watch event");
 
 // Records a watch response. Returns false if the watch was cancelled.
-bool TakeResponse(const etcdserverpb::WatchResponse& response, Watching& watching) {
+bool RecordWatchResponse(const etcdserverpb::WatchResponse& response, ObservedWatch& watching) {
   if (response.canceled()) return false;
   if (response.created() && watching.after_revision == 0) {
     watching.after_revision = watching.through_revision = response.header().revision();
@@ -26,23 +26,24 @@ bool TakeResponse(const etcdserverpb::WatchResponse& response, Watching& watchin
   }
   if (!response.events().empty() &&
       response.events(0).kv().mod_revision() <= watching.through_revision) {
-    Violate("G3/watch-events-are-wrong",
-            "a watch at {} got an event of revision {} after it was told that it had all up to {}",
-            watching.path, response.events(0).kv().mod_revision(), watching.through_revision);
+    ReportViolation(
+        "G3/watch-events-are-wrong",
+        "a watch at {} got an event of revision {} after it was told that it had all up to {}",
+        watching.path, response.events(0).kv().mod_revision(), watching.through_revision);
   }
   for (const mvccpb::Event& event : response.events()) {
-    Watching::Event& seen = watching.events.emplace_back();
+    ObservedWatch::Event& seen = watching.events.emplace_back();
     seen.revision = event.kv().mod_revision();
     seen.key = event.kv().key();
-    if (event.type() == mvccpb::Event::PUT) seen.value = Brief(event.kv().value());
-    if (event.has_prev_kv()) seen.previous = Brief(event.prev_kv().value());
+    if (event.type() == mvccpb::Event::PUT) seen.value = AbbreviateValue(event.kv().value());
+    if (event.has_prev_kv()) seen.previous = AbbreviateValue(event.prev_kv().value());
     watching.through_revision = std::max(watching.through_revision, seen.revision);
   }
   return true;
 }
 
 // A watch that was up to date in a healthy cluster has no reason to end (G3).
-void CheckCancellation(const World& world, const Endpoint& endpoint, const Watching& watching,
+void CheckCancellation(const World& world, const Endpoint& endpoint, const ObservedWatch& watching,
                        Moment began) {
   if (!world.IsHealthy(began, Now()) || Now() - began < kDeliveryTime) return;
   if (endpoint.is_agent && world.guarded.Overlap(began - kDeliveryTime, Now())) return;
@@ -51,9 +52,9 @@ void CheckCancellation(const World& world, const Endpoint& endpoint, const Watch
                                              [began](const auto& entry) {
                                                return entry.second.ended_at > began - kRecoveryTime;
                                              });
-  Violate(met_trial ? "G3/trial-ends-unrelated-watch" : "G3/watch-ends-without-cause",
-          "the watch of {} at {} was cancelled at {}", watching.range, watching.path,
-          SecondsText(Now()));
+  ReportViolation(met_trial ? "G3/trial-ends-unrelated-watch" : "G3/watch-ends-without-cause",
+                  "the watch of {} at {} was cancelled at {}", watching.range, watching.path,
+                  SecondsText(Now()));
 }
 
 }  // namespace
@@ -65,17 +66,18 @@ int64_t WatchOnce(World& world, const Endpoint& endpoint, const std::string& ran
   request.set_prev_kv(true);
   const Moment began = Now();
   const auto watch = endpoint.client->Watch(request, dice.Seconds(5, 40));
-  Watching& watching = world.seen.watches.emplace_back(Watching{.path = endpoint.name,
-                                                                .range = range,
-                                                                .is_of_agent = endpoint.is_agent,
-                                                                .began = began,
-                                                                .after_revision = after,
-                                                                .through_revision = after});
+  ObservedWatch& watching =
+      world.seen.watches.emplace_back(ObservedWatch{.path = endpoint.name,
+                                                    .range = range,
+                                                    .is_of_agent = endpoint.is_agent,
+                                                    .began = began,
+                                                    .after_revision = after,
+                                                    .through_revision = after});
   etcdserverpb::WatchResponse response;
   bool created = false;
   while (watch->Read(&response)) {
     watching.ended = Now();
-    if (!TakeResponse(response, watching)) {
+    if (!RecordWatchResponse(response, watching)) {
       if (response.compact_revision() != 0) kWatchCompacted.Reach();
       endpoint.client->ForgetToken();
       if (created) CheckCancellation(world, endpoint, watching, began);
@@ -97,7 +99,7 @@ int64_t WatchOnce(World& world, const Endpoint& endpoint, const std::string& ran
 }
 
 void StartWatcher(World& world, Dice dice) {
-  StartBesideAgent(world, "watcher", dice, [&world](Dice own) {
+  StartOnAgentHost(world, "watcher", dice, [&world](Dice own) {
     const std::vector<Endpoint> endpoints = OpenEndpoints(world, world.RootUser());
     const std::string range = world.services.empty()
                                   ? own.Pick<std::string>({kData, fmt::format("{}k0", kData)})

@@ -61,60 +61,61 @@ class Worker {
     put.set_key(kSessions + key);
     put.set_value(world_.NewValue("session"));
     put.set_holdfast_ttl(static_cast<int64_t>(2 + dice_.Below(10)));
-    if (PutAndRecord(world_, dice_.Pick(endpoints_), put).outcome == Writing::Outcome::kDone) {
+    if (PutAndRecord(world_, dice_.Pick(endpoints_), put).outcome ==
+        ObservedWrite::Outcome::kDone) {
       expires_at_ = Now() + absl::Seconds(put.holdfast_ttl());
     }
   }
 
   void Write(const std::string& key, const std::optional<std::string>& value) {
-    Writing& writing = world_.seen.writings.emplace_back(
-        Writing{.user = "",
-                .key = kSessions + key,
-                .value = value ? std::optional(Brief(*value)) : std::nullopt,
-                .began = Now()});
+    ObservedWrite& writing = world_.seen.writings.emplace_back(
+        ObservedWrite{.user = "",
+                      .key = kSessions + key,
+                      .value = value ? std::optional(AbbreviateValue(*value)) : std::nullopt,
+                      .began = Now()});
     const int status =
         CallHttp(dice_.OneIn(2) ? AgentAddress() : MemberAddress(),
                  (value ? "PUT " : "DELETE ") + PathOf(key), login_, value.value_or(""))
             .status;
     writing.ended = Now();
-    Tell("{} {}: {}", value ? fmt::format("puts {} bytes into", value->size()) : "deletes", key,
-         status);
-    if (status == 503) writing.outcome = Writing::Outcome::kRefused;
-    if (status == 200) writing.outcome = Writing::Outcome::kDone;
+    LogStory("{} {}: {}", value ? fmt::format("puts {} bytes into", value->size()) : "deletes", key,
+             status);
+    if (status == 503) writing.outcome = ObservedWrite::Outcome::kRejected;
+    if (status == 200) writing.outcome = ObservedWrite::Outcome::kDone;
   }
 
   void Read(const std::string& key) {
     const bool through_agent = !dice_.OneIn(3);
     const Moment began = Now();
-    HttpAnswer answer =
+    HttpResult response =
         CallHttp(through_agent ? AgentAddress() : MemberAddress(), "GET " + PathOf(key), login_);
-    const std::string& cache_status = answer.headers["cf-cache-status"];
+    const std::string& cache_status = response.headers["cf-cache-status"];
     const bool is_fresh = cache_status == "HIT" || cache_status == "MISS";
-    if (key == "s0" && began > expires_at_ && answer.status == 404) kExpiredSessionHidden.Reach();
-    if (answer.status != 200 && (answer.status != 404 || key == "s0" || !is_fresh)) return;
-    if (is_fresh && answer.headers.contains("cf-expiration") &&
-        absl::FromUnixSeconds(std::stoll(answer.headers["cf-expiration"])) + kExpirySlack <
+    if (key == "s0" && began > expires_at_ && response.status == 404) kExpiredSessionHidden.Reach();
+    if (response.status != 200 && (response.status != 404 || key == "s0" || !is_fresh)) return;
+    if (is_fresh && response.headers.contains("cf-expiration") &&
+        absl::FromUnixSeconds(std::stoll(response.headers["cf-expiration"])) + kExpirySlack <
             TrueTime(began)) {
-      Violate("G7/expired-key-is-fresh", "{} was served as {} at {}, after it had expired",
-              answer.body, cache_status, SecondsText(began));
+      ReportViolation("G7/expired-key-is-fresh", "{} was served as {} at {}, after it had expired",
+                      response.body, cache_status, SecondsText(began));
     }
     if (cache_status == "HIT") kSessionFromMirror.Reach();
     if (cache_status == "STALE") kSessionStale.Reach();
-    Reading& reading = world_.seen.readings.emplace_back(
-        Reading{.user = "",
-                .path = through_agent ? "Workers KV at the agent" : "Workers KV at a member",
-                .range = kSessions + key,
-                .began = began,
-                .ended = Now(),
-                .values = {{kSessions + key, Brief(answer.body)}},
-                .from_mirror = through_agent});
-    if (answer.status == 404) reading.values.clear();
+    ObservedRead& reading = world_.seen.readings.emplace_back(
+        ObservedRead{.user = "",
+                     .path = through_agent ? "Workers KV at the agent" : "Workers KV at a member",
+                     .range = kSessions + key,
+                     .began = began,
+                     .ended = Now(),
+                     .values = {{kSessions + key, AbbreviateValue(response.body)}},
+                     .from_mirror = through_agent});
+    if (response.status == 404) reading.values.clear();
     if (is_fresh) reading.age = kFreshWithin + (Now() - began);
-    if (answer.status == 200 && world_.IsHealthy(began - kRevocationTime, Now()) &&
+    if (response.status == 200 && world_.IsHealthy(began - kRevocationTime, Now()) &&
         world_.cluster.stores().size() == 1) {
-      reading.demands.push_back({.violation = "G6/logout-is-delayed",
-                                 .time = began - kRevocationTime,
-                                 .only_deletions = through_agent});
+      reading.requirements.push_back({.violation = "G6/logout-is-delayed",
+                                      .time = began - kRevocationTime,
+                                      .only_deletions = through_agent});
     }
   }
 
@@ -132,7 +133,7 @@ class Worker {
 }  // namespace
 
 void StartWorker(World& world, Dice dice) {
-  StartBesideAgent(world, "worker", dice, [&world](Dice own) { Worker(world, own).Run(); });
+  StartOnAgentHost(world, "worker", dice, [&world](Dice own) { Worker(world, own).Run(); });
 }
 
 }  // namespace holdfast::simulation

@@ -17,11 +17,11 @@
 namespace holdfast::simulation {
 namespace {
 
-constexpr absl::Duration kTurnPoll = absl::Milliseconds(200);
+constexpr absl::Duration kLockPoll = absl::Milliseconds(200);
 constexpr absl::Duration kAwaitPoll = absl::Seconds(1);
 // Steps wait for each other, and some take minutes.
 constexpr absl::Duration kRunTimeMax = absl::Minutes(30);
-constexpr size_t kOutputBytesTold = 200;
+constexpr size_t kOutputBytesLogged = 200;
 
 const State kSnapshotInstalled("a member installs a snapshot");
 const State kRelayUsed("a member is reached only through a relay");
@@ -57,7 +57,9 @@ class TraceSink final : public spdlog::sinks::base_sink<spdlog::details::null_mu
 
 int Operate(uint64_t seed, const Plan& plan) {
   World world(plan.settings, Dice(seed));
-  world.Require("the first write", [&] { return world.Ask({"put", "/started", "yes"}).ok(); });
+  world.Require("the first write", [&] {
+    return world.RunQuietly({"put", "/started", "yes"}).ok();
+  });
   SetUpAccess(world);
   SetUpConfiguration(world);
   const Moment start = Now();
@@ -88,8 +90,8 @@ bool Periods::Overlap(Moment from, Moment to) const {
       all_, [&](const auto& period) { return period.first <= to && period.second >= from; });
 }
 
-Turn::Turn(bool& taken) : taken_(taken) {
-  while (taken_) Sleep(kTurnPoll);
+OperatorLock::OperatorLock(bool& taken) : taken_(taken) {
+  while (taken_) Sleep(kLockPoll);
   taken_ = true;
 }
 
@@ -116,7 +118,7 @@ Host* World::AddClientHost(std::string_view stem, Dice& dice) {
 
 void World::StartClient(std::string_view stem, Dice dice, const std::function<void(Dice)>& body) {
   Host* const host = AddClientHost(stem, dice);
-  Tell("starts {}", host->name);
+  LogStory("starts {}", host->name);
   StartProcess(host, host->name, [body, dice] {
     body(dice);
     return 0;
@@ -132,7 +134,7 @@ ClientOptions World::LibraryOptions() const {
   return options;
 }
 
-CommandResult World::Ask(std::vector<std::string> arguments) {
+CommandResult World::RunQuietly(std::vector<std::string> arguments) {
   std::vector<std::string> endpoints;
   for (const Member* member : cluster.Members()) endpoints.push_back(member->Address());
   arguments.insert(arguments.begin(), fmt::format("--endpoints={}", fmt::join(endpoints, ",")));
@@ -142,13 +144,13 @@ CommandResult World::Ask(std::vector<std::string> arguments) {
 
 CommandResult World::Run(const std::vector<std::string>& arguments) {
   std::vector<std::string> shown(arguments.size());
-  std::ranges::transform(arguments, shown.begin(), Brief);
-  Tell("$ holdfastctl {}", fmt::join(shown, " "));
-  CommandResult result = Ask(arguments);
+  std::ranges::transform(arguments, shown.begin(), AbbreviateValue);
+  LogStory("$ holdfastctl {}", fmt::join(shown, " "));
+  CommandResult result = RunQuietly(arguments);
   const std::string text(
       absl::StripAsciiWhitespace(result.output.empty() ? result.errors : result.output));
-  const std::string last_line = text.substr(text.rfind('\n') + 1, kOutputBytesTold);
-  Tell("  {} exits with {}: {}", arguments.front(), result.exit_code, last_line);
+  const std::string last_line = text.substr(text.rfind('\n') + 1, kOutputBytesLogged);
+  LogStory("  {} exits with {}: {}", arguments.front(), result.exit_code, last_line);
   return result;
 }
 
@@ -157,8 +159,8 @@ bool World::Await(std::string_view violation, const std::string& what,
   const Moment began = Now();
   while (!holds()) {
     if (Now() - began > kRecoveryTime && !faults.Overlap(Now() - kRecoveryTime, Now())) {
-      Violate(violation, "waited in vain for {}, from {} to {}", what, SecondsText(began),
-              SecondsText(Now()));
+      ReportViolation(violation, "waited in vain for {}, from {} to {}", what, SecondsText(began),
+                      SecondsText(Now()));
       return false;
     }
     Sleep(std::min(kAwaitPoll + (Now() - began) / 10, 5 * kAwaitPoll));
@@ -169,7 +171,8 @@ bool World::Await(std::string_view violation, const std::string& what,
 void World::Require(const std::string& what, const std::function<bool()>& holds) {
   const auto with_space = [&] {
     if (holds()) return true;
-    if (may_lack_space && Ask({"alarm", "list"}).output.find("NOSPACE") != std::string::npos) {
+    if (may_lack_space &&
+        RunQuietly({"alarm", "list"}).output.find("NOSPACE") != std::string::npos) {
       // These are the steps of "Recover from NOSPACE" in docs/run/maintain.md.
       const Periods::Scope compaction(compactions);
       Run({"compact", "--all"});
@@ -192,8 +195,8 @@ void RunPlan(uint64_t seed, const Plan& plan) {
     const Process* const process = StartProcess(AddHost("operator"), "operator",
                                                 [seed, &plan] { return Operate(seed, plan); });
     Sleep(kRunTimeMax);
-    Violate("G13/operator-hangs",
-            "a command has not returned; --trace shows the operator's stacks");
+    ReportViolation("G13/operator-hangs",
+                    "a command has not returned; --trace shows the operator's stacks");
     PrintStacksAndStop(process);
     EndRun();
   });

@@ -65,12 +65,12 @@ class Periods {
 
 // A scoped lock that lets only one simulated thread at a time do a kind of work, as a single
 // operator would. The constructor waits until `taken` is false.
-class Turn {
+class OperatorLock {
  public:
-  explicit Turn(bool& taken);
-  ~Turn() { taken_ = false; }
-  Turn(const Turn&) = delete;
-  Turn& operator=(const Turn&) = delete;
+  explicit OperatorLock(bool& taken);
+  ~OperatorLock() { taken_ = false; }
+  OperatorLock(const OperatorLock&) = delete;
+  OperatorLock& operator=(const OperatorLock&) = delete;
 
  private:
   bool& taken_;
@@ -92,12 +92,12 @@ struct Service {
   Moment overridden_since = kNever;
   Moment override_cleared_at = -kNever;
   std::set<std::string> harmed_by;
-  bool has_data = false;  // Whether its disk cache has data without a harmful value.
+  bool has_data = false;       // Whether its disk cache has data without a harmful value.
   bool has_good_data = false;  // Whether that data has also passed its probation.
   std::map<int64_t, std::vector<Moment>>
       crashes;  // The times of its crashes, by the revision of the value that caused them.
   // The data that its mirror served last, in this process or an earlier one.
-  const Reading* last_reading = nullptr;
+  const ObservedRead* last_reading = nullptr;
   // For a gateway, the newest revision that any of its processes has served.
   int64_t revision_served = 0;
 };
@@ -156,11 +156,11 @@ struct World {
   // True if the newest timeline has every revision of its store.
   bool history_is_complete = false;
 
-  bool recovering = false;  // The OperatorLock for work on the members.
+  bool recovering = false;   // The OperatorLock for work on the members.
   bool configuring = false;  // The OperatorLock for changes of /config/.
-  bool granting = false;  // The OperatorLock for changes of users and roles.
-  bool cutting = false;  // The OperatorLock for network faults.
-  bool filling = false;  // The OperatorLock for full disks.
+  bool granting = false;     // The OperatorLock for changes of users and roles.
+  bool cutting = false;      // The OperatorLock for network faults.
+  bool filling = false;      // The OperatorLock for full disks.
 
   std::deque<Service> services;
   AgentMachine agent;
@@ -172,7 +172,7 @@ struct World {
   // The operator has begun a command that makes root's tokens invalid.
   bool ends_tokens = false;
   // The periods in which no client could have renewed a lease.
-  std::vector<std::pair<Moment, Moment>> standstills;
+  std::vector<std::pair<Moment, Moment>> lease_outages;
   int values_made = 0;
 
   // Returns true if no fault or recovery overlaps this period or the kHealingTime before it.
@@ -187,7 +187,7 @@ struct World {
   ClientOptions LibraryOptions() const;
 
   // Both run holdfastctl against the present members. Run also adds the command to the run's story.
-  CommandResult Ask(std::vector<std::string> arguments);
+  CommandResult RunQuietly(std::vector<std::string> arguments);
   CommandResult Run(const std::vector<std::string>& arguments);
   // Polls until `holds` returns true. If that takes kRecoveryTime without a fault, it reports
   // `violation` and returns false.

@@ -13,9 +13,9 @@ namespace {
 constexpr absl::Duration kSessionLifeMin = absl::Seconds(50);
 constexpr size_t kRequestsRepeated = 10;
 
-const State kLateCopyRefused("a late copy of an acknowledged write is refused");
-const State kCloneRefused("a write of a cloned client is refused");
-const State kRefusalRepeated("a refused write gets the same refusal again");
+const State kLateCopyRejected("a late copy of an acknowledged write is refused");
+const State kCloneRejected("a write of a cloned client is refused");
+const State kRejectionRepeated("a refused write gets the same refusal again");
 
 class SessionClient {
  public:
@@ -48,7 +48,7 @@ class SessionClient {
     uint64_t sequence = 0;
     uint64_t lowest_unacknowledged = 0;
     etcdserverpb::PutRequest put;
-    Writing* writing = nullptr;
+    ObservedWrite* writing = nullptr;
     std::optional<std::string> response;
   };
 
@@ -69,7 +69,7 @@ class SessionClient {
     Request request = {sequence, lowest, {}, nullptr, {}};
     request.put.set_key(fmt::format("/stamped/k{}", dice_.Below(3)));
     request.put.set_value(world_.NewValue("stamped"));
-    request.writing = &world_.seen.writings.emplace_back(Writing{
+    request.writing = &world_.seen.writings.emplace_back(ObservedWrite{
         .user = "", .key = request.put.key(), .value = request.put.value(), .began = Now()});
     return request;
   }
@@ -88,7 +88,7 @@ class SessionClient {
                      dice_.Below(std::min(requests_.size(), kRequestsRepeated))];
   }
 
-  Answer<etcdserverpb::PutResponse> Call(const Request& request) {
+  RpcResult<etcdserverpb::PutResponse> Call(const Request& request) {
     return Connect().Put(request.put, fmt::format("{:x}-{}-{}-{:x}", session_, request.sequence,
                                                   request.lowest_unacknowledged,
                                                   std::hash<std::string>()(request.put.value())));
@@ -98,42 +98,43 @@ class SessionClient {
     const Moment began = Now();
     const int rank = world_.cluster.store().rank;
     const int store = world_.cluster.store().number;
-    auto answer = Call(request);
+    auto result = Call(request);
     if (store != world_.cluster.store().number) return;
-    const std::string& deduplicated = answer.trailers["holdfast-deduplicated"];
-    if (deduplicated.empty()) return CheckUndecided(request, answer.status);
+    const std::string& deduplicated = result.trailers["holdfast-deduplicated"];
+    if (deduplicated.empty()) return CheckUndecided(request, result.status);
     used_at_ = began;
     const std::string response =
-        fmt::format("{} at revision {}", answer.status.ToString(), answer->header().revision());
+        fmt::format("{} at revision {}", result.status.ToString(), result->header().revision());
     if (rank != rank_)
-      Violate("G1/session-outlives-its-store", "{} was answered: {}", request.put.value(),
-              response);
+      ReportViolation("G1/session-outlives-its-store", "{} was answered: {}", request.put.value(),
+                      response);
     if (request.response.has_value()) {
       if (deduplicated == "0" || request.response != response) {
-        Violate("G1/response-changes", "{} got {}, and then {}", request.put.value(),
-                *request.response, response);
+        ReportViolation("G1/response-changes", "{} got {}, and then {}", request.put.value(),
+                        *request.response, response);
       }
-      if (!answer.ok()) kRefusalRepeated.Reach();
+      if (!result.ok()) kRejectionRepeated.Reach();
       return;
     }
     request.response = response;
     request.writing->ended = Now();
-    request.writing->outcome = answer.ok() ? Writing::Outcome::kDone : Writing::Outcome::kRefused;
-    request.writing->revision = answer->header().revision();
+    request.writing->outcome =
+        result.ok() ? ObservedWrite::Outcome::kDone : ObservedWrite::Outcome::kRejected;
+    request.writing->revision = result->header().revision();
     if (request.put.lease() != 0) Connect().GrantLease(5, request.put.lease());
   }
 
   void CheckUndecided(const Request& request, const absl::Status& status) const {
-    const auto says = [&](const char* name) {
+    const auto mentions = [&](const char* name) {
       return status.message().find(name) != std::string::npos;
     };
-    if (says("SESSION_ACKNOWLEDGED")) kLateCopyRefused.Reach();
+    if (mentions("SESSION_ACKNOWLEDGED")) kLateCopyRejected.Reach();
     const bool is_alive = !is_closed_ && store_ == world_.cluster.store().number &&
                           Now() < used_at_ + kSessionLifeMin;
-    if (status.ok() || says("SESSION_FORKED") || (says("SESSION_EXPIRED") && is_alive) ||
-        (says("SESSION_ACKNOWLEDGED") && request.sequence >= lowest_)) {
-      Violate("G1/response-is-lost", "{} got {} at {}", request.put.value(), status.ToString(),
-              SecondsText(Now()));
+    if (status.ok() || mentions("SESSION_FORKED") || (mentions("SESSION_EXPIRED") && is_alive) ||
+        (mentions("SESSION_ACKNOWLEDGED") && request.sequence >= lowest_)) {
+      ReportViolation("G1/response-is-lost", "{} got {} at {}", request.put.value(),
+                      status.ToString(), SecondsText(Now()));
     }
   }
 
@@ -144,9 +145,10 @@ class SessionClient {
     const Request clone = MakeRequest(original.sequence, original.sequence);
     const int store = world_.cluster.store().number;
     const absl::Status status = Call(clone).status;
-    if (absl::IsAborted(status)) kCloneRefused.Reach();
+    if (absl::IsAborted(status)) kCloneRejected.Reach();
     if (status.ok() && store == world_.cluster.store().number)
-      Violate("G1/write-is-lost", "{} got the response of another write", clone.put.value());
+      ReportViolation("G1/write-is-lost", "{} got the response of another write",
+                      clone.put.value());
   }
 
   World& world_;

@@ -14,7 +14,7 @@ using TlsFlags = TlsFixture;
 
 constexpr char kHttps[] = "--listen-client-urls=https://localhost:1";
 
-TEST_F(TlsFlags, WithoutHttpsNoFormOfThemIsReadAndEachIsWarnedOf) {
+TEST_F(TlsFlags, WithoutHttpsEachIsIgnoredWithAWarning) {
   const auto expect_skipped = [](const std::vector<std::string>& args,
                                  const std::vector<std::string>& environment = {}) {
     const absl::StatusOr<CommandLine> line = ParseCommandLine(args, environment);
@@ -41,7 +41,7 @@ TEST_F(TlsFlags, WithoutHttpsNoFormOfThemIsReadAndEachIsWarnedOf) {
   }
 }
 
-TEST_F(TlsFlags, BesideHttpsTheyCountWhereverItStands) {
+TEST_F(TlsFlags, ApplyIfAnyListenUrlUsesHttps) {
   const std::string file = dir_ + "/holdfastd.toml";
   for (const std::string urls :
        {"listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"}) {
@@ -88,7 +88,7 @@ TEST_F(TlsFlags, TheTransportOfEarlierReleasesIsAcceptedEvenWithTls) {
                   .ok());
 }
 
-TEST_F(TlsFlags, BesideHttpsAMistakeIsRefused) {
+TEST_F(TlsFlags, WithHttpsAMistakeIsRejected) {
   const std::pair<const char*, const char*> cases[] = {
       {"--trusted-ca-file=", "the value is empty"},
       {"--trusted-ca-file", "needs a value"},
@@ -116,7 +116,7 @@ TEST_F(TlsFlags, AnAdvertisedSchemeThatNobodyListensOnIsWarnedOf) {
               ElementsAre(HasSubstr("has this member at http://h:1")));
 }
 
-TEST_F(TlsFlags, ThoseOfPeersCountBesideAnyHttpsPeerUrlAndThoseOfClientsDoNot) {
+TEST_F(TlsFlags, AnHttpsPeerUrlEnablesThePeerFlagsButNotTheClientFlags) {
   const std::string file = dir_ + "/holdfastd.toml";
   test::ReplaceContent(file, "peer-cert-allowed-cn = ['Member A', 'b']");
   for (const char* url :
@@ -131,7 +131,7 @@ TEST_F(TlsFlags, ThoseOfPeersCountBesideAnyHttpsPeerUrlAndThoseOfClientsDoNot) {
     ASSERT_TRUE(line.ok()) << line.status();
     const TlsOptions& tls = line->config.peer_tls;
     EXPECT_THAT(std::tie(tls.cert_file, tls.key_file, tls.trusted_ca_file, tls.client_cert_auth,
-                         tls.dialing_cert_file, tls.dialing_key_file, tls.crl_file,
+                         tls.client_cert_file, tls.client_key_file, tls.crl_file,
                          tls.allowed_hostnames, tls.allowed_common_names),
                 testing::FieldsAre("c", "k", "a", true, "dc", "dk", "r", ElementsAre("x"),
                                    ElementsAre("Member A", "b")));

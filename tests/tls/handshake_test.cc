@@ -40,10 +40,12 @@ class Handshakes : public TlsFixture {
     CHECK_MSG(context.ok(), context.status().ToString());
     context_ = *context;
   }
-  std::string Refusal() const { return TlsContext::Open(options_).status().ToString(); }
-  std::string Outcome(const Caller& caller = {}) const { return Shake(*context_, caller).outcome; }
+  std::string OpenError() const { return TlsContext::Open(options_).status().ToString(); }
+  std::string Outcome(const TlsTestClient& caller = {}) const {
+    return RunHandshake(*context_, caller).outcome;
+  }
   std::string Suite(int version) const {
-    return SSL_get_cipher_name(Shake(*context_, {.version = version}).client.get());
+    return SSL_get_cipher_name(RunHandshake(*context_, {.version = version}).client.get());
   }
   std::string File(const std::string& content, const std::string& name = "file") const {
     ReplaceContent(dir_ + "/" + name, content);
@@ -57,7 +59,9 @@ class Handshakes : public TlsFixture {
 class ClientCertificates : public Handshakes, public testing::WithParamInterface<int> {
  protected:
   ClientCertificates() { options_.trusted_ca_file = ca_.ca_file(); }
-  std::string Of(const test::Credentials& shows) const { return Outcome({shows, GetParam()}); }
+  std::string OutcomeFor(const test::Credentials& credentials) const {
+    return Outcome({credentials, GetParam()});
+  }
 
   const test::Credentials alice_ = ca_.Client("alice");
   const test::Credentials bob_ = ca_.Client("bob");
@@ -65,15 +69,18 @@ class ClientCertificates : public Handshakes, public testing::WithParamInterface
 INSTANTIATE_TEST_SUITE_P(Versions, ClientCertificates,
                          testing::Values(TLS1_2_VERSION, TLS1_3_VERSION));
 
-TEST_P(ClientCertificates, ATrustedCaLetsInItsOwnAndTellsTheOthersWhyNot) {
+TEST_P(ClientCertificates, ATrustedCaAdmitsItsClientsAndOthersGetAnAlert) {
   Open();
-  EXPECT_EQ(Of(alice_), "in");
-  EXPECT_THAT(Of({}), HasSubstr(GetParam() == TLS1_3_VERSION ? "alert certificate required"
-                                                             : "alert handshake failure"));
-  EXPECT_THAT(Of(ca_.Ended()), HasSubstr("alert certificate expired"));
-  EXPECT_THAT(Of(ca_.Issue("early", {.begins = absl::Hours(1)})), HasSubstr("alert bad cert"));
-  EXPECT_THAT(Of(ca_.Issue("web", {.usage = "serverAuth"})), HasSubstr("alert unsupported cert"));
-  EXPECT_THAT(Of(test::Authority(dir_ + "/namesake").Client()), HasSubstr("alert unknown ca"));
+  EXPECT_EQ(OutcomeFor(alice_), "in");
+  EXPECT_THAT(OutcomeFor({}), HasSubstr(GetParam() == TLS1_3_VERSION ? "alert certificate required"
+                                                                     : "alert handshake failure"));
+  EXPECT_THAT(OutcomeFor(ca_.Expired()), HasSubstr("alert certificate expired"));
+  EXPECT_THAT(OutcomeFor(ca_.Issue("early", {.not_before = absl::Hours(1)})),
+              HasSubstr("alert bad cert"));
+  EXPECT_THAT(OutcomeFor(ca_.Issue("web", {.usage = "serverAuth"})),
+              HasSubstr("alert unsupported cert"));
+  EXPECT_THAT(OutcomeFor(test::Authority(dir_ + "/namesake").Client()),
+              HasSubstr("alert unknown ca"));
 }
 
 TEST_P(ClientCertificates, AnIntermediateIsTrustedAloneOrRevokedWithAllBelow) {
@@ -81,18 +88,18 @@ TEST_P(ClientCertificates, AnIntermediateIsTrustedAloneOrRevokedWithAllBelow) {
   const test::Credentials carol = team.Client("carol");
   options_.crl_file = ca_.Revoke({});
   Open();
-  EXPECT_EQ(Of(carol), "in");
+  EXPECT_EQ(OutcomeFor(carol), "in");
   ca_.Revoke({team.credentials()});
   ASSERT_TRUE(context_->Reload().ok());
-  EXPECT_THAT(Of(carol), HasSubstr("alert certificate revoked"));
+  EXPECT_THAT(OutcomeFor(carol), HasSubstr("alert certificate revoked"));
   options_.crl_file.clear();
   options_.trusted_ca_file = team.ca_file();
   Open();
-  EXPECT_EQ(Of(carol), "in");
-  EXPECT_THAT(Of(alice_), HasSubstr("alert unknown ca"));
+  EXPECT_EQ(OutcomeFor(carol), "in");
+  EXPECT_THAT(OutcomeFor(alice_), HasSubstr("alert unknown ca"));
 }
 
-TEST_P(ClientCertificates, ListsCountByIssuerInEveryFormAndWhenOverdue) {
+TEST_P(ClientCertificates, RevocationListsApplyByIssuerInAnyFormatEvenIfOverdue) {
   const std::string foreign = ContentOf(test::Authority(dir_, "other").Revoke({alice_}));
   const std::string ours = ContentOf(ca_.Revoke({bob_}, "overdue", -absl::Hours(1)));
   const std::string marked = "\xEF\xBB\xBF" + ours;
@@ -100,21 +107,21 @@ TEST_P(ClientCertificates, ListsCountByIssuerInEveryFormAndWhenOverdue) {
        {foreign + ours, foreign + marked, DerOf(foreign) + DerOf(ours)}) {
     options_.crl_file = File(lists);
     Open();
-    EXPECT_EQ(Of(alice_), "in");
-    EXPECT_THAT(Of(bob_), HasSubstr("alert certificate revoked"));
+    EXPECT_EQ(OutcomeFor(alice_), "in");
+    EXPECT_THAT(OutcomeFor(bob_), HasSubstr("alert certificate revoked"));
     EXPECT_THAT(context_->Warnings(), ElementsAre(HasSubstr("a list issued by /CN=other")));
   }
   for (const std::string& lists : {foreign + ours.substr(0, 100), foreign + DerOf(ours)}) {
     File(lists);
-    EXPECT_THAT(Refusal(), HasSubstr("--client-crl-file="));
+    EXPECT_THAT(OpenError(), HasSubstr("--client-crl-file="));
   }
 }
 
 TEST_P(ClientCertificates, ARevocationReachesOpenSessionsWhateverElseIsBroken) {
   options_.crl_file = ca_.Revoke({});
   Open();
-  const Handshake alice = Shake(*context_, {alice_, GetParam()});
-  const Handshake bob = Shake(*context_, {bob_, GetParam()});
+  const Handshake alice = RunHandshake(*context_, {alice_, GetParam()});
+  const Handshake bob = RunHandshake(*context_, {bob_, GetParam()});
   const uint64_t version = context_->revocations_version();
   ASSERT_TRUE(context_->Reload().ok());
   EXPECT_EQ(context_->revocations_version(), version);
@@ -129,18 +136,18 @@ TEST_P(ClientCertificates, ARevocationReachesOpenSessionsWhateverElseIsBroken) {
 
   std::filesystem::remove(options_.crl_file);
   EXPECT_THAT(context_->Reload().ToString(), HasSubstr("--client-crl-file="));
-  EXPECT_THAT(Of(bob_), HasSubstr("revoked"));
-  EXPECT_EQ(Of(alice_), "in");
+  EXPECT_THAT(OutcomeFor(bob_), HasSubstr("revoked"));
+  EXPECT_EQ(OutcomeFor(alice_), "in");
 }
 
 TEST_P(ClientCertificates, OneAllowedHostMustMatch) {
   options_.allowed_hostnames = {"alice", "a.edge.example", "10.0.0.7"};
   Open();
-  EXPECT_EQ(Of(alice_), "in");
-  EXPECT_EQ(Of(ca_.Issue("edge", {.hosts = {"*.edge.example"}})), "in");
-  EXPECT_EQ(Of(ca_.Issue("seven", {.hosts = {"10.0.0.7"}})), "in");
-  EXPECT_THAT(Of(bob_), HasSubstr("alert bad certificate"));
-  EXPECT_THAT(Of(ca_.Issue("alice", {.hosts = {}})), HasSubstr("alert bad certificate"));
+  EXPECT_EQ(OutcomeFor(alice_), "in");
+  EXPECT_EQ(OutcomeFor(ca_.Issue("edge", {.hosts = {"*.edge.example"}})), "in");
+  EXPECT_EQ(OutcomeFor(ca_.Issue("seven", {.hosts = {"10.0.0.7"}})), "in");
+  EXPECT_THAT(OutcomeFor(bob_), HasSubstr("alert bad certificate"));
+  EXPECT_THAT(OutcomeFor(ca_.Issue("alice", {.hosts = {}})), HasSubstr("alert bad certificate"));
 }
 
 TEST_P(ClientCertificates, TheCaIsReplacedAndNeverByNothing) {
@@ -148,48 +155,49 @@ TEST_P(ClientCertificates, TheCaIsReplacedAndNeverByNothing) {
   Open();
   File("");
   EXPECT_FALSE(context_->Reload().ok());
-  EXPECT_EQ(Of(alice_), "in");
-  EXPECT_THAT(Of({}), HasSubstr("alert"));
+  EXPECT_EQ(OutcomeFor(alice_), "in");
+  EXPECT_THAT(OutcomeFor({}), HasSubstr("alert"));
   const test::Authority next(dir_, "next");
   File(ContentOf(next.ca_file()));
   ASSERT_TRUE(context_->Reload().ok());
-  EXPECT_EQ(Of(next.Client()), "in");
-  EXPECT_THAT(Of(alice_), HasSubstr("alert unknown ca"));
+  EXPECT_EQ(OutcomeFor(next.Client()), "in");
+  EXPECT_THAT(OutcomeFor(alice_), HasSubstr("alert unknown ca"));
 }
 
 TEST_P(ClientCertificates, NoSessionCanBeResumed) {
   Open();
-  const Handshake shake = Shake(*context_, {alice_, GetParam()});
-  ASSERT_EQ(shake.outcome, "in");
-  EXPECT_EQ(SSL_SESSION_is_resumable(SSL_get_session(shake.client.get())), 0);
+  const Handshake handshake = RunHandshake(*context_, {alice_, GetParam()});
+  ASSERT_EQ(handshake.outcome, "in");
+  EXPECT_EQ(SSL_SESSION_is_resumable(SSL_get_session(handshake.client.get())), 0);
 }
 
-TEST_P(ClientCertificates, AChainHasItsLimit) {
+TEST_P(ClientCertificates, AnOversizedChainIsRejected) {
   Open();
   const std::vector<std::string> hosts(TlsContext::kClientChainBytesMax / 50, std::string(50, 'a'));
-  const Handshake shake = Shake(*context_, {ca_.Issue("large", {.hosts = hosts}), GetParam()});
-  EXPECT_EQ(SSL_is_init_finished(shake.server.get()), 0);
+  const Handshake handshake =
+      RunHandshake(*context_, {ca_.Issue("large", {.hosts = hosts}), GetParam()});
+  EXPECT_EQ(SSL_is_init_finished(handshake.server.get()), 0);
 }
 
 TEST_F(Handshakes, RenegotiationIsRefused) {
   Open();
-  const Handshake shake = Shake(*context_, {.version = TLS1_2_VERSION});
-  ASSERT_EQ(SSL_renegotiate(shake.client.get()), 1);
+  const Handshake handshake = RunHandshake(*context_, {.version = TLS1_2_VERSION});
+  ASSERT_EQ(SSL_renegotiate(handshake.client.get()), 1);
   char byte = 0;
-  SSL_do_handshake(shake.client.get());
-  SSL_read(shake.server.get(), &byte, 1);
-  SSL_do_handshake(shake.client.get());
+  SSL_do_handshake(handshake.client.get());
+  SSL_read(handshake.server.get(), &byte, 1);
+  SSL_do_handshake(handshake.client.get());
   EXPECT_EQ(openssl::TakeError(), "no renegotiation");
 }
 
 TEST_F(Handshakes, AlpnPrefersHttp2WhereItIsOffered) {
   Open();
   const auto chosen = [this](const std::string& alpn, bool http2) {
-    const Handshake shake = Shake(*context_, {.alpn = alpn, .http2_offered = http2});
+    const Handshake handshake = RunHandshake(*context_, {.alpn = alpn, .http2_offered = http2});
     const unsigned char* name = nullptr;
     unsigned size = 0;
-    SSL_get0_alpn_selected(shake.server.get(), &name, &size);
-    return shake.outcome + " " + std::string(name, name + size);
+    SSL_get0_alpn_selected(handshake.server.get(), &name, &size);
+    return handshake.outcome + " " + std::string(name, name + size);
   };
   EXPECT_EQ(chosen("\10http/1.1\2h2", true), "in h2");
   EXPECT_EQ(chosen("\2h2\10http/1.1", false), "in http/1.1");
@@ -207,7 +215,7 @@ TEST_F(Handshakes, Versions) {
   EXPECT_THAT(Outcome({.version = TLS1_2_VERSION}), refused);
   EXPECT_EQ(Outcome(), "in");
   options_.max_version = TlsVersion::kTls12;
-  EXPECT_THAT(Refusal(), HasSubstr("is above --tls-max-version"));
+  EXPECT_THAT(OpenError(), HasSubstr("is above --tls-max-version"));
   options_.min_version = TlsVersion::kTls12;
   Open();
   EXPECT_THAT(Outcome(), refused);
@@ -235,21 +243,21 @@ TEST_F(Handshakes, CipherSuites) {
   for (const char* bad : {"", "ALL", "TLS_RSA_WITH_NULL_SHA", "TLS_RSA_WITH_AES_1",
                           "TLS_ECDH_anon_WITH_AES_128_CBC_SHA"}) {
     options_.cipher_suites = {bad};
-    EXPECT_THAT(Refusal(), HasSubstr("unknown or unsafe")) << bad;
+    EXPECT_THAT(OpenError(), HasSubstr("unknown or unsafe")) << bad;
   }
 }
 
 TEST_F(Handshakes, ACheckThatCannotBeMadeOpensNoPort) {
   options_.allowed_hostnames = {"alice"};
-  EXPECT_THAT(Refusal(), HasSubstr("--client-cert-allowed-hostname needs --trusted-ca-file"));
+  EXPECT_THAT(OpenError(), HasSubstr("--client-cert-allowed-hostname needs --trusted-ca-file"));
   options_.crl_file = ca_.Revoke({});
-  EXPECT_THAT(Refusal(), HasSubstr("--client-crl-file needs --trusted-ca-file"));
+  EXPECT_THAT(OpenError(), HasSubstr("--client-crl-file needs --trusted-ca-file"));
   options_.client_cert_auth = true;
-  EXPECT_THAT(Refusal(), HasSubstr("--client-cert-auth needs --trusted-ca-file"));
+  EXPECT_THAT(OpenError(), HasSubstr("--client-cert-auth needs --trusted-ca-file"));
   options_.trusted_ca_file = File("\n");
-  EXPECT_THAT(Refusal(), HasSubstr("is empty"));
+  EXPECT_THAT(OpenError(), HasSubstr("is empty"));
   options_.key_file.clear();
-  EXPECT_THAT(Refusal(), HasSubstr("needs both --cert-file and --key-file"));
+  EXPECT_THAT(OpenError(), HasSubstr("needs both --cert-file and --key-file"));
 }
 
 TEST_F(Handshakes, HalfARotationLeavesTheOldPair) {
@@ -263,29 +271,29 @@ TEST_F(Handshakes, HalfARotationLeavesTheOldPair) {
   EXPECT_EQ(Outcome({.host = "next"}), "in");
 }
 
-TEST_F(Handshakes, ACertificateOutsideItsDatesReplacesOnlyAnotherSuch) {
+TEST_F(Handshakes, ACertificateOutsideItsDatesNeverReplacesAValidOne) {
   Open();
-  ca_.Ended("server");
+  ca_.Expired("server");
   EXPECT_THAT(context_->Reload().ToString(), HasSubstr("server.crt is valid only from"));
   EXPECT_EQ(Outcome(), "in");
-  ca_.Issue("server", {.begins = absl::Hours(1)});
+  ca_.Issue("server", {.not_before = absl::Hours(1)});
   EXPECT_FALSE(context_->Reload().ok());
   EXPECT_EQ(Outcome(), "in");
   EXPECT_TRUE(context_->Reload(absl::Now() + absl::Hours(2)).ok());
   EXPECT_NE(Outcome(), "in");
-  ca_.Ended("server");
+  ca_.Expired("server");
   EXPECT_TRUE(context_->Reload().ok());
 }
 
 TEST_P(ClientCertificates, AnExpiredCaDoesNotReplaceAValidOne) {
   options_.trusted_ca_file = File(ContentOf(ca_.ca_file()));
   Open();
-  File(ContentOf(ca_.Issue("old", {.usage = "", .ends = -absl::Hours(1)}).cert_file));
+  File(ContentOf(ca_.Issue("old", {.usage = "", .not_after = -absl::Hours(1)}).cert_file));
   EXPECT_THAT(context_->Reload().ToString(), HasSubstr("is valid only from"));
-  EXPECT_EQ(Of(alice_), "in");
+  EXPECT_EQ(OutcomeFor(alice_), "in");
 }
 
-TEST_F(Handshakes, GoOnWhileFilesAreReloaded) {
+TEST_F(Handshakes, SucceedWhileFilesAreReloaded) {
   options_.trusted_ca_file = ca_.ca_file();
   options_.crl_file = ca_.Revoke({});
   Open();
@@ -302,7 +310,7 @@ TEST_F(Handshakes, GoOnWhileFilesAreReloaded) {
   rotating.join();
 }
 
-TEST_F(Handshakes, FilesAsPeopleSaveThem) {
+TEST_F(Handshakes, FilesAreAcceptedInAllCommonFormats) {
   options_.cert_file = File(DerOf(ContentOf(server_.cert_file)), "cert.der");
   options_.key_file = File(DerOf(ContentOf(server_.key_file)), "key.der");
   Open();
@@ -319,7 +327,7 @@ TEST_F(Handshakes, FilesAsPeopleSaveThem) {
   }
 }
 
-TEST_F(Handshakes, AFileThatCannotServeIsNamedWithItsCause) {
+TEST_F(Handshakes, AnUnusableFileIsReportedWithItsCause) {
   const std::string pem = ContentOf(server_.key_file);
   const auto key = TlsFile("key-file", server_.key_file).Key();
   const auto written = [this](auto write) {
@@ -355,17 +363,17 @@ TEST_F(Handshakes, AFileThatCannotServeIsNamedWithItsCause) {
       {encrypted(i2d_PKCS8PrivateKey_bio), "encrypted key"}};
   for (const auto& [content, cause] : cases) {
     options_.key_file = File(content);
-    EXPECT_THAT(Refusal(), AllOf(HasSubstr("--key-file=" + options_.key_file), HasSubstr(cause)));
+    EXPECT_THAT(OpenError(), AllOf(HasSubstr("--key-file=" + options_.key_file), HasSubstr(cause)));
     EXPECT_EQ(ERR_peek_error(), 0U);
   }
   std::filesystem::resize_file(options_.key_file, base::kPemFileBytesMax + 1);
-  EXPECT_THAT(Refusal(), HasSubstr("is larger than"));
+  EXPECT_THAT(OpenError(), HasSubstr("is larger than"));
   options_.key_file = dir_ + "/pipe";
-  EXPECT_THAT(Refusal(), HasSubstr("No such file"));
+  EXPECT_THAT(OpenError(), HasSubstr("No such file"));
   ASSERT_EQ(mkfifo(options_.key_file.c_str(), 0600), 0);
-  EXPECT_THAT(Refusal(), HasSubstr("a pipe"));
+  EXPECT_THAT(OpenError(), HasSubstr("a pipe"));
   options_.key_file = pem;
-  EXPECT_THAT(Refusal(), HasSubstr("--key-file=(PEM content instead of a file name)"));
+  EXPECT_THAT(OpenError(), HasSubstr("--key-file=(PEM content instead of a file name)"));
 }
 
 TEST_F(Handshakes, LikelyMistakesAreWarnedOf) {

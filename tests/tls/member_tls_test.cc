@@ -61,9 +61,9 @@ class TlsOfMember : public TlsFixture {
   }
   // Checks a request against the rules for browsers. A status of 0 means that the request is
   // allowed through.
-  HttpResponse Ask(const std::string& method, const std::string& host,
-                   const std::string& origin = "", bool tls = false,
-                   const std::string& path = "/v3/kv/put") const {
+  HttpResponse CheckRequest(const std::string& method, const std::string& host,
+                            const std::string& origin = "", bool tls = false,
+                            const std::string& path = "/v3/kv/put") const {
     HttpRequest request;
     request.method = method;
     request.path = path;
@@ -71,10 +71,10 @@ class TlsOfMember : public TlsFixture {
     request.headers = {
         {"host", host}, {"origin", origin}, {"access-control-request-headers", "a, b"}};
     HttpResponse added{.status = 0, .body = ""};
-    std::optional<HttpResponse> answer = tls_->Screen(request, &added.headers);
-    if (!answer.has_value()) return added;
-    answer->headers.insert(answer->headers.end(), added.headers.begin(), added.headers.end());
-    return *answer;
+    std::optional<HttpResponse> response = tls_->CheckBrowserRequest(request, &added.headers);
+    if (!response.has_value()) return added;
+    response->headers.insert(response->headers.end(), added.headers.begin(), added.headers.end());
+    return *response;
   }
 
   const std::string data_ = dir_ + "/data";
@@ -87,25 +87,26 @@ TEST_F(TlsOfMember, WithoutHttpsNothingIsOpenedOrMade) {
                      "--trusted-ca-file=/nowhere", "--cors=http://a", "--peer-auto-tls"})
                   .ok());
   EXPECT_EQ(tls_->context(), nullptr);
-  EXPECT_EQ(tls_->peer_dialing(), nullptr);
+  EXPECT_EQ(tls_->peer_connecting(), nullptr);
   EXPECT_FALSE(std::filesystem::exists(data_));
 }
 
-TEST_F(TlsOfMember, WithoutHttpsWebPagesAreScreenedAndProgramsMayUseAnyName) {
+TEST_F(TlsOfMember, WithoutHttpsBrowsersAreCheckedAndProgramsMayUseAnyHost) {
   const std::string plain = "--listen-client-urls=http://localhost:1";
   ASSERT_TRUE(Start({plain, "--cors=http://a"}).ok());
-  EXPECT_EQ(Ask("POST", "strange").status, 0);
-  EXPECT_EQ(Ask("POST", "localhost:1", "http://localhost:1").status, 0);
-  EXPECT_EQ(Ask("POST", "localhost:1", "http://a").status, 0);
-  EXPECT_THAT(Ask("POST", "localhost:1", "http://b").body, HasSubstr("--cors"));
-  EXPECT_THAT(Ask("POST", "strange", "http://strange").body, HasSubstr("--host-whitelist"));
+  EXPECT_EQ(CheckRequest("POST", "strange").status, 0);
+  EXPECT_EQ(CheckRequest("POST", "localhost:1", "http://localhost:1").status, 0);
+  EXPECT_EQ(CheckRequest("POST", "localhost:1", "http://a").status, 0);
+  EXPECT_THAT(CheckRequest("POST", "localhost:1", "http://b").body, HasSubstr("--cors"));
+  EXPECT_THAT(CheckRequest("POST", "strange", "http://strange").body,
+              HasSubstr("--host-whitelist"));
   ASSERT_TRUE(Start({plain, "--host-whitelist=balancer"}).ok());
-  EXPECT_EQ(Ask("POST", "balancer", "http://balancer").status, 0);
-  EXPECT_EQ(Ask("POST", "strange").status, 403);
+  EXPECT_EQ(CheckRequest("POST", "balancer", "http://balancer").status, 0);
+  EXPECT_EQ(CheckRequest("POST", "strange").status, 403);
 }
 
-TEST_F(TlsOfMember, AnEndIsCountedDownAndWarnedOfWithoutFillingTheLog) {
-  ca_.Issue("server", {.ends = 20 * kDay});
+TEST_F(TlsOfMember, ExpiryHasAMetricAndRateLimitedWarnings) {
+  ca_.Issue("server", {.not_after = 20 * kDay});
   StartWithFiles();
   const std::string metric = "holdfast_tls_expiry_seconds{file=\"" + server_.cert_file + "\"}";
   EXPECT_NEAR(Metric(metric) / absl::ToDoubleSeconds(kDay), 20, 0.5);
@@ -115,12 +116,12 @@ TEST_F(TlsOfMember, AnEndIsCountedDownAndWarnedOfWithoutFillingTheLog) {
   EXPECT_THAT(LogOfRefreshIn(8 * kDay), HasSubstr("server.crt expires at"));
   EXPECT_THAT(LogOfRefreshIn(21 * kDay), HasSubstr("server.crt expired at"));
   EXPECT_THAT(LogOfRefreshIn(-3 * kDay), HasSubstr("only becomes valid"));
-  ca_.Ended("server");
+  ca_.Expired("server");
   StartWithFiles();
   EXPECT_LT(Metric(metric), 0);
 }
 
-TEST_F(TlsOfMember, ABadFileIsAnAlarmUntilItIsMended) {
+TEST_F(TlsOfMember, ABadFileIsReportedUntilItIsFixed) {
   StartWithFiles();
   test::ReplaceContent(server_.cert_file, "");
   EXPECT_THAT(LogOfRefreshIn({}), HasSubstr("server.crt is empty"));
@@ -130,7 +131,7 @@ TEST_F(TlsOfMember, ABadFileIsAnAlarmUntilItIsMended) {
   EXPECT_EQ(Metric("holdfast_tls_reload_failing"), 0);
 }
 
-TEST_F(TlsOfMember, AutoTlsKeepsItsCertificateWhileItServes) {
+TEST_F(TlsOfMember, AutoTlsKeepsItsCertificateWhileItIsUsable) {
   ASSERT_TRUE(Start({"--auto-tls"}).ok());
   const std::string first = test::ContentOf(own_);
   EXPECT_TRUE(tls_->context()->Warnings().empty());
@@ -141,13 +142,15 @@ TEST_F(TlsOfMember, AutoTlsKeepsItsCertificateWhileItServes) {
 
   ASSERT_TRUE(Start({"--auto-tls"}).ok());
   ASSERT_TRUE(Start({"--auto-tls", "--advertise-client-urls=https://a.example:1"}).ok());
-  EXPECT_EQ(Shake(*tls_->context(), {.trusts = own_, .host = "a.example"}).outcome, "in");
+  EXPECT_EQ(RunHandshake(*tls_->context(), {.trusted_ca_file = own_, .host = "a.example"}).outcome,
+            "in");
   test::ReplaceContent(own_, first);  // As after a crash between the writes of the two files.
   ASSERT_TRUE(Start({"--auto-tls"}).ok());
-  EXPECT_EQ(Shake(*tls_->context(), {.trusts = own_, .host = "127.0.0.1"}).outcome, "in");
+  EXPECT_EQ(RunHandshake(*tls_->context(), {.trusted_ca_file = own_, .host = "127.0.0.1"}).outcome,
+            "in");
 }
 
-TEST_F(TlsOfMember, AutoTlsFoundsNoMemberAndWritesIntoNobodyElsesDirectory) {
+TEST_F(TlsOfMember, AutoTlsBootstrapsNoMemberAndWritesToNoForeignDirectory) {
   StartWithFiles({"--auto-tls"});
   EXPECT_FALSE(std::filesystem::exists(data_));
   ASSERT_TRUE(Start({"--auto-tls"}).ok());
@@ -161,7 +164,7 @@ TEST_F(TlsOfMember, AutoTlsFoundsNoMemberAndWritesIntoNobodyElsesDirectory) {
   EXPECT_FALSE(std::filesystem::exists(dir_ + "/fixtures"));
 }
 
-TEST_F(TlsOfMember, WhatLiesOpen) {
+TEST_F(TlsOfMember, UnprotectedPortsAreReportedInMetrics) {
   const auto open = [this](std::vector<std::string> args) {
     StartWithFiles(std::move(args));
     return std::pair(Metric("holdfast_exposed{what=\"clients_without_auth\"}"),
@@ -178,30 +181,30 @@ TEST_F(TlsOfMember, WhatLiesOpen) {
               Pair(0, 1));
 }
 
-TEST_F(TlsOfMember, PlainHttpMustCallItByAKnownName) {
+TEST_F(TlsOfMember, PlainHttpRequiresAKnownHostName) {
   StartWithFiles({"--host-whitelist=Balancer", "--advertise-client-urls=https://a.example:1"});
   for (const char* host : {"", "localhost:1", "10.0.0.1", "[::1]:1", "balancer", "A.example.:9"}) {
-    EXPECT_EQ(Ask("POST", host).status, 0) << host;
+    EXPECT_EQ(CheckRequest("POST", host).status, 0) << host;
   }
   for (const std::string host : {"strange", "localhost.example", "10.0.0.1.example:1"}) {
-    EXPECT_THAT(Ask("POST", host, "http://" + host).body, HasSubstr("--host-whitelist"));
-    EXPECT_EQ(Ask("GET", host).status, 403);
-    EXPECT_EQ(Ask("POST", host, "", true).status, 0);
-    EXPECT_EQ(Ask("GET", host, "", false, "/metrics").status, 0);
-    EXPECT_EQ(Ask("HEAD", host, "", false, "/readyz/data_corruption").status, 0);
+    EXPECT_THAT(CheckRequest("POST", host, "http://" + host).body, HasSubstr("--host-whitelist"));
+    EXPECT_EQ(CheckRequest("GET", host).status, 403);
+    EXPECT_EQ(CheckRequest("POST", host, "", true).status, 0);
+    EXPECT_EQ(CheckRequest("GET", host, "", false, "/metrics").status, 0);
+    EXPECT_EQ(CheckRequest("HEAD", host, "", false, "/readyz/data_corruption").status, 0);
   }
   StartWithFiles({"--host-whitelist=*"});
-  EXPECT_EQ(Ask("POST", "strange").status, 0);
+  EXPECT_EQ(CheckRequest("POST", "strange").status, 0);
 }
 
-TEST_F(TlsOfMember, BehindAProxyThatReplacesHostTheBrowserSaysWhosePageItIs) {
+TEST_F(TlsOfMember, BehindAProxyThatRewritesHostSecFetchSiteDecides) {
   StartWithFiles();
   const auto is_served = [this](const char* host, const char* site) {
     HttpRequest request;
     request.method = "POST";
     request.headers = {{"host", host}, {"origin", "https://public"}, {"sec-fetch-site", site}};
     HttpHeaders added;
-    return !tls_->Screen(request, &added).has_value();
+    return !tls_->CheckBrowserRequest(request, &added).has_value();
   };
   EXPECT_TRUE(is_served("10.0.0.1:2379", "same-origin"));
   for (const char* site : {"same-site", "cross-site", ""}) {
@@ -210,43 +213,43 @@ TEST_F(TlsOfMember, BehindAProxyThatReplacesHostTheBrowserSaysWhosePageItIs) {
   EXPECT_FALSE(is_served("strange", "same-origin"));
 }
 
-TEST_F(TlsOfMember, AProbeMayHaveAnyOriginButOnlyANamedPageCanReadIt) {
+TEST_F(TlsOfMember, AProbeMayHaveAnyOriginButOnlyAListedOneCanReadIt) {
   StartWithFiles({"--cors=https://ui"});
   for (const bool tls : {false, true}) {
     for (const char* path :
          {"/health", "/livez", "/readyz", "/readyz/data_corruption", "/metrics", "/version"}) {
       for (const char* method : {"GET", "HEAD"}) {
-        const HttpResponse passed = Ask(method, "strange", "https://other", tls, path);
+        const HttpResponse passed = CheckRequest(method, "strange", "https://other", tls, path);
         EXPECT_EQ(passed.status, 0) << method << " " << path;
         EXPECT_TRUE(passed.headers.empty()) << method << " " << path;
       }
-      EXPECT_EQ(Ask("POST", "localhost", "https://other", tls, path).status, 403) << path;
-      EXPECT_THAT(Ask("GET", "localhost", "https://ui", tls, path).headers,
+      EXPECT_EQ(CheckRequest("POST", "localhost", "https://other", tls, path).status, 403) << path;
+      EXPECT_THAT(CheckRequest("GET", "localhost", "https://ui", tls, path).headers,
                   Contains(Pair("Access-Control-Allow-Origin", "https://ui")));
     }
     for (const char* path : {"/v3/kv/range", "/healthy"}) {
-      EXPECT_EQ(Ask("GET", "localhost", "https://other", tls, path).status, 403) << path;
+      EXPECT_EQ(CheckRequest("GET", "localhost", "https://other", tls, path).status, 403) << path;
     }
   }
 }
 
-TEST_F(TlsOfMember, APageMustBeItsOwnOrNamed) {
+TEST_F(TlsOfMember, AnOriginMustBeTheSameOrListed) {
   StartWithFiles({"--cors=https://ui"});
-  EXPECT_EQ(Ask("POST", "h:1", "https://h:1", true).status, 0);
+  EXPECT_EQ(CheckRequest("POST", "h:1", "https://h:1", true).status, 0);
   for (const char* origin :
        {"null", "http://h:1", "https://h:2", "https://ui.example", "http://ui"}) {
-    EXPECT_THAT(Ask("POST", "h:1", origin, true).body, HasSubstr("--cors")) << origin;
-    EXPECT_EQ(Ask("OPTIONS", "h:1", origin, true).status, 403);
+    EXPECT_THAT(CheckRequest("POST", "h:1", origin, true).body, HasSubstr("--cors")) << origin;
+    EXPECT_EQ(CheckRequest("OPTIONS", "h:1", origin, true).status, 403);
   }
-  const HttpResponse call = Ask("POST", "h:1", "https://ui", true);
+  const HttpResponse call = CheckRequest("POST", "h:1", "https://ui", true);
   EXPECT_EQ(call.status, 0);
   EXPECT_THAT(call.headers, Contains(Pair("Access-Control-Allow-Origin", "https://ui")));
-  const HttpResponse preflight = Ask("OPTIONS", "h:1", "https://ui", true);
+  const HttpResponse preflight = CheckRequest("OPTIONS", "h:1", "https://ui", true);
   EXPECT_EQ(preflight.status, 200);
   EXPECT_THAT(preflight.headers, Contains(Pair("Access-Control-Allow-Headers", "a, b")));
   StartWithFiles({"--cors=*"});
   EXPECT_THAT(
-      Ask("POST", "h:1", "https://any", true).headers,
+      CheckRequest("POST", "h:1", "https://any", true).headers,
       testing::ElementsAre(Pair("Access-Control-Allow-Origin", "*"), Pair("Vary", "Origin")));
 }
 
@@ -293,10 +296,10 @@ TEST_F(TlsOfMember, ClientsThatCouldActAsPeersAreWarnedOf) {
 }
 
 TEST_F(TlsOfMember, PeerFilesAreKeptFreshWithoutTlsForClients) {
-  const test::Credentials own = ca_.Ended("peer");
+  const test::Credentials own = ca_.Expired("peer");
   EXPECT_THAT(StartAsPeer(own, {"--listen-client-urls=http://localhost:1"}),
               HasSubstr("peer.crt expired at"));
-  EXPECT_EQ(Ask("POST", "strange").status, 0);
+  EXPECT_EQ(CheckRequest("POST", "strange").status, 0);
   ca_.Server("peer");
   EXPECT_THAT(LogOfRefreshIn({}), HasSubstr("peer.crt has changed"));
   EXPECT_GT(Metric("holdfast_tls_expiry_seconds{file=\"" + own.cert_file + "\"}"), 0);
@@ -305,7 +308,7 @@ TEST_F(TlsOfMember, PeerFilesAreKeptFreshWithoutTlsForClients) {
   EXPECT_EQ(Metric("holdfast_tls_reload_failing"), 1);
 }
 
-TEST_F(TlsOfMember, APeerPortLiesOpenUnlessEveryUrlAsksForACertificateOfACa) {
+TEST_F(TlsOfMember, APeerPortIsExposedUnlessEveryUrlRequiresACaCertificate) {
   const std::string exposed = "holdfast_exposed{what=\"plain_peers\"}";
   StartAsPeer(server_, {"--listen-peer-urls=https://h:2"});
   EXPECT_EQ(Metric(exposed), 0);
@@ -314,10 +317,12 @@ TEST_F(TlsOfMember, APeerPortLiesOpenUnlessEveryUrlAsksForACertificateOfACa) {
   EXPECT_EQ(Metric(exposed), 1);
   ASSERT_TRUE(Start({"--listen-peer-urls=https://h:2", "--peer-auto-tls", "--auto-tls"}).ok());
   EXPECT_EQ(Metric(exposed), 1);
-  EXPECT_EQ(Shake(*tls_->peer_accepting(),
-                  {.shows = server_, .trusts = data_ + "/fixtures/peer/cert.pem", .host = "h"})
-                .outcome,
-            "in");
+  EXPECT_EQ(
+      RunHandshake(*tls_->peer_accepting(), {.credentials = server_,
+                                             .trusted_ca_file = data_ + "/fixtures/peer/cert.pem",
+                                             .host = "h"})
+          .outcome,
+      "in");
 }
 
 }  // namespace

@@ -58,7 +58,7 @@ class OwnCa(Cluster):
             for client in ("of-old", "of-new"):
                 self.assertEqual(self.put(url, client).stdout, "OK\n", member.log)
         self.assertNotEqual(self.put(url, "of-other", 1).returncode, 0)
-        member.says("refused the client certificate /CN=of-other")
+        member.await_log("refused the client certificate /CN=of-other")
 
     def test_a_refusal_names_what_the_certificate_lacks(self) -> None:
         self.create_ca("ca")
@@ -76,7 +76,7 @@ class OwnCa(Cluster):
             self.issue("client", ca, extension, subject)
             self.shell(f"openssl s_client -quiet -connect {url.removeprefix('https://')} "
                        "-cert client.crt -key client.key </dev/null")
-            member.says(words)
+            member.await_log(words)
 
 
 if __name__ == "__main__":

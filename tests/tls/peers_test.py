@@ -63,21 +63,21 @@ class Peers(ClusterUnderLoad):
         member.flags += ["--peer-auto-tls"] if self.auto else self.files_of(name)
         return member
 
-    def await_links(self) -> None:
+    def await_peer_connections(self) -> None:
         expected = {"tls" if self.scheme == "https" else "frames": len(self.members) - 1}
         eventually(lambda: all(member.links() == expected for member in self.members))
 
     def three_under_load(self) -> list[Member]:
         """Starts three members and their writers. The first member is the leader."""
-        self.writers.start(self.found_steady(NEW, NEW, NEW))
-        self.await_links()
+        self.writers.start(self.start_with_stable_leader(NEW, NEW, NEW))
+        self.await_peer_connections()
         return self.members[:]
 
     def restart(self, member: Member) -> None:
         member.stop()
         member.start()
         self.settle()
-        self.writers.go_on(self.members)
+        self.writers.await_progress(self.members)
 
     def rebuild(self, member: Member, lost: Path) -> None:
         before = member.id()
@@ -93,7 +93,7 @@ class Peers(ClusterUnderLoad):
         """Checks that the member is running but receives none of the others' writes."""
         others = [other for other in self.members if other is not member]
         newest = int(others[0].status()["header"]["revision"])
-        self.writers.go_on(others, puts=10)
+        self.writers.await_progress(others, puts=10)
         self.assertLessEqual(int(member.status()["header"]["revision"]), newest)
         self.assertEqual(member.links(), {})
         self.assertEqual([other.links() for other in others], [{"tls": 1}] * 2)
@@ -108,12 +108,12 @@ class Peers(ClusterUnderLoad):
             self.shell(f"holdfastctl --endpoints {self.rng.choice(self.members).client} --timeout {PATIENCE}s "
                        f"member update {int(member.id()):x} --peer-urls={urls[member]}")
             member.peer = urls[member]
-            self.writers.go_on(self.members)
+            self.writers.await_progress(self.members)
         self.scheme = scheme
-        self.await_links()
+        self.await_peer_connections()
         for member in self.rng.sample(self.members, 3):
             member.listen = None
-            member.flags += [self.everybody(), "--initial-cluster-state=existing"]
+            member.flags += [self.initial_cluster_flag(), "--initial-cluster-state=existing"]
             self.restart(member)
 
 
@@ -124,13 +124,13 @@ class GoodCertificates(Peers):
             self.assertNotRegex(member.log, "W TLS:|no effect")
             self.use_a_lease(member)
             self.writers.put(member, LARGE)
-        self.outrun_the_log(a, away=c)
+        self.force_log_truncation(a, away=c)
         c.start()
         self.settle()
-        c.says("receiving a snapshot")
-        self.join_and_leave(NEW, through=b).says("receiving a snapshot")
+        c.await_log("receiving a snapshot")
+        self.join_and_leave(NEW, through=b).await_log("receiving a snapshot")
         self.rebuild(b, b.data / "db")
-        self.judge()
+        self.verify_history()
 
     def test_a_running_cluster_moves_to_tls_and_back(self) -> None:
         self.scheme = "http"
@@ -140,7 +140,7 @@ class GoodCertificates(Peers):
         self.rebuild(a, a.data / "db")
         self.rebuild(b, b.data)
         self.move_peer_urls("http")
-        self.judge()
+        self.verify_history()
 
     def test_a_backup_is_restored_to_https_urls(self) -> None:
         [source] = self.found(NEW)
@@ -148,18 +148,18 @@ class GoodCertificates(Peers):
         self.members = [self.new_member(name) for name in "xyz"]
         for member in self.members:
             self.shell(f"holdfastctl snapshot restore backup --data-dir {member.data} --name {member.name} "
-                       f"{self.everybody()} --initial-advertise-peer-urls {member.peer}")
-            member.start(NEW, self.everybody())
+                       f"{self.initial_cluster_flag()} --initial-advertise-peer-urls {member.peer}")
+            member.start(NEW, self.initial_cluster_flag())
         self.writers.start(self.members)
-        self.judge()
+        self.verify_history()
         self.assertEqual({member.get() for member in self.members}, {"secret"})
 
     def test_auto_tls(self) -> None:
         self.auto = True
         _, _, c = self.three_under_load()
-        c.says("--peer-auto-tls encrypts traffic but does not verify")
+        c.await_log("--peer-auto-tls encrypts traffic but does not verify")
         self.rebuild(c, c.data)
-        self.judge()
+        self.verify_history()
 
 
 class BadCertificates(Peers):
@@ -177,13 +177,13 @@ class BadCertificates(Peers):
         in_time = c.links() == {"tls": 2}
         eventually(expired)
         if in_time:
-            self.writers.go_on(self.members)
+            self.writers.await_progress(self.members)
         b.stop()
         b.start()
-        b.says("refused the member certificate /CN=c, issued by /CN=ca: certificate has expired")
+        b.await_log("refused the member certificate /CN=c, issued by /CN=ca: certificate has expired")
         self.issue("c")
-        c.says("c.crt has changed, and is in use")
-        self.judge()
+        c.await_log("c.crt has changed, and is in use")
+        self.verify_history()
 
     def test_a_revocation_closes_open_peer_connections(self) -> None:
         self.shell("".join(line for line in REVOKE if " -revoke " not in line) + "cp revoked.crl empty.crl")
@@ -192,14 +192,14 @@ class BadCertificates(Peers):
         # With an empty list, c does not disconnect by itself.
         c.flags.append(f"--peer-crl-file={self.folder}/empty.crl")
         self.restart(c)
-        self.await_links()
+        self.await_peer_connections()
         self.shell("".join(REVOKE).replace("alice", "c"))
         for member in (a, b):
-            member.says("/CN=c, issued by /CN=ca: certificate revoked")
+            member.await_log("/CN=c, issued by /CN=ca: certificate revoked")
         self.assert_isolated(c)
         self.issue("c")
         self.restart(c)
-        self.judge()
+        self.verify_history()
 
     def test_a_member_with_a_wrong_certificate_does_not_disturb_the_others(self) -> None:
         self.flags += ["--peer-cert-allowed-cn=a,b,c,ended,elsewhere", "--peer-cert-allowed-hostname=127.0.0.1"]
@@ -215,13 +215,13 @@ class BadCertificates(Peers):
                 (self.files_of("elsewhere"), "needs 127.0.0.1 in subjectAltName", "mismatch"),
                 (self.files_of("ended"), "ended.crt expired at", "certificate has expired"),
                 ([flag.replace("https", "http") for flag in (
-                    self.everybody(), f"--listen-peer-urls={c.peer}", f"--initial-advertise-peer-urls={c.peer}")],
+                    self.initial_cluster_flag(), f"--listen-peer-urls={c.peer}", f"--initial-advertise-peer-urls={c.peer}")],
                  "this member has no TLS for its peers", "")):
             c.stop()
             since = len(a.log), len(b.log)
             # The timeout is so short that the member requests votes in the meantime.
             c.start(NEW, *flags, "--heartbeat-interval=10", "--election-timeout=50")
-            c.says(own_message)
+            c.await_log(own_message)
             eventually(lambda: others_message in a.log[since[0]:] + b.log[since[1]:])
             self.assert_isolated(c)
 
@@ -231,7 +231,7 @@ class BadCertificates(Peers):
                 self.assertRaisesRegex(ssl.SSLError, "certificate required", connection.recv, 1)
 
         self.restart(c)
-        self.judge()
+        self.verify_history()
         self.assertEqual({(one.status()["raftTerm"], one.status()["leader"]) for one in self.members}, {(term, a.id())})
         self.assertFalse([text for text in self.writers.failures[refused_before:] if not text.startswith("c:")])
 
@@ -241,22 +241,22 @@ class BadCertificates(Peers):
         c.stop()
         foreign = self.files_of("other/a")
         plain = [flag.replace("https", "http") for flag in (
-            self.everybody(), f"--listen-peer-urls={c.peer}", f"--initial-advertise-peer-urls={c.peer}")]
+            self.initial_cluster_flag(), f"--listen-peer-urls={c.peer}", f"--initial-advertise-peer-urls={c.peer}")]
         for start, words in (("--force-new-cluster", "cannot be queried"),
                              (f"--data-dir={self.folder}/empty", "none can be asked")):
             for flags in (foreign, [f"--peer-trusted-ca-file={self.folder}/other/ca.crt"], plain):
                 c.launch(NEW, *flags, "--initial-cluster-state=new", start)
-                c.says(words)
+                c.await_log(words)
                 self.assertNotEqual(c.exit_code(), 0)
         c.start()
-        self.judge()
+        self.verify_history()
 
     def test_a_member_with_a_certificate_for_another_host_joins_by_outgoing_connections(self) -> None:
         _, _, c = self.three_under_load()
         self.issue("c", "DNS:elsewhere")
         self.restart(c)
-        c.says("needs 127.0.0.1 in subjectAltName")
-        self.judge()
+        c.await_log("needs 127.0.0.1 in subjectAltName")
+        self.verify_history()
         self.assertNotIn("accepted from", c.log)
 
 

@@ -119,7 +119,7 @@ class Tls(unittest.TestCase):
                 self.etcdctl(url, "put k v", name, succeeds=False)
         self.assertRegex(self.curl(url.replace("https", "http") + PUT), "(?s) 400 .*https")
         self.assertEqual(self.etcdctl(url, "get k", "bob"), "")
-        member.says("refused the client certificate /CN=ended, issued by /CN=ca: certificate has expired")
+        member.await_log("refused the client certificate /CN=ended, issued by /CN=ca: certificate has expired")
 
     def test_new_files_take_effect_without_a_restart(self) -> None:
         self.shell("".join(line for line in REVOKE if " -revoke " not in line) + "issue bob")
@@ -132,9 +132,9 @@ class Tls(unittest.TestCase):
         self.assertEqual(grpc.stdout.readline(), b"PUT\n")
         alice, bob = self.watch(url, "alice"), self.watch(url, "bob")
         self.shell("".join(REVOKE) + "issue a -addext subjectAltName=IP:127.0.0.1,DNS:renewed")
-        member.says("a.crt has changed")
+        member.await_log("a.crt has changed")
         # etcdctl was disconnected and has tried to reconnect.
-        member.says("/CN=alice, issued by /CN=ca: certificate revoked")
+        member.await_log("/CN=alice, issued by /CN=ca: certificate revoked")
         with self.assertRaises((http.client.IncompleteRead, ConnectionError, ssl.SSLError)):
             alice.read()
         self.assertIn(("DNS", "renewed"), self.connect(url, "bob").sock.getpeercert()["subjectAltName"])
@@ -170,8 +170,8 @@ class Tls(unittest.TestCase):
 
     def test_ports_for_metrics_and_for_http(self) -> None:
         member = self.start(f"{SERVE} --listen-metrics-urls {HTTP},{HTTPS} --listen-client-http-urls {HTTPS}")
-        [grpc], [web] = member.urls(), member.says("serving HTTP on")
-        plain, metrics = member.says("serving metrics on")
+        [grpc], [web] = member.urls(), member.await_log("serving HTTP on")
+        plain, metrics = member.await_log("serving metrics on")
         self.assertIn('holdfast_tls_expiry_seconds{file="a.crt"} 3', self.curl(f"-H 'Host: any' {plain}/metrics", ""))
         for version in VERSIONS:
             self.assertIn(" 200", self.curl(f"--http{version} {web}{PUT}"))
@@ -204,7 +204,7 @@ class Tls(unittest.TestCase):
         for command, cause in ((f"{SERVE} --key-file alice.key", "is not the key of --cert-file=a.crt"),
                                (f"{SERVE} --client-crl-file nowhere", "nowhere cannot be read"),
                                (SERVE.replace("--trusted-ca-file ca.crt", ""), "needs --trusted-ca-file")):
-            self.start(command, exit_code=1).says(cause)
+            self.start(command, exit_code=1).await_log(cause)
             self.assertFalse((self.folder / "a.holdfast").exists())
 
 

@@ -17,13 +17,14 @@
 namespace holdfast::server {
 
 // The settings of the TLS client in a test handshake.
-struct Caller {
+struct TlsTestClient {
   // The certificate and key that the client presents. By default it presents none.
-  test::Credentials shows = {};
+  test::Credentials credentials = {};
   int version = TLS1_3_VERSION;
   std::string alpn = {};
   std::string suites = "ALL";  // The cipher suites for TLS 1.2.
-  std::string trusts = {};  // The CA file that the client trusts. If empty, the fixture's CA.
+  std::string trusted_ca_file =
+      {};  // The CA file that the client trusts. If empty, the fixture's CA.
   std::string host = "localhost";
   bool http2_offered = true;  // Whether the server offers HTTP/2.
 };
@@ -42,41 +43,42 @@ class TlsFixture : public testing::Test {
   }
 
   // Runs a handshake between a server with `context` and the client that `caller` describes.
-  Handshake Shake(const TlsContext& context, const Caller& caller = {}) const {
-    Handshake shake{ClientOf(caller), openssl::Owned<SSL>(context.NewSession(caller.http2_offered)),
-                    ""};
-    BIO* near = nullptr;
-    BIO* far = nullptr;
-    CHECK(BIO_new_bio_pair(&near, 0, &far, 0) == 1);
-    SSL_set_bio(shake.client.get(), near, near);
-    SSL_set_bio(shake.server.get(), far, far);
+  Handshake RunHandshake(const TlsContext& context, const TlsTestClient& caller = {}) const {
+    Handshake handshake{ClientOf(caller),
+                        openssl::Owned<SSL>(context.NewSession(caller.http2_offered)), ""};
+    BIO* client_bio = nullptr;
+    BIO* server_bio = nullptr;
+    CHECK(BIO_new_bio_pair(&client_bio, 0, &server_bio, 0) == 1);
+    SSL_set_bio(handshake.client.get(), client_bio, client_bio);
+    SSL_set_bio(handshake.server.get(), server_bio, server_bio);
     // A TLS 1.3 client learns that it was rejected only when it reads.
     constexpr int kFlightsMax = 10;
-    for (int flight = 0; flight < kFlightsMax && shake.outcome.empty(); ++flight) {
+    for (int flight = 0; flight < kFlightsMax && handshake.outcome.empty(); ++flight) {
       char byte = 0;
-      if (SSL_read(shake.client.get(), &byte, 1) == 1) shake.outcome = "in";
-      if (ERR_peek_error() != 0) shake.outcome = openssl::TakeError();
-      if (shake.outcome.empty()) SSL_write(shake.server.get(), "x", 1);
+      if (SSL_read(handshake.client.get(), &byte, 1) == 1) handshake.outcome = "in";
+      if (ERR_peek_error() != 0) handshake.outcome = openssl::TakeError();
+      if (handshake.outcome.empty()) SSL_write(handshake.server.get(), "x", 1);
       ERR_clear_error();
     }
-    return shake;
+    return handshake;
   }
 
-  const std::string dir_ = NewFolder();
+  const std::string dir_ = NewTempDir();
   const test::Authority ca_{dir_};
   const test::Credentials server_ = ca_.Server();
 
  private:
-  static std::string NewFolder() {
+  static std::string NewTempDir() {
     std::string path = testing::TempDir() + "holdfast-tls-XXXXXX";
     CHECK(mkdtemp(path.data()) != nullptr);
     return path;
   }
 
-  openssl::Owned<SSL> ClientOf(const Caller& caller) const {
+  openssl::Owned<SSL> ClientOf(const TlsTestClient& caller) const {
     const openssl::Owned<SSL_CTX> context(SSL_CTX_new(TLS_client_method()));
-    const std::string& trusts = caller.trusts.empty() ? ca_.ca_file() : caller.trusts;
-    CHECK(SSL_CTX_load_verify_file(context.get(), trusts.c_str()) == 1);
+    const std::string& trusted_ca_file =
+        caller.trusted_ca_file.empty() ? ca_.ca_file() : caller.trusted_ca_file;
+    CHECK(SSL_CTX_load_verify_file(context.get(), trusted_ca_file.c_str()) == 1);
     openssl::Owned<SSL> owned(SSL_new(context.get()));
     SSL* client = owned.get();
     // The client allows everything, so any rejection is the server's.
@@ -88,9 +90,10 @@ class TlsFixture : public testing::Test {
     CHECK(SSL_set_cipher_list(client, caller.suites.c_str()) == 1);
     SSL_set_alpn_protos(client, reinterpret_cast<const unsigned char*>(caller.alpn.data()),
                         caller.alpn.size());
-    if (!caller.shows.cert_file.empty()) {
-      CHECK(SSL_use_certificate_chain_file(client, caller.shows.cert_file.c_str()) == 1);
-      CHECK(SSL_use_PrivateKey_file(client, caller.shows.key_file.c_str(), SSL_FILETYPE_PEM) == 1);
+    if (!caller.credentials.cert_file.empty()) {
+      CHECK(SSL_use_certificate_chain_file(client, caller.credentials.cert_file.c_str()) == 1);
+      CHECK(SSL_use_PrivateKey_file(client, caller.credentials.key_file.c_str(),
+                                    SSL_FILETYPE_PEM) == 1);
     }
     SSL_set_connect_state(client);
     return owned;

@@ -133,7 +133,7 @@ class Pages(members.Cluster):
         """Starts a cluster of members with these names, and returns the first member."""
         self.members = [Member(self, name) for name in names or ["a"]]
         for member in self.members:
-            member.start(members.NEW, self.everybody(), "--max-txn-ops=5000")
+            member.start(members.NEW, self.initial_cluster_flag(), "--max-txn-ops=5000")
         self.settle()
         return self.members[0]
 

@@ -10,10 +10,10 @@ import unittest
 
 import chromium
 from pages import b64, entry, rollout
-from ui_test import HTML, OwnOrigin
+from ui_test import HTML, CheckedPages
 
 
-class Staged(OwnOrigin):
+class Staged(CheckedPages):
     def start_staged(self, *names, **rule):
         member = self.start(*names)
         member.write({"/c/a": "old", "/c/b": "old"})
@@ -226,7 +226,7 @@ class Steering(Staged):
         tab, member = self.tab, self.start_staged()
         number = member.propose({"/c/a": "new"})
         self.visit(rollouts="")
-        self.lose_next_answer("holdfast/rollout/steer", lambda: self.command("Next", number))
+        self.lose_next_response("holdfast/rollout/steer", lambda: self.command("Next", number))
         tab.sees("The outcome is unknown", "dialog")
         self.assertNotRegex(tab.text("dialog"), "(?i)fail|rejected")
         self.assertEqual(tab.texts("dialog button"), ["Close"])

@@ -20,7 +20,7 @@ HTML = '<img src=x onerror="window.hacked=1"><script>window.hacked=1</script>'
 FILES = {"": "index.html", "ui.css": "ui.css", "ui.js": "ui.js", "rollouts.js": "rollouts.js"}
 
 
-class OwnOrigin(Pages):
+class CheckedPages(Pages):
     """Checks that in each test the page calls no other origin, obeys its CSP and throws nothing."""
 
     def tearDown(self):
@@ -42,7 +42,7 @@ class OwnOrigin(Pages):
     def diff(self, within="dialog"):
         return self.tab.until(lambda: self.tab.texts(f"{within} .diff pre > div"), "a diff")
 
-    def lose_next_answer(self, path, act):
+    def lose_next_response(self, path, act):
         """Lets the member execute the request that `act` triggers, and drops the response."""
         before = len(self.tab.events("Fetch.requestPaused"))
         self.tab.send("Fetch.enable", patterns=[{"urlPattern": f"*/v3/{path}", "requestStage": "Response"}])
@@ -57,7 +57,7 @@ class OwnOrigin(Pages):
         self.tab.resize(1200, 800)
 
 
-class Viewing(OwnOrigin):
+class Viewing(CheckedPages):
     def test_four_files_below_80_kib(self):
         member = self.start()
         served = {name: member.file(f"/ui/{path}") for path, name in FILES.items()}
@@ -199,7 +199,7 @@ class Viewing(OwnOrigin):
         self.assertEqual(tab.js("[...document.querySelectorAll('#members a')].map(a => a.href)"), ["https://127.0.0.1:1/ui/"])
 
 
-class Writing(OwnOrigin):
+class Writing(CheckedPages):
     def test_undo_and_rollback_by_click(self):
         tab, member = self.tab, self.start()
         lines = [f"line {n}" for n in range(20)]
@@ -265,7 +265,7 @@ class Writing(OwnOrigin):
 
         tab.sees("rollback to", "#history")
         tab.click("Roll back to here", entry(new))
-        self.lose_next_answer("holdfast/change/restore", lambda: self.confirm("Roll back", "half"))
+        self.lose_next_response("holdfast/change/restore", lambda: self.confirm("Roll back", "half"))
         tab.sees("The outcome is unknown", "dialog")
         tab.press("Escape")
         tab.sees("Unfinished rollback of /p/", "#notices")
@@ -314,7 +314,7 @@ class Writing(OwnOrigin):
         tab.sees(f"Not saved: while you were editing, the key was changed in revision {theirs}", "dialog")
         self.assertEqual((self.diff(), member.value("k")), (["-theirs", "+mine ✓"], "theirs"))
 
-        self.lose_next_answer("kv/txn", lambda: tab.click("Save"))
+        self.lose_next_response("kv/txn", lambda: tab.click("Save"))
         tab.sees("The outcome is unknown", "dialog")
         self.assertNotRegex(tab.text("dialog"), "(?i)fail|rejected|not saved")
         tab.click("Save")
@@ -372,7 +372,7 @@ class Writing(OwnOrigin):
         tab.sees("old", "#value")
 
 
-class RejectedChanges(OwnOrigin):
+class RejectedChanges(CheckedPages):
     """Tests the Undo button that appears next to a change that clients reject."""
 
     KEYS = [f"/c/{n}" for n in range(10)]
@@ -511,7 +511,7 @@ class RejectedChanges(OwnOrigin):
         self.assertIsNone(member.value("/c/9", root))
 
 
-class Outage(OwnOrigin):
+class Outage(CheckedPages):
     def test_the_quorum_is_lost_while_the_page_is_open_and_before_it_loads(self):
         tab, member = self.tab, self.start("a", "b", "c")
         revision = member.write({"k": "still here"})

@@ -45,7 +45,7 @@ class ThisRelease(AuthCluster):
         late = self.add(learner=True)
         self.assert_too_early(a, f"start or remove {late.peer}")
         late.start()
-        late.says("published")
+        late.await_log("published")
         late.stop()
         self.assert_too_early(a, "start or remove late")
         late.start()
@@ -68,7 +68,7 @@ class ThisRelease(AuthCluster):
         self.assertEqual(late.get(late.login(), serializable=True), "secret")
         late.kill()
         late.start(NEW, "--force-new-cluster")
-        late.await_vote()
+        late.await_ready()
         self.assert_enforces_auth(late)
 
     def test_a_second_member_joins_by_snapshot(self) -> None:
@@ -97,7 +97,7 @@ class ThisRelease(AuthCluster):
             late.kill()
         late.launch(NEW, "--force-new-cluster")
         self.assertEqual(late.exit_code(), 1)
-        late.says("may lack users and roles")
+        late.await_log("may lack users and roles")
         b.start()
         late.start()
         self.settle()
@@ -161,7 +161,7 @@ class WithTheOldRelease(AuthCluster):
         before = files()
         a.launch(self.old)
         self.assertEqual(a.exit_code(), 1)
-        a.says("has format 3")
+        a.await_log("has format 3")
         self.assertEqual(files(), before)
 
     def test_the_old_release_cannot_join(self) -> None:
@@ -169,8 +169,8 @@ class WithTheOldRelease(AuthCluster):
         self.enable_auth()
         late = self.add()
         late.launch(self.old)
-        a.says(TOO_OLD)
-        late.says("the data has level 3): upgrade it")
+        a.await_log(TOO_OLD)
+        late.await_log("the data has level 3): upgrade it")
         late.kill()
         self.assertFalse((late.data / "member.json").exists())
         late.start()
@@ -190,7 +190,7 @@ class WithTheOldRelease(AuthCluster):
         c.data = early  # As if it had confirmed the new version and then received nothing more.
         c.start(self.old)
         for member in self.members:
-            member.says(TOO_OLD)
+            member.await_log(TOO_OLD)
         self.assertEqual(c.get(serializable=True), "secret")
 
 

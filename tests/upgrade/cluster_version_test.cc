@@ -43,13 +43,13 @@ MATCHER_P(IsRefusal, words, "") {
 }
 
 // A fake member. The test controls which cluster version it reports, and when it responds.
-struct Teller : raft::v1::PeerMembers::Service {
-  explicit Teller(uint64_t member) : id(member) {}
+struct FakeVersionPeer : raft::v1::PeerMembers::Service {
+  explicit FakeVersionPeer(uint64_t member) : id(member) {}
   grpc::Status Members(grpc::ServerContext* context, const raft::v1::MembersRequest* request,
                        raft::v1::MembersReply* reply) override {
-    EXPECT_EQ(request->level(), kProgramLevel);
+    EXPECT_EQ(request->level(), kMaxClusterVersion);
     ++asked;
-    EXPECT_TRUE(Eventually([&] { return !holds || context->IsCancelled(); }));
+    EXPECT_TRUE(Eventually([&] { return !blocks || context->IsCancelled(); }));
     reply->set_cluster_id(cluster);
     reply->set_member_id(id);
     reply->set_level(level);
@@ -58,12 +58,12 @@ struct Teller : raft::v1::PeerMembers::Service {
   }
   std::atomic<uint64_t> id, cluster{kCluster};
   std::atomic<uint32_t> level{kUsers.raises_to}, asked{0};
-  std::atomic<bool> holds{false}, fails{false}, keeps_format{false};
+  std::atomic<bool> blocks{false}, fails{false}, keeps_format{false};
 };
 
-class Asking : public testing::Test {
+class VersionCheckTest : public testing::Test {
  protected:
-  Asking() {
+  VersionCheckTest() {
     machine_.set_member(kOther.value, {.name = "bert", .client_urls = {}});
     membership_.voters = {kSelf, kOther};
     membership_.peer_urls[kOther] = {voter_port_.url()};
@@ -76,19 +76,19 @@ class Asking : public testing::Test {
     status.membership = std::make_shared<raft::Membership>(membership_);
     node_.set_status(status);
   }
-  Outcome Ask(const Feature& feature = kUsers) {
+  Outcome RequireFeature(const Feature& feature = kUsers) {
     Outcome outcome;
     check_->Require(feature, outcome.Done());
     return outcome;
   }
-  Outcome AskAndHold() {
-    voter_.holds = true;
-    Outcome outcome = Ask();
+  Outcome RequireWhileVoterBlocks() {
+    voter_.blocks = true;
+    Outcome outcome = RequireFeature();
     EXPECT_TRUE(Eventually([&] { return voter_.asked == 1; }));
     return outcome;
   }
 
-  Teller voter_{kOther.value}, learner_{0xc};
+  FakeVersionPeer voter_{kOther.value}, learner_{0xc};
   test::TestServer voter_port_{&voter_}, learner_port_{&learner_};
   raft::Membership membership_;
   FakeNode node_;
@@ -98,92 +98,93 @@ class Asking : public testing::Test {
   Peers peers_{kIds, &node_, port_.messenger()};
   MemberContext member_ = {
       base::Runtime::System(), kIds, &node_, &machine_, &pipeline_, nullptr, &peers_};
-  std::optional<Features> check_{std::in_place, member_, kProgramLevel, absl::Hours(1)};
+  std::optional<Features> check_{std::in_place, member_, kMaxClusterVersion, absl::Hours(1)};
 };
 
-TEST_F(Asking, AYesIsNotRemembered) {
-  EXPECT_EQ(Ask().Wait(), absl::OkStatus());
+TEST_F(VersionCheckTest, ASuccessfulCheckIsNotCached) {
+  EXPECT_EQ(RequireFeature().Wait(), absl::OkStatus());
   voter_.level = 0;
-  EXPECT_THAT(Ask().Wait(), IsRefusal(": upgrade bert (b)"));
+  EXPECT_THAT(RequireFeature().Wait(), IsRefusal(": upgrade bert (b)"));
 }
 
-TEST_F(Asking, ASilentLearnerIsNamedBesideAnOldVoter) {
+TEST_F(VersionCheckTest, BothAnUnreachableLearnerAndAnOldVoterAreNamed) {
   const std::string start = fmt::format("start or remove {} (c)", learner_port_.url());
   learner_.fails = true;
-  EXPECT_THAT(Ask().Wait(), IsRefusal(": " + start));
+  EXPECT_THAT(RequireFeature().Wait(), IsRefusal(": " + start));
   voter_.level = 0;
-  EXPECT_THAT(Ask().Wait(), IsRefusal(": upgrade bert (b); " + start));
+  EXPECT_THAT(RequireFeature().Wait(), IsRefusal(": upgrade bert (b); " + start));
 }
 
-TEST_F(Asking, AMajorityPassesOverWhoIsSilentAndNotOverWhoIsOld) {
+TEST_F(VersionCheckTest, AMajorityCheckIgnoresUnreachableButNotOldMembers) {
   learner_.level = 0;
-  EXPECT_THAT(Ask(kRootRecovery).Wait(), IsRefusal(": upgrade "));
+  EXPECT_THAT(RequireFeature(kRootRecovery).Wait(), IsRefusal(": upgrade "));
   learner_.fails = true;
-  EXPECT_EQ(Ask(kRootRecovery).Wait(), absl::OkStatus());
+  EXPECT_EQ(RequireFeature(kRootRecovery).Wait(), absl::OkStatus());
   voter_.fails = true;
-  EXPECT_THAT(Ask(kRootRecovery).Wait(), IsRefusal("start or remove bert"));
+  EXPECT_THAT(RequireFeature(kRootRecovery).Wait(), IsRefusal("start or remove bert"));
 }
 
-TEST_F(Asking, AMemberThatHangsIsSilent) {
-  check_.emplace(member_, kProgramLevel, absl::Milliseconds(50));
-  voter_.holds = true;
-  EXPECT_THAT(Ask().Wait(), IsRefusal("start or remove bert"));
+TEST_F(VersionCheckTest, AMemberThatHangsCountsAsUnreachable) {
+  check_.emplace(member_, kMaxClusterVersion, absl::Milliseconds(50));
+  voter_.blocks = true;
+  EXPECT_THAT(RequireFeature().Wait(), IsRefusal("start or remove bert"));
 }
 
-TEST_F(Asking, NobodyAnswersForAnother) {
+TEST_F(VersionCheckTest, AResponseFromAnotherMemberOrClusterIsIgnored) {
   voter_.id = 0xc;
-  EXPECT_THAT(Ask().Wait(), IsRefusal("start or remove bert"));
+  EXPECT_THAT(RequireFeature().Wait(), IsRefusal("start or remove bert"));
   voter_.id = kOther.value;
   voter_.cluster = kCluster + 1;
-  EXPECT_THAT(Ask().Wait(), IsRefusal("start or remove bert"));
+  EXPECT_THAT(RequireFeature().Wait(), IsRefusal("start or remove bert"));
 }
 
-TEST_F(Asking, OneOfAMembersUrlsIsEnough) {
+TEST_F(VersionCheckTest, OneOfAMembersUrlsIsEnough) {
   AddLearner(0xc, {"no URL", voter_port_.url(), learner_port_.url()});
-  EXPECT_EQ(Ask().Wait(), absl::OkStatus());
+  EXPECT_EQ(RequireFeature().Wait(), absl::OkStatus());
 }
 
-TEST_F(Asking, WithoutALeaderNobodyIsAsked) {
+TEST_F(VersionCheckTest, WithoutALeaderNobodyIsAsked) {
   pipeline_.read_status_ = ErrNoLeader();
-  EXPECT_EQ(Ask().Wait(), ErrNoLeader());
+  EXPECT_EQ(RequireFeature().Wait(), ErrNoLeader());
   EXPECT_EQ(voter_.asked, 0u);
 }
 
-TEST_F(Asking, WhoIsAddedDuringTheRoundCounts) {
-  Outcome outcome = AskAndHold();
+TEST_F(VersionCheckTest, AMemberAddedDuringTheRoundMustConfirmToo) {
+  Outcome outcome = RequireWhileVoterBlocks();
   AddLearner(0xd, {"late"});
-  voter_.holds = false;
+  voter_.blocks = false;
   EXPECT_THAT(outcome.Wait(), IsRefusal("start or remove late (d)"));
 }
 
-TEST_F(Asking, CallersShareARoundAndItsProposal) {
-  std::vector<Outcome> outcomes = {AskAndHold()};
-  while (outcomes.size() <= Features::kWaitingMax) outcomes.push_back(Ask());
-  EXPECT_EQ(Ask().Wait(), ErrTooManyRequests());
-  voter_.holds = false;
+TEST_F(VersionCheckTest, CallersShareARoundAndItsProposal) {
+  std::vector<Outcome> outcomes = {RequireWhileVoterBlocks()};
+  while (outcomes.size() <= Features::kWaitingMax) outcomes.push_back(RequireFeature());
+  EXPECT_EQ(RequireFeature().Wait(), ErrTooManyRequests());
+  voter_.blocks = false;
   for (Outcome& outcome : outcomes) ASSERT_EQ(outcome.Wait(), absl::OkStatus());
   EXPECT_EQ(voter_.asked, 2u);
   EXPECT_EQ(pipeline_.proposals(), 2u);
 }
 
-TEST_F(Asking, ARoundOfOneFeatureHoldsUpNoOther) {
-  Outcome users = AskAndHold();
-  Outcome rollouts = Ask(kStagedRollouts);
+TEST_F(VersionCheckTest, ARoundOfOneFeatureBlocksNoOther) {
+  Outcome users = RequireWhileVoterBlocks();
+  Outcome rollouts = RequireFeature(kStagedRollouts);
   EXPECT_TRUE(Eventually([&] { return voter_.asked == 2; }));
-  voter_.holds = false;
+  voter_.blocks = false;
   EXPECT_EQ(users.Wait(), absl::OkStatus());
   EXPECT_THAT(rollouts.Wait(), IsRefusal("upgrade bert"));
 }
 
-TEST_F(Asking, EachFeatureIsRefusedInItsOwnWordsAndThenRaisedByItsOwnCommand) {
-  learner_.level = kProgramLevel;
+TEST_F(VersionCheckTest, EachFeatureHasItsOwnErrorAndItsOwnCommand) {
+  learner_.level = kMaxClusterVersion;
   for (const Feature* feature : kFeatures) {
     const size_t before = pipeline_.proposals();
     voter_.level = feature->raises_to - 1;
-    EXPECT_THAT(Ask(*feature).Wait(), IsRefusal(fmt::format("{}: upgrade bert", feature->message)));
+    EXPECT_THAT(RequireFeature(*feature).Wait(),
+                IsRefusal(fmt::format("{}: upgrade bert", feature->message)));
     EXPECT_EQ(pipeline_.proposals(), before);
     voter_.level = feature->raises_to;
-    EXPECT_EQ(Ask(*feature).Wait(), absl::OkStatus());
+    EXPECT_EQ(RequireFeature(*feature).Wait(), absl::OkStatus());
     ASSERT_EQ(pipeline_.proposals(), before + (feature == &kRevisionRaise ? 0 : 1));
     if (feature == &kRevisionRaise) continue;
     const command::v1::Command command = pipeline_.WaitForProposals(before + 1).back();
@@ -195,46 +196,47 @@ TEST_F(Asking, EachFeatureIsRefusedInItsOwnWordsAndThenRaisedByItsOwnCommand) {
   }
 }
 
-TEST_F(Asking, StopAnswersEverybody) {
-  const Outcome asking = AskAndHold(), waiting = Ask();
+TEST_F(VersionCheckTest, StopFailsAllCallers) {
+  const Outcome asking = RequireWhileVoterBlocks(), waiting = RequireFeature();
   check_->Stop();
-  for (Outcome outcome : {asking, waiting, Ask()}) {
+  for (Outcome outcome : {asking, waiting, RequireFeature()}) {
     ASSERT_TRUE(outcome.called());
     EXPECT_EQ(outcome.Wait(), ErrStopped());
   }
 }
 
 // See rule Store V2.
-TEST_F(Asking, ThisMembersOwnStoreFormatFlagHoldsEveryLevelOfLaterReleases) {
-  check_.emplace(member_, AgreedLevel(/*use_segments=*/false), absl::Hours(1));
-  voter_.level = kProgramLevel;
-  learner_.level = kProgramLevel;
-  EXPECT_EQ(Ask(kUserMarks).Wait(), absl::OkStatus());
+TEST_F(VersionCheckTest, ThisMembersStoreFormatFlagBlocksAllLaterVersions) {
+  check_.emplace(member_, AllowedClusterVersion(/*use_segments=*/false), absl::Hours(1));
+  voter_.level = kMaxClusterVersion;
+  learner_.level = kMaxClusterVersion;
+  EXPECT_EQ(RequireFeature(kUserMarkerKeys).Wait(), absl::OkStatus());
   for (const Feature* feature : kFeatures) {
-    if (feature->level < kSegments.level) continue;
-    EXPECT_THAT(Ask(*feature).Wait(), IsRefusal(": restart a without --store-format=2"))
-        << feature->level;
+    if (feature->cluster_version < kSegments.cluster_version) continue;
+    EXPECT_THAT(RequireFeature(*feature).Wait(), IsRefusal(": restart a without --store-format=2"))
+        << feature->cluster_version;
   }
 }
 
-TEST_F(Asking, AnotherMembersStoreFormatFlagHoldsUntilItIsRemoved) {
-  learner_.level = kProgramLevel;
-  voter_.level = AgreedLevel(/*use_segments=*/false);
+TEST_F(VersionCheckTest, AnotherMembersStoreFormatFlagBlocksUntilItIsRemoved) {
+  learner_.level = kMaxClusterVersion;
+  voter_.level = AllowedClusterVersion(/*use_segments=*/false);
   voter_.keeps_format = true;
   for (const Feature* feature : kFeatures) {
-    if (feature->level < kSegments.level) continue;
-    EXPECT_THAT(Ask(*feature).Wait(), IsRefusal(": restart bert (b) without --store-format=2"))
-        << feature->level;
+    if (feature->cluster_version < kSegments.cluster_version) continue;
+    EXPECT_THAT(RequireFeature(*feature).Wait(),
+                IsRefusal(": restart bert (b) without --store-format=2"))
+        << feature->cluster_version;
   }
   voter_.keeps_format = false;  // An older release may have the flag too, and does not report it.
-  EXPECT_THAT(Ask(kStagedRollouts).Wait(),
+  EXPECT_THAT(RequireFeature(kStagedRollouts).Wait(),
               IsRefusal(": upgrade bert (b) and remove --store-format=2"));
-  voter_.level = kProgramLevel;
-  EXPECT_EQ(Ask(kStagedRollouts).Wait(), absl::OkStatus());
+  voter_.level = kMaxClusterVersion;
+  EXPECT_EQ(RequireFeature(kStagedRollouts).Wait(), absl::OkStatus());
 }
 
 // See rule Store V1.
-TEST_F(Asking, FormatThreeIsProposedOnlyOnceEveryMemberAgrees) {
+TEST_F(VersionCheckTest, FormatThreeIsProposedOnlyOnceEveryMemberAgrees) {
   raft::NodeStatus status = node_.status();
   status.role = raft::Role::kLeader;
   node_.set_status(status);
@@ -245,10 +247,10 @@ TEST_F(Asking, FormatThreeIsProposedOnlyOnceEveryMemberAgrees) {
     EXPECT_TRUE(Eventually([this] { return voter_.asked > 1; }));
     return pipeline_.proposals();
   };
-  voter_.level = kSegments.level;
-  learner_.level = kSegments.level - 1;
+  voter_.level = kSegments.cluster_version;
+  learner_.level = kSegments.cluster_version - 1;
   EXPECT_EQ(proposals_after_a_round(), 0u);
-  learner_.level = kSegments.level;
+  learner_.level = kSegments.cluster_version;
   learner_.fails = true;
   EXPECT_EQ(proposals_after_a_round(), 0u);
   learner_.fails = false;
@@ -274,7 +276,7 @@ class Directory : public testing::Test {
       .cluster_id = kCluster, .member_id = kSelf, .name = "a", .bootstrap = "first"};
 };
 
-TEST_F(Directory, HasTheOldFormatUntilTheLevelRisesAndNeverAgain) {
+TEST_F(Directory, HasTheOldFormatOnlyUntilTheVersionIsRaised) {
   const uint64_t disk = Open()->disk_id();
   ASSERT_EQ(Open()->RaiseLevel(0), absl::OkStatus());
   EXPECT_THAT(Text(), HasSubstr("\"format\": 2"));
@@ -288,7 +290,7 @@ TEST_F(Directory, HasTheOldFormatUntilTheLevelRisesAndNeverAgain) {
   EXPECT_EQ(Owner(), owner_);
 }
 
-TEST_F(Directory, ALevelThatIsNotWrittenDoesNotCount) {
+TEST_F(Directory, AVersionThatCannotBeWrittenDoesNotTakeEffect) {
   const auto dir = Open();
   std::filesystem::create_directory(file_ + ".new");
   EXPECT_FALSE(dir->RaiseLevel(1).ok());
@@ -296,7 +298,7 @@ TEST_F(Directory, ALevelThatIsNotWrittenDoesNotCount) {
   EXPECT_EQ(Owner(), owner_);
 }
 
-TEST_F(Directory, ADamagedLevelIsNotTakenForNone) {
+TEST_F(Directory, ADamagedVersionIsNotReadAsZero) {
   const auto read = [this](std::string_view rest) {
     std::ofstream(file_) << R"({"format": 3, "cluster_id": "1", "member_id": "1", "disk_id": "1", )"
                          << rest << "}";
@@ -309,12 +311,12 @@ TEST_F(Directory, ADamagedLevelIsNotTakenForNone) {
   }
 }
 
-TEST_F(Directory, OfALaterLevelIsRefused) {
-  ASSERT_EQ(Open()->RaiseLevel(kUserMarks.level + 1), absl::OkStatus());
+TEST_F(Directory, ALaterVersionIsRejected) {
+  ASSERT_EQ(Open()->RaiseLevel(kUserMarkerKeys.cluster_version + 1), absl::OkStatus());
   EXPECT_THAT(IdentityOf(Config(), Owner()).status(), IsRefusal("start the release that wrote it"));
 }
 
-TEST_F(Directory, ARepairThatWasCutShortKeepsWhatItAwaits) {
+TEST_F(Directory, AnInterruptedRebuildKeepsItsVersionAndJoinIndex) {
   std::ofstream(path_ + "/repair.json") << R"({"format": 2, "cluster_id": "7", "old_id": "3",
       "new_id": "1e", "accepted": true, "aside": "damaged-1", "level": 1, "joined_at": 77})";
   Config config;
@@ -326,7 +328,7 @@ TEST_F(Directory, ARepairThatWasCutShortKeepsWhatItAwaits) {
 }
 
 // See rule Store V3.
-TEST_F(Directory, NeedsNoLevelToKeepOldProgramsFromAStoreWithSegments) {
+TEST_F(Directory, AStoreWithSegmentsRejectsOldReleasesWithoutAStoredVersion) {
   struct SegmentedMachine : FakeMachine {
     bool has_segments() const override { return true; }
   } machine;
@@ -340,16 +342,16 @@ TEST_F(Directory, NeedsNoLevelToKeepOldProgramsFromAStoreWithSegments) {
   MemberChanger changer(member, {});
   PeerMemberService service(member, &changer, dir.get());
   const auto stub = raft::v1::PeerMembers::NewStub(port.OldChannel());
-  for (const uint32_t level : {kSegments.level - 1, kSegments.level}) {
+  for (const uint32_t level : {kSegments.cluster_version - 1, kSegments.cluster_version}) {
     grpc::ClientContext context;
-    raft::v1::MembersRequest question;
-    question.set_level(level);
+    raft::v1::MembersRequest request;
+    request.set_level(level);
     raft::v1::MembersReply reply;
-    EXPECT_EQ(stub->Members(&context, question, &reply).ok(), level == kSegments.level);
+    EXPECT_EQ(stub->Members(&context, request, &reply).ok(), level == kSegments.cluster_version);
   }
 }
 
-TEST_F(Directory, ItsLevelIsToldToNewProgramsAndKeepsOldOnesFromJoining) {
+TEST_F(Directory, ItsVersionIsReportedToNewReleasesAndKeepsOldOnesOut) {
   const auto dir = Open();
   FakeNode node;
   node.set_status(LedStatus());
@@ -373,9 +375,9 @@ TEST_F(Directory, ItsLevelIsToldToNewProgramsAndKeepsOldOnesFromJoining) {
     EXPECT_EQ(view.level, level);
     EXPECT_EQ(view.joined_at, level == 0 ? Index() : LedStatus().commit);
     grpc::ClientContext asking, changing;
-    const raft::v1::MembersRequest question;
+    const raft::v1::MembersRequest request;
     raft::v1::MembersReply members;
-    EXPECT_EQ(old->Members(&asking, question, &members).ok(), level == 0);
+    EXPECT_EQ(old->Members(&asking, request, &members).ok(), level == 0);
     raft::v1::ChangeMembersReply changed;
     ASSERT_TRUE(old->ChangeMembers(&changing, change, &changed).ok());
     EXPECT_THAT(changed.text(), HasSubstr(level == 0 ? "does not lead" : "too old"));
@@ -413,7 +415,7 @@ class OldPeer : public testing::TestWithParam<uint64_t> {
 };
 INSTANTIATE_TEST_SUITE_P(, OldPeer, testing::Values(1, 3));
 
-TEST_P(OldPeer, IsToldNothingMoreOnAnOpenStream) {
+TEST_P(OldPeer, ReceivesNothingMoreOnAnOpenStream) {
   new_.Send(test::Heartbeat(2, old_.id(), 1));
   ASSERT_TRUE(old_.node().WaitReceived(2, 1));
   level_ = 1;
@@ -422,14 +424,14 @@ TEST_P(OldPeer, IsToldNothingMoreOnAnOpenStream) {
   EXPECT_THAT(old_.node().rounds(2), testing::ElementsAre(1));
 }
 
-TEST_P(OldPeer, IsNotHeardAnyMoreOnAnOpenStream) {
+TEST_P(OldPeer, HasItsMessagesDroppedOnAnOpenStream) {
   level_ = 1;
   old_.Send(test::Heartbeat(old_.id(), 2, 1));
   ASSERT_TRUE(new_.node().WaitLost(old_.id()));
   EXPECT_THAT(new_.node().rounds(old_.id()), IsEmpty());
 }
 
-TEST_P(OldPeer, LosesAQuietStreamAndIsToldWhyAtItsNextHello) {
+TEST_P(OldPeer, LosesAnIdleStreamAndLearnsWhyAtItsNextHandshake) {
   level_ = 1;
   ASSERT_TRUE(new_.node().WaitLost(old_.id()));
   const auto stub = new_.Dial();
@@ -442,7 +444,7 @@ TEST_P(OldPeer, LosesAQuietStreamAndIsToldWhyAtItsNextHello) {
               HasSubstr(fmt::format("member {} is too old", old_.id())));
 }
 
-TEST_P(OldPeer, ExchangesSnapshotsOnlyUntilTheLevelRises) {
+TEST_P(OldPeer, ExchangesSnapshotsOnlyUntilTheVersionIsRaised) {
   EXPECT_EQ(Snapshot(new_, old_.id()), absl::OkStatus());
   EXPECT_EQ(Snapshot(old_, 2), absl::OkStatus());
   level_ = 1;
@@ -452,7 +454,7 @@ TEST_P(OldPeer, ExchangesSnapshotsOnlyUntilTheLevelRises) {
 
 // Release 0.5.0 does not check a snapshot's cluster version, and would accept the snapshot.
 TEST_P(OldPeer, GetsNoByteOfASnapshotThatItAsksFor) {
-  struct Taker : raft::v1::Peer::Service {
+  struct SnapshotReceiver : raft::v1::Peer::Service {
     grpc::Status InstallSnapshot(
         grpc::ServerContext*,
         grpc::ServerReaderWriter<raft::v1::SnapshotAnswer, raft::v1::SnapshotChunk>* stream)
@@ -462,14 +464,14 @@ TEST_P(OldPeer, GetsNoByteOfASnapshotThatItAsksFor) {
       }
       return {grpc::StatusCode::ALREADY_EXISTS, "taken"};
     }
-  } taker;
-  const test::TestServer port(&taker);
+  } receiver;
+  const test::TestServer port(&receiver);
   new_.KnowUrls({{old_.id(), {port.url()}}});
   level_ = 1;
   EXPECT_THAT(Snapshot(new_, old_.id()), IsRefusal("too old"));
 }
 
-TEST_P(OldPeer, OnceUpgradedGetsTheLevelWithItsSnapshot) {
+TEST_P(OldPeer, OnceUpgradedGetsTheVersionWithItsSnapshot) {
   old_.Stop();
   level_ = 1;
   std::atomic<uint32_t> its_level{0};

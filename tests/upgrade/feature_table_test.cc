@@ -17,17 +17,17 @@
 namespace holdfast::server {
 namespace {
 
-TEST(FeatureTable, TheUpgradePageHasEachLevelWithItsFormatAndRelease) {
+TEST(FeatureTable, TheUpgradePageHasEachVersionWithItsFormatAndRelease) {
   const std::regex row(R"(\| .* \| ([1-9]\d*) \| (.*) \| ([\d.]+) \|)");
   std::ifstream page(SourcePath("docs/run/upgrade.md"));
   std::set<uint32_t> documented;
   std::smatch cells;
   for (std::string line; std::getline(page, line);) {
     if (!std::regex_match(line, cells, row)) continue;
-    const uint32_t level = std::stoul(cells[1]);
-    documented.insert(level);
+    const uint32_t version = std::stoul(cells[1]);
+    documented.insert(version);
     for (const Feature* feature : kFeatures) {
-      if (feature->level != level) continue;
+      if (feature->cluster_version != version) continue;
       EXPECT_EQ(cells[3].str(), feature->release) << line;
       EXPECT_EQ(cells[2].str().find("Store format") != std::string::npos, feature->store_format > 0)
           << line;
@@ -36,20 +36,21 @@ TEST(FeatureTable, TheUpgradePageHasEachLevelWithItsFormatAndRelease) {
                   ::testing::HasSubstr(fmt::format("Store format {}", feature->store_format)));
     }
   }
-  std::set<uint32_t> levels;
-  for (const Feature* feature : kFeatures) levels.insert(feature->level);
-  EXPECT_EQ(documented, levels);
+  std::set<uint32_t> versions;
+  for (const Feature* feature : kFeatures) versions.insert(feature->cluster_version);
+  EXPECT_EQ(documented, versions);
 }
 
 TEST(FeatureTable, ItsRowsAreConsistent) {
-  EXPECT_TRUE(std::ranges::is_sorted(kFeatures, {}, &Feature::level));
+  EXPECT_TRUE(std::ranges::is_sorted(kFeatures, {}, &Feature::cluster_version));
   for (const Feature* feature : kFeatures) {
     SCOPED_TRACE(feature->message);
-    EXPECT_GE(feature->raises_to, feature->level);
+    EXPECT_GE(feature->raises_to, feature->cluster_version);
     EXPECT_EQ(feature->store_format > 0, feature->record == Feature::Record::kStoreFormat);
-    EXPECT_EQ(KnowsStoredLevel(feature->raises_to), feature->record == Feature::Record::kWithUsers);
+    EXPECT_EQ(IsKnownStoredVersion(feature->raises_to),
+              feature->record == Feature::Record::kWithUsers);
   }
-  EXPECT_FALSE(KnowsStoredLevel(kProgramLevel + 1));
+  EXPECT_FALSE(IsKnownStoredVersion(kMaxClusterVersion + 1));
 }
 
 }  // namespace

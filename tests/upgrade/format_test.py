@@ -65,7 +65,7 @@ class ThisRelease(FormatCluster):
         self.restart(a)
         self.restart(b)
         c.stop()
-        a.await_vote()  # From here on, another member is the leader.
+        a.await_ready()  # From here on, another member is the leader.
         c.start(NEW, KEEP_FORMAT)
         self.await_blocked_by("restart c (")
         self.assertFalse(segments(a))
@@ -84,13 +84,13 @@ class ThisRelease(FormatCluster):
             self.assertTrue(segments(member))
             self.assertEqual(member.identity()["format"], 2, "it says nothing of users")
         self.restart(b, NEW, KEEP_FORMAT)
-        b.says("--store-format 2 has no effect")
-        self.judge()
+        b.await_log("--store-format 2 has no effect")
+        self.verify_history()
 
     def test_the_flag_of_one_member_blocks_every_feature_on_every_member(self):
         source = self.new_member("source")
         source.start()
-        source.await_vote()
+        source.await_ready()
         source.put("migrated")
         features = (("put", "/expiring", "v", "--ttl=1h"),
                     ("put", "/labelled", "v", "--metadata=m"),
@@ -127,7 +127,7 @@ class ThisRelease(FormatCluster):
             done = holdfastctl(a, *words)
             self.assertEqual(done.returncode, 0, done)
         self.assertEqual(store_format(a), 4)
-        self._judged = True
+        self._verified = True
 
     def test_a_member_with_the_flag_restores_no_backup_of_a_later_format(self):
         [a] = self.found(NEW)
@@ -144,9 +144,9 @@ class ThisRelease(FormatCluster):
             self.assertNotEqual(member.exit_code(), 0)
             self.assertRegex(member.log, f"{reason}.*--store-format=2.*'{name}'")
             member.start()
-            member.await_vote()
+            member.await_ready()
             self.assertEqual(member.get(), "secret")
-        self._judged = True
+        self._verified = True
 
     def test_an_unreachable_member_blocks_the_format_and_gets_segments_by_snapshot(self):
         self.flags.append(KEEP_FORMAT)
@@ -156,18 +156,18 @@ class ThisRelease(FormatCluster):
         a.flags.remove(KEEP_FORMAT)
         a.stop()
         a.start()
-        a.says(f"agrees to format 3: start or remove {late.peer}")
+        a.await_log(f"agrees to format 3: start or remove {late.peer}")
         first = self.put("first")
         late.start()
         self.await_format_3()
-        self.outrun_the_log(a, away=late)
+        self.force_log_truncation(a, away=late)
         late.start()
-        late.says("receiving a snapshot")
+        late.await_log("receiving a snapshot")
         last = self.put("last")
         eventually(lambda: int(late.status()["header"]["revision"]) >= int(last))
         self.assertEqual(late.get(revision=first, serializable=True), "first")
         self.assertEqual(store_format(late), 3)
-        self._judged = True
+        self._verified = True
 
     def test_a_segment_that_is_missing_cut_foreign_or_flipped_is_named_and_repaired(self):
         a, b, c = self.found(NEW, NEW, NEW)
@@ -202,7 +202,7 @@ class ThisRelease(FormatCluster):
                 self.settle()
                 self.assertEqual(c.get(revision=first), "first")
         self.writers.start([c])
-        self.judge()
+        self.verify_history()
 
 
 @needs_old_releases
@@ -230,11 +230,11 @@ class WithTheOldRelease(FormatCluster):
         c.start()
         late = self.add(learner=True)
         late.launch(old)
-        late.says("the data has level 4): upgrade it")
+        late.await_log("the data has level 4): upgrade it")
         late.kill()
         a.call("cluster/member/remove", ID=self.learner_id(a))
         self.members.remove(late)
-        self.judge()
+        self.verify_history()
 
     def learner_id(self, asked):
         return next(one["ID"] for one in asked.call("cluster/member/list")["members"] if one.get("isLearner"))
@@ -249,14 +249,14 @@ class WithTheOldRelease(FormatCluster):
         for member in self.members:
             member.flags.remove(KEEP_FORMAT)
             self.restart(member)
-        c.says(RAISED)
+        c.await_log(RAISED)
         a.put("later")
         c.stop()
         c.data = early  # As if it had confirmed the new format and then received nothing more.
         c.start(old_program(RELEASE_0_5))
-        c.says(TOO_OLD)
+        c.await_log(TOO_OLD)
         self.assertEqual(c.get(serializable=True), "secret")
-        self._judged = True
+        self._verified = True
 
 
 if __name__ == "__main__":

@@ -28,7 +28,7 @@ def opposite(program: Path) -> Path:
 
 @unittest.skipUnless(OTHER_BUILD, "HOLDFAST_OTHER_BUILD names no second build")
 class MixedBuilds(ClusterUnderLoad):
-    def await_links(self) -> None:
+    def await_peer_connections(self) -> None:
         for member in self.members:
             eventually(lambda: member.links() == {"frames": len(self.members) - 1})
 
@@ -67,7 +67,7 @@ class MixedBuilds(ClusterUnderLoad):
             for member in self.members:
                 self.assert_bulk_is(expected, member)
         self.assertEqual([member.id() for member in self.members], ids)
-        self.judge()
+        self.verify_history()
 
     def test_data_directories_move(self) -> None:
         self.move_data_directories()
@@ -77,25 +77,25 @@ class MixedBuilds(ClusterUnderLoad):
         self.move_data_directories()
 
     def catch_up_and_kill(self, leading: Path) -> None:
-        leader, _, behind = self.found_steady(leading, leading, opposite(leading))
+        leader, _, behind = self.start_with_stable_leader(leading, leading, opposite(leading))
         self.writers.start(self.members)
         self.fill_tables()
         expected = leader.call("kv/range", **BULK)["kvs"]
         term = leader.status()["raftTerm"]
-        self.outrun_the_log(leader, away=behind)
+        self.force_log_truncation(leader, away=behind)
         behind.start(behind.program)
         self.settle()
-        behind.says("receiving a snapshot")
+        behind.await_log("receiving a snapshot")
         self.assertEqual(leader.status()["raftTerm"], term, "another has led meanwhile")
         self.assert_bulk_is(expected, behind)
 
         for _ in range(KILLS):
             victim = self.rng.choice(self.members)
             victim.kill()
-            self.writers.go_on([member for member in self.members if member is not victim])
+            self.writers.await_progress([member for member in self.members if member is not victim])
             victim.start(victim.program, "--repair=manual")
             self.settle()
-        self.judge()
+        self.verify_history()
 
     def test_a_snapshot_from_this_build_and_kills(self) -> None:
         self.catch_up_and_kill(NEW)
@@ -128,7 +128,7 @@ class MixedBuilds(ClusterUnderLoad):
                      "--data-dir", restored.data, "--initial-advertise-peer-urls", restored.peer,
                      "--initial-cluster", f"{restored.name}={restored.peer}")
             restored.start(reader)
-            restored.await_vote()
+            restored.await_ready()
             self.assertEqual(restored.get(), "in the increment")
             self.assert_bulk_is(source.call("kv/range", **BULK)["kvs"], restored)
         self.members = []

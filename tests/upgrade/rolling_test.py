@@ -25,20 +25,20 @@ class RollingCluster(ClusterUnderLoad):
         self.new_flags = (KEEP_FORMAT,) if version_of(old) < (0, 12) else ()
 
     def one_member_at_a_time_and_back(self) -> None:
-        self.writers.start(self.found_steady(self.old, self.old, self.old))
+        self.writers.start(self.start_with_stable_leader(self.old, self.old, self.old))
         lease = self.grant(self.members[0])
         for program in (NEW, self.old):
             for member in self.rng.sample(self.members, 3):
                 member.stop()
-                self.writers.go_on([other for other in self.members if other is not member])
+                self.writers.await_progress([other for other in self.members if other is not member])
                 member.start(program)
                 self.settle()
-                self.await_links()
-                self.writers.go_on(self.members, puts=10)
+                self.await_peer_connections()
+                self.writers.await_progress(self.members, puts=10)
                 for through in self.members:
                     self.keep_alive(lease, through)
                 self.assert_equal_hashes()
-        self.judge()
+        self.verify_history()
 
 
 @needs_old_releases
@@ -65,26 +65,26 @@ class Rolling(RollingCluster):
         self.one_member_at_a_time_and_back()
 
     def every_call(self, leading: Path, other: Path) -> None:
-        leader, alike, unlike = self.found_steady(leading, leading, other)
+        leader, alike, unlike = self.start_with_stable_leader(leading, leading, other)
         term = leader.status()["raftTerm"]
         self.writers.start(self.members)
-        self.await_links()
+        self.await_peer_connections()
         for member in self.members:
             self.use_a_lease(member)
             self.writers.put(member, LARGE)
         self.assertNotIn("receiving a snapshot", self.join_and_leave(leading, through=unlike).log)
 
-        self.outrun_the_log(leader, away=unlike)
+        self.force_log_truncation(leader, away=unlike)
         unlike.start(other)
         self.settle()
-        unlike.says("receiving a snapshot")
+        unlike.await_log("receiving a snapshot")
         self.assertIn("receiving a snapshot", self.join_and_leave(other, through=alike).log)
         self.assertEqual(leader.status()["raftTerm"], term, "another has led meanwhile")
 
         leader.call("maintenance/transfer-leadership", targetID=unlike.id())
-        self.writers.go_on(self.members)
+        self.writers.await_progress(self.members)
         self.use_a_lease(leader)
-        self.judge()
+        self.verify_history()
 
     def test_every_call_under_an_old_leader(self) -> None:
         self.every_call(self.old, NEW)

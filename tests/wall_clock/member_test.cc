@@ -27,14 +27,14 @@ class MemberWallClock {
     Set(0);
     const auto here = std::filesystem::read_symlink("/proc/self/exe").parent_path();
     setenv(kPreload, (here / "libholdfast_wall_clock.so").c_str(), 1);
-    setenv(kWallAheadFile, path_.c_str(), 1);
+    setenv(kWallAheadFileVariable, path_.c_str(), 1);
     // If the member is built with AddressSanitizer, that would otherwise insist on being the first
     // library that is loaded.
     setenv("ASAN_OPTIONS", "verify_asan_link_order=0", 1);
   }
   ~MemberWallClock() {
     unsetenv(kPreload);
-    unsetenv(kWallAheadFile);
+    unsetenv(kWallAheadFileVariable);
   }
   void Set(int64_t ahead) const {
     // Overwrites the file in place, because the member has mapped it into memory.
@@ -57,7 +57,7 @@ INSTANTIATE_TEST_SUITE_P(SetBackAndForward, WallClock, ::testing::Values(kHour, 
 
 // A clock that is ahead when the member goes to sleep has the same effect as one that is set back
 // afterwards: waits on the wall clock end an hour late.
-TEST_P(WallClock, AnIdleMembersLeasesEndWhateverItSays) {
+TEST_P(WallClock, AnIdleMembersLeasesExpireDespiteAJump) {
   const std::string dir = ::testing::TempDir() + "/wall-clock-" + std::to_string(getpid());
   std::filesystem::create_directories(dir);
   const MemberWallClock clock(dir);
@@ -71,10 +71,10 @@ TEST_P(WallClock, AnIdleMembersLeasesEndWhateverItSays) {
   etcdserverpb::WatchRequest watch;
   watch.mutable_create_request()->set_key("key");
   watch.mutable_create_request()->add_filters(etcdserverpb::WatchCreateRequest::NOPUT);
-  etcdserverpb::WatchResponse told;
+  etcdserverpb::WatchResponse watch_response;
   ASSERT_TRUE(stream->Write(watch));
-  ASSERT_TRUE(stream->Read(&told));
-  ASSERT_TRUE(told.created());
+  ASSERT_TRUE(stream->Read(&watch_response));
+  ASSERT_TRUE(watch_response.created());
 
   Call granting;
   etcdserverpb::LeaseGrantRequest grant;
@@ -91,9 +91,9 @@ TEST_P(WallClock, AnIdleMembersLeasesEndWhateverItSays) {
 
   clock.Set(GetParam());
   // The stream's own deadline is much longer than the lease's TTL.
-  ASSERT_TRUE(stream->Read(&told)) << "the lease never ended";
-  ASSERT_EQ(told.events_size(), 1);
-  EXPECT_EQ(told.events(0).type(), mvccpb::Event::DELETE);
+  ASSERT_TRUE(stream->Read(&watch_response)) << "the lease never ended";
+  ASSERT_EQ(watch_response.events_size(), 1);
+  EXPECT_EQ(watch_response.events(0).type(), mvccpb::Event::DELETE);
   watching.TryCancel();
   stream->Finish();
   std::filesystem::remove_all(dir);

@@ -207,7 +207,7 @@ TEST(SteadyCondVar, LosesNoSignalBetweenTwoWhoTakeTurns) {
   EXPECT_EQ(turn, kTurns);
 }
 
-TEST(SteadyNow, DoesNotKnowTheWallClock) {
+TEST(SteadyNow, IgnoresTheWallClock) {
   const absl::Duration before = base::SteadyNow();
   holdfast_test_set_wall_ahead(-kHour);
   const absl::Duration behind = base::SteadyNow();

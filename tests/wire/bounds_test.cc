@@ -18,7 +18,7 @@ using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-TEST(Bounds, WhatBreaksTheProtocolEndsItsConnectionAlone) {
+TEST(Bounds, AProtocolErrorClosesOnlyItsConnection) {
   const std::string open_head = Frame(NGHTTP2_HEADERS, 0, 1, "\x82");
   std::string endless_head = open_head;
   for (int i = 0; i < 100; ++i) endless_head += Frame(NGHTTP2_CONTINUATION, 0, 1);
@@ -29,29 +29,29 @@ TEST(Bounds, WhatBreaksTheProtocolEndsItsConnectionAlone) {
   const std::vector<std::pair<std::string, std::string>> cases = {
       {std::string(100, '\xff'), "FRAME_SIZE_ERROR"},
       {Data(0, "x"), "PROTOCOL_ERROR"},
-      {Say(2, "even"), "PROTOCOL_ERROR"},
+      {EchoRequest(2, "even"), "PROTOCOL_ERROR"},
       {open_head + Ping(), "PROTOCOL_ERROR"},
       {Frame(NGHTTP2_PING, 0, 0, "short"), "FRAME_SIZE_ERROR"},
       {Frame(NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS, 1, "\xfe"), "COMPRESSION_ERROR"},
-      {Window(0, INT32_MAX), "FLOW_CONTROL_ERROR"},
+      {WindowUpdate(0, INT32_MAX), "FLOW_CONTROL_ERROR"},
       {endless_head, "CONTINUATION"},
       {Frame(NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS, 1, swelling), "too_many_headers"},
       {Call(1, "Chat") + Call(3, "Chat") + Call(5, "Chat"), "max concurrent streams"},
   };
   SteppedPort port({.max_streams = 2});
   Client other(&port);
-  for (const auto& [bytes, words] : cases) {
+  for (const auto& [bytes, expected] : cases) {
     Client client(&port);
     client.Send(bytes);
-    EXPECT_THAT(client.goaway, HasSubstr(words));
-    EXPECT_TRUE(client.closed) << words;
+    EXPECT_THAT(client.goaway, HasSubstr(expected));
+    EXPECT_TRUE(client.closed) << expected;
   }
   EXPECT_EQ(port.refused(Refusals::kProtocol), cases.size());
   EXPECT_THAT(Client(&port, "PRI * HTTP/2 and so on and on").goaway, HasSubstr("PROTOCOL_ERROR"));
   EXPECT_TRUE(other.IsServed(1));
 }
 
-TEST(Bounds, TheLastWordsOfAGoClientAreNoProtocolError) {
+TEST(Bounds, TheGoAwayOfAGoClientIsNoProtocolError) {
   SteppedPort port;
   Client client(&port);
   ASSERT_TRUE(client.IsServed(1));
@@ -83,11 +83,11 @@ TEST(Bounds, AMalformedHeadEndsOnlyItsStream) {
   EXPECT_TRUE(client.IsServed(5));
 }
 
-TEST(Bounds, WhatWasBegunHasToComeInTime) {
+TEST(Bounds, AnIncompletePrefaceOrRequestTimesOut) {
   SteppedPort port;
   Client preface(&port, "PRI * HTTP/2");
-  Client head(&port, Hello() + Call(1, "Say").substr(0, 20));
-  Client body(&port, Hello() + Call(1, "Say") + Head(3, "POST", "/") + Call(5, "Chat"));
+  Client head(&port, ClientPreface() + Call(1, "Say").substr(0, 20));
+  Client body(&port, ClientPreface() + Call(1, "Say") + Head(3, "POST", "/") + Call(5, "Chat"));
   preface.Wait(9900ms);
   EXPECT_FALSE(preface.closed);
   for (Client* late : {&preface, &head}) {
@@ -102,7 +102,7 @@ TEST(Bounds, WhatWasBegunHasToComeInTime) {
 
 TEST(Bounds, HonestCancellationsPassAndAFloodOfThemDoesNot) {
   SteppedPort port;
-  Client client(&port, Hello() + Call(1, "Chat"));
+  Client client(&port, ClientPreface() + Call(1, "Chat"));
   int id = 3;
   const auto one_second = [&](int calls) {
     std::string bytes;
@@ -121,74 +121,75 @@ TEST(Bounds, HonestCancellationsPassAndAFloodOfThemDoesNot) {
   EXPECT_EQ(client.streams[1].body, Message("goes on"));
 }
 
-TEST(Bounds, WhoeverDoesNotReadIsNotReadAndThenCutOff) {
+TEST(Bounds, AClientThatDoesNotReadIsPausedAndThenDisconnected) {
   SteppedPort port;
   Client deaf(&port);
   deaf.reads = false;
   int id = 1;
-  while (id < 10'000 && deaf.Send(Say(id, std::string(10'000, 'x')))) id += 2;
-  EXPECT_LT(port.http2().ledger().bytes(), size_t{1} << 20);
+  while (id < 10'000 && deaf.Send(EchoRequest(id, std::string(10'000, 'x')))) id += 2;
+  EXPECT_LT(port.http2().tracker().bytes(), size_t{1} << 20);
   EXPECT_TRUE(Client(&port).IsServed(1));
   deaf.Wait(60s);
   EXPECT_EQ(port.refused(Refusals::kTime), 1u);
-  EXPECT_EQ(port.http2().ledger().bytes(), 0u);
+  EXPECT_EQ(port.http2().tracker().bytes(), 0u);
 }
 
-TEST(Bounds, AFullConnectionSaysWhetherACallWasCarriedOut) {
+TEST(Bounds, AFullConnectionReportsWhetherACallWasExecuted) {
   constexpr size_t kLimit = 10 * SteppedPort::kLargeBytes;
   SteppedPort port({.max_connection_bytes = kLimit});
-  Client greedy(&port, Hello(100));
-  for (int id = 1; id < 100; id += 2) greedy.Send(Say(id, "", {{"large", ""}, {"hold", ""}}));
-  greedy.Send(Say(101, "small", {{"hold", ""}}));
+  Client greedy(&port, ClientPreface(100));
+  for (int id = 1; id < 100; id += 2)
+    greedy.Send(EchoRequest(id, "", {{"large", ""}, {"hold", ""}}));
+  greedy.Send(EchoRequest(101, "small", {{"hold", ""}}));
   greedy.Release();
   EXPECT_THAT(greedy.streams[99].status(), StartsWith("14 too many bytes"));
   EXPECT_EQ(greedy.streams[101].status(), "0 ");
-  for (int id = 103; id < 120; id += 2) greedy.Send(Say(id, "", {{"large", ""}}));
+  for (int id = 103; id < 120; id += 2) greedy.Send(EchoRequest(id, "", {{"large", ""}}));
   const int begun = port.seen.begun;
-  greedy.Send(Say(121, ""));
+  greedy.Send(EchoRequest(121, ""));
   EXPECT_EQ(greedy.streams[121].status(), "8 etcdserver: too many requests");
   EXPECT_EQ(port.seen.begun, begun);
-  EXPECT_LT(port.http2().ledger().bytes(), kLimit + 2 * SteppedPort::kLargeBytes);
+  EXPECT_LT(port.http2().tracker().bytes(), kLimit + 2 * SteppedPort::kLargeBytes);
   EXPECT_TRUE(Client(&port).IsServed(1));
-  greedy.Send(Window(1, 1 << 30) + Window(3, 1 << 30));
+  greedy.Send(WindowUpdate(1, 1 << 30) + WindowUpdate(3, 1 << 30));
   EXPECT_TRUE(greedy.IsServed(123));
 }
 
-TEST(Bounds, OneLargeAnswerStopsNoCallBesideIt) {
+TEST(Bounds, OneLargeResponseBlocksNoOtherCall) {
   SteppedPort port({.max_connection_bytes = SteppedPort::kLargeBytes / 2});
-  Client client(&port, Hello(100) + Say(1, "", {{"large", ""}}));
+  Client client(&port, ClientPreface(100) + EchoRequest(1, "", {{"large", ""}}));
   EXPECT_TRUE(client.IsServed(3));
 }
 
-TEST(Bounds, AnEventIsChargedOnceHoweverManyWaitWithIt) {
+TEST(Bounds, ASharedEventIsChargedOnceForAllItsStreams) {
   SteppedPort port;
-  Client slow(&port, Hello(SteppedPort::kLargeBytes - 1));
+  Client slow(&port, ClientPreface(SteppedPort::kLargeBytes - 1));
   for (int id = 1; id < 20; id += 2) slow.Send(Call(id, "Chat", {{"large", ""}}));
   for (int id = 1; id < 20; id += 2) {
     slow.Wait(1s);
-    EXPECT_EQ(port.http2().ledger().bytes() / SteppedPort::kLargeBytes, 1u);
-    slow.Send(Window(id, 100));
+    EXPECT_EQ(port.http2().tracker().bytes() / SteppedPort::kLargeBytes, 1u);
+    slow.Send(WindowUpdate(id, 100));
   }
-  EXPECT_LT(port.http2().ledger().bytes(), SteppedPort::kLargeBytes);
+  EXPECT_LT(port.http2().tracker().bytes(), SteppedPort::kLargeBytes);
 }
 
-TEST(Bounds, ARequestIsChargedAsItLiesInMemory) {
+TEST(Bounds, ARequestIsChargedByItsParsedSize) {
   SteppedPort port;
   std::string empty_fields;
   for (int i = 0; i < 10'000; ++i) empty_fields += {'\x12', '\0'};
-  Client client(&port, Hello() + Call(1, "Say", {{"hold", ""}}));
+  Client client(&port, ClientPreface() + Call(1, "Say", {{"hold", ""}}));
   client.Send(Data(1, MessagePrefix(empty_fields.size()) + empty_fields));
-  EXPECT_GT(port.http2().ledger().bytes(), 10 * empty_fields.size());
+  EXPECT_GT(port.http2().tracker().bytes(), 10 * empty_fields.size());
 }
 
-TEST(Bounds, WhoMakesRoomStillGetsItsLastAnswer) {
+TEST(Bounds, AnEvictedConnectionStillGetsItsLastResponse) {
   SteppedPort port;
   // One of these sizes is just larger than what the kernel's socket buffer accepts.
   for (size_t bytes = 100'000; bytes < 500'000; bytes += 20'000) {
     Client slow(&port);
     slow.reads = false;
-    slow.Send(Say(1, std::string(bytes, 'v')));
-    port.http2().ledger().CloseIdlest();
+    slow.Send(EchoRequest(1, std::string(bytes, 'v')));
+    port.http2().tracker().CloseIdlest();
     slow.Wait(10s);
     slow.reads = true;
     slow.Wait({});
@@ -196,17 +197,17 @@ TEST(Bounds, WhoMakesRoomStillGetsItsLastAnswer) {
   }
 }
 
-TEST(Bounds, BeyondWhatAllMayHoldTheLargestHoldersGo) {
+TEST(Bounds, OverTheTotalLimitTheLargestConnectionsAreClosed) {
   constexpr size_t kLimit = 1'000'000;
   SteppedPort port({.max_bytes = kLimit});
-  Client modest(&port, Hello() + Call(1, "Chat"));
+  Client modest(&port, ClientPreface() + Call(1, "Chat"));
   std::deque<Client> hoarders;
   for (int i = 0; i < 30; ++i) {
     hoarders.emplace_back(&port,
-                          Hello() + Call(1, "Say") +
+                          ClientPreface() + Call(1, "Say") +
                               Data(1, MessagePrefix(kLimit) + std::string(200'000, 'x'), false));
     port.Run(100ms);
-    EXPECT_LE(port.http2().ledger().bytes(), kLimit);
+    EXPECT_LE(port.http2().tracker().bytes(), kLimit);
   }
   int shed = 0;
   for (Client& hoarder : hoarders) {
@@ -217,49 +218,50 @@ TEST(Bounds, BeyondWhatAllMayHoldTheLargestHoldersGo) {
   EXPECT_TRUE(modest.IsServed(3));
 }
 
-TEST(Bounds, ManySmallConnectionsOfOneAddressGoBeforeTheLargerOneOfAnother) {
-  Ledger ledger(1000, 1000);
+TEST(Bounds, TheAddressWithTheMostBytesLosesItsConnectionsFirst) {
+  ConnectionTracker tracker(1000, 1000);
   std::vector<std::string> shed;
-  std::deque<Ledger::Account> accounts;
-  std::deque<Ledger::Charge> charges;
+  std::deque<ConnectionTracker::Account> accounts;
+  std::deque<ConnectionTracker::Charge> charges;
   const auto hold = [&](const char* host, size_t bytes) {
-    accounts.emplace_back(&ledger, Remote{host}, "",
+    accounts.emplace_back(&tracker, RemoteAddress{host}, "",
                           [&shed, host](auto) { shed.emplace_back(host); });
     charges.emplace_back(&accounts.back()).Set(bytes);
   };
   hold("honest", 310);
   for (int i = 0; i < 7; ++i) hold("flooder", 100);
-  ledger.ShedIfOver(Ledger::Clock::now());
+  tracker.ShedIfOver(ConnectionTracker::Clock::now());
   EXPECT_THAT(shed, ElementsAre("flooder", "flooder", "flooder"));
 }
 
-TEST(Bounds, TheIdlestMakesRoomAndASilentWatchIsNotIdle) {
+TEST(Bounds, TheIdlestIsEvictedAndAQuietWatchIsNotIdle) {
   SteppedPort port;
-  Client watcher(&port, Hello() + Call(1, "Chat"));
+  Client watcher(&port, ClientPreface() + Call(1, "Chat"));
   Client used(&port);
   port.Run(1s);
   Client unused(&port);
-  Ledger& ledger = port.http2().ledger();
-  EXPECT_TRUE(ledger.idle_since().has_value());
+  ConnectionTracker& tracker = port.http2().tracker();
+  EXPECT_TRUE(tracker.idle_since().has_value());
   port.Run(1s);
   EXPECT_TRUE(used.IsServed(1));
   for (Client* next : {&unused, &used}) {
-    EXPECT_TRUE(ledger.CloseIdlest());
+    EXPECT_TRUE(tracker.CloseIdlest());
     next->Wait({});
     EXPECT_THAT(next->goaway, HasSubstr("NO_ERROR too_many_connections"));
   }
-  EXPECT_FALSE(ledger.CloseIdlest());
+  EXPECT_FALSE(tracker.CloseIdlest());
 }
 
 TEST(Bounds, HttpRequestsCountUntilTheirHandlerIsDoneAndAProbePasses) {
   SteppedPort port({.max_connection_http_requests = 2, .max_http_requests = 3});
   const auto post = [](int id) { return Head(id, "POST", "/hold") + Data(id, ""); };
-  Client first(&port, Hello() + post(1) + Cancel(1) + post(3) + post(5));
-  Client second(&port, Hello() + post(1) + post(3));
+  Client first(&port, ClientPreface() + post(1) + Cancel(1) + post(3) + post(5));
+  Client second(&port, ClientPreface() + post(1) + post(3));
   EXPECT_EQ(port.seen.held.size(), 3u);
   EXPECT_EQ(first.streams[5].fields[":status"], "503");
   EXPECT_EQ(second.streams[3].fields[":status"], "503");
-  EXPECT_EQ(Client(&port, Hello() + Head(1, "GET", "/")).streams[1].fields[":status"], "200");
+  EXPECT_EQ(Client(&port, ClientPreface() + Head(1, "GET", "/")).streams[1].fields[":status"],
+            "200");
   first.Release();
   first.Send(post(7) + post(9));
   EXPECT_EQ(port.seen.held.size(), 2u);

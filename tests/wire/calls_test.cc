@@ -16,24 +16,24 @@ using namespace std::chrono_literals;
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-std::string Packed(const std::string& value) {
+std::string CompressedMessage(const std::string& value) {
   const std::string plain = Message(value).substr(kMessagePrefixBytes);
   uLongf length = compressBound(plain.size());
-  std::string packed(length, '\0');
-  CHECK(compress(reinterpret_cast<Bytef*>(packed.data()), &length,
+  std::string compressed(length, '\0');
+  CHECK(compress(reinterpret_cast<Bytef*>(compressed.data()), &length,
                  reinterpret_cast<const Bytef*>(plain.data()), plain.size()) == Z_OK);
-  return '\1' + Number(length) + packed.substr(0, length);
+  return '\1' + Number(length) + compressed.substr(0, length);
 }
 
 class Calls : public testing::Test {
  protected:
   SteppedPort port_;
   Client client_{&port_};
-  Heard::Stream& first_ = client_.streams[1];
+  ReceivedFrames::Stream& first_ = client_.streams[1];
 };
 
-TEST_F(Calls, AnAnswerHasHeadMessageAndTrailersHoweverItsRequestWasCut) {
-  for (const char byte : Say(1, "hello", {{"x-bin", "AP8="}})) client_.Send({&byte, 1});
+TEST_F(Calls, ARequestSentByteByByteGetsHeadersMessageAndTrailers) {
+  for (const char byte : EchoRequest(1, "hello", {{"x-bin", "AP8="}})) client_.Send({&byte, 1});
   EXPECT_EQ(first_.fields[":status"], "200");
   EXPECT_EQ(first_.body, Message("hello"));
   EXPECT_EQ(first_.status(), "0 ");
@@ -49,21 +49,21 @@ TEST_F(Calls, AnAnswerHasHeadMessageAndTrailersHoweverItsRequestWasCut) {
   }
 }
 
-TEST_F(Calls, AnErrorIsTrailersOnlyAndItsTextStaysText) {
-  client_.Send(Say(1, " 100%\r\ngrpc-status: 0 ü ", {{"fail", ""}}));
+TEST_F(Calls, AnErrorIsTrailersOnlyAndItsMessageIsEscaped) {
+  client_.Send(EchoRequest(1, " 100%\r\ngrpc-status: 0 ü ", {{"fail", ""}}));
   EXPECT_EQ(first_.status(), "5 %20100%25%0D%0Agrpc-status: 0 %C3%BC%20");
   EXPECT_EQ(first_.heads, 1);
-  client_.Send(Say(3, std::string(100'000, '\n'), {{"fail", ""}}));
+  client_.Send(EchoRequest(3, std::string(100'000, '\n'), {{"fail", ""}}));
   EXPECT_THAT(client_.streams[3].status(), StartsWith("5 %0A"));
 }
 
-TEST_F(Calls, ARequestThatLiesReachesNoService) {
+TEST_F(Calls, AnInvalidRequestReachesNoService) {
   struct Case {
     HttpHeaders metadata;
     std::string body, status;
   };
   const std::string good = Message("hello");
-  const HttpHeaders packed = {{"grpc-encoding", "deflate"}};
+  const HttpHeaders compressed = {{"grpc-encoding", "deflate"}};
   const std::vector<Case> cases = {
       {{}, "", "13 grpc: the request ends before"},
       {{}, good.substr(0, 8), "13 grpc: the request ends before"},
@@ -71,9 +71,10 @@ TEST_F(Calls, ARequestThatLiesReachesNoService) {
       {{}, good + good, "13 grpc: the request goes on"},
       {{}, MessagePrefix(1) + "\xff", "13 grpc: error unmarshalling"},
       {{}, MessagePrefix(UINT32_MAX), "8 Received message larger than max (4294967295 vs."},
-      {{}, Packed("hello"), "13 grpc: the compressed flag"},
-      {packed, '\1' + good.substr(1), "13 grpc: failed to decompress"},
-      {packed, Packed(std::string(8 << 20, 'x')), "8 Received message larger than max after"},
+      {{}, CompressedMessage("hello"), "13 grpc: the compressed flag"},
+      {compressed, '\1' + good.substr(1), "13 grpc: failed to decompress"},
+      {compressed, CompressedMessage(std::string(8 << 20, 'x')),
+       "8 Received message larger than max after"},
       {{{"grpc-encoding", "snappy"}}, good, "12 grpc: Decompressor is not installed"},
       {{{"grpc-timeout", "1d"}}, good, "13 malformed grpc-timeout"},
       {{{"x-bin", "?"}}, good, "13 malformed binary metadata"},
@@ -85,12 +86,12 @@ TEST_F(Calls, ARequestThatLiesReachesNoService) {
     EXPECT_THAT(client_.streams[id].status(), StartsWith(one.status));
     id += 2;
   }
-  client_.Send(Say(101, "hello", {{"content-length", "99"}}) + Call(103, "Nothing"));
+  client_.Send(EchoRequest(101, "hello", {{"content-length", "99"}}) + Call(103, "Nothing"));
   EXPECT_EQ(client_.streams[101].reset, NGHTTP2_PROTOCOL_ERROR);
   EXPECT_EQ(client_.streams[103].status(), "12 unknown method /t/Nothing");
   EXPECT_EQ(client_.streams[103].reset, NGHTTP2_NO_ERROR);
   EXPECT_EQ(port_.seen.begun, 0);
-  client_.Send(Call(105, "Say", packed) + Data(105, Packed("hello")));
+  client_.Send(Call(105, "Say", compressed) + Data(105, CompressedMessage("hello")));
   EXPECT_EQ(client_.streams[105].body, good);
 }
 
@@ -104,7 +105,7 @@ TEST_F(Calls, AMalformedRequestIsReset) {
       Head(1, "GET", "/", {{":status", "200"}}),
       Call(1, "Say") + Fields(1, {{"a", "b"}}, false),
       Call(1, "Say") + Fields(1, {{":path", "/"}}, true),
-      Say(1, "", {{"content-length", "5"}, {"content-length", "5"}})};
+      EchoRequest(1, "", {{"content-length", "5"}, {"content-length", "5"}})};
   for (const auto& field : HttpHeaders{{":path", "/late"},
                                        {"", "x"},
                                        {"a b", "x"},
@@ -113,10 +114,10 @@ TEST_F(Calls, AMalformedRequestIsReset) {
                                        {"connection", "close"},
                                        {"content-length", "4"},
                                        {"content-length", "5x"}}) {
-    requests.push_back(Say(1, "", {field}));
+    requests.push_back(EchoRequest(1, "", {field}));
   }
   for (const std::string& request : requests) {
-    EXPECT_EQ(Client(&port_, Hello() + request).streams[1].reset, NGHTTP2_PROTOCOL_ERROR)
+    EXPECT_EQ(Client(&port_, ClientPreface() + request).streams[1].reset, NGHTTP2_PROTOCOL_ERROR)
         << base::Printable(request, 200);
   }
   EXPECT_EQ(port_.seen.begun, 0);
@@ -131,7 +132,8 @@ TEST_F(Calls, GrpcTakesAnyAuthority) {
                                      {":authority", authority},
                                      {"content-type", "application/grpc"}},
                                     false);
-    EXPECT_EQ(Client(&port_, Hello() + head + Data(1, Message(""))).streams[1].status(), "0 ");
+    EXPECT_EQ(Client(&port_, ClientPreface() + head + Data(1, Message(""))).streams[1].status(),
+              "0 ");
   }
 }
 
@@ -158,63 +160,64 @@ TEST_F(Calls, TheWindowOpensAsTheServiceReads) {
 }
 
 TEST_F(Calls, ASlowReaderHoldsItsWriterBackAndLosesNothing) {
-  Client slow(&port_, Hello(100));
+  Client slow(&port_, ClientPreface(100));
   const std::string message = Message(std::string(1000, 'e'));
   slow.Send(Call(1, "Flood") + Data(1, message));
   slow.Wait(1h);
   EXPECT_LT(port_.seen.written, 20);
   EXPECT_TRUE(slow.IsServed(3));
-  slow.Send(Window(1, 1 << 30));
+  slow.Send(WindowUpdate(1, 1 << 30));
   EXPECT_EQ(slow.streams[1].body.size(), 1000 * message.size());
   EXPECT_EQ(slow.streams[1].status(), "0 ");
 }
 
-TEST_F(Calls, ALongAnswerDoesNotHoldUpALaterOne) {
+TEST_F(Calls, ALongResponseDoesNotBlockALaterOne) {
   // Omits the WINDOW_UPDATE, so the connection keeps its initial window of 64 KiB.
-  const std::string hello = Hello();
-  Client narrow(&port_, hello.substr(0, hello.size() - Window(0, 1).size()));
-  narrow.Send(Say(1, std::string(1'000'000, 'v')));
+  const std::string preface = ClientPreface();
+  Client narrow(&port_, preface.substr(0, preface.size() - WindowUpdate(0, 1).size()));
+  narrow.Send(EchoRequest(1, std::string(1'000'000, 'v')));
   EXPECT_FALSE(narrow.IsServed(3));
-  narrow.Send(Window(0, 3 * kFrameBytesMax));
+  narrow.Send(WindowUpdate(0, 3 * kFrameBytesMax));
   EXPECT_EQ(narrow.streams[3].status(), "0 ");
 }
 
-TEST_F(Calls, ACallThatIsBrokenOffLivesUntilItsServiceFinishes) {
+TEST_F(Calls, AnAbortedCallLivesUntilItsServiceFinishes) {
   const HttpHeaders hold = {{"hold", ""}};
-  client_.Send(Say(1, "", hold) + Cancel(1) + Say(3, "", {{"hold", ""}, {"grpc-timeout", "5S"}}));
+  client_.Send(EchoRequest(1, "", hold) + Cancel(1) +
+               EchoRequest(3, "", {{"hold", ""}, {"grpc-timeout", "5S"}}));
   client_.Wait(4900ms);
   EXPECT_EQ(port_.seen.cancelled, 1);
   client_.Wait(100ms);
   EXPECT_EQ(client_.streams[3].status(), "4 context deadline exceeded");
   client_.Send(Call(5, "Chat", hold));
   port_.seen.cancel_last();
-  client_.Send(Say(7, "", hold));
+  client_.Send(EchoRequest(7, "", hold));
   EXPECT_EQ(client_.streams[5].reset, NGHTTP2_CANCEL);
-  client_.Vanish();
+  client_.Disconnect();
   EXPECT_EQ(port_.seen.cancelled, 4);
   EXPECT_EQ(port_.seen.done, 0);
-  EXPECT_GE(port_.http2().ledger().bytes(), 4 * Http2Stream::kOwnBytes);
+  EXPECT_GE(port_.http2().tracker().bytes(), 4 * Http2Stream::kOverheadBytes);
   port_.Release();
   EXPECT_EQ(port_.seen.done, 4);
 }
 
 // This lets a service release a lock that the call has acquired.
-TEST_F(Calls, AnAnswerThatNeverWentOutCountsAsCancelled) {
-  Client deaf(&port_, Hello(0));
-  deaf.Send(Say(1, "won"));
+TEST_F(Calls, AResponseThatWasNeverSentCountsAsCancelled) {
+  Client deaf(&port_, ClientPreface(0));
+  deaf.Send(EchoRequest(1, "won"));
   EXPECT_EQ(port_.seen.done, 0);
   deaf.Wait(60s);
   EXPECT_EQ(deaf.streams[1].reset, NGHTTP2_CANCEL);
   EXPECT_EQ(port_.seen.cancelled, 1);
 }
 
-TEST_F(Calls, AStopLetsCallsFinishAndCarriesOutNoneThatItDisowns) {
-  client_.Send(Say(1, "old", {{"hold", ""}}));
+TEST_F(Calls, AStopFinishesOpenCallsAndRunsNoneAfterTheFinalGoAway) {
+  client_.Send(EchoRequest(1, "old", {{"hold", ""}}));
   port_.http2().Drain();
   client_.Wait({});
   EXPECT_EQ(client_.goaway, "2147483647 NO_ERROR ");
   EXPECT_EQ(client_.pings, 1);
-  client_.Send(Say(3, "on its way") + Ping(NGHTTP2_FLAG_ACK) + Say(5, "too late"));
+  client_.Send(EchoRequest(3, "on its way") + Ping(NGHTTP2_FLAG_ACK) + EchoRequest(5, "too late"));
   EXPECT_EQ(client_.goaway, "3 NO_ERROR server_stops");
   EXPECT_EQ(client_.streams[3].status(), "0 ");
   EXPECT_EQ(port_.seen.begun, 2);
@@ -227,7 +230,7 @@ TEST_F(Calls, AStopLetsCallsFinishAndCarriesOutNoneThatItDisowns) {
 TEST_F(Calls, AStopDoesNotWaitForAClientThatSaysNothing) {
   port_.http2().Drain();
   for (int i = 0; i < 4; ++i) client_.Wait(100ms);
-  EXPECT_TRUE(port_.http2().AwaitEnd({}));
+  EXPECT_TRUE(port_.http2().AwaitAllClosed({}));
 }
 
 TEST_F(Calls, PingsAreAnsweredUntilTheyAreTooMany) {
@@ -236,7 +239,7 @@ TEST_F(Calls, PingsAreAnsweredUntilTheyAreTooMany) {
     client_.Send(Ping());
   }
   // Some clients ping like this to measure the network.
-  for (int id = 1; id < 20; id += 2) client_.Send(Ping() + Say(id, ""));
+  for (int id = 1; id < 20; id += 2) client_.Send(Ping() + EchoRequest(id, ""));
   client_.Send(Ping() + Ping() + Ping());
   EXPECT_EQ(client_.pings, 23);
   client_.Send(Ping());
@@ -244,7 +247,7 @@ TEST_F(Calls, PingsAreAnsweredUntilTheyAreTooMany) {
   EXPECT_TRUE(client_.closed);
 }
 
-TEST_F(Calls, AConnectionGoesOnAfterItsMemoryHasRested) {
+TEST_F(Calls, AConnectionWorksAfterItHasHibernated) {
   EXPECT_TRUE(client_.IsServed(1));
   client_.Wait(1min);
   client_.Send(Call(3, "Chat"));
@@ -253,7 +256,7 @@ TEST_F(Calls, AConnectionGoesOnAfterItsMemoryHasRested) {
   EXPECT_EQ(client_.streams[3].body, Message("still"));
 }
 
-TEST_F(Calls, WhatIsNoGrpcIsAnsweredAsInHttp1) {
+TEST_F(Calls, PlainHttpRequestsAreServedAsInHttp1) {
   auto& streams = client_.streams;
   client_.Send(Head(1, "POST", "/a%20b?c", {{"expect", "100-continue"}}));
   EXPECT_EQ(first_.fields[":status"], "100");
@@ -269,12 +272,12 @@ TEST_F(Calls, WhatIsNoGrpcIsAnsweredAsInHttp1) {
   EXPECT_EQ(streams[11].fields[":status"], "413");
 }
 
-TEST_F(Calls, HttpIsStreamedBothWaysAndHearsOfItsEnd) {
-  Client slow(&port_, Hello(0));
+TEST_F(Calls, HttpIsStreamedBothWaysAndACancellationIsReported) {
+  Client slow(&port_, ClientPreface(0));
   const std::string body(3 << 20, 'x');
   slow.Send(Head(1, "POST", "/chat") + Data(1, body, false));
   EXPECT_EQ(port_.seen.written, 0);
-  slow.Send(Window(1, 1 << 30));
+  slow.Send(WindowUpdate(1, 1 << 30));
   EXPECT_EQ(port_.seen.written, 1) << "on_drained";
   slow.Send(Data(1, "end"));
   EXPECT_TRUE(slow.streams[1].body == body + "end");
@@ -284,11 +287,11 @@ TEST_F(Calls, HttpIsStreamedBothWaysAndHearsOfItsEnd) {
 }
 
 TEST_F(Calls, APortServesOnlyWhatItIsFor) {
-  Client grpc(&port_, Hello(), Serves::kGrpc);
+  Client grpc(&port_, ClientPreface(), PortKind::kGrpc);
   grpc.Send(Head(1, "GET", "/"));
   EXPECT_EQ(grpc.streams[1].fields[":status"], "404");
   EXPECT_TRUE(grpc.IsServed(3));
-  EXPECT_FALSE(Client(&port_, Hello(), Serves::kHttp).IsServed(1));
+  EXPECT_FALSE(Client(&port_, ClientPreface(), PortKind::kHttp).IsServed(1));
 }
 
 TEST(GrpcTimeout, HasEightDigitsAndAUnit) {

@@ -18,77 +18,77 @@ namespace {
 using std::chrono::milliseconds;
 using ::testing::HasSubstr;
 
-class FairWorkTest : public testing::Test {
+class FairSchedulerTest : public testing::Test {
  protected:
-  using Caller = std::shared_ptr<FairWork::Caller>;
+  using Caller = std::shared_ptr<FairScheduler::Caller>;
 
-  static Caller NewCaller() { return std::make_shared<FairWork::Caller>(); }
-  void Ask(const Caller& caller, char name, std::chrono::microseconds cost) {
-    work_.Run(caller, [this, name, cost] {
+  static Caller NewCaller() { return std::make_shared<FairScheduler::Caller>(); }
+  void Submit(const Caller& caller, char name, std::chrono::microseconds cost) {
+    scheduler_.Run(caller, [this, name, cost] {
       done_ += name;
       now_ += cost;
     });
   }
 
-  FairWork::Time now_;
+  FairScheduler::Time now_;
   std::string done_;
   std::shared_ptr<EventLoop> loop_ = EventLoop::Stepped(nullptr);
-  FairWork work_{loop_.get(), [this] { return now_; }};
+  FairScheduler scheduler_{loop_.get(), [this] { return now_; }};
 };
 
-TEST_F(FairWorkTest, AFloodGetsOneSliceOfEachRoundAndAModestCallerNeverWaits) {
+TEST_F(FairSchedulerTest, AFloodGetsOneSliceOfEachRoundAndAModestCallerNeverWaits) {
   const Caller flood = NewCaller();
   const Caller modest = NewCaller();
-  for (const char name : std::string("abcd")) Ask(flood, name, milliseconds(5));
+  for (const char name : std::string("abcd")) Submit(flood, name, milliseconds(5));
   EXPECT_TRUE(flood->has_backlog());
   for (int round = 0; round < 3; ++round) {
-    Ask(modest, '.', std::chrono::microseconds(50));
+    Submit(modest, '.', std::chrono::microseconds(50));
     loop_->Turn();
   }
   EXPECT_EQ(done_, "a.b.c.d");
   EXPECT_FALSE(flood->has_backlog());
-  now_ += FairWork::kDebtMax;
-  Ask(flood, 'e', milliseconds(5));
+  now_ += FairScheduler::kDebtMax;
+  Submit(flood, 'e', milliseconds(5));
   EXPECT_EQ(done_.back(), 'e');
 }
 
-TEST_F(FairWorkTest, ManyFloodsShareThatSliceInTurn) {
+TEST_F(FairSchedulerTest, ManyFloodsShareThatSliceInTurn) {
   for (const char name : std::string("abc")) {
     const Caller flood = NewCaller();
-    for (int i = 0; i < 3; ++i) Ask(flood, name, milliseconds(5));
+    for (int i = 0; i < 3; ++i) Submit(flood, name, milliseconds(5));
   }
   done_.clear();
   while (loop_->Turn()) done_ += '.';
   EXPECT_EQ(done_, "a.b.c.a.b.c.");
 }
 
-std::string PatientCalls(int count) {
+std::string CallsThatWaitForCapacity(int count) {
   std::string bytes;
   for (int i = 0; i < count; ++i) {
-    bytes += Say(2 * i + 1, "", {{"large", ""}, {"patient", ""}, {"hold", ""}});
+    bytes += EchoRequest(2 * i + 1, "", {{"large", ""}, {"patient", ""}, {"hold", ""}});
   }
   return bytes;
 }
 
-TEST(ResponseRoom, ABurstBeyondTheConnectionsLimitIsSlowedDownAndFullyAnswered) {
+TEST(ResponseBudget, ABurstBeyondTheConnectionsLimitIsSlowedDownAndFullyAnswered) {
   constexpr int kCalls = 100;
   constexpr size_t kLimit = 10 * SteppedPort::kLargeBytes;
   SteppedPort port({.max_unsent_bytes = kLimit / 4, .max_connection_bytes = kLimit});
-  Client client(&port, Hello(100) + PatientCalls(kCalls));
+  Client client(&port, ClientPreface(100) + CallsThatWaitForCapacity(kCalls));
   client.Release();
-  EXPECT_LT(port.http2().ledger().bytes(), kLimit);
+  EXPECT_LT(port.http2().tracker().bytes(), kLimit);
   EXPECT_TRUE(Client(&port).IsServed(1));
-  for (int i = 0; i < kCalls; ++i) client.Send(Window(2 * i + 1, 1 << 20));
+  for (int i = 0; i < kCalls; ++i) client.Send(WindowUpdate(2 * i + 1, 1 << 20));
   for (int i = 0; i < kCalls; ++i) EXPECT_EQ(client.streams[2 * i + 1].status(), "0 ") << i;
 }
 
-TEST(ResponseRoom, ACallThatWaitsEndsWhenItIsCancelledOrItsClientVanishes) {
+TEST(ResponseBudget, ACallThatWaitsEndsWhenItIsCancelledOrItsClientVanishes) {
   SteppedPort port({.max_unsent_bytes = SteppedPort::kLargeBytes});
-  Client client(&port, Hello(100) + PatientCalls(10));
+  Client client(&port, ClientPreface(100) + CallsThatWaitForCapacity(10));
   client.Release();
   client.Send(Cancel(19));
   EXPECT_EQ(port.seen.done, 1);
-  client.Vanish();
+  client.Disconnect();
   port.Run();
   EXPECT_EQ(port.seen.done, 10);
 }
@@ -114,7 +114,8 @@ TEST(FieldCount, ARequestWithTooManyFieldsNeverReachesItsService) {
   SteppedPort port({.max_request_fields = 100});
   std::string fields;
   for (int i = 0; i < 101; ++i) fields += {'\x12', '\0'};
-  Client client(&port, Hello() + Call(1, "Say") + Data(1, MessagePrefix(fields.size()) + fields));
+  Client client(&port,
+                ClientPreface() + Call(1, "Say") + Data(1, MessagePrefix(fields.size()) + fields));
   EXPECT_THAT(client.streams[1].status(), HasSubstr("more than 100 fields"));
   EXPECT_EQ(port.seen.begun, 0);
   EXPECT_TRUE(client.IsServed(3));

@@ -7,7 +7,7 @@ import threading
 import time
 from concurrent.futures import ProcessPoolExecutor
 
-from soak import (BAD, HEADERS, PUT, RANGE, RESET, SMALL, WINDOW, Honest, dial, field, frame, hello,
+from soak import (BAD, HEADERS, PUT, RANGE, RESET, SMALL, WINDOW, WellBehavedClient, connect_from, field, frame, client_preface,
                   message, request)
 
 TXN, EXCHANGE = "/etcdserverpb.KV/Txn", "/holdfast.v1.Exchange/Stream"
@@ -56,7 +56,7 @@ def floods():
 
 
 def fill(ports):
-    client = Honest(ports, "http")
+    client = WellBehavedClient(ports, "http")
     for _ in range(VERSIONS):
         client.call(PUT, message(field(1, b"versions") + field(2, b"v" * 100)))
     for first in range(0, KEYS, 100):
@@ -67,8 +67,8 @@ def fill(ports):
 
 def flood(ports, path, body, in_flight, until):
     """Keeps that many calls in flight, and returns how many have ended."""
-    connection = dial(ports, "http", BAD)
-    connection.sendall(hello())
+    connection = connect_from(ports, "http", BAD)
+    connection.sendall(client_preface())
     free, sending, ended = threading.Semaphore(in_flight), threading.Lock(), 0
 
     def send():
@@ -104,7 +104,7 @@ def flood(ports, path, body, in_flight, until):
 
 
 def p99_of_small_calls(ports, until):
-    client = Honest(ports, "http")
+    client = WellBehavedClient(ports, "http")
     calls = {"get": (RANGE, SMALL), "put": (PUT, message(field(1, b"small") + field(2, b"v")))}
     times = {name: [] for name in calls}
     while time.monotonic() < until:
@@ -118,7 +118,7 @@ def p99_of_small_calls(ports, until):
 
 def check_small_get_despite_unread_responses(ports):
     """The client's window of 100 bytes lets only a small response through."""
-    with dial(ports, "http", BAD) as connection, connection.makefile("rb") as reader:
+    with connect_from(ports, "http", BAD) as connection, connection.makefile("rb") as reader:
         def await_headers(count, end_stream):
             while count > 0:
                 head, flags, _ = struct.unpack(">IBI", reader.read(9))
@@ -126,7 +126,7 @@ def check_small_get_despite_unread_responses(ports):
                 count -= head & 255 == HEADERS and flags & 1 == end_stream
 
         large = message(field(1, b"megabyte"))
-        connection.sendall(hello(100) + b"".join(request(2 * i + 1, RANGE, large) for i in range(20)))
+        connection.sendall(client_preface(100) + b"".join(request(2 * i + 1, RANGE, large) for i in range(20)))
         await_headers(12, end_stream=False)  # These responses add up to 16 MiB.
         connection.sendall(request(41, RANGE, SMALL))
         await_headers(1, end_stream=True)

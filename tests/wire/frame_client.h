@@ -13,12 +13,12 @@
 
 namespace holdfast::server::frames {
 
-class Client : public Heard {
+class Client : public ReceivedFrames {
  public:
-  explicit Client(SteppedPort* port, const std::string& hello = Hello(),
-                  Serves serves = Serves::kAll)
-      : port_(port), socket_(port->Connect(Protocol::kHttp2, serves)) {
-    Send(hello);
+  explicit Client(SteppedPort* port, const std::string& preface = ClientPreface(),
+                  PortKind port_kind = PortKind::kAll)
+      : port_(port), socket_(port->Connect(Protocol::kHttp2, port_kind)) {
+    Send(preface);
   }
 
   // Returns false if the server did not accept all the bytes.
@@ -36,7 +36,7 @@ class Client : public Heard {
     port_->Run(time);
     std::array<char, kFrameBytesMax> bytes;
     while (reads && !closed) {
-      const Socket::Moved count = socket_.Read(bytes);
+      const Socket::IoResult count = socket_.Read(bytes);
       closed = !count.has_value();
       if (count.value_or(0) == 0) return;
       Add({bytes.data(), *count});
@@ -49,13 +49,13 @@ class Client : public Heard {
     Wait({});
   }
   // Closes the socket without a GOAWAY.
-  void Vanish() {
+  void Disconnect() {
     socket_ = Socket();
     port_->Run();
   }
   // Makes an echo call on the given stream, and returns whether it succeeded.
   bool IsServed(int stream) {
-    Send(Say(stream, "there?"));
+    Send(EchoRequest(stream, "there?"));
     return streams[stream].body == Message("there?") && streams[stream].status() == "0 ";
   }
 

@@ -34,7 +34,7 @@ inline std::string Frame(int type, int flags, int stream, std::string_view paylo
          std::string(payload);
 }
 
-inline std::string Window(int stream, uint32_t bytes) {
+inline std::string WindowUpdate(int stream, uint32_t bytes) {
   return Frame(NGHTTP2_WINDOW_UPDATE, 0, stream, Number(bytes));
 }
 inline std::string Cancel(int stream) {
@@ -44,10 +44,10 @@ inline std::string Ping(int flags = 0) { return Frame(NGHTTP2_PING, flags, 0, "1
 
 // Returns all that a client sends first: the preface, its settings, a settings acknowledgement and
 // a large connection window. `window` is the initial flow-control window of each stream.
-inline std::string Hello(uint32_t window = 1 << 30) {
+inline std::string ClientPreface(uint32_t window = 1 << 30) {
   return NGHTTP2_CLIENT_MAGIC +
          Frame(NGHTTP2_SETTINGS, 0, 0, std::string("\0\4", 2) + Number(window)) +
-         Frame(NGHTTP2_SETTINGS, NGHTTP2_FLAG_ACK, 0) + Window(0, 1 << 30);
+         Frame(NGHTTP2_SETTINGS, NGHTTP2_FLAG_ACK, 0) + WindowUpdate(0, 1 << 30);
 }
 
 // Encodes an HPACK string literal, without Huffman coding.
@@ -100,12 +100,13 @@ inline std::string Call(int stream, const std::string& method, HttpHeaders metad
 }
 
 // Returns a complete request to /t/Say, the test service's unary echo method.
-inline std::string Say(int stream, const std::string& value, const HttpHeaders& metadata = {}) {
+inline std::string EchoRequest(int stream, const std::string& value,
+                               const HttpHeaders& metadata = {}) {
   return Call(stream, "Say", metadata) + Data(stream, Message(value));
 }
 
 // Decodes and records everything that a server has sent on one connection.
-class Heard {
+class ReceivedFrames {
  public:
   struct Stream {
     std::map<std::string, std::string> fields;  // Headers and trailers.
@@ -122,10 +123,10 @@ class Heard {
   std::string goaway;  // The last GOAWAY, as "LAST-STREAM ERROR TEXT".
   int pings = 0;
 
-  Heard() { CHECK(nghttp2_hd_inflate_new(&inflater_) == 0); }
-  ~Heard() { nghttp2_hd_inflate_del(inflater_); }
-  Heard(const Heard&) = delete;
-  Heard& operator=(const Heard&) = delete;
+  ReceivedFrames() { CHECK(nghttp2_hd_inflate_new(&inflater_) == 0); }
+  ~ReceivedFrames() { nghttp2_hd_inflate_del(inflater_); }
+  ReceivedFrames(const ReceivedFrames&) = delete;
+  ReceivedFrames& operator=(const ReceivedFrames&) = delete;
 
   void Add(std::string_view bytes) {
     rest_ += bytes;

@@ -30,9 +30,9 @@ constexpr std::string_view kHalfAHello = "\x16\x03\x01\x02\x01\x01";
 
 // A client that connects over loopback TCP. Bytes may take a moment to arrive, so it polls for what
 // it expects.
-class Dialer {
+class LoopbackClient {
  public:
-  Dialer(SteppedPort* port, uint16_t number, uint32_t from = INADDR_LOOPBACK)
+  LoopbackClient(SteppedPort* port, uint16_t number, uint32_t from = INADDR_LOOPBACK)
       : port_(port), bio_(BIO_new_socket(socket(AF_INET, SOCK_STREAM, 0), BIO_CLOSE)) {
     const int fd = BIO_get_fd(bio_, nullptr);
     const sockaddr_in here = {AF_INET, 0, {htonl(from)}, {}};
@@ -41,13 +41,13 @@ class Dialer {
     CHECK(connect(fd, reinterpret_cast<const sockaddr*>(&there), sizeof(there)) == 0);
     CHECK(fcntl(fd, F_SETFL, O_NONBLOCK) == 0);
   }
-  ~Dialer() { BIO_free_all(bio_); }
-  Dialer(const Dialer&) = delete;
-  Dialer& operator=(const Dialer&) = delete;
+  ~LoopbackClient() { BIO_free_all(bio_); }
+  LoopbackClient(const LoopbackClient&) = delete;
+  LoopbackClient& operator=(const LoopbackClient&) = delete;
 
   // Sends the first message of a TLS handshake. `alpn` is a list of protocol names, each prefixed
   // with its length.
-  void Secure(const test::Credentials& as, std::string_view alpn) {
+  void StartTls(const test::Credentials& as, std::string_view alpn) {
     SSL_CTX* const context = SSL_CTX_new(TLS_client_method());
     SSL_CTX_use_certificate_chain_file(context, as.cert_file.c_str());
     SSL_CTX_use_PrivateKey_file(context, as.key_file.c_str(), SSL_FILETYPE_PEM);
@@ -66,7 +66,7 @@ class Dialer {
   }
   // Reads until `marker` arrives or the connection closes. Returns the bytes, followed by the TLS
   // alert if there was one.
-  std::string ReadUntil(std::string_view mark = "nothing but the end") {
+  std::string ReadUntil(std::string_view marker = "nothing but the end") {
     std::string text;
     EXPECT_TRUE(Eventually([&] {
       port_->Run();
@@ -75,7 +75,7 @@ class Dialer {
       while ((count = BIO_read(bio_, bytes.data(), bytes.size())) > 0)
         text.append(bytes.data(), count);
       if (const char* alert = ERR_reason_error_string(ERR_get_error())) text += alert;
-      return !BIO_should_retry(bio_) || text.find(mark) != std::string::npos;
+      return !BIO_should_retry(bio_) || text.find(marker) != std::string::npos;
     }));
     return text;
   }
@@ -110,17 +110,17 @@ class Handshakes : public testing::Test {
 TEST_F(Handshakes, AlpnDecidesOrElseTheFirstBytes) {
   const std::string large = std::string(900'000, 'v') + "end";
   for (const char* alpn : {"\10http/1.1\2h2", ""}) {
-    Dialer client(&port_, number_);
-    client.Secure(alice_, alpn);
-    client.Send(Hello() + Say(1, large));
-    Heard heard;
-    heard.Add(client.ReadUntil("vend"));
-    EXPECT_TRUE(heard.streams[1].body == Message(large));
+    LoopbackClient client(&port_, number_);
+    client.StartTls(alice_, alpn);
+    client.Send(ClientPreface() + EchoRequest(1, large));
+    ReceivedFrames received;
+    received.Add(client.ReadUntil("vend"));
+    EXPECT_TRUE(received.streams[1].body == Message(large));
     EXPECT_EQ(port_.seen.certificate_name, "alice");
   }
   for (const char* alpn : {"\10http/1.1", ""}) {
-    Dialer client(&port_, number_);
-    client.Secure(alice_, alpn);
+    LoopbackClient client(&port_, number_);
+    client.StartTls(alice_, alpn);
     client.Send(kGet);
     EXPECT_THAT(client.ReadUntil("]"), HasSubstr("GET https://x/a []"));
     client.Send("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 900003\r\n\r\n" + large);
@@ -128,37 +128,37 @@ TEST_F(Handshakes, AlpnDecidesOrElseTheFirstBytes) {
   }
 }
 
-TEST_F(Handshakes, TheWrongProtocolIsToldSo) {
-  Dialer http1(&port_, number_), http2(&port_, number_);
+TEST_F(Handshakes, TheWrongProtocolGetsAnExplanation) {
+  LoopbackClient http1(&port_, number_), http2(&port_, number_);
   http1.Send(kGet);
   EXPECT_THAT(http1.ReadUntil(), HasSubstr("\r\n\r\nClient sent an HTTP request to an HTTPS"));
-  http2.Send(Hello() + Say(1, ""));
-  Heard heard;
-  heard.Add(http2.ReadUntil());
-  EXPECT_THAT(heard.goaway, HasSubstr("0 INADEQUATE_SECURITY Client sent"));
+  http2.Send(ClientPreface() + EchoRequest(1, ""));
+  ReceivedFrames received;
+  received.Add(http2.ReadUntil());
+  EXPECT_THAT(received.goaway, HasSubstr("0 INADEQUATE_SECURITY Client sent"));
   EXPECT_EQ(port_.refused(Refusals::kHandshake), 2u);
 
   SteppedPort plain;
-  Dialer tls(&plain, plain.Listen({}, nullptr));
+  LoopbackClient tls(&plain, plain.Listen({}, nullptr));
   tls.Send(kHalfAHello);
   EXPECT_THAT(tls.ReadUntil(), HasSubstr("Client sent an HTTPS request to an HTTP server"));
 }
 
-TEST_F(Handshakes, ABadCertificateHearsItsAlertThoughItHasSentMore) {
-  for (const auto& [who, alert] : {std::pair{ca_.Ended(), "certificate expired"},
+TEST_F(Handshakes, ABadCertificateGetsItsAlertEvenAfterSendingData) {
+  for (const auto& [who, alert] : {std::pair{ca_.Expired(), "certificate expired"},
                                    {test::Credentials(), "certificate required"}}) {
-    Dialer client(&port_, number_);
-    client.Secure(who, "\2h2");
-    client.Send(Hello() + Say(1, ""));
+    LoopbackClient client(&port_, number_);
+    client.StartTls(who, "\2h2");
+    client.Send(ClientPreface() + EchoRequest(1, ""));
     EXPECT_THAT(client.ReadUntil(), HasSubstr(alert));
   }
   EXPECT_EQ(port_.seen.begun, 0);
 }
 
-TEST_F(Handshakes, AFloodOfHalvesPushesOutOnlyItself) {
-  Dialer honest(&port_, number_);
-  honest.Secure(alice_, "");
-  std::deque<Dialer> flood;
+TEST_F(Handshakes, AFloodOfIncompleteHandshakesEvictsOnlyItself) {
+  LoopbackClient honest(&port_, number_);
+  honest.StartTls(alice_, "");
+  std::deque<LoopbackClient> flood;
   for (int i = 0; i < 40; ++i) {
     flood.emplace_back(&port_, number_, INADDR_LOOPBACK + 1);
     i < 20 ? port_.Run() : flood.back().Send(kHalfAHello);
@@ -172,10 +172,10 @@ TEST_F(Handshakes, AFloodOfHalvesPushesOutOnlyItself) {
   EXPECT_EQ(port_.refused(Refusals::kTime), 3u);
 }
 
-TEST_F(Handshakes, EverybodyAtOnceLosesNoHandshake) {
-  std::deque<Dialer> herd;
+TEST_F(Handshakes, ABurstOfClientsLosesNoHandshake) {
+  std::deque<LoopbackClient> herd;
   for (uint32_t i = 0; i < 20; ++i) {
-    herd.emplace_back(&port_, number_, INADDR_LOOPBACK + i).Secure(alice_, "");
+    herd.emplace_back(&port_, number_, INADDR_LOOPBACK + i).StartTls(alice_, "");
     port_.Run();
     if (i < 4) continue;
     herd[i - 4].Send(kGet);
@@ -186,14 +186,14 @@ TEST_F(Handshakes, EverybodyAtOnceLosesNoHandshake) {
 }
 
 TEST_F(Handshakes, ARevocationEndsConnectionsThatAreOpen) {
-  Dialer http1(&port_, number_), http2(&port_, number_), bob(&port_, number_);
-  http1.Secure(alice_, "");
+  LoopbackClient http1(&port_, number_), http2(&port_, number_), bob(&port_, number_);
+  http1.StartTls(alice_, "");
   http1.Send(kGet);
   http1.ReadUntil("]");
-  http2.Secure(alice_, "\2h2");
-  bob.Secure(ca_.Client("bob"), "\2h2");
-  for (Dialer* client : {&http2, &bob}) {
-    client->Send(Hello() + Call(1, "Chat") + Data(1, Message("open"), false));
+  http2.StartTls(alice_, "\2h2");
+  bob.StartTls(ca_.Client("bob"), "\2h2");
+  for (LoopbackClient* client : {&http2, &bob}) {
+    client->Send(ClientPreface() + Call(1, "Chat") + Data(1, Message("open"), false));
     client->ReadUntil("open");
   }
   port_.Run(5s);

@@ -21,7 +21,7 @@ std::string ParseInPieces(std::string_view input, size_t piece) {
   for (size_t at = 0; at < input.size(); at += piece) {
     parser.Add(input.substr(at, piece));
     for (Event event = parser.Next(); event != Event::kNeedMore; event = parser.Next()) {
-      if (event == Event::kFault) return seen + std::to_string(parser.refusal().status);
+      if (event == Event::kError) return seen + std::to_string(parser.error_response().status);
       if (event == Event::kBody) seen += parser.body();
       if (event == Event::kEnd) seen += "]";
       if (event != Event::kHead) continue;
@@ -51,7 +51,7 @@ std::string ChunkedPost(std::string_view body) {
   return fmt::format("POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n{}", body);
 }
 
-TEST(HttpRequestParser, SeparatesRequestsThatAreSentAhead) {
+TEST(HttpRequestParser, SeparatesPipelinedRequests) {
   ExpectParsedAs(
       "POST /a HTTP/1.1\r\nContent-Length: 2\r\n\r\nhi"
       "GET /b HTTP/1.0\r\nConnection: Keep-Alive\r\n\r\n"
@@ -65,7 +65,7 @@ TEST(HttpRequestParser, AcceptsWhatPeopleTypeIntoATerminal) {
   ExpectParsedAs("POST / HTTP/1.1\nContent-Length: 3\n\na\n\n", "POST / Content-Length=3 [a\n\n]");
 }
 
-TEST(HttpRequestParser, PassesOverAnOfferToUpgrade) {
+TEST(HttpRequestParser, IgnoresAnUpgradeHeader) {
   ExpectParseEndsWith(
       "POST / HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: h2c\r\nContent-Length: 1\r\n\r\nx",
       "[x]");
@@ -97,7 +97,7 @@ TEST(HttpRequestParser, RefusesABodyWhoseEndIsAmbiguous) {
 
 TEST(HttpRequestParser, RefusesAnotherProtocolAtItsFirstByte) { ExpectParsedAs("\x16", "400"); }
 
-TEST(HttpRequestParser, LimitsEverythingThatItHasToHold) {
+TEST(HttpRequestParser, LimitsEverythingThatItBuffers) {
   const std::string endless(2 * kParserLimits.max_head_bytes, 'a');
   ExpectParsedAs("GET /" + endless, "431");
   ExpectParsedAs("GET / HTTP/1.1\r\nA: " + endless, "431");

@@ -62,9 +62,9 @@ std::string TextOfBytes(const grpc::ByteBuffer& bytes) {
 }
 
 // A runtime whose clock moves only when the test advances it.
-class HeldRuntime final : public base::SystemRuntime {
+class ManualClockRuntime final : public base::SystemRuntime {
  public:
-  ~HeldRuntime() override { Drain(); }
+  ~ManualClockRuntime() override { Drain(); }
   absl::Duration Now() const override { return absl::Nanoseconds(now_ns_.load()); }
   void Advance(absl::Duration time) {
     now_ns_ += absl::ToInt64Nanoseconds(time);
@@ -81,7 +81,7 @@ class HeldRuntime final : public base::SystemRuntime {
   std::atomic<int64_t> now_ns_ = 0;
 };
 
-class LocalCallTest : public testing::Test, public RpcService, public Doorkeeper {
+class LocalCallTest : public testing::Test, public RpcService, public CallInterceptor {
  protected:
   static constexpr size_t kRequestMax = 100;
 
@@ -89,15 +89,15 @@ class LocalCallTest : public testing::Test, public RpcService, public Doorkeeper
     Serve("Echo", &LocalCallTest::Echo);
     Serve("Guarded", &LocalCallTest::Echo);
     Serve("Chat", &LocalCallTest::Chat);
-    SetDoorkeeper(1, this);
+    SetInterceptor(1, this);
     channel_ = std::make_shared<LocalChannel>(&runtime_, std::vector<RpcService*>{this},
                                               kRequestMax, [this](auto) { return &counts_; });
   }
   ~LocalCallTest() override { channel_->Stop(); }
 
   std::shared_ptr<LocalCall> Call(const char* path, const std::string& text,
-                                  LocalTerms terms = {}) {
-    return channel_->Call(path, std::move(terms), BytesOfText(text),
+                                  LocalCallOptions options = {}) {
+    return channel_->Call(path, std::move(options), BytesOfText(text),
                           [this](LocalReply reply) { replies_.Put(std::move(reply)); });
   }
   std::shared_ptr<LocalCall> OpenChat() {
@@ -115,11 +115,11 @@ class LocalCallTest : public testing::Test, public RpcService, public Doorkeeper
     for (const char* event : expected) EXPECT_EQ(events_.Take(), event);
   }
 
-  HeldRuntime runtime_;
+  ManualClockRuntime runtime_;
   Mailbox<std::string> events_;
   Mailbox<LocalReply> replies_;
   Mailbox<CallContext*> waiting_;
-  mutable Mailbox<Verdict> questions_;
+  mutable Mailbox<DoneCallback> pending_checks_;
   CallCounts counts_;
   std::shared_ptr<LocalChannel> channel_;
 
@@ -179,13 +179,13 @@ class LocalCallTest : public testing::Test, public RpcService, public Doorkeeper
     return new Chatter(&events_);
   }
 
-  bool LetsInAtOnce(CallContext* /*context*/,
-                    const google::protobuf::Message* /*request*/) const override {
+  bool AllowsImmediately(CallContext* /*context*/,
+                         const google::protobuf::Message* /*request*/) const override {
     return false;
   }
-  void Consider(CallContext* /*context*/, const google::protobuf::Message* /*request*/,
-                Verdict done) const override {
-    questions_.Put(std::move(done));
+  void CheckAsync(CallContext* /*context*/, const google::protobuf::Message* /*request*/,
+                  DoneCallback done) const override {
+    pending_checks_.Put(std::move(done));
   }
 };
 
@@ -208,7 +208,7 @@ TEST_F(LocalCallTest, AnEmptyMessageIsAMessage) {
   EXPECT_TRUE(reply.response.Valid());
 }
 
-TEST_F(LocalCallTest, TheServiceSeesTheTerms) {
+TEST_F(LocalCallTest, TheServiceSeesTheCallOptions) {
   const Caller ann = {Caller::Kind::kUser, 5};
   Call("/t/Echo", "wait", {ann, "192.0.2.1:9", "ann", {{"k", "1"}, {"k", "2"}}, absl::Seconds(3)});
   const CallContext* const context = waiting_.Take();
@@ -236,23 +236,23 @@ TEST_F(LocalCallTest, MessagesHaveALimitInBothDirections) {
   EXPECT_EQ(AwaitCode(), grpc::StatusCode::RESOURCE_EXHAUSTED);
 }
 
-TEST_F(LocalCallTest, TheDoorkeeperDecidesOnAnotherThread) {
+TEST_F(LocalCallTest, TheInterceptorDecidesOnAnotherThread) {
   Call("/t/Guarded", "hello");
-  questions_.Take()({grpc::StatusCode::PERMISSION_DENIED, "no"});
+  pending_checks_.Take()({grpc::StatusCode::PERMISSION_DENIED, "no"});
   EXPECT_EQ(AwaitCode(), grpc::StatusCode::PERMISSION_DENIED);
   EXPECT_EQ(counts_.sent.value(), 0U);
   EXPECT_EQ(counts_.handled[grpc::StatusCode::PERMISSION_DENIED].value(), 1U);
   Call("/t/Guarded", "hello");
-  questions_.Take()(grpc::Status::OK);
+  pending_checks_.Take()(grpc::Status::OK);
   EXPECT_EQ(AwaitCode(), grpc::StatusCode::OK);
 }
 
-TEST_F(LocalCallTest, ACancellationBeforeTheVerdictReachesTheService) {
+TEST_F(LocalCallTest, ACancellationDuringTheAuthCheckReachesTheService) {
   const auto call = Call("/t/Guarded", "wait");
-  const auto verdict = questions_.Take();
+  const auto decide = pending_checks_.Take();
   call->Cancel();
   EXPECT_EQ(AwaitCode(), grpc::StatusCode::CANCELLED);
-  verdict(grpc::Status::OK);
+  decide(grpc::Status::OK);
   ExpectEvents({"cancel", "done"});
 }
 

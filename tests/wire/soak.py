@@ -45,7 +45,7 @@ def frame(kind, flags, stream, payload=b""):
     return struct.pack(">IBI", len(payload) << 8 | kind, flags, stream) + payload
 
 
-def hello(window=1 << 30):
+def client_preface(window=1 << 30):
     return (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS, 0, 0, struct.pack(">HI", 4, window)) +
             frame(SETTINGS, 1, 0) + frame(WINDOW, 0, 0, struct.pack(">I", 1 << 30)))
 
@@ -89,20 +89,20 @@ def misbehaviors():
         "garbage": (random.Random(1).randbytes(5000), 100, False),
         "half a handshake": (b"\x16\x03\x01\x02\x00\x01", 1200, False),
         "no handshake": (b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n", 200, False),
-        "garbage in HTTP/2": (hello() + random.Random(2).randbytes(5000), 50, True),
-        "one call": (hello() + many(1, RANGE, SMALL), 300, True),
-        "pings": (hello() + frame(PING, 0, 0, bytes(8)) * 5000, 10, True),
-        "cancels": (hello() + many(30000, RANGE, SMALL, then=lambda stream: frame(RESET, 0, stream, b"\0\0\0\x08")), 1, True),
-        "lying lengths": (hello() + many(40, PUT, message(bytes(500000), length=2000000), ends=False), 4, True),
-        "gzip of a gigabyte": (hello() + many(3, PUT, message(gzip.compress(bytes(1 << 30), 6), compressed=1)), 4, True),
-        "no window": (hello(0) + many(2000, RANGE, LARGE), 3, True),
-        "no reading": (hello() + many(2000, RANGE, LARGE), 3, True),
-        "deaf watches": (hello(0) + many(300, WATCH, message(field(1, field(1, b"small"))), ends=False), 2, True),
-        "JSON watches": (hello() + many(200, "/v3/watch", b'{"create_request":{"key":"eA=="}}', kind="text/plain"), 2, True),
+        "garbage in HTTP/2": (client_preface() + random.Random(2).randbytes(5000), 50, True),
+        "one call": (client_preface() + many(1, RANGE, SMALL), 300, True),
+        "pings": (client_preface() + frame(PING, 0, 0, bytes(8)) * 5000, 10, True),
+        "cancels": (client_preface() + many(30000, RANGE, SMALL, then=lambda stream: frame(RESET, 0, stream, b"\0\0\0\x08")), 1, True),
+        "lying lengths": (client_preface() + many(40, PUT, message(bytes(500000), length=2000000), ends=False), 4, True),
+        "gzip of a gigabyte": (client_preface() + many(3, PUT, message(gzip.compress(bytes(1 << 30), 6), compressed=1)), 4, True),
+        "no window": (client_preface(0) + many(2000, RANGE, LARGE), 3, True),
+        "no reading": (client_preface() + many(2000, RANGE, LARGE), 3, True),
+        "deaf watches": (client_preface(0) + many(300, WATCH, message(field(1, field(1, b"small"))), ends=False), 2, True),
+        "JSON watches": (client_preface() + many(200, "/v3/watch", b'{"create_request":{"key":"eA=="}}', kind="text/plain"), 2, True),
     }
 
 
-def dial(ports, scheme, source, handshake=True):
+def connect_from(ports, scheme, source, handshake=True):
     connection = socket.create_connection((HONEST, ports[scheme]), 20, (source, 0))
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return TLS.wrap_socket(connection) if scheme == "https" and handshake else connection
@@ -115,7 +115,7 @@ def misbehave(ports, all_misbehaviors, seed, until):
         connections = []
         for _ in range(count):
             try:
-                connections.append(dial(ports, rng.choice(list(ports)), BAD, handshake))
+                connections.append(connect_from(ports, rng.choice(list(ports)), BAD, handshake))
                 connections[-1].settimeout(2)
                 connections[-1].sendall(data)
             except OSError:
@@ -128,10 +128,10 @@ def misbehave(ports, all_misbehaviors, seed, until):
     return done
 
 
-class Honest:
+class WellBehavedClient:
     def __init__(self, ports, scheme):
-        self.connection, self.stream = dial(ports, scheme, HONEST), -1
-        self.connection.sendall(hello())
+        self.connection, self.stream = connect_from(ports, scheme, HONEST), -1
+        self.connection.sendall(client_preface())
         self.reader = self.connection.makefile("rb")
 
     def call(self, path, body):
@@ -152,11 +152,11 @@ def behave(ports, until):
 
     A round is a put on a long-lived connection and a get on a new TLS connection.
     """
-    times, client = [], Honest(ports, "http")
+    times, client = [], WellBehavedClient(ports, "http")
     while time.monotonic() < until:
         begin, value = time.monotonic(), b"value %d" % len(times)
         client.call(PUT, message(field(1, b"small") + field(2, value)))
-        assert value in Honest(ports, "https").call(RANGE, SMALL)
+        assert value in WellBehavedClient(ports, "https").call(RANGE, SMALL)
         times.append(time.monotonic() - begin)
         time.sleep(0.05)
     return sorted(times)
@@ -174,7 +174,7 @@ def measure(pid, ports):
 
 def soak(pid, ports, minutes):
     seed = int(os.environ.get("HOLDFAST_SEED", random.randrange(1 << 30)))
-    Honest(ports, "http").call(PUT, message(field(1, b"large") + field(2, bytes(400000))))
+    WellBehavedClient(ports, "http").call(PUT, message(field(1, b"large") + field(2, bytes(400000))))
     all_misbehaviors, done = misbehaviors(), collections.Counter()
     before, idle_memory = measure(pid, ports), []
     print(f"seed {seed}; before: {before['VmRSS']:.0f} MiB, {before['descriptors']} descriptors", flush=True)

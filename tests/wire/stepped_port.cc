@@ -81,12 +81,12 @@ class TestService final : public RpcService {
  private:
   UnaryReactor* Say(CallContext* context, const BytesValue* request, BytesValue* response) {
     auto* const reactor = new Checked<UnaryReactor>(seen_, context);
-    return reactor->Begin([=] { Answer(context, request, response, reactor); });
+    return reactor->Begin([=] { Respond(context, request, response, reactor); });
   }
-  static void Answer(CallContext* context, const BytesValue* request, BytesValue* response,
-                     Checked<UnaryReactor>* reactor) {
-    if (context->Metadata("patient") && !context->IsCancelled() && !context->HasRoomForResponse()) {
-      return context->WaitForRoom([=] { Answer(context, request, response, reactor); });
+  static void Respond(CallContext* context, const BytesValue* request, BytesValue* response,
+                      Checked<UnaryReactor>* reactor) {
+    if (context->Metadata("patient") && !context->IsCancelled() && !context->HasSendCapacity()) {
+      return context->WaitForSendCapacity([=] { Respond(context, request, response, reactor); });
     }
     if (const auto x = context->Metadata("x-bin")) context->AddTrailingMetadata("x-bin", *x);
     if (context->Metadata("fail")) return reactor->End({grpc::NOT_FOUND, request->value()});
@@ -136,12 +136,12 @@ SteppedPort::SteppedPort(const Http2Limits& limits)
 
 SteppedPort::~SteppedPort() {
   if (acceptor_ != nullptr) acceptor_->Stop();
-  http2_->Cut();
+  http2_->CloseAll();
   Run();
   http1_->Stop({});
   Release();
   CHECK(seen.done == seen.begun);
-  CHECK(http2_->ledger().bytes() == 0 && http2_->ledger().Count() == 0);
+  CHECK(http2_->tracker().bytes() == 0 && http2_->tracker().Count() == 0);
 }
 
 EventLoop::Factory SteppedPort::LoopFactory() {
@@ -171,13 +171,13 @@ void SteppedPort::Handle(const HttpRequest& request,
   }
 }
 
-int SteppedPort::Connect(Protocol protocol, Serves serves) {
+int SteppedPort::Connect(Protocol protocol, PortKind port_kind) {
   std::array<int, 2> ends{};
   CHECK(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, ends.data()) == 0);
   if (protocol == Protocol::kHttp2) {
-    http2_->Take(Socket(ends[0], serves));
+    http2_->AddConnection(Socket(ends[0], port_kind));
   } else {
-    http1_->Take(Socket(ends[0], serves));
+    http1_->Take(Socket(ends[0], port_kind));
   }
   Run();
   return ends[1];
@@ -186,7 +186,7 @@ int SteppedPort::Connect(Protocol protocol, Serves serves) {
 uint16_t SteppedPort::Listen(ClientAcceptor::Options options,
                              std::shared_ptr<const TlsContext> tls) {
   options.on_http1 = [this](Socket socket) { http1_->Take(std::move(socket)); };
-  options.on_http2 = [this](Socket socket) { http2_->Take(std::move(socket)); };
+  options.on_http2 = [this](Socket socket) { http2_->AddConnection(std::move(socket)); };
   options.counts = &counts_;
   options.start_loop = LoopFactory();
   Url url = {.host = "127.0.0.1", .port = 0};

@@ -51,7 +51,7 @@ class SteppedPort {
 
   // Adds a connection that skips the acceptor's protocol detection. Returns the file descriptor of
   // the client's end.
-  int Connect(Protocol protocol, Serves serves = Serves::kAll);
+  int Connect(Protocol protocol, PortKind port_kind = PortKind::kAll);
   // Starts an acceptor on 127.0.0.1 in front of the servers. Returns its port number.
   uint16_t Listen(ClientAcceptor::Options options, std::shared_ptr<const TlsContext> tls);
   // Advances time by `passed`, and runs the event loops until they are idle.

@@ -34,7 +34,7 @@ class TestServer {
 
     std::vector<ClientAcceptor::Port> ports;
     ports.push_back({.sockets = ListenSockets::Open("a test", &url_).value()});
-    const auto take = [this](Socket socket) { http2_->Take(std::move(socket)); };
+    const auto take = [this](Socket socket) { http2_->AddConnection(std::move(socket)); };
     acceptor_ = ClientAcceptor::Start({.on_http2 = take}, std::move(ports)).value();
   }
 
@@ -50,7 +50,7 @@ class TestServer {
   void Shutdown(absl::Duration grace = absl::ZeroDuration()) {
     acceptor_->Stop();
     http2_->Drain();
-    http2_->AwaitEnd(absl::ToChronoMilliseconds(grace));
+    http2_->AwaitAllClosed(absl::ToChronoMilliseconds(grace));
     http2_->Stop();
   }
 

@@ -56,7 +56,7 @@ class Clients(KvTest):
 
 class Plain(Clients):
     def test_a_worker_at_a_member_and_at_the_agent(self):
-        self.found_store()
+        self.start_store()
         for title in "at-member", "at-agent":
             self.namespace(title)
         agent = self.new_agent(ALL_OF_KV)
@@ -66,7 +66,7 @@ class Plain(Clients):
         self.run_worker(socket, "at-agent")
 
     def test_miniflare(self):
-        self.found_store()
+        self.start_store()
         self.namespace()
         self.assertEqual(self.succeeds("node", CLIENTS / "miniflare.js", f"http://{self.member.client}/kv/test"), "ok\n")
 

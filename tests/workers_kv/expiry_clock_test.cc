@@ -12,7 +12,7 @@
 namespace holdfast::workers_kv {
 namespace {
 
-using Verdict = ExpiryClock::Verdict;
+using KeyState = ExpiryClock::KeyState;
 
 constexpr int64_t kNow = 1'800'000'000;
 constexpr int64_t kDay = int64_t{24} * 3600;
@@ -20,20 +20,20 @@ constexpr int64_t kDay = int64_t{24} * 3600;
 class KvExpiryClock : public testing::Test {
  protected:
   static std::string Ms(int64_t seconds) { return std::to_string(seconds * 1000); }
-  void Hear(int64_t time, int64_t revision = 1) {
+  void ReceiveTime(int64_t time, int64_t revision = 1) {
     etcdserverpb::StatusResponse status;
     status.mutable_header()->set_revision(revision);
     clock_.Record({{}, base::SerializeToBuffer(status), {{server::kTimeKey, Ms(time)}}}, uptime_);
   }
-  void HearDispute(int64_t earliest, int64_t latest) {
+  void ReceiveDisputedTime(int64_t earliest, int64_t latest) {
     clock_.Record({.status = {},
                    .trailers = {{server::kEarliestTimeKey, Ms(earliest)},
                                 {server::kLatestTimeKey, Ms(latest)}}},
                   uptime_);
   }
   // Returns the state of a key on a machine whose own wall clock has never been set.
-  Verdict Judge(int64_t expires, int64_t revision = 1) {
-    return clock_.Read(uptime_, absl::UnixEpoch()).Judge(expires, revision);
+  KeyState StateOf(int64_t expires, int64_t revision = 1) {
+    return clock_.Read(uptime_, absl::UnixEpoch()).StateOf(expires, revision);
   }
 
   ExpiryClock clock_;
@@ -41,36 +41,36 @@ class KvExpiryClock : public testing::Test {
 };
 
 TEST_F(KvExpiryClock, BetweenClocksThatDisagreeAKeyIsInDoubt) {
-  HearDispute(kNow - kDay, kNow);
-  EXPECT_EQ(Judge(kNow - kDay), Verdict::kExpired);
-  EXPECT_EQ(Judge(kNow), Verdict::kInDoubt);
-  EXPECT_EQ(Judge(kNow + 1), Verdict::kAlive);
-  EXPECT_EQ(Judge(0), Verdict::kAlive);
+  ReceiveDisputedTime(kNow - kDay, kNow);
+  EXPECT_EQ(StateOf(kNow - kDay), KeyState::kExpired);
+  EXPECT_EQ(StateOf(kNow), KeyState::kInDoubt);
+  EXPECT_EQ(StateOf(kNow + 1), KeyState::kAlive);
+  EXPECT_EQ(StateOf(0), KeyState::kAlive);
 }
 
 TEST_F(KvExpiryClock, AnEarlierAgreementSettlesADispute) {
-  Hear(kNow);
-  HearDispute(kNow - kDay, kNow);
-  EXPECT_EQ(Judge(kNow), Verdict::kExpired);
-  HearDispute(kNow, kNow + kDay);
-  EXPECT_EQ(Judge(kNow + 1), Verdict::kAlive);
+  ReceiveTime(kNow);
+  ReceiveDisputedTime(kNow - kDay, kNow);
+  EXPECT_EQ(StateOf(kNow), KeyState::kExpired);
+  ReceiveDisputedTime(kNow, kNow + kDay);
+  EXPECT_EQ(StateOf(kNow + 1), KeyState::kAlive);
 }
 
 TEST_F(KvExpiryClock, AHiddenKeyStaysHiddenWhenTheTimeGoesBackAndANewKeyLives) {
-  Hear(kNow, /*revision=*/5);
-  EXPECT_EQ(Judge(kNow - 10, /*revision=*/6), Verdict::kExpired);
+  ReceiveTime(kNow, /*revision=*/5);
+  EXPECT_EQ(StateOf(kNow - 10, /*revision=*/6), KeyState::kExpired);
   for (int64_t second = 0; second < 100; ++second, uptime_ += absl::Seconds(1)) {
-    Hear(kNow - kDay + second, /*revision=*/6);
-    EXPECT_EQ(Judge(kNow - 10, /*revision=*/5), Verdict::kExpired);
-    EXPECT_EQ(Judge(kNow - 10, /*revision=*/6), Verdict::kAlive);
+    ReceiveTime(kNow - kDay + second, /*revision=*/6);
+    EXPECT_EQ(StateOf(kNow - 10, /*revision=*/5), KeyState::kExpired);
+    EXPECT_EQ(StateOf(kNow - 10, /*revision=*/6), KeyState::kAlive);
   }
 }
 
 TEST_F(KvExpiryClock, AfterARebootTheStoredTimeIsALowerBound) {
-  clock_.Inherit(absl::FromUnixSeconds(kNow) - uptime_, /*is_exact=*/false);
-  EXPECT_FALSE(clock_.is_heard());
-  EXPECT_EQ(Judge(kNow), Verdict::kExpired);
-  EXPECT_EQ(Judge(kNow + 1), Verdict::kAlive);
+  clock_.RestoreBootTime(absl::FromUnixSeconds(kNow) - uptime_, /*is_exact=*/false);
+  EXPECT_FALSE(clock_.has_cluster_time());
+  EXPECT_EQ(StateOf(kNow), KeyState::kExpired);
+  EXPECT_EQ(StateOf(kNow + 1), KeyState::kAlive);
 }
 
 }  // namespace

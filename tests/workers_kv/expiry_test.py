@@ -29,12 +29,12 @@ class ExpiryTest(KvTest):
         return {kv.key.decode(): (kv.holdfast_expires, kv.holdfast_metadata) for kv in records}
 
     def store_format(self) -> str:
-        return self.store.ask("Status").marks["holdfast-store-format"]
+        return self.store.ask("Status").trailers["holdfast-store-format"]
 
 
 class Clocks(ExpiryTest):
     def test_a_leader_whose_clock_is_a_year_ahead_deletes_nothing(self):
-        self.found_store(3)
+        self.start_store(3)
         leader = next(member for member in self.members if member.status()["leader"] == member.id())
         leader.clock.set_ahead(YEAR)
         self.client(leader.client).put("/config/first", "v", holdfast_ttl=3600)
@@ -51,7 +51,7 @@ class Clocks(ExpiryTest):
         self.assertEqual(len(hashes), 1)
 
     def test_while_two_clocks_disagree_a_key_that_may_have_expired_is_not_served(self):
-        self.found_store(3)
+        self.start_store(3)
         kv = self.namespace()
         kv.put("session", "in", "expiration_ttl=3600")
         kv.put("long", "in", f"expiration_ttl={2 * YEAR}")
@@ -67,7 +67,7 @@ class Clocks(ExpiryTest):
         self.assertGreater(self.member.metrics()["holdfast_clock_doubt_seconds"], YEAR - 60)
 
     def test_keys_that_expired_while_the_store_was_down_are_deleted_with_events(self):
-        self.found_store()
+        self.start_store()
         for first in range(0, 2500, 100):
             puts = [{"request_put": {"key": f"/config/{first + n}".encode(), "holdfast_ttl": 3600}}
                     for n in range(100)]
@@ -76,8 +76,8 @@ class Clocks(ExpiryTest):
         agent = self.agent()
         self.kill_store()
         self.member.clock.set_ahead(7200)
-        self.revive_store()
-        events = self.store.watch("/config/", start_revision=revision + 2).events_of(2500)
+        self.restart_store()
+        events = self.store.watch("/config/", start_revision=revision + 2).events_by_watch(2500)
         self.assertEqual({value for _, _, value in events[0]}, {None})
         # The mirror's deletion guard does not reject these deletions.
         eventually(lambda: agent.client().local("/config/").values == {"/config/stays": "v"})
@@ -85,7 +85,7 @@ class Clocks(ExpiryTest):
 
 class FullStore(ExpiryTest):
     def test_rewriting_a_large_key_never_fills_the_quota(self):
-        self.found_store(1, "--quota-backend-bytes=200000000")
+        self.start_store(1, "--quota-backend-bytes=200000000")
         kv = self.namespace()
         for _ in range(150):
             value = os.urandom(2 << 20)
@@ -98,7 +98,7 @@ class FullStore(ExpiryTest):
 
         It blocks because the pipe for its progress messages is full, and continues when the pipe is read.
         """
-        self.found_store(1, "--quota-backend-bytes=100000000")
+        self.start_store(1, "--quota-backend-bytes=100000000")
         for number in range(24):
             self.store.ask("Put", key=f"/config/{number}".encode(), value=os.urandom(MIB))
         self.ctl("del", "--prefix", "/config/")
@@ -134,7 +134,7 @@ class FullStore(ExpiryTest):
             self.rewrite(2000)
 
     def test_keys_expire_while_writes_are_refused_for_lack_of_space(self):
-        self.found_store()
+        self.start_store()
         self.store.put("/config/k", "v", holdfast_ttl=3600)
         self.store.ask("Alarm", action="ACTIVATE", alarm="NOSPACE", memberID=int(self.member.id()))
         with self.refused("RESOURCE_EXHAUSTED"):
@@ -146,7 +146,7 @@ class FullStore(ExpiryTest):
 class Tools(ExpiryTest):
     def setUp(self) -> None:
         super().setUp()
-        self.found_store()
+        self.start_store()
 
     def test_the_format_changes_only_on_first_use(self):
         self.ctl("put", "/config/k", "v")
@@ -172,7 +172,7 @@ class Tools(ExpiryTest):
             holdfastctl("snapshot", "restore", self.folder / backup, "--data-dir", member.data, "--name", member.name,
                         "--initial-advertise-peer-urls", member.peer, "--initial-cluster-token", backup, *member.flags)
             member.start()
-            member.await_vote()
+            member.await_ready()
             restored = self.client(member.client)
             self.assertEqual(self.attributes(restored), wanted)
             member.clock.set_ahead(7200)
@@ -202,7 +202,7 @@ class Tools(ExpiryTest):
         target = self.new_member("target")
         target.flags.append(f"--initial-cluster=target={target.peer}")
         target.start()
-        target.await_vote()
+        target.await_ready()
         holdfastctl("--endpoints", target.client, "migrate", "--from", self.member.client, "--until-caught-up", "--verify")
         self.assertEqual(self.attributes(self.client(target.client)), self.attributes())
 
@@ -212,7 +212,7 @@ class Tools(ExpiryTest):
         target = self.new_member("target")
         target.flags.append(f"--initial-cluster=target={target.peer}")
         target.start()
-        target.await_vote()
+        target.await_ready()
         migrate = ("--endpoints", target.client, "migrate", "--from", self.member.client, "--until-caught-up")
         holdfastctl(*migrate)
         target.clock.set_ahead(7200)
@@ -251,7 +251,7 @@ class Tools(ExpiryTest):
 
 class Members(ExpiryTest):
     def test_a_member_that_joins_by_snapshot_can_expire_the_keys(self):
-        self.found_store()
+        self.start_store()
         self.store.put("/config/k", "v", holdfast_ttl=3600, holdfast_metadata=b"m")
         for _ in range(members.ENTRIES_KEPT // 100 + 3):
             for response in [self.store.begin("Put", key=b"filler") for _ in range(100)]:

@@ -81,8 +81,8 @@ class KvHandler : public testing::Test {
  protected:
   void TearDown() override { EXPECT_TRUE(script_.empty()); }
 
-  HttpResponse Ask(const std::string& method, const std::string& target, std::string body = "",
-                   server::HttpHeaders headers = {}) {
+  HttpResponse SendRequest(const std::string& method, const std::string& target,
+                           std::string body = "", server::HttpHeaders headers = {}) {
     server::HttpRequest request;
     request.method = method;
     request.body = std::move(body);
@@ -93,10 +93,10 @@ class KvHandler : public testing::Test {
     return response->get_future().get();
   }
   HttpResponse Get(server::HttpHeaders headers = {}) {
-    return Ask("GET", key_, "", std::move(headers));
+    return SendRequest("GET", key_, "", std::move(headers));
   }
 
-  BackendReply Answer(const BackendCall& call) {
+  BackendReply ScriptedReply(const BackendCall& call) {
     if (call.method.ends_with("/Status")) {
       if (!store_is_up_) return {server::ErrNoLeader()};
       return {absl::OkStatus(), {}, {{"holdfast-time-ms", std::to_string(kClusterTime * 1000)}}};
@@ -124,7 +124,7 @@ class KvHandler : public testing::Test {
   YearAheadRuntime runtime_;
   Handler handler_{
       {.runtime = &runtime_,
-       .backend = [this](const BackendCall& call, const auto& done) { done(Answer(call)); },
+       .backend = [this](const BackendCall& call, const auto& done) { done(ScriptedReply(call)); },
        .memory = std::make_shared<MemoryBudget>(&runtime_, std::nullopt)}};
 };
 
@@ -156,14 +156,14 @@ TEST_F(KvHandler, DataOlderThanTheCacheTtlIsUsedOnlyIfTheClusterCannotDoBetter) 
 
 TEST_F(KvHandler, AReadWaitsForAWriteThatTheMirrorLacks) {
   script_ = {Committed(), Found("old", 0, "stale"), Found("new", 0, "linearizable")};
-  EXPECT_EQ(Ask("PUT", key_, "new").status, 200);
+  EXPECT_EQ(SendRequest("PUT", key_, "new").status, 200);
   EXPECT_EQ(Get().body, "new");
   runtime_.Advance(absl::Seconds(10));
   script_ = {Found("restored", 0, "stale")};
   EXPECT_EQ(Get().body, "restored");
 }
 
-TEST_F(KvHandler, AKeyEndsByTheClustersTimeEvenInAnOutage) {
+TEST_F(KvHandler, AKeyExpiresByTheClustersTimeEvenInAnOutage) {
   script_ = {Found("v", 0, "stale", kClusterTime + 100)};
   EXPECT_EQ(Get().status, 200);
   store_is_up_ = false;
@@ -176,12 +176,12 @@ TEST_F(KvHandler, AKeyEndsByTheClustersTimeEvenInAnOutage) {
 
 TEST_F(KvHandler, AKeyIsDecodedOnceAndNeverNormalized) {
   script_ = {Committed()};
-  EXPECT_EQ(Ask("PUT", key_ + "%2F..//a+%252F", "v").status, 200);
+  EXPECT_EQ(SendRequest("PUT", key_ + "%2F..//a+%252F", "v").status, 200);
   EXPECT_EQ(txns_.at(0).success(0).request_put().key(),
             Namespace::DefaultPrefix(kSpaceId) + "key/..//a+%2F");
 }
 
-TEST_F(KvHandler, AWriteIsCalledNotDoneOnlyIfThatIsCertain) {
+TEST_F(KvHandler, AWriteIsReportedAsFailedOnlyIfThatIsCertain) {
   const std::pair<absl::Status, int> cases[] = {
       {server::ErrNoLeader(), 503},
       {absl::UnavailableError("holdfast: not sent: no member"), 503},
@@ -194,7 +194,7 @@ TEST_F(KvHandler, AWriteIsCalledNotDoneOnlyIfThatIsCertain) {
       {server::ErrTooManyRequests(), 429}};
   for (const auto& [error, status] : cases) {
     script_ = {{error}};
-    const HttpResponse response = Ask("PUT", key_, "v");
+    const HttpResponse response = SendRequest("PUT", key_, "v");
     EXPECT_EQ(response.status, status) << error;
     EXPECT_EQ(response.reason.starts_with("outcome unknown"), status == 504);
   }
@@ -202,7 +202,7 @@ TEST_F(KvHandler, AWriteIsCalledNotDoneOnlyIfThatIsCertain) {
 
 TEST_F(KvHandler, AnUploadThatDiesLeavesOnlyPartsAndNeedsNoClock) {
   script_ = {Committed(), {server::ErrNoLeader()}};
-  EXPECT_EQ(Ask("PUT", key_, std::string(3 * kPartBytes, 'v')).status, 503);
+  EXPECT_EQ(SendRequest("PUT", key_, std::string(3 * kPartBytes, 'v')).status, 503);
   ASSERT_EQ(txns_.size(), 2u);
   for (const pb::TxnRequest& txn : txns_) {
     ASSERT_EQ(txn.success_size(), 1);
@@ -214,9 +214,9 @@ TEST_F(KvHandler, AnUploadThatDiesLeavesOnlyPartsAndNeedsNoClock) {
 TEST_F(KvHandler, AnUploadThatLostItsPartsSucceedsOnlyIfTheKeyWasWrittenMeanwhile) {
   const std::string value(kPartBytes + 1, 'v');
   script_ = {Committed(), Committed(), PartsAreGone(11)};
-  EXPECT_EQ(Ask("PUT", key_, value).status, 200);
+  EXPECT_EQ(SendRequest("PUT", key_, value).status, 200);
   script_ = {Committed(), Committed(), PartsAreGone(9)};
-  EXPECT_EQ(Ask("PUT", key_, value).status, 409);
+  EXPECT_EQ(SendRequest("PUT", key_, value).status, 409);
 }
 
 TEST_F(KvHandler, AReaderNeverGetsPartsThatDoNotMatch) {
@@ -233,7 +233,7 @@ TEST_F(KvHandler, ABulkWriteThatStopsIsAnErrorAndNamesTheRest) {
   std::string keys = "[";
   for (int i = 0; i < 52; ++i) keys += (i == 0 ? "\"" : ",\"") + std::to_string(i) + "\"";
   script_ = {Committed(), {server::ErrTimeout()}};
-  const HttpResponse response = Ask(
+  const HttpResponse response = SendRequest(
       "DELETE", std::string("/client/v4/accounts/a/storage/kv/namespaces/") + kSpaceId + "/bulk",
       keys + "]");
   EXPECT_EQ(response.status, 504);
@@ -241,7 +241,7 @@ TEST_F(KvHandler, ABulkWriteThatStopsIsAnErrorAndNamesTheRest) {
               HasSubstr(R"({"successful_key_count":50,"unsuccessful_keys":["50","51"]})"));
 }
 
-TEST_F(KvHandler, APasswordIsUsedAgainOnlyWhenItsTokenHasEnded) {
+TEST_F(KvHandler, APasswordIsUsedAgainOnlyWhenItsTokenHasExpired) {
   pb::AuthenticateResponse login;
   login.set_token("token");
   const server::HttpHeaders password = {{"X-Auth-Email", "ann"}, {"X-Auth-Key", "secret"}};

@@ -23,7 +23,7 @@ ODD_KEYS = ["a/../b", "a%2F..%2Fb", "a//b", "/x", "a+b", "a b", "?#&=", "metrics
 class OneMember(KvTest):
     def setUp(self) -> None:
         super().setUp()
-        self.found_store()
+        self.start_store()
         self.kv = self.namespace()
 
 
@@ -260,7 +260,7 @@ class LargeValues(OneMember):
             words += [str(self.store.get("k").revision)] if command == "undo" else []
             self.member.clock.set_ahead(hours * 7200)
             wanted_ms = (time.time() + hours * 7200 - 60) * 1000
-            eventually(lambda: int(self.store.ask("Status").marks["holdfast-time-ms"]) > wanted_ms)
+            eventually(lambda: int(self.store.ask("Status").trailers["holdfast-time-ms"]) > wanted_ms)
             holdfastctl("--endpoints", self.member.client, command, *words, self.kv.prefix, "--yes")
             eventually(lambda: not self.stored(self.kv.prefix))
 
@@ -273,7 +273,7 @@ class LargeValues(OneMember):
             assert response.status == 429 or response.body in values, (response.status, response.reason)
 
         with Loops(read, *(lambda value=value: self.kv.put("k", value) for value in values), pace=0.05) as loops:
-            loops.go_on(10)
+            loops.await_progress(10)
         self.assertIn(self.kv.get("k").body, values)
         self.assertIn(len(self.stored(self.kv.prefix)), (1, 4))
 
@@ -334,7 +334,7 @@ class Namespaces(OneMember):
 class Permissions(KvTest):
     def test_roles_and_the_audit_log_apply(self):
         (self.folder / "root").write_text("secret")
-        self.found_store(1, f"--root-password-file={self.folder}/root", f"--audit-log={self.folder}/audit")
+        self.start_store(1, f"--root-password-file={self.folder}/root", f"--audit-log={self.folder}/audit")
         self.store.token = self.store.ask("Authenticate", name="root", password="secret").body.token
         own = self.namespace("own", {"Authorization": f"Bearer {self.store.token}"})
         other = self.namespace("other", own.headers)

@@ -53,7 +53,7 @@ TEST(KvForm, MetadataIsRebuiltFromTheFieldsOfTheSdk) {
             R"({"who":"ann","deep":{"list":["1","true"]},"rows":[{"a":"1","b":"2"},{"a":"3"}]})");
 }
 
-TEST(KvForm, EveryCutAndEveryContradictionIsRejected) {
+TEST(KvForm, EveryTruncationAndEveryContradictionIsRejected) {
   const std::string body = FormOf({{"value", "v"}, {"metadata", "{}"}});
   Pair pair;
   for (size_t size = 0; size < body.size() - 2; ++size) {

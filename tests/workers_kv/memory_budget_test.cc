@@ -9,7 +9,7 @@
 namespace holdfast::workers_kv {
 namespace {
 
-using Share = MemoryBudget::Share;
+using Reservation = MemoryBudget::Reservation;
 
 // Returns a budget in which reads may reserve 100 bytes, and all requests together 200.
 std::shared_ptr<MemoryBudget> SmallBudget() {
@@ -18,23 +18,23 @@ std::shared_ptr<MemoryBudget> SmallBudget() {
 
 TEST(KvMemoryBudget, ARequestThatIsAloneGetsAnyAmount) {
   const auto budget = SmallBudget();
-  Share first(budget);
-  Share second(budget);
-  EXPECT_TRUE(first.TakeIfFree(1000));
-  EXPECT_FALSE(second.Take(1));
+  Reservation first(budget);
+  Reservation second(budget);
+  EXPECT_TRUE(first.ReserveIfFree(1000));
+  EXPECT_FALSE(second.Reserve(1));
   first.Release(900);
-  EXPECT_FALSE(second.TakeIfFree(1));
-  EXPECT_TRUE(second.Take(100));
+  EXPECT_FALSE(second.ReserveIfFree(1));
+  EXPECT_TRUE(second.Reserve(100));
 }
 
 TEST(KvMemoryBudget, AReadWaitsForItsTurnAndNoLaterOneOvertakesIt) {
   const auto budget = SmallBudget();
-  Share holder(budget);
-  Share waiter(budget);
-  ASSERT_TRUE(holder.TakeIfFree(60));
+  Reservation holder(budget);
+  Reservation waiter(budget);
+  ASSERT_TRUE(holder.ReserveIfFree(60));
   const auto granted = std::make_shared<std::promise<bool>>();
   waiter.Await(60, [granted](bool result) { granted->set_value(result); });
-  EXPECT_FALSE(Share(budget).TakeIfFree(1));
+  EXPECT_FALSE(Reservation(budget).ReserveIfFree(1));
   holder.Release(60);
   EXPECT_TRUE(granted->get_future().get());
   EXPECT_EQ(waiter.bytes(), 60U);

@@ -16,7 +16,7 @@ from calls import fetch, span
 
 class Outages(KvTest):
     def test_the_agent_serves_every_kind_of_read_without_the_store_and_after_a_restart(self):
-        self.found_store(3)
+        self.start_store(3)
         agent = self.agent(ALL_OF_KV)
         kv = self.namespace().at(agent.address)
         large = self.random.randbytes(25 * MIB)
@@ -52,11 +52,11 @@ class Outages(KvTest):
         clock.set_ahead(3700)
         eventually(lambda: kv.get("session").status == 404)
         self.assertEqual(kv.names(), ["k", "large"])
-        self.revive_store()
+        self.restart_store()
         eventually(lambda: kv.get("session").status == 200 and kv.get("k").cache == "HIT")
 
     def test_a_logout_arrives_while_a_guard_holds_an_update_back(self):
-        self.found_store()
+        self.start_store()
         direct = self.namespace()
         for name in ("ann", "bob", "eve"):
             direct.put(name, "in")
@@ -75,7 +75,7 @@ class Outages(KvTest):
         self.assertEqual((kv.get("ann").status, kv.get("bob").status), (503, 200))
 
     def test_a_guard_keeps_the_keys_of_a_mass_deletion_until_they_are_written_again(self):
-        self.found_store()
+        self.start_store()
         direct = self.namespace()
         names = [f"k{i}" for i in range(12)]
         for name in names:
@@ -88,7 +88,7 @@ class Outages(KvTest):
         self.assertEqual(kv.get("k0").body, b"in")
 
     def test_by_default_any_growth_and_any_deletion_arrive(self):
-        self.found_store()
+        self.start_store()
         direct = self.namespace()
         names = [f"k{i}" for i in range(12)]
         for name in names:
@@ -99,7 +99,7 @@ class Outages(KvTest):
         eventually(lambda: kv.names() == ["page"] and kv.get("page").cache == "HIT")
 
     def test_a_logout_survives_a_crash_in_an_outage(self):
-        self.found_store()
+        self.start_store()
         direct = self.namespace()
         for name in ("ann", "bob"):
             direct.put(name, "in")
@@ -114,7 +114,7 @@ class Outages(KvTest):
         self.assertEqual((kv.get("ann").status, kv.get("bob").status), (404, 200))
 
     def test_a_mirror_over_its_size_limit_never_serves_a_key_that_has_changed_since(self):
-        self.found_store()
+        self.start_store()
         direct = self.namespace()
         for name in ("k", "ann", "bob"):
             direct.put(name, "old")
@@ -132,7 +132,7 @@ class Outages(KvTest):
         self.assertEqual([kv.get(name).status for name in ("k", "ann", "bob")], [503, 503, 200])
 
     def test_an_agent_that_restarts_in_an_outage_uses_the_time_of_the_cluster(self):
-        self.found_store()
+        self.start_store()
         direct = self.namespace()
         # For this agent, the cluster's clock is right, and its own is a day behind.
         self.member.clock.set_ahead(86400)
@@ -148,7 +148,7 @@ class Outages(KvTest):
         self.assertEqual(kv.get("stays").status, 200)
 
     def test_a_policy_limits_the_age(self):
-        self.found_store()
+        self.start_store()
         kv = self.namespace()
         kv.put("k", "v")
         agent = self.agent(prefix("/kv/ns/"), prefix(kv.prefix, policy="fail-closed", max_age="2s"))
@@ -158,7 +158,7 @@ class Outages(KvTest):
         eventually(lambda: kv.at(agent.address).get("k").status == 503)
 
     def test_the_last_member_serves_workers_but_not_the_rest_api(self):
-        self.found_store(3)
+        self.start_store(3)
         kv = self.namespace()
         kv.put("k", "v")
         through_agent = kv.at(self.agent().address)  # It does not mirror the namespace.
@@ -172,17 +172,17 @@ class Outages(KvTest):
         self.assertEqual(kv.rest("GET", "/values/k").code, (503, 90503))
 
     def test_a_rejected_update_does_not_reach_a_worker(self):
-        self.found_store()
+        self.start_store()
         kv = self.namespace(prefix="/config/")
         kv.put("k", "good")
-        worker = kv.at(self.agent(ALL_OF_KV, prefix(check=self.refusing_check())).address)
+        worker = kv.at(self.agent(ALL_OF_KV, prefix(check=self.rejecting_check())).address)
         kv.put("k", "bad")
         eventually(lambda: worker.get("k").cache == "STALE")
         self.assertEqual(worker.get("k").body, b"good")
 
     def test_the_agent_checks_tokens_or_lends_its_identity(self):
         (self.folder / "root").write_text("secret")
-        self.found_store(1, f"--root-password-file={self.folder}/root")
+        self.start_store(1, f"--root-password-file={self.folder}/root")
         self.store.token = self.store.ask("Authenticate", name="root", password="secret").body.token
         kv = self.namespace(headers={"Authorization": f"Bearer {self.store.token}"})
         self.store.ask("UserAdd", name="edge", password="password")

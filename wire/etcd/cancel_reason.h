@@ -13,12 +13,11 @@ namespace holdfast::server {
 
 // Formats `error` as Go prints a gRPC error. etcd's clients compare the whole string to decide that
 // they must log in again.
-inline absl::Status AsCancelReason(const absl::Status& refusal) {
+inline absl::Status AsCancelReason(const absl::Status& error) {
   std::string_view code = "InvalidArgument";
-  if (absl::IsPermissionDenied(refusal)) code = "PermissionDenied";
-  if (absl::IsUnauthenticated(refusal)) code = "Unauthenticated";
-  return {refusal.code(),
-          fmt::format("rpc error: code = {} desc = {}", code, base::Message(refusal))};
+  if (absl::IsPermissionDenied(error)) code = "PermissionDenied";
+  if (absl::IsUnauthenticated(error)) code = "Unauthenticated";
+  return {error.code(), fmt::format("rpc error: code = {} desc = {}", code, base::Message(error))};
 }
 
 }  // namespace holdfast::server

@@ -40,7 +40,7 @@ bool Legal(std::string_view key, std::string_view value) {
          grpc_is_binary_header(Borrow(key)) == 0;
 }
 
-void Add(LocalTerms* terms, const std::string& key, std::string_view value) {
+void Add(LocalCallOptions* terms, const std::string& key, std::string_view value) {
   if (Legal(key, value)) terms->metadata.emplace_back(key, value);
 }
 
@@ -141,10 +141,10 @@ std::string StreamErrorLine(const grpc::Status& status) {
       ReasonPhrase(http));
 }
 
-LocalTerms TermsOfRequest(const HttpRequest& request) {
-  LocalTerms terms = {.peer = request.peer,
-                      .certificate_name = request.certificate_name,
-                      .max_response_bytes = kHttpResponseBytesMax};
+LocalCallOptions TermsOfRequest(const HttpRequest& request) {
+  LocalCallOptions terms = {.peer = request.peer,
+                            .certificate_name = request.certificate_name,
+                            .max_response_bytes = kHttpResponseBytesMax};
   for (const auto& [name, value] : request.headers) {
     const std::string lower = Lower(name);
     if (lower == "authorization") {

@@ -38,7 +38,7 @@ inline constexpr size_t kHttpResponseBytesMax = size_t{64} << 20;
 
 // The caller's address, certificate and headers: Authorization becomes `authorization` and `token`,
 // Grpc-Metadata-X becomes x, Grpc-Timeout the timeout. What gRPC does not allow is left out.
-LocalTerms TermsOfRequest(const HttpRequest& request);
+LocalCallOptions TermsOfRequest(const HttpRequest& request);
 
 // Cuts a body into the JSON objects that follow each other in it.
 class JsonSplitter {

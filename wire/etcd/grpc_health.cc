@@ -11,7 +11,7 @@ class GrpcHealth::Watcher final : public WriteReactor<Response> {
     StartWrite(&response_);
   }
 
-  void SayNotServing() {
+  void FinishNotServing() {
     response_.set_status(Response::NOT_SERVING);
     StartWriteAndFinish(&response_, grpc::Status::OK);
   }
@@ -20,7 +20,7 @@ class GrpcHealth::Watcher final : public WriteReactor<Response> {
   void OnWriteDone(bool ok) override {
     const std::lock_guard lock(health_->mutex_);
     if (!ok || cancelled_) return Finish(grpc::Status::CANCELLED);
-    if (health_->stopped_) return SayNotServing();
+    if (health_->stopped_) return FinishNotServing();
     health_->waiting_.insert(this);
   }
   void OnCancel() override {
@@ -43,7 +43,7 @@ GrpcHealth::GrpcHealth() : RpcService("grpc.health.v1.Health") {
 void GrpcHealth::Stop() {
   const std::lock_guard lock(mutex_);
   stopped_ = true;
-  for (Watcher* watcher : std::exchange(waiting_, {})) watcher->SayNotServing();
+  for (Watcher* watcher : std::exchange(waiting_, {})) watcher->FinishNotServing();
 }
 
 UnaryReactor* GrpcHealth::Check(CallContext* context, const Request* request, Response* response) {

@@ -13,12 +13,12 @@ class Message;
 namespace holdfast::server {
 
 // All methods are thread-safe and must not block.
-class Witness {
+class AuditHook {
  public:
-  virtual ~Witness() = default;
+  virtual ~AuditHook() = default;
   // Records a detail that only the service knows. The service calls it before it finishes the call.
   // `field` must be a string literal.
-  virtual void Note(std::string_view field, std::string_view value) = 0;
+  virtual void AddField(std::string_view field, std::string_view value) = 0;
   // Reports that one request was rejected on a stream that stays open. It may be called after the
   // call has been destroyed.
   virtual void OnRefused(const google::protobuf::Message& request, const absl::Status& why) = 0;

@@ -21,18 +21,18 @@ namespace {
 
 constexpr std::string_view kBinarySuffix = "-bin";
 // Decompressing a message up to the size limit costs about as much as this many calls.
-constexpr uint32_t kWasteOfUnpacking = 1000;
+constexpr uint32_t kDecompressionCostInResets = 1000;
 // How often a call's share of a shared message is recomputed. The share grows as other calls finish
 // sending it.
-constexpr std::chrono::seconds kShareLook{1};
+constexpr std::chrono::seconds kShareUpdateInterval{1};
 
 // This is etcd's message, which tells clients that nothing was done and that they can retry later.
-absl::Status NoRoomForCall() {
+absl::Status NoMemoryForCall() {
   return absl::ResourceExhaustedError("etcdserver: too many requests");
 }
 
 // Once the service has the call, its outcome is unknown, which UNAVAILABLE tells the client.
-absl::Status NoRoomToGoOn() {
+absl::Status NoMemoryToContinue() {
   return absl::UnavailableError(
       "too many bytes are in flight on this connection: the call was cut off, and may have taken "
       "effect");
@@ -47,7 +47,7 @@ class GrpcCall final : public Http2Stream,
         worker_(connection->worker()),
         id_(id),
         account_(connection->account()),
-        shares_(connection->shares()),
+        shared_state_(connection->shared_state()),
         head_(std::move(head)),
         staged_charge_(account_.get()),
         connection_(connection),
@@ -59,8 +59,8 @@ class GrpcCall final : public Http2Stream,
   void OnData(std::string_view bytes) override;
   void OnRequestEnd() override;
   Produced Produce(std::span<char> into) override;
-  Time Look(Time now) override;
-  void OnClosed(bool answered) override;
+  Time CheckDeadlines(Time now) override;
+  void OnClosed(bool response_sent) override;
 
   // Overrides of CallContext.
   std::optional<std::string_view> MetadataAt(std::string_view key, size_t index) const override {
@@ -74,32 +74,32 @@ class GrpcCall final : public Http2Stream,
   std::string peer() const override { return account_->remote().ToString(); }
   std::string_view certificate_name() const override { return account_->certificate_name(); }
   void AddTrailingMetadata(std::string_view key, std::string_view value) override;
-  bool HasRoomForResponse() const override { return shares_->room.HasRoom(); }
-  void WaitForRoom(EventLoop::Task then) override;
+  bool HasSendCapacity() const override { return shared_state_->response_budget.HasCapacity(); }
+  void WaitForSendCapacity(EventLoop::Task then) override;
   void TryCancel() override;
 
   // Overrides of BoundCall.
-  void SendHead() override { Ask<&GrpcCall::OnHeadWanted>(); }
-  void Read() override { Ask<&GrpcCall::OnReadWanted>(); }
+  void SendHead() override { PostStep<&GrpcCall::OnHeadWanted>(); }
+  void Read() override { PostStep<&GrpcCall::OnReadWanted>(); }
   void Stage(const google::protobuf::MessageLite& message) override;
-  void Stage(const grpc::ByteBuffer& message) override { staged_ = Outgoing(message); }
-  void Write() override { Ask<&GrpcCall::OnWriteWanted>(); }
+  void Stage(const grpc::ByteBuffer& message) override { staged_ = OutgoingMessages(message); }
+  void Write() override { PostStep<&GrpcCall::OnWriteWanted>(); }
   void Finish(grpc::Status status, bool with_message) override;
 
  private:
   // Posts `kStep` to the event loop. Any thread may call it.
   template <void (GrpcCall::*kStep)()>
-  void Ask() {
-    ++asked_;
+  void PostStep() {
+    ++posted_steps_;
     worker_->loop->Post([this] {
       (this->*kStep)();
-      --asked_;
+      --posted_steps_;
       EndIfDone();
     });
   }
   // Runs work that the client has requested, within its connection's share of the loop's time.
-  void RunInTurn(EventLoop::Task task) {
-    worker_->fair_work->Run({shares_, &shares_->work}, std::move(task));
+  void RunFairly(EventLoop::Task task) {
+    worker_->scheduler->Run({shared_state_, &shared_state_->work}, std::move(task));
   }
   void OnHeadWanted();
   void OnReadWanted();
@@ -109,7 +109,7 @@ class GrpcCall final : public Http2Stream,
   absl::Status ReadHead();
   absl::Status DecodeBinaryMetadata();
   absl::Status ParseNext();
-  void AskDoorkeeper();
+  void RunInterceptor();
   void StartService();
   void Deliver();
   void DeliverMessage();
@@ -119,8 +119,8 @@ class GrpcCall final : public Http2Stream,
   void SendStatus();
   // Ends the call without waiting for its service.
   void Abort(const absl::Status& why);
-  void RefuseForRoom();
-  void TellReactorOfEnd(bool cancelled);
+  void RejectForMemory();
+  void NotifyReactorOfEnd(bool cancelled);
   void EndIfDone();
   void StopSharing();
   void UpdateCharge();
@@ -131,25 +131,25 @@ class GrpcCall final : public Http2Stream,
   const CallRoute route_;
   Http2Worker* const worker_;
   const int32_t id_;
-  const std::shared_ptr<Ledger::Account> account_;
-  const std::shared_ptr<CallShares> shares_;
+  const std::shared_ptr<ConnectionTracker::Account> account_;
+  const std::shared_ptr<SharedCallState> shared_state_;
   Http2Head head_;
   Time deadline_ = Time::max();
 
   // The service owns these until it posts the step that consumes them.
-  std::optional<Outgoing> staged_;  // nullopt if there was no memory for the message.
-  Ledger::Charge staged_charge_;
+  std::optional<OutgoingMessages> staged_;  // nullopt if there was no memory for the message.
+  ConnectionTracker::Charge staged_charge_;
   Http2Head trailers_;
   grpc::Status service_status_;
   bool finishes_with_message_ = false;
-  size_t room_taken_ = 0;
+  size_t budget_taken_ = 0;
 
-  std::atomic<int> asked_ = 0;  // Steps that are posted but have not run yet.
+  std::atomic<int> posted_steps_ = 0;  // Steps that are posted but have not run yet.
   std::atomic<bool> cancelled_ = false;
 
   // Only the event loop uses the rest.
   Http2Connection* connection_;  // Null once the stream is closed.
-  Ledger::Charge charge_;
+  ConnectionTracker::Charge charge_;
   Time since_;  // When the request began, and later when the client last read part of the response.
   std::unique_ptr<Binding> binding_;
   ServerReactor* reactor_ = nullptr;  // Null until the service has the call.
@@ -159,7 +159,7 @@ class GrpcCall final : public Http2Stream,
   bool writing_ = false;
   bool finished_ = false;
   bool delivering_ = false;  // Whether the delivery of the next message is queued.
-  std::optional<ResponseRoom::Place> waiting_for_room_;
+  std::optional<ResponseBudget::Waiter> budget_waiter_;
 
   std::optional<MessageReader> in_;  // Set while the call is open.
   size_t unconsumed_ = 0;  // Received bytes for which the flow-control window was not reopened yet.
@@ -167,7 +167,7 @@ class GrpcCall final : public Http2Stream,
   bool request_ended_ = false;
   const SteadyTime begun_ = SteadyNow();
 
-  Outgoing out_;
+  OutgoingMessages out_;
   bool head_sent_ = false;
   const void* shared_key_ = nullptr;  // This call's key in Http2Worker::sharers.
   size_t share_bytes_ = 0;
@@ -191,15 +191,15 @@ absl::Status GrpcCall::ReadHead() {
       return absl::InternalError("malformed grpc-timeout: " + base::Printable(*text));
     }
     deadline_ = since_ + *timeout;
-    connection_->LookAt(deadline_);
+    connection_->ScheduleCheck(deadline_);
   }
   const std::string_view encoding = head_.Find("grpc-encoding").value_or("identity");
-  const bool packed = encoding == "gzip" || encoding == "deflate";
-  if (!packed && encoding != "identity") {
+  const bool compressed = encoding == "gzip" || encoding == "deflate";
+  if (!compressed && encoding != "identity") {
     return absl::UnimplementedError(fmt::format(
         "grpc: Decompressor is not installed for grpc-encoding \"{}\"", base::Printable(encoding)));
   }
-  in_.emplace(limits.max_message_bytes, packed);
+  in_.emplace(limits.max_message_bytes, compressed);
   for (size_t i = 0; i < head_.size(); ++i) {
     if (head_[i].name.ends_with(kBinarySuffix)) return DecodeBinaryMetadata();
   }
@@ -228,10 +228,10 @@ absl::Status GrpcCall::DecodeBinaryMetadata() {
 void GrpcCall::OnHead() {
   route_.counts->started.Add();
   if (const absl::Status status = ReadHead(); !status.ok()) return Abort(status);
-  if (account_->Full()) return RefuseForRoom();
+  if (account_->Full()) return RejectForMemory();
   UpdateCharge();
   binding_ = route_.method->bind(this);
-  if (route_.method->streams_requests) AskDoorkeeper();
+  if (route_.method->streams_requests) RunInterceptor();
 }
 
 void GrpcCall::OnData(std::string_view bytes) {
@@ -243,14 +243,14 @@ void GrpcCall::OnData(std::string_view bytes) {
     Deliver();
     // A stream whose service keeps up buffers nothing, so a lease's keepalive stream survives when
     // other calls exceed the memory limit.
-    if (open() && in_->waiting() > kSmallAnswerBytes && account_->Full()) RefuseForRoom();
+    if (open() && in_->pending_bytes() > kSmallResponseBytes && account_->Full()) RejectForMemory();
     return;
   }
-  if (account_->Full()) return RefuseForRoom();
+  if (account_->Full()) return RejectForMemory();
   connection_->Consume(id_, bytes.size());
-  const absl::StatusOr<size_t> whole = in_->NextBytes();
-  if (!whole.ok()) return Abort(whole.status());
-  if (*whole > 0 && *whole < in_->waiting()) {
+  const absl::StatusOr<size_t> message_bytes = in_->NextMessageBytes();
+  if (!message_bytes.ok()) return Abort(message_bytes.status());
+  if (*message_bytes > 0 && *message_bytes < in_->pending_bytes()) {
     Abort(absl::InternalError("grpc: the request goes on behind its one message"));
   }
 }
@@ -261,21 +261,21 @@ void GrpcCall::OnRequestEnd() {
   request_ended_ = true;
   if (!open()) return;
   if (route_.method->streams_requests) return Deliver();
-  RunInTurn([this, self = shared_from_this()] {
+  RunFairly([this, self = shared_from_this()] {
     if (!open()) return;
     if (const absl::Status status = ParseNext(); !status.ok()) return Abort(status);
-    AskDoorkeeper();
+    RunInterceptor();
   });
 }
 
 // REQUIRES: a message is complete, or no more data will arrive.
 absl::Status GrpcCall::ParseNext() {
-  if (in_->NextBytes().value_or(0) == 0) {
+  if (in_->NextMessageBytes().value_or(0) == 0) {
     return absl::InternalError("grpc: the request ends before its message does");
   }
   const absl::StatusOr<std::string_view> message = in_->Take();
   if (!message.ok()) {
-    connection_->CountWaste(kWasteOfUnpacking);
+    connection_->CountWaste(kDecompressionCostInResets);
     return message.status();
   }
   const absl::StatusOr<size_t> parsed_bytes =
@@ -288,14 +288,15 @@ absl::Status GrpcCall::ParseNext() {
   return absl::OkStatus();
 }
 
-void GrpcCall::AskDoorkeeper() {
-  const Doorkeeper* const keeper = route_.method->doorkeeper;
-  if (keeper == nullptr || keeper->LetsInAtOnce(this, binding_->request())) return StartService();
+void GrpcCall::RunInterceptor() {
+  const CallInterceptor* const interceptor = route_.method->interceptor;
+  if (interceptor == nullptr || interceptor->AllowsImmediately(this, binding_->request()))
+    return StartService();
   self_ = shared_from_this();
-  keeper->Consider(this, binding_->request(), [this](grpc::Status verdict) {
-    worker_->loop->Post([this, verdict = std::move(verdict)] {
-      RunInTurn([this, self = std::move(self_), verdict] {
-        if (open()) verdict.ok() ? StartService() : End(verdict);
+  interceptor->CheckAsync(this, binding_->request(), [this](grpc::Status decision) {
+    worker_->loop->Post([this, decision = std::move(decision)] {
+      RunFairly([this, self = std::move(self_), decision] {
+        if (open()) decision.ok() ? StartService() : End(decision);
       });
     });
   });
@@ -318,13 +319,14 @@ void GrpcCall::OnReadWanted() {
 // it waits for (Wire W5).
 void GrpcCall::Deliver() {
   if (!reading_ || delivering_) return;
-  const absl::StatusOr<size_t> whole = in_->NextBytes();
-  if (!whole.ok()) return Abort(whole.status());
-  const size_t behind = *whole == 0 ? 0 : std::min(unconsumed_, in_->waiting() - *whole);
-  connection_->Consume(id_, std::exchange(unconsumed_, behind) - behind);
-  if (*whole == 0 && !request_ended_) return;
+  const absl::StatusOr<size_t> message_bytes = in_->NextMessageBytes();
+  if (!message_bytes.ok()) return Abort(message_bytes.status());
+  const size_t withheld =
+      *message_bytes == 0 ? 0 : std::min(unconsumed_, in_->pending_bytes() - *message_bytes);
+  connection_->Consume(id_, std::exchange(unconsumed_, withheld) - withheld);
+  if (*message_bytes == 0 && !request_ended_) return;
   delivering_ = true;
-  RunInTurn([this, self = shared_from_this()] { DeliverMessage(); });
+  RunFairly([this, self = shared_from_this()] { DeliverMessage(); });
 }
 
 void GrpcCall::DeliverMessage() {
@@ -334,7 +336,7 @@ void GrpcCall::DeliverMessage() {
     reading_ = false;
     return binding_->OnRead(false);
   }
-  const bool has_message = in_->waiting() > 0;
+  const bool has_message = in_->pending_bytes() > 0;
   if (has_message) {
     if (const absl::Status status = ParseNext(); !status.ok()) return Abort(status);
   }
@@ -353,14 +355,14 @@ void GrpcCall::AddTrailingMetadata(std::string_view key, std::string_view value)
 }
 
 // The service has not finished the call, so it is alive until `then` has run.
-void GrpcCall::WaitForRoom(EventLoop::Task then) {
+void GrpcCall::WaitForSendCapacity(EventLoop::Task then) {
   worker_->loop->Post([this, then = std::move(then)]() mutable {
     if (cancelled_) return std::move(then)();
-    waiting_for_room_ = shares_->room.Wait([this, then = std::move(then)]() mutable {
-      waiting_for_room_.reset();
-      RunInTurn(std::move(then));
+    budget_waiter_ = shared_state_->response_budget.Wait([this, then = std::move(then)]() mutable {
+      budget_waiter_.reset();
+      RunFairly(std::move(then));
     });
-    shares_->room.ResumeSome();
+    shared_state_->response_budget.ResumeSome();
   });
 }
 
@@ -376,7 +378,7 @@ void GrpcCall::TryCancel() {
 // before the loop runs.
 void GrpcCall::Stage(const google::protobuf::MessageLite& message) {
   const size_t length = message.ByteSizeLong();
-  if (length > kSmallAnswerBytes) {
+  if (length > kSmallResponseBytes) {
     if (cancelled_ || account_->Full() || length > INT_MAX) return;
     staged_charge_.Set(length);
   }
@@ -384,13 +386,13 @@ void GrpcCall::Stage(const google::protobuf::MessageLite& message) {
 }
 
 void GrpcCall::Finish(grpc::Status status, bool with_message) {
-  TellWitnessOfEnd(status);
+  NotifyAuditHookOfEnd(status);
   service_status_ = std::move(status);
   finishes_with_message_ = with_message;
-  if (with_message && staged_.has_value() && staged_->size() > kSmallAnswerBytes) {
-    room_taken_ = shares_->room.Take(staged_->size());
+  if (with_message && staged_.has_value() && staged_->size() > kSmallResponseBytes) {
+    budget_taken_ = shared_state_->response_budget.Acquire(staged_->size());
   }
-  Ask<&GrpcCall::OnFinishWanted>();
+  PostStep<&GrpcCall::OnFinishWanted>();
 }
 
 void GrpcCall::OnHeadWanted() {
@@ -399,7 +401,7 @@ void GrpcCall::OnHeadWanted() {
 
 void GrpcCall::OnWriteWanted() {
   QueueStaged();
-  writing_ = open() && !out_.HasRoom();
+  writing_ = open() && !out_.CanAppend();
   if (!writing_) binding_->OnWritten(open());
 }
 
@@ -410,10 +412,10 @@ void GrpcCall::OnFinishWanted() {
 }
 
 void GrpcCall::QueueStaged() {
-  std::optional<Outgoing> message = std::exchange(staged_, std::nullopt);
+  std::optional<OutgoingMessages> message = std::exchange(staged_, std::nullopt);
   staged_charge_.Set(0);
   if (!open()) return;
-  if (!message.has_value()) return RefuseForRoom();
+  if (!message.has_value()) return RejectForMemory();
   if (out_.size() == 0) since_ = worker_->loop->now();
   route_.counts->CountSent(message->size());
   out_.Append(*std::move(message));
@@ -469,17 +471,17 @@ void GrpcCall::SendStatus() {
 
 // Queued messages are still sent, because a status cannot follow half a message.
 void GrpcCall::Abort(const absl::Status& why) {
-  TellReactorOfEnd(/*cancelled=*/true);
+  NotifyReactorOfEnd(/*cancelled=*/true);
   End({static_cast<grpc::StatusCode>(why.code()), std::string(why.message())});
 }
 
-void GrpcCall::RefuseForRoom() {
-  worker_->refusals->Tell(Refusals::kBytes, account_->remote(),
-                          "a call, because its connection has too many bytes in flight");
-  Abort(reactor_ == nullptr ? NoRoomForCall() : NoRoomToGoOn());
+void GrpcCall::RejectForMemory() {
+  worker_->refusals->Record(Refusals::kBytes, account_->remote(),
+                            "a call, because its connection has too many bytes in flight");
+  Abort(reactor_ == nullptr ? NoMemoryForCall() : NoMemoryToContinue());
 }
 
-Http2Stream::Time GrpcCall::Look(Time now) {
+Http2Stream::Time GrpcCall::CheckDeadlines(Time now) {
   const Http2Limits& limits = worker_->limits;
   Time until = deadline_;
   // The stall timeout applies only to finished calls, so a slow watcher loses nothing.
@@ -498,34 +500,34 @@ Http2Stream::Time GrpcCall::Look(Time now) {
   if (shared_key_ == nullptr) return until;
   share_bytes_ = out_.shared_bytes() / worker_->sharers[shared_key_];
   UpdateCharge();
-  return std::min(until, now + kShareLook);
+  return std::min(until, now + kShareUpdateInterval);
 }
 
-void GrpcCall::OnClosed(bool answered) {
+void GrpcCall::OnClosed(bool response_sent) {
   connection_ = nullptr;
-  route_.counts->CountEnd(answered ? status_->error_code() : grpc::StatusCode::CANCELLED,
+  route_.counts->CountEnd(response_sent ? status_->error_code() : grpc::StatusCode::CANCELLED,
                           absl::FromChrono(SteadyNow() - begun_));
   in_.reset();
   out_.Clear();
   StopSharing();
   UpdateCharge();
-  TellReactorOfEnd(/*cancelled=*/!answered);
+  NotifyReactorOfEnd(/*cancelled=*/!response_sent);
   EndIfDone();
 }
 
-void GrpcCall::TellReactorOfEnd(bool cancelled) {
+void GrpcCall::NotifyReactorOfEnd(bool cancelled) {
   if (cancelled && !cancelled_.exchange(true) && reactor_ != nullptr) reactor_->OnCancel();
-  if (waiting_for_room_.has_value()) shares_->room.Remove (*waiting_for_room_)();
+  if (budget_waiter_.has_value()) shared_state_->response_budget.Remove (*budget_waiter_)();
   if (std::exchange(reading_, false)) binding_->OnRead(false);
   if (std::exchange(writing_, false)) binding_->OnWritten(false);
 }
 
 void GrpcCall::EndIfDone() {
-  if (!finished_ || connection_ != nullptr || asked_ > 0) return;
+  if (!finished_ || connection_ != nullptr || posted_steps_ > 0) return;
   const std::shared_ptr<GrpcCall> last = std::move(self_);
   reactor_->OnDone();
-  shares_->room.GiveBack(std::exchange(room_taken_, 0));
-  shares_->room.ResumeSome();
+  shared_state_->response_budget.Release(std::exchange(budget_taken_, 0));
+  shared_state_->response_budget.ResumeSome();
 }
 
 void GrpcCall::StopSharing() {
@@ -535,7 +537,7 @@ void GrpcCall::StopSharing() {
 }
 
 void GrpcCall::UpdateCharge() {
-  charge_.Set(kOwnBytes + head_.bytes() + (in_.has_value() ? in_->held_bytes() : 0) +
+  charge_.Set(kOverheadBytes + head_.bytes() + (in_.has_value() ? in_->held_bytes() : 0) +
               request_bytes_ + out_.own_bytes() + share_bytes_);
 }
 

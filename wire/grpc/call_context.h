@@ -46,15 +46,17 @@ class CallContext {
   const Caller& caller() const { return caller_; }
   void set_caller(const Caller& caller) { caller_ = caller; }
   // The auth interceptor also sets the audit hook. It is null if the call is not audited.
-  const std::shared_ptr<Witness>& witness() const { return witness_; }
-  void set_witness(std::shared_ptr<Witness> witness) { witness_ = std::move(witness); }
+  const std::shared_ptr<AuditHook>& audit_hook() const { return audit_hook_; }
+  void set_audit_hook(std::shared_ptr<AuditHook> audit_hook) {
+    audit_hook_ = std::move(audit_hook);
+  }
 
   // Returns false while the connection has so much to send that the service should not yet create a
   // response that may be large (Wire W10).
-  virtual bool HasRoomForResponse() const { return true; }
+  virtual bool HasSendCapacity() const { return true; }
   // Calls `then` once, when there may be capacity again or the call is cancelled.
   // REQUIRES: HasSendCapacity has returned false.
-  virtual void WaitForRoom(absl::AnyInvocable<void() &&> then) { std::move(then)(); }
+  virtual void WaitForSendCapacity(absl::AnyInvocable<void() &&> then) { std::move(then)(); }
 
   // Must be called before Finish.
   virtual void AddTrailingMetadata(std::string_view key, std::string_view value) = 0;
@@ -66,14 +68,15 @@ class CallContext {
  protected:
   ~CallContext() = default;
 
-  void TellWitnessOfEnd(const grpc::Status& status) const {
-    if (witness_ == nullptr) return;
-    witness_->OnEnd({static_cast<absl::StatusCode>(status.error_code()), status.error_message()});
+  void NotifyAuditHookOfEnd(const grpc::Status& status) const {
+    if (audit_hook_ == nullptr) return;
+    audit_hook_->OnEnd(
+        {static_cast<absl::StatusCode>(status.error_code()), status.error_message()});
   }
 
  private:
   Caller caller_;
-  std::shared_ptr<Witness> witness_;
+  std::shared_ptr<AuditHook> audit_hook_;
   PlainReactor plain_reactor_;
 };
 

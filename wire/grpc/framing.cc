@@ -19,15 +19,15 @@ constexpr size_t kTimeoutDigitsMax = 8;
 constexpr std::chrono::nanoseconds kTimeoutMax = std::chrono::years(100);
 // Makes zlib detect gzip or deflate from the first bytes.
 constexpr int kEitherFormat = MAX_WBITS + 32;
-constexpr size_t kUnpackStepBytes = size_t{16} << 10;
+constexpr size_t kDecompressStepBytes = size_t{16} << 10;
 
 // Stops at `max_bytes`, however much more the input would expand to (Wire W6).
-absl::Status Unpack(std::string_view packed, size_t max_bytes, std::string* out) {
+absl::Status DecompressMessage(std::string_view compressed, size_t max_bytes, std::string* out) {
   z_stream stream{};
   CHECK(inflateInit2(&stream, kEitherFormat) == Z_OK);
-  stream.next_in = reinterpret_cast<Bytef*>(const_cast<char*>(packed.data()));
-  stream.avail_in = static_cast<uInt>(packed.size());
-  std::array<char, kUnpackStepBytes> step;
+  stream.next_in = reinterpret_cast<Bytef*>(const_cast<char*>(compressed.data()));
+  stream.avail_in = static_cast<uInt>(compressed.size());
+  std::array<char, kDecompressStepBytes> step;
   int result = Z_OK;
   out->clear();
   while (result == Z_OK && out->size() <= max_bytes) {
@@ -75,13 +75,13 @@ std::optional<std::chrono::nanoseconds> ParseGrpcTimeout(std::string_view text) 
 }
 
 std::string EscapeStatusText(std::string_view text) {
-  constexpr size_t kLetterBytesMax = 12;  // Four bytes of UTF-8, escaped.
+  constexpr size_t kCharacterBytesMax = 12;  // Four bytes of UTF-8, escaped.
   std::string escaped;
   for (const char c : text) {
     const auto byte = static_cast<unsigned char>(c);
     // Truncate between characters if possible, because some clients throw on a partial one.
-    const bool begins_letter = (byte & 0xc0) != 0x80;
-    if (escaped.size() + (begins_letter ? kLetterBytesMax : 3) > kStatusTextBytesMax) break;
+    const bool begins_character = (byte & 0xc0) != 0x80;
+    if (escaped.size() + (begins_character ? kCharacterBytesMax : 3) > kStatusTextBytesMax) break;
     if (byte < ' ' || byte > '~' || c == '%' || (c == ' ' && escaped.empty())) {
       escaped += fmt::format("%{:02X}", byte);
     } else {
@@ -107,10 +107,10 @@ std::string EncodeBinaryValue(std::string_view bytes) {
 
 void MessageReader::Add(std::string_view bytes) { buffer_ += bytes; }
 
-absl::StatusOr<size_t> MessageReader::NextBytes() const {
+absl::StatusOr<size_t> MessageReader::NextMessageBytes() const {
   const std::string_view rest = std::string_view(buffer_).substr(taken_);
   if (rest.size() < kMessagePrefixBytes) return 0;
-  if (rest[0] != 0 && (rest[0] != 1 || !may_be_packed_)) {
+  if (rest[0] != 0 && (rest[0] != 1 || !may_be_compressed_)) {
     return absl::InternalError("grpc: the compressed flag of a message does not fit grpc-encoding");
   }
   const size_t length = base::ReadBigEndian32(rest.substr(1));
@@ -123,20 +123,22 @@ absl::StatusOr<size_t> MessageReader::NextBytes() const {
 }
 
 absl::StatusOr<std::string_view> MessageReader::Take() {
-  const std::string_view whole = std::string_view(buffer_).substr(taken_, NextBytes().value_or(0));
+  const std::string_view whole =
+      std::string_view(buffer_).substr(taken_, NextMessageBytes().value_or(0));
   CHECK(!whole.empty());
   taken_ += whole.size();
   const std::string_view message = whole.substr(kMessagePrefixBytes);
   if (whole[0] == 0 || message.empty()) return message;
-  if (absl::Status status = Unpack(message, max_bytes_, &unpacked_); !status.ok()) return status;
-  return unpacked_;
+  if (absl::Status status = DecompressMessage(message, max_bytes_, &decompressed_); !status.ok())
+    return status;
+  return decompressed_;
 }
 
 void MessageReader::Shrink() {
-  std::string().swap(unpacked_);
+  std::string().swap(decompressed_);
   // Do not compact after each of many small messages, so that a byte is moved at most once on
   // average.
-  if (taken_ < waiting()) return;
+  if (taken_ < pending_bytes()) return;
   buffer_.substr(taken_).swap(buffer_);
   taken_ = 0;
 }

@@ -36,18 +36,18 @@ class MessageReader {
  public:
   // `may_be_compressed` is true if the request declares gzip or deflate. `max_bytes` limits both
   // the compressed and the decompressed size of a message.
-  MessageReader(size_t max_bytes, bool may_be_packed)
-      : max_bytes_(max_bytes), may_be_packed_(may_be_packed) {}
+  MessageReader(size_t max_bytes, bool may_be_compressed)
+      : max_bytes_(max_bytes), may_be_compressed_(may_be_compressed) {}
 
   void Add(std::string_view bytes);
   // Returns the number of bytes that were added and not yet taken.
-  size_t waiting() const { return buffer_.size() - taken_; }
+  size_t pending_bytes() const { return buffer_.size() - taken_; }
   size_t held_bytes() const { return buffer_.size(); }
 
   // Returns the size of the next message with its prefix, or 0 if it is not complete yet. Returns
   // ResourceExhausted if it is too large, and Internal if the prefix is invalid. The error messages
   // are meant for the client.
-  absl::StatusOr<size_t> NextBytes() const;
+  absl::StatusOr<size_t> NextMessageBytes() const;
   // Removes and returns the next message, which is valid until the reader is next modified. A
   // compressed message can fail with the same errors as in NextMessageBytes.
   // REQUIRES: the message is complete.
@@ -57,10 +57,10 @@ class MessageReader {
 
  private:
   size_t max_bytes_;
-  bool may_be_packed_;
+  bool may_be_compressed_;
   std::string buffer_;
   size_t taken_ = 0;
-  std::string unpacked_;
+  std::string decompressed_;
 };
 
 }  // namespace holdfast::server

@@ -14,8 +14,8 @@ void Write(const base::GrpcLogLine& line) {
   static const bool verbose = std::getenv("GRPC_VERBOSITY") != nullptr;
   if (!line.is_error) {
     if (verbose) LOG_INFO("gRPC: {}", line.text);
-  } else if (const auto left_out = limit.Pass()) {
-    LOG_WARN("gRPC: {}{}", line.text, base::LeftOut(*left_out));
+  } else if (const auto suppressed = limit.Allow()) {
+    LOG_WARN("gRPC: {}{}", line.text, base::SuppressedSuffix(*suppressed));
   }
 }
 

@@ -34,19 +34,19 @@ size_t MemoryOfRequest(const grpc::ByteBuffer& request) {
 
 // Whatever the caller or the service starts is posted as a step. The pool runs the steps of a call
 // in order and one at a time, so they need no lock.
-class LocalChannel::Running final : public LocalCall,
-                                    public BoundCall,
-                                    public std::enable_shared_from_this<Running> {
+class LocalChannel::ActiveCall final : public LocalCall,
+                                       public BoundCall,
+                                       public std::enable_shared_from_this<ActiveCall> {
  public:
-  Running(std::shared_ptr<LocalChannel> channel, std::string_view path, LocalTerms terms,
-          OnResponse on_response, OnEnd on_end)
+  ActiveCall(std::shared_ptr<LocalChannel> channel, std::string_view path, LocalCallOptions options,
+             OnResponse on_response, OnEnd on_end)
       : channel_(std::move(channel)),
         route_(channel_->routes_.Find(path)),
-        terms_(std::move(terms)),
+        options_(std::move(options)),
         begun_(channel_->runtime_->Now()),
         on_response_(std::move(on_response)),
         on_end_(std::move(on_end)) {
-    set_caller(terms_.caller);
+    set_caller(options_.caller);
   }
 
   // Overrides of LocalCall.
@@ -69,18 +69,18 @@ class LocalChannel::Running final : public LocalCall,
 
   // Overrides of CallContext.
   std::optional<std::string_view> MetadataAt(std::string_view key, size_t index) const override {
-    for (const auto& [name, value] : terms_.metadata) {
+    for (const auto& [name, value] : options_.metadata) {
       if (name == key && index-- == 0) return value;
     }
     return std::nullopt;
   }
   void ForEachMetadata(MetadataVisitor visit) const override {
-    for (const auto& [name, value] : terms_.metadata) visit(name, value);
+    for (const auto& [name, value] : options_.metadata) visit(name, value);
   }
-  absl::Duration TimeLeft() const override { return terms_.timeout - elapsed(); }
+  absl::Duration TimeLeft() const override { return options_.timeout - elapsed(); }
   bool IsCancelled() const override { return cancelled_; }
-  std::string peer() const override { return terms_.peer; }
-  std::string_view certificate_name() const override { return terms_.certificate_name; }
+  std::string peer() const override { return options_.peer; }
+  std::string_view certificate_name() const override { return options_.certificate_name; }
   void AddTrailingMetadata(std::string_view key, std::string_view value) override {
     reply_.trailers.emplace_back(key, value);
   }
@@ -104,7 +104,7 @@ class LocalChannel::Running final : public LocalCall,
     });
   }
   void Finish(grpc::Status status, bool with_message) override {
-    TellWitnessOfEnd(status);
+    NotifyAuditHookOfEnd(status);
     Post([this, status = std::move(status), with_message] {
       if (with_message) TakeStaged();
       Conclude(status);
@@ -119,13 +119,13 @@ class LocalChannel::Running final : public LocalCall,
   void Advance();
   void PassRequest();
   grpc::Status Parse(const grpc::ByteBuffer& request);
-  void AskDoorkeeper();
+  void RunInterceptor();
   void StartService();
   void TakeStaged();
   void PassResponse();
   void Conclude(const grpc::Status& status);
   void Abort(const grpc::Status& why, bool by_caller = false);
-  void TellCaller(LocalReply reply);
+  void NotifyCaller(LocalReply reply);
   void Release();
   absl::Duration elapsed() const { return channel_->runtime_->Now() - begun_; }
   // Returns whether the caller has received its status.
@@ -134,7 +134,7 @@ class LocalChannel::Running final : public LocalCall,
   // These are constant once the call has started.
   const std::shared_ptr<LocalChannel> channel_;
   const CallRoute route_;
-  const LocalTerms terms_;
+  const LocalCallOptions options_;
   const absl::Duration begun_;
   uint64_t number_ = 0;
 
@@ -155,14 +155,14 @@ class LocalChannel::Running final : public LocalCall,
   bool requests_closed_ = false;
   bool caller_reads_ = true;
   // Whether the interceptor or the service has the call, and will conclude it.
-  bool handed_on_ = false;
+  bool dispatched_ = false;
   bool reading_ = false;
   bool writing_ = false;
   bool concluded_ = false;
   bool released_ = false;
 };
 
-void LocalChannel::Running::Post(base::Runtime::Task step) {
+void LocalChannel::ActiveCall::Post(base::Runtime::Task step) {
   ++posted_;
   auto job = [self = shared_from_this(), step = std::move(step)]() mutable {
     if (self->released_) return;
@@ -174,7 +174,7 @@ void LocalChannel::Running::Post(base::Runtime::Task step) {
   static_cast<void>(channel_->pool_.TryPost(std::move(job), std::to_string(number_)));
 }
 
-void LocalChannel::Running::Begin() {
+void LocalChannel::ActiveCall::Begin() {
   route_.counts->started.Add();
   if (route_.method == nullptr) return Abort({grpc::StatusCode::UNIMPLEMENTED, ""});
   const absl::Duration left = TimeLeft();
@@ -186,21 +186,21 @@ void LocalChannel::Running::Begin() {
     });
   }
   binding_ = route_.method->bind(this);
-  if (route_.method->streams_requests) return AskDoorkeeper();
+  if (route_.method->streams_requests) return RunInterceptor();
   reading_ = true;
 }
 
 // Does whatever the last step has made possible.
-void LocalChannel::Running::Advance() {
+void LocalChannel::ActiveCall::Advance() {
   if (!ended() && reading_ && (requests_closed_ || !requests_.empty())) PassRequest();
   if (!ended() && caller_reads_ && response_.has_value()) PassResponse();
-  if (!ended() && caller_reads_ && concluded_) TellCaller(std::move(reply_));
+  if (!ended() && caller_reads_ && concluded_) NotifyCaller(std::move(reply_));
   if (!ended() || reactor_ == nullptr) return;
   if (std::exchange(reading_, false)) binding_->OnRead(false);
   if (std::exchange(writing_, false)) binding_->OnWritten(false);
 }
 
-void LocalChannel::Running::PassRequest() {
+void LocalChannel::ActiveCall::PassRequest() {
   const bool has_request = !requests_.empty();
   if (has_request) {
     const grpc::Status parsed = Parse(requests_.front());
@@ -210,11 +210,11 @@ void LocalChannel::Running::PassRequest() {
   }
   reading_ = false;
   if (route_.method->streams_requests) return binding_->OnRead(has_request);
-  if (has_request) return AskDoorkeeper();
+  if (has_request) return RunInterceptor();
   Abort({grpc::StatusCode::INTERNAL, "grpc: the request ends before its message does"});
 }
 
-grpc::Status LocalChannel::Running::Parse(const grpc::ByteBuffer& request) {
+grpc::Status LocalChannel::ActiveCall::Parse(const grpc::ByteBuffer& request) {
   const size_t limit = channel_->max_request_bytes_;
   if (request.Length() > limit) return MessageTooLarge(request.Length(), limit);
   grpc::Slice bytes;
@@ -228,35 +228,36 @@ grpc::Status LocalChannel::Running::Parse(const grpc::ByteBuffer& request) {
   return ToGrpc(parsed.status());
 }
 
-void LocalChannel::Running::AskDoorkeeper() {
-  handed_on_ = true;
-  const Doorkeeper* const keeper = route_.method->doorkeeper;
-  if (keeper == nullptr || keeper->LetsInAtOnce(this, binding_->request())) return StartService();
-  keeper->Consider(this, binding_->request(), [this](grpc::Status verdict) {
-    Post([this, verdict = std::move(verdict)] {
-      verdict.ok() ? StartService() : Conclude(verdict);
+void LocalChannel::ActiveCall::RunInterceptor() {
+  dispatched_ = true;
+  const CallInterceptor* const interceptor = route_.method->interceptor;
+  if (interceptor == nullptr || interceptor->AllowsImmediately(this, binding_->request()))
+    return StartService();
+  interceptor->CheckAsync(this, binding_->request(), [this](grpc::Status decision) {
+    Post([this, decision = std::move(decision)] {
+      decision.ok() ? StartService() : Conclude(decision);
     });
   });
 }
 
 // The service also gets a call that was cancelled meanwhile, so that the audit hook sees its end.
-void LocalChannel::Running::StartService() {
+void LocalChannel::ActiveCall::StartService() {
   reactor_ = binding_->Start();
   if (cancelled_) reactor_->OnCancel();
 }
 
-void LocalChannel::Running::TakeStaged() {
+void LocalChannel::ActiveCall::TakeStaged() {
   grpc::ByteBuffer message;
   message.Swap(&staged_);
   if (!message.Valid()) return Abort({grpc::StatusCode::INTERNAL, "the response is too large"});
   route_.counts->CountSent(message.Length());
-  if (message.Length() > terms_.max_response_bytes) {
-    return Abort(MessageTooLarge(message.Length(), terms_.max_response_bytes));
+  if (message.Length() > options_.max_response_bytes) {
+    return Abort(MessageTooLarge(message.Length(), options_.max_response_bytes));
   }
   if (!ended()) response_ = message;
 }
 
-void LocalChannel::Running::PassResponse() {
+void LocalChannel::ActiveCall::PassResponse() {
   if (on_response_ != nullptr) {
     caller_reads_ = false;
     on_response_(*this, *response_);
@@ -267,23 +268,23 @@ void LocalChannel::Running::PassResponse() {
   if (std::exchange(writing_, false)) binding_->OnWritten(true);
 }
 
-void LocalChannel::Running::Conclude(const grpc::Status& status) {
+void LocalChannel::ActiveCall::Conclude(const grpc::Status& status) {
   concluded_ = true;
   reply_.status = status;
   route_.counts->CountEnd(status.error_code(), elapsed());
 }
 
 // The caller gets no trailers, because the service may still be adding to them.
-void LocalChannel::Running::Abort(const grpc::Status& why, bool by_caller) {
+void LocalChannel::ActiveCall::Abort(const grpc::Status& why, bool by_caller) {
   if (ended()) return;
   cancelled_ = true;
-  if (!handed_on_) Conclude(why);
+  if (!dispatched_) Conclude(why);
   if (reactor_ != nullptr) reactor_->OnCancel();
-  TellCaller({.status = why, .cancelled = by_caller});
+  NotifyCaller({.status = why, .cancelled = by_caller});
 }
 
 // The callbacks are destroyed here, so they may own the caller's end of the call.
-void LocalChannel::Running::TellCaller(LocalReply reply) {
+void LocalChannel::ActiveCall::NotifyCaller(LocalReply reply) {
   if (alarm_.has_value()) channel_->runtime_->Cancel(*alarm_);
   requests_.clear();
   response_.reset();
@@ -292,10 +293,10 @@ void LocalChannel::Running::TellCaller(LocalReply reply) {
 }
 
 // The caller's handle may outlive the services, so this drops everything that belongs to them.
-void LocalChannel::Running::Release() {
+void LocalChannel::ActiveCall::Release() {
   released_ = true;
   if (reactor_ != nullptr) reactor_->OnDone();
-  set_witness(nullptr);
+  set_audit_hook(nullptr);
   binding_.reset();
   reply_.response.Clear();
   const std::lock_guard lock(channel_->mutex_);
@@ -310,24 +311,24 @@ LocalChannel::LocalChannel(base::Runtime* runtime, const std::vector<RpcService*
       max_request_bytes_(max_request_bytes),
       pool_(runtime, kLocalThreadName, kLocalThreads, SIZE_MAX, /*threads_per_caller=*/1) {}
 
-std::shared_ptr<LocalCall> LocalChannel::Call(std::string_view path, LocalTerms terms,
+std::shared_ptr<LocalCall> LocalChannel::Call(std::string_view path, LocalCallOptions options,
                                               grpc::ByteBuffer request, OnEnd on_end) {
-  auto call = std::make_shared<Running>(shared_from_this(), path, std::move(terms), nullptr,
-                                        std::move(on_end));
+  auto call = std::make_shared<ActiveCall>(shared_from_this(), path, std::move(options), nullptr,
+                                           std::move(on_end));
   call->unread_bytes_ = MemoryOfRequest(request);
   call->requests_.emplace_back().Swap(&request);
   call->requests_closed_ = true;
   return Start(std::move(call));
 }
 
-std::shared_ptr<LocalCall> LocalChannel::Open(std::string_view path, LocalTerms terms,
+std::shared_ptr<LocalCall> LocalChannel::Open(std::string_view path, LocalCallOptions options,
                                               OnResponse on_response, OnEnd on_end) {
-  return Start(std::make_shared<Running>(shared_from_this(), path, std::move(terms),
-                                         std::move(on_response), std::move(on_end)));
+  return Start(std::make_shared<ActiveCall>(shared_from_this(), path, std::move(options),
+                                            std::move(on_response), std::move(on_end)));
 }
 
 // Posts under the lock, so that Begin runs before the step that Stop posts.
-std::shared_ptr<LocalCall> LocalChannel::Start(std::shared_ptr<Running> call) {
+std::shared_ptr<LocalCall> LocalChannel::Start(std::shared_ptr<ActiveCall> call) {
   const std::lock_guard lock(mutex_);
   if (stopped_) return nullptr;
   call->number_ = ++last_number_;

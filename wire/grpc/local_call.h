@@ -35,7 +35,7 @@ namespace holdfast::server {
 
 using CallMetadata = std::vector<std::pair<std::string, std::string>>;
 
-struct LocalTerms {
+struct LocalCallOptions {
   // The client that the call is made for (Auth I3). If `caller` is anonymous, the auth interceptor
   // identifies it.
   Caller caller = {};
@@ -87,26 +87,26 @@ class LocalChannel : public std::enable_shared_from_this<LocalChannel> {
 
   // Starts a unary call. `path` is /package.Service/Method. After Stop, Call and Open return null
   // and invoke no callback.
-  std::shared_ptr<LocalCall> Call(std::string_view path, LocalTerms terms, grpc::ByteBuffer request,
-                                  OnEnd on_end);
+  std::shared_ptr<LocalCall> Call(std::string_view path, LocalCallOptions options,
+                                  grpc::ByteBuffer request, OnEnd on_end);
   // Starts a streaming call, and asks for the first response.
-  std::shared_ptr<LocalCall> Open(std::string_view path, LocalTerms terms, OnResponse on_response,
-                                  OnEnd on_end);
+  std::shared_ptr<LocalCall> Open(std::string_view path, LocalCallOptions options,
+                                  OnResponse on_response, OnEnd on_end);
 
   // Ends every call with UNAVAILABLE, and returns when the services have finished them all and no
   // callback is running. It is idempotent.
   void Stop();
 
  private:
-  class Running;
-  std::shared_ptr<LocalCall> Start(std::shared_ptr<Running> call);
+  class ActiveCall;
+  std::shared_ptr<LocalCall> Start(std::shared_ptr<ActiveCall> call);
 
   base::Runtime* const runtime_;
   const CallRoutes routes_;
   const size_t max_request_bytes_;
   base::Pool pool_;
   std::mutex mutex_;
-  std::map<uint64_t, std::shared_ptr<Running>> calls_;  // Keyed by call number.
+  std::map<uint64_t, std::shared_ptr<ActiveCall>> calls_;  // Keyed by call number.
   uint64_t last_number_ = 0;
   bool stopped_ = false;
   base::SteadyCondVar no_calls_;

@@ -16,14 +16,15 @@ std::string_view ViewOf(const grpc::Slice& slice) {
 
 }  // namespace
 
-Outgoing::Outgoing(const google::protobuf::MessageLite& message, size_t length)
+OutgoingMessages::OutgoingMessages(const google::protobuf::MessageLite& message, size_t length)
     : own_(MessagePrefix(length)) {
   own_.resize(kMessagePrefixBytes + length);
   static_cast<void>(message.SerializeWithCachedSizesToArray(
       reinterpret_cast<uint8_t*>(own_.data() + kMessagePrefixBytes)));
 }
 
-Outgoing::Outgoing(const grpc::ByteBuffer& message) : own_(MessagePrefix(message.Length())) {
+OutgoingMessages::OutgoingMessages(const grpc::ByteBuffer& message)
+    : own_(MessagePrefix(message.Length())) {
   if (message.Length() == 0) return;
   std::vector<grpc::Slice> slices;
   CHECK(message.Dump(&slices).ok());
@@ -36,8 +37,8 @@ Outgoing::Outgoing(const grpc::ByteBuffer& message) : own_(MessagePrefix(message
   shared_bytes_ = message.Length();
 }
 
-void Outgoing::Append(Outgoing next) {
-  CHECK(HasRoom());
+void OutgoingMessages::Append(OutgoingMessages next) {
+  CHECK(CanAppend());
   if (own_.empty()) {
     own_.swap(next.own_);
   } else {
@@ -47,7 +48,7 @@ void Outgoing::Append(Outgoing next) {
   shared_bytes_ = next.shared_bytes_;
 }
 
-size_t Outgoing::Take(std::span<char> into) {
+size_t OutgoingMessages::Take(std::span<char> into) {
   size_t moved = own_.copy(into.data(), into.size(), own_taken_);
   own_taken_ += moved;
   while (moved < into.size() && !shared_.empty()) {
@@ -64,9 +65,9 @@ size_t Outgoing::Take(std::span<char> into) {
   return moved;
 }
 
-void Outgoing::Clear() {
+void OutgoingMessages::Clear() {
   std::string().swap(own_);  // An assignment would keep the memory.
-  *this = Outgoing();
+  *this = OutgoingMessages();
 }
 
 }  // namespace holdfast::server

@@ -13,16 +13,16 @@
 
 namespace holdfast::server {
 
-class Outgoing {
+class OutgoingMessages {
  public:
   // Messages are copied together up to this size, so that they share frames and system calls.
   static constexpr size_t kGatherBytes = size_t{16} << 10;
 
-  Outgoing() = default;
+  OutgoingMessages() = default;
   // REQUIRES: `length` is what ByteSizeLong has just returned.
-  Outgoing(const google::protobuf::MessageLite& message, size_t length);
+  OutgoingMessages(const google::protobuf::MessageLite& message, size_t length);
   // A large message is not copied, so an event exists only once, however many watchers wait for it.
-  explicit Outgoing(const grpc::ByteBuffer& message);
+  explicit OutgoingMessages(const grpc::ByteBuffer& message);
 
   size_t size() const { return own_.size() - own_taken_ + shared_bytes_ - shared_taken_; }
   // These return the copied and the shared memory, which is held until the last byte is taken.
@@ -31,10 +31,10 @@ class Outgoing {
   // Returns a key that is equal for all buffers that share the same message, or null if nothing is
   // shared.
   const void* shared_key() const { return shared_.empty() ? nullptr : shared_.front().begin(); }
-  bool HasRoom() const { return own_.size() < kGatherBytes && shared_bytes_ == 0; }
+  bool CanAppend() const { return own_.size() < kGatherBytes && shared_bytes_ == 0; }
 
   // REQUIRES: CanAppend().
-  void Append(Outgoing next);
+  void Append(OutgoingMessages next);
   // Moves as many bytes as fit to `into`, and returns their number.
   size_t Take(std::span<char> into);
   void Clear();

@@ -13,29 +13,29 @@
 
 namespace holdfast::server {
 
-class ResponseRoom {
+class ResponseBudget {
  public:
-  using Place = std::list<EventLoop::Task>::iterator;
+  using Waiter = std::list<EventLoop::Task>::iterator;
 
-  explicit ResponseRoom(size_t bytes) : limit_(bytes) {}
+  explicit ResponseBudget(size_t bytes) : limit_(bytes) {}
 
   // HasCapacity, Acquire and Release are thread-safe.
-  bool HasRoom() const { return unsent_.load() < limit_; }
+  bool HasCapacity() const { return unsent_.load() < limit_; }
   // Counts a response of `bytes`, and returns the amount to pass to Release. A response counts as
   // at most about a third of the limit, so that a single large one does not block the other calls.
-  size_t Take(size_t bytes) {
+  size_t Acquire(size_t bytes) {
     const size_t weight = std::min(bytes, limit_ / 3 + 1);
     unsent_ += weight;
     return weight;
   }
-  void GiveBack(size_t weight) { unsent_ -= weight; }
+  void Release(size_t weight) { unsent_ -= weight; }
 
   // Only the connection's event loop may call the remaining methods. Wait queues `resume`, and
   // Remove takes it out of the queue again.
-  Place Wait(EventLoop::Task resume) { return waiting_.insert(waiting_.end(), std::move(resume)); }
-  EventLoop::Task Remove(Place place) {
-    EventLoop::Task resume = std::move(*place);
-    waiting_.erase(place);
+  Waiter Wait(EventLoop::Task resume) { return waiting_.insert(waiting_.end(), std::move(resume)); }
+  EventLoop::Task Remove(Waiter waiter) {
+    EventLoop::Task resume = std::move(*waiter);
+    waiting_.erase(waiter);
     return resume;
   }
   // Resumes the calls that have waited longest, if there is capacity. It is called whenever a call
@@ -43,7 +43,7 @@ class ResponseRoom {
   // forgotten. Resuming two at a time lets the number of running calls grow until the budget is
   // used up.
   void ResumeSome() {
-    for (int i = 0; i < 2 && !waiting_.empty() && HasRoom(); ++i) Remove(waiting_.begin())();
+    for (int i = 0; i < 2 && !waiting_.empty() && HasCapacity(); ++i) Remove(waiting_.begin())();
   }
 
  private:

@@ -24,24 +24,24 @@ namespace holdfast::server {
 // Decides whether a call may reach one method, for both network and local calls. The service gets
 // only the calls that its interceptor has allowed. `request` is null if the method takes a stream
 // of requests. Neither function may block.
-class Doorkeeper {
+class CallInterceptor {
  public:
-  virtual ~Doorkeeper() = default;
+  virtual ~CallInterceptor() = default;
   // Returns true if the call is allowed without waiting. Otherwise the caller must use CheckAsync.
-  virtual bool LetsInAtOnce(CallContext* context,
-                            const google::protobuf::Message* request) const = 0;
+  virtual bool AllowsImmediately(CallContext* context,
+                                 const google::protobuf::Message* request) const = 0;
   // CheckAsync decides the calls that AllowsImmediately did not allow. It calls `done` once, on any
   // thread, with OK or with the status that ends the call.
-  using Verdict = std::function<void(grpc::Status)>;
-  virtual void Consider(CallContext* context, const google::protobuf::Message* request,
-                        Verdict done) const = 0;
+  using DoneCallback = std::function<void(grpc::Status)>;
+  virtual void CheckAsync(CallContext* context, const google::protobuf::Message* request,
+                          DoneCallback done) const = 0;
 };
 
 struct RpcMethod {
   std::string path;  // /package.Service/Method
   bool streams_requests = false;
   std::function<std::unique_ptr<Binding>(BoundCall*)> bind;
-  const Doorkeeper* doorkeeper = nullptr;  // If null, every call is allowed.
+  const CallInterceptor* interceptor = nullptr;  // If null, every call is allowed.
 };
 
 class RpcService {
@@ -51,8 +51,8 @@ class RpcService {
   const std::deque<RpcMethod>& methods() const { return methods_; }
   // Sets the interceptor of the method at this index in methods(). Call it before the first call
   // arrives.
-  void SetDoorkeeper(size_t method, const Doorkeeper* keeper) {
-    methods_[method].doorkeeper = keeper;
+  void SetInterceptor(size_t method, const CallInterceptor* interceptor) {
+    methods_[method].interceptor = interceptor;
   }
 
  protected:

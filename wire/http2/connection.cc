@@ -21,7 +21,7 @@ constexpr int kRoundWrites = 4;
 // only has to be large enough to fill a high-latency network path.
 constexpr int32_t kConnectionWindowBytes = int32_t{16} << 20;
 // The HPACK table only needs to hold the few fields that responses repeat.
-constexpr size_t kAnswerTableBytes = 512;
+constexpr size_t kResponseTableBytes = 512;
 // The overhead that a header field counts in addition to its text (RFC 9113, 6.5.2).
 constexpr size_t kFieldBytes = 32;
 // Headers that decompress to this many times the limit are no accident, and are not read to the
@@ -29,15 +29,15 @@ constexpr size_t kFieldBytes = 32;
 constexpr size_t kHeadExcessMax = 4;
 // The same limit as in gRPC's servers.
 constexpr int kEarlyPingsMax = 2;
-constexpr std::chrono::seconds kBusyLook{1};
+constexpr std::chrono::seconds kBusyCheckInterval{1};
 // Waking a hibernated session costs a few page faults, so it should not hibernate between a
 // mirror's heartbeats.
-constexpr std::chrono::seconds kRestAfter{3};
-constexpr std::chrono::seconds kRevocationLook{10};
+constexpr std::chrono::seconds kHibernateAfter{3};
+constexpr std::chrono::seconds kRevocationCheckInterval{10};
 // How long to wait for calls that were in flight when the first GOAWAY was sent, if its ping is not
 // acknowledged.
 constexpr std::chrono::milliseconds kNoticeMax{200};
-constexpr std::chrono::seconds kLastWordMax{2};
+constexpr std::chrono::seconds kFinalGoAwayLinger{2};
 
 std::string_view View(const uint8_t* bytes, size_t length) {
   return {reinterpret_cast<const char*>(bytes), length};
@@ -67,8 +67,8 @@ bool EndsStream(const nghttp2_frame& frame) {
 
 struct Http2Connection::Callbacks {
   static Http2Connection& Of(void* user) { return *static_cast<Http2Connection*>(user); }
-  static int Verdict(void* user) {
-    return Of(user).fault_.has_value() ? NGHTTP2_ERR_CALLBACK_FAILURE : 0;
+  static int CallbackResult(void* user) {
+    return Of(user).error_.has_value() ? NGHTTP2_ERR_CALLBACK_FAILURE : 0;
   }
 
   static int BeginHead(nghttp2_session*, const nghttp2_frame* frame, void* user) {
@@ -76,17 +76,17 @@ struct Http2Connection::Callbacks {
     self.head_stream_ = frame->hd.stream_id;
     self.head_ = {};
     self.head_bytes_ = 0;
-    self.head_until_ = self.now() + self.worker_->limits.head_max;
+    self.head_deadline_ = self.now() + self.worker_->limits.head_max;
     return 0;
   }
   static int Field(nghttp2_session*, const nghttp2_frame*, const uint8_t* name, size_t name_bytes,
                    const uint8_t* value, size_t value_bytes, uint8_t, void* user) {
     Of(user).OnField(View(name, name_bytes), View(value, value_bytes));
-    return Verdict(user);
+    return CallbackResult(user);
   }
   static int Frame(nghttp2_session*, const nghttp2_frame* frame, void* user) {
     Of(user).OnFrame(*frame);
-    return Verdict(user);
+    return CallbackResult(user);
   }
   // Go's gRPC client names one of its own streams in its last GOAWAY, which nghttp2 would treat as
   // a protocol error. nghttp2 keeps the first reason that is given for ending a session.
@@ -116,12 +116,12 @@ struct Http2Connection::Callbacks {
     Of(user).OnStreamClosed(id);
     return 0;
   }
-  static ssize_t Produce(nghttp2_session*, int32_t id, uint8_t* into, size_t room, uint32_t* flags,
-                         nghttp2_data_source*, void* user) {
+  static ssize_t Produce(nghttp2_session*, int32_t id, uint8_t* into, size_t capacity,
+                         uint32_t* flags, nghttp2_data_source*, void* user) {
     using Produced = Http2Stream::Produced;
     const auto stream = Of(user).Find(id);
     if (stream == nullptr) return NGHTTP2_ERR_DEFERRED;  // Its RST_STREAM is already queued.
-    const Produced produced = stream->Produce({reinterpret_cast<char*>(into), room});
+    const Produced produced = stream->Produce({reinterpret_cast<char*>(into), capacity});
     if (produced.then == Produced::kMore && produced.bytes == 0) return NGHTTP2_ERR_DEFERRED;
     if (produced.then != Produced::kMore) *flags |= NGHTTP2_DATA_FLAG_EOF;
     if (produced.then == Produced::kTrailers) *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
@@ -147,29 +147,31 @@ struct Http2Connection::Callbacks {
 };
 
 void Http2Worker::Sweep() {
-  if (!std::exchange(sweeping_until, loop->now()).has_value()) SweepOn();
-  ledger->ShedIfOver(loop->now());
+  if (!std::exchange(sweeping_until, loop->now()).has_value()) ContinueSweep();
+  tracker->ShedIfOver(loop->now());
 }
 
-void Http2Worker::SweepOn() {
-  constexpr int kLooksAtOnce = 16;
-  for (int done = 0; !looks.empty() && looks.begin()->first <= sweeping_until; ++done) {
-    if (done == kLooksAtOnce) return loop->AddChore([this] { SweepOn(); });
-    const std::shared_ptr<Http2Connection> connection = looks.begin()->second->shared_from_this();
-    looks.erase(looks.begin());
-    connection->next_look_ = Http2Stream::Time::max();
-    connection->Look();
+void Http2Worker::ContinueSweep() {
+  constexpr int kChecksAtOnce = 16;
+  for (int done = 0; !deadline_checks.empty() && deadline_checks.begin()->first <= sweeping_until;
+       ++done) {
+    if (done == kChecksAtOnce) return loop->AddChore([this] { ContinueSweep(); });
+    const std::shared_ptr<Http2Connection> connection =
+        deadline_checks.begin()->second->shared_from_this();
+    deadline_checks.erase(deadline_checks.begin());
+    connection->next_check_ = Http2Stream::Time::max();
+    connection->CheckDeadlines();
   }
   sweeping_until.reset();
 }
 
 void Http2Connection::Open(Http2Worker* worker, Socket socket) {
   std::shared_ptr<Http2Connection> self(new Http2Connection(worker, std::move(socket)));
-  self->account_ = std::make_shared<Ledger::Account>(
-      worker->ledger, Remote::Of(self->socket_.fd()), self->socket_.CertificateName(),
-      [worker, weak = self->weak_from_this()](Ledger::Order order) {
-        worker->loop->Post([weak, order] {
-          if (const auto present = weak.lock()) present->Obey(order);
+  self->account_ = std::make_shared<ConnectionTracker::Account>(
+      worker->tracker, RemoteAddress::Of(self->socket_.fd()), self->socket_.CertificateName(),
+      [worker, weak = self->weak_from_this()](ConnectionTracker::Action action) {
+        worker->loop->Post([weak, action] {
+          if (const auto present = weak.lock()) present->HandleAction(action);
         });
       });
   worker->loop->Post(
@@ -188,7 +190,7 @@ void Http2Connection::Start() {
   CHECK(nghttp2_option_new(&option) == 0);
   nghttp2_option_set_no_auto_window_update(option, 1);
   nghttp2_option_set_no_closed_streams(option, 1);
-  nghttp2_option_set_max_deflate_dynamic_table_size(option, kAnswerTableBytes);
+  nghttp2_option_set_max_deflate_dynamic_table_size(option, kResponseTableBytes);
   nghttp2_option_set_no_http_messaging(option, 1);  // head_rules.h does these checks instead.
   // nghttp2's own limits are set higher, so that CountWaste acts first and tells the client the
   // reason.
@@ -208,15 +210,15 @@ void Http2Connection::Start() {
                                         kConnectionWindowBytes);
   charge_.emplace(account_.get());
   account_->SetIdle(now());
-  head_until_ = now() + limits.head_max;
-  socket_.ReadAhead();
+  head_deadline_ = now() + limits.head_max;
+  socket_.EnableReadAhead();
   Flush();
   Read();
 }
 
 void Http2Connection::OnEvents(uint32_t events) {
   if (state_ == State::kLingering) {
-    if (!socket_.Discard()) Close();
+    if (!socket_.DiscardInput()) Close();
     return;
   }
   if ((events & (EPOLLERR | EPOLLHUP)) != 0) return Close();
@@ -232,18 +234,18 @@ void Http2Connection::OnEvents(uint32_t events) {
 
 void Http2Connection::Read() {
   if (!serving() || !unsent_.empty()) return;
-  if (shares_->work.has_backlog()) return ReadSoon();
+  if (shared_state_->work.has_backlog()) return ReadSoon();
   std::array<char, kRoundReadBytes> bytes;
-  const Socket::Moved count = socket_.Read(bytes);
+  const Socket::IoResult count = socket_.Read(bytes);
   if (!count.has_value()) return Close();
   if (socket_.HasPending()) ReadSoon();
   if (*count == 0) return;
-  last_moved_ = now();
+  last_activity_ = now();
   const ssize_t result =
       nghttp2_session_mem_recv(session_->get(), Bytes({bytes.data(), *count}), *count);
   if (result >= 0) return FlushSoon();
-  Fail(fault_.value_or(Fault{Refusals::kProtocol, NGHTTP2_PROTOCOL_ERROR,
-                             nghttp2_strerror(static_cast<int>(result))}));
+  Fail(error_.value_or(ConnectionError{Refusals::kProtocol, NGHTTP2_PROTOCOL_ERROR,
+                                       nghttp2_strerror(static_cast<int>(result))}));
 }
 
 void Http2Connection::ReadSoon() {
@@ -277,8 +279,8 @@ void Http2Connection::Flush() {
   flush_due_ = false;
   if (more) FlushSoon();
   charge_->Set(session_->grown_bytes() + head_.bytes() + unsent_.size());
-  worker_->ledger->ShedIfOver(now());
-  LookAt(now() + kBusyLook);
+  worker_->tracker->ShedIfOver(now());
+  ScheduleCheck(now() + kBusyCheckInterval);
   if (unsent_.empty() && nghttp2_session_want_read(session_->get()) == 0 &&
       nghttp2_session_want_write(session_->get()) == 0) {
     Linger(worker_->limits.stall_max);
@@ -286,72 +288,72 @@ void Http2Connection::Flush() {
 }
 
 bool Http2Connection::Write(std::string_view bytes) {
-  const Socket::Moved count = socket_.Write(bytes);
+  const Socket::IoResult count = socket_.Write(bytes);
   if (!count.has_value()) {
     Close();
     return false;
   }
-  if (*count > 0) last_moved_ = now();
+  if (*count > 0) last_activity_ = now();
   if (*count == bytes.size()) return true;
   unsent_ = bytes.substr(*count);
   worker_->loop->Change(socket_.fd(), EPOLLOUT);
   return false;
 }
 
-void Http2Connection::LookAt(Time time) {
+void Http2Connection::ScheduleCheck(Time time) {
   time = std::max(time, now() + Time::duration(1));  // Not again in the current sweep.
-  if (time >= next_look_) return;
-  worker_->looks.erase({next_look_, this});
-  next_look_ = time;
-  worker_->looks.emplace(time, this);
+  if (time >= next_check_) return;
+  worker_->deadline_checks.erase({next_check_, this});
+  next_check_ = time;
+  worker_->deadline_checks.emplace(time, this);
 }
 
-void Http2Connection::Look() {
+void Http2Connection::CheckDeadlines() {
   if (state_ == State::kLingering) {
-    return now() >= state_until_ || socket_.Delivered() ? Close() : LookAt(now());
+    return now() >= state_deadline_ || socket_.AllAcknowledged() ? Close() : ScheduleCheck(now());
   }
-  if (socket_.Revoked()) {
+  if (socket_.CertificateRevoked()) {
     return Fail({Refusals::kRevoked, NGHTTP2_INADEQUATE_SECURITY, "certificate_revoked"});
   }
   // While reading is paused, the rest of the headers may be waiting in the socket.
-  const Time until = unsent_.empty() ? head_until_ : last_moved_ + worker_->limits.stall_max;
+  const Time until = unsent_.empty() ? head_deadline_ : last_activity_ + worker_->limits.stall_max;
   if (now() >= until) return Fail({Refusals::kTime, NGHTTP2_ENHANCE_YOUR_CALM, "too_slow"});
-  if (now() >= state_until_) GoAway(NGHTTP2_NO_ERROR, "server_stops");
-  Time next = std::min(until, state_until_);
-  for (const auto& stream : Streams()) next = std::min(next, stream->Look(now()));
-  if (now() < last_moved_ + kRestAfter) {
-    next = std::min(next, now() + kBusyLook);
+  if (now() >= state_deadline_) GoAway(NGHTTP2_NO_ERROR, "server_stops");
+  Time next = std::min(until, state_deadline_);
+  for (const auto& stream : Streams()) next = std::min(next, stream->CheckDeadlines(now()));
+  if (now() < last_activity_ + kHibernateAfter) {
+    next = std::min(next, now() + kBusyCheckInterval);
   } else {
-    session_->Rest();
+    session_->Hibernate();
     if (streams_.empty()) streams_.rehash(0);
   }
-  LookAt(socket_.tls() ? std::min(next, now() + kRevocationLook) : next);
+  ScheduleCheck(socket_.tls() ? std::min(next, now() + kRevocationCheckInterval) : next);
 }
 
-void Http2Connection::Obey(Ledger::Order order) {
+void Http2Connection::HandleAction(ConnectionTracker::Action action) {
   Start();  // Its start may still be queued.
-  if (!serving()) return order == Ledger::Order::kDrain ? void() : Close();
-  switch (order) {
-    case Ledger::Order::kMakeRoom:
+  if (!serving()) return action == ConnectionTracker::Action::kDrain ? void() : Close();
+  switch (action) {
+    case ConnectionTracker::Action::kEvictIdle:
       // A call may have arrived since the connection was chosen, or its last response may be in
       // flight.
-      if (!streams_.empty() || !unsent_.empty() || !socket_.Delivered()) {
+      if (!streams_.empty() || !unsent_.empty() || !socket_.AllAcknowledged()) {
         return GoAway(NGHTTP2_NO_ERROR, "too_many_connections");
       }
-      SayLastWord(NGHTTP2_NO_ERROR, "too_many_connections");
+      WriteFinalGoAway(NGHTTP2_NO_ERROR, "too_many_connections");
       return Close();
-    case Ledger::Order::kShed:
+    case ConnectionTracker::Action::kShed:
       return Fail({Refusals::kBytes, NGHTTP2_ENHANCE_YOUR_CALM, "too_many_bytes"});
-    case Ledger::Order::kDrain:
+    case ConnectionTracker::Action::kDrain:
       for (const auto& stream : Streams()) stream->OnDrain();
       if (state_ != State::kOpen) return;
       // Once the ping is acknowledged, no new call can be in flight (Wire W6).
-      state_ = State::kNoticed;
-      state_until_ = now() + kNoticeMax;
+      state_ = State::kShutdownNotified;
+      state_deadline_ = now() + kNoticeMax;
       nghttp2_submit_shutdown_notice(session_->get());
-      LookAt(state_until_);
+      ScheduleCheck(state_deadline_);
       return FlushSoon();
-    case Ledger::Order::kCut:
+    case ConnectionTracker::Action::kClose:
       Flush();
       return Close();
   }
@@ -365,25 +367,25 @@ void Http2Connection::OnField(std::string_view name, std::string_view value) {
   }
   head_.too_large = true;
   if (head_bytes_ > kHeadExcessMax * limits.max_head_bytes) {
-    fault_ = {Refusals::kProtocol, NGHTTP2_ENHANCE_YOUR_CALM, "too_many_headers"};
+    error_ = {Refusals::kProtocol, NGHTTP2_ENHANCE_YOUR_CALM, "too_many_headers"};
   }
 }
 
 void Http2Connection::OnFrame(const nghttp2_frame& frame) {
-  head_until_ = Time::max();
+  head_deadline_ = Time::max();
   if (frame.hd.type == NGHTTP2_PING) OnPing((frame.hd.flags & NGHTTP2_FLAG_ACK) != 0);
   if (frame.hd.type == NGHTTP2_HEADERS) OnHead(frame.headers);
   if (!EndsStream(frame)) return;
   const auto stream = Find(frame.hd.stream_id);
   if (stream == nullptr) return;
-  if (stream->bytes_to_come_.value_or(0) > 0) return RefuseMalformed(frame.hd.stream_id);
+  if (stream->remaining_body_bytes_.value_or(0) > 0) return RefuseMalformed(frame.hd.stream_id);
   stream->OnRequestEnd();
 }
 
 void Http2Connection::OnData(int32_t id, std::string_view bytes) {
   const auto stream = Find(id);
   if (stream == nullptr) return;
-  if (std::optional<uint64_t>& left = stream->bytes_to_come_; left.has_value()) {
+  if (std::optional<uint64_t>& left = stream->remaining_body_bytes_; left.has_value()) {
     if (bytes.size() > *left) return RefuseMalformed(id);
     *left -= bytes.size();
   }
@@ -391,7 +393,7 @@ void Http2Connection::OnData(int32_t id, std::string_view bytes) {
 }
 
 void Http2Connection::RefuseMalformed(int32_t id) {
-  worker_->refusals->Tell(Refusals::kProtocol, account_->remote(), "a malformed request");
+  worker_->refusals->Record(Refusals::kProtocol, account_->remote(), "a malformed request");
   Reset(id, NGHTTP2_PROTOCOL_ERROR);
   CountWaste(1);
 }
@@ -410,26 +412,26 @@ void Http2Connection::OnHead(const nghttp2_headers& frame) {
   std::optional<uint64_t> content_length;
   if (!IsWellFormedHead(head, &content_length)) return RefuseMalformed(id);
   // Send all responses round-robin, so that a snapshot does not delay the calls that came after it.
-  const nghttp2_extpri in_turn = {.urgency = NGHTTP2_EXTPRI_DEFAULT_URGENCY, .inc = 1};
-  nghttp2_session_change_extpri_stream_priority(session_->get(), id, &in_turn, 1);
+  const nghttp2_extpri round_robin = {.urgency = NGHTTP2_EXTPRI_DEFAULT_URGENCY, .inc = 1};
+  nghttp2_session_change_extpri_stream_priority(session_->get(), id, &round_robin, 1);
   const std::shared_ptr<Http2Stream> stream = worker_->new_stream(this, id, std::move(head));
-  stream->bytes_to_come_ = content_length;
+  stream->remaining_body_bytes_ = content_length;
   streams_.emplace(id, stream);
   account_->SetBusy();
   stream->OnHead();
 }
 
 // Uses gRPC's rule and its exact message, which makes gRPC clients ping less often (Wire W6).
-void Http2Connection::OnPing(bool is_answer) {
-  if (is_answer) {
-    if (state_ == State::kNoticed) GoAway(NGHTTP2_NO_ERROR, "server_stops");
+void Http2Connection::OnPing(bool is_ack) {
+  if (is_ack) {
+    if (state_ == State::kShutdownNotified) GoAway(NGHTTP2_NO_ERROR, "server_stops");
     return;
   }
   const std::optional<Time> before = std::exchange(last_ping_, now());
   if (!before.has_value() || now() - *before >= worker_->limits.ping_pause_min) {
     early_pings_ = 0;
   } else if (++early_pings_ > kEarlyPingsMax) {
-    fault_ = {Refusals::kPings, NGHTTP2_ENHANCE_YOUR_CALM, "too_many_pings"};
+    error_ = {Refusals::kPings, NGHTTP2_ENHANCE_YOUR_CALM, "too_many_pings"};
   }
 }
 
@@ -441,14 +443,14 @@ void Http2Connection::OnFrameSent(const nghttp2_frame& frame) {
     if (nghttp2_session_get_stream_remote_close(session_->get(), id) == 0) {
       nghttp2_submit_rst_stream(session_->get(), NGHTTP2_FLAG_NONE, id, NGHTTP2_NO_ERROR);
     }
-    Detach(id, /*answered=*/true);
+    Detach(id, /*response_sent=*/true);
   } else if (frame.hd.type == NGHTTP2_GOAWAY) {
     const uint32_t error = frame.goaway.error_code;
     // nghttp2 has sent this GOAWAY by itself.
-    if (error != NGHTTP2_NO_ERROR && state_ != State::kGoing) {
-      worker_->refusals->Tell(Refusals::kProtocol, account_->remote(),
-                              nghttp2_http2_strerror(error));
-    } else if (state_ == State::kNoticed) {
+    if (error != NGHTTP2_NO_ERROR && state_ != State::kDraining) {
+      worker_->refusals->Record(Refusals::kProtocol, account_->remote(),
+                                nghttp2_http2_strerror(error));
+    } else if (state_ == State::kShutdownNotified) {
       // The ping cannot be submitted earlier, because it would overtake the queued GOAWAY.
       nghttp2_submit_ping(session_->get(), NGHTTP2_FLAG_NONE, nullptr);
     }
@@ -457,16 +459,17 @@ void Http2Connection::OnFrameSent(const nghttp2_frame& frame) {
 
 void Http2Connection::OnStreamClosed(int32_t id) {
   // If a stream ends while its trailers are being received, they never complete.
-  if (id == head_stream_) head_until_ = Time::max();
-  if (Detach(id, /*answered=*/false)) CountWaste(1);
+  if (id == head_stream_) head_deadline_ = Time::max();
+  if (Detach(id, /*response_sent=*/false)) CountWaste(1);
 }
 
 void Http2Connection::CountWaste(uint32_t resets) {
   const Http2Limits& limits = worker_->limits;
   const Time::duration each = Time::duration(std::chrono::seconds(1)) / limits.resets_per_second;
-  waste_paid_at_ = std::max(waste_paid_at_, now()) + resets * each;
-  if (waste_paid_at_ - now() <= limits.resets_at_once * each || state_ == State::kGoing) return;
-  worker_->refusals->Tell(Refusals::kResets, account_->remote(), "too_many_resets");
+  resets_paid_off_at_ = std::max(resets_paid_off_at_, now()) + resets * each;
+  if (resets_paid_off_at_ - now() <= limits.resets_at_once * each || state_ == State::kDraining)
+    return;
+  worker_->refusals->Record(Refusals::kResets, account_->remote(), "too_many_resets");
   GoAway(NGHTTP2_ENHANCE_YOUR_CALM, "too_many_resets");
 }
 
@@ -482,11 +485,11 @@ std::vector<std::shared_ptr<Http2Stream>> Http2Connection::Streams() const {
   return all;
 }
 
-bool Http2Connection::Detach(int32_t id, bool answered) {
+bool Http2Connection::Detach(int32_t id, bool response_sent) {
   const auto entry = streams_.extract(id);
   if (entry.empty()) return false;
   if (streams_.empty()) account_->SetIdle(now());
-  entry.mapped()->OnClosed(answered);
+  entry.mapped()->OnClosed(response_sent);
   return true;
 }
 
@@ -524,43 +527,44 @@ void Http2Connection::Consume(int32_t id, size_t bytes) {
 void Http2Connection::Reset(int32_t id, uint32_t error) {
   nghttp2_submit_rst_stream(session_->get(), NGHTTP2_FLAG_NONE, id, error);
   FlushSoon();
-  Detach(id, /*answered=*/false);
+  Detach(id, /*response_sent=*/false);
 }
 
 void Http2Connection::GoAway(uint32_t error, std::string_view why) {
-  if (std::exchange(state_, State::kGoing) == State::kGoing) return;
-  state_until_ = Time::max();
+  if (std::exchange(state_, State::kDraining) == State::kDraining) return;
+  state_deadline_ = Time::max();
   last_stream_ = nghttp2_session_get_last_proc_stream_id(session_->get());
   nghttp2_submit_goaway(session_->get(), NGHTTP2_FLAG_NONE, last_stream_, error, Bytes(why),
                         why.size());
   FlushSoon();
 }
 
-void Http2Connection::Fail(const Fault& fault) {
-  worker_->refusals->Tell(fault.reason, account_->remote(), fault.why);
-  SayLastWord(fault.error, fault.why);
-  Linger(kLastWordMax);
+void Http2Connection::Fail(const ConnectionError& failure) {
+  worker_->refusals->Record(failure.reason, account_->remote(), failure.why);
+  WriteFinalGoAway(failure.error, failure.why);
+  Linger(kFinalGoAwayLinger);
 }
 
 // Bypasses the nghttp2 session, which may be broken. It does not wait for a client that does not
 // read.
-void Http2Connection::SayLastWord(uint32_t error, std::string_view why) {
+void Http2Connection::WriteFinalGoAway(uint32_t error, std::string_view why) {
   const int32_t last = nghttp2_session_get_last_proc_stream_id(session_->get());
   socket_.Write(unsent_ + GoAwayFrame(std::min(last, last_stream_), error, why));
 }
 
-void Http2Connection::Linger(Time::duration at_most) {
+void Http2Connection::Linger(Time::duration timeout) {
   EndSession();
   state_ = State::kLingering;
-  state_until_ = now() + at_most;
+  state_deadline_ = now() + timeout;
   socket_.EndWriting();
   worker_->loop->Change(socket_.fd(), EPOLLIN);
-  LookAt(now() + EventLoop::kSweepInterval);
+  ScheduleCheck(now() + EventLoop::kSweepInterval);
 }
 
 void Http2Connection::EndSession() {
   account_->SetClosed();
-  for (const auto& [id, stream] : std::exchange(streams_, {})) stream->OnClosed(/*answered=*/false);
+  for (const auto& [id, stream] : std::exchange(streams_, {}))
+    stream->OnClosed(/*response_sent=*/false);
   session_.reset();
   std::string().swap(unsent_);
   charge_.reset();
@@ -569,7 +573,7 @@ void Http2Connection::EndSession() {
 void Http2Connection::Close() {
   if (std::exchange(state_, State::kClosed) == State::kClosed) return;
   EndSession();
-  worker_->looks.erase({next_look_, this});
+  worker_->deadline_checks.erase({next_check_, this});
   worker_->loop->Forget(socket_.fd());
   socket_ = Socket();
 }

@@ -42,16 +42,16 @@ struct Http2Worker {
   // Checks the deadlines of every connection whose scheduled check is due.
   void Sweep();
   // Checks a few of those connections, and leaves the rest to a low-priority task of the loop.
-  void SweepOn();
+  void ContinueSweep();
 
   Http2Limits limits;
-  Ledger* ledger = nullptr;
+  ConnectionTracker* tracker = nullptr;
   Refusals* refusals = nullptr;
   std::function<std::shared_ptr<Http2Stream>(Http2Connection*, int32_t id, Http2Head)> new_stream;
   std::shared_ptr<EventLoop> loop;
-  std::optional<FairWork> fair_work;  // Shares the time of `loop` between the connections.
+  std::optional<FairScheduler> scheduler;  // Shares the time of `loop` between the connections.
   // The next deadline check of each connection that has a deadline. Idle connections cost no time.
-  std::set<std::pair<Http2Stream::Time, Http2Connection*>> looks;
+  std::set<std::pair<Http2Stream::Time, Http2Connection*>> deadline_checks;
   // Set while a sweep is in progress, which covers the checks up to this time.
   std::optional<Http2Stream::Time> sweeping_until = std::nullopt;
   // For each shared message, the number of calls that wait to send it. Each is charged its share of
@@ -61,10 +61,10 @@ struct Http2Worker {
 };
 
 // The state that the calls of one connection share. The calls may outlive the connection.
-struct CallShares {
-  explicit CallShares(const Http2Limits& limits) : room(limits.max_unsent_bytes) {}
-  FairWork::Caller work;
-  ResponseRoom room;
+struct SharedCallState {
+  explicit SharedCallState(const Http2Limits& limits) : response_budget(limits.max_unsent_bytes) {}
+  FairScheduler::Caller work;
+  ResponseBudget response_budget;
 };
 
 class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
@@ -77,11 +77,11 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
 
   // The remaining public methods are for the connection's streams. `id` is the stream id.
   Http2Worker* worker() const { return worker_; }
-  const std::shared_ptr<Ledger::Account>& account() const { return account_; }
-  const std::shared_ptr<CallShares>& shares() const { return shares_; }
+  const std::shared_ptr<ConnectionTracker::Account>& account() const { return account_; }
+  const std::shared_ptr<SharedCallState>& shared_state() const { return shared_state_; }
   const Socket& socket() const { return socket_; }
   // A reference count of the connection's non-gRPC requests in flight: each holds one copy.
-  std::weak_ptr<const void>& http_ticket() { return http_ticket_; }
+  std::weak_ptr<const void>& http_request_refs() { return http_request_refs_; }
   // Sends "100 Continue" to a client that waits for it before it sends its body.
   void SendContinue(int32_t id);
   void SendHead(int32_t id, const Http2Fields& fields, bool has_body);
@@ -95,7 +95,7 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   void Reset(int32_t id, uint32_t error = NGHTTP2_CANCEL);
   // Schedules a check of the connection's and its streams' deadlines for `time`, unless an earlier
   // one is scheduled.
-  void LookAt(Time time);
+  void ScheduleCheck(Time time);
   // Counts useless work that the client has caused, in units of reset streams. A client that
   // exceeds the rate limit gets a GOAWAY.
   void CountWaste(uint32_t resets);
@@ -103,8 +103,8 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
  private:
   friend struct Http2Worker;
   struct Callbacks;
-  enum class State { kOpen, kNoticed, kGoing, kLingering, kClosed };
-  struct Fault {
+  enum class State { kOpen, kShutdownNotified, kDraining, kLingering, kClosed };
+  struct ConnectionError {
     Refusals::Reason reason;
     uint32_t error;
     std::string_view why;  // Must point to a string constant.
@@ -123,8 +123,8 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   void Flush();
   // Returns false if the socket is full or the connection has closed.
   bool Write(std::string_view bytes);
-  void Look();
-  void Obey(Ledger::Order order);
+  void CheckDeadlines();
+  void HandleAction(ConnectionTracker::Action action);
 
   // nghttp2's callbacks call these. Those that detect an error store it in `error_`.
   void OnField(std::string_view name, std::string_view value);
@@ -132,53 +132,54 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   void OnHead(const nghttp2_headers& frame);
   void OnData(int32_t id, std::string_view bytes);
   void RefuseMalformed(int32_t id);
-  void OnPing(bool is_answer);
+  void OnPing(bool is_ack);
   void OnFrameSent(const nghttp2_frame& frame);
   void OnStreamClosed(int32_t id);
 
   std::shared_ptr<Http2Stream> Find(int32_t id) const;
   std::vector<std::shared_ptr<Http2Stream>> Streams() const;
   // Removes the stream and calls its OnClosed. Returns false if there is no such stream.
-  bool Detach(int32_t id, bool answered);
+  bool Detach(int32_t id, bool response_sent);
 
   // Sends a GOAWAY, and lets the open streams continue.
   void GoAway(uint32_t error, std::string_view why);
   // Sends a GOAWAY, and aborts the open streams.
-  void Fail(const Fault& fault);
-  void SayLastWord(uint32_t error, std::string_view why);
-  void Linger(Time::duration at_most);
+  void Fail(const ConnectionError& failure);
+  void WriteFinalGoAway(uint32_t error, std::string_view why);
+  void Linger(Time::duration timeout);
   void EndSession();
   void Close();
 
   Http2Worker* const worker_;
   Socket socket_;
-  std::shared_ptr<Ledger::Account> account_;
-  const std::shared_ptr<CallShares> shares_ = std::make_shared<CallShares>(worker_->limits);
-  std::optional<Ledger::Charge> charge_;
+  std::shared_ptr<ConnectionTracker::Account> account_;
+  const std::shared_ptr<SharedCallState> shared_state_ =
+      std::make_shared<SharedCallState>(worker_->limits);
+  std::optional<ConnectionTracker::Charge> charge_;
   std::optional<Http2Session> session_;
   absl::flat_hash_map<int32_t, std::shared_ptr<Http2Stream>> streams_;
-  std::weak_ptr<const void> http_ticket_;
+  std::weak_ptr<const void> http_request_refs_;
   bool started_ = false;
   State state_ = State::kOpen;
-  Time state_until_ = Time::max();   // When kShutdownNotified or kLingering ends.
-  int32_t last_stream_ = INT32_MAX;  // The last stream id that was sent in a GOAWAY.
-  std::optional<Fault> fault_;
+  Time state_deadline_ = Time::max();  // When kShutdownNotified or kLingering ends.
+  int32_t last_stream_ = INT32_MAX;    // The last stream id that was sent in a GOAWAY.
+  std::optional<ConnectionError> error_;
 
   // The header block that is being received. The protocol allows only one at a time.
   int32_t head_stream_ = 0;
   Http2Head head_;
   size_t head_bytes_ = 0;
-  Time head_until_ = Time::max();  // Its deadline. Initially, the deadline of the preface.
+  Time head_deadline_ = Time::max();  // Its deadline. Initially, the deadline of the preface.
 
   std::string unsent_;  // The bytes that the socket did not accept.
   bool flush_due_ = false;
   bool read_due_ = false;
-  Time last_moved_;  // When bytes were last read or written.
-  Time next_look_ = Time::max();
+  Time last_activity_;  // When bytes were last read or written.
+  Time next_check_ = Time::max();
 
   std::optional<Time> last_ping_;  // The last ping since the client was last sent headers or data.
   int early_pings_ = 0;
-  Time waste_paid_at_;  // When the counted resets will have been paid off at the allowed rate.
+  Time resets_paid_off_at_;  // When the counted resets will have been paid off at the allowed rate.
 };
 
 }  // namespace holdfast::server

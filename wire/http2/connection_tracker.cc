@@ -14,41 +14,42 @@ constexpr std::chrono::milliseconds kShedPause{20};
 
 }  // namespace
 
-Ledger::Account::Account(Ledger* ledger, Remote remote, std::string certificate_name,
-                         std::function<void(Order)> obey)
-    : ledger_(ledger),
+ConnectionTracker::Account::Account(ConnectionTracker* tracker, RemoteAddress remote,
+                                    std::string certificate_name,
+                                    std::function<void(Action)> on_action)
+    : tracker_(tracker),
       remote_(std::move(remote)),
       certificate_name_(std::move(certificate_name)),
-      obey_(std::move(obey)) {
-  const std::lock_guard lock(ledger_->mutex_);
-  number_ = ++ledger_->last_number_;
-  ledger_->accounts_[number_] = this;
+      on_action_(std::move(on_action)) {
+  const std::lock_guard lock(tracker_->mutex_);
+  number_ = ++tracker_->last_number_;
+  tracker_->accounts_[number_] = this;
 }
 
-Ledger::Account::~Account() {
-  const std::lock_guard lock(ledger_->mutex_);
-  ledger_->accounts_.erase(number_);
-  if (ledger_->accounts_.empty()) ledger_->none_.notify_all();
+ConnectionTracker::Account::~Account() {
+  const std::lock_guard lock(tracker_->mutex_);
+  tracker_->accounts_.erase(number_);
+  if (tracker_->accounts_.empty()) tracker_->emptied_.notify_all();
 }
 
-bool Ledger::Account::Full() const {
+bool ConnectionTracker::Account::Full() const {
   const size_t weight = weight_.load(std::memory_order_relaxed);
-  return weight > ledger_->max_connection_bytes_ ||
-         (weight > kModestBytes && ledger_->bytes() > ledger_->max_bytes_);
+  return weight > tracker_->max_connection_bytes_ ||
+         (weight > kModestBytes && tracker_->bytes() > tracker_->max_bytes_);
 }
 
-void Ledger::Charge::Set(size_t bytes) {
+void ConnectionTracker::Charge::Set(size_t bytes) {
   const size_t before = std::exchange(bytes_, bytes);
   if (before == bytes) return;
-  Ledger& ledger = *account_->ledger_;
-  const size_t most = ledger.max_connection_bytes_ / 4;
+  ConnectionTracker& tracker = *account_->tracker_;
+  const size_t max_weight = tracker.max_connection_bytes_ / 4;
   // The arithmetic is unsigned, so a negative difference wraps around and subtracts.
-  account_->weight_ += std::min(bytes, most) - std::min(before, most);
+  account_->weight_ += std::min(bytes, max_weight) - std::min(before, max_weight);
   account_->bytes_ += bytes - before;
-  ledger.bytes_ += bytes - before;
+  tracker.bytes_ += bytes - before;
 }
 
-Ledger::Account* Ledger::Idlest() {
+ConnectionTracker::Account* ConnectionTracker::Idlest() {
   const auto still_idle = [this]() -> Account* {
     for (; !idle_.empty(); idle_.pop_back()) {
       const auto& [since, number] = idle_.back();
@@ -67,27 +68,27 @@ Ledger::Account* Ledger::Idlest() {
   return still_idle();
 }
 
-std::optional<Ledger::Clock::time_point> Ledger::idle_since() {
+std::optional<ConnectionTracker::Clock::time_point> ConnectionTracker::idle_since() {
   const std::lock_guard lock(mutex_);
   if (Idlest() == nullptr) return std::nullopt;
   return idle_.back().first;
 }
 
-bool Ledger::CloseIdlest() {
+bool ConnectionTracker::CloseIdlest() {
   const std::lock_guard lock(mutex_);
   Account* const idlest = Idlest();
   if (idlest == nullptr) return false;
   idlest->SetBusy();  // So that it is not chosen twice.
-  idlest->obey_(Order::kMakeRoom);
+  idlest->on_action_(Action::kEvictIdle);
   return true;
 }
 
-size_t Ledger::Count() {
+size_t ConnectionTracker::Count() {
   const std::lock_guard lock(mutex_);
   return accounts_.size();
 }
 
-void Ledger::ShedIfOver(Clock::time_point now) {
+void ConnectionTracker::ShedIfOver(Clock::time_point now) {
   if (bytes() <= max_bytes_) return;
   const std::lock_guard lock(mutex_);
   if (now < next_shed_) return;
@@ -96,7 +97,7 @@ void Ledger::ShedIfOver(Clock::time_point now) {
     Account* account;
     size_t bytes;
     // The total of its address, once all larger connections of that address are closed.
-    size_t of_its_host;
+    size_t host_bytes;
   };
   std::vector<Holder> holders;
   for (const auto& [number, account] : accounts_) {
@@ -107,27 +108,27 @@ void Ledger::ShedIfOver(Clock::time_point now) {
   std::unordered_map<std::string_view, size_t> by_host;
   size_t held = 0;
   for (Holder& holder : holders) {
-    holder.of_its_host = by_host[holder.account->remote_.host] += holder.bytes;
+    holder.host_bytes = by_host[holder.account->remote_.host] += holder.bytes;
     held += holder.bytes;
   }
   std::sort(holders.begin(), holders.end(),
-            [](const Holder& a, const Holder& b) { return a.of_its_host > b.of_its_host; });
+            [](const Holder& a, const Holder& b) { return a.host_bytes > b.host_bytes; });
   for (const Holder& holder : holders) {
     if (held <= max_bytes_ - max_bytes_ / 4) break;
     held -= holder.bytes;
     holder.account->SetClosed();
-    holder.account->obey_(Order::kShed);
+    holder.account->on_action_(Action::kShed);
   }
 }
 
-void Ledger::TellAll(Order order) {
+void ConnectionTracker::Broadcast(Action action) {
   const std::lock_guard lock(mutex_);
-  for (const auto& [number, account] : accounts_) account->obey_(order);
+  for (const auto& [number, account] : accounts_) account->on_action_(action);
 }
 
-bool Ledger::AwaitNone(std::chrono::milliseconds at_most) {
+bool ConnectionTracker::AwaitEmpty(std::chrono::milliseconds timeout) {
   std::unique_lock lock(mutex_);
-  return none_.wait_for(lock, at_most, [this] { return accounts_.empty(); });
+  return emptied_.wait_for(lock, timeout, [this] { return accounts_.empty(); });
 }
 
 }  // namespace holdfast::server

@@ -26,26 +26,26 @@
 
 namespace holdfast::server {
 
-class Ledger final : public IdleConnections {
+class ConnectionTracker final : public IdleConnections {
  public:
   // What the tracker can tell a connection to do.
-  enum class Order {
-    kMakeRoom,  // Close, because it was idle and another connection needs its descriptor.
-    kShed,  // Close, because the port is over its memory limit and this connection holds the most.
+  enum class Action {
+    kEvictIdle,  // Close, because it was idle and another connection needs its descriptor.
+    kShed,   // Close, because the port is over its memory limit and this connection holds the most.
     kDrain,  // Accept no new calls, because the port is stopping.
-    kCut,  // Close, and abort the open calls too.
+    kClose,  // Close, and abort the open calls too.
   };
 
   class Account {
    public:
     // `on_action` is called under the tracker's lock, so it must only post a task.
-    Account(Ledger* ledger, Remote remote, std::string certificate_name,
-            std::function<void(Order)> obey);
+    Account(ConnectionTracker* tracker, RemoteAddress remote, std::string certificate_name,
+            std::function<void(Action)> on_action);
     ~Account();
     Account(const Account&) = delete;
     Account& operator=(const Account&) = delete;
 
-    const Remote& remote() const { return remote_; }
+    const RemoteAddress& remote() const { return remote_; }
     const std::string& certificate_name() const { return certificate_name_; }
     // Returns whether the connection may take no more memory.
     bool Full() const;
@@ -54,11 +54,11 @@ class Ledger final : public IdleConnections {
     void SetClosed() { closed_ = true; }
 
    private:
-    friend class Ledger;
-    Ledger* const ledger_;
-    const Remote remote_;
+    friend class ConnectionTracker;
+    ConnectionTracker* const tracker_;
+    const RemoteAddress remote_;
     const std::string certificate_name_;
-    const std::function<void(Order)> obey_;
+    const std::function<void(Action)> on_action_;
     uint64_t number_ = 0;
     std::atomic<size_t> bytes_ = 0;
     // Like bytes_, but each charge counts as at most a quarter of the connection's limit, so that
@@ -82,7 +82,7 @@ class Ledger final : public IdleConnections {
     size_t bytes_ = 0;
   };
 
-  Ledger(size_t max_connection_bytes, size_t max_bytes)
+  ConnectionTracker(size_t max_connection_bytes, size_t max_bytes)
       : max_connection_bytes_(max_connection_bytes), max_bytes_(max_bytes) {}
 
   std::optional<Clock::time_point> idle_since() override;
@@ -95,9 +95,9 @@ class Ledger final : public IdleConnections {
   // the call costs almost nothing.
   void ShedIfOver(Clock::time_point now);
   // Sends `action` to every connection.
-  void TellAll(Order order);
+  void Broadcast(Action action);
   // Waits until no account is left. Returns false if some remain after `timeout`.
-  bool AwaitNone(std::chrono::milliseconds at_most);
+  bool AwaitEmpty(std::chrono::milliseconds timeout);
 
  private:
   // Returns the account that has been idle longest, or null if none is idle.
@@ -109,7 +109,7 @@ class Ledger final : public IdleConnections {
   std::atomic<size_t> bytes_ = 0;
 
   std::mutex mutex_;
-  std::condition_variable none_;
+  std::condition_variable emptied_;
   std::unordered_map<uint64_t, Account*> accounts_;
   uint64_t last_number_ = 0;
   // The idle time and number of the accounts that were idle at the last search, the longest idle

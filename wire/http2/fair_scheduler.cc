@@ -6,20 +6,20 @@
 
 namespace holdfast::server {
 
-void FairWork::Run(const std::shared_ptr<Caller>& caller, EventLoop::Task task) {
-  if (!caller->in_line_) {
+void FairScheduler::Run(const std::shared_ptr<Caller>& caller, EventLoop::Task task) {
+  if (!caller->queued_) {
     if (const Time now = clock_(); caller->paid_at_ <= now + kShares * kSlice) {
       RunAndCharge(*caller, std::move(task), now);
       return;
     }
-    caller->in_line_ = true;
-    line_.push_back(caller);
+    caller->queued_ = true;
+    queued_callers_.push_back(caller);
   }
   caller->backlog_.push_back(std::move(task));
   if (!std::exchange(slice_due_, true)) loop_->Defer([this] { RunSlice(); });
 }
 
-FairWork::Time FairWork::RunAndCharge(Caller& caller, EventLoop::Task task, Time begin) {
+FairScheduler::Time FairScheduler::RunAndCharge(Caller& caller, EventLoop::Task task, Time begin) {
   std::move(task)();
   const Time end = clock_();
   const Time paid_at = std::max(caller.paid_at_, begin) + kShares * (end - begin);
@@ -27,21 +27,21 @@ FairWork::Time FairWork::RunAndCharge(Caller& caller, EventLoop::Task task, Time
   return end;
 }
 
-void FairWork::RunSlice() {
+void FairScheduler::RunSlice() {
   const base::Burst burst;
   Time now = clock_();
-  for (const Time slice_end = now + kSlice; !line_.empty() && now < slice_end;) {
-    std::shared_ptr<Caller> caller = std::move(line_.front());
-    line_.pop_front();
-    for (const Time turn_end = now + kTurn; caller->has_backlog() && now < turn_end;) {
+  for (const Time slice_end = now + kSlice; !queued_callers_.empty() && now < slice_end;) {
+    std::shared_ptr<Caller> caller = std::move(queued_callers_.front());
+    queued_callers_.pop_front();
+    for (const Time quantum_end = now + kQuantum; caller->has_backlog() && now < quantum_end;) {
       EventLoop::Task task = std::move(caller->backlog_.front());
       caller->backlog_.pop_front();
       now = RunAndCharge(*caller, std::move(task), now);
     }
-    caller->in_line_ = caller->has_backlog();
-    if (caller->in_line_) line_.push_back(std::move(caller));
+    caller->queued_ = caller->has_backlog();
+    if (caller->queued_) queued_callers_.push_back(std::move(caller));
   }
-  slice_due_ = !line_.empty();
+  slice_due_ = !queued_callers_.empty();
   if (slice_due_) loop_->Defer([this] { RunSlice(); });
 }
 

@@ -19,7 +19,7 @@
 
 namespace holdfast::server {
 
-class FairWork {
+class FairScheduler {
  public:
   using Time = EventLoop::Clock::time_point;
   // A caller's tasks run immediately while it uses less than 1/kShares of the loop's time, give or
@@ -27,7 +27,7 @@ class FairWork {
   // one caller before the next is served.
   static constexpr int kShares = 8;
   static constexpr std::chrono::microseconds kSlice{1000};
-  static constexpr std::chrono::microseconds kTurn{250};
+  static constexpr std::chrono::microseconds kQuantum{250};
   // A caller that stops flooding the loop is served immediately again after this long.
   static constexpr std::chrono::milliseconds kDebtMax{250};
 
@@ -37,14 +37,15 @@ class FairWork {
     bool has_backlog() const { return !backlog_.empty(); }
 
    private:
-    friend class FairWork;
+    friend class FairScheduler;
     std::list<EventLoop::Task> backlog_;
     Time paid_at_;  // When its share will have paid off the time that it has used.
-    bool in_line_ = false;
+    bool queued_ = false;
   };
 
   // The loop must not run after this object is destroyed.
-  FairWork(EventLoop* loop, std::function<Time()> clock) : loop_(loop), clock_(std::move(clock)) {}
+  FairScheduler(EventLoop* loop, std::function<Time()> clock)
+      : loop_(loop), clock_(std::move(clock)) {}
 
   // Runs the task now or in a later loop iteration, after the caller's earlier tasks.
   void Run(const std::shared_ptr<Caller>& caller, EventLoop::Task task);
@@ -56,7 +57,7 @@ class FairWork {
 
   EventLoop* const loop_;
   const std::function<Time()> clock_;
-  std::deque<std::shared_ptr<Caller>> line_;
+  std::deque<std::shared_ptr<Caller>> queued_callers_;
   bool slice_due_ = false;
 };
 

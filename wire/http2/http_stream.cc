@@ -28,11 +28,11 @@ class HttpStream final : public Http2Stream,
   void OnData(std::string_view bytes) override;
   void OnRequestEnd() override;
   Produced Produce(std::span<char> into) override;
-  Time Look(Time now) override;
+  Time CheckDeadlines(Time now) override;
   void OnDrain() override {
     if (state_ == State::kStreaming) connection_->Reset(id_);
   }
-  void OnClosed(bool answered) override;
+  void OnClosed(bool response_sent) override;
 
   void Send(const HttpResponse& response) override;
   void Begin(const HttpResponse& head) override;
@@ -46,10 +46,12 @@ class HttpStream final : public Http2Stream,
   void Handle();
   void PassBodyOn();
   void SendFields(const HttpResponse& response, bool streamed);
-  void UpdateCharge() { charge_.Set(kOwnBytes + 2 * head_.bytes() + body_.size() + out_.size()); }
+  void UpdateCharge() {
+    charge_.Set(kOverheadBytes + 2 * head_.bytes() + body_.size() + out_.size());
+  }
   // Runs `task` on the handler's loop, if the handler still has the exchange.
   template <class Task>
-  void TellHandler(Task task) {
+  void PostToHandler(Task task) {
     handling_->loop->Post([weak = exchange_, task = std::move(task)] {
       if (const auto exchange = weak.lock()) task(*exchange);
     });
@@ -60,13 +62,13 @@ class HttpStream final : public Http2Stream,
   Http2Connection* connection_;  // Null once the stream is closed.
   const int32_t id_;
   const Http2Head head_;
-  const std::shared_ptr<Ledger::Account> account_;
-  Ledger::Charge charge_;
+  const std::shared_ptr<ConnectionTracker::Account> account_;
+  ConnectionTracker::Charge charge_;
   State state_ = State::kReading;
   Time since_;  // When the request began, and later when the client last read part of the response.
 
   HttpRequest request_;
-  std::string body_;  // The part that was not passed to the handler yet.
+  std::string body_;            // The part that was not passed to the handler yet.
   size_t data_body_bytes_ = 0;  // From HttpServer::Options::data_body_bytes.
   bool streams_body_ = false;
   bool passing_body_ = false;  // Whether a piece of the body is on the handler's loop.
@@ -146,10 +148,10 @@ void HttpStream::OnRequestEnd() {
 void HttpStream::PassBodyOn() {
   if (passing_body_ || state_ == State::kComplete || (body_.empty() && !end_to_pass_)) return;
   passing_body_ = true;
-  TellHandler([loop = worker_->loop, weak = weak_from_this(), piece = std::exchange(body_, {}),
-               last = std::exchange(end_to_pass_, false)](HttpExchange& exchange) {
-    if (!piece.empty()) exchange.TellBody(piece, false);
-    if (last) exchange.TellBody({}, true);
+  PostToHandler([loop = worker_->loop, weak = weak_from_this(), piece = std::exchange(body_, {}),
+                 last = std::exchange(end_to_pass_, false)](HttpExchange& exchange) {
+    if (!piece.empty()) exchange.NotifyBody(piece, false);
+    if (last) exchange.NotifyBody({}, true);
     loop->Post([weak, bytes = piece.size()] {
       const auto self = weak.lock();
       if (self == nullptr || self->connection_ == nullptr) return;
@@ -163,26 +165,27 @@ void HttpStream::PassBodyOn() {
 
 void HttpStream::Handle() {
   const Http2Limits& limits = worker_->limits;
-  std::shared_ptr<const void> ticket = connection_->http_ticket().lock();
+  std::shared_ptr<const void> ticket = connection_->http_request_refs().lock();
   const bool is_probe = ticket == nullptr && request_.method == "GET" && request_.body.empty();
-  if (ticket == nullptr) connection_->http_ticket() = ticket = std::make_shared<char>();
-  if (!is_probe && (std::cmp_greater(ticket.use_count(), limits.max_connection_http_requests) ||
-                    std::cmp_greater(handling_->ticket.use_count(), limits.max_http_requests))) {
+  if (ticket == nullptr) connection_->http_request_refs() = ticket = std::make_shared<char>();
+  if (!is_probe &&
+      (std::cmp_greater(ticket.use_count(), limits.max_connection_http_requests) ||
+       std::cmp_greater(handling_->request_refs.use_count(), limits.max_http_requests))) {
     return Send(Refusal(503, "too many requests at once"));
   }
   state_ = State::kHandled;
-  auto reach = [loop = worker_->loop, weak = weak_from_this(),
-                tickets =
-                    std::pair(std::move(ticket), handling_->ticket)](HttpExchange::Step step) {
-    loop->Post([weak, step = std::move(step)]() mutable {
-      const auto self = weak.lock();
-      if (self != nullptr && self->state_ != State::kComplete) std::move(step)(*self);
-    });
-  };
+  auto dispatch =
+      [loop = worker_->loop, weak = weak_from_this(),
+       tickets = std::pair(std::move(ticket), handling_->request_refs)](HttpExchange::Step step) {
+        loop->Post([weak, step = std::move(step)]() mutable {
+          const auto self = weak.lock();
+          if (self != nullptr && self->state_ != State::kComplete) std::move(step)(*self);
+        });
+      };
   auto exchange =
-      std::make_shared<HttpExchange>(std::move(reach), handling_->options.stream_buffer_bytes);
+      std::make_shared<HttpExchange>(std::move(dispatch), handling_->options.stream_buffer_bytes);
   exchange_ = exchange;
-  handling_->loop->Post([handling = handling_, serves = connection_->socket().serves(),
+  handling_->loop->Post([handling = handling_, serves = connection_->socket().port_kind(),
                          target = std::string(head_.Find(":path").value_or("")),
                          request = std::move(request_), exchange = std::move(exchange)]() mutable {
     RouteRequest(handling->options, serves, target, std::move(request), std::move(exchange));
@@ -207,8 +210,8 @@ void HttpStream::SendFields(const HttpResponse& response, bool streamed) {
 
 void HttpStream::Send(const HttpResponse& response) {
   if (state_ == State::kStreaming) return;
-  if (response.body.size() > kSmallAnswerBytes && account_->Full()) {
-    return Send(PlainError(503, kAnswerDropped));
+  if (response.body.size() > kSmallResponseBytes && account_->Full()) {
+    return Send(PlainError(503, kResponseDropped));
   }
   if (head_.Find(":method") != "HEAD") out_ = response.body;
   held_until_sent_ = response.held_until_sent;
@@ -244,12 +247,12 @@ Http2Stream::Produced HttpStream::Produce(std::span<char> into) {
   if (const size_t taken = std::exchange(produced_, 0); taken > 0) {
     std::string().swap(out_);
     UpdateCharge();
-    TellHandler([taken](HttpExchange& exchange) { exchange.TellDrained(taken); });
+    PostToHandler([taken](HttpExchange& exchange) { exchange.NotifyDrained(taken); });
   }
   return {bytes};
 }
 
-Http2Stream::Time HttpStream::Look(Time now) {
+Http2Stream::Time HttpStream::CheckDeadlines(Time now) {
   const bool reading = state_ == State::kReading;
   if (!reading && state_ != State::kComplete && out_.empty()) return Time::max();
   const Time until = since_ + (reading ? worker_->limits.request_max : worker_->limits.stall_max);
@@ -262,7 +265,7 @@ void HttpStream::OnClosed(bool /*answered*/) {
   connection_ = nullptr;
   const State before = std::exchange(state_, State::kComplete);
   if (before == State::kHandled || before == State::kStreaming) {
-    TellHandler([](HttpExchange& exchange) { exchange.TellClosed(); });
+    PostToHandler([](HttpExchange& exchange) { exchange.NotifyClosed(); });
   }
 }
 

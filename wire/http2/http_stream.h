@@ -23,7 +23,7 @@ struct HttpHandling {
   HttpServer::Options options;
   std::shared_ptr<EventLoop> loop;
   // A reference count of the requests in flight: each holds one more copy.
-  std::shared_ptr<const void> ticket = std::make_shared<char>();
+  std::shared_ptr<const void> request_refs = std::make_shared<char>();
 };
 
 std::shared_ptr<Http2Stream> NewHttpStream(const HttpHandling* handling,

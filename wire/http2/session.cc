@@ -99,29 +99,29 @@ std::optional<std::string_view> Http2Session::NextFrame() {
   return std::string_view(last_frame_, static_cast<size_t>(length));
 }
 
-void Http2Session::Rest() {
-  if (!kept_.empty() || !all_sent_) return;
+void Http2Session::Hibernate() {
+  if (!saved_words_.empty() || !all_sent_) return;
   // A frame that has been sent is never read again, so the frame buffer need not be saved.
   const std::span<char> spent = Within(largest_, last_frame_) ? largest_ : std::span<char>();
   for (size_t begin = 0; begin < pages_.size(); begin += kWordsOfMask * kWordBytes) {
-    const size_t mask = kept_.size();
-    kept_.push_back(0);
+    const size_t mask = saved_words_.size();
+    saved_words_.push_back(0);
     for (size_t i = 0; i < kWordsOfMask; ++i) {
       const char* const place = &pages_[begin + i * kWordBytes];
       uint64_t word = 0;
       if (!Within(spent, place)) memcpy(&word, place, kWordBytes);
       if (word == 0) continue;
-      kept_[mask] |= uint64_t{1} << i;
-      kept_.push_back(word);
+      saved_words_[mask] |= uint64_t{1} << i;
+      saved_words_.push_back(word);
     }
   }
-  kept_.shrink_to_fit();
+  saved_words_.shrink_to_fit();
   madvise(pages_.data(), pages_.size(), MADV_DONTNEED);
 }
 
 void Http2Session::Wake() {
-  const std::vector<uint64_t> kept = std::exchange(kept_, {});
-  const uint64_t* next = kept.data();
+  const std::vector<uint64_t> saved = std::exchange(saved_words_, {});
+  const uint64_t* next = saved.data();
   for (size_t begin = 0; begin < pages_.size(); begin += kWordsOfMask * kWordBytes) {
     for (uint64_t mask = *next++; mask != 0; mask &= mask - 1) {
       memcpy(&pages_[begin + std::countr_zero(mask) * kWordBytes], next++, kWordBytes);

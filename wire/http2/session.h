@@ -31,7 +31,7 @@ class Http2Session {
   // Returns the session, and wakes it if it hibernates. The pointer is valid until the next
   // Hibernate.
   nghttp2_session* get() {
-    if (!kept_.empty()) Wake();
+    if (!saved_words_.empty()) Wake();
     return session_;
   }
   // Returns the next frame to send, which is valid until the next call. Returns an empty string if
@@ -41,7 +41,7 @@ class Http2Session {
   size_t grown_bytes() const { return grown_bytes_; }
   // Releases the session's pages. It has no effect while frames wait to be sent, and must not be
   // called from a callback of the session.
-  void Rest();
+  void Hibernate();
 
  private:
   void* Allocate(size_t bytes);
@@ -51,10 +51,10 @@ class Http2Session {
 
   nghttp2_session* session_ = nullptr;
   std::span<char> pages_;
-  std::span<char> unused_;  // The unallocated part of pages_, while the session is being created.
+  std::span<char> unused_;   // The unallocated part of pages_, while the session is being created.
   std::span<char> largest_;  // The largest block in pages_.
   // While hibernating: for every 64 words, a bit mask followed by the nonzero words.
-  std::vector<uint64_t> kept_;
+  std::vector<uint64_t> saved_words_;
   size_t grown_bytes_ = 0;
   const char* last_frame_ = nullptr;
   bool all_sent_ = false;

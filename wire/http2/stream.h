@@ -27,18 +27,18 @@ using Http2Fields = absl::InlinedVector<Http2Field, 12>;
 class Http2Head {
  public:
   void Add(std::string_view name, std::string_view value) {
-    if (places_.empty()) {
+    if (spans_.empty()) {
       text_.reserve(kUsualBytes);
-      places_.reserve(kUsualFields);
+      spans_.reserve(kUsualFields);
     }
-    places_.push_back({static_cast<uint32_t>(text_.size()), static_cast<uint32_t>(name.size()),
-                       static_cast<uint32_t>(value.size())});
+    spans_.push_back({static_cast<uint32_t>(text_.size()), static_cast<uint32_t>(name.size()),
+                      static_cast<uint32_t>(value.size())});
     text_.append(name).append(value);
   }
-  size_t size() const { return places_.size(); }
+  size_t size() const { return spans_.size(); }
   size_t bytes() const { return text_.size(); }
   Http2Field operator[](size_t index) const {
-    const auto [at, name, value] = places_[index];
+    const auto [at, name, value] = spans_[index];
     return {{text_.data() + at, name}, {text_.data() + at + name, value}};
   }
   // Returns the value of the first field with this name, after skipping `skip` such fields.
@@ -55,11 +55,11 @@ class Http2Head {
  private:
   static constexpr size_t kUsualBytes = 447;  // Enough for a request with a token.
   static constexpr size_t kUsualFields = 16;
-  struct Place {
+  struct FieldSpan {
     uint32_t at, name_bytes, value_bytes;
   };
   std::string text_;
-  std::vector<Place> places_;
+  std::vector<FieldSpan> spans_;
 };
 
 class Http2Stream {
@@ -67,9 +67,9 @@ class Http2Stream {
   using Time = std::chrono::steady_clock::time_point;
   // The memory that a stream is charged in addition to its headers and messages, for its own
   // objects and those of its service.
-  static constexpr size_t kOwnBytes = 2048;
+  static constexpr size_t kOverheadBytes = 2048;
   // A response up to this size is sent even if its connection is over its memory limit.
-  static constexpr size_t kSmallAnswerBytes = 4096;
+  static constexpr size_t kSmallResponseBytes = 4096;
 
   virtual ~Http2Stream() = default;
 
@@ -91,16 +91,17 @@ class Http2Stream {
 
   // Acts on expired deadlines, and returns the next deadline, or Time::max() if there is none. It
   // is also called once a second while the connection is busy.
-  virtual Time Look(Time now) = 0;
+  virtual Time CheckDeadlines(Time now) = 0;
   // Called when the port begins to stop.
   virtual void OnDrain() {}
   // The last call, after which the stream must not use the connection. `response_sent` is true if
   // the whole response was sent.
-  virtual void OnClosed(bool answered) = 0;
+  virtual void OnClosed(bool response_sent) = 0;
 
  private:
   friend class Http2Connection;
-  std::optional<uint64_t> bytes_to_come_;  // The remaining body bytes, according to content-length.
+  std::optional<uint64_t>
+      remaining_body_bytes_;  // The remaining body bytes, according to content-length.
 };
 
 }  // namespace holdfast::server

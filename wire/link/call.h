@@ -15,13 +15,13 @@
 
 namespace holdfast::server {
 
-class PeerLink::Call final : public LinkCall, public std::enable_shared_from_this<Call> {
+class PeerConnection::Call final : public PeerCall, public std::enable_shared_from_this<Call> {
  public:
-  Call(std::shared_ptr<PeerLink> link, const LinkMethod& method, absl::Duration timeout)
-      : link_(std::move(link)),
+  Call(std::shared_ptr<PeerConnection> connection, const PeerMethod& method, absl::Duration timeout)
+      : connection_(std::move(connection)),
         path_(method.path),
         timeout_(timeout),
-        in_(method.message_bytes_max, /*may_be_packed=*/false) {}
+        in_(method.message_bytes_max, /*may_be_compressed=*/false) {}
 
   bool Write(std::string message) override;
   bool WriteAndWait(std::string message) override;
@@ -32,17 +32,17 @@ class PeerLink::Call final : public LinkCall, public std::enable_shared_from_thi
   void Listen(Listener listener) override;
   std::optional<std::string> Read() override;
   absl::Status Wait() override;
-  bool over() const override;
+  bool ended() const override;
   bool sent() const override;
-  void Vouch(NodeId member) override;
-  LinkCallRef OpenOnSameLink(const LinkMethod& method) override {
-    return link_->Open(method, absl::InfiniteDuration());
+  void IdentifyMember(NodeId member) override;
+  PeerCallRef OpenOnSameConnection(const PeerMethod& method) override {
+    return connection_->Open(method, absl::InfiniteDuration());
   }
-  NodeId vouched_member() const override { return link_->facts().member; }
+  NodeId identified_member() const override { return connection_->info().member; }
   std::optional<absl::Duration> round_trip() const override;
   absl::Duration timeout() const override { return timeout_; }
-  const std::string& remote() const override { return link_->remote_; }
-  std::string_view protocol() const override { return link_->facts().protocol; }
+  const std::string& remote() const override { return connection_->remote_; }
+  std::string_view protocol() const override { return connection_->info().protocol; }
 
   // The connection calls the remaining public methods. It must hold its mutex and a reference to
   // the call.
@@ -50,7 +50,7 @@ class PeerLink::Call final : public LinkCall, public std::enable_shared_from_thi
   // Begin starts an outgoing call, once the connection is established.
   void Begin();
   // Starts an incoming call, which the other end has opened.
-  void Accept(uint32_t number, std::function<void(const LinkCallRef&)> handler);
+  void Accept(uint32_t number, std::function<void(const PeerCallRef&)> handler);
   void OnData(std::string_view bytes);
   void OnWritesDone();
   // Ends the call. Messages that have already arrived can still be read.
@@ -58,7 +58,7 @@ class PeerLink::Call final : public LinkCall, public std::enable_shared_from_thi
   void CheckDeadline(SteadyTime now);
   // Passes pending events to the call's handler and listener. Releases the lock while they run.
   void Deliver(Lock& lock);
-  bool Is(uint32_t number) const { return begun_ && number_ == number; }
+  bool HasNumber(uint32_t number) const { return begun_ && number_ == number; }
   NodeId member() const { return member_; }
   size_t held_bytes() const {
     return in_.held_bytes() + unread_bytes_ + unread_.size() * sizeof(std::string);
@@ -67,25 +67,25 @@ class PeerLink::Call final : public LinkCall, public std::enable_shared_from_thi
  private:
   void Queue(std::string message);
   void QueueFinish(const absl::Status& status);
-  void BreakOff(const absl::Status& why);
+  void Abort(const absl::Status& why);
   size_t Unsent() const;
   bool HasMessage() const { return !unread_.empty(); }
   std::string TakeMessage();
   void DropInput();
   void OpenWindow();
-  void MarkDue();
+  void ScheduleDelivery();
 
-  const std::shared_ptr<PeerLink> link_;
+  const std::shared_ptr<PeerConnection> connection_;
   const std::string_view path_;
   const absl::Duration timeout_;
   std::optional<SteadyTime> since_;  // The time of the first sweep that saw this call.
-  bool ours_ = true;
+  bool outgoing_ = true;
   bool begun_ = false;
   uint32_t number_ = 0;
   NodeId member_;
 
   // Messages that were written before the connection was established.
-  std::vector<std::string> early_;
+  std::vector<std::string> early_messages_;
   bool writes_done_ = false;
   MessageReader in_;  // Holds the message that is not complete yet.
   std::deque<std::string> unread_;
@@ -93,12 +93,12 @@ class PeerLink::Call final : public LinkCall, public std::enable_shared_from_thi
   size_t uncredited_ = 0;
   bool had_message_ = false;
   bool reads_done_ = false;
-  bool over_ = false;
+  bool ended_ = false;
   absl::Status status_;
 
-  std::function<void(const LinkCallRef&)> handler_;  // Reset when it is called.
+  std::function<void(const PeerCallRef&)> handler_;  // Reset when it is called.
   std::unique_ptr<Listener> listener_;
-  bool due_ = false;
+  bool delivery_due_ = false;
 };
 
 }  // namespace holdfast::server

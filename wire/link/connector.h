@@ -26,8 +26,8 @@ namespace holdfast::server {
 
 // Returns an Unavailable error for the case that something listens at the URL, but TLS fails or
 // only one side uses it. Such an error does not show that the member at that URL is down.
-absl::Status BarredError(std::string_view why);
-bool IsBarred(const absl::Status& status);
+absl::Status TlsMismatchError(std::string_view why);
+bool IsTlsMismatch(const absl::Status& status);
 
 class Connector {
  public:
@@ -48,18 +48,18 @@ class Connector {
   struct Attempt {
     Url url;
     Done done;
-    SteadyTime give_up;
+    SteadyTime deadline;
     std::vector<sockaddr_storage> untried = {};
     Socket socket = {};  // It has no descriptor while the name is being resolved.
   };
-  using One = std::list<Attempt>::iterator;
+  using AttemptIterator = std::list<Attempt>::iterator;
 
   static Addresses LookUp(const Url& url);
   void OnAddresses(const Url& url, const Addresses& addresses);
   // Tries the next address. `why` is the reason why the previous one failed.
-  void TryNext(One one, std::string why);
-  void OnEvent(One one);
-  void End(One one, const absl::Status& status);
+  void TryNext(AttemptIterator attempt, std::string why);
+  void OnEvent(AttemptIterator attempt);
+  void End(AttemptIterator attempt, const absl::Status& status);
 
   const std::shared_ptr<EventLoop> loop_;
   const std::shared_ptr<const TlsContext> tls_;

@@ -23,7 +23,7 @@ constexpr size_t kNumberBytes = 4;
 constexpr uint32_t kNoTimeout = UINT32_MAX;
 
 // Fills in the header of the frame that begins at `at` and extends to the end of `out`.
-void Seal(std::string* out, size_t at, FrameType type, uint32_t call) {
+void FillFrameHeader(std::string* out, size_t at, FrameType type, uint32_t call) {
   const std::string_view body = std::string_view(*out).substr(at + kHeadBytes);
   std::string head;
   base::AppendBigEndian32(head, static_cast<uint32_t>(body.size() << 8) | uint32_t(type));
@@ -41,88 +41,88 @@ void AppendControl(std::string* out, FrameType type, uint32_t call, uint32_t num
   out->append(kHeadBytes, '\0');
   base::AppendBigEndian32(*out, number);
   out->append(text.substr(0, kStatusTextBytesMax));
-  Seal(out, at, type, call);
+  FillFrameHeader(out, at, type, call);
 }
 
 void AppendEnd(std::string* out, uint32_t call, const absl::Status& status) {
   AppendControl(out, FrameType::kEnd, call, uint32_t(status.code()), base::Message(status));
 }
 
-class FrameDialect final : public Dialect {
+class FrameProtocol final : public PeerProtocol {
  public:
-  FrameDialect(bool dialed, Sink* sink) : sink_(sink), last_call_(dialed ? UINT32_MAX : 0) {}
+  FrameProtocol(bool outgoing, Sink* sink) : sink_(sink), last_call_(outgoing ? UINT32_MAX : 0) {}
 
   absl::Status Feed(std::string_view bytes) override;
   absl::Status Produce(std::string* out, size_t bytes) override;
   absl::StatusOr<uint32_t> Open(std::string_view path, absl::Duration timeout) override;
   void Write(uint32_t call, std::string message) override {
-    if (Lane* lane = Find(call)) lane->queue.Add(std::move(message));
+    if (CallState* state = Find(call)) state->queue.Add(std::move(message));
   }
   void Finish(uint32_t call, const absl::Status& status) override {
-    if (Lane* lane = Find(call)) lane->finish = status;
+    if (CallState* state = Find(call)) state->finish = status;
   }
   void Cancel(uint32_t call, std::string_view why) override {
-    if (lanes_.erase(call) > 0) AppendEnd(&control_, call, absl::CancelledError(base::ToAbsl(why)));
+    if (calls_.erase(call) > 0) AppendEnd(&control_, call, absl::CancelledError(base::ToAbsl(why)));
   }
   size_t unsent(uint32_t call) const override {
-    const auto it = lanes_.find(call);
-    return it == lanes_.end() ? 0 : it->second.queue.bytes();
+    const auto it = calls_.find(call);
+    return it == calls_.end() ? 0 : it->second.queue.bytes();
   }
   size_t unsent() const override {
     size_t bytes = 0;
-    for (const auto& [call, lane] : lanes_) bytes += lane.queue.bytes();
+    for (const auto& [call, state] : calls_) bytes += state.queue.bytes();
     return bytes;
   }
   void Consume(uint32_t call, size_t bytes) override;
   void Ping() override { AppendControl(&control_, FrameType::kPing, 0); }
 
  private:
-  struct Lane {
+  struct CallState {
     MessageQueue queue;
     std::optional<absl::Status> finish;  // It is sent after the queued messages.
-    size_t may_send = LinkLimits::kWindowBytes;
-    size_t may_come = LinkLimits::kWindowBytes;
+    size_t send_window = PeerLimits::kWindowBytes;
+    size_t receive_window = PeerLimits::kWindowBytes;
     size_t consumed = 0;  // Consumed bytes that were not credited to the sender yet.
   };
 
   // The calls of the connecting member have the odd numbers.
-  bool IsOurs(uint32_t call) const { return call % 2 == last_call_ % 2; }
-  Lane* Find(uint32_t call) {
-    const auto it = lanes_.find(call);
-    return it == lanes_.end() ? nullptr : &it->second;
+  bool IsOutgoingCall(uint32_t call) const { return call % 2 == last_call_ % 2; }
+  CallState* Find(uint32_t call) {
+    const auto it = calls_.find(call);
+    return it == calls_.end() ? nullptr : &it->second;
   }
   // Processes and removes the complete frames at the front of `rest`.
-  absl::Status TakeFrames(std::string_view* rest);
-  absl::Status Take(FrameType type, uint32_t call, std::string_view body);
-  absl::Status TakeOpen(uint32_t call, uint32_t timeout_ms, std::string_view path);
+  absl::Status ProcessFrames(std::string_view* rest);
+  absl::Status ProcessFrame(FrameType type, uint32_t call, std::string_view body);
+  absl::Status ProcessOpen(uint32_t call, uint32_t timeout_ms, std::string_view path);
   // Returns false if the call has nothing that may be sent.
-  bool ProducePiece(uint32_t call, Lane& lane, size_t piece_bytes, std::string* out);
+  bool ProduceChunk(uint32_t call, CallState& state, size_t chunk_bytes, std::string* out);
 
   Sink* const sink_;
   uint32_t last_call_;
   uint32_t last_served_ = 0;
-  std::map<uint32_t, Lane> lanes_;
+  std::map<uint32_t, CallState> calls_;
   std::string control_;  // Control frames, which are sent before all data.
   std::string partial_;  // The beginning of an incomplete frame.
 };
 
-absl::Status FrameDialect::Feed(std::string_view bytes) {
+absl::Status FrameProtocol::Feed(std::string_view bytes) {
   // Only a frame that began in an earlier read is copied: first its header, and then its body.
   while (!partial_.empty() && !bytes.empty()) {
     const size_t body = partial_.size() < kHeadBytes ? 0 : base::ReadBigEndian32(partial_) >> 8;
     const std::string_view missing = bytes.substr(0, kHeadBytes + body - partial_.size());
     bytes.remove_prefix(missing.size());
     std::string_view rest = partial_.append(missing);
-    if (absl::Status taken = TakeFrames(&rest); !taken.ok()) return taken;
+    if (absl::Status taken = ProcessFrames(&rest); !taken.ok()) return taken;
     if (rest.empty()) partial_.clear();
   }
-  if (absl::Status taken = TakeFrames(&bytes); !taken.ok()) return taken;
+  if (absl::Status taken = ProcessFrames(&bytes); !taken.ok()) return taken;
   partial_.append(bytes);
-  if (control_.size() <= LinkLimits::kControlBytes) return absl::OkStatus();
+  if (control_.size() <= PeerLimits::kControlBytes) return absl::OkStatus();
   return absl::ResourceExhaustedError("the peer sends requests but does not read the responses");
 }
 
-absl::Status FrameDialect::TakeFrames(std::string_view* rest) {
+absl::Status FrameProtocol::ProcessFrames(std::string_view* rest) {
   std::string_view& bytes = *rest;
   while (bytes.size() >= kHeadBytes) {
     const auto word = [bytes](size_t i) {
@@ -133,11 +133,11 @@ absl::Status FrameDialect::TakeFrames(std::string_view* rest) {
       return absl::DataLossError("a frame header was damaged in transit");
     }
     const size_t length = word(0) >> 8;
-    if (length > LinkLimits::kPieceBytes) return absl::InvalidArgumentError("a frame is too long");
+    if (length > PeerLimits::kChunkBytes) return absl::InvalidArgumentError("a frame is too long");
     if (bytes.size() < kHeadBytes + length) break;
     const std::string_view body = bytes.substr(kHeadBytes, length);
     if (word(2) != base::Crc32c(body)) return absl::DataLossError("a frame was damaged in transit");
-    if (absl::Status taken = Take(FrameType(word(0) & 0xff), word(1), body); !taken.ok()) {
+    if (absl::Status taken = ProcessFrame(FrameType(word(0) & 0xff), word(1), body); !taken.ok()) {
       return taken;
     }
     bytes.remove_prefix(kHeadBytes + length);
@@ -145,13 +145,13 @@ absl::Status FrameDialect::TakeFrames(std::string_view* rest) {
   return absl::OkStatus();
 }
 
-absl::Status FrameDialect::Take(FrameType type, uint32_t call, std::string_view body) {
-  Lane* const lane = Find(call);
+absl::Status FrameProtocol::ProcessFrame(FrameType type, uint32_t call, std::string_view body) {
+  CallState* const state = Find(call);
   if (type == FrameType::kData) {
-    if (lane == nullptr) return absl::OkStatus();
-    if (body.size() > lane->may_come)
+    if (state == nullptr) return absl::OkStatus();
+    if (body.size() > state->receive_window)
       return absl::InvalidArgumentError("data exceeds the flow control window");
-    lane->may_come -= body.size();
+    state->receive_window -= body.size();
     sink_->OnData(call, body);
     return absl::OkStatus();
   }
@@ -160,16 +160,16 @@ absl::Status FrameDialect::Take(FrameType type, uint32_t call, std::string_view 
   const std::string_view text = body.substr(kNumberBytes);
   switch (type) {
     case FrameType::kOpen:
-      return TakeOpen(call, number, text);
+      return ProcessOpen(call, number, text);
     case FrameType::kWritesDone:
       sink_->OnWritesDone(call);
       break;
     case FrameType::kEnd:
-      lanes_.erase(call);
+      calls_.erase(call);
       sink_->OnEnd(call, StatusFromWire(number, text));
       break;
     case FrameType::kCredit:
-      if (lane != nullptr) lane->may_send += number;
+      if (state != nullptr) state->send_window += number;
       break;
     case FrameType::kPing:
       AppendControl(&control_, FrameType::kPong, 0);
@@ -183,81 +183,82 @@ absl::Status FrameDialect::Take(FrameType type, uint32_t call, std::string_view 
   return absl::OkStatus();
 }
 
-absl::Status FrameDialect::TakeOpen(uint32_t call, uint32_t timeout_ms, std::string_view path) {
-  if (IsOurs(call) || lanes_.contains(call)) {
+absl::Status FrameProtocol::ProcessOpen(uint32_t call, uint32_t timeout_ms, std::string_view path) {
+  if (IsOutgoingCall(call) || calls_.contains(call)) {
     return absl::InvalidArgumentError("a call uses a number that is not available");
   }
-  if (lanes_.size() >= LinkLimits::kCalls) {
+  if (calls_.size() >= PeerLimits::kMaxCalls) {
     AppendEnd(&control_, call, TooManyCalls());
     return absl::OkStatus();
   }
-  lanes_.try_emplace(call);
+  calls_.try_emplace(call);
   sink_->OnOpen(
       call, path,
       timeout_ms == kNoTimeout ? absl::InfiniteDuration() : absl::Milliseconds(timeout_ms));
   return absl::OkStatus();
 }
 
-absl::StatusOr<uint32_t> FrameDialect::Open(std::string_view path, absl::Duration timeout) {
-  if (lanes_.size() >= LinkLimits::kCalls) return TooManyCalls();
+absl::StatusOr<uint32_t> FrameProtocol::Open(std::string_view path, absl::Duration timeout) {
+  if (calls_.size() >= PeerLimits::kMaxCalls) return TooManyCalls();
   // Call numbers wrap around. Busy leases use them up in a week, while the first call is still
   // open.
   do {
     last_call_ += 2;
-  } while (!lanes_.try_emplace(last_call_).second);
+  } while (!calls_.try_emplace(last_call_).second);
   AppendControl(&control_, FrameType::kOpen, last_call_,
                 std::clamp<int64_t>(absl::ToInt64Milliseconds(timeout), 0, kNoTimeout), path);
   return last_call_;
 }
 
-void FrameDialect::Consume(uint32_t call, size_t bytes) {
-  Lane* const lane = Find(call);
-  if (lane == nullptr) return;
-  lane->consumed += bytes;
-  if (lane->consumed < LinkLimits::kWindowBytes / 8) return;
-  lane->may_come += lane->consumed;
-  AppendControl(&control_, FrameType::kCredit, call, std::exchange(lane->consumed, 0));
+void FrameProtocol::Consume(uint32_t call, size_t bytes) {
+  CallState* const state = Find(call);
+  if (state == nullptr) return;
+  state->consumed += bytes;
+  if (state->consumed < PeerLimits::kWindowBytes / 8) return;
+  state->receive_window += state->consumed;
+  AppendControl(&control_, FrameType::kCredit, call, std::exchange(state->consumed, 0));
 }
 
-absl::Status FrameDialect::Produce(std::string* out, size_t bytes) {
+absl::Status FrameProtocol::Produce(std::string* out, size_t bytes) {
   out->append(control_);
   control_.clear();
-  const size_t piece_bytes = std::min(bytes, LinkLimits::kPieceBytes);
+  const size_t chunk_bytes = std::min(bytes, PeerLimits::kChunkBytes);
   // Serve the calls round-robin, until a whole round has produced nothing (Peers N3).
-  for (size_t idle = 0; idle < lanes_.size() && out->size() < bytes;) {
-    auto next = lanes_.upper_bound(last_served_);
-    if (next == lanes_.end()) next = lanes_.begin();
+  for (size_t idle = 0; idle < calls_.size() && out->size() < bytes;) {
+    auto next = calls_.upper_bound(last_served_);
+    if (next == calls_.end()) next = calls_.begin();
     last_served_ = next->first;
-    idle = ProducePiece(next->first, next->second, piece_bytes, out) ? 0 : idle + 1;
+    idle = ProduceChunk(next->first, next->second, chunk_bytes, out) ? 0 : idle + 1;
   }
   return absl::OkStatus();
 }
 
-bool FrameDialect::ProducePiece(uint32_t call, Lane& lane, size_t piece_bytes, std::string* out) {
-  const size_t count = std::min({lane.queue.bytes(), lane.may_send, piece_bytes});
+bool FrameProtocol::ProduceChunk(uint32_t call, CallState& state, size_t chunk_bytes,
+                                 std::string* out) {
+  const size_t count = std::min({state.queue.bytes(), state.send_window, chunk_bytes});
   if (count > 0) {
     const size_t at = out->size();
     out->resize(at + kHeadBytes + count);
-    lane.queue.MoveTo(out->data() + at + kHeadBytes, count);
-    lane.may_send -= count;
-    Seal(out, at, FrameType::kData, call);
+    state.queue.MoveTo(out->data() + at + kHeadBytes, count);
+    state.send_window -= count;
+    FillFrameHeader(out, at, FrameType::kData, call);
     return true;
   }
-  if (lane.queue.bytes() > 0 || !lane.finish.has_value()) return false;
-  if (IsOurs(call)) {
+  if (state.queue.bytes() > 0 || !state.finish.has_value()) return false;
+  if (IsOutgoingCall(call)) {
     AppendControl(out, FrameType::kWritesDone, call);
-    lane.finish.reset();
+    state.finish.reset();
   } else {
-    AppendEnd(out, call, *lane.finish);
-    lanes_.erase(call);
+    AppendEnd(out, call, *state.finish);
+    calls_.erase(call);
   }
   return true;
 }
 
 }  // namespace
 
-std::unique_ptr<Dialect> NewFrameDialect(bool dialed, Dialect::Sink* sink) {
-  return std::make_unique<FrameDialect>(dialed, sink);
+std::unique_ptr<PeerProtocol> NewFrameProtocol(bool outgoing, PeerProtocol::Sink* sink) {
+  return std::make_unique<FrameProtocol>(outgoing, sink);
 }
 
 }  // namespace holdfast::server

@@ -21,7 +21,7 @@
 namespace holdfast::server {
 namespace {
 
-constexpr size_t kQueuedFramesMax = 8 * LinkLimits::kCalls;
+constexpr size_t kQueuedFramesMax = 8 * PeerLimits::kMaxCalls;
 constexpr int64_t kTimeoutMsMax = 99'999'999;  // grpc-timeout allows eight digits.
 
 nghttp2_nv Field(std::string_view name, std::string_view value) {
@@ -57,10 +57,10 @@ bool EndsStream(const nghttp2_frame& frame) {
          (frame.hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
 }
 
-class GrpcDialect final : public Dialect {
+class GrpcProtocol final : public PeerProtocol {
  public:
-  GrpcDialect(std::string authority, Sink* sink);
-  ~GrpcDialect() override { nghttp2_session_del(session_); }
+  GrpcProtocol(std::string authority, Sink* sink);
+  ~GrpcProtocol() override { nghttp2_session_del(session_); }
 
   absl::Status Feed(std::string_view bytes) override;
   absl::Status Produce(std::string* out, size_t bytes) override;
@@ -91,7 +91,7 @@ class GrpcDialect final : public Dialect {
   struct Stream {
     MessageQueue queue;
     std::optional<absl::Status> finish;  // It is sent after the queued messages.
-    bool had_turn = false;
+    bool sent_this_round = false;
   };
   // The fields of the header block that is being read.
   struct Fields {
@@ -101,13 +101,13 @@ class GrpcDialect final : public Dialect {
     std::string text;
   };
 
-  static GrpcDialect& Of(void* self) { return *static_cast<GrpcDialect*>(self); }
+  static GrpcProtocol& Of(void* self) { return *static_cast<GrpcProtocol*>(self); }
   static const nghttp2_session_callbacks* Callbacks();
-  static ssize_t Provide(nghttp2_session* session, int32_t call, uint8_t* into, size_t room,
+  static ssize_t Provide(nghttp2_session* session, int32_t call, uint8_t* into, size_t capacity,
                          uint32_t* flags, nghttp2_data_source* /*source*/, void* self);
   static constexpr nghttp2_data_provider kProvider = {.source = {}, .read_callback = Provide};
 
-  bool dialed() const { return !authority_.empty(); }
+  bool outgoing() const { return !authority_.empty(); }
   Stream* Resume(uint32_t call);
   bool BeginRound();
   void OnField(std::string_view name, std::string_view value);
@@ -120,7 +120,7 @@ class GrpcDialect final : public Dialect {
   Fields fields_;
 };
 
-const nghttp2_session_callbacks* GrpcDialect::Callbacks() {
+const nghttp2_session_callbacks* GrpcProtocol::Callbacks() {
   nghttp2_session_callbacks* all = nullptr;
   CHECK(nghttp2_session_callbacks_new(&all) == 0);
   nghttp2_session_callbacks_set_on_begin_frame_callback(all, [](auto*, auto* head, void* self) {
@@ -147,7 +147,7 @@ const nghttp2_session_callbacks* GrpcDialect::Callbacks() {
       all, [](auto* session, auto* frame, void* self) {
         // Stops a caller that is still writing after the status was sent (RFC 9113, 8.1).
         const int32_t call = frame->hd.stream_id;
-        if (!Of(self).dialed() && EndsStream(*frame) &&
+        if (!Of(self).outgoing() && EndsStream(*frame) &&
             nghttp2_session_get_stream_remote_close(session, call) == 0) {
           nghttp2_submit_rst_stream(session, 0, call, NGHTTP2_NO_ERROR);
         }
@@ -164,7 +164,7 @@ const nghttp2_session_callbacks* GrpcDialect::Callbacks() {
   return all;
 }
 
-GrpcDialect::GrpcDialect(std::string authority, Sink* sink)
+GrpcProtocol::GrpcProtocol(std::string authority, Sink* sink)
     : authority_(std::move(authority)), sink_(sink) {
   static const nghttp2_session_callbacks* const callbacks = Callbacks();
   nghttp2_option* option = nullptr;
@@ -173,26 +173,26 @@ GrpcDialect::GrpcDialect(std::string authority, Sink* sink)
   nghttp2_option_set_no_closed_streams(option, 1);
   const Http2Limits as_for_clients;
   SetWasteLimits(option, as_for_clients.resets_at_once, as_for_clients.resets_per_second);
-  const auto make = dialed() ? nghttp2_session_client_new2 : nghttp2_session_server_new2;
+  const auto make = outgoing() ? nghttp2_session_client_new2 : nghttp2_session_server_new2;
   CHECK(make(&session_, callbacks, this, option) == 0);
   nghttp2_option_del(option);
-  if (dialed()) {
+  if (outgoing()) {
     // Makes the session produce the bytes that were already sent, so that it expects their
     // acknowledgement.
-    const nghttp2_settings_entry offer = {kLinkSetting, 1};
+    const nghttp2_settings_entry offer = {kHandshakeSetting, 1};
     nghttp2_submit_settings(session_, 0, &offer, 1);
-    std::string said;
-    CHECK(Produce(&said, SIZE_MAX).ok() && said == kLinkOffer);
+    std::string produced;
+    CHECK(Produce(&produced, SIZE_MAX).ok() && produced == kHandshakeOffer);
   }
   const std::array<nghttp2_settings_entry, 3> settings = {
       {{NGHTTP2_SETTINGS_ENABLE_PUSH, 0},
-       {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, LinkLimits::kCalls},
-       {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, LinkLimits::kWindowBytes}}};
+       {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, PeerLimits::kMaxCalls},
+       {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, PeerLimits::kWindowBytes}}};
   nghttp2_submit_settings(session_, 0, settings.data(), settings.size());
   nghttp2_session_set_local_window_size(session_, 0, 0, NGHTTP2_MAX_WINDOW_SIZE / 2);
 }
 
-absl::Status GrpcDialect::Feed(std::string_view bytes) {
+absl::Status GrpcProtocol::Feed(std::string_view bytes) {
   const ssize_t taken = nghttp2_session_mem_recv(
       session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
   if (taken < 0) return Http2Failure(taken);
@@ -200,7 +200,7 @@ absl::Status GrpcDialect::Feed(std::string_view bytes) {
   return flooded ? Http2Failure(NGHTTP2_ERR_FLOODED) : absl::OkStatus();
 }
 
-absl::Status GrpcDialect::Produce(std::string* out, size_t bytes) {
+absl::Status GrpcProtocol::Produce(std::string* out, size_t bytes) {
   while (out->size() < bytes) {
     const uint8_t* frame = nullptr;
     const ssize_t size = nghttp2_session_mem_send(session_, &frame);
@@ -212,8 +212,8 @@ absl::Status GrpcDialect::Produce(std::string* out, size_t bytes) {
   return ended ? Http2Failure(NGHTTP2_ERR_SESSION_CLOSING) : absl::OkStatus();
 }
 
-absl::StatusOr<uint32_t> GrpcDialect::Open(std::string_view path, absl::Duration timeout) {
-  if (streams_.size() >= LinkLimits::kCalls) return TooManyCalls();
+absl::StatusOr<uint32_t> GrpcProtocol::Open(std::string_view path, absl::Duration timeout) {
+  if (streams_.size() >= PeerLimits::kMaxCalls) return TooManyCalls();
   const int64_t ms = std::max<int64_t>(absl::ToInt64Milliseconds(timeout), 1);
   const std::string limit = fmt::format("{}m", ms);
   const std::array fields = {Field(":method", "POST"),    Field(":scheme", "http"),
@@ -232,7 +232,7 @@ absl::StatusOr<uint32_t> GrpcDialect::Open(std::string_view path, absl::Duration
   return call;
 }
 
-GrpcDialect::Stream* GrpcDialect::Resume(uint32_t call) {
+GrpcProtocol::Stream* GrpcProtocol::Resume(uint32_t call) {
   const auto it = streams_.find(call);
   if (it == streams_.end()) return nullptr;
   nghttp2_session_resume_data(session_, call);
@@ -242,29 +242,30 @@ GrpcDialect::Stream* GrpcDialect::Resume(uint32_t call) {
 // Each call sends one frame in a round, so that a snapshot does not delay a heartbeat. Newer
 // releases of nghttp2 would send all data of the oldest call first. Returns false if no call sent
 // anything in the last round.
-bool GrpcDialect::BeginRound() {
+bool GrpcProtocol::BeginRound() {
   bool any = false;
   for (auto& [call, stream] : streams_) {
-    if (!std::exchange(stream.had_turn, false)) continue;
+    if (!std::exchange(stream.sent_this_round, false)) continue;
     nghttp2_session_resume_data(session_, static_cast<int32_t>(call));
     any = true;
   }
   return any;
 }
 
-ssize_t GrpcDialect::Provide(nghttp2_session* session, int32_t call, uint8_t* into, size_t room,
-                             uint32_t* flags, nghttp2_data_source* /*source*/, void* self) {
+ssize_t GrpcProtocol::Provide(nghttp2_session* session, int32_t call, uint8_t* into,
+                              size_t capacity, uint32_t* flags, nghttp2_data_source* /*source*/,
+                              void* self) {
   const auto it = Of(self).streams_.find(call);
-  if (it == Of(self).streams_.end() || it->second.had_turn) return NGHTTP2_ERR_DEFERRED;
+  if (it == Of(self).streams_.end() || it->second.sent_this_round) return NGHTTP2_ERR_DEFERRED;
   Stream& stream = it->second;
-  const auto count = static_cast<ssize_t>(std::min(room, stream.queue.bytes()));
-  stream.had_turn = count > 0;
+  const auto count = static_cast<ssize_t>(std::min(capacity, stream.queue.bytes()));
+  stream.sent_this_round = count > 0;
   stream.queue.MoveTo(reinterpret_cast<char*>(into), count);
   if (stream.queue.bytes() > 0 || !stream.finish.has_value()) {
     return count > 0 ? count : ssize_t{NGHTTP2_ERR_DEFERRED};
   }
   *flags |= NGHTTP2_DATA_FLAG_EOF;
-  if (Of(self).dialed()) return count;
+  if (Of(self).outgoing()) return count;
   *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
   const std::string code = std::to_string(int(stream.finish->code()));
   const std::string text = EscapeStatusText(base::Message(*stream.finish));
@@ -273,7 +274,7 @@ ssize_t GrpcDialect::Provide(nghttp2_session* session, int32_t call, uint8_t* in
   return count;
 }
 
-void GrpcDialect::OnField(std::string_view name, std::string_view value) {
+void GrpcProtocol::OnField(std::string_view name, std::string_view value) {
   if (name == ":path") fields_.path = value;
   if (name == "grpc-status") {
     fields_.code = uint32_t(absl::StatusCode::kUnknown);
@@ -284,7 +285,7 @@ void GrpcDialect::OnField(std::string_view name, std::string_view value) {
   if (const auto timeout = ParseGrpcTimeout(value)) fields_.timeout = absl::FromChrono(*timeout);
 }
 
-void GrpcDialect::OnFrame(const nghttp2_frame& frame) {
+void GrpcProtocol::OnFrame(const nghttp2_frame& frame) {
   const int32_t call = frame.hd.stream_id;
   if (frame.hd.type == NGHTTP2_HEADERS && frame.headers.cat == NGHTTP2_HCAT_REQUEST) {
     const std::array fields = {Field(":status", "200"), Field("content-type", "application/grpc")};
@@ -293,7 +294,7 @@ void GrpcDialect::OnFrame(const nghttp2_frame& frame) {
     sink_->OnOpen(call, fields_.path, fields_.timeout);
   }
   if (!EndsStream(frame)) return;
-  if (!dialed()) return sink_->OnWritesDone(call);
+  if (!outgoing()) return sink_->OnWritesDone(call);
   sink_->OnEnd(call, fields_.code.has_value()
                          ? StatusFromWire(*fields_.code, fields_.text)
                          : absl::UnavailableError("the response has no gRPC status"));
@@ -302,8 +303,8 @@ void GrpcDialect::OnFrame(const nghttp2_frame& frame) {
 
 }  // namespace
 
-std::unique_ptr<Dialect> NewGrpcDialect(std::string authority, Dialect::Sink* sink) {
-  return std::make_unique<GrpcDialect>(std::move(authority), sink);
+std::unique_ptr<PeerProtocol> NewGrpcProtocol(std::string authority, PeerProtocol::Sink* sink) {
+  return std::make_unique<GrpcProtocol>(std::move(authority), sink);
 }
 
 }  // namespace holdfast::server

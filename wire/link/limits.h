@@ -6,15 +6,15 @@
 
 namespace holdfast::server {
 
-struct LinkLimits {
+struct PeerLimits {
   // The open calls on one connection, from both ends together. A member needs about twenty.
-  static constexpr size_t kCalls = 128;
+  static constexpr size_t kMaxCalls = 128;
   // The flow-control window: how much one end of a call may send ahead of its reader. Both ends
   // must use the same value.
   static constexpr size_t kWindowBytes = size_t{4} << 20;
   // Calls send their data round-robin, in chunks of this size (Peers N3). Both ends must use the
   // same value.
-  static constexpr size_t kPieceBytes = size_t{32} << 10;
+  static constexpr size_t kChunkBytes = size_t{32} << 10;
   // Nothing can overtake bytes that are queued in the kernel or in the connection's write buffer.
   // Each of the two therefore holds only what the connection delivers in kUnsentTime, within these
   // bounds (Peers N7).
@@ -27,21 +27,21 @@ struct LinkLimits {
   // The limit for unread and unsent messages on all unidentified connections together, which are
   // those that carry no member's Raft stream. A connection that holds at most kSmallBytes is not
   // closed for exceeding it.
-  static constexpr size_t kStrangersBytes = size_t{64} << 20;
+  static constexpr size_t kUnidentifiedBytes = size_t{64} << 20;
   static constexpr size_t kSmallBytes = size_t{64} << 10;
   // The threads for calls whose response waits for a disk or for the log.
   static constexpr size_t kThreads = 64;
 
-  static constexpr std::chrono::seconds kLookUp{3};
-  static constexpr std::chrono::seconds kConnect{1};  // For each address of a host.
-  static constexpr std::chrono::seconds kHandshake{2};
-  static constexpr std::chrono::seconds kGreeting{2};
+  static constexpr std::chrono::seconds kDnsTimeout{3};
+  static constexpr std::chrono::seconds kConnectTimeout{1};  // For each address of a host.
+  static constexpr std::chrono::seconds kTlsHandshakeTimeout{2};
+  static constexpr std::chrono::seconds kProtocolHandshakeTimeout{2};
   // The timeout for the first message of a call that the other end opens.
-  static constexpr std::chrono::seconds kFirstMessage{30};
+  static constexpr std::chrono::seconds kFirstMessageTimeout{30};
   // How long a connection without calls stays open. The connecting side's timeout is shorter, so
   // that none of its calls races with a close by the other side.
-  static constexpr std::chrono::seconds kIdleDialed{2};
-  static constexpr std::chrono::seconds kIdleAccepted{60};
+  static constexpr std::chrono::seconds kOutgoingIdleTimeout{2};
+  static constexpr std::chrono::seconds kIncomingIdleTimeout{60};
 };
 
 }  // namespace holdfast::server

@@ -28,65 +28,69 @@ absl::StatusOr<std::unique_ptr<Messenger>> Messenger::Start(const Options& optio
   return messenger;
 }
 
-void Messenger::Serve(const LinkMethod& method, std::function<void(const LinkCallRef&)> handler) {
+void Messenger::Serve(const PeerMethod& method, std::function<void(const PeerCallRef&)> handler) {
   loop_->Post([this, served = ServedMethod{method, std::move(handler)}] {
     common_.methods.push_back(served);
   });
 }
 
 void Messenger::Accept(Socket socket) {
-  auto link = std::make_shared<PeerLink>(loop_, &common_, Remote::Of(socket.fd()).ToString(), "");
+  auto connection = std::make_shared<PeerConnection>(loop_, &common_,
+                                                     RemoteAddress::Of(socket.fd()).ToString(), "");
   const std::lock_guard lock(mutex_);
   if (stopping_) return;
-  links_.push_back({link});
-  loop_->Post([link, socket = std::move(socket)]() mutable { link->Begin(std::move(socket)); });
+  connections_.push_back({connection});
+  loop_->Post(
+      [connection, socket = std::move(socket)]() mutable { connection->Begin(std::move(socket)); });
 }
 
-std::shared_ptr<PeerLink> Messenger::NewLinkTo(std::string_view url) {
+std::shared_ptr<PeerConnection> Messenger::NewConnectionTo(std::string_view url) {
   const absl::StatusOr<Url> parsed = ParseUrl(url);
-  auto link = std::make_shared<PeerLink>(loop_, &common_, std::string(url),
-                                         parsed.value_or(Url()).Address());
+  auto connection = std::make_shared<PeerConnection>(loop_, &common_, std::string(url),
+                                                     parsed.value_or(Url()).Address());
   if (stopping_ || !parsed.ok()) {
-    link->Close(stopping_ ? kMessengerStops : base::Message(parsed.status()));
-    return link;
+    connection->Close(stopping_ ? kMessengerStops : base::Message(parsed.status()));
+    return connection;
   }
-  links_.push_back({link});
-  loop_->Post([this, link, to = *parsed] {
-    connector_->Connect(to, [link](absl::StatusOr<Socket> socket) {
-      socket.ok() ? link->Begin(*std::move(socket))
-                  : link->Close(base::Message(socket.status()), IsBarred(socket.status()));
+  connections_.push_back({connection});
+  loop_->Post([this, connection, to = *parsed] {
+    connector_->Connect(to, [connection](absl::StatusOr<Socket> socket) {
+      socket.ok()
+          ? connection->Begin(*std::move(socket))
+          : connection->Close(base::Message(socket.status()), IsTlsMismatch(socket.status()));
     });
   });
-  return link;
+  return connection;
 }
 
-LinkCallRef Messenger::Call(const Destination& to, const LinkMethod& method,
+PeerCallRef Messenger::Call(const Destination& to, const PeerMethod& method,
                             absl::Duration timeout) {
   const std::lock_guard lock(mutex_);
-  std::shared_ptr<PeerLink> to_url;
-  for (const Entry& entry : links_) {
-    const PeerLink::Facts facts = entry.link->facts();
-    if (facts.closed || !facts.can_call) continue;
-    if (to.member && facts.member == to.member) return entry.link->Open(method, timeout);
-    if (entry.link->dialed() && entry.link->remote() == to.url) to_url = entry.link;
+  std::shared_ptr<PeerConnection> to_url;
+  for (const Entry& entry : connections_) {
+    const PeerConnection::Info info = entry.connection->info();
+    if (info.closed || !info.can_call) continue;
+    if (to.member && info.member == to.member) return entry.connection->Open(method, timeout);
+    if (entry.connection->outgoing() && entry.connection->remote() == to.url)
+      to_url = entry.connection;
   }
   if (to_url != nullptr) {
-    LinkCallRef call = to_url->Open(method, timeout);
+    PeerCallRef call = to_url->Open(method, timeout);
     // The loop may have closed it as idle since the check above.
-    if (!to_url->facts().closed || call->sent()) return call;
+    if (!to_url->info().closed || call->sent()) return call;
   }
-  return NewLinkTo(to.url)->Open(method, timeout);
+  return NewConnectionTo(to.url)->Open(method, timeout);
 }
 
-LinkCallRef Messenger::Dial(std::string_view url, const LinkMethod& method) {
+PeerCallRef Messenger::CallOnNewConnection(std::string_view url, const PeerMethod& method) {
   const std::lock_guard lock(mutex_);
-  return NewLinkTo(url)->Open(method, absl::InfiniteDuration());
+  return NewConnectionTo(url)->Open(method, absl::InfiniteDuration());
 }
 
-void Messenger::RunOnThread(const LinkCallRef& call, std::function<void()> work) {
+void Messenger::RunOnThread(const PeerCallRef& call, std::function<void()> work) {
   const std::lock_guard lock(mutex_);
   if (stopping_) return call->Finish(absl::UnavailableError(kMessengerStops));
-  if (threads_.TryPost(std::move(work)) == base::Pool::Verdict::kTaken) return;
+  if (threads_.TryPost(std::move(work)) == base::Pool::PostResult::kAccepted) return;
   call->Finish(absl::ResourceExhaustedError("too many calls from other members are queued"));
 }
 
@@ -96,37 +100,37 @@ void Messenger::Stop() {
     if (loop_ == nullptr || std::exchange(stopping_, true)) return;
   }
   // Each Close makes the loop process that connection once more.
-  for (const Entry& entry : links()) entry.link->Close(kMessengerStops);
+  for (const Entry& entry : connections()) entry.connection->Close(kMessengerStops);
   loop_->Stop();
   connector_.reset();
   threads_.Stop();
 }
 
-std::vector<Messenger::Entry> Messenger::links() const {
+std::vector<Messenger::Entry> Messenger::connections() const {
   const std::lock_guard lock(mutex_);
-  return links_;
+  return connections_;
 }
 
 void Messenger::Sweep() {
   connector_->Sweep();
-  for (const Entry& entry : links()) entry.link->Sweep();
+  for (const Entry& entry : connections()) entry.connection->Sweep();
   const std::lock_guard lock(mutex_);
-  std::erase_if(links_, [](const Entry& entry) { return entry.link->facts().closed; });
+  std::erase_if(connections_, [](const Entry& entry) { return entry.connection->info().closed; });
 }
 
 size_t Messenger::CountMembers(std::string_view protocol) const {
-  return std::ranges::count_if(links(), [protocol](const Entry& entry) {
-    const PeerLink::Facts facts = entry.link->facts();
-    return facts.member && facts.protocol == protocol;
+  return std::ranges::count_if(connections(), [protocol](const Entry& entry) {
+    const PeerConnection::Info info = entry.connection->info();
+    return info.member && info.protocol == protocol;
   });
 }
 
 std::optional<Messenger::Entry> Messenger::Idlest() const {
   std::optional<Entry> busy;
-  for (const Entry& entry : links()) {
-    const PeerLink::Facts facts = entry.link->facts();
-    if (entry.link->dialed() || facts.closed || facts.member) continue;
-    if (facts.idle) return entry;
+  for (const Entry& entry : connections()) {
+    const PeerConnection::Info info = entry.connection->info();
+    if (entry.connection->outgoing() || info.closed || info.member) continue;
+    if (info.idle) return entry;
     if (!busy.has_value()) busy = entry;
   }
   return busy;
@@ -139,13 +143,13 @@ std::optional<Messenger::Clock::time_point> Messenger::idle_since() {
 
 bool Messenger::CloseIdlest() {
   const std::optional<Entry> idlest = Idlest();
-  if (idlest.has_value()) idlest->link->Close("closed to admit another connection");
+  if (idlest.has_value()) idlest->connection->Close("closed to admit another connection");
   return idlest.has_value();
 }
 
 size_t Messenger::Count() {
-  return std::ranges::count_if(links(), [](const Entry& entry) {
-    return !entry.link->dialed() && !entry.link->facts().closed;
+  return std::ranges::count_if(connections(), [](const Entry& entry) {
+    return !entry.connection->outgoing() && !entry.connection->info().closed;
   });
 }
 

@@ -43,7 +43,7 @@ class Messenger final : public IdleConnections {
 
   // Registers the handler of `method`, for the connections that begin afterwards. Everything that
   // the handler uses must live until Stop.
-  void Serve(const LinkMethod& method, std::function<void(const LinkCallRef&)> handler);
+  void Serve(const PeerMethod& method, std::function<void(const PeerCallRef&)> handler);
   // Takes over an accepted connection whose TLS handshake, if any, is complete.
   void Accept(Socket socket);
 
@@ -54,13 +54,13 @@ class Messenger final : public IdleConnections {
   // Opens a call on the connection that is identified as the member's. Otherwise it uses the
   // connection to the URL, and opens one if there is none. It never blocks, and reports any failure
   // as the status of the call.
-  LinkCallRef Call(const Destination& to, const LinkMethod& method, absl::Duration timeout);
+  PeerCallRef Call(const Destination& to, const PeerMethod& method, absl::Duration timeout);
   // Opens a call without a deadline, on a new connection.
-  LinkCallRef Dial(std::string_view url, const LinkMethod& method);
+  PeerCallRef CallOnNewConnection(std::string_view url, const PeerMethod& method);
 
   // Runs `work` on a pool thread. `work` must end the call, and may block until it has ended. If
   // all PeerLimits::kThreads threads are busy, the call is rejected instead.
-  void RunOnThread(const LinkCallRef& call, std::function<void()> work);
+  void RunOnThread(const PeerCallRef& call, std::function<void()> work);
 
   // Ends every call, and waits for the threads of RunOnThread. It is idempotent, and must not be
   // called from the loop or from one of those threads.
@@ -78,20 +78,20 @@ class Messenger final : public IdleConnections {
 
  private:
   struct Entry {
-    std::shared_ptr<PeerLink> link;
+    std::shared_ptr<PeerConnection> connection;
     Clock::time_point since = Clock::now();
   };
 
   explicit Messenger(const Options& options)
       : runtime_(options.runtime), common_{ToSteady(options.keepalive)} {}
   // REQUIRES: mutex_ is held.
-  std::shared_ptr<PeerLink> NewLinkTo(std::string_view url);
-  std::vector<Entry> links() const;
+  std::shared_ptr<PeerConnection> NewConnectionTo(std::string_view url);
+  std::vector<Entry> connections() const;
   std::optional<Entry> Idlest() const;
   void Sweep();
 
   base::Runtime* const runtime_;
-  PeerLink::Common common_;
+  PeerConnection::Common common_;
   // A dummy descriptor, because a loop that watches nothing does not check deadlines either.
   Socket keeps_sweeping_;
   std::shared_ptr<EventLoop> loop_;
@@ -99,8 +99,8 @@ class Messenger final : public IdleConnections {
 
   mutable std::mutex mutex_;  // It is locked before a connection's mutex.
   bool stopping_ = false;
-  std::vector<Entry> links_;  // The oldest comes first.
-  base::Pool threads_{runtime_, "hf-peer-call", LinkLimits::kThreads, /*max_waiting=*/0};
+  std::vector<Entry> connections_;  // The oldest comes first.
+  base::Pool threads_{runtime_, "hf-peer-call", PeerLimits::kThreads, /*max_waiting=*/0};
 };
 
 }  // namespace holdfast::server

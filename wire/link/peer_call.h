@@ -23,11 +23,11 @@
 
 namespace holdfast::server {
 
-struct LinkMethod;
+struct PeerMethod;
 
-class LinkCall {
+class PeerCall {
  public:
-  virtual ~LinkCall() = default;
+  virtual ~PeerCall() = default;
 
   // Queues a message. It never blocks, so the writer must watch unsent() to bound the queue.
   // Returns false if the call has ended.
@@ -59,20 +59,20 @@ class LinkCall {
   // Blocks until the call has ended, and returns its status. That is Unavailable if the connection
   // failed, DeadlineExceeded on a timeout, and otherwise the status that one of the two ends gave.
   virtual absl::Status Wait() = 0;
-  virtual bool over() const = 0;
+  virtual bool ended() const = 0;
   // Returns whether the call may have been sent. If this is false after the call has ended, no part
   // of it has left this process (Peers N5).
   virtual bool sent() const = 0;
 
   // Declares that the other end is `member`, for as long as this call lasts. Its connection then
   // carries the other calls to that member, and is never evicted.
-  virtual void Vouch(NodeId member) = 0;
+  virtual void IdentifyMember(NodeId member) = 0;
 
   // Opens another call on the same connection, without a deadline.
   // REQUIRES: the protocol is not "grpc".
-  virtual std::shared_ptr<LinkCall> OpenOnSameLink(const LinkMethod& method) = 0;
+  virtual std::shared_ptr<PeerCall> OpenOnSameConnection(const PeerMethod& method) = 0;
   // Returns the member that a call on this connection has declared with IdentifyMember, or 0.
-  virtual NodeId vouched_member() const = 0;
+  virtual NodeId identified_member() const = 0;
   // Returns the shortest round trip of the connection's recent pings. Returns nullopt until the
   // first reply to a ping, and always for "grpc".
   virtual std::optional<absl::Duration> round_trip() const = 0;
@@ -84,10 +84,10 @@ class LinkCall {
   // Returns "frames", "tls" or "grpc", or an empty string until the connection is established.
   virtual std::string_view protocol() const = 0;
 };
-using LinkCallRef = std::shared_ptr<LinkCall>;
+using PeerCallRef = std::shared_ptr<PeerCall>;
 
-struct LinkMethod {
-  std::string_view path;  // The method's gRPC path. It must point to a string constant.
+struct PeerMethod {
+  std::string_view path;     // The method's gRPC path. It must point to a string constant.
   size_t message_bytes_max;  // The largest message that this end accepts.
 };
 

@@ -18,8 +18,8 @@ namespace holdfast::server {
 namespace {
 
 // The limits for one read event, after which the loop serves its other connections.
-constexpr size_t kLinkReadBytes = size_t{64} << 10;
-constexpr int kLinkReads = 8;
+constexpr size_t kPeerReadBytes = size_t{64} << 10;
+constexpr int kPeerReadsPerEvent = 8;
 // The shortest of this many round trips is reported, so that one pause of a process does not look
 // like network distance.
 constexpr size_t kRoundTripsKept = 3;
@@ -31,123 +31,124 @@ constexpr size_t kGoAwayTextAt = 17;
 
 }  // namespace
 
-PeerLink::PeerLink(std::shared_ptr<EventLoop> loop, Common* common, std::string remote,
-                   std::string authority)
+PeerConnection::PeerConnection(std::shared_ptr<EventLoop> loop, Common* common, std::string remote,
+                               std::string authority)
     : loop_(std::move(loop)),
       common_(common),
       remote_(std::move(remote)),
       authority_(std::move(authority)) {}
 
-LinkCallRef PeerLink::Open(const LinkMethod& method, absl::Duration timeout) {
+PeerCallRef PeerConnection::Open(const PeerMethod& method, absl::Duration timeout) {
   const auto call = std::make_shared<Call>(shared_from_this(), method, timeout);
   const Lock lock(mutex_);
   calls_.push_back(call);
   used_ = true;
   if (!failure_.ok()) {
     call->End(failure_);
-  } else if (dialect_ != nullptr) {
+  } else if (codec_ != nullptr) {
     call->Begin();
   }
   return call;
 }
 
-PeerLink::Facts PeerLink::facts() const {
+PeerConnection::Info PeerConnection::info() const {
   const Lock lock(mutex_);
-  return {!failure_.ok(), can_call(), !young_ && !busy(), member(), protocol_};
+  return {!failure_.ok(), can_call(), !recently_opened_ && !busy(), member(), protocol_};
 }
 
-bool PeerLink::can_call() const { return dialed() || protocol_ != kGrpcProtocol; }
+bool PeerConnection::can_call() const { return outgoing() || protocol_ != kGrpcProtocol; }
 
-size_t PeerLink::unsent() const { return dialect_ == nullptr ? 0 : dialect_->unsent(); }
+size_t PeerConnection::unsent() const { return codec_ == nullptr ? 0 : codec_->unsent(); }
 
-NodeId PeerLink::member() const {
+NodeId PeerConnection::member() const {
   for (const CallRef& call : calls_) {
     if (call->member()) return call->member();
   }
   return NodeId();
 }
 
-PeerLink::CallRef PeerLink::Find(uint32_t number) const {
-  const auto it = std::ranges::find_if(calls_, [=](const CallRef& c) { return c->Is(number); });
+PeerConnection::CallRef PeerConnection::Find(uint32_t number) const {
+  const auto it =
+      std::ranges::find_if(calls_, [=](const CallRef& c) { return c->HasNumber(number); });
   return it == calls_.end() ? nullptr : *it;
 }
 
 // --- begin and end ---
 
-void PeerLink::Begin(Socket socket) {
+void PeerConnection::Begin(Socket socket) {
   Lock lock(mutex_);
   if (!failure_.ok()) return;
   socket_ = std::move(socket);
-  socket_.ReadAhead();
+  socket_.EnableReadAhead();
   LimitUnsentBytes();
   begun_ = pinged_ = loop_->now();
   const auto on_event = [self = shared_from_this()](uint32_t events) {
     Lock held(self->mutex_);
-    self->tender_ = std::this_thread::get_id();
+    self->processing_thread_ = std::this_thread::get_id();
     if ((events & EPOLLOUT) != 0) self->backlog_ = false;
     if ((events & ~uint32_t{EPOLLOUT}) != 0) self->Receive();
-    self->Tend(held);
+    self->Process(held);
   };
   if (!loop_->Watch(socket_.fd(), EPOLLIN, on_event)) Fail("epoll rejects the connection");
-  if (dialed()) batch_ = kLinkOffer;
+  if (outgoing()) batch_ = kHandshakeOffer;
   Receive();  // TLS may have buffered the first bytes already.
-  Tend(lock);
+  Process(lock);
 }
 
 // Selects the protocol from the first bytes of the other end (Peers N1).
-void PeerLink::Greet() {
+void PeerConnection::SelectProtocol() {
   const std::string_view first = first_bytes_;
-  const std::string_view expected = dialed() ? kLinkWelcome : kLinkOffer;
+  const std::string_view expected = outgoing() ? kHandshakeAccept : kHandshakeOffer;
   if (first.starts_with(expected)) {
-    if (!dialed()) batch_ = kLinkWelcome;
-    return Stand(NewFrameDialect(dialed(), this), socket_.tls() ? "tls" : "frames",
-                 first.substr(expected.size()));
+    if (!outgoing()) batch_ = kHandshakeAccept;
+    return Establish(NewFrameProtocol(outgoing(), this), socket_.tls() ? "tls" : "frames",
+                     first.substr(expected.size()));
   }
   if (expected.starts_with(first) || first.size() <= kTypeAt) return;
-  if (dialed() && first[kTypeAt] != NGHTTP2_SETTINGS) {
+  if (outgoing() && first[kTypeAt] != NGHTTP2_SETTINGS) {
     const size_t text = first[kTypeAt] == NGHTTP2_GOAWAY ? kGoAwayTextAt : 0;
     if (first.size() < text) return;
     return Fail(
         fmt::format("the other end responded with '{}'", base::Printable(first.substr(text))),
-        /*barred=*/text > 0);
+        /*tls_mismatch=*/text > 0);
   }
   if (socket_.tls()) return Fail("the other end is not a member's peer port: it speaks HTTP/2");
-  Stand(NewGrpcDialect(authority_, this), kGrpcProtocol, first);
+  Establish(NewGrpcProtocol(authority_, this), kGrpcProtocol, first);
 }
 
-void PeerLink::Stand(std::unique_ptr<Dialect> dialect, std::string_view protocol,
-                     std::string_view rest) {
-  dialect_ = std::move(dialect);
+void PeerConnection::Establish(std::unique_ptr<PeerProtocol> codec, std::string_view protocol,
+                               std::string_view rest) {
+  codec_ = std::move(codec);
   protocol_ = protocol;
   for (const CallRef& call : std::vector(calls_)) call->Begin();
   Feed(rest);
   std::string().swap(first_bytes_);
 }
 
-void PeerLink::Close(std::string_view why, bool barred) {
+void PeerConnection::Close(std::string_view why, bool tls_mismatch) {
   const Lock lock(mutex_);
-  Fail(why, barred);
+  Fail(why, tls_mismatch);
 }
 
-void PeerLink::Fail(std::string_view why, bool barred) {
+void PeerConnection::Fail(std::string_view why, bool tls_mismatch) {
   if (!failure_.ok()) return;
-  failure_ = barred ? BarredError(why) : absl::UnavailableError(base::ToAbsl(why));
+  failure_ = tls_mismatch ? TlsMismatchError(why) : absl::UnavailableError(base::ToAbsl(why));
   for (const CallRef& call : std::exchange(calls_, {})) call->End(failure_);
-  WantTending();
+  ScheduleProcess();
 }
 
-void PeerLink::FailWithSocket() {
+void PeerConnection::FailWithSocket() {
   const std::string_view why = socket_.failure();
   Fail(why.empty() ? "connection lost" : fmt::format("connection lost: TLS: {}", why),
-       /*barred=*/!why.empty());
+       /*tls_mismatch=*/!why.empty());
 }
 
 // --- receiving ---
 
-void PeerLink::Receive() {
-  std::array<char, kLinkReadBytes> bytes;
-  for (int i = 0; i < kLinkReads && failure_.ok(); ++i) {
-    const Socket::Moved count = socket_.Read(bytes);
+void PeerConnection::Receive() {
+  std::array<char, kPeerReadBytes> bytes;
+  for (int i = 0; i < kPeerReadsPerEvent && failure_.ok(); ++i) {
+    const Socket::IoResult count = socket_.Read(bytes);
     if (!count.has_value()) return FailWithSocket();
     if (*count > 0) Feed({bytes.data(), *count});
     if (*count < bytes.size() && !socket_.HasPending()) return;
@@ -159,61 +160,61 @@ void PeerLink::Receive() {
     Lock lock(self->mutex_);
     self->read_deferred_ = false;
     if (self->socket_.HasPending()) self->Receive();
-    self->Tend(lock);
+    self->Process(lock);
   });
 }
 
-void PeerLink::Feed(std::string_view bytes) {
-  heard_ = true;
-  if (dialect_ == nullptr) {
+void PeerConnection::Feed(std::string_view bytes) {
+  received_since_ping_ = true;
+  if (codec_ == nullptr) {
     first_bytes_.append(bytes);
-    return Greet();
+    return SelectProtocol();
   }
-  if (const absl::Status fed = dialect_->Feed(bytes); !fed.ok()) Fail(base::Message(fed));
+  if (const absl::Status fed = codec_->Feed(bytes); !fed.ok()) Fail(base::Message(fed));
   changed_.SignalAll();
 }
 
-void PeerLink::OnOpen(uint32_t number, std::string_view path, absl::Duration timeout) {
+void PeerConnection::OnOpen(uint32_t number, std::string_view path, absl::Duration timeout) {
   for (const ServedMethod& served : common_->methods) {
     if (served.method.path != path) continue;
     used_ = true;
     calls_.push_back(std::make_shared<Call>(shared_from_this(), served.method, timeout));
     return calls_.back()->Accept(number, served.handler);
   }
-  dialect_->Finish(
+  codec_->Finish(
       number, absl::UnimplementedError(fmt::format("this is a peer port, which does not serve {}",
                                                    base::Printable(path))));
 }
 
-void PeerLink::OnData(uint32_t number, std::string_view bytes) {
+void PeerConnection::OnData(uint32_t number, std::string_view bytes) {
   if (const CallRef call = Find(number)) call->OnData(bytes);
 }
 
-void PeerLink::OnWritesDone(uint32_t number) {
+void PeerConnection::OnWritesDone(uint32_t number) {
   if (const CallRef call = Find(number)) call->OnWritesDone();
 }
 
-void PeerLink::OnEnd(uint32_t number, const absl::Status& status) {
+void PeerConnection::OnEnd(uint32_t number, const absl::Status& status) {
   if (status.ok()) OnWritesDone(number);
   if (const CallRef call = Find(number)) call->End(status);
 }
 
-void PeerLink::OnPong() {
+void PeerConnection::OnPong() {
   if (pings_unanswered_ == 0 || --pings_unanswered_ > 0) return;
   if (round_trips_.size() == kRoundTripsKept) round_trips_.pop_front();
   round_trips_.push_back(loop_->now() - pinged_);
 }
 
 // Closes this connection if it is unidentified, and such connections buffer too much (Peers N6).
-void PeerLink::CountStrangersBytes() {
+void PeerConnection::CountUnidentifiedBytes() {
   size_t held = 0;
-  if (failure_.ok() && !dialed() && !member()) {
+  if (failure_.ok() && !outgoing() && !member()) {
     held = unsent();
     for (const CallRef& call : calls_) held += call->held_bytes();
   }
-  size_t& all = common_->strangers_bytes;
+  size_t& all = common_->unidentified_bytes;
   all -= std::exchange(counted_bytes_, 0);
-  if (held > LinkLimits::kSmallBytes && all + held > LinkLimits::kStrangersBytes) {
+  if (held > PeerLimits::kSmallBytes && all + held > PeerLimits::kUnidentifiedBytes) {
     return Fail("too many bytes are buffered on connections that do not belong to a member");
   }
   all += held;
@@ -224,30 +225,30 @@ void PeerLink::CountStrangersBytes() {
 
 // Limits the unsent bytes to what TCP delivers in kUnsentTime (Peers N7). TCP delivers one
 // congestion window in each round trip.
-void PeerLink::LimitUnsentBytes() {
+void PeerConnection::LimitUnsentBytes() {
   tcp_info info{};
   socklen_t size = sizeof(info);
   if (getsockopt(socket_.fd(), IPPROTO_TCP, TCP_INFO, &info, &size) != 0) return;
   const uint64_t window = uint64_t{info.tcpi_snd_cwnd} * info.tcpi_snd_mss;
-  const uint64_t time_us = std::chrono::microseconds(LinkLimits::kUnsentTime).count();
+  const uint64_t time_us = std::chrono::microseconds(PeerLimits::kUnsentTime).count();
   unsent_limit_ = std::clamp<uint64_t>(window * time_us / std::max(info.tcpi_rtt, 1U),
-                                       LinkLimits::kUnsentBytesMin, LinkLimits::kUnsentBytesMax);
+                                       PeerLimits::kUnsentBytesMin, PeerLimits::kUnsentBytesMax);
   const auto limit = static_cast<int>(unsent_limit_);
   setsockopt(socket_.fd(), IPPROTO_TCP, TCP_NOTSENT_LOWAT, &limit, sizeof(limit));
 }
 
-void PeerLink::Flush() {
+void PeerConnection::Flush() {
   // Whatever the listeners write is sent together, after the last one has been notified.
-  if (backlog_ || !failure_.ok() || socket_.fd() < 0 || InTending()) return;
+  if (backlog_ || !failure_.ok() || socket_.fd() < 0 || IsProcessing()) return;
   bool more = !batch_.empty();
-  if (!more && dialect_ != nullptr) {
-    const absl::Status produced = dialect_->Produce(&batch_, unsent_limit_);
+  if (!more && codec_ != nullptr) {
+    const absl::Status produced = codec_->Produce(&batch_, unsent_limit_);
     if (!produced.ok()) return Fail(base::Message(produced));
     more = batch_.size() >= unsent_limit_;
   }
   if (batch_.empty()) return;
   changed_.SignalAll();
-  const Socket::Moved count = socket_.Write(std::string_view(batch_).substr(batch_sent_));
+  const Socket::IoResult count = socket_.Write(std::string_view(batch_).substr(batch_sent_));
   if (!count.has_value()) {
     std::array<char, 1> byte;
     socket_.Read(byte);  // The socket may hold a TLS alert that gives the reason.
@@ -259,85 +260,87 @@ void PeerLink::Flush() {
     batch_sent_ = 0;
   }
   backlog_ = more || !batch_.empty();
-  if (backlog_ && !awaits_room_) WantTending();
+  if (backlog_ && !awaits_writable_) ScheduleProcess();
 }
 
 // --- the loop ---
 
-bool PeerLink::WantTending() {
-  if (InTending()) return true;
-  if (!tending_wanted_) {
-    tending_wanted_ = loop_->Post([self = shared_from_this()] { self->Tend(); });
+bool PeerConnection::ScheduleProcess() {
+  if (IsProcessing()) return true;
+  if (!process_scheduled_) {
+    process_scheduled_ = loop_->Post([self = shared_from_this()] { self->Process(); });
   }
-  return tending_wanted_;
+  return process_scheduled_;
 }
 
-void PeerLink::Tend() {
+void PeerConnection::Process() {
   Lock lock(mutex_);
-  tending_wanted_ = false;
-  Tend(lock);
+  process_scheduled_ = false;
+  Process(lock);
 }
 
-void PeerLink::Tend(Lock& lock) {
+void PeerConnection::Process(Lock& lock) {
   do {
-    tender_ = std::this_thread::get_id();
+    processing_thread_ = std::this_thread::get_id();
     Deliver(lock);
-    tender_ = {};
+    processing_thread_ = {};
     Flush();
-    CountStrangersBytes();
-  } while (!due_.empty() && !delivering_);
+    CountUnidentifiedBytes();
+  } while (!calls_with_events_.empty() && !delivering_);
   if (socket_.fd() < 0) return;
   if (!failure_.ok()) {
     loop_->Forget(socket_.fd());
     socket_.EndWriting();
-    socket_.Discard();
+    socket_.DiscardInput();
     socket_ = Socket();
-    dialect_.reset();
-  } else if (std::exchange(awaits_room_, backlog_) != backlog_) {
+    codec_.reset();
+  } else if (std::exchange(awaits_writable_, backlog_) != backlog_) {
     loop_->Change(socket_.fd(), backlog_ ? EPOLLIN | EPOLLOUT : EPOLLIN);
   }
 }
 
-void PeerLink::Deliver(Lock& lock) {
+void PeerConnection::Deliver(Lock& lock) {
   if (std::exchange(delivering_, true)) return;
-  while (!due_.empty()) {
-    for (const CallRef& call : std::exchange(due_, {})) call->Deliver(lock);
+  while (!calls_with_events_.empty()) {
+    for (const CallRef& call : std::exchange(calls_with_events_, {})) call->Deliver(lock);
   }
   delivering_ = false;
 }
 
-void PeerLink::Sweep() {
+void PeerConnection::Sweep() {
   Lock lock(mutex_);
-  tender_ = std::this_thread::get_id();
+  processing_thread_ = std::this_thread::get_id();
   const SteadyTime now = loop_->now();
   if (std::exchange(used_, false) || busy()) last_used_ = now;
-  if (now - last_used_ >= (dialed() ? LinkLimits::kIdleDialed : LinkLimits::kIdleAccepted)) {
+  if (now - last_used_ >=
+      (outgoing() ? PeerLimits::kOutgoingIdleTimeout : PeerLimits::kIncomingIdleTimeout)) {
     Fail("the connection was idle");
   }
   for (const CallRef& call : std::vector(calls_)) call->CheckDeadline(now);
-  if (socket_.Revoked()) Fail("its certificate is revoked");
+  if (socket_.CertificateRevoked()) Fail("its certificate is revoked");
   if (socket_.fd() >= 0 && failure_.ok()) {
     LimitUnsentBytes();
     KeepAlive(now);
   }
-  Tend(lock);
+  Process(lock);
 }
 
 // Sends pings, and closes the connection if the other end does not respond (Peers N4).
-void PeerLink::KeepAlive(SteadyTime now) {
-  young_ = now - begun_ < LinkLimits::kGreeting;
-  if (dialect_ == nullptr) {
-    if (!young_) Fail("connected, but the handshake timed out");
+void PeerConnection::KeepAlive(SteadyTime now) {
+  recently_opened_ = now - begun_ < PeerLimits::kProtocolHandshakeTimeout;
+  if (codec_ == nullptr) {
+    if (!recently_opened_) Fail("connected, but the handshake timed out");
     return;
   }
   if (now - pinged_ < common_->keepalive) return;
   pinged_ = now;
   // A gRPC client reads from its connection only while it has a call.
   if (!can_call() && !busy()) return;
-  if (!heard_) Receive();  // This process may be the one that was paused.
-  if (!std::exchange(heard_, false)) return Fail("connection lost: no answer to a ping");
+  if (!received_since_ping_) Receive();  // This process may be the one that was paused.
+  if (!std::exchange(received_since_ping_, false))
+    return Fail("connection lost: no answer to a ping");
   ++pings_unanswered_;
-  dialect_->Ping();
+  codec_->Ping();
 }
 
 }  // namespace holdfast::server

@@ -33,30 +33,31 @@
 namespace holdfast::server {
 
 struct ServedMethod {
-  LinkMethod method;
-  std::function<void(const LinkCallRef&)> handler;
+  PeerMethod method;
+  std::function<void(const PeerCallRef&)> handler;
 };
 
-class PeerLink final : public std::enable_shared_from_this<PeerLink>, private Dialect::Sink {
+class PeerConnection final : public std::enable_shared_from_this<PeerConnection>,
+                             private PeerProtocol::Sink {
  public:
   // The state that the connections of one event loop share. It is used only on that loop, and lives
   // as long as the loop runs.
   struct Common {
     SteadyTime::duration keepalive;
     std::vector<ServedMethod> methods = {};
-    size_t strangers_bytes = 0;
+    size_t unidentified_bytes = 0;
   };
 
   // `authority` is the HOST:PORT that is being connected to, or empty for an accepted connection.
-  PeerLink(std::shared_ptr<EventLoop> loop, Common* common, std::string remote,
-           std::string authority);
+  PeerConnection(std::shared_ptr<EventLoop> loop, Common* common, std::string remote,
+                 std::string authority);
 
   // Opens a call. The call waits until the connection is established, and is sent with its first
   // message. It is thread-safe.
-  LinkCallRef Open(const LinkMethod& method, absl::Duration timeout);
+  PeerCallRef Open(const PeerMethod& method, absl::Duration timeout);
   // Closes the connection, and ends every call with Unavailable. If `tls_mismatch` is set, the
   // status is a TlsMismatchError (wire/link/connector.h). It is thread-safe.
-  void Close(std::string_view why, bool barred = false);
+  void Close(std::string_view why, bool tls_mismatch = false);
 
   // Attaches the connected socket. Call it once, on the loop.
   void Begin(Socket socket);
@@ -64,19 +65,19 @@ class PeerLink final : public std::enable_shared_from_this<PeerLink>, private Di
   void Sweep();
   // Does the pending work: notifies listeners, sends, and closes the socket of a failed connection.
   // Call it on the loop.
-  void Tend();
+  void Process();
 
   // The remaining public methods are thread-safe.
   const std::string& remote() const { return remote_; }
-  bool dialed() const { return !authority_.empty(); }
-  struct Facts {
+  bool outgoing() const { return !authority_.empty(); }
+  struct Info {
     bool closed;
     bool can_call;  // Whether this end can open calls.
     bool idle;      // It has no call, and has had enough time to open its first.
     NodeId member;  // The member at the other end, or 0 if no call has identified it.
     std::string_view protocol;
   };
-  Facts facts() const;
+  Info info() const;
 
  private:
   class Call;
@@ -92,20 +93,21 @@ class PeerLink final : public std::enable_shared_from_this<PeerLink>, private Di
 
   void Receive();
   void Feed(std::string_view bytes);
-  void Greet();
-  void Stand(std::unique_ptr<Dialect> dialect, std::string_view protocol, std::string_view rest);
+  void SelectProtocol();
+  void Establish(std::unique_ptr<PeerProtocol> codec, std::string_view protocol,
+                 std::string_view rest);
   void Flush();
-  void Fail(std::string_view why, bool barred = false);
+  void Fail(std::string_view why, bool tls_mismatch = false);
   void FailWithSocket();
   void KeepAlive(SteadyTime now);
   void LimitUnsentBytes();
-  void CountStrangersBytes();
+  void CountUnidentifiedBytes();
   // Releases the lock while handlers and listeners run.
   void Deliver(Lock& lock);
-  void Tend(Lock& lock);
+  void Process(Lock& lock);
   // Makes the loop call Process. Returns false if the loop has stopped.
-  bool WantTending();
-  bool InTending() const { return tender_ == std::this_thread::get_id(); }
+  bool ScheduleProcess();
+  bool IsProcessing() const { return processing_thread_ == std::this_thread::get_id(); }
   CallRef Find(uint32_t number) const;
   NodeId member() const;
   bool can_call() const;
@@ -121,28 +123,28 @@ class PeerLink final : public std::enable_shared_from_this<PeerLink>, private Di
   mutable std::mutex mutex_;
   base::SteadyCondVar changed_;  // Wakes the threads that block in a call's methods.
   Socket socket_;
-  std::string first_bytes_;           // Buffers input until the protocol is known.
-  std::unique_ptr<Dialect> dialect_;  // Null until the protocol is known.
+  std::string first_bytes_;              // Buffers input until the protocol is known.
+  std::unique_ptr<PeerProtocol> codec_;  // Null until the protocol is known.
   std::string_view protocol_;
   absl::Status failure_;
 
-  std::vector<CallRef> calls_;  // The calls that have not ended.
-  std::vector<CallRef> due_;    // The calls with events for their handler or listener.
+  std::vector<CallRef> calls_;              // The calls that have not ended.
+  std::vector<CallRef> calls_with_events_;  // The calls with events for their handler or listener.
   // The id of the loop's thread while it is processing, and so is about to flush anyway.
-  std::thread::id tender_;
-  bool tending_wanted_ = false;
+  std::thread::id processing_thread_;
+  bool process_scheduled_ = false;
   bool delivering_ = false;
   bool read_deferred_ = false;
 
   std::string batch_;
   size_t batch_sent_ = 0;
-  size_t unsent_limit_ = LinkLimits::kUnsentBytesMax;
+  size_t unsent_limit_ = PeerLimits::kUnsentBytesMax;
   bool backlog_ = false;  // Whether the loop must send when the socket becomes writable.
-  bool awaits_room_ = false;
+  bool awaits_writable_ = false;
 
-  bool heard_ = true;  // Whether any bytes have arrived since the last ping.
-  bool used_ = true;   // Whether a call has used it since the last sweep.
-  bool young_ = true;
+  bool received_since_ping_ = true;  // Whether any bytes have arrived since the last ping.
+  bool used_ = true;                 // Whether a call has used it since the last sweep.
+  bool recently_opened_ = true;
   SteadyTime begun_;
   SteadyTime pinged_;
   size_t pings_unanswered_ = 0;

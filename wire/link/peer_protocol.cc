@@ -30,7 +30,8 @@ void MessageQueue::MoveTo(char* into, size_t count) {
 }
 
 absl::Status TooManyCalls() {
-  return absl::UnavailableError(fmt::format("{} calls are open on this link", LinkLimits::kCalls));
+  return absl::UnavailableError(
+      fmt::format("{} calls are open on this link", PeerLimits::kMaxCalls));
 }
 
 absl::Status StatusFromWire(uint32_t code, std::string_view text) {

@@ -18,7 +18,7 @@
 
 namespace holdfast::server {
 
-class Dialect {
+class PeerProtocol {
  public:
   // Receives the events that the other end causes.
   class Sink {
@@ -36,7 +36,7 @@ class Dialect {
     ~Sink() = default;
   };
 
-  virtual ~Dialect() = default;
+  virtual ~PeerProtocol() = default;
 
   // Processes received bytes. An error from Feed or Produce must close the connection.
   virtual absl::Status Feed(std::string_view bytes) = 0;
@@ -62,21 +62,21 @@ class Dialect {
 // kHandshakeOffer, which is valid HTTP/2: the preface, and SETTINGS with one setting that Holdfast
 // defines. A member that knows this setting replies with kHandshakeAccept. Any other continues in
 // HTTP/2.
-inline constexpr int32_t kLinkSetting = 0xf486;
-inline constexpr std::string_view kLinkOffer{
+inline constexpr int32_t kHandshakeSetting = 0xf486;
+inline constexpr std::string_view kHandshakeOffer{
     "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
     "\0\0\6\4\0\0\0\0\0"
     "\xf4\x86\0\0\0\1",
     39};
-inline constexpr std::string_view kLinkWelcome = "holdfast links 1\n";
+inline constexpr std::string_view kHandshakeAccept = "holdfast links 1\n";
 
 // Creates the frame protocol. Feed it the bytes that follow the handshake. `outgoing` is true on
 // the side that opened the connection.
-std::unique_ptr<Dialect> NewFrameDialect(bool dialed, Dialect::Sink* sink);
+std::unique_ptr<PeerProtocol> NewFrameProtocol(bool outgoing, PeerProtocol::Sink* sink);
 // Creates the gRPC protocol. Feed it everything from the first byte. The connecting side must
 // already have sent kHandshakeOffer, and only that side can open calls. `authority` is the
 // HOST:PORT that was connected to, or empty for an accepted connection.
-std::unique_ptr<Dialect> NewGrpcDialect(std::string authority, Dialect::Sink* sink);
+std::unique_ptr<PeerProtocol> NewGrpcProtocol(std::string authority, PeerProtocol::Sink* sink);
 
 // The messages that one call has yet to send, with their length prefixes, as one sequence of bytes.
 class MessageQueue {

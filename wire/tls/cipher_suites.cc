@@ -39,7 +39,7 @@ absl::StatusOr<std::string> Tls12Suites(const TlsOptions& options) {
       return absl::InvalidArgumentError(
           fmt::format("--cipher-suites: '{}' is unknown or unsafe: use the Go names of suites with "
                       "AES or ChaCha20, such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
-                      base::Legible(given)));
+                      base::EscapeForMessage(given)));
     }
     list.append(list.empty() ? "" : ":").append(translated);
   }

@@ -15,7 +15,7 @@ bool AllowsRole(X509* certificate, TlsRole role) {
           (role == TlsRole::kServer ? XKU_SSL_SERVER : XKU_SSL_CLIENT)) != 0;
 }
 
-std::string FaultOfAuthority(X509* authority, TlsRole role) {
+std::string DescribeCaProblem(X509* authority, TlsRole role) {
   if ((X509_get_key_usage(authority) & KU_KEY_CERT_SIGN) == 0) {
     return "the keyUsage of its CA needs keyCertSign";
   }
@@ -34,7 +34,7 @@ std::string CauseOf(X509_STORE_CTX* verification, TlsRole role) {
     case X509_V_ERR_KEYUSAGE_NO_CERTSIGN:
       return X509_STORE_CTX_get_error_depth(verification) == 0
                  ? MissingUsage(certificate, role)
-                 : FaultOfAuthority(certificate, role);
+                 : DescribeCaProblem(certificate, role);
     case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
       return X509_self_signed(certificate, /*verify_signature=*/1) == 1
                  ? ""
@@ -56,7 +56,7 @@ std::string MissingUsage(X509* certificate, TlsRole role) {
   return fmt::format("its nsCertType needs {}", role == TlsRole::kServer ? "server" : "client");
 }
 
-std::string ReasonOfRefusal(X509_STORE_CTX* verification, TlsRole role) {
+std::string DescribeVerifyFailure(X509_STORE_CTX* verification, TlsRole role) {
   const std::string cause = CauseOf(verification, role);
   return fmt::format("{}{}{}",
                      X509_verify_cert_error_string(X509_STORE_CTX_get_error(verification)),

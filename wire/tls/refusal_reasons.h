@@ -15,6 +15,6 @@ enum class TlsRole { kServer, kClient };
 std::string MissingUsage(X509* certificate, TlsRole role);
 
 // Returns OpenSSL's message for a failed verification, followed by the cause if more is known.
-std::string ReasonOfRefusal(X509_STORE_CTX* verification, TlsRole role);
+std::string DescribeVerifyFailure(X509_STORE_CTX* verification, TlsRole role);
 
 }  // namespace holdfast::server

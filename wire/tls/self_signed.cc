@@ -13,17 +13,17 @@ namespace holdfast::server {
 
 absl::Status MakeSelfSigned(
     const std::vector<std::string>& hosts, absl::Time begin, absl::Time end,
-    const std::function<absl::Status(std::string_view certificate, std::string_view key)>& keep) {
+    const std::function<absl::Status(std::string_view certificate, std::string_view key)>& store) {
   // The name is unique, because a client that trusts the certificates of several members finds each
   // by its name.
   const std::string name = fmt::format("holdfastd {:016x}", base::RandomNonZero());
   const absl::StatusOr<base::CertifiedKey> made =
       base::IssueCertificate({name, hosts, "serverAuth,clientAuth", begin, end}, nullptr);
-  return made.ok() ? keep(made->certificate, made->key.Reveal()) : made.status();
+  return made.ok() ? store(made->certificate, made->key.Reveal()) : made.status();
 }
 
-bool PairServes(const std::string& cert_file, const std::string& key_file,
-                const std::vector<std::string>& hosts, absl::Time begin, absl::Time end) {
+bool IsUsableKeyPair(const std::string& cert_file, const std::string& key_file,
+                     const std::vector<std::string>& hosts, absl::Time begin, absl::Time end) {
   const auto chain = TlsFile("cert-file", cert_file).Certificates();
   const auto key = TlsFile("key-file", key_file).Key();
   if (!chain.ok() || !key.ok()) return false;

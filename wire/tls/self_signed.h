@@ -15,11 +15,11 @@ namespace holdfast::server {
 // `hosts` are DNS names and IP addresses.
 absl::Status MakeSelfSigned(
     const std::vector<std::string>& hosts, absl::Time begin, absl::Time end,
-    const std::function<absl::Status(std::string_view certificate, std::string_view key)>& keep);
+    const std::function<absl::Status(std::string_view certificate, std::string_view key)>& store);
 
 // Returns whether the key matches the certificate, and the certificate covers all of `hosts` and is
 // valid from `begin` to `end`.
-bool PairServes(const std::string& cert_file, const std::string& key_file,
-                const std::vector<std::string>& hosts, absl::Time begin, absl::Time end);
+bool IsUsableKeyPair(const std::string& cert_file, const std::string& key_file,
+                     const std::vector<std::string>& hosts, absl::Time begin, absl::Time end);
 
 }  // namespace holdfast::server

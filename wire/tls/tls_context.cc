@@ -40,7 +40,7 @@ int ChooseProtocol(SSL* session, const unsigned char** chosen, unsigned char* ch
 }
 
 // Returns the name in printable ASCII, whatever an unauthenticated client has put there.
-std::string Shown(const X509_NAME* name) {
+std::string PrintableX509Name(const X509_NAME* name) {
   char text[kShownNameBytesMax] = "";
   X509_NAME_oneline(name, text, sizeof(text));
   return text;
@@ -48,7 +48,7 @@ std::string Shown(const X509_NAME* name) {
 
 // Returns whether a certificate of the chain is revoked (TLS T4). OpenSSL's own check is not used,
 // because it rejects every certificate whose CA has no list or an expired one.
-bool AnyListed(const STACK_OF(X509) * chain, const RevocationLists& lists) {
+bool AnyRevoked(const STACK_OF(X509) * chain, const RevocationLists& lists) {
   for (int i = 0; i < sk_X509_num(chain); ++i) {
     for (const auto& list : lists) {
       X509_REVOKED* entry = nullptr;
@@ -59,11 +59,11 @@ bool AnyListed(const STACK_OF(X509) * chain, const RevocationLists& lists) {
 }
 
 // The names of the flags and of the other end, for use in messages.
-struct Wording {
+struct TlsFlagNames {
   std::string_view other_end, cert, key, ca, cert_auth, crl, hostnames, auto_tls;
 };
 
-Wording WordingOf(const TlsOptions& options) {
+TlsFlagNames TlsFlagNamesOf(const TlsOptions& options) {
   if (options.between_members) {
     return {"member",
             "peer-cert-file",
@@ -92,11 +92,11 @@ struct IdentityFiles {
 // Returns one or two identities. The port presents the first, and outgoing connections present the
 // last.
 std::vector<IdentityFiles> IdentityFilesOf(const TlsOptions& options) {
-  const Wording words = WordingOf(options);
-  std::vector<IdentityFiles> files = {{words.cert, words.key, options.cert_file, options.key_file}};
-  if (!options.dialing_cert_file.empty()) {
-    files.push_back({"peer-client-cert-file", "peer-client-key-file", options.dialing_cert_file,
-                     options.dialing_key_file});
+  const TlsFlagNames flags = TlsFlagNamesOf(options);
+  std::vector<IdentityFiles> files = {{flags.cert, flags.key, options.cert_file, options.key_file}};
+  if (!options.client_cert_file.empty()) {
+    files.push_back({"peer-client-cert-file", "peer-client-key-file", options.client_cert_file,
+                     options.client_key_file});
   }
   return files;
 }
@@ -104,36 +104,36 @@ std::vector<IdentityFiles> IdentityFilesOf(const TlsOptions& options) {
 // Rejects options that ask for a check that cannot be performed, because they must not result in an
 // unprotected port (TLS T2, T11).
 absl::Status CheckComplete(const TlsOptions& options) {
-  const Wording words = WordingOf(options);
+  const TlsFlagNames flags = TlsFlagNamesOf(options);
   if (options.cert_file.empty() || options.key_file.empty()) {
     return absl::InvalidArgumentError(
         fmt::format("an https:// {}URL needs both --{} and --{}, or --{} without them",
-                    options.between_members ? "peer " : "", words.cert, words.key, words.auto_tls));
+                    options.between_members ? "peer " : "", flags.cert, flags.key, flags.auto_tls));
   }
-  if (options.dialing_cert_file.empty() != options.dialing_key_file.empty()) {
+  if (options.client_cert_file.empty() != options.client_key_file.empty()) {
     return absl::InvalidArgumentError(
         "--peer-client-cert-file and --peer-client-key-file go together: give both or neither");
   }
   const std::pair<std::string_view, bool> checks[] = {
-      {words.ca, !options.trusted_ca_file.empty()},
-      {words.cert_auth, options.client_cert_auth},
-      {words.crl, !options.crl_file.empty()},
-      {words.hostnames, !options.allowed_hostnames.empty()},
+      {flags.ca, !options.trusted_ca_file.empty()},
+      {flags.cert_auth, options.client_cert_auth},
+      {flags.crl, !options.crl_file.empty()},
+      {flags.hostnames, !options.allowed_hostnames.empty()},
       {"peer-cert-allowed-cn", !options.allowed_common_names.empty()}};
   for (const auto& [flag, given] : checks) {
-    if (given && options.trusts_anybody) {
+    if (given && options.skip_verify) {
       return absl::InvalidArgumentError(
           fmt::format("--{} requires certificate verification, which --{} does not do: remove it, "
                       "or use --{} and --{} from a CA",
-                      flag, words.auto_tls, words.cert, words.key));
+                      flag, flags.auto_tls, flags.cert, flags.key));
     }
     if (given && options.trusted_ca_file.empty()) {
       return absl::InvalidArgumentError(
           fmt::format("--{} needs --{}: name the CA that issues the {}s' certificates", flag,
-                      words.ca, words.other_end));
+                      flags.ca, flags.other_end));
     }
   }
-  if (options.between_members && options.trusted_ca_file.empty() && !options.trusts_anybody) {
+  if (options.between_members && options.trusted_ca_file.empty() && !options.skip_verify) {
     return absl::InvalidArgumentError(
         "--peer-cert-file needs --peer-trusted-ca-file, because any client admitted to the peer "
         "port can read and change everything: name the CA that issues the members' certificates");
@@ -144,30 +144,31 @@ absl::Status CheckComplete(const TlsOptions& options) {
 // Returns why a certificate is rejected, or an empty string if it is accepted. The error that is
 // left in `verification` selects the alert. `server_name` is null unless this end has connected to
 // a host name.
-std::string Objection(X509_STORE_CTX* verification, const TlsOptions& options,
-                      const RevocationLists& revocations, TlsRole role, const char* dialed_name) {
-  if (X509_verify_cert(verification) != 1) return ReasonOfRefusal(verification, role);
-  X509* shown = X509_STORE_CTX_get0_cert(verification);
-  if (dialed_name != nullptr && !base::CertificateIsFor(shown, dialed_name)) {
+std::string RejectionReason(X509_STORE_CTX* verification, const TlsOptions& options,
+                            const RevocationLists& revocations, TlsRole role,
+                            const char* server_name) {
+  if (X509_verify_cert(verification) != 1) return DescribeVerifyFailure(verification, role);
+  X509* presented = X509_STORE_CTX_get0_cert(verification);
+  if (server_name != nullptr && !base::CertificateIsFor(presented, server_name)) {
     X509_STORE_CTX_set_error(verification, X509_V_ERR_HOSTNAME_MISMATCH);
-    return ReasonOfRefusal(verification, role);
+    return DescribeVerifyFailure(verification, role);
   }
   const auto refuse = [verification](int error, std::string_view flag) {
     X509_STORE_CTX_set_error(verification, error);
     return fmt::format("{} (--{})", X509_verify_cert_error_string(error), flag);
   };
-  if (AnyListed(X509_STORE_CTX_get0_chain(verification), revocations)) {
-    return refuse(X509_V_ERR_CERT_REVOKED, WordingOf(options).crl);
+  if (AnyRevoked(X509_STORE_CTX_get0_chain(verification), revocations)) {
+    return refuse(X509_V_ERR_CERT_REVOKED, TlsFlagNamesOf(options).crl);
   }
   const std::vector<std::string>& hosts = options.allowed_hostnames;
-  const auto is_for = [shown](const std::string& host) {
-    return base::CertificateIsFor(shown, host);
+  const auto is_for = [presented](const std::string& host) {
+    return base::CertificateIsFor(presented, host);
   };
   if (!hosts.empty() && std::ranges::none_of(hosts, is_for)) {
-    return refuse(X509_V_ERR_HOSTNAME_MISMATCH, WordingOf(options).hostnames);
+    return refuse(X509_V_ERR_HOSTNAME_MISMATCH, TlsFlagNamesOf(options).hostnames);
   }
   const std::vector<std::string>& names = options.allowed_common_names;
-  if (!names.empty() && std::ranges::count(names, openssl::CommonNameOf(shown)) == 0) {
+  if (!names.empty() && std::ranges::count(names, openssl::CommonNameOf(presented)) == 0) {
     return refuse(X509_V_ERR_CERT_REJECTED, "peer-cert-allowed-cn");
   }
   return "";
@@ -175,21 +176,23 @@ std::string Objection(X509_STORE_CTX* verification, const TlsOptions& options,
 
 // Returns why `context` would reject `certificate` with the chain `intermediates`, ignoring dates
 // and usages.
-std::string ObjectionTo(X509* certificate, const Certificates& above, const SSL_CTX* context,
-                        const TlsOptions& options, const RevocationLists& revocations) {
+std::string PredictRejection(X509* certificate, const Certificates& intermediates,
+                             const SSL_CTX* context, const TlsOptions& options,
+                             const RevocationLists& revocations) {
   STACK_OF(X509)* untrusted = sk_X509_new_null();
-  for (const auto& one : above) sk_X509_push(untrusted, one.get());
+  for (const auto& one : intermediates) sk_X509_push(untrusted, one.get());
   const openssl::Owned<X509_STORE_CTX> verification(X509_STORE_CTX_new());
-  std::string objection = "out of memory";
+  std::string rejection = "out of memory";
   if (verification != nullptr &&
       X509_STORE_CTX_init(verification.get(), SSL_CTX_get_cert_store(context), certificate,
                           untrusted) == 1) {
     X509_STORE_CTX_set_flags(verification.get(), X509_V_FLAG_NO_CHECK_TIME);
-    objection = Objection(verification.get(), options, revocations, TlsRole::kClient, nullptr);
+    rejection =
+        RejectionReason(verification.get(), options, revocations, TlsRole::kClient, nullptr);
   }
   sk_X509_free(untrusted);
   ERR_clear_error();
-  return objection;
+  return rejection;
 }
 
 // OpenSSL checks an IP address. VerifyOtherEnd checks a host name, because OpenSSL rejects some
@@ -207,11 +210,11 @@ bool SetProtocol(SSL_CTX* context, const std::string& tls12_suites, TlsVersion m
   // An idle connection keeps no buffers. The clients' CAs must not be added to our own chain.
   SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
   SSL_CTX_set_alpn_select_cb(context, ChooseProtocol, nullptr);
-  const int least = tls12_suites.empty() ? TLS1_3_VERSION : TLS1_2_VERSION;
-  const int most = max == TlsVersion::kTls13 ? TLS1_3_VERSION : TLS1_2_VERSION;
+  const int min_protocol_version = tls12_suites.empty() ? TLS1_3_VERSION : TLS1_2_VERSION;
+  const int max_protocol_version = max == TlsVersion::kTls13 ? TLS1_3_VERSION : TLS1_2_VERSION;
   return SSL_CTX_set_num_tickets(context, 0) == 1 &&
-         SSL_CTX_set_min_proto_version(context, least) == 1 &&
-         SSL_CTX_set_max_proto_version(context, most) == 1 &&
+         SSL_CTX_set_min_proto_version(context, min_protocol_version) == 1 &&
+         SSL_CTX_set_max_proto_version(context, max_protocol_version) == 1 &&
          SSL_CTX_set_ciphersuites(context, kTls13Suites) == 1 &&
          (tls12_suites.empty() || SSL_CTX_set_cipher_list(context, tls12_suites.c_str()) == 1);
 }
@@ -224,7 +227,7 @@ bool SetIdentity(SSL_CTX* context, const Certificates& chain, EVP_PKEY* key) {
          });
 }
 
-bool DemandCertificates(SSL_CTX* context, const Certificates& authorities) {
+bool RequireCertificates(SSL_CTX* context, const Certificates& authorities) {
   SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nullptr);
   SSL_CTX_set_verify_depth(context, TlsContext::kIntermediatesMax);
   SSL_CTX_set_max_cert_list(context, TlsContext::kClientChainBytesMax);
@@ -249,7 +252,7 @@ bool HasTls12SuiteFor(const SSL_CTX* context, const EVP_PKEY* key) {
   return false;
 }
 
-void Narrow(const Certificates& certificates, TlsContext::Validity* validity) {
+void NarrowValidity(const Certificates& certificates, TlsContext::Validity* validity) {
   for (const auto& one : certificates) {
     validity->begin = std::max(validity->begin, openssl::TimeOf(X509_get0_notBefore(one.get())));
     validity->end = std::min(validity->end, openssl::TimeOf(X509_get0_notAfter(one.get())));
@@ -263,7 +266,7 @@ bool IsValidAt(const X509* certificate, absl::Time now) {
 
 // Returns the error for a certificate that is expired or not yet valid. Such a certificate does not
 // replace one that works (TLS T5).
-absl::Status OutsideItsDates(const TlsFile& file, const X509* certificate) {
+absl::Status NotCurrentlyValidError(const TlsFile& file, const X509* certificate) {
   const auto text = [](const ASN1_TIME* time) {
     return absl::FormatTime("%Y-%m-%d %H:%M:%S UTC", openssl::TimeOf(time), absl::UTCTimeZone());
   };
@@ -306,9 +309,9 @@ void WarnOfRefusalByMembers(const std::vector<OwnIdentity>& identities, const Tl
          fmt::format("it needs {} in subjectAltName", host));
   }
   for (const OwnIdentity& own : identities) {
-    const std::string objection =
-        ObjectionTo(own.certificate(), *own.chain.all, own.context.get(), options, revocations);
-    if (!objection.empty()) warn("with the same CAs and flags as this one", own, objection);
+    const std::string rejection = PredictRejection(own.certificate(), *own.chain.all,
+                                                   own.context.get(), options, revocations);
+    if (!rejection.empty()) warn("with the same CAs and flags as this one", own, rejection);
   }
 }
 
@@ -370,29 +373,32 @@ absl::Status TlsContext::Reload(absl::Time now) {
   const std::lock_guard reloading(reload_mutex_);
   const std::shared_ptr<const State> before = state();
   const auto next = std::make_shared<State>(*before);
-  std::vector<std::string> faults;
-  const auto note = [&faults](const absl::Status& status) {
-    if (!status.ok()) faults.emplace_back(status.message());
+  std::vector<std::string> errors;
+  const auto record_error = [&errors](const absl::Status& status) {
+    if (!status.ok()) errors.emplace_back(status.message());
   };
-  note(LoadAuthorities(now, next.get()));
-  for (size_t i = 0; i < next->identities.size(); ++i) note(LoadIdentity(i, now, next.get()));
-  note(LoadRevocations(next.get()));
+  record_error(LoadAuthorities(now, next.get()));
+  for (size_t i = 0; i < next->identities.size(); ++i)
+    record_error(LoadIdentity(i, now, next.get()));
+  record_error(LoadRevocations(next.get()));
   {
     const std::lock_guard lock(mutex_);
     state_ = next;
   }
-  const auto tell = [](const auto& was, const auto& is, const std::string& file) {
+  const auto log_if_changed = [](const auto& was, const auto& is, const std::string& file) {
     if (was.digest.empty() || was.all == is.all) return false;
     LOG_INFO("TLS: {} has changed, and is in use", file);
     return true;
   };
   for (size_t i = 0; i < next->identities.size(); ++i) {
-    tell(before->identities[i].chain, next->identities[i].chain, next->identities[i].files.cert);
+    log_if_changed(before->identities[i].chain, next->identities[i].chain,
+                   next->identities[i].files.cert);
   }
-  tell(before->authorities, next->authorities, options_.trusted_ca_file);
-  if (tell(before->revocations, next->revocations, options_.crl_file)) ++revocations_version_;
-  if (faults.empty()) return absl::OkStatus();
-  return absl::InvalidArgumentError(fmt::format("{}", fmt::join(faults, "; ")));
+  log_if_changed(before->authorities, next->authorities, options_.trusted_ca_file);
+  if (log_if_changed(before->revocations, next->revocations, options_.crl_file))
+    ++revocations_version_;
+  if (errors.empty()) return absl::OkStatus();
+  return absl::InvalidArgumentError(fmt::format("{}", fmt::join(errors, "; ")));
 }
 
 absl::Status TlsContext::LoadIdentity(size_t index, absl::Time now, State* state) const {
@@ -418,7 +424,7 @@ absl::Status TlsContext::LoadIdentity(size_t index, absl::Time now, State* state
   std::rotate(chain->begin(), own, own + 1);  // Some tools write the CA first.
   if (identity.key != nullptr && IsValidAt(identity.certificate(), now) &&
       !IsValidAt(chain->front().get(), now)) {
-    return OutsideItsDates(cert_file, chain->front().get());
+    return NotCurrentlyValidError(cert_file, chain->front().get());
   }
   State next = *state;
   next.identities[index].chain = {std::make_shared<Certificates>(*std::move(chain)), digest};
@@ -428,14 +434,14 @@ absl::Status TlsContext::LoadIdentity(size_t index, absl::Time now, State* state
 
 absl::Status TlsContext::LoadAuthorities(absl::Time now, State* state) const {
   if (options_.trusted_ca_file.empty()) return absl::OkStatus();
-  const TlsFile file(WordingOf(options_).ca, options_.trusted_ca_file);
+  const TlsFile file(TlsFlagNamesOf(options_).ca, options_.trusted_ca_file);
   if (file.Digest() == state->authorities.digest) return absl::OkStatus();
   auto authorities = file.Certificates();
   if (!authorities.ok()) return authorities.status();
   const auto valid = [now](const auto& authority) { return IsValidAt(authority.get(), now); };
   if (std::ranges::any_of(*state->authorities.all, valid) &&
       std::ranges::none_of(*authorities, valid)) {
-    return OutsideItsDates(file, authorities->front().get());
+    return NotCurrentlyValidError(file, authorities->front().get());
   }
   State next = *state;
   next.authorities = {std::make_shared<Certificates>(*std::move(authorities)), file.Digest()};
@@ -444,7 +450,7 @@ absl::Status TlsContext::LoadAuthorities(absl::Time now, State* state) const {
 
 absl::Status TlsContext::LoadRevocations(State* state) const {
   if (options_.crl_file.empty()) return absl::OkStatus();
-  const TlsFile file(WordingOf(options_).crl, options_.crl_file);
+  const TlsFile file(TlsFlagNamesOf(options_).crl, options_.crl_file);
   if (file.Digest() == state->revocations.digest) return absl::OkStatus();
   auto lists = file.RevocationLists();
   if (!lists.ok()) return lists.status();
@@ -456,12 +462,12 @@ absl::Status TlsContext::LoadRevocations(State* state) const {
 }
 
 absl::Status TlsContext::Rebuild(State next, State* state) const {
-  const bool demands = !options_.trusted_ca_file.empty() || options_.between_members;
+  const bool requires_certificates = !options_.trusted_ca_file.empty() || options_.between_members;
   for (OwnIdentity& own : next.identities) {
     own.context = openssl::Owned<SSL_CTX>(SSL_CTX_new(TLS_method()));
     SSL_CTX* context = own.context.get();
     if (context == nullptr || !SetProtocol(context, tls12_suites_, options_.max_version) ||
-        (demands && !DemandCertificates(context, *next.authorities.all))) {
+        (requires_certificates && !RequireCertificates(context, *next.authorities.all))) {
       return absl::InvalidArgumentError(
           fmt::format("cannot set up TLS: {}: check OpenSSL's configuration (openssl.cnf)",
                       openssl::TakeError()));
@@ -481,31 +487,31 @@ absl::Status TlsContext::Rebuild(State next, State* state) const {
 
 int TlsContext::VerifyOtherEnd(x509_store_ctx_st* verification, void* context) {
   auto* self = static_cast<TlsContext*>(context);
-  if (self->options_.trusts_anybody) return 1;
+  if (self->options_.skip_verify) return 1;
   const auto* session = static_cast<const SSL*>(
       X509_STORE_CTX_get_ex_data(verification, SSL_get_ex_data_X509_STORE_CTX_idx()));
-  const bool dials = SSL_is_server(session) == 0;
-  const std::string objection =
-      Objection(verification, self->options_, *self->state()->revocations.all,
-                dials ? TlsRole::kServer : TlsRole::kClient,
-                dials ? SSL_get_servername(session, TLSEXT_NAMETYPE_host_name) : nullptr);
-  if (objection.empty()) return 1;
-  const X509* shown = X509_STORE_CTX_get0_cert(verification);
+  const bool is_client = SSL_is_server(session) == 0;
+  const std::string rejection =
+      RejectionReason(verification, self->options_, *self->state()->revocations.all,
+                      is_client ? TlsRole::kServer : TlsRole::kClient,
+                      is_client ? SSL_get_servername(session, TLSEXT_NAMETYPE_host_name) : nullptr);
+  if (rejection.empty()) return 1;
+  const X509* presented = X509_STORE_CTX_get0_cert(verification);
   int fd = -1;
   BIO_get_fd(SSL_get_rbio(session), &fd);
-  const Refused refused = {fd, Shown(X509_get_subject_name(shown)),
-                           Shown(X509_get_issuer_name(shown)), objection};
-  if (const auto left_out = self->refusals_.Pass()) {
+  const Refused refused = {fd, PrintableX509Name(X509_get_subject_name(presented)),
+                           PrintableX509Name(X509_get_issuer_name(presented)), rejection};
+  if (const auto suppressed = self->refusal_log_limit_.Allow()) {
     LOG_WARN("TLS: refused the {} certificate {}, issued by {}: {}{}",
-             WordingOf(self->options_).other_end, refused.subject, refused.issuer, objection,
-             base::LeftOut(*left_out));
+             TlsFlagNamesOf(self->options_).other_end, refused.subject, refused.issuer, rejection,
+             base::SuppressedSuffix(*suppressed));
   }
   if (self->on_refused_) self->on_refused_(refused);
   return 0;
 }
 
 bool TlsContext::IsRevoked(const ssl_st* session) const {
-  return AnyListed(SSL_get0_verified_chain(session), *state()->revocations.all);
+  return AnyRevoked(SSL_get0_verified_chain(session), *state()->revocations.all);
 }
 
 std::vector<TlsContext::Validity> TlsContext::validities() const {
@@ -514,7 +520,7 @@ std::vector<TlsContext::Validity> TlsContext::validities() const {
   const auto add = [&files](const std::string& file, const Certificates& certificates) {
     if (file.empty() || std::ranges::count(files, file, &Validity::file) != 0) return;
     files.push_back({.file = file});
-    Narrow(certificates, &files.back());
+    NarrowValidity(certificates, &files.back());
   };
   for (const OwnIdentity& own : now->identities) add(own.files.cert, *own.chain.all);
   add(options_.trusted_ca_file, *now->authorities.all);
@@ -524,7 +530,7 @@ std::vector<TlsContext::Validity> TlsContext::validities() const {
 std::vector<std::string> TlsContext::Warnings() const {
   const std::shared_ptr<const State> now = state();
   std::vector<std::string> warnings;
-  const Wording words = WordingOf(options_);
+  const TlsFlagNames flags = TlsFlagNamesOf(options_);
   for (const OwnIdentity& own : now->identities) {
     if (!own.others_may_read_key) continue;
     warnings.push_back(
@@ -536,16 +542,16 @@ std::vector<std::string> TlsContext::Warnings() const {
     unfit = "it needs the member's names or addresses in subjectAltName";
   }
   if (!unfit.empty()) {
-    warnings.push_back(fmt::format("{}s will refuse --{}={}: {}", words.other_end, words.cert,
+    warnings.push_back(fmt::format("{}s will refuse --{}={}: {}", flags.other_end, flags.cert,
                                    options_.cert_file, unfit));
   }
-  if (options_.between_members && !options_.trusts_anybody) {
+  if (options_.between_members && !options_.skip_verify) {
     WarnOfRefusalByMembers(now->identities, options_, *now->revocations.all, &warnings);
   }
   if (!tls12_suites_.empty() && !HasTls12SuiteFor(port.context.get(), port.key.get())) {
     warnings.push_back(fmt::format(
         "no {} can connect with TLS 1.2: add a suite to --cipher-suites that fits the {} key in {}",
-        words.other_end, EVP_PKEY_get0_type_name(port.key.get()), options_.key_file));
+        flags.other_end, EVP_PKEY_get0_type_name(port.key.get()), options_.key_file));
   }
   for (const auto& list : *now->revocations.all) {
     const X509_NAME* issuer = X509_CRL_get_issuer(list.get());
@@ -555,19 +561,19 @@ std::vector<std::string> TlsContext::Warnings() const {
       warnings.push_back(
           fmt::format("--{}={} has a list issued by {}, which is not in --{}: unless that is an "
                       "intermediate CA, the list revokes nothing",
-                      words.crl, options_.crl_file, Shown(issuer), words.ca));
+                      flags.crl, options_.crl_file, PrintableX509Name(issuer), flags.ca));
     }
   }
   return warnings;
 }
 
-bool TlsContext::LetsInClientsOf(const TlsContext& other) const {
+bool TlsContext::AcceptsClientsOf(const TlsContext& other) const {
   if (!options_.allowed_common_names.empty() || !options_.allowed_hostnames.empty()) return false;
   const std::shared_ptr<const State> now = state();
   const std::shared_ptr<const Certificates> theirs = other.state()->authorities.all;
   return std::ranges::any_of(*theirs, [&](const auto& authority) {
-    return ObjectionTo(authority.get(), *theirs, now->identities.front().context.get(), options_,
-                       *now->revocations.all)
+    return PredictRejection(authority.get(), *theirs, now->identities.front().context.get(),
+                            options_, *now->revocations.all)
         .empty();
   });
 }

@@ -59,7 +59,9 @@ class TlsContext {
     std::string issuer;
     std::string why;
   };
-  void OnRefused(std::function<void(const Refused&)> hear) { on_refused_ = std::move(hear); }
+  void OnRefused(std::function<void(const Refused&)> callback) {
+    on_refused_ = std::move(callback);
+  }
 
   // Reads the files again. The certificate with its key, the CAs and the revocation lists are
   // updated independently. If one of them is bad, its last good version stays in use, and the error
@@ -82,7 +84,7 @@ class TlsContext {
   // Returns warnings about the parts of the current configuration that look like mistakes.
   std::vector<std::string> Warnings() const;
   // Returns whether there is a CA that `other` trusts and whose clients this context accepts too.
-  bool LetsInClientsOf(const TlsContext& other) const;
+  bool AcceptsClientsOf(const TlsContext& other) const;
 
  private:
   struct State;
@@ -103,7 +105,7 @@ class TlsContext {
   mutable std::mutex mutex_;
   std::shared_ptr<const State> state_;  // Guarded by mutex_.
   std::atomic<uint64_t> revocations_version_ = 0;
-  base::LogLimit refusals_;
+  base::LogLimit refusal_log_limit_;
   std::function<void(const Refused&)> on_refused_;
 };
 

@@ -69,7 +69,7 @@ std::string WhatItIsInstead(std::string_view bytes, std::string_view what) {
 
 // If a key was pasted in place of its file name, it must not get into the log.
 std::string ShownPath(const std::string& path) {
-  return path.find(base::kPemBegin) == std::string::npos ? base::Legible(path)
+  return path.find(base::kPemBegin) == std::string::npos ? base::EscapeForMessage(path)
                                                          : "(PEM content instead of a file name)";
 }
 
@@ -81,95 +81,96 @@ TlsFile::TlsFile(std::string_view flag, const std::string& path)
   const int fd = open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK);
   if (fd < 0) {
     const int error = errno;
-    read_ =
-        Refusal(fmt::format("cannot be read: {}{}", std::strerror(error),
-                            error == EACCES ? ": let the user that runs holdfastd read it" : ""));
+    read_status_ =
+        MakeError(fmt::format("cannot be read: {}{}", std::strerror(error),
+                              error == EACCES ? ": let the user that runs holdfastd read it" : ""));
     return;
   }
-  read_ = ReadFrom(fd);
+  read_status_ = ReadFrom(fd);
   close(fd);
 }
 
 TlsFile::~TlsFile() { OPENSSL_cleanse(bytes_.data(), bytes_.size()); }
 
 absl::Status TlsFile::ReadFrom(int fd) {
-  struct stat about {};
-  if (fstat(fd, &about) != 0 || !S_ISREG(about.st_mode)) {
-    return Refusal("is a directory, a pipe or a device: name a file");
+  struct stat info {};
+  if (fstat(fd, &info) != 0 || !S_ISREG(info.st_mode)) {
+    return MakeError("is a directory, a pipe or a device: name a file");
   }
-  if (static_cast<size_t>(about.st_size) > base::kPemFileBytesMax) {
-    return Refusal(
+  if (static_cast<size_t>(info.st_size) > base::kPemFileBytesMax) {
+    return MakeError(
         fmt::format("is larger than {} bytes: is it the right file?", base::kPemFileBytesMax));
   }
-  others_may_read_ = (about.st_mode & S_IROTH) != 0;
-  bytes_.resize(about.st_size);
+  others_may_read_ = (info.st_mode & S_IROTH) != 0;
+  bytes_.resize(info.st_size);
   for (size_t have = 0; have < bytes_.size();) {
     const ssize_t count = read(fd, bytes_.data() + have, bytes_.size() - have);
     if (count == 0)
-      return Refusal("was truncated while it was being read: replace it atomically, with a rename");
+      return MakeError(
+          "was truncated while it was being read: replace it atomically, with a rename");
     if (count < 0 && errno != EINTR) {
-      return Refusal(fmt::format("cannot be read: {}", std::strerror(errno)));
+      return MakeError(fmt::format("cannot be read: {}", std::strerror(errno)));
     }
     if (count > 0) have += count;
   }
   return absl::OkStatus();
 }
 
-absl::Status TlsFile::Refusal(std::string_view why) const {
+absl::Status TlsFile::MakeError(std::string_view why) const {
   return absl::InvalidArgumentError(fmt::format("{} {}", name_, why));
 }
 
 template <class T, class Decode>
-absl::StatusOr<std::vector<openssl::Owned<T>>> TlsFile::Objects(std::string_view label_end,
-                                                                std::string_view what,
-                                                                Decode decode) const {
-  if (!read_.ok()) return read_;
+absl::StatusOr<std::vector<openssl::Owned<T>>> TlsFile::DecodeObjects(std::string_view label_end,
+                                                                      std::string_view what,
+                                                                      Decode decode) const {
+  if (!read_status_.ok()) return read_status_;
   const std::optional<std::vector<base::PemBlock>> blocks = base::SplitPem(bytes_);
-  if (!blocks.has_value()) return Refusal("lacks a BEGIN or an END line: copy all of it");
+  if (!blocks.has_value()) return MakeError("lacks a BEGIN or an END line: copy all of it");
   std::vector<openssl::Owned<T>> objects;
   if (blocks->empty()) {
     if (AppendDecoded(bytes_, decode, &objects)) return objects;
-    return Refusal(WhatItIsInstead(bytes_, what));
+    return MakeError(WhatItIsInstead(bytes_, what));
   }
   if (bytes_.find('\0') < bytes_.find_last_not_of('\0')) {
-    return Refusal("is PEM mixed with DER or UTF-16: write all of it as PEM");
+    return MakeError("is PEM mixed with DER or UTF-16: write all of it as PEM");
   }
   for (const base::PemBlock& block : *blocks) {
     if (!block.label.ends_with(label_end)) continue;
     if (block.label.starts_with("ENCRYPTED") ||
         block.base64.find(",ENCRYPTED") != std::string_view::npos) {
-      return Refusal(kEncrypted);
+      return MakeError(kEncrypted);
     }
     std::string der;
     const bool whole = absl::Base64Unescape(base::ToAbsl(block.base64), &der) &&
                        AppendDecoded(der, decode, &objects);
     OPENSSL_cleanse(der.data(), der.size());
     if (!whole) {
-      return Refusal(fmt::format("has a block '{}' that is damaged, or is not a {} for TLS",
-                                 base::Printable(block.label), what));
+      return MakeError(fmt::format("has a block '{}' that is damaged, or is not a {} for TLS",
+                                   base::Printable(block.label), what));
     }
   }
   if (!objects.empty()) return objects;
-  return Refusal(fmt::format("holds no {} but a '{}': are two files swapped?", what,
-                             base::Printable(blocks->back().label)));
+  return MakeError(fmt::format("holds no {} but a '{}': are two files swapped?", what,
+                               base::Printable(blocks->back().label)));
 }
 
 absl::StatusOr<std::vector<openssl::Owned<X509>>> TlsFile::Certificates() const {
-  return Objects<X509>("CERTIFICATE", "certificate", d2i_X509);
+  return DecodeObjects<X509>("CERTIFICATE", "certificate", d2i_X509);
 }
 
 absl::StatusOr<std::vector<openssl::Owned<X509_CRL>>> TlsFile::RevocationLists() const {
-  return Objects<X509_CRL>("CRL", "revocation list", d2i_X509_CRL);
+  return DecodeObjects<X509_CRL>("CRL", "revocation list", d2i_X509_CRL);
 }
 
 absl::StatusOr<openssl::Owned<EVP_PKEY>> TlsFile::Key() const {
-  auto keys = Objects<EVP_PKEY>("PRIVATE KEY", "private key", d2i_AutoPrivateKey);
+  auto keys = DecodeObjects<EVP_PKEY>("PRIVATE KEY", "private key", d2i_AutoPrivateKey);
   if (!keys.ok()) return keys.status();
   return std::move(keys->front());
 }
 
 std::string TlsFile::Digest() const {
-  if (!read_.ok()) return read_.ToString();
+  if (!read_status_.ok()) return read_status_.ToString();
   std::string digest(SHA256_DIGEST_LENGTH, '\0');
   CHECK(SHA256(BytesOf(bytes_), bytes_.size(), reinterpret_cast<unsigned char*>(digest.data())) !=
         nullptr);

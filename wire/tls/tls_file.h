@@ -34,14 +34,14 @@ class TlsFile {
 
  private:
   absl::Status ReadFrom(int fd);
-  absl::Status Refusal(std::string_view why) const;
+  absl::Status MakeError(std::string_view why) const;
   template <class T, class Decode>
-  absl::StatusOr<std::vector<openssl::Owned<T>>> Objects(std::string_view label_end,
-                                                         std::string_view what,
-                                                         Decode decode) const;
+  absl::StatusOr<std::vector<openssl::Owned<T>>> DecodeObjects(std::string_view label_end,
+                                                               std::string_view what,
+                                                               Decode decode) const;
 
   const std::string name_;
-  absl::Status read_;
+  absl::Status read_status_;
   std::string bytes_;
   bool others_may_read_ = false;
 };

@@ -29,13 +29,13 @@ struct TlsOptions {
   // remaining fields are only for the peer port.
   bool between_members = false;
   // The certificate and key for outgoing connections. If both are empty, the port's pair is used.
-  std::string dialing_cert_file;
-  std::string dialing_key_file;
+  std::string client_cert_file;
+  std::string client_key_file;
   std::vector<std::string> allowed_common_names;
   // The hosts that other members use to reach this one. They are used only for warnings.
   std::vector<std::string> own_hosts;
   // Accepts any certificate instead of requiring a CA (--peer-auto-tls).
-  bool trusts_anybody = false;
+  bool skip_verify = false;
 };
 
 }  // namespace holdfast::server

@@ -13,31 +13,31 @@ namespace holdfast::ctl {
 namespace accounts_desk {
 namespace {
 
-constexpr int kRunsMax = 16;
+constexpr int kConflictAttemptsMax = 16;
 
-struct Errand {
-  Reported (*run)(Desk&);
-  bool only_reads = false;
+struct AccountsSubcommand {
+  AccountsResult (*run)(AccountsHandler&);
+  bool read_only = false;
 };
 
-Errand ErrandOf(const std::string& command) {
-  const std::map<std::string, Errand> all = {{"add", {AddUser}},
-                                             {"import", {ImportUsers}},
-                                             {"password", {SetPassword}},
-                                             {"scopes", {SetScopes}},
-                                             {"disable", {DisableUser}},
-                                             {"enable", {EnableUser}},
-                                             {"end-sessions", {EndSessions}},
-                                             {"remove", {RemoveUser}},
-                                             {"key", {AddKey}},
-                                             {"remove-key", {RemoveKey}},
-                                             {"signer", {AddSigner}},
-                                             {"remove-signer", {RemoveSigner}},
-                                             {"approve", {Approve}},
-                                             {"list", {ListAll, true}},
-                                             {"show", {ShowUser, true}},
-                                             {"jwks", {PrintJwks, true}},
-                                             {"check", {CheckAll, true}}};
+AccountsSubcommand FindSubcommand(const std::string& command) {
+  const std::map<std::string, AccountsSubcommand> all = {{"add", {AddUser}},
+                                                         {"import", {ImportUsers}},
+                                                         {"password", {SetPassword}},
+                                                         {"scopes", {SetScopes}},
+                                                         {"disable", {DisableUser}},
+                                                         {"enable", {EnableUser}},
+                                                         {"end-sessions", {EndSessions}},
+                                                         {"remove", {RemoveUser}},
+                                                         {"key", {AddKey}},
+                                                         {"remove-key", {RemoveKey}},
+                                                         {"signer", {AddSigner}},
+                                                         {"remove-signer", {RemoveSigner}},
+                                                         {"approve", {ApproveRemovals}},
+                                                         {"list", {ListAccounts, true}},
+                                                         {"show", {ShowUser, true}},
+                                                         {"jwks", {PrintJwks, true}},
+                                                         {"check", {CheckAccounts, true}}};
   return all.at(command);
 }
 
@@ -45,7 +45,7 @@ Errand ErrandOf(const std::string& command) {
 // command needs one. The password is hashed here, and is never sent to the server.
 absl::Status CompleteArgs(const std::string& command, AccountsArgs& args, Io io) {
   if (args.signing_prefix.empty()) args.signing_prefix = accounts::SigningPrefixOf(args.prefix);
-  const std::string flaw = internal::FlawOfPrefixes(args.prefix, args.signing_prefix);
+  const std::string flaw = internal::AccountPrefixesError(args.prefix, args.signing_prefix);
   if (!flaw.empty()) return absl::InvalidArgumentError(flaw);
   if (command != "add" && command != "password") return absl::OkStatus();
   // Users may try NAME:PASSWORD, as for `user add`. Here the password would become part of a key.
@@ -55,7 +55,7 @@ absl::Status CompleteArgs(const std::string& command, AccountsArgs& args, Io io)
         "--new-user-password-file");
   }
   if (args.no_password || !args.hash.empty()) return absl::OkStatus();
-  const auto password = NewPasswordOf(args.subject, {.file = args.password_file}, io);
+  const auto password = ReadNewPassword(args.subject, {.file = args.password_file}, io);
   if (!password.ok()) return password.status();
   const auto hash = accounts::HashPassword(password->Reveal(), args.cost);
   args.hash = hash.value_or("");
@@ -71,15 +71,15 @@ ExitCode RunAccounts(const std::string& command, const Common& common, AccountsA
   }
   const auto client = OpenClient(common);
   if (!client.ok()) return Complain(client.status(), io.err);
-  const accounts_desk::Errand errand = accounts_desk::ErrandOf(command);
+  const accounts_desk::AccountsSubcommand subcommand = accounts_desk::FindSubcommand(command);
   ReadOptions read = ReadOptions::Linearizable().Deadline(common.timeout);
-  if (errand.only_reads) read.OrStale(absl::InfiniteDuration());
+  if (subcommand.read_only) read.OrStale(absl::InfiniteDuration());
   const absl::Time now = internal::Surroundings::OfThisMachine().wall().now;
   for (int run = 1;; ++run) {
-    accounts_desk::Desk desk{**client, args, io, read, absl::ToUnixSeconds(now)};
-    const accounts_desk::Reported report = errand.run(desk);
-    if (desk.overtaken && run < accounts_desk::kRunsMax) continue;
-    if (desk.stale)
+    accounts_desk::AccountsHandler handler{**client, args, io, read, absl::ToUnixSeconds(now)};
+    const accounts_desk::AccountsResult report = subcommand.run(handler);
+    if (handler.conflicted && run < accounts_desk::kConflictAttemptsMax) continue;
+    if (handler.stale)
       io.err << "holdfastctl: a quorum has not confirmed this result: it may be stale\n";
     if (!report.ok()) {
       const ExitCode code = Complain(report.status(), io.err);

@@ -18,11 +18,11 @@ EntryView ViewOfEntry(const Entry& entry) {
           entry.version, entry.lease, entry.expires,         entry.metadata};
 }
 
-Compare Unchanged(const EntryView& entry) {
+Compare CompareUnchanged(const EntryView& entry) {
   return Compare::ModRevision(entry.key).Equal(static_cast<int64_t>(entry.mod_revision));
 }
 
-absl::StatusOr<Entry> Desk::Fetch(const std::string& key) {
+absl::StatusOr<Entry> AccountsHandler::Fetch(const std::string& key) {
   auto found = client.Get(key, read);
   if (!found.ok()) return found.status();
   if (found->value.has_value()) return *std::move(found->value);
@@ -30,15 +30,15 @@ absl::StatusOr<Entry> Desk::Fetch(const std::string& key) {
   return absl::NotFoundError(
       fmt::format("there is no \"{}\": `holdfastctl accounts list` shows the existing records. To "
                   "remove a record that the store has lost but services still serve, add --lost",
-                  base::Legible(key)));
+                  base::EscapeForMessage(key)));
 }
 
-std::vector<Op> Desk::Removal(const std::string& key) const {
+std::vector<Op> AccountsHandler::RemovalOps(const std::string& key) const {
   return {Op::Delete(key), Op::Put(accounts::RemovalPath(args.prefix, key), "")};
 }
 
-absl::Status Desk::Each(const std::string& prefix,
-                        absl::FunctionRef<void(const EntryView&)> visit) {
+absl::Status AccountsHandler::ForEachEntry(const std::string& prefix,
+                                           absl::FunctionRef<void(const EntryView&)> visit) {
   for (RangeQuery query = RangeQuery::Prefix(prefix);;) {
     const auto page = client.Range(query, read);
     if (!page.ok()) return page.status();
@@ -52,7 +52,7 @@ absl::Status Desk::Each(const std::string& prefix,
   }
 }
 
-absl::Status Desk::Commit(const Txn& txn) {
+absl::Status AccountsHandler::Commit(const Txn& txn) {
   for (const Op& op : txn.then_ops()) {
     if (op.kind() != Op::Kind::kPut || !op.query().key.starts_with(args.prefix)) continue;
     absl::Status status = accounts::CheckRecord(args.prefix, {op.query().key, op.value()});
@@ -63,7 +63,7 @@ absl::Status Desk::Commit(const Txn& txn) {
   const auto result =
       client.Commit(txn, {.deadline = read.deadline(), .push = "accounts are never staged"});
   if (!result.ok() || result->succeeded) return result.status();
-  overtaken = true;
+  conflicted = true;
   return absl::AbortedError("other clients keep changing these records: try again");
 }
 

@@ -16,15 +16,15 @@ namespace holdfast::ctl::accounts_desk {
 inline constexpr size_t kWritesPerTxn = 100;  // A server allows 128 operations.
 
 // The output of a subcommand in both formats, and its exit code.
-struct Report {
+struct AccountsOutput {
   std::string text = {};
   nlohmann::json json = nlohmann::json::object();
   ExitCode code = kOk;
 };
-using Reported = absl::StatusOr<Report>;
+using AccountsResult = absl::StatusOr<AccountsOutput>;
 
 // Holds the state of one attempt to run a subcommand, and reads and writes the store for it.
-struct Desk {
+struct AccountsHandler {
   Client& client;
   const AccountsArgs& args;
   Io io;
@@ -32,7 +32,7 @@ struct Desk {
   int64_t now = 0;  // In Unix seconds.
   // Set if another client wrote between a read and the write that depended on it. The subcommand is
   // then run again.
-  bool overtaken = false;
+  bool conflicted = false;
   bool stale = false;  // Set if a read returned data that may be stale.
 
   // Reads `key`. If it does not exist, returns NOT_FOUND, or with --lost an entry in which only the
@@ -40,9 +40,10 @@ struct Desk {
   absl::StatusOr<Entry> Fetch(const std::string& key);
   // Returns the operations that delete the record at `key` and write a marker key, which tells
   // services that the deletion is intended (Accounts U4).
-  std::vector<Op> Removal(const std::string& key) const;
+  std::vector<Op> RemovalOps(const std::string& key) const;
   // Calls `visit` for each key under `prefix`. Reads page by page, all at one revision.
-  absl::Status Each(const std::string& prefix, absl::FunctionRef<void(const EntryView&)> visit);
+  absl::Status ForEachEntry(const std::string& prefix,
+                            absl::FunctionRef<void(const EntryView&)> visit);
   // Commits `txn`, unless it would write a record that services consider invalid. If a compare
   // fails, sets `conflicted` and returns ABORTED.
   absl::Status Commit(const Txn& txn);
@@ -52,29 +53,29 @@ std::string UtcText(int64_t unix_seconds);
 EntryView ViewOfEntry(const Entry& entry);
 // Returns a compare that holds while `entry` is unchanged. If only its key is set, the compare
 // requires the key to be absent.
-Compare Unchanged(const EntryView& entry);
+Compare CompareUnchanged(const EntryView& entry);
 
 // Users and API keys, defined in accounts_users.cc.
 accounts::User UserOfArgs(const AccountsArgs& args, std::string_view hash);
-Reported AddUser(Desk& desk);
-Reported SetPassword(Desk& desk);
-Reported SetScopes(Desk& desk);
-Reported DisableUser(Desk& desk);
-Reported EnableUser(Desk& desk);
-Reported EndSessions(Desk& desk);
-Reported RemoveUser(Desk& desk);
-Reported AddKey(Desk& desk);
-Reported RemoveKey(Desk& desk);
+AccountsResult AddUser(AccountsHandler& handler);
+AccountsResult SetPassword(AccountsHandler& handler);
+AccountsResult SetScopes(AccountsHandler& handler);
+AccountsResult DisableUser(AccountsHandler& handler);
+AccountsResult EnableUser(AccountsHandler& handler);
+AccountsResult EndSessions(AccountsHandler& handler);
+AccountsResult RemoveUser(AccountsHandler& handler);
+AccountsResult AddKey(AccountsHandler& handler);
+AccountsResult RemoveKey(AccountsHandler& handler);
 // The bulk import of users, defined in accounts_import.cc.
-Reported ImportUsers(Desk& desk);
+AccountsResult ImportUsers(AccountsHandler& handler);
 // The keys that sign login sessions, defined in accounts_signers.cc.
-Reported AddSigner(Desk& desk);
-Reported RemoveSigner(Desk& desk);
-Reported PrintJwks(Desk& desk);
+AccountsResult AddSigner(AccountsHandler& handler);
+AccountsResult RemoveSigner(AccountsHandler& handler);
+AccountsResult PrintJwks(AccountsHandler& handler);
 // The subcommands that scan many records, defined in accounts_scan.cc.
-Reported ListAll(Desk& desk);
-Reported ShowUser(Desk& desk);
-Reported CheckAll(Desk& desk);
-Reported Approve(Desk& desk);
+AccountsResult ListAccounts(AccountsHandler& handler);
+AccountsResult ShowUser(AccountsHandler& handler);
+AccountsResult CheckAccounts(AccountsHandler& handler);
+AccountsResult ApproveRemovals(AccountsHandler& handler);
 
 }  // namespace holdfast::ctl::accounts_desk

@@ -15,7 +15,7 @@ namespace {
 
 using RecordsByKey = std::map<std::string, std::string>;
 
-absl::Status TakeUserLine(const AccountsArgs& args, std::string_view bytes, RecordsByKey& users) {
+absl::Status ParseUserLine(const AccountsArgs& args, std::string_view bytes, RecordsByKey& users) {
   const auto text = base::DecodeText(bytes);
   if (!text.ok()) return text.status();
   const std::string_view line = base::Trim(*text);
@@ -39,7 +39,7 @@ absl::StatusOr<RecordsByKey> UsersOfFile(const AccountsArgs& args) {
   int number = 1;
   for (; file.getline(line.data(), std::ssize(line)); ++number) {
     const size_t size = file.gcount() - (file.eof() ? 0 : 1);
-    const absl::Status status = TakeUserLine(args, {line.data(), size}, users);
+    const absl::Status status = ParseUserLine(args, {line.data(), size}, users);
     if (!status.ok()) return About(fmt::format("line {}", number), status);
   }
   if (!file.is_open() || file.bad())
@@ -55,28 +55,29 @@ absl::StatusOr<RecordsByKey> UsersOfFile(const AccountsArgs& args) {
 
 // Validates the whole file before it writes anything. Existing users are left unchanged, so an
 // interrupted import can be run again.
-Reported ImportUsers(Desk& desk) {
-  auto users = UsersOfFile(desk.args);
-  if (!users.ok()) return About(base::Legible(desk.args.subject), users.status());
+AccountsResult ImportUsers(AccountsHandler& handler) {
+  auto users = UsersOfFile(handler.args);
+  if (!users.ok()) return About(base::EscapeForMessage(handler.args.subject), users.status());
   size_t existing = 0;
-  absl::Status status =
-      desk.Each(accounts::UserPath(desk.args.prefix, ""),
-                [&](const EntryView& entry) { existing += users->erase(std::string(entry.key)); });
+  absl::Status status = handler.ForEachEntry(
+      accounts::UserPath(handler.args.prefix, ""),
+      [&](const EntryView& entry) { existing += users->erase(std::string(entry.key)); });
   for (auto next = users->begin(); status.ok() && next != users->end();) {
     Txn txn;
     for (; next != users->end() && txn.then_ops().size() < kWritesPerTxn; ++next) {
-      txn.If({Unchanged({next->first})}).Then({Op::Put(next->first, next->second)});
+      txn.If({CompareUnchanged({next->first})}).Then({Op::Put(next->first, next->second)});
     }
-    status = desk.Commit(txn);
-    if (!status.ok() && !desk.overtaken) {
-      desk.io.err << "holdfastctl: some users may have been added; run the same command again to "
-                     "add the rest\n";
+    status = handler.Commit(txn);
+    if (!status.ok() && !handler.conflicted) {
+      handler.io.err
+          << "holdfastctl: some users may have been added; run the same command again to "
+             "add the rest\n";
     }
   }
   if (!status.ok()) return status;
-  return Report{fmt::format("Users added: {}; already present and left unchanged: {}\n",
-                            users->size(), existing),
-                {{"added", users->size()}, {"existing", existing}}};
+  return AccountsOutput{fmt::format("Users added: {}; already present and left unchanged: {}\n",
+                                    users->size(), existing),
+                        {{"added", users->size()}, {"existing", existing}}};
 }
 
 }  // namespace holdfast::ctl::accounts_desk

@@ -11,25 +11,25 @@
 namespace holdfast::ctl {
 namespace {
 
-constexpr absl::Duration kSpanMax = absl::Hours(100 * 365 * 24);
+constexpr absl::Duration kAccountDurationMax = absl::Hours(100 * 365 * 24);
 
-std::string FlawIfEmpty(const std::string& text) { return text.empty() ? "it is empty" : ""; }
+std::string ErrorIfEmpty(const std::string& text) { return text.empty() ? "it is empty" : ""; }
 
 void AddScopeList(CLI::App& command, const char* name,
                   std::optional<std::vector<std::string>>& list, const char* help) {
-  const auto take = [name, &list](const std::string& text) {
+  const auto parse = [name, &list](const std::string& text) {
     list.emplace();
     if (base::Trim(text).empty()) return;
-    for (const std::string_view scope : base::ListItems(text)) {
-      const std::string flaw = internal::FlawOfScope(scope);
-      if (!flaw.empty()) throw CLI::ValidationError(name, "each scope " + flaw);
+    for (const std::string_view scope : base::SplitCommaList(text)) {
+      const std::string error = internal::ScopeError(scope);
+      if (!error.empty()) throw CLI::ValidationError(name, "each scope " + error);
       // If an empty shell variable precedes a mistyped option, that option arrives as the value.
       if (scope.starts_with("--"))
         throw CLI::ValidationError(name, "it needs a value; use '' for none");
       list->emplace_back(scope);
     }
   };
-  command.add_option_function<std::string>(name, take, help)->type_name("SCOPE,...");
+  command.add_option_function<std::string>(name, parse, help)->type_name("SCOPE,...");
 }
 
 CLI::App& WithScopes(CLI::App& command, AccountsArgs& args) {
@@ -39,35 +39,38 @@ CLI::App& WithScopes(CLI::App& command, AccountsArgs& args) {
   return command;
 }
 
-void AddSpan(CLI::App& command, const char* name, absl::Duration& span, absl::Duration min,
-             const char* help) {
-  const auto take = [name, &span, min](const std::string& text) {
-    if (base::ParseDuration(base::Trim(text), &span) && span >= min && span <= kSpanMax) return;
+void AddDurationOption(CLI::App& command, const char* name, absl::Duration& duration,
+                       absl::Duration min, const char* help) {
+  const auto parse = [name, &duration, min](const std::string& text) {
+    if (base::ParseDuration(base::Trim(text), &duration) && duration >= min &&
+        duration <= kAccountDurationMax)
+      return;
     throw CLI::ValidationError(
         name, fmt::format("'{}' is not a duration of at least {}, such as 15m or 30d",
-                          base::Legible(text), absl::FormatDuration(min)));
+                          base::EscapeForMessage(text), absl::FormatDuration(min)));
   };
-  command.add_option_function<std::string>(name, take, help)->type_name("DURATION");
+  command.add_option_function<std::string>(name, parse, help)->type_name("DURATION");
 }
 
 CLI::App& WithPassword(CLI::App& command, AccountsArgs& args) {
   CLI::Option* file = command.add_option(
       "--new-user-password-file", args.password_file,
       "File with the password; by default it is prompted for, or read from a pipe");
-  file->type_name("FILE")->check(FlawIfEmpty);
+  file->type_name("FILE")->check(ErrorIfEmpty);
   CLI::Option* hash =
       command.add_option("--password-hash", args.hash, "The password's bcrypt hash");
-  hash->type_name("HASH")->check(FlawIfEmpty)->excludes(file);
+  hash->type_name("HASH")->check(ErrorIfEmpty)->excludes(file);
   command
       .add_flag("--no-password", args.no_password,
                 "Set no password: the user logs in with API keys only")
       ->excludes(file, hash);
-  const auto take = [&args](const std::string& text) {
-    const auto cost = base::ParseWhole<int64_t>(text, base::kBcryptCostMin, base::kImportedCostMax);
+  const auto parse = [&args](const std::string& text) {
+    const auto cost =
+        base::ParseInteger<int64_t>(text, base::kBcryptCostMin, base::kImportedCostMax);
     if (!cost.ok()) throw CLI::ValidationError("--cost", std::string(cost.status().message()));
     args.cost = static_cast<int>(*cost);
   };
-  command.add_option_function<std::string>("--cost", take, "bcrypt cost, 4 to 16; default 10")
+  command.add_option_function<std::string>("--cost", parse, "bcrypt cost, 4 to 16; default 10")
       ->type_name("INT")
       ->excludes(hash);
   return command;
@@ -87,7 +90,7 @@ void DeclareAccounts(CLI::App& group, AccountsArgs& args) {
         ->capture_default_str();
     to.add_option("--signing-prefix", args.signing_prefix,
                   "Key prefix of the private keys; default: /accounts-signing/ for /accounts/")
-        ->check(FlawIfEmpty);
+        ->check(ErrorIfEmpty);
   };
   group.require_subcommand(1);
   add_prefixes(group);
@@ -96,7 +99,7 @@ void DeclareAccounts(CLI::App& group, AccountsArgs& args) {
     add_prefixes(command);
     if (subject != nullptr) {
       command.add_option(subject, args.subject, "The user, ID or file that the command applies to")
-          ->check(FlawIfEmpty)
+          ->check(ErrorIfEmpty)
           ->required();
     }
     return command;
@@ -115,15 +118,17 @@ void DeclareAccounts(CLI::App& group, AccountsArgs& args) {
       add("key", "USER", "Create an API key and print it; it cannot be shown again"), args);
   AddScopeList(key, "--scopes", args.scopes,
                "The key's scopes; default: the user's scopes, without the fresh scopes");
-  AddSpan(key, "--expires-in", args.expires_in, absl::Seconds(1),
-          "Lifetime of the key, such as 720h; default: it never expires");
+  AddDurationOption(key, "--expires-in", args.expires_in, absl::Seconds(1),
+                    "Lifetime of the key, such as 720h; default: it never expires");
   add("remove-key", "ID", "Remove an API key, which ends the sessions created with it");
   CLI::App& signer =
       add("signer", nullptr, "Create a key that signs sessions, and retire the previous signers");
-  AddSpan(signer, "--after", args.after, absl::ZeroDuration(),
-          "Delay before it starts signing, so that all services learn of it first; default 5m");
-  AddSpan(signer, "--keep", args.keep, absl::ZeroDuration(),
-          "How long sessions of the previous signers stay valid after that; default 720h");
+  AddDurationOption(
+      signer, "--after", args.after, absl::ZeroDuration(),
+      "Delay before it starts signing, so that all services learn of it first; default 5m");
+  AddDurationOption(
+      signer, "--keep", args.keep, absl::ZeroDuration(),
+      "How long sessions of the previous signers stay valid after that; default 720h");
   add("remove-signer", "ID", "Remove a signer, which ends all sessions that it signed");
   for (const char* name : {"remove", "remove-key", "remove-signer"}) {
     group.get_subcommand(name)->add_flag(

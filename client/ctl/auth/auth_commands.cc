@@ -35,7 +35,7 @@ using Texts = google::protobuf::RepeatedPtrField<std::string>;
 
 constexpr char kRoot[] = "root";
 
-std::string SpanText(const std::string& key, const std::string& end) {
+std::string KeyRangeText(const std::string& key, const std::string& end) {
   return end == AllKeys() ? fmt::format("[{}, <open ended>", key)
                           : fmt::format("[{}, {})", key, end);
 }
@@ -43,7 +43,8 @@ std::string SpanText(const std::string& key, const std::string& end) {
 std::string RoleText(const std::string& name, const pb::AuthRoleGetResponse& role) {
   std::string read, write;
   for (const pb::Permission& one : role.perm()) {
-    std::string line = one.range_end().empty() ? one.key() : SpanText(one.key(), one.range_end());
+    std::string line =
+        one.range_end().empty() ? one.key() : KeyRangeText(one.key(), one.range_end());
     if (!one.key().empty() && one.range_end() == base::PrefixEnd(one.key())) {
       line += fmt::format(" (prefix {})", one.key());
     }
@@ -118,8 +119,8 @@ class AuthCommand {
   void ShowNames(const char* field, const Texts& names);
 
   template <class Stub, class Request, class Response>
-  absl::Status Change(StubMethod<Stub, Request, Response> method, const Request& request,
-                      const std::string& done) {
+  absl::Status CallWrite(StubMethod<Stub, Request, Response> method, const Request& request,
+                         const std::string& done) {
     Response response;
     sent_ = true;
     absl::Status status =
@@ -132,19 +133,19 @@ class AuthCommand {
   }
 
   template <class Stub, class Request, class Response>
-  absl::StatusOr<Response> Ask(StubMethod<Stub, Request, Response> method,
-                               const Request& request = {}) {
+  absl::StatusOr<Response> CallRead(StubMethod<Stub, Request, Response> method,
+                                    const Request& request = {}) {
     Response response;
-    const absl::Status status = AskAsFreshAsWanted([&](const auto& channel, auto* context) {
-      grpc::Status said = (Stub(channel).*method)(context, request, &response);
-      if (said.ok()) header_ = response.header();
-      return said;
+    const absl::Status status = ReadWithConsistency([&](const auto& channel, auto* context) {
+      grpc::Status rpc_status = (Stub(channel).*method)(context, request, &response);
+      if (rpc_status.ok()) header_ = response.header();
+      return rpc_status;
     });
     if (!status.ok()) return status;
     return response;
   }
-  absl::Status AskAsFreshAsWanted(const ChannelCall& call);
-  ExitCode Failed(const absl::Status& status);
+  absl::Status ReadWithConsistency(const ChannelCall& call);
+  ExitCode ReportFailure(const absl::Status& status);
 
   const Common& common_;
   const AuthArgs& args_;
@@ -159,9 +160,9 @@ class AuthCommand {
   json json_ = json::object();
 };
 
-absl::Status AuthCommand::AskAsFreshAsWanted(const ChannelCall& call) {
+absl::Status AuthCommand::ReadWithConsistency(const ChannelCall& call) {
   sent_ = true;
-  const ChannelCall on_terms = [&](const auto& channel, grpc::ClientContext* context) {
+  const ChannelCall with_read_options = [&](const auto& channel, grpc::ClientContext* context) {
     if (consistency_.level() == ReadOptions::Level::kLinearizable) {
       context->AddMetadata("hasleader", "true");
     } else {
@@ -180,12 +181,12 @@ absl::Status AuthCommand::AskAsFreshAsWanted(const ChannelCall& call) {
     }
     return status;
   };
-  absl::Status status = remote_.Try(on_terms);
+  absl::Status status = remote_.Try(with_read_options);
   const std::optional<absl::Duration> stale = consistency_.or_stale();
   if (!absl::IsUnavailable(status) || !stale.has_value()) return status;
   consistency_ = ReadOptions::Bounded(*stale);
   fell_back_ = true;
-  return remote_.Try(on_terms);
+  return remote_.Try(with_read_options);
 }
 
 template <class Request>
@@ -198,7 +199,7 @@ absl::Status AuthCommand::SetPassword(Request* request, const std::string& given
     return remote_.AuthIsOn().status();
   }
   const auto read =
-      NewPasswordOf(request->name(), {args_.password_file, given, args_.interactive}, io_);
+      ReadNewPassword(request->name(), {args_.password_file, given, args_.interactive}, io_);
   if (read.ok()) request->mutable_password()->assign(read->Reveal());
   return read.status();
 }
@@ -216,26 +217,26 @@ absl::Status AuthCommand::UserAdd() {
     }
     if (absl::Status status = SetPassword(&request, password); !status.ok()) return status;
   }
-  return Change(&AuthStub::UserAdd, request, fmt::format("User {} created", request.name()));
+  return CallWrite(&AuthStub::UserAdd, request, fmt::format("User {} created", request.name()));
 }
 
 absl::Status AuthCommand::UserPasswd() {
   pb::AuthUserChangePasswordRequest request;
   request.set_name(args_.user);
   if (absl::Status status = SetPassword(&request, args_.password); !status.ok()) return status;
-  return Change(&AuthStub::UserChangePassword, request, "Password updated");
+  return CallWrite(&AuthStub::UserChangePassword, request, "Password updated");
 }
 
 absl::Status AuthCommand::UserDelete() {
   pb::AuthUserDeleteRequest request;
   request.set_name(args_.user);
-  return Change(&AuthStub::UserDelete, request, fmt::format("User {} deleted", args_.user));
+  return CallWrite(&AuthStub::UserDelete, request, fmt::format("User {} deleted", args_.user));
 }
 
 absl::Status AuthCommand::UserGet() {
   pb::AuthUserGetRequest request;
   request.set_name(args_.user);
-  const auto user = Ask(&AuthStub::UserGet, request);
+  const auto user = CallRead(&AuthStub::UserGet, request);
   if (!user.ok()) return user.status();
   json_["roles"] = user->roles();
   if (!args_.detail) {
@@ -265,7 +266,7 @@ void AuthCommand::ShowNames(const char* field, const Texts& names) {
 }
 
 absl::Status AuthCommand::UserList() {
-  const auto list = Ask(&AuthStub::UserList);
+  const auto list = CallRead(&AuthStub::UserList);
   if (list.ok()) ShowNames("users", list->users());
   return list.status();
 }
@@ -274,34 +275,34 @@ absl::Status AuthCommand::Grant(const std::string& user, const std::string& role
   pb::AuthUserGrantRoleRequest request;
   request.set_user(user);
   request.set_role(role);
-  return Change(&AuthStub::UserGrantRole, request,
-                fmt::format("Role {} is granted to user {}", role, user));
+  return CallWrite(&AuthStub::UserGrantRole, request,
+                   fmt::format("Role {} is granted to user {}", role, user));
 }
 
 absl::Status AuthCommand::UserRevokeRole() {
   pb::AuthUserRevokeRoleRequest request;
   request.set_name(args_.user);
   request.set_role(args_.role);
-  return Change(&AuthStub::UserRevokeRole, request,
-                fmt::format("Role {} is revoked from user {}", args_.role, args_.user));
+  return CallWrite(&AuthStub::UserRevokeRole, request,
+                   fmt::format("Role {} is revoked from user {}", args_.role, args_.user));
 }
 
 absl::Status AuthCommand::AddRole(const std::string& role) {
   pb::AuthRoleAddRequest request;
   request.set_name(role);
-  return Change(&AuthStub::RoleAdd, request, fmt::format("Role {} created", role));
+  return CallWrite(&AuthStub::RoleAdd, request, fmt::format("Role {} created", role));
 }
 
 absl::Status AuthCommand::RoleDelete() {
   pb::AuthRoleDeleteRequest request;
   request.set_role(args_.role);
-  return Change(&AuthStub::RoleDelete, request, fmt::format("Role {} deleted", args_.role));
+  return CallWrite(&AuthStub::RoleDelete, request, fmt::format("Role {} deleted", args_.role));
 }
 
 absl::StatusOr<pb::AuthRoleGetResponse> AuthCommand::ReadRole(const std::string& role) {
   pb::AuthRoleGetRequest request;
   request.set_role(role);
-  return Ask(&AuthStub::RoleGet, request);
+  return CallRead(&AuthStub::RoleGet, request);
 }
 
 absl::Status AuthCommand::RoleGet() {
@@ -313,7 +314,7 @@ absl::Status AuthCommand::RoleGet() {
 }
 
 absl::Status AuthCommand::RoleList() {
-  const auto list = Ask(&AuthStub::RoleList);
+  const auto list = CallRead(&AuthStub::RoleList);
   if (list.ok()) ShowNames("roles", list->roles());
   return list.status();
 }
@@ -343,10 +344,10 @@ absl::Status AuthCommand::RoleGrantPermission() {
     io_.err << fmt::format(
         "holdfastctl: warning: the * in '{}' is an ordinary character, not a wildcard. For all "
         "keys that begin with some text, give that text and --prefix\n",
-        base::Legible(args_.key));
+        base::EscapeForMessage(args_.key));
   }
-  return Change(&AuthStub::RoleGrantPermission, request,
-                fmt::format("Role {} updated", args_.role));
+  return CallWrite(&AuthStub::RoleGrantPermission, request,
+                   fmt::format("Role {} updated", args_.role));
 }
 
 absl::Status AuthCommand::RoleRevokePermission() {
@@ -355,14 +356,14 @@ absl::Status AuthCommand::RoleRevokePermission() {
   if (absl::Status status = SetRange(&request); !status.ok()) return status;
   const std::string what = request.range_end().empty()
                                ? "key " + args_.key
-                               : "range " + SpanText(args_.key, request.range_end());
-  return Change(&AuthStub::RoleRevokePermission, request,
-                fmt::format("Permission of {} is revoked from role {}", what, args_.role));
+                               : "range " + KeyRangeText(args_.key, request.range_end());
+  return CallWrite(&AuthStub::RoleRevokePermission, request,
+                   fmt::format("Permission of {} is revoked from role {}", what, args_.role));
 }
 
 absl::Status AuthCommand::Enable() {
   const auto enable = [this] {
-    return Change(&AuthStub::AuthEnable, {}, "Authentication Enabled");
+    return CallWrite(&AuthStub::AuthEnable, {}, "Authentication Enabled");
   };
   absl::Status status = enable();
   if (base::Message(status).ends_with("root user does not exist")) {
@@ -378,11 +379,11 @@ absl::Status AuthCommand::Enable() {
 }
 
 absl::Status AuthCommand::Disable() {
-  return Change(&AuthStub::AuthDisable, {}, "Authentication Disabled");
+  return CallWrite(&AuthStub::AuthDisable, {}, "Authentication Disabled");
 }
 
 absl::Status AuthCommand::ShowStatus() {
-  const auto auth = Ask(&AuthStub::AuthStatus);
+  const auto auth = CallRead(&AuthStub::AuthStatus);
   if (!auth.ok()) return auth.status();
   text_ = fmt::format("Authentication Status: {}\nAuthRevision: {}\n", auth->enabled(),
                       auth->authrevision());
@@ -400,14 +401,14 @@ absl::Status AuthCommand::SetLimit() {
     limit.set_user(args_.user);
   }
   limit.set_max_age_ms(static_cast<uint64_t>(absl::ToInt64Milliseconds(args_.max_age)));
-  return Change(
+  return CallWrite(
       &AccessStub::SetLimit, request,
       fmt::format("Limit of {}: {}", limit.has_user() ? "user " + args_.user : "role " + args_.role,
                   LimitText(limit.max_age_ms())));
 }
 
 absl::Status AuthCommand::Limits() {
-  const auto all = Ask(&AccessStub::Limits);
+  const auto all = CallRead(&AccessStub::Limits);
   if (!all.ok()) return all.status();
   json_["limits"] = json::array();
   for (const v1::AgeLimit& limit : all->limits()) {
@@ -421,7 +422,7 @@ absl::Status AuthCommand::Limits() {
 
 absl::Status AuthCommand::WhoAmI() {
   consistency_ = ReadOptions::Bounded(absl::InfiniteDuration());
-  const auto me = Ask(&AccessStub::WhoAmI);
+  const auto me = CallRead(&AccessStub::WhoAmI);
   if (!me.ok()) return me.status();
   text_ =
       me->auth_enabled()
@@ -460,16 +461,16 @@ absl::Status AuthCommand::EndTokens() {
   v1::EndTokensRequest request;
   request.set_user(args_.user);
   request.set_all(args_.all);
-  return Change(
+  return CallWrite(
       &AccessStub::EndTokens, request,
       args_.all ? "All tokens ended" : fmt::format("Tokens of user {} ended", args_.user));
 }
 
 absl::Status AuthCommand::RotateKey() {
-  return Change(&AccessStub::RotateKey, {}, "Token key rotated");
+  return CallWrite(&AccessStub::RotateKey, {}, "Token key rotated");
 }
 
-ExitCode AuthCommand::Failed(const absl::Status& status) {
+ExitCode AuthCommand::ReportFailure(const absl::Status& status) {
   io_.err << "holdfastctl: " << base::Message(status) << "\n";
   if (absl::IsUnimplemented(status)) {
     io_.err << "holdfastctl: this server does not support the command: it is etcd, or an older "
@@ -512,7 +513,7 @@ ExitCode AuthCommand::Run(const std::string& command) {
       io_.err << "holdfastctl: no quorum responded; this is one member's local view: ";
     if (fell_back_ || args_.freshness) io_.err << FreshnessText(*fresh_) << "\n";
   }
-  if (!status.ok()) return Failed(status);
+  if (!status.ok()) return ReportFailure(status);
   if (header_.cluster_id() != 0) {
     json_["header"] = {{"revision", header_.revision()}, {"raft_term", header_.raft_term()}};
     SetId(json_["header"], "cluster_id", header_.cluster_id());

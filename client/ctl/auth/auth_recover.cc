@@ -31,15 +31,15 @@
 namespace holdfast::ctl {
 namespace {
 
-constexpr absl::Duration kAnswerWait = absl::Seconds(30);
-constexpr absl::Duration kAnswerPoll = absl::Milliseconds(50);
+constexpr absl::Duration kRecoveryResponseTimeout = absl::Seconds(30);
+constexpr absl::Duration kRecoveryPollInterval = absl::Milliseconds(50);
 
 absl::StatusOr<protocol::RecoveryRequest> RequestFor(const Common& common) {
   const auto remote = Remote::Open(common.endpoints, common.timeout, common.tls);
   if (!remote.ok()) return remote.status();
   etcdserverpb::AuthStatusResponse auth;
   const absl::Status status = (*remote)->Call(&etcdserverpb::Auth::Stub::AuthStatus, {}, &auth);
-  if (absl::IsUnimplemented(status) || IsRefusal(status)) {
+  if (absl::IsUnimplemented(status) || IsAccessDenied(status)) {
     return absl::UnimplementedError(
         "this server does not support the command: it is etcd, or an older Holdfast release");
   }
@@ -60,7 +60,7 @@ absl::Status MakeRecoveryRequest(const Common& common, const RecoverArgs& args, 
   }
   auto request = RequestFor(common);
   if (!request.ok()) return request.status();
-  const auto password = NewPasswordOf("root", {.file = args.password_file}, io);
+  const auto password = ReadNewPassword("root", {.file = args.password_file}, io);
   if (!password.ok()) return password.status();
   const auto hash = base::HashPassword(*password, base::kBcryptCostDefault);
   if (!hash.ok()) return hash.status();
@@ -108,11 +108,11 @@ class MemberDirectory {
 
   absl::Status Open();
   // Submits the request and returns the member's response. An error means that it had no effect.
-  absl::StatusOr<std::string> Ask(const std::string& request);
+  absl::StatusOr<std::string> Submit(const std::string& request);
 
  private:
-  absl::Status Lay(const std::string& request);
-  internal::Fd Entry(const char* name, int flags = O_RDONLY) const {
+  absl::Status WriteRequestFile(const std::string& request);
+  internal::Fd OpenEntry(const char* name, int flags = O_RDONLY) const {
     return internal::Fd(
         openat(dir_.get(), name, flags | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, 0600));
   }
@@ -120,25 +120,25 @@ class MemberDirectory {
 
   const std::string path_;
   internal::Fd dir_;
-  struct stat about_ = {};
+  struct stat dir_stat_ = {};
 };
 
 absl::Status MemberDirectory::Open() {
   dir_ = internal::Fd::Open(path_, O_RDONLY | O_DIRECTORY, 0);
-  const int error = dir_.valid() && fstat(dir_.get(), &about_) == 0 ? 0 : errno;
+  const int error = dir_.valid() && fstat(dir_.get(), &dir_stat_) == 0 ? 0 : errno;
   if (error != 0 && error != EACCES) {
     return absl::InvalidArgumentError(internal::DiskError("open", path_, error).message());
   }
-  if (error == EACCES || (geteuid() != 0 && geteuid() != about_.st_uid)) {
+  if (error == EACCES || (geteuid() != 0 && geteuid() != dir_stat_.st_uid)) {
     return absl::PermissionDeniedError(
         path_ + " belongs to another user: run this as its owner, or as root");
   }
-  if (!Entry("member.json").valid()) {
+  if (!OpenEntry("member.json").valid()) {
     return absl::InvalidArgumentError(
         path_ +
         " is not a member's data directory (it has no member.json): give holdfastd's --data-dir");
   }
-  if (const internal::Fd lock = Entry("LOCK");
+  if (const internal::Fd lock = OpenEntry("LOCK");
       !lock.valid() || flock(lock.get(), LOCK_SH | LOCK_NB) == 0) {
     return absl::UnavailableError(fmt::format(
         "no member is running on {}: start it first, because it votes through the Raft log",
@@ -152,42 +152,43 @@ absl::Status MemberDirectory::Open() {
   return absl::OkStatus();
 }
 
-absl::Status MemberDirectory::Lay(const std::string& request) {
+absl::Status MemberDirectory::WriteRequestFile(const std::string& request) {
   const std::string part = fmt::format("{}.part", protocol::kRecoveryRequestFile);
   for (const char* old :
-       {protocol::kRecoveryRequestFile, protocol::kRecoveryAnswerFile, part.c_str()}) {
+       {protocol::kRecoveryRequestFile, protocol::kRecoveryResponseFile, part.c_str()}) {
     if (Remove(old) || errno == ENOENT) continue;
     return internal::DiskError("remove", fmt::format("{}/{}", path_, old), errno);
   }
-  const internal::Fd file = Entry(part.c_str(), O_WRONLY | O_CREAT | O_EXCL);
+  const internal::Fd file = OpenEntry(part.c_str(), O_WRONLY | O_CREAT | O_EXCL);
   if (!file.valid()) return internal::DiskError("write in", path_, errno);
   const absl::Cleanup tidy = [&] { Remove(part.c_str()); };
   if (absl::Status status = WriteAll(file.get(), path_, request); !status.ok()) return status;
-  if ((geteuid() != about_.st_uid && fchown(file.get(), about_.st_uid, about_.st_gid) != 0) ||
+  if ((geteuid() != dir_stat_.st_uid &&
+       fchown(file.get(), dir_stat_.st_uid, dir_stat_.st_gid) != 0) ||
       renameat(dir_.get(), part.c_str(), dir_.get(), protocol::kRecoveryRequestFile) != 0) {
     return internal::DiskError("submit the request in", path_, errno);
   }
   return absl::OkStatus();
 }
 
-absl::StatusOr<std::string> MemberDirectory::Ask(const std::string& request) {
+absl::StatusOr<std::string> MemberDirectory::Submit(const std::string& request) {
   // These signals end the wait instead of the process, because a request that was left behind would
   // still be counted as a vote later.
-  sigset_t ends, before;
-  sigemptyset(&ends);
-  for (const int number : {SIGINT, SIGTERM, SIGHUP}) sigaddset(&ends, number);
-  pthread_sigmask(SIG_BLOCK, &ends, &before);
+  sigset_t stop_signals, before;
+  sigemptyset(&stop_signals);
+  for (const int number : {SIGINT, SIGTERM, SIGHUP}) sigaddset(&stop_signals, number);
+  pthread_sigmask(SIG_BLOCK, &stop_signals, &before);
   const absl::Cleanup unblock = [&before] { pthread_sigmask(SIG_SETMASK, &before, nullptr); };
-  if (absl::Status status = Lay(request); !status.ok()) return status;
-  const timespec pause = absl::ToTimespec(kAnswerPoll);
-  const absl::Duration give_up = base::SteadyNow() + kAnswerWait;
-  while (base::SteadyNow() < give_up && sigtimedwait(&ends, nullptr, &pause) < 0) {
-    const internal::Fd file = Entry(protocol::kRecoveryAnswerFile);
+  if (absl::Status status = WriteRequestFile(request); !status.ok()) return status;
+  const timespec pause = absl::ToTimespec(kRecoveryPollInterval);
+  const absl::Duration give_up = base::SteadyNow() + kRecoveryResponseTimeout;
+  while (base::SteadyNow() < give_up && sigtimedwait(&stop_signals, nullptr, &pause) < 0) {
+    const internal::Fd file = OpenEntry(protocol::kRecoveryResponseFile);
     if (!file.valid()) continue;
-    auto answer = base::ReadAll(file.get(), path_, protocol::kRecoveryBytesMax, base::DiskError);
-    Remove(protocol::kRecoveryAnswerFile);
+    auto response = base::ReadAll(file.get(), path_, protocol::kRecoveryBytesMax, base::DiskError);
+    Remove(protocol::kRecoveryResponseFile);
     // While our request file still exists, this response is for an earlier command that timed out.
-    if (answer.ok() && !Entry(protocol::kRecoveryRequestFile).valid()) return answer;
+    if (response.ok() && !OpenEntry(protocol::kRecoveryRequestFile).valid()) return response;
   }
   if (Remove(protocol::kRecoveryRequestFile)) {
     return absl::UnavailableError(
@@ -200,21 +201,22 @@ absl::StatusOr<std::string> MemberDirectory::Ask(const std::string& request) {
       protocol::kRecoveryUnknown);
 }
 
-ExitCode HandIn(const Common& common, const RecoverArgs& args, Io io) {
+ExitCode SubmitRecoveryRequest(const Common& common, const RecoverArgs& args, Io io) {
   const auto request = ReadRecoveryRequest(args.request);
   if (!request.ok())
     return Complain(absl::InvalidArgumentError(request.status().message()), io.err);
   MemberDirectory directory(args.data_dir);
   if (absl::Status status = directory.Open(); !status.ok()) return Complain(status, io.err);
-  const auto answer = directory.Ask(request->ToText());
-  if (!answer.ok()) return Complain(answer.status(), io.err);
-  const std::string line = base::Legible(base::Trim(*answer), protocol::kRecoveryBytesMax);
-  const std::string word = line.substr(0, line.find(':'));
-  if (word != protocol::kRecoveryDone && word != protocol::kRecoveryCounted) {
+  const auto response = directory.Submit(request->ToText());
+  if (!response.ok()) return Complain(response.status(), io.err);
+  const std::string line =
+      base::EscapeForMessage(base::Trim(*response), protocol::kRecoveryBytesMax);
+  const std::string outcome = line.substr(0, line.find(':'));
+  if (outcome != protocol::kRecoveryDone && outcome != protocol::kRecoveryCounted) {
     io.err << "holdfastctl: " << line << "\n";
-    return word == protocol::kRecoveryRefused ? kRefused : kMaybeCommitted;
+    return outcome == protocol::kRecoveryRefused ? kRefused : kMaybeCommitted;
   }
-  io.out << (common.json ? JsonLine(nlohmann::json{{"outcome", word}, {"answer", line}})
+  io.out << (common.json ? JsonLine(nlohmann::json{{"outcome", outcome}, {"answer", line}})
                          : line + "\n");
   return kOk;
 }
@@ -222,9 +224,9 @@ ExitCode HandIn(const Common& common, const RecoverArgs& args, Io io) {
 }  // namespace
 
 ExitCode RecoverRoot(const Common& common, const RecoverArgs& args, Io io) {
-  if (!args.data_dir.empty()) return HandIn(common, args, io);
+  if (!args.data_dir.empty()) return SubmitRecoveryRequest(common, args, io);
   const absl::Status status =
-      args.make
+      args.create
           ? MakeRecoveryRequest(common, args, io)
           : absl::InvalidArgumentError(
                 "add --new to create the request, or --data-dir DIR to submit it to a member");

@@ -13,10 +13,10 @@
 namespace holdfast::ctl {
 
 struct RecoverArgs {
-  std::string request;  // The path of the request file.
-  bool make = false;  // --new: create the request file.
+  std::string request;        // The path of the request file.
+  bool create = false;        // --new: create the request file.
   std::string password_file;  // For --new. If empty, the password is prompted for.
-  std::string data_dir;  // Submit the request to the member that runs there.
+  std::string data_dir;       // Submit the request to the member that runs there.
 };
 
 // Creates or submits the request, and never logs in. If `data_dir` is set, it opens no connection,

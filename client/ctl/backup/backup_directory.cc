@@ -265,7 +265,7 @@ absl::Status DirectoryBackup::Run() {
   for (const Generation& generation : *all) {
     const auto header = ReadBackupHeader(generation.files.front().path);
     if (header.ok() && (header->since_ms() != 0 || &generation == &all->back())) {
-      remote_.stores().Recall(StoreOf(*header));
+      remote_.stores().AddFromFile(StoreOf(*header));
     }
   }
   const auto now = remote_.State();

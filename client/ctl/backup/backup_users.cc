@@ -8,21 +8,21 @@
 namespace holdfast::ctl {
 namespace {
 
-absl::Status CheckAuthHeader(const backup::v1::Header& header, const StoreState& of) {
-  if (StoreOf(header) != of.store) {
+absl::Status CheckAuthHeader(const backup::v1::Header& header, const StoreState& expected) {
+  if (StoreOf(header) != expected.store) {
     return absl::FailedPreconditionError("the cluster's incarnation changed during the backup");
   }
   if (!protocol::BackupHasAuth(header.format())) {
     return absl::UnimplementedError("its release cannot send users: upgrade it to 0.9.0 or later");
   }
-  return header.revision() >= of.revision
+  return header.revision() >= expected.revision
              ? absl::OkStatus()
              : absl::UnavailableError("the member that sent the users lags behind: try again");
 }
 
 }  // namespace
 
-absl::StatusOr<AuthPart> FetchAuthPart(Remote& remote, const StoreState& of) {
+absl::StatusOr<AuthPart> FetchAuthPart(Remote& remote, const StoreState& expected) {
   AuthPart part;
   const auto state = remote.AuthStatus();
   if (!state.ok() && !absl::IsUnimplemented(state.status())) return state.status();
@@ -30,10 +30,10 @@ absl::StatusOr<AuthPart> FetchAuthPart(Remote& remote, const StoreState& of) {
   if (!state.ok() || (!state->enabled && state->revision <= 1)) return part;
   const auto keep = [&](const backup::v1::Frame& frame) {
     if (frame.has_auth()) part.frames.push_back(frame);
-    return frame.has_header() ? CheckAuthHeader(frame.header(), of) : absl::OkStatus();
+    return frame.has_header() ? CheckAuthHeader(frame.header(), expected) : absl::OkStatus();
   };
   absl::Status status =
-      TakeCurrentSnapshot(remote, SnapshotOf::kUsers, [&](SnapshotStream& stream) {
+      TakeCurrentSnapshot(remote, SnapshotContent::kUsers, [&](SnapshotStream& stream) {
         part.frames.clear();
         const auto info =
             ReadBackup([&](char* out, size_t n) { return stream.Read(out, n); }, keep);
@@ -51,10 +51,10 @@ std::string AuthText(const std::optional<AuthSummary>& auth) {
 }
 
 void AddAuthFields(nlohmann::ordered_json& out, const std::optional<AuthSummary>& auth) {
-  const AuthSummary told = auth.value_or(AuthSummary());
-  out["users"] = told.users;
-  out["roles"] = told.roles;
-  out["auth_enabled"] = told.enabled;
+  const AuthSummary counts = auth.value_or(AuthSummary());
+  out["users"] = counts.users;
+  out["roles"] = counts.roles;
+  out["auth_enabled"] = counts.enabled;
 }
 
 }  // namespace holdfast::ctl

@@ -26,7 +26,7 @@ struct AuthPart {
 // Returns Unimplemented if there are users or roles, but no endpoint's release can send them.
 // Returns FailedPrecondition if the response is from another incarnation, which means that the
 // cluster was restored or recovered since `expected`.
-absl::StatusOr<AuthPart> FetchAuthPart(Remote& remote, const StoreState& of);
+absl::StatusOr<AuthPart> FetchAuthPart(Remote& remote, const StoreState& expected);
 
 // Returns text to append to a message, such as ", 3 users, 2 roles, auth on", or "" for nullopt.
 std::string AuthText(const std::optional<AuthSummary>& auth);

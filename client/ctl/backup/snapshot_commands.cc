@@ -113,7 +113,7 @@ absl::StatusOr<BackupInfo> PassOn(const Remote& remote, int fd, const std::strin
           base::ToAbsl(fmt::format("{}; the data already written to {} is not a usable backup",
                                    base::Message(last), path)));
     }
-    if (IsRefusal(last)) break;
+    if (IsAccessDenied(last)) break;
   }
   return last;
 }
@@ -173,7 +173,7 @@ absl::StatusOr<SavedBackup> SaveBackup(const Remote& remote, const std::string& 
       return disk.ok() ? StreamInto(route, token, file->get(), &disk) : disk;
     });
     if (!disk.ok()) return disk;
-    if (IsRefusal(last)) break;
+    if (IsAccessDenied(last)) break;
     if (!last.ok()) continue;
     auto info = ReadBackup((*file)->part_path());
     if (!info.ok()) return info.status();

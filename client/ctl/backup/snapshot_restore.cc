@@ -35,9 +35,9 @@ std::string Hex(const std::string& bytes) { return absl::BytesToHexString(base::
 
 // Removes the spaces from a list of NAME=URL or URL items. Each member derives the id of the new
 // cluster from this text independently, so it must be the same on all of them.
-std::string Tidy(const std::string& list) {
+std::string NormalizeUrlList(const std::string& list) {
   std::vector<std::string> items;
-  for (const std::string_view item : base::ListItems(list)) {
+  for (const std::string_view item : base::SplitCommaList(list)) {
     const size_t equals = item.find('=');
     items.push_back(equals == std::string_view::npos
                         ? std::string(item)
@@ -50,7 +50,7 @@ std::string Tidy(const std::string& list) {
 // Makes the checks that are cheap to do before anything is written. holdfastd checks the rest.
 absl::Status CheckCluster(const RestoreArgs& args) {
   std::set<std::string> named, advertised;
-  for (const std::string_view part : base::ListItems(args.initial_cluster)) {
+  for (const std::string_view part : base::SplitCommaList(args.initial_cluster)) {
     const std::pair<std::string, std::string> item =
         absl::StrSplit(base::ToAbsl(part), absl::MaxSplits('=', 1));
     if (item.first.empty() || item.second.empty()) {
@@ -59,7 +59,7 @@ absl::Status CheckCluster(const RestoreArgs& args) {
     }
     if (item.first == args.name) named.insert(item.second);
   }
-  for (const std::string_view url : base::ListItems(args.initial_advertise_peer_urls)) {
+  for (const std::string_view url : base::SplitCommaList(args.initial_advertise_peer_urls)) {
     advertised.insert(std::string(url));
   }
   if (named.empty()) {
@@ -162,14 +162,14 @@ struct BackupSource {
 };
 
 // Returns a visitor for ReadBackup that sets `*found` if the backup contains an account record.
-auto NoteAccounts(bool* found) {
+auto DetectAccounts(bool* found) {
   return [found](const backup::v1::Frame& frame) {
-    const auto note = [found](const mvccpb::KeyValue& kv) {
+    const auto inspect = [found](const mvccpb::KeyValue& kv) {
       *found = *found || IsAccountRecord(kv.key(), kv.value());
     };
-    std::ranges::for_each(frame.records().kvs(), note);
+    std::ranges::for_each(frame.records().kvs(), inspect);
     for (const auto& revision : frame.revisions().revisions()) {
-      for (const mvccpb::Event& event : revision.events()) note(event.kv());
+      for (const mvccpb::Event& event : revision.events()) inspect(event.kv());
     }
     return absl::OkStatus();
   };
@@ -189,7 +189,7 @@ absl::StatusOr<BackupSource> CopyStream(const std::string& path, const std::stri
         if (got.ok()) disk = (*copy)->Write({out, *got});
         return disk.ok() ? got : disk;
       },
-      NoteAccounts(&has_accounts));
+      DetectAccounts(&has_accounts));
   if (!disk.ok()) return disk;
   if (!info.ok()) {
     return absl::Status(info.status().code(),
@@ -230,7 +230,8 @@ void WarnOfShorterHistory(const std::vector<Generation>& all, Io io) {
 
 // Returns the backup files that are needed for the requested revision, after verifying each of
 // them.
-absl::StatusOr<std::vector<BackupSource>> Sources(const RestoreArgs& args, const std::string& dir) {
+absl::StatusOr<std::vector<BackupSource>> VerifiedBackupSources(const RestoreArgs& args,
+                                                                const std::string& dir) {
   std::vector<std::string> paths = {args.source};
   std::error_code ignored;
   if (fs::is_directory(args.source, ignored)) {
@@ -247,7 +248,7 @@ absl::StatusOr<std::vector<BackupSource>> Sources(const RestoreArgs& args, const
       continue;
     }
     bool has_accounts = false;
-    auto info = ReadBackup(path, NoteAccounts(&has_accounts));
+    auto info = ReadBackup(path, DetectAccounts(&has_accounts));
     if (!info.ok()) return info.status();
     sources.push_back({path, *std::move(info), has_accounts});
   }
@@ -269,7 +270,7 @@ absl::StatusOr<std::vector<BackupSource>> Sources(const RestoreArgs& args, const
 // Returns the new root password, or an empty secret if none was given.
 absl::StatusOr<base::Secret> RootPassword(const RestoreArgs& args, Io io) {
   if (args.root_password_file.empty()) return base::Secret();
-  auto password = NewPasswordOf("root", {.file = args.root_password_file}, io);
+  auto password = ReadNewPassword("root", {.file = args.root_password_file}, io);
   const absl::Status status =
       password.ok() ? base::CheckNewPassword(password->Reveal()) : password.status();
   if (!status.ok()) return About("--root-password-file", status);
@@ -340,7 +341,7 @@ std::string PeerAddress(std::string_view text) {
 bool ReplacesSource(const RestoreArgs& args, const backup::v1::Header& header) {
   if (args.copy || !StoreOf(header).known()) return false;
   std::set<std::string> taken;
-  for (const std::string_view item : base::ListItems(args.initial_cluster)) {
+  for (const std::string_view item : base::SplitCommaList(args.initial_cluster)) {
     taken.insert(PeerAddress(item));
   }
   return args.replace_source || std::ranges::any_of(header.peer_urls(), [&](const auto& url) {
@@ -350,9 +351,9 @@ bool ReplacesSource(const RestoreArgs& args, const backup::v1::Header& header) {
 
 // Writes the backup files and then plan.json. The plan is what makes the restore take effect, so
 // everything else is durable before it is written.
-absl::Status LayDown(const RestoreArgs& args, int64_t revision,
-                     const std::vector<BackupSource>& sources, const std::string& root_hash,
-                     const std::string& dir) {
+absl::Status WriteRestoreFiles(const RestoreArgs& args, int64_t revision,
+                               const std::vector<BackupSource>& sources,
+                               const std::string& root_hash, const std::string& dir) {
   ordered_json files = ordered_json::array();
   for (size_t i = 0; i < sources.size(); ++i) {
     const std::string name = fmt::format("backup-{:05}", i);
@@ -412,8 +413,8 @@ absl::Status LayDown(const RestoreArgs& args, int64_t revision,
 
 ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) {
   RestoreArgs args = given;
-  args.initial_cluster = Tidy(given.initial_cluster);
-  args.initial_advertise_peer_urls = Tidy(given.initial_advertise_peer_urls);
+  args.initial_cluster = NormalizeUrlList(given.initial_cluster);
+  args.initial_advertise_peer_urls = NormalizeUrlList(given.initial_advertise_peer_urls);
   if (absl::Status status = CheckCluster(args); !status.ok()) return Complain(status, io.err);
   const auto password = RootPassword(args, io);
   if (!password.ok()) return Complain(password.status(), io.err);
@@ -430,7 +431,7 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
     if (all.ok() && args.revision == 0) WarnOfShorterHistory(*all, io);
   }
   for (const std::string& line : left_out) io.err << "holdfastctl: skipped: " << line << "\n";
-  const auto sources = Sources(args, dir);
+  const auto sources = VerifiedBackupSources(args, dir);
   if (!sources.ok()) return Complain(sources.status(), io.err);
   const backup::v1::Header& header = sources->back().info.header;
   if (args.replace_source && !ReplacesSource(args, header)) {
@@ -445,7 +446,8 @@ ExitCode SnapshotRestore(const Common& common, const RestoreArgs& given, Io io) 
       args.revision != 0 ? args.revision : sources->back().info.header.revision();
   const auto root_hash = RootHash(*password, args, *sources);
   if (!root_hash.ok()) return Complain(root_hash.status(), io.err);
-  if (absl::Status status = LayDown(args, revision, *sources, *root_hash, dir); !status.ok()) {
+  if (absl::Status status = WriteRestoreFiles(args, revision, *sources, *root_hash, dir);
+      !status.ok()) {
     return Complain(status, io.err);
   }
   (*directory)->Keep();

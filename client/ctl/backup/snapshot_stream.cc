@@ -10,7 +10,7 @@ namespace holdfast::ctl {
 namespace {
 
 // A server that sends nothing for this long is considered dead. The whole stream may take hours.
-constexpr absl::Duration kSilenceMax = absl::Seconds(60);
+constexpr absl::Duration kSnapshotIdleTimeout = absl::Seconds(60);
 
 // A member takes a snapshot of its local data, however stale that is. A linearizable read first
 // brings that data up to date.
@@ -28,10 +28,10 @@ absl::Status CatchUp(const Route& route, const internal::AuthToken& token, absl:
 }  // namespace
 
 SnapshotStream::SnapshotStream(const Route& route, const internal::AuthToken& token,
-                               SnapshotOf what)
-    : endpoint_(route.endpoint), watchdog_([this] { CancelWhenSilent(); }) {
+                               SnapshotContent what)
+    : endpoint_(route.endpoint), watchdog_([this] { CancelWhenIdle(); }) {
   route.Address(token, context_);
-  if (what == SnapshotOf::kUsers) context_.AddMetadata(protocol::kAuthOnlyKey, "true");
+  if (what == SnapshotContent::kUsers) context_.AddMetadata(protocol::kAuthOnlyKey, "true");
   stream_ = etcdserverpb::Maintenance::NewStub(route.channel)->Snapshot(&context_, {});
 }
 
@@ -49,10 +49,11 @@ SnapshotStream::~SnapshotStream() {
   watchdog_.join();
 }
 
-void SnapshotStream::CancelWhenSilent() {
+void SnapshotStream::CancelWhenIdle() {
   std::unique_lock lock(mutex_);
-  while (!changed_.wait_for(lock, absl::ToChronoSeconds(kSilenceMax), [this] { return done_; })) {
-    if (!std::exchange(heard_, false)) context_.TryCancel();
+  while (!changed_.wait_for(lock, absl::ToChronoSeconds(kSnapshotIdleTimeout),
+                            [this] { return done_; })) {
+    if (!std::exchange(received_, false)) context_.TryCancel();
   }
 }
 
@@ -64,7 +65,7 @@ absl::StatusOr<std::string_view> SnapshotStream::Next() {
       break;
     }
     const std::lock_guard lock(mutex_);
-    heard_ = true;
+    received_ = true;
     if (!response_.blob().empty()) return std::string_view(response_.blob());
   }
   return std::string_view();
@@ -81,20 +82,21 @@ absl::StatusOr<size_t> SnapshotStream::Read(char* out, size_t n) {
   return n;
 }
 
-absl::Status TakeCurrentSnapshot(const Remote& remote, SnapshotOf what,
-                                 const std::function<absl::Status(SnapshotStream&)>& take) {
-  absl::Status told;
+absl::Status TakeCurrentSnapshot(const Remote& remote, SnapshotContent what,
+                                 const std::function<absl::Status(SnapshotStream&)>& consume) {
+  absl::Status best_error;
   for (const Route& route : remote.routes()) {
     absl::Status status = remote.LoggedIn(route, [&](const internal::AuthToken& token) {
       if (absl::Status read = CatchUp(route, token, remote.timeout()); !read.ok()) return read;
       SnapshotStream stream(route, token, what);
-      return take(stream);
+      return consume(stream);
     });
-    if (status.ok() || IsRefusal(status)) return status;
+    if (status.ok() || IsAccessDenied(status)) return status;
     // An error from a member that is down must not replace the error that another member returned.
-    if (told.ok() || absl::IsUnavailable(told) || absl::IsDeadlineExceeded(told)) told = status;
+    if (best_error.ok() || absl::IsUnavailable(best_error) || absl::IsDeadlineExceeded(best_error))
+      best_error = status;
   }
-  return told;
+  return best_error;
 }
 
 }  // namespace holdfast::ctl

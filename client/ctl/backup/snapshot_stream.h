@@ -17,12 +17,12 @@
 namespace holdfast::ctl {
 
 // What the snapshot should contain: all data, or only the users and roles.
-enum class SnapshotOf { kEverything, kUsers };
+enum class SnapshotContent { kEverything, kUsers };
 
 class SnapshotStream {
  public:
   SnapshotStream(const Route& route, const internal::AuthToken& token,
-                 SnapshotOf what = SnapshotOf::kEverything);
+                 SnapshotContent what = SnapshotContent::kEverything);
   ~SnapshotStream();
   SnapshotStream(const SnapshotStream&) = delete;
   SnapshotStream& operator=(const SnapshotStream&) = delete;
@@ -34,7 +34,7 @@ class SnapshotStream {
   absl::StatusOr<size_t> Read(char* out, size_t n);
 
  private:
-  void CancelWhenSilent();
+  void CancelWhenIdle();
 
   const internal::Endpoint endpoint_;
   grpc::ClientContext context_;
@@ -45,14 +45,14 @@ class SnapshotStream {
 
   std::mutex mutex_;
   std::condition_variable changed_;
-  bool heard_ = true;
+  bool received_ = true;
   bool done_ = false;
   std::thread watchdog_;  // Declared last, because it uses the other fields.
 };
 
 // Calls `consume` with a snapshot that includes every write that was acknowledged before this call.
 // Tries one endpoint after another until `consume` succeeds or the caller is denied access.
-absl::Status TakeCurrentSnapshot(const Remote& remote, SnapshotOf what,
-                                 const std::function<absl::Status(SnapshotStream&)>& take);
+absl::Status TakeCurrentSnapshot(const Remote& remote, SnapshotContent what,
+                                 const std::function<absl::Status(SnapshotStream&)>& consume);
 
 }  // namespace holdfast::ctl

@@ -86,7 +86,7 @@ absl::StatusOr<std::set<std::string>> CertificateFilesOf(const CertsArgs& args) 
       return absl::InvalidArgumentError(
           fmt::format("there is no certificate at \"{0}\"; name a file, {1}/issued/clients/NAME or "
                       "{1}/issued/members/NAME",
-                      base::Legible(item), base::Legible(args.dir)));
+                      base::EscapeForMessage(item), base::EscapeForMessage(args.dir)));
     }
     files.insert(item);
   }
@@ -99,11 +99,12 @@ CertsResult RevokeCerts(ClusterDirectory& directory, const CertsArgs& args, Io i
   if (absl::Status status = directory.Revoke({files->begin(), files->end()}); !status.ok()) {
     return status;
   }
-  for (const std::string& file : *files) io.err << "Revoked " << base::Legible(file) << "\n";
+  for (const std::string& file : *files)
+    io.err << "Revoked " << base::EscapeForMessage(file) << "\n";
   if (std::ranges::any_of(*files, [](auto& file) { return file.find("issued/") == file.npos; })) {
     io.err << "holdfastctl: warning: earlier certificates of the same name stay valid; to revoke "
               "them too, name their directory under "
-           << base::Legible(args.dir) << "/issued\n";
+           << base::EscapeForMessage(args.dir) << "/issued\n";
   }
   return std::vector{CertsOutput{
       "members", "the revocation takes effect when you copy the .crl files to every member"}};

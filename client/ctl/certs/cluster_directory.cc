@@ -68,7 +68,7 @@ absl::StatusOr<ClusterDirectory> ClusterDirectory::Create(const std::string& pat
     return absl::InvalidArgumentError(
         fmt::format("{} is not empty. To issue more certificates from it, use `certs member` or "
                     "`certs client`; for another cluster, choose a new directory",
-                    base::Legible(path)));
+                    base::EscapeForMessage(path)));
   }
   made.token_ = RandomHex(8);
   status = made.CreateCa(made.client_ca_);
@@ -91,8 +91,9 @@ absl::StatusOr<ClusterDirectory> ClusterDirectory::Open(const std::string& path,
   ClusterDirectory opened(path, now, days);
   const absl::StatusOr<std::string> token = opened.Read("cluster-token");
   if (absl::IsNotFound(token.status())) {
-    return absl::InvalidArgumentError(fmt::format(
-        "{} is not a directory that `holdfastctl certs init` has completed", base::Legible(path)));
+    return absl::InvalidArgumentError(
+        fmt::format("{} is not a directory that `holdfastctl certs init` has completed",
+                    base::EscapeForMessage(path)));
   }
   if (!token.ok()) return token.status();
   opened.token_ = base::Trim(*token);
@@ -116,7 +117,7 @@ absl::StatusOr<bool> ClusterDirectory::IssueMember(PlannedMember member) {
     return absl::InvalidArgumentError(fmt::format(
         "member {0} has the address {1}, which cannot change. To give it another one, "
         "remove {2}/members/{0} and try again; revoke its certificates if they are in use",
-        member.name, known->hosts.front(), base::Legible(path_)));
+        member.name, known->hosts.front(), base::EscapeForMessage(path_)));
   }
   // A member refuses to start if its `initial-cluster` changes, so a renewal keeps the settings.
   const bool is_new = !Read("members/" + member.name + "/holdfastd.toml").ok();
@@ -144,10 +145,10 @@ absl::Status ClusterDirectory::Revoke(const std::vector<std::string>& certificat
     const absl::StatusOr<std::string> text = ReadPemFile(file);
     if (!text.ok()) return text.status();
     const absl::Status readable = base::DescribeCertificate(*text).status();
-    if (!readable.ok()) return About(base::Legible(file), readable);
+    if (!readable.ok()) return About(base::EscapeForMessage(file), readable);
     if (base::WasIssuedBy(*text, *text)) {
       return absl::InvalidArgumentError(fmt::format(
-          "{} is a CA, not the certificate of a client or a member", base::Legible(file)));
+          "{} is a CA, not the certificate of a client or a member", base::EscapeForMessage(file)));
     }
     if (base::WasIssuedBy(*text, client_ca_.pair.certificate)) {
       of_clients.push_back(*text);
@@ -155,7 +156,8 @@ absl::Status ClusterDirectory::Revoke(const std::vector<std::string>& certificat
       of_members.push_back(*text);
     } else {
       return absl::InvalidArgumentError(fmt::format("{} was not issued by a CA in {}",
-                                                    base::Legible(file), base::Legible(path_)));
+                                                    base::EscapeForMessage(file),
+                                                    base::EscapeForMessage(path_)));
     }
   }
   const auto extend = [&](const Ca& ca, const std::vector<std::string>& certificates) {
@@ -198,7 +200,7 @@ absl::Status ClusterDirectory::CreateCa(Ca& ca) {
 absl::Status ClusterDirectory::LoadCa(Ca& ca) {
   const absl::StatusOr<std::string> certificate = Read(ca.name + "/ca.crt");
   if (!certificate.ok()) return certificate.status();
-  const absl::StatusOr<base::CertificateFacts> facts = base::DescribeCertificate(*certificate);
+  const absl::StatusOr<base::CertificateInfo> facts = base::DescribeCertificate(*certificate);
   if (!facts.ok()) return About(ca.name + "/ca.crt", facts.status());
   absl::StatusOr<std::string> key = Read(ca.name + "/ca.key");
   if (!key.ok()) return key.status();
@@ -227,7 +229,7 @@ absl::Status ClusterDirectory::Issue(const Ca& ca, base::CertificateRequest requ
   request.end = std::min(now_ + absl::Hours(24) * days_, ca.end);
   const absl::StatusOr<base::CertifiedKey> pair = base::IssueCertificate(request, &ca.pair);
   if (!pair.ok()) return About(ca.name, pair.status());
-  const absl::StatusOr<base::CertificateFacts> facts = base::DescribeCertificate(pair->certificate);
+  const absl::StatusOr<base::CertificateInfo> facts = base::DescribeCertificate(pair->certificate);
   if (!facts.ok()) return facts.status();
   absl::Status status =
       Write(fmt::format("issued/{}-{}.crt", stem, facts->serial), pair->certificate);
@@ -297,11 +299,11 @@ absl::StatusOr<std::vector<PlannedMember>> ClusterDirectory::Members() const {
     const absl::StatusOr<std::string> certificate = Read(file);
     if (absl::IsNotFound(certificate.status())) continue;  // Left by an interrupted call.
     if (!certificate.ok()) return certificate.status();
-    const absl::StatusOr<base::CertificateFacts> facts = base::DescribeCertificate(*certificate);
-    if (!facts.ok()) return About(base::Legible(file), facts.status());
+    const absl::StatusOr<base::CertificateInfo> facts = base::DescribeCertificate(*certificate);
+    if (!facts.ok()) return About(base::EscapeForMessage(file), facts.status());
     const absl::StatusOr<PlannedMember> member =
         ParsePlannedMember(fmt::format("{}={}", name, fmt::join(facts->hosts, ",")));
-    if (!member.ok()) return About(base::Legible(file), member.status());
+    if (!member.ok()) return About(base::EscapeForMessage(file), member.status());
     members.push_back(*member);
   }
   return members;

@@ -43,7 +43,7 @@ absl::StatusOr<std::string> CertifiedHost(std::string_view given) {
   }
   return absl::InvalidArgumentError(fmt::format(
       "\"{}\" is not an IP address or a DNS name; give the host without a scheme or a port",
-      base::Legible(given)));
+      base::EscapeForMessage(given)));
 }
 
 bool HasIpv6Address(const PlannedMember& member) {
@@ -62,7 +62,7 @@ absl::Status CheckCertifiedName(std::string_view name) {
   return absl::InvalidArgumentError(
       fmt::format("\"{}\" cannot be used as a name: use up to {} letters, digits and the "
                   "characters . _ - @, and start with a letter or a digit",
-                  base::Legible(name), kCertifiedNameBytesMax));
+                  base::EscapeForMessage(name), kCertifiedNameBytesMax));
 }
 
 absl::StatusOr<PlannedMember> ParsePlannedMember(std::string_view text) {
@@ -73,7 +73,7 @@ absl::StatusOr<PlannedMember> ParsePlannedMember(std::string_view text) {
   if (text.find('=', equals + 1) != std::string_view::npos) {
     return absl::InvalidArgumentError("separate the members with spaces: a=HOST b=HOST c=HOST");
   }
-  for (const std::string_view item : base::ListItems(text.substr(equals + 1))) {
+  for (const std::string_view item : base::SplitCommaList(text.substr(equals + 1))) {
     const absl::StatusOr<std::string> host = CertifiedHost(item);
     if (!host.ok()) return host.status();
     member.hosts.push_back(*host);

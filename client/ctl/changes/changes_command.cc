@@ -19,7 +19,7 @@
 namespace holdfast::ctl {
 namespace {
 
-constexpr int64_t kDifferencesAPage = 1000;
+constexpr int64_t kDifferencesPerPage = 1000;
 
 // Removes the revisions before `since`, and returns whether there were any. A revision without a
 // timestamp counts as older than any time.
@@ -48,7 +48,8 @@ std::string EndOfHistory(const Common& common, const ChangesArgs& args,
     if (args.keys != ChangesArgs().keys) options += fmt::format(" --keys {}", args.keys);
     if (args.since.at_case() != v1::Moment::AT_NOT_SET)
       options += " --since " + SinceText(args.since);
-    return "Older revisions: " + LineAbout(common, "history", {args.prefix, args.one_key}, options);
+    return "Older revisions: " +
+           SuggestedCommand(common, "history", {args.prefix, args.one_key}, options);
   }
   std::string end = page.revisions().empty()
                         ? fmt::format("The history has no changes to {}{}.",
@@ -109,7 +110,7 @@ class DiffPrinter {
 
 }  // namespace
 
-ExitCode ChangeFailed(const absl::Status& status, const ChangesArgs& args, Io io) {
+ExitCode ReportChangeError(const absl::Status& status, const ChangesArgs& args, Io io) {
   io.err << "holdfastctl: " << base::Message(status) << "\n";
   if (absl::IsPermissionDenied(status) && args.prefix.empty()) {
     io.err << "holdfastctl: without a PREFIX the command applies to all keys: name a prefix that "
@@ -121,7 +122,7 @@ ExitCode ChangeFailed(const absl::Status& status, const ChangesArgs& args, Io io
 }
 
 ExitCode ShowHistory(const Common& common, const ChangesArgs& args, Io io) {
-  auto remote = ChangesRemote::Open(common, args.work);
+  auto remote = ChangesRemote::Open(common, args.call_timeout);
   if (!remote.ok()) return Complain(remote.status(), io.err);
   v1::HistoryRequest request;
   request.set_prefix(args.prefix);
@@ -130,7 +131,7 @@ ExitCode ShowHistory(const Common& common, const ChangesArgs& args, Io io) {
   request.set_before(args.before);
   request.set_keys(args.keys);
   auto page = remote->ReadOrStale(&ChangesRemote::Stub::History, request, io.err);
-  if (!page.ok()) return ChangeFailed(page.status(), args, io);
+  if (!page.ok()) return ReportChangeError(page.status(), args, io);
   const bool dropped = DropEarlier(args.since, &*page);
   if (common.json) {
     nlohmann::json out = HistoryJson(*page);
@@ -147,16 +148,16 @@ ExitCode ShowHistory(const Common& common, const ChangesArgs& args, Io io) {
 }
 
 ExitCode ShowDiff(const Common& common, const ChangesArgs& args, Io io) {
-  auto remote = ChangesRemote::Open(common, args.work);
+  auto remote = ChangesRemote::Open(common, args.call_timeout);
   if (!remote.ok()) return Complain(remote.status(), io.err);
   v1::DiffRequest request;
   request.set_prefix(args.prefix);
   request.set_one_key(args.one_key);
   *request.mutable_from() = args.from;
   *request.mutable_to() = args.to;
-  request.set_limit(kDifferencesAPage);
+  request.set_limit(kDifferencesPerPage);
   const auto first = remote->ReadOrStale(&ChangesRemote::Stub::Diff, request, io.err);
-  if (!first.ok()) return ChangeFailed(first.status(), args, io);
+  if (!first.ok()) return ReportChangeError(first.status(), args, io);
   DiffPrinter printer(common, args, io);
   printer.Begin(*first, remote->fresh());
   printer.Print(*first);
@@ -165,7 +166,8 @@ ExitCode ShowDiff(const Common& common, const ChangesArgs& args, Io io) {
   request.set_start_key(first->next_key());
   while (!request.start_key().empty() && io.out.good()) {
     const auto page = remote->ReadOrStale(&ChangesRemote::Stub::Diff, request, io.err);
-    if (!page.ok()) return ChangeFailed(About("the diff is incomplete", page.status()), args, io);
+    if (!page.ok())
+      return ReportChangeError(About("the diff is incomplete", page.status()), args, io);
     printer.Print(*page);
     request.set_start_key(page->next_key());
   }
@@ -174,46 +176,46 @@ ExitCode ShowDiff(const Common& common, const ChangesArgs& args, Io io) {
 }
 
 ExitCode AcceptPrefix(const Common& common, const ChangesArgs& args, Io io) {
-  auto remote = ChangesRemote::Open(common, args.work);
+  auto remote = ChangesRemote::Open(common, args.call_timeout);
   if (!remote.ok()) return Complain(remote.status(), io.err);
-  io.err << WarningOfPrefix(args, &*remote);
+  io.err << UnchangedPrefixWarning(args, &*remote);
   v1::AcceptRequest request;
   request.set_prefix(args.prefix);
   request.set_why(common.why);
-  const auto answer = remote->Write(&ChangesRemote::Stub::Accept, request);
-  if (!answer.ok()) return ChangeFailed(answer.status(), args, io);
+  const auto response = remote->Write(&ChangesRemote::Stub::Accept, request);
+  if (!response.ok()) return ReportChangeError(response.status(), args, io);
   if (common.json) {
-    io.out << SafeJson({{"header", HeaderJson(answer->header())}}) << "\n";
+    io.out << SafeJson({{"header", HeaderJson(response->header())}}) << "\n";
   } else {
     io.out << fmt::format(
         "Accepted {} as of revision {}: the guards of mirrors will not reject these changes.\n",
-        ScopeText({args.prefix}), answer->header().revision());
+        ScopeText({args.prefix}), response->header().revision());
   }
   io.out << std::flush;
   return kOk;
 }
 
 ExitCode AbandonRollback(const Common& common, const ChangesArgs& args, Io io) {
-  auto remote = ChangesRemote::Open(common, args.work);
+  auto remote = ChangesRemote::Open(common, args.call_timeout);
   if (!remote.ok()) return Complain(remote.status(), io.err);
-  const std::optional<v1::Repair> repair = remote->Unfinished(args.prefix);
+  const std::optional<v1::Repair> unfinished = remote->FindUnfinishedRollback(args.prefix);
   v1::AbandonRequest request;
   request.set_prefix(args.prefix);
   request.set_why(common.why);
-  const auto answer = remote->Write(&ChangesRemote::Stub::Abandon, request);
-  if (!answer.ok()) return ChangeFailed(answer.status(), args, io);
-  const std::string take_back =
-      repair.has_value() && !repair->lost()
-          ? RollbackLine(common, {args.prefix}, repair->first_revision() - 1)
+  const auto response = remote->Write(&ChangesRemote::Stub::Abandon, request);
+  if (!response.ok()) return ReportChangeError(response.status(), args, io);
+  const std::string revert_line =
+      unfinished.has_value() && !unfinished->lost()
+          ? SuggestedRollback(common, {args.prefix}, unfinished->first_revision() - 1)
           : "";
   if (common.json) {
-    nlohmann::json out = {{"header", HeaderJson(answer->header())}};
-    if (!take_back.empty()) out["take_back"] = take_back;
+    nlohmann::json out = {{"header", HeaderJson(response->header())}};
+    if (!revert_line.empty()) out["take_back"] = revert_line;
     io.out << SafeJson(out) << "\n";
   } else {
     io.out << fmt::format("Abandoned: {} stays as it is, partly reverted.\n",
                           args.prefix.empty() ? "the store" : ScopeText({args.prefix}));
-    if (!take_back.empty()) io.out << "To revert the completed batches: " << take_back << "\n";
+    if (!revert_line.empty()) io.out << "To revert the completed batches: " << revert_line << "\n";
   }
   io.out << std::flush;
   return kOk;

@@ -17,7 +17,7 @@ struct ChangesArgs {
   std::string prefix;
   bool one_key = false;  // Treat `prefix` as one exact key.
   // The timeout of one call, which may have to scan millions of keys.
-  absl::Duration work = absl::Minutes(1);
+  absl::Duration call_timeout = absl::Minutes(1);
 
   int64_t limit = 50;
   int64_t before = 0;
@@ -46,9 +46,9 @@ ExitCode AcceptPrefix(const Common& common, const ChangesArgs& args, Io io);
 ExitCode AbandonRollback(const Common& common, const ChangesArgs& args, Io io);
 // Runs a rollback or an undo: shows a preview, asks for confirmation, and applies it. Defined in
 // revert_command.cc.
-ExitCode TakeBack(const Common& common, const ChangesArgs& args, Io io);
+ExitCode RunRevert(const Common& common, const ChangesArgs& args, Io io);
 
 // Prints an error that ChangesRemote returned, and returns the exit code for it.
-ExitCode ChangeFailed(const absl::Status& status, const ChangesArgs& args, Io io);
+ExitCode ReportChangeError(const absl::Status& status, const ChangesArgs& args, Io io);
 
 }  // namespace holdfast::ctl

@@ -13,20 +13,21 @@ namespace {
 
 using nlohmann::json;
 
-json NoteJson(bool there, const command::v1::Note& note) {
-  if (!there) return nullptr;
-  json out = {{"kind", absl::AsciiStrToLower(command::v1::Note::Kind_Name(note.kind()))},
-              {"time_unix_ms", note.at_ms() == 0 ? json(nullptr) : json(note.at_ms())},
-              {"user", note.user()},
-              {"certificate", note.certificate()},
-              {"from", note.from()},
-              {"why", note.why()}};
-  if (note.revision() != 0) out["revision"] = note.revision();
+json RevisionMetadataJson(bool present, const command::v1::Note& revision_info) {
+  if (!present) return nullptr;
+  json out = {
+      {"kind", absl::AsciiStrToLower(command::v1::Note::Kind_Name(revision_info.kind()))},
+      {"time_unix_ms", revision_info.at_ms() == 0 ? json(nullptr) : json(revision_info.at_ms())},
+      {"user", revision_info.user()},
+      {"certificate", revision_info.certificate()},
+      {"from", revision_info.from()},
+      {"why", revision_info.why()}};
+  if (revision_info.revision() != 0) out["revision"] = revision_info.revision();
   return out;
 }
 
-json SideJson(bool there, const v1::Difference::Side& side) {
-  if (!there) return nullptr;
+json SideJson(bool present, const v1::Difference::Side& side) {
+  if (!present) return nullptr;
   json out = {{"value", absl::Base64Escape(side.value())},
               {"size", side.size()},
               {"mod_revision", side.mod_revision()}};
@@ -64,7 +65,7 @@ json HistoryJson(const v1::HistoryResponse& page) {
                       {"leased", key.leased()}});
     }
     revisions.push_back({{"revision", revision.revision()},
-                         {"note", NoteJson(revision.has_note(), revision.note())},
+                         {"note", RevisionMetadataJson(revision.has_note(), revision.note())},
                          {"count", revision.count()},
                          {"keys", std::move(keys)}});
   }
@@ -88,7 +89,7 @@ json PlanJson(const v1::RestoreResponse& dry_run, int64_t undone) {
   for (const v1::Conflict& conflict : dry_run.conflicts()) {
     conflicts.push_back({{"key", absl::Base64Escape(conflict.key())},
                          {"revision", conflict.revision()},
-                         {"note", NoteJson(conflict.has_note(), conflict.note())}});
+                         {"note", RevisionMetadataJson(conflict.has_note(), conflict.note())}});
   }
   json out = {{"from_revision", dry_run.header().revision()},
               {"to_revision", dry_run.to_revision()},
@@ -99,23 +100,23 @@ json PlanJson(const v1::RestoreResponse& dry_run, int64_t undone) {
               {"conflicts", std::move(conflicts)}};
   if (undone != 0) {
     out["undone"] = {{"revision", undone},
-                     {"note", NoteJson(dry_run.has_to_note(), dry_run.to_note())}};
+                     {"note", RevisionMetadataJson(dry_run.has_to_note(), dry_run.to_note())}};
   } else if (dry_run.to_note().at_ms() != 0) {
     out["to_time_unix_ms"] = dry_run.to_note().at_ms();
   }
   return out;
 }
 
-json RepairJson(const v1::Repair& repair) {
-  return {{"prefix", absl::Base64Escape(repair.prefix())},
-          {"to_revision", repair.to_revision()},
-          {"undo", repair.undo()},
-          {"next_key", absl::Base64Escape(repair.next_key())},
-          {"first_revision", repair.first_revision()},
-          {"keys_done", repair.keys_done()},
-          {"why", repair.why()},
-          {"time_unix_ms", repair.at_ms()},
-          {"lost", repair.lost()}};
+json UnfinishedRollbackJson(const v1::Repair& rollback) {
+  return {{"prefix", absl::Base64Escape(rollback.prefix())},
+          {"to_revision", rollback.to_revision()},
+          {"undo", rollback.undo()},
+          {"next_key", absl::Base64Escape(rollback.next_key())},
+          {"first_revision", rollback.first_revision()},
+          {"keys_done", rollback.keys_done()},
+          {"why", rollback.why()},
+          {"time_unix_ms", rollback.at_ms()},
+          {"lost", rollback.lost()}};
 }
 
 std::string SafeJson(const json& value) {

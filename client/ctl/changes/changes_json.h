@@ -19,7 +19,7 @@ nlohmann::json DifferenceJson(const v1::Difference& difference);
 // Formats the preview of a revert. `undone` is the revision to undo, or 0 for a rollback.
 nlohmann::json PlanJson(const v1::RestoreResponse& dry_run, int64_t undone);
 // Formats the progress of an unfinished rollback or undo.
-nlohmann::json RepairJson(const v1::Repair& repair);
+nlohmann::json UnfinishedRollbackJson(const v1::Repair& rollback);
 
 // Serializes `value` as ASCII, without a newline. JSON may otherwise contain unescaped text
 // direction marks, and this output is also read on terminals.

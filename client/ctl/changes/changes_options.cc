@@ -44,7 +44,7 @@ void AddShowSecrets(CLI::App& command, ChangesArgs& args) {
                    "Print password hashes and private keys, which text output otherwise hides");
 }
 
-void AddQuestion(CLI::App& command, CommandLine& line) {
+void AddRevertOptions(CLI::App& command, CommandLine& line) {
   AddShowSecrets(command, line.changes);
   command.add_flag("--dry-run", line.changes.dry_run,
                    "Show what would change, without changing anything");
@@ -67,10 +67,10 @@ void AddHistory(CLI::App& app, ChangesArgs& args) {
       *app.add_subcommand("history", "Print who changed what, when and why, newest first");
   AddScope(history, args, "Only keys with this prefix; default: all keys");
   history.add_option("--limit", args.limit, "Number of revisions to show; at most 1000")
-      ->transform(Whole(1, kHistoryLimitMax))
+      ->transform(IntegerInRange(1, kHistoryLimitMax))
       ->capture_default_str();
   history.add_option("--before", args.before, "Only revisions before this one")
-      ->transform(Whole(1));
+      ->transform(IntegerInRange(1));
   const auto since = [&args](const std::string& text) {
     args.since = MomentOrThrow("--since", text);
     if (args.since.at_case() == v1::Moment::AT_NOT_SET) {
@@ -82,7 +82,7 @@ void AddHistory(CLI::App& app, ChangesArgs& args) {
                                         std::string("Only revisions from then on: ") + kMomentHelp)
       ->type_name("WHEN");
   history.add_option("--keys", args.keys, "Number of keys to list for each revision; at most 100")
-      ->transform(Whole(1, kHistoryKeysMax))
+      ->transform(IntegerInRange(1, kHistoryKeysMax))
       ->capture_default_str();
   history.callback([&args] { CheckScope(args); });
 }
@@ -122,18 +122,19 @@ void AddRollback(CLI::App& app, CommandLine& line) {
       "rollback",
       "Restore keys to their earlier values, as a new revision; shows a preview and asks first");
   AddScope(rollback, args, "The prefix to roll back; '' for all keys")->required();
-  const auto take = [&args](const std::string& text) {
+  const auto parse = [&args](const std::string& text) {
     args.to = MomentOrThrow("--to", text);
     if (args.to.at_case() == v1::Moment::AT_NOT_SET) {
       throw CLI::ValidationError("--to",
                                  "cannot roll back to now: give an earlier revision or time");
     }
   };
-  CLI::Option* const to = rollback
-                              .add_option_function<std::string>(
-                                  "--to", take, std::string("The state to restore: ") + kMomentHelp)
-                              ->type_name("WHEN");
-  AddQuestion(rollback, line);
+  CLI::Option* const to =
+      rollback
+          .add_option_function<std::string>("--to", parse,
+                                            std::string("The state to restore: ") + kMomentHelp)
+          ->type_name("WHEN");
+  AddRevertOptions(rollback, line);
   rollback
       .add_flag("--resume", args.resume,
                 "Finish an interrupted rollback or undo that runs in batches")
@@ -156,17 +157,17 @@ void AddUndo(CLI::App& app, CommandLine& line) {
       "undo",
       "Revert the changes of one revision, as a new revision; shows a preview and asks first");
   undo.add_option("REV", args.undo, "The revision, as `history` shows it")
-      ->transform(Whole(1))
+      ->transform(IntegerInRange(1))
       ->required();
   AddScope(undo, args, "Only keys with this prefix; default: all keys of the revision");
   undo.add_flag("--force", args.force, "Also revert keys that were changed again later");
-  AddQuestion(undo, line);
+  AddRevertOptions(undo, line);
   undo.callback([&args] { CheckScope(args); });
 }
 
 }  // namespace
 
-std::string FlawOfReason(const std::string& text) {
+std::string CheckReasonOption(const std::string& text) {
   // `--why $UNSET --dry-run` must not take --dry-run as the reason and make a real change.
   if (text.starts_with("--") && text.find(' ') == text.npos)
     return "it needs a value; use '' for none";
@@ -176,7 +177,7 @@ std::string FlawOfReason(const std::string& text) {
 CLI::Option* AddWhy(CLI::App& command, Common& common) {
   return command
       .add_option("--why", common.why, "Reason to record in the history; at most 256 bytes")
-      ->check(FlawOfReason)
+      ->check(CheckReasonOption)
       ->take_last();
 }
 

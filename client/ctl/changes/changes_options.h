@@ -12,6 +12,6 @@ void DeclareChanges(CLI::App& app, CommandLine& line);
 // Adds the option --why, which gives the reason that the history records for a write.
 CLI::Option* AddWhy(CLI::App& command, Common& common);
 // Returns why `text` is not a valid reason for the history, or "" if it is valid.
-std::string FlawOfReason(const std::string& text);
+std::string CheckReasonOption(const std::string& text);
 
 }  // namespace holdfast::ctl

@@ -35,12 +35,12 @@ class ChangesRemote {
   using Method = grpc::Status (Service::*)(grpc::ClientContext*, const Request&, Response*);
 
   // `call_timeout` limits each call. The client waits up to `common.timeout` for a leader election.
-  static absl::StatusOr<ChangesRemote> Open(const Common& common, absl::Duration work);
+  static absl::StatusOr<ChangesRemote> Open(const Common& common, absl::Duration call_timeout);
 
   // Makes a linearizable read.
   template <class Service, class Request, class Response>
   absl::StatusOr<Response> Read(Method<Service, Request, Response> method, const Request& request) {
-    return Ask(Way::kRead, method, request);
+    return Invoke(CallMode::kRead, method, request);
   }
 
   // Makes a linearizable read if there is a quorum. Otherwise, this read and all later calls of
@@ -49,12 +49,12 @@ class ChangesRemote {
   absl::StatusOr<Response> ReadOrStale(Method<Service, Request, Response> method, Request request,
                                        std::ostream& err) {
     if (!stale_) {
-      absl::StatusOr<Response> response = Ask(Way::kReadAtOnce, method, request);
+      absl::StatusOr<Response> response = Invoke(CallMode::kReadNoWait, method, request);
       if (!absl::IsUnavailable(response.status())) return response;
     }
     request.set_serializable(true);
-    absl::StatusOr<Response> response = Ask(Way::kOwnView, method, request);
-    if (response.ok() && !std::exchange(stale_, true)) TellAge(err);
+    absl::StatusOr<Response> response = Invoke(CallMode::kLocalRead, method, request);
+    if (response.ok() && !std::exchange(stale_, true)) PrintStaleWarning(err);
     return response;
   }
 
@@ -63,15 +63,15 @@ class ChangesRemote {
   template <class Service, class Request, class Response>
   absl::StatusOr<Response> Write(Method<Service, Request, Response> method,
                                  const Request& request) {
-    return Ask(Way::kWrite, method, request);
+    return Invoke(CallMode::kWrite, method, request);
   }
 
   // Sets the reason that the history records for later writes whose request has no field for one.
-  void SendReason(std::string why) { why_ = std::move(why); }
+  void SetReason(std::string why) { why_ = std::move(why); }
 
   // Returns the unfinished rollback or undo of `prefix`, according to the endpoint that responded
   // last. Returns nullopt if there is none, or if no endpoint could respond.
-  std::optional<v1::Repair> Unfinished(const std::string& prefix);
+  std::optional<v1::Repair> FindUnfinishedRollback(const std::string& prefix);
 
   // Returns the freshness of the last response, which bounds how stale it is.
   const Freshness& fresh() const { return fresh_; }
@@ -79,41 +79,41 @@ class ChangesRemote {
  private:
   // kRead and kWrite wait for a leader election, and kReadNoWait does not. kLocalRead needs no
   // leader.
-  enum class Way { kRead, kReadAtOnce, kOwnView, kWrite };
+  enum class CallMode { kRead, kReadNoWait, kLocalRead, kWrite };
   using Channel = std::shared_ptr<grpc::Channel>;
   using Call = std::function<grpc::Status(const Channel&, grpc::ClientContext*)>;
   // The result of a call to one endpoint. With kFinal, no other endpoint is tried.
   struct Reply {
-    enum class Kind { kFinal, kAbsent, kNoService, kNotNow };
+    enum class Kind { kFinal, kUnreachable, kNoService, kRetryLater };
     Kind kind = Kind::kFinal;
     absl::Status status;
   };
 
-  ChangesRemote(std::unique_ptr<Remote> remote, absl::Duration work)
-      : remote_(std::move(remote)), work_(work) {}
+  ChangesRemote(std::unique_ptr<Remote> remote, absl::Duration call_timeout)
+      : remote_(std::move(remote)), call_timeout_(call_timeout) {}
 
   template <class Service, class Request, class Response>
-  absl::StatusOr<Response> Ask(Way way, Method<Service, Request, Response> method,
-                               const Request& request) {
+  absl::StatusOr<Response> Invoke(CallMode mode, Method<Service, Request, Response> method,
+                                  const Request& request) {
     Response response;
     const absl::Status status =
-        AskAround(way, [&](const Channel& channel, grpc::ClientContext* context) {
+        TryEndpoints(mode, [&](const Channel& channel, grpc::ClientContext* context) {
           Service stub(channel);
           const base::ClockSample before = base::RealClock::Get()->Sample();
-          grpc::Status said = (stub.*method)(context, request, &response);
+          grpc::Status result = (stub.*method)(context, request, &response);
           fresh_ = FreshnessTold(*context, before, response.header().revision());
-          return said;
+          return result;
         });
     if (!status.ok()) return status;
     return response;
   }
-  absl::Status AskAround(Way way, const Call& call);
-  Reply AskOne(const Route& route, Way way, absl::Duration timeout, const Call& call);
+  absl::Status TryEndpoints(CallMode mode, const Call& call);
+  Reply CallEndpoint(const Route& route, CallMode mode, absl::Duration timeout, const Call& call);
   Reply Probe(const Route& route);
-  void TellAge(std::ostream& err) const;
+  void PrintStaleWarning(std::ostream& err) const;
 
   std::unique_ptr<Remote> remote_;
-  absl::Duration work_;
+  absl::Duration call_timeout_;
   size_t first_ = 0;  // The index of the endpoint to try first.
   bool stale_ = false;
   std::string why_;

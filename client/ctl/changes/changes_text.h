@@ -26,24 +26,24 @@ struct Scope {
 // Returns text such as "/config/", "key /config/a" or "all keys".
 std::string ScopeText(const Scope& scope);
 // Returns a count with its noun, such as "1 key" or "2 keys".
-std::string Counted(int64_t count, std::string_view thing);
+std::string Pluralize(int64_t count, std::string_view noun);
 // Returns text such as "1 key added, 2 changed, 0 removed".
 std::string TallyText(const v1::Tally& tally);
 
 // Returns a line with a revision's time, kind, author and client address, and a second line with
 // its reason, if it has one. `revision_info` may be null.
-std::string NoteText(int64_t revision, const command::v1::Note* note);
+std::string RevisionMetadataText(int64_t revision, const command::v1::Note* revision_info);
 // Returns the lines of RevisionMetadataText, followed by a line for each changed key.
 std::string RevisionText(const v1::Revision& revision);
 // Returns a unified diff of one key's value, with at most `lines_max` lines as in UnifiedDiff.
 std::string DifferenceText(const v1::Difference& difference,
                            size_t lines_max = std::numeric_limits<size_t>::max());
 // Describes an unfinished rollback or undo, with the commands that resume or abandon it.
-std::string RepairText(const Common& common, const v1::Repair& repair);
+std::string UnfinishedRollbackText(const Common& common, const v1::Repair& rollback);
 
 // These return a holdfastctl command for the user to copy and run, without a newline.
-std::string LineAbout(const Common& common, std::string_view command, const Scope& scope,
-                      std::string_view options = "");
-std::string RollbackLine(const Common& common, const Scope& scope, int64_t to_revision);
+std::string SuggestedCommand(const Common& common, std::string_view command, const Scope& scope,
+                             std::string_view options = "");
+std::string SuggestedRollback(const Common& common, const Scope& scope, int64_t to_revision);
 
 }  // namespace holdfast::ctl

@@ -10,12 +10,12 @@ namespace holdfast::ctl {
 // While an object exists, SIGINT, SIGTERM and SIGHUP write `text` to standard error and exit with
 // kMaybeCommitted, the code for an unknown outcome. A signal that is ignored stays ignored.
 // REQUIRES: only one object exists at a time.
-class LastWords {
+class InterruptMessage {
  public:
-  explicit LastWords(const std::string& text);
-  ~LastWords();
-  LastWords(const LastWords&) = delete;
-  LastWords& operator=(const LastWords&) = delete;
+  explicit InterruptMessage(const std::string& text);
+  ~InterruptMessage();
+  InterruptMessage(const InterruptMessage&) = delete;
+  InterruptMessage& operator=(const InterruptMessage&) = delete;
 
   // Replaces the message.
   void Set(const std::string& text);
@@ -23,7 +23,7 @@ class LastWords {
  private:
   static constexpr std::array kSignals = {SIGINT, SIGTERM, SIGHUP};
 
-  std::array<struct sigaction, kSignals.size()> before_ = {};
+  std::array<struct sigaction, kSignals.size()> previous_actions_ = {};
 };
 
 }  // namespace holdfast::ctl

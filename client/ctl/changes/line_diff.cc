@@ -65,7 +65,7 @@ int64_t Diagonal(size_t d, size_t i) {
 }
 
 // Traces the path back from the last position that was reached, and returns its unchanged lines.
-std::vector<LinePair> WayBack(const SearchRounds& rounds) {
+std::vector<LinePair> BacktrackEdits(const SearchRounds& rounds) {
   std::vector<LinePair> kept;
   size_t i = rounds.back().size() - 1;
   for (size_t d = rounds.size(); d-- > 0;) {
@@ -92,7 +92,7 @@ std::vector<LinePair> SearchCommon(std::span<const size_t> a, std::span<const si
       int64_t y = x - Diagonal(d, i);
       while (x < n && y < m && a[static_cast<size_t>(x)] == b[static_cast<size_t>(y)]) ++x, ++y;
       rounds.back().push_back(x);
-      if (x >= n && y >= m) return WayBack(rounds);
+      if (x >= n && y >= m) return BacktrackEdits(rounds);
       comparisons += x - start + 1;
       if (comparisons > kComparisonsMax) return {};
     }
@@ -152,7 +152,7 @@ size_t CharacterStart(std::string_view text, size_t at) {
 
 // Escapes and shortens `line` for display. `other` is the line that it replaces or is replaced by.
 std::string ShownLine(std::string_view line, std::string_view other) {
-  if (line.size() <= kLineBytesShown) return base::Legible(line, line.size());
+  if (line.size() <= kLineBytesShown) return base::EscapeForMessage(line, line.size());
   const auto same = static_cast<size_t>(
       std::mismatch(line.begin(), line.end(), other.begin(), other.end()).first - line.begin());
   const size_t begin = CharacterStart(line, same - std::min(same, kContextBytes));
@@ -160,7 +160,7 @@ std::string ShownLine(std::string_view line, std::string_view other) {
   const auto left_out = [](size_t bytes) {
     return bytes == 0 ? std::string() : fmt::format("[... {} bytes ...]", bytes);
   };
-  return left_out(begin) + base::Legible(line.substr(begin, end - begin), line.size()) +
+  return left_out(begin) + base::EscapeForMessage(line.substr(begin, end - begin), line.size()) +
          left_out(line.size() - end);
 }
 
@@ -173,7 +173,7 @@ class HunkWriter {
     const size_t lead = std::min(kContextLines, edits.front().from);
     const size_t tail = std::min(kContextLines, a_.size() - edits.back().from_end);
     size_t x = edits.front().from - lead;
-    if (HasRoom()) {
+    if (CountOutputLine()) {
       out_ += fmt::format("@@ -{} +{} @@\n", Span(x, edits.back().from_end + tail),
                           Span(edits.front().to - lead, edits.back().to_end + tail));
     }
@@ -200,7 +200,7 @@ class HunkWriter {
     return fmt::format("{},{}", begin == end ? begin : begin + 1, end - begin);
   }
 
-  bool HasRoom() { return ++lines_ <= lines_max_; }
+  bool CountOutputLine() { return ++lines_ <= lines_max_; }
 
   void Block(char sign, std::span<const std::string_view> lines,
              std::span<const std::string_view> others) {
@@ -210,7 +210,7 @@ class HunkWriter {
   }
 
   void Line(char sign, std::string_view line, std::string_view other) {
-    if (!HasRoom()) return;
+    if (!CountOutputLine()) return;
     const bool ended = line.ends_with('\n');
     if (ended) line.remove_suffix(1);
     out_ += sign + ShownLine(line, other) + (ended ? "\n" : "\n\\ No newline at end of value\n");

@@ -39,8 +39,8 @@ std::string MismatchOfPrefix(const ChangesArgs& args, ChangesRemote* remote) {
                         : fmt::format("the history has no changes to {}; {}", scope, advice);
 }
 
-std::string WarningOf(const v1::RestoreResponse& plan, const ChangesArgs& args,
-                      ChangesRemote* remote) {
+std::string FindRevertPlanWarning(const v1::RestoreResponse& plan, const ChangesArgs& args,
+                                  ChangesRemote* remote) {
   if (plan.parts() == 0) return MismatchOfPrefix(args, remote);
   // A time such as 10m resolves to this revision if the cluster is younger than that.
   if (args.undo == 0 && plan.to_revision() <= 1 && plan.tally().removed() > 0) {
@@ -59,12 +59,12 @@ std::string WarningOf(const v1::RestoreResponse& plan, const ChangesArgs& args,
 
 }  // namespace
 
-std::string WarningsOf(const v1::RestoreResponse& plan, const ChangesArgs& args,
-                       ChangesRemote* remote) {
-  return AsLine(WarningOf(plan, args, remote));
+std::string RevertPlanWarnings(const v1::RestoreResponse& plan, const ChangesArgs& args,
+                               ChangesRemote* remote) {
+  return AsLine(FindRevertPlanWarning(plan, args, remote));
 }
 
-std::string WarningOfPrefix(const ChangesArgs& args, ChangesRemote* remote) {
+std::string UnchangedPrefixWarning(const ChangesArgs& args, ChangesRemote* remote) {
   return AsLine(MismatchOfPrefix(args, remote));
 }
 

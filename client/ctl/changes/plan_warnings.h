@@ -9,10 +9,10 @@
 namespace holdfast::ctl {
 
 // Returns the warnings as lines for standard error, or "". `plan` is the response to the dry run.
-std::string WarningsOf(const v1::RestoreResponse& plan, const ChangesArgs& args,
-                       ChangesRemote* remote);
+std::string RevertPlanWarnings(const v1::RestoreResponse& plan, const ChangesArgs& args,
+                               ChangesRemote* remote);
 // Returns a warning if the history has no change under args.prefix, or for an undo, if its revision
 // has none. Otherwise returns "".
-std::string WarningOfPrefix(const ChangesArgs& args, ChangesRemote* remote);
+std::string UnchangedPrefixWarning(const ChangesArgs& args, ChangesRemote* remote);
 
 }  // namespace holdfast::ctl

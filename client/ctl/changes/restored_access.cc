@@ -81,35 +81,37 @@ bool IsAccountRecord(std::string_view key, std::string_view value) {
          RecordOf<accounts::Signer>("/signers/", key, value).has_value();
 }
 
-void Revivals::Consider(const v1::Difference& difference) {
-  std::string what =
+void RestoredAccess::CheckDifference(const v1::Difference& difference) {
+  std::string description =
       WhatIsRegained(difference.key(), difference.before().value(), difference.after().value());
   if (!difference.has_before() && difference.has_after() &&
       !protocol::NamespacePrefixOf(difference.key()).empty() &&
       !protocol::Upload::OfPart(difference.key()).has_value()) {
-    what = "a key of Workers KV comes back, which may be a session that has ended";
-    ++of_workers_kv;
+    description = "a key of Workers KV comes back, which may be a session that has ended";
+    ++workers_kv_count;
   }
-  if (what.empty()) return;
+  if (description.empty()) return;
   ++count;
-  if (named.size() < kRevivalsNamedMax) named.push_back({difference.key(), std::move(what)});
+  if (listed.size() < kRestoredAccessListedMax)
+    listed.push_back({difference.key(), std::move(description)});
 }
 
-std::string Revivals::Warning() const {
+std::string RestoredAccess::Warning() const {
   std::string text;
   if (count > 0) {
-    text = of_workers_kv == 0
+    text = workers_kv_count == 0
                ? fmt::format("WARNING: this restores access that was revoked, in {}:\n",
-                             Counted(count, "account record"))
+                             Pluralize(count, "account record"))
                : fmt::format("WARNING: this may restore access that was revoked, in {}:\n",
-                             Counted(count, "key"));
-    for (const One& one : named) {
-      text += fmt::format("    {}: {}\n", base::Legible(one.key, one.key.size()), one.what);
+                             Pluralize(count, "key"));
+    for (const Finding& one : listed) {
+      text += fmt::format("    {}: {}\n", base::EscapeForMessage(one.key, one.key.size()),
+                          one.description);
     }
-    if (count > std::ssize(named))
-      text += fmt::format("    and {} more\n", count - std::ssize(named));
+    if (count > std::ssize(listed))
+      text += fmt::format("    and {} more\n", count - std::ssize(listed));
     text += fmt::format("Name a prefix that excludes {}, or revoke the access again afterwards.\n",
-                        of_workers_kv == 0 ? "the accounts" : "these keys");
+                        workers_kv_count == 0 ? "the accounts" : "these keys");
   }
   if (!complete)
     text += "WARNING: not all keys could be checked for revoked access that this would restore.\n";

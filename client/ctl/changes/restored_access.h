@@ -14,26 +14,26 @@
 namespace holdfast::ctl {
 
 // The maximum number of keys that a warning lists.
-inline constexpr size_t kRevivalsNamedMax = 20;
+inline constexpr size_t kRestoredAccessListedMax = 20;
 
 // Returns whether this is the account record of a user, an API key or a session signing key.
 bool IsAccountRecord(std::string_view key, std::string_view value);
 
 // Collects the keys whose revert would restore access. `count` counts all of them, and `listed`
 // holds the first few.
-struct Revivals {
-  struct One {
+struct RestoredAccess {
+  struct Finding {
     std::string key;
-    std::string what;
+    std::string description;
   };
-  std::vector<One> named = {};
+  std::vector<Finding> listed = {};
   int64_t count = 0;
-  int64_t of_workers_kv = 0;
+  int64_t workers_kv_count = 0;
   bool complete = true;  // False if some keys could not be checked.
 
   // Records the key if its change restores access. `difference` leads from the current value to the
   // value that would be restored.
-  void Consider(const v1::Difference& difference);
+  void CheckDifference(const v1::Difference& difference);
   // Returns the warning as whole lines, or "" if there is nothing to warn about.
   std::string Warning() const;
 };

@@ -40,7 +40,9 @@ absl::StatusOr<v1::ClientsResponse> AskOne(const std::string& text, const Common
   return response;
 }
 
-std::string OrDash(const std::string& text) { return text.empty() ? "-" : base::Legible(text, 64); }
+std::string OrDash(const std::string& text) {
+  return text.empty() ? "-" : base::EscapeForMessage(text, 64);
+}
 
 std::string HeardAgo(const Reporter& client) {
   return fmt::format("{:.1f}s", static_cast<double>(client.heard_ms_ago()) / 1000);
@@ -58,9 +60,9 @@ std::vector<std::string> LinesOf(const Reporter& client) {
     std::string refused = prefix.refused_revision() == 0
                               ? "-"
                               : fmt::format("{} ({})", prefix.refused_revision(),
-                                            base::Legible(prefix.refused_why(), 256));
+                                            base::EscapeForMessage(prefix.refused_why(), 256));
     if (!prefix.problem().empty())
-      refused += fmt::format(" (its files: {})", base::Legible(prefix.problem(), 256));
+      refused += fmt::format(" (its files: {})", base::EscapeForMessage(prefix.problem(), 256));
     lines.push_back(
         fmt::format("{}, {}, {}, {}, {}, {}, {}", who,
                     prefix.prefix().empty() ? "(all keys)" : base::Printable(prefix.prefix(), 256),
@@ -137,7 +139,7 @@ ExitCode Clients(const Common& common, Io io) {
     }
   }
   if (answered == 0) {
-    const auto refused = [](const auto& one) { return IsRefusal(one.response.status()); };
+    const auto refused = [](const auto& one) { return IsAccessDenied(one.response.status()); };
     if (std::ranges::any_of(all, refused)) return kRefused;
     io.err << "holdfastctl: no endpoint responded. To see what a client is serving, check its own "
               "metrics or state dump (for an agent: holdfast-agent --dump)\n";

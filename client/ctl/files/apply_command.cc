@@ -68,7 +68,7 @@ absl::StatusOr<FileValues> ReadSource(const FilesArgs& args) {
     return absl::InvalidArgumentError("--document applies only to a file");
   absl::StatusOr<FileValues> values =
       is_directory ? ReadDirectoryTree(args.path) : ReadSourceFile(args);
-  const std::string name = args.path == "-" ? "standard input" : base::Legible(args.path);
+  const std::string name = args.path == "-" ? "standard input" : base::EscapeForMessage(args.path);
   if (!values.ok()) return is_directory ? values.status() : About(name, values.status());
   if (!values->empty() || args.allow_empty) return values;
   return absl::InvalidArgumentError(
@@ -79,13 +79,13 @@ std::string DifferenceLine(const v1::Difference& difference) {
   const char* const verb = !difference.has_before() ? "add"
                            : difference.has_after() ? "change"
                                                     : "remove";
-  return fmt::format("{:<6}  {}\n", verb, base::Legible(difference.key(), 1000));
+  return fmt::format("{:<6}  {}\n", verb, base::EscapeForMessage(difference.key(), 1000));
 }
 
-class Application {
+class ApplyCommand {
  public:
-  Application(Common common, const FilesArgs& args, Io io, FileValues source, Client* client,
-              ChangesRemote* remote)
+  ApplyCommand(Common common, const FilesArgs& args, Io io, FileValues source, Client* client,
+               ChangesRemote* remote)
       : common_(std::move(common)),
         args_(args),
         io_(io),
@@ -99,7 +99,7 @@ class Application {
       if (!args_.yes || attempt == kApplyAttemptsMax) break;
       io_.err << "holdfastctl: the prefix has changed meanwhile; comparing again\n";
     }
-    return Leave(kRefused, "the prefix has changed meanwhile; nothing was changed: try again");
+    return Finish(kRefused, "the prefix has changed meanwhile; nothing was changed: try again");
   }
 
  private:
@@ -117,19 +117,19 @@ class Application {
   std::string Fingerprint() const;
   void ShowPlan(std::ostream& to) const;
   nlohmann::json Json() const;
-  ExitCode Leave(ExitCode code, std::string_view words) const;
+  ExitCode Finish(ExitCode code, std::string_view notice) const;
   ExitCode Propose() const;
   std::optional<ExitCode> Commit();
   ExitCode CommitFailed(const absl::Status& status, size_t bytes) const;
   ExitCode PartlyCommitted(std::string_view cause) const;
-  ExitCode Committed();
+  ExitCode ReportCommitted();
   std::string RevertLine() const;
   ExitCode AcceptIfAsked();
-  ExitCode Conclude();
+  ExitCode RunFollowUps();
   std::vector<Op> WholeSource() const;
   bool FitsOneProposal() const;
   // Returns the part of the plan that is shown, as text or as JSON.
-  google::protobuf::RepeatedPtrField<v1::Difference> Shown() const;
+  google::protobuf::RepeatedPtrField<v1::Difference> ShownDifferences() const;
 
   const Common common_;
   const FilesArgs& args_;
@@ -147,10 +147,10 @@ class Application {
   // source.
   bool follows_rollout_ = false;
   // Set if a committed rollout may still be reverted, with the same effect.
-  bool follows_watch_ = false;
+  bool follows_revertible_rollout_ = false;
 };
 
-absl::Status Application::Compare() {
+absl::Status ApplyCommand::Compare() {
   const auto read = client_.Scan(
       args_.prefix,
       ReadOptions::Linearizable().Deadline(common_.timeout).MaxEntries(2 * kSourceKeysMax));
@@ -172,9 +172,9 @@ absl::Status Application::Compare() {
 
 // Finds out whether the prefix is staged and has active rollouts. Runs before the keys are read, so
 // that a rollout cannot be committed unnoticed between the two calls.
-absl::Status Application::FindRule() {
+absl::Status ApplyCommand::FindRule() {
   proposes_ = common_.staging.propose;
-  follows_rollout_ = follows_watch_ = false;
+  follows_rollout_ = follows_revertible_rollout_ = false;
   if (!common_.staging.push.empty()) return absl::OkStatus();
   v1::RolloutStatusRequest request;
   request.set_prefix(args_.prefix);
@@ -189,13 +189,13 @@ absl::Status Application::FindRule() {
       const std::string& scope = rollout.scope();
       if (!scope.starts_with(args_.prefix) && !args_.prefix.starts_with(scope)) continue;
       follows_rollout_ |= rollout.state() <= v1::Rollout::TRYING;
-      follows_watch_ |= rollout.state() == v1::Rollout::WATCHING;
+      follows_revertible_rollout_ |= rollout.state() == v1::Rollout::WATCHING;
     }
   }
   return absl::OkStatus();
 }
 
-std::optional<ExitCode> Application::Attempt() {
+std::optional<ExitCode> ApplyCommand::Attempt() {
   absl::Status status = FindRule();
   if (status.ok()) status = Compare();
   if (!status.ok()) return Complain(status, io_.err);
@@ -205,18 +205,18 @@ std::optional<ExitCode> Application::Attempt() {
   } else {
     io_.err << GuardWarning();
   }
-  if (args_.exit_code) return Leave(plan_.differences.empty() ? kOk : kNotFound, "");
+  if (args_.exit_code) return Finish(plan_.differences.empty() ? kOk : kNotFound, "");
   if (plan_.differences.empty() && !follows_rollout_) {
-    return Leave(args_.dry_run ? kOk : Conclude(), "");
+    return Finish(args_.dry_run ? kOk : RunFollowUps(), "");
   }
-  if (const std::string obstacle = Obstacle(); !obstacle.empty()) return Leave(kRefused, obstacle);
-  if (args_.dry_run) return Leave(kOk, "dry run: nothing was changed");
+  if (const std::string obstacle = Obstacle(); !obstacle.empty()) return Finish(kRefused, obstacle);
+  if (args_.dry_run) return Finish(kOk, "dry run: nothing was changed");
   if (!args_.yes && !asks) {
-    return Leave(
+    return Finish(
         kUsage,
         "nothing was changed: there is no terminal to ask for confirmation; add --yes to proceed");
   }
-  if (asks && !SaysYes(io_)) return Leave(kUsage, "nothing was changed");
+  if (asks && !SaysYes(io_)) return Finish(kUsage, "nothing was changed");
   if (asks) {
     // Compares again after the prompt, because the transaction's compare does not detect a
     // deletion, and a proposal has no compare.
@@ -228,12 +228,12 @@ std::optional<ExitCode> Application::Attempt() {
   return proposes_ ? Propose() : Commit();
 }
 
-std::string Application::GuardWarning() const {
-  const std::string part = common_.staging.accept ? "" : GuardedPartOf(plan_);
+std::string ApplyCommand::GuardWarning() const {
+  const std::string part = common_.staging.accept ? "" : DescribeGuardViolation(plan_);
   return part.empty() ? "" : fmt::format("Mirrors may reject {}, unless you add --accept.\n", part);
 }
 
-std::string Application::Obstacle() const {
+std::string ApplyCommand::Obstacle() const {
   if (txns_.empty() && plan_.differences.size() > kAppliedKeysMax) {
     return fmt::format(
         "one revision can change at most {} keys; nothing was changed: {}", kAppliedKeysMax,
@@ -247,13 +247,13 @@ std::string Application::Obstacle() const {
   return "";
 }
 
-std::string Application::Fingerprint() const {
+std::string ApplyCommand::Fingerprint() const {
   std::string all = fmt::format("{} {}", proposes_, follows_rollout_);
   for (const v1::Difference& one : plan_.differences) one.AppendToString(&all);
   return all;
 }
 
-google::protobuf::RepeatedPtrField<v1::Difference> Application::Shown() const {
+google::protobuf::RepeatedPtrField<v1::Difference> ApplyCommand::ShownDifferences() const {
   const int count = args_.dry_run ? plan_.differences.size()
                                   : std::min(plan_.differences.size(), kAppliedKeysShown);
   google::protobuf::RepeatedPtrField<v1::Difference> shown(plan_.differences.begin(),
@@ -265,25 +265,25 @@ google::protobuf::RepeatedPtrField<v1::Difference> Application::Shown() const {
   return shown;
 }
 
-void Application::ShowPlan(std::ostream& to) const {
-  auto shown = Shown();
+void ApplyCommand::ShowPlan(std::ostream& to) const {
+  auto shown = ShownDifferences();
   if (!args_.show_secrets && MaskSecrets(&shown)) io_.err << kSecretsAreMasked;
   for (const v1::Difference& one : shown) {
     to << (args_.keys_only ? DifferenceLine(one)
                            : DifferenceText(one, args_.dry_run ? SIZE_MAX : kAppliedLinesShown));
   }
   if (const int more = plan_.differences.size() - shown.size(); more > 0) {
-    to << fmt::format("And {}; --dry-run shows all.\n", Counted(more, "more key"));
+    to << fmt::format("And {}; --dry-run shows all.\n", Pluralize(more, "more key"));
   }
   const v1::Tally& tally = plan_.tally;
   to << (plan_.differences.empty()
              ? fmt::format("No key has to be changed; {} unchanged.\n", plan_.unchanged)
              : fmt::format("To do: {} to add, {} to change, {} to remove; {} unchanged.\n",
-                           Counted(tally.added(), "key"), tally.changed(), tally.removed(),
+                           Pluralize(tally.added(), "key"), tally.changed(), tally.removed(),
                            plan_.unchanged));
-  if (plan_.left > 0) {
+  if (plan_.not_in_source > 0) {
     to << fmt::format("Not in the source, and removed only with --prune: {}.\n",
-                      Counted(plan_.left, "key"));
+                      Pluralize(plan_.not_in_source, "key"));
   }
   to << GuardWarning();
   if (txns_.size() > 1) {
@@ -298,28 +298,28 @@ void Application::ShowPlan(std::ostream& to) const {
   to << std::flush;
 }
 
-nlohmann::json Application::Json() const {
+nlohmann::json ApplyCommand::Json() const {
   nlohmann::json differences = nlohmann::json::array();
-  for (const v1::Difference& one : Shown()) differences.push_back(DifferenceJson(one));
+  for (const v1::Difference& one : ShownDifferences()) differences.push_back(DifferenceJson(one));
   return {{"changed", !committed_.empty()},
           {"revision", committed_.empty() ? read_at_ : committed_.back()},
           {"batches", committed_},
           {"partly_done", !committed_.empty() && committed_.size() < txns_.size()},
           {"tally", TallyJson(plan_.tally)},
           {"unchanged", plan_.unchanged},
-          {"not_in_source", plan_.left},
+          {"not_in_source", plan_.not_in_source},
           {"differences", differences}};
 }
 
-ExitCode Application::Leave(ExitCode code, std::string_view words) const {
+ExitCode ApplyCommand::Finish(ExitCode code, std::string_view notice) const {
   if (common_.json) io_.out << SafeJson(Json()) << "\n" << std::flush;
-  if (!words.empty()) io_.err << "holdfastctl: " << words << "\n";
+  if (!notice.empty()) io_.err << "holdfastctl: " << notice << "\n";
   return code;
 }
 
-ExitCode Application::Propose() const {
+ExitCode ApplyCommand::Propose() const {
   std::vector<Op> changes;
-  if (follows_rollout_ || (follows_watch_ && FitsOneProposal())) {
+  if (follows_rollout_ || (follows_revertible_rollout_ && FitsOneProposal())) {
     changes = WholeSource();
   } else {
     for (const v1::Difference& one : plan_.differences) {
@@ -327,48 +327,49 @@ ExitCode Application::Propose() const {
                                         : Op::Delete(one.key()));
     }
   }
-  return changes.empty() ? Leave(kOk, "") : ProposeChanges(common_, changes, io_);
+  return changes.empty() ? Finish(kOk, "") : ProposeChanges(common_, changes, io_);
 }
 
-std::optional<ExitCode> Application::Commit() {
+std::optional<ExitCode> ApplyCommand::Commit() {
   if (txns_.size() > 1) {
     io_.err << fmt::format(
         "Keep this command in case of an interruption, because a second run can "
         "only revert its own batches: {}\n",
-        RollbackLine(common_, {args_.prefix}, read_at_));
+        SuggestedRollback(common_, {args_.prefix}, read_at_));
   }
-  remote_.SendReason(common_.why);
-  const LastWords last_words(
+  remote_.SetReason(common_.why);
+  const InterruptMessage interrupt_message(
       fmt::format("holdfastctl: interrupted; the change may {}: apply it again\n",
                   txns_.size() > 1 ? "be partly done" : "have been committed"));
   for (etcdserverpb::TxnRequest& txn : txns_) {
     txn.set_holdfast_push(common_.staging.push);
-    const auto answer = remote_.Write(&etcdserverpb::KV::Stub::Txn, txn);
-    if (answer.ok() && answer->succeeded()) {
-      committed_.push_back(answer->header().revision());
+    const auto response = remote_.Write(&etcdserverpb::KV::Stub::Txn, txn);
+    if (response.ok() && response->succeeded()) {
+      committed_.push_back(response->header().revision());
     } else if (!committed_.empty()) {
-      return PartlyCommitted(answer.ok() ? "the prefix has changed meanwhile"
-                                         : base::Message(answer.status()));
-    } else if (answer.ok()) {
+      return PartlyCommitted(response.ok() ? "the prefix has changed meanwhile"
+                                           : base::Message(response.status()));
+    } else if (response.ok()) {
       return std::nullopt;
     } else {
-      return CommitFailed(answer.status(), txn.ByteSizeLong());
+      return CommitFailed(response.status(), txn.ByteSizeLong());
     }
   }
-  return Committed();
+  return ReportCommitted();
 }
 
-ExitCode Application::CommitFailed(const absl::Status& status, size_t bytes) const {
+ExitCode ApplyCommand::CommitFailed(const absl::Status& status, size_t bytes) const {
   if (absl::StrContains(status.message(), "request is too large") ||
       absl::StrContains(status.message(), "larger than")) {
     const auto size_of = [](const v1::Difference& one) { return one.after().size(); };
     const v1::Difference& largest = *std::ranges::max_element(plan_.differences, {}, size_of);
-    const std::string other_way = std::cmp_greater(size_of(largest), kApplyBatchBytesMax)
-                                      ? fmt::format(", or leave out {}, which has {} bytes",
-                                                    base::Legible(largest.key()), size_of(largest))
-                                  : args_.in_batches ? ""
-                                                     : fmt::format(", or {}", kUseBatches);
-    return Leave(
+    const std::string other_way =
+        std::cmp_greater(size_of(largest), kApplyBatchBytesMax)
+            ? fmt::format(", or leave out {}, which has {} bytes",
+                          base::EscapeForMessage(largest.key()), size_of(largest))
+        : args_.in_batches ? ""
+                           : fmt::format(", or {}", kUseBatches);
+    return Finish(
         kRefused,
         fmt::format("{} has {} bytes, which is more than the members' "
                     "--max-request-bytes; nothing was changed: raise that flag{}",
@@ -376,29 +377,29 @@ ExitCode Application::CommitFailed(const absl::Status& status, size_t bytes) con
   }
   io_.err << "holdfastctl: " << base::Message(status) << "\n";
   if (!absl::IsUnknown(status)) {
-    return Leave(absl::IsUnavailable(status) ? kUnavailable : kRefused, "nothing was changed");
+    return Finish(absl::IsUnavailable(status) ? kUnavailable : kRefused, "nothing was changed");
   }
   io_.err << "holdfastctl: the change was sent, and may have been committed: it is safe to apply "
              "it again\n";
   return kMaybeCommitted;
 }
 
-ExitCode Application::PartlyCommitted(std::string_view cause) const {
+ExitCode ApplyCommand::PartlyCommitted(std::string_view cause) const {
   io_.err << "holdfastctl: " << cause << "\n";
-  return Leave(kMaybeCommitted,
-               fmt::format("the change is partly done, with at least {} of {} batches: remove the "
-                           "cause, and apply it again. A rollback would also revert what others "
-                           "have written meanwhile",
-                           committed_.size(), txns_.size()));
+  return Finish(kMaybeCommitted,
+                fmt::format("the change is partly done, with at least {} of {} batches: remove the "
+                            "cause, and apply it again. A rollback would also revert what others "
+                            "have written meanwhile",
+                            committed_.size(), txns_.size()));
 }
 
-std::string Application::RevertLine() const {
+std::string ApplyCommand::RevertLine() const {
   return committed_.size() == 1
-             ? LineAbout(common_, fmt::format("undo {}", committed_[0]), {args_.prefix})
-             : RollbackLine(common_, {args_.prefix}, committed_[0] - 1);
+             ? SuggestedCommand(common_, fmt::format("undo {}", committed_[0]), {args_.prefix})
+             : SuggestedRollback(common_, {args_.prefix}, committed_[0] - 1);
 }
 
-ExitCode Application::Committed() {
+ExitCode ApplyCommand::ReportCommitted() {
   const std::string revisions =
       committed_.size() == 1 ? fmt::format("as revision {}", committed_[0])
                              : fmt::format("in {} batches, from revision {} to {}",
@@ -408,17 +409,17 @@ ExitCode Application::Committed() {
                                          TallyText(plan_.tally), RevertLine()))
           << "\n"
           << std::flush;
-  return Conclude();
+  return RunFollowUps();
 }
 
-std::vector<Op> Application::WholeSource() const {
+std::vector<Op> ApplyCommand::WholeSource() const {
   std::vector<Op> changes;
   if (args_.prune) changes.push_back(Op::DeletePrefix(args_.prefix));
   for (const auto& [name, value] : source_) changes.push_back(Op::Put(args_.prefix + name, value));
   return changes;
 }
 
-bool Application::FitsOneProposal() const {
+bool ApplyCommand::FitsOneProposal() const {
   size_t bytes = 0;
   for (const auto& [name, value] : source_)
     bytes += args_.prefix.size() + name.size() + value.size();
@@ -426,7 +427,7 @@ bool Application::FitsOneProposal() const {
          std::ssize(source_) + plan_.tally.removed() <= kAppliedKeysMax;
 }
 
-ExitCode Application::Conclude() {
+ExitCode ApplyCommand::RunFollowUps() {
   const ExitCode accepted = AcceptIfAsked();
   if (common_.staging.push.empty()) return accepted;
   const bool names_all = args_.prune || std::ssize(source_) > kAppliedKeysMax;
@@ -437,7 +438,7 @@ ExitCode Application::Conclude() {
   return overruled != kOk ? overruled : accepted;
 }
 
-ExitCode Application::AcceptIfAsked() {
+ExitCode ApplyCommand::AcceptIfAsked() {
   if (!common_.staging.accept) return kOk;
   v1::AcceptRequest request;
   request.set_prefix(args_.prefix);
@@ -445,7 +446,8 @@ ExitCode Application::AcceptIfAsked() {
   const absl::Status accepted = remote_.Write(&ChangesRemote::Stub::Accept, request).status();
   if (accepted.ok()) return kOk;
   io_.err << fmt::format("holdfastctl: the keys are right, but may not be accepted ({}): run {}\n",
-                         base::Message(accepted), LineAbout(common_, "accept", {args_.prefix}));
+                         base::Message(accepted),
+                         SuggestedCommand(common_, "accept", {args_.prefix}));
   return kMaybeCommitted;
 }
 
@@ -465,12 +467,12 @@ ExitCode ApplyFiles(const Common& common, const FilesArgs& args, Io io) {
   if (common.why.empty()) {
     with_reason.why = !common.staging.push.empty()
                           ? common.staging.push
-                          : "apply " + base::Legible(args.path, kSourceNameBytesInReason);
+                          : "apply " + base::EscapeForMessage(args.path, kSourceNameBytesInReason);
   }
   FilesArgs implied = args;
   implied.dry_run |= args.exit_code;
-  return Application(std::move(with_reason), implied, io, *std::move(source), client->get(),
-                     &*remote)
+  return ApplyCommand(std::move(with_reason), implied, io, *std::move(source), client->get(),
+                      &*remote)
       .Run();
 }
 

@@ -64,10 +64,10 @@ ApplyPlan PlanApply(const std::string& prefix, const std::vector<Entry>& stored,
                     const FileValues& source, bool prune) {
   ApplyPlan plan;
   auto entry = stored.begin();
-  const auto pass_over_until = [&](const std::string* key) {
+  const auto skip_stored_until = [&](const std::string* key) {
     for (; entry != stored.end() && (key == nullptr || entry->key < *key); ++entry) {
       if (!prune) {
-        ++plan.left;
+        ++plan.not_in_source;
         continue;
       }
       v1::Difference* const removal = plan.differences.Add();
@@ -78,7 +78,7 @@ ApplyPlan PlanApply(const std::string& prefix, const std::vector<Entry>& stored,
   };
   for (const auto& [name, value] : source) {
     const std::string key = prefix + name;
-    pass_over_until(&key);
+    skip_stored_until(&key);
     const Entry* const old = entry != stored.end() && entry->key == key ? &*entry++ : nullptr;
     // A key with a lease or an expiry differs from the source, even if its value is the same.
     if (old != nullptr && old->value == value && old->lease == 0 && old->expires == 0) {
@@ -93,7 +93,7 @@ ApplyPlan PlanApply(const std::string& prefix, const std::vector<Entry>& stored,
     old != nullptr ? plan.tally.set_changed(plan.tally.changed() + 1)
                    : plan.tally.set_added(plan.tally.added() + 1);
   }
-  pass_over_until(nullptr);
+  skip_stored_until(nullptr);
   for (const Entry& one : stored) plan.bytes_before += one.key.size() + one.value.size();
   plan.bytes_after = plan.bytes_before;
   for (const v1::Difference& one : plan.differences) {
@@ -106,13 +106,13 @@ ApplyPlan PlanApply(const std::string& prefix, const std::vector<Entry>& stored,
 
 bool IsMassDeletion(const ApplyPlan& plan) {
   const int64_t removed = plan.tally.removed();
-  const int64_t stored = removed + plan.tally.changed() + plan.unchanged + plan.left;
+  const int64_t stored = removed + plan.tally.changed() + plan.unchanged + plan.not_in_source;
   return (std::cmp_greater_equal(stored, Policy::kDeleteGuardFloor) || plan.bytes_after == 0) &&
          static_cast<double>(removed) >
              Policy::FailStatic().hold_if_deletes() * static_cast<double>(stored);
 }
 
-std::string GuardedPartOf(const ApplyPlan& plan) {
+std::string DescribeGuardViolation(const ApplyPlan& plan) {
   const bool grows =
       plan.bytes_before > 0 && plan.bytes_after > Policy::kGrowthGuardFloor &&
       static_cast<double>(plan.bytes_after) >

@@ -26,7 +26,7 @@ struct ApplyPlan {
   google::protobuf::RepeatedPtrField<v1::Difference> differences;  // In key order.
   v1::Tally tally;
   int64_t unchanged = 0;
-  int64_t left = 0;  // Keys that are not in the source, and are not removed.
+  int64_t not_in_source = 0;  // Keys that are not in the source, and are not removed.
   // The total size of the keys and values under the prefix, before and after the change.
   size_t bytes_before = 0;
   size_t bytes_after = 0;
@@ -40,7 +40,7 @@ ApplyPlan PlanApply(const std::string& prefix, const std::vector<Entry>& stored,
 // Describes what clients that mirror the prefix would reject with their default guards (the checks
 // for mass deletion and growth), such as "the removal of so many keys". Returns "" if they would
 // accept the plan.
-std::string GuardedPartOf(const ApplyPlan& plan);
+std::string DescribeGuardViolation(const ApplyPlan& plan);
 // Returns whether the plan deletes more keys than the default guard allows.
 bool IsMassDeletion(const ApplyPlan& plan);
 

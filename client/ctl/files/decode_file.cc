@@ -24,7 +24,7 @@ namespace {
 absl::Status CheckLinesAreUtf8(std::string_view text) {
   for (size_t line = 1; !text.empty(); ++line) {
     const std::string_view one = text.substr(0, text.find('\n'));
-    if (!base::IsUtf8(one)) return FlawInLine(line, "it is not UTF-8: save the file as UTF-8");
+    if (!base::IsUtf8(one)) return ErrorAtLine(line, "it is not UTF-8: save the file as UTF-8");
     text.remove_prefix(std::min(one.size() + 1, text.size()));
   }
   return absl::OkStatus();
@@ -44,9 +44,9 @@ absl::StatusOr<FileValues> ValuesOfConsulExport(const SourceNode& list) {
     if (key == nullptr || value == nullptr || key->kind != SourceNode::Kind::kString ||
         value->kind != SourceNode::Kind::kString ||
         !absl::Base64Unescape(value->text, &decoded.text)) {
-      return FlawInLine(item.line,
-                        "a list is read as the output of `consul kv export`, so each item needs a "
-                        "\"key\", and a \"value\" in base64");
+      return ErrorAtLine(item.line,
+                         "a list is read as the output of `consul kv export`, so each item needs a "
+                         "\"key\", and a \"value\" in base64");
     }
     // Consul's web UI stores a folder as such a key.
     if (key->text.ends_with('/') && decoded.text.empty()) continue;
@@ -70,32 +70,32 @@ absl::StatusOr<FileValues> ParseFileText(FileFormat format, std::string_view tex
   if (*root == nullptr) return FileValues();
   if (is_json && (*root)->kind == SourceNode::Kind::kList) return ValuesOfConsulExport(**root);
   if (format == FileFormat::kConsul) {
-    return FlawInLine((*root)->line, "the output of `consul kv export` is a list");
+    return ErrorAtLine((*root)->line, "the output of `consul kv export` is a list");
   }
   return FlattenTree(**root);
 }
 
 // Returns the line number of an error from ErrorAtLine, or 0 if the error has none.
-size_t LineOfFlaw(const absl::Status& flaw) {
-  const absl::string_view start = flaw.message().substr(0, flaw.message().find(':'));
+size_t LineOfParseError(const absl::Status& error) {
+  const absl::string_view start = error.message().substr(0, error.message().find(':'));
   size_t line = 0;
   return absl::SimpleAtoi(absl::StripPrefix(start, "line "), &line) ? line : 0;
 }
 
 // Adds a hint if a lookalike character, such as a no-break space, caused the error. The parser's
 // own message does not help with a line that looks correct.
-absl::Status WithItsCause(const absl::Status& flaw, FileFormat format, std::string_view text,
-                          int document) {
-  const size_t line = LineOfFlaw(flaw);
+absl::Status AddLookalikeHint(const absl::Status& error, FileFormat format, std::string_view text,
+                              int document) {
+  const size_t line = LineOfParseError(error);
   std::string_view rest = text;
   for (size_t n = 1; n < line; ++n) rest.remove_prefix(rest.find('\n') + 1);
   const std::string_view name = NameOfLookalike(rest.substr(0, rest.find('\n')));
-  if (line == 0 || name.empty() || absl::StrContains(flaw.message(), "(U+") ||
-      LineOfFlaw(ParseFileText(format, WithoutLookalikes(text), document).status()) == line) {
-    return flaw;
+  if (line == 0 || name.empty() || absl::StrContains(error.message(), "(U+") ||
+      LineOfParseError(ParseFileText(format, WithoutLookalikes(text), document).status()) == line) {
+    return error;
   }
   return absl::InvalidArgumentError(
-      fmt::format("{}; the line has {}: retype it", base::Message(flaw), name));
+      fmt::format("{}; the line has {}: retype it", base::Message(error), name));
 }
 
 }  // namespace
@@ -115,7 +115,7 @@ absl::StatusOr<FileValues> DecodeFile(FileFormat format, std::string_view bytes,
   if (!text.ok()) return text.status();
   if (absl::Status status = CheckLinesAreUtf8(*text); !status.ok()) return status;
   absl::StatusOr<FileValues> values = ParseFileText(format, *text, document);
-  if (!values.ok()) return WithItsCause(values.status(), format, *text, document);
+  if (!values.ok()) return AddLookalikeHint(values.status(), format, *text, document);
   return values;
 }
 

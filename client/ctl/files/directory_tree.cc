@@ -31,7 +31,8 @@ bool IsWithin(const TreePath& inner, const TreePath& outer) {
 
 // Used instead of the library's disk errors, whose hints are about its disk cache.
 absl::Status TreeError(std::string_view action, const std::string& path, int error) {
-  return absl::FailedPreconditionError(fmt::format("cannot {} {}: {}", action, base::Legible(path),
+  return absl::FailedPreconditionError(fmt::format("cannot {} {}: {}", action,
+                                                   base::EscapeForMessage(path),
                                                    std::generic_category().message(error)));
 }
 
@@ -45,9 +46,9 @@ class TreeReader {
   }
 
  private:
-  absl::Status Flaw(const std::string& key, std::string_view what) const {
+  absl::Status InvalidEntryError(const std::string& key, std::string_view what) const {
     return absl::InvalidArgumentError(
-        fmt::format("{} {}", base::Legible((TreePath(name_) / key).string()), what));
+        fmt::format("{} {}", base::EscapeForMessage((TreePath(name_) / key).string()), what));
   }
 
   // REQUIRES: the path `directory` contains no symbolic link.
@@ -64,29 +65,34 @@ class TreeReader {
 
   absl::Status ReadEntry(std::filesystem::directory_entry entry, const std::string& key) {
     if (++entries_ > kSourceValuesMax || values_.size() == kSourceKeysMax) {
-      return Flaw("", fmt::format("has more than {} files", kSourceKeysMax));
+      return InvalidEntryError("", fmt::format("has more than {} files", kSourceKeysMax));
     }
-    if (key.size() > key_files::kFilePathBytesMax) return Flaw(key, "is nested too deeply");
+    if (key.size() > key_files::kFilePathBytesMax)
+      return InvalidEntryError(key, "is nested too deeply");
     std::error_code error;
     if (entry.is_symlink(error)) {
       const TreePath target = std::filesystem::canonical(entry.path(), error);
-      if (error) return Flaw(key, "is a symbolic link that leads nowhere");
+      if (error) return InvalidEntryError(key, "is a symbolic link that leads nowhere");
       const TreePath inside = target.lexically_relative(root_);
       if (!IsWithin(target, root_) || std::ranges::count(inside, TreePath(".git")) > 0) {
-        return Flaw(key,
-                    "is a symbolic link that leads outside the directory, or into .git: replace it "
-                    "by a copy");
+        return InvalidEntryError(
+            key,
+            "is a symbolic link that leads outside the directory, or into .git: replace it "
+            "by a copy");
       }
-      if (IsWithin(entry.path(), target)) return Flaw(key, "is a symbolic link that makes a loop");
+      if (IsWithin(entry.path(), target))
+        return InvalidEntryError(key, "is a symbolic link that makes a loop");
       entry.assign(target, error);
     }
     if (entry.is_directory(error)) return ReadDirectory(entry.path(), key + "/");
-    if (!entry.is_regular_file(error)) return Flaw(key, "is neither a file nor a directory");
+    if (!entry.is_regular_file(error))
+      return InvalidEntryError(key, "is neither a file nor a directory");
     const base::OwnedFd file(open(entry.path().c_str(), O_RDONLY | O_CLOEXEC | O_NOFOLLOW));
     if (!file.valid()) return TreeError("read", entry.path(), errno);
     auto bytes = base::ReadAll(file.get(), entry.path(), kSourceBytesMax - bytes_, TreeError);
     if (absl::IsInvalidArgument(bytes.status())) {
-      return Flaw(key, fmt::format("makes the files larger than {} MiB", kSourceBytesMax >> 20));
+      return InvalidEntryError(
+          key, fmt::format("makes the files larger than {} MiB", kSourceBytesMax >> 20));
     }
     if (!bytes.ok()) return bytes.status();
     bytes_ += bytes->size();
@@ -130,7 +136,7 @@ absl::Status ReplaceFileIn(const base::OwnedFd& parent, const TreePath& path,
       openat(parent.get(), temporary.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode));
   if (!file.valid()) return TreeError("write", path, errno);
   ++changes->written;
-  if (!KeepOwnerAndMode(file.get(), parent.get(), name)) changes->taken_over.push_back(path);
+  if (!KeepOwnerAndMode(file.get(), parent.get(), name)) changes->owner_changed.push_back(path);
   absl::Status status = base::WriteAll(file.get(), path, bytes, TreeError);
   if (status.ok() && sync && fsync(file.get()) != 0) status = TreeError("sync", path, errno);
   if (status.ok() && renameat(parent.get(), temporary.c_str(), parent.get(), name.c_str()) != 0) {
@@ -172,7 +178,7 @@ absl::Status CheckTreeKeys(const FileValues& values) {
       return absl::InvalidArgumentError(
           fmt::format("the key '{}' cannot be a file, because a name in its path is .git or begins "
                       "with two dots",
-                      base::Legible(key)));
+                      base::EscapeForMessage(key)));
     }
   }
   return absl::OkStatus();
@@ -202,17 +208,17 @@ absl::StatusOr<TreeChanges> WriteDirectoryTree(const std::string& directory,
   std::error_code error;
   std::filesystem::create_directories(directory, error);
   if (error) return TreeError("create", directory, error.value());
-  absl::StatusOr<FileValues> there = ReadDirectoryTree(directory);
-  if (!there.ok()) return there.status();
+  absl::StatusOr<FileValues> existing = ReadDirectoryTree(directory);
+  if (!existing.ok()) return existing.status();
   if (!prune) {  // A file that is kept must not conflict with the path of a key.
-    FileValues both = *there;
+    FileValues both = *existing;
     both.insert(values.begin(), values.end());
     if (absl::Status status = CheckTreeKeys(both); !status.ok()) return status;
   }
   TreeChanges changes;
-  for (const auto& [key, value] : *there) {
+  for (const auto& [key, value] : *existing) {
     if (values.contains(key)) continue;
-    changes.others += prune ? 0 : 1;
+    changes.extra_files += prune ? 0 : 1;
     if (!prune) continue;
     changes.removed.push_back(key);
     if (absl::Status status = RemoveFromTree(directory, key); !status.ok()) return status;
@@ -226,10 +232,10 @@ absl::StatusOr<TreeChanges> WriteDirectoryTree(const std::string& directory,
   };
   for (const auto& entry : values) {
     const auto& [key, value] = entry;
-    const auto old = there->find(key);
+    const auto old = existing->find(key);
     if (IsBehindLink(directory, key)) {
       others.push_back(&entry);
-    } else if (old == there->end() || old->second != value) {
+    } else if (old == existing->end() || old->second != value) {
       if (absl::Status status = write(key, value); !status.ok()) return status;
     }
   }

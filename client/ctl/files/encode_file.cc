@@ -139,7 +139,7 @@ absl::StatusOr<std::string> EncodeFile(FileFormat format, const FileValues& valu
     if (const std::string_view why = WhyNotInFormat(format, key, value); !why.empty()) {
       return absl::InvalidArgumentError(fmt::format(
           "this format cannot hold '{}', because {}: use --format consul, or a directory",
-          base::Legible(key), why));
+          base::EscapeForMessage(key), why));
     }
     if (format == FileFormat::kEnv) out += EnvLine(key, value);
     if (format == FileFormat::kProperties) out += PropertiesLine(key, value);

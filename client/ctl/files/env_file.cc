@@ -24,7 +24,7 @@ class EnvReader {
     while (status.ok() && !rest_.empty()) {
       SkipBlanks();
       if (!AtEndOfLine()) status = ReadAssignment();
-      Take(RestOfLine().size() + 1);
+      Consume(RestOfLine().size() + 1);
     }
     if (status.ok()) status = tree_.Close();
     if (!status.ok()) return status;
@@ -32,39 +32,39 @@ class EnvReader {
   }
 
  private:
-  std::string_view Take(size_t bytes) {
+  std::string_view Consume(size_t bytes) {
     const std::string_view taken = rest_.substr(0, bytes);
     line_ += std::ranges::count(taken, '\n');
     rest_.remove_prefix(taken.size());
     return taken;
   }
   std::string_view RestOfLine() const { return rest_.substr(0, rest_.find('\n')); }
-  void SkipBlanks() { Take(rest_.find_first_not_of(" \t")); }
+  void SkipBlanks() { Consume(rest_.find_first_not_of(" \t")); }
   bool AtEndOfLine() const { return rest_.empty() || rest_[0] == '\n' || rest_[0] == '#'; }
 
   absl::Status ReadAssignment() {
     const size_t line = line_;
     if (base::Trim(RestOfLine()).find('\r') != std::string_view::npos) {
-      return FlawInLine(line, "a line ends with a bare carriage return: save it with LF or CR LF");
+      return ErrorAtLine(line, "a line ends with a bare carriage return: save it with LF or CR LF");
     }
     const bool exported = rest_.starts_with("export ") || rest_.starts_with("export\t");
     if (exported) {
       const std::string_view after = base::Trim(RestOfLine().substr(6));
-      if (!after.starts_with('=')) Take(6);
+      if (!after.starts_with('=')) Consume(6);
       SkipBlanks();
     }
     const auto in_name = [](char c) {
       return absl::ascii_isalnum(c) || std::string_view("_./-").find(c) != std::string_view::npos;
     };
-    const std::string_view name = Take(std::ranges::find_if_not(rest_, in_name) - rest_.begin());
+    const std::string_view name = Consume(std::ranges::find_if_not(rest_, in_name) - rest_.begin());
     SkipBlanks();
     if (name.empty() || !rest_.starts_with('=')) {
-      return FlawInLine(line, "write NAME=VALUE, with letters, digits and _./- in the name");
+      return ErrorAtLine(line, "write NAME=VALUE, with letters, digits and _./- in the name");
     }
-    Take(1);
+    Consume(1);
     absl::StatusOr<std::string> value = ReadValue(exported);
-    if (!value.ok()) return FlawInLine(line, base::Message(value.status()));
-    tree_.Name(std::string(name), line);
+    if (!value.ok()) return ErrorAtLine(line, base::Message(value.status()));
+    tree_.AddName(std::string(name), line);
     return tree_.AddScalar(SourceNode::Kind::kString, *std::move(value), line);
   }
 
@@ -83,7 +83,7 @@ class EnvReader {
     }
     const bool is_windows_path = rest_.size() > 4 && absl::ascii_isupper(rest_[1]) &&
                                  rest_.substr(2, 2) == ":\\" && rest_[4] != '\\';
-    const char quote = Take(1).front();
+    const char quote = Consume(1).front();
     std::string value;
     while (!rest_.empty() && rest_.front() != quote) {
       constexpr std::string_view kLetters = "nrt\"\\$`";
@@ -96,9 +96,9 @@ class EnvReader {
             rest_[1]));
       }
       value += letter != std::string_view::npos ? kMeanings[letter] : rest_.front();
-      Take(letter != std::string_view::npos ? 2 : 1);
+      Consume(letter != std::string_view::npos ? 2 : 1);
     }
-    if (Take(1).empty()) return absl::InvalidArgumentError("the quote is never closed");
+    if (Consume(1).empty()) return absl::InvalidArgumentError("the quote is never closed");
     SkipBlanks();
     if (AtEndOfLine()) return value;
     return absl::InvalidArgumentError(

@@ -34,13 +34,14 @@ absl::StatusOr<FileFormat> FormatToExport(const FilesArgs& args) {
   const std::filesystem::file_status there = std::filesystem::status(args.path, error);
   if (is_stream || !exists(there)) return format;
   if (format == FileFormat::kDirectory ? !is_directory : !is_regular_file(there)) {
-    return absl::InvalidArgumentError(fmt::format(
-        "{} exists, and is not a {}: name another destination, or - with a --format",
-        base::Legible(args.path), format == FileFormat::kDirectory ? "directory" : "regular file"));
+    return absl::InvalidArgumentError(
+        fmt::format("{} exists, and is not a {}: name another destination, or - with a --format",
+                    base::EscapeForMessage(args.path),
+                    format == FileFormat::kDirectory ? "directory" : "regular file"));
   }
   if (args.overwrite || std::filesystem::is_empty(args.path, error)) return format;
   return absl::InvalidArgumentError(fmt::format(
-      "{} is not empty; nothing was written: add --overwrite", base::Legible(args.path)));
+      "{} is not empty; nothing was written: add --overwrite", base::EscapeForMessage(args.path)));
 }
 
 absl::StatusOr<TreeChanges> WriteExport(FileFormat format, const FileValues& values,
@@ -65,7 +66,7 @@ void WarnOfDotenv(const FileValues& values, Io io) {
       continue;
     io.err << fmt::format(
         "holdfastctl: warning: {} is quoted for a shell, and python-dotenv would misread it\n",
-        base::Legible(key));
+        base::EscapeForMessage(key));
   }
 }
 
@@ -96,23 +97,24 @@ ExitCode ExportFiles(const Common& common, const FilesArgs& args, Io io) {
     io.err << "holdfastctl: " << base::Message(done.status()) << "\n";
     return kRefused;
   }
-  for (const std::string& file : done->removed) io.err << "removed " << base::Legible(file) << "\n";
-  for (const std::string& file : done->taken_over) {
+  for (const std::string& file : done->removed)
+    io.err << "removed " << base::EscapeForMessage(file) << "\n";
+  for (const std::string& file : done->owner_changed) {
     io.err << fmt::format(
         "holdfastctl: warning: {} now has another owner or group, which only root could have "
         "kept\n",
-        base::Legible(file));
+        base::EscapeForMessage(file));
   }
   if (*format == FileFormat::kEnv) WarnOfDotenv(values, io);
   if (with_more > 0) {
     io.err << fmt::format(
         "holdfastctl: warning: the leases, expiries and metadata of {} are not "
         "exported\n",
-        Counted(with_more, "key"));
+        Pluralize(with_more, "key"));
   }
-  if (done->others > 0) {
+  if (done->extra_files > 0) {
     io.err << fmt::format("holdfastctl: warning: the directory also has {}; --prune removes them\n",
-                          Counted(static_cast<int64_t>(done->others), "other file"));
+                          Pluralize(static_cast<int64_t>(done->extra_files), "other file"));
   }
   if (read->fresh.trial() || read->fresh.superseded() || !read->fresh.Within(common.timeout)) {
     io.err << "holdfastctl: warning: this may not be the current data: "
@@ -124,8 +126,8 @@ ExitCode ExportFiles(const Common& common, const FilesArgs& args, Io io) {
                                      {"files_written", done->written},
                                      {"files_removed", done->removed.size()}})
                          : fmt::format("Exported {} at revision {}: {} written, {} removed.",
-                                       Counted(std::ssize(values), "key"), read->fresh.revision(),
-                                       Counted(static_cast<int64_t>(done->written), "file"),
+                                       Pluralize(std::ssize(values), "key"), read->fresh.revision(),
+                                       Pluralize(static_cast<int64_t>(done->written), "file"),
                                        done->removed.size()))
          << "\n"
          << std::flush;

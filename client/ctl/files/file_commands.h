@@ -13,14 +13,14 @@ namespace holdfast::ctl {
 // The options of both commands. Each command uses only some of the fields.
 struct FilesArgs {
   std::string prefix;  // Ends with a slash.
-  std::string path;  // "-" means standard input or output.
+  std::string path;    // "-" means standard input or output.
   std::optional<FileFormat> format;
   bool prune = false;
 
   bool yes = false;
   bool dry_run = false;
   bool exit_code = false;  // A dry run that fails if there are differences.
-  int document = 0;  // Which document of the file to read, as for DecodeFile.
+  int document = 0;        // Which document of the file to read, as for DecodeFile.
   bool allow_empty = false;
   bool in_batches = false;
   bool keys_only = false;

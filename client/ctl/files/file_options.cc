@@ -12,16 +12,14 @@ namespace {
 
 void AddPrefixAndPath(CLI::App& command, FilesArgs& args, const char* path, const char* help) {
   // Without the slash, --prune for /config would also remove /config-old/.
-  const auto flaw_of_prefix = [](const std::string& text) {
+  const auto check_prefix = [](const std::string& text) {
     return text.ends_with('/') ? "" : "it must end with a slash, as in /config/";
   };
   command.add_option("PREFIX", args.prefix, "The prefix, which ends with a slash")
-      ->check(flaw_of_prefix)
+      ->check(check_prefix)
       ->required();
-  const auto flaw_of_path = [](const std::string& text) {
-    return text.empty() ? "it is empty" : "";
-  };
-  command.add_option(path, args.path, help)->check(flaw_of_path)->required();
+  const auto check_path = [](const std::string& text) { return text.empty() ? "it is empty" : ""; };
+  command.add_option(path, args.path, help)->check(check_path)->required();
   const std::map<std::string, FileFormat> formats = {{"dir", FileFormat::kDirectory},
                                                      {"json", FileFormat::kJson},
                                                      {"yaml", FileFormat::kYaml},

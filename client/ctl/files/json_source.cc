@@ -50,21 +50,21 @@ class JsonTreeReader final : public nlohmann::json::json_sax_t {
   bool number_unsigned(uint64_t value) override { return Literal(std::to_string(value)); }
   bool number_float(double /*value*/, const std::string& text) override { return Literal(text); }
   bool string(std::string& text) override {
-    return Keep(tree_.AddScalar(SourceNode::Kind::kString, std::move(text), line_));
+    return RecordStatus(tree_.AddScalar(SourceNode::Kind::kString, std::move(text), line_));
   }
   bool binary(binary_t& /*bytes*/) override { return false; }
   bool start_object(size_t /*size*/) override {
-    return Keep(tree_.Open(SourceNode::Kind::kMap, line_));
+    return RecordStatus(tree_.Open(SourceNode::Kind::kMap, line_));
   }
   bool key(std::string& name) override {
-    tree_.Name(std::move(name), line_);
+    tree_.AddName(std::move(name), line_);
     return true;
   }
-  bool end_object() override { return Keep(tree_.Close()); }
+  bool end_object() override { return RecordStatus(tree_.Close()); }
   bool start_array(size_t /*size*/) override {
-    return Keep(tree_.Open(SourceNode::Kind::kList, line_));
+    return RecordStatus(tree_.Open(SourceNode::Kind::kList, line_));
   }
-  bool end_array() override { return Keep(tree_.Close()); }
+  bool end_array() override { return RecordStatus(tree_.Close()); }
   bool parse_error(size_t /*position*/, const std::string& /*token*/,
                    const nlohmann::json::exception& error) override {
     // Omits the library's name for the error, and the token, which may be a secret.
@@ -72,16 +72,16 @@ class JsonTreeReader final : public nlohmann::json::json_sax_t {
     what = what.substr(0, what.find("; last read"));
     const size_t dash = what.find(" - ");
     what.remove_prefix(dash != std::string_view::npos ? dash + 3 : what.find("] ") + 2);
-    return Keep(FlawInLine(line_, "it is not JSON: " + base::Legible(what)));
+    return RecordStatus(ErrorAtLine(line_, "it is not JSON: " + base::EscapeForMessage(what)));
   }
 
  private:
-  bool Keep(const absl::Status& status) {
+  bool RecordStatus(const absl::Status& status) {
     status_.Update(status);
     return status_.ok();
   }
   bool Literal(std::string text) {
-    return Keep(tree_.AddScalar(SourceNode::Kind::kLiteral, std::move(text), line_));
+    return RecordStatus(tree_.AddScalar(SourceNode::Kind::kLiteral, std::move(text), line_));
   }
 
   SourceTreeBuilder tree_;

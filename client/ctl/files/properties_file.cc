@@ -29,7 +29,7 @@ bool EndsInContinuation(std::string_view line) {
 
 // Consumes a run of \uXXXX escapes, which may include surrogate pairs. JSON has the same escapes,
 // so its parser decodes them.
-absl::Status TakeUnicodeEscapes(std::string_view* text, std::string* out) {
+absl::Status ConsumeUnicodeEscapes(std::string_view* text, std::string* out) {
   constexpr size_t kEscapeBytes = 6;
   size_t end = 0;
   while (end < text->size() && text->substr(end).starts_with("\\u")) end += kEscapeBytes;
@@ -48,7 +48,7 @@ absl::StatusOr<std::string> UnescapeProperty(std::string_view text) {
   std::string out;
   while (!text.empty()) {
     if (text.starts_with("\\u")) {
-      if (absl::Status status = TakeUnicodeEscapes(&text, &out); !status.ok()) return status;
+      if (absl::Status status = ConsumeUnicodeEscapes(&text, &out); !status.ok()) return status;
     } else if (text.front() == '\\' && text.size() > 1) {
       const size_t letter = kPropertyLetters.find(text[1]);
       out += letter != std::string_view::npos ? kPropertyControls[letter] : text[1];
@@ -76,7 +76,7 @@ class PropertiesReader {
   }
 
  private:
-  std::string_view TakeLine() {
+  std::string_view ConsumeLine() {
     const std::string_view line = rest_.substr(0, rest_.find_first_of("\r\n"));
     rest_.remove_prefix(std::min(line.size() + 1, rest_.size()));
     ++line_;
@@ -84,7 +84,7 @@ class PropertiesReader {
   }
 
   absl::Status ReadLine() {
-    const std::string_view whole = TakeLine();
+    const std::string_view whole = ConsumeLine();
     const size_t first_line = line_;
     std::string_view piece = WithoutLeadingBlanks(whole);
     const std::string_view before = std::exchange(previous_line_, piece);
@@ -96,7 +96,7 @@ class PropertiesReader {
     }
     if (piece.empty() || piece.front() == '#' || piece.front() == '!') return absl::OkStatus();
     std::string text;
-    for (; EndsInContinuation(piece); piece = WithoutLeadingBlanks(TakeLine()))
+    for (; EndsInContinuation(piece); piece = WithoutLeadingBlanks(ConsumeLine()))
       text += piece.substr(0, piece.size() - 1);
     text += piece;
     has_keys_ |= !text.empty();
@@ -119,15 +119,15 @@ class PropertiesReader {
     if (lookalike.empty() && WithoutLookalikes(raw_value).starts_with(' '))
       lookalike = NameOfLookalike(raw_value);
     if (!lookalike.empty()) {
-      return FlawInLine(line, fmt::format("{} would become part of the text: retype it, or write "
-                                          "it as \\uXXXX to keep it",
-                                          lookalike));
+      return ErrorAtLine(line, fmt::format("{} would become part of the text: retype it, or write "
+                                           "it as \\uXXXX to keep it",
+                                           lookalike));
     }
     absl::StatusOr<std::string> name = UnescapeProperty(raw_name);
-    if (!name.ok()) return FlawInLine(line, base::Message(name.status()));
+    if (!name.ok()) return ErrorAtLine(line, base::Message(name.status()));
     absl::StatusOr<std::string> value = UnescapeProperty(raw_value);
-    if (!value.ok()) return FlawInLine(line, base::Message(value.status()));
-    tree_.Name(*std::move(name), line);
+    if (!value.ok()) return ErrorAtLine(line, base::Message(value.status()));
+    tree_.AddName(*std::move(name), line);
     return tree_.AddScalar(SourceNode::Kind::kString, *std::move(value), line);
   }
 

@@ -15,16 +15,16 @@ namespace {
 using NodeKind = SourceNode::Kind;
 
 absl::Status TooDeep(size_t line) {
-  return FlawInLine(line, fmt::format("it is nested more than {} levels deep", kSourceDepthMax));
+  return ErrorAtLine(line, fmt::format("it is nested more than {} levels deep", kSourceDepthMax));
 }
 
 absl::Status TooManyValues(size_t line) {
-  return FlawInLine(line, fmt::format("the file has more than {} values", kSourceValuesMax));
+  return ErrorAtLine(line, fmt::format("the file has more than {} values", kSourceValuesMax));
 }
 
 absl::Status GivenTwice(std::string_view name, size_t line, size_t first_line) {
-  return FlawInLine(
-      line, fmt::format("'{}' is given twice; see also line {}", base::Legible(name), first_line));
+  return ErrorAtLine(line, fmt::format("'{}' is given twice; see also line {}",
+                                       base::EscapeForMessage(name), first_line));
 }
 
 class Flattener {
@@ -32,7 +32,7 @@ class Flattener {
   absl::Status AddMap(const SourceNode& map, const std::string& path) {
     for (const SourceNode::Member& member : map.members) {
       const std::string key = path + member.name;
-      absl::Status status = Spend(key.size(), member.line);
+      absl::Status status = ChargeToLimits(key.size(), member.line);
       if (status.ok()) {
         status = member.value->kind == NodeKind::kMap ? AddMap(*member.value, key + "/")
                                                       : AddValue(key, member);
@@ -47,30 +47,31 @@ class Flattener {
  private:
   // Counts a value and its bytes against the limits, because aliases can expand a small file into a
   // huge one.
-  absl::Status Spend(size_t bytes, size_t line) {
+  absl::Status ChargeToLimits(size_t bytes, size_t line) {
     if (++visited_ > kSourceValuesMax) return TooManyValues(line);
     bytes_ += bytes;
     if (bytes_ <= kSourceBytesMax) return absl::OkStatus();
-    return FlawInLine(line,
-                      fmt::format("the keys and values exceed {} MiB", kSourceBytesMax >> 20));
+    return ErrorAtLine(line,
+                       fmt::format("the keys and values exceed {} MiB", kSourceBytesMax >> 20));
   }
 
   absl::Status AddValue(const std::string& key, const SourceNode::Member& member) {
     const auto [first, is_new] = lines_.try_emplace(key, member.line);
     if (!is_new) return GivenTwice(key, member.line, first->second);
     if (lines_.size() > kSourceKeysMax) {
-      return FlawInLine(member.line, fmt::format("the file has more than {} keys", kSourceKeysMax));
+      return ErrorAtLine(member.line,
+                         fmt::format("the file has more than {} keys", kSourceKeysMax));
     }
     if (member.value->kind == NodeKind::kList) return AppendJson(*member.value, &values_[key]);
     values_[key] = member.value->text;
-    return Spend(member.value->text.size(), member.line);
+    return ChargeToLimits(member.value->text.size(), member.line);
   }
 
   absl::Status AppendJson(const SourceNode& node, std::string* out) {
-    absl::Status status = Spend(node.text.size(), node.line);
+    absl::Status status = ChargeToLimits(node.text.size(), node.line);
     if (!status.ok()) return status;
     if (node.kind == NodeKind::kLiteral || node.kind == NodeKind::kString) {
-      if (!base::IsUtf8(node.text)) return FlawInLine(node.line, "a list cannot hold binary data");
+      if (!base::IsUtf8(node.text)) return ErrorAtLine(node.line, "a list cannot hold binary data");
       const std::string& literal = node.json.empty() ? node.text : node.json;
       *out += node.kind == NodeKind::kLiteral ? literal : QuotedForFile(node.text);
       return status;
@@ -113,15 +114,15 @@ std::pair<unsigned, size_t> CharacterToEscape(std::string_view text) {
 
 }  // namespace
 
-absl::Status FlawInLine(size_t line, std::string_view what) {
+absl::Status ErrorAtLine(size_t line, std::string_view what) {
   return absl::InvalidArgumentError(fmt::format("line {}: {}", line, what));
 }
 
 absl::Status DocumentChoice::CheckChosen(size_t line) const {
   if (wanted_ != 0 || count_ <= 1) return absl::OkStatus();
-  return FlawInLine(line,
-                    "a second document begins, and only one can be read: choose it by its number, "
-                    "as in --document 1");
+  return ErrorAtLine(line,
+                     "a second document begins, and only one can be read: choose it by its number, "
+                     "as in --document 1");
 }
 
 absl::Status DocumentChoice::CheckFound() const {
@@ -130,12 +131,12 @@ absl::Status DocumentChoice::CheckFound() const {
       fmt::format("there is no document {}, because the file has only {}", wanted_, count_));
 }
 
-absl::Status SourceTreeBuilder::Count(size_t line) {
+absl::Status SourceTreeBuilder::CountValue(size_t line) {
   return ++values_ <= kSourceValuesMax ? absl::OkStatus() : TooManyValues(line);
 }
 
 absl::Status SourceTreeBuilder::Open(SourceNode::Kind kind, size_t line) {
-  if (expects_name()) return FlawInLine(line, "a name must be a text");
+  if (expects_name()) return ErrorAtLine(line, "a name must be a text");
   if (open_.size() == kSourceDepthMax) return TooDeep(line);
   open_.push_back({.kind = kind, .line = line, .depth = 1});
   return absl::OkStatus();
@@ -169,10 +170,10 @@ absl::Status SourceTreeBuilder::Merge(SourceNode* map) {
   }
   std::erase_if(map->members, [](const SourceNode::Member& member) { return member.merges; });
   for (const SourceNode::Ref& other : merged) {
-    if (other->kind != NodeKind::kMap) return FlawInLine(map->line, "<< can only merge maps");
+    if (other->kind != NodeKind::kMap) return ErrorAtLine(map->line, "<< can only merge maps");
     for (const SourceNode::Member& member : other->members) {
       values_ += member.name.size() / 64;  // This also limits copies of long names.
-      if (absl::Status status = Count(map->line); !status.ok()) return status;
+      if (absl::Status status = CountValue(map->line); !status.ok()) return status;
       if (lines.try_emplace(member.name, member.line).second) map->members.push_back(member);
     }
   }
@@ -184,7 +185,7 @@ bool SourceTreeBuilder::expects_name() const {
   return open_.back().members.empty() || open_.back().members.back().value != nullptr;
 }
 
-void SourceTreeBuilder::Name(std::string name, size_t line, bool merges) {
+void SourceTreeBuilder::AddName(std::string name, size_t line, bool merges) {
   open_.back().members.push_back({.name = std::move(name), .line = line, .merges = merges});
 }
 
@@ -196,18 +197,18 @@ absl::Status SourceTreeBuilder::AddScalar(SourceNode::Kind kind, std::string tex
 absl::Status SourceTreeBuilder::Add(SourceNode::Ref node) {
   last_ = std::move(node);
   if (open_.empty()) return absl::OkStatus();
-  if (expects_name()) return FlawInLine(last_->line, "a name must be a text");
+  if (expects_name()) return ErrorAtLine(last_->line, "a name must be a text");
   SourceNode& parent = open_.back();
   parent.depth = std::max(parent.depth, last_->depth + 1);
   if (parent.depth > kSourceDepthMax) return TooDeep(parent.line);
-  if (parent.kind == NodeKind::kList) Name("", last_->line);
+  if (parent.kind == NodeKind::kList) AddName("", last_->line);
   parent.members.back().value = last_;
-  return Count(last_->line);
+  return CountValue(last_->line);
 }
 
 absl::StatusOr<FileValues> FlattenTree(const SourceNode& root) {
   if (root.kind != NodeKind::kMap) {
-    return FlawInLine(root.line, "the file must be a map of names to values");
+    return ErrorAtLine(root.line, "the file must be a map of names to values");
   }
   Flattener flattener;
   if (absl::Status status = flattener.AddMap(root, ""); !status.ok()) return status;

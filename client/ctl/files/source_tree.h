@@ -14,7 +14,7 @@
 namespace holdfast::ctl {
 
 // Returns InvalidArgument with the message "line N: WHAT".
-absl::Status FlawInLine(size_t line, std::string_view what);
+absl::Status ErrorAtLine(size_t line, std::string_view what);
 
 struct SourceNode {
   // A literal is a JSON number, true, false or null. It gets no quotes when a list is written as
@@ -46,7 +46,7 @@ class SourceTreeBuilder {
   // Returns whether a map is open and the next event must be a name.
   bool expects_name() const;
   // Starts a member of the open map. The next node that is added becomes its value.
-  void Name(std::string name, size_t line, bool merges = false);
+  void AddName(std::string name, size_t line, bool merges = false);
   absl::Status AddScalar(SourceNode::Kind kind, std::string text, size_t line);
   absl::Status Add(SourceNode::Ref node);
 
@@ -56,7 +56,7 @@ class SourceTreeBuilder {
 
  private:
   absl::Status Merge(SourceNode* map);
-  absl::Status Count(size_t line);
+  absl::Status CountValue(size_t line);
 
   std::vector<SourceNode> open_;
   SourceNode::Ref last_;

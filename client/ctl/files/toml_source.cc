@@ -43,9 +43,9 @@ absl::Status CheckTomlSize(std::string_view text) {
     dots = next == '.' ? dots + 1 : next == '=' || next == ',' || next == '\n' ? 0 : dots;
     values += next == '=' || next == ',' || next == '[' || next == '.' ? 1 : 0;
     if (dots >= kSourceDepthMax || values > 2 * kSourceValuesMax) {
-      return FlawInLine(line, fmt::format("the file is nested more than {} levels deep, or has "
-                                          "more than {} values",
-                                          kSourceDepthMax, kSourceValuesMax));
+      return ErrorAtLine(line, fmt::format("the file is nested more than {} levels deep, or has "
+                                           "more than {} values",
+                                           kSourceDepthMax, kSourceValuesMax));
     }
     const std::string_view piece = text.substr(0, std::max<size_t>(LengthOfTomlText(text), 1));
     line += std::ranges::count(piece, '\n');
@@ -78,7 +78,7 @@ absl::Status AddTomlNode(const toml::node& node, SourceTreeBuilder* tree) {
   if (const toml::table* const table = node.as_table()) {
     for (const auto& [name, value] : *table) {
       if (!status.ok()) return status;
-      tree->Name(std::string(name.str()), name.source().begin.line);
+      tree->AddName(std::string(name.str()), name.source().begin.line);
       status = AddTomlNode(value, tree);
     }
   } else {
@@ -99,8 +99,8 @@ absl::StatusOr<SourceNode::Ref> ParseTomlTree(std::string_view text) {
   try {
     status = AddTomlNode(toml::parse(text), &tree);
   } catch (const toml::parse_error& error) {
-    status = FlawInLine(error.source().begin.line,
-                        "it is not TOML: " + base::Legible(error.description()));
+    status = ErrorAtLine(error.source().begin.line,
+                         "it is not TOML: " + base::EscapeForMessage(error.description()));
   }
   if (!status.ok()) return status;
   return tree.last();

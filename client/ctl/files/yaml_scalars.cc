@@ -25,13 +25,13 @@ std::optional<std::string> DecimalOfDigits(std::string_view digits, size_t radix
   return std::string(reversed.rbegin(), reversed.rend());
 }
 
-std::string_view TakeDecimalDigits(std::string_view* text) {
+std::string_view ConsumeDecimalDigits(std::string_view* text) {
   const std::string_view digits = text->substr(0, text->find_first_not_of("0123456789"));
   text->remove_prefix(digits.size());
   return digits;
 }
 
-bool TakeOneOf(std::string_view* text, std::string_view characters) {
+bool ConsumeOneOf(std::string_view* text, std::string_view characters) {
   if (text->empty() || characters.find(text->front()) == std::string_view::npos) return false;
   text->remove_prefix(1);
   return true;
@@ -40,15 +40,15 @@ bool TakeOneOf(std::string_view* text, std::string_view characters) {
 // Unlike JSON, YAML allows a plus sign, leading zeros, and a point with digits on only one side.
 std::optional<std::string> JsonOfDecimal(std::string_view text) {
   std::string json = text.starts_with('-') ? "-" : "";
-  TakeOneOf(&text, "+-");
-  std::string_view whole = TakeDecimalDigits(&text);
-  const bool has_point = TakeOneOf(&text, ".");
-  const std::string_view fraction = TakeDecimalDigits(&text);
+  ConsumeOneOf(&text, "+-");
+  std::string_view whole = ConsumeDecimalDigits(&text);
+  const bool has_point = ConsumeOneOf(&text, ".");
+  const std::string_view fraction = ConsumeDecimalDigits(&text);
   if (whole.empty() && fraction.empty()) return std::nullopt;
   const std::string_view exponent = text;
-  if (TakeOneOf(&text, "eE")) {
-    TakeOneOf(&text, "+-");
-    if (TakeDecimalDigits(&text).empty()) return std::nullopt;
+  if (ConsumeOneOf(&text, "eE")) {
+    ConsumeOneOf(&text, "+-");
+    if (ConsumeDecimalDigits(&text).empty()) return std::nullopt;
   }
   if (!text.empty()) return std::nullopt;
   whole.remove_prefix(std::min(whole.find_first_not_of('0'), whole.size()));

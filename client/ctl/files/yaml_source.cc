@@ -30,16 +30,16 @@ class YamlTreeReader {
  public:
   explicit YamlTreeReader(int document) : documents_(document) {}
 
-  absl::Status Take(const yaml_event_t& event) {
+  absl::Status HandleEvent(const yaml_event_t& event) {
     line_ = event.start_mark.line + 1;
     if (event.type == YAML_DOCUMENT_START_EVENT) documents_.Begin();
     if (event.type == YAML_STREAM_END_EVENT) return documents_.CheckFound();
     if (!documents_.IsWanted()) return Skip(event.type);
     switch (event.type) {
       case YAML_SCALAR_EVENT:
-        return TakeScalar(event);
+        return HandleScalar(event);
       case YAML_ALIAS_EVENT:
-        return TakeAlias(TextOfYaml(event.data.alias.anchor));
+        return HandleAlias(TextOfYaml(event.data.alias.anchor));
       case YAML_MAPPING_START_EVENT:
         return Open(SourceNode::Kind::kMap, event.data.mapping_start.anchor,
                     event.data.mapping_start.tag);
@@ -63,17 +63,18 @@ class YamlTreeReader {
     if (type == YAML_MAPPING_START_EVENT || type == YAML_SEQUENCE_START_EVENT) ++skipped_depth_;
     if (type == YAML_MAPPING_END_EVENT || type == YAML_SEQUENCE_END_EVENT) --skipped_depth_;
     if (skipped_depth_ <= kSourceDepthMax) return absl::OkStatus();
-    return FlawInLine(line_, fmt::format("it is nested more than {} levels deep", kSourceDepthMax));
+    return ErrorAtLine(line_,
+                       fmt::format("it is nested more than {} levels deep", kSourceDepthMax));
   }
 
   absl::Status CheckStart(std::string_view tag) const {
     if (absl::Status status = documents_.CheckChosen(line_); !status.ok()) return status;
     if (tag.empty() || tag == "!" || tag.starts_with("tag:yaml.org,2002:")) return absl::OkStatus();
     // The message omits the tag, which may be a password that lacks its quotes.
-    return FlawInLine(line_, "a value begins with !, which is an unknown tag: quote it");
+    return ErrorAtLine(line_, "a value begins with !, which is an unknown tag: quote it");
   }
 
-  absl::Status Anchored(std::string_view anchor, absl::Status added) {
+  absl::Status RecordAnchor(std::string_view anchor, absl::Status added) {
     if (!anchor.empty()) anchors_[std::string(anchor)] = tree_.last();
     return added;
   }
@@ -87,16 +88,16 @@ class YamlTreeReader {
   absl::Status Close() {
     const std::string anchor = std::move(open_anchors_.back());
     open_anchors_.pop_back();
-    return Anchored(anchor, tree_.Close());
+    return RecordAnchor(anchor, tree_.Close());
   }
 
-  absl::Status TakeAlias(std::string_view anchor) {
+  absl::Status HandleAlias(std::string_view anchor) {
     const auto found = anchors_.find(anchor);
     if (found != anchors_.end()) return tree_.Add(found->second);
-    return FlawInLine(line_, "a value begins with *, but names no earlier value: quote it");
+    return ErrorAtLine(line_, "a value begins with *, but names no earlier value: quote it");
   }
 
-  absl::Status TakeScalar(const yaml_event_t& event) {
+  absl::Status HandleScalar(const yaml_event_t& event) {
     const auto& scalar = event.data.scalar;
     std::string text(reinterpret_cast<const char*>(scalar.value), scalar.length);
     const std::string_view tag = TextOfYaml(scalar.tag);
@@ -106,16 +107,16 @@ class YamlTreeReader {
     if (absl::Status status = CheckStart(tag); !status.ok()) return status;
     if (const absl::Status status = CheckUnquotedText(plain ? text : "", /*is_yaml=*/true);
         !status.ok()) {
-      return FlawInLine(line_, base::Message(status));
+      return ErrorAtLine(line_, base::Message(status));
     }
     if (tree_.expects_name()) {
       const bool merges = plain && text == "<<";
-      tree_.Name(std::move(text), line_, merges);
+      tree_.AddName(std::move(text), line_, merges);
       return absl::OkStatus();
     }
     if (tag == "tag:yaml.org,2002:binary" &&
         !absl::Base64Unescape(absl::StrReplaceAll(text, {{"\n", ""}, {" ", ""}}), &text)) {
-      return FlawInLine(line_, "the binary value is not base64");
+      return ErrorAtLine(line_, "the binary value is not base64");
     }
     const bool has_type = plain || tag.ends_with(":int") || tag.ends_with(":float") ||
                           tag.ends_with(":bool") || tag.ends_with(":null");
@@ -123,7 +124,7 @@ class YamlTreeReader {
     const auto kind = json.empty() ? SourceNode::Kind::kString : SourceNode::Kind::kLiteral;
     const auto node = std::make_shared<SourceNode>(
         SourceNode{.kind = kind, .line = line_, .text = std::move(text), .json = std::move(json)});
-    return Anchored(TextOfYaml(scalar.anchor), tree_.Add(node));
+    return RecordAnchor(TextOfYaml(scalar.anchor), tree_.Add(node));
   }
 
   SourceTreeBuilder tree_;
@@ -134,7 +135,7 @@ class YamlTreeReader {
   size_t line_ = 0;
 };
 
-absl::Status FlawOfYaml(const yaml_parser_t& parser, std::string_view text) {
+absl::Status YamlParseError(const yaml_parser_t& parser, std::string_view text) {
   const std::string_view context = parser.context != nullptr ? parser.context : "";
   std::string_view problem = parser.problem != nullptr ? parser.problem : "out of memory";
   size_t line = parser.problem_mark.line;
@@ -150,7 +151,7 @@ absl::Status FlawOfYaml(const yaml_parser_t& parser, std::string_view text) {
     line = parser.context_mark.line;
     problem = "a name needs a colon and a space after it";
   }
-  return FlawInLine(line + 1, fmt::format("it is not YAML: {}", problem));
+  return ErrorAtLine(line + 1, fmt::format("it is not YAML: {}", problem));
 }
 
 }  // namespace
@@ -163,9 +164,9 @@ absl::StatusOr<SourceNode::Ref> ParseYamlTree(std::string_view text, int documen
                                text.size());
   for (YamlTreeReader reader(document);;) {
     yaml_event_t event;
-    if (yaml_parser_parse(&parser, &event) == 0) return FlawOfYaml(parser, text);
+    if (yaml_parser_parse(&parser, &event) == 0) return YamlParseError(parser, text);
     const absl::Cleanup end_event = [&event] { yaml_event_delete(&event); };
-    if (absl::Status status = reader.Take(event); !status.ok()) return status;
+    if (absl::Status status = reader.HandleEvent(event); !status.ok()) return status;
     if (event.type == YAML_STREAM_END_EVENT) return reader.root();
   }
 }

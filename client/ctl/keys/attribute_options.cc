@@ -23,7 +23,7 @@ absl::Duration TtlOption(const std::string& text) {
   if (ttl >= absl::Seconds(1) && ttl <= absl::Seconds(protocol::kTtlSecondsMax)) return ttl;
   throw CLI::ValidationError(
       "--ttl", fmt::format("'{}' is not a duration from 1s to 100 years, such as 90, 15m or 24h",
-                           base::Legible(text)));
+                           base::EscapeForMessage(text)));
 }
 
 int64_t ExpiresOption(const std::string& text) {
@@ -40,7 +40,7 @@ int64_t ExpiresOption(const std::string& text) {
   throw CLI::ValidationError(
       "--expires",
       fmt::format("'{}' is not a future time, in Unix seconds or such as 2030-01-31T12:00:00Z",
-                  base::Legible(text)));
+                  base::EscapeForMessage(text)));
 }
 
 }  // namespace

@@ -230,7 +230,7 @@ bool Watcher::OnResponse(const WatchResponse& response, Marks* marks) {
                         "keys again, and watch from the revision of that response",
                         next_, response.compact_revision()))
                   : WhyCanceled(response);
-    failed_ = !WantsLogin(status_) && !CannotJudge(status_);
+    failed_ = !NeedsNewLogin(status_) && !IsAuthDataStale(status_);
     return false;
   }
   if (response.events_size() > 0) {
@@ -295,7 +295,7 @@ ExitCode Watch(const Common& common, const WatchArgs& args, Io io) {
       watcher.StopTellingAges();
       io.err << "holdfastctl: no endpoint serves the watch: " << base::Message(watcher.status())
              << "\n";
-      return IsRefusal(watcher.status()) ? kRefused : kUnavailable;
+      return IsAccessDenied(watcher.status()) ? kRefused : kUnavailable;
     }
     std::this_thread::sleep_for(kReconnect);
   }

@@ -21,7 +21,7 @@ using etcdserverpb::AlarmRequest;
 using etcdserverpb::AlarmResponse;
 
 // Prints an error from SendOnce, where Aborted means an unknown outcome, and returns the exit code.
-ExitCode ComplainOfChange(const absl::Status& status, Io io) {
+ExitCode ReportMaintenanceError(const absl::Status& status, Io io) {
   if (!absl::IsAborted(status)) return Complain(status, io.err);
   io.err << "holdfastctl: " << base::Message(status)
          << ": the outcome is unknown, and the command may safely be repeated\n";
@@ -64,7 +64,7 @@ ExitCode RunAlarms(const Common& common, bool disarm, Io io) {
   }
   PrintAlarms(common, shown, disarm, io);
   if (status.ok()) return kOk;
-  return ComplainOfChange(
+  return ReportMaintenanceError(
       absl::IsUnavailable(status) ? absl::AbortedError(status.message()) : status, io);
 }
 
@@ -94,10 +94,10 @@ ExitCode CompactHistory(const Common& common, const MaintenanceArgs& args, Io io
     etcdserverpb::CompactionResponse response;
     return etcdserverpb::KV::NewStub(channel)->Compact(context, request, &response);
   };
-  const absl::Status status = SendOnce(common, common.endpoints, compact, args.work);
+  const absl::Status status = SendOnce(common, common.endpoints, compact, args.call_timeout);
   // The history is already compacted that far, perhaps by a member that was short of space.
   const bool done_before = base::Message(status).ends_with("has been compacted");
-  if (!status.ok() && !done_before) return ComplainOfChange(status, io);
+  if (!status.ok() && !done_before) return ReportMaintenanceError(status, io);
   io.out << (common.json ? nlohmann::json({{"revision", request.revision()}}).dump()
                          : fmt::format("compacted revision {}", request.revision()))
          << "\n";
@@ -112,10 +112,10 @@ ExitCode DefragmentMembers(const Common& common, const MaintenanceArgs& args, Io
   ExitCode worst = kOk;
   nlohmann::json list = nlohmann::json::array();
   for (const std::string& endpoint : common.endpoints) {
-    const absl::Status status = SendOnce(common, {endpoint}, defragment, args.work);
+    const absl::Status status = SendOnce(common, {endpoint}, defragment, args.call_timeout);
     list.push_back({{"endpoint", endpoint}, {"done", status.ok()}});
     if (!status.ok()) {
-      worst = std::max(worst, ComplainOfChange(About(endpoint, status), io));
+      worst = std::max(worst, ReportMaintenanceError(About(endpoint, status), io));
     } else if (!common.json) {
       io.out << "defragmented " << endpoint << "\n" << std::flush;
     }

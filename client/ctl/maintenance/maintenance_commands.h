@@ -11,9 +11,9 @@ namespace holdfast::ctl {
 
 struct MaintenanceArgs {
   int64_t revision = 0;  // For compact: the oldest revision to keep.
-  bool all = false;  // For compact: keep only the newest revision.
+  bool all = false;      // For compact: keep only the newest revision.
   // How long a member may work on a compaction or a defragmentation.
-  absl::Duration work = absl::Minutes(30);
+  absl::Duration call_timeout = absl::Minutes(30);
 };
 
 ExitCode ListAlarms(const Common& common, Io io);

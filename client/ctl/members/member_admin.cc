@@ -90,7 +90,7 @@ absl::StatusOr<Leader> FindLeader(const Common& common) {
   }
   if (leader.id == 0) {
     for (const EndpointStatus& one : all) {
-      if (IsRefusal(one.status.status())) return one.status.status();
+      if (IsAccessDenied(one.status.status())) return one.status.status();
       const std::string_view said = base::Message(one.status.status());
       if (internal::IsFailedHandshake(said)) {
         return absl::UnavailableError(fmt::format("{}: {}", one.endpoint, said));

@@ -26,7 +26,8 @@ v1::OverviewResponse OverviewAt(const std::string& text, const Common& common) {
 }
 
 std::string ShownName(const v1::MemberOverview& member) {
-  return member.name().empty() ? fmt::format("{:x}", member.id()) : base::Legible(member.name());
+  return member.name().empty() ? fmt::format("{:x}", member.id())
+                               : base::EscapeForMessage(member.name());
 }
 
 double InMilliseconds(const v1::RoundTrip& trip) {
@@ -35,7 +36,7 @@ double InMilliseconds(const v1::RoundTrip& trip) {
 
 }  // namespace
 
-v1::OverviewResponse AskOverview(const Common& common) {
+v1::OverviewResponse FetchOverview(const Common& common) {
   std::vector<std::future<v1::OverviewResponse>> asked;
   asked.reserve(common.endpoints.size());
   for (const std::string& endpoint : common.endpoints) {
@@ -56,7 +57,8 @@ std::string SitesText(const v1::OverviewResponse& overview) {
   for (const v1::MemberOverview& from : members) {
     rows.front().push_back("TO " + ShownName(from));
     const std::string& site = from.state().site();
-    std::vector<std::string> row = {ShownName(from), site.empty() ? "-" : base::Legible(site)};
+    std::vector<std::string> row = {ShownName(from),
+                                    site.empty() ? "-" : base::EscapeForMessage(site)};
     const auto& trips = from.state().round_trips();
     for (const v1::MemberOverview& to : members) {
       const auto trip = std::ranges::find(trips, to.id(), &v1::RoundTrip::member_id);

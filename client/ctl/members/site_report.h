@@ -14,7 +14,7 @@ namespace holdfast::ctl {
 
 // Asks all endpoints concurrently for their overview of the cluster, and returns the first one in
 // the order of the endpoints. The result is empty if no endpoint has one, as with etcd.
-v1::OverviewResponse AskOverview(const Common& common);
+v1::OverviewResponse FetchOverview(const Common& common);
 
 // Returns the table that follows the status. It is empty unless a member has a site, because
 // scripts that do not know about sites read every line as an endpoint.

@@ -40,7 +40,7 @@ constexpr uint64_t kBoltPageBytesMax = uint64_t{16} << 20;
 constexpr uint64_t kBoltEntryBytesMax = uint64_t{128} << 20;
 constexpr int kBoltDepthMax = 64;
 
-absl::Status BoltDamage(std::string_view what) {
+absl::Status BoltCorruptionError(std::string_view what) {
   return absl::DataLossError(
       fmt::format("it is corrupt or truncated ({}): save a new snapshot", what));
 }
@@ -57,7 +57,7 @@ absl::StatusOr<std::string> BytesAt(int fd, uint64_t at, uint64_t size) {
     const ssize_t n = pread(fd, &bytes[got], size - got, static_cast<off_t>(at + got));
     if (n < 0 && errno == EINTR) continue;
     if (n < 0) return absl::InternalError(fmt::format("cannot read it: {}", std::strerror(errno)));
-    if (n == 0) return BoltDamage("it ends within a page");
+    if (n == 0) return BoltCorruptionError("it ends within a page");
     got += static_cast<uint64_t>(n);
   }
   return bytes;
@@ -87,7 +87,7 @@ absl::StatusOr<BoltMeta> MetaAt(int fd, uint64_t page_at) {
                          LittleEndian(*bytes, 40, 8), LittleEndian(*bytes, 48, 8)};
   if (sum != LittleEndian(*bytes, kMetaBytes, 8) || meta.page_bytes < kBoltPageBytesMin ||
       meta.page_bytes > kBoltPageBytesMax || (page_at != 0 && page_at != meta.page_bytes)) {
-    return BoltDamage("no meta page is intact");
+    return BoltCorruptionError("no meta page is intact");
   }
   if (LittleEndian(*bytes, 4, 4) != kBoltVersion) {
     return absl::FailedPreconditionError(
@@ -111,7 +111,7 @@ absl::Status CheckBoltEnd(int fd, uint64_t size) {
   constexpr uint64_t kChunk = uint64_t{1} << 20;
   if (size % kBoltPageBytesMin == 0) return absl::OkStatus();
   if (size % kBoltPageBytesMin != protocol::kBackupHashBytes) {
-    return BoltDamage("it ends neither with a page nor with a SHA-256");
+    return BoltCorruptionError("it ends neither with a page nor with a SHA-256");
   }
   size -= protocol::kBackupHashBytes;
   Sha256 hash;
@@ -120,15 +120,15 @@ absl::Status CheckBoltEnd(int fd, uint64_t size) {
     if (!chunk.ok()) return chunk.status();
     hash.Add(*chunk);
   }
-  const auto told = BytesAt(fd, size, protocol::kBackupHashBytes);
-  if (!told.ok() || *told == hash.Finish()) return told.status();
-  return BoltDamage("its SHA-256 does not match the checksum at its end");
+  const auto stored_hash = BytesAt(fd, size, protocol::kBackupHashBytes);
+  if (!stored_hash.ok() || *stored_hash == hash.Finish()) return stored_hash.status();
+  return BoltCorruptionError("its SHA-256 does not match the checksum at its end");
 }
 
 }  // namespace
 
 // Traverses one B+ tree once.
-class BoltFile::Walk {
+class BoltFile::TreeWalker {
  public:
   struct Span {
     uint64_t at = 0;
@@ -136,11 +136,11 @@ class BoltFile::Walk {
   };
   using Found = std::function<absl::Status(const std::string& key, Span value, bool is_bucket)>;
 
-  Walk(const BoltFile& file, Found found)
+  TreeWalker(const BoltFile& file, Found found)
       : file_(file), found_(std::move(found)), unvisited_(file.pages_) {}
 
   absl::Status Bucket(Span value) {
-    if (value.size < kBucketHeadBytes) return BoltDamage("a bucket has no header");
+    if (value.size < kBucketHeadBytes) return BoltCorruptionError("a bucket has no header");
     const auto head = BytesAt(file_.fd_, value.at, kBucketHeadBytes);
     if (!head.ok()) return head.status();
     const uint64_t root = LittleEndian(*head, 0, 8);
@@ -149,14 +149,15 @@ class BoltFile::Walk {
   }
 
   absl::Status Page(uint64_t id, int depth) {
-    if (id >= file_.pages_) return BoltDamage("a page is beyond the end of the file");
+    if (id >= file_.pages_) return BoltCorruptionError("a page is beyond the end of the file");
     const auto head = BytesAt(file_.fd_, id * file_.page_bytes_, kPageHeadBytes);
     if (!head.ok()) return head.status();
     const uint64_t pages = 1 + LittleEndian(*head, 12, 4);
     if (LittleEndian(*head, 0, 8) != id || pages > file_.pages_ - id) {
-      return BoltDamage(fmt::format("the header of page {} is wrong", id));
+      return BoltCorruptionError(fmt::format("the header of page {} is wrong", id));
     }
-    if (depth > kBoltDepthMax || pages > unvisited_) return BoltDamage("its pages form a cycle");
+    if (depth > kBoltDepthMax || pages > unvisited_)
+      return BoltCorruptionError("its pages form a cycle");
     unvisited_ -= pages;
     return Elements({id * file_.page_bytes_, pages * file_.page_bytes_}, depth);
   }
@@ -168,7 +169,7 @@ class BoltFile::Walk {
     const uint64_t kind = LittleEndian(*head, 8, 2);
     const uint64_t end = kPageHeadBytes + LittleEndian(*head, 10, 2) * kElementBytes;
     if ((kind != kBranchPage && kind != kLeafPage) || end > page.size) {
-      return BoltDamage("a page of a bucket is neither branch nor leaf");
+      return BoltCorruptionError("a page of a bucket is neither branch nor leaf");
     }
     Span rest = {page.at + end, page.size - end};
     for (uint64_t at = page.at + kPageHeadBytes; at < page.at + end; at += kElementBytes) {
@@ -187,12 +188,12 @@ class BoltFile::Walk {
     const Span value = {key.at + key.size, LittleEndian(element, 12, 4)};
     const uint64_t end = value.at + value.size;
     if (key.at < rest->at || end - rest->at > rest->size || end - key.at > kBoltEntryBytesMax) {
-      return BoltDamage("an entry does not fit into its page");
+      return BoltCorruptionError("an entry does not fit into its page");
     }
     *rest = {end, rest->at + rest->size - end};
     auto name = BytesAt(file_.fd_, key.at, key.size);
     if (!name.ok()) return name.status();
-    if (*name <= last_key_) return BoltDamage("its keys are out of order");
+    if (*name <= last_key_) return BoltCorruptionError("its keys are out of order");
     last_key_ = *std::move(name);
     return found_(last_key_, value, (LittleEndian(element, 0, 4) & kBucketElement) != 0);
   }
@@ -212,7 +213,7 @@ absl::StatusOr<BoltFile> BoltFile::Open(int fd) {
   const absl::StatusOr<BoltMeta> meta = NewestMeta(fd);
   if (!meta.ok()) return meta.status();
   if (meta->pages > size / meta->page_bytes) {
-    return BoltDamage(
+    return BoltCorruptionError(
         fmt::format("it has {} of its {} pages", size / meta->page_bytes, meta->pages));
   }
   if (absl::Status status = CheckBoltEnd(fd, size); !status.ok()) return status;
@@ -225,14 +226,14 @@ absl::StatusOr<BoltFile> BoltFile::Open(int fd) {
 }
 
 absl::Status BoltFile::ForEach(std::string_view bucket, const Visit& visit) const {
-  std::optional<Walk::Span> found;
-  Walk top(*this, [&](const std::string& key, Walk::Span value, bool is_bucket) {
+  std::optional<TreeWalker::Span> found;
+  TreeWalker top(*this, [&](const std::string& key, TreeWalker::Span value, bool is_bucket) {
     if (is_bucket && key == bucket) found = value;
     return absl::OkStatus();
   });
   if (absl::Status status = top.Page(root_, 0); !status.ok()) return status;
   if (!found.has_value()) return absl::NotFoundError(fmt::format("it has no bucket {}", bucket));
-  Walk inside(*this, [&](const std::string& key, Walk::Span value, bool is_bucket) {
+  TreeWalker inside(*this, [&](const std::string& key, TreeWalker::Span value, bool is_bucket) {
     if (is_bucket) return absl::OkStatus();
     const auto bytes = BytesAt(fd_, value.at, value.size);
     return bytes.ok() ? visit(key, *bytes) : bytes.status();

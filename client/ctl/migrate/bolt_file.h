@@ -36,7 +36,7 @@ class BoltFile {
   absl::Status ForEach(std::string_view bucket, const Visit& visit) const;
 
  private:
-  class Walk;
+  class TreeWalker;
   BoltFile() = default;
 
   int fd_ = -1;

@@ -44,7 +44,8 @@ absl::Status BadRecord() {
       "it is corrupt (a user or role record cannot be parsed): save a new snapshot");
 }
 
-absl::Status TakeUser(EtcdSnapshot* out, const std::string& name, const std::string& value) {
+absl::Status ReadEtcdUserRecord(EtcdSnapshot* out, const std::string& name,
+                                const std::string& value) {
   UnknownFieldSet record;
   if (!ParseRecord(name, value, &record)) return BadRecord();
   UserSet::User& user = out->set.users[name];
@@ -58,7 +59,8 @@ absl::Status TakeUser(EtcdSnapshot* out, const std::string& name, const std::str
   return absl::OkStatus();
 }
 
-absl::Status TakeRole(EtcdSnapshot* out, const std::string& name, const std::string& value) {
+absl::Status ReadEtcdRoleRecord(EtcdSnapshot* out, const std::string& name,
+                                const std::string& value) {
   UnknownFieldSet record;
   if (!ParseRecord(name, value, &record)) return BadRecord();
   etcdserverpb::AuthRoleGetResponse role;
@@ -69,7 +71,8 @@ absl::Status TakeRole(EtcdSnapshot* out, const std::string& name, const std::str
   return absl::OkStatus();
 }
 
-absl::Status TakeState(EtcdSnapshot* out, const std::string& key, const std::string& value) {
+absl::Status ReadEtcdAuthRecord(EtcdSnapshot* out, const std::string& key,
+                                const std::string& value) {
   if (key == "authEnabled") out->set.enabled = value == "\x01";
   if (key == "authRevision") {
     if (value.size() != sizeof(uint64_t)) return BadRecord();
@@ -78,7 +81,7 @@ absl::Status TakeState(EtcdSnapshot* out, const std::string& key, const std::str
   return absl::OkStatus();
 }
 
-absl::Status TakeMember(EtcdSnapshot* out, const std::string& id, const std::string&) {
+absl::Status ReadEtcdMemberRecord(EtcdSnapshot* out, const std::string& id, const std::string&) {
   out->members.insert(id);
   return absl::OkStatus();
 }
@@ -89,21 +92,21 @@ absl::StatusOr<EtcdSnapshot> ReadEtcdSnapshot(int fd) {
   const auto file = BoltFile::Open(fd);
   if (!file.ok()) return file.status();
   EtcdSnapshot snapshot;
-  for (const auto& [bucket, take] :
-       {std::pair("auth", &TakeState), std::pair("authRoles", &TakeRole),
-        std::pair("authUsers", &TakeUser), std::pair("members", &TakeMember)}) {
-    absl::Status status = file->ForEach(bucket, std::bind_front(take, &snapshot));
+  for (const auto& [bucket, read_record] :
+       {std::pair("auth", &ReadEtcdAuthRecord), std::pair("authRoles", &ReadEtcdRoleRecord),
+        std::pair("authUsers", &ReadEtcdUserRecord), std::pair("members", &ReadEtcdMemberRecord)}) {
+    absl::Status status = file->ForEach(bucket, std::bind_front(read_record, &snapshot));
     if (absl::IsNotFound(status)) return About("it is a bbolt file, but not etcd's", status);
     if (!status.ok()) return status;
   }
   return snapshot;
 }
 
-UserSet::Role EtcdRole(const std::string& name, const etcdserverpb::AuthRoleGetResponse& told) {
+UserSet::Role EtcdRole(const std::string& name, const etcdserverpb::AuthRoleGetResponse& response) {
   using etcdserverpb::Permission;
   UserSet::Role role;
   if (name == kRootName) return role;
-  for (const Permission& one : told.perm()) {
+  for (const Permission& one : response.perm()) {
     // etcd may hold the same range twice, and then both permissions apply.
     UserSet::Access& access = role.permissions[{one.key(), one.range_end()}];
     access.read |= one.permtype() == Permission::READ || one.permtype() == Permission::READWRITE;

@@ -22,6 +22,6 @@ struct EtcdSnapshot {
 absl::StatusOr<EtcdSnapshot> ReadEtcdSnapshot(int fd);
 
 // Converts the permissions of an etcd role. The role root gets none, because it may do everything.
-UserSet::Role EtcdRole(const std::string& name, const etcdserverpb::AuthRoleGetResponse& told);
+UserSet::Role EtcdRole(const std::string& name, const etcdserverpb::AuthRoleGetResponse& response);
 
 }  // namespace holdfast::ctl

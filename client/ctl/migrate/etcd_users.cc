@@ -55,7 +55,7 @@ absl::StatusOr<EtcdSnapshot> Download(SnapshotStream& stream) {
 absl::StatusOr<EtcdSnapshot> FetchEtcdSnapshot(const Remote& etcd) {
   absl::StatusOr<EtcdSnapshot> snapshot;
   const absl::Status status =
-      TakeCurrentSnapshot(etcd, SnapshotOf::kEverything, [&](SnapshotStream& stream) {
+      TakeCurrentSnapshot(etcd, SnapshotContent::kEverything, [&](SnapshotStream& stream) {
         snapshot = Download(stream);
         return snapshot.status();
       });
@@ -65,8 +65,8 @@ absl::StatusOr<EtcdSnapshot> FetchEtcdSnapshot(const Remote& etcd) {
 
 // Returns all that the API reveals, which excludes the hashes and the no-password option. Sets
 // `member` to the id of the member that responded.
-absl::StatusOr<UserSet> AskForUsers(Remote& etcd, uint64_t* member) {
-  const auto enabled = AsksForLogins(etcd);
+absl::StatusOr<UserSet> FetchUsersFromApi(Remote& etcd, uint64_t* member) {
+  const auto enabled = RequiresLogin(etcd);
   if (!enabled.ok()) return enabled.status();
   etcdserverpb::AuthUserListResponse users;
   etcdserverpb::AuthRoleListResponse roles;
@@ -77,21 +77,21 @@ absl::StatusOr<UserSet> AskForUsers(Remote& etcd, uint64_t* member) {
   UserSet set = {.enabled = *enabled};
   for (const std::string& name : users.users()) set.users.try_emplace(name);
   for (const std::string& name : roles.roles()) set.roles.try_emplace(name);
-  status = InParallel(set.users, kCallsAtOnce, [&etcd](auto& user) {
+  status = InParallel(set.users, kConcurrentAuthCalls, [&etcd](auto& user) {
     etcdserverpb::AuthUserGetRequest request;
     request.set_name(user.first);
-    etcdserverpb::AuthUserGetResponse told;
-    absl::Status said = etcd.Call(&EtcdAuth::UserGet, request, &told);
-    user.second.roles.insert(told.roles().begin(), told.roles().end());
-    return said;
+    etcdserverpb::AuthUserGetResponse reported;
+    absl::Status rpc_status = etcd.Call(&EtcdAuth::UserGet, request, &reported);
+    user.second.roles.insert(reported.roles().begin(), reported.roles().end());
+    return rpc_status;
   });
-  status.Update(InParallel(set.roles, kCallsAtOnce, [&etcd](auto& role) {
+  status.Update(InParallel(set.roles, kConcurrentAuthCalls, [&etcd](auto& role) {
     etcdserverpb::AuthRoleGetRequest request;
     request.set_role(role.first);
-    etcdserverpb::AuthRoleGetResponse told;
-    absl::Status said = etcd.Call(&EtcdAuth::RoleGet, request, &told);
-    role.second = EtcdRole(role.first, told);
-    return said;
+    etcdserverpb::AuthRoleGetResponse reported;
+    absl::Status rpc_status = etcd.Call(&EtcdAuth::RoleGet, request, &reported);
+    role.second = EtcdRole(role.first, reported);
+    return rpc_status;
   }));
   if (!status.ok()) return status;
   return set;
@@ -104,16 +104,17 @@ UserSet WithoutPasswords(UserSet set) {
 
 }  // namespace
 
-absl::StatusOr<bool> AsksForLogins(Remote& remote) {
+absl::StatusOr<bool> RequiresLogin(Remote& remote) {
   const auto state = remote.AuthStatus();
   if (state.ok()) return state->enabled;
-  if (remote.token() != nullptr || IsRefusal(state.status())) return true;
+  if (remote.token() != nullptr || IsAccessDenied(state.status())) return true;
   if (!absl::IsUnimplemented(state.status())) return state.status();
   // etcd 3.4 reveals whether auth is on only in response to a login.
   etcdserverpb::AuthenticateResponse none;
-  absl::Status said = remote.Call(&EtcdAuth::Authenticate, {}, &none);
-  if (absl::IsUnavailable(said)) return said;
-  return !absl::IsUnimplemented(said) && !base::Message(said).ends_with("is not enabled");
+  absl::Status rpc_status = remote.Call(&EtcdAuth::Authenticate, {}, &none);
+  if (absl::IsUnavailable(rpc_status)) return rpc_status;
+  return !absl::IsUnimplemented(rpc_status) &&
+         !base::Message(rpc_status).ends_with("is not enabled");
 }
 
 absl::Status EtcdUsers::ReadFile(const std::optional<AuthState>& now) {
@@ -121,17 +122,17 @@ absl::Status EtcdUsers::ReadFile(const std::optional<AuthState>& now) {
   if (!fd.ok()) return fd.status();
   auto saved = ReadEtcdSnapshot(fd->get());
   if (!saved.ok()) return About(file_, saved.status());
-  const auto unfit = [this](const char* why) {
+  const auto unusable = [this](const char* why) {
     return absl::FailedPreconditionError(
         fmt::format("{} {}: save a new one, or leave out --etcd-snapshot", file_, why));
   };
   uint64_t member = 0;
-  const auto told = AskForUsers(etcd_, &member);
-  if (!told.ok()) return told.status();
+  const auto reported = FetchUsersFromApi(etcd_, &member);
+  if (!reported.ok()) return reported.status();
   if (!saved->members.contains(fmt::format("{:x}", member))) {
-    return unfit("belongs to another cluster, or is older than one of its members");
+    return unusable("belongs to another cluster, or is older than one of its members");
   }
-  bool current = *told == WithoutPasswords(saved->set);
+  bool current = *reported == WithoutPasswords(saved->set);
   if (now.has_value()) {
     current &= *now == AuthStateOf(*saved);
   } else if (current) {
@@ -152,7 +153,7 @@ absl::Status EtcdUsers::ReadFile(const std::optional<AuthState>& now) {
     }
   }
   if (!current)
-    return unfit(
+    return unusable(
         "is older than the last change of users or roles, and could bring old passwords back");
   last_ = *std::move(saved);
   return absl::OkStatus();

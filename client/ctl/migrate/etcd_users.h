@@ -14,7 +14,7 @@
 namespace holdfast::ctl {
 
 // Returns whether auth is on. Works with any release of etcd or Holdfast.
-absl::StatusOr<bool> AsksForLogins(Remote& remote);
+absl::StatusOr<bool> RequiresLogin(Remote& remote);
 
 class EtcdUsers {
  public:

@@ -17,12 +17,12 @@ using UserCalls = pb::Auth::Stub;
 
 // Returns a hash that no password matches. It stands for "no password", because a member with
 // --password-min-length rejects the empty one.
-std::string ClosedHash() { return base::UnmatchableHash(base::kBcryptCostDefault); }
+std::string NoPasswordHash() { return base::UnmatchableHash(base::kBcryptCostDefault); }
 
 std::string HashToSend(const std::string& name, const UserSet& wanted) {
   const std::string& hash = wanted.users.at(name).hash;
   // Root's hash stays empty, so that `auth enable` can detect that it would lock all users out.
-  return hash.empty() && name != kRootName ? ClosedHash() : hash;
+  return hash.empty() && name != kRootName ? NoPasswordHash() : hash;
 }
 
 template <class Stub, class Request, class Response, class Fill>
@@ -97,10 +97,10 @@ absl::Status SendChange(Remote& to, UserStep step, const UserChange& of, const U
 
 // Returns whether the error means that the change was already applied. That happens if one endpoint
 // applied it without responding, and it was then sent to another.
-bool WasDoneBefore(const absl::Status& status) {
-  const std::string_view said = base::Message(status);
-  return said.ends_with("already exists") || said.ends_with("name not found") ||
-         said.find("is not granted") != said.npos;
+bool WasAlreadyApplied(const absl::Status& status) {
+  const std::string_view text = base::Message(status);
+  return text.ends_with("already exists") || text.ends_with("name not found") ||
+         text.find("is not granted") != text.npos;
 }
 
 }  // namespace
@@ -121,10 +121,11 @@ absl::StatusOr<UserSet> ReadHoldfastUsers(Remote& remote) {
         set.roles[role].max_age_ms = item.role().max_age_ms();
       } else if (item.has_user()) {
         const auto& user = item.user();
-        set.users[user.name()] = {user.password_hash() == ClosedHash() ? "" : user.password_hash(),
-                                  {user.roles().begin(), user.roles().end()},
-                                  user.no_password(),
-                                  user.max_age_ms()};
+        set.users[user.name()] = {
+            user.password_hash() == NoPasswordHash() ? "" : user.password_hash(),
+            {user.roles().begin(), user.roles().end()},
+            user.no_password(),
+            user.max_age_ms()};
       } else if (role != kRootName) {
         const auto& one = item.permission();
         set.roles[role].permissions[{one.key(), one.range_end()}] = {one.read(), one.write()};
@@ -135,34 +136,36 @@ absl::StatusOr<UserSet> ReadHoldfastUsers(Remote& remote) {
 }
 
 absl::StatusOr<std::vector<std::string>> EndpointsForHashes(const Common& common) {
-  std::vector<std::string> fit;
-  absl::Status said;
+  std::vector<std::string> usable;
+  absl::Status result;
   for (const std::string& endpoint : common.endpoints) {
     const auto remote = Remote::Open({endpoint}, common.timeout, common.tls, common.credentials);
     if (!remote.ok()) return remote.status();
     // This request names no user, so it has no effect. It serves as a probe, because the same
     // release added this call and users in backups.
-    said = SendFilled(**remote, &v1::Access::Stub::EndTokens, [](auto&) {});
-    if (absl::IsUnimplemented(said)) {
+    result = SendFilled(**remote, &v1::Access::Stub::EndTokens, [](auto&) {});
+    if (absl::IsUnimplemented(result)) {
       return absl::FailedPreconditionError(
           endpoint +
           " is etcd or an older Holdfast release, and passwords can only be moved into Holdfast "
           "0.9.0 or later: upgrade it, or leave out --users");
     }
-    if (IsRefusal(said)) return said;
-    if (said.ok() || absl::IsInvalidArgument(said)) fit.push_back(endpoint);
+    if (IsAccessDenied(result)) return result;
+    if (result.ok() || absl::IsInvalidArgument(result)) usable.push_back(endpoint);
   }
-  if (fit.empty()) return said;
-  return fit;
+  if (usable.empty()) return result;
+  return usable;
 }
 
-absl::Status MakeChanges(Remote& remote, const UserChanges& changes, const UserSet& wanted) {
+absl::Status ApplyUserChanges(Remote& remote, const UserChanges& changes, const UserSet& wanted) {
   for (const auto& step : changes) {
-    absl::Status status = InParallel(step.second, kCallsAtOnce, [&](const UserChange& change) {
-      const absl::Status said = SendChange(remote, step.first, change, wanted);
-      if (said.ok() || WasDoneBefore(said)) return absl::OkStatus();
-      return About(change.user.empty() ? RoleCalled(change.role) : UserCalled(change.user), said);
-    });
+    absl::Status status =
+        InParallel(step.second, kConcurrentAuthCalls, [&](const UserChange& change) {
+          const absl::Status result = SendChange(remote, step.first, change, wanted);
+          if (result.ok() || WasAlreadyApplied(result)) return absl::OkStatus();
+          return About(change.user.empty() ? DescribeRole(change.role) : DescribeUser(change.user),
+                       result);
+        });
     if (!status.ok()) return status;
   }
   return absl::OkStatus();

@@ -22,6 +22,6 @@ absl::StatusOr<std::vector<std::string>> EndpointsForHashes(const Common& common
 
 // Applies `changes`, with the values in `wanted`. After an error, some of them may have been
 // applied. REQUIRES: `remote` has only endpoints that EndpointsForHashes returned.
-absl::Status MakeChanges(Remote& remote, const UserChanges& changes, const UserSet& wanted);
+absl::Status ApplyUserChanges(Remote& remote, const UserChanges& changes, const UserSet& wanted);
 
 }  // namespace holdfast::ctl

@@ -65,7 +65,7 @@ ExitCode Fail(const absl::Status& status, Io io) {
 std::string MarkerKey() { return std::string(kMarkerKey, kMarkerKeyBytes); }
 
 bool IsOfMigration(const std::string& key) {
-  return key.starts_with('\0') && (key == MarkerKey() || key.starts_with(MadeKeysPrefix()));
+  return key.starts_with('\0') && (key == MarkerKey() || key.starts_with(UserMarkerPrefix()));
 }
 
 // What the marker in the target says.
@@ -414,13 +414,13 @@ absl::Status Migration::PutMarker(const std::string& before, bool create) {
 }
 
 absl::Status Migration::LookAtUsers() {
-  if (args_.finish && !users_.has_value() && HasMovedUsers(target_)) {
+  if (args_.finish && !users_.has_value() && HasMigratedUsers(target_)) {
     return absl::FailedPreconditionError(
         "an earlier run copied users: finish with --users too, so that their latest changes are "
         "copied and auth is turned on");
   }
   if (users_.has_value()) return users_->Plan();
-  if (AsksForLogins(source_).value_or(false)) {
+  if (RequiresLogin(source_).value_or(false)) {
     io_.err
         << "holdfastctl: WARNING: the source has auth on, and without --users its users and roles "
            "are not copied: unless the target has its own, any client can access the keys there\n";
@@ -432,7 +432,7 @@ absl::Status Migration::Begin() {
   auto source = source_.State();
   if (!source.ok()) {
     const char* const advice =
-        IsRefusal(source.status())
+        IsAccessDenied(source.status())
             ? ". Log in to the source with --from-user, as a user who may read all keys"
             : "";
     return absl::Status(
@@ -512,8 +512,8 @@ absl::Status Migration::NoteReplaced(const protocol::StoreId& newer) {
 }
 
 absl::Status Migration::ConfirmSource() {
-  source_.stores().Recall(marker_.seen.store);
-  source_.stores().Recall(marker_.replaced_by);
+  source_.stores().AddFromFile(marker_.seen.store);
+  source_.stores().AddFromFile(marker_.replaced_by);
   const absl::Duration begin = base::SteadyNow();
   while (true) {
     const absl::StatusOr<StoreState> now = source_.State();
@@ -901,7 +901,7 @@ absl::Status Migration::Finish() {
   etcdserverpb::DeleteRangeRequest request;
   etcdserverpb::DeleteRangeResponse response;
   if (users_.has_value()) {
-    request.set_key(MadeKeysPrefix());
+    request.set_key(UserMarkerPrefix());
     request.set_range_end(base::PrefixEnd(request.key()));
     absl::Status status = target_.Call(&etcdserverpb::KV::Stub::DeleteRange, request, &response);
     if (!status.ok()) return status;

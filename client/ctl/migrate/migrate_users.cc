@@ -16,24 +16,25 @@ namespace holdfast::ctl {
 namespace {
 
 // The number of marker keys in one request or response: about 1 MiB with the longest names.
-constexpr int kMadeKeysAtOnce = 1000;
+constexpr int kUserMarkersPerRequest = 1000;
 // With this many hashes, the check for empty passwords takes long enough to be announced.
 constexpr int kManyHashes = 200;
 
-absl::Status OfSide(const char* side, const char* login, const absl::Status& status) {
+absl::Status AnnotateWithSide(const char* side, const char* login, const absl::Status& status) {
   // etcd 3.4 denies a snapshot request with the code Unknown.
-  const bool refused = IsRefusal(status) || base::Message(status).ends_with("permission denied");
+  const bool refused =
+      IsAccessDenied(status) || base::Message(status).ends_with("permission denied");
   return About(refused ? fmt::format("{} (--users needs a {} with role root)", side, login) : side,
                status);
 }
 
 }  // namespace
 
-std::string MadeKeysPrefix() { return std::string(kMarkerKey, kMarkerKeyBytes) + "/"; }
+std::string UserMarkerPrefix() { return std::string(kMarkerKey, kMarkerKeyBytes) + "/"; }
 
-bool HasMovedUsers(Remote& target) {
+bool HasMigratedUsers(Remote& target) {
   etcdserverpb::RangeRequest request;
-  request.set_key(MadeKeysPrefix());
+  request.set_key(UserMarkerPrefix());
   request.set_range_end(base::PrefixEnd(request.key()));
   request.set_count_only(true);
   etcdserverpb::RangeResponse found;
@@ -57,7 +58,7 @@ absl::StatusOr<UserSet> UserMigration::ReadSource() {
   }
   auto set = ReadHoldfastUsers(source_);
   if (!set.ok()) return set;
-  for (const auto& [name, user] : set->users) sound_hashes_.insert(user.hash);
+  for (const auto& [name, user] : set->users) valid_hashes_.insert(user.hash);
   return set;
 }
 
@@ -68,73 +69,77 @@ absl::Status UserMigration::ReadTarget() {
   auto remote = Remote::Open(endpoints_, common_.timeout, common_.tls, common_.credentials);
   if (!remote.ok()) return remote.status();
   target_ = *std::move(remote);
-  auto has = ReadHoldfastUsers(*target_);
-  if (!has.ok()) return has.status();
-  has_ = *std::move(has);
-  made_.clear();
-  const std::string prefix = MadeKeysPrefix();
+  auto current = ReadHoldfastUsers(*target_);
+  if (!current.ok()) return current.status();
+  target_users_ = *std::move(current);
+  migrated_.clear();
+  const std::string prefix = UserMarkerPrefix();
   etcdserverpb::RangeRequest request;
   request.set_key(prefix);
   request.set_range_end(base::PrefixEnd(prefix));
-  request.set_limit(kMadeKeysAtOnce);
+  request.set_limit(kUserMarkersPerRequest);
   etcdserverpb::RangeResponse page;
   do {
     if (absl::Status status = target_->Range(request, &page); !status.ok()) return status;
     for (const mvccpb::KeyValue& kv : page.kvs()) {
-      if (kv.value() == source_id_) made_.insert(kv.key().substr(prefix.size()));
+      if (kv.value() == source_id_) migrated_.insert(kv.key().substr(prefix.size()));
       request.set_key(kv.key() + '\0');
     }
   } while (page.more());
   return absl::OkStatus();
 }
 
-void UserMigration::TellOnce(const std::vector<std::string>& lines, const char* lead) {
+void UserMigration::PrintOnce(const std::vector<std::string>& lines, const char* label) {
   for (const std::string& line : lines) {
-    if (told_.insert(line).second) io_.err << fmt::format("holdfastctl: {}{}\n", lead, line);
+    if (printed_.insert(line).second) io_.err << fmt::format("holdfastctl: {}{}\n", label, line);
   }
 }
 
 absl::Status UserMigration::Plan() {
-  auto theirs = ReadSource();
-  if (!theirs.ok()) return OfSide("the source", "--from-user", theirs.status());
+  auto source_users = ReadSource();
+  if (!source_users.ok())
+    return AnnotateWithSide("the source", "--from-user", source_users.status());
   if (absl::Status status = ReadTarget(); !status.ok())
-    return OfSide("the target", "--user", status);
+    return AnnotateWithSide("the target", "--user", status);
   // An earlier run has checked these hashes, so the cutover need not wait for another check.
-  for (const auto& [name, user] : has_.users) sound_hashes_.insert(user.hash);
-  const auto unseen =
-      std::count_if(theirs->users.begin(), theirs->users.end(), [this](const auto& user) {
-        return !user.second.hash.empty() && !sound_hashes_.contains(user.second.hash);
+  for (const auto& [name, user] : target_users_.users) valid_hashes_.insert(user.hash);
+  const auto unseen = std::count_if(
+      source_users->users.begin(), source_users->users.end(), [this](const auto& user) {
+        return !user.second.hash.empty() && !valid_hashes_.contains(user.second.hash);
       });
   if (unseen >= kManyHashes) {
     io_.err << fmt::format(
         "holdfastctl: checking for empty passwords, which takes as long as {} logins\n", unseen);
   }
-  TellOnce(DropUnfit(&*theirs, &sound_hashes_), "WARNING: ");
-  moved_ = fmt::format("{} users and {} roles", theirs->users.size(), theirs->roles.size());
-  auto plan = PlanUsers(*theirs, has_, made_);
+  PrintOnce(DropUnsupportedAuth(&*source_users, &valid_hashes_), "WARNING: ");
+  summary_ =
+      fmt::format("{} users and {} roles", source_users->users.size(), source_users->roles.size());
+  auto plan = PlanUsers(*source_users, target_users_, migrated_);
   if (!plan.ok()) return plan.status();
   plan_ = *std::move(plan);
-  TellOnce(plan_.notes, "");
-  if (plan_.enable && !args_.finish) {
-    TellOnce({"the target is open to any client until --users --finish turns auth on"},
-             "WARNING: ");
+  PrintOnce(plan_.notes, "");
+  if (plan_.enable_auth && !args_.finish) {
+    PrintOnce({"the target is open to any client until --users --finish turns auth on"},
+              "WARNING: ");
   }
   return absl::OkStatus();
 }
 
-absl::Status UserMigration::Mark(const MadeNames& names, const MadeNames& but, bool made) {
+absl::Status UserMigration::UpdateMarkers(const MigratedNames& names, const MigratedNames& except,
+                                          bool migrated) {
   std::vector<std::string> left;
-  std::set_difference(names.begin(), names.end(), but.begin(), but.end(), std::back_inserter(left));
-  const int most = std::min(args_.max_txn_ops, kMadeKeysAtOnce);
+  std::set_difference(names.begin(), names.end(), except.begin(), except.end(),
+                      std::back_inserter(left));
+  const int most = std::min(args_.max_txn_ops, kUserMarkersPerRequest);
   while (!left.empty()) {
     etcdserverpb::TxnRequest request;
     for (; !left.empty() && request.success_size() < most; left.pop_back()) {
       etcdserverpb::RequestOp& op = *request.add_success();
-      if (made) {
-        op.mutable_request_put()->set_key(MadeKeysPrefix() + left.back());
+      if (migrated) {
+        op.mutable_request_put()->set_key(UserMarkerPrefix() + left.back());
         op.mutable_request_put()->set_value(source_id_);
       } else {
-        op.mutable_request_delete_range()->set_key(MadeKeysPrefix() + left.back());
+        op.mutable_request_delete_range()->set_key(UserMarkerPrefix() + left.back());
       }
     }
     etcdserverpb::TxnResponse response;
@@ -145,11 +150,11 @@ absl::Status UserMigration::Mark(const MadeNames& names, const MadeNames& but, b
 }
 
 absl::Status UserMigration::Write() {
-  const UserChanges changes = ChangesBetween(has_, plan_.wanted);
+  const UserChanges changes = ChangesBetween(target_users_, plan_.wanted);
   for (const auto& [step, some] : changes) changes_ += some.size();
-  absl::Status status = Mark(plan_.made, made_, /*made=*/true);
-  if (status.ok()) status = MakeChanges(*target_, changes, plan_.wanted);
-  if (status.ok()) status = Mark(made_, plan_.made, /*made=*/false);
+  absl::Status status = UpdateMarkers(plan_.migrated, migrated_, /*migrated=*/true);
+  if (status.ok()) status = ApplyUserChanges(*target_, changes, plan_.wanted);
+  if (status.ok()) status = UpdateMarkers(migrated_, plan_.migrated, /*migrated=*/false);
   if (!status.ok())
     return About("not all users are copied yet; run the same command again to continue", status);
   const auto now = ReadHoldfastUsers(*target_);
@@ -161,7 +166,7 @@ absl::Status UserMigration::Write() {
 
 void UserMigration::Report() {
   io_.err << fmt::format(
-      "holdfastctl: {} of the source are in the target and verified, after {} changes\n", moved_,
+      "holdfastctl: {} of the source are in the target and verified, after {} changes\n", summary_,
       changes_);
 }
 
@@ -183,7 +188,7 @@ absl::Status UserMigration::CutOver() {
     }
     io_.err << "holdfastctl: the target's root now has the password of the source's root\n";
   }
-  if (plan_.enable) {
+  if (plan_.enable_auth) {
     etcdserverpb::AuthEnableResponse response;
     const absl::Status status =
         SendOnce(common_, endpoints_, [&](const auto& channel, auto* context) {
@@ -195,7 +200,7 @@ absl::Status UserMigration::CutOver() {
           status);
   }
   io_.err << fmt::format("holdfastctl: auth is {} in the target\n",
-                         plan_.enable || has_.enabled ? "on" : "off");
+                         plan_.enable_auth || target_users_.enabled ? "on" : "off");
   return absl::OkStatus();
 }
 

@@ -20,9 +20,9 @@
 
 namespace holdfast::ctl {
 
-std::string MadeKeysPrefix();
+std::string UserMarkerPrefix();
 // Returns whether the target has a marker key that this login may read.
-bool HasMovedUsers(Remote& target);
+bool HasMigratedUsers(Remote& target);
 
 class UserMigration {
  public:
@@ -44,8 +44,9 @@ class UserMigration {
   absl::Status ReadTarget();
   // Writes the marker keys of those `names` that are not in `except`, or removes them if `migrated`
   // is false.
-  absl::Status Mark(const MadeNames& names, const MadeNames& but, bool made);
-  void TellOnce(const std::vector<std::string>& lines, const char* lead);
+  absl::Status UpdateMarkers(const MigratedNames& names, const MigratedNames& except,
+                             bool migrated);
+  void PrintOnce(const std::vector<std::string>& lines, const char* label);
 
   const Common common_;
   const MigrateArgs& args_;
@@ -55,13 +56,13 @@ class UserMigration {
   std::vector<std::string> endpoints_;  // The target's endpoints that may be sent password hashes.
   std::unique_ptr<Remote> target_;
   std::string source_id_;  // The source's cluster id, which is the value of each marker key.
-  std::string moved_;  // For messages, such as "3 users and 2 roles".
-  UserSet has_;
-  MadeNames made_;
+  std::string summary_;    // For messages, such as "3 users and 2 roles".
+  UserSet target_users_;
+  MigratedNames migrated_;
   UserPlan plan_;
   size_t changes_ = 0;
-  std::set<std::string> sound_hashes_;
-  std::set<std::string> told_;
+  std::set<std::string> valid_hashes_;
+  std::set<std::string> printed_;
 };
 
 }  // namespace holdfast::ctl

@@ -27,7 +27,7 @@ bool MayPass(const absl::Status& status) {
     case absl::StatusCode::kUnauthenticated:
       return true;
     default:
-      return WantsLogin(status);  // reading the marker logs in again
+      return NeedsNewLogin(status);  // reading the marker logs in again
   }
 }
 

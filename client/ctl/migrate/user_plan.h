@@ -15,17 +15,17 @@ namespace holdfast::ctl {
 
 // The users and roles that a migration has created in the target, as "user/NAME" and "role/NAME".
 // All others are the target's own.
-using MadeNames = std::set<std::string>;
+using MigratedNames = std::set<std::string>;
 
 struct UserPlan {
-  UserSet wanted;  // The target's users and roles afterwards. `enabled` is unchanged.
-  MadeNames made;  // The migrated names once the plan is applied.
+  UserSet wanted;          // The target's users and roles afterwards. `enabled` is unchanged.
+  MigratedNames migrated;  // The migrated names once the plan is applied.
   // Messages for the operator.
   std::vector<std::string> notes;
   // These two are applied only at the cutover (--finish). With auth on, a new root password would
   // lock the migration out.
   std::string root_hash;  // If empty, root's password is kept.
-  bool enable = false;
+  bool enable_auth = false;
 };
 
 // Plans the migration. Users and roles in `migrated` follow the source. The target's own are kept,
@@ -35,7 +35,7 @@ struct UserPlan {
 // source's of the same name, a limit is exceeded, or auth would be turned on although no
 // administrator could log in.
 absl::StatusOr<UserPlan> PlanUsers(const UserSet& source, const UserSet& target,
-                                   const MadeNames& made);
+                                   const MigratedNames& migrated);
 
 // The kinds of change, in the order in which they are applied. Old permissions and passwords are
 // removed before new ones are added, so that no user temporarily has access that it has neither
@@ -63,6 +63,6 @@ struct UserChange {
 // The changes of one step do not depend on each other.
 using UserChanges = std::map<UserStep, std::vector<UserChange>>;
 // Returns the changes that turn `current` into `wanted`.
-UserChanges ChangesBetween(const UserSet& has, const UserSet& wanted);
+UserChanges ChangesBetween(const UserSet& current, const UserSet& wanted);
 
 }  // namespace holdfast::ctl

@@ -38,14 +38,14 @@ bool CoversNoKey(const std::string& key, const std::string& end) {
 
 }  // namespace
 
-std::string UserCalled(const std::string& name) {
-  return fmt::format("user '{}'", base::Legible(name));
+std::string DescribeUser(const std::string& name) {
+  return fmt::format("user '{}'", base::EscapeForMessage(name));
 }
-std::string RoleCalled(const std::string& name) {
-  return fmt::format("role '{}'", base::Legible(name));
+std::string DescribeRole(const std::string& name) {
+  return fmt::format("role '{}'", base::EscapeForMessage(name));
 }
 
-std::vector<std::string> DropUnfit(UserSet* set, std::set<std::string>* sound) {
+std::vector<std::string> DropUnsupportedAuth(UserSet* set, std::set<std::string>* valid_hashes) {
   std::vector<std::string> lines;
   for (auto& [name, role] : set->roles) {
     const size_t dropped = std::erase_if(role.permissions, [](const auto& one) {
@@ -54,14 +54,14 @@ std::vector<std::string> DropUnfit(UserSet* set, std::set<std::string>* sound) {
     if (dropped == 0) continue;
     lines.push_back(fmt::format(
         "{}: {} permissions with an empty key, range or type grant nothing, and are left out",
-        RoleCalled(name), dropped));
+        DescribeRole(name), dropped));
   }
   const auto importable = [](const std::string& hash) {
     return base::ImportPasswordHash(hash).value_or("") == hash;
   };
   InParallel(set->users, std::thread::hardware_concurrency(), [&](auto& user) {
     std::string& hash = user.second.hash;
-    if (!sound->contains(hash) && importable(hash) && IsOfEmptyPassword(hash)) hash.clear();
+    if (!valid_hashes->contains(hash) && importable(hash) && IsOfEmptyPassword(hash)) hash.clear();
     return absl::OkStatus();
   }).IgnoreError();
   for (auto& [name, user] : set->users) {
@@ -71,7 +71,7 @@ std::vector<std::string> DropUnfit(UserSet* set, std::set<std::string>* sound) {
       return role != kRootName && !set->roles.contains(role);
     });
     if (!user.no_password && !user.hash.empty() && importable(user.hash)) {
-      sound->insert(user.hash);
+      valid_hashes->insert(user.hash);
       continue;
     }
     const std::string why =
@@ -82,12 +82,12 @@ std::vector<std::string> DropUnfit(UserSet* set, std::set<std::string>* sound) {
     if (user.no_password) continue;
     lines.push_back(fmt::format(
         "{} is left without a password: {}. Set one in the source, or in the target after --finish",
-        UserCalled(name), why));
+        DescribeUser(name), why));
   }
   return lines;
 }
 
-std::vector<std::string> BeyondLimits(const UserSet& set) {
+std::vector<std::string> ListExceededLimits(const UserSet& set) {
   std::vector<std::string> lines;
   const auto count = [&](const std::string& who, size_t has, const char* what, size_t most) {
     if (has > most)
@@ -101,12 +101,12 @@ std::vector<std::string> BeyondLimits(const UserSet& set) {
   count("the combined set", set.users.size(), "users", kUsersMax);
   count("the combined set", set.roles.size(), "roles", kRolesMax);
   for (const auto& [name, user] : set.users) {
-    const std::string who = UserCalled(name);
+    const std::string who = DescribeUser(name);
     check_name(who, name);
     count(who, user.roles.size(), "roles", kRolesOfUserMax);
   }
   for (const auto& [name, role] : set.roles) {
-    const std::string who = RoleCalled(name);
+    const std::string who = DescribeRole(name);
     check_name(who, name);
     count(who, role.permissions.size(), "permissions", kPermissionsOfRoleMax);
     for (const auto& [range, access] : role.permissions) {

@@ -43,16 +43,16 @@ struct UserSet {
 };
 
 // These return a name for messages, such as "user 'ann'".
-std::string UserCalled(const std::string& name);
-std::string RoleCalled(const std::string& name);
+std::string DescribeUser(const std::string& name);
+std::string DescribeRole(const std::string& name);
 
 // Removes what etcd can store but Holdfast rejects, where that gives no user more access. Returns a
 // message for each removal, and for each user who is left without a password. Detecting empty
 // passwords costs one bcrypt for each hash that is not in `valid_hashes`, to which the good hashes
 // are added.
-std::vector<std::string> DropUnfit(UserSet* set, std::set<std::string>* sound);
+std::vector<std::string> DropUnsupportedAuth(UserSet* set, std::set<std::string>* valid_hashes);
 
 // Returns a message for each part of `set` that exceeds Holdfast's limits.
-std::vector<std::string> BeyondLimits(const UserSet& set);
+std::vector<std::string> ListExceededLimits(const UserSet& set);
 
 }  // namespace holdfast::ctl

@@ -72,7 +72,7 @@ std::optional<Freshness> AskAge(const std::string& endpoint, const TlsOptions& t
   const auto read = (*client)->Get(
       kProbeKey, ReadOptions::Bounded(absl::InfiniteDuration()).Deadline(common.timeout));
   if (read.ok()) return read->fresh;
-  return IsRefusal(read.status()) ? std::optional(Freshness()) : std::nullopt;
+  return IsAccessDenied(read.status()) ? std::optional(Freshness()) : std::nullopt;
 }
 
 ReleaseInfo ReleaseTold(const grpc::ClientContext& context) {
@@ -137,7 +137,7 @@ EndpointHealth ProbeHealth(const std::string& text, const Common& common) {
         return etcdserverpb::Maintenance::NewStub(channel)->Alarm(context, {}, &alarms);
       });
   // An agent's listener may not pass this call on.
-  if (!listed.ok() && !IsRefusal(listed) && !absl::IsUnimplemented(listed)) {
+  if (!listed.ok() && !IsAccessDenied(listed) && !absl::IsUnimplemented(listed)) {
     return {endpoint->name, listed, took};
   }
   if (alarms.alarms().empty()) return {endpoint->name, absl::OkStatus(), took};
@@ -180,15 +180,16 @@ absl::Status SendOnce(const Common& common, const std::vector<std::string>& endp
       continue;
     }
     bool taken = false;
-    absl::Status status = login.With(route, common.timeout, [&](const internal::AuthToken& token) {
-      grpc::ClientContext context;
-      context.set_deadline(internal::GrpcDeadlineIn(work.value_or(common.timeout)));
-      internal::AddToken(token, context);
-      absl::Status said = OutcomeOf(call(route.channel, &context));
-      taken = !WantsLogin(said) && !CannotJudge(said);
-      return said;
-    });
-    if (taken || IsRefusal(status)) return status;
+    absl::Status status =
+        login.RunWithToken(route, common.timeout, [&](const internal::AuthToken& token) {
+          grpc::ClientContext context;
+          context.set_deadline(internal::GrpcDeadlineIn(work.value_or(common.timeout)));
+          internal::AddToken(token, context);
+          absl::Status said = OutcomeOf(call(route.channel, &context));
+          taken = !NeedsNewLogin(said) && !IsAuthDataStale(said);
+          return said;
+        });
+    if (taken || IsAccessDenied(status)) return status;
     tried.push_back(fmt::format("{}: {}", endpoint->name, base::Message(status)));
   }
   return absl::UnavailableError(base::ToAbsl(fmt::format(
@@ -219,7 +220,7 @@ absl::StatusOr<MemberList> AskMembers(const Common& common) {
                                                                        &members.response);
           });
       if (status.ok()) return members;
-      if (IsRefusal(status)) return status;
+      if (IsAccessDenied(status)) return status;
       said.push_back(fmt::format("{}: {}", endpoint->name, base::Message(status)));
     }
   }

@@ -13,7 +13,7 @@ namespace holdfast::ctl {
 namespace {
 
 constexpr absl::Duration kRaceTimeMax = absl::Milliseconds(250);
-constexpr absl::Duration kRaceLookEvery = absl::Milliseconds(1);
+constexpr absl::Duration kRacePollInterval = absl::Milliseconds(1);
 // An earlier endpoint may take twice as long as the quickest one, plus this.
 constexpr absl::Duration kRaceSlack = absl::Milliseconds(25);
 
@@ -37,7 +37,7 @@ size_t FirstToConnect(const std::vector<std::shared_ptr<grpc::Channel>>& channel
         ready = i;
         end = std::min(end, 2 * base::SteadyNow() - began + kRaceSlack);
       } else if (state == GRPC_CHANNEL_IDLE || state == GRPC_CHANNEL_CONNECTING) {
-        channels[i]->NotifyOnStateChange(state, internal::GrpcDeadlineIn(kRaceLookEvery), &queue,
+        channels[i]->NotifyOnStateChange(state, internal::GrpcDeadlineIn(kRacePollInterval), &queue,
                                          tag);
         ++watching;
         open = true;

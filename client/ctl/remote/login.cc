@@ -17,49 +17,50 @@
 namespace holdfast::ctl {
 namespace {
 
-constexpr absl::Duration kWrongPauseMin = absl::Seconds(1);
-constexpr absl::Duration kWrongPauseMax = absl::Seconds(60);
+constexpr absl::Duration kLoginBackoffMin = absl::Seconds(1);
+constexpr absl::Duration kLoginBackoffMax = absl::Seconds(60);
 
 }  // namespace
 
-bool WantsLogin(const absl::Status& status) {
+bool NeedsNewLogin(const absl::Status& status) {
   return internal::AuthWordIn(base::Message(status)) == internal::AuthWord::kNoLogin;
 }
 
-bool CannotJudge(const absl::Status& status) {
+bool IsAuthDataStale(const absl::Status& status) {
   return internal::AuthWordIn(base::Message(status)) == internal::AuthWord::kOldRights;
 }
 
-bool IsRefusal(const absl::Status& status) {
+bool IsAccessDenied(const absl::Status& status) {
   return absl::IsUnauthenticated(status) || absl::IsPermissionDenied(status);
 }
 
-absl::Status Login::With(const Route& route, absl::Duration timeout, const Attempt& attempt) {
-  Held refused;
+absl::Status Login::RunWithToken(const Route& route, absl::Duration timeout,
+                                 const Attempt& attempt) {
+  CachedToken rejected;
   while (true) {
-    const auto token = Get(route, timeout, refused);
+    const auto token = GetToken(route, timeout, rejected);
     if (!token.ok()) return token.status();
     absl::Status status = attempt(*token);
     // If auth was turned on after the login, the server has identified the caller by its
     // certificate instead.
     const bool mistaken =
-        credentials_.given() && *token == nullptr && !refused.has_value() &&
+        credentials_.given() && *token == nullptr && !rejected.has_value() &&
         internal::AuthWordIn(base::Message(status)) == internal::AuthWord::kDenied;
-    if (!WantsLogin(status) && !mistaken) return status;
-    if (refused.has_value() || !credentials_.given()) {
+    if (!NeedsNewLogin(status) && !mistaken) return status;
+    if (rejected.has_value() || !credentials_.given()) {
       const char* const advice = !credentials_.given() ? "auth is on: log in with --user NAME"
                                  : credentials_.user().empty()
                                      ? "get a new token with `holdfastctl --user NAME auth token`"
                                      : "even after a new login: try again";
       return absl::UnauthenticatedError(fmt::format("{} ({})", base::Message(status), advice));
     }
-    refused = *token;
+    rejected = *token;
   }
 }
 
 absl::Status Login::Call(const Route& route, absl::Duration timeout,
                          const std::function<grpc::Status(grpc::ClientContext*)>& call) {
-  return With(route, timeout, [&](const internal::AuthToken& token) {
+  return RunWithToken(route, timeout, [&](const internal::AuthToken& token) {
     grpc::ClientContext context;
     context.set_deadline(internal::GrpcDeadlineIn(timeout));
     route.Address(token, context);
@@ -72,11 +73,11 @@ internal::AuthToken Login::token() {
   return token_.value_or(nullptr);
 }
 
-absl::StatusOr<internal::AuthToken> Login::Get(const Route& route, absl::Duration timeout,
-                                               const Held& refused) {
+absl::StatusOr<internal::AuthToken> Login::GetToken(const Route& route, absl::Duration timeout,
+                                                    const CachedToken& rejected) {
   if (!credentials_.given()) return internal::AuthToken();
   const std::lock_guard lock(mutex_);
-  if (token_.has_value() && token_ != refused) return *token_;
+  if (token_.has_value() && token_ != rejected) return *token_;
   token_.reset();
   const auto who = internal::ReadLoginSecret(credentials_);
   if (!who.ok()) return absl::UnauthenticatedError(who.status().message());
@@ -87,8 +88,8 @@ absl::StatusOr<internal::AuthToken> Login::Get(const Route& route, absl::Duratio
 
 absl::StatusOr<internal::AuthToken> Login::Authenticate(const Route& route, absl::Duration timeout,
                                                         const internal::LoginSecret& who) {
-  if (wrong_.password.Reveal() != who.secret->Reveal()) wrong_ = {};
-  if (base::SteadyNow() - wrong_.at < wrong_.pause) return wrong_.said;
+  if (failed_login_.password.Reveal() != who.secret->Reveal()) failed_login_ = {};
+  if (base::SteadyNow() - failed_login_.at < failed_login_.pause) return failed_login_.error;
   etcdserverpb::AuthenticateRequest request;
   request.set_name(who.user);
   request.mutable_password()->assign(who.secret->Reveal());
@@ -99,12 +100,12 @@ absl::StatusOr<internal::AuthToken> Login::Authenticate(const Route& route, absl
   const absl::Status status =
       FromGrpc(stub->Authenticate(&context, request, &response), route.endpoint);
   base::Wipe(request.mutable_password());
-  const std::string_view said = base::Message(status);
-  if (said.ends_with("authentication is not enabled")) return internal::AuthToken();
-  if (said.find("authentication failed") != said.npos) {
-    wrong_ = {*who.secret, absl::UnauthenticatedError(status.message()), base::SteadyNow(),
-              std::clamp(2 * wrong_.pause, kWrongPauseMin, kWrongPauseMax)};
-    return wrong_.said;
+  const std::string_view error_text = base::Message(status);
+  if (error_text.ends_with("authentication is not enabled")) return internal::AuthToken();
+  if (error_text.find("authentication failed") != error_text.npos) {
+    failed_login_ = {*who.secret, absl::UnauthenticatedError(status.message()), base::SteadyNow(),
+                     std::clamp(2 * failed_login_.pause, kLoginBackoffMin, kLoginBackoffMax)};
+    return failed_login_.error;
   }
   if (absl::IsResourceExhausted(status)) return absl::UnavailableError(status.message());
   if (!status.ok()) return status;

@@ -21,13 +21,13 @@ namespace holdfast::ctl {
 struct Route;
 
 // Returns whether the server requires a new token. Also works for a watch's cancel_reason.
-bool WantsLogin(const absl::Status& status);
+bool NeedsNewLogin(const absl::Status& status);
 // Returns whether the member did nothing because its users and roles are too stale to authorize the
 // caller. Another member may be able to (Auth O3, T4).
-bool CannotJudge(const absl::Status& status);
+bool IsAuthDataStale(const absl::Status& status);
 // Returns whether the call was denied for the caller's identity or permissions. The other members
 // would deny it too.
-bool IsRefusal(const absl::Status& status);
+bool IsAccessDenied(const absl::Status& status);
 
 class Login {
  public:
@@ -37,7 +37,7 @@ class Login {
 
   // Runs `attempt` with the current token. If the server requires a new login, logs in and runs it
   // once more. A login is sent to `route`, with the given `timeout`.
-  absl::Status With(const Route& route, absl::Duration timeout, const Attempt& attempt);
+  absl::Status RunWithToken(const Route& route, absl::Duration timeout, const Attempt& attempt);
   // Like RunWithToken, for a single gRPC call. The context that `call` gets has the token and a
   // deadline.
   absl::Status Call(const Route& route, absl::Duration timeout,
@@ -46,27 +46,27 @@ class Login {
   internal::AuthToken token();
 
  private:
-  using Held = std::optional<internal::AuthToken>;
+  using CachedToken = std::optional<internal::AuthToken>;
 
   // Returns the current token. Logs in first if there is none, or if it is the `rejected` one.
-  absl::StatusOr<internal::AuthToken> Get(const Route& route, absl::Duration timeout,
-                                          const Held& refused);
+  absl::StatusOr<internal::AuthToken> GetToken(const Route& route, absl::Duration timeout,
+                                               const CachedToken& rejected);
   absl::StatusOr<internal::AuthToken> Authenticate(const Route& route, absl::Duration timeout,
                                                    const internal::LoginSecret& who);
 
   // The last failed login. A wrong password is retried with a growing delay, because the server
   // treats repeated failures as guessing, and would then delay the right password too (Auth L6).
-  struct Wrong {
+  struct FailedLogin {
     base::Secret password;
-    absl::Status said;
+    absl::Status error;
     absl::Duration at;
     absl::Duration pause;
   };
 
   const Credentials credentials_;
   std::mutex mutex_;
-  Held token_;
-  Wrong wrong_;
+  CachedToken token_;
+  FailedLogin failed_login_;
 };
 
 }  // namespace holdfast::ctl

@@ -46,7 +46,7 @@ Freshness FreshnessTold(const grpc::ClientContext& context, const base::ClockSam
 
 absl::Status WhyCanceled(const etcdserverpb::WatchResponse& response) {
   const absl::Status status = absl::FailedPreconditionError(response.cancel_reason());
-  return CannotJudge(status) ? absl::UnavailableError(status.message()) : status;
+  return IsAuthDataStale(status) ? absl::UnavailableError(status.message()) : status;
 }
 
 std::string AllKeys() { return std::string(kFirstKey, 1); }
@@ -160,7 +160,7 @@ absl::Status Remote::Range(const etcdserverpb::RangeRequest& request,
       state->store.cluster_id = response->header().cluster_id();
       state->revision = response->header().revision();
       state->epoch = response->holdfast_epoch();
-      stores_.Recall(state->store);  // Only here is the cluster id known for every store.
+      stores_.AddFromFile(state->store);  // Only here is the cluster id known for every store.
     }
     return status;
   });
@@ -386,7 +386,7 @@ RevisionWatch::End RevisionWatch::RunOnce(const Route& route, const internal::Au
       return End::kFailed;
     }
   }
-  return WantsLogin(*status) || CannotJudge(*status) ? End::kBroken : end;
+  return NeedsNewLogin(*status) || IsAuthDataStale(*status) ? End::kBroken : end;
 }
 
 }  // namespace holdfast::ctl

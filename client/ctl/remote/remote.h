@@ -125,7 +125,7 @@ class Remote {
   // For streams; the first is the one that answered last.
   std::vector<Route> routes() const;
   absl::Status LoggedIn(const Route& route, const Login::Attempt& attempt) const {
-    return login_.With(route, timeout_, attempt);
+    return login_.RunWithToken(route, timeout_, attempt);
   }
   internal::AuthToken token() const { return login_.token(); }
   // No call or stream uses a store that one of these has replaced.

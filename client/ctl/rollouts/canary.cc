@@ -37,19 +37,20 @@ class CanaryLog final : public Observer {
  public:
   explicit CanaryLog(Io io) : io_(io) {}
 
-  void Say(const std::string& line) {
+  void PrintLine(const std::string& line) {
     const std::lock_guard lock(mutex_);
     io_.out << line << "\n" << std::flush;
   }
   void OnState(const StateChange& change) override {
     if (change.why.ok() && change.to != Link::kLive) return;
-    Say(fmt::format("The mirror is {}{}{}", ToString(change.to), change.why.ok() ? "" : ": ",
-                    base::Legible(base::Message(change.why), kCanaryReasonBytesMax)));
+    PrintLine(
+        fmt::format("The mirror is {}{}{}", ToString(change.to), change.why.ok() ? "" : ": ",
+                    base::EscapeForMessage(base::Message(change.why), kCanaryReasonBytesMax)));
   }
   void OnTrial(const TrialChange& trial) override {
-    if (trial.serving) Say(fmt::format("Rollout {}: the check has passed", trial.rollout));
+    if (trial.serving) PrintLine(fmt::format("Rollout {}: the check has passed", trial.rollout));
     if (trial.why.ok()) return;
-    Say(fmt::format("Rollout {}: rejected: {}", trial.rollout, base::Message(trial.why)));
+    PrintLine(fmt::format("Rollout {}: rejected: {}", trial.rollout, base::Message(trial.why)));
   }
 
  private:
@@ -57,7 +58,7 @@ class CanaryLog final : public Observer {
   const Io io_;
 };
 
-absl::Status RunCheckIn(const std::string& directory, const RolloutArgs& args) {
+absl::Status RunCheckCommand(const std::string& directory, const RolloutArgs& args) {
   // The only text that is substituted into the shell command is a path that needs no quotes.
   const absl::Status status = key_files::RunOnFiles(
       {"the check", {"/bin/sh", "-c", args.check}, directory, args.prefix, args.check_time});
@@ -81,7 +82,7 @@ absl::Status CheckRecords(const RolloutArgs& args, const MirrorSnapshot& records
   if (mkdtemp(directory.data()) == nullptr) return base::DiskError("create", directory, errno);
   absl::Status status =
       key_files::WriteKeyFiles(directory, args.prefix, files, {S_IRUSR | S_IWUSR});
-  if (status.ok()) status = RunCheckIn(directory, args);
+  if (status.ok()) status = RunCheckCommand(directory, args);
   std::error_code ignored;
   std::filesystem::remove_all(directory, ignored);
   return status;
@@ -104,19 +105,20 @@ void WarnIfNotStaged(const Common& common, const std::string& prefix, CanaryLog*
   request.set_prefix(prefix);
   const auto status = remote->Read(&v1::Rollouts::Stub::Status, request);
   if (!status.ok() || !status->prefixes().empty()) return;
-  log->Say(fmt::format("Warning: {} is not staged, so no change is checked until it has a rule.",
-                       base::Legible(prefix)));
+  log->PrintLine(
+      fmt::format("Warning: {} is not staged, so no change is checked until it has a rule.",
+                  base::EscapeForMessage(prefix)));
 }
 
 }  // namespace
 
 ExitCode RunCanary(const Common& common, const RolloutArgs& args, Io io) {
   // The signals are blocked before any thread starts, so that only sigwait receives them.
-  sigset_t ends;
-  sigemptyset(&ends);
-  sigaddset(&ends, SIGINT);
-  sigaddset(&ends, SIGTERM);
-  pthread_sigmask(SIG_BLOCK, &ends, nullptr);
+  sigset_t stop_signals;
+  sigemptyset(&stop_signals);
+  sigaddset(&stop_signals, SIGINT);
+  sigaddset(&stop_signals, SIGTERM);
+  pthread_sigmask(SIG_BLOCK, &stop_signals, nullptr);
 
   const auto log = std::make_shared<CanaryLog>(io);
   const auto mirror = std::make_shared<std::atomic<Mirror*>>(nullptr);
@@ -154,11 +156,11 @@ ExitCode RunCanary(const Common& common, const RolloutArgs& args, Io io) {
   const Result<MirrorSnapshot> committed = mirror->load()->Snapshot();
   const absl::Status now =
       committed.ok() ? CheckRecords(args, committed->value) : committed.status();
-  log->Say(now.ok()
-               ? "The committed data passes the check. Waiting for changes."
+  log->PrintLine(
+      now.ok() ? "The committed data passes the check. Waiting for changes."
                : fmt::format("Warning: the committed data does not pass: {}", base::Message(now)));
   int signal_number = 0;
-  sigwait(&ends, &signal_number);
+  sigwait(&stop_signals, &signal_number);
   return kOk;
 }
 

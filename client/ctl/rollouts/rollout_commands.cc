@@ -67,7 +67,7 @@ std::string FollowLine(const Common& common, int64_t id) {
   return fmt::format("{} rollout status --id {} --wait", common.program, id);
 }
 
-ExitCode TellEnd(const Common& common, const v1::Rollout& rollout, Io io) {
+ExitCode PrintRolloutOutcome(const Common& common, const v1::Rollout& rollout, Io io) {
   io.out << (common.json ? SafeJson({{"rollout", RolloutJson(rollout)}})
                          : fmt::format("Rollout {}: {}", rollout.id(), StateText(rollout, nullptr)))
          << "\n"
@@ -84,22 +84,22 @@ absl::StatusOr<v1::Rollout> AwaitRollout(ChangesRemote& remote,
                                          v1::Rollout::State through, Io io) {
   ProgressDisplay display(io);
   const absl::Duration began = base::SteadyNow();
-  for (absl::Duration heard = began;;
+  for (absl::Duration last_response = began;;
        std::this_thread::sleep_for(absl::ToChronoMilliseconds(kFollowEvery))) {
     const auto status = remote.Read(&RolloutsStub::Status, request);
     if (absl::IsUnavailable(status.status()) &&
-        base::SteadyNow() - heard < kFollowWithoutQuorumFor) {
+        base::SteadyNow() - last_response < kFollowWithoutQuorumFor) {
       display.Show("no quorum responds, so the rollout cannot go on; still waiting", "");
       continue;
     }
     if (!status.ok()) return status.status();
-    heard = base::SteadyNow();
+    last_response = base::SteadyNow();
     const auto staged = std::ranges::find_if(
         status->prefixes(), [](const auto& one) { return !one.rollouts().empty(); });
     if (staged == status->prefixes().end()) return absl::NotFoundError("");
     const v1::Rollout& rollout = staged->rollouts(0);
     if (rollout.state() > through) return rollout;
-    if (heard - began < kFirstProgressAfter) continue;
+    if (last_response - began < kFirstProgressAfter) continue;
     display.Show(StateText(rollout, &staged->progress()), TimeLeftText(staged->progress()));
   }
 }
@@ -110,7 +110,7 @@ ExitCode Follow(const Common& common, ChangesRemote& remote, const std::string& 
   request.set_prefix(prefix);
   request.set_id(id);
   const absl::StatusOr<v1::Rollout> rollout = AwaitRollout(remote, request, through, io);
-  if (rollout.ok()) return TellEnd(common, *rollout, io);
+  if (rollout.ok()) return PrintRolloutOutcome(common, *rollout, io);
   if (absl::IsNotFound(rollout.status())) {
     io.err << fmt::format(
         "holdfastctl: the outcome of rollout {} is unknown: you may not read its keys, its rule "
@@ -139,8 +139,8 @@ ExitCode FollowNewest(const Common& common, ChangesRemote& remote,
   return newest.empty() ? kNotFound : kUsage;
 }
 
-void TellOfOthers(const v1::SteerResponse& answer, Io io) {
-  for (const v1::Rollout& rollout : answer.others()) {
+void PrintOtherRollouts(const v1::SteerResponse& response, Io io) {
+  for (const v1::Rollout& rollout : response.others()) {
     io.err << fmt::format("Rollout {}: {}\n", rollout.id(),
                           rollout.state() == v1::Rollout::WATCHING
                               ? "a revert would now leave these keys as they are"
@@ -157,13 +157,13 @@ void WarnOfOlderMember(ChangesRemote& remote, Io io) {
       io.err << fmt::format(
           "holdfastctl: warning: this member is of an older release, so rollout {} of {} goes on "
           "unless one of its keys was written\n",
-          rollout.id(), base::Legible(rollout.prefix()));
+          rollout.id(), base::EscapeForMessage(rollout.prefix()));
     }
   }
 }
 
-std::string SteeredText(v1::SteerRequest::Action action, const v1::SteerResponse& answer) {
-  const v1::Rollout& rollout = answer.rollout();
+std::string SteeredText(v1::SteerRequest::Action action, const v1::SteerResponse& response) {
+  const v1::Rollout& rollout = response.rollout();
   if (rollout.state() == v1::Rollout::WAITING) return "about to start";
   if (action == v1::SteerRequest::NEXT) return fmt::format("step {} was ended", rollout.step());
   return StateText(rollout, nullptr);
@@ -171,7 +171,7 @@ std::string SteeredText(v1::SteerRequest::Action action, const v1::SteerResponse
 
 }  // namespace
 
-ExitCode RolloutCallFailed(const absl::Status& status, Io io) {
+ExitCode ReportRolloutError(const absl::Status& status, Io io) {
   if (absl::IsUnimplemented(status)) {
     io.err << "holdfastctl: no endpoint has staged rollouts, and nothing was written: they are "
               "etcd, or an older holdfastd\n";
@@ -190,23 +190,23 @@ ExitCode ProposeChanges(const Common& common, const std::vector<Op>& changes, Io
   if (!request.ok()) return Complain(request.status(), io.err);
   auto remote = ChangesRemote::Open(common, common.timeout + kRolloutCallSlack);
   if (!remote.ok()) return Complain(remote.status(), io.err);
-  const auto answer = remote->Write(&RolloutsStub::Propose, *request);
-  if (!answer.ok()) return RolloutCallFailed(answer.status(), io);
-  if (answer->id() == 0 || common.staging.no_wait) {
-    const std::string text = answer->id() == 0
+  const auto response = remote->Write(&RolloutsStub::Propose, *request);
+  if (!response.ok()) return ReportRolloutError(response.status(), io);
+  if (response->id() == 0 || common.staging.no_wait) {
+    const std::string text = response->id() == 0
                                  ? "There are no such keys, so nothing was proposed."
                                  : fmt::format("Proposed as rollout {}. To follow it: {}",
-                                               answer->id(), FollowLine(common, answer->id()));
-    io.out << (common.json ? SafeJson({{"rollout", {{"id", answer->id()}}}}) : text) << "\n"
+                                               response->id(), FollowLine(common, response->id()));
+    io.out << (common.json ? SafeJson({{"rollout", {{"id", response->id()}}}}) : text) << "\n"
            << std::flush;
     return kOk;
   }
   io.err << fmt::format(
       "Proposed as rollout {}. It goes on if you interrupt this command. To stop it: {}\n",
-      answer->id(),
-      ShellLine(common.program + " rollout halt", answer->prefix(),
-                fmt::format("--id {}", answer->id())));
-  return Follow(common, *remote, answer->prefix(), answer->id(), v1::Rollout::TRYING, io);
+      response->id(),
+      ShellLine(common.program + " rollout halt", response->prefix(),
+                fmt::format("--id {}", response->id())));
+  return Follow(common, *remote, response->prefix(), response->id(), v1::Rollout::TRYING, io);
 }
 
 ExitCode ShowRollouts(const Common& common, const RolloutArgs& args, Io io) {
@@ -218,7 +218,7 @@ ExitCode ShowRollouts(const Common& common, const RolloutArgs& args, Io io) {
   request.set_past(args.past);
   request.set_differences(kDifferencesShown);
   auto status = remote->ReadOrStale(&RolloutsStub::Status, request, io.err);
-  if (!status.ok()) return RolloutCallFailed(status.status(), io);
+  if (!status.ok()) return ReportRolloutError(status.status(), io);
   if (args.wait || args.waits_for_watch) {
     return FollowNewest(common, *remote, *status,
                         args.waits_for_watch ? v1::Rollout::WATCHING : v1::Rollout::TRYING, io);
@@ -245,7 +245,7 @@ ExitCode ShowRollouts(const Common& common, const RolloutArgs& args, Io io) {
   io.err << (args.id != 0 ? fmt::format("There is no rollout {} that you may read.\n", args.id)
              : args.prefix.empty() ? "No prefix that you may read is staged.\n"
                                    : fmt::format("{} is not staged, or you may not read it.\n",
-                                                 base::Legible(args.prefix)));
+                                                 base::EscapeForMessage(args.prefix)));
   return args.id != 0 || !args.prefix.empty() ? kNotFound : kOk;
 }
 
@@ -263,18 +263,19 @@ ExitCode OverruleRollouts(const Common& common, const std::vector<Op>& writes, u
   }
   if (request.keys().empty()) return kOk;
   auto remote = ChangesRemote::Open(common, common.timeout + kRolloutCallSlack);
-  const auto answer = remote.ok() ? remote->Write(&RolloutsStub::Steer, request) : remote.status();
-  if (answer.ok()) TellOfOthers(*answer, io);
-  if (answer.ok() || absl::IsUnimplemented(answer.status())) return kOk;
-  if (remote.ok() && absl::IsInvalidArgument(answer.status())) {
+  const auto response =
+      remote.ok() ? remote->Write(&RolloutsStub::Steer, request) : remote.status();
+  if (response.ok()) PrintOtherRollouts(*response, io);
+  if (response.ok() || absl::IsUnimplemented(response.status())) return kOk;
+  if (remote.ok() && absl::IsInvalidArgument(response.status())) {
     WarnOfOlderMember(*remote, io);
     return kOk;
   }
-  if (absl::IsFailedPrecondition(answer.status())) return Complain(answer.status(), io.err);
+  if (absl::IsFailedPrecondition(response.status())) return Complain(response.status(), io.err);
   io.err << fmt::format(
       "holdfastctl: the keys are right, but an earlier rollout may still change them ({}): see "
       "`holdfastctl rollout status`\n",
-      base::Message(answer.status()));
+      base::Message(response.status()));
   return kMaybeCommitted;
 }
 
@@ -287,13 +288,13 @@ ExitCode SteerRollout(const Common& common, const RolloutArgs& args, Io io) {
   request.set_id(args.id);
   request.set_step(args.step);
   request.set_why(common.why);
-  const auto answer = remote->Write(&RolloutsStub::Steer, request);
-  if (!answer.ok()) return RolloutCallFailed(answer.status(), io);
-  TellOfOthers(*answer, io);
-  io.out << (common.json ? SafeJson({{"header", HeaderJson(answer->header())},
-                                     {"rollout", RolloutJson(answer->rollout())}})
-                         : fmt::format("Rollout {}: {}", answer->rollout().id(),
-                                       SteeredText(args.action, *answer)))
+  const auto response = remote->Write(&RolloutsStub::Steer, request);
+  if (!response.ok()) return ReportRolloutError(response.status(), io);
+  PrintOtherRollouts(*response, io);
+  io.out << (common.json ? SafeJson({{"header", HeaderJson(response->header())},
+                                     {"rollout", RolloutJson(response->rollout())}})
+                         : fmt::format("Rollout {}: {}", response->rollout().id(),
+                                       SteeredText(args.action, *response)))
          << "\n"
          << std::flush;
   return kOk;

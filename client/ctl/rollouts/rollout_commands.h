@@ -55,6 +55,6 @@ ExitCode OverruleRollouts(const Common& common, const std::vector<Op>& writes, u
 ExitCode RunCanary(const Common& common, const RolloutArgs& args, Io io);
 
 // Prints an error that ChangesRemote returned, and returns the exit code for it.
-ExitCode RolloutCallFailed(const absl::Status& status, Io io);
+ExitCode ReportRolloutError(const absl::Status& status, Io io);
 
 }  // namespace holdfast::ctl

@@ -20,28 +20,30 @@ constexpr int64_t kPastRolloutsMax = 100;
 
 // Rejects a blank value, so that an unset shell variable cannot select the default or disable the
 // check.
-std::string FlawIfBlank(const std::string& text) {
+std::string ErrorIfBlank(const std::string& text) {
   return base::Trim(text).empty() ? "it is empty" : base::IsUtf8(text) ? "" : "it is not UTF-8";
 }
 
 void AddDuration(CLI::App& command, const char* name, const char* help,
-                 const std::function<void(absl::Duration)>& take) {
-  const auto parse = [name, take](const std::string& text) {
+                 const std::function<void(absl::Duration)>& store) {
+  const auto parse = [name, store](const std::string& text) {
     absl::Duration time;
     if (!base::ParseDuration(text, &time) || time < absl::ZeroDuration() ||
         time > absl::Hours(24)) {
       throw CLI::ValidationError(
           name, fmt::format("'{}' is not a duration of up to 24h, such as 30s or 5m",
-                            base::Legible(text)));
+                            base::EscapeForMessage(text)));
     }
-    take(time);
+    store(time);
   };
   command.add_option_function<std::string>(name, parse, help)->type_name("DURATION");
 }
 
 void AddStagedPrefix(CLI::App& command, RolloutArgs& args, const char* help) {
-  const auto flaw = [](const std::string& text) { return text.empty() ? "it is empty" : ""; };
-  command.add_option("PREFIX", args.prefix, help)->check(flaw)->required();
+  const auto check_not_empty = [](const std::string& text) {
+    return text.empty() ? "it is empty" : "";
+  };
+  command.add_option("PREFIX", args.prefix, help)->check(check_not_empty)->required();
 }
 
 void AddStagedWrite(CLI::App& write, Common::Staging& staging) {
@@ -74,7 +76,7 @@ void AddRuleSet(CLI::App& rules, CommandLine& line) {
          "--steps", *rule.mutable_steps(),
          "How many mirrors serve a change by the end of each step, optionally with a "
          "label, as in 'site=fra1:5%, check=metrics:1, approval, 10%'; default: '1, 1%, 10%'")
-      ->check(FlawIfBlank);
+      ->check(ErrorIfBlank);
   AddDuration(set, "--step-time", "How long the mirrors of a step must serve it; default: 1m",
               [&rule](absl::Duration time) { rule.set_step_ms(absl::ToInt64Milliseconds(time)); });
   AddDuration(set, "--watch-time",
@@ -86,7 +88,7 @@ void AddRuleSet(CLI::App& rules, CommandLine& line) {
   set.add_option_function<uint32_t>(
          "--tolerate", [&rule](uint32_t mirrors) { rule.set_tolerate(mirrors); },
          "Number of mirrors that may fail without stopping a rollout; default: 0")
-      ->transform(Whole(0, 1'000'000));
+      ->transform(IntegerInRange(0, 1'000'000));
   set.add_option_function<std::string>(
          "--plain-writes",
          [&rule](const std::string& way) { rule.set_propose_plain_writes(way == "propose"); },
@@ -108,7 +110,7 @@ void AddRule(CLI::App& app, CommandLine& line) {
 }
 
 void AddRolloutId(CLI::App& command, RolloutArgs& args, const char* help) {
-  command.add_option("--id", args.id, help)->transform(Whole(1));
+  command.add_option("--id", args.id, help)->transform(IntegerInRange(1));
 }
 
 void AddRollout(CLI::App& app, CommandLine& line) {
@@ -119,7 +121,7 @@ void AddRollout(CLI::App& app, CommandLine& line) {
   status.add_option("PREFIX", args.prefix, "Only this prefix; default: all");
   AddRolloutId(status, args, "Only this rollout");
   status.add_option("--past", args.past, "Number of earlier rollouts to list; at most 100")
-      ->transform(Whole(0, kPastRolloutsMax))
+      ->transform(IntegerInRange(0, kPastRolloutsMax))
       ->excludes("--id");
   status
       .add_flag("--wait", args.wait,
@@ -130,24 +132,24 @@ void AddRollout(CLI::App& app, CommandLine& line) {
       .add_flag("--wait-for-watch", args.waits_for_watch,
                 "The same, but also through the watch time after the commit")
       ->excludes("--past");
-  const auto add_order = [&](const char* name, v1::SteerRequest::Action action, const char* help) {
-    CLI::App& order = *rollout.add_subcommand(name, help);
-    AddStagedPrefix(order, args, "The staged prefix");
-    AddRolloutId(order, args, "Only if it is this rollout, which may be the waiting one");
-    order.callback([&args, action] { args.action = action; });
-    return AddWhy(order, line.common);
+  const auto add_action = [&](const char* name, v1::SteerRequest::Action action, const char* help) {
+    CLI::App& subcommand = *rollout.add_subcommand(name, help);
+    AddStagedPrefix(subcommand, args, "The staged prefix");
+    AddRolloutId(subcommand, args, "Only if it is this rollout, which may be the waiting one");
+    subcommand.callback([&args, action] { args.action = action; });
+    return AddWhy(subcommand, line.common);
   };
-  add_order(
+  add_action(
       "halt", v1::SteerRequest::HALT,
       "Drop the changes that are being tried or waiting, and revert one that was just committed");
-  add_order("next", v1::SteerRequest::NEXT, "End the current step now, or approve it");
+  add_action("next", v1::SteerRequest::NEXT, "End the current step now, or approve it");
   rollout.get_subcommand("next")
       ->add_option("--step", args.step, "Only if the rollout is at this step")
-      ->transform(Whole(1, INT32_MAX));
-  add_order("confirm", v1::SteerRequest::CONFIRM,
-            "End the watch after the commit now, so that the change stays");
-  add_order("push", v1::SteerRequest::PUSH, "In an emergency, commit the change for everyone now")
-      ->check(FlawIfBlank)
+      ->transform(IntegerInRange(1, INT32_MAX));
+  add_action("confirm", v1::SteerRequest::CONFIRM,
+             "End the watch after the commit now, so that the change stays");
+  add_action("push", v1::SteerRequest::PUSH, "In an emergency, commit the change for everyone now")
+      ->check(ErrorIfBlank)
       ->required();
 }
 
@@ -160,7 +162,7 @@ void AddCanary(CLI::App& app, RolloutArgs& args) {
                   "A shell command that exits with 0 if the change is good. {} stands for a "
                   "directory with a file for each key, as in 'nginx -t -c {}/nginx.conf'")
       ->type_name("COMMAND")
-      ->check(FlawIfBlank)
+      ->check(ErrorIfBlank)
       ->required();
   AddDuration(canary, "--check-timeout", "A check that takes longer has failed; default: 30s",
               [&args](absl::Duration time) { args.check_time = time; });
@@ -188,8 +190,8 @@ CLI::Option* AddPush(CLI::App& write, Common::Staging& staging) {
       .add_option("--push", staging.push,
                   "In an emergency, write to a staged prefix at once; the reason is recorded")
       ->type_name("REASON")
-      ->check(FlawIfBlank)
-      ->check(FlawOfReason);
+      ->check(ErrorIfBlank)
+      ->check(CheckReasonOption);
 }
 
 void DeclareRollouts(CLI::App& app, CommandLine& line) {

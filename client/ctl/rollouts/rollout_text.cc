@@ -19,7 +19,9 @@ namespace {
 constexpr size_t kOutcomeBytesShown = 2000;
 constexpr size_t kDifferenceLinesShown = 20;
 
-std::string ShownText(const std::string& text) { return base::Legible(text, kOutcomeBytesShown); }
+std::string ShownText(const std::string& text) {
+  return base::EscapeForMessage(text, kOutcomeBytesShown);
+}
 
 std::string MillisecondsText(int64_t ms) { return absl::FormatDuration(absl::Milliseconds(ms)); }
 
@@ -36,7 +38,7 @@ std::string TrialText(const v1::Rollout& rollout, const v1::RolloutProgress& pro
                                      ? "on the remaining kinds of reader"
                                      : fmt::format("step {} of {} ({})", rollout.step() + 1,
                                                    progress.steps(), ShownText(progress.step())),
-                                 progress.serving(), Counted(progress.mirrors(), "mirror"));
+                                 progress.serving(), Pluralize(progress.mirrors(), "mirror"));
   if (progress.failed() > 0) text += fmt::format(", {} failed", progress.failed());
   if (progress.silent() > 0) text += fmt::format(", {} silent", progress.silent());
   if (!progress.waiting_for().empty()) text += "; waiting for " + ShownText(progress.waiting_for());
@@ -48,7 +50,7 @@ std::string TrialText(const v1::Rollout& rollout, const v1::RolloutProgress& pro
 }
 
 std::string ProposalText(const v1::Rollout& rollout) {
-  std::string text = fmt::format("{}, proposed {}", Counted(rollout.keys(), "key"),
+  std::string text = fmt::format("{}, proposed {}", Pluralize(rollout.keys(), "key"),
                                  TimeText(rollout.proposed_ms()));
   if (!rollout.proposer().empty()) text += " by " + ShownText(rollout.proposer());
   if (!rollout.from().empty()) text += " from " + ShownText(rollout.from());

@@ -31,19 +31,21 @@ std::string RecentWritersText(ChangesRemote& remote, const v1::Rule& rule) {
   if (!history.ok()) return "";
   std::map<std::string, int64_t> last_write_ms;
   for (const v1::Revision& revision : history->revisions()) {
-    const command::v1::Note& note = revision.note();
-    if (note.kind() != command::v1::Note::WRITE || note.from().empty()) continue;
+    const command::v1::Note& revision_info = revision.note();
+    if (revision_info.kind() != command::v1::Note::WRITE || revision_info.from().empty()) continue;
     if (last_write_ms.size() == kWritersShownMax) break;
-    const std::string& name = note.user().empty() ? note.certificate() : note.user();
-    last_write_ms.try_emplace(name.empty() ? note.from() : name + " from " + note.from(),
-                              note.at_ms());
+    const std::string& name =
+        revision_info.user().empty() ? revision_info.certificate() : revision_info.user();
+    last_write_ms.try_emplace(
+        name.empty() ? revision_info.from() : name + " from " + revision_info.from(),
+        revision_info.at_ms());
   }
   if (last_write_ms.empty()) return "";
   std::string text = fmt::format(
       "Plain writes from these recent writers {}:\n",
       rule.propose_plain_writes() ? "become proposals from now on" : "are refused from now on");
   for (const auto& [writer, at_ms] : last_write_ms) {
-    text += fmt::format("  {}, last at {}\n", base::Legible(writer), TimeText(at_ms));
+    text += fmt::format("  {}, last at {}\n", base::EscapeForMessage(writer), TimeText(at_ms));
   }
   return text;
 }
@@ -57,20 +59,20 @@ ExitCode SetRule(const Common& common, const RolloutArgs& args, Io io) {
   *request.mutable_rule() = args.rule;
   request.mutable_rule()->set_prefix(args.prefix);
   request.set_why(common.why);
-  const auto answer = remote->Write(&v1::Rollouts::Stub::SetRule, request);
-  if (!answer.ok()) return RolloutCallFailed(answer.status(), io);
-  io.out << (common.json ? SafeJson({{"header", HeaderJson(answer->header())},
-                                     {"rule", RuleJson(answer->rule())}})
-                         : RuleText(answer->rule()))
+  const auto response = remote->Write(&v1::Rollouts::Stub::SetRule, request);
+  if (!response.ok()) return ReportRolloutError(response.status(), io);
+  io.out << (common.json ? SafeJson({{"header", HeaderJson(response->header())},
+                                     {"rule", RuleJson(response->rule())}})
+                         : RuleText(response->rule()))
          << "\n"
          << std::flush;
   if (!args.prefix.ends_with('/')) {
     io.err << fmt::format(
         "holdfastctl: warning: the prefix does not end with /, so the rule applies "
         "to every key that begins with {}\n",
-        base::Legible(args.prefix));
+        base::EscapeForMessage(args.prefix));
   }
-  io.err << RecentWritersText(*remote, answer->rule());
+  io.err << RecentWritersText(*remote, response->rule());
   return kOk;
 }
 
@@ -80,13 +82,13 @@ ExitCode RemoveRule(const Common& common, const RolloutArgs& args, Io io) {
   v1::RemoveRuleRequest request;
   request.set_prefix(args.prefix);
   request.set_why(common.why);
-  const auto answer = remote->Write(&v1::Rollouts::Stub::RemoveRule, request);
-  if (!answer.ok()) return RolloutCallFailed(answer.status(), io);
-  const std::vector<int64_t> dropped(answer->dropped().begin(), answer->dropped().end());
+  const auto response = remote->Write(&v1::Rollouts::Stub::RemoveRule, request);
+  if (!response.ok()) return ReportRolloutError(response.status(), io);
+  const std::vector<int64_t> dropped(response->dropped().begin(), response->dropped().end());
   if (common.json) {
-    io.out << SafeJson({{"header", HeaderJson(answer->header())}, {"dropped", dropped}}) << "\n";
+    io.out << SafeJson({{"header", HeaderJson(response->header())}, {"dropped", dropped}}) << "\n";
   } else {
-    io.out << fmt::format("{} is no longer staged.\n", base::Legible(args.prefix));
+    io.out << fmt::format("{} is no longer staged.\n", base::EscapeForMessage(args.prefix));
     for (const int64_t id : dropped) io.out << fmt::format("Rollout {} was dropped.\n", id);
   }
   io.out << std::flush;
@@ -98,7 +100,7 @@ ExitCode ListRules(const Common& common, const RolloutArgs& /*args*/, Io io) {
   if (!remote.ok()) return Complain(remote.status(), io.err);
   const auto all =
       remote->ReadOrStale(&v1::Rollouts::Stub::Status, v1::RolloutStatusRequest(), io.err);
-  if (!all.ok()) return RolloutCallFailed(all.status(), io);
+  if (!all.ok()) return ReportRolloutError(all.status(), io);
   nlohmann::json rules = nlohmann::json::array();
   for (const auto& staged : all->prefixes()) {
     rules.push_back(RuleJson(staged.rule()));

@@ -24,12 +24,12 @@ namespace holdfast::accounts {
 
 inline constexpr size_t kRecordBytesMax = 16 << 10;
 inline constexpr size_t kNameBytesMax = 256;
-inline constexpr size_t kScopesMax = 64;  // In one list.
+inline constexpr size_t kScopesMax = 64;     // In one list.
 inline constexpr size_t kWordBytesMax = 64;  // For a scope, or the id of an API key or a signer.
-inline constexpr int kCostDefault = 10;  // The bcrypt cost, which can be 4 to 16.
+inline constexpr int kCostDefault = 10;      // The bcrypt cost, which can be 4 to 16.
 
 struct User {
-  std::string id = {};  // Distinguishes this user from an earlier one with the same name.
+  std::string id = {};    // Distinguishes this user from an earlier one with the same name.
   std::string hash = {};  // The password hash. If empty, no password is accepted.
   std::vector<std::string> scopes = {};
   std::vector<std::string> fresh_scopes = {};
@@ -49,8 +49,8 @@ struct ApiKey {
 
 // The public half of a key pair that signs login sessions.
 struct Signer {
-  std::string public_key = {};  // Ed25519, 32 bytes.
-  std::optional<int64_t> from = {};  // Before this time, it signs only if no other signer can.
+  std::string public_key = {};        // Ed25519, 32 bytes.
+  std::optional<int64_t> from = {};   // Before this time, it signs only if no other signer can.
   std::optional<int64_t> until = {};  // Its login sessions end at this time.
 };
 
@@ -86,7 +86,7 @@ absl::StatusOr<User> NewUser(std::string_view password, int cost = kCostDefault)
 struct MadeApiKey {
   std::string id;
   std::string text;  // "ID.SECRET", as CheckApiKey expects it. No record stores it.
-  ApiKey record;  // Has the user's `scopes`, but not the `fresh_scopes`.
+  ApiKey record;     // Has the user's `scopes`, but not the `fresh_scopes`.
 };
 MadeApiKey NewApiKey(std::string_view name, const User& user);
 

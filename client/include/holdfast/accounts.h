@@ -47,7 +47,7 @@ struct Identity {
   // (Accounts U1).
   std::vector<std::string> withheld_scopes = {};
   absl::Time expires = absl::InfiniteFuture();  // When the API key or the login session expires.
-  Freshness fresh = {};  // The age of the data that the check used.
+  Freshness fresh = {};                         // The age of the data that the check used.
   // Whether the kernel reports the clock that `expires` was compared with as synchronized (Accounts
   // U3).
   bool clock_synchronized = false;

@@ -42,8 +42,8 @@ class CacheProgress {
   }
   void NoteOutdated() { build_ = 0; }
 
-  void WantWrite() { wants_write_ = true; }
-  bool TakeWish() { return std::exchange(wants_write_, false); }
+  void RequestWrite() { write_requested_ = true; }
+  bool TakeWriteRequest() { return std::exchange(write_requested_, false); }
   void NoteAttempt(absl::Duration now) { retry_at_ = now + kRetryEvery; }
   bool MayRetry(absl::Duration now) const { return now >= retry_at_; }
 
@@ -54,7 +54,7 @@ class CacheProgress {
   uint64_t build_ = 0;
   uint64_t revision_ = 0;
   uint64_t loaded_revision_ = 0;
-  bool wants_write_ = false;
+  bool write_requested_ = false;
   absl::Duration retry_at_;
   bool removal_failed_ = false;
 };

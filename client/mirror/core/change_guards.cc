@@ -48,20 +48,20 @@ ChangeGuards::ChangeGuards(std::string_view prefix, const Policy* policy, const 
     : prefix_(prefix),
       policy_(policy),
       versions_(versions),
-      held_before_(policy->hold_if_grows(), DeletedShareMax(*policy)) {}
+      snapshot_history_(policy->hold_if_grows(), DeletedShareMax(*policy)) {}
 
-absl::Status ChangeGuards::Ask(const Excused& excused, absl::Duration now) const {
+absl::Status ChangeGuards::RunGuards(const ApprovedChanges& approved, absl::Duration now) const {
   const Version& head = versions_->head();
   const Version& served = versions_->served();
   if (!is_adopted()) {
     return CheckChange(*policy_, served.records, head.records, versions_->overridden_keys(),
-                       held_before_, now, excused, !head.SameHistory(served),
-                       head.of_store().IsEmpty());
+                       snapshot_history_, now, approved, !head.SameHistory(served),
+                       head.store_records().IsEmpty());
   }
   // Only the override has changed, and an operator has reviewed that.
   if (head.layer != served.layer && head.revision == served.revision && head.SameHistory(served))
     return absl::OkStatus();
-  return adopted_rule_(served.records, head.records, excused);
+  return adopted_rule_(served.records, head.records, approved);
 }
 
 absl::Status ChangeGuards::Check(absl::Duration now) const {
@@ -69,24 +69,26 @@ absl::Status ChangeGuards::Check(absl::Duration now) const {
   const Version& served = versions_->served();
   // The first check ignores approvals, so that one never blocks an update that would pass without
   // it.
-  absl::Status status = Ask({}, now);
+  absl::Status status = RunGuards({}, now);
   if (!status.ok() && head.trial != nullptr && head.trial != served.trial) {
-    if (!HeedsApprovals()) return status;
+    if (!UsesApprovals()) return status;
     if (head.trial->accept) return absl::OkStatus();
     return {status.code(),
             fmt::format("{}. If intended, propose it again with --accept", base::Message(status))};
   }
-  if (!status.ok() && !excuses_.excused().empty()) status = Ask(excuses_.excused(), now);
+  if (!status.ok() && !approvals_.approved().empty())
+    status = RunGuards(approvals_.approved(), now);
   if (status.ok()) return status;
   std::string why = head.SameHistory(served) ? "" : "the store was replaced or rolled back: ";
   why += base::Message(status);
-  const auto advice = [&](std::string_view word) -> std::string {
+  const auto advice = [&](std::string_view shown_prefix) -> std::string {
     if (is_adopted()) {  // Its own message has offered the safe action.
-      return HeedsApprovals() ? fmt::format(". Or accept it: `holdfastctl accept {}`", word) : "";
+      return UsesApprovals() ? fmt::format(". Or accept it: `holdfastctl accept {}`", shown_prefix)
+                             : "";
     }
-    const std::string revert = RevertAdvice(served, head, word);
-    if (HeedsApprovals())
-      return fmt::format("{}. If intended: `holdfastctl accept {}`", revert, word);
+    const std::string revert = RevertAdvice(served, head, shown_prefix);
+    if (UsesApprovals())
+      return fmt::format("{}. If intended: `holdfastctl accept {}`", revert, shown_prefix);
     return revert +
            ". If intended: raise hold_if_deletes or hold_if_grows, or have the service mark the "
            "revision as accepted";
@@ -97,27 +99,27 @@ absl::Status ChangeGuards::Check(absl::Duration now) const {
   return {status.code(), why};
 }
 
-bool ChangeGuards::TakeApprovals(const v1::ReportResponse& response) {
-  if (!HeedsApprovals()) return false;
+bool ChangeGuards::AddApprovals(const v1::ReportResponse& response) {
+  if (!UsesApprovals()) return false;
   bool has_news = false;
   for (const v1::Acceptance& one : response.accepted()) {
     if (one.incarnation() != versions_->head().store.incarnation) continue;
     if (!one.prefix().starts_with(prefix_) && !prefix_.starts_with(one.prefix())) continue;
-    has_news |= excuses_.Add(
+    has_news |= approvals_.Add(
         {.last = one.last_revision(), .first = one.first_revision(), .prefix = one.prefix()});
   }
   return has_news;
 }
 
 void ChangeGuards::OnEvent(const mvccpb::Event& event, const std::optional<EntryView>& entry) {
-  if (!HeedsApprovals()) return;
-  excuses_.OnEvent(versions_->head(), static_cast<uint64_t>(event.kv().mod_revision()),
-                   event.kv().key(), BytesOf(entry));
+  if (!UsesApprovals()) return;
+  approvals_.OnEvent(versions_->head(), static_cast<uint64_t>(event.kv().mod_revision()),
+                     event.kv().key(), BytesOf(entry));
 }
 
 void ChangeGuards::OnServed() {
   const Version& served = versions_->served();
-  if (served.SameHistory(versions_->head())) excuses_.OnServed(served.revision);
+  if (served.SameHistory(versions_->head())) approvals_.OnServed(served.revision);
 }
 
 void ChangeGuards::ForgetHistory(uint64_t revision) {

@@ -38,18 +38,18 @@ class ChangeGuards {
 
   // Returns true if approvals apply to this mirror. They never do with etcd, which has no
   // incarnation.
-  bool HeedsApprovals() const {
+  bool UsesApprovals() const {
     return !policy_->ignore_accept() && versions_->head().store.incarnation != 0;
   }
   // Adds the approvals of a response. Returns false if none is new. Call ResolveApprovals
   // afterwards.
-  bool TakeApprovals(const v1::ReportResponse& response);
+  bool AddApprovals(const v1::ReportResponse& response);
   // Matches the approvals with the changes in the head. REQUIRES: the head is built.
-  void Settle() { excuses_.Settle(versions_->served().records, versions_->head()); }
+  void ResolveApprovals() { approvals_.Resolve(versions_->served().records, versions_->head()); }
   void OnEvent(const mvccpb::Event& event, const std::optional<EntryView>& entry);
-  void OnLoaded(uint64_t revision) { excuses_.OnLoaded(revision); }
+  void OnLoaded(uint64_t revision) { approvals_.OnLoaded(revision); }
   void OnServed();
-  void ForgetApprovals() { excuses_ = Excuses(); }
+  void ForgetApprovals() { approvals_ = ApprovalTracker(); }
 
   // Lets all changes up to `revision` pass, for MarkAccepted.
   void WaiveUpTo(uint64_t revision) { waived_to_ = std::max(waived_to_, revision); }
@@ -58,18 +58,18 @@ class ChangeGuards {
   void ForgetHistory(uint64_t revision);
 
   // Returns the summaries of recently served snapshots, by which the guards recognize a revert.
-  HeldBefore& earlier_data() { return held_before_; }
+  SnapshotHistory& snapshot_history() { return snapshot_history_; }
 
  private:
-  absl::Status Ask(const Excused& excused, absl::Duration now) const;
+  absl::Status RunGuards(const ApprovedChanges& approved, absl::Duration now) const;
 
   const std::string_view prefix_;
   const Policy* const policy_;
   const Versions* const versions_;
   Guard adopted_rule_;
-  Excuses excuses_;
+  ApprovalTracker approvals_;
   uint64_t waived_to_ = 0;
-  HeldBefore held_before_;
+  SnapshotHistory snapshot_history_;
 };
 
 }  // namespace holdfast::internal

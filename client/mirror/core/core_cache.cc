@@ -8,11 +8,11 @@ namespace holdfast::internal {
 
 void MirrorCore::UseCache(Override own_file, const v1::LoadHead::Override& of_agent) {
   has_cache_ = true;
-  overrides_.TakeOwn(std::move(own_file));
-  overrides_.TakeFromAgent(of_agent, options_.prefix);
+  overrides_.SetOwn(std::move(own_file));
+  overrides_.SetFromAgent(of_agent, options_.prefix);
 }
 
-void MirrorCore::TryCopy(const Loaded& copy) {
+void MirrorCore::TryCacheFile(const Loaded& copy) {
   versions_.BeginWith(copy);
   guards_.ForgetApprovals();
   ServeHead();
@@ -20,7 +20,7 @@ void MirrorCore::TryCopy(const Loaded& copy) {
 
 bool MirrorCore::TryOverride() {
   const Override file = overrides_.Combined();
-  if (file.present) LayOverride(file);
+  if (file.present) ApplyOverride(file);
   return file.present;
 }
 
@@ -30,28 +30,28 @@ void MirrorCore::ServeHead() {
   validation_.NoteExamined(head());
 }
 
-void MirrorCore::StartWithCopy(const Loaded& copy, const Version& bare) {
+void MirrorCore::StartWithCacheFile(const Loaded& copy, const Version& bare) {
   CHECK(state_ == State::kEmpty);
   state_ = State::kServing;
   cache_.NoteLoaded(copy, served());
-  claims_.TakeFromDisk(copy.info.claim);
+  proofs_.SetFromDisk(copy.info.claim);
   if (KeepsDeletions()) withdrawal_.Restore(copy);
-  guards_.earlier_data().Restore(moment_.now, copy.info.held_before);
-  probation_.Begin(copy, bare, moment_.now);
+  guards_.snapshot_history().Restore(env_.now, copy.info.held_before);
+  probation_.Begin(copy, bare, env_.now);
   for (const Crash& crash : copy.past_crashes)
-    quarantine_.AddCrash(crash, policy().probation(), moment_.now);
+    quarantine_.AddCrash(crash, policy().probation(), env_.now);
   Publish();
 }
 
-void MirrorCore::TakeEstimatedAge(const Claim& claim) {
-  if (!claims_.AwaitsEstimate() || claim.proof == Proof::kUnknown) return;
-  claims_.TakeFromDisk(claim);
+void MirrorCore::OnEstimatedAge(const Claim& claim) {
+  if (!proofs_.AwaitsEstimate() || claim.proof == Proof::kUnknown) return;
+  proofs_.SetFromDisk(claim);
   Publish();
 }
 
 void MirrorCore::RecordProbation() {
   if (!has_cache_ || SkipsProbation()) return;
-  if (std::optional<Trial> trial = probation_.NextTrial(served()))
+  if (std::optional<Trial> trial = probation_.NextRecord(served()))
     Emit(effect::RecordProbation{*std::move(trial)});
 }
 
@@ -61,7 +61,7 @@ void MirrorCore::RecordDecision() {
 }
 
 void MirrorCore::OnGood(uint64_t revision) {
-  if (served().SameHistory(head())) claims_.NoteGoodVersion();
+  if (served().SameHistory(head())) proofs_.NoteGoodVersion();
   RecordProbation();
   if (has_cache_) Emit(effect::MarkCacheGood{revision});
   // The quarantined changes, or those that have replaced them, have proven good.
@@ -72,7 +72,7 @@ void MirrorCore::OnGood(uint64_t revision) {
 // The values of an override or a trial prove nothing about those of the store.
 void MirrorCore::EndProbation() {
   if (!has_records() || served().layer != nullptr || served().trial != nullptr) return;
-  probation_.Pass(served());
+  probation_.PassNow(served());
   OnGood(served().revision);
 }
 
@@ -100,39 +100,39 @@ bool MirrorCore::MayCacheServed() const {
 }
 
 GenerationInfo MirrorCore::DescribeServed() const {
-  return {.store = served().store, .revision = served().revision, .claim = claims_.served()};
+  return {.store = served().store, .revision = served().revision, .claim = proofs_.served()};
 }
 
 std::optional<MirrorCore::CacheFile> MirrorCore::TakeCacheFile() {
   CHECK(effects_.empty());
-  if (!cache_.TakeWish() || !MayCacheServed() || withdrawal_.ForbidsCacheFile() ||
+  if (!cache_.TakeWriteRequest() || !MayCacheServed() || withdrawal_.ForbidsCacheFile() ||
       cache_.Holds(served()) || cache_.WasLoaded(served())) {
     return std::nullopt;
   }
-  cache_.NoteAttempt(moment_.now);
+  cache_.NoteAttempt(env_.now);
   GenerationInfo info = DescribeServed();
-  info.held_before = guards_.earlier_data().Sets(moment_.now);
+  info.held_before = guards_.snapshot_history().Summaries(env_.now);
   // A trial pauses the probation, but must not start one for a mirror that has none.
   const bool is_good =
       probation_.IsGood(served().records) || (served().trial != nullptr && SkipsProbation());
-  return CacheFile{served().build, served().of_store(), std::move(info),
+  return CacheFile{served().build, served().store_records(), std::move(info),
                    !KeepsRevocations() && !is_good};
 }
 
 // The newest freshness proof also applies to the cache file, if that has the served records.
-void MirrorCore::RecordClaim() {
-  if (!MayCacheServed() || !cache_.Holds(served()) || claims_.served().proof == Proof::kUnknown)
+void MirrorCore::RecordFreshnessProof() {
+  if (!MayCacheServed() || !cache_.Holds(served()) || proofs_.served().proof == Proof::kUnknown)
     return;
   GenerationInfo info = DescribeServed();
   info.claim.revision = info.revision;
   info.revision = cache_.revision();
-  Emit(effect::RecordClaim{std::move(info)});
+  Emit(effect::RecordFreshnessProof{std::move(info)});
 }
 
 void MirrorCore::OnWritten(uint64_t build, uint64_t revision) {
   cache_.NoteWritten(build, revision);
   if (!cache_.Holds(served())) return;
-  RecordClaim();
+  RecordFreshnessProof();
   // Its content may have passed probation while it was being written.
   if (probation_.IsGood(served().records)) Emit(effect::MarkCacheGood{revision});
 }

@@ -32,7 +32,7 @@ std::string MirrorCore::WhyNoTrial() const {
 
 void MirrorCore::FillCheckIn(v1::MirrorCheckIn* out) const {
   using Kind = v1::MirrorCheckIn::Rejection;
-  rollouts_.Fill(AliveAt(), out);
+  rollouts_.FillCheckIn(AliveAt(), out);
   out->set_prefix(std::string(options_.prefix));
   out->set_revision(static_cast<int64_t>(served().revision));
   out->set_first_revision(static_cast<int64_t>(first_revision_));
@@ -40,26 +40,27 @@ void MirrorCore::FillCheckIn(v1::MirrorCheckIn* out) const {
   out->set_holds_revocations(KeepsRevocations());
   out->set_unable(WhyNoTrial());
   if (out->unable().empty()) {
-    out->set_is_broken(rejection_.is_active() || health_.IsBroken(moment_.now));
+    out->set_is_broken(rejection_.is_active() || health_.IsBroken(env_.now));
     // Older members do not know that a rejecting mirror can test a fix, so they need this.
     if (rejection_.is_active())
       out->set_unable(fmt::format("it rejects revision {}", rejection_.revision()));
   }
-  const Hold& hold = rejection_.hold();
+  const RejectionCause& hold = rejection_.cause();
   // A timeout of a validator is not reported, because the validation is repeated.
-  if (!rejection_.is_active() || hold.reason == Hold::Reason::kSlowValidator) return;
+  if (!rejection_.is_active() || hold.reason == RejectionCause::Reason::kSlowValidator) return;
   Kind* const rejection = out->mutable_rejection();
   rejection->set_first_revision(static_cast<int64_t>(rejection_.first_revision()));
-  rejection->set_why(base::Legible(base::Message(hold.why), RolloutPart::kReasonBytesMax));
+  rejection->set_why(
+      base::EscapeForMessage(base::Message(hold.why), RolloutParticipant::kReasonBytesMax));
   rejection->set_key(hold.key);
   rejection->set_crash(hold.crash);
   if (AwaitsApproval()) rejection->set_kind(Kind::GUARD);
-  if (hold.reason == Hold::Reason::kQuarantine) rejection->set_kind(Kind::QUARANTINE);
+  if (hold.reason == RejectionCause::Reason::kQuarantine) rejection->set_kind(Kind::QUARANTINE);
 }
 
-void MirrorCore::TakeCheckIn(const v1::CheckInResponse& response, absl::Duration sent_at) {
+void MirrorCore::OnCheckInResponse(const v1::CheckInResponse& response, absl::Duration sent_at) {
   if (response.valid_ms() == 0 || response.incarnation() != head().store.incarnation ||
-      !rollouts_.TakeRevision(response.revision())) {
+      !rollouts_.AdvanceRevision(response.revision())) {
     return;
   }
   // The member sets the duration, but it never exceeds the documented maximum.
@@ -75,8 +76,8 @@ void MirrorCore::TakeCheckIn(const v1::CheckInResponse& response, absl::Duration
     trial->until = until;
   } else if (trial->over_at == 0) {
     trial->over_at = std::max<uint64_t>(static_cast<uint64_t>(response.revision()), 1);
-    trial->until = std::min(trial->until, moment_.now + kTrialGrace);
-    Emit(effect::Hurry{trial->over_at});
+    trial->until = std::min(trial->until, env_.now + kTrialGrace);
+    Emit(effect::RequestBookmarks{trial->over_at});
   }
   Review();
 }
@@ -88,15 +89,15 @@ void MirrorCore::BeginTrial(const v1::CheckInResponse::Offer& offer, absl::Durat
   const std::shared_ptr<const ProposedChange> change = ChangeOf(offer, options_.prefix, head());
   if (change == nullptr) return;
   Emit(effect::BeginTrial{change, rollouts_.id()});
-  LayTrial(change);
+  ApplyTrial(change);
   Version origin = head();
   origin.records = {};  // They would keep all later versions in memory.
   rollouts_.Begin({.change = change,
                    .origin = std::move(origin),
                    .until = until,
-                   .is_repair = rejection_.is_active(),
-                   .recover_by = health_.IsBroken(moment_.now) ? moment_.now + kRecoveryTime
-                                                               : absl::InfiniteDuration(),
+                   .tests_fix = rejection_.is_active(),
+                   .recover_by = health_.IsBroken(env_.now) ? env_.now + kRecoveryTime
+                                                            : absl::InfiniteDuration(),
                    .unused_keys = change->keys.put.size() + change->keys.deleted.size()});
 }
 
@@ -104,12 +105,12 @@ void MirrorCore::NoteTrialUse(size_t unused_keys) {
   CurrentTrial* const trial = rollouts_.trial();
   if (trial == nullptr || !trial->serving_since.has_value()) return;
   trial->unused_keys = unused_keys;
-  if (unused_keys == 0 && !trial->used_since.has_value()) trial->used_since = moment_.now;
+  if (unused_keys == 0 && !trial->used_since.has_value()) trial->used_since = env_.now;
 }
 
-void MirrorCore::LayTrial(std::shared_ptr<const ProposedChange> change) {
+void MirrorCore::ApplyTrial(std::shared_ptr<const ProposedChange> change) {
   Build();
-  versions_.LayTrial(std::move(change));
+  versions_.ApplyTrial(std::move(change));
   Build();
 }
 
@@ -117,49 +118,49 @@ void MirrorCore::NoteTrialServed() {
   const CurrentTrial* const trial = rollouts_.trial();
   if (trial == nullptr || trial->change != served().trial || trial->serving_since.has_value())
     return;
-  rollouts_.NoteServing(moment_.now);
-  probation_.EndEcho();
-  Emit(effect::ShowTrial{static_cast<uint64_t>(trial->change->rollout)});
+  rollouts_.NoteServing(env_.now);
+  probation_.EndWithdrawalWindow();
+  Emit(effect::ReportTrial{static_cast<uint64_t>(trial->change->rollout)});
 }
 
 void MirrorCore::ReviewTrial() {
   CurrentTrial* const trial = rollouts_.trial();
   if (trial == nullptr) {
     // A committed change is served as a trial until the commit has been accepted.
-    if (served().trial != nullptr && (!rollouts_.MayLinger(moment_.now) || rejection_.is_active()))
+    if (served().trial != nullptr && (!rollouts_.MayLinger(env_.now) || rejection_.is_active()))
       EndTrial();
     return;
   }
   const bool is_touched = std::exchange(trial->touched, false);
-  const auto fate = is_touched ? trial->FateIn(head()) : CurrentTrial::Fate::kOpen;
-  const bool is_over = (is_touched && trial->is_repair) || moment_.now >= trial->until ||
+  const auto fate = is_touched ? trial->OutcomeIn(head()) : CurrentTrial::Outcome::kOpen;
+  const bool is_over = (is_touched && trial->tests_fix) || env_.now >= trial->until ||
                        (trial->over_at != 0 && head().revision >= trial->over_at);
-  if (fate == CurrentTrial::Fate::kCommitted) {
+  if (fate == CurrentTrial::Outcome::kCommitted) {
     // Readers must not see the old values again for a moment.
-    rollouts_.LingerUntil(moment_.now + kTrialGrace);
-    LiftTrial(absl::OkStatus());
-  } else if (fate == CurrentTrial::Fate::kOvertaken || is_over || KeepsRevocations()) {
+    rollouts_.LingerUntil(env_.now + kTrialGrace);
+    RemoveTrialFromHead(absl::OkStatus());
+  } else if (fate == CurrentTrial::Outcome::kSuperseded || is_over || KeepsRevocations()) {
     EndTrial();
-  } else if (trial->recover_by != absl::InfiniteDuration() && health_.IsBroken(moment_.now)) {
+  } else if (trial->recover_by != absl::InfiniteDuration() && health_.IsBroken(env_.now)) {
     // The step time begins when the service has recovered.
-    if (trial->serving_since.has_value()) trial->serving_since = moment_.now;
-    if (moment_.now < trial->recover_by) return;
-    rollouts_.NoteFailure(RolloutPart::Report::REJECTED, "its service reports a failure");
+    if (trial->serving_since.has_value()) trial->serving_since = env_.now;
+    if (env_.now < trial->recover_by) return;
+    rollouts_.NoteFailure(RolloutParticipant::Report::REJECTED, "its service reports a failure");
     EndTrial();
   }
 }
 
-void MirrorCore::LiftTrial(const absl::Status& why) {
+void MirrorCore::RemoveTrialFromHead(const absl::Status& why) {
   if (head().trial == nullptr) return;
   Emit(effect::EndTrial{static_cast<uint64_t>(head().trial->rollout), why});
   rollouts_.End();
-  LayTrial(nullptr);
+  ApplyTrial(nullptr);
   const Version* const candidate = validation_.candidate();
   if (candidate != nullptr && candidate->trial != nullptr) validation_.Discard();
 }
 
 void MirrorCore::EndTrial(const absl::Status& why) {
-  LiftTrial(why);
+  RemoveTrialFromHead(why);
   if (served().trial == nullptr) return;
   Build();
   const Version before = served();
@@ -180,7 +181,7 @@ bool MirrorCore::BlameTrial(const Version& version, const absl::Status& why) {
     EndTrial();
     return false;
   }
-  rollouts_.NoteFailure(RolloutPart::Report::REJECTED, base::Message(why));
+  rollouts_.NoteFailure(RolloutParticipant::Report::REJECTED, base::Message(why));
   EndTrial(why);
   return true;
 }
@@ -188,7 +189,7 @@ bool MirrorCore::BlameTrial(const Version& version, const absl::Status& why) {
 // Publishes the served version after it has gone back from `before` to older data.
 void MirrorCore::PublishOlder(const MirrorSnapshot& before) {
   validation_.Discard();
-  probation_.NoteWithdrawal(moment_.now);
+  probation_.NoteWithdrawal(env_.now);
   probation_.NoteServed(served());
   RecordProbation();
   Publish(effect::LiveSource::kParseAgain);
@@ -197,7 +198,7 @@ void MirrorCore::PublishOlder(const MirrorSnapshot& before) {
   Emit(effect::Notify{changes_content, before, served().records});
 }
 
-void MirrorCore::EndTrialsForGood() {
+void MirrorCore::EndTrialsPermanently() {
   rollouts_.Leave();
   EndTrial();
   Review();
@@ -205,17 +206,17 @@ void MirrorCore::EndTrialsForGood() {
 
 bool MirrorCore::FailTrial(std::string_view why) {
   if (served().trial == nullptr || served().trial != head().trial) return false;
-  if (moment_.now < rollouts_.trial()->recover_by && rollouts_.trial()->WasBroken()) return true;
-  rollouts_.NoteFailure(RolloutPart::Report::BAD, why);
+  if (env_.now < rollouts_.trial()->recover_by && rollouts_.trial()->WasBroken()) return true;
+  rollouts_.NoteFailure(RolloutParticipant::Report::BAD, why);
   EndTrial(absl::FailedPreconditionError(fmt::format("marked as bad: {}", why)));
   return true;
 }
 
 void MirrorCore::MarkBad(std::string_view why) {
-  const bool is_new = health_.NoteMark(moment_.now);
+  const bool is_new = health_.OnMarkBad(env_.now);
   if (!FailTrial(why) && has_records()) {
-    if (is_new) health_.Withhold(why);
-    if (!probation_.IsEcho(moment_.now)) {
+    if (is_new) health_.SetPendingFailure(why);
+    if (!probation_.IsJustAfterWithdrawal(env_.now)) {
       ReportFailure();
       GoBackToGood(why);
     }
@@ -224,18 +225,19 @@ void MirrorCore::MarkBad(std::string_view why) {
 }
 
 void MirrorCore::ReportHealth(const absl::Status& health) {
-  const bool is_new = health_.NoteReport(health.ok());
+  const bool is_new = health_.OnHealthReport(health.ok());
   if (health.ok()) return;
-  const std::string why = base::Legible(base::Message(health), RolloutPart::kReasonBytesMax);
-  if (!FailTrial(why) && is_new && has_records()) health_.Withhold(why);
+  const std::string why =
+      base::EscapeForMessage(base::Message(health), RolloutParticipant::kReasonBytesMax);
+  if (!FailTrial(why) && is_new && has_records()) health_.SetPendingFailure(why);
   ReportFailure();
   Review();
 }
 
 // A failure that begins just after a withdrawal is reported only if it outlasts that window.
 void MirrorCore::ReportFailure() {
-  if (!has_records() || probation_.IsEcho(moment_.now)) return;
-  if (const std::optional<std::string> why = health_.TakeWithheld())
+  if (!has_records() || probation_.IsJustAfterWithdrawal(env_.now)) return;
+  if (const std::optional<std::string> why = health_.TakePendingFailure())
     rollouts_.NoteBad(served().revision, *why);
 }
 
@@ -245,19 +247,19 @@ void MirrorCore::GoBackToGood(std::string_view why) {
   if (options_.serves_other_programs || KeepsRevocations() || HasOverride()) return;
   Blame blame;
   const std::optional<MirrorSnapshot> good =
-      claims_.CanGoBack() ? probation_.GoBack(served(), moment_.now, &blame) : std::nullopt;
+      proofs_.CanGoBack() ? probation_.GoBack(served(), env_.now, &blame) : std::nullopt;
   if (!good.has_value()) {
-    if (probation_.Distrust(moment_.now) && quarantine_.NarrowMarks()) ExamineAgain();
+    if (probation_.DistrustBest(env_.now) && quarantine_.NarrowMarks()) ExamineAgain();
     return;
   }
   const MirrorSnapshot before = served().records;
-  quarantine_.AddMark(blame, before, why, moment_.now);
-  LiftTrial(absl::OkStatus());
+  quarantine_.AddMark(blame, before, why, env_.now);
+  RemoveTrialFromHead(absl::OkStatus());
   Build();
-  claims_.GoBack();
+  proofs_.GoBack();
   versions_.GoBackTo(*good);
   PublishOlder(before);
-  cache_.WantWrite();
+  cache_.RequestWrite();
 }
 
 }  // namespace holdfast::internal

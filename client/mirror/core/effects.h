@@ -44,7 +44,7 @@ enum class LiveSource { kUnchanged, kVerdict, kParseAgain, kDefaults };
 struct Publish {
   MirrorSnapshot records;
   VersionInfo info;  // The shell adds the live values.
-  LiveSource lives = LiveSource::kUnchanged;
+  LiveSource live_source = LiveSource::kUnchanged;
 };
 
 // Call the callbacks of the live values that have changed, and then the mirror's own.
@@ -54,15 +54,15 @@ struct Notify {
   MirrorSnapshot after = {};
 };
 
-struct ShowRejection {
+struct ReportRejection {
   uint64_t revision = 0;  // Zero ends the rejection.
-  Hold hold = {};
+  RejectionCause cause = {};
   bool is_new = false;  // True if the observer has not been notified of this revision.
 };
-struct ShowHeldBack {
-  RefusedSet set;
+struct ReportRejectedRecords {
+  RejectedRecords set;
 };
-struct ShowForgotten {};
+struct ReportForgotten {};
 
 // Record the rollout on disk, and remember the live values that the change would replace.
 struct BeginTrial {
@@ -70,7 +70,7 @@ struct BeginTrial {
   uint64_t mirror_id = 0;
 };
 // Notify the observer that the proposed change is being served.
-struct ShowTrial {
+struct ReportTrial {
   uint64_t rollout = 0;
 };
 // Notify the observer that the trial has ended, and remove the rollout's record from disk.
@@ -80,7 +80,7 @@ struct EndTrial {
 };
 
 // Request watch bookmarks from the member until the mirror has reached this revision.
-struct Hurry {
+struct RequestBookmarks {
   uint64_t revision = 0;
 };
 
@@ -96,7 +96,7 @@ struct AppendToJournal {
 };
 
 // The remaining effects run asynchronously on the disk thread.
-struct RecordClaim {
+struct RecordFreshnessProof {
   GenerationInfo info;
 };
 struct MarkCacheGood {
@@ -107,11 +107,11 @@ struct RemoveCache {};
 
 }  // namespace effect
 
-using Effect =
-    std::variant<effect::Validate, effect::Publish, effect::Notify, effect::ShowRejection,
-                 effect::ShowHeldBack, effect::ShowForgotten, effect::ShowTrial, effect::Hurry,
-                 effect::RecordProbation, effect::RecordDecision, effect::BeginTrial,
-                 effect::EndTrial, effect::AppendToJournal, effect::RecordClaim,
-                 effect::MarkCacheGood, effect::ForgetCrashes, effect::RemoveCache>;
+using Effect = std::variant<effect::Validate, effect::Publish, effect::Notify,
+                            effect::ReportRejection, effect::ReportRejectedRecords,
+                            effect::ReportForgotten, effect::ReportTrial, effect::RequestBookmarks,
+                            effect::RecordProbation, effect::RecordDecision, effect::BeginTrial,
+                            effect::EndTrial, effect::AppendToJournal, effect::RecordFreshnessProof,
+                            effect::MarkCacheGood, effect::ForgetCrashes, effect::RemoveCache>;
 
 }  // namespace holdfast::internal

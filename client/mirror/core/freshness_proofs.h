@@ -24,9 +24,9 @@ inline bool IsYoungEnough(const Policy& policy, Proof proof, absl::Duration age)
   return !has_limit || (proof <= policy.at_least() && age <= policy.max_age());
 }
 
-class Claims {
+class FreshnessProofs {
  public:
-  explicit Claims(double max_clock_slow) : max_clock_slow_(max_clock_slow) {}
+  explicit FreshnessProofs(double max_clock_slow) : max_clock_slow_(max_clock_slow) {}
 
   const Claim& served() const { return served_; }
   absl::Duration AgeOf(const Claim& claim, const base::ClockSample& now) const {
@@ -34,7 +34,7 @@ class Claims {
     return claim.extra + base::Elapsed(claim.at, now, max_clock_slow_);
   }
 
-  void TakeForHead(const Claim& claim, uint64_t head_build) {
+  void SetForHead(const Claim& claim, uint64_t head_build) {
     head_ = claim;
     head_build_ = head_build;
   }
@@ -66,7 +66,7 @@ class Claims {
     served_ = Claim();
     is_from_disk_ = false;
   }
-  void TakeFromDisk(const Claim& claim) {
+  void SetFromDisk(const Claim& claim) {
     served_ = claim;
     is_from_disk_ = true;
   }

@@ -16,7 +16,7 @@ namespace holdfast::internal {
 MirrorCore::MirrorCore(const Options& options)
     : options_(options),
       versions_(options.store, &options.policy->defaults()),
-      claims_(options.max_clock_slow),
+      proofs_(options.max_clock_slow),
       guards_(options.prefix, options.policy, &versions_),
       probation_(options.policy->probation()),
       quarantine_(options.policy->quarantine_at_once()),
@@ -49,21 +49,21 @@ void MirrorCore::Begin() {
   if (served().from_disk) validation_.BeginGrace();
 }
 
-void MirrorCore::TakeSnapshot(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts) {
+void MirrorCore::OnSnapshot(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts) {
   Build();
-  guards_.Settle();  // Covers the changes up to the last bookmark.
+  guards_.ResolveApprovals();  // Covers the changes up to the last bookmark.
   guards_.OnLoaded(load.revision());
   versions_.ReplaceRecords(load, std::move(parts));
-  TakeOrigin(load);
+  UpdatePosition(load);
   ++counts_.loads;
   Review();
 }
 
 // Returns true if the head has moved to another history.
-bool MirrorCore::TakeOrigin(const v1::LoadHead& load) {
+bool MirrorCore::UpdatePosition(const v1::LoadHead& load) {
   if (CurrentTrial* const trial = rollouts_.trial()) trial->touched = true;
-  if (!versions_.TakeOrigin(load)) return false;
-  claims_.ForgetHead();
+  if (!versions_.UpdatePosition(load)) return false;
+  proofs_.ForgetHead();
   rollouts_.ForgetRevisions();
   guards_.ForgetHistory(load.revision());
   rejection_.ForgetHistory();
@@ -75,21 +75,21 @@ void MirrorCore::NoteResumed(const v1::LoadHead& load) {
   if (!load.unchecked()) versions_.SetEpoch(load.epoch());
 }
 
-void MirrorCore::TakeTooLarge(const v1::LoadHead& load, size_t bytes) {
+void MirrorCore::OnTooLarge(const v1::LoadHead& load, size_t bytes) {
   if (WithdrawsKeys() && StoreOf(load) == served().store && !load.forked())
     Journal(withdrawal_.WithdrawAll(served(), load.revision()));
-  Reject(load.revision(),
-         {Hold::Reason::kSize, absl::ResourceExhaustedError(fmt::format(
-                                   "received more than {} bytes, which exceeds max_bytes ({})",
-                                   bytes, policy().max_bytes()))});
+  Reject(load.revision(), {RejectionCause::Reason::kSize,
+                           absl::ResourceExhaustedError(fmt::format(
+                               "received more than {} bytes, which exceeds max_bytes ({})", bytes,
+                               policy().max_bytes()))});
 }
 
-void MirrorCore::TakeUnchanged(const v1::LoadHead& load) {
-  const bool is_another_history = TakeOrigin(load);
+void MirrorCore::OnUnchanged(const v1::LoadHead& load) {
+  const bool is_another_history = UpdatePosition(load);
   ++counts_.resumes;
   if (!versions_.ServesHead() || !has_records()) return;
   if (is_another_history) {
-    claims_.ForgetServed();
+    proofs_.ForgetServed();
     cache_.NoteOutdated();
   }
   JournalChangeTo(head());
@@ -107,32 +107,32 @@ void MirrorCore::Apply(const etcdserverpb::WatchResponse& response) {
   CurrentTrial* const trial = rollouts_.trial();
   for (const mvccpb::Event& event : response.events()) {
     guards_.OnEvent(event, versions_.Apply(event));
-    if (event.holdfast_decision()) quarantine_.Pardon(event.kv().key());
-    if (trial != nullptr && (trial->is_repair || trial->change->keys.Names(event.kv().key())))
+    if (event.holdfast_decision()) quarantine_.OnDecision(event.kv().key());
+    if (trial != nullptr && (trial->tests_fix || trial->change->keys.Names(event.kv().key())))
       trial->touched = true;
   }
 }
 
 void MirrorCore::Build() {
-  if (versions_.Build()) guards_.Settle();
+  if (versions_.Build()) guards_.ResolveApprovals();
 }
 
-void MirrorCore::TakeClaim(uint64_t revision, uint64_t epoch, Claim claim) {
+void MirrorCore::OnFreshnessProof(uint64_t revision, uint64_t epoch, Claim claim) {
   Build();
   versions_.Advance(revision, epoch);
   if (first_revision_ == 0) first_revision_ = head().revision;
   Review();  // A trial may have waited for this revision.
   claim.revision = revision;
-  claims_.TakeForHead(claim, head().build);
-  quarantine_.NoteCompleteAt(moment_.now - claims_.AgeOf(claim, moment_.clock));
+  proofs_.SetForHead(claim, head().build);
+  quarantine_.NoteCaughtUpTo(env_.now - proofs_.AgeOf(claim, env_.clock));
   const Version* const candidate = validation_.candidate();
-  if (candidate != nullptr && candidate->build == head().build) claims_.KeepForCandidate();
+  if (candidate != nullptr && candidate->build == head().build) proofs_.KeepForCandidate();
   // The proof does not apply to the served version if a newer one is waiting (Freshness W4).
   if (!versions_.ServesHead() || !has_records()) return;
   versions_.Confirm();
-  claims_.ImproveServed(claim, moment_.clock);
+  proofs_.ImproveServed(claim, env_.clock);
   ConfirmServed();
-  RecordClaim();
+  RecordFreshnessProof();
 }
 
 void MirrorCore::Review() {
@@ -142,49 +142,51 @@ void MirrorCore::Review() {
   validation_.NoteExamined(head());
   const bool is_same = has_records() && SameContent(head().records, served().records);
   // Uses the revision of the records, because a bookmark may have raised that of the head.
-  const std::optional<Hold> hold =
+  const std::optional<RejectionCause> cause =
       CheckHead(is_same || guards_.IsWaived(head().records.revision()));
-  if (!hold.has_value()) return BeginValidation(is_same);
-  if (BlameTrial(head(), hold->why)) return Review();
-  Reject(head(), *hold);
+  if (!cause.has_value()) return BeginValidation(is_same);
+  if (BlameTrial(head(), cause->why)) return Review();
+  Reject(head(), *cause);
 }
 
 bool MirrorCore::MustWait() const {
-  if (!validation_.is_idle() || moment_.validator_is_busy) return true;
+  if (!validation_.is_idle() || env_.validator_is_busy) return true;
   if (!has_records()) return false;
   // After the mirror was connected to another store, the right one may respond through a member
   // that lags.
   if (head().SameHistory(served()) && head().revision < served().revision) return true;
   // The grace period gains nothing if the served records are too old to be read.
-  const Claim& claim = claims_.served();
-  return validation_.IsInGrace(moment_.now) &&
-         IsYoungEnough(policy(), claim.proof, claims_.AgeOf(claim, moment_.clock));
+  const Claim& claim = proofs_.served();
+  return validation_.IsInGrace(env_.now) &&
+         IsYoungEnough(policy(), claim.proof, proofs_.AgeOf(claim, env_.clock));
 }
 
 // Runs the checks that need no code of the service.
-std::optional<Hold> MirrorCore::CheckHead(bool is_approved) const {
+std::optional<RejectionCause> MirrorCore::CheckHead(bool is_approved) const {
   if (absl::Status status = CheckSize(policy(), head().records); !status.ok())
-    return Hold{Hold::Reason::kSize, std::move(status)};
+    return RejectionCause{RejectionCause::Reason::kSize, std::move(status)};
   if (is_approved) return std::nullopt;
-  if (auto hold = quarantine_.Check(head(), served(), moment_.now)) return hold;
-  absl::Status status = has_records() ? guards_.Check(moment_.now) : absl::OkStatus();
+  if (auto cause = quarantine_.Check(head(), served(), env_.now)) return cause;
+  absl::Status status = has_records() ? guards_.Check(env_.now) : absl::OkStatus();
   if (status.ok()) return std::nullopt;
-  return Hold{head().SameHistory(served()) ? Hold::Reason::kGuard : Hold::Reason::kReplacedStore,
-              std::move(status)};
+  return RejectionCause{head().SameHistory(served()) ? RejectionCause::Reason::kGuard
+                                                     : RejectionCause::Reason::kReplacedStore,
+                        std::move(status)};
 }
 
 // `is_same` says that the head has the content of the served version.
 void MirrorCore::BeginValidation(bool is_same) {
   // When a trial ends, the store's records are served without asking a validator. An update during
   // a trial therefore has to pass without the proposed change too, even if the change hides it.
-  const bool changes_beneath_trial = head().trial != nullptr && !IsTryingRepair() &&
-                                     head().of_store().Digest() != served().of_store().Digest();
+  const bool changes_beneath_trial =
+      head().trial != nullptr && !IsTestingFix() &&
+      head().store_records().Digest() != served().store_records().Digest();
   const bool runs_validators =
       !policy().validators().empty() && (!is_same || changes_beneath_trial);
   std::optional<MirrorSnapshot> without_trial;
   if (runs_validators && changes_beneath_trial) without_trial = versions_.BuildWithoutTrial();
   validation_.Begin(head());
-  claims_.KeepForCandidate();
+  proofs_.KeepForCandidate();
   Emit(effect::Validate{.before = has_records() ? served().records : MirrorSnapshot(),
                         .records = head().records,
                         .shown = head().shown(),
@@ -194,18 +196,18 @@ void MirrorCore::BeginValidation(bool is_same) {
 
 void MirrorCore::OnVerdict(const absl::Status& status) {
   const std::optional<Version> candidate = validation_.Finish();
-  if (candidate.has_value() && status.ok() && candidate->trial != nullptr && IsTryingRepair()) {
+  if (candidate.has_value() && status.ok() && candidate->trial != nullptr && IsTestingFix()) {
     // The change is not served, because the rejected records under it could not be served when the
     // trial ends.
-    rollouts_.NoteServing(moment_.now);
+    rollouts_.NoteServing(env_.now);
   } else if (candidate.has_value() && status.ok()) {
     Accept(*candidate);
   } else if (candidate.has_value() && !BlameTrial(*candidate, status)) {
-    Hold hold = {Hold::Reason::kValidator, status};
-    if (absl::IsDeadlineExceeded(status)) hold.reason = Hold::Reason::kSlowValidator;
+    RejectionCause cause = {RejectionCause::Reason::kValidator, status};
+    if (absl::IsDeadlineExceeded(status)) cause.reason = RejectionCause::Reason::kSlowValidator;
     if (absl::IsDeadlineExceeded(status) || options_.repeats_validation)
-      hold.until = moment_.now + validation_.NextRetryPause();
-    Reject(*candidate, hold);
+      cause.until = env_.now + validation_.NextRetryPause();
+    Reject(*candidate, cause);
   }
   Review();
 }
@@ -219,34 +221,34 @@ void MirrorCore::OnNewParser() {
 // The reason for the rejection may be gone. A trial that tests a fix would keep the head from being
 // served, so it ends.
 void MirrorCore::ExamineAgain() {
-  if (IsTryingRepair()) EndTrial();
+  if (IsTestingFix()) EndTrial();
   validation_.ExamineAgain();
 }
 
-void MirrorCore::Reject(const Version& version, const Hold& hold) {
+void MirrorCore::Reject(const Version& version, const RejectionCause& cause) {
   if (WithdrawsKeys() && version.SameHistory(served())) {
     const bool is_the_cause = !rejection_.is_active() && version.layer == served().layer &&
                               version.change_before_last <= served().revision &&
-                              !absl::IsDeadlineExceeded(hold.why);
+                              !absl::IsDeadlineExceeded(cause.why);
     Journal(withdrawal_.WithdrawChanges(served(), version, is_the_cause));
   }
-  Reject(version.records.revision(), hold);
+  Reject(version.records.revision(), cause);
 }
 
-void MirrorCore::Reject(uint64_t revision, const Hold& hold) {
-  const bool is_new = rejection_.Reject(revision, hold);
+void MirrorCore::Reject(uint64_t revision, const RejectionCause& cause) {
+  const bool is_new = rejection_.Reject(revision, cause);
   if (is_new) ++counts_.rejections;
   // Publishes first, so that a reader that sees the rejection also sees that the served records are
   // superseded.
   if (has_records()) Publish();
-  Emit(effect::ShowRejection{revision, hold, is_new});
+  Emit(effect::ReportRejection{revision, cause, is_new});
 }
 
 void MirrorCore::EndRejection() {
   validation_.ResetRetryPause();
   if (!rejection_.End()) return;
   rollouts_.ForgetFailuresWhileBroken();
-  Emit(effect::ShowRejection{});
+  Emit(effect::ReportRejection{});
 }
 
 void MirrorCore::Accept(const Version& version) {
@@ -260,17 +262,17 @@ void MirrorCore::Accept(const Version& version) {
   // The start and the end of a trial need no new cache file.
   if (!is_another_history && (!changes_content || version.trial != nullptr) &&
       served().layer == nullptr && version.layer == nullptr &&
-      served().of_store().Digest() == version.of_store().Digest()) {
+      served().store_records().Digest() == version.store_records().Digest()) {
     cache_.Renumber(served().build, version.build);
   }
   withdrawal_.EndAt(served(), version);
   versions_.Serve(version);
   if (is_another_history) {
-    claims_.ForgetServed();
-    probation_.StartOver();
+    proofs_.ForgetServed();
+    probation_.DropCheckpoints();
   }
-  if (const std::optional<Claim>& claim = claims_.OfCandidate(version.build)) {
-    claims_.ImproveServed(*claim, moment_.clock);
+  if (const std::optional<Claim>& claim = proofs_.OfCandidate(version.build)) {
+    proofs_.ImproveServed(*claim, env_.clock);
     versions_.ExtendServed(claim->revision);
   }
   if (version.revision > 0) state_ = State::kServing;
@@ -279,31 +281,31 @@ void MirrorCore::Accept(const Version& version) {
   if (is_new_decision) RecordDecision();
   if (changes_content) {
     ++counts_.updates;
-    probation_.Change(moment_.now);
+    probation_.NoteChange(env_.now);
     if (guards_.is_adopted() || SkipsProbation()) EndProbation();
   }
   if (changes_content || ends_trial) RecordProbation();
   Publish(effect::LiveSource::kVerdict);
   NoteTrialServed();
   Emit(effect::Notify{changes_content, std::move(before), served().records});
-  if (changes_content || is_journaled || ends_trial) cache_.WantWrite();
+  if (changes_content || is_journaled || ends_trial) cache_.RequestWrite();
 }
 
 // A revert or MarkBad may lead back to the version that `next` replaces.
 void MirrorCore::RememberReplaced(const Version& next) {
   if (!has_records() || served().layer != nullptr || served().trial != nullptr) return;
   const MirrorSnapshot& records = served().records;
-  if (next.SameHistory(served()) && probation_.IsBest(records)) claims_.KeepForGood();
-  const bool has_stood = probation_.IsGood(records) || guards_.IsWaived(records.revision());
-  guards_.earlier_data().Remember(moment_.now, records, has_stood);
+  if (next.SameHistory(served()) && probation_.IsBest(records)) proofs_.KeepForGood();
+  const bool is_trusted = probation_.IsGood(records) || guards_.IsWaived(records.revision());
+  guards_.snapshot_history().Remember(env_.now, records, is_trusted);
 }
 
 // The rejected records are available for at least as long as the served ones are superseded.
-void MirrorCore::Publish(effect::LiveSource lives) {
+void MirrorCore::Publish(effect::LiveSource live_source) {
   guards_.OnServed();
-  if (rejection_.is_active()) ShowHeldBack();
+  if (rejection_.is_active()) EmitRejectedRecords();
   const Version& version = served();
-  Claim claim = claims_.served();
+  Claim claim = proofs_.served();
   claim.source = version.from_disk ? Source::kDisk : Source::kMirror;
   const auto withdrawn = withdrawal_.KeysWith(overrides_.withdrawn_by_agent());
   Emit(effect::Publish{.records = version.records,
@@ -318,29 +320,30 @@ void MirrorCore::Publish(effect::LiveSource lives) {
                                 .hidden = version.hidden,
                                 .withdrawn = withdrawn,
                                 .trial = version.trial},
-                       .lives = lives});
-  if (!rejection_.is_active()) ShowHeldBack();
+                       .live_source = live_source});
+  if (!rejection_.is_active()) EmitRejectedRecords();
 }
 
-void MirrorCore::ShowHeldBack() {
+void MirrorCore::EmitRejectedRecords() {
   if (rejection_.is_active() && guards_.is_adopted()) {
-    held_back_ = HeldBackForAdopter(held_back_, head(), guards_.adopted_rule());
+    rejected_records_ =
+        RejectedRecordsForAdopter(rejected_records_, head(), guards_.adopted_rule());
   } else if (rejection_.is_active() && options_.serves_other_programs &&
              head().SameHistory(served())) {
-    held_back_ = HeldBackForAgent(held_back_, head(), served());
-  } else if (held_back_.records.revision() != 0) {
-    held_back_ = {};
+    rejected_records_ = RejectedRecordsForAgent(rejected_records_, head(), served());
+  } else if (rejected_records_.records.revision() != 0) {
+    rejected_records_ = {};
   } else {
     return;
   }
-  Emit(effect::ShowHeldBack{held_back_});
+  Emit(effect::ReportRejectedRecords{rejected_records_});
 }
 
-void MirrorCore::TakeApprovals(const v1::ReportResponse& response) {
-  if (!guards_.TakeApprovals(response)) return;
+void MirrorCore::OnApprovals(const v1::ReportResponse& response) {
+  if (!guards_.AddApprovals(response)) return;
   Build();
-  guards_.Settle();
-  if (rejection_.hold().EndsByApproval()) ExamineAgain();
+  guards_.ResolveApprovals();
+  if (rejection_.cause().EndsByApproval()) ExamineAgain();
   Review();
 }
 
@@ -358,30 +361,30 @@ void MirrorCore::Adopt(Guard rule) {
   if (withdrawal_.Clear()) Publish();
   EndProbation();
   if (rejection_.is_active()) validation_.ExamineAgain();
-  EndGrace();
+  EndGracePeriod();
 }
 
-void MirrorCore::EndGrace() {
+void MirrorCore::EndGracePeriod() {
   validation_.EndGrace();
   Review();
 }
 
-void MirrorCore::TakeOwnOverride(Override file) {
-  overrides_.TakeOwn(std::move(file));
-  LayOverride(overrides_.Combined());
+void MirrorCore::OnOwnOverride(Override file) {
+  overrides_.SetOwn(std::move(file));
+  ApplyOverride(overrides_.Combined());
   Review();
 }
 
-void MirrorCore::TakeOverrideOfAgent(const v1::LoadHead::Override& told) {
-  if (overrides_.TakeFromAgent(told, options_.prefix)) LayOverride(overrides_.Combined());
+void MirrorCore::OnAgentOverride(const v1::LoadHead::Override& received) {
+  if (overrides_.SetFromAgent(received, options_.prefix)) ApplyOverride(overrides_.Combined());
   // Keys that are no longer withdrawn are served again only with the records of this load.
   if (overrides_.withdrawn_by_agent() != nullptr && has_records()) Publish();
 }
 
-void MirrorCore::LayOverride(const Override& file) {
+void MirrorCore::ApplyOverride(const Override& file) {
   EndTrial();
   Build();
-  versions_.LayOverride(file);
+  versions_.ApplyOverride(file);
   Build();
 }
 
@@ -397,44 +400,43 @@ void MirrorCore::DropRecords() {
   EndTrial();
   Build();
   const Version before = served();
-  const std::shared_ptr<const OperatorsLayer> newest = head().layer;
+  const std::shared_ptr<const OverrideLayer> newest = head().layer;
   // An override is not the store's data. The one in force stays, and a newer one is still examined.
-  TryCopy(Loaded());
-  if (before.layer != nullptr) LayOverride(before.layer->file);
+  TryCacheFile(Loaded());
+  if (before.layer != nullptr) ApplyOverride(before.layer->file);
   ServeHead();
-  if (newest != before.layer) LayOverride(newest != nullptr ? newest->file : Override());
+  if (newest != before.layer) ApplyOverride(newest != nullptr ? newest->file : Override());
   const bool had_records = std::exchange(state_, State::kForgotten) == State::kServing;
-  claims_.ForgetHead();
-  claims_.ForgetServed();
+  proofs_.ForgetHead();
+  proofs_.ForgetServed();
   withdrawal_.Clear();
-  guards_.earlier_data().Restore(moment_.now, {});
+  guards_.snapshot_history().Restore(env_.now, {});
   probation_.Clear();
   quarantine_.Clear();
   Emit(effect::RecordProbation{});
   EndRejection();
   Publish(effect::LiveSource::kDefaults);
-  Emit(effect::ShowForgotten{});
+  Emit(effect::ReportForgotten{});
   Emit(effect::Notify{had_records, before.records, served().records});
 }
 
 void MirrorCore::Tick() {
   // A validator that has rejected the head is not run again while a trial tests a fix, because that
   // would end the trial.
-  const Hold& hold = rejection_.hold();
-  const bool spares_repair = hold.reason == Hold::Reason::kValidator && IsTryingRepair();
-  if (moment_.now >= hold.until && !moment_.validator_is_busy && !spares_repair) ExamineAgain();
+  const RejectionCause& cause = rejection_.cause();
+  const bool keeps_trial = cause.reason == RejectionCause::Reason::kValidator && IsTestingFix();
+  if (env_.now >= cause.until && !env_.validator_is_busy && !keeps_trial) ExamineAgain();
   Review();
   if (has_records()) {
     if (health_.IsFailing()) ReportFailure();
-    if (probation_.NoteHang(served(), moment_.misses_heartbeat, moment_.heartbeat))
-      RecordProbation();
+    if (probation_.NoteHang(served(), env_.misses_heartbeat, env_.heartbeat)) RecordProbation();
     if (const auto good = probation_.Advance(served(), AliveAt())) OnGood(*good);
   }
   if (rejection_.is_active() &&
       versions_.memory().retired > std::max(kRetiredBytesMax, served().records.bytes())) {
     FreeOldVersions();
   }
-  if (cache_.MayRetry(moment_.now)) cache_.WantWrite();
+  if (cache_.MayRetry(env_.now)) cache_.RequestWrite();
 }
 
 void MirrorCore::FreeOldVersions() {
@@ -443,10 +445,10 @@ void MirrorCore::FreeOldVersions() {
   const uint64_t served_build = served().build;
   const bool was_examined = validation_.HasExamined(head());
   versions_.Compact();
-  claims_.RenumberHead(head_build, head().build);
+  proofs_.RenumberHead(head_build, head().build);
   cache_.Renumber(served_build, served().build);
   if (was_examined) validation_.NoteExamined(head());
-  probation_.Reroot(served().records);
+  probation_.ReplaceBest(served().records);
   Publish();
 }
 

@@ -71,7 +71,7 @@ class MirrorCore {
   };
 
   // The clocks and other inputs from outside the core. The shell sets them before each event.
-  struct Moment {
+  struct Environment {
     absl::Duration now = {};       // Measures waits.
     base::ClockSample clock = {};  // Measures ages.
     bool validator_is_busy = false;
@@ -99,7 +99,7 @@ class MirrorCore {
   MirrorCore(const MirrorCore&) = delete;
   MirrorCore& operator=(const MirrorCore&) = delete;
 
-  void SetMoment(const Moment& moment) { moment_ = moment; }
+  void SetEnvironment(const Environment& environment) { env_ = environment; }
   // Removes and returns the oldest effect. Further events may occur between two calls.
   std::optional<Effect> TakeEffect();
   bool has_effects() const { return !effects_.empty(); }
@@ -113,25 +113,25 @@ class MirrorCore {
   void UseCache(Override own_file, const v1::LoadHead::Override& of_agent);
   void NoteCrashedRollout(const RolloutMark& mark) { rollouts_.NoteCrash(mark); }
   // Makes the cache file's data the head and the served version, but does not publish it.
-  void TryCopy(const Loaded& copy);
+  void TryCacheFile(const Loaded& copy);
   // Applies the override to the head. Returns false if there is none.
   bool TryOverride();
   void ServeHead();
   // Starts serving the cache file. `bare` is its data without the override.
-  void StartWithCopy(const Loaded& copy, const Version& bare);
+  void StartWithCacheFile(const Loaded& copy, const Version& bare);
   void StartWithOverride() { Publish(); }
 
   // Events from the connection to the cluster.
 
   void Begin();
-  void NoteOpened() { validation_.NoteOpened(moment_.now); }
-  void EndGrace();
+  void NoteOpened() { validation_.NoteOpened(env_.now); }
+  void EndGracePeriod();
   // Receives the override of the agent that feeds this mirror. It precedes the records of a load,
   // and takes effect with them.
-  void TakeOverrideOfAgent(const v1::LoadHead::Override& told);
-  void TakeSnapshot(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts);
-  void TakeUnchanged(const v1::LoadHead& load);
-  void TakeTooLarge(const v1::LoadHead& load, size_t bytes);
+  void OnAgentOverride(const v1::LoadHead::Override& received);
+  void OnSnapshot(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts);
+  void OnUnchanged(const v1::LoadHead& load);
+  void OnTooLarge(const v1::LoadHead& load, size_t bytes);
   void NoteResumed(const v1::LoadHead& load);
   // Applies the watch events of whole revisions. They produce no effects before the next Review.
   void Apply(const etcdserverpb::WatchResponse& response);
@@ -141,9 +141,9 @@ class MirrorCore {
   void Review();
   // Reports that everything up to `revision` has been applied. `claim` bounds the age of that
   // revision, and `epoch` is its epoch (Freshness W2).
-  void TakeClaim(uint64_t revision, uint64_t epoch, Claim claim);
-  void TakeApprovals(const v1::ReportResponse& response);
-  void TakeCheckIn(const v1::CheckInResponse& response, absl::Duration sent_at);
+  void OnFreshnessProof(uint64_t revision, uint64_t epoch, Claim claim);
+  void OnApprovals(const v1::ReportResponse& response);
+  void OnCheckInResponse(const v1::CheckInResponse& response, absl::Duration sent_at);
   // Deletes the data, for Policy::ForgetWhenDenied. Call it again at each further denial, because
   // it does nothing during a validation, and removing the files may fail.
   void Forget();
@@ -162,13 +162,13 @@ class MirrorCore {
   // Lets a reader such as Accounts replace the guards with `rule`. This ends probation permanently,
   // because that reader survives any data, and going back could restore revoked permissions.
   void Adopt(Guard rule);
-  void EndTrialsForGood();
+  void EndTrialsPermanently();
 
   // Events from the disk.
 
-  void TakeOwnOverride(Override file);
-  void TakeEstimatedAge(const Claim& claim);
-  void WantCacheFile() { cache_.WantWrite(); }
+  void OnOwnOverride(Override file);
+  void OnEstimatedAge(const Claim& claim);
+  void RequestCacheFile() { cache_.RequestWrite(); }
   void OnWritten(uint64_t build, uint64_t revision);
   void OnWriteFailed();
   void OnWithdrawalUnrecorded() { withdrawal_.NoteUnrecorded(); }
@@ -182,11 +182,13 @@ class MirrorCore {
   const Rejection& rejection() const { return rejection_; }
   const Counts& counts() const { return counts_; }
   uint64_t override_of_agent() const { return overrides_.id_of_agent(); }
-  uint64_t rollout_news() const { return rollouts_.news() + rejection_.news(); }
-  bool AwaitsEstimatedAge() const { return claims_.AwaitsEstimate(); }
+  uint64_t rollout_change_count() const {
+    return rollouts_.change_count() + rejection_.change_count();
+  }
+  bool AwaitsEstimatedAge() const { return proofs_.AwaitsEstimate(); }
   // Returns true if a guard rejects the head, and an approval would let it pass (Changes K1).
   bool AwaitsApproval() const {
-    return rejection_.hold().EndsByApproval() && guards_.HeedsApprovals();
+    return rejection_.cause().EndsByApproval() && guards_.UsesApprovals();
   }
   // Returns true if the mirror must never go back, because older records could restore a revoked
   // permission.
@@ -206,41 +208,39 @@ class MirrorCore {
     return FailsClosed() || policy().probation() == absl::ZeroDuration();
   }
   bool HasOverride() const { return head().layer != nullptr || served().layer != nullptr; }
-  absl::Duration AliveAt() const { return std::min(moment_.now, moment_.heartbeat); }
-  bool IsTryingRepair() const {
-    return rollouts_.trial() != nullptr && rollouts_.trial()->is_repair;
-  }
+  absl::Duration AliveAt() const { return std::min(env_.now, env_.heartbeat); }
+  bool IsTestingFix() const { return rollouts_.trial() != nullptr && rollouts_.trial()->tests_fix; }
   template <class E>
   void Emit(E&& effect) {
     effects_.emplace_back(std::forward<E>(effect));
   }
 
   // Updates, in mirror_core.cc.
-  bool TakeOrigin(const v1::LoadHead& load);
+  bool UpdatePosition(const v1::LoadHead& load);
   void ConfirmServed();
   bool MustWait() const;
-  std::optional<Hold> CheckHead(bool is_approved) const;
+  std::optional<RejectionCause> CheckHead(bool is_approved) const;
   void BeginValidation(bool is_same);
   void Accept(const Version& version);
   void RememberReplaced(const Version& next);
   void ExamineAgain();
-  void Reject(const Version& version, const Hold& hold);
-  void Reject(uint64_t revision, const Hold& hold);
+  void Reject(const Version& version, const RejectionCause& cause);
+  void Reject(uint64_t revision, const RejectionCause& cause);
   void EndRejection();
-  void Publish(effect::LiveSource lives = effect::LiveSource::kUnchanged);
-  void ShowHeldBack();
-  void LayOverride(const Override& file);
+  void Publish(effect::LiveSource live_source = effect::LiveSource::kUnchanged);
+  void EmitRejectedRecords();
+  void ApplyOverride(const Override& file);
   void DropRecords();
   void FreeOldVersions();
 
   // Trials and going back, in core_trials.cc. None of these reviews the head afterwards.
   std::string WhyNoTrial() const;  // Empty if it can begin a trial, or can test a fix.
   void BeginTrial(const v1::CheckInResponse::Offer& offer, absl::Duration until);
-  void LayTrial(std::shared_ptr<const ProposedChange> change);
+  void ApplyTrial(std::shared_ptr<const ProposedChange> change);
   void NoteTrialServed();
   void ReviewTrial();
-  void LiftTrial(const absl::Status& why);      // Removes the trial from the head.
-  void EndTrial(const absl::Status& why = {});  // Removes it from the served version too.
+  void RemoveTrialFromHead(const absl::Status& why);  // Removes the trial from the head.
+  void EndTrial(const absl::Status& why = {});        // Removes it from the served version too.
   // Returns true if the trial is to blame for rejecting `version`.
   bool BlameTrial(const Version& version, const absl::Status& why);
   // Reports a pending failure of the service in the next check-in.
@@ -259,26 +259,26 @@ class MirrorCore {
   bool JournalChangeTo(const Version& next);
   bool MayCacheServed() const;
   GenerationInfo DescribeServed() const;
-  void RecordClaim();
+  void RecordFreshnessProof();
 
   const Options options_;
-  Moment moment_;
+  Environment env_;
   std::deque<Effect> effects_;
   State state_ = State::kEmpty;
   bool has_cache_ = false;
   Counts counts_;
 
   Versions versions_;
-  Claims claims_;
+  FreshnessProofs proofs_;
   ChangeGuards guards_;
   Validation validation_;
   Rejection rejection_;
   Withdrawal withdrawal_;
-  RefusedSet held_back_;
+  RejectedRecords rejected_records_;
   Overrides overrides_;
   Probation probation_;
   Quarantine quarantine_;
-  RolloutPart rollouts_;
+  RolloutParticipant rollouts_;
   ServiceHealth health_;
   uint64_t first_revision_ = 0;  // The store's revision when this process first reached it.
   CacheProgress cache_;

@@ -18,19 +18,19 @@ namespace holdfast::internal {
 class Overrides {
  public:
   // Returns both overrides merged. Where both have a key, the mirror's own file wins.
-  Override Combined() const { return Combine(of_agent_, own_); }
+  Override Combined() const { return Combine(from_agent_, own_); }
   uint64_t id_of_agent() const { return id_of_agent_; }
   // Returns null if there are none.
   const std::shared_ptr<const WithdrawnKeys>& withdrawn_by_agent() const { return withdrawn_; }
 
-  void TakeOwn(Override file) { own_ = std::move(file); }
+  void SetOwn(Override file) { own_ = std::move(file); }
   // Stores the part of the agent's override that is under `prefix`. Returns false if neither the
   // previous nor the new override has keys there.
-  bool TakeFromAgent(const v1::LoadHead::Override& told, std::string_view prefix);
+  bool SetFromAgent(const v1::LoadHead::Override& received, std::string_view prefix);
 
  private:
   Override own_;
-  Override of_agent_;
+  Override from_agent_;
   uint64_t id_of_agent_ = 0;
   std::shared_ptr<const WithdrawnKeys> withdrawn_;
 };

@@ -14,28 +14,28 @@ class Rejection {
   // These return the newest and the first rejected revision, and the cause for the newest.
   uint64_t revision() const { return revision_; }
   uint64_t first_revision() const { return first_revision_; }
-  const Hold& hold() const { return hold_; }
+  const RejectionCause& cause() const { return cause_; }
   // Returns a counter of the rejected revisions and the ends of rejections, which are to be
   // reported to the cluster.
-  uint64_t news() const { return news_; }
+  uint64_t change_count() const { return change_count_; }
   // Returns true if no rejection is active, and no revision after this one has been rejected.
   bool IsOverAt(uint64_t revision) const { return !is_active() && revision >= newest_ever_; }
 
   // Starts or extends the rejection. Returns false if this revision was already the rejected one.
-  bool Reject(uint64_t revision, const Hold& hold) {
+  bool Reject(uint64_t revision, const RejectionCause& cause) {
     const bool is_new = revision_ != revision;
     if (!is_active()) first_revision_ = revision;
     revision_ = newest_ever_ = revision;
-    hold_ = hold;
-    if (is_new) ++news_;
+    cause_ = cause;
+    if (is_new) ++change_count_;
     return is_new;
   }
   // Ends the rejection. Returns false if there was none.
   bool End() {
-    hold_ = {};
+    cause_ = {};
     if (!is_active()) return false;
     revision_ = 0;
-    ++news_;
+    ++change_count_;
     return true;
   }
   void ForgetHistory() { newest_ever_ = 0; }
@@ -44,8 +44,8 @@ class Rejection {
   uint64_t revision_ = 0;
   uint64_t first_revision_ = 0;
   uint64_t newest_ever_ = 0;
-  Hold hold_;
-  uint64_t news_ = 0;
+  RejectionCause cause_;
+  uint64_t change_count_ = 0;
 };
 
 }  // namespace holdfast::internal

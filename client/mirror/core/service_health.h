@@ -15,21 +15,21 @@ namespace holdfast::internal {
 class ServiceHealth {
  public:
   // For this long after a call of MarkBad, further calls count as the same failure.
-  static constexpr absl::Duration kMarksGoOnWithin = absl::Seconds(10);
+  static constexpr absl::Duration kSameFailureWithin = absl::Seconds(10);
 
   bool IsBroken(absl::Duration now) const {
-    return report_ == Report::kFails || now < marked_at_ + kMarksGoOnWithin;
+    return report_ == Report::kFails || now < marked_at_ + kSameFailureWithin;
   }
 
   // These record a MarkBad and a ReportHealth. They return true if the failure is new.
-  bool NoteMark(absl::Duration now) {
+  bool OnMarkBad(absl::Duration now) {
     const bool is_new = !IsBroken(now);
     marked_at_ = now;
-    if (is_new) withheld_.reset();
+    if (is_new) pending_failure_.reset();
     return is_new;
   }
-  bool NoteReport(bool works) {
-    if (works && IsFailing()) withheld_.reset();
+  bool OnHealthReport(bool works) {
+    if (works && IsFailing()) pending_failure_.reset();
     const bool is_new = !works && report_ == Report::kWorks;
     report_ = works ? Report::kWorks : Report::kFails;
     return is_new;
@@ -37,15 +37,17 @@ class ServiceHealth {
 
   bool IsFailing() const { return report_ == Report::kFails; }
   // These keep the reason for a new failure until the mirror reports it to the cluster.
-  void Withhold(std::string_view why) { withheld_ = why; }
-  std::optional<std::string> TakeWithheld() { return std::exchange(withheld_, std::nullopt); }
+  void SetPendingFailure(std::string_view why) { pending_failure_ = why; }
+  std::optional<std::string> TakePendingFailure() {
+    return std::exchange(pending_failure_, std::nullopt);
+  }
 
  private:
   enum class Report { kNone, kWorks, kFails };
 
   Report report_ = Report::kNone;
   absl::Duration marked_at_ = -absl::InfiniteDuration();
-  std::optional<std::string> withheld_;
+  std::optional<std::string> pending_failure_;
 };
 
 }  // namespace holdfast::internal

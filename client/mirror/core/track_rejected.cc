@@ -27,33 +27,35 @@ std::shared_ptr<const Keys> MassDeletion(const MirrorSnapshot& before,
 
 }  // namespace
 
-RefusedSet HeldBackForAdopter(const RefusedSet& last, const Version& head, const Guard& rule) {
-  RefusedSet next = {.records = head.records, .meant = last.meant};
+RejectedRecords RejectedRecordsForAdopter(const RejectedRecords& last, const Version& head,
+                                          const Guard& rule) {
+  RejectedRecords next = {.records = head.records, .intended = last.intended};
   if (last.records.revision() == 0 || !rule(last.records, head.records, {}).ok()) return next;
-  auto meant = std::make_shared<std::set<std::string>>();
-  if (last.meant != nullptr) *meant = *last.meant;
+  auto intended = std::make_shared<std::set<std::string>>();
+  if (last.intended != nullptr) *intended = *last.intended;
   VersionStore::Diff(last.records, head.records, SIZE_MAX,
                      [&](std::string_view key, const EntryView* was, const EntryView*) {
-                       if (was != nullptr && meant->size() < RefusedSet::kMeantMax)
-                         meant->emplace(key);
+                       if (was != nullptr && intended->size() < RejectedRecords::kIntendedKeysMax)
+                         intended->emplace(key);
                      });
-  next.meant = std::move(meant);
+  next.intended = std::move(intended);
   return next;
 }
 
-RefusedSet HeldBackForAgent(const RefusedSet& last, const Version& head, const Version& served) {
-  RefusedSet next = {.records = head.records, .accident = last.accident};
+RejectedRecords RejectedRecordsForAgent(const RejectedRecords& last, const Version& head,
+                                        const Version& served) {
+  RejectedRecords next = {.records = head.records, .mass_deletion = last.mass_deletion};
   if (last.records.revision() == 0 && head.change_before_last <= served.revision) {
-    next.accident = MassDeletion(served.records, head.records);
-  } else if (last.accident != nullptr) {
+    next.mass_deletion = MassDeletion(served.records, head.records);
+  } else if (last.mass_deletion != nullptr) {
     std::shared_ptr<Keys> left;
     VersionStore::Diff(last.records, head.records, SIZE_MAX,
                        [&](std::string_view key, const EntryView*, const EntryView*) {
-                         if (!last.accident->contains(key)) return;
-                         if (left == nullptr) left = std::make_shared<Keys>(*last.accident);
+                         if (!last.mass_deletion->contains(key)) return;
+                         if (left == nullptr) left = std::make_shared<Keys>(*last.mass_deletion);
                          left->erase(std::string(key));
                        });
-    if (left != nullptr) next.accident = std::move(left);
+    if (left != nullptr) next.mass_deletion = std::move(left);
   }
   return next;
 }

@@ -11,8 +11,10 @@
 namespace holdfast::internal {
 
 // Records the keys that have changed in a step that would have passed `rule` by itself.
-RefusedSet HeldBackForAdopter(const RefusedSet& last, const Version& head, const Guard& rule);
+RejectedRecords RejectedRecordsForAdopter(const RejectedRecords& last, const Version& head,
+                                          const Guard& rule);
 // Records the keys that the first rejected revision has deleted, until they are written again.
-RefusedSet HeldBackForAgent(const RefusedSet& last, const Version& head, const Version& served);
+RejectedRecords RejectedRecordsForAgent(const RejectedRecords& last, const Version& head,
+                                        const Version& served);
 
 }  // namespace holdfast::internal

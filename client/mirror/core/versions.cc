@@ -29,7 +29,7 @@ Versions::Versions(VersionStore* store, const std::vector<Entry>* defaults)
 }
 
 void Versions::BeginWith(const Loaded& copy) {
-  overlay_.Lay({}, head_.records);
+  overlay_.SetOverride({}, head_.records);
   overlay_.Clear();
   for (const Entry& entry : copy.entries) overlay_.Put(ToView(entry));
   head_ = {.records = store_->Build(copy.info.revision),
@@ -50,7 +50,7 @@ void Versions::ReplaceRecords(const v1::LoadHead& load, std::vector<v1::LoadResp
   head_.last_change = head_.change_before_last = load.revision();
 }
 
-bool Versions::TakeOrigin(const v1::LoadHead& load) {
+bool Versions::UpdatePosition(const v1::LoadHead& load) {
   const bool is_another = StoreOf(load) != head_.store || load.forked();
   head_.revision = load.revision();
   head_.store = StoreOf(load);
@@ -83,15 +83,15 @@ void Versions::Advance(uint64_t revision, uint64_t epoch) {
   head_.revision = std::max(head_.revision, revision);
 }
 
-void Versions::LayOverride(const Override& file) {
+void Versions::ApplyOverride(const Override& file) {
   CHECK(!has_unbuilt_changes_ && head_.trial == nullptr);
-  head_.layer = overlay_.Lay(file, head_.records);
+  head_.layer = overlay_.SetOverride(file, head_.records);
   has_unbuilt_changes_ = true;
 }
 
-void Versions::LayTrial(std::shared_ptr<const ProposedChange> change) {
+void Versions::ApplyTrial(std::shared_ptr<const ProposedChange> change) {
   CHECK(!has_unbuilt_changes_ && head_.layer == nullptr);
-  overlay_.LayProposed(change != nullptr ? change->keys : Override(), head_.records);
+  overlay_.SetProposedChange(change != nullptr ? change->keys : Override(), head_.records);
   head_.trial = std::move(change);
   has_unbuilt_changes_ = true;
 }
@@ -106,9 +106,9 @@ bool Versions::Build() {
 
 MirrorSnapshot Versions::BuildWithoutTrial() {
   CHECK(!has_unbuilt_changes_ && head_.trial != nullptr);
-  overlay_.LayProposed({}, head_.records);
+  overlay_.SetProposedChange({}, head_.records);
   MirrorSnapshot committed = store_->Build(head_.records.revision());
-  overlay_.LayProposed(head_.trial->keys, committed);
+  overlay_.SetProposedChange(head_.trial->keys, committed);
   head_.records = store_->Build(committed.revision());
   head_.hidden = overlay_.hidden();
   return committed;

@@ -44,7 +44,7 @@ class Versions {
   void ReplaceRecords(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts);
   // Moves the head to the revision and the history of `load`. Returns true if that is another
   // history than before.
-  bool TakeOrigin(const v1::LoadHead& load);
+  bool UpdatePosition(const v1::LoadHead& load);
   // Applies a watch event. Returns the new record, which is valid for as long as `event`, or
   // nullopt for a deletion.
   std::optional<EntryView> Apply(const mvccpb::Event& event);
@@ -54,8 +54,8 @@ class Versions {
   // Records that a member has confirmed the head, so it no longer counts as data from disk.
   void Confirm() { head_.from_disk = false; }
   // These replace the override or the trial. REQUIRES: the head is built.
-  void LayOverride(const Override& file);
-  void LayTrial(std::shared_ptr<const ProposedChange> change);
+  void ApplyOverride(const Override& file);
+  void ApplyTrial(std::shared_ptr<const ProposedChange> change);
   // Builds the head. Returns false if nothing has changed since the last call.
   bool Build();
 
@@ -71,7 +71,7 @@ class Versions {
   // Records that the served records are still current at this later revision.
   void ExtendServed(uint64_t revision);
   // Serves the store's records without the trial. REQUIRES: the head is built.
-  void WithdrawTrial() { ServeInstead(served_.of_store()); }
+  void WithdrawTrial() { ServeInstead(served_.store_records()); }
   // Serves an older version of the same history. REQUIRES: the head is built.
   void GoBackTo(const MirrorSnapshot& older);
   // Copies both versions, which frees all versions between them. REQUIRES: the head is built.

@@ -6,19 +6,19 @@ namespace holdfast::internal {
 namespace {
 
 JournalPosition JournalPositionOf(const Version& version) {
-  return {version.of_store().Digest(), version.store, version.revision};
+  return {version.store_records().Digest(), version.store, version.revision};
 }
 
 JournalChange RejectionAt(const Version& served, uint64_t revision) {
   const JournalPosition at = JournalPositionOf(served);
-  return {.before = at.digest, .after = at, .refused_revision = revision};
+  return {.before = at.digest, .after = at, .rejected_revision = revision};
 }
 
 }  // namespace
 
 std::optional<JournalChange> JournalChangeBetween(const Version& served, const Version& next) {
-  const StoreRecords before = served.of_store();
-  const StoreRecords after = next.of_store();
+  const StoreRecords before = served.store_records();
+  const StoreRecords after = next.store_records();
   JournalChange change = {.before = before.Digest(),
                           .after = JournalPositionOf(next),
                           .other_history = !next.SameHistory(served)};
@@ -36,9 +36,9 @@ std::optional<JournalChange> JournalChangeBetween(const Version& served, const V
 std::optional<JournalChange> Withdrawal::WithdrawChanges(const Version& served,
                                                          const Version& rejected,
                                                          bool is_the_cause) {
-  const StoreRecords newer = rejected.of_store();
+  const StoreRecords newer = rejected.store_records();
   JournalChange change = RejectionAt(served, rejected.revision);
-  served.of_store().ForEachChangedKey(newer, [&](std::string_view key) {
+  served.store_records().ForEachChangedKey(newer, [&](std::string_view key) {
     const uint64_t written_at = newer.Find(key).value_or(EntryView()).mod_revision;
     if (is_the_cause) cause_.emplace(key, written_at);
     const auto held = cause_.find(key);
@@ -57,7 +57,7 @@ std::optional<JournalChange> Withdrawal::WithdrawAll(const Version& served, uint
   }
   JournalChange change = RejectionAt(served, revision);
   change.withdrawn.emplace_back();
-  served.of_store().ScanFrom("", [&](const EntryView& entry) {
+  served.store_records().ScanFrom("", [&](const EntryView& entry) {
     if (!Contains(entry.key)) change.withdrawn.emplace_back(entry.key);
     return true;
   });
@@ -68,7 +68,7 @@ std::optional<JournalChange> Withdrawal::Add(JournalChange change) {
   if (change.withdrawn.empty()) return std::nullopt;
   keys_ =
       KeysWith(std::make_shared<WithdrawnKeys>(change.withdrawn.begin(), change.withdrawn.end()));
-  until_revision_ = change.refused_revision;
+  until_revision_ = change.rejected_revision;
   return change;
 }
 

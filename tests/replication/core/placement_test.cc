@@ -122,7 +122,7 @@ class Sites {
   std::map<std::pair<NodeId, NodeId>, int64_t> last_arrival_;
 };
 
-TEST(Placement, TheCostIsTheFlushOrTheWayToAMajority) {
+TEST(Placement, TheCostIsTheFlushTimeOrTheRoundTripToAMajority) {
   Sites sites(kA);
   sites.Run(3);
   EXPECT_EQ(sites.Cost(kA), absl::Milliseconds(10));
@@ -133,7 +133,7 @@ TEST(Placement, TheCostIsTheFlushOrTheWayToAMajority) {
   EXPECT_EQ(sites.Cost(kB), absl::Milliseconds(80));
 }
 
-TEST(Placement, ADistantLeaderHandsOverAfterTenSecondsAndOnce) {
+TEST(Placement, ADistantLeaderTransfersOnceAfterTenSeconds) {
   Sites sites(kC);
   EXPECT_EQ(sites.Run(8), kC);
   EXPECT_NE(sites.Run(4), kC);
@@ -144,7 +144,7 @@ TEST(Placement, ADistantLeaderHandsOverAfterTenSecondsAndOnce) {
   EXPECT_EQ(sites.Moves(), 1u);
 }
 
-TEST(Placement, ALeaderWhoseNetworkOrDiskBecomesSlowHandsOverEvenIfItWasChosen) {
+TEST(Placement, EvenAPinnedLeaderTransfersIfItsNetworkOrDiskIsSlow) {
   for (const bool disk : {false, true}) {
     Sites sites(kB, {9, 0, 0});
     sites.MoveLeader(kA);

@@ -55,7 +55,7 @@ TEST(DistantElection, ASplitVoteIsRetriedSoon) {
   }
 }
 
-TEST(DistantElection, OfTwoPreCandidatesTheHigherIdGivesWay) {
+TEST(DistantElection, ThePreCandidateWithTheHigherIdYields) {
   Member low = PreCandidateOf(1);
   Member high = PreCandidateOf(2);
   EXPECT_FALSE(GrantsPreVote(low, 2));
@@ -65,7 +65,7 @@ TEST(DistantElection, OfTwoPreCandidatesTheHigherIdGivesWay) {
   EXPECT_EQ(high->role(), Role::kFollower);
 }
 
-TEST(DistantElection, ANewerLogGoesBeforeALowerId) {
+TEST(DistantElection, ANewerLogWinsOverALowerId) {
   Member low = PreCandidateOf(1);
   const auto replies = OfType(low.Step(VoteFrom(2, 1, 1, 1, true)), MessageType::kVoteReply);
   ASSERT_EQ(replies.size(), 1u);

@@ -37,11 +37,11 @@ Message Announcement(uint64_t from, uint64_t term, uint64_t index) {
   return m;
 }
 
-std::vector<Message> AnswersToRead(Member& leader, uint64_t from, uint64_t term) {
-  Message question = HeartbeatFrom(from, term);
-  question.type = MessageType::kReadIndex;
-  question.read_id = 7;
-  return OfType(leader.Step(question), MessageType::kReadIndexReply);
+std::vector<Message> ReadIndexReplies(Member& leader, uint64_t from, uint64_t term) {
+  Message request = HeartbeatFrom(from, term);
+  request.type = MessageType::kReadIndex;
+  request.read_id = 7;
+  return OfType(leader.Step(request), MessageType::kReadIndexReply);
 }
 
 TEST(OneRoundTrip, TheLeaderAnnouncesAfterItsOwnFlushAndOnlyToDistantVoters) {
@@ -59,7 +59,7 @@ TEST(OneRoundTrip, TwoOfFourOrFiveVotersAreNoMajority) {
   for (const size_t voters : {4, 5}) {
     Member leader = DistantLeader(voters);
     EXPECT_EQ(Announced(leader.Propose("x"), 2), 0u);
-    EXPECT_TRUE(AnswersToRead(leader, 2, 1).empty());
+    EXPECT_TRUE(ReadIndexReplies(leader, 2, 1).empty());
   }
 }
 
@@ -67,7 +67,7 @@ TEST(OneRoundTrip, ItPausesWhileTheMembershipChanges) {
   Member leader = DistantLeader(4);
   ASSERT_TRUE(leader->ProposeMembers(MembersOf(3, /*learners=*/1)).ok());
   EXPECT_EQ(Announced(leader.Run(), 2), 0u);
-  EXPECT_TRUE(AnswersToRead(leader, 2, 1).empty());
+  EXPECT_TRUE(ReadIndexReplies(leader, 2, 1).empty());
   leader.Step(AckFrom(2, 1, 2));
   EXPECT_EQ(Announced(leader.Propose("x"), 2), 3u);
 }
@@ -76,7 +76,7 @@ TEST(OneRoundTrip, ALargeEntryIsNotAnnouncedSoThatReadsDoNotWaitForIt) {
   Member leader = DistantLeader();
   const std::string large(leader->options().max_announced_bytes, 'x');
   EXPECT_EQ(Announced(leader.Propose(large), 2), 0u);
-  EXPECT_EQ(AnswersToRead(leader, 2, 1).at(0).read_index, Index(1));
+  EXPECT_EQ(ReadIndexReplies(leader, 2, 1).at(0).read_index, Index(1));
 }
 
 TEST(OneRoundTrip, AFollowerCommitsWhatIsDurableOnBoth) {
@@ -109,7 +109,7 @@ TEST(OneRoundTrip, ReadsAndProofsCoverWhatWasAnnounced) {
   Member leader = DistantLeader();
   leader.Propose("x");
   ASSERT_EQ(leader->commit(), Index(1));
-  EXPECT_EQ(AnswersToRead(leader, 2, 1).at(0).read_index, Index(2));
+  EXPECT_EQ(ReadIndexReplies(leader, 2, 1).at(0).read_index, Index(2));
   Message probe = HeartbeatFrom(3, 1);
   probe.type = MessageType::kProbe;
   leader.Step(probe);
@@ -126,13 +126,13 @@ TEST(OneRoundTrip, AReadIsNotAnsweredBeforeTheTermsFirstCommit) {
   leader.Lead();
   leader->SetDistant({NodeId(2)});
   ASSERT_FALSE(leader->own_term_committed());
-  EXPECT_TRUE(AnswersToRead(leader, 2, 1).empty());
+  EXPECT_TRUE(ReadIndexReplies(leader, 2, 1).empty());
 }
 
 TEST(OneRoundTrip, OnlyAVoterInTheSameTermIsAnsweredAtOnce) {
   Member leader = DistantLeader(3, /*learners=*/1);
-  EXPECT_TRUE(AnswersToRead(leader, 4, 1).empty());
-  EXPECT_TRUE(AnswersToRead(leader, 2, 2).empty());
+  EXPECT_TRUE(ReadIndexReplies(leader, 4, 1).empty());
+  EXPECT_TRUE(ReadIndexReplies(leader, 2, 2).empty());
 }
 
 TEST(OneRoundTrip, SeveralReadRoundsAreInFlightOnlyToADistantMajority) {

@@ -121,7 +121,7 @@ void DrawPlacement(base::Rng& rng, SimOptions& o) {
   }
   if (rng.OneIn(2)) {
     o.placement.report_every = absl::Milliseconds(100);
-    o.placement.hold = absl::Milliseconds(Pick<int64_t>(rng, {200, 1000}));
+    o.placement.qualify_time = absl::Milliseconds(Pick<int64_t>(rng, {200, 1000}));
     o.placement.first_pause = absl::Seconds(1);
   }
   o.priorities = Pick<uint64_t>(rng, {1, 1, 3});
@@ -186,7 +186,7 @@ std::string SimOptions::ToString() const {
       slow_fsync, slow_fsync_ms_max, stall_every_ms, stall_ms_max, disk_error_every_ms,
       rot_every_ms, segment_entries, snapshot_ms_max, snapshot_fail, snapshot_late, change_every_ms,
       transfer_every_ms, round_trip_ms_max, bytes_per_second_max, relay,
-      absl::FormatDuration(placement.distant_from), absl::FormatDuration(placement.hold),
+      absl::FormatDuration(placement.distant_from), absl::FormatDuration(placement.qualify_time),
       priorities, old_release, core.max_announced_bytes);
 }
 

@@ -22,18 +22,18 @@ namespace {
 
 using testing::ChangeWorld;
 using testing::Contents;
-using Held = std::optional<Contents::mapped_type>;
+using OptionalRecord = std::optional<Contents::mapped_type>;
 
-Held HeldIn(const Contents& contents, const std::string& key) {
+OptionalRecord RecordIn(const Contents& contents, const std::string& key) {
   const auto it = contents.find(key);
-  return it == contents.end() ? Held() : it->second;
+  return it == contents.end() ? OptionalRecord() : it->second;
 }
 
-bool HasLease(const Held& held) { return held.has_value() && held->second != 0; }
+bool HasLease(const OptionalRecord& record) { return record.has_value() && record->second != 0; }
 
-void SetIn(Contents& contents, const std::string& key, const Held& held) {
+void SetIn(Contents& contents, const std::string& key, const OptionalRecord& record) {
   contents.erase(key);
-  if (held.has_value()) contents[key] = *held;
+  if (record.has_value()) contents[key] = *record;
 }
 
 class ModelRun {
@@ -47,7 +47,7 @@ class ModelRun {
   void Step() {
     world_.limits = {.events = rng_.OneIn(2) ? rng_.Below(8) : 1000,
                      .kept_bytes = rng_.OneIn(3) ? rng_.Below(400) : 100'000,
-                     .part_keys = rng_.OneIn(2) ? 1 + static_cast<int64_t>(rng_.Below(3)) : 100};
+                     .batch_keys = rng_.OneIn(2) ? 1 + static_cast<int64_t>(rng_.Below(3)) : 100};
     switch (rng_.Below(12)) {
       case 0:
         return Rollback();
@@ -58,7 +58,7 @@ class ModelRun {
       case 3:
         return CheckDiff();
       case 4:
-        return Rarely();
+        return RareOperation();
       default:
         return Transaction();
     }
@@ -104,7 +104,7 @@ class ModelRun {
     ASSERT_EQ(world_.revision(), newest() + 1);
     Contents now = world_.contents();
     for (const std::string& key : keys_) {
-      if (HeldIn(now, key) != HeldIn(states_.back().contents, key)) written.insert(key);
+      if (RecordIn(now, key) != RecordIn(states_.back().contents, key)) written.insert(key);
     }
     states_.push_back({std::move(now), std::move(written)});
   }
@@ -129,7 +129,7 @@ class ModelRun {
     Record(put);
   }
 
-  void Rarely() {
+  void RareOperation() {
     if (rng_.OneIn(2)) {
       if (lease_ != 0) world_.Run(fmt::format("lease_revoke {{ id: {} }}", lease_));
       Record();
@@ -147,14 +147,14 @@ class ModelRun {
   int64_t Restore(v1::RestoreRequest request, const Contents& wanted) {
     const int64_t before = newest();
     const auto differing = std::count_if(keys_.begin(), keys_.end(), [&](const std::string& key) {
-      return HeldIn(wanted, key) != HeldIn(states_.back().contents, key);
+      return RecordIn(wanted, key) != RecordIn(states_.back().contents, key);
     });
     request.set_in_parts(true);
     request.set_dry_run(true);
-    const auto shown = world_.Restore(request);
-    CHECK_MSG(shown.ok(), shown.status().ToString());
-    EXPECT_EQ(shown->differences_size(), differing);
-    EXPECT_EQ(shown->tally().added() + shown->tally().changed() + shown->tally().removed(),
+    const auto preview = world_.Restore(request);
+    CHECK_MSG(preview.ok(), preview.status().ToString());
+    EXPECT_EQ(preview->differences_size(), differing);
+    EXPECT_EQ(preview->tally().added() + preview->tally().changed() + preview->tally().removed(),
               differing);
     EXPECT_EQ(world_.revision(), before);
     request.set_dry_run(false);
@@ -164,13 +164,13 @@ class ModelRun {
       CHECK_MSG(done.ok(), done.status().ToString());
       Record();
       EXPECT_EQ(done->first_revision(), differing == 0 ? 0 : before + 1);
-      const auto repairs = ReadRepairs(*world_.view(), ChangeWorld::kIncarnation);
-      EXPECT_EQ(repairs.value().size(), done->has_unfinished() ? 1 : 0);
+      const auto rollbacks = ReadRollbackMarkers(*world_.view(), ChangeWorld::kIncarnation);
+      EXPECT_EQ(rollbacks.value().size(), done->has_unfinished() ? 1 : 0);
       if (!done->has_unfinished()) break;
       request.set_prefix(done->unfinished().prefix());
       request.set_resume(true);
     }
-    EXPECT_EQ(newest() - before, shown->parts());
+    EXPECT_EQ(newest() - before, preview->parts());
     EXPECT_EQ(states_.back().contents, wanted);
     return newest();
   }
@@ -181,8 +181,8 @@ class ModelRun {
     const int64_t before = newest();
     Contents wanted = states_.back().contents;
     for (const std::string& key : keys_) {
-      const Held then = HeldIn(states_[to].contents, key);
-      if (scope.Has(key) && !HasLease(then) && !HasLease(HeldIn(wanted, key)))
+      const OptionalRecord then = RecordIn(states_[to].contents, key);
+      if (scope.Has(key) && !HasLease(then) && !HasLease(RecordIn(wanted, key)))
         SetIn(wanted, key, then);
     }
     auto request = scope.As<v1::RestoreRequest>();
@@ -203,9 +203,9 @@ class ModelRun {
     Contents wanted = states_.back().contents;
     bool conflict = false;
     for (const std::string& key : keys_) {
-      const Held was = HeldIn(states_[revision - 1].contents, key);
-      const Held left = HeldIn(states_[revision].contents, key);
-      const Held now = HeldIn(wanted, key);
+      const OptionalRecord was = RecordIn(states_[revision - 1].contents, key);
+      const OptionalRecord left = RecordIn(states_[revision].contents, key);
+      const OptionalRecord now = RecordIn(wanted, key);
       if (!scope.Has(key) || was == left || was == now) continue;
       if (HasLease(was) || HasLease(left) || HasLease(now)) continue;
       conflict = conflict || now != left;
@@ -235,7 +235,7 @@ class ModelRun {
       for (const std::string& key : states_[at].written) {
         if (!scope.Has(key)) continue;
         revision.set_count(revision.count() + 1);
-        if (revision.keys_size() < request.keys()) Name(at, key, revision.add_keys());
+        if (revision.keys_size() < request.keys()) FillKey(at, key, revision.add_keys());
       }
       if (revision.count() == 0) continue;
       wanted.set_more(wanted.revisions_size() == request.limit());
@@ -251,9 +251,9 @@ class ModelRun {
     EXPECT_EQ(testing::Text(found), testing::Text(wanted)) << testing::Text(request);
   }
 
-  void Name(int64_t revision, const std::string& key, v1::Revision::Key* named) const {
-    const Held was = HeldIn(states_[revision - 1].contents, key);
-    const Held is = HeldIn(states_[revision].contents, key);
+  void FillKey(int64_t revision, const std::string& key, v1::Revision::Key* named) const {
+    const OptionalRecord was = RecordIn(states_[revision - 1].contents, key);
+    const OptionalRecord is = RecordIn(states_[revision].contents, key);
     named->set_key(key);
     named->set_deleted(!is.has_value());
     named->set_existed(was.has_value());
@@ -273,23 +273,24 @@ class ModelRun {
     request.set_limit(1 + static_cast<int64_t>(rng_.Below(4)));
     Contents contents = states_[from].contents;
     int64_t uncounted = 0;
-    const auto held = [](bool is, const v1::Difference::Side& side) {
-      return is ? Held({side.value(), side.lease()}) : Held();
+    const auto record = [](bool is, const v1::Difference::Side& side) {
+      return is ? OptionalRecord({side.value(), side.lease()}) : OptionalRecord();
     };
     do {
       const v1::DiffResponse page = world_.Diff(request).value();
       uncounted += page.tally().added() + page.tally().changed() + page.tally().removed();
       for (const v1::Difference& one : page.differences()) {
         --uncounted;
-        EXPECT_EQ(held(one.has_before(), one.before()), HeldIn(contents, one.key()));
-        EXPECT_NE(held(one.has_after(), one.after()), HeldIn(contents, one.key()));
-        SetIn(contents, one.key(), held(one.has_after(), one.after()));
+        EXPECT_EQ(record(one.has_before(), one.before()), RecordIn(contents, one.key()));
+        EXPECT_NE(record(one.has_after(), one.after()), RecordIn(contents, one.key()));
+        SetIn(contents, one.key(), record(one.has_after(), one.after()));
       }
       request.set_start_key(page.next_key());
     } while (!request.start_key().empty());
     EXPECT_EQ(uncounted, 0);
     for (const std::string& key : keys_) {
-      EXPECT_EQ(HeldIn(contents, key), HeldIn(states_[scope.Has(key) ? to : from].contents, key));
+      EXPECT_EQ(RecordIn(contents, key),
+                RecordIn(states_[scope.Has(key) ? to : from].contents, key));
     }
   }
 

@@ -20,18 +20,18 @@ using testing::Contents;
 using ::testing::ElementsAre;
 using testing::Parse;
 
-void ExpectRefused(const absl::Status& status, StatusCode code, const std::string& words) {
+void ExpectRefused(const absl::Status& status, StatusCode code, const std::string& text) {
   EXPECT_EQ(status.code(), code) << status;
-  EXPECT_THAT(std::string(status.message()), ::testing::HasSubstr(words));
+  EXPECT_THAT(std::string(status.message()), ::testing::HasSubstr(text));
 }
 
 class ChangePlans : public ::testing::Test, protected testing::ChangeWorld {
  protected:
   using ChangeWorld::Run;
 
-  void ExpectNothingDone(const std::string& request, StatusCode code, const std::string& words) {
+  void ExpectNothingDone(const std::string& request, StatusCode code, const std::string& text) {
     const int64_t before = revision();
-    ExpectRefused(Restore(request).status(), code, words);
+    ExpectRefused(Restore(request).status(), code, text);
     EXPECT_EQ(revision(), before);
   }
   ChangePlan Planned(const std::string& request) {
@@ -41,24 +41,26 @@ class ChangePlans : public ::testing::Test, protected testing::ChangeWorld {
   // Returns each acceptance as "prefix first..last", newest first.
   std::vector<std::string> Accepted() const {
     std::vector<std::string> all;
-    const auto marks = ReadAcceptances(*view());
-    for (const AcceptanceMark& mark : marks.value()) {
-      const v1::Acceptance& one = mark.acceptance;
+    const auto markers = ReadAcceptances(*view());
+    for (const AcceptanceMarker& marker : markers.value()) {
+      const v1::Acceptance& one = marker.acceptance;
       all.push_back(
           fmt::format("{} {}..{}", one.prefix(), one.first_revision(), one.last_revision()));
     }
     return all;
   }
-  std::vector<RepairMark> Repairs() const { return ReadRepairs(*view(), kIncarnation).value(); }
+  std::vector<RollbackMarker> RollbackMarkers() const {
+    return ReadRollbackMarkers(*view(), kIncarnation).value();
+  }
   // Writes three keys in revision 2, and limits each batch to one key.
   void PutThree() {
     Run("txn { success { request_put { key: 'a/1' } } success { request_put { key: 'a/2' } } "
         "success { request_put { key: 'a/3' } } }");
-    limits.part_keys = 1;
+    limits.batch_keys = 1;
   }
 };
 
-TEST_F(ChangePlans, RevisionsThatCannotBeReadAreRefusedInWords) {
+TEST_F(ChangePlans, UnreadableRevisionsAreRejectedWithAnExplanation) {
   for (const char* value : {"1", "2", "3"}) Put("a/k", value);
   Run("compaction { revision: 3 }");
   ExpectNothingDone("to { revision: 2 }", StatusCode::kOutOfRange,
@@ -83,8 +85,8 @@ TEST_F(ChangePlans, RequestsThatMakeNoSenseAreRefused) {
                 StatusCode::kInvalidArgument, "from 0 to 1000");
 }
 
-TEST_F(ChangePlans, WhatWasChangedAfterItWasShownIsNamedWithItsAuthor) {
-  EnableAuth(kUserMarks.level);
+TEST_F(ChangePlans, AChangeAfterThePreviewIsReportedWithItsAuthor) {
+  EnableAuth(kUserMarkerKeys.cluster_version);
   user = "root";
   Put("a/k", "good");
   Put("a/k", "bad");
@@ -94,18 +96,18 @@ TEST_F(ChangePlans, WhatWasChangedAfterItWasShownIsNamedWithItsAuthor) {
                     "'a/\\x1b[2J' was changed at revision 4 by a, after the preview");
 }
 
-TEST_F(ChangePlans, AWriteBetweenPlanAndApplyFailsWhatWasShown) {
+TEST_F(ChangePlans, AWriteBetweenPlanAndApplyFailsAPreviewedPlan) {
   Put("a/k", "good");
   Put("a/k", "bad");
-  const ChangePlan shown = Planned("to { revision: 2 } seen_revision: 3");
+  const ChangePlan preview = Planned("to { revision: 2 } seen_revision: 3");
   const ChangePlan undo = Planned("undo: 3");
   Put("a/k", "mended by hand");
-  EXPECT_FALSE(Write(shown).value());
+  EXPECT_FALSE(Write(preview).value());
   EXPECT_FALSE(Write(undo).value());
   EXPECT_EQ(revision(), 4);
 }
 
-TEST_F(ChangePlans, AJobThatKeepsWritingStopsNoBlindRollbackButALeaseDoes) {
+TEST_F(ChangePlans, ARollbackWithoutPreviewIgnoresNewWritesButNotLeases) {
   Run("lease_grant { id: 5 ttl_s: 60 }");
   Put("a/k", "good");
   Put("a/k", "bad");
@@ -123,16 +125,16 @@ TEST_F(ChangePlans, AnUndoNamesWhatWasChangedSince) {
   Put("a/k", "2");
   Put("a/k", "3");
   ExpectNothingDone("undo: 3", StatusCode::kFailedPrecondition, "'a/k' was changed at revision 4");
-  const v1::RestoreResponse shown = Restore("undo: 3 dry_run: true").value();
-  EXPECT_EQ(shown.changed_since(), 1);
-  EXPECT_EQ(shown.conflicts(0).revision(), 4);
+  const v1::RestoreResponse preview = Restore("undo: 3 dry_run: true").value();
+  EXPECT_EQ(preview.changed_since(), 1);
+  EXPECT_EQ(preview.conflicts(0).revision(), 4);
   EXPECT_TRUE(Restore("undo: 4").ok());
   EXPECT_TRUE(Restore("undo: 3").ok());
   EXPECT_EQ(contents().at("a/k").first, "1");
   EXPECT_EQ(Restore("undo: 3").value().revision(), 0);  // As in a retry after an unknown outcome.
 }
 
-TEST_F(ChangePlans, AnAcceptSpeaksForItsPrefixAndARollbackOnlyForItself) {
+TEST_F(ChangePlans, AnAcceptApprovesItsPrefixAndARollbackOnlyItself) {
   Put("a/x/1", "1");
   Put("a/x/1", "2");
   ASSERT_TRUE(Restore("undo: 3").ok());
@@ -144,7 +146,7 @@ TEST_F(ChangePlans, AnAcceptSpeaksForItsPrefixAndARollbackOnlyForItself) {
   EXPECT_EQ(Accepted().size(), 4);
 }
 
-TEST_F(ChangePlans, AcceptsAndAbandonsStandInTheHistoryOfTheirPrefix) {
+TEST_F(ChangePlans, AcceptsAndAbandonsAppearInTheHistoryOfTheirPrefix) {
   PutThree();
   ASSERT_TRUE(Accept("a/").ok());
   ASSERT_TRUE(Accept("b/").ok());
@@ -164,7 +166,7 @@ TEST_F(ChangePlans, AcceptsAndAbandonsStandInTheHistoryOfTheirPrefix) {
   EXPECT_EQ(listed("prefix: 'a/' before: 6 limit: 2"), "5 1 a/1; 3 1 holdfast/accepted/a/; more");
 }
 
-TEST_F(ChangePlans, TheOldestAcceptancesGoAndForeignKeysArePassedOver) {
+TEST_F(ChangePlans, TheOldestAcceptancesAreDroppedAndInvalidOnesIgnored) {
   Put(AcceptedKey("junk"), "not json");
   Put(AcceptedKey("mine/"), R"({"prefix": "", "incarnation": "77"})");
   for (size_t i = 0; i < kAcceptancesMax + 3; ++i) ASSERT_TRUE(Accept(std::to_string(i)).ok());
@@ -173,11 +175,11 @@ TEST_F(ChangePlans, TheOldestAcceptancesGoAndForeignKeysArePassedOver) {
   EXPECT_EQ(all.back(), "3 0..7");
 }
 
-TEST_F(ChangePlans, PartsNeedConsentAndExcuseNothingBetweenThem) {
+TEST_F(ChangePlans, BatchesNeedConsentAndApproveNoWriteBetweenThem) {
   PutThree();
   ExpectNothingDone("undo: 2", StatusCode::kFailedPrecondition, "this takes 3 revisions");
   ASSERT_EQ(Restore("undo: 2 in_parts: true why: 'typo'").value().unfinished().prefix(), "a/");
-  EXPECT_EQ(Repairs().at(0).repair.next_key(), "a/2");
+  EXPECT_EQ(RollbackMarkers().at(0).rollback.next_key(), "a/2");
   // If two callers resume at the same time, only one of them writes.
   const ChangePlan second = Planned("prefix: 'a/' resume: true");
   EXPECT_TRUE(Write(second).value());
@@ -216,22 +218,22 @@ TEST_F(ChangePlans, EachKeyOfKubernetesGetsARevisionOfItsOwn) {
   EXPECT_THAT(sizes, ElementsAre(2, 1, 1, 1));
   EXPECT_EQ(contents(), before);
   EXPECT_EQ(Accepted().size(), 3);
-  EXPECT_TRUE(Repairs().empty());
+  EXPECT_TRUE(RollbackMarkers().empty());
 }
 
-TEST_F(ChangePlans, AFirstCallThatIsSentAgainGoesOnAndLeavesNoMark) {
+TEST_F(ChangePlans, ARetriedFirstCallResumesAndLeavesNoMarker) {
   for (const char* request : {"undo: 2", "prefix: 'a/' to { revision: 1 }"}) {
     PutThree();
     const int64_t first = revision() + 1;
     for (int part = 0; part < 3; ++part) {
       const auto done = Restore(fmt::format("{} in_parts: true force: true", request));
       EXPECT_EQ(done.value().first_revision(), first);
-      EXPECT_EQ(Repairs().size(), part < 2 ? 1 : 0);
+      EXPECT_EQ(RollbackMarkers().size(), part < 2 ? 1 : 0);
     }
   }
 }
 
-TEST_F(ChangePlans, NobodyFinishesAnothersRollbackForHisOwn) {
+TEST_F(ChangePlans, ACallerDoesNotResumeARollbackThatReplacedItsOwn) {
   PutThree();
   Run("txn { success { request_put { key: 'a/4' } } success { request_put { key: 'a/5' } } }");
   const ChangePlan at_once = Planned("undo: 2 in_parts: true");
@@ -243,48 +245,48 @@ TEST_F(ChangePlans, NobodyFinishesAnothersRollbackForHisOwn) {
                     "to revision 1, replaced this one at revision 6");
 }
 
-TEST_F(ChangePlans, VeryLongKeysMakeNoLargeMark) {
+TEST_F(ChangePlans, VeryLongKeysKeepTheMarkerSmall) {
   for (const char* end : {"1", "2", "3"}) Put(std::string(100'000, 'k') + end, "");
-  limits.part_keys = 1;
+  limits.batch_keys = 1;
   ASSERT_TRUE(Restore("to { revision: 1 } in_parts: true").ok());
-  EXPECT_EQ(Repairs().at(0).repair.next_key().size(), kChangePrefixBytesMax);
+  EXPECT_EQ(RollbackMarkers().at(0).rollback.next_key().size(), kChangePrefixBytesMax);
   EXPECT_TRUE(Restore("resume: true").value().has_unfinished());
   EXPECT_FALSE(Restore("resume: true").value().has_unfinished());
   EXPECT_TRUE(contents().empty());
 }
 
-TEST_F(ChangePlans, BytesEndAPartAndALargerValueGoesAlone) {
+TEST_F(ChangePlans, TheByteLimitEndsABatchAndALargerValueGetsItsOwn) {
   for (const char* key : {"a/1", "a/2", "a/3"}) Put(key, std::string(400, 'v'));
   Put("a/4", std::string(2000, 'v'));
   Run("delete_range { key: 'a/' range_end: 'a0' }");
-  limits.part_bytes = 1000;
+  limits.batch_bytes = 1000;
   EXPECT_EQ(Restore("undo: 6 dry_run: true").value().parts(), 3);
 }
 
-TEST_F(ChangePlans, ARollbackThatACompactionHasPassedIsLostAndSaysSo) {
+TEST_F(ChangePlans, ARollbackToACompactedRevisionCannotBeResumed) {
   PutThree();
   ASSERT_TRUE(Restore("prefix: 'a/' to { revision: 1 } in_parts: true").ok());
-  EXPECT_FALSE(Repairs().at(0).repair.lost());
-  EXPECT_TRUE(ReadRepairs(*view(), kIncarnation + 1).value().at(0).repair.lost());
+  EXPECT_FALSE(RollbackMarkers().at(0).rollback.lost());
+  EXPECT_TRUE(ReadRollbackMarkers(*view(), kIncarnation + 1).value().at(0).rollback.lost());
   ExpectNothingDone("undo: 2 in_parts: true", StatusCode::kFailedPrecondition, "is unfinished");
   Run("compaction { revision: 3 }");
   ExpectNothingDone("prefix: 'a/' resume: true", StatusCode::kOutOfRange, "cannot be finished");
   ASSERT_TRUE(Abandon("a/").ok());
-  EXPECT_TRUE(Repairs().empty());
+  EXPECT_TRUE(RollbackMarkers().empty());
   EXPECT_EQ(contents().size(), 2);
 }
 
-TEST_F(ChangePlans, AWholeRollbackTakesThePlaceOfAnUnfinishedOne) {
+TEST_F(ChangePlans, ACompleteRollbackReplacesAnUnfinishedOne) {
   PutThree();
   ASSERT_TRUE(Restore("prefix: 'a/' to { revision: 1 } in_parts: true").ok());
   EXPECT_EQ(Restore("prefix: 'a/' to { revision: 3 } dry_run: true").value().parts(), 1);
   ASSERT_TRUE(Restore("prefix: 'a/' to { revision: 2 }").ok());
-  EXPECT_TRUE(Repairs().empty());
+  EXPECT_TRUE(RollbackMarkers().empty());
   EXPECT_EQ(contents().size(), 3);
 }
 
 TEST_F(ChangePlans, AUserOfOnePrefixChangesAndLearnsNothingElsewhere) {
-  EnableAuth(kUserMarks.level);
+  EnableAuth(kUserMarkerKeys.cluster_version);
   user = "root";
   Run("txn { success { request_put { key: 'a/k' } } success { request_put { key: 'b/secret' } } }");
   Put("b/secret", "later");
@@ -297,16 +299,16 @@ TEST_F(ChangePlans, AUserOfOnePrefixChangesAndLearnsNothingElsewhere) {
   EXPECT_TRUE(absl::IsPermissionDenied(Accept("b/")));
   EXPECT_TRUE(absl::IsPermissionDenied(Abandon("b/")));
   for (const char* request : {"undo: 3", "to { revision: 3 }"}) {
-    const auto shown = Restore(fmt::format("prefix: 'a/' dry_run: true {}", request));
-    EXPECT_EQ(shown.value().to_note().user(), "");
+    const auto preview = Restore(fmt::format("prefix: 'a/' dry_run: true {}", request));
+    EXPECT_EQ(preview.value().to_note().user(), "");
   }
   EXPECT_EQ(Restore("prefix: 'a/' undo: 2").value().to_note().user(), "root");
   EXPECT_EQ(History({}).value().revisions(0).note().user(), "a");
   EXPECT_FALSE(contents().contains("a/k"));
 }
 
-TEST_F(ChangePlans, TheRightsAtItsPlaceInTheLogDecide) {
-  EnableAuth(kUserMarks.level);
+TEST_F(ChangePlans, PermissionsAreCheckedAtApply) {
+  EnableAuth(kUserMarkerKeys.cluster_version);
   user = "a";
   Put("a/k", "1");
   const ChangePlan plan = Planned("undo: 2");
@@ -314,17 +316,17 @@ TEST_F(ChangePlans, TheRightsAtItsPlaceInTheLogDecide) {
   EXPECT_TRUE(absl::IsPermissionDenied(Write(plan).status()));
 }
 
-TEST_F(ChangePlans, MarksNeedARightBelowTheLevelAndInAnyOtherWrite) {
-  EnableAuth(kUserMarks.level - 1);
+TEST_F(ChangePlans, MarkersNeedPermissionInOldClusterVersionsAndPlainWrites) {
+  EnableAuth(kUserMarkerKeys.cluster_version - 1);
   user = "a";
   EXPECT_TRUE(absl::IsPermissionDenied(Accept("a/")));
-  RunAuth(fmt::format("kind: RAISE_LEVEL level: {}", kUserMarks.level));
+  RunAuth(fmt::format("kind: RAISE_LEVEL level: {}", kUserMarkerKeys.cluster_version));
   EXPECT_TRUE(Accept("a/").ok());
   const auto own = Parse<command::v1::Command>("put { key: 'holdfast/accepted/b/' }");
   EXPECT_TRUE(absl::IsPermissionDenied(Apply(own).status));
 }
 
-TEST_F(ChangePlans, LargeValuesEndAPageAndAreCutOnRequest) {
+TEST_F(ChangePlans, LargeValuesEndAPageAndAreTruncatedOnRequest) {
   for (int i = 0; i < 10; ++i) Put(fmt::format("a/{}", i), std::string(size_t{1} << 20, 'v'));
   const v1::DiffResponse whole = Diff(Parse<v1::DiffRequest>("from { revision: 1 }")).value();
   EXPECT_EQ(whole.next_key(), "a/8");
@@ -335,10 +337,10 @@ TEST_F(ChangePlans, LargeValuesEndAPageAndAreCutOnRequest) {
             R"(value: "vv" size: 1048576 mod_revision: 11)");
 }
 
-TEST_F(ChangePlans, ASearchEndsWhenNobodyWaits) {
+TEST_F(ChangePlans, ASearchIsCancelledWhenItsCallerHasLeft) {
   for (int i = 0; i < 300; ++i) Put("a/k", std::to_string(i));
   const auto seen = view();
-  Search search(seen.get(), [] { return false; });
+  HistorySearch search(seen.get(), [] { return false; });
   v1::HistoryResponse response;
   EXPECT_TRUE(
       absl::IsCancelled(ListHistory(&search, Parse<v1::HistoryRequest>("limit: 1000"), &response)));

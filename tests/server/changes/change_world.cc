@@ -16,16 +16,18 @@ Caller ChangeWorld::caller() const {
   return record == nullptr ? Caller() : Caller{Caller::Kind::kUser, record->id(), 0};
 }
 
-Rights ChangeWorld::rights() const { return {std::make_shared<AuthTables>(tables_), caller()}; }
-
-PlanTerms ChangeWorld::TermsOf(const Rights& rights) const {
-  return {&rights, kIncarnation, absl::FromUnixMillis(now_ms)};
+CallerPermissions ChangeWorld::permissions() const {
+  return {std::make_shared<AuthTables>(tables_), caller()};
 }
 
-ApplyResult ChangeWorld::Apply(Command command, command::v1::Note note) {
+PlanContext ChangeWorld::PlanContextOf(const CallerPermissions& caller_permissions) const {
+  return {&caller_permissions, kIncarnation, absl::FromUnixMillis(now_ms)};
+}
+
+ApplyResult ChangeWorld::Apply(Command command, command::v1::Note metadata) {
   now_ms += kStepMs;
-  note.set_at_ms(now_ms);
-  if (!old_release) command.set_note(note.SerializeAsString());
+  metadata.set_at_ms(now_ms);
+  if (!old_release) command.set_note(metadata.SerializeAsString());
   Sign(caller(), &command);
   index_ = index_ + 1;
   ApplyEffects effects;
@@ -68,8 +70,8 @@ void ChangeWorld::RunAuth(const std::string& change) {
   user = before;
 }
 
-void ChangeWorld::EnableAuth(uint32_t level) {
-  RunAuth(fmt::format("kind: RAISE_LEVEL level: {}", level));
+void ChangeWorld::EnableAuth(uint32_t cluster_version) {
+  RunAuth(fmt::format("kind: RAISE_LEVEL level: {}", cluster_version));
   for (const char* name : {"root", "a", "b"}) {
     RunAuth(fmt::format("kind: ADD_USER user: '{}' no_password: true", name));
     RunAuth(fmt::format("kind: ADD_ROLE role: '{}'", name));
@@ -85,8 +87,8 @@ void ChangeWorld::EnableAuth(uint32_t level) {
 absl::StatusOr<ChangePlan> ChangeWorld::Plan(const v1::RestoreRequest& request,
                                              v1::RestoreResponse* response) {
   const auto seen = view();
-  Search search(seen.get(), nullptr, limits);
-  return PlanRestore(&search, TermsOf(rights()), request, response);
+  HistorySearch search(seen.get(), nullptr, limits);
+  return PlanRestore(&search, PlanContextOf(permissions()), request, response);
 }
 
 absl::StatusOr<bool> ChangeWorld::Write(const ChangePlan& plan) {
@@ -117,20 +119,20 @@ absl::StatusOr<v1::RestoreResponse> ChangeWorld::Restore(const std::string& requ
 absl::Status ChangeWorld::Accept(const std::string& prefix) {
   v1::AcceptRequest request;
   request.set_prefix(prefix);
-  const auto plan = PlanAccept(Search(view().get()), TermsOf(rights()), request);
+  const auto plan = PlanAccept(HistorySearch(view().get()), PlanContextOf(permissions()), request);
   return plan.ok() ? Write(*plan).status() : plan.status();
 }
 
 absl::Status ChangeWorld::Abandon(const std::string& prefix) {
   v1::AbandonRequest request;
   request.set_prefix(prefix);
-  const auto plan = PlanAbandon(Search(view().get()), TermsOf(rights()), request);
+  const auto plan = PlanAbandon(HistorySearch(view().get()), PlanContextOf(permissions()), request);
   return plan.ok() ? Write(*plan).status() : plan.status();
 }
 
 absl::StatusOr<v1::HistoryResponse> ChangeWorld::History(const v1::HistoryRequest& request) const {
   const auto seen = view();
-  Search search(seen.get(), nullptr, limits);
+  HistorySearch search(seen.get(), nullptr, limits);
   v1::HistoryResponse response;
   if (absl::Status status = ListHistory(&search, request, &response); !status.ok()) return status;
   return response;
@@ -138,7 +140,7 @@ absl::StatusOr<v1::HistoryResponse> ChangeWorld::History(const v1::HistoryReques
 
 absl::StatusOr<v1::DiffResponse> ChangeWorld::Diff(const v1::DiffRequest& request) const {
   const auto seen = view();
-  Search search(seen.get(), nullptr, limits);
+  HistorySearch search(seen.get(), nullptr, limits);
   v1::DiffResponse response;
   const absl::Status status =
       ListDifferences(&search, request, absl::FromUnixMillis(now_ms), &response);
@@ -149,7 +151,7 @@ absl::StatusOr<v1::DiffResponse> ChangeWorld::Diff(const v1::DiffRequest& reques
 Contents ChangeWorld::contents() const {
   Contents all;
   CHECK_OK(view()->ScanRecords("", [&all](const storage::KeyValueView& kv) {
-    if (!IsMarkKey(kv.key)) all[std::string(kv.key)] = {std::string(kv.value), kv.lease};
+    if (!IsMarkerKey(kv.key)) all[std::string(kv.key)] = {std::string(kv.value), kv.lease};
     return true;
   }));
   return all;

@@ -31,7 +31,7 @@ class ChangeWorld {
 
   // Applies a command as `user`. It gets `metadata` and the time as its revision metadata, unless
   // `old_release` is set.
-  ApplyResult Apply(command::v1::Command command, command::v1::Note note = {});
+  ApplyResult Apply(command::v1::Command command, command::v1::Note metadata = {});
   // Applies a Command given in protobuf text format, and returns the store's revision. REQUIRES:
   // the command succeeds.
   int64_t Run(const std::string& text);
@@ -39,7 +39,7 @@ class ChangeWorld {
   int64_t Delete(const std::string& key);
   // Raises the cluster version, creates the users root, `a` and `b`, and enables auth. `a` may read
   // and write under "a/", and `b` under "b/".
-  void EnableAuth(uint32_t level);
+  void EnableAuth(uint32_t cluster_version);
   // Applies an auth.v1.Change, given in protobuf text format, as root.
   void RunAuth(const std::string& change);
 
@@ -70,8 +70,8 @@ class ChangeWorld {
 
  private:
   Caller caller() const;
-  Rights rights() const;
-  PlanTerms TermsOf(const Rights& rights) const;
+  CallerPermissions permissions() const;
+  PlanContext PlanContextOf(const CallerPermissions& caller_permissions) const;
 
   TempDir dir_;
   std::unique_ptr<storage::MvccStore> store_;

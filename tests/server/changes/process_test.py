@@ -69,8 +69,8 @@ class ThisRelease(ChangeCluster):
     def test_revision_metadata_does_not_count_against_the_request_limit(self):
         a = self.new_member("a")
         self.members = [a]
-        a.start(NEW, self.everybody(), "--max-request-bytes=65536")
-        a.await_vote()
+        a.start(NEW, self.initial_cluster_flag(), "--max-request-bytes=65536")
+        a.await_ready()
         # Besides the value, the command holds its origin and sequence number, the key, tags and
         # lengths.
         request = json.dumps({"key": KEY, "value": b64("v" * (65536 - 25))})
@@ -169,7 +169,7 @@ class AtClusterVersionTwo(ChangeCluster):
         for member in self.members:
             member.data = self.folder / f"{member.name}-restored"
             self.ctl("snapshot", "restore", backup, "--data-dir", member.data,
-                     "--name", member.name, self.everybody(),
+                     "--name", member.name, self.initial_cluster_flag(),
                      "--initial-advertise-peer-urls", member.peer, "--bump-revision=0")
             member.start()
         self.settle()
@@ -189,7 +189,7 @@ class AtClusterVersionTwo(ChangeCluster):
         self.assertEqual(a.identity()["level"], 2)
 
         c.stop()
-        a.await_vote()
+        a.await_ready()
         bad = put_bad()
         with self.assertRaisesRegex(Refusal, r"rollbacks without root.*start or remove c \("):
             change(a, "restore", one, undo=bad)

@@ -12,35 +12,35 @@
 namespace holdfast::server {
 namespace {
 
-std::string NoteFrom(const storage::MvccStore& store, int64_t revision) {
-  const auto note = store.NewView()->FindNote(revision).value();
-  return note.has_value() ? fmt::format("{}:{}", note->revision, note->bytes) : "none";
+std::string MetadataFrom(const storage::MvccStore& store, int64_t revision) {
+  const auto metadata = store.NewView()->FindNote(revision).value();
+  return metadata.has_value() ? fmt::format("{}:{}", metadata->revision, metadata->bytes) : "none";
 }
 
-void WriteNoted(storage::MvccStore::Writer& writer, const std::string& note) {
+void WriteWithMetadata(storage::MvccStore::Writer& writer, const std::string& metadata) {
   writer.BeginRevision();
   CHECK_OK(writer.Put("k", "v", 0, nullptr));
   writer.EndRevision();
-  if (!note.empty()) writer.NoteRevisions(writer.revision() - 1, note);
+  if (!metadata.empty()) writer.NoteRevisions(writer.revision() - 1, metadata);
 }
 
-TEST(Notes, EachRevisionOfABatchFindsItsOwnAlsoAfterARestart) {
+TEST(StoredMetadata, EachRevisionOfABatchFindsItsOwnAlsoAfterARestart) {
   const testing::TempDir dir;
   {
     const auto store = testing::OpenStore(dir / "db");
     const auto writer = store->NewWriter();
-    for (const char* note : {"x", "x", "", "x", "y", ""}) WriteNoted(*writer, note);
+    for (const char* metadata : {"x", "x", "", "x", "y", ""}) WriteWithMetadata(*writer, metadata);
     ASSERT_TRUE(writer->Commit(Index(1), Term(1)).ok());
-    WriteNoted(*writer, "y");
+    WriteWithMetadata(*writer, "y");
     ASSERT_TRUE(writer->Commit(Index(2), Term(1)).ok());
   }
   const auto store = testing::OpenStore(dir / "db");
   std::string all;
-  for (int64_t revision = 1; revision <= 9; ++revision) all += NoteFrom(*store, revision) + " ";
+  for (int64_t revision = 1; revision <= 9; ++revision) all += MetadataFrom(*store, revision) + " ";
   EXPECT_EQ(all, "2:x 2:x 3:x 5:x 5:x 6:y 8:y 8:y none ");
 }
 
-TEST(Notes, EqualOnesInARowTakeTheRoomOfOne) {
+TEST(StoredMetadata, ConsecutiveEqualEntriesAreStoredOnce) {
   storage::mvcc::NoteRuns runs;
   for (int64_t revision = 2; revision < 100; ++revision) runs.Add(revision, revision, "note");
   const std::string bytes(runs.Finish());
@@ -50,15 +50,16 @@ TEST(Notes, EqualOnesInARowTakeTheRoomOfOne) {
   }
 }
 
-TEST(Notes, CompactionGivesTheirRoomBackButNotThatOfTheOldestState) {
+TEST(StoredMetadata, CompactionFreesAllButThatOfTheOldestRevision) {
   const testing::TempDir dir;
   const auto store = testing::OpenStore(dir / "db");
   const auto writer = store->NewWriter();
   base::Rng rng(1);
-  std::string note;
+  std::string metadata;
   for (uint64_t index = 1; index <= 2000; ++index) {
-    for (note.clear(); note.size() < 500;) note.push_back(static_cast<char>(rng.Next()));
-    WriteNoted(*writer, note);
+    for (metadata.clear(); metadata.size() < 500;)
+      metadata.push_back(static_cast<char>(rng.Next()));
+    WriteWithMetadata(*writer, metadata);
     ASSERT_TRUE(writer->Commit(Index(index), Term(1)).ok());
   }
   ASSERT_TRUE(store->Flush().ok());
@@ -68,10 +69,10 @@ TEST(Notes, CompactionGivesTheirRoomBackButNotThatOfTheOldestState) {
   std::atomic<bool> never = false;
   ASSERT_TRUE(store->Defragment(&never).ok());
   EXPECT_LT(store->current_bytes(), before / 10);
-  EXPECT_EQ(NoteFrom(*store, 1), "2001:" + note);
+  EXPECT_EQ(MetadataFrom(*store, 1), "2001:" + metadata);
 }
 
-class Times : public ::testing::Test, protected testing::ChangeWorld {
+class RevisionLookup : public ::testing::Test, protected testing::ChangeWorld {
  protected:
   // Returns the revision at `ms` milliseconds after kBeginMs, or the error message.
   std::string At(int64_t ms) const {
@@ -85,7 +86,7 @@ class Times : public ::testing::Test, protected testing::ChangeWorld {
   }
 };
 
-TEST_F(Times, ATimeIsTheLastRevisionByThen) {
+TEST_F(RevisionLookup, ATimeMapsToTheLastRevisionWrittenByThen) {
   EXPECT_EQ(At(0), "1");
   PutSome(20);
   for (int64_t second = 0; second <= 20; ++second) {
@@ -97,7 +98,7 @@ TEST_F(Times, ATimeIsTheLastRevisionByThen) {
             "2001-09-09T01:47:00Z");
 }
 
-TEST_F(Times, BeforeTheHistoryThereIsNone) {
+TEST_F(RevisionLookup, ATimeBeforeTheHistoryIsAnError) {
   PutSome(10);
   ChangeWorld::Run("compaction { revision: 6 }");
   EXPECT_EQ(At(5000), "6");
@@ -106,7 +107,7 @@ TEST_F(Times, BeforeTheHistoryThereIsNone) {
             "revision 6, written at 2001-09-09T01:46:45Z");
 }
 
-TEST_F(Times, NothingIsGuessedBesideRevisionsOfAnOlderRelease) {
+TEST_F(RevisionLookup, ATimeNextToRevisionsOfAnOlderReleaseIsAnError) {
   for (const bool old : {true, false, true, false, true}) {
     old_release = old;
     PutSome(3);

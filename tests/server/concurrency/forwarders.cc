@@ -26,11 +26,11 @@ class Upstream final : public grpc::ClientBidiReactor<Bytes, Bytes> {
   explicit Upstream(BidiReactor<Bytes, Bytes>* caller) : caller_(caller) {}
 
   void Start(const std::shared_ptr<grpc::Channel>& store, const std::string& path,
-             const CallContext& terms) {
-    terms.ForEachMetadata([this](std::string_view key, std::string_view value) {
+             const CallContext& incoming) {
+    incoming.ForEachMetadata([this](std::string_view key, std::string_view value) {
       context_.AddMetadata(std::string(key), std::string(value));
     });
-    context_.set_deadline(GrpcDeadline(terms.TimeLeft()));
+    context_.set_deadline(GrpcDeadline(incoming.TimeLeft()));
     grpc::GenericStub(store).PrepareBidiStreamingCall(&context_, path, {}, this);
     AddHold();
     caller_->StartRead(&request_);

@@ -26,11 +26,11 @@ using ::testing::StartsWith;
 // The HTTP/2 preface, an empty SETTINGS frame, and the server's acknowledgement of that frame.
 constexpr std::string_view kPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 constexpr std::string_view kSettings("\0\0\0\4\0\0\0\0\0", 9);
-constexpr std::string_view kSettingsRead("\0\0\0\4\1\0\0\0\0", 9);
+constexpr std::string_view kSettingsAck("\0\0\0\4\1\0\0\0\0", 9);
 
 // The limit for clients' descriptor numbers. It is far above what a test process has open, so only
 // the descriptors that the test itself opens matter.
-constexpr int kEnd = 900;
+constexpr int kClientFdsEnd = 900;
 
 TEST(DescriptorPlanTest, EveryPartFitsAtAnyLimit) {
   DescriptorPlan last;
@@ -92,16 +92,16 @@ class ConnectionsTest : public testing::Test {
     options.metrics_urls = {{.host = "127.0.0.1", .port = 0}};
     options.services = {&watch_};
     options.max_request_bytes = 4096;
-    options.fds_end = kEnd;
+    options.fds_end = kClientFdsEnd;
     options.connection_counts = &counts_;
     auto port = ClientPort::Open(options);
     EXPECT_TRUE(port.ok()) << port.status();
     port_ = *std::move(port);
   }
-  ~ConnectionsTest() override { LeaveFree(kEnd); }
+  ~ConnectionsTest() override { LeaveFree(kClientFdsEnd); }
 
   // Opens a gRPC connection without a call.
-  std::unique_ptr<RawClient> Idle() {
+  std::unique_ptr<RawClient> ConnectIdle() {
     auto client = std::make_unique<RawClient>(port_->bound().front().port);
     client->Say(kPreface);
     ExpectServed(client.get());
@@ -109,14 +109,14 @@ class ConnectionsTest : public testing::Test {
   }
   static void ExpectServed(RawClient* client) {
     client->Say(kSettings);
-    EXPECT_THAT(client->ReadUntil(kSettingsRead), HasSubstr(std::string(kSettingsRead)));
+    EXPECT_THAT(client->ReadUntil(kSettingsAck), HasSubstr(std::string(kSettingsAck)));
   }
   // Uses up descriptors until only `count` are free below the clients' limit.
   void LeaveFree(int count) {
     for (const int fd : fillers_) close(fd);
     fillers_.clear();
     std::vector<int> free;
-    while (free.empty() || free.back() < kEnd)
+    while (free.empty() || free.back() < kClientFdsEnd)
       free.push_back(open("/dev/null", O_RDONLY | O_CLOEXEC));
     // Leaves the highest ones free. The kernel allocates the lowest numbers first.
     const size_t used = free.size() - 1 - std::min(free.size() - 1, static_cast<size_t>(count));
@@ -144,7 +144,7 @@ class Watcher {
     context_.TryCancel();
     stream_->Finish();
   }
-  bool Answers() {
+  bool Responds() {
     etcdserverpb::WatchResponse response;
     return stream_->Write({}) && stream_->Read(&response);
   }
@@ -156,42 +156,42 @@ class Watcher {
       stream_;
 };
 
-TEST_F(ConnectionsTest, ANewOneTakesThePlaceOfTheOneThatWasIdleLongest) {
+TEST_F(ConnectionsTest, ANewConnectionEvictsTheOneThatWasIdleLongest) {
   // These are the oldest connections, one on each address. They are quiet, but not idle, because
   // each has an open watch.
   Watcher first(port_->bound()[0].Address());
   Watcher second(port_->bound()[1].Address());
-  ASSERT_TRUE(first.Answers());
-  ASSERT_TRUE(second.Answers());
-  const auto oldest = Idle();
-  const auto middle = Idle();
-  const auto newest = Idle();
+  ASSERT_TRUE(first.Responds());
+  ASSERT_TRUE(second.Responds());
+  const auto oldest = ConnectIdle();
+  const auto middle = ConnectIdle();
+  const auto newest = ConnectIdle();
   EXPECT_EQ(counts_.made_room.value(), 0u);
 
   LeaveFree(0);
-  const auto next = Idle();
+  const auto next = ConnectIdle();
   oldest->ReadAll();  // Returns because the server has closed the connection.
   EXPECT_EQ(counts_.made_room.value(), 1u);
   LeaveFree(0);
-  const auto after = Idle();
+  const auto after = ConnectIdle();
   middle->ReadAll();
   EXPECT_EQ(counts_.made_room.value(), 2u);
 
   ExpectServed(newest.get());
-  EXPECT_TRUE(first.Answers());
-  EXPECT_TRUE(second.Answers());
+  EXPECT_TRUE(first.Responds());
+  EXPECT_TRUE(second.Responds());
   EXPECT_EQ(counts_.turned_away.value(), 0u);
 }
 
-TEST_F(ConnectionsTest, WhereNobodyIsIdleANewOneIsTurnedAway) {
+TEST_F(ConnectionsTest, ANewConnectionIsRejectedIfNoneIsIdle) {
   Watcher watcher(port_->bound()[0].Address());
-  ASSERT_TRUE(watcher.Answers());
+  ASSERT_TRUE(watcher.Responds());
   LeaveFree(0);
   RawClient refused(port_->bound()[0].port);
   refused.Say(kPreface);
   EXPECT_THAT(refused.ReadAll(), HasSubstr("too_many_connections"));
   EXPECT_EQ(counts_.turned_away.value(), 1u);
-  EXPECT_TRUE(watcher.Answers());
+  EXPECT_TRUE(watcher.Responds());
   // Monitoring requests are still served.
   for (const Url& url : {port_->metrics_bound()[0], port_->bound()[0]}) {
     RawClient probe(url.port);
@@ -200,10 +200,10 @@ TEST_F(ConnectionsTest, WhereNobodyIsIdleANewOneIsTurnedAway) {
   }
 
   LeaveFree(8);
-  EXPECT_NE(Idle(), nullptr);
+  EXPECT_NE(ConnectIdle(), nullptr);
 }
 
-TEST_F(ConnectionsTest, GrpcsHealthIsToldUntilThePortStops) {
+TEST_F(ConnectionsTest, GrpcHealthReportsServingUntilThePortStops) {
   using Response = grpc::health::v1::HealthCheckResponse;
   const auto stub = grpc::health::v1::Health::NewStub(
       grpc::CreateChannel(port_->bound()[0].Address(), grpc::InsecureChannelCredentials()));

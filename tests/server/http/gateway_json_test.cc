@@ -36,7 +36,7 @@ void ExpectRefused(std::string_view json, const std::string& why) {
   EXPECT_THAT(std::string(message.status().message()), HasSubstr(why)) << json;
 }
 
-TEST(GatewayJson, AnUnknownGuardIsRefusedWhereverItStands) {
+TEST(GatewayJson, AnUnknownEnumValueIsRejectedAtAnyDepth) {
   const std::string unknown = R"({"compare":[{"target":"MODIFY","key":"Zm9v","mod_revision":1}]})";
   const std::string why = R"(target: unknown value "MODIFY" for enum)";
   ExpectRefused<etcdserverpb::TxnRequest>(unknown, why);
@@ -77,7 +77,7 @@ TEST(GatewayJson, NoNumberLosesDigits) {
   EXPECT_EQ(Read<Range>(R"({"revision":5.0})")->revision(), 5);
 }
 
-TEST(GatewayJson, WhatIsNoRequestIsRefusedQuickly) {
+TEST(GatewayJson, MalformedJsonIsRejectedQuickly) {
   using Range = etcdserverpb::RangeRequest;
   const std::string deep(1'000'000, '[');
   ExpectRefused<Range>(R"({"unknown":)" + deep, "nested deeper than 100");

@@ -24,7 +24,7 @@ namespace {
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-constexpr absl::Duration kPatience = absl::Seconds(20);
+constexpr absl::Duration kStopTimeout = absl::Seconds(20);
 constexpr std::string_view kRange = R"({"key":"Zm9v"})";
 
 // A KV service whose Range returns the requested key.
@@ -70,34 +70,34 @@ TEST_F(StoppedChannelTest, RequestsThatComeAfterTheServerHasStoppedAreRefused) {
   EXPECT_THAT(Post(&gateway, "/v3/kv/range", kRange), HasSubstr(R"("key":"Zm9v")"));
   channel_->Stop();
   for (const std::string_view path : {"/v3/kv/range", "/v3/watch", "/v3/maintenance/snapshot"}) {
-    const std::string answer = Post(&gateway, path, kRange);
-    EXPECT_THAT(answer, StartsWith("HTTP/1.1 503")) << path;
-    EXPECT_THAT(answer, HasSubstr("etcdserver: server stopped")) << path;
+    const std::string response = Post(&gateway, path, kRange);
+    EXPECT_THAT(response, StartsWith("HTTP/1.1 503")) << path;
+    EXPECT_THAT(response, HasSubstr("etcdserver: server stopped")) << path;
   }
 }
 
-TEST_F(StoppedChannelTest, TheServersOwnCallsAfterItHasStoppedEndForGood) {
+TEST_F(StoppedChannelTest, LocalCallsAfterTheStopFailAndAreNotRetried) {
   InnerClient client(base::Runtime::System());
   client.SetChannel(channel_);
   channel_->Stop();
-  const CallerTerms terms;
+  const CallerTerms caller_options;
   int ends = 0;
   const auto ended = [&ends](const absl::Status& status, auto*) {
     EXPECT_EQ(status, InnerClient::Stopped());
     EXPECT_FALSE(RetryPause::WorthRetrying(status, /*wants_leader=*/false));
     ++ends;
   };
-  client.Range(terms, {}, ended);
-  client.KeepAliveOnce(terms, 7, ended);
+  client.Range(caller_options, {}, ended);
+  client.KeepAliveOnce(caller_options, 7, ended);
   client.Watch(
-      terms, {}, [](const etcdserverpb::WatchResponse&) {},
+      caller_options, {}, [](const etcdserverpb::WatchResponse&) {},
       [&ended](const absl::Status& status) { ended(status, &status); });
   EXPECT_EQ(ends, 3);
 }
 
 // Half of a request has arrived when the shutdown begins. The rest arrives after the port has
 // stopped accepting connections.
-TEST(ClientPortStopTest, ARequestUnderWayIsAnsweredByServicesThatStillStand) {
+TEST(ClientPortStopTest, ARequestInFlightIsServedBeforeTheServicesStop) {
   EchoKv kv;
   ClientPort::Options options;
   options.runtime = base::Runtime::System();
@@ -114,12 +114,12 @@ TEST(ClientPortStopTest, ARequestUnderWayIsAnsweredByServicesThatStillStand) {
   const size_t head = request.size() - kRange.size();
   client.Say(std::string_view(request).substr(0, head + 1));
   EXPECT_THAT(client.ReadUntil("\r\n\r\n"), StartsWith("HTTP/1.1 100"));
-  std::thread stopper([&port] { (*port)->Shutdown(4 * kPatience); });
+  std::thread stopper([&port] { (*port)->Shutdown(4 * kStopTimeout); });
   EXPECT_TRUE(Eventually([number] { return !RawClient::CanConnect(number); }));
   client.Say(std::string_view(request).substr(head + 1));
-  const std::string answer = client.ReadAll();
-  EXPECT_THAT(answer, StartsWith("HTTP/1.1 200"));
-  EXPECT_THAT(answer, HasSubstr(R"("key":"Zm9v")"));
+  const std::string response = client.ReadAll();
+  EXPECT_THAT(response, StartsWith("HTTP/1.1 200"));
+  EXPECT_THAT(response, HasSubstr(R"("key":"Zm9v")"));
   stopper.join();
 }
 

@@ -26,7 +26,7 @@ std::optional<ClusterTime> TimeOfClocks(const std::map<uint64_t, int64_t>& ahead
   for (const auto& [id, error] : ahead) {
     votes.Record(NodeId(id), absl::FromUnixSeconds(kTrueTime + error), absl::ZeroDuration());
   }
-  return votes.At(later, membership);
+  return votes.TimeAt(later, membership);
 }
 
 std::pair<int64_t, int64_t> ErrorsOf(const std::optional<ClusterTime>& time) {
@@ -36,7 +36,7 @@ std::pair<int64_t, int64_t> ErrorsOf(const std::optional<ClusterTime>& time) {
 }
 using ClockErrors = std::pair<int64_t, int64_t>;
 
-TEST(ClusterTimeTest, NoMinorityMovesIt) {
+TEST(ClusterTimeTest, AMinorityOfWrongClocksDoesNotMoveIt) {
   EXPECT_EQ(ErrorsOf(TimeOfClocks({{1, kOneYear}, {2, 0}, {3, 0}}, VotersOf({1, 2, 3}))),
             ClockErrors(0, 0));
   EXPECT_EQ(ErrorsOf(TimeOfClocks({{1, -kOneYear}, {2, 0}, {3, 0}}, VotersOf({1, 2, 3}))),
@@ -67,7 +67,7 @@ TEST(ClusterTimeTest, AJointConfigurationNeedsBothMajorities) {
             ClockErrors(0, kOneYear));
 }
 
-TEST(ClusterTimeTest, ATtlBecomesATimeInEveryBranch) {
+TEST(ClusterTimeTest, ATtlBecomesAnExpiryTimeInEveryBranch) {
   command::v1::Command command;
   etcdserverpb::PutRequest* const put = command.mutable_txn()
                                             ->add_failure()

@@ -30,7 +30,7 @@ using etcdserverpb::PutResponse;
 using etcdserverpb::TxnResponse;
 using ::testing::HasSubstr;
 using testing::Text;
-using Stamp = ApplyResult::Stamp;
+using Stamp = ApplyResult::Finality;
 
 constexpr uint64_t kTtlMs = 60'000;
 
@@ -138,11 +138,11 @@ TEST_F(SessionApply, ARepeatedWriteIsAnsweredAndNotExecuted) {
   const Command put = Stamped("put { key: 'a' value: '1' }", 5, 1, 1);
   const ApplyResult first = Do(put);
   ASSERT_TRUE(first.status.ok());
-  EXPECT_EQ(first.stamp, Stamp::kFinal);
+  EXPECT_EQ(first.finality, Stamp::kFinal);
   ASSERT_TRUE(Do("put { key: 'a' value: '2' }").status.ok());
   const ApplyResult second = Do(put);
   ASSERT_TRUE(second.status.ok());
-  EXPECT_EQ(second.stamp, Stamp::kRepeated);
+  EXPECT_EQ(second.finality, Stamp::kRepeated);
   // The revision too is that of the first time.
   EXPECT_EQ(Text(*second.response), "header { revision: 2 }");
   EXPECT_EQ(Text(*second.response), Text(*first.response));
@@ -178,7 +178,7 @@ TEST_F(SessionApply, ARefusalIsRepeatedTooEvenIfItWouldNoLongerBeOne) {
   ASSERT_TRUE(Do("lease_grant { id: 9 ttl_s: 60 }").status.ok());
   const ApplyResult again = Do(put);
   EXPECT_EQ(again.status, ErrLeaseNotFound());
-  EXPECT_EQ(again.stamp, Stamp::kRepeated);
+  EXPECT_EQ(again.finality, Stamp::kRepeated);
   EXPECT_EQ(Value("a"), "-");
 }
 
@@ -188,7 +188,7 @@ TEST_F(SessionApply, WhatAnAlarmRefusedIsNotDoneByALateCopy) {
   const Command put = Stamped("put { key: 'a' }", 5, 1, 1);
   const ApplyResult refused = Do(put);
   EXPECT_EQ(refused.status, ErrNoSpace());
-  EXPECT_EQ(refused.stamp, Stamp::kFinal);
+  EXPECT_EQ(refused.finality, Stamp::kFinal);
   EXPECT_EQ(Do(OpenCommand(6)).status, ErrNoSpace());
   alarms_.Clear({1, AlarmType::kNoSpace});
   EXPECT_EQ(Do(put).status, ErrNoSpace());
@@ -203,7 +203,7 @@ TEST_F(SessionApply, AnotherWriteUnderTheSameSequenceIsAFork) {
   const ApplyResult forked = Do(Stamped("put { key: 'a' value: 'theirs' }", 5, 1, 1, 8));
   EXPECT_EQ(forked.status.code(), absl::StatusCode::kAborted);
   EXPECT_THAT(std::string(forked.status.message()), HasSubstr("SESSION_FORKED"));
-  EXPECT_EQ(forked.stamp, Stamp::kNone);
+  EXPECT_EQ(forked.finality, Stamp::kNone);
   // Nor does another operation pass under an equal digest.
   EXPECT_THAT(std::string(Do(Stamped("delete_range { key: 'a' }", 5, 1, 1, 7)).status.message()),
               HasSubstr("SESSION_FORKED"));
@@ -215,7 +215,7 @@ TEST_F(SessionApply, AForkDoesNotAcknowledgeForTheOther) {
   ASSERT_TRUE(Do(Stamped("put { key: 'a' }", 5, 1, 1)).status.ok());
   ASSERT_TRUE(Do(Stamped("put { key: 'b' }", 5, 2, 1)).status.ok());
   EXPECT_EQ(Do(Stamped("put { key: 'c' }", 5, 2, 2, 8)).status.code(), absl::StatusCode::kAborted);
-  EXPECT_EQ(Do(Stamped("put { key: 'a' }", 5, 1, 1)).stamp, Stamp::kRepeated);
+  EXPECT_EQ(Do(Stamped("put { key: 'a' }", 5, 1, 1)).finality, Stamp::kRepeated);
 }
 
 TEST_F(SessionApply, WhatIsAcknowledgedIsForgottenAndNeverExecuted) {
@@ -244,7 +244,7 @@ TEST_F(SessionApply, AnUnknownSessionIsRefusedAndNotMadeAnew) {
   const ApplyResult unknown = Do(Stamped("put { key: 'a' }", 5, 1, 1));
   EXPECT_EQ(unknown.status.code(), absl::StatusCode::kAborted);
   EXPECT_THAT(std::string(unknown.status.message()), HasSubstr("SESSION_EXPIRED"));
-  EXPECT_EQ(unknown.stamp, Stamp::kNone);
+  EXPECT_EQ(unknown.finality, Stamp::kNone);
   EXPECT_EQ(Value("a"), "-");
   EXPECT_TRUE(Metas().empty());
 }
@@ -256,15 +256,15 @@ TEST_F(SessionApply, TheWholeWindowIsKeptAndNothingBeyondIt) {
   }
   EXPECT_EQ(Results(), kSessionWindow);
   for (const uint64_t n : {uint64_t{1}, kSessionWindow}) {
-    EXPECT_EQ(Do(Stamped("put { key: 'a' }", 5, n, 1)).stamp, Stamp::kRepeated);
+    EXPECT_EQ(Do(Stamped("put { key: 'a' }", 5, n, 1)).finality, Stamp::kRepeated);
   }
   EXPECT_EQ(Do(Stamped("put { key: 'a' }", 5, kSessionWindow + 1, 1)).status.code(),
             absl::StatusCode::kInvalidArgument);
   // The next one takes the place of the first, whose bit it has.
-  ASSERT_EQ(Do(Stamped("put { key: 'a' }", 5, kSessionWindow + 1, 2)).stamp, Stamp::kFinal);
+  ASSERT_EQ(Do(Stamped("put { key: 'a' }", 5, kSessionWindow + 1, 2)).finality, Stamp::kFinal);
   EXPECT_EQ(Results(), kSessionWindow);
   // Far ahead: everything goes at once.
-  ASSERT_EQ(Do(Stamped("put { key: 'a' }", 5, uint64_t{1} << 60, uint64_t{1} << 60)).stamp,
+  ASSERT_EQ(Do(Stamped("put { key: 'a' }", 5, uint64_t{1} << 60, uint64_t{1} << 60)).finality,
             Stamp::kFinal);
   EXPECT_EQ(Results(), 1u);
 }
@@ -281,7 +281,7 @@ TEST_F(SessionApply, AnAnswerTooLargeToKeepLeavesItsRevision) {
   EXPECT_GT(first.response->ByteSizeLong(), kSessionAnswerBytesMax);
   const ApplyResult again = Do(txn);
   EXPECT_EQ(again.status.code(), absl::StatusCode::kAlreadyExists);
-  EXPECT_EQ(again.stamp, Stamp::kRepeated);
+  EXPECT_EQ(again.finality, Stamp::kRepeated);
   EXPECT_THAT(std::string(again.status.message()), HasSubstr("at revision 3"));
   EXPECT_EQ(writer_->revision(), 3);
   for (const auto& [key, value] : Metas(kMetaSessionResultPrefix)) EXPECT_LT(value.size(), 64u);
@@ -371,7 +371,7 @@ TEST_F(SessionApply, AnotherIncarnationKnowsNoSessionOfBefore) {
   Do(Stamped("put { key: 'a' value: '1' }", 5, 1, 1));
   // Of two leaders that propose the first one, the second means nothing.
   Do("cluster_birth { incarnation: 78 }");
-  EXPECT_EQ(Do(Stamped("put { key: 'a' value: '1' }", 5, 1, 1)).stamp, Stamp::kRepeated);
+  EXPECT_EQ(Do(Stamped("put { key: 'a' value: '1' }", 5, 1, 1)).finality, Stamp::kRepeated);
   Do("cluster_birth { incarnation: 79 replaces: 77 }");
   EXPECT_THAT(std::string(Do(Stamped("put { key: 'a' }", 5, 1, 1)).status.message()),
               HasSubstr("SESSION_EXPIRED"));
@@ -420,7 +420,7 @@ TEST_F(SessionApply, TheTableOutlivesARestartAndTravelsWithACheckpoint) {
   const auto again = testing::Parse<Command>("put { key: 'a' value: '1' }");
   auto answer = testing::ApplyAlone(Stamped(again, 5, 1, 1), true, *writer);
   ASSERT_TRUE(answer.ok());
-  EXPECT_EQ(answer->stamp, Stamp::kRepeated);
+  EXPECT_EQ(answer->finality, Stamp::kRepeated);
   EXPECT_EQ(Text(*answer->response), first);
 }
 

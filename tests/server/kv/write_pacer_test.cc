@@ -51,14 +51,14 @@ TEST_F(WritePacerTest, ACallersNextWriteWaitsForTheResultAndAnotherCallersDoesNo
   absl::Notification first;
   absl::Notification second;
   absl::Notification other;
-  WritePacer::Turn held;
-  const auto hold = [&](WritePacer::Turn turn) {
-    held = std::move(turn);
+  WritePacer::Permit held;
+  const auto hold = [&](WritePacer::Permit permit) {
+    held = std::move(permit);
     first.Notify();
   };
   ASSERT_TRUE(pacer().Pace({}, "a", hold).ok());
-  ASSERT_TRUE(pacer().Pace({}, "a", [&](const WritePacer::Turn&) { second.Notify(); }).ok());
-  ASSERT_TRUE(pacer().Pace({}, "b", [&](const WritePacer::Turn&) { other.Notify(); }).ok());
+  ASSERT_TRUE(pacer().Pace({}, "a", [&](const WritePacer::Permit&) { second.Notify(); }).ok());
+  ASSERT_TRUE(pacer().Pace({}, "b", [&](const WritePacer::Permit&) { other.Notify(); }).ok());
   first.WaitForNotification();
   other.WaitForNotification();
   EXPECT_FALSE(second.HasBeenNotified());

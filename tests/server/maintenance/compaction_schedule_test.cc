@@ -142,7 +142,7 @@ TEST(CompactionSchedule, TheDefaultKeepsWhicheverReachesFurtherBack) {
 // Each revision takes 500 bytes.
 void KeepBytes(World* world, uint64_t bytes_max) {
   world->restrain_ = [world, bytes_max](int64_t furthest) {
-    return LeastCompaction(world->compacted_, furthest, bytes_max, [world](int64_t from) {
+    return SmallestCompaction(world->compacted_, furthest, bytes_max, [world](int64_t from) {
       return static_cast<uint64_t>(world->revision_at_(world->now_) - from) * 500;
     });
   };

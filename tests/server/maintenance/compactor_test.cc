@@ -76,59 +76,59 @@ class CompactorTest : public ::testing::Test, protected testing::TestMember {
                                           .history_bytes = history_bytes,
                                           .data_dir = "",
                                           .space = {.quota_bytes = quota_bytes}},
-                       &figures_);
+                       &stats_);
   }
   int64_t compacted() const { return machine_->applied_state().compact_revision; }
   // Waits until the first compaction was due, which sets the horizon. Then stops the compactor and
   // returns the compacted revision.
-  int64_t CompactedAfterItsTime() {
-    EXPECT_TRUE(Eventually([this] { return figures_.horizon == kFurthest; }));
+  int64_t CompactedOnceDue() {
+    EXPECT_TRUE(Eventually([this] { return stats_.horizon == kFurthest; }));
     compactor_->Stop();
     return compacted();
   }
-  bool ComesTo(int64_t revision) const {
+  bool CompactsTo(int64_t revision) const {
     return Eventually([&] { return compacted() >= revision; }) && compacted() == revision;
   }
-  void Follow(absl::Duration age) {
+  void BecomeFollower(absl::Duration age) {
     node_->set_leader(NodeId(2), Term(3));
-    raft::Claim claim;
-    claim.at = base::RealClock::Get()->Sample();
-    claim.extra = age;
-    node_->set_claim(claim);
+    raft::Claim proof;
+    proof.at = base::RealClock::Get()->Sample();
+    proof.extra = age;
+    node_->set_claim(proof);
   }
 
   std::atomic<bool> stopped_ = false;
-  HistoryFigures figures_;
+  HistoryFigures stats_;
   std::optional<Compactor> compactor_;
 };
 
-TEST_F(CompactorTest, NothingGoesWhileTheHistoryIsSmall) {
+TEST_F(CompactorTest, NothingIsCompactedWhileTheHistoryIsSmall) {
   Start(kShort, 3'000'000);
-  EXPECT_EQ(CompactedAfterItsTime(), 0);
-  EXPECT_NEAR(static_cast<double>(figures_.bytes), 2e6, 2e5);
-  EXPECT_EQ(figures_.bytes_max, 3'000'000u);
+  EXPECT_EQ(CompactedOnceDue(), 0);
+  EXPECT_NEAR(static_cast<double>(stats_.bytes), 2e6, 2e5);
+  EXPECT_EQ(stats_.bytes_max, 3'000'000u);
 }
 
-TEST_F(CompactorTest, OnlyAsMuchGoesAsIsTooMuch) {
+TEST_F(CompactorTest, OnlyTheExcessIsCompacted) {
   Start(kShort, 1'000'000);
   ASSERT_TRUE(Eventually([this] { return compacted() > 0; }));
-  EXPECT_NEAR(static_cast<double>(CompactedAfterItsTime()), 500, 60);
+  EXPECT_NEAR(static_cast<double>(CompactedOnceDue()), 500, 60);
 }
 
 TEST_F(CompactorTest, TheNumberOfRevisionsDoesNotLiftTheLimit) {
   Start(kShort, 1);
-  EXPECT_TRUE(ComesTo(kNewest));
+  EXPECT_TRUE(CompactsTo(kNewest));
 }
 
 TEST_F(CompactorTest, RecentHistoryStaysWhileThereIsSpace) {
   Start({}, 1, /*quota_bytes=*/100'000'000);
-  ASSERT_TRUE(Eventually([this] { return figures_.bytes > 0; }));  // The compactor has run once.
+  ASSERT_TRUE(Eventually([this] { return stats_.bytes > 0; }));  // The compactor has run once.
   compactor_->Stop();
   EXPECT_EQ(compacted(), 0);
 }
 
-TEST_F(CompactorTest, RecentHistoryGoesWhenSpaceIsShort) {
-  Follow(-absl::Hours(1));
+TEST_F(CompactorTest, RecentHistoryIsCompactedWhenSpaceIsShort) {
+  BecomeFollower(-absl::Hours(1));
   Start({}, 0, /*quota_bytes=*/2'000'000);
   ASSERT_TRUE(Eventually([this] { return compacted() > 0; }));
   EXPECT_LT(compacted(), kNewest);
@@ -136,18 +136,18 @@ TEST_F(CompactorTest, RecentHistoryGoesWhenSpaceIsShort) {
 
 TEST_F(CompactorTest, WithoutHistoryBytesTheScheduleAloneDecides) {
   Start(kShort, 0);
-  EXPECT_TRUE(ComesTo(kFurthest));
-  EXPECT_EQ(figures_.horizon, 0);
+  EXPECT_TRUE(CompactsTo(kFurthest));
+  EXPECT_EQ(stats_.horizon, 0);
 }
 
-TEST_F(CompactorTest, AnExplicitRetentionCountsAsItIs) {
+TEST_F(CompactorTest, AnExplicitRetentionIgnoresTheHistorySize) {
   Start({.mode = CompactionPolicy::Mode::kPeriodic, .period = kShort.period}, 3'000'000);
-  EXPECT_TRUE(ComesTo(kNewest));
-  EXPECT_EQ(figures_.bytes_max, 0u);
-  EXPECT_EQ(figures_.horizon, 0);
+  EXPECT_TRUE(CompactsTo(kNewest));
+  EXPECT_EQ(stats_.bytes_max, 0u);
+  EXPECT_EQ(stats_.horizon, 0);
 }
 
-TEST_F(CompactorTest, SegmentsGoSoonAfterAnybodysCompaction) {
+TEST_F(CompactorTest, SegmentsAreDeletedSoonAfterAnyCompaction) {
   WriteSegments();
   Start({.mode = CompactionPolicy::Mode::kOff}, 0);
   EXPECT_GT(bytes(), 10'000'000U);
@@ -155,13 +155,13 @@ TEST_F(CompactorTest, SegmentsGoSoonAfterAnybodysCompaction) {
   EXPECT_TRUE(Eventually([this] { return bytes() < 5'000'000; }));
 }
 
-TEST_F(CompactorTest, SegmentsThatAReaderKeptGoSoonAfterHim) {
+TEST_F(CompactorTest, SegmentsAreDeletedSoonAfterTheirLastReaderEnds) {
   WriteSegments();
   auto view = machine_->store()->NewView();
   CompactAll();
   CHECK_OK(machine_->Flush().status());
   Start({.mode = CompactionPolicy::Mode::kOff}, 0);
-  ASSERT_TRUE(Eventually([this] { return figures_.bytes > 0; }));  // The compactor has run once.
+  ASSERT_TRUE(Eventually([this] { return stats_.bytes > 0; }));  // The compactor has run once.
   EXPECT_GT(bytes(), 10'000'000U);
   view.reset();
   EXPECT_TRUE(Eventually([this] { return bytes() < 5'000'000; }));
@@ -177,39 +177,39 @@ TEST_F(CompactorTest, AFlushThatFailsStopsTheMember) {
 
 TEST_F(CompactorTest, AQuotaLowersTheLimit) {
   Start(kShort, 3'000'000, /*quota_bytes=*/1);
-  EXPECT_TRUE(ComesTo(kNewest));
+  EXPECT_TRUE(CompactsTo(kNewest));
 }
 
-TEST_F(CompactorTest, AFollowerLeavesTheFlagToTheLeader) {
-  Follow(absl::ZeroDuration());
+TEST_F(CompactorTest, AFollowerLeavesTheHistoryLimitToTheLeader) {
+  BecomeFollower(absl::ZeroDuration());
   Start(kShort, 1);
-  EXPECT_EQ(CompactedAfterItsTime(), 0);
+  EXPECT_EQ(CompactedOnceDue(), 0);
 }
 
-TEST_F(CompactorTest, AFollowerThatIsShortOfRoomCompacts) {
-  Follow(-absl::Hours(1));  // The data stays fresh even on the slowest machine.
+TEST_F(CompactorTest, AFollowerThatIsShortOfSpaceCompacts) {
+  BecomeFollower(-absl::Hours(1));  // The data stays fresh even on the slowest machine.
   Start(kShort, 3'000'000, /*quota_bytes=*/1);
-  EXPECT_TRUE(ComesTo(kNewest));
+  EXPECT_TRUE(CompactsTo(kNewest));
 }
 
-TEST_F(CompactorTest, ButNotOneThatIsBehind) {
-  Follow(absl::Minutes(1));
+TEST_F(CompactorTest, AStaleFollowerThatIsShortOfSpaceDoesNotCompact) {
+  BecomeFollower(absl::Minutes(1));
   Start(kShort, 3'000'000, /*quota_bytes=*/1);
-  EXPECT_EQ(CompactedAfterItsTime(), 0);
+  EXPECT_EQ(CompactedOnceDue(), 0);
 }
 
 TEST_F(CompactorTest, StopsAtAnUnfinishedRollbackUntilThatIsOld) {
-  v1::Repair repair;
-  repair.set_prefix("k");
-  repair.set_to_revision(300);
-  repair.set_incarnation(kIncarnation);
-  repair.set_at_ms(absl::ToUnixMillis(absl::Now()));
-  Put(RepairKey("k"), EncodeMark(repair));
+  v1::Repair rollback;
+  rollback.set_prefix("k");
+  rollback.set_to_revision(300);
+  rollback.set_incarnation(kIncarnation);
+  rollback.set_at_ms(absl::ToUnixMillis(absl::Now()));
+  Put(RollbackMarkerKey("k"), EncodeMarker(rollback));
   Start({.mode = CompactionPolicy::Mode::kPeriodic, .period = kShort.period}, 0);
-  EXPECT_TRUE(ComesTo(300));
+  EXPECT_TRUE(CompactsTo(300));
 
-  repair.set_at_ms(absl::ToUnixMillis(absl::Now() - absl::Hours(25)));
-  Put(RepairKey("k"), EncodeMark(repair));
+  rollback.set_at_ms(absl::ToUnixMillis(absl::Now() - absl::Hours(25)));
+  Put(RollbackMarkerKey("k"), EncodeMarker(rollback));
   EXPECT_TRUE(Eventually([this] { return compacted() == kNewest + 2; }));
 }
 

@@ -16,57 +16,63 @@ namespace {
 constexpr uint64_t kMib = uint64_t{1} << 20;
 constexpr uint64_t kGib = uint64_t{1} << 30;
 
-TEST(RoomForHistory, IsATwentiethOfADiskWithMuchRoom) {
-  EXPECT_EQ(RoomForHistory({}, DiskSpace{90 * kGib, 100 * kGib}, kGib, kMib), 5 * kGib);
-  EXPECT_EQ(RoomForHistory({}, std::nullopt, kGib, kMib), UINT64_MAX);
+TEST(SpaceForHistory, IsATwentiethOfAMostlyEmptyDisk) {
+  EXPECT_EQ(SpaceForHistory({}, DiskSpace{90 * kGib, 100 * kGib}, kGib, kMib), 5 * kGib);
+  EXPECT_EQ(SpaceForHistory({}, std::nullopt, kGib, kMib), UINT64_MAX);
 }
 
-TEST(RoomForHistory, IsAQuarterOfWhatTheDataLeavesOfTheQuota) {
+TEST(SpaceForHistory, IsAQuarterOfWhatTheDataLeavesOfTheQuota) {
   const SpaceLimits limits = {.quota_bytes = 500 * kMib};
   const DiskSpace disk = {90 * kGib, 100 * kGib};
   for (const uint64_t history : {uint64_t{0}, 50 * kMib, 450 * kMib}) {
-    EXPECT_EQ(RoomForHistory(limits, disk, 100 * kMib + history, history), 100 * kMib) << history;
-    EXPECT_EQ(RoomForHistory(limits, std::nullopt, 100 * kMib + history, history), 100 * kMib);
+    EXPECT_EQ(SpaceForHistory(limits, disk, 100 * kMib + history, history), 100 * kMib) << history;
+    EXPECT_EQ(SpaceForHistory(limits, std::nullopt, 100 * kMib + history, history), 100 * kMib);
   }
-  EXPECT_EQ(RoomForHistory(limits, disk, 600 * kMib, 50 * kMib), 0u);
+  EXPECT_EQ(SpaceForHistory(limits, disk, 600 * kMib, 50 * kMib), 0u);
 }
 
-TEST(RoomForHistory, KeepsAwayFromTheReserveOfAFullDisk) {
-  const auto room = [](const SpaceLimits& limits, uint64_t free_bytes, uint64_t history) {
-    return RoomForHistory(limits, DiskSpace{free_bytes, 100 * kGib}, kGib, history);
+TEST(SpaceForHistory, KeepsAwayFromTheReserveOfAFullDisk) {
+  const auto space = [](const SpaceLimits& limits, uint64_t free_bytes, uint64_t history) {
+    return SpaceForHistory(limits, DiskSpace{free_bytes, 100 * kGib}, kGib, history);
   };
-  EXPECT_EQ(room({}, (512 + 400) * kMib, 0), 100 * kMib);
-  EXPECT_EQ(room({}, (512 + 300) * kMib, 100 * kMib), 100 * kMib);
-  EXPECT_EQ(room({}, 400 * kMib, 100 * kMib), 0u);
-  EXPECT_EQ(room({.reserve_bytes = 0}, 400 * kMib, 0), 100 * kMib);
+  EXPECT_EQ(space({}, (512 + 400) * kMib, 0), 100 * kMib);
+  EXPECT_EQ(space({}, (512 + 300) * kMib, 100 * kMib), 100 * kMib);
+  EXPECT_EQ(space({}, 400 * kMib, 100 * kMib), 0u);
+  EXPECT_EQ(space({.reserve_bytes = 0}, 400 * kMib, 0), 100 * kMib);
 }
 
-TEST(LeastCompaction, GoesAsFarAsNeededAndNoFurtherThanAllowed) {
+TEST(SmallestCompaction, GoesAsFarAsNeededAndNoFurtherThanAllowed) {
   const auto bytes_from = [](int64_t from) { return static_cast<uint64_t>(1000 - from) * 10; };
-  EXPECT_EQ(LeastCompaction(100, 900, 9000, bytes_from), 100) << "it just fits";
-  EXPECT_EQ(LeastCompaction(100, 900, 8999, bytes_from), 101);
-  EXPECT_EQ(LeastCompaction(100, 900, 5005, bytes_from), 500);
-  EXPECT_EQ(LeastCompaction(100, 900, 1000, bytes_from), 900);
-  EXPECT_EQ(LeastCompaction(100, 900, 0, bytes_from), 900);
-  EXPECT_EQ(LeastCompaction(100, 40, 0, bytes_from), 40);
+  EXPECT_EQ(SmallestCompaction(100, 900, 9000, bytes_from), 100) << "it just fits";
+  EXPECT_EQ(SmallestCompaction(100, 900, 8999, bytes_from), 101);
+  EXPECT_EQ(SmallestCompaction(100, 900, 5005, bytes_from), 500);
+  EXPECT_EQ(SmallestCompaction(100, 900, 1000, bytes_from), 900);
+  EXPECT_EQ(SmallestCompaction(100, 900, 0, bytes_from), 900);
+  EXPECT_EQ(SmallestCompaction(100, 40, 0, bytes_from), 40);
 }
 
-TEST(SpareRepairs, TheOldestOneThatCanStillBeResumedCounts) {
+TEST(LimitCompactionForRollbacks, StopsAtTheOldestResumableRollback) {
   const absl::Time now = absl::FromUnixSeconds(1'800'000'000);
-  const auto repair = [now](int64_t to, absl::Duration ago, bool lost = false) {
-    RepairMark mark;
-    mark.repair.set_to_revision(to);
-    mark.repair.set_at_ms(absl::ToUnixMillis(now - ago));
-    mark.repair.set_lost(lost);
-    return mark;
+  const auto rollback = [now](int64_t to, absl::Duration ago, bool lost = false) {
+    RollbackMarker marker;
+    marker.rollback.set_to_revision(to);
+    marker.rollback.set_at_ms(absl::ToUnixMillis(now - ago));
+    marker.rollback.set_lost(lost);
+    return marker;
   };
-  EXPECT_EQ(SpareRepairs(500, {}, now), 500);
-  EXPECT_EQ(SpareRepairs(500, {repair(700, absl::Hours(1))}, now), 500);
-  EXPECT_EQ(SpareRepairs(500, {repair(300, absl::Hours(24)), repair(400, {})}, now), 300);
-  EXPECT_EQ(SpareRepairs(500, {repair(300, absl::Hours(25)), repair(400, {})}, now), 400);
-  EXPECT_EQ(SpareRepairs(500, {repair(300, {}, /*lost=*/true)}, now), 500);
-  EXPECT_EQ(SpareRepairs(500, {repair(300, -absl::Hours(1))}, now), 300) << "a clock is ahead";
-  EXPECT_EQ(SpareRepairs(500, {repair(300, -absl::Hours(25))}, now), 500) << "or is wrong";
+  EXPECT_EQ(LimitCompactionForRollbacks(500, {}, now), 500);
+  EXPECT_EQ(LimitCompactionForRollbacks(500, {rollback(700, absl::Hours(1))}, now), 500);
+  EXPECT_EQ(
+      LimitCompactionForRollbacks(500, {rollback(300, absl::Hours(24)), rollback(400, {})}, now),
+      300);
+  EXPECT_EQ(
+      LimitCompactionForRollbacks(500, {rollback(300, absl::Hours(25)), rollback(400, {})}, now),
+      400);
+  EXPECT_EQ(LimitCompactionForRollbacks(500, {rollback(300, {}, /*lost=*/true)}, now), 500);
+  EXPECT_EQ(LimitCompactionForRollbacks(500, {rollback(300, -absl::Hours(1))}, now), 300)
+      << "a clock is ahead";
+  EXPECT_EQ(LimitCompactionForRollbacks(500, {rollback(300, -absl::Hours(25))}, now), 500)
+      << "or is wrong";
 }
 
 TEST(HistoryBytes, OfFilesIsCloseToWhatWasWritten) {

@@ -145,7 +145,7 @@ class TestMember {
  private:
   PeerTransport::Options options_;
   const Messenger::Options links_;
-  bench::ReservedPort port_ = bench::ReservedPort::Draw().value();
+  bench::ReservedPort port_ = bench::ReservedPort::Reserve().value();
   std::unique_ptr<FakeNode> node_;
   std::unique_ptr<PeerTransport> transport_;
   std::unique_ptr<TestPort> server_;

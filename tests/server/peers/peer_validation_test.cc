@@ -9,11 +9,11 @@
 namespace holdfast::server {
 namespace {
 
-class MeetingTest : public testing::Test {
+class PeerValidationTest : public testing::Test {
  protected:
-  using Consequence = Meeting::Consequence;
-  static constexpr bool kDialed = true;
-  static constexpr bool kAccepted = false;
+  using Consequence = PeerValidation::Consequence;
+  static constexpr bool kOutgoing = true;
+  static constexpr bool kIncoming = false;
 
   static raft::v1::Hello HelloOf(uint64_t from, const protocol::StoreId& store) {
     raft::v1::Hello hello;
@@ -23,9 +23,9 @@ class MeetingTest : public testing::Test {
     if (store.known()) hello.set_store(store.ToText());
     return hello;
   }
-  Meeting MeetAs(const protocol::StoreId& own, const raft::v1::Hello& hello, bool dialed,
-                 bool contradicts = false) const {
-    return Meet({NodeId(1), own, members_, has_leader_}, hello, dialed, contradicts);
+  PeerValidation ValidateAs(const protocol::StoreId& own, const raft::v1::Hello& hello,
+                            bool outgoing, bool contradicts = false) const {
+    return ValidatePeer({NodeId(1), own, members_, has_leader_}, hello, outgoing, contradicts);
   }
 
   const protocol::StoreId first_ = {7, 0x1234'5678'9abc'def0};
@@ -39,49 +39,52 @@ class MeetingTest : public testing::Test {
   bool has_leader_ = false;
 };
 
-TEST_F(MeetingTest, AnOldMemberIsToldEvenIfNobodyHasHeardOfIt) {
+TEST_F(PeerValidationTest, AMemberOfAReplacedStoreIsDeniedEvenIfItIsUnknown) {
   for (const protocol::StoreId& own : {forced_, restored_}) {
-    const Meeting meeting = MeetAs(own, HelloOf(99, first_), kAccepted);
-    EXPECT_TRUE(absl::IsPermissionDenied(meeting.refusal)) << meeting.refusal;
-    EXPECT_EQ(meeting.consequence, Consequence::kNone);
+    const PeerValidation validation = ValidateAs(own, HelloOf(99, first_), kIncoming);
+    EXPECT_TRUE(absl::IsPermissionDenied(validation.rejection)) << validation.rejection;
+    EXPECT_EQ(validation.consequence, Consequence::kNone);
   }
 }
 
-TEST_F(MeetingTest, TheOlderStopsWhicheverHasDialed) {
-  for (const bool dialed : {kDialed, kAccepted}) {
-    EXPECT_EQ(MeetAs(first_, HelloOf(2, forced_), dialed).consequence, Consequence::kReplaced);
-    EXPECT_EQ(MeetAs(forced_, HelloOf(2, first_), dialed).consequence, Consequence::kNone);
-    EXPECT_FALSE(MeetAs(forced_, HelloOf(2, first_), dialed).refusal.ok());
+TEST_F(PeerValidationTest, TheOlderStoreStopsWhicheverSideConnects) {
+  for (const bool outgoing : {kOutgoing, kIncoming}) {
+    EXPECT_EQ(ValidateAs(first_, HelloOf(2, forced_), outgoing).consequence,
+              Consequence::kReplaced);
+    EXPECT_EQ(ValidateAs(forced_, HelloOf(2, first_), outgoing).consequence, Consequence::kNone);
+    EXPECT_FALSE(ValidateAs(forced_, HelloOf(2, first_), outgoing).rejection.ok());
   }
 }
 
-TEST_F(MeetingTest, ARestoredStoreStopsOnlyThoseWhoExpectAMemberAtItsAddress) {
-  EXPECT_EQ(MeetAs(forced_, HelloOf(9, restored_), kDialed).consequence, Consequence::kReplaced);
-  EXPECT_EQ(MeetAs(forced_, HelloOf(9, restored_), kAccepted).consequence, Consequence::kNone);
-  for (const bool dialed : {kDialed, kAccepted}) {
-    const Meeting copy = MeetAs(first_, HelloOf(2, protocol::SuccessorOf({}, 8, 2000, 5)), dialed);
-    EXPECT_TRUE(absl::IsFailedPrecondition(copy.refusal));
+TEST_F(PeerValidationTest, ARestoredStoreStopsOnlyThoseWhoExpectAMemberAtItsAddress) {
+  EXPECT_EQ(ValidateAs(forced_, HelloOf(9, restored_), kOutgoing).consequence,
+            Consequence::kReplaced);
+  EXPECT_EQ(ValidateAs(forced_, HelloOf(9, restored_), kIncoming).consequence, Consequence::kNone);
+  for (const bool outgoing : {kOutgoing, kIncoming}) {
+    const PeerValidation copy =
+        ValidateAs(first_, HelloOf(2, protocol::SuccessorOf({}, 8, 2000, 5)), outgoing);
+    EXPECT_TRUE(absl::IsFailedPrecondition(copy.rejection));
     EXPECT_EQ(copy.consequence, Consequence::kNone);
   }
 }
 
-TEST_F(MeetingTest, AReplayingMemberOfAnEarlierReleaseIsNotStopped) {
+TEST_F(PeerValidationTest, AReplayingMemberOfAnEarlierReleaseIsNotStopped) {
   raft::v1::Hello hello = HelloOf(2, first_);
   hello.clear_store();
-  EXPECT_TRUE(absl::IsFailedPrecondition(MeetAs(forced_, hello, kAccepted).refusal));
+  EXPECT_TRUE(absl::IsFailedPrecondition(ValidateAs(forced_, hello, kIncoming).rejection));
 }
 
-TEST_F(MeetingTest, AForcedStoreAdmitsAPeerWithoutAStoreOnlyIfItIsAMember) {
-  EXPECT_TRUE(MeetAs(forced_, HelloOf(2, {7, 0}), kAccepted).refusal.ok());
-  EXPECT_TRUE(absl::IsUnavailable(MeetAs(forced_, HelloOf(99, {7, 0}), kAccepted).refusal));
+TEST_F(PeerValidationTest, AForcedStoreAdmitsAPeerWithoutAStoreOnlyIfItIsAMember) {
+  EXPECT_TRUE(ValidateAs(forced_, HelloOf(2, {7, 0}), kIncoming).rejection.ok());
+  EXPECT_TRUE(absl::IsUnavailable(ValidateAs(forced_, HelloOf(99, {7, 0}), kIncoming).rejection));
 }
 
-TEST_F(MeetingTest, OfTwoHistoriesOnlyTheOneWithoutALeaderIsLost) {
+TEST_F(PeerValidationTest, OfTwoHistoriesOnlyTheOneWithoutALeaderIsLost) {
   raft::v1::Hello hello = HelloOf(2, first_);
   const auto consequence = [&] {
-    const Meeting meeting = MeetAs(first_, hello, kDialed, /*contradicts=*/true);
-    EXPECT_FALSE(meeting.refusal.ok());
-    return meeting.consequence;
+    const PeerValidation validation = ValidateAs(first_, hello, kOutgoing, /*contradicts=*/true);
+    EXPECT_FALSE(validation.rejection.ok());
+    return validation.consequence;
   };
   EXPECT_EQ(consequence(), Consequence::kNone) << "neither has a leader";
   hello.add_led_voters(2);

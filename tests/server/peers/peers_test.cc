@@ -23,29 +23,29 @@ namespace {
 using raft::v1::TimeReply;
 
 // A member that reports its id as the time of its clock.
-class Asked {
+class RespondingMember {
  public:
-  explicit Asked(uint64_t id) : member_(id) {
+  explicit RespondingMember(uint64_t id) : member_(id) {
     peers_.emplace(MemberIds{kCluster, NodeId(id)}, &member_.node(), &member_.messenger(),
                    std::bind_front(&PeerTransport::NextHop, &member_.transport()));
-    kAskTime.Serve(&member_.messenger(), [this, id](const LinkCallRef& call, const auto&) {
-      ++questions;
+    kAskTime.Serve(&member_.messenger(), [this, id](const PeerCallRef& call, const auto&) {
+      ++requests;
       if (hangs) return;
       TimeReply reply;
       reply.set_cluster_id(kCluster);
       reply.set_member_id(id);
       reply.set_unix_ms(static_cast<int64_t>(id));
-      kAskTime.Answer(call, reply);
+      kAskTime.Respond(call, reply);
     });
-    kAskChange.Serve(&member_.messenger(), [this](const LinkCallRef& call, const auto&) {
-      ++questions;
-      kAskChange.Answer(call, raft::v1::ChangeMembersReply());
+    kAskChange.Serve(&member_.messenger(), [this](const PeerCallRef& call, const auto&) {
+      ++requests;
+      kAskChange.Respond(call, raft::v1::ChangeMembersReply());
     });
   }
-  ~Asked() { member_.Stop(); }
+  ~RespondingMember() { member_.Stop(); }
 
   TestMember* operator->() { return &member_; }
-  void KnowUrls(const std::map<uint64_t, std::vector<std::string>>& urls) {
+  void SetPeerUrls(const std::map<uint64_t, std::vector<std::string>>& urls) {
     raft::Membership membership;
     for (const auto& [id, list] : urls) {
       membership.voters.insert(NodeId(id));
@@ -55,21 +55,21 @@ class Asked {
     member_.transport().SetMembership(membership);
   }
   template <class Request, class Reply>
-  absl::StatusOr<Reply> Ask(const PeerQuestion<Request, Reply>& question, uint64_t to) {
+  absl::StatusOr<Reply> Ask(const PeerRpc<Request, Reply>& rpc, uint64_t to) {
     const auto reply = std::make_shared<std::promise<absl::StatusOr<Reply>>>();
-    peers_->Ask(question, NodeId(to), Request(), kDeadline,
-                [reply](absl::StatusOr<Reply> said) { reply->set_value(std::move(said)); });
+    peers_->Ask(rpc, NodeId(to), Request(), kDeadline,
+                [reply](absl::StatusOr<Reply> result) { reply->set_value(std::move(result)); });
     return reply->get_future().get();
   }
   Peers::Replies<TimeReply> AskAll(absl::Duration timeout) {
     const auto replies = std::make_shared<std::promise<Peers::Replies<TimeReply>>>();
-    peers_->AskAll(kAskTime, {}, timeout, [replies](Peers::Replies<TimeReply> said) {
-      replies->set_value(std::move(said));
+    peers_->AskAll(kAskTime, {}, timeout, [replies](Peers::Replies<TimeReply> result) {
+      replies->set_value(std::move(result));
     });
     return replies->get_future().get();
   }
 
-  std::atomic<int> questions = 0;
+  std::atomic<int> requests = 0;
   std::atomic<bool> hangs = false;
 
  private:
@@ -78,34 +78,34 @@ class Asked {
 };
 
 // Members 1 and 3 have no working URL for each other, and both are connected to member 2.
-class CutLink : public ::testing::Test {
+class BrokenPeerConnection : public ::testing::Test {
  protected:
   void SetUp() override {
-    one_.KnowUrls({{1, {one_->url()}}, {2, {"no URL", two_->url()}}, {3, {"no URL"}}});
-    two_.KnowUrls({{1, {one_->url()}}, {2, {two_->url()}}, {3, {three_->url()}}});
-    three_.KnowUrls({{1, {}}, {2, {two_->url()}}, {3, {three_->url()}}});
+    one_.SetPeerUrls({{1, {one_->url()}}, {2, {"no URL", two_->url()}}, {3, {"no URL"}}});
+    two_.SetPeerUrls({{1, {one_->url()}}, {2, {two_->url()}}, {3, {three_->url()}}});
+    three_.SetPeerUrls({{1, {}}, {2, {two_->url()}}, {3, {three_->url()}}});
     ASSERT_TRUE(Eventually([this] {
       return one_->transport().NextHop(NodeId(3)) == NodeId(2) &&
              three_->transport().NextHop(NodeId(1)) == NodeId(2);
     }));
   }
 
-  Asked one_{1};
-  Asked two_{2};
-  Asked three_{3};
+  RespondingMember one_{1};
+  RespondingMember two_{2};
+  RespondingMember three_{3};
 };
 
-TEST_F(CutLink, EveryMemberAnswersOnce) {
+TEST_F(BrokenPeerConnection, EveryMemberRespondsOnce) {
   Peers::Replies<TimeReply> replies = one_.AskAll(kDeadline);
   EXPECT_EQ(replies.size(), 2U);
   EXPECT_EQ(replies[NodeId(2)].value().unix_ms(), 2);
   EXPECT_EQ(replies[NodeId(3)].value().unix_ms(), 3);
   EXPECT_EQ(three_.Ask(kAskTime, 1).value().unix_ms(), 1);
-  EXPECT_THAT((std::vector<int>{one_.questions, two_.questions, three_.questions}),
+  EXPECT_THAT((std::vector<int>{one_.requests, two_.requests, three_.requests}),
               ::testing::Each(1));
 }
 
-TEST_F(CutLink, AMemberThatHangsEndsAtTheTimeout) {
+TEST_F(BrokenPeerConnection, ARequestToAHangingMemberTimesOut) {
   two_.hangs = true;
   three_.hangs = true;
   Peers::Replies<TimeReply> replies = one_.AskAll(absl::Milliseconds(20));
@@ -113,13 +113,13 @@ TEST_F(CutLink, AMemberThatHangsEndsAtTheTimeout) {
   EXPECT_TRUE(absl::IsUnavailable(replies[NodeId(3)].status())) << "why its own URL failed";
 }
 
-TEST_F(CutLink, AChangeOfTheMembershipIsNotRelayed) {
+TEST_F(BrokenPeerConnection, AChangeOfTheMembershipIsNotRelayed) {
   EXPECT_TRUE(one_.Ask(kAskChange, 2).ok());
   EXPECT_TRUE(absl::IsFailedPrecondition(three_.Ask(kAskChange, 1).status()));
-  EXPECT_EQ(one_.questions, 0);
+  EXPECT_EQ(one_.requests, 0);
 }
 
-TEST_F(CutLink, NothingIsRelayedForAStranger) {
+TEST_F(BrokenPeerConnection, NothingIsRelayedForAnUnidentifiedCaller) {
   raft::v1::RelayRequest request;
   request.set_to(3);
   request.set_path(std::string(kAskTime.path));
@@ -129,7 +129,7 @@ TEST_F(CutLink, NothingIsRelayedForAStranger) {
       grpc::CreateChannel(ParseUrl(two_->url())->Address(), grpc::InsecureChannelCredentials());
   EXPECT_EQ(raft::v1::PeerRelay::NewStub(channel)->Ask(&context, request, &reply).error_code(),
             grpc::StatusCode::FAILED_PRECONDITION);
-  EXPECT_EQ(three_.questions, 0);
+  EXPECT_EQ(three_.requests, 0);
 }
 
 }  // namespace

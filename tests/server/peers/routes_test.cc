@@ -61,7 +61,7 @@ TEST(Routes, ThereIsOneExtraHopAtMost) {
   EXPECT_EQ(one.transport().NextHop(NodeId(4)), NodeId(4));
 }
 
-TEST(Routes, AMemberThatLostItsDataIsNotHeardThroughARelayThatDoesNotKnow) {
+TEST(Routes, AMemberThatLostItsDataIsIgnoredEvenThroughARelay) {
   TestMember one(1, [](PeerTransport::Options* options) { options->disk_id = 0xbad; });
   TestMember two(2);
   TestMember three(3, [](PeerTransport::Options* options) {

@@ -28,18 +28,19 @@ class RolloutCheckIns : public ::testing::Test {
 
   v1::CheckInResponse CheckIn(const std::string& mirror) {
     v1::CheckInResponse response;
-    CHECK_OK(table_.Take(state_, Parse<v1::CheckInRequest>(fmt::format("mirrors {{ {} }}", mirror)),
-                         visit_, &response));
+    CHECK_OK(table_.HandleCheckIn(
+        state_, Parse<v1::CheckInRequest>(fmt::format("mirrors {{ {} }}", mirror)), call_,
+        &response));
     return response;
   }
-  v1::Census Census() const { return table_.TakeCensus(5, visit_.now); }
+  v1::Census Census() const { return table_.TakeCensus(5, call_.now); }
 
   StagingState state_;
   StagedPrefix& staged_ = state_.prefixes["/a/"];
   CheckIns table_;
-  CheckIns::Visit visit_ = {.now = absl::Hours(1),
-                            .incarnation = 7,
-                            .may_read = [](std::string_view) { return absl::OkStatus(); }};
+  CheckIns::CallInfo call_ = {.now = absl::Hours(1),
+                              .incarnation = 7,
+                              .may_read = [](std::string_view) { return absl::OkStatus(); }};
 };
 
 TEST_F(RolloutCheckIns, OnlyAChosenMirrorGetsTheChangeAndOnlyItsOwnKeys) {
@@ -56,10 +57,10 @@ TEST_F(RolloutCheckIns, AMirrorThatHasNoKeyOfTheChangeDoesNotCount) {
 }
 
 TEST_F(RolloutCheckIns, AStaleMemberRenewsNoTrial) {
-  visit_.age = absl::Seconds(10);
+  call_.age = absl::Seconds(10);
   EXPECT_EQ(CheckIn("id: 1 prefix: '/a/'").valid_ms(), 50'000);
   for (const auto age : {std::optional(absl::Seconds(11)), std::optional<absl::Duration>()}) {
-    visit_.age = age;
+    call_.age = age;
     const v1::CheckInResponse response = CheckIn("id: 1 prefix: '/a/'");
     EXPECT_EQ(response.valid_ms(), 0);
     EXPECT_EQ(response.offers_size(), 0);
@@ -67,12 +68,12 @@ TEST_F(RolloutCheckIns, AStaleMemberRenewsNoTrial) {
 }
 
 TEST_F(RolloutCheckIns, ARolloutFromABackupIsOfferedToNobody) {
-  visit_.incarnation = 8;
+  call_.incarnation = 8;
   EXPECT_EQ(CheckIn("id: 1 prefix: '/a/'").offers_size(), 0);
 }
 
-TEST_F(RolloutCheckIns, AClientThatMayNotReadIsToldSoAndHasNoSay) {
-  visit_.may_read = [](std::string_view) { return absl::PermissionDeniedError("denied"); };
+TEST_F(RolloutCheckIns, AClientThatMayNotReadIsIgnoredAndGetsTheReason) {
+  call_.may_read = [](std::string_view) { return absl::PermissionDeniedError("denied"); };
   const v1::CheckInResponse response =
       CheckIn("id: 1 prefix: '/a/' trials { rollout: 5 state: REJECTED }");
   EXPECT_THAT(response.ignored(0).why(), ::testing::HasSubstr("only a client that may read /a/"));
@@ -92,7 +93,7 @@ TEST_F(RolloutCheckIns, AFailureOutlastsACheckInThatWasDelayed) {
   EXPECT_EQ(Census().mirrors(0).why().find('\033'), std::string::npos);
 }
 
-TEST_F(RolloutCheckIns, AFullTableFitsOneMessageAndStillHearsTheChosen) {
+TEST_F(RolloutCheckIns, AFullTableFitsOneMessageAndStillAdmitsChosenMirrors) {
   v1::CheckInRequest request;
   request.set_name(std::string(1000, 'n'));
   for (int i = 0; i < CheckIns::kMirrorsPerRequestMax; ++i) {
@@ -101,7 +102,7 @@ TEST_F(RolloutCheckIns, AFullTableFitsOneMessageAndStillHearsTheChosen) {
   for (uint64_t id = 2; id < CheckIns::kMirrorsMax + 2000;) {
     for (v1::MirrorCheckIn& mirror : *request.mutable_mirrors()) mirror.set_id(id++);
     v1::CheckInResponse response;
-    ASSERT_TRUE(table_.Take(state_, request, visit_, &response).ok());
+    ASSERT_TRUE(table_.HandleCheckIn(state_, request, call_, &response).ok());
   }
   CheckIn("id: 1 prefix: '/a/'");
   EXPECT_EQ(Census().mirrors_size(), CheckIns::kMirrorsMax + 1);
@@ -109,8 +110,8 @@ TEST_F(RolloutCheckIns, AFullTableFitsOneMessageAndStillHearsTheChosen) {
 
   request.add_mirrors();
   v1::CheckInResponse response;
-  EXPECT_TRUE(absl::IsInvalidArgument(table_.Take(state_, request, visit_, &response)));
-  table_.Follow(StagingState(), visit_.now);
+  EXPECT_TRUE(absl::IsInvalidArgument(table_.HandleCheckIn(state_, request, call_, &response)));
+  table_.SyncWithState(StagingState(), call_.now);
   EXPECT_EQ(Census().mirrors_size(), 0);
 }
 

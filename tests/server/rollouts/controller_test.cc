@@ -13,7 +13,7 @@ namespace holdfast::server::testing {
 namespace {
 
 using ::testing::HasSubstr;
-using Fate = FleetProcess::Reaction;
+using ProcessReaction = FleetProcess::Reaction;
 using v1::Rollout;
 
 constexpr uint64_t kFleetSeeds = 10;
@@ -22,11 +22,11 @@ TEST(RolloutController, AGoodChangeGoesToOneThenOnePercentThenTenPercent) {
   FleetWorld world(1, "");
   world.Add(1000);
   for (const int exposed : {1, 10, 100}) {
-    world.Pass(absl::Seconds(30));
+    world.AdvanceTime(absl::Seconds(30));
     EXPECT_EQ(world.Exposed(), exposed);
     EXPECT_EQ(world.progress().serving(), exposed);
     EXPECT_EQ(world.progress().mirrors(), 1000);
-    world.Pass(absl::Seconds(30));
+    world.AdvanceTime(absl::Seconds(30));
   }
   EXPECT_EQ(world.state(), Rollout::TRYING) << "each step lasts a full minute";
   EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(30));
@@ -47,7 +47,7 @@ TEST(RolloutController, AStepThatAddsNoMirrorTakesNoTime) {
 TEST(RolloutController, ARejectionHaltsWithinFiveSecondsAndNamesItsReason) {
   for (uint64_t seed = 0; seed < kFleetSeeds; ++seed) {
     FleetWorld world(seed, "");
-    world.Add(200, {.reaction = Fate::kRejects});
+    world.Add(200, {.reaction = ProcessReaction::kRejects});
     EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(5)) << seed;
     EXPECT_EQ(world.rollout().outcome(), "service at 192.0.2.1 rejected it: too many features");
     EXPECT_EQ(world.Exposed(), 1) << seed;
@@ -58,7 +58,7 @@ TEST(RolloutController, AChangeThatKillsSilentlyReachesTwoProcesses) {
   for (uint64_t seed = 0; seed < kFleetSeeds; ++seed) {
     for (const int seconds : {0, 20, 59}) {
       FleetWorld world(seed, "");
-      world.Add(200, {.reaction = Fate::kDies, .dies_after = absl::Seconds(seconds)});
+      world.Add(200, {.reaction = ProcessReaction::kDies, .dies_after = absl::Seconds(seconds)});
       world.RunWhile(Rollout::TRYING);
       EXPECT_THAT(world.rollout().outcome(), HasSubstr("2 mirrors went silent")) << seed;
       EXPECT_EQ(world.Exposed(), 2) << seed;
@@ -66,70 +66,71 @@ TEST(RolloutController, AChangeThatKillsSilentlyReachesTwoProcesses) {
   }
 }
 
-TEST(RolloutController, SuccessorsReportTheCrashesSoNobodyWaitsForSilence) {
+TEST(RolloutController, RestartedProcessesReportCrashesBeforeAnyTimeout) {
   FleetWorld world(1, "");
-  world.Add(200, {.reaction = Fate::kDiesAndRestarts});
+  world.Add(200, {.reaction = ProcessReaction::kDiesAndRestarts});
   EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(10));
   EXPECT_THAT(world.rollout().outcome(), HasSubstr("crashed while it had the change"));
   EXPECT_EQ(world.Count(&FleetProcess::crashed), 2);
-  EXPECT_EQ(world.blame, Blame::kFailed);
+  EXPECT_EQ(world.fault, ChangeFault::kFailed);
 }
 
 TEST(RolloutController, TheOnlyMirrorDyingHaltsIt) {
   FleetWorld world(1, "");
-  world.Add(1, {.reaction = Fate::kDies});
+  world.Add(1, {.reaction = ProcessReaction::kDies});
   EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(65));
   EXPECT_THAT(world.rollout().outcome(), HasSubstr("1 mirror went silent"));
-  EXPECT_EQ(world.blame, Blame::kSuspected) << "it may have been an accident";
+  EXPECT_EQ(world.fault, ChangeFault::kSuspected) << "it may have been an accident";
 }
 
-TEST(RolloutController, ALossInTheSecondTrialOfAChangeIsNoAccident) {
+TEST(RolloutController, ALostMirrorInTheSecondTrialFailsTheChange) {
   FleetWorld world(1, "");
-  world.Suspect();
-  world.Add(200, {.reaction = Fate::kDies});
+  world.MarkSuspected();
+  world.Add(200, {.reaction = ProcessReaction::kDies});
   world.RunWhile(Rollout::TRYING);
   EXPECT_EQ(world.Exposed(), 1);
-  EXPECT_EQ(world.blame, Blame::kFailed);
+  EXPECT_EQ(world.fault, ChangeFault::kFailed);
 }
 
 TEST(RolloutController, AShortJobIsNotChosenInAFleetThatHasJustStarted) {
   FleetWorld world(1, "");
   world.Add(3, {.started_at = world.now()});
-  world.Pass(absl::Seconds(1));
+  world.AdvanceTime(absl::Seconds(1));
   world.Add(1, {.name = "job", .started_at = world.now()});
-  world.Pass(absl::Seconds(5));
+  world.AdvanceTime(absl::Seconds(5));
   EXPECT_FALSE(world.processes.back().got_change);
   world.processes.back().alive = false;
   world.RunWhile(Rollout::TRYING);
   EXPECT_EQ(world.state(), Rollout::WATCHING) << world.rollout().outcome();
 }
 
-TEST(RolloutController, ButNotIfItIsBackWithinAMinute) {
+TEST(RolloutController, TheOnlyMirrorDyingIsToleratedIfReplacedWithinAMinute) {
   FleetWorld world(1, "");
   world.Add(1);
-  world.Pass(absl::Seconds(30));
+  world.AdvanceTime(absl::Seconds(30));
   world.FirstExposed().alive = false;
-  world.Pass(absl::Seconds(40));
+  world.AdvanceTime(absl::Seconds(40));
   world.Add(1);
   world.RunWhile(Rollout::TRYING);
   EXPECT_EQ(world.state(), Rollout::WATCHING) << world.rollout().outcome();
 }
 
 TEST(RolloutController, EachKindOfReaderTriesItInTheFirstStep) {
-  for (const Fate fate : {Fate::kServes, Fate::kDies}) {
+  for (const ProcessReaction reaction : {ProcessReaction::kServes, ProcessReaction::kDies}) {
     FleetWorld world(1, "steps: '1'");
     for (int i = 0; i < 50; ++i) world.Add(1, {.name = "agent-" + std::to_string(i)});
-    world.Add(50, {.reaction = fate, .name = "proxy"});
+    world.Add(50, {.reaction = reaction, .name = "proxy"});
     EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(70));
-    EXPECT_EQ(world.state(), fate == Fate::kServes ? Rollout::WATCHING : Rollout::HALTED);
-    EXPECT_EQ(world.Exposed(), fate == Fate::kServes ? 2 : 3);
+    EXPECT_EQ(world.state(),
+              reaction == ProcessReaction::kServes ? Rollout::WATCHING : Rollout::HALTED);
+    EXPECT_EQ(world.Exposed(), reaction == ProcessReaction::kServes ? 2 : 3);
   }
 }
 
 TEST(RolloutController, AKindThatNoStepSelectsTriesItBeforeTheCommit) {
   FleetWorld world(1, "steps: 'tier=test:1'");
   world.Add(5, {.labels = {{"tier", "test"}}});
-  world.Add(5, {.reaction = Fate::kRejects, .name = "proxy"});
+  world.Add(5, {.reaction = ProcessReaction::kRejects, .name = "proxy"});
   EXPECT_GT(world.RunWhile(Rollout::TRYING), absl::Minutes(1));
   EXPECT_THAT(world.rollout().outcome(), HasSubstr("proxy at 192.0.2.1 rejected it"));
 }
@@ -137,7 +138,7 @@ TEST(RolloutController, AKindThatNoStepSelectsTriesItBeforeTheCommit) {
 TEST(RolloutController, ProcessesWithNamesOfTheirOwnDoNotAllBeginAtOnce) {
   FleetWorld world(1, "steps: '1'");
   for (int i = 0; i < 100; ++i) world.Add(1, {.labels = {{"kind", std::to_string(i)}}});
-  world.Pass(absl::Seconds(30));
+  world.AdvanceTime(absl::Seconds(30));
   EXPECT_EQ(world.Exposed(), 8);
   world.RunWhile(Rollout::TRYING);
   EXPECT_EQ(world.state(), Rollout::WATCHING) << world.rollout().outcome();
@@ -147,7 +148,7 @@ TEST(RolloutController, AMirrorInUseIsChosenBeforeIdleOnesAndShortJobs) {
   for (uint64_t seed = 0; seed < kFleetSeeds; ++seed) {
     FleetWorld world(seed, "steps: '1'");
     FleetProcess standby;
-    standby.says.set_is_idle(true);
+    standby.report.set_is_idle(true);
     world.Add(10, standby);
     world.Add(10, {.started_at = world.now()});
     world.Add(1);
@@ -158,10 +159,10 @@ TEST(RolloutController, AMirrorInUseIsChosenBeforeIdleOnesAndShortJobs) {
   }
 }
 
-TEST(RolloutController, ACommitWithoutAnyUseSaysSo) {
+TEST(RolloutController, ACommitReportsThatNoMirrorReadTheChange) {
   FleetWorld world(1, "");
   FleetProcess standby;
-  standby.says.set_is_idle(true);
+  standby.report.set_is_idle(true);
   world.Add(3, standby);
   world.RunWhile(Rollout::TRYING);
   EXPECT_EQ(world.state(), Rollout::WATCHING);
@@ -172,13 +173,13 @@ TEST(RolloutController, ADeploymentOfTheWholeFleetDoesNotHaltIt) {
   for (uint64_t seed = 0; seed < kFleetSeeds; ++seed) {
     FleetWorld world(seed, "");
     world.Add(30, {.started_at = absl::ZeroDuration()});
-    world.Pass(absl::Seconds(5));
+    world.AdvanceTime(absl::Seconds(5));
     auto old = world.processes.begin();
     for (int i = 0; i < 30; ++i) {
       FleetProcess successor = {.started_at = world.now()};
-      successor.says.set_first_revision(FleetWorld::kRollout + 1);
+      successor.report.set_first_revision(FleetWorld::kRollout + 1);
       world.Add(1, successor);
-      world.Pass(absl::Seconds(2));
+      world.AdvanceTime(absl::Seconds(2));
       world.Leave(&*old++);
     }
     world.RunWhile(Rollout::TRYING);
@@ -189,12 +190,12 @@ TEST(RolloutController, ADeploymentOfTheWholeFleetDoesNotHaltIt) {
 TEST(RolloutController, AStepWaitsForARequiredCheckAndAnotherForAnApproval) {
   FleetWorld world(1, "steps: '1, check=metrics:1, approval'");
   world.Add(5);
-  world.Pass(absl::Minutes(2));
+  world.AdvanceTime(absl::Minutes(2));
   EXPECT_THAT(world.progress().waiting_for(), HasSubstr("with the label check=metrics"));
   world.Add(1, {.labels = {{"canary", "yes"}, {"check", "metrics"}}});
-  world.Pass(absl::Seconds(10));
+  world.AdvanceTime(absl::Seconds(10));
   EXPECT_TRUE(world.progress().awaits_approval());
-  world.Pass(absl::Hours(1));
+  world.AdvanceTime(absl::Hours(1));
   ASSERT_EQ(world.state(), Rollout::TRYING);
   world.Approve();
   EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(1));
@@ -204,29 +205,29 @@ TEST(RolloutController, AStepWaitsForARequiredCheckAndAnotherForAnApproval) {
 TEST(RolloutController, AMirrorThatHoldsTheKeysAsCredentialsHaltsIt) {
   FleetWorld world(1, "");
   world.Add(5);
-  world.Pass(absl::Seconds(30));
+  world.AdvanceTime(absl::Seconds(30));
   FleetProcess gateway = {.name = "gateway"};
-  gateway.says.set_holds_revocations(true);
+  gateway.report.set_holds_revocations(true);
   world.Add(1, gateway);
   world.RunWhile(Rollout::TRYING);
   EXPECT_THAT(world.rollout().outcome(), HasSubstr("gateway at 192.0.2.1 mirrors /a/ as cred"));
 }
 
-TEST(RolloutController, OneAccidentOnlyBringsInAReplacement) {
+TEST(RolloutController, OneLostMirrorIsReplacedByAnother) {
   FleetWorld world(1, "steps: '1'");
   world.Add(20);
-  world.Pass(absl::Seconds(30));
+  world.AdvanceTime(absl::Seconds(30));
   world.FirstExposed().alive = false;
   EXPECT_GE(world.RunWhile(Rollout::TRYING), absl::Minutes(1)) << "the next one serves it all";
   EXPECT_EQ(world.state(), Rollout::WATCHING);
   EXPECT_EQ(world.Exposed(), 2);
 }
 
-TEST(RolloutController, AChangeThatMakesProcessesExitInOrderReachesThree) {
+TEST(RolloutController, AChangeThatMakesProcessesExitCleanlyReachesThree) {
   FleetWorld world(1, "");
   world.Add(200);
   while (world.state() == Rollout::TRYING) {
-    world.Pass(absl::Seconds(5));
+    world.AdvanceTime(absl::Seconds(5));
     for (FleetProcess& process : world.processes) {
       if (process.alive && process.got_change) world.Leave(&process);
     }
@@ -238,7 +239,7 @@ TEST(RolloutController, AChangeThatMakesProcessesExitInOrderReachesThree) {
 TEST(RolloutController, ATenthOfTheChosenMayBeRedeployed) {
   FleetWorld world(1, "steps: '50%'");
   world.Add(200);
-  world.Pass(absl::Seconds(10));
+  world.AdvanceTime(absl::Seconds(10));
   int redeployed = 0;
   for (FleetProcess& process : world.processes) {
     if (process.got_change && ++redeployed <= 11) world.Leave(&process);
@@ -251,7 +252,7 @@ TEST(RolloutController, AMirrorThatMovesToAnotherMemberIsNotSilent) {
   FleetWorld world(1, "steps: '10'");
   world.Add(20);
   for (int moves = 0; moves < 2; ++moves) {
-    world.Pass(absl::Seconds(10));
+    world.AdvanceTime(absl::Seconds(10));
     for (FleetProcess& process : world.processes) process.member = (process.member + 1) % 3;
   }
   world.RunWhile(Rollout::TRYING);
@@ -269,7 +270,7 @@ TEST(RolloutController, WithoutMirrorsItGivesUpAndSaysWhatToDo) {
 TEST(RolloutController, AMirrorThatIsUnableIsNeverChosen) {
   FleetWorld world(1, "give_up_ms: 20000");
   FleetProcess unable;
-  unable.says.set_unable("an override is in force");
+  unable.report.set_unable("an override is in force");
   world.Add(3, unable);
   world.RunWhile(Rollout::TRYING);
   EXPECT_THAT(world.rollout().outcome(), HasSubstr("cannot try it: an override is in force"));
@@ -280,7 +281,7 @@ TEST(RolloutController, ARuleCanTolerateFailures) {
   for (const int invalids : {2, 3}) {
     FleetWorld world(1, "steps: '100%' tolerate: 2");
     world.Add(10);
-    world.Add(invalids, {.reaction = Fate::kRejects});
+    world.Add(invalids, {.reaction = ProcessReaction::kRejects});
     world.RunWhile(Rollout::TRYING);
     EXPECT_EQ(world.state(), invalids == 2 ? Rollout::WATCHING : Rollout::HALTED);
   }
@@ -290,7 +291,7 @@ TEST(RolloutController, StepsSelectByLabelAndByTheSiteOfTheMember) {
   FleetWorld world(1, "steps: 'tier=test:all, site=site2:2'");
   world.Add(3, {.labels = {{"tier", "test"}, {"site", "lab"}}});
   world.Add(30);
-  world.Pass(absl::Seconds(30));
+  world.AdvanceTime(absl::Seconds(30));
   EXPECT_EQ(world.Exposed(), 3);
   world.RunWhile(Rollout::TRYING);
   EXPECT_EQ(world.Exposed(), 5);
@@ -309,30 +310,30 @@ TEST(RolloutController, AStepWhoseLabelNobodyHasIsNotSkipped) {
 }
 
 TEST(RolloutController, CanariesGoFirstAndDoNotStandInForServices) {
-  for (const Fate fate : {Fate::kRejects, Fate::kServes}) {
+  for (const ProcessReaction reaction : {ProcessReaction::kRejects, ProcessReaction::kServes}) {
     FleetWorld world(1, "steps: '1' tolerate: 1");
     world.Add(50);
-    world.Add(1, {.labels = {{"canary", "yes"}}, .reaction = fate});
+    world.Add(1, {.labels = {{"canary", "yes"}}, .reaction = reaction});
     EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Minutes(2));
     EXPECT_TRUE(world.processes.back().got_change);
-    EXPECT_EQ(world.Exposed(), fate == Fate::kRejects ? 1 : 2);
+    EXPECT_EQ(world.Exposed(), reaction == ProcessReaction::kRejects ? 1 : 2);
   }
 }
 
-TEST(RolloutController, ACanaryThatComesLateStillHasItsSay) {
+TEST(RolloutController, ALateCanaryCanStillRejectTheChange) {
   FleetWorld world(1, "steps: '1'");
   world.Add(5);
-  world.Pass(absl::Seconds(30));
-  world.Add(1, {.labels = {{"canary", "yes"}}, .reaction = Fate::kRejects});
+  world.AdvanceTime(absl::Seconds(30));
+  world.Add(1, {.labels = {{"canary", "yes"}}, .reaction = ProcessReaction::kRejects});
   world.RunWhile(Rollout::TRYING);
   EXPECT_EQ(world.state(), Rollout::HALTED);
 }
 
-TEST(RolloutController, ACanaryThatNeverAcceptsTheChangeIsNotPassedOver) {
+TEST(RolloutController, ACanaryThatNeverAcceptsTheChangeIsNotSkipped) {
   FleetWorld world(1, "");
   world.Add(5);
   world.Add(1, {.labels = {{"canary", "yes"}}});
-  world.Pass(absl::Seconds(1));
+  world.AdvanceTime(absl::Seconds(1));
   world.processes.back().alive = false;
   world.RunWhile(Rollout::TRYING);
   EXPECT_THAT(world.rollout().outcome(), HasSubstr("for a canary to accept the change"));
@@ -346,12 +347,12 @@ TEST(RolloutController, ACanaryAloneIsEnough) {
   EXPECT_EQ(world.state(), Rollout::WATCHING);
 }
 
-TEST(RolloutController, TheDrawIsFair) {
+TEST(RolloutController, AnyMirrorCanBeChosenFirst) {
   std::set<int64_t> first;
   for (uint64_t seed = 0; seed < 40; ++seed) {
     FleetWorld world(seed, "");
     world.Add(4);
-    world.Pass(absl::Seconds(5));
+    world.AdvanceTime(absl::Seconds(5));
     first.insert(std::distance(world.processes.begin(),
                                std::ranges::find_if(world.processes, &FleetProcess::got_change)));
   }
@@ -363,7 +364,7 @@ class WatchedRollout : public ::testing::Test {
   void SetUp() override {
     world_.Add(200);
     world_.RunWhile(Rollout::TRYING);
-    world_.Pass(absl::Seconds(10));
+    world_.AdvanceTime(absl::Seconds(10));
     ASSERT_EQ(world_.state(), Rollout::WATCHING);
   }
   void Kill(int count) {
@@ -380,27 +381,27 @@ class WatchedRollout : public ::testing::Test {
 };
 
 TEST_F(WatchedRollout, ARejectionOfTheCommitRevertsIt) {
-  v1::MirrorCheckIn& says = world_.processes.front().says;
-  says.mutable_rejection()->set_first_revision(FleetWorld::kCommittedAt);
-  says.mutable_rejection()->set_why("unknown field");
+  v1::MirrorCheckIn& report = world_.processes.front().report;
+  report.mutable_rejection()->set_first_revision(FleetWorld::kCommittedAt);
+  report.mutable_rejection()->set_why("unknown field");
   EXPECT_EQ(End(), Rollout::REVERTED);
   EXPECT_THAT(world_.rollout().outcome(), HasSubstr("rejected it: unknown field"));
 }
 
 TEST_F(WatchedRollout, FailuresFromBeforeTheCommitDoNotRevertIt) {
-  world_.processes.front().says.mutable_rejection()->set_first_revision(FleetWorld::kRollout + 1);
-  world_.processes.back().says.set_bad_revision(FleetWorld::kCommittedAt - 1);
+  world_.processes.front().report.mutable_rejection()->set_first_revision(FleetWorld::kRollout + 1);
+  world_.processes.back().report.set_bad_revision(FleetWorld::kCommittedAt - 1);
   EXPECT_EQ(End(), Rollout::COMMITTED);
 }
 
 TEST_F(WatchedRollout, MarkBadRevertsIt) {
-  world_.processes.front().says.set_bad_revision(FleetWorld::kCommittedAt);
+  world_.processes.front().report.set_bad_revision(FleetWorld::kCommittedAt);
   EXPECT_EQ(End(), Rollout::REVERTED);
 }
 
 TEST_F(WatchedRollout, OneMoreThanOnePercentMayVanish) {
   Kill(3);
-  world_.Pass(absl::Minutes(1));
+  world_.AdvanceTime(absl::Minutes(1));
   EXPECT_EQ(world_.state(), Rollout::WATCHING);
   Kill(1);
   EXPECT_EQ(End(), Rollout::REVERTED);
@@ -411,12 +412,12 @@ TEST_F(WatchedRollout, MirrorsThatVanishWithTheirMemberDoNotRevertIt) {
   EXPECT_EQ(End(), Rollout::COMMITTED);
 }
 
-TEST_F(WatchedRollout, TheVerdictAndTheTimeDoNotDependOnTheLeader) {
-  world_.Pass(absl::Minutes(4));
+TEST_F(WatchedRollout, TheDecisionAndItsTimingSurviveLeaderChanges) {
+  world_.AdvanceTime(absl::Minutes(4));
   world_.ChangeLeader();
-  world_.Pass(absl::Seconds(40));
+  world_.AdvanceTime(absl::Seconds(40));
   Kill(5);
-  world_.Pass(absl::Seconds(9));
+  world_.AdvanceTime(absl::Seconds(9));
   world_.ChangeLeader();
   EXPECT_LT(world_.RunWhile(Rollout::WATCHING), absl::Seconds(17));
   EXPECT_EQ(world_.state(), Rollout::REVERTED);
@@ -427,7 +428,7 @@ TEST_F(WatchedRollout, TheServicesBehindAnAgentThatStopsAreOneLoss) {
        ++process) {
     process->agent = 1;
   }
-  world_.Pass(absl::Seconds(10));
+  world_.AdvanceTime(absl::Seconds(10));
   Kill(10);
   EXPECT_EQ(End(), Rollout::COMMITTED);
 }
@@ -457,28 +458,28 @@ TEST(FailedChanges, ASuspicionDoesNotForbidAnotherTrial) {
   record.set_id(5);
   const ChangeSet change = {{"a", "bad"}};
   RememberFailure({{"a", "bad"}, {"b", "bad"}}, &record);
-  RememberFailure(change, &record, Blame::kSuspected);
+  RememberFailure(change, &record, ChangeFault::kSuspected);
   EXPECT_EQ(FindFailure(change, record), 0);
-  EXPECT_EQ(FindFailure(change, record, Blame::kSuspected), 5);
+  EXPECT_EQ(FindFailure(change, record, ChangeFault::kSuspected), 5);
 }
 
-TEST_F(WatchedRollout, APauseIsNoSilence) {
+TEST_F(WatchedRollout, APauseDoesNotCountAsLostMirrors) {
   world_.Pause(absl::Minutes(1));
-  world_.Pass(absl::Seconds(10));
+  world_.AdvanceTime(absl::Seconds(10));
   world_.member_is_up.at(1) = false;
-  world_.Pass(absl::Minutes(1));
+  world_.AdvanceTime(absl::Minutes(1));
   world_.member_is_up.at(1) = true;
   EXPECT_EQ(End(), Rollout::COMMITTED);
 }
 
 TEST_F(WatchedRollout, JobsThatFailDoNotRevertIt) {
   FleetProcess job = {.started_at = world_.now()};
-  job.says.set_first_revision(FleetWorld::kCommittedAt);
+  job.report.set_first_revision(FleetWorld::kCommittedAt);
   FleetProcess bystander;
-  bystander.says.set_opts_out(true);
+  bystander.report.set_opts_out(true);
   world_.Add(10, job);
   world_.Add(10, bystander);
-  world_.Pass(absl::Seconds(5));
+  world_.AdvanceTime(absl::Seconds(5));
   for (auto process = world_.processes.rbegin();
        process != std::next(world_.processes.rbegin(), 20); ++process)
     process->alive = false;
@@ -487,9 +488,9 @@ TEST_F(WatchedRollout, JobsThatFailDoNotRevertIt) {
 
 TEST_F(WatchedRollout, ANewProcessThatCannotStartRevertsIt) {
   world_.Add(1);
-  v1::MirrorCheckIn& says = world_.processes.back().says;
-  says.set_revision(0);
-  says.mutable_rejection()->set_first_revision(FleetWorld::kCommittedAt + 5);
+  v1::MirrorCheckIn& report = world_.processes.back().report;
+  report.set_revision(0);
+  report.mutable_rejection()->set_first_revision(FleetWorld::kCommittedAt + 5);
   EXPECT_EQ(End(), Rollout::REVERTED);
 }
 
@@ -519,10 +520,10 @@ void Disturb(FleetWorld* world, const FleetProcess& like) {
   }
 }
 
-TEST(RolloutController, OnABadDayAGoodChangeIsCommittedAndADeadlyOneNever) {
+TEST(RolloutController, UnderRandomFaultsOnlyAGoodChangeIsCommitted) {
   for (uint64_t seed = 0; seed < 10 * kFleetSeeds; ++seed) {
     FleetWorld world(seed, "");
-    const FleetProcess like = {.reaction = static_cast<Fate>(seed % 4),
+    const FleetProcess like = {.reaction = static_cast<ProcessReaction>(seed % 4),
                                .dies_after = absl::Seconds(world.rng().Below(55))};
     world.Add(50, like);
     const absl::Duration began = world.now();
@@ -531,7 +532,7 @@ TEST(RolloutController, OnABadDayAGoodChangeIsCommittedAndADeadlyOneNever) {
       Disturb(&world, like);
       world.Tick();
     }
-    if (like.reaction == Fate::kServes) {
+    if (like.reaction == ProcessReaction::kServes) {
       EXPECT_EQ(world.state(), Rollout::WATCHING) << seed << ": " << world.rollout().outcome();
       EXPECT_GE(world.now() - began, absl::Minutes(1)) << seed;
       continue;

@@ -43,7 +43,7 @@ void FleetWorld::Add(int count, const FleetProcess& like) {
     process.id = rng_.Next();
     process.member = rng_.Below(members_.size());
     process.next_check_in = now_ + kTick * rng_.Below(5);
-    process.says.set_revision(kRollout);
+    process.report.set_revision(kRollout);
   }
 }
 
@@ -53,28 +53,29 @@ v1::CheckInResponse FleetWorld::CheckIn(const FleetProcess& process, bool leavin
   request.set_leaving(leaving);
   request.mutable_labels()->insert(process.labels.begin(), process.labels.end());
   v1::MirrorCheckIn* const mirror = request.add_mirrors();
-  *mirror = process.says;
+  *mirror = process.report;
   mirror->set_id(process.id);
   mirror->set_prefix("/a/");
   if (process.started_at.has_value())
     mirror->set_up_ms(absl::ToInt64Milliseconds(now_ - *process.started_at));
   if (process.serving_since.has_value()) {
     TrialReport* const trial = mirror->add_trials();
-    trial->set_unused_keys(process.says.is_idle() ? 1 : 0);
+    trial->set_unused_keys(process.report.is_idle() ? 1 : 0);
     trial->set_rollout(kRollout);
     trial->set_state(TrialReport::SERVING);
     trial->set_served_ms(absl::ToInt64Milliseconds(now_ - *process.serving_since));
   }
   v1::CheckInResponse response;
-  CHECK_OK(members_.at(process.member)
-               .Take(staging_, request,
-                     {.now = now_,
-                      .peer = "192.0.2.1:" +
-                              std::to_string(process.agent != 0 ? process.agent : process.id),
-                      .site = "site" + std::to_string(process.member),
-                      .incarnation = kIncarnation,
-                      .may_read = [](std::string_view) { return absl::OkStatus(); }},
-                     &response));
+  CHECK_OK(
+      members_.at(process.member)
+          .HandleCheckIn(staging_, request,
+                         {.now = now_,
+                          .peer = "192.0.2.1:" +
+                                  std::to_string(process.agent != 0 ? process.agent : process.id),
+                          .site = "site" + std::to_string(process.member),
+                          .incarnation = kIncarnation,
+                          .may_read = [](std::string_view) { return absl::OkStatus(); }},
+                         &response));
   return response;
 }
 
@@ -90,11 +91,11 @@ void FleetWorld::Run(FleetProcess* process) {
     process->crashed = true;
     if (process->reaction == Reaction::kDies) return;
     FleetProcess successor = {.reaction = process->reaction, .name = process->name};
-    TrialReport* const crash = successor.says.add_trials();
+    TrialReport* const crash = successor.report.add_trials();
     crash->set_rollout(kRollout);
     crash->set_state(TrialReport::CRASHED);
     crash->set_predecessor(process->id);
-    crash->set_may_try_again(process->says.trials().empty());
+    crash->set_may_try_again(process->report.trials().empty());
     return Add(1, successor);
   }
   if (now_ < process->next_check_in || !member_is_up.at(process->member)) return;
@@ -108,22 +109,22 @@ void FleetWorld::Run(FleetProcess* process) {
     process->serving_since = now_;
     return;
   }
-  TrialReport* const rejection = process->says.add_trials();
+  TrialReport* const rejection = process->report.add_trials();
   rejection->set_rollout(kRollout);
   rejection->set_state(TrialReport::REJECTED);
   rejection->set_why("too many features");
 }
 
-void FleetWorld::Control() {
+void FleetWorld::RunController() {
   ControllerRound round = {.now = now_, .proposal_waits = proposal_waits};
   for (size_t member = 0; member < members_.size(); ++member) {
     if (!member_is_up.at(member)) continue;
-    members_.at(member).Follow(staging_, now_);
+    members_.at(member).SyncWithState(staging_, now_);
     round.censuses[member + 1] = members_.at(member).TakeCensus(kRollout, now_);
   }
   RolloutDecision decision = Decide(rollout_, round, &memory_);
   progress_ = decision.progress;
-  blame = decision.blame;
+  fault = decision.fault;
   using Action = RolloutDecision::Action;
   if (decision.action == Action::kWait) return;
   decision.next.set_outcome(decision.why);
@@ -149,10 +150,10 @@ void FleetWorld::Tick() {
   for (FleetProcess& process : processes) {
     if (process.alive) Run(&process);
   }
-  if (IsInProgress(rollout_)) Control();
+  if (IsInProgress(rollout_)) RunController();
 }
 
-void FleetWorld::Pass(absl::Duration time) {
+void FleetWorld::AdvanceTime(absl::Duration time) {
   for (const absl::Duration end = now_ + time; now_ < end;) Tick();
 }
 
@@ -165,8 +166,8 @@ absl::Duration FleetWorld::RunWhile(v1::Rollout::State state) {
   return now_ - began;
 }
 
-int FleetWorld::Count(const std::function<bool(const FleetProcess&)>& fits) const {
-  return static_cast<int>(std::ranges::count_if(processes, fits));
+int FleetWorld::Count(const std::function<bool(const FleetProcess&)>& matches) const {
+  return static_cast<int>(std::ranges::count_if(processes, matches));
 }
 
 FleetProcess& FleetWorld::FirstExposed() {

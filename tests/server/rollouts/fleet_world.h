@@ -36,7 +36,7 @@ struct FleetProcess {
   bool crashed = false;
   std::optional<absl::Duration> serving_since = std::nullopt;
   absl::Duration next_check_in = absl::ZeroDuration();
-  v1::MirrorCheckIn says = {};  // What it reports, besides its id and its current trial.
+  v1::MirrorCheckIn report = {};  // What it reports, besides its id and its current trial.
 };
 
 class FleetWorld {
@@ -53,7 +53,7 @@ class FleetWorld {
   void Add(int count, const FleetProcess& like = {});
   // Advances time by kTick, and runs every live process and then the controller.
   void Tick();
-  void Pass(absl::Duration time);
+  void AdvanceTime(absl::Duration time);
   // Ticks until the rollout leaves `state`, and returns the time that this took.
   absl::Duration RunWhile(v1::Rollout::State state);
   // Discards the controller's in-memory state, as a leader change does.
@@ -63,11 +63,11 @@ class FleetWorld {
   // Moves the rollout to its next step, as an operator's approval does.
   void Approve();
   // Records that a mirror was lost in an earlier trial of the same change.
-  void Suspect() { rollout_.set_is_suspected(true); }
+  void MarkSuspected() { rollout_.set_is_suspected(true); }
   // Makes the process exit cleanly, with a last check-in.
   void Leave(FleetProcess* process);
 
-  int Count(const std::function<bool(const FleetProcess&)>& fits) const;
+  int Count(const std::function<bool(const FleetProcess&)>& matches) const;
   // Returns the number of processes that have received the change.
   int Exposed() const { return Count(&FleetProcess::got_change); }
   // Returns the first process that has received the change. REQUIRES: there is one.
@@ -82,13 +82,13 @@ class FleetWorld {
   std::array<bool, 3> member_is_up = {true, true, true};
   // Whether another proposal is waiting for this rollout to end.
   bool proposal_waits = false;
-  Blame blame = Blame::kNone;  // Whether the last decision blamed the change.
+  ChangeFault fault = ChangeFault::kNone;  // Whether the last decision blamed the change.
 
  private:
   void Store(const v1::Rollout& rollout);
   v1::CheckInResponse CheckIn(const FleetProcess& process, bool leaving);
   void Run(FleetProcess* process);
-  void Control();
+  void RunController();
 
   base::Rng rng_;
   absl::Duration now_ = absl::Hours(1);

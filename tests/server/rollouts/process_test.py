@@ -9,7 +9,7 @@ import signal
 
 from staged import Staged, holdfast  # This import comes first, because it sets the path.
 
-from agents import main, once, prefix
+from agents import main, await_result, prefix
 from calls import Refusal, base64_of, fetch
 from members import (ENTRIES_KEPT, NEW, PATIENCE, RELEASE_0_12, eventually, needs_old_releases,
                      old_program)
@@ -30,7 +30,7 @@ class Commands(Staged):
                          [(revision, "/config/a", "new"), (revision, "/config/b", "new")])
         self.assertIn("ticket 7", self.ctl("history", "/config/"))
         hashes = {one.call("maintenance/hashkv", revision=revision)["hash"]
-                  for one in self.members if once(lambda: self.has(one, revision))}
+                  for one in self.members if await_result(lambda: self.has(one, revision))}
         self.assertEqual(len(hashes), 1)
 
     def test_a_plain_write_is_refused_with_what_to_do(self):
@@ -67,7 +67,7 @@ class Commands(Staged):
     def test_without_a_mirror_it_says_what_it_waits_for_and_a_push_is_recorded(self):
         self.stage()
         self.propose("new")
-        once(lambda: "`holdfastctl canary` does" in self.ctl("rollout", "status"))
+        await_result(lambda: "`holdfastctl canary` does" in self.ctl("rollout", "status"))
         self.ctl("rollout", "push", "/config/", code=USAGE)
         self.ctl("rollout", "push", "/config/", "--why", "incident 1")
         self.ctl("put", "/config/b", "1", "--push", "incident 2")
@@ -104,7 +104,7 @@ class Agents(Staged):
         agent = self.agent()
         client = agent.client()
         self.propose("new")
-        once(lambda: client.get("/config/a").value == "new")
+        await_result(lambda: client.get("/config/a").value == "new")
         self.assertEqual(client.get("/config/a").consistency, "trial")
         output = self.ctl("--endpoints", agent.address, "-w", "json", "get", "/config/a")
         self.assertIn('"trial":true', output)
@@ -114,14 +114,14 @@ class Agents(Staged):
         self.ctl("rollout", "next", "/config/")
         [event] = watch.next().events
         self.assertEqual((event.prev_kv.value, event.kv.value), (b"old", b"new"))
-        once(lambda: client.get("/config/a").consistency == "linearizable")
+        await_result(lambda: client.get("/config/a").consistency == "linearizable")
 
     def test_no_watcher_keeps_the_value_of_a_halted_trial(self):
         self.stage("--step-time=1h")
         agent = self.agent()
         client = agent.client()
         self.propose("new")
-        read = once(lambda: (response := client.get("/config/a")).value == "new" and response)
+        read = await_result(lambda: (response := client.get("/config/a")).value == "new" and response)
         watch = client.watch("/config/", start_revision=read.revision + 1)
         marked = fetch(agent.address, "/v3/holdfast/rollout/mark-bad",
                        {"prefix": base64_of("/config/"), "why": "errors rose"})
@@ -140,16 +140,16 @@ class Agents(Staged):
         watcher = self.spawn("--endpoints", agent.address, "watch", "/config/b", f"--rev={revision + 1}")
         agent.await_watches(1)
         self.propose("new")
-        once(lambda: agent.client().local("/config/a").value == "new")
+        await_result(lambda: agent.client().local("/config/a").value == "new")
         self.ctl("rollout", "halt", "/config/")
-        once(lambda: agent.client().local("/config/a").value == "old")
+        await_result(lambda: agent.client().local("/config/a").value == "old")
         self.ctl("put", "--push", "now", "/config/b", "seen")
         self.assertIn("seen\n", iter(watcher.stdout.readline, ""))
 
     def test_its_check_rejects_a_change_and_a_strict_prefix_tries_none(self):
         self.stage("--steps=100%")
         strict = self.agent(prefix(linearizable="strict"))
-        self.agent(prefix(check=self.refusing_check()))
+        self.agent(prefix(check=self.rejecting_check()))
         output = self.ctl("put", "--staged", "/config/a", "bad", code=REFUSED)
         self.assertRegex(output, "agent-2 .* rejected it: .*no bad values")
         self.assertNotIn("trial", strict.log)
@@ -159,7 +159,7 @@ class Agents(Staged):
         agent = self.agent()
         self.propose("new")
         for end in (agent.stop, agent.kill, agent.kill):
-            once(lambda: agent.client().local("/config/a").value == "new")
+            await_result(lambda: agent.client().local("/config/a").value == "new")
             self.assertEqual(self.rollout()["state"], "trying")
             end()
             agent.start()
@@ -209,8 +209,8 @@ class Libraries(Staged):
         service = self.service()
         self.propose("new")
         self.assertEqual(service.stdout.readline(), "new\n")
-        once(lambda: self.status()["progress"]["serving"] == 1)
-        once(lambda: self.catches(service, signal.SIGTERM))
+        await_result(lambda: self.status()["progress"]["serving"] == 1)
+        await_result(lambda: self.catches(service, signal.SIGTERM))
         service.terminate()
         self.assertEqual(service.wait(PATIENCE), -signal.SIGTERM)
         progress = self.status()["progress"]
@@ -222,16 +222,16 @@ class Libraries(Staged):
         for value in ("raise", "raise in with"):
             service = self.service()
             self.propose(value)
-            once(lambda: self.status()["progress"]["serving"] == 1)
+            await_result(lambda: self.status()["progress"]["serving"] == 1)
             service.communicate("now\n", PATIENCE)
             self.assertEqual(service.returncode, 1)
             self.assertFalse([one for one in self.status()["progress"]["notes"] if "stopped" in one])
             self.ctl("rollout", "halt", "/config/")
 
     def test_a_prefix_that_a_client_mirrors_as_credentials_cannot_be_staged(self):
-        self.found_store(3)
+        self.start_store(3)
         self.mirror(prefixes=[prefix("/keys/", policy="fail-closed", max_age="5m")], name="login")
-        once(lambda: "login" in self.ctl("clients"))
+        await_result(lambda: "login" in self.ctl("clients"))
         self.assertRegex(self.ctl("rule", "set", "/keys/", "--staged", code=REFUSED),
                          "login.* a revocation must take effect at once")
 
@@ -239,7 +239,7 @@ class Libraries(Staged):
 class Overruling(Staged):
     def on_trial(self, *words):
         self.ctl(*words, "--no-wait")
-        once(lambda: self.status().get("progress", {}).get("serving") == 1)
+        await_result(lambda: self.status().get("progress", {}).get("serving") == 1)
         return self.rollout()["id"]
 
     def test_a_push_or_a_rollback_that_writes_nothing_halts_a_trial(self):
@@ -308,7 +308,7 @@ class Overruling(Staged):
         self.stage("--steps=1, approval")
         self.mirror(name="edge")
         self.propose("new")
-        once(lambda: self.status()["progress"]["awaits_approval"])
+        await_result(lambda: self.status()["progress"]["awaits_approval"])
         self.assertRegex(self.ctl("rollout", "status"),
                          r"(?s)waiting for an approval: .* --step 2.*on trial: edge .*- ?old.*\+ ?new")
         self.ctl("rollout", "next", "/config/", "--step=1", code=REFUSED)
@@ -364,10 +364,10 @@ class Evidence(Staged):
         self.mirror()
         self.ctl("put", "--staged", "/config/a", "revoked")
         self.mirror(prefixes=[prefix(policy="fail-closed", max_age="5m")], name="login")
-        once(lambda: self.status()["progress"]["mirrors"] == 2)
+        await_result(lambda: self.status()["progress"]["mirrors"] == 2)
         self.assertIn("as credentials", self.ctl("rollout", "halt", "/config/", code=REFUSED))
         self.assertEqual(self.stored(), "revoked")
-        once(lambda: self.spawn("del", "/config/none").wait(PATIENCE) == REFUSED)
+        await_result(lambda: self.spawn("del", "/config/none").wait(PATIENCE) == REFUSED)
         self.assertIn("login at 127.0.0.1 mirrors /config/ as credentials",
                       self.ctl("del", "--staged", "/config/a", code=REFUSED))
         self.ctl("del", "--push", "dismissed", "/config/a")
@@ -378,7 +378,7 @@ class Evidence(Staged):
         self.ctl("put", "--staged", "/config/a", "revoked")
         login = {**prefix(policy="fail-closed", max_age="5m"), "memory_only": True}
         with holdfast.Client(endpoints=[self.member.client], prefixes=[login]):
-            once(lambda: "credential_prefixes" in self.store.get("holdfast/rollouts//config/").value)
+            await_result(lambda: "credential_prefixes" in self.store.get("holdfast/rollouts//config/").value)
         self.member.kill()
         self.member.start()
         self.assertIn("as credentials", self.ctl("rollout", "halt", "/config/", code=REFUSED))
@@ -391,13 +391,13 @@ class Failures(Staged):
         mirrors = [self.mirror() for _ in range(4)]
         self.propose("new")
         for step in range(4):
-            once(lambda: (now := self.rollout())["step"] >= step or now["state"] != "trying")
-            leader = once(self.leader)
+            await_result(lambda: (now := self.rollout())["step"] >= step or now["state"] != "trying")
+            leader = await_result(self.leader)
             leader.kill()
             leader.start()
         self.await_state("committed")
         self.store = self.client(self.member.client)
-        [record] = once(lambda: self.store.get("/config/a")).body.kvs
+        [record] = await_result(lambda: self.store.get("/config/a")).body.kvs
         self.assertEqual((record.value, record.version), (b"new", 2), "it was written once")
         for mirror in mirrors:
             eventually(lambda: not (read := mirror.get("/config/a")).trial and read.value == b"new")
@@ -416,7 +416,7 @@ class Failures(Staged):
             member.kill()
         self.assertIn("trying", self.ctl("--timeout=1s", "rollout", "status"))
         self.member.kill()
-        self.revive_store()
+        self.restart_store()
         self.assertIn("put --staged", self.ctl("put", "/config/a", "1", code=REFUSED))
         self.canary("true")
         self.ctl("rollout", "status", "--wait")
@@ -429,12 +429,12 @@ class Failures(Staged):
                 client.put("/filler", "")
         late = self.add(learner=True)
         late.start()
-        late.says("snapshot")
+        late.await_log("snapshot")
         eventually(lambda: late.metrics().get('holdfast_rollout_step{prefix="/config/"}') == 1)
         with self.assertRaises(Refusal):
             self.store.put("/config/a", "1")
         revision = self.store.put("/filler", "last")
-        once(lambda: self.has(late, revision))
+        await_result(lambda: self.has(late, revision))
         self.assertEqual(*(one.call("maintenance/hashkv", revision=revision)["hash"]
                            for one in self.members))
 
@@ -445,8 +445,8 @@ class Failures(Staged):
         self.member.kill()
         self.member.data = self.folder / "restored"
         self.ctl("snapshot", "restore", "backup", "--name=a", f"--data-dir={self.member.data}",
-                 self.everybody(), f"--initial-advertise-peer-urls={self.member.peer}")
-        self.revive_store()
+                 self.initial_cluster_flag(), f"--initial-advertise-peer-urls={self.member.peer}")
+        self.restart_store()
         self.assertIn("restored", self.await_state("halted")["outcome"])
         self.assertIn("put --staged", self.ctl("put", "/config/a", "1", code=REFUSED))
         self.assertEqual(self.stored(), "old")
@@ -456,7 +456,7 @@ class Failures(Staged):
         source = self.member.client
         self.folder = self.folder / "target"
         self.folder.mkdir()
-        self.found_store()
+        self.start_store()
         self.endpoints = self.member.client
         output = self.ctl("migrate", "--from", source, "--until-caught-up", "--verify")
         self.assertIn("holdfast/rules//config/ is not copied", output)
@@ -487,7 +487,7 @@ class Failures(Staged):
         self.assertIn("out of space", output)
 
     def test_a_member_that_keeps_store_format_2_rejects_the_first_rule(self):
-        self.found_store(1, "--store-format=2")
+        self.start_store(1, "--store-format=2")
         self.assertIn("--store-format=2", self.ctl("rule", "set", "/a/", "--staged", code=REFUSED))
 
     @needs_old_releases
@@ -527,7 +527,7 @@ class WithAuth(Staged):
 
     def test_auth_and_the_rollout_survive_a_restart(self):
         self.member.kill()
-        self.revive_store()
+        self.restart_store()
         self.ctl("get", "/config/a", code=REFUSED)
         self.assertEqual(self.rollout()["proposer"], "ann")
 

@@ -67,7 +67,7 @@ TEST(StagingRule, AShareIsRoundedUp) {
 }
 
 TEST(StagingRule, RefusesPrefixesAndTimesThatCannotWork) {
-  for (const auto& [rule, words] :
+  for (const auto& [rule, message] :
        {std::pair("prefix: '' staged: true", "needs a prefix"),
         std::pair("prefix: '/a/'", "no effect"),
         std::pair("prefix: '/' staged: true", "a revocation must take effect at once"),
@@ -77,7 +77,7 @@ TEST(StagingRule, RefusesPrefixesAndTimesThatCannotWork) {
         std::pair("prefix: '/a/' staged: true step_ms: 0", "step time"),
         std::pair("prefix: '/a/' staged: true watch_ms: -1", "watch time"),
         std::pair("prefix: '/a/' staged: true give_up_ms: 9223372036854775807", "give up")}) {
-    EXPECT_THAT(Completed(rule), ::testing::HasSubstr(words));
+    EXPECT_THAT(Completed(rule), ::testing::HasSubstr(message));
   }
 }
 

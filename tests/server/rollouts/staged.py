@@ -48,7 +48,7 @@ class Staged(agents.AgentTest):
         self.endpoints, self.login = "", []
 
     def stage(self, *options, size=1):
-        self.found_store(size)
+        self.start_store(size)
         self.store.put("/config/a", "old")
         quick = [] if any("--step-time" in one for one in options) else ["--step-time=200ms"]
         self.ctl("rule", "set", "/config/", "--staged", *quick, *options)
@@ -109,7 +109,7 @@ class Staged(agents.AgentTest):
             self.assertIn(rollout["state"], ("waiting", "trying", "watching", state), rollout)
             return rollout["state"] == state and rollout
 
-        return agents.once(reached)
+        return agents.await_result(reached)
 
     def stored(self):
         return self.store.get("/config/a").value

@@ -29,7 +29,7 @@ class StagedStore : public ::testing::Test, protected ChangeWorld {
     Run(fmt::format("cluster_birth {{ incarnation: {} }}", kIncarnation));
     Put("a/k", "old");
     Put("a/gone", "old");
-    RunAuth(fmt::format("kind: RAISE_LEVEL level: {}", kStagedRollouts.level));
+    RunAuth(fmt::format("kind: RAISE_LEVEL level: {}", kStagedRollouts.cluster_version));
     SetRule("");
   }
 
@@ -93,7 +93,7 @@ class StagedStore : public ::testing::Test, protected ChangeWorld {
   }
   void Revert() {
     CHECK(Write(Plan([](const auto& planner) {
-                  return planner.Revert("it is bad", Blame::kFailed, {});
+                  return planner.Revert("it is bad", ChangeFault::kFailed, {});
                 }).value()));
   }
 
@@ -153,7 +153,7 @@ TEST_F(StagedStore, AChangeIsInvisibleUntilOneRevisionCommitsIt) {
   EXPECT_EQ(Stored(), after_);
   EXPECT_EQ(revision(), last + 1);
   EXPECT_EQ(Current().committed_revision(), last + 1);
-  EXPECT_EQ(NoteAt(*view(), last + 1).value().value_or(command::v1::Note()).kind(),
+  EXPECT_EQ(RevisionMetadataAt(*view(), last + 1).value().value_or(command::v1::Note()).kind(),
             command::v1::Note::ROLLOUT_COMMIT);
 }
 
@@ -163,9 +163,10 @@ TEST_F(StagedStore, ACommitNeverOverwritesAPush) {
     StartAChange();
     const RolloutPlan planned_before = PlanCommit().value();
     ASSERT_EQ(Try(push), "ok");
-    const auto note = NoteAt(*view(), revision()).value().value_or(command::v1::Note());
-    EXPECT_EQ(note.kind(), command::v1::Note::PUSH);
-    EXPECT_EQ(note.why(), "fire");
+    const auto metadata =
+        RevisionMetadataAt(*view(), revision()).value().value_or(command::v1::Note());
+    EXPECT_EQ(metadata.kind(), command::v1::Note::PUSH);
+    EXPECT_EQ(metadata.why(), "fire");
     EXPECT_FALSE(Write(planned_before));
     EXPECT_THAT(PlanCommit().status().ToString(), HasSubstr("after the rollout had started"));
     ASSERT_TRUE(Write(Plan([](const auto& planner) { return planner.End(Rollout::HALTED, ""); })));
@@ -220,7 +221,7 @@ TEST_F(StagedStore, AWaitingProposalGivesWayOnlyToOneThatCoversItsKeys) {
   EXPECT_THAT(Propose(PutOf("a/other", "third")), HasSubstr("is already waiting"));
   ASSERT_EQ(Propose(PutOf("a/k", "third") + PutOf("a/other", "third")), "ok");
   EXPECT_EQ(FindRollout(*view(), Staged(), second).value().at(0).state(), Rollout::REPLACED);
-  EXPECT_EQ(Stored(SetPrefix(second)), Values());
+  EXPECT_EQ(Stored(ChangeSetPrefix(second)), Values());
   EXPECT_EQ(ListRollouts(*view(), Staged(), 5).value().size(), 2);
 }
 
@@ -297,7 +298,7 @@ TEST_F(StagedStore, ARollbackIsNeverStaged) {
 }
 
 TEST_F(StagedStore, ProposingNeedsTheKeysAndPushingAPermissionOfItsOwn) {
-  EnableAuth(kUserMarks.level);
+  EnableAuth(kUserMarkerKeys.cluster_version);
   user = "b";
   EXPECT_THAT(Propose(PutOf("a/k", "new")), HasSubstr("permission denied"));
   user = "a";

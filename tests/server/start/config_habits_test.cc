@@ -43,7 +43,7 @@ class ConfigHabits : public testing::Test {
     EXPECT_TRUE(line.ok()) << line.status();
     return line.ok() ? *line : CommandLine();
   }
-  static std::string Refusal(const Args& args, const Args& environment = {}) {
+  static std::string ParseError(const Args& args, const Args& environment = {}) {
     const absl::Status status = ParseCommandLine(args, environment).status();
     EXPECT_EQ(status.code(), absl::StatusCode::kInvalidArgument) << status;
     return std::string(base::Message(status));
@@ -55,7 +55,7 @@ class ConfigHabits : public testing::Test {
   }
   std::string Path(const std::string& name) const { return (root_ / name).string(); }
   // Creates a data directory as a member's first start leaves it.
-  void Found(const std::string& name) const {
+  void Bootstrap(const std::string& name) const {
     fs::create_directories(root_ / name / "log");
     std::ofstream(root_ / name / "member.json") << "{}";
   }
@@ -98,11 +98,11 @@ TEST_F(ConfigHabits, ANameMayBeOfAnyScript) {
     EXPECT_EQ(config.initial_cluster[0].name, name);
     EXPECT_EQ(config.data_dir, std::string(name) + ".holdfast");
   }
-  EXPECT_THAT(Refusal({"--name=b", "--initial-cluster=узел=http://h:1"}), HasSubstr("has узел"));
+  EXPECT_THAT(ParseError({"--name=b", "--initial-cluster=узел=http://h:1"}), HasSubstr("has узел"));
   // Names that Protobuf and JSON cannot encode are rejected, and so are names that look like
   // others.
-  EXPECT_THAT(Refusal({"--name=n\xE9"}), HasSubstr("--name=n\\xe9 contains invalid UTF-8"));
-  EXPECT_THAT(Refusal({"--name=a\u200B"}), HasSubstr("invisible characters"));
+  EXPECT_THAT(ParseError({"--name=n\xE9"}), HasSubstr("--name=n\\xe9 contains invalid UTF-8"));
+  EXPECT_THAT(ParseError({"--name=a\u200B"}), HasSubstr("invisible characters"));
 }
 
 TEST_F(ConfigHabits, NumbersAndWordsMayBeTypedAsUsual) {
@@ -148,8 +148,8 @@ TEST_F(ConfigHabits, AnEnvironmentFileMayHaveQuotesAndWindowsLineEnds) {
   EXPECT_THAT(quoted.warnings, ElementsAre(HasSubstr("the quotes are part of the value")));
 }
 
-TEST_F(ConfigHabits, ADataDirectoryIsNotFoundedUnderANameThatHidesSomething) {
-  Found("data");
+TEST_F(ConfigHabits, ANewDataDirectoryWithStrayCharactersIsRejected) {
+  Bootstrap("data");
   const std::vector<std::pair<std::string, std::string>> names = {
       {"data\r", "ends with a carriage return"},
       {"data ", "ends with a space"},
@@ -157,33 +157,33 @@ TEST_F(ConfigHabits, ADataDirectoryIsNotFoundedUnderANameThatHidesSomething) {
   for (const auto& [name, flaw] : names) {
     for (const Args& given : {Args{"--data-dir=" + Path(name)}, Args{}}) {
       const Args environment = given.empty() ? Args{"HOLDFAST_DATA_DIR=" + Path(name)} : Args{};
-      EXPECT_THAT(Refusal(given, environment), HasSubstr(flaw));
+      EXPECT_THAT(ParseError(given, environment), HasSubstr(flaw));
     }
     // A directory that an interrupted first start has left does not count as a store.
     fs::create_directories(root_ / name / "log");
-    EXPECT_THAT(Refusal({"--data-dir=" + Path(name)}), HasSubstr(flaw));
-    Found(name);
+    EXPECT_THAT(ParseError({"--data-dir=" + Path(name)}), HasSubstr(flaw));
+    Bootstrap(name);
     const CommandLine line = Read({"--data-dir=" + Path(name)});
     EXPECT_EQ(line.config.data_dir, Path(name));
     EXPECT_THAT(line.warnings, ElementsAre(AllOf(HasSubstr(flaw), HasSubstr("it is used"))));
   }
-  EXPECT_THAT(Refusal({}, {"HOLDFAST_DATA_DIR=" + Path("data") + "\r "}),
+  EXPECT_THAT(ParseError({}, {"HOLDFAST_DATA_DIR=" + Path("data") + "\r "}),
               HasSubstr("write " + Path("data")));
-  EXPECT_THAT(Refusal({}, {"HOLDFAST_DATA_DIR=\"" + Path("data") + "\""}),
+  EXPECT_THAT(ParseError({}, {"HOLDFAST_DATA_DIR=\"" + Path("data") + "\""}),
               AllOf(HasSubstr("is enclosed in quotes"), HasSubstr("write " + Path("data"))));
   EXPECT_THAT(Read({"--data-dir=" + Path("my data")}).warnings, IsEmpty());
 }
 
-TEST_F(ConfigHabits, ATokenThatHidesSomethingFoundsNoCluster) {
+TEST_F(ConfigHabits, ATokenWithStrayCharactersBootstrapsNoCluster) {
   const std::string dir = "--data-dir=" + Path("data");
   const std::string token = "HOLDFAST_INITIAL_CLUSTER_TOKEN=t\r";
-  EXPECT_THAT(Refusal({dir}, {token}),
+  EXPECT_THAT(ParseError({dir}, {token}),
               AllOf(HasSubstr("TOKEN=t\\x0d: the value ends with a carriage return"),
                     HasSubstr("write t, or --initial-cluster-state=existing")));
   EXPECT_THAT(Read({dir, "--initial-cluster-state=existing"}, {token}).warnings,
               ElementsAre(HasSubstr("carriage return")));
   // A member that was bootstrapped with this token still starts.
-  Found("data");
+  Bootstrap("data");
   const CommandLine line = Read({dir}, {token});
   EXPECT_EQ(line.config.initial_cluster_token, "t\r");
   EXPECT_THAT(line.warnings,
@@ -191,7 +191,7 @@ TEST_F(ConfigHabits, ATokenThatHidesSomethingFoundsNoCluster) {
   EXPECT_EQ(Read({"--initial-cluster-token=my token"}).config.initial_cluster_token, "my token");
 }
 
-TEST_F(ConfigHabits, VariablesThatHaveNoEffectAreTold) {
+TEST_F(ConfigHabits, VariablesThatHaveNoEffectCauseWarnings) {
   const CommandLine line =
       Read({}, {"ETCD_NAME=x", "ETCD_DATA_DIR=/x", "ETCD_ENABLE_PPROF=true", "ETCDCTL_API=3",
                 "ETCD_VERSION=3.5", "ETCD_PORT_2379_TCP=tcp://10.0.0.1:2379",
@@ -217,7 +217,7 @@ TEST_F(ConfigHabits, TheFileMayComeFromAnotherEditor) {
   EXPECT_THAT(Read(InFile("# to do\n")).warnings, ElementsAre(HasSubstr("sets nothing")));
 }
 
-TEST_F(ConfigHabits, AFileThatIsNoTomlIsToldHowToWriteTheLine) {
+TEST_F(ConfigHabits, InvalidTomlIsReportedWithTheCorrectedLine) {
   const std::vector<std::pair<std::string, std::string>> cases = {
       {"name: a\n",
        "line 1 is YAML, as in etcd's configuration file, but holdfastd reads TOML: write name = "
@@ -239,8 +239,8 @@ TEST_F(ConfigHabits, AFileThatIsNoTomlIsToldHowToWriteTheLine) {
       {"data-dir = [\"a\", \"b\"]\n", "one value, and not a list"},
   };
   for (const auto& [text, part] : cases)
-    EXPECT_THAT(Refusal(InFile(text)), HasSubstr(part)) << text;
-  EXPECT_THAT(Refusal({}, {"HOLDFAST_CONFIG_FILE=" + Path("x.toml") + "\r"}),
+    EXPECT_THAT(ParseError(InFile(text)), HasSubstr(part)) << text;
+  EXPECT_THAT(ParseError({}, {"HOLDFAST_CONFIG_FILE=" + Path("x.toml") + "\r"}),
               HasSubstr("its name ends with a carriage return"));
 }
 
@@ -271,13 +271,13 @@ TEST_F(ConfigHabits, AMessageAdvisesTheRightThing) {
        "http://localhost:1 in --listen-peer-urls overlaps http://127.0.0.1:1 in "
        "--listen-client-urls: clients and peers need separate ports"},
   };
-  for (const auto& [args, part] : cases) EXPECT_THAT(Refusal(args), HasSubstr(part)) << args[0];
-  EXPECT_THAT(Refusal({}, {"HOLDFAST_MAX_TXN_OPS=0"}),
+  for (const auto& [args, part] : cases) EXPECT_THAT(ParseError(args), HasSubstr(part)) << args[0];
+  EXPECT_THAT(ParseError({}, {"HOLDFAST_MAX_TXN_OPS=0"}),
               HasSubstr("HOLDFAST_MAX_TXN_OPS=0: 0 is out"));
   EXPECT_THAT(Read({"-version"}).print, HasSubstr("holdfastd "));
 }
 
-TEST_F(ConfigHabits, AReadOnlyDiskAndTooFewDescriptorsAreToldApartFromRights) {
+TEST_F(ConfigHabits, ReadOnlyDiskDescriptorAndPermissionErrorsDiffer) {
   const auto text = [](int error) {
     return std::string(base::Message(ExplainFileError(error, "cannot create /d")));
   };

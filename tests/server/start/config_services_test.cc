@@ -75,7 +75,7 @@ class ServicesTest : public testing::Test {
   TestPort port_;
   Peers peers_{kIds, &node_, port_.messenger()};
   Features features_{{&clock_, kIds, &node_, &machine_, &pipeline_, &admission_, &peers_},
-                     kProgramLevel};
+                     kMaxClusterVersion};
   const MemberContext member_ = {
       &clock_,   kIds,       &node_,
       &machine_, &pipeline_, &admission_,
@@ -305,7 +305,7 @@ TEST_F(ServicesTest, PublisherRetriesUntilItsRecordIsApplied) {
   pipeline_.refusals_ = 1;
   machine_.set_incarnation(7);
   Publisher publisher({base::Runtime::System(), kIds, &node_, &machine_, &pipeline_}, Attributes(),
-                      BirthCommands({.incarnation = 9}, 0, {}));
+                      NewStoreCommands({.incarnation = 9}, 0, {}));
   const auto proposed = pipeline_.WaitForProposals(2);
   EXPECT_EQ(proposed[1].member_attributes().id(), kSelf.value);
   publisher.Stop();
@@ -317,7 +317,7 @@ TEST_F(ServicesTest, PublisherSaysNothingTwice) {
   machine_.set_incarnation(7);
   machine_.set_member(kSelf.value, Attributes());
   Publisher publisher({base::Runtime::System(), kIds, &node_, &machine_, &pipeline_}, Attributes(),
-                      BirthCommands({.incarnation = 9}, 0, {}));
+                      NewStoreCommands({.incarnation = 9}, 0, {}));
   publisher.Stop();
   EXPECT_EQ(pipeline_.proposals(), 0u);
 }
@@ -326,7 +326,7 @@ TEST_F(ServicesTest, PublisherReplacesAnOldRecord) {
   machine_.set_incarnation(7);
   machine_.set_member(kSelf.value, {.name = "a", .client_urls = {"http://old:2379"}});
   Publisher publisher({base::Runtime::System(), kIds, &node_, &machine_, &pipeline_}, Attributes(),
-                      BirthCommands({.incarnation = 9}, 0, {}));
+                      NewStoreCommands({.incarnation = 9}, 0, {}));
   const auto proposed = pipeline_.WaitForProposals(1);
   EXPECT_THAT(proposed[0].member_attributes().client_urls(), ElementsAre("http://a:2379"));
 }
@@ -337,14 +337,14 @@ TEST_F(ServicesTest, PublisherAddsTheDiskToARecordOfAnEarlierRelease) {
   MemberAttributes attributes = Attributes();
   attributes.disk_id = 0xd1;
   Publisher publisher({base::Runtime::System(), kIds, &node_, &machine_, &pipeline_}, attributes,
-                      BirthCommands({.incarnation = 9}, 0, {}));
+                      NewStoreCommands({.incarnation = 9}, 0, {}));
   EXPECT_EQ(pipeline_.WaitForProposals(1)[0].member_attributes().disk_id(), 0xd1u);
 }
 
 TEST_F(ServicesTest, OnlyTheLeaderGivesTheIncarnation) {
   {
     Publisher follower({base::Runtime::System(), kIds, &node_, &machine_, &pipeline_}, Attributes(),
-                       BirthCommands({.incarnation = 9}, 0, {}));
+                       NewStoreCommands({.incarnation = 9}, 0, {}));
     pipeline_.WaitForProposals(1);
   }
   EXPECT_EQ(machine_.incarnation(), 0u);
@@ -352,7 +352,7 @@ TEST_F(ServicesTest, OnlyTheLeaderGivesTheIncarnation) {
   leading.role = raft::Role::kLeader;
   node_.set_status(leading);
   Publisher leader({base::Runtime::System(), kIds, &node_, &machine_, &pipeline_}, Attributes(),
-                   BirthCommands({.incarnation = 9}, 0, {}));
+                   NewStoreCommands({.incarnation = 9}, 0, {}));
   const auto proposed = pipeline_.WaitForProposals(2);
   EXPECT_EQ(proposed[1].cluster_birth().incarnation(), 9u);
 }
@@ -360,7 +360,7 @@ TEST_F(ServicesTest, OnlyTheLeaderGivesTheIncarnation) {
 TEST_F(ServicesTest, PublisherStopsWhileThereIsNoLeader) {
   node_.set_status(LeaderlessStatus());
   Publisher publisher({base::Runtime::System(), kIds, &node_, &machine_, &pipeline_}, Attributes(),
-                      BirthCommands({.incarnation = 9}, 0, {}));
+                      NewStoreCommands({.incarnation = 9}, 0, {}));
   publisher.Stop();
   EXPECT_EQ(pipeline_.proposals(), 0u);
 }

@@ -62,7 +62,8 @@ struct Member {
   explicit Member(NodeId id, absl::Duration timeout = absl::Seconds(30))
       : self(id),
         changer(context, {.timeout = timeout, .leaderless_max = absl::Seconds(2)}),
-        peers(context, &changer, nullptr, kProgramLevel, [this] { return machine.store_id(); }),
+        peers(context, &changer, nullptr, kMaxClusterVersion,
+              [this] { return machine.store_id(); }),
         cluster(Answers()),
         members(Answers()),
         maintenance(context, MaintenanceService::Options()) {

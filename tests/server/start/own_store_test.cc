@@ -48,7 +48,7 @@ class StartedDisk {
   std::string dir_ = testing::TempDir() + "ownstoreXXXXXX";
 };
 
-class LogStory : public testing::Test {
+class OwnStoreTest : public testing::Test {
  protected:
   static raft::Membership MembershipOf(uint64_t voter, uint64_t learner = 0) {
     raft::Membership membership;
@@ -66,18 +66,18 @@ class LogStory : public testing::Test {
     command.mutable_put()->set_key("k");
     Append(storage::EntryType::kNormal, command.SerializeAsString());
   }
-  void Birth(const protocol::StoreId& store, uint64_t current) {
-    for (const auto& command : BirthCommands(store, current, {"http://gone", "http://gone"})) {
+  void AppendNewStore(const protocol::StoreId& store, uint64_t current) {
+    for (const auto& command : NewStoreCommands(store, current, {"http://gone", "http://gone"})) {
       Append(storage::EntryType::kNormal, command.SerializeAsString());
     }
   }
   // Member 1 bootstraps a store and goes through a forced recovery. Then member 2 joins.
   void ForceAndGrow() {
-    Birth(first_, 0);
-    Birth({7, 22}, 0);  // The next leader has also proposed a new store.
+    AppendNewStore(first_, 0);
+    AppendNewStore({7, 22}, 0);  // The next leader has also proposed a new store.
     Put(1);
     Append(storage::EntryType::kConfig, MembershipOf(1).Encode());
-    Birth(forced_, first_.incarnation);
+    AppendNewStore(forced_, first_.incarnation);
     Put(1);
     Append(storage::EntryType::kConfig, MembershipOf(1, 2).Encode());
   }
@@ -88,7 +88,7 @@ class LogStory : public testing::Test {
   std::vector<storage::EntryRef> entries_;
 };
 
-TEST_F(LogStory, AForcedMemberKnowsItsStoreBeforeItHasReplayed) {
+TEST_F(OwnStoreTest, AForcedMemberKnowsItsStoreBeforeItHasReplayed) {
   ForceAndGrow();
   for (size_t applied = 0; applied <= entries_.size(); ++applied) {
     const StartedDisk disk(entries_, entries_.size(), applied);
@@ -98,7 +98,7 @@ TEST_F(LogStory, AForcedMemberKnowsItsStoreBeforeItHasReplayed) {
   }
 }
 
-TEST_F(LogStory, AJoinerNeverNamesAStoreThatItOnlyReplays) {
+TEST_F(OwnStoreTest, AJoiningMemberNeverReportsAStoreThatItOnlyReplays) {
   ForceAndGrow();
   for (size_t received = 1; received <= entries_.size(); ++received) {
     const std::vector part(entries_.begin(), entries_.begin() + static_cast<ptrdiff_t>(received));
@@ -113,10 +113,10 @@ TEST_F(LogStory, AJoinerNeverNamesAStoreThatItOnlyReplays) {
   }
 }
 
-TEST_F(LogStory, EveryMemberLearnsWhoWasGivenUp) {
+TEST_F(OwnStoreTest, EveryMemberLearnsTheUrlsOfAbandonedMembers) {
   ForceAndGrow();
   const StartedDisk disk(entries_, entries_.size(), entries_.size());
-  EXPECT_THAT(GivenUpUrls(*disk.machine, "/nonexistent", base::Runtime::System()->WallTime()),
+  EXPECT_THAT(AbandonedPeerUrls(*disk.machine, "/nonexistent", base::Runtime::System()->WallTime()),
               testing::ElementsAre("http://gone"));
 }
 
@@ -127,7 +127,7 @@ bool EitherFindsAContradiction(const StartedDisk& one, const StartedDisk& other)
          b.Contradicts(a.Describe(one.log.recovered().last));
 }
 
-TEST_F(LogStory, ALostHistoryIsFoundWhateverItsTermItsLengthAndItsReplay) {
+TEST_F(OwnStoreTest, ALostHistoryIsFoundWhateverItsTermItsLengthAndItsReplay) {
   const auto history = [this](uint64_t term, uint64_t origin, int writes) {
     entries_.clear();
     term_ = Term(1);
@@ -138,23 +138,23 @@ TEST_F(LogStory, ALostHistoryIsFoundWhateverItsTermItsLengthAndItsReplay) {
     return entries_;
   };
   const auto current = history(3, 100, 3);
-  const StartedDisk sound(current, current.size(), current.size());
+  const StartedDisk intact(current, current.size(), current.size());
   for (const uint64_t term : {2, 3, 4}) {
     for (const int writes : {1, 3, 6}) {
       const auto lost = history(term, 200, writes);
       for (const size_t applied : {size_t{0}, lost.size()}) {
-        EXPECT_TRUE(EitherFindsAContradiction(sound, StartedDisk(lost, lost.size(), applied)))
+        EXPECT_TRUE(EitherFindsAContradiction(intact, StartedDisk(lost, lost.size(), applied)))
             << "term " << term << ", " << writes << " writes, " << applied << " applied";
       }
     }
   }
   // Normal Raft operation causes no contradiction: neither a lagging member nor a former leader's
   // uncommitted entries.
-  EXPECT_FALSE(EitherFindsAContradiction(sound, StartedDisk(history(3, 100, 1), 3, 2)));
-  EXPECT_FALSE(EitherFindsAContradiction(sound, StartedDisk(history(2, 200, 6), 1, 1)));
+  EXPECT_FALSE(EitherFindsAContradiction(intact, StartedDisk(history(3, 100, 1), 3, 2)));
+  EXPECT_FALSE(EitherFindsAContradiction(intact, StartedDisk(history(2, 200, 6), 1, 1)));
 }
 
-TEST_F(LogStory, EpochsTellHistoriesApartWithoutTheLog) {
+TEST_F(OwnStoreTest, EpochsTellHistoriesApartWithoutTheLog) {
   Put(100);
   const StartedDisk one(entries_, 1, 1);
   entries_.clear();

@@ -19,9 +19,9 @@ using raft::v1::ClientCensus;
 using ::testing::ElementsAre;
 
 // The reports that one member has received from its clients.
-class Told {
+class MemberReports {
  public:
-  Told& By(const std::string& id, const std::string& report, int64_t ms_ago = 0) {
+  MemberReports& Add(const std::string& id, const std::string& report, int64_t ms_ago = 0) {
     clients_.emplace_back(testing::Parse<v1::ReportRequest>(report), ms_ago);
     clients_.back().first.set_client_id(id);
     return *this;
@@ -44,7 +44,7 @@ class Told {
   std::vector<std::pair<v1::ReportRequest, int64_t>> clients_;
 };
 
-std::string Says(const std::string& name, int revision, const std::string& more = "") {
+std::string ReportText(const std::string& name, int revision, const std::string& more = "") {
   return fmt::format("name: '{}' prefixes {{ prefix: '/c/' link: 'live' revision: {} {} }}", name,
                      revision, more);
 }
@@ -66,16 +66,19 @@ std::vector<std::string> Lines(const v1::OverviewResponse& overview) {
   return lines;
 }
 
-TEST(ClientCensus, ThoseWhoSayTheSameAreOneGroupOverAllMembers) {
+TEST(ClientCensus, ClientsWithTheSameReportAreOneGroupAcrossMembers) {
   const v1::OverviewResponse overview =
-      Grouped({Told().By("c", Says("edge", 7), 30).By("a", Says("edge", 5), 40).Census(),
-               Told()
-                   .By("b", Says("edge", 9), 20)
-                   .By("d",
-                       "name: 'edge' prefixes { prefix: '/c/' link: 'stale' revision: 2 } "
-                       "prefixes { prefix: '/a/' link: 'live' revision: 3 }")
-                   .By("e", Says("api", 4))
-                   .By("f", "name: 'mirrors nothing'")
+      Grouped({MemberReports()
+                   .Add("c", ReportText("edge", 7), 30)
+                   .Add("a", ReportText("edge", 5), 40)
+                   .Census(),
+               MemberReports()
+                   .Add("b", ReportText("edge", 9), 20)
+                   .Add("d",
+                        "name: 'edge' prefixes { prefix: '/c/' link: 'stale' revision: 2 } "
+                        "prefixes { prefix: '/a/' link: 'live' revision: 3 }")
+                   .Add("e", ReportText("api", 4))
+                   .Add("f", "name: 'mirrors nothing'")
                    .Census()});
   EXPECT_THAT(Lines(overview), ElementsAre("1 x api /c/ live 4-4", "1 x edge /a/ live 3-3",
                                            "3 x edge /c/ live 5-9", "1 x edge /c/ stale 2-2"));
@@ -84,64 +87,67 @@ TEST(ClientCensus, ThoseWhoSayTheSameAreOneGroupOverAllMembers) {
   EXPECT_FALSE(overview.clients_cut());
 }
 
-TEST(ClientCensus, ThoseWhoRefuseComeFirstWithTheNewestReason) {
-  const ClientCensus census = Told()
-                                  .By("a", Says("api", 9))
-                                  .By("b", Says("edge", 9))
-                                  .By("c", Says("edge", 5, "refused_revision: 8 refused_why: 'x'"))
-                                  .By("d", Says("edge", 5, "refused_revision: 9 refused_why: 'y'"))
-                                  .By("e", Says("edge", 4, "refused_revision: 7 refused_why: 'z'"))
-                                  .Census();
+TEST(ClientCensus, RejectingClientsComeFirstWithTheNewestReason) {
+  const ClientCensus census =
+      MemberReports()
+          .Add("a", ReportText("api", 9))
+          .Add("b", ReportText("edge", 9))
+          .Add("c", ReportText("edge", 5, "refused_revision: 8 refused_why: 'x'"))
+          .Add("d", ReportText("edge", 5, "refused_revision: 9 refused_why: 'y'"))
+          .Add("e", ReportText("edge", 4, "refused_revision: 7 refused_why: 'z'"))
+          .Census();
   EXPECT_THAT(Lines(Grouped({census})),
               ElementsAre("3 x edge /c/ live 4-5 refuses 9: y", "1 x api /c/ live 9-9",
                           "1 x edge /c/ live 9-9"));
 }
 
-TEST(ClientCensus, OfAClientThatChangedMembersTheNewestWordCounts) {
-  const ClientCensus before = Told()
-                                  .By("a", Says("edge", 5, "refused_revision: 6"), 9000)
-                                  .By("b", Says("api", 5), 9000)
+TEST(ClientCensus, TheNewestReportOfAClientThatChangedMembersIsUsed) {
+  const ClientCensus before = MemberReports()
+                                  .Add("a", ReportText("edge", 5, "refused_revision: 6"), 9000)
+                                  .Add("b", ReportText("api", 5), 9000)
                                   .Census();
-  const ClientCensus after = Told().By("a", Says("edge", 7), 100).By("b", "", 100).Census();
+  const ClientCensus after =
+      MemberReports().Add("a", ReportText("edge", 7), 100).Add("b", "", 100).Census();
   EXPECT_THAT(Lines(Grouped({before, after})), ElementsAre("1 x edge /c/ live 7-7"));
   EXPECT_THAT(Lines(Grouped({after, before})), ElementsAre("1 x edge /c/ live 7-7"));
   EXPECT_THAT(Lines(Grouped({after, after})), ElementsAre("1 x edge /c/ live 7-7"));
 }
 
-TEST(ClientCensus, AFullTableOfClientsWithFourMirrorsEachFitsOneAnswer) {
+TEST(ClientCensus, AFullTableOfClientsWithFourMirrorsEachFitsOneResponse) {
   std::string report = "name: 'edge'";
   for (const char prefix : {'a', 'b', 'c', 'd'}) {
     report += fmt::format(" prefixes {{ prefix: '{}' link: 'live' revision: 3000000000 }}", prefix);
   }
-  Told told;
-  for (int i = 0; i < 20'000; ++i) told.By(fmt::format("{:016x}", i), report, 100'000);
-  const v1::OverviewResponse overview = Grouped({told.Census()});
+  MemberReports reports;
+  for (int i = 0; i < 20'000; ++i) reports.Add(fmt::format("{:016x}", i), report, 100'000);
+  const v1::OverviewResponse overview = Grouped({reports.Census()});
   EXPECT_FALSE(overview.clients_cut());
   ASSERT_EQ(overview.clients_size(), 4);
   EXPECT_EQ(overview.clients(3).count(), 20'000u);
   EXPECT_EQ(overview.clients(3).peers_size(), kGroupPeersMax);
 }
 
-TEST(ClientCensus, WhatDoesNotFitIsCutAndThoseWhoRefuseStay) {
-  Told told;
-  for (int i = 0; i < 50; ++i) told.By(std::to_string(i), Says(fmt::format("host-{}", i), 9));
-  told.By("last", Says("zoo", 5, "refused_revision: 9 refused_why: 'no'"));
+TEST(ClientCensus, TruncationKeepsTheRejectingClients) {
+  MemberReports reports;
+  for (int i = 0; i < 50; ++i)
+    reports.Add(std::to_string(i), ReportText(fmt::format("host-{}", i), 9));
+  reports.Add("last", ReportText("zoo", 5, "refused_revision: 9 refused_why: 'no'"));
   for (size_t bytes_max = 100; bytes_max < 300; ++bytes_max) {
-    const v1::OverviewResponse overview = Grouped({told.Census(bytes_max)});
+    const v1::OverviewResponse overview = Grouped({reports.Census(bytes_max)});
     EXPECT_TRUE(overview.clients_cut());
     EXPECT_EQ(Lines(overview).at(0), "1 x zoo /c/ live 5-5 refuses 9: no");
   }
 }
 
-TEST(ClientCensus, OfTooManyGroupsTheFirstStayAndAreComplete) {
+TEST(ClientCensus, WithTooManyGroupsTheFirstAreKeptComplete) {
   std::vector<ClientCensus> censuses;
   for (const char member : {'a', 'b'}) {
-    Told told;
+    MemberReports reports;
     for (int i = 2 * kClientGroupsMax; i > 0; --i) {
-      told.By(fmt::format("{}{}", member, i), Says(fmt::format("host-{:04}", i), 9));
+      reports.Add(fmt::format("{}{}", member, i), ReportText(fmt::format("host-{:04}", i), 9));
     }
-    if (member == 'b') told.By("last", Says("zoo", 5, "refused_revision: 9"));
-    censuses.push_back(told.Census());
+    if (member == 'b') reports.Add("last", ReportText("zoo", 5, "refused_revision: 9"));
+    censuses.push_back(reports.Census());
   }
   const v1::OverviewResponse overview = Grouped(censuses);
   EXPECT_TRUE(overview.clients_cut());
@@ -152,7 +158,7 @@ TEST(ClientCensus, OfTooManyGroupsTheFirstStayAndAreComplete) {
   }
 }
 
-TEST(ClientCensus, WhatDoesNotAddUpInAnotherMembersAnswerIsPassedOver) {
+TEST(ClientCensus, InconsistentEntriesFromAnotherMemberAreIgnored) {
   const auto census = testing::Parse<ClientCensus>(
       "sayings { name: 'edge' prefix: '/c/' link: 'live' } "
       "clients { id: 1 sayings: [1, 4294967295, 0, 0] revisions: [1, 2, 3] }");

@@ -80,7 +80,7 @@ class Files(Cluster):
 
     def test_the_files_are_served_unchanged_without_a_login(self) -> None:
         member = self.alone()
-        member.await_vote()
+        member.await_ready()
         turn_auth_on(member)
         self.assert_page_at(member.client)
 
@@ -98,7 +98,7 @@ class Files(Cluster):
 
     def test_every_response_forbids_content_sniffing(self) -> None:
         member = self.alone()
-        member.await_vote()
+        member.await_ready()
         for version in VERSIONS:
             for request in (["/metrics"], ["/health"], ["/version"], ["/", "-X", "OPTIONS"], ["/v3/kv/range", "-d", "{"],
                             ["/v3/maintenance/status", "-d", "{}"], ["/v3/maintenance/snapshot", "-d", "{}"]):

@@ -36,7 +36,7 @@ class SharedRoundsTest : public ::testing::Test {
   absl::Notification may_end_;
 };
 
-TEST_F(SharedRoundsTest, WhoComesDuringARoundGetsItsResultAndWhoComesAfterItANewOne) {
+TEST_F(SharedRoundsTest, CallersShareTheRunningRoundAndLaterOnesGetANewOne) {
   SharedRounds rounds(base::Runtime::System(), absl::ZeroDuration(), [this] { return Round(); });
   std::vector<std::future<SharedRounds::Result>> callers;
   callers.push_back(Join(rounds));
@@ -48,7 +48,7 @@ TEST_F(SharedRoundsTest, WhoComesDuringARoundGetsItsResultAndWhoComesAfterItANew
   EXPECT_EQ(Join(rounds).get().value().header().revision(), 2);
 }
 
-TEST_F(SharedRoundsTest, TheNextRoundWaitsForItsTimeAndAStopDoesNot) {
+TEST_F(SharedRoundsTest, TheNextRoundWaitsForTheIntervalButStopDoesNot) {
   may_end_.Notify();
   SharedRounds rounds(base::Runtime::System(), absl::Hours(1), [this] { return Round(); });
   EXPECT_TRUE(Join(rounds).get().ok());

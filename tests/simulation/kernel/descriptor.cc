@@ -92,7 +92,7 @@ class EventCounter final : public Descriptor {
 
   long Write(std::span<const iovec> pieces) override {
     count_ += *static_cast<const uint64_t*>(pieces.front().iov_base);
-    Announce(EPOLLIN);
+    NotifyWaiters(EPOLLIN);
     return sizeof(count_);
   }
 
@@ -129,7 +129,7 @@ int PollOnce(std::span<pollfd> all) {
 
 }  // namespace
 
-void Descriptor::Announce(uint32_t events) {
+void Descriptor::NotifyWaiters(uint32_t events) {
   for (EpollInterest* interest : interests) {
     if ((events & (interest->event.events | EPOLLERR | EPOLLHUP)) != 0) {
       interest->epoll->Enqueue(interest);

@@ -32,7 +32,7 @@ class Descriptor {
   virtual void Close() {}
 
   // Wakes the threads that wait for one of these events.
-  void Announce(uint32_t events);
+  void NotifyWaiters(uint32_t events);
 
   // The registrations of this descriptor in epoll instances.
   std::vector<EpollInterest*> interests;

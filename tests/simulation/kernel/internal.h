@@ -68,14 +68,14 @@ Nanos Clock();
 Nanos ReadClock();
 uint64_t Random();
 // Adds a value to the hash that TraceDigest returns.
-void Mix(uint64_t value);
+void MixIntoDigest(uint64_t value);
 
 // Waits until Wake is called with the same key. Returns false if the deadline came first.
 bool Wait(const void* key, Nanos deadline = kForever);
 // Wakes up to `threads` threads that wait for `key`, and returns how many it woke.
 int Wake(const void* key, int threads = std::numeric_limits<int>::max());
 // Runs `event` at that time, during a switch between threads. The event must not wait.
-void At(Nanos time, std::function<void()> event);
+void ScheduleEvent(Nanos time, std::function<void()> event);
 
 pthread_t StartThread(Process* process, void* (*body)(void*), void* argument);
 void* JoinThread(pthread_t thread);
@@ -84,7 +84,7 @@ void DetachThread(pthread_t thread);
 int ThreadNumber();
 // Sets whether the calling thread works for other processes too. While it does, it keeps running
 // even if its own process ends.
-void ServeOthers(bool serves);
+void SetServesOthers(bool serves);
 // Switches away from the calling thread forever, because its process has ended.
 [[noreturn]] void AbandonThread();
 [[noreturn]] void RunThreads(uint64_t seed, const std::function<void()>& start);

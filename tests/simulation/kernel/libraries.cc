@@ -64,9 +64,9 @@ extern "C" grpc_event grpc_completion_queue_next(grpc_completion_queue* queue,
                                                  gpr_timespec deadline, void* reserved) {
   static auto* const original =
       Original<decltype(grpc_completion_queue_next)>("grpc_completion_queue_next");
-  ServeOthers(true);
+  SetServesOthers(true);
   const grpc_event event = original(queue, deadline, reserved);
-  ServeOthers(false);
+  SetServesOthers(false);
   return event;
 }
 
@@ -74,9 +74,9 @@ extern "C" grpc_event grpc_completion_queue_pluck(grpc_completion_queue* queue, 
                                                   gpr_timespec deadline, void* reserved) {
   static auto* const original =
       Original<decltype(grpc_completion_queue_pluck)>("grpc_completion_queue_pluck");
-  ServeOthers(true);
+  SetServesOthers(true);
   const grpc_event event = original(queue, tag, deadline, reserved);
-  ServeOthers(false);
+  SetServesOthers(false);
   return event;
 }
 

@@ -101,7 +101,7 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
       return EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLHUP | (error_ ? EPOLLERR : 0U);
     if (!established()) return 0;
     return (!inbox_.empty() || peer_done_ ? EPOLLIN : 0U) | (peer_done_ ? EPOLLRDHUP : 0U) |
-           (peer_done_ && done_ ? EPOLLHUP : 0U) | (Room() > 0 ? EPOLLOUT : 0U);
+           (peer_done_ && done_ ? EPOLLHUP : 0U) | (FreeWindowBytes() > 0 ? EPOLLOUT : 0U);
   }
 
   long Read(std::span<char> into, bool peek) override {
@@ -111,22 +111,22 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
     }
     const size_t size = inbox_.copy(into.data(), into.size());
     if (peek) return static_cast<long>(size);
-    const bool was_full = peer_ != nullptr && peer_->Room() == 0;
+    const bool was_full = peer_ != nullptr && peer_->FreeWindowBytes() == 0;
     inbox_.erase(0, size);
-    if (was_full) peer_->Announce(EPOLLOUT);
+    if (was_full) peer_->NotifyWaiters(EPOLLOUT);
     return static_cast<long>(size);
   }
 
   long Write(std::span<const iovec> pieces) override {
     if (state_ == State::kBroken || done_) return Fail(error_ != 0 ? TakeError() : EPIPE);
-    if (!established() || Room() == 0) return Fail(EAGAIN);
+    if (!established() || FreeWindowBytes() == 0) return Fail(EAGAIN);
     std::string bytes;
     for (const iovec& piece : pieces) {
       bytes.append(static_cast<char*>(piece.iov_base),
-                   std::min(piece.iov_len, Room() - bytes.size()));
+                   std::min(piece.iov_len, FreeWindowBytes() - bytes.size()));
     }
     const size_t size = bytes.size();
-    Mix(size);
+    MixIntoDigest(size);
     unacknowledged_ += size;
     Send(Packet::kData, std::move(bytes));
     return static_cast<long>(size);
@@ -142,7 +142,7 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
     if (state_ == State::kListening) return Close();
     if (how != SHUT_RD && established() && !std::exchange(done_, true)) Send(Packet::kDone);
     peer_done_ = peer_done_ || how != SHUT_WR;
-    Announce(Ready());
+    NotifyWaiters(Ready());
   }
 
   void Close() override {
@@ -159,7 +159,7 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
 
   // Closes the socket because its machine has lost power. The peer notices only when it sends to
   // the rebooted machine.
-  void Vanish() {
+  void CloseSilently() {
     outbox_.clear();
     backlog_.clear();
     if (state_ == State::kListening) return Close();
@@ -177,7 +177,7 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
 
   std::pair<const Host*, int> ListenerKey() const { return {owner_->host, ntohs(local_.sin_port)}; }
 
-  size_t Room() const {
+  size_t FreeWindowBytes() const {
     return kWindowBytes - unacknowledged_ - (peer_ != nullptr ? peer_->inbox_.size() : 0);
   }
 
@@ -191,7 +191,7 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
     if (std::exchange(state_, State::kBroken) == State::kBroken) return;
     error_ = error;
     inbox_.clear();
-    Announce(Ready());
+    NotifyWaiters(Ready());
   }
 
   void Send(Packet::Kind kind, std::string bytes = "") {
@@ -201,7 +201,7 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
   }
 
   void SendAt(Nanos time) {
-    At(time, [self = shared_from_this()] { self->DeliverDue(); });
+    ScheduleEvent(time, [self = shared_from_this()] { self->DeliverDue(); });
   }
 
   void DeliverDue() {
@@ -245,7 +245,7 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
     peer_->state_ = State::kEstablished;
     peer_->Send(Packet::kAccept);
     listener->backlog_.push_back(peer_);
-    listener->Announce(EPOLLIN);
+    listener->NotifyWaiters(EPOLLIN);
   }
 
   void Receive(const Packet& packet) {
@@ -257,7 +257,7 @@ class TcpSocket final : public Descriptor, public std::enable_shared_from_this<T
     state_ = State::kEstablished;
     inbox_ += packet.bytes;
     peer_done_ = peer_done_ || packet.kind == Packet::kDone;
-    Announce(packet.kind == Packet::kData ? EPOLLIN : Ready());
+    NotifyWaiters(packet.kind == Packet::kData ? EPOLLIN : Ready());
   }
 
   const uint64_t number_ = ++TheNetwork().sockets_made;
@@ -306,7 +306,7 @@ std::vector<std::shared_ptr<TcpSocket>> AllSockets() {
 // The sockets' descriptors stay open, because gRPC's shared threads may still use them.
 void CloseSocketsOf(const Process* process, bool silently) {
   for (const auto& socket : AllSockets()) {
-    if (socket->owner() == process) silently ? socket->Vanish() : socket->Close();
+    if (socket->owner() == process) silently ? socket->CloseSilently() : socket->Close();
   }
 }
 

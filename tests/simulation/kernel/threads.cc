@@ -190,7 +190,7 @@ SimulatedThread* PickThread() {
 void SwitchFrom(void** stack_pointer) {
   SimulatedThread* const next = PickThread();
   scheduler->now += kSwitchTime;
-  Mix(next->slot ^ static_cast<uint64_t>(scheduler->now) << 16);
+  MixIntoDigest(next->slot ^ static_cast<uint64_t>(scheduler->now) << 16);
   scheduler->running = next;
   if (scheduler->observe != nullptr) scheduler->observe(next->process);
   if (stack_pointer == &next->stack_pointer) return;
@@ -273,7 +273,7 @@ uint64_t Random() {
   return z ^ z >> 31;
 }
 
-void Mix(uint64_t value) {
+void MixIntoDigest(uint64_t value) {
   scheduler->digest = std::rotl(scheduler->digest ^ value, 23) * 0x9e3779b97f4a7c15;
 }
 
@@ -312,7 +312,7 @@ int Wake(const void* key, int threads) {
   return woken;
 }
 
-void At(Nanos time, std::function<void()> event) {
+void ScheduleEvent(Nanos time, std::function<void()> event) {
   scheduler->timers.push(
       {time, ++scheduler->timers_set, nullptr, new std::function<void()>(std::move(event))});
 }
@@ -359,7 +359,7 @@ int ThreadNumber() {
              : 1;
 }
 
-void ServeOthers(bool serves) {
+void SetServesOthers(bool serves) {
   scheduler->running->serves_others = serves;
   if (!scheduler->running->alive()) AbandonThread();
 }
@@ -416,6 +416,8 @@ void PrintStacksAndStop(const Process* process) {
 
 uint64_t TraceDigest() { return kernel::scheduler->digest; }
 
-void AddToTrace(std::string_view text) { kernel::Mix(std::hash<std::string_view>()(text)); }
+void AddToTrace(std::string_view text) {
+  kernel::MixIntoDigest(std::hash<std::string_view>()(text));
+}
 
 }  // namespace holdfast::simulation

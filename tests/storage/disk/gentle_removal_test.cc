@@ -61,7 +61,7 @@ class GentleRemoval : public ::testing::Test {
   std::vector<off_t> calls_;
 };
 
-TEST_F(GentleRemoval, AFileShrinksStepByStepOnceItsNameIsGoneForGood) {
+TEST_F(GentleRemoval, AFileShrinksInStepsAfterItsUnlinkIsDurable) {
   Remove();
   using ::testing::ElementsAre;
   // The second step is skipped if kShrinkTimeMax has passed.
@@ -69,26 +69,26 @@ TEST_F(GentleRemoval, AFileShrinksStepByStepOnceItsNameIsGoneForGood) {
                                        ElementsAre(kSynced, kStep + 1)));
 }
 
-TEST_F(GentleRemoval, OneThatACheckpointHasLinkedStaysWhole) {
+TEST_F(GentleRemoval, AHardLinkedFileIsNotTruncated) {
   std::filesystem::create_hard_link(path_, dir_.Sub("link"));
   Remove();
   EXPECT_EQ(std::filesystem::file_size(dir_.Sub("link")), kSize);
 }
 
-TEST_F(GentleRemoval, OneThatIsBeingReadStaysWhole) {
+TEST_F(GentleRemoval, AnOpenFileIsNotTruncated) {
   std::ifstream reader(path_);
   Remove();
   EXPECT_EQ(reader.seekg(0, std::ios::end).tellg(), kSize);
 }
 
-TEST_F(GentleRemoval, WhatASymbolicLinkNamesStaysWhole) {
+TEST_F(GentleRemoval, TheTargetOfASymlinkIsNotTruncated) {
   std::filesystem::rename(path_, dir_.Sub("elsewhere"));
   std::filesystem::create_symlink(dir_.Sub("elsewhere"), path_);
   Remove();
   EXPECT_EQ(std::filesystem::file_size(dir_.Sub("elsewhere")), kSize);
 }
 
-TEST_F(GentleRemoval, ASmallOneCostsNoSyncAndAMissingOneIsNotFound) {
+TEST_F(GentleRemoval, ASmallFileNeedsNoSyncAndAMissingFileIsNotFound) {
   std::filesystem::resize_file(path_, kStep);
   calls_.clear();
   Remove();
@@ -96,7 +96,7 @@ TEST_F(GentleRemoval, ASmallOneCostsNoSyncAndAMissingOneIsNotFound) {
   EXPECT_TRUE(absl::IsNotFound(PosixFileSystem()->RemoveGently(path_)));
 }
 
-TEST_F(GentleRemoval, TheHistorysSegmentsShrinkUnlessSomebodyWaits) {
+TEST_F(GentleRemoval, HistorySegmentsShrinkInStepsUnlessFreedAtOnce) {
   const std::string folder = dir_.Sub("segmented");
   const auto store = MustOpen(SegmentedOptions(folder));
   const auto writer = store->NewWriter();

@@ -13,7 +13,7 @@
 namespace holdfast::storage::mvcc {
 namespace {
 
-TEST(InfoLog, GoesOnAfterAWriteHasFailed) {
+TEST(InfoLog, ContinuesAfterAFailedWrite) {
   std::string directory = testing::TempDir() + "info-log-XXXXXX";
   ASSERT_NE(mkdtemp(directory.data()), nullptr);
   const std::unique_ptr<rocksdb::Env> env = NewStoreEnv(/*segments=*/nullptr);

@@ -35,7 +35,7 @@ struct Disk {
   std::function<Cached()> cached;
   bool broken = false;
   size_t reads = 0;
-  std::set<std::pair<int, off_t>> asked_for;
+  std::set<std::pair<int, off_t>> requested;
   // One letter for each call: 'a' requested an uncached block, and 'w' waited for such a block.
   std::string calls;
 };
@@ -50,7 +50,7 @@ extern "C" ssize_t preadv2(int fd, const iovec* into, int /*count*/, off_t offse
   const Cached cached = fake_disk != nullptr ? fake_disk->cached() : Cached::kAll;
   std::memset(into->iov_base, '?', into->iov_len);
   if (cached == Cached::kHalf || cached == Cached::kNothing) {
-    fake_disk->asked_for.emplace(fd, offset);
+    fake_disk->requested.emplace(fd, offset);
     fake_disk->calls += 'a';
   }
   if (cached == Cached::kNothing || cached == Cached::kCannotTell) {
@@ -63,7 +63,7 @@ extern "C" ssize_t preadv2(int fd, const iovec* into, int /*count*/, off_t offse
 
 extern "C" ssize_t pread(int fd, void* into, size_t bytes, off_t offset) {
   if (fake_disk != nullptr) ++fake_disk->reads;
-  if (fake_disk != nullptr && fake_disk->asked_for.contains({fd, offset})) {
+  if (fake_disk != nullptr && fake_disk->requested.contains({fd, offset})) {
     fake_disk->calls += 'w';
     errno = EIO;
     if (fake_disk->broken) return -1;
@@ -120,7 +120,7 @@ class TableReads : public ::testing::Test {
     return store_->NewView()->GetMany(std::vector<std::string_view>(keys.begin(), keys.end()),
                                       visit);
   }
-  void ExpectEachOnceAndRight(const std::vector<std::string>& keys) const {
+  void ExpectEachKeyVisitedOnce(const std::vector<std::string>& keys) const {
     std::vector<int> visits(keys.size());
     const absl::Status status = GetMany(keys, [&](size_t i, const KeyValueView* kv) {
       ++visits[i];
@@ -139,7 +139,7 @@ class TableReads : public ::testing::Test {
   std::unique_ptr<MvccStore> store_;
 };
 
-TEST_F(TableReads, TheAnswersDoNotDependOnWhatIsCached) {
+TEST_F(TableReads, ResultsDoNotDependOnThePageCache) {
   Fill(3);
   disk_.cached = [this] { return static_cast<Cached>(rng_.Below(4)); };
   for (int round = 0; round < 200 && !HasFailure(); ++round) {
@@ -149,12 +149,12 @@ TEST_F(TableReads, TheAnswersDoNotDependOnWhatIsCached) {
     const uint64_t first = rng_.Below(kKeys);
     std::vector<std::string> keys(1 + rng_.Below(300));
     for (std::string& key : keys) key = Key((first + rng_.Below(spread)) % (kKeys + 100));
-    ExpectEachOnceAndRight(keys);
+    ExpectEachKeyVisitedOnce(keys);
   }
   EXPECT_THAT(disk_.calls, ::testing::HasSubstr("aw"));
 }
 
-TEST_F(TableReads, AllBlocksAreAskedForBeforeOneIsWaitedFor) {
+TEST_F(TableReads, AllBlocksAreRequestedBeforeTheFirstWait) {
   Fill(1);
   disk_.cached = [] { return Cached::kNothing; };
   const std::vector<std::string> keys = FarApart();
@@ -162,7 +162,7 @@ TEST_F(TableReads, AllBlocksAreAskedForBeforeOneIsWaitedFor) {
   EXPECT_EQ(disk_.calls, std::string(keys.size(), 'a') + std::string(keys.size(), 'w'));
 }
 
-TEST_F(TableReads, ALongScanReadsInLargePiecesAndLeavesTheCacheToOthers) {
+TEST_F(TableReads, ALongScanReadsLargeChunksAndEvictsNoCachedBlock) {
   constexpr size_t kValueBytes = 4000;  // One block for each key.
   MvccStore::Options options = {.dir = dir_.store()};
   options.block_cache_bytes = kKeys * kValueBytes / 2;
@@ -180,7 +180,7 @@ TEST_F(TableReads, ALongScanReadsInLargePiecesAndLeavesTheCacheToOthers) {
   writer.reset();
   store_.reset();
   store_ = MustOpen(options);
-  ExpectEachOnceAndRight({Key(1)});
+  ExpectEachKeyVisitedOnce({Key(1)});
 
   fake_disk = &disk_;
   std::map<std::string, std::string> scanned;
@@ -190,11 +190,11 @@ TEST_F(TableReads, ALongScanReadsInLargePiecesAndLeavesTheCacheToOthers) {
   EXPECT_LT(disk_.reads, kKeys / 4);
 
   disk_.reads = 0;
-  ExpectEachOnceAndRight({Key(1)});
+  ExpectEachKeyVisitedOnce({Key(1)});
   EXPECT_EQ(disk_.reads, 0U);
 }
 
-TEST_F(TableReads, WhoeverHasHadEnoughGetsNoMore) {
+TEST_F(TableReads, GetManyStopsWhenTheVisitorReturnsFalse) {
   Fill(1);
   bool cached = true;
   disk_.cached = [&cached] { return (cached = !cached) ? Cached::kAll : Cached::kNothing; };
@@ -206,7 +206,7 @@ TEST_F(TableReads, WhoeverHasHadEnoughGetsNoMore) {
   }
 }
 
-TEST_F(TableReads, ABlockThatDoesNotComeIsDamageOfItsFile) {
+TEST_F(TableReads, AnUnreadableBlockIsReportedAsDamageOfItsFile) {
   Fill(1);
   disk_.cached = [] { return Cached::kNothing; };
   disk_.broken = true;

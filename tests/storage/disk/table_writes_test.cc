@@ -22,14 +22,14 @@ namespace holdfast::storage {
 namespace {
 
 // These count the calls of all threads, because RocksDB works on its own threads.
-std::atomic<int> pieces_that_waited = 0;
+std::atomic<int> chunks_that_waited = 0;
 std::atomic<int> tables_trashed = 0;
 
 }  // namespace
 
 // NOLINTBEGIN(readability-inconsistent-declaration-parameter-name)
 extern "C" int sync_file_range(int fd, off64_t offset, off64_t bytes, unsigned flags) {
-  if (flags == (SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE)) ++pieces_that_waited;
+  if (flags == (SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE)) ++chunks_that_waited;
   return static_cast<int>(::syscall(SYS_sync_file_range, fd, offset, bytes, flags));
 }
 
@@ -51,7 +51,7 @@ class TableWrites : public ::testing::Test {
     store_ = MustOpen(MvccStore::Options{.dir = dir_.store()});
     writer_ = store_->NewWriter();
     writer_->UseSegments();
-    pieces_that_waited = tables_trashed = 0;
+    chunks_that_waited = tables_trashed = 0;
   }
 
   // Writes and flushes a table, with the same keys each time and values that do not compress.
@@ -72,9 +72,9 @@ class TableWrites : public ::testing::Test {
   std::unique_ptr<MvccStore::Writer> writer_;
 };
 
-TEST_F(TableWrites, EachPieceWaitsForTheOneBefore) {
+TEST_F(TableWrites, EachChunkWaitsForThePreviousOne) {
   WriteTable(6 << 10);
-  EXPECT_GE(pieces_that_waited, 3);
+  EXPECT_GE(chunks_that_waited, 3);
 }
 
 // Store V4. A table ends with the type of its checksums (1 byte), two block handles (40 bytes), the
@@ -99,7 +99,7 @@ TEST_F(TableWrites, TablesHaveTheFormatThatEverySupportedRocksDbReads) {
   EXPECT_GE(tables, 2);
 }
 
-TEST_F(TableWrites, WhatRocksDbHasMergedGoesThroughTheTrash) {
+TEST_F(TableWrites, CompactedTablesAreDeletedThroughTheTrash) {
   // RocksDB stalls writes long before this many tables are waiting for a compaction.
   for (int table = 0; table < 200 && tables_trashed == 0; ++table) WriteTable(10);
   EXPECT_GT(tables_trashed, 0);

@@ -47,7 +47,7 @@ std::optional<uint64_t> LaterFrameIn(const SegmentSalt& salt, std::string_view b
   return std::nullopt;
 }
 
-TEST(SegmentScanTest, SeesInBlocksWhatTheWholeShows) {
+TEST(SegmentScanTest, AScanInBlocksMatchesAParseOfTheWholeSegment) {
   for (uint64_t seed = 1; seed <= kSeeds; ++seed) {
     SCOPED_TRACE(seed);
     base::Rng rng(seed);
@@ -70,7 +70,7 @@ TEST(SegmentScanTest, SeesInBlocksWhatTheWholeShows) {
       ASSERT_EQ(frame->body, expected.body) << at;
       if (!rng.OneIn(8)) continue;
       const uint64_t number = rng.Below(9);
-      const auto later = scan.LaterFrame(at, number);
+      const auto later = scan.FindLaterFrame(at, number);
       ASSERT_TRUE(later.ok()) << later.status();
       ASSERT_EQ(*later, LaterFrameIn(salt, whole, at, number)) << at << " behind " << number;
     }
@@ -82,18 +82,18 @@ TEST(SegmentScanTest, AFileThatBecameShorterEndsTheSearch) {
   fs.SetBytes(kPath, std::string(100, 's'));
   const std::unique_ptr<File> file = *fs.Open(kPath, OpenMode::kExisting);
   SegmentScan scan(file.get(), SegmentSalt::For(1, 1), {.end = 4096, .written = 4096}, 64);
-  EXPECT_EQ(*scan.LaterFrame(kSegmentHeaderBytes, 0), std::nullopt);
+  EXPECT_EQ(*scan.FindLaterFrame(kSegmentHeaderBytes, 0), std::nullopt);
   EXPECT_EQ(scan.FrameAt(2048)->state, FrameState::kNone);
 }
 
-TEST(SegmentScanTest, WhatTheDiskDoesNotGiveBackIsAnError) {
+TEST(SegmentScanTest, AFailedReadIsAnError) {
   FaultFileSystem fs(1);
   fs.SetBytes(kPath, std::string(4096, 's'));
   fs.FailReads(kPath, 3000, 3001);
   const std::unique_ptr<File> file = *fs.Open(kPath, OpenMode::kExisting);
   SegmentScan scan(file.get(), SegmentSalt::For(1, 1), {.end = 4096, .written = 4096}, 64);
   EXPECT_TRUE(scan.FrameAt(kSegmentHeaderBytes).ok());
-  EXPECT_FALSE(scan.LaterFrame(kSegmentHeaderBytes, 0).ok());
+  EXPECT_FALSE(scan.FindLaterFrame(kSegmentHeaderBytes, 0).ok());
 }
 
 }  // namespace

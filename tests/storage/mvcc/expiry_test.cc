@@ -53,7 +53,7 @@ class StoreExpiry : public testing::Test {
   uint64_t index_ = 0;
 };
 
-TEST_F(StoreExpiry, AKeyGoesInItsSecondAndNotBefore) {
+TEST_F(StoreExpiry, AKeyExpiresAtItsTimeAndNotBefore) {
   Put("a", 100);
   Put("b", 101);
   Put("never", 0, "metadata");

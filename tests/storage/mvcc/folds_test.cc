@@ -25,13 +25,13 @@
 namespace holdfast::storage::mvcc {
 namespace {
 
-std::string KeyOf(const LayerTable::Node* node) {
+std::string KeyOf(const WriteBufferTable::Node* node) {
   return node == nullptr ? "none" : std::string(node->key());
 }
 
-TEST(LayerTable, FindsAndOrdersAsAMapDoes) {
+TEST(WriteBufferTable, FindsAndOrdersAsAMapDoes) {
   base::Rng rng(TestSeed());
-  LayerTable table;
+  WriteBufferTable table;
   std::map<std::string, std::string> map;
   // Mixes random keys with runs of adjacent keys, such as write sessions and the history produce.
   for (uint64_t number = 0, commit = 1; commit <= 5000; ++commit) {
@@ -52,8 +52,8 @@ TEST(LayerTable, FindsAndOrdersAsAMapDoes) {
   EXPECT_EQ(walked, map);
 }
 
-TEST(LayerTable, OnlyAVersionThatIsNotCommittedIsWrittenOver) {
-  LayerTable table;
+TEST(WriteBufferTable, OnlyAnUncommittedVersionIsOverwritten) {
+  WriteBufferTable table;
   const HashedKey key("k");
   table.Set(key, 1, Version::Kind::kValue, "a");
   const size_t bytes = table.bytes();
@@ -65,10 +65,10 @@ TEST(LayerTable, OnlyAVersionThatIsNotCommittedIsWrittenOver) {
   EXPECT_EQ(table.Find(key)->At(2)->bytes(), "c");
 }
 
-TEST(LayerTable, AReaderFindsAllThatIsCommittedWhileTheTableGrows) {
+TEST(WriteBufferTable, AReaderFindsAllThatIsCommittedWhileTheTableGrows) {
   constexpr uint64_t kKeys = 100'000;
   const auto key_of = [](uint64_t commit) { return std::to_string(commit * 7919 % kKeys); };
-  LayerTable table;
+  WriteBufferTable table;
   std::atomic<uint64_t> committed = 0;
   std::thread reader([&] {
     base::Rng rng(1);
@@ -88,24 +88,24 @@ TEST(LayerTable, AReaderFindsAllThatIsCommittedWhileTheTableGrows) {
 
 class Folding : public testing::Test {
  protected:
-  static constexpr size_t kLayerBytes = size_t{64} << 10;
+  static constexpr size_t kBufferBytes = size_t{64} << 10;
 
   Folding() {
     MvccStore::Options options = StoreOptions(dir_.store());
     options.memtables = std::make_shared<GatedTables>(&gate_);
     AppliedState applied;
     database_ = Database::Open(options, &applied).value();
-    folds_ = std::make_unique<Folds>(*database_, applied, kLayerBytes);
+    folds_ = std::make_unique<FoldPipeline>(*database_, applied, kBufferBytes);
     writer_ = std::make_unique<RocksWriter>(*database_, *folds_);
   }
 
   absl::Status Commit() { return writer_->Commit(Index(++index_), Term(1)); }
-  absl::Status FillALayer(char letter) {
-    MustPut(*writer_, "key", std::string(kLayerBytes, letter));
+  absl::Status FillABuffer(char letter) {
+    MustPut(*writer_, "key", std::string(kBufferBytes, letter));
     return Commit();
   }
   void FoldAll() { CHECK_OK(folds_->FoldUpTo(folds_->progress().newest.number)); }
-  uint64_t EntriesIn(Family family) const {
+  uint64_t EntriesIn(ColumnFamily family) const {
     uint64_t entries = 0;
     CHECK(database_->db()->GetIntProperty(
         database_->handle(family), rocksdb::DB::Properties::kNumEntriesActiveMemTable, &entries));
@@ -121,61 +121,61 @@ class Folding : public testing::Test {
   ScratchDir dir_;
   Gate gate_;
   std::unique_ptr<Database> database_;
-  std::unique_ptr<Folds> folds_;
+  std::unique_ptr<FoldPipeline> folds_;
   std::unique_ptr<RocksWriter> writer_;
   uint64_t index_ = 0;
 };
 
-TEST_F(Folding, RocksDbGetsAKeyOnceAndNothingOfWhatCameAndWent) {
+TEST_F(Folding, RocksDbGetsEachKeyOnceAndNoShortLivedRecords) {
   for (int i = 0; i < 50; ++i) {
     MustPut(*writer_, "key", std::to_string(i));
     writer_->PutNewMeta(fmt::format("answer{}", i), "yes");
     if (i > 0) writer_->DeleteMeta(fmt::format("answer{}", i - 1));
     ASSERT_TRUE(Commit().ok());
   }
-  EXPECT_EQ(EntriesIn(Family::kCurrent), 0);
+  EXPECT_EQ(EntriesIn(ColumnFamily::kCurrent), 0);
   FoldAll();
-  EXPECT_EQ(EntriesIn(Family::kCurrent), 1);
-  EXPECT_EQ(EntriesIn(Family::kMeta), 2) << "the last answer, and the applied state";
+  EXPECT_EQ(EntriesIn(ColumnFamily::kCurrent), 1);
+  EXPECT_EQ(EntriesIn(ColumnFamily::kMeta), 2) << "the last answer, and the applied state";
   // A second fold of the same buffer writes only what is new. It must delete the record that
   // RocksDB got in the first fold.
   writer_->DeleteMeta("answer49");
   ASSERT_TRUE(Commit().ok());
   FoldAll();
-  EXPECT_EQ(EntriesIn(Family::kCurrent), 1);
-  EXPECT_EQ(EntriesIn(Family::kMeta), 4);
+  EXPECT_EQ(EntriesIn(ColumnFamily::kCurrent), 1);
+  EXPECT_EQ(EntriesIn(ColumnFamily::kMeta), 4);
 }
 
-TEST_F(Folding, AMetaRecordThatRocksDbHasGoesThoughItWasNewOnceMoreMeanwhile) {
+TEST_F(Folding, AFoldedMetaRecordIsDeletedEvenIfRecreatedInBetween) {
   EXPECT_EQ(writer_->GetMeta("m").value(), std::nullopt);
   writer_->PutNewMeta("m", "1");
-  ASSERT_TRUE(FillALayer('a').ok());
+  ASSERT_TRUE(FillABuffer('a').ok());
   FoldAll();
   ASSERT_TRUE(Commit().ok());  // The writer stops using the folded buffer.
   EXPECT_EQ(writer_->GetMeta("m").value(), "1");
   writer_->DeleteMeta("m");
   writer_->PutNewMeta("m", "2");
   writer_->DeleteMeta("m");
-  ASSERT_TRUE(FillALayer('b').ok());
+  ASSERT_TRUE(FillABuffer('b').ok());
   FoldAll();
   EXPECT_EQ(RocksView(folds_->Pin()).GetMeta("m").value(), std::nullopt);
 }
 
-TEST_F(Folding, ALayerThatIsSealedDuringItsFlushIsFoldedToItsEnd) {
+TEST_F(Folding, ABufferThatIsSealedDuringAFoldIsFoldedCompletely) {
   MustPut(*writer_, "key", "one");
   ASSERT_TRUE(Commit().ok());
   gate_.StopTheNextWrite();
   std::thread flush([&] { CHECK_OK(folds_->FoldUpTo(1)); });
   gate_.AwaitWrite();
-  EXPECT_TRUE(FillALayer('a').ok());
+  EXPECT_TRUE(FillABuffer('a').ok());
   gate_.Open();
   flush.join();
   FoldAll();
-  EXPECT_EQ(folds_->layers()->size(), 1);
+  EXPECT_EQ(folds_->buffers()->size(), 1);
   EXPECT_EQ(Newest("key"), "aaaaaaaaaa");
 }
 
-TEST_F(Folding, AFoldTakesNothingThatIsNotCommitted) {
+TEST_F(Folding, AFoldSkipsUncommittedWrites) {
   MustPut(*writer_, "key", "one");
   ASSERT_TRUE(Commit().ok());
   MustPut(*writer_, "key", "two");
@@ -189,7 +189,7 @@ TEST_F(Folding, AFoldTakesNothingThatIsNotCommitted) {
   EXPECT_EQ(killed->NewView()->GetMeta("meta").value(), std::nullopt);
 }
 
-TEST_F(Folding, AWriterThatGoesWithoutACommitLeavesNothing) {
+TEST_F(Folding, ADestroyedWriterDiscardsUncommittedWrites) {
   MustPut(*writer_, "key", "one");
   ASSERT_TRUE(Commit().ok());
   MustPut(*writer_, "key", "two");
@@ -202,11 +202,11 @@ TEST_F(Folding, AWriterThatGoesWithoutACommitLeavesNothing) {
             (std::vector<std::string>{"key=one@2", "other=three@3"}));
 }
 
-TEST_F(Folding, CommitsAndReadsGoOnDuringAFoldUntilTooManyLayersWait) {
+TEST_F(Folding, CommitsAndReadsContinueUntilTooManyBuffersAwaitAFold) {
   gate_.StopTheNextWrite();
-  ASSERT_TRUE(FillALayer('a').ok());
+  ASSERT_TRUE(FillABuffer('a').ok());
   gate_.AwaitWrite();
-  ASSERT_TRUE(FillALayer('b').ok());
+  ASSERT_TRUE(FillABuffer('b').ok());
   MustPut(*writer_, "small", "fits");
   ASSERT_TRUE(Commit().ok());
   const RocksView view(folds_->Pin());
@@ -215,23 +215,23 @@ TEST_F(Folding, CommitsAndReadsGoOnDuringAFoldUntilTooManyLayersWait) {
   EXPECT_EQ(Newest("small"), "fits");
 
   std::thread third = StartUntilItWaits([&] {
-    EXPECT_TRUE(FillALayer('c').ok());
+    EXPECT_TRUE(FillABuffer('c').ok());
     EXPECT_GE(folds_->progress().folded.number, 1) << "it has not waited";
   });
-  EXPECT_EQ(folds_->layers()->size(), Folds::kSealedMax + 1);
+  EXPECT_EQ(folds_->buffers()->size(), FoldPipeline::kSealedMax + 1);
   gate_.Open();
   third.join();
-  EXPECT_TRUE(Eventually([&] { return folds_->layers()->size() == 1; }));
+  EXPECT_TRUE(Eventually([&] { return folds_->buffers()->size() == 1; }));
   EXPECT_EQ(Newest("key"), "cccccccccc");
   EXPECT_EQ(ValueIn(view, "key"), "bbbbbbbbbb");
 }
 
 // A read of an old revision must not make the record cache believe that RocksDB still has the
 // previous record.
-TEST_F(Folding, WhoReadsThroughALayerIntoThePastTeachesTheCacheNothing) {
+TEST_F(Folding, AnOldReadThroughABufferDoesNotFillTheCache) {
   MustPut(*writer_, "key", "old");
   ASSERT_TRUE(Commit().ok());
-  MustPut(*writer_, "filler", std::string(kLayerBytes, ' '));
+  MustPut(*writer_, "filler", std::string(kBufferBytes, ' '));
   ASSERT_TRUE(Commit().ok());
   FoldAll();
   MustPut(*writer_, "key", std::string(RecordCache::kRecordBytesMax, 'n'));
@@ -247,12 +247,12 @@ TEST_F(Folding, WhoReadsThroughALayerIntoThePastTeachesTheCacheNothing) {
   EXPECT_EQ(Newest("key"), "nnnnnnnnnn");
 }
 
-TEST_F(Folding, AFailureEndsFoldsAndCommitsAndNoRead) {
+TEST_F(Folding, AFailureStopsFoldsAndCommitsButNotReads) {
   MustPut(*writer_, "key", "one");
   ASSERT_TRUE(Commit().ok());
   const absl::Status full = database_->Fail(absl::ResourceExhaustedError("the disk is full"));
   EXPECT_EQ(folds_->FoldUpTo(1), full);
-  EXPECT_EQ(FillALayer('a'), full);
+  EXPECT_EQ(FillABuffer('a'), full);
   EXPECT_EQ(Newest("key"), "one");
 }
 

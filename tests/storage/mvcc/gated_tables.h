@@ -26,7 +26,7 @@ namespace holdfast::storage {
 // the gate, AwaitWrite waits until a write has paused, and Open lets it continue.
 class Gate {
  public:
-  static constexpr size_t kFamilies = 3;
+  static constexpr size_t kColumnFamilies = 3;
 
   void StopTheNextWrite() {
     absl::MutexLock lock(&mu_);
@@ -44,11 +44,11 @@ class Gate {
 
   // Called before each record is inserted into the memtable `table`. Blocks if the write must
   // pause.
-  void Pass(const void* table) {
+  void BeforeInsert(const void* table) {
     absl::MutexLock lock(&mu_);
     if (!armed_) return;
     written_.insert(table);
-    if (written_.size() < kFamilies) return;
+    if (written_.size() < kColumnFamilies) return;
     stopped_ = true;
     mu_.Await(absl::Condition(
         +[](bool* armed) { return !*armed; }, &armed_));
@@ -72,11 +72,11 @@ class GatedTable : public rocksdb::MemTableRep {
   }
   void Insert(rocksdb::KeyHandle handle) override { InsertKey(handle); }
   bool InsertKey(rocksdb::KeyHandle handle) override {
-    gate_->Pass(this);
+    gate_->BeforeInsert(this);
     return table_->InsertKey(handle);
   }
   bool InsertKeyWithHint(rocksdb::KeyHandle handle, void** hint) override {
-    gate_->Pass(this);
+    gate_->BeforeInsert(this);
     return table_->InsertKeyWithHint(handle, hint);
   }
   bool Contains(const char* key) const override { return table_->Contains(key); }
@@ -126,7 +126,7 @@ inline std::string StateOf(pid_t thread) {
 // Runs `act` on a new thread, and returns that thread once it has finished or is blocked.
 inline std::thread StartUntilItWaits(const std::function<void()>& act) {
   // The thread counts as blocked once this many polls in a row find it in the same sleep.
-  constexpr int kLooks = 20;
+  constexpr int kPolls = 20;
   struct Seen {
     std::atomic<pid_t> thread = 0;
     std::atomic<bool> done = false;
@@ -144,7 +144,7 @@ inline std::thread StartUntilItWaits(const std::function<void()>& act) {
     const std::string now = StateOf(seen->thread);
     same = now == before && now.find("sleeping") != std::string::npos ? same + 1 : 0;
     before = now;
-    return same >= kLooks;
+    return same >= kPolls;
   }));
   return actor;
 }

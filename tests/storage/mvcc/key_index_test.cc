@@ -53,7 +53,7 @@ class KeyIndexTest : public testing::Test {
     store_.reset();
     AppliedState applied;
     const auto database = mvcc::Database::Open(options_, &applied).value();
-    mvcc::Folds folds(*database, applied, options_.layer_bytes);
+    mvcc::FoldPipeline folds(*database, applied, options_.layer_bytes);
     mvcc::RocksWriter writer(*database, folds);
     change(writer);
     MustCommit(writer, ++index_);
@@ -62,7 +62,7 @@ class KeyIndexTest : public testing::Test {
     store_.reset();
     AppliedState applied;
     const auto database = mvcc::Database::Open(options_, &applied).value();
-    const auto entry = database->NewIterator(mvcc::Family::kMeta);
+    const auto entry = database->NewIterator(mvcc::ColumnFamily::kMeta);
     int entries = 0;
     for (entry->Seek({&mvcc::kKeyIndexPrefix, 1}); entry->Valid(); entry->Next()) ++entries;
     return entries;
@@ -102,7 +102,7 @@ TEST_F(KeyIndexTest, AListInPagesCostsInProportionToItsLength) {
   EXPECT_LT(work_, 3 * at_once);
 }
 
-TEST_F(KeyIndexTest, ARememberedCountIsNotUsedForAnotherRevisionOrRange) {
+TEST_F(KeyIndexTest, ACachedCountIsNotUsedForAnotherRevisionOrRange) {
   Fill(10, 1);
   const auto rest = [this](const std::string& key, const std::string& end) {
     Read({.key = "k", .range_end = "l", .limit = 2, .revision = 11});

@@ -50,7 +50,7 @@ class CompactionsOfWritten : public rocksdb::EventListener {
   std::atomic<int> count = 0;
 };
 
-TEST(FileRewriter, WhatWritesNeedCompactedDoesNotWaitForIt) {
+TEST(FileRewriter, DoesNotBlockTheCompactionsThatWritesNeed) {
   ScratchDir dir;
   std::filesystem::create_directories(dir.store());
   mvcc::RocksOptions options =

@@ -50,7 +50,7 @@ void Commit(MvccStore::Writer& writer, uint64_t index) {
 
 // Returns how the store differs from the state after a complete commit, or an empty string if it
 // does not.
-std::string WhatIsTorn(const std::string& dir) {
+std::string DescribeTornCommit(const std::string& dir) {
   const auto store = MvccStore::Open(StoreOptions(dir));
   if (!store.ok()) return store.status().ToString();
   const auto view = (*store)->NewView();
@@ -81,7 +81,7 @@ void WorkUntilKilled() {
     std::atomic<bool> stop = false;
     for (;;) {
       CHECK_OK(store->Checkpoint(copy).status());
-      if (const std::string torn = WhatIsTorn(copy); !torn.empty()) {
+      if (const std::string torn = DescribeTornCommit(copy); !torn.empty()) {
         fmt::print(stderr, "a copy is torn: {}\n", torn);
         _exit(3);
       }
@@ -94,7 +94,7 @@ void WorkUntilKilled() {
   ::kill(::getpid(), SIGKILL);
 }
 
-TEST(TornCommitDeathTest, IsFoundByNobodyWhateverHappensAtOnce) {
+TEST(TornCommitDeathTest, ConcurrentWorkAndKillsNeverTearACommit) {
   // Each round is a fresh process that runs this test from the start, as in
   // mvcc_durability_test.cc.
   testing::FLAGS_gtest_death_test_style = "threadsafe";
@@ -113,7 +113,7 @@ TEST(TornCommitDeathTest, IsFoundByNobodyWhateverHappensAtOnce) {
     }
     EXPECT_EXIT(WorkUntilKilled(), testing::KilledBySignal(SIGKILL), "");
     if (is_child) continue;
-    EXPECT_EQ(WhatIsTorn(dir), "") << "seed " << seed;
+    EXPECT_EQ(DescribeTornCommit(dir), "") << "seed " << seed;
     std::filesystem::remove_all(dir);
     std::filesystem::remove_all(dir + ".copy");
   }

@@ -28,7 +28,7 @@ class TornCommit : public testing::Test {
     auto database = mvcc::Database::Open(options, &applied_);
     CHECK(database.ok());
     database_ = *std::move(database);
-    folds_ = std::make_unique<mvcc::Folds>(*database_, applied_, options.layer_bytes);
+    folds_ = std::make_unique<mvcc::FoldPipeline>(*database_, applied_, options.layer_bytes);
     writer_ = std::make_unique<mvcc::RocksWriter>(*database_, *folds_);
     Commit(1);
     CHECK_OK(database_->Flush());
@@ -43,7 +43,7 @@ class TornCommit : public testing::Test {
 
   // Runs `act` while half of commit 2 is written. Once `act` is blocked or has finished, this sets
   // `stop_` and lets the other half be written.
-  void BesideHalfACommit(const std::function<void()>& act) {
+  void RunDuringHalfACommit(const std::function<void()>& act) {
     gate_.StopTheNextWrite();
     std::thread commit([&] { Commit(2); });
     gate_.AwaitWrite();
@@ -73,13 +73,13 @@ class TornCommit : public testing::Test {
   std::atomic<bool> stop_ = false;
   AppliedState applied_;
   std::unique_ptr<mvcc::Database> database_;
-  std::unique_ptr<mvcc::Folds> folds_;
+  std::unique_ptr<mvcc::FoldPipeline> folds_;
   std::unique_ptr<mvcc::RocksWriter> writer_;
 };
 
-TEST_F(TornCommit, IsInNoCopy) {
+TEST_F(TornCommit, IsNeverInACheckpoint) {
   const std::string copy = dir_.Sub("copy");
-  BesideHalfACommit([&] {
+  RunDuringHalfACommit([&] {
     AppliedState held;
     EXPECT_TRUE(database_->Checkpoint(copy, &held).ok());
   });
@@ -87,7 +87,7 @@ TEST_F(TornCommit, IsInNoCopy) {
 }
 
 TEST_F(TornCommit, IsNotLeftByACrashAfterADefragmentation) {
-  BesideHalfACommit([&] { EXPECT_TRUE(database_->RewriteFiles(&stop_).ok()); });
+  RunDuringHalfACommit([&] { EXPECT_TRUE(database_->RewriteFiles(&stop_).ok()); });
   // A copy of the files as they are at this moment is what a killed process would leave.
   CopyDirectoryInUse(dir_.store(), dir_.Sub("killed"));
   ExpectWhole(dir_.Sub("killed"));

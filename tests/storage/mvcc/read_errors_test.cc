@@ -121,7 +121,7 @@ std::vector<CountingScan> EveryKindOfScan() {
   };
 }
 
-TEST(MvccReadErrors, AScanOverAnUnreadableBlockIsWholeOrAnError) {
+TEST(MvccReadErrors, AScanOverAnUnreadableBlockIsCompleteOrFails) {
   const ScratchDir dir;
   ASSERT_NO_FATAL_FAILURE(FillLevels(dir.store()));
   std::vector<std::filesystem::path> tables;
@@ -162,15 +162,15 @@ TEST(MvccReadErrors, NoScanShowsCompactedHistoryThatIsStillInATable) {
   const auto view = store->NewView();
   const auto any_key = [](std::string_view) { return true; };
   int64_t lowest = INT64_MAX;
-  const auto note = [&lowest](const EventView& event) {
+  const auto track_lowest = [&lowest](const EventView& event) {
     lowest = std::min(lowest, event.revision);
     return true;
   };
-  ASSERT_TRUE(view->ScanHistoryBack(INT64_MAX, any_key, note).ok());
+  ASSERT_TRUE(view->ScanHistoryBack(INT64_MAX, any_key, track_lowest).ok());
   EXPECT_EQ(lowest, kCompact + 1);
-  ASSERT_TRUE(view->ScanHistory(kCompact, any_key, note).ok());
+  ASSERT_TRUE(view->ScanHistory(kCompact, any_key, track_lowest).ok());
   EXPECT_EQ(lowest, kCompact);
-  EXPECT_TRUE(absl::IsOutOfRange(view->ScanHistory(kCompact - 1, any_key, note)));
+  EXPECT_TRUE(absl::IsOutOfRange(view->ScanHistory(kCompact - 1, any_key, track_lowest)));
 }
 
 TEST(MvccReadErrors, ADeletedValueThatWasDroppedIsCompactedAndNeverMissing) {

@@ -120,12 +120,12 @@ class CrashingStore {
 
   // Opens the store, compares it with the reference model (MvccTwin), and writes until the nth file
   // operation fails with `fault`.
-  void Live(uint64_t nth, Fault fault) {
+  void RunUntilFault(uint64_t nth, Fault fault) {
     const auto opened = MvccStore::Open(SegmentedOptions(dir_.store(), &fs_));
     ASSERT_TRUE(opened.ok()) << opened.status();
     MvccStore& store = **opened;
     uint64_t index = store.applied().index.value;
-    ASSERT_GE(index, promised_);
+    ASSERT_GE(index, flushed_index_);
     TwinWorkload workload(seed_);
     MvccTwin twin;
     for (uint64_t step = 1; step <= index; ++step) workload.Step(twin, nullptr);
@@ -141,7 +141,7 @@ class CrashingStore {
       if (rng_.OneIn(3)) status = writer->Commit(Index(index), Term(1));
       if (!status.ok() || !rng_.OneIn(20)) continue;
       const absl::StatusOr<Index> flushed = store.Flush();
-      if (flushed.ok()) promised_ = flushed->value;
+      if (flushed.ok()) flushed_index_ = flushed->value;
       status = flushed.status();
       while (store.FreeSpace(MvccStore::Pace::kGently)) {
       }
@@ -156,7 +156,7 @@ class CrashingStore {
   void Crash(bool power_cut) {
     fs_.With([&](auto& fs) { power_cut ? fs.PowerCut() : fs.KillProcess(); });
   }
-  uint64_t promised() const { return promised_; }
+  uint64_t flushed_index() const { return flushed_index_; }
 
   static constexpr uint64_t kSegmentsFrom = 30;
 
@@ -165,7 +165,7 @@ class CrashingStore {
   base::Rng rng_;
   ScratchDir dir_;
   LockedFileSystem fs_;
-  uint64_t promised_ = 0;  // The Raft log may be truncated up to this index.
+  uint64_t flushed_index_ = 0;  // The Raft log may be truncated up to this index.
 };
 
 void CrashAgainAndAgain(Fault fault) {
@@ -175,21 +175,23 @@ void CrashAgainAndAgain(Fault fault) {
   // The test uses few crashes, because RocksDB waits a second after each failed flush. Every other
   // crash hits the first operations after a start, one by one.
   constexpr uint64_t kFarEnough = 10 * CrashingStore::kSegmentsFrom;
-  for (uint64_t life = 0; life < 100 && !::testing::Test::HasFailure(); ++life) {
-    if (life >= 16 && store.promised() > kFarEnough) break;
-    const uint64_t nth = life % 2 == 0 ? 20 + rng.Below(60) : 1 + life / 2;
+  for (uint64_t round = 0; round < 100 && !::testing::Test::HasFailure(); ++round) {
+    if (round >= 16 && store.flushed_index() > kFarEnough) break;
+    const uint64_t nth = round % 2 == 0 ? 20 + rng.Below(60) : 1 + round / 2;
     SCOPED_TRACE(fmt::format("operation {}", nth));
-    store.Live(nth, fault);
+    store.RunUntilFault(nth, fault);
     store.Crash(/*power_cut=*/!rng.OneIn(4));
   }
-  EXPECT_GT(store.promised(), kFarEnough);
+  EXPECT_GT(store.flushed_index(), kFarEnough);
 }
 
 TEST(SegmentCrashes, APowerCutOrAKillLosesNothingThatWasFlushed) {
   CrashAgainAndAgain(Fault::kPowerCut);
 }
-TEST(SegmentCrashes, NorDoesAFailedWriteOrSync) { CrashAgainAndAgain(Fault::kIoError); }
-TEST(SegmentCrashes, NorDoesAFullDisk) { CrashAgainAndAgain(Fault::kDiskFull); }
+TEST(SegmentCrashes, AFailedWriteOrSyncLosesNothingThatWasFlushed) {
+  CrashAgainAndAgain(Fault::kIoError);
+}
+TEST(SegmentCrashes, AFullDiskLosesNothingThatWasFlushed) { CrashAgainAndAgain(Fault::kDiskFull); }
 
 }  // namespace
 }  // namespace holdfast::storage

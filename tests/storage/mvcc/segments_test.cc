@@ -133,7 +133,7 @@ TEST_F(Segments, TheFormatRisesWithTheCommitThatBeginsThemAndNotBefore) {
   EXPECT_TRUE(ReadAll(*store_->NewView()).ok());
 }
 
-TEST_F(Segments, AValueLiesInASegmentOnceIfItsKeyIsWrittenAgainThere) {
+TEST_F(Segments, AValueOverwrittenInTheSameSegmentIsStoredOnce) {
   options_.segments = MvccStore::SegmentOptions();
   Open();
   writer_->UseSegments();
@@ -142,7 +142,7 @@ TEST_F(Segments, AValueLiesInASegmentOnceIfItsKeyIsWrittenAgainThere) {
   EXPECT_LT(stdfs::file_size(files()[0]), 200 * 1040);
 }
 
-TEST_F(Segments, LongValuesThatCompressArePackedAlsoBehindOnesThatDoNot) {
+TEST_F(Segments, LongValuesAreCompressedEvenAfterIncompressibleOnes) {
   options_.segments = MvccStore::SegmentOptions();
   Open();
   writer_->UseSegments();
@@ -180,14 +180,14 @@ TEST_F(Segments, ACompactionRemovesFilesOnceItIsFlushedAndNobodyReadsThem) {
   EXPECT_TRUE(ReadAll(*store_->NewView()).ok());
 }
 
-TEST_F(Segments, NothingGoesBeforeItsCompactionIsFlushed) {
+TEST_F(Segments, NoFileIsRemovedBeforeItsCompactionIsFlushed) {
   WriteSegments(200);
   CHECK_OK(writer_->Compact(201));
   Commit();
   EXPECT_FALSE(store_->FreeSpace(MvccStore::Pace::kAtOnce));
 }
 
-TEST_F(Segments, HoweverManyThereAreTheyKeepWithinTheirDescriptors) {
+TEST_F(Segments, OpenFilesStayWithinTheDescriptorLimit) {
   const auto open_segments = [] {
     return std::ranges::count_if(stdfs::directory_iterator("/proc/self/fd"), [](const auto& fd) {
       std::error_code closed;
@@ -209,13 +209,13 @@ TEST_F(Segments, HoweverManyThereAreTheyKeepWithinTheirDescriptors) {
 }
 
 // A scan holds one block in memory, with all its entries decompressed.
-TEST_F(Segments, ABlockEndsByWhatItsEntriesTakeUnpacked) {
+TEST_F(Segments, ABlockIsLimitedByItsUncompressedSize) {
   mvcc::HistoryFiles files(PosixFileSystem(), dir_.store());
   const MvccStore::SegmentOptions options;
   mvcc::HistoryAppender appender(&files, options, {.first_revision = 2, .last = {}, .tail = {}});
   const std::string record(options.block_bytes / 2, ' ');
   for (int64_t revision = 2; revision < 23; ++revision) {
-    appender.Place({revision, 0});
+    appender.AssignPosition({revision, 0});
     appender.Append("k", record, {}, 0);
   }
   EXPECT_EQ(appender.Write().value().blocks.size(), 10);
@@ -267,7 +267,7 @@ TEST_F(Segments, ACheckpointLinksWhatItNeedsAndNeitherSideWritesToTheOthersFiles
   EXPECT_TRUE(ReadAll(*store_->NewView()).ok());
 }
 
-TEST_F(Segments, OneThatIsMissingOrCutIsNamedAtTheStartAndNothingIsRemoved) {
+TEST_F(Segments, OpenReportsAMissingOrTruncatedSegmentAndRemovesNothing) {
   WriteSegments(100);
   Close();
   const std::vector<std::string> all = files();
@@ -286,7 +286,7 @@ TEST_F(Segments, OneThatIsMissingOrCutIsNamedAtTheStartAndNothingIsRemoved) {
   EXPECT_TRUE(ReadAll(*store_->NewView()).ok());
 }
 
-TEST_F(Segments, OneOfAnotherStoreWithTheSameEventsIsNotTaken) {
+TEST_F(Segments, ASegmentOfAnotherStoreIsRejected) {
   WriteSegments(100);
   Close();
   stdfs::rename(dir_.store(), dir_.Sub("other"));
@@ -306,12 +306,12 @@ TEST_F(Segments, OneOfAnotherStoreWithTheSameEventsIsNotTaken) {
   EXPECT_EQ(DamageOf(ReadAll(*store_->NewView())).value().file, ours);
 }
 
-TEST_F(Segments, EveryFlippedBitIsToldWithItsFileAndPlace) {
+TEST_F(Segments, EveryFlippedBitIsReportedWithItsFileAndOffset) {
   writer_->UseSegments();
   Write(12, 3, 20);
   Close();
   const std::string path = files().at(0);
-  const auto expect_told = [&path](const absl::Status& status, size_t offset) {
+  const auto expect_reported = [&path](const absl::Status& status, size_t offset) {
     const Damage damage = DamageOf(status).value_or(Damage());
     EXPECT_TRUE(damage.part == Damage::Part::kData && damage.file == path &&
                 damage.first_byte <= offset && offset <= damage.last_byte)
@@ -319,26 +319,26 @@ TEST_F(Segments, EveryFlippedBitIsToldWithItsFileAndPlace) {
   };
   for (size_t offset = 0; offset < mvcc::kSegmentHeaderBytes; offset += 4) {
     FlipBit(path, offset);
-    expect_told(MvccStore::Open(options_).status(), offset);
+    expect_reported(MvccStore::Open(options_).status(), offset);
     FlipBit(path, offset);
   }
   Open();
   for (size_t offset = mvcc::kSegmentHeaderBytes; offset < stdfs::file_size(path); ++offset) {
     FlipBit(path, offset);
-    expect_told(ReadAll(*store_->NewView()), offset);
+    expect_reported(ReadAll(*store_->NewView()), offset);
     RangeOptions first = Everything();
     first.revision = 1;
     RangeResult result;
-    expect_told(store_->NewView()->Range(first, &result), offset);
+    expect_reported(store_->NewView()->Range(first, &result), offset);
     // Corrupt data must not reach other members through a checkpoint.
     if (offset % 50 == 0) {
-      expect_told(store_->Checkpoint(dir_.Sub(std::to_string(offset))).status(), offset);
+      expect_reported(store_->Checkpoint(dir_.Sub(std::to_string(offset))).status(), offset);
     }
     FlipBit(path, offset);
   }
 }
 
-TEST(SegmentCodec, NamesAreOursOrNobodys) {
+TEST(SegmentCodec, OnlyExactSegmentFileNamesAreParsed) {
   EXPECT_EQ(mvcc::ParseSegmentFileName(mvcc::SegmentFileName(UINT64_MAX)), UINT64_MAX);
   for (const char* name : {"", "0.history", "000000000000000G.history", "000000000000000A.history",
                            "0000000000000000.history~", "0000000000000000.sst"}) {
@@ -346,15 +346,16 @@ TEST(SegmentCodec, NamesAreOursOrNobodys) {
   }
 }
 
-TEST(SegmentCodec, AnEntryPassesOnlyWholeAndAtItsPlace) {
+TEST(SegmentCodec, AnEntryDecodesOnlyIfCompleteAndAtItsPosition) {
   const std::string before(600, 'b');
-  for (const bool pack : {false, true}) {
+  for (const bool compress : {false, true}) {
     std::string bytes;
-    std::vector<char> unpacked;
+    std::vector<char> decompressed;
     const auto decode = [&](uint64_t id, uint64_t position, std::string_view given) {
-      return mvcc::DecodeSegmentEntry(id, position, given, &unpacked);
+      return mvcc::DecodeSegmentEntry(id, position, given, &decompressed);
     };
-    EXPECT_EQ(mvcc::AppendSegmentEntry(7, 100, {"key", "record", 0, before}, pack, &bytes), pack);
+    EXPECT_EQ(mvcc::AppendSegmentEntry(7, 100, {"key", "record", 0, before}, compress, &bytes),
+              compress);
     EXPECT_EQ(mvcc::SegmentEntryBytes(bytes), bytes.size());
     EXPECT_EQ(decode(7, 100, bytes).value_or(mvcc::SegmentEntry()).previous, before);
     EXPECT_FALSE(decode(8, 100, bytes).has_value());

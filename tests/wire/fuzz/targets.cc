@@ -32,7 +32,7 @@ namespace {
 // it selects the event that happens next.
 constexpr std::string_view kPause = "~~";
 
-void Converse(Protocol protocol, std::string_view input) {
+void FuzzClientConnection(Protocol protocol, std::string_view input) {
   // The limits are small enough for short inputs to reach them.
   SteppedPort port({.max_streams = 8,
                     .max_head_bytes = 1024,
@@ -49,12 +49,12 @@ void Converse(Protocol protocol, std::string_view input) {
     if (pause == std::string_view::npos || input.size() == pause + kPause.size()) return;
     const char event = input[pause + kPause.size()];
     input.remove_prefix(pause + kPause.size() + 1);
-    if (event == 'r') client.Discard();
+    if (event == 'r') client.DiscardInput();
     if (event == 'a') port.Release();
     if (event == 's') port.Run(std::chrono::seconds(1));
     if (event == 'm') port.Run(std::chrono::minutes(1));
     if (event == 'd') port.http2().Drain();
-    if (event == 'i') port.http2().ledger().CloseIdlest();
+    if (event == 'i') port.http2().tracker().CloseIdlest();
     if (event == 'e') client.EndWriting();
     if (event == 'c' && port.seen.begun > 0 && port.seen.done == 0) port.seen.cancel_last();
   }
@@ -63,11 +63,11 @@ void Converse(Protocol protocol, std::string_view input) {
 // The first bytes select the peer protocol, as in production. The event 'f' is followed by a
 // frame's type, call number and body. This function adds the frame's checksums, which a fuzzer
 // would never find.
-void ConverseOnLink(std::string_view input) {
-  for (const bool dialed : {false, true}) {
+void FuzzPeerConnection(std::string_view input) {
+  for (const bool outgoing : {false, true}) {
     size_t open = 0;
-    LinkCallRef last;
-    const auto echo = [&](const LinkCallRef& call) {
+    PeerCallRef last;
+    const auto echo = [&](const PeerCallRef& call) {
       ++open;
       last = call;
       call->Listen({[call](const std::vector<std::string>& messages) {
@@ -80,26 +80,26 @@ void ConverseOnLink(std::string_view input) {
                       CHECK(open-- > 0 && status.message().find('\n') == std::string::npos);
                     }});
     };
-    SteppedLink end(dialed);
+    SteppedPeerConnection end(outgoing);
     end.common.methods.back().handler = echo;
     end.Begin();
     for (const auto step : absl::StrSplit(base::ToAbsl(input), base::ToAbsl(kPause))) {
       if (step.empty()) continue;
       const char event = step[0];
       const std::string_view bytes(step.data() + 1, step.size() - 1);
-      if (event == 'r') end.Said();
+      if (event == 'r') end.TakeSent();
       if (event == 's') end.Run(std::chrono::seconds(1));
-      if (event == 'e') end.far.EndWriting();
-      if (event == 'o' && dialed) echo(end.link->Open(kSmallMethod, absl::Seconds(1)));
+      if (event == 'e') end.test_socket.EndWriting();
+      if (event == 'o' && outgoing) echo(end.connection->Open(kSmallMethod, absl::Seconds(1)));
       if (event == 'a' && last != nullptr) last->WriteLast("answer");
       if (event == 'c' && last != nullptr) last->Cancel(absl::AbortedError("enough"));
-      const bool seals = event == 'f' && bytes.size() >= 2;
-      end.Tell(seals ? LinkFrame(bytes[0], bytes[1], bytes.substr(2)) : bytes);
-      CHECK(end.link->facts().protocol.empty() || open <= LinkLimits::kCalls);
+      const bool adds_checksums = event == 'f' && bytes.size() >= 2;
+      end.Receive(adds_checksums ? EncodePeerFrame(bytes[0], bytes[1], bytes.substr(2)) : bytes);
+      CHECK(end.connection->info().protocol.empty() || open <= PeerLimits::kMaxCalls);
     }
     // After any input, the timeouts must end every call and close the connection.
-    for (int i = 0; i < 3; ++i) end.Run(LinkLimits::kIdleAccepted);
-    CHECK(end.closed() && open == 0 && end.common.strangers_bytes == 0);
+    for (int i = 0; i < 3; ++i) end.Run(PeerLimits::kIncomingIdleTimeout);
+    CHECK(end.closed() && open == 0 && end.common.unidentified_bytes == 0);
   }
 }
 
@@ -115,7 +115,7 @@ std::shared_ptr<const TlsContext> MakeTls() {
   return context;
 }
 
-void Greet(std::string_view input) {
+void FuzzHandshake(std::string_view input) {
   static const SteppedPort kQuietProcess;
   static const std::shared_ptr<const TlsContext> kTls = MakeTls();
   for (const bool secured : {false, true}) {
@@ -123,23 +123,24 @@ void Greet(std::string_view input) {
     CHECK(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, ends.data()) == 0);
     Refusals refusals;
     Socket client(ends[0]);
-    Greeting greeting(Socket{ends[1]}, secured ? kTls : nullptr, true, &refusals);
+    ConnectionHandshake handshake(Socket{ends[1]}, secured ? kTls : nullptr, true, &refusals);
     for (const auto half : {input.substr(0, input.size() / 2), input.substr(input.size() / 2)}) {
       client.Write(half);
-      const Greeting::State state = greeting.Step();
+      const ConnectionHandshake::State state = handshake.Step();
       // This client never reads, so it cannot complete a TLS handshake.
-      CHECK(!secured || (state != Greeting::State::kHttp1 && state != Greeting::State::kHttp2));
+      CHECK(!secured || (state != ConnectionHandshake::State::kHttp1 &&
+                         state != ConnectionHandshake::State::kHttp2));
     }
   }
 }
 
 std::vector<std::string> MessagesOf(std::string_view input, size_t piece) {
   constexpr size_t kLimit = 20'000;
-  MessageReader reader(kLimit, /*may_be_packed=*/true);
+  MessageReader reader(kLimit, /*may_be_compressed=*/true);
   std::vector<std::string> messages;
   for (size_t at = 0; at < input.size(); at += piece) {
     reader.Add(input.substr(at, piece));
-    while (reader.NextBytes().value_or(0) > 0) {
+    while (reader.NextMessageBytes().value_or(0) > 0) {
       const absl::StatusOr<std::string_view> message = reader.Take();
       if (!message.ok()) return messages;
       CHECK(message->size() <= kLimit);
@@ -159,7 +160,7 @@ std::string RequestsOf(std::string_view input, size_t piece) {
   for (size_t at = 0; at < input.size(); at += piece) {
     parser.Add(input.substr(at, piece));
     for (Event event = parser.Next(); event != Event::kNeedMore; event = parser.Next()) {
-      if (event == Event::kFault) return seen.substr(0, complete);
+      if (event == Event::kError) return seen.substr(0, complete);
       if (event == Event::kHead) seen += parser.TakeHead().target;
       if (event == Event::kBody) seen += parser.body();
       if (event == Event::kEnd) complete = (seen += '\n').size();
@@ -168,8 +169,8 @@ std::string RequestsOf(std::string_view input, size_t piece) {
   return seen.substr(0, complete);
 }
 
-void ConverseInHttp1(std::string_view input) {
-  Converse(Protocol::kHttp1, input);
+void FuzzHttp1(std::string_view input) {
+  FuzzClientConnection(Protocol::kHttp1, input);
   CHECK(RequestsOf(input, 1) == RequestsOf(input, input.size()));
 }
 
@@ -201,10 +202,10 @@ using Target = void (*)(std::string_view);
 Target ChosenTarget() {
   const std::map<std::string, Target> targets = {
       {"addresses", ReadAddresses},
-      {"greeting", Greet},
-      {"http1", ConverseInHttp1},
-      {"http2", [](std::string_view input) { Converse(Protocol::kHttp2, input); }},
-      {"link", ConverseOnLink},
+      {"greeting", FuzzHandshake},
+      {"http1", FuzzHttp1},
+      {"http2", [](std::string_view input) { FuzzClientConnection(Protocol::kHttp2, input); }},
+      {"link", FuzzPeerConnection},
       {"messages", ReadMessages},
       {"values", ReadValues},
   };
