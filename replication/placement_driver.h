@@ -1,6 +1,8 @@
 // Drives automatic leader placement for one Raft node. It exchanges reports with the other members
 // and times the log's flushes, feeds these measurements to Distances, tells the Raft core which
-// peers are distant, and starts a leadership transfer when Placement asks for one.
+// peers are distant, and starts a leadership transfer when Placement asks for one. A distant peer
+// has a long round trip, so the core lets it commit and read after one round trip where that is
+// safe.
 //
 // Only the thread that is running the node's Raft loop may call it. All times come from the node's
 // boot clock.

@@ -40,8 +40,8 @@ inline std::string Describe(const siginfo_t& ended) {
 inline bool Eventually(const std::function<bool()>& condition,
                        absl::Duration timeout = absl::Seconds(60)) {
   using Clock = std::chrono::steady_clock;
-  constexpr std::chrono::seconds kReapGracePeriod(
-      1);  // Another thread may be about to reap the child.
+  // Another thread may be about to reap the child.
+  constexpr std::chrono::seconds kReapGracePeriod(1);
   const auto begin = Clock::now();
   pid_t exited_pid = 0;
   Clock::time_point exited_since;

@@ -1,5 +1,5 @@
 // Helpers for the tests of the agent's WatchHub, which serves watches from the events that its
-// mirrors receive.
+// mirrors receive. A mirror is the agent's local copy of a prefix.
 //
 // A FakePrefix stands in for the mirror of one prefix. The test decides what the store has sent,
 // and which of those updates the mirror accepts.
@@ -54,7 +54,8 @@ class FakePrefix {
     hub_.OnEvents(topic_, response);
   }
   void Send(const std::string& key, const std::string& value) { Send({{key, value}}); }
-  // Advances the revision without events, as a bookmark does after writes to other keys.
+  // Advances the revision without events, as a progress message of the store does after writes to
+  // other keys.
   void Skip(int64_t revisions) { head_ += revisions; }
 
   struct Update {

@@ -1,6 +1,9 @@
 // A fixture for the tests of approvals, which let an intended change pass a mirror's guards
 // (Changes K1). `holdfastctl accept`, a rollback and an undo each create one. The mirror runs in
 // virtual time, and its fake member responds to each report of a rejection with the approvals.
+//
+// A mirror is a client's local copy of a prefix. Its guards reject an update that deletes too many
+// keys or grows the prefix too much.
 #pragma once
 
 #include <string>

@@ -1,6 +1,10 @@
 // A fixture for the tests of a mirror's guards and of its other protections from bad changes. It
 // runs a mirror of /a/ in virtual time, against a fake store whose keys the test changes revision
 // by revision.
+//
+// A mirror is a client's local copy of a prefix. Its guards reject an update that deletes too many
+// keys or grows the prefix too much. New data is in probation until the process has served it for a
+// while. A crash during that time quarantines the change.
 #pragma once
 
 #include <map>

@@ -2,6 +2,9 @@
 // client, in virtual time and without a network. A scripted member responds to the loads (requests
 // for a snapshot of a prefix) and freshness probes. After Serve, it behaves like a healthy member
 // until the test changes that.
+//
+// A mirror is a client's local copy of a prefix. With a freshness probe it asks a member how old
+// that copy is, and the response is called a bookmark.
 #pragma once
 
 #include <gtest/gtest.h>

@@ -120,8 +120,8 @@ TEST_F(LineDiff, TheWorstTextsCostLittleAndComeOutRight) {
   for (const auto& [before, after] : pairs) {
     const std::clock_t began = std::clock();
     const std::string diff = UnifiedDiff(before, after);
-    EXPECT_LT(std::clock() - began,
-              20 * CLOCKS_PER_SEC);  // Without a bound, this would take minutes and gigabytes.
+    // Without a bound, this would take minutes and gigabytes.
+    EXPECT_LT(std::clock() - began, 20 * CLOCKS_PER_SEC);
     EXPECT_TRUE(Patched(LinesOf(before), diff) == LinesOf(after));
   }
 }

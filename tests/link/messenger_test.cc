@@ -95,8 +95,8 @@ TEST_F(SteppedMessenger, ADnsLookupTimesOutAndTheNextCallConnects) {
   url.port = 0;
   const ListenSockets sockets = ListenSockets::Open("test", &url).value();
   const PeerCallRef late = StartCall(url);
-  loop_->Turn(
-      PeerLimits::kDnsTimeout);  // The loop checks timeouts before it handles the DNS response.
+  // The loop checks timeouts before it handles the DNS response.
+  loop_->Turn(PeerLimits::kDnsTimeout);
   EXPECT_EQ(Outcome(late), "UNAVAILABLE: cannot look up localhost in time");
   StartCall(url);
   RunUntil([&] {

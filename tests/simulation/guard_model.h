@@ -2,6 +2,10 @@
 // real mirrors. The guards reject an update that deletes too many keys of a prefix or grows it too
 // much, until an operator approves it. The model has the default limits, from "Bad updates" in
 // docs/use/mirrors.md.
+//
+// A mirror is a client's local copy of a prefix. In a full sync it loads the whole prefix again
+// instead of single changes. A snapshot has passed its probation once the process has served it for
+// a while without crashing.
 #pragma once
 
 #include <cstdint>

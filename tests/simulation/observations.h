@@ -1,6 +1,10 @@
 // The records of what the clients and the operator have done and seen in a simulation run. The
 // checkers use only these records, the stores' timelines, which also come from clients, and the
 // faults that the run has caused. Ids such as G8 refer to docs/reference/guarantees.md.
+//
+// A mirror is a client's local copy of a prefix. In a rollout, some mirrors serve a proposed change
+// as a trial before it is committed, whereas a push takes effect at once. An override is an
+// operator's file that replaces values in one mirror.
 #pragma once
 
 #include <cstdint>

@@ -1,7 +1,7 @@
 // Checks the outcomes of the operator's configuration changes (G6, G9, G10, G11 and G15).
 //
 // These checks need one complete history, so they skip runs with a recovery. A violation's name
-// includes its circumstances, so that an expected violation does not hide a new one.
+// includes its circumstances, so that one kind of violation does not hide another.
 #include <algorithm>
 #include <set>
 

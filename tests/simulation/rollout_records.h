@@ -1,5 +1,6 @@
 // Reconstructs the staged rollouts of a store for the checkers, from the reserved keys that any
-// client can read (Rollout R1).
+// client can read (Rollout R1). A rollout gives a proposed change to a growing number of clients
+// before it commits the change for all.
 #pragma once
 
 #include <cstdint>

@@ -1,6 +1,12 @@
 // The state that the steps of one simulated run share: the cluster, the clients, and what the
 // checkers need to know about past faults and commands. Only one simulated thread runs at a time,
 // so none of it needs a lock.
+//
+// A mirror is a client's local copy of a prefix. Its guards reject an update that deletes or adds
+// too much. New data is in probation until the process has served it for a while. A crash during
+// that time quarantines the change. A rollout lets some mirrors serve a change as a trial before it
+// is committed. A gateway is a service that mirrors credentials. Ids such as G6 refer to
+// docs/reference/guarantees.md.
 #pragma once
 
 #include <deque>
@@ -94,8 +100,8 @@ struct Service {
   std::set<std::string> harmed_by;
   bool has_data = false;       // Whether its disk cache has data without a harmful value.
   bool has_good_data = false;  // Whether that data has also passed its probation.
-  std::map<int64_t, std::vector<Moment>>
-      crashes;  // The times of its crashes, by the revision of the value that caused them.
+  // The times of its crashes, by the revision of the value that caused them.
+  std::map<int64_t, std::vector<Moment>> crashes;
   // The data that its mirror served last, in this process or an earlier one.
   const ObservedRead* last_reading = nullptr;
   // For a gateway, the newest revision that any of its processes has served.

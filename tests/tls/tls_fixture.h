@@ -23,8 +23,8 @@ struct TlsTestClient {
   int version = TLS1_3_VERSION;
   std::string alpn = {};
   std::string suites = "ALL";  // The cipher suites for TLS 1.2.
-  std::string trusted_ca_file =
-      {};  // The CA file that the client trusts. If empty, the fixture's CA.
+  // The CA file that the client trusts. If empty, the fixture's CA.
+  std::string trusted_ca_file = {};
   std::string host = "localhost";
   bool http2_offered = true;  // Whether the server offers HTTP/2.
 };

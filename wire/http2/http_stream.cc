@@ -199,7 +199,7 @@ void HttpStream::SendFields(const HttpResponse& response, bool streamed) {
   Http2Fields fields = {{":status", status},
                         {"content-type", response.content_type},
                         {"date", date},
-                        {"x-content-type-options", "nosniff"}};  // Required by Page U3.
+                        {"x-content-type-options", "nosniff"}};  // Data stays text (Page U3).
   if (!streamed) fields.push_back({"content-length", length});
   // nghttp2 converts the names to lowercase.
   for (const auto& [name, value] : response.headers) fields.push_back({name, value});

@@ -100,8 +100,8 @@ class Http2Stream {
 
  private:
   friend class Http2Connection;
-  std::optional<uint64_t>
-      remaining_body_bytes_;  // The remaining body bytes, according to content-length.
+  // The remaining body bytes, according to content-length.
+  std::optional<uint64_t> remaining_body_bytes_;
 };
 
 }  // namespace holdfast::server

@@ -78,7 +78,7 @@ class PeerConnection::Call final : public PeerCall, public std::enable_shared_fr
   const std::shared_ptr<PeerConnection> connection_;
   const std::string_view path_;
   const absl::Duration timeout_;
-  std::optional<SteadyTime> since_;  // The time of the first sweep that saw this call.
+  std::optional<SteadyTime> since_;  // When a periodic deadline check first saw this call.
   bool outgoing_ = true;
   bool begun_ = false;
   uint32_t number_ = 0;

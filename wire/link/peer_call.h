@@ -46,8 +46,8 @@ class PeerCall {
   virtual void Cancel(const absl::Status& why) = 0;
 
   struct Listener {
-    absl::AnyInvocable<void(std::vector<std::string>)> on_messages =
-        nullptr;  // If it is null, the messages are left for Read.
+    // If it is null, the messages are left for Read.
+    absl::AnyInvocable<void(std::vector<std::string>)> on_messages = nullptr;
     absl::AnyInvocable<void(const absl::Status&)> on_end = nullptr;  // Called once, and last.
   };
   // Registers the listener. Call it at most once. The listener is destroyed when the call ends, so

@@ -45,6 +45,7 @@ class PeerConnection final : public std::enable_shared_from_this<PeerConnection>
   struct Common {
     SteadyTime::duration keepalive;
     std::vector<ServedMethod> methods = {};
+    // The unread and unsent bytes of all connections that no call has identified as a member's.
     size_t unidentified_bytes = 0;
   };
 

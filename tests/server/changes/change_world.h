@@ -1,5 +1,7 @@
-// A test harness for history, diff, rollback and accept. It has a real store, the real code that
-// applies commands, and the real code that plans rollbacks, but neither Raft nor gRPC.
+// A test harness for the holdfastctl operations history, diff, rollback and accept. An acceptance
+// lets an intended change pass the clients' guards against mass deletion and growth. The harness
+// has a real store, the real code that applies commands, and the real code that plans rollbacks,
+// but neither Raft nor gRPC.
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,9 @@
 // A simulation of one staged rollout in virtual time. It has the real rollout controller, the real
 // check-in tables of three members, and a fleet of simulated processes with one mirror each.
+//
+// A rollout gives a proposed change to a growing number of mirrors (clients' local copies of a
+// prefix) as a trial, and then commits it or halts. Each mirror checks in with a member regularly,
+// to receive the change and to report how it fares.
 #pragma once
 
 #include <array>
