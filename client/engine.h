@@ -1,5 +1,6 @@
-// The runtime of one client: it owns the dispatcher of its calls, its write sessions and its
-// mirrors. Client wraps these in the typed public API, and the agent uses them directly.
+// The runtime of one client: it owns the dispatcher of its calls, its write sessions (which make a
+// retried write take effect only once) and its mirrors (in-memory copies of prefixes). Client wraps
+// these in the typed public API, and the agent uses them directly.
 #pragma once
 
 #include <memory>

@@ -35,7 +35,7 @@ class LoginServicePair {
     absl::Duration max_age = {};
     // The admin scope is withheld once the mirror is staler than this (ReducedAfter).
     absl::Duration fresh_age = {};
-    double bad_logins_per_second = 10;  // Bad logins per second.
+    double bad_logins_per_second = 10;  // Sent in the background.
   };
   // Creates the accounts in `store` and starts the processes. One extra person logs in and is then
   // disabled. Returns when both processes have that change in their disk caches.

@@ -1,5 +1,5 @@
-// Generates accounts for the users of a service (docs/use/accounts.md), as test data for a drill or
-// a benchmark.
+// Generates accounts for the users of a service (docs/use/accounts.md), as test data for an outage
+// drill or a benchmark.
 #pragma once
 
 #include <cstddef>

@@ -1,5 +1,5 @@
-// Runs holdfast-agent as a child process, with one or two mirrored prefixes and otherwise default
-// settings.
+// Runs holdfast-agent, the local proxy that serves reads from in-memory mirrors, as a child
+// process, with one or two mirrored prefixes and otherwise default settings.
 #pragma once
 
 #include <sys/types.h>

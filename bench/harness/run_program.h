@@ -1,4 +1,4 @@
-// Runs external programs as the clients of a drill or a benchmark.
+// Runs external programs as the clients of an outage drill or a benchmark.
 #pragma once
 
 #include <optional>

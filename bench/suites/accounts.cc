@@ -16,7 +16,7 @@
 namespace holdfast::bench {
 namespace {
 
-constexpr size_t kApiKeysPerRun = 1000;  // A run checks as many login sessions.
+constexpr size_t kApiKeysPerRun = 1000;  // Also the number of login sessions.
 constexpr size_t kAccountChangesPerRun =
     10;  // An even number, so that the account ends up enabled.
 constexpr int64_t kChangePollNs = 50'000;

@@ -1,5 +1,6 @@
 // `holdfast-bench agent` measures the cost of a call through holdfast-agent compared with the same
-// call to a member, the agent's memory use, and the cost of its watches to the cluster.
+// call to a member, the agent's memory use, and the cost of its watches to the cluster. The agent
+// is a local proxy that serves etcd clients from mirrors, which are in-memory copies of prefixes.
 //
 // Both the agent and the client that bypasses it connect only to the leader.
 #pragma once

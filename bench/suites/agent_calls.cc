@@ -20,7 +20,7 @@ constexpr char kOtherPrefix[] = "other/";
 constexpr uint64_t kCallKeys = 1000;
 
 enum class CallOp { kSerializable, kLinearizable, kPutOutside, kPutInside };
-// When keys outside the agent's prefix are written directly at the member.
+// Says when keys outside the agent's prefix are written directly at the member.
 enum class OtherWrites { kNone, kAtRate, kBeforeEach };
 
 struct CallKind {

@@ -22,7 +22,7 @@ namespace {
 constexpr absl::Duration kLoadedSettleLimit = absl::Seconds(10);
 constexpr absl::Duration kCountingWarmup = absl::Milliseconds(100);
 constexpr absl::Duration kLongestCounting = absl::Seconds(1);
-// etcd's clients in the part "native". More would not make its puts cheaper.
+// The number of etcd's clients in the part "native". More would not make its puts cheaper.
 constexpr uint32_t kEtcdCallers = 1000;
 
 struct Part {

@@ -1,6 +1,6 @@
 // Sends health probes to a client's endpoints, and steers its calls away from silent endpoints and
-// towards near ones (docs/internals/client.md, "Probes"). An endpoint is silent if a probe times
-// out, as opposed to being refused.
+// towards near ones (docs/internals/client.md, "Probes"). An endpoint is silent if a probe is
+// overdue or has timed out, as opposed to being refused.
 //
 // Probes use their own connections. On the connection of the calls they would queue behind a large
 // request or response, and a member on a slow network would seem silent. A client with a single

@@ -1,7 +1,8 @@
 // Stores the newest decision that any process of a disk cache directory has begun to serve, until
 // that decision has passed its probation. A decision is a write that deliberately corrects the
 // data: a push, the revert of a rollout, a rollback or an undo (docs/internals/mirror.md,
-// "Decisions").
+// "Decisions"). Data passes its probation once a process has served it for a while without
+// crashing.
 //
 // Only one thread at a time may use a DecisionFile.
 #pragma once

@@ -14,7 +14,7 @@ namespace holdfast::internal {
 namespace {
 
 constexpr uint8_t kJournalFormat = 1;
-// Used for a change in which a record has an expiry or metadata.
+// This format is used for a change in which a record has an expiry or metadata.
 constexpr uint8_t kJournalFormatWithAttributes = 2;
 
 std::string EncodeChange(const JournalChange& change) {

@@ -24,7 +24,8 @@ struct SnapshotSummary {
   size_t bytes = 0;  // The total size of keys and values.
   // The smallest hashes of the snapshot's keys, at most kKeySampleMax, in ascending order.
   std::vector<uint64_t> sample = {};
-  // True if the snapshot passed its probation, was marked as good or accepted, or was the first.
+  // True if the snapshot passed its probation (it was served for a while without a crash), was
+  // marked as good or accepted, or was the first.
   bool trusted = false;
   absl::Duration ago = {};  // The time since it was last served.
 };

@@ -31,8 +31,8 @@ struct LiveSlot {
   const ParseAny parse;
   protocol::RecordDigest content;  // The digest of the parsed record. Scheduler thread only.
   AnyValue latest;                 // Scheduler thread only.
-  // The two fields above as they were before the last trial of a proposed change to this key.
-  // Scheduler thread only.
+  // The two fields above as they were before the last trial of this key, in which the mirror served
+  // a staged rollout's uncommitted change. Scheduler thread only.
   protocol::RecordDigest content_before_trial;
   AnyValue before_trial;  // Null if there was no such trial.
   // False while a default stands in for the store's value, which is not parsed yet.

@@ -1,6 +1,10 @@
 // The read path of a mirror, which is an in-memory copy of one prefix. It applies the prefix's
 // policy to the published records, and computes their age. MirrorImpl publishes the records.
 //
+// An override is an operator's file that replaces some values. In a trial, the mirror serves the
+// uncommitted change of a staged rollout. A key is withdrawn if reads of it fail because its newest
+// change waits behind a rejected update.
+//
 // The public methods are thread-safe, and reads never block.
 #pragma once
 

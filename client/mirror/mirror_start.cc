@@ -11,8 +11,8 @@
 namespace holdfast::internal {
 namespace {
 
-// A cache file on which this many processes have crashed is served only if there are no defaults
-// either.
+// A cache file on which this many processes have crashed is served only if the policy has no
+// defaults to serve instead.
 constexpr int kCrashesMax = 2;
 
 }  // namespace
@@ -53,7 +53,7 @@ void MirrorImpl::Succeed(const MirrorImpl& predecessor) {
   }
   Loaded copy;
   copy.info = {.store = old->info.store, .revision = old->info.revision, .claim = old->info.claim};
-  copy.has_journal = true;  // No cache file holds it.
+  copy.has_journal = true;  // No cache file holds this data.
   old->records.ScanFrom("", [&copy](const EntryView& record) {
     copy.entries.push_back(record.ToEntry());
     return true;

@@ -1,6 +1,7 @@
 // Passes mirrors from a retired client to the client that replaces it, for example around a fork.
 // The new mirrors start from the data that the old ones served, because the disk cache may be older
-// or missing, and the guards need earlier data to compare an update with.
+// or missing, and the guards against mass deletions and sudden growth need earlier data to compare
+// an update with.
 #pragma once
 
 #include <functional>

@@ -1,5 +1,6 @@
 // The records that a mirror has received but rejected. They are passed to readers that must not
-// miss a revocation, which are Accounts and the agent.
+// miss a revocation, which are Accounts and the agent. The guard that is mentioned below is the
+// mirror's check against mass deletions.
 #pragma once
 
 #include <cstddef>

@@ -1,4 +1,7 @@
-// Describes why a mirror rejects an update and keeps serving its previous data, and until when.
+// Describes why a mirror rejects an update and keeps serving its previous data, and until when. A
+// guard is a built-in check against mass deletions and sudden growth, and a validator is a check
+// from the service. A quarantine rejects changes that may have crashed an earlier process or that
+// the service has marked as bad.
 #pragma once
 
 #include <algorithm>

@@ -7,8 +7,9 @@
 // summary of at most a few KiB for each snapshot that differs enough from the others. Every cache
 // file stores the summaries, so they survive a restart.
 //
-// A snapshot that did not pass its probation allows a return to itself, but is no baseline for
-// further growth. Bad data that grows in steps thus cannot raise the limit for its next step.
+// A snapshot passes its probation once it has been served for a while without a crash. One that did
+// not pass allows a return to itself, but is no baseline for further growth. Bad data that grows in
+// steps thus cannot raise the limit for its next step.
 //
 // Only one thread at a time may use a history.
 #pragma once

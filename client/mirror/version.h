@@ -1,6 +1,9 @@
 // A Version is one snapshot of a mirror's records, with its position in the store's history. A
 // mirror has up to three: the head, which has everything that the store has sent, the one that is
 // being validated, and the one that is served.
+//
+// An epoch identifies the run of revisions that were written in one Raft term. It lets a member
+// check that the mirror's data is from its own history.
 #pragma once
 
 #include <cstdint>

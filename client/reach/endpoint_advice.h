@@ -1,8 +1,8 @@
 // The interface of a client's EndpointMonitor, which probes the endpoints. Calls, mirrors and the
 // agent report through it how an endpoint responds, and ask which endpoint to use.
 //
-// An endpoint is identified by its index in the client's shuffled list. It is silent if a probe
-// times out, as opposed to being refused. All methods are thread-safe.
+// An endpoint is identified by its index in the client's shuffled list. It is silent if a probe is
+// overdue or has timed out, as opposed to being refused. All methods are thread-safe.
 #pragma once
 
 #include <cstddef>

@@ -62,8 +62,8 @@ absl::Status SeenStores::Admit(const protocol::StoreId& store) {
 
 void SeenStores::AddFromFile(const protocol::StoreId& store) {
   const std::lock_guard lock(mutex_);
-  // Without its time, the store would be ordered by its generation number. A related store that has
-  // a time takes precedence over that order.
+  // Without its time, the store would be ordered by its generation number. That order is not
+  // reliable once a related store with a time is known, so the store is then left out.
   const bool overruled = store.since_ms == 0 && std::ranges::any_of(stores_, [&](const Seen& seen) {
                            return seen.id.since_ms != 0 && protocol::Compare(store, seen.id) !=
                                                                protocol::Lineage::kUnrelated;

@@ -30,7 +30,7 @@ struct StoreRecords {
   bool IsEmpty() const;
   // Returns the digest of the store's records, computed as in VersionStore::RecordsDigest.
   protocol::RecordDigest Digest() const;
-  // Visits each key whose record differs in `newer`, a later version of the same chain.
+  // Visits each key whose record differs in `newer`, a later version from the same VersionStore.
   void ForEachChangedKey(const StoreRecords& newer,
                          absl::FunctionRef<void(std::string_view key)> visit) const;
 };

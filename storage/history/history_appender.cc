@@ -23,8 +23,8 @@ uint64_t HistoryAppender::AssignPosition(ModRevision mod) {
   const bool begins = mod.sub == 0 && tail.end - end_.last.begin >= segment_bytes_max_;
   if (tail.begin < tail.end &&
       (begins || tail.end - tail.begin + saved_bytes_ >= options_.block_bytes)) {
-    // After a restart, only the revision of the last event is known. The largest sub-revision works
-    // as the block's key, because no other key sorts between the two.
+    // After a restart, the last event is not known, only the last revision. Its largest
+    // sub-revision works as the block's key, because no other key sorts between the two.
     blocks_.emplace_back(last_.value_or(ModRevision{mod.main - 1, UINT32_MAX}), tail);
     tail.begin = tail.end;
     saved_bytes_ = 0;

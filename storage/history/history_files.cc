@@ -196,7 +196,7 @@ bool HistoryFiles::DropOldest(int64_t revision, bool gently) {
   lock.unlock();
   const std::string path = PathOf(begin);
   const absl::Status status = gently ? fs_->RemoveGently(path) : fs_->Remove(path);
-  // The next start removes the file.
+  // If the removal has failed, the next start removes the file.
   if (!status.ok()) LOG_WARN("cannot free compacted history: {}", base::Message(status));
   return true;
 }

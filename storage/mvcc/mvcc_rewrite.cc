@@ -20,7 +20,7 @@ std::string NameOf(const std::string& path) { return path.substr(path.rfind('/')
 FileRewriter::FileRewriter(rocksdb::DB* db, rocksdb::ColumnFamilyHandle* family,
                            const std::atomic<bool>* stop)
     : db_(db), family_(family), stop_(stop), last_level_(db->NumberLevels(family) - 1) {
-  // Means: use the column family's setting.
+  // Despite its name, this value selects the column family's own compression.
   options_.compression = rocksdb::kDisableCompressionOption;
   options_.output_file_size_limit = db->GetOptions(family).target_file_size_base;
 }

@@ -24,7 +24,7 @@ namespace holdfast::accounts {
 
 inline constexpr size_t kRecordBytesMax = 16 << 10;
 inline constexpr size_t kNameBytesMax = 256;
-inline constexpr size_t kScopesMax = 64;     // In one list.
+inline constexpr size_t kScopesMax = 64;     // The limit for one list.
 inline constexpr size_t kWordBytesMax = 64;  // For a scope, or the id of an API key or a signer.
 inline constexpr int kCostDefault = 10;      // The bcrypt cost, which can be 4 to 16.
 

@@ -82,7 +82,7 @@ absl::Status ChangeGuards::Check(absl::Duration now) const {
   std::string why = head.SameHistory(served) ? "" : "the store was replaced or rolled back: ";
   why += base::Message(status);
   const auto advice = [&](std::string_view shown_prefix) -> std::string {
-    if (is_adopted()) {  // Its own message has offered the safe action.
+    if (is_adopted()) {  // The rule's message has offered the safe action.
       return UsesApprovals() ? fmt::format(". Or accept it: `holdfastctl accept {}`", shown_prefix)
                              : "";
     }

@@ -1,7 +1,7 @@
 // The guards of one mirror, which reject an update that deletes too many keys or grows too much.
 // They compare the head, which is the newest data received, with the served version. A large change
-// still passes if it reverts to earlier data, if the store has an approval for it (Changes K1), or
-// if the service has called MarkAccepted.
+// still passes if it reverts to earlier data, if an operator has approved it, for example with
+// `holdfastctl accept` (Changes K1), or if the service has called MarkAccepted.
 #pragma once
 
 #include <algorithm>

@@ -4,7 +4,9 @@
 // (docs/internals/mirror.md, "Invariants").
 //
 // A trial is the time in which a mirror serves the uncommitted change of a staged rollout. A live
-// value is a key that the mirror keeps parsed.
+// value is a key that the mirror keeps parsed. New data is in probation until the process has
+// survived serving it for a while. A decision is a write that deliberately corrects the data, such
+// as a rollback.
 #pragma once
 
 #include <cstdint>

@@ -1,6 +1,7 @@
-// Tracks the keys that a fail-closed mirror has withdrawn, which means that reads of them fail.
-// While the mirror rejects an update, later changes wait behind it. Such a change may revoke a
-// credential, so the key's old value must not be served (docs/internals/mirror.md, "Invariants").
+// Tracks the keys that a fail-closed mirror (one that prefers errors to stale data) has withdrawn,
+// which means that reads of them fail. While the mirror rejects an update, later changes wait
+// behind it. Such a change may revoke a credential, so the key's old value must not be served
+// (docs/internals/mirror.md, "Invariants").
 //
 // A method that withdraws keys returns an entry that must be written to the disk cache's journal
 // first.
