@@ -75,9 +75,9 @@ absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& na
                                    std::optional<size_t> memory = std::nullopt);
 absl::StatusOr<Config> LoadConfig(const std::string& path);
 
-// Checks that the programs, certificates and password files in `config` are usable right now. This
-// is separate from parsing, because an agent can start from its disk cache without them, except for
-// a listener's own certificates.
+// Checks that the programs, directories, certificates and password files in `config` are usable
+// right now. This is separate from parsing, because an agent can start from its disk cache without
+// them, except for a listener's own certificates.
 absl::Status CheckReferencedFiles(const Config& config);
 
 // Reads the listener's certificates. Returns null if the listener does not use TLS.

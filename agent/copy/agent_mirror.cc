@@ -66,8 +66,8 @@ Validator ValidatorOf(const AgentMirror* mirror) {
         mirror->files() != nullptr ? mirror->files()->Check(after) : absl::OkStatus();
     if (verdict.ok() && !command.empty()) verdict = RunCheck(command, prefix, after);
     if (!absl::IsDeadlineExceeded(verdict) || std::this_thread::get_id() != opener) return verdict;
-    // The check timed out at startup. A machine that is slow to boot must not come up without its
-    // configuration.
+    // The check gave no verdict at startup. A machine that is slow to boot must not come up without
+    // its configuration.
     LOG_WARN("{}: serving the disk cache unchecked: {}", base::EscapeForMessage(prefix),
              base::Message(verdict));
     return absl::OkStatus();

@@ -1,8 +1,8 @@
-// The agent's mirrors. A mirror is an in-memory replica of all keys under one prefix, which the
-// client library keeps up to date and checks with guards and validators. AgentMirror adds what the
-// agent needs to serve one mirror to other programs: the event buffer for its watches, the requests
-// that wait for it to catch up, and optionally its keys as files. AgentMirrors holds one for each
-// mirrored prefix.
+// The agent's mirrors. A mirror is an in-memory replica of all keys under one prefix. The client
+// library keeps it up to date, and checks each update with guards (built-in checks, such as for
+// mass deletion) and validators. AgentMirror adds what the agent needs to serve one mirror to other
+// programs: the event buffer for its watches, the requests that wait for it to catch up, and
+// optionally its keys as files. AgentMirrors holds one for each mirrored prefix.
 //
 // Both classes are thread-safe.
 #pragma once
@@ -58,11 +58,12 @@ class AgentMirror final : public internal::MirrorTap {
   bool on_disk() const { return !options_.policy.memory_only(); }
 
   // Returns true if reads must not be forwarded to a member, because the cluster may have data that
-  // no caller on this machine should get. That is the case with a check, an override or a rejected
-  // update (Agent R6).
+  // no caller on this machine should get. That is the case with a check program, with keys kept as
+  // files, with an override (an operator's file that replaces values on this machine), and after an
+  // update was rejected for any reason but its size (Agent R6).
   bool ForbidsForwarding() const;
-  // Returns true if the mirror still serves one of `keys` although the cluster has deleted it
-  // (Agent R10).
+  // Returns true if the mirror still serves one of `keys` although the cluster has deleted it, or
+  // if a full sync was too large to tell (Agent R10).
   bool ServesDeletedKeyIn(const KeySpan& keys) const;
 
   // Keeps `version` available to FindVersion, for a client that reads in pages and will request the
@@ -121,7 +122,8 @@ class AgentMirrors {
 
   // Returns the mirror that contains all of `keys`, or null if there is none.
   AgentMirror* Containing(const KeySpan& keys) const;
-  // Returns true if `keys` overlaps a prefix with the never-stale policy, which has no mirror.
+  // Returns true if `keys` overlaps a prefix with the never-stale policy. Such a prefix has no
+  // mirror, so its reads go to the cluster.
   bool OverlapsNeverStale(const KeySpan& keys) const;
   const std::vector<std::unique_ptr<AgentMirror>>& all() const { return mirrors_; }
   ObservedStore observed_store() const;

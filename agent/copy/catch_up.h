@@ -1,6 +1,6 @@
-// Lets requests wait until one of the agent's mirrors has caught up with the cluster. A
-// linearizable read waits for the cluster's current revision (Agent R1). The response to a write
-// waits until the mirror includes that write (Agent R4).
+// Lets requests wait until one of the agent's mirrors (local replicas of key prefixes) has caught
+// up with the cluster. A linearizable read waits for the cluster's current revision (Agent R1). The
+// response to a write waits until the mirror includes that write (Agent R4).
 //
 // To learn the current revision, CatchUp sends a revision query to the cluster. At most one query
 // is in flight, and its result applies only to the waiters that arrived before it was sent. Memory
@@ -44,7 +44,8 @@ class CatchUp {
     // within kQueryTimeMax.
     std::function<void()> send_query;
     // Makes the mirror request watch bookmarks immediately, until it has reached `revision`. Zero
-    // requests a single bookmark.
+    // requests a single bookmark. A bookmark is a watch response that says up to which revision the
+    // watch has had all events.
     std::function<void(int64_t revision)> request_bookmarks;
     // How long the mirror may take to reach the revision that a query has returned.
     absl::Duration follow_time_max = kFollowTimeMax;
@@ -65,7 +66,7 @@ class CatchUp {
   // Delivers the result of a revision query, which is nullopt if the query failed.
   void OnQueryResult(std::optional<Position> store);
   // Reports that the mirror serves a new version. `rejected` is true if it has rejected a newer
-  // update. `age` is its proven age, or infinite if it has none.
+  // update. `age` is the time since a quorum confirmed its data, or infinite if that is not proven.
   void OnPublished(const Position& mirror, bool rejected, absl::Duration age);
 
  private:
@@ -99,8 +100,8 @@ class CatchUp {
   bool query_in_flight_ = false;
   absl::Duration query_sent_at_ = -absl::InfiniteDuration();
   absl::Duration quorum_seen_at_ = -absl::InfiniteDuration();
-  std::optional<absl::Duration>
-      quorum_missing_since_;  // When a query failed, unless a quorum has been seen since.
+  // When a query failed, unless a quorum has been seen since.
+  std::optional<absl::Duration> quorum_missing_since_;
 
   std::vector<Waiter> awaiting_next_query_;
   std::vector<Waiter> awaiting_result_;

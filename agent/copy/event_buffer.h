@@ -39,7 +39,8 @@ inline Position PositionOf(const internal::VersionInfo& info) {
 }
 
 // Describes the override and the withdrawn keys in `info`, for a client library that mirrors this
-// agent. The id is 0 if there are none.
+// agent. A withdrawn key is one that the mirror does not serve because a rejected update has
+// changed it. The id is 0 if there are none.
 v1::LoadHead::Override DescribeOverride(const internal::VersionInfo& info);
 
 class EventBuffer {
@@ -47,8 +48,8 @@ class EventBuffer {
   // Ordered by revision. Each event has its prev_kv.
   using Events = std::deque<mvccpb::Event>;
 
-  // `checked` is true if a check program validates the updates. `bytes_max` limits the buffer and
-  // the pending events, each separately.
+  // `checked` is true if the prefix has a validator: a check program, or the check that its keys
+  // can be kept as files. `bytes_max` limits the buffer and the pending events, each separately.
   explicit EventBuffer(bool checked, size_t bytes_max = kEventBufferBytes)
       : checked_(checked), bytes_max_(bytes_max) {}
 
@@ -79,7 +80,7 @@ class EventBuffer {
   // Returns all events of the revision before first(), without prev_kv, for clients that resume at
   // that revision (Agent W2). Returns null if they are unknown or must be withheld.
   const Events* base_events() const;
-  // The id of the active override, as in LoadHead, or 0 if there is none.
+  // The id of the active override, as DescribeOverride reports it, or 0 if there is none.
   uint64_t override_id() const { return override_id_; }
 
   // Returns false if the prefix has no data from the cluster. Then last() is 0.

@@ -8,7 +8,8 @@
 
 namespace holdfast::agent {
 
-// Identifies one history. Revisions are comparable only if they have the same origin (Freshness 7).
+// Identifies one history of the cluster's data (the store). A restore or a forced recovery starts a
+// new one. Revisions are comparable only if they have the same origin (Freshness 7).
 struct Origin {
   protocol::StoreId store = {};
   uint64_t forks = 0;  // How many times the mirror has found that the store was rolled back.

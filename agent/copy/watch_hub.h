@@ -52,8 +52,9 @@ class WatchHub {
    private:
     friend class WatchHub;
     EventBuffer buffer_;
-    Freshness fresh_;       // The freshness at the end of the buffer.
-    int64_t rollouts_ = 0;  // The value for WatchBookmark.rollouts.
+    Freshness fresh_;  // The freshness at the end of the buffer.
+    // Sent in bookmarks. It is nonzero during a staged rollout, and changes with each of its steps.
+    int64_t rollouts_ = 0;
     std::unordered_map<std::string, std::set<Watch*>> by_key_;
     std::map<KeySpan, std::set<Watch*>> by_span_;
   };
@@ -98,8 +99,8 @@ class WatchHub {
                         bool moved = false);
     // Cancels a watch. An unknown id is ignored.
     void Cancel(int64_t id);
-    // Handles a freshness probe. The watch responds with a bookmark, which carries its revision and
-    // the mirror's age.
+    // Handles a freshness probe, with which a client library asks how stale a watch is. The watch
+    // responds with a bookmark, which carries its revision and the mirror's age.
     void RequestBookmark(const etcdserverpb::WatchMark& probe);
     void RequestProgress();
     // Queues a progress notification for each watch that requested them and has had no event since

@@ -12,8 +12,8 @@
 
 namespace holdfast::agent {
 
-// The request metadata that marks a read by Workers KV. A deletion there can be a revocation, so
-// such a read avoids keys that the cluster has deleted.
+// The request metadata that marks a read through the agent's Cloudflare Workers KV API. A deletion
+// there can be a revocation, so such a read avoids keys that the cluster has deleted.
 inline constexpr char kWorkersKvKey[] = "holdfast-workers-kv";
 
 void ServeRange(const AgentContext& agent, const std::shared_ptr<Call>& call,

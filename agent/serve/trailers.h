@@ -1,6 +1,6 @@
 // Builds the gRPC trailers of a response that the agent serves from a mirror. They report how stale
 // the data can be, how reliable that bound is, where the data came from, and which incarnation of
-// the cluster it belongs to (Agent R2).
+// the cluster it belongs to (Agent R2). A restore or a forced recovery starts a new incarnation.
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,5 @@
-// Connects a listener's Workers KV HTTP handler to the agent's etcd API, through which it reads and
-// writes keys.
+// Connects a listener's handler for Cloudflare's Workers KV HTTP protocols to the agent's etcd API,
+// through which it reads and writes keys.
 #pragma once
 
 #include <memory>

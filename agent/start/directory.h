@@ -1,6 +1,6 @@
 // Manages two files in the agent's disk cache directory: a lock that reserves the directory for one
-// agent, and the event buffers that a clean shutdown saves for the next start (Agent H3). If the
-// disk fails, the agent loses only these and keeps running.
+// agent, and the event buffers (recent watch events) that a clean shutdown saves for the next start
+// (Agent H3). If the disk fails, the agent loses only these and keeps running.
 //
 // This class is not thread-safe.
 #pragma once

@@ -36,8 +36,8 @@ struct SuccessorOptions {
   std::vector<int> descriptors;  // The listening sockets and the directory lock.
 };
 // Runs the old process's side of the protocol, and returns the pid of the new process once that
-// accepts connections. `state` is called to produce the handoff state. After an error, the new
-// process no longer exists.
+// accepts connections. `state` is called to produce the handoff state, which has the recent watch
+// events and the cached token permissions. After an error, the new process no longer exists.
 absl::StatusOr<pid_t> StartSuccessor(base::Runtime* runtime, const SuccessorOptions& options,
                                      absl::FunctionRef<v1::AgentEstate()> state);
 

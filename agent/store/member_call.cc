@@ -26,8 +26,8 @@ ForwardWatchdog::Kind KindOf(const Envelope& envelope) {
   return waits ? ForwardWatchdog::Kind::kWait : ForwardWatchdog::Kind::kRequest;
 }
 
-// If the watchdog cancelled the call, changes its status to UNAVAILABLE, as for a lost connection,
-// and returns true.
+// If the agent cancelled the call because it abandoned the member, changes its status to
+// UNAVAILABLE, as for a lost connection, and returns true.
 bool ConvertAbandonedStatus(bool abandoned, grpc::Status& status) {
   if (!abandoned || status.error_code() != grpc::StatusCode::CANCELLED) return false;
   status = {

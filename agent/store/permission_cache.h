@@ -2,8 +2,9 @@
 // also decides which of several results for a token applies.
 //
 // Results are kept separately for each era (see AuthEra), because the permissions of one store say
-// nothing about the data of another. The store's auth version shows whether a result is still
-// current. While that version stays the same, a single poll by the agent renews all results.
+// nothing about the data of another. The store's auth version, a counter of changes to users and
+// roles, shows whether a result is still current. While that version stays the same, a single poll
+// by the agent renews all results.
 //
 // This code does no I/O and is not thread-safe.
 #pragma once
@@ -49,8 +50,8 @@ struct AuthEra {
 // The result of one WhoAmI query to the cluster.
 struct AuthResult {
   v1::WhoAmIResponse permissions = {};
-  absl::Status rejection =
-      {};  // If not OK, the token is no longer valid and `permissions` is empty.
+  // If not OK, the token is no longer valid and `permissions` is empty.
+  absl::Status rejection = {};
   internal::Claim freshness = {};  // Bounds how stale the result is (Freshness 5).
   base::ClockSample arrival = {};
   bool expires = false;  // The token can expire while the auth version stays the same.

@@ -1,6 +1,6 @@
-// Tracks the cluster's time, by which Workers KV hides expired keys, and saves it to disk. An agent
-// that restarts during an outage then does not have to rely on its own clock alone (Expiry E4).
-// This class is thread-safe.
+// Tracks the cluster's time, by which the agent's Cloudflare Workers KV API hides expired keys, and
+// saves it to disk. An agent that restarts during an outage then does not have to rely on its own
+// clock alone (Expiry E4). This class is thread-safe.
 #pragma once
 
 #include <memory>

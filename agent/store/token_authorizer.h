@@ -1,7 +1,8 @@
 // TokenAuthorizer decides whether a caller's auth token may read keys from the agent's local
 // mirrors (Agent A2). It asks the cluster what each token may read, and caches the result, so that
 // known callers can still read during an outage. To keep the cache current, it polls the cluster's
-// auth version every second, and rechecks every token when that version changes.
+// auth version (a counter of changes to users and roles) every second, and rechecks every token
+// when that version changes.
 //
 // This class is thread-safe. Callbacks run inside the call or on the client library's thread.
 #pragma once
@@ -43,7 +44,8 @@ struct KeyAccess {
   bool lost_history = false;
 };
 
-// What the mirrors know about the store. `live` is true if a mirror is connected to it and
+// What the mirrors know about the store, which is the cluster's data. A restore or a forced
+// recovery gives it a new `incarnation`. `live` is true if a mirror is connected to it and
 // following it.
 struct ObservedStore {
   uint64_t incarnation = 0;

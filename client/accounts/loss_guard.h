@@ -1,6 +1,6 @@
-// The guards of the mirrors that hold account records. They reject an update that deletes or
-// invalidates too many users or API keys at once, because that is probably an accident (Accounts
-// U4).
+// The guards (built-in checks of each update) of the mirrors that hold account records. They reject
+// an update that deletes or invalidates too many users or API keys at once, because that is
+// probably an accident (Accounts U4).
 #pragma once
 
 #include <string_view>

@@ -38,7 +38,7 @@ struct AccountsHandler {
   // Reads `key`. If it does not exist, returns NOT_FOUND, or with --lost an entry in which only the
   // key is set.
   absl::StatusOr<Entry> Fetch(const std::string& key);
-  // Returns the operations that delete the record at `key` and write a marker key, which tells
+  // Returns the operations that delete the record at `key` and write a tombstone key, which tells
   // services that the deletion is intended (Accounts U4).
   std::vector<Op> RemovalOps(const std::string& key) const;
   // Calls `visit` for each key under `prefix`. Reads page by page, all at one revision.

@@ -19,10 +19,10 @@ struct ChangesArgs {
   // The timeout of one call, which may have to scan millions of keys.
   absl::Duration call_timeout = absl::Minutes(1);
 
-  int64_t limit = 50;
-  int64_t before = 0;
-  int64_t keys = 10;
-  v1::Moment since;  // If no field is set, there is no lower bound.
+  int64_t limit = 50;  // How many revisions `history` shows.
+  int64_t before = 0;  // If not 0, it shows only the revisions before this one.
+  int64_t keys = 10;   // How many keys it lists for each revision.
+  v1::Moment since;    // If no field is set, there is no lower bound.
 
   v1::Moment from;
   v1::Moment to;

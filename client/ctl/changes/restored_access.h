@@ -1,6 +1,6 @@
 // Finds access that was revoked, and that a rollback or an undo would restore. It looks for deleted
-// keys of Workers KV, which may be sessions, and for changes to the account records of a service
-// (docs/use/accounts.md), which it recognizes under any prefix.
+// keys of the Cloudflare Workers KV API, which may be sessions, and for changes to the account
+// records of a service (docs/use/accounts.md), which it recognizes under any prefix.
 #pragma once
 
 #include <cstddef>

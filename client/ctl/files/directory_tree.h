@@ -21,8 +21,8 @@ struct TreeChanges {
   size_t written = 0;
   std::vector<std::string> removed = {};
   size_t extra_files = 0;  // Files that match no key, and were kept.
-  std::vector<std::string> owner_changed =
-      {};  // Files whose owner or group could not be preserved.
+  // Files whose owner or group could not be preserved.
+  std::vector<std::string> owner_changed = {};
 };
 // Creates the directory if necessary, and replaces each file that differs. `prune` removes the
 // files that ReadDirectoryTree finds and `values` lacks. Returns InvalidArgument, before it writes

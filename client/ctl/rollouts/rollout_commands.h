@@ -23,9 +23,10 @@ struct RolloutArgs {
   v1::Rule rule;  // The rule's own prefix is not set.
   v1::SteerRequest::Action action = v1::SteerRequest::NO_ACTION;
   int64_t id = 0;
-  int32_t past = 0;
-  int32_t step = 0;
+  int32_t past = 0;  // How many earlier rollouts to list.
+  int32_t step = 0;  // If not 0, act only if the rollout is at this step.
   bool wait = false;
+  // Like `wait`, but also waits for the time after the commit in which it may be reverted.
   bool waits_for_watch = false;
 
   std::string check;
