@@ -1,6 +1,7 @@
 // The interface through which the Workers KV handler reaches the keys. It calls the etcd API of its
-// own process, which is a member or an agent. Permissions, the audit log and mirrors therefore
-// apply as they do to any other call.
+// own process, which is a member or an agent (a proxy that serves mirrors, which are local copies
+// of prefixes). Permissions, the audit log and mirrors therefore apply as they do to any other
+// call.
 #pragma once
 
 #include <grpcpp/support/byte_buffer.h>

@@ -1,5 +1,5 @@
-// The HTTP handler that serves Cloudflare's Workers KV interface, on a member or an agent
-// (docs/internals/workers-kv.md).
+// The HTTP handler that serves Cloudflare's Workers KV interface, on a member or on holdfast-agent,
+// the caching proxy (docs/internals/workers-kv.md).
 //
 // Handle is called on an HTTP event loop and never blocks. A request continues on the threads that
 // complete its backend calls, and on a pool of one thread for large bodies. A request that the

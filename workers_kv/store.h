@@ -1,5 +1,5 @@
-// Store is the access of one Workers KV request to the key-value store. It calls the etcd API with
-// that request's credentials, accounts for its memory, and returns the HTTP errors of errors.h. Not
+// Store gives one Workers KV request access to the key-value store. It calls the etcd API with that
+// request's credentials, accounts for its memory, and returns the HTTP errors of errors.h. Not
 // thread-safe.
 #pragma once
 

@@ -87,8 +87,8 @@ absl::Status CheckSignerPermissions(const Command& command, const CallerPermissi
   }
   absl::Status verdict;
   absl::flat_hash_set<int64_t> checked_leases;
-  // Below that cluster version, the command must be authorized exactly as an older member would
-  // authorize it (Changes M2).
+  // Below the cluster version of kUserMarkerKeys, the command must be authorized exactly as an
+  // older member would authorize it (Changes M2).
   const bool with_markers =
       command.with_marks() && permissions.tables().state.level() >= kUserMarkerKeys.cluster_version;
   const bool of_rollout = with_markers && command.staging() != command::v1::NOT_STAGING;

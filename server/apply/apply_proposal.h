@@ -1,6 +1,6 @@
 // Stores a write to a staged prefix as that prefix's waiting proposal, instead of executing it. A
-// staged rollout later tries the proposal on some mirrors and commits it (Rollout S3). This is part
-// of ApplyCommand and reports errors as it does.
+// staged rollout later tries the proposal on some mirrors (clients' local copies of the prefix) and
+// commits it (Rollout S3). This is part of ApplyCommand and reports errors as it does.
 #pragma once
 
 #include "absl/status/statusor.h"

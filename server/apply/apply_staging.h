@@ -1,7 +1,8 @@
-// Enforces the rules of staged prefixes on writes. A write to such a prefix is rejected, is stored
-// as a proposal for a staged rollout, or is a push: an emergency write that takes effect at once
-// (Rollout S1, S2 and S11). This is part of ApplyCommand, and applies only from the cluster version
-// of kStagedRollouts on.
+// Enforces the rules of staged prefixes on writes. Changes to a staged prefix are tried on some
+// clients before they are committed. A write to such a prefix is rejected, is stored as a proposal
+// for a staged rollout, or is a push: an emergency write that takes effect at once (Rollout S1, S2
+// and S11). This is part of ApplyCommand, and applies only from the cluster version of
+// kStagedRollouts on.
 #pragma once
 
 #include <string>

@@ -1,6 +1,7 @@
-// Protects keys under a staged prefix that some client mirrors as credentials. A change to such a
-// key may revoke access and must take effect at once, so it must be neither staged as a proposal
-// nor reverted (Rollout S12). These are pure functions.
+// Protects keys under a staged prefix that some client mirrors (keeps a local copy of) as
+// credentials. Changes to a staged prefix are normally tried on some clients first. A change to
+// such a key may revoke access and must take effect at once, so it must be neither staged as a
+// proposal nor reverted (Rollout S12). These are pure functions.
 #pragma once
 
 #include <cstddef>

@@ -1,5 +1,6 @@
 // Marker keys record acceptances and unfinished rollbacks (Changes M1). An acceptance is an
-// approval that lets changes pass the guards of mirrors. Markers are ordinary keys with JSON
+// approval that lets changes pass the guards of mirrors: the checks against mass deletions and
+// sudden growth that protect a client's local copy of a prefix. Markers are ordinary keys with JSON
 // values, so they are replicated, backed up, and readable by any client and without a quorum.
 //
 //   holdfast/accepted/PREFIX    an Acceptance of all changes so far under PREFIX

@@ -1,5 +1,6 @@
 // Helpers with which a member builds its own transactions, such as those that write the marker keys
-// for rollbacks and acceptances (marker_keys.h, Changes M1).
+// in which it records unfinished rollbacks and operators' approvals of changes, called acceptances
+// (marker_keys.h, Changes M1).
 //
 // All functions are thread-safe.
 #pragma once

@@ -1,6 +1,7 @@
 // The keys in which members store the state of staged rollouts (Rollout R1). A rule makes a prefix
-// staged, so that changes to it are tried on some mirrors before they are committed. From cluster
-// version 7 on, clients can read these keys but not write them.
+// staged, so that changes to it are tried on some mirrors (clients' local copies of the prefix)
+// before they are committed. From cluster version 7 on, clients can read these keys but not write
+// them.
 //
 //   holdfast/rules/PREFIX       a Rule, as JSON
 //   holdfast/rollouts/PREFIX    the Rollout in progress, or the last one

@@ -1,5 +1,6 @@
 // Decodes the records of staged rollouts (rules, rollouts and change sets), which are stored under
-// the keys in staging_keys.h. The functions are pure and thread-safe.
+// the keys in staging_keys.h. A rule makes a prefix staged, and a rollout tries a change set on
+// some clients before it commits it. The functions are pure and thread-safe.
 #pragma once
 
 #include <cstddef>

@@ -1,6 +1,11 @@
 // Plans the transaction that a rollback, an undo, an accept or an abandon has to write, from one
 // view of the store (Changes H4 to H7, K1). These functions write nothing and read no clock.
 //
+// A rollback restores a prefix to an earlier revision, and an undo reverts one revision. An accept
+// approves a prefix's data, so that it passes the guards (sanity checks) of the mirrors (clients'
+// local copies). An abandon discards an unfinished rollback. Approvals and unfinished rollbacks are
+// stored in marker keys.
+//
 // An error is either one for the caller of the RPC (api/holdfast/changes.proto) or a disk error.
 // Only one thread at a time may use a HistorySearch.
 #pragma once

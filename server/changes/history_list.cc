@@ -24,8 +24,8 @@ class NewestRevisions {
   size_t limit() const { return limit_; }
   // Events up to this revision no longer change the list.
   int64_t floor() const { return dropped_up_to_; }
-  // Drops this revision and all older ones. The caller knows that it has an event, and that there
-  // are `limit` newer revisions.
+  // Drops this revision and all older ones. REQUIRES: the revision has an event, and there are
+  // `limit` newer revisions.
   void DropUpTo(int64_t revision) {
     dropped_up_to_ = std::max(dropped_up_to_, revision);
     while (!revisions_.empty() && revisions_.begin()->first <= revision) {
@@ -155,8 +155,8 @@ void CollectFromKeys(HistorySearch* search, const KeyScope& scope, int64_t befor
   look_up_all();
 }
 
-// An accept, an abandon and a rule change no key under the prefix, so they are listed as changes to
-// their marker keys.
+// Accepting, abandoning a rollback and setting a rule write no key under the prefix, so they are
+// listed as changes to their marker keys.
 void CollectMarkers(HistorySearch* search, const KeyScope& scope, int64_t before,
                     NewestRevisions* newest) {
   const storage::MvccStore::View& view = search->view();

@@ -35,7 +35,8 @@ class ClusterClock {
   // Returns true once the clocks agree closely enough to compute a TTL, or once kPollTimeout has
   // passed since this member's first poll. Waiting any longer would not help.
   bool IsSettled() const;
-  // Calls `done` once: with OK as soon as IsSettled(), or with an error if the member stops.
+  // Calls `done` once: with OK as soon as IsSettled(), or with an error if the member stops or
+  // kWaitingMax calls are waiting already.
   using Done = absl::AnyInvocable<void(absl::Status) &&>;
   void WhenSettled(Done done);
 

@@ -54,8 +54,9 @@ class PartSweeper : public Component, public ApplyListener {
   bool UpdateActive();
   absl::Status ContinueScan();
   std::vector<protocol::Upload> TakeDueCandidates();
-  // Deletes the upload's parts if no key refers to them, and returns true if it must be examined
-  // again. Unless `is_over` is set, the upload may still be in progress.
+  // Deletes the upload's parts if no key refers to them, and clears their expiry if they would
+  // expire before their key. Returns true if the upload must be examined again. Unless `is_over` is
+  // set, the upload may still be in progress.
   absl::StatusOr<bool> Examine(const protocol::Upload& upload, bool is_over);
   // Schedules the upload to be examined. If it is already scheduled, `due` takes effect only with
   // `replaces`.

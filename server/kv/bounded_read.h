@@ -1,7 +1,7 @@
 // Helpers for a bounded read: a serializable read whose caller limits how old the data may be. Data
 // that is too old is not read, or is not returned if it became too old during the read. The member
 // then tries once to get a newer freshness proof from the leader, and otherwise rejects the read
-// (TooStale).
+// (TooStale). A freshness proof gives an upper bound on how stale this member's data is.
 //
 // All functions are thread-safe.
 #pragma once

@@ -1,7 +1,8 @@
-// Supplies acceptances to mirrors whose guards have rejected an update. An acceptance is an
-// operator's approval that lets changes pass the guards (Changes K1). A mirror gets the relevant
-// ones in the response to its status report. A whole fleet may ask every second, so the marker keys
-// that store the acceptances are read at most once per kReadEvery.
+// Supplies acceptances to mirrors whose guards have rejected an update. A mirror is a client's
+// local copy of a prefix, and its guards check for mass deletions and sudden growth. An acceptance
+// is an operator's approval that lets changes pass the guards (Changes K1). A mirror gets the
+// relevant ones in the response to its status report. A whole fleet may ask every second, so the
+// marker keys that store the acceptances are read at most once per kReadEvery.
 //
 // Thread-safe.
 #pragma once

@@ -23,8 +23,9 @@ inline constexpr size_t kRolesOfUserMax = 1'000;
 inline constexpr size_t kAuthNameBytesMax = 1024;
 // Applies to a permission's key and to its range end.
 inline constexpr size_t kPermissionKeyBytesMax = 4096;
-// The lowest age limit that a user or role can have. Even on a healthy follower, permissions are a
-// few heartbeats old.
+// The lowest age limit that a user or role can have. An age limit restricts how stale a member's
+// copy of the permissions may be when it is used. Even on a healthy follower, permissions are a few
+// heartbeats old.
 inline constexpr uint64_t kAgeLimitMsMin = 1000;
 
 struct MetaWrite {

@@ -50,9 +50,8 @@ class AuthTables {
   bool enabled() const { return state.enabled(); }
   // Returns true if there has never been a user or a role.
   bool never_modified() const { return state.revision() == 1; }
-  bool lacks_token_key() const {
-    return enabled() && state.token_key().empty();
-  }  // This is true after a restore, until a leader has generated a token signing key.
+  // Returns true after a restore, until a member has proposed a new token signing key.
+  bool lacks_token_key() const { return enabled() && state.token_key().empty(); }
   // Returns the password id that the user's tokens must carry. Taking the maximum lets `auth
   // end-tokens --all` invalidate all tokens without rewriting every user (Auth T8).
   uint64_t PasswordId(const UserRecord& user) const {

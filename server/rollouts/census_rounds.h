@@ -1,6 +1,7 @@
 // Collects a census from every member, and serves this member's census to the others. A member's
 // census summarizes what mirrors have reported to it about a staged rollout, or which prefixes its
-// clients mirror as credentials.
+// clients mirror as credentials. A staged rollout tries a change on some mirrors (clients' local
+// copies of a prefix) before it commits it.
 //
 // Thread-safe. The requests of other members are served on a thread pool.
 #pragma once
@@ -63,9 +64,8 @@ class CensusRounds {
   const RolloutCache* const cache_;
   const CheckIns* const check_ins_;
   const FindCredentialPrefixes find_credentials_;
-  ScanPool pool_{member_.runtime, 1,
-                 // Declared last, because its jobs use all the fields above.
-                 kWaitingRequestsMax};
+  // Declared last, because its jobs use all the fields above.
+  ScanPool pool_{member_.runtime, 1, kWaitingRequestsMax};
 };
 
 // Returns all credential prefixes that the censuses report.

@@ -87,8 +87,9 @@ bool FillFailureAfterCommit(const StagedPrefix& staged, const v1::Rollout& rollo
     SetState(CensusReport::CRASHED, rejection.why(), report);
     return true;
   }
-  // A guard's rejection does not count in two cases. It checks all changes since the data that the
-  // mirror serves, which may be older than the rollout. And an accepted change is about to pass it.
+  // A guard's rejection does not count if the change is accepted, because it is then about to pass
+  // the guard. Nor does it count if the mirror serves data from before the rollout, because the
+  // guard checks all changes since that data.
   const bool is_at_start = mirror.revision() < rollout.id();
   if (rejection.kind() == Rejection::GUARD && (rollout.accept() || is_at_start)) return false;
   report->set_rejects_at_start(is_at_start);

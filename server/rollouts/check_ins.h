@@ -1,7 +1,8 @@
-// Handles the check-ins of mirrors during a staged rollout (Rollout S5). In a check-in, a mirror
-// reports its state to this member, and the response offers the proposed change if the mirror was
-// chosen to try it. The reports are kept in memory until the rollout ends, and the leader collects
-// them as a census.
+// Handles the check-ins of mirrors during a staged rollout (Rollout S5). A staged rollout tries a
+// change on some mirrors (clients' local copies of a prefix) before it commits it. In a check-in, a
+// mirror reports its state to this member, and the response offers the proposed change if the
+// mirror was chosen to try it. The reports are kept in memory until the rollout ends, and the
+// leader collects them as a census.
 //
 // Thread-safe.
 #pragma once
@@ -81,12 +82,11 @@ class CheckIns {
              v1::CheckInResponse* response);
 
   mutable std::mutex mutex_;
-  std::map<int64_t, RolloutReports>
-      rollouts_;  // This and the next two fields are guarded by mutex_.
+  // The next three fields are guarded by mutex_.
+  std::map<int64_t, RolloutReports> rollouts_;
   size_t entries_ = 0;
-  absl::Duration rate_limit_until_ =
-      // The time at which the rate limit has caught up with the bytes sent so far.
-      -absl::InfiniteDuration();
+  // The time at which the rate limit has caught up with the bytes sent so far.
+  absl::Duration rate_limit_until_ = -absl::InfiniteDuration();
 };
 
 }  // namespace holdfast::server

@@ -59,8 +59,8 @@ PostCommitLosses CountPostCommitLosses(const v1::Rollout& rollout, const FleetSt
   std::set<uint64_t> crashes;
   for (const auto& [kind, mirrors] : fleet.kinds()) {
     if (std::ranges::none_of(mirrors, is_witness)) continue;
-    // If all witnesses of this kind are overdue, a young process is probably the replacement for
-    // one of them and not a short job.
+    // If all mirrors of this kind that count as evidence are overdue, a young process is probably
+    // the replacement for one of them and not a short job.
     const bool has_lost_all = std::ranges::all_of(mirrors, [&](const FleetStatus::Mirror* mirror) {
       return !is_witness(mirror) || fleet.IsOverdue(*mirror);
     });

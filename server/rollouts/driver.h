@@ -1,6 +1,7 @@
 // Drives all staged rollouts while this member is the leader. In each round it collects the reports
 // of the mirrors, lets the controller (controller.h) decide, and writes the decision through the
-// Raft log.
+// Raft log. A staged rollout tries a change on some mirrors (clients' local copies of a prefix)
+// before it commits it.
 //
 // The rounds run on a timer.
 #pragma once

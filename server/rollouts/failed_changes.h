@@ -1,6 +1,7 @@
 // Remembers the changes that have failed under a staged prefix, so that they are not tried again
-// (Rollout S13). Their digests are kept in the prefix's rollout record, and carried over from one
-// rollout to the next. These are pure functions.
+// (Rollout S13). Changes to a staged prefix are tried on some clients before they are committed.
+// Their digests are kept in the prefix's rollout record, and carried over from one rollout to the
+// next. These are pure functions.
 #pragma once
 
 #include <cstddef>

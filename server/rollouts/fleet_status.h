@@ -1,6 +1,7 @@
 // The state of all mirrors of one staged rollout, as the leader sees it in one round: which are
 // alive, overdue or lost, and which have objected to the change. The controller (controller.h)
-// bases its decisions on this, both before and after the commit. This code is pure.
+// bases its decisions on this, both before and after the commit. A mirror is a client's local copy
+// of the keys under a prefix. This code is pure.
 #pragma once
 
 #include <cstdint>
@@ -50,8 +51,8 @@ class FleetStatus {
   // counted.
   bool IsLost(const Mirror& mirror) const;
 
-  // Returns all mirrors except the canaries, grouped by kind. Mirrors of one kind belong to the
-  // same program and have the same prefix.
+  // Returns all mirrors, grouped by kind, except the canaries, which only run a check on the
+  // change. Mirrors of one kind belong to the same program and have the same prefix.
   const std::map<uint32_t, Group>& kinds() const { return kinds_; }
   // Returns the mirrors that have rejected the change, or have marked it bad.
   const Group& objectors() const { return objectors_; }

@@ -1,5 +1,5 @@
-// Finds the earlier rollouts of a staged prefix in the store's history of its rollout records.
-// Thread-safe.
+// Finds the earlier rollouts of a staged prefix in the store's history of its rollout records. A
+// rollout tries a change on some clients before it commits it. Thread-safe.
 #pragma once
 
 #include <cstddef>

@@ -1,6 +1,7 @@
 // Builds the transactions that set the rules of staged prefixes and advance their rollouts (Rollout
-// S3, S8). This code writes nothing and reads no clock. Each transaction compares the records that
-// it was planned from, so if two members plan the same step, only one succeeds.
+// S3, S8). A staged rollout tries a change on some mirrors (clients' local copies of a prefix)
+// before it commits it. This code writes nothing and reads no clock. Each transaction compares the
+// records that it was planned from, so if two members plan the same step, only one succeeds.
 //
 // An error is either one for the caller of the RPC or a disk error. Thread-safe.
 #pragma once
@@ -49,8 +50,8 @@ class RolloutPlanner {
   // Discards the waiting proposal. REQUIRES: a proposal is waiting.
   RolloutPlan DropWaiting(std::string_view why) const;
 
-  // Clears the record of earlier failures, so that `retried` can be tried again. REQUIRES: the
-  // prefix has a rollout record.
+  // Forgets the earlier failures that overlap `retried`, or all if none does, so that it can be
+  // tried again. REQUIRES: the prefix has a rollout record.
   RolloutPlan ForgetFailures(const ChangeSet& retried) const;
 
   // This and all following methods require that a rollout is in progress.

@@ -1,6 +1,6 @@
 // An in-memory cache of this member's staging rules and rollouts, for code that must not wait for
 // the disk. A rule makes a prefix staged, and a rollout tries a change to that prefix on some
-// mirrors before it commits it.
+// mirrors (clients' local copies of it) before it commits it.
 //
 // Thread-safe. A timer keeps the cache in sync with the store.
 #pragma once

@@ -1,5 +1,6 @@
 // Proposes the transactions for staging rules and rollouts through the Raft log, and waits for
-// their results.
+// their results. A rule makes a prefix staged, and a rollout tries a change to that prefix on some
+// clients before it commits it.
 //
 // Thread-safe. The methods block, so they must not be called on the threads of the client port or
 // the request pipeline.

@@ -1,6 +1,6 @@
-// The server component for staged rollouts, which try a change on some mirrors before they commit
-// it for all readers (docs/internals/rollouts.md). It owns the RPC service, and the driver that
-// advances the rollouts on the leader.
+// The server component for staged rollouts, which try a change on some mirrors (clients' local
+// copies of a prefix) before they commit it for all readers (docs/internals/rollouts.md). It owns
+// the RPC service, and the driver that advances the rollouts on the leader.
 #pragma once
 
 #include <string>

@@ -1,6 +1,7 @@
 // Implements holdfast.v1.Rollouts (api/holdfast/rollouts.proto, docs/internals/rollouts.md). Its
 // calls set the rules of staged prefixes, propose changes, steer and inspect rollouts, and receive
-// the check-ins of mirrors.
+// the check-ins (status reports) of mirrors. A staged rollout tries a change on some mirrors
+// (clients' local copies of a prefix) before it commits it.
 //
 // Check-ins run on the client port's threads. The other calls wait for the Raft log, and run in
 // three separate pools, so that neither proposals nor status requests can delay a halt.
@@ -87,7 +88,8 @@ class RolloutsService : public RpcService {
   absl::Status TryToSteer(CallContext& context, v1::SteerRequest* order,
                           std::optional<int32_t>* step, v1::SteerResponse* response);
   // Moves the waiting proposal forward: ends the watch time of the previous rollout if there is
-  // one, and otherwise starts the proposal.
+  // one, and otherwise starts the proposal. Returns FailedPrecondition if the previous rollout is
+  // still on trial.
   absl::Status Advance(CallContext& context, const StagedPrefix& staged, bool is_push,
                        etcdserverpb::ResponseHeader* header) const;
 

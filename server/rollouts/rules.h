@@ -1,5 +1,6 @@
 // Parses and validates the rule of a staged prefix: the prefix, the steps in which a change reaches
-// more and more mirrors, and the times (Rollout S1, S4, S12). These are pure functions.
+// more and more mirrors (clients' local copies of the prefix), and the times (Rollout S1, S4, S12).
+// These are pure functions.
 #pragma once
 
 #include <cstddef>

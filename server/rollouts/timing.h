@@ -1,5 +1,6 @@
 // The timing constants of staged rollouts, which mirrors, members and the rollout controller all
-// rely on.
+// rely on. A staged rollout tries a change on some mirrors (clients' local copies of a prefix)
+// before it commits it.
 #pragma once
 
 #include "absl/time/time.h"

@@ -22,8 +22,8 @@ using Mirror = FleetStatus::Mirror;
 using Group = FleetStatus::Group;
 using Action = RolloutDecision::Action;
 
-// The most kinds of mirror that are on trial at once, until more than this many have passed. This
-// matters if every process has a name of its own.
+// The most kinds of mirror that are on trial at once. Once more kinds than this have passed, their
+// number is the limit. This matters if every process has a name of its own.
 constexpr int64_t kKindsAtOnce = 8;
 
 // Returns a pseudo-random rank that differs for each rollout, so that the same processes are not

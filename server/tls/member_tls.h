@@ -84,8 +84,8 @@ class MemberTls {
   std::vector<const Side*> active_sides_;  // The sides that have a context.
   std::atomic<bool> reload_failing_ = false;
   std::mutex refresh_mutex_;
-  std::map<std::string, absl::Time>
-      logged_at_;                       // The current problems, and when each was last logged.
+  // The current problems, and when each was last logged.
+  std::map<std::string, absl::Time> logged_at_;
   std::optional<base::Ticker> ticker_;  // Declared last, because it uses the members above.
 };
 

@@ -1,7 +1,7 @@
-// Summarizes the mirror clients of a whole cluster for the overview in the web UI. Each member
-// encodes the latest reports of its own clients as a census that fits into one response to another
-// member. The member that serves the overview merges the censuses, and groups the mirrors that
-// report the same state.
+// Summarizes the mirror clients of a whole cluster for the overview in the web UI. A mirror is a
+// client's local copy of the keys under a prefix. Each member encodes the latest reports of its own
+// clients as a census that fits into one response to another member. The member that serves the
+// overview merges the censuses, and groups the mirrors that report the same state.
 //
 // Strings are copied unchanged, so their source must limit their length and validate them. These
 // functions keep no state, and are thread-safe.
