@@ -3,8 +3,10 @@
 
 import argparse
 import concurrent.futures
+import fnmatch
 import os
 import pathlib
+import re
 import shutil
 import sys
 import time
@@ -34,9 +36,36 @@ def arguments():
     return options
 
 
+def test_names():
+    """Returns Suite.Case for every GoogleTest case in the sources."""
+    declaration = re.compile(r"^(?:TYPED_)?TEST(?:_[FP])?\(\s*(\w+),\s*(\w+)\)", re.MULTILINE)
+    return [
+        ".".join(name)
+        for source in (SOURCE_DIR / "tests").rglob("*.cc")
+        for name in declaration.findall(source.read_text())
+    ]
+
+
+def without_parameters(pattern):
+    """Removes the prefix and suffix of a parameterized test, as in Prefix/Suite.Case/0."""
+    return next((part for part in pattern.split("/") if "." in part), pattern)
+
+
+def check_filters(mutants):
+    """Returns an error for each filter that selects no test, for example after a rename."""
+    names = test_names()
+    return [
+        f"mutant {mutant.name} ({mutant.source}): no test matches {pattern}"
+        for mutant in mutants
+        for check in mutant.by_hand
+        for pattern in check.test_filter.partition("-")[0].split(":")
+        if pattern and not fnmatch.filter(names, without_parameters(pattern))
+    ]
+
+
 def check_lists(mutants):
     """All errors at once: after a change of the code several mutants may need a new text."""
-    errors = []
+    errors = check_filters(mutants)
     for mutant in mutants:
         for check in mutant.simulations:
             if check.program not in mutant_run.SIMULATIONS:
