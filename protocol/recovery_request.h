@@ -24,7 +24,7 @@ inline constexpr int64_t kRecoveryLifeSeconds = int64_t{24} * 3600;
 // A response consists of one of these words, ": " and a human-readable line.
 inline constexpr std::string_view kRecoveryDone = "recovered";
 inline constexpr std::string_view kRecoveryCounted = "counted";  // More votes are needed.
-inline constexpr std::string_view kRecoveryRefused = "refused";
+inline constexpr std::string_view kRecoveryRejected = "refused";
 inline constexpr std::string_view kRecoveryUnknown = "unknown";  // The vote may have been counted.
 
 struct RecoveryRequest {

@@ -104,7 +104,7 @@ struct NodeOptions {
   uint64_t snapshot_count = 100000;
   uint64_t snapshot_log_bytes = uint64_t{256} << 20;
   uint64_t catch_up_entries = 5000;
-  // How much the log may grow for a member that is catching up (log_hold.h).
+  // How much the log may grow for a member that is catching up (log_retention.h).
   uint64_t catch_up_bytes = uint64_t{1} << 30;
   // How long proposals wait for a leader before they fail as kNoLeader; in election timeouts.
   double leaderless_grace = 2.0;

@@ -39,7 +39,7 @@ inline bool IsFromWorkerd(const server::HttpRequest& request) {
 // Returns an explanatory error for a request from a workerd binding that lacks kNamespaceHeader,
 // and nullopt for any other request. workerd marks such requests with CF-KV-FLPROD-405. They would
 // otherwise get an error that tells the Worker nothing.
-inline std::optional<server::HttpResponse> RefuseWithoutNamespace(
+inline std::optional<server::HttpResponse> RejectWithoutNamespace(
     const server::HttpRequest& request) {
   if (request.Header("CF-KV-FLPROD-405").empty() || KvProtocolOf(request).has_value()) {
     return std::nullopt;

@@ -165,7 +165,7 @@ class Listener::Servers {
 
   std::optional<HttpResponse> RejectionFor(const HttpRequest& request) const {
     if (!allowed_) return server::ErrorResponse(server::ToGrpc(server::ErrPermissionDenied()));
-    if (auto refusal = workers_kv::RefuseWithoutNamespace(request)) return refusal;
+    if (auto refusal = workers_kv::RejectWithoutNamespace(request)) return refusal;
     if (!IsFromWebPage(request, options_.config)) return std::nullopt;
     return server::PlainError(kForbidden,
                               "holdfast: the agent rejects requests from web pages: send no Origin "

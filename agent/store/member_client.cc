@@ -131,7 +131,7 @@ void MemberClient::AwaitConnected(std::unique_ptr<Search> search, Connection con
     return TryNext(std::move(search));
   }
   if (search->identity == Identity::kAgent && dispatcher_.logins() != nullptr) {
-    connection.pass = dispatcher_.logins()->current_token();
+    connection.agent_token = dispatcher_.logins()->current_token();
   }
   std::move(search->done)(std::move(connection));
 }
@@ -155,7 +155,7 @@ void MemberClient::PrepareContext(const Envelope& envelope, const Connection& co
   }
   if (!seen.empty()) context->AddMetadata(protocol::kStoreKey, seen);
   if (envelope.identity == Identity::kAgent)
-    return internal::AddToken(connection.pass.token, *context);
+    return internal::AddToken(connection.agent_token.token, *context);
   if (!envelope.token.empty()) {
     const bool legal = MayForward("token", envelope.token);
     return context->AddMetadata("token", legal ? envelope.token : kPlaceholderToken);
@@ -220,7 +220,7 @@ Reply MemberClient::ProcessResult(const Envelope& envelope, const Connection& co
 void MemberClient::LogInAgain(const Connection& connection,
                               absl::AnyInvocable<void(bool) &&> done) {
   if (dispatcher_.logins() == nullptr) return std::move(done)(false);
-  dispatcher_.logins()->Renew(connection.pass.number, connection.endpoint,
+  dispatcher_.logins()->Renew(connection.agent_token.number, connection.endpoint,
                               [done = std::move(done)](const absl::Status& status) mutable {
                                 std::move(done)(status.ok());
                               });

@@ -54,7 +54,7 @@ class MemberClient {
   struct Connection {
     size_t endpoint = 0;
     std::shared_ptr<grpc::Channel> channel;
-    internal::Logins::IssuedToken pass;  // The agent's login. Set only with Identity::kAgent.
+    internal::Logins::IssuedToken agent_token;  // Set only with Identity::kAgent.
   };
   // Receives a connection, or the reason why there is none. In that case nothing has been sent.
   using OnConnection = absl::AnyInvocable<void(absl::StatusOr<Connection>) &&>;

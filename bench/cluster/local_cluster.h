@@ -50,7 +50,7 @@ struct LocalClusterOptions {
   std::string log_level = "warn";
   bool proxied_peers = false;
   // The client ports speak TLS and ask for a certificate of a CA that is made for this cluster.
-  // Endpoints begin with "https://" then; dial.h connects to them, and has a client's files.
+  // Endpoints begin with "https://" then; connect.h connects to them, and has a client's files.
   bool tls = false;
   // The members speak TLS to each other, and both ends show a certificate of another such CA.
   bool peer_tls = false;

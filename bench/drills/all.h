@@ -23,7 +23,7 @@ absl::Status DiskDamage(DrillRun& run);
 absl::Status Fork(DrillRun& run);
 absl::Status LoginsWithoutQuorum(DrillRun& run);
 absl::Status LoginsAfterRestart(DrillRun& run);
-absl::Status RightsTooOld(DrillRun& run);
+absl::Status PermissionsTooOld(DrillRun& run);
 absl::Status DenyUsers(DrillRun& run);
 absl::Status ClocksApart(DrillRun& run);
 absl::Status CanSetClocks();

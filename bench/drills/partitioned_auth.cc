@@ -218,7 +218,7 @@ class PartitionedAuthDrill {
 
 }  // namespace
 
-absl::Status RightsTooOld(DrillRun& run) {
+absl::Status PermissionsTooOld(DrillRun& run) {
   // A shorter limit is not allowed, because on a busy machine a follower's permissions would be too
   // old even before the partition.
   const absl::Duration limit = std::max(DrillLengthOr(run, kDrillAgeLimit), kDrillAgeLimit);

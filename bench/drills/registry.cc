@@ -54,7 +54,7 @@ const std::vector<DrillEntry>& AllDrills() {
        LoginsWithoutQuorum},
       {17, "logins-restart", "the last member restarts alone: old tokens and new logins",
        LoginsAfterRestart},
-      {18, "rights-too-old", "a user is deleted while a member is partitioned", RightsTooOld},
+      {18, "rights-too-old", "a user is deleted while a member is partitioned", PermissionsTooOld},
       {19, "deny-users", "a user is denied on a partitioned member", DenyUsers},
       {20, "clocks-apart", "the members' wall clocks are hours apart, and jump", ClocksApart,
        CanSetClocks},

@@ -213,7 +213,7 @@ absl::StatusOr<BenchReport> ChangesBench(const Options& options,
     turns[0].notes.emplace_back(
         "the part 'notes' was skipped: give the holdfastd to compare with in --before");
   } else if (chosen("notes") && status.ok()) {
-    status = MeasureNotes(options, cancelled, turns, goals);
+    status = MeasureMetadata(options, cancelled, turns, goals);
   }
   if (absl::IsCancelled(status)) return status;
   if (!status.ok()) turns[0].wrong.emplace_back(base::Message(status));

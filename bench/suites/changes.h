@@ -24,7 +24,7 @@ absl::Status MeasureApply(const Options& options, const std::atomic<bool>& cance
 
 // The part "notes", which measures revision metadata. It fills one element of `turns` for each pair
 // of clusters with and without that metadata, and adds its goals.
-absl::Status MeasureNotes(const Options& options, const std::atomic<bool>& cancelled,
-                          std::vector<Turn>& turns, std::vector<SuiteGoal>& goals);
+absl::Status MeasureMetadata(const Options& options, const std::atomic<bool>& cancelled,
+                             std::vector<Turn>& turns, std::vector<SuiteGoal>& goals);
 
 }  // namespace holdfast::bench

@@ -17,8 +17,8 @@
 namespace holdfast::bench {
 namespace {
 
-constexpr double kNotesCostGoal = 1.02;
-constexpr int kNotesWarmUpSlices = 2;
+constexpr double kMetadataCostGoal = 1.02;
+constexpr int kMetadataWarmUpSlices = 2;
 
 struct MetadataCostLoad {
   const char* title;
@@ -77,14 +77,14 @@ absl::StatusOr<std::vector<Metric>> AlternateSlices(const MetadataCostLoad& load
                                                     MetadataCostCluster& with,
                                                     MetadataCostCluster& without) {
   std::vector<std::vector<Metric>> rounds;
-  for (uint32_t round = 0; round < kNotesWarmUpSlices + slices; ++round) {
+  for (uint32_t round = 0; round < kMetadataWarmUpSlices + slices; ++round) {
     std::array<double, 2> us = {};
     for (const uint32_t side : {round % 2, 1 - round % 2}) {
       const auto one = (side == 0 ? with : without).Slice(load);
       if (!one.ok()) return one.status();
       us[side] = *one;
     }
-    if (round < kNotesWarmUpSlices) continue;
+    if (round < kMetadataWarmUpSlices) continue;
     rounds.push_back({{"with_to_without", "x", us[0] / us[1]},
                       {"server_cpu_with", "us/op", us[0]},
                       {"server_cpu_without", "us/op", us[1]}});
@@ -96,14 +96,14 @@ absl::StatusOr<std::vector<Metric>> AlternateSlices(const MetadataCostLoad& load
 
 }  // namespace
 
-absl::Status MeasureNotes(const Options& options, const std::atomic<bool>& cancelled,
-                          std::vector<Turn>& turns, std::vector<SuiteGoal>& goals) {
+absl::Status MeasureMetadata(const Options& options, const std::atomic<bool>& cancelled,
+                             std::vector<Turn>& turns, std::vector<SuiteGoal>& goals) {
   const uint32_t pairs = options.changes.pairs;
   turns.resize(std::max<size_t>(turns.size(), pairs));
   for (const MetadataCostLoad& load : kMetadataCostLoads) {
     goals.push_back({.table = load.title,
                      .metric = "with_to_without",
-                     .bound = kNotesCostGoal,
+                     .bound = kMetadataCostGoal,
                      .at_least = false,
                      .turns = pairs});
   }

@@ -2,7 +2,7 @@
 //
 //   attempt ──► [Load each prefix, by class] ──► [one watch stream, a watch per prefix] ──► marks
 //      ▲                                                                              │
-//      └────────── whose turn it is (endpoint_turns.h) ◄── broken, silent, behind, too old
+//      └────────── whose turn it is (reconnect_schedule.h) ◄── broken, silent, behind, too old
 //
 // One endpoint at a time, whichever answers; a member that is cut off serves as well as any until
 // another one is fresher. Everything here runs on the scheduler's thread. While nothing can be
@@ -152,7 +152,7 @@ class MirrorSet : public UplinkSink, public std::enable_shared_from_this<MirrorS
     // Events that came while the watch was unconfirmed.
     std::vector<etcdserverpb::WatchResponse> unproven;
     size_t unproven_bytes = 0;
-    // For MirrorTap::OnOpening, the watch begins one revision earlier.
+    // For MirrorTap::OnInitialEvents, the watch begins one revision earlier.
     bool wants_opening = true;
     uint64_t opening_at = 0;  // 0: this watch does not, or has brought all of it
     uint64_t opening_refused_at = 0;

@@ -49,7 +49,7 @@ void RootRecovery::ProcessRequest() {
   const absl::StatusOr<auth::v1::Change> vote = PrepareVote(file);
   const std::string result =
       vote.ok() ? CastVote(*vote)
-                : FormatRecoveryResult(protocol::kRecoveryRefused, base::Message(vote.status()));
+                : FormatRecoveryResult(protocol::kRecoveryRejected, base::Message(vote.status()));
   LOG_WARN("a request to recover root's password: {}", result);
   const size_t colon = result.find(": ");
   host_.Audit("recovery-vote",
@@ -106,7 +106,7 @@ std::string RootRecovery::CastVote(const auth::v1::Change& vote) {
   // The dry run ensures that a rejected request does not raise the cluster version (Auth G3).
   absl::Status status = ChangeAuth(vote, 0, &dry_run).status();
   if (status.ok()) status = blocking_calls_.Require(kRootRecovery);
-  if (!status.ok()) return FormatRecoveryResult(protocol::kRecoveryRefused, base::Message(status));
+  if (!status.ok()) return FormatRecoveryResult(protocol::kRecoveryRejected, base::Message(status));
 
   status = blocking_calls_.Propose(vote);
   const std::shared_ptr<const AuthTables> tables = host_.machine->auth();
@@ -115,7 +115,7 @@ std::string RootRecovery::CastVote(const auth::v1::Change& vote) {
                                 "root has the new password, and its earlier logins have ended");
   }
   if (absl::IsFailedPrecondition(status))
-    return FormatRecoveryResult(protocol::kRecoveryRefused, base::Message(status));
+    return FormatRecoveryResult(protocol::kRecoveryRejected, base::Message(status));
   if (!status.ok()) {
     return FormatRecoveryResult(
         protocol::kRecoveryUnknown,

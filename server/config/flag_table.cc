@@ -168,22 +168,22 @@ absl::Status SetCluster(std::string_view text, std::vector<ClusterMember>* out) 
 // One allowed value of a flag with a fixed set of values, and what it means.
 template <class T>
 using FlagChoice = std::pair<std::string_view, T>;
-constexpr Word<bool> kBooleanChoices[] = {{"true", true}, {"false", false}};
-constexpr Word<bool> kMetricsLevels[] = {{"basic", false}, {"extensive", true}};
-constexpr Word<ClusterState> kClusterStates[] = {{"new", ClusterState::kNew},
-                                                 {"existing", ClusterState::kExisting}};
-constexpr Word<CompactionPolicy::Mode> kCompactionModes[] = {
+constexpr FlagChoice<bool> kBooleanChoices[] = {{"true", true}, {"false", false}};
+constexpr FlagChoice<bool> kMetricsLevels[] = {{"basic", false}, {"extensive", true}};
+constexpr FlagChoice<ClusterState> kClusterStates[] = {{"new", ClusterState::kNew},
+                                                       {"existing", ClusterState::kExisting}};
+constexpr FlagChoice<CompactionPolicy::Mode> kCompactionModes[] = {
     {"periodic", CompactionPolicy::Mode::kPeriodic},
     {"revision", CompactionPolicy::Mode::kRevision}};
-constexpr Word<std::string_view> kLogLevels[] = {
+constexpr FlagChoice<std::string_view> kLogLevels[] = {
     {"debug", "debug"}, {"info", "info"}, {"warn", "warn"}, {"error", "error"}};
-constexpr Word<RepairMode> kRepairModes[] = {{"auto", RepairMode::kAuto},
-                                             {"manual", RepairMode::kManual}};
-constexpr Word<bool> kSchedulingModes[] = {{"auto", true}, {"normal", false}};
-constexpr Word<bool> kStoreFormats[] = {{"2", false}, {"3", true}};
-constexpr Word<bool> kClientTransports[] = {{"wire", false}, {"grpc", true}};
-constexpr Word<TlsVersion> kTlsVersions[] = {{"TLS1.2", TlsVersion::kTls12},
-                                             {"TLS1.3", TlsVersion::kTls13}};
+constexpr FlagChoice<RepairMode> kRepairModes[] = {{"auto", RepairMode::kAuto},
+                                                   {"manual", RepairMode::kManual}};
+constexpr FlagChoice<bool> kSchedulingModes[] = {{"auto", true}, {"normal", false}};
+constexpr FlagChoice<bool> kStoreFormats[] = {{"2", false}, {"3", true}};
+constexpr FlagChoice<bool> kClientTransports[] = {{"wire", false}, {"grpc", true}};
+constexpr FlagChoice<TlsVersion> kTlsVersions[] = {{"TLS1.2", TlsVersion::kTls12},
+                                                   {"TLS1.3", TlsVersion::kTls13}};
 
 template <const auto& kChoices>
 std::vector<std::string_view> NamesOf() {
@@ -194,7 +194,7 @@ std::vector<std::string_view> NamesOf() {
 
 // Matches `text` against two or more choices, ignoring case.
 template <class T, size_t kCount, class Out>
-absl::Status SetChoice(std::string_view text, const Word<T> (&choices)[kCount], Out* out) {
+absl::Status SetChoice(std::string_view text, const FlagChoice<T> (&choices)[kCount], Out* out) {
   std::string known;
   for (const auto& [word, value] : choices) {
     if (absl::EqualsIgnoreCase(base::ToAbsl(text), base::ToAbsl(word))) {

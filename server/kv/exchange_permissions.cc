@@ -38,7 +38,7 @@ void ExchangeStream::Judge(const BatchPtr& batch, const Slots& slots,
     Slots& kind = write ? writes : WantsSerializable(request) ? serializable : linearizable;
     // A linearizable read is authorized when it is executed, which is after a ReadIndex anyway.
     const bool later =
-        &kind == &linearizable && !permissions.has_age_limit() && witness_ == nullptr;
+        &kind == &linearizable && !permissions.has_age_limit() && audit_hook_ == nullptr;
     absl::Status verdict =
         later ? permissions.CheckUser() : CheckKeyPermissions(permissions, request);
     if (!verdict.ok() && !caught_up.has_value()) {
@@ -46,7 +46,8 @@ void ExchangeStream::Judge(const BatchPtr& batch, const Slots& slots,
       continue;
     }
     if (caught_up.has_value()) verdict = Admission::Settled(std::move(verdict), *caught_up);
-    if (!verdict.ok() && witness_ != nullptr) witness_->OnRefused(RequestIn(request), verdict);
+    if (!verdict.ok() && audit_hook_ != nullptr)
+      audit_hook_->OnRefused(RequestIn(request), verdict);
     // A denied write in a write session is still proposed, because an earlier attempt may have
     // taken effect and only the state machine knows that (Auth P7).
     const bool lookup_only = write && request.has_session() && absl::IsPermissionDenied(verdict);

@@ -134,7 +134,7 @@ class ExchangeStream : public BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>,
         caller_(context.caller()),
         peer_(context.peer()),
         note_(RevisionMetadataOf(context)),
-        witness_(context.audit_hook()) {}
+        audit_hook_(context.audit_hook()) {}
 
   void OnBatch(grpc::ByteBuffer bytes);
   void Begin(const BatchPtr& batch);
@@ -217,9 +217,9 @@ class ExchangeStream : public BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer>,
   const Caller caller_;
   const std::string peer_;
   const command::v1::Note note_;
-  const std::shared_ptr<AuditHook> witness_;  // may be null
-  std::shared_ptr<ExchangeStream> self_;      // until OnDone
-  grpc::ByteBuffer incoming_;                 // of the read that is out
+  const std::shared_ptr<AuditHook> audit_hook_;  // may be null
+  std::shared_ptr<ExchangeStream> self_;         // until OnDone
+  grpc::ByteBuffer incoming_;                    // of the read that is out
 
   absl::Mutex mutex_;
   std::vector<BatchPtr> timed_ ABSL_GUARDED_BY(mutex_);  // batches with a timeout in them

@@ -146,7 +146,7 @@ void ExchangeStream::ProposeNow(const BatchPtr& batch, const Slots& asked, const
   }
   if (commands.empty()) return;
   // The audit hook has already recorded the denial of a caller that was denied on arrival.
-  AuditHook* const audit_hook = caller == caller_ ? witness_.get() : nullptr;
+  AuditHook* const audit_hook = caller == caller_ ? audit_hook_.get() : nullptr;
   host_->pipeline->ProposeBatch(
       commands, [self = shared_from_this(), batch, slots, audit_hook,
                  turn = std::move(turn)](absl::Span<RequestPipeline::SlotResult> results) mutable {

@@ -49,7 +49,7 @@ PostCommitLosses CountPostCommitLosses(const v1::Rollout& rollout, const FleetSt
     return !mirror->report.opts_out() && !mirror->report.was_broken() &&
            mirror->last_seen_at >= committed_at - kAliveWithin;
   };
-  const auto is_witness = [&](const FleetStatus::Mirror* mirror) {
+  const auto counts_as_evidence = [&](const FleetStatus::Mirror* mirror) {
     const CensusReport& report = mirror->report;
     return was_healthy(mirror) &&
            (!report.is_new() || chosen.contains(report.id()) || fleet.IsLongRunning(*mirror));
@@ -58,11 +58,11 @@ PostCommitLosses CountPostCommitLosses(const v1::Rollout& rollout, const FleetSt
   FleetStatus::Group overdue;
   std::set<uint64_t> crashes;
   for (const auto& [kind, mirrors] : fleet.kinds()) {
-    if (std::ranges::none_of(mirrors, is_witness)) continue;
+    if (std::ranges::none_of(mirrors, counts_as_evidence)) continue;
     // If all mirrors of this kind that count as evidence are overdue, a young process is probably
     // the replacement for one of them and not a short job.
     const bool has_lost_all = std::ranges::all_of(mirrors, [&](const FleetStatus::Mirror* mirror) {
-      return !is_witness(mirror) || fleet.IsOverdue(*mirror);
+      return !counts_as_evidence(mirror) || fleet.IsOverdue(*mirror);
     });
     for (const FleetStatus::Mirror* const mirror : mirrors) {
       const CensusReport& report = mirror->report;
@@ -73,7 +73,8 @@ PostCommitLosses CountPostCommitLosses(const v1::Rollout& rollout, const FleetSt
           crashes.insert(report.crash() != 0 ? report.crash() : report.id()).second) {
         all.crashed.push_back(mirror);
       }
-      if (!fleet.IsOverdue(*mirror) || !(has_lost_all ? was_healthy(mirror) : is_witness(mirror)))
+      if (!fleet.IsOverdue(*mirror) ||
+          !(has_lost_all ? was_healthy(mirror) : counts_as_evidence(mirror)))
         continue;
       overdue.push_back(mirror);
       if (fleet.IsLost(*mirror)) all.lost.push_back(mirror);

@@ -88,7 +88,7 @@ bool BrowserRules::IsKnownHost(std::string_view authority) const {
 std::optional<HttpResponse> BrowserRules::CheckRequest(
     const HttpRequest& request,
     std::vector<std::pair<std::string, std::string>>* response_headers) const {
-  if (auto refusal = workers_kv::RefuseWithoutNamespace(request)) return refusal;
+  if (auto refusal = workers_kv::RejectWithoutNamespace(request)) return refusal;
   // A browser sends Origin with every POST. A GET reaches the keys only through Workers KV.
   const bool is_workers_kv = workers_kv::KvProtocolOf(request).has_value();
   const std::string origin = AsciiLowered(request.Header("Origin"));

@@ -82,7 +82,7 @@ class Reactor : public BidiReactor<ByteBuffer, ByteBuffer>,
                 public std::enable_shared_from_this<Reactor> {
  public:
   Reactor(CallContext* context, const Admission* admission, Open* open)
-      : context_(context), witness_(context->audit_hook()), admission_(admission), open_(open) {}
+      : context_(context), audit_hook_(context->audit_hook()), admission_(admission), open_(open) {}
 
   // In the method's handler.
   void Begin(WatchHub* hub);
@@ -110,8 +110,8 @@ class Reactor : public BidiReactor<ByteBuffer, ByteBuffer>,
   void ReadOn() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void FinishIfIdle() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
-  CallContext* const context_;                // lives until OnDone
-  const std::shared_ptr<AuditHook> witness_;  // may be null
+  CallContext* const context_;                   // lives until OnDone
+  const std::shared_ptr<AuditHook> audit_hook_;  // may be null
   const Admission* const admission_;
   Open* const open_;
   std::shared_ptr<WatchStream> stream_;  // set in Begin, under mutex_; null: not begun
@@ -177,8 +177,8 @@ void Reactor::OnReadDone(bool ok) {
   admission_->CatchUp([this, self = shared_from_this(), request](const absl::Status& caught_up) {
     const absl::Status verdict =
         Admission::Settled(stream_->MayWatch(request.create_request()), caught_up);
-    if (!verdict.ok() && witness_ != nullptr)
-      witness_->OnRefused(request.create_request(), verdict);
+    if (!verdict.ok() && audit_hook_ != nullptr)
+      audit_hook_->OnRefused(request.create_request(), verdict);
     absl::IsUnavailable(verdict) ? End(verdict) : TakeAndReadOn(request);
   });
 }

@@ -44,7 +44,7 @@ int Main(int argc, char** argv) {
   bool list = false;
   CLI::App app(
       "The same requests to a real etcd and to Holdfast, and where the answers differ.\n"
-      "tests/README.md says how the cases are written.");
+      "tests/compat/README.md says how the cases are written.");
   app.add_option("--cases", options.cases_dir, "Directory of the *.cases");
   app.add_option("--etcd", options.etcd, "etcd's server");
   app.add_option("--holdfastd", options.holdfastd, "Holdfast's server");

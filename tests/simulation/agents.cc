@@ -89,7 +89,7 @@ void SettleAgent(World& world) {
                     return ReadAndRecord(world, endpoint, range,
                                          RequestFor<etcdserverpb::RangeRequest>(range))
                                .ok() &&
-                           world.seen.readings.back().linearizable;
+                           world.seen.reads.back().linearizable;
                   });
     }
     return 0;

@@ -39,7 +39,7 @@ void MirrorBulk(World& world, const bool& done) {
     reading.began = reading.ended = Now();
     reading.age = read->fresh.MaxAge();
     if (reading.age > kFreshWithin) kMirrorLags.Reach();
-    world.seen.readings.push_back(reading);
+    world.seen.reads.push_back(reading);
   }
 }
 

@@ -14,13 +14,13 @@ const State kLiveKeyDeleted("the key of a live value is deleted");
 
 ObservedRead& RecordSnapshot(World& world, const MirrorSnapshot& snapshot, uint64_t revision) {
   ObservedRead& reading =
-      world.seen.readings.emplace_back(ObservedRead{.user = ThisProcess()->name,
-                                                    .path = ThisProcess()->name,
-                                                    .range = kData,
-                                                    .began = Now(),
-                                                    .ended = Now(),
-                                                    .revision = static_cast<int64_t>(revision),
-                                                    .from_mirror = true});
+      world.seen.reads.emplace_back(ObservedRead{.user = ThisProcess()->name,
+                                                 .path = ThisProcess()->name,
+                                                 .range = kData,
+                                                 .began = Now(),
+                                                 .ended = Now(),
+                                                 .revision = static_cast<int64_t>(revision),
+                                                 .from_mirror = true});
   for (const Entry& entry : snapshot.Entries())
     reading.values[entry.key] = AbbreviateValue(entry.value);
   return reading;

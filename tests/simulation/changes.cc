@@ -278,7 +278,7 @@ void GrowAndApprove(World& world, Dice dice) {
     if (!is_written || !is_approved || !is_undisturbed || has_failed ||
         service.kind != Service::Kind::kApplication)
       continue;
-    if (service.last_reading != nullptr && service.last_reading->values.contains(kLargeKey)) {
+    if (service.last_read != nullptr && service.last_read->values.contains(kLargeKey)) {
       kGrowthApproved.Reach();
     } else {
       ReportViolation("G11/approval-is-ignored", "{} does not serve {} at {}", service.host->name,

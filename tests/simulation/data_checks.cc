@@ -225,10 +225,10 @@ void CheckEffect(const World& world, const ObservedWrite& writing) {
 // Checks the versions of one key against the writes that may have caused them. A rejection after
 // `replaced_at` may come from the next store, so it proves nothing about this one.
 void CheckVersions(const Timeline& timeline, Moment replaced_at, const std::string& key,
-                   const std::vector<const ObservedWrite*>& writings) {
+                   const std::vector<const ObservedWrite*>& writes) {
   std::map<std::string, const ObservedWrite*> unused;
   int64_t deletions_left = 0;
-  for (const ObservedWrite* writing : writings) {
+  for (const ObservedWrite* writing : writes) {
     if (writing->value.has_value()) unused[*writing->value] = writing;
     if (!writing->value.has_value() && writing->outcome != ObservedWrite::Outcome::kRejected)
       ++deletions_left;
@@ -296,25 +296,25 @@ bool AreSameEvents(const std::vector<ObservedWatch::Event>& expected,
 
 }  // namespace
 
-void CheckReadings(const World& world) {
+void CheckReads(const World& world) {
   StoreUses uses;
-  for (const ObservedRead& reading : world.seen.readings) CheckReading(world, reading, uses);
-  for (const ObservedWrite& writing : world.seen.writings) {
+  for (const ObservedRead& reading : world.seen.reads) CheckReading(world, reading, uses);
+  for (const ObservedWrite& writing : world.seen.writes) {
     if (writing.outcome != ObservedWrite::Outcome::kDone) continue;
     writing.revision == 0 ? CheckEffect(world, writing) : CheckAcknowledged(world, writing, uses);
   }
   uses.Check();
 }
 
-void CheckWritings(const World& world) {
+void CheckWrites(const World& world) {
   std::map<std::string, std::vector<const ObservedWrite*>> by_key;
-  for (const ObservedWrite& writing : world.seen.writings) by_key[writing.key].push_back(&writing);
+  for (const ObservedWrite& writing : world.seen.writes) by_key[writing.key].push_back(&writing);
   const auto& stores = world.cluster.stores();
   for (auto store = stores.begin(); store != stores.end(); ++store) {
     const Moment replaced_at =
         std::next(store) != stores.end() ? std::next(store)->began_at : kNever;
-    for (const auto& [key, writings] : by_key)
-      CheckVersions(store->timeline, replaced_at, key, writings);
+    for (const auto& [key, writes] : by_key)
+      CheckVersions(store->timeline, replaced_at, key, writes);
   }
 }
 

@@ -52,7 +52,7 @@ class LibraryUser {
 
  private:
   ObservedWrite& BeginWriting(const std::string& key, const std::optional<std::string>& value) {
-    return world_.seen.writings.emplace_back(
+    return world_.seen.writes.emplace_back(
         ObservedWrite{.user = name_,
                       .key = key,
                       .value = value ? std::optional(AbbreviateValue(*value)) : std::nullopt,
@@ -79,12 +79,12 @@ class LibraryUser {
   ObservedRead& AddReading(const std::string& range, Moment began, uint64_t revision,
                            const std::vector<Entry>& entries) {
     ObservedRead& reading =
-        world_.seen.readings.emplace_back(ObservedRead{.user = name_,
-                                                       .path = name_,
-                                                       .range = range,
-                                                       .began = began,
-                                                       .ended = Now(),
-                                                       .revision = static_cast<int64_t>(revision)});
+        world_.seen.reads.emplace_back(ObservedRead{.user = name_,
+                                                    .path = name_,
+                                                    .range = range,
+                                                    .began = began,
+                                                    .ended = Now(),
+                                                    .revision = static_cast<int64_t>(revision)});
     for (const Entry& entry : entries) {
       reading.values[entry.key] = AbbreviateValue(entry.value);
       modified_at_[entry.key] = static_cast<int64_t>(entry.mod_revision);
@@ -227,11 +227,11 @@ void StartOnAgentHost(World& world, std::string_view stem, Dice dice,
 const ObservedWrite& PutAndRecord(World& world, const Endpoint& endpoint,
                                   const etcdserverpb::PutRequest& request) {
   ObservedWrite& writing =
-      world.seen.writings.emplace_back(ObservedWrite{.user = endpoint.User(),
-                                                     .key = request.key(),
-                                                     .value = AbbreviateValue(request.value()),
-                                                     .ttl = absl::Seconds(request.holdfast_ttl()),
-                                                     .began = Now()});
+      world.seen.writes.emplace_back(ObservedWrite{.user = endpoint.User(),
+                                                   .key = request.key(),
+                                                   .value = AbbreviateValue(request.value()),
+                                                   .ttl = absl::Seconds(request.holdfast_ttl()),
+                                                   .began = Now()});
   const auto rpc = endpoint.client->Put(request);
   writing.ended = Now();
   // These are the errors for which docs/run/recover.md says that the write had no effect.
@@ -255,7 +255,7 @@ absl::Status ReadAndRecord(World& world, const Endpoint& endpoint, const std::st
   if (!rpc.ok()) return rpc.status;
   const bool is_past = request.revision() != 0;
   const std::string consistency = rpc.trailers["holdfast-consistency"];
-  ObservedRead& reading = world.seen.readings.emplace_back(
+  ObservedRead& reading = world.seen.reads.emplace_back(
       ObservedRead{.user = "",
                    .path = endpoint.name,
                    .range = range,

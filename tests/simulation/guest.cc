@@ -122,7 +122,7 @@ void WatchAsGuest(World& world, const Endpoint& endpoint) {
         revoked_at + (endpoint.is_agent ? kRevocationTime : absl::ZeroDuration());
     const std::string value = AbbreviateValue(response.events().rbegin()->kv().value());
     const bool is_secret =
-        std::ranges::any_of(world.seen.writings, [&](const ObservedWrite& writing) {
+        std::ranges::any_of(world.seen.writes, [&](const ObservedWrite& writing) {
           return writing.value == value && writing.began > allowed_until;
         });
     if (is_secret && (!endpoint.is_agent || world.IsHealthy(revoked_at, Now()))) {

@@ -134,7 +134,7 @@ void CheckLifetimes(const World& world) {
     if (use.revoked_at == kNever) kLeaseExpires.Reach();
     CheckDeletion(world, use.key, *deletion, EndOfLease(world, use), use.last_try_at + use.ttl);
   }
-  for (const ObservedWrite& writing : world.seen.writings) {
+  for (const ObservedWrite& writing : world.seen.writes) {
     const Version* const deletion = InRange(writing.key, kExpiring)
                                         ? DeletionOf(timeline, writing.key, writing.value)
                                         : nullptr;

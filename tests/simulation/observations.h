@@ -140,8 +140,8 @@ struct Incident {
 // All records of a run. References to the elements of the deques stay valid, so a caller can fill
 // in the outcome later.
 struct Observations {
-  std::deque<ObservedRead> readings;
-  std::deque<ObservedWrite> writings;
+  std::deque<ObservedRead> reads;
+  std::deque<ObservedWrite> writes;
   std::deque<ObservedWatch> watches;
   std::deque<LeaseUse> leases;
   std::deque<Command> commands;

@@ -249,7 +249,7 @@ class RolloutChecker {
     // The store may hold a bad value that this change does not repair.
     const Values values = timeline_.ValuesAt(kAppConfig, timeline_.RevisionAt(rollout.ended_at));
     if (std::ranges::any_of(values, [](const auto& entry) { return IsHarmful(entry.second); }))
-      return CheckRepair(rollout, values);
+      return CheckRollback(rollout, values);
     if (MeetsIncident(rollout))
       Count("harmless rollouts that met a restart or an accident, and were stopped");
     if (CountIncidents(rollout, Incident::Kind::kAccident) > 1) return;
@@ -270,7 +270,7 @@ class RolloutChecker {
   }
 
   // A change that replaces every harmful value must be able to roll out.
-  static void CheckRepair(const RolloutRecord& rollout, const Values& values) {
+  static void CheckRollback(const RolloutRecord& rollout, const Values& values) {
     if (std::ranges::all_of(values, [&](const auto& entry) {
           return !IsHarmful(entry.second) || rollout.changes.contains(entry.first);
         })) {

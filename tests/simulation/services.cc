@@ -167,7 +167,7 @@ class ServiceProcess {
       if (service_.kind == Service::Kind::kApplication && Now() - began_ > kShortJobMax)
         world_.seen.steady_reads.insert(Now());
       if (previous_ != nullptr) CheckDirection(reading);
-      service_.last_reading = previous_ = &world_.seen.readings.emplace_back(reading);
+      service_.last_read = previous_ = &world_.seen.reads.emplace_back(reading);
     }
     if (service_.kind == Service::Kind::kApplication && !service_.lifts_quarantine)
       UseConfiguration(reading);
@@ -334,9 +334,9 @@ class ServiceProcess {
                       SecondsText(Now()));
     }
     ObservedRead& reading =
-        world_.seen.readings.emplace_back(ReadingOf(key, kCredentials, read->fresh));
+        world_.seen.reads.emplace_back(ReadingOf(key, kCredentials, read->fresh));
     if (read->value.has_value()) reading.values[key] = read->value->value;
-    service_.last_reading = &reading;
+    service_.last_read = &reading;
     reading.requirements.push_back({.violation = "G6/fail-closed-mirror-is-too-old",
                                     .time = Now() - kGatewayAgeMax - kFreshWithin});
     if (world_.cluster.stores().size() > 1) return;
@@ -501,7 +501,7 @@ void SettleServices(World& world) {
   for (Service& service : world.services) {
     if (service.kind == Service::Kind::kJob) continue;
     const auto is_current = [&] {
-      const ObservedRead* const last = service.last_reading;
+      const ObservedRead* const last = service.last_read;
       return last != nullptr && Now() - last->ended <= kFreshWithin && last->age <= kFreshWithin &&
              last->values == timeline.ValuesAt(last->range, timeline.last());
     };

@@ -132,8 +132,8 @@ void SettleSpace(World& world);
 void CompareMembers(World& world);
 
 // These run last, and check the records of the whole run.
-void CheckReadings(const World& world);
-void CheckWritings(const World& world);
+void CheckReads(const World& world);
+void CheckWrites(const World& world);
 void CheckWatches(const World& world);
 void CheckLifetimes(const World& world);
 void CheckRollouts(const World& world);

@@ -68,7 +68,7 @@ class Worker {
   }
 
   void Write(const std::string& key, const std::optional<std::string>& value) {
-    ObservedWrite& writing = world_.seen.writings.emplace_back(
+    ObservedWrite& writing = world_.seen.writes.emplace_back(
         ObservedWrite{.user = "",
                       .key = kSessions + key,
                       .value = value ? std::optional(AbbreviateValue(*value)) : std::nullopt,
@@ -101,7 +101,7 @@ class Worker {
     }
     if (cache_status == "HIT") kSessionFromMirror.Reach();
     if (cache_status == "STALE") kSessionStale.Reach();
-    ObservedRead& reading = world_.seen.readings.emplace_back(
+    ObservedRead& reading = world_.seen.reads.emplace_back(
         ObservedRead{.user = "",
                      .path = through_agent ? "Workers KV at the agent" : "Workers KV at a member",
                      .range = kSessions + key,

@@ -49,7 +49,7 @@ class TraceSink final : public spdlog::sinks::base_sink<spdlog::details::null_mu
 
 [[noreturn]] void CheckAndExit(const World& world) {
   for (const auto check :
-       {CheckReadings, CheckWritings, CheckWatches, CheckLifetimes, CheckRollouts, CheckCaches}) {
+       {CheckReads, CheckWrites, CheckWatches, CheckLifetimes, CheckRollouts, CheckCaches}) {
     check(world);
   }
   EndRun();

@@ -103,7 +103,7 @@ struct Service {
   // The times of its crashes, by the revision of the value that caused them.
   std::map<int64_t, std::vector<Moment>> crashes;
   // The data that its mirror served last, in this process or an earlier one.
-  const ObservedRead* last_reading = nullptr;
+  const ObservedRead* last_read = nullptr;
   // For a gateway, the newest revision that any of its processes has served.
   int64_t revision_served = 0;
 };

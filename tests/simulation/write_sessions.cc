@@ -69,7 +69,7 @@ class SessionClient {
     Request request = {sequence, lowest, {}, nullptr, {}};
     request.put.set_key(fmt::format("/stamped/k{}", dice_.Below(3)));
     request.put.set_value(world_.NewValue("stamped"));
-    request.writing = &world_.seen.writings.emplace_back(ObservedWrite{
+    request.writing = &world_.seen.writes.emplace_back(ObservedWrite{
         .user = "", .key = request.put.key(), .value = request.put.value(), .began = Now()});
     return request;
   }

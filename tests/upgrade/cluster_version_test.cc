@@ -474,13 +474,13 @@ TEST_P(OldPeer, GetsNoByteOfASnapshotThatItAsksFor) {
 TEST_P(OldPeer, OnceUpgradedGetsTheVersionWithItsSnapshot) {
   old_.Stop();
   level_ = 1;
-  std::atomic<uint32_t> its_level{0};
-  TestMember upgraded(old_.id(), NewProgram(&its_level));
+  std::atomic<uint32_t> member_version{0};
+  TestMember upgraded(old_.id(), NewProgram(&member_version));
   for (TestMember* member : {&new_, &upgraded}) member->Know({&new_, &upgraded});
   ASSERT_TRUE(new_.node().WaitConnected(old_.id(), 2));
   upgraded.node().AnswerSnapshots(absl::OkStatus());
   EXPECT_EQ(Snapshot(new_, old_.id()), absl::OkStatus());
-  EXPECT_EQ(its_level, 1u);
+  EXPECT_EQ(member_version, 1u);
 }
 
 }  // namespace

@@ -378,7 +378,7 @@ void Http2Connection::OnFrame(const nghttp2_frame& frame) {
   if (!EndsStream(frame)) return;
   const auto stream = Find(frame.hd.stream_id);
   if (stream == nullptr) return;
-  if (stream->remaining_body_bytes_.value_or(0) > 0) return RefuseMalformed(frame.hd.stream_id);
+  if (stream->remaining_body_bytes_.value_or(0) > 0) return RejectMalformed(frame.hd.stream_id);
   stream->OnRequestEnd();
 }
 
@@ -386,13 +386,13 @@ void Http2Connection::OnData(int32_t id, std::string_view bytes) {
   const auto stream = Find(id);
   if (stream == nullptr) return;
   if (std::optional<uint64_t>& left = stream->remaining_body_bytes_; left.has_value()) {
-    if (bytes.size() > *left) return RefuseMalformed(id);
+    if (bytes.size() > *left) return RejectMalformed(id);
     *left -= bytes.size();
   }
   stream->OnData(bytes);
 }
 
-void Http2Connection::RefuseMalformed(int32_t id) {
+void Http2Connection::RejectMalformed(int32_t id) {
   worker_->refusals->Record(Refusals::kProtocol, account_->remote(), "a malformed request");
   Reset(id, NGHTTP2_PROTOCOL_ERROR);
   CountWaste(1);
@@ -403,14 +403,14 @@ void Http2Connection::OnHead(const nghttp2_headers& frame) {
   Http2Head head = std::exchange(head_, {});
   if (frame.cat != NGHTTP2_HCAT_REQUEST) {
     const bool ends = (frame.hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
-    if (!ends || !AreWellFormedTrailers(head)) RefuseMalformed(id);
+    if (!ends || !AreWellFormedTrailers(head)) RejectMalformed(id);
     return;
   }
   // The client retries streams that the GOAWAY did not cover, so they must not be executed (Wire
   // W6).
   if (id > last_stream_) return;
   std::optional<uint64_t> content_length;
-  if (!IsWellFormedHead(head, &content_length)) return RefuseMalformed(id);
+  if (!IsWellFormedHead(head, &content_length)) return RejectMalformed(id);
   // Send all responses round-robin, so that a snapshot does not delay the calls that came after it.
   const nghttp2_extpri round_robin = {.urgency = NGHTTP2_EXTPRI_DEFAULT_URGENCY, .inc = 1};
   nghttp2_session_change_extpri_stream_priority(session_->get(), id, &round_robin, 1);

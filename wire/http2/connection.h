@@ -131,7 +131,7 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   void OnFrame(const nghttp2_frame& frame);
   void OnHead(const nghttp2_headers& frame);
   void OnData(int32_t id, std::string_view bytes);
-  void RefuseMalformed(int32_t id);
+  void RejectMalformed(int32_t id);
   void OnPing(bool is_ack);
   void OnFrameSent(const nghttp2_frame& frame);
   void OnStreamClosed(int32_t id);

@@ -294,9 +294,9 @@ struct OwnIdentity {
 
 // The members of a cluster are usually configured alike, so each can predict whether the others
 // will reject its certificate.
-void WarnOfRefusalByMembers(const std::vector<OwnIdentity>& identities, const TlsOptions& options,
-                            const RevocationLists& revocations,
-                            std::vector<std::string>* warnings) {
+void WarnOfRejectionByMembers(const std::vector<OwnIdentity>& identities, const TlsOptions& options,
+                              const RevocationLists& revocations,
+                              std::vector<std::string>* warnings) {
   const auto warn = [warnings](std::string_view who, const OwnIdentity& own, std::string_view why) {
     warnings->push_back(fmt::format("members {} will refuse --{}={}: {}", who, own.files.cert_flag,
                                     own.files.cert, why));
@@ -546,7 +546,7 @@ std::vector<std::string> TlsContext::Warnings() const {
                                    options_.cert_file, unfit));
   }
   if (options_.between_members && !options_.skip_verify) {
-    WarnOfRefusalByMembers(now->identities, options_, *now->revocations.all, &warnings);
+    WarnOfRejectionByMembers(now->identities, options_, *now->revocations.all, &warnings);
   }
   if (!tls12_suites_.empty() && !HasTls12SuiteFor(port.context.get(), port.key.get())) {
     warnings.push_back(fmt::format(

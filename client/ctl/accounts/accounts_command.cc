@@ -10,7 +10,7 @@
 #include "client/disk/last_good.h"
 
 namespace holdfast::ctl {
-namespace accounts_desk {
+namespace accounts_handler {
 namespace {
 
 constexpr int kConflictAttemptsMax = 16;
@@ -63,22 +63,22 @@ absl::Status CompleteArgs(const std::string& command, AccountsArgs& args, Io io)
 }
 
 }  // namespace
-}  // namespace accounts_desk
+}  // namespace accounts_handler
 
 ExitCode RunAccounts(const std::string& command, const Common& common, AccountsArgs args, Io io) {
-  if (const absl::Status status = accounts_desk::CompleteArgs(command, args, io); !status.ok()) {
+  if (const absl::Status status = accounts_handler::CompleteArgs(command, args, io); !status.ok()) {
     return Complain(status, io.err);
   }
   const auto client = OpenClient(common);
   if (!client.ok()) return Complain(client.status(), io.err);
-  const accounts_desk::AccountsSubcommand subcommand = accounts_desk::FindSubcommand(command);
+  const accounts_handler::AccountsSubcommand subcommand = accounts_handler::FindSubcommand(command);
   ReadOptions read = ReadOptions::Linearizable().Deadline(common.timeout);
   if (subcommand.read_only) read.OrStale(absl::InfiniteDuration());
   const absl::Time now = internal::Surroundings::OfThisMachine().wall().now;
   for (int run = 1;; ++run) {
-    accounts_desk::AccountsHandler handler{**client, args, io, read, absl::ToUnixSeconds(now)};
-    const accounts_desk::AccountsResult report = subcommand.run(handler);
-    if (handler.conflicted && run < accounts_desk::kConflictAttemptsMax) continue;
+    accounts_handler::AccountsHandler handler{**client, args, io, read, absl::ToUnixSeconds(now)};
+    const accounts_handler::AccountsResult report = subcommand.run(handler);
+    if (handler.conflicted && run < accounts_handler::kConflictAttemptsMax) continue;
     if (handler.stale)
       io.err << "holdfastctl: a quorum has not confirmed this result: it may be stale\n";
     if (!report.ok()) {

@@ -6,7 +6,7 @@
 
 #include "base/user_text.h"
 
-namespace holdfast::ctl::accounts_desk {
+namespace holdfast::ctl::accounts_handler {
 
 std::string UtcText(int64_t unix_seconds) {
   return absl::FormatTime("%Y-%m-%dT%H:%M:%SZ", absl::FromUnixSeconds(unix_seconds),
@@ -67,4 +67,4 @@ absl::Status AccountsHandler::Commit(const Txn& txn) {
   return absl::AbortedError("other clients keep changing these records: try again");
 }
 
-}  // namespace holdfast::ctl::accounts_desk
+}  // namespace holdfast::ctl::accounts_handler

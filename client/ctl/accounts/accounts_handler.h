@@ -11,7 +11,7 @@
 #include "absl/functional/function_ref.h"
 #include "client/ctl/accounts/accounts_command.h"
 
-namespace holdfast::ctl::accounts_desk {
+namespace holdfast::ctl::accounts_handler {
 
 inline constexpr size_t kWritesPerTxn = 100;  // A server allows 128 operations.
 
@@ -78,4 +78,4 @@ AccountsResult ShowUser(AccountsHandler& handler);
 AccountsResult CheckAccounts(AccountsHandler& handler);
 AccountsResult ApproveRemovals(AccountsHandler& handler);
 
-}  // namespace holdfast::ctl::accounts_desk
+}  // namespace holdfast::ctl::accounts_handler

@@ -10,7 +10,7 @@
 #include "base/user_text.h"
 #include "client/ctl/accounts/accounts_handler.h"
 
-namespace holdfast::ctl::accounts_desk {
+namespace holdfast::ctl::accounts_handler {
 namespace {
 
 using RecordsByKey = std::map<std::string, std::string>;
@@ -80,4 +80,4 @@ AccountsResult ImportUsers(AccountsHandler& handler) {
                         {{"added", users->size()}, {"existing", existing}}};
 }
 
-}  // namespace holdfast::ctl::accounts_desk
+}  // namespace holdfast::ctl::accounts_handler

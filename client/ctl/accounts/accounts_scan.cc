@@ -10,7 +10,7 @@
 #include "client/accounts/signing.h"
 #include "client/ctl/accounts/accounts_handler.h"
 
-namespace holdfast::ctl::accounts_desk {
+namespace holdfast::ctl::accounts_handler {
 namespace {
 
 // Maps a name or an id to its record and the revision that created the record.
@@ -19,9 +19,9 @@ using RecordIndex = std::map<std::string, std::pair<Record, uint64_t>>;
 
 struct AccountScan {
   std::string prefix;
-  Shelf<accounts::User> users = {};
-  Shelf<accounts::ApiKey> keys = {};
-  Shelf<accounts::Signer> signers = {};
+  RecordIndex<accounts::User> users = {};
+  RecordIndex<accounts::ApiKey> keys = {};
+  RecordIndex<accounts::Signer> signers = {};
   int64_t approved_at = 0;
   nlohmann::json bad = nlohmann::json::array();
 
@@ -34,7 +34,8 @@ struct AccountScan {
   }
 
   template <class Record>
-  static void AddToIndex(const EntryView& entry, const std::string& folder, Shelf<Record>& index) {
+  static void AddToIndex(const EntryView& entry, const std::string& folder,
+                         RecordIndex<Record>& index) {
     if (!entry.key.starts_with(folder)) return;
     index[std::string(entry.key.substr(folder.size()))] = {*accounts::Parse<Record>(entry),
                                                            entry.create_revision};
@@ -197,4 +198,4 @@ AccountsResult ApproveRemovals(AccountsHandler& handler) {
   return report;
 }
 
-}  // namespace holdfast::ctl::accounts_desk
+}  // namespace holdfast::ctl::accounts_handler

@@ -6,7 +6,7 @@
 #include "client/ctl/accounts/accounts_handler.h"
 #include "client/ctl/json_fields.h"
 
-namespace holdfast::ctl::accounts_desk {
+namespace holdfast::ctl::accounts_handler {
 namespace {
 
 using accounts::Signer;
@@ -87,4 +87,4 @@ AccountsResult PrintJwks(AccountsHandler& handler) {
   return AccountsOutput{JsonLine(set), set};
 }
 
-}  // namespace holdfast::ctl::accounts_desk
+}  // namespace holdfast::ctl::accounts_handler

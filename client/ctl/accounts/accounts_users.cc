@@ -8,7 +8,7 @@
 #include "base/user_text.h"
 #include "client/ctl/accounts/accounts_handler.h"
 
-namespace holdfast::ctl::accounts_desk {
+namespace holdfast::ctl::accounts_handler {
 namespace {
 
 using accounts::User;
@@ -181,4 +181,4 @@ AccountsResult RemoveKey(AccountsHandler& handler) {
   return AccountsOutput{fmt::format("API key {} removed\n", id), {{"id", id}}};
 }
 
-}  // namespace holdfast::ctl::accounts_desk
+}  // namespace holdfast::ctl::accounts_handler

@@ -214,7 +214,7 @@ ExitCode SubmitRecoveryRequest(const Common& common, const RecoverArgs& args, Io
   const std::string outcome = line.substr(0, line.find(':'));
   if (outcome != protocol::kRecoveryDone && outcome != protocol::kRecoveryCounted) {
     io.err << "holdfastctl: " << line << "\n";
-    return outcome == protocol::kRecoveryRefused ? kRefused : kMaybeCommitted;
+    return outcome == protocol::kRecoveryRejected ? kRefused : kMaybeCommitted;
   }
   io.out << (common.json ? JsonLine(nlohmann::json{{"outcome", outcome}, {"answer", line}})
                          : line + "\n");
