@@ -1,6 +1,7 @@
 // The top-level object of holdfast-agent, which serves the etcd API to the programs of one machine
-// from local mirrors (in-memory replicas of key prefixes). It owns the client library's engine, the
-// mirrors that run on that engine, and the listeners that serve them.
+// from local mirrors (in-memory replicas of key prefixes). It owns the client library's engine (the
+// object that holds its connections and threads), the mirrors that run on that engine, and the
+// listeners that serve them.
 //
 // An Agent is never destroyed, because gRPC calls may be in flight until the process exits. No data
 // is lost with those calls: Stop writes everything that has to reach the disk.
@@ -26,21 +27,27 @@ namespace holdfast::agent {
 
 class Agent {
  public:
-  // Loads the mirrors from the disk cache. `sockets` has one entry for each configured listener.
+  // Loads the mirrors from the disk cache, where earlier runs have saved them. `directory` holds
+  // the lock on that cache. `sockets` has one entry for each of `config.listeners`, in the same
+  // order.
   Agent(base::Runtime* runtime, Config config, Directory directory,
         std::vector<server::ListenSockets> sockets);
   ~Agent() = delete;
 
-  // Restores the state of the previous agent process, and then starts to accept connections. The
-  // state comes from `predecessor` during a graceful reload, and otherwise from the files that the
-  // last shutdown left.
+  // Restores the state of the previous agent process (its recent watch events and cached token
+  // permissions), and then starts to accept connections. The state comes from `predecessor` during
+  // a graceful reload, and otherwise from the files that the last shutdown left. Call it once,
+  // before the other methods. It returns without waiting for a shutdown. After an error, the
+  // process has to exit.
   absl::Status Serve(const Predecessor& predecessor);
 
   // Performs a graceful reload: starts a new agent process, passes it the sockets and this agent's
-  // state, and returns its pid (Agent H1). After success, the caller only has to call Stop.
+  // state, and returns its pid (Agent H1). After success, the caller only has to call Stop. After
+  // an error, this agent keeps serving. It fills in `options.descriptors` itself.
   absl::StatusOr<pid_t> GracefulReload(SuccessorOptions options);
   // Stops accepting connections, ends the watches, waits for the calls in flight, and saves the
-  // mirrors and their event buffers (Agent H3).
+  // mirrors and their recent watch events (Agent H3). After a graceful reload, the events are not
+  // saved, because the new process has them.
   void Stop();
 
  private:

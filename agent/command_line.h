@@ -11,9 +11,13 @@ class App;
 namespace holdfast::agent {
 
 struct CommandLine {
+  // The path of the configuration file.
   std::string config = "/etc/holdfast/agent.json";
+  // One of "debug", "info", "warn" and "error".
   std::string log_level = "info";
+  // Check the configuration file and the files that it refers to, and then exit.
   bool check_config = false;
+  // Print the configuration and the state of the running agent, and then exit.
   bool dump = false;
 };
 

@@ -57,8 +57,9 @@ inline absl::Status DecodeRequest(const grpc::ByteBuffer& bytes,
   return Decode(bytes, request) ? absl::OkStatus() : MalformedRequestError();
 }
 
-// Extracts the response from a reply to the client library, whether it came from a unary call or
-// from the batch stream. Returns false if the response is not of type `Response`.
+// Moves the response out of a reply that the client library has received, whether it came from a
+// unary call or from the batch stream, which carries many requests in one RPC. `Response` is etcd's
+// Range, Put, DeleteRange or Txn response. Returns false if the response is not of type `Response`.
 template <class Response>
 bool ExtractResponse(internal::RpcReply& reply, Response* response) {
   if (reply.exchange == nullptr) return Decode(reply.body, response);

@@ -1,5 +1,6 @@
-// Implements the client library's Scheduler interface on top of base::Runtime. Tasks run one at a
-// time, and the scheduler occupies no thread while it is idle.
+// Implements the client library's Scheduler interface on top of base::Runtime. Post runs a task as
+// soon as possible, and At runs it once Now() reaches `when`. Tasks run one at a time, and the
+// scheduler occupies no thread while it is idle.
 //
 // It is thread-safe. It must live as long as the process, because its timers cannot be cancelled.
 #pragma once
@@ -16,7 +17,7 @@ namespace holdfast::agent {
 
 class RuntimeScheduler final : public internal::Scheduler {
  public:
-  // `name` is the thread name, as in Runtime::Run.
+  // `name` is the thread name: a literal of at most 15 characters.
   RuntimeScheduler(base::Runtime* runtime, const char* name)
       : runtime_(runtime), pool_(runtime, name, /*threads=*/1, SIZE_MAX) {}
 
@@ -32,6 +33,7 @@ class RuntimeScheduler final : public internal::Scheduler {
     runtime_->RunAfter(when - Now(),
                        [this, task = std::move(task)]() mutable { Post(std::move(task)); });
   }
+  // Returns true if the caller is one of this scheduler's tasks.
   bool OnThread() const override { return running_ == this; }
 
  private:

@@ -24,6 +24,7 @@ struct CertificateRequest {
   std::string common_name;
   std::vector<std::string> hosts = {};  // IP addresses and DNS names.
   std::string usage = {};               // Such as "serverAuth,clientAuth". Empty for a CA.
+  // The period in which the certificate is valid (notBefore and notAfter).
   absl::Time begin = {};
   absl::Time end = {};
   int rsa_bits = 0;  // 0 chooses P-256.
@@ -32,6 +33,7 @@ struct CertificateRequest {
 struct CertificateInfo {
   std::string serial;  // In hexadecimal.
   std::vector<std::string> hosts;
+  // When the certificate expires.
   absl::Time end;
 };
 
@@ -42,13 +44,14 @@ absl::StatusOr<CertifiedKey> IssueCertificate(const CertificateRequest& request,
 // Describes the first certificate in the text.
 absl::StatusOr<CertificateInfo> DescribeCertificate(std::string_view certificate);
 
-// These return whether the key of `issuer` signed the first argument. They return false if either
-// argument cannot be parsed.
+// These return whether the key of `issuer`, a certificate, signed the first argument. They return
+// false if either argument cannot be parsed.
 bool WasIssuedBy(std::string_view certificate, std::string_view issuer);
 bool IsRevocationListOf(std::string_view list, std::string_view issuer);
 
 // Returns a revocation list, signed by `issuer`, with `certificates` and the entries of the list
-// `previous`, which may be empty.
+// `previous`, which may be empty. `since` is the date of the list and of its new entries, and
+// `next_update` is its nextUpdate field.
 absl::StatusOr<std::string> RevokeCertificates(const CertifiedKey& issuer,
                                                std::string_view previous,
                                                const std::vector<std::string>& certificates,

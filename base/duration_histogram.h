@@ -15,6 +15,7 @@ namespace holdfast::base {
 class DurationHistogram {
  public:
   static constexpr int kBuckets = 14;  // 1 ms to 8.192 s. Slower ones count only in the total.
+  // Returns the inclusive upper bound of `bucket`, which counts from 0.
   static double BoundSeconds(int bucket) { return 0.001 * static_cast<double>(1 << bucket); }
 
   void Observe(absl::Duration duration) {

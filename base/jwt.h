@@ -32,7 +32,7 @@ class JwtKey {
                                      const Secret& private_key);
 
   // These create EdDSA keys from the raw bytes of RFC 8032, which OpenSSL loads much faster than
-  // PEM.
+  // PEM. They return nullopt unless `bytes` has kEd25519Bytes bytes.
   static constexpr size_t kEd25519Bytes = 32;
   static std::optional<JwtKey> Ed25519Public(std::string_view bytes) {
     return Ed25519(bytes, false);
@@ -62,7 +62,8 @@ class JwtKey {
   bool can_sign_ = false;
 };
 
-// Convert to and from base64url without padding, as tokens use it.
+// Convert to and from base64url without padding, as tokens use it. FromBase64Url returns nullopt
+// for any text that ToBase64Url would not produce.
 std::string ToBase64Url(std::string_view bytes);
 std::optional<std::string> FromBase64Url(std::string_view text);
 

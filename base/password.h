@@ -32,6 +32,7 @@ absl::Status CheckNewPassword(std::string_view password);
 // CheckNewPassword fails or `cost` is out of range.
 absl::StatusOr<std::string> HashPassword(const Secret& password, int cost);
 // Takes the salt from the first 16 bytes of `seed`, so that several machines compute the same hash.
+// `seed` must have at least that many.
 absl::StatusOr<std::string> HashPassword(const Secret& password, int cost, std::string_view seed);
 
 // Returns whether `password` matches `hash`. A password that is empty or fails CheckNewPassword

@@ -27,8 +27,9 @@ class Pool {
   using Job = Runtime::Task;
   enum class PostResult : uint8_t { kAccepted, kFull, kStopped };
 
-  // `name` is the thread name: a literal of at most 15 characters. Each caller may have as many
-  // jobs as it may have threads, plus `max_waiting`.
+  // `name` is the thread name: a literal of at most 15 characters. At most `threads` jobs run at a
+  // time, and at most `threads_per_caller` of one caller. Each caller may have as many jobs as it
+  // may have threads, plus `max_waiting`. Beyond that, TryPost returns kFull.
   Pool(Runtime* runtime, const char* name, int threads, size_t max_waiting,
        int threads_per_caller = INT_MAX);
   ~Pool() { Stop(); }

@@ -19,6 +19,7 @@ struct ProgramOptions {
   int input = -1;  // The descriptor for standard input, or -1 for empty input.
   // Whether to capture standard output too. Standard error is always captured.
   bool keep_output = false;
+  // The program is killed after this time. Always set it, because zero is not unlimited.
   absl::Duration timeout;
 };
 
@@ -29,7 +30,9 @@ struct ProgramResult {
   std::optional<int> wait_status;
   std::string captured_output;  // The first kOutputBytesMax bytes of its output.
 
+  // Returns true if the program exited with code 0.
   bool succeeded() const;
+  // Returns the first line of `captured_output` that is not blank, without surrounding whitespace.
   std::string_view FirstLine() const;
 };
 

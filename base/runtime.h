@@ -77,6 +77,8 @@ class Runtime : public Clock {
   // Drops the alarms that are not due, and waits until all tasks have run and the workers have
   // exited. The destructor of an implementation must call it first.
   void Drain();
+  // Makes the waits of the calling thread go through `runtime`, as if it had started that thread.
+  // With null, they use the kernel directly again.
   static void SetForThisThread(Runtime* runtime) { current_ = runtime; }
 
  private:

@@ -1,5 +1,6 @@
-// Parses and validates the agent's configuration file (docs/reference/agent.md). These functions
-// are thread-safe.
+// Parses and validates the agent's configuration file (docs/reference/agent.md). The file names the
+// key prefixes that the agent mirrors (replicates in its memory), and the addresses on which it
+// serves them. These functions are thread-safe.
 #pragma once
 
 #include <sys/types.h>
@@ -32,6 +33,8 @@ struct ListenerConfig {
 
   std::string path;  // The path of a unix socket. If empty, the listener uses TCP at `url`.
   server::Url url;
+  // These three apply only to a unix socket. Its mode defaults to kDefaultMode, and its group to
+  // that of the agent. If `allow_users` is set, the requests of all other users are rejected.
   std::optional<mode_t> mode;
   std::optional<gid_t> group;
   std::optional<std::vector<uid_t>> allow_users;
@@ -39,6 +42,8 @@ struct ListenerConfig {
   Identity identity = Identity::kCaller;
   // If true, a caller may read only the mirrored keys that its auth token permits.
   bool by_token = false;
+  // If true, the listener serves only health checks and metrics. Only such a listener may use a TCP
+  // address other than loopback.
   bool health_only = false;
 
   bool is_unix() const { return !path.empty(); }
@@ -47,32 +52,44 @@ struct ListenerConfig {
   std::string ClientUrl() const { return is_unix() ? "unix://" + path : url.ToString(); }
 };
 
-// The agent's settings for one prefix, in addition to the client library's Policy.
+// The agent's settings for one prefix, in addition to the client library's Policy, which decides
+// what reads return when the mirror's data is old.
 struct PrefixConfig {
-  std::vector<std::string> check;  // A check program and its arguments, or empty.
+  // A check program and its arguments, or empty. The program has to accept each update of the
+  // prefix before the agent serves it.
+  std::vector<std::string> check;
   // If true, a linearizable read fails when it cannot be confirmed, instead of returning stale
   // data.
   bool strict = false;
   // If true, keys with a lease are served even from old data, although they may have expired.
   bool keep_leased = false;
-  bool workers_kv = false;  // The prefix holds Workers KV keys, where a deletion may be a logout.
+  // The prefix holds keys of the Cloudflare Workers KV API, where a deletion may be a logout.
+  bool workers_kv = false;
+  // Set if the agent also keeps the keys as files in a directory.
   std::optional<FilesConfig> files;
 
+  // Returns true if each update has to pass the check program, or be valid as files.
   bool validates() const { return !check.empty() || files.has_value(); }
 };
 
 struct Config {
-  ClientOptions client;  // Has a disk_dir if one can be found. Excludes the check programs.
+  // The options of the agent's own client of the cluster. They have a disk_dir if one can be found,
+  // and exclude the check programs.
+  ClientOptions client;
   std::vector<PrefixConfig> prefix_configs;  // One for each of client.prefixes.
   std::vector<ListenerConfig> listeners;     // Never empty.
+  // How often an idle watch gets a progress notification, if it has requested them.
   absl::Duration progress_notify_interval = absl::Minutes(10);
   std::optional<size_t> memory;  // The memory limit of this process, in bytes.
 };
 
 // Parses `bytes`, the content of the file called `name`. `memory` is the memory limit of this
-// process. Errors are InvalidArgument, in the form `NAME:LINE: what is wrong`.
+// process in bytes, if it has one. The mirrors without a "max_bytes" share at most half of it.
+// Errors are InvalidArgument, in the form `NAME:LINE: what is wrong`.
 absl::StatusOr<Config> ParseConfig(std::string_view bytes, const std::string& name,
                                    std::optional<size_t> memory = std::nullopt);
+// Reads and parses the file at `path`, with the memory limit of this process's cgroup. A file that
+// is missing, unreadable or larger than kConfigBytesMax is InvalidArgument too.
 absl::StatusOr<Config> LoadConfig(const std::string& path);
 
 // Checks that the programs, directories, certificates and password files in `config` are usable

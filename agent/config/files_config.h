@@ -22,6 +22,7 @@ struct FilesConfig {
   // are used, and `reload` runs after the files have changed.
   std::vector<std::string> check = {};
   std::vector<std::string> reload = {};
+  // The mode, owner and group of the files.
   key_files::FileAccess access = {};
   absl::Duration check_timeout = absl::Seconds(5);
   absl::Duration reload_timeout = absl::Seconds(10);
@@ -29,8 +30,9 @@ struct FilesConfig {
   absl::Duration reload_delay = absl::Milliseconds(200);
 };
 
-// Returns nullopt if the field is absent. Errors are recorded in `fields`. `taken` lists the
-// directories of earlier prefixes, which this one must not overlap.
+// `fields` is the JSON object that configures `prefix`. Returns nullopt if the field is absent.
+// Errors are recorded in `fields`. `taken` lists the directories of earlier prefixes, which this
+// one must not overlap.
 std::optional<FilesConfig> ParseFilesConfig(internal::ConfigFields& fields,
                                             const PrefixOptions& prefix,
                                             const std::vector<std::string>& taken);

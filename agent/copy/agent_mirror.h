@@ -1,8 +1,10 @@
 // The agent's mirrors. A mirror is an in-memory replica of all keys under one prefix. The client
 // library keeps it up to date, and checks each update with guards (built-in checks, such as for
-// mass deletion) and validators. AgentMirror adds what the agent needs to serve one mirror to other
-// programs: the event buffer for its watches, the requests that wait for it to catch up, and
-// optionally its keys as files. AgentMirrors holds one for each mirrored prefix.
+// mass deletion) and validators (the operator's checks, such as a check program). If one of them
+// rejects an update, the mirror keeps serving the previous data. AgentMirror adds what the agent
+// needs to serve one mirror to other programs: a buffer of recent events for its watches, the
+// requests that wait for it to catch up, and optionally its keys as files. AgentMirrors holds one
+// for each mirrored prefix.
 //
 // Both classes are thread-safe.
 #pragma once
@@ -34,7 +36,8 @@ inline constexpr absl::Duration kKeptFor = absl::Seconds(30);
 
 class AgentMirror final : public internal::MirrorTap {
  public:
-  // All arguments must outlive this object.
+  // `engine` is the client library's core, which runs the mirror. `scheduler` runs this object's
+  // timers, and `hub` serves its watches. All arguments must outlive this object.
   AgentMirror(base::Runtime* runtime, const PrefixOptions& options, const PrefixConfig& settings,
               internal::Engine* engine, internal::Scheduler* scheduler, WatchHub* hub);
   // Connects this object to the library's mirror. Call it after the engine has opened its mirrors,
@@ -45,16 +48,24 @@ class AgentMirror final : public internal::MirrorTap {
   const KeySpan& span() const { return span_; }
   const PrefixConfig& settings() const { return settings_; }
   const internal::MirrorImpl& impl() const { return *impl_; }
+  // Reports that the served data harms a program. If the mirror is trying an uncommitted change of
+  // a staged rollout, it drops the change and the rollout halts. A change that a rollout has just
+  // committed is reverted.
   void MarkBad(std::string_view why) { impl_->MarkBad(why); }
   FileKeeper* files() const { return files_.get(); }  // Null if the prefix is not kept as files.
+  // Lets a request wait until this mirror has caught up with the cluster.
   CatchUp& catch_up() { return catch_up_; }
+  // This prefix's event buffer and watches, as an argument for the methods of WatchHub.
   WatchHub::Topic* topic() const { return topic_; }
-  // Returns the position of the data being served. The revision is 0 if there is no data from the
-  // cluster yet.
+  // Returns the revision of the data being served, and the history that it belongs to. The revision
+  // is 0 if there is no data from the cluster yet.
   Position position() const;
   // Describes a read of `keys` from this mirror, for TokenAuthorizer::Authorize.
   KeyAccess AccessTo(KeySpan keys) const;
+  // Returns the incarnation that this mirror last loaded, and whether it is following the cluster
+  // now. An incarnation identifies one history of the cluster's data. A restore starts a new one.
   ObservedStore observed_store() const;
+  // Returns true if the mirror's data may be saved to disk.
   bool on_disk() const { return !options_.policy.memory_only(); }
 
   // Returns true if reads must not be forwarded to a member, because the cluster may have data that
@@ -62,26 +73,36 @@ class AgentMirror final : public internal::MirrorTap {
   // files, with an override (an operator's file that replaces values on this machine), and after an
   // update was rejected for any reason but its size (Agent R6).
   bool ForbidsForwarding() const;
-  // Returns true if the mirror still serves one of `keys` although the cluster has deleted it, or
-  // if a full sync was too large to tell (Agent R10).
+  // Returns true if the mirror still serves one of `keys` although a rejected update has deleted
+  // it, or if a full sync (a load of the whole prefix) was too large to tell (Agent R10).
   bool ServesDeletedKeyIn(const KeySpan& keys) const;
 
-  // Keeps `version` available to FindVersion, for a client that reads in pages and will request the
-  // same revision again.
+  // Keeps `version`, a snapshot of the mirror, available to FindVersion, for a client that reads in
+  // pages and will request the same revision again.
   void RetainVersion(const Read<MirrorSnapshot>& version);
+  // Returns the retained snapshot at `revision` of that incarnation, or nullopt if there is none.
   std::optional<Read<MirrorSnapshot>> FindVersion(uint64_t incarnation, int64_t revision);
 
+  // The remaining methods implement MirrorTap, and are called by the library's mirror.
+  // KeepsDeletions is true if a deletion must stay in effect even after a crash or a rejected
+  // update. That holds for a Cloudflare Workers KV prefix without guards and validators.
   bool KeepsDeletions() const override { return keeps_deletions_; }
-  // The result of a check of files also depends on the machine, for example on DNS or a
-  // certificate, so it may change.
+  // Makes the mirror validate a rejected update again later. The result of a check of files also
+  // depends on the machine, for example on DNS or a certificate, so it may change.
   bool RepeatsValidation() const override {
     return settings_.files && !settings_.files->check.empty();
   }
+  // Returns why the prefix's files are not up to date, or an empty string.
   std::string Problem() const override { return files_ != nullptr ? files_->problem() : ""; }
+  // These pass the mirror's input to the watches: a load at a new revision, the events after it,
+  // the events of the loaded revision itself, and a number that changes with each step of a staged
+  // rollout.
   void OnLoaded(const v1::LoadHead& head) override;
   void OnEvents(const etcdserverpb::WatchResponse& response) override;
   void OnInitialEvents(uint64_t revision, const etcdserverpb::WatchResponse& events) override;
   void OnRollouts(int64_t announced) override { hub_.OnRollouts(topic_, announced); }
+  // Receives the records that readers get from now on. It updates the watches and the files, and
+  // releases the requests that have waited for them.
   void OnPublished(const MirrorSnapshot& records, const internal::VersionInfo& info) override;
 
  private:
@@ -115,8 +136,9 @@ class AgentMirror final : public internal::MirrorTap {
 
 class AgentMirrors {
  public:
-  // Loads the disk cache and starts to follow the cluster, without waiting for it (Agent R7). All
-  // arguments must outlive this object. `callers` returns the number of client connections.
+  // Loads the mirrors that earlier runs have saved to disk, and starts to follow the cluster,
+  // without waiting for it (Agent R7). All arguments must outlive this object. `callers` returns
+  // the number of client connections.
   AgentMirrors(base::Runtime* runtime, const Config& config, internal::Engine* engine,
                internal::Scheduler* scheduler, std::function<uint32_t()> callers);
 
@@ -126,8 +148,11 @@ class AgentMirrors {
   // mirror, so its reads go to the cluster.
   bool OverlapsNeverStale(const KeySpan& keys) const;
   const std::vector<std::unique_ptr<AgentMirror>>& all() const { return mirrors_; }
+  // Combines the observed_store() of all mirrors. It reports the incarnation of a mirror that is
+  // following the cluster, if there is one, and the sum of their update counts.
   ObservedStore observed_store() const;
-  // Resumes or pauses the writing of files for all prefixes. See FileKeeper::Resume and Pause.
+  // Resumes or pauses the writing of files for all prefixes. It is paused at first. Pausing blocks
+  // until one attempt to write the latest data has ended.
   void EnableFileUpdates(bool enable);
   WatchHub& hub() { return hub_; }
 

@@ -25,9 +25,11 @@ namespace holdfast::agent {
 
 class CatchUp {
  public:
+  // The time limit of a revision query.
   static constexpr absl::Duration kQueryTimeMax = absl::Seconds(2);
   static constexpr absl::Duration kFollowTimeMax = absl::Seconds(1);
   static constexpr absl::Duration kWriteWaitMax = absl::Milliseconds(100);
+  // The minimum interval between queries that only test whether there is a quorum.
   static constexpr absl::Duration kQueryAgainAfter = absl::Seconds(1);
   static constexpr absl::Duration kNoLeaderAfter = absl::Seconds(3);  // See HasNoLeader.
 
@@ -63,10 +65,12 @@ class CatchUp {
   // kNoLeaderAfter (Agent W6). Sends a query if there is no recent evidence.
   bool HasNoLeader();
 
-  // Delivers the result of a revision query, which is nullopt if the query failed.
+  // Delivers the result of a revision query, which is the cluster's current position, or nullopt if
+  // the query failed.
   void OnQueryResult(std::optional<Position> store);
-  // Reports that the mirror serves a new version. `rejected` is true if it has rejected a newer
-  // update. `age` is the time since a quorum confirmed its data, or infinite if that is not proven.
+  // Reports that the mirror now serves the data at the position `mirror`. `rejected` is true if a
+  // newer update has failed the mirror's checks, in which case no request waits for it. `age` is
+  // the time since a quorum confirmed its data, or infinite if that is not proven.
   void OnPublished(const Position& mirror, bool rejected, absl::Duration age);
 
  private:

@@ -1,6 +1,7 @@
-// EventBuffer holds the recent watch events of one mirrored prefix, from which the agent serves
-// watches. The mirror validates each update before it serves it, and events stay pending until
-// then. Watchers therefore never get data that readers cannot get.
+// EventBuffer holds the recent watch events of one mirror (the agent's local replica of a key
+// prefix), from which the agent serves watches. The mirror validates each update before it serves
+// it, and events stay pending until then. Watchers therefore never get data that readers cannot
+// get.
 //
 //   events from the cluster --> pending --(update accepted)--> buffer --> watches
 //
@@ -9,7 +10,8 @@
 //
 // Two things change the served data without an event: an override, which is an operator's file that
 // replaces values on this machine, and a trial, in which the mirror serves an uncommitted change of
-// a staged rollout. Both invalidate what clients have read.
+// a staged rollout (a change that some mirrors try before all readers get it). Both invalidate what
+// clients have read.
 //
 // This class does no I/O and is not thread-safe.
 #pragma once
@@ -33,6 +35,8 @@ inline constexpr size_t kEventBufferBytes = size_t{16} << 20;
 
 inline int64_t RevisionOf(const mvccpb::Event& event) { return event.kv().mod_revision(); }
 
+// Returns the position of the data that `info` describes. The revision is 0 if the mirror has no
+// data from the cluster.
 inline Position PositionOf(const internal::VersionInfo& info) {
   return {
       {info.store, info.forks}, info.usable ? static_cast<int64_t>(info.revision) : 0, info.epoch};
@@ -45,7 +49,7 @@ v1::LoadHead::Override DescribeOverride(const internal::VersionInfo& info);
 
 class EventBuffer {
  public:
-  // Ordered by revision. Each event has its prev_kv.
+  // Ordered by revision. Each event has its prev_kv, if the key existed before.
   using Events = std::deque<mvccpb::Event>;
 
   // `checked` is true if the prefix has a validator: a check program, or the check that its keys
@@ -70,8 +74,9 @@ class EventBuffer {
     // Earlier reads of a trial's keys are invalid. See InvalidatedThrough.
     bool invalidates_trial_keys = false;
   };
-  // Reports that the mirror has accepted `records` and serves them. Moves their pending events into
-  // the buffer, and returns how the watches are affected.
+  // Reports that the mirror has accepted `records` and serves them. `info` has their revision, and
+  // any override or trial. Moves their pending events into the buffer, and returns how the watches
+  // are affected.
   Change OnPublished(const MirrorSnapshot& records, const internal::VersionInfo& info);
   // Drops the oldest revisions until the buffer is within its limit. This is separate from
   // OnPublished, so that the caller can first see all the added events.
@@ -85,12 +90,18 @@ class EventBuffer {
 
   // Returns false if the prefix has no data from the cluster. Then last() is 0.
   bool usable() const { return usable_; }
+  // The history of the cluster that the revisions belong to. A restore starts a new one.
   const Origin& origin() const { return origin_; }
+  // The range of revisions that the buffer covers, inclusive. If it covers none, first() is last()
+  // + 1.
   int64_t first() const { return first_; }
   int64_t last() const { return last_; }
-  // Up to this revision, the cluster has events that no watcher may receive.
+  // Up to this revision, the cluster has events that no watcher may receive, because they conflict
+  // with an override or a trial, or may hold a value that the mirror never accepted. A watch that
+  // starts there must not be forwarded to a member.
   int64_t withheld_through() const { return withheld_through_; }
   const Events& events() const { return events_; }
+  // Returns the first event at or after `revision`, or events().end() if there is none.
   Events::const_iterator From(int64_t revision) const;
 
   // A trial cannot be expressed as events. Returns the revision after which a watch of `keys` has
@@ -102,10 +113,11 @@ class EventBuffer {
   // the very revision at which a client has read.
   void InvalidateEarlierReads() { revisions_to_invalidate_ = 2; }
 
-  // Copies the buffer into the handoff state for the next agent process.
+  // Copies the buffer into `out`, from which the next agent process restores it.
   void SaveForReload(v1::AgentEstate::Ring* out) const;
   // Prepends the events that the previous agent process saved, if they connect to this buffer's
-  // events without a gap.
+  // events without a gap. It does nothing until OnPublished has reported data from the same
+  // history.
   void Restore(const v1::AgentEstate::Ring& old);
 
  private:

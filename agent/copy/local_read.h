@@ -20,7 +20,8 @@ inline constexpr size_t kLocalResponseBytesMax = size_t{512} << 20;
 
 // Describes what a request reads, if a mirror is able to serve it.
 struct ReadPlan {
-  std::vector<KeySpan> spans;  // Never empty.
+  // The key ranges that the request reads or compares. Never empty.
+  std::vector<KeySpan> spans;
   bool serializable = false;
   int64_t revision = 0;  // 0 means the newest revision.
 };
@@ -29,6 +30,7 @@ struct ReadPlan {
 std::optional<ReadPlan> PlanRead(const etcdserverpb::RangeRequest& request);
 std::optional<ReadPlan> PlanRead(const etcdserverpb::TxnRequest& request);
 
+// Copies a record of a mirror into etcd's message. `keys_only` omits the value.
 void FillKeyValue(const EntryView& record, mvccpb::KeyValue* out, bool keys_only = false);
 
 class LocalRead {
@@ -46,6 +48,7 @@ class LocalRead {
   absl::Status Evaluate(const etcdserverpb::TxnRequest& request, etcdserverpb::TxnResponse* out);
 
   // Returns a key with a lease on which the response depends, or an empty string if there is none.
+  // Call it after Evaluate. In old data, such a key may already have expired.
   const std::string& leased_key() const { return leased_key_; }
 
  private:

@@ -1,5 +1,5 @@
-// Identifies a point in the history of a cluster, so that the agent can tell whether its data has
-// caught up with the cluster or with another agent process.
+// Identifies a point in the history of a cluster, so that the agent can tell whether a mirror (its
+// local replica of a key prefix) has caught up with the cluster or with another agent process.
 #pragma once
 
 #include <cstdint>
@@ -20,10 +20,13 @@ struct Origin {
 struct Position {
   Origin origin;
   int64_t revision = 0;
-  // The epoch of `revision`, or 0 if unknown. It tells apart revisions with the same number from
-  // before and after a rollback (docs/internals/recovery.md).
+  // The epoch of `revision`, or 0 if unknown. An epoch is an id for the revisions that were written
+  // in one Raft term. It tells apart revisions with the same number from before and after a
+  // rollback (docs/internals/recovery.md).
   uint64_t epoch = 0;
 
+  // Returns true if this position is at or after `other`, in the same history. It ignores the
+  // epochs.
   bool Reaches(const Position& other) const {
     return origin == other.origin && revision >= other.revision;
   }

@@ -1,5 +1,6 @@
-// WatchHub serves etcd watches on the agent's mirrored prefixes. Each prefix has an EventBuffer
-// with its recent events, and the watches read from those buffers (Agent W1 to W5).
+// WatchHub serves etcd watches on the agent's mirrors, which are local replicas of key prefixes.
+// Each prefix has an EventBuffer with its recent events, and the watches read from those buffers
+// (Agent W1 to W5).
 //
 // A watch has no queue of its own, only a position in its buffer. Its stream fetches the next
 // response when it is able to send one. A slow client therefore costs no memory and delays no other
@@ -58,27 +59,41 @@ class WatchHub {
     std::unordered_map<std::string, std::set<Watch*>> by_key_;
     std::map<KeySpan, std::set<Watch*>> by_span_;
   };
+  // Adds the topic for one mirror. `checked` is true if a validator, such as a check program, has
+  // to accept its updates. `buffer_bytes` limits the size of its recent events.
   Topic* AddTopic(bool checked, size_t buffer_bytes = kEventBufferBytes);
 
-  // These pass the mirror's updates to the topic's EventBuffer, which has methods of the same
-  // names. `fresh` is the freshness of the cluster's records, ignoring any override.
+  // These pass the mirror's updates to the topic's EventBuffer. OnLoaded reports that the mirror
+  // jumped to `head` without events, and OnBaseEvents supplies the events of that revision.
+  // OnEvents adds later events, which watches get only after OnPublished has reported that the
+  // mirror serves them. `fresh` bounds how stale the cluster's records are, ignoring any override
+  // (an operator's file that replaces values on this machine).
   void OnLoaded(Topic* topic, const Position& head);
   void OnEvents(Topic* topic, const etcdserverpb::WatchResponse& response);
   void OnBaseEvents(Topic* topic, int64_t revision, const etcdserverpb::WatchResponse& events);
   void OnPublished(Topic* topic, const MirrorSnapshot& records, const internal::VersionInfo& info,
                    Freshness fresh);
+  // Sets the number that the topic's bookmarks (see RequestBookmark) pass on to client libraries.
+  // It is nonzero during a staged rollout, in which some mirrors try a change before it is
+  // committed.
   void OnRollouts(Topic* topic, int64_t announced);
+  // Makes the next two published revisions cancel all watches of the topic, so that their clients
+  // read again. Call it if they may hold uncommitted values from an earlier agent process.
   void InvalidateEarlierReads(Topic* topic);
+  // SaveForReload exports the topic's events for the next agent process. There, Restore prepends
+  // them if they connect to the topic's own events without a gap.
   void SaveForReload(const Topic* topic, v1::AgentEstate::Ring* out);
   void Restore(Topic* topic, const v1::AgentEstate::Ring& old);
 
+  // Returns the number of watches of all streams.
   size_t watches();
 
   // The watches of one Watch RPC. Only one thread at a time may use a Stream.
   class Stream {
    public:
     // The hub calls `wake` when Next may have a new response. It is not called for responses that
-    // result from calling the stream's own methods.
+    // result from calling the stream's own methods. It runs on the thread that calls OnPublished,
+    // possibly just after the stream is destroyed.
     Stream(WatchHub* hub, std::function<void()> wake) : hub_(*hub), wake_(std::move(wake)) {}
     ~Stream();
     Stream(const Stream&) = delete;
@@ -97,11 +112,13 @@ class WatchHub {
     // REQUIRES: the keys are within the topic's prefix, and `id` is unused.
     absl::Status Create(Topic* topic, int64_t id, const etcdserverpb::WatchCreateRequest& request,
                         bool moved = false);
-    // Cancels a watch. An unknown id is ignored.
+    // Cancels a watch, and queues its `canceled` response. An unknown id is ignored.
     void Cancel(int64_t id);
     // Handles a freshness probe, with which a client library asks how stale a watch is. The watch
-    // responds with a bookmark, which carries its revision and the mirror's age.
+    // responds with a bookmark, which carries its revision and the mirror's age (an upper bound on
+    // its staleness).
     void RequestBookmark(const etcdserverpb::WatchMark& probe);
+    // Handles etcd's progress request. Next returns the notification after all pending events.
     void RequestProgress();
     // Queues a progress notification for each watch that requested them and has had no event since
     // the previous call.
@@ -116,7 +133,11 @@ class WatchHub {
     // Fetches the next response to send. After it returns false, there is none until `wake` is
     // called or another method queues one.
     bool Next(etcdserverpb::WatchResponse* out);
+    // The number of responses that are already built. It excludes events that are still in a
+    // buffer.
     size_t queued() const { return queue_.size(); }
+    // These three cover only the watches that were added with Create. Spans returns their distinct
+    // key ranges.
     bool Has(int64_t id) const { return watches_.contains(id); }
     bool empty() const { return watches_.empty(); }
     std::vector<KeySpan> Spans() const;

@@ -22,6 +22,8 @@ class FileDirectory {
  public:
   using Files = std::vector<key_files::KeyFile>;  // Sorted by key.
 
+  // A file's path below `path` is its key without `prefix`. `access` has the files' mode, owner and
+  // group. The first write creates the directory, whose parent must exist.
   FileDirectory(std::string path, std::string prefix, const key_files::FileAccess& access)
       : path_(std::move(path)), prefix_(std::move(prefix)), access_(access) {}
 
@@ -29,24 +31,29 @@ class FileDirectory {
   absl::Status CheckKeys(const Files& files) const;
   // Returns true if the directory currently has exactly these files.
   bool Matches(const Files& files) const;
+  // Returns true if there is a current version, and it is not empty.
   bool HasFiles() const;
-  // The settings may have changed since the files were written. This lets their new owner or group
-  // into the directory, and returns false if the files have a group that they should not have.
+  // `access` may have changed since an earlier run wrote the files. This lets their new owner or
+  // group into the directory, and returns false if the files have a group that they should not
+  // have.
   bool AdoptSettings() const;
 
-  // Writes the files to a temporary directory, and returns its path. The caller must remove it.
+  // Writes the files to a temporary directory for a check command, and returns its path. The caller
+  // must remove it.
   absl::StatusOr<std::string> WriteCopy(const Files& files) const;
+  // Removes `directory` recursively, and ignores errors.
   static void Remove(const std::string& directory);
   // Replaces the current files with `files`. After an error or a crash, either the old or the new
   // files are in place, and IsReloadDue is true if it is the new ones. Set `reuse_files` if the
-  // current files are known to be synced. Unchanged files then become hard links to them.
+  // current files are known to be synced. Unchanged files then become hard links to them. Returns
+  // FailedPrecondition if something that is not the agent's has one of the top-level names.
   absl::Status Replace(const Files& files, bool reuse_files) const;
   // Removes all versions but the current one, and the temporary directories that dead processes
   // have left.
   void RemoveOldVersions() const;
 
   // Returns true if the files were replaced and MarkReloaded has not been called since. This
-  // survives a crash.
+  // survives a crash. Call MarkReloaded once the program that reads the files has reloaded them.
   bool IsReloadDue() const;
   void MarkReloaded() const;
 

@@ -1,7 +1,7 @@
-// FileKeeper keeps the keys of one mirrored prefix as files in a directory, for programs that read
-// their configuration from disk. It rewrites the files when the data changes, runs the configured
-// reload command, and restores files that something else has modified (docs/run/files.md, Agent F1
-// to F5).
+// FileKeeper keeps the keys of one mirror (the agent's local replica of a key prefix) as files in a
+// directory, for programs that read their configuration from disk. It rewrites the files when the
+// data changes, runs the configured reload command, and restores files that something else has
+// modified (docs/run/files.md, Agent F1 to F5).
 //
 // This class is thread-safe. Its own thread writes the files and runs the reload command.
 #pragma once
@@ -39,8 +39,10 @@ class FileKeeper {
   // A steady stream of changes postpones the reload by at most this many times the reload delay.
   static constexpr int kReloadDelaysMax = 25;
 
-  // `config` must outlive this object. `report` receives whether the files were written and
-  // reloaded successfully, as in Mirror::ReportHealth. Nothing is written until Resume is called.
+  // `config` must outlive this object. `report` runs on the keeper's thread, and receives the
+  // result of each update: OK, or the error of the reload command. A failure to write is reported
+  // only for trial data (see SetData), so that a full disk does not revert a committed change.
+  // Nothing is written until Resume is called.
   FileKeeper(base::Runtime* runtime, const std::string& prefix, const FilesConfig& config,
              std::function<void(const absl::Status&)> report);
   ~FileKeeper();
@@ -48,13 +50,16 @@ class FileKeeper {
   FileKeeper& operator=(const FileKeeper&) = delete;
 
   // Validates an update before the mirror accepts it: the keys must be valid paths, and the check
-  // command must pass. Returns DeadlineExceeded if there is no verdict for now.
+  // command must pass. It blocks while that command runs. Returns DeadlineExceeded if there is no
+  // verdict for now.
   absl::Status Check(const MirrorSnapshot& records);
   // Sets the data that the files should have. `trial` is true if it includes an uncommitted change
-  // of a staged rollout. This never blocks. If it is called several times during one update of the
-  // files, only the last call takes effect.
+  // of a staged rollout, which some mirrors try before all readers get it. This never blocks. If it
+  // is called several times during one update of the files, only the last call takes effect.
   void SetData(const MirrorSnapshot& records, bool trial);
 
+  // Starts or resumes writing. The files are compared with the latest data first, because another
+  // agent may have written them meanwhile.
   void Resume();
   // Waits for one attempt to write the latest data, and then writes nothing until Resume.
   void Pause();

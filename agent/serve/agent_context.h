@@ -17,8 +17,9 @@
 
 namespace holdfast::agent {
 
-// Counts the reads that were served from a mirror, by consistency (Agent R2). `held` counts those
-// that got the previous data because the mirror has rejected an update.
+// Counts the reads that were served from a mirror (a local replica of a key prefix), by consistency
+// (Agent R2). `held` counts those that got the previous data because the mirror has rejected an
+// update.
 struct ReadCounts {
   std::atomic<uint64_t> linearizable = 0;
   std::atomic<uint64_t> stale = 0;
@@ -29,14 +30,20 @@ struct ReadCounts {
 struct AgentContext {
   base::Runtime& runtime;
   const Config& config;
+  // The client library's core, which runs the mirrors.
   internal::Engine& engine;
   internal::Scheduler& timers;
   AgentMirrors& mirrors;
+  // Forwards calls to the cluster.
   MemberClient& members;
+  // Decides which mirrored keys a caller's auth token may read.
   TokenAuthorizer& authorizer;
+  // The streams, such as watches, that the agent has to end when it stops.
   EndlessStreams& endless_streams;
   ReadCounts& reads;
+  // The cluster's time, by which the Cloudflare Workers KV API hides expired keys.
   TimeKeeper& time;
+  // Limits the memory of large Workers KV requests and responses, across all listeners.
   std::shared_ptr<workers_kv::MemoryBudget> workers_kv_memory;
 };
 

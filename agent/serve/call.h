@@ -2,7 +2,7 @@
 // delivered through callbacks.
 //
 // A Call may outlive the server's own state for the RPC. Once it is finished, all further
-// operations on it are ignored.
+// operations on it are ignored, and the callbacks of reads and writes are dropped.
 //
 // This class is thread-safe, but only one read and one write may be in flight at a time. Except for
 // SetCancelCallback, no method runs a callback inline.
@@ -26,7 +26,8 @@ namespace holdfast::agent {
 
 class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer> {
  public:
-  // Creates a call, which must eventually be finished. `listener` must outlive it.
+  // Creates a call, which must eventually be finished. `path` is its method, in the form
+  // /package.Service/Method. `listener` is where it arrived, and must outlive it.
   static std::shared_ptr<Call> Make(server::CallContext* context, std::string path,
                                     const ListenerConfig* listener);
 
@@ -34,11 +35,14 @@ class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer
   const ListenerConfig& listener() const { return listener_; }
   // Only the code that will finish the call may use the context, and only until it does so.
   server::CallContext& context() const { return context_; }
+  // Returns the method, credentials, metadata and deadline with which to forward this call. It uses
+  // the context, so the same restriction applies.
   Envelope ToEnvelope(const base::Runtime& runtime) const {
     return Envelope::Of(path_, listener_.identity, context_, runtime);
   }
 
-  // Receives the next message, or null if the client has finished sending or has disconnected.
+  // Receives the next message, or null if the client has finished sending or has disconnected. The
+  // pointer is valid only during the callback.
   using OnRead = absl::AnyInvocable<void(const grpc::ByteBuffer*) &&>;
   void Read(OnRead then);
   // Reads the request of a method that takes exactly one. `then` runs only after the end of the
@@ -54,6 +58,7 @@ class Call final : public server::BidiReactor<grpc::ByteBuffer, grpc::ByteBuffer
   // Sends the last message and ends the call with OK.
   // REQUIRES: no write is in flight.
   void Respond(const grpc::ByteBuffer& message, const Metadata& trailers);
+  // Like Finish, but takes an absl::Status.
   void Reject(const absl::Status& why, const Metadata& trailers = {});
 
   // Sets the callback that runs when the client disconnects or its deadline passes, and replaces

@@ -23,12 +23,13 @@ class EndlessStreams {
   // `timers` runs the End callbacks, and must outlive this object.
   explicit EndlessStreams(internal::Scheduler* timers) : timers_(*timers) {}
 
-  // Add registers a stream for as long as the returned Entry lives. Its `end` callback may still be
-  // called after the Entry is destroyed.
+  // Add registers a stream for as long as the returned Entry lives. `end` has to finish the stream
+  // with the status that it receives. It may still be called after the Entry is destroyed.
   using End = std::function<void(const grpc::Status&)>;
   using Entry = std::shared_ptr<const void>;
   Entry Add(End end);
-  // Ends all registered streams, and also those that are added later.
+  // Ends all registered streams, and also those that are added later. It returns without waiting
+  // for them.
   void EndAll();
 
  private:

@@ -13,8 +13,10 @@ namespace holdfast::agent {
 // Finishes `call` with the member's status, response and trailers.
 void Relay(Call& call, const Reply& reply);
 
-// Forwards a unary call. `then` receives the member's reply and must finish the call. The overload
-// without `then` relays the reply.
+// Forwards a unary call. `envelope` has its method, credentials, metadata and deadline, usually
+// from Call::ToEnvelope. `then` receives the member's reply, or an error if no member was reached.
+// It must finish the call, and must not block. The overload without `then` relays the reply. If the
+// caller disconnects, the forwarded call is cancelled.
 void ForwardUnary(const AgentContext& agent, const std::shared_ptr<Call>& call, Envelope envelope,
                   const grpc::ByteBuffer& request, OnReply then);
 void ForwardUnary(const AgentContext& agent, const std::shared_ptr<Call>& call,
@@ -37,6 +39,8 @@ void ForwardStream(const AgentContext& agent, const std::shared_ptr<Call>& call,
 // Replaces each member's client URLs with the listener's URL. Otherwise a client that syncs its
 // endpoints would bypass the agent.
 void RewriteClientUrls(const ListenerConfig& listener, etcdserverpb::MemberListResponse* list);
+// Forwards a MemberList call, and rewrites the client URLs in the response unless the request has
+// the metadata `holdfast-direct: 1`.
 void ServeMemberList(const AgentContext& agent, const std::shared_ptr<Call>& call,
                      const grpc::ByteBuffer& request);
 

@@ -1,6 +1,6 @@
 // A Listener serves one of the agent's addresses, with the same HTTP and gRPC stack as a member's
 // client port. Connections from users that "allow_users" does not list have all requests rejected.
-// The others are handled as follows:
+// The others are handled as follows, where Route is the agent's dispatcher of gRPC calls:
 //
 //   - gRPC calls over HTTP/2 go to Route.
 //   - Plain HTTP/1.1 or HTTP/2 requests get /livez, /readyz, /metrics, /version and /dump.
@@ -32,15 +32,20 @@ class Listener {
     std::function<uint32_t()> all_callers;
     int fds_end;
   };
-  // Creates a listener, which accepts no connections until Accept is called.
+  // Creates a listener, which accepts no connections until Accept is called. It fails if the
+  // listener's certificates cannot be read.
   static absl::StatusOr<std::unique_ptr<Listener>> Make(const Options& options);
   ~Listener();
 
+  // Starts to accept connections on `sockets`, and returns immediately. Call it once.
   absl::Status Accept(server::ListenSockets sockets);
+  // Returns the number of open connections of allowed users, or 0 if the listener serves only
+  // health checks.
   uint32_t callers() const;
 
-  // This and the following methods are the steps of a shutdown (Agent H3). Accepted connections are
-  // still served. New ones wait in the sockets' backlog for any other process that has the sockets.
+  // This and the following methods are the steps of a shutdown, in order, and require that Accept
+  // has succeeded (Agent H3). After StopAccepting, accepted connections are still served. New ones
+  // wait in the sockets' backlog for any other process that has the sockets.
   void StopAccepting();
   // Returns true if an accepted connection has not yet revealed which protocol it speaks.
   bool HasPendingHandshakes() const { return acceptor_ != nullptr && acceptor_->undecided() > 0; }

@@ -1,6 +1,7 @@
 // Serves the Mirror.Load RPC, with which a client library that connects through the agent gets a
-// full snapshot of a prefix. The snapshot comes from the agent's own mirror if possible, and
-// otherwise the call is forwarded to a member (Agent R8).
+// full snapshot of a prefix. The snapshot comes from the agent's own mirror (its local replica of
+// the prefix) if possible, and otherwise the call is forwarded to a member (Agent R8). `bytes` is
+// the serialized request. The function finishes `call`, possibly after it has returned.
 #pragma once
 
 #include <memory>

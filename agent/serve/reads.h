@@ -1,6 +1,6 @@
-// The agent's handlers for Range, RangeStream and read-only Txn. A read is served from a local
-// mirror if possible, and is otherwise forwarded to a member (Agent R1 to R3, R6, R7). These
-// functions are thread-safe.
+// The agent's handlers for Range, RangeStream and read-only Txn. A read is served from a mirror (a
+// local replica of a key prefix) if possible, and is otherwise forwarded to a member (Agent R1 to
+// R3, R6, R7). These functions are thread-safe.
 #pragma once
 
 #include <memory>
@@ -16,6 +16,8 @@ namespace holdfast::agent {
 // there can be a revocation, so such a read avoids keys that the cluster has deleted.
 inline constexpr char kWorkersKvKey[] = "holdfast-workers-kv";
 
+// These handlers take the serialized request in `bytes`, and finish `call`, possibly after they
+// have returned. RangeStream is a Range whose response is sent as a stream.
 void ServeRange(const AgentContext& agent, const std::shared_ptr<Call>& call,
                 const grpc::ByteBuffer& bytes);
 void ServeRangeStream(const AgentContext& agent, const std::shared_ptr<Call>& call,

@@ -15,6 +15,8 @@ namespace holdfast::agent {
 template <class Self>
 class OnStrand : public std::enable_shared_from_this<Self> {
  public:
+  // Runs `step` before it returns, unless another step is running. In that case, the thread of that
+  // step runs it later. Steps must not block.
   void Run(base::Strand::Step step) {
     const std::shared_ptr<Self> alive = this->shared_from_this();
     strand_.Post(std::move(step));

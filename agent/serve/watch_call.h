@@ -1,6 +1,7 @@
-// Serves one etcd Watch stream. Watches within a mirrored prefix are served from that prefix's
-// event buffer. All others are forwarded over a single stream to a member (Agent W3, W6). This
-// function is thread-safe.
+// Serves one etcd Watch stream. Watches within a prefix that the agent mirrors (replicates locally)
+// are served from a buffer of that prefix's recent events. All others are forwarded over a single
+// stream to a member (Agent W3, W6). This function is thread-safe. It returns immediately, and
+// finishes `call` when the stream ends.
 #pragma once
 
 #include <memory>

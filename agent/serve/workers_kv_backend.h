@@ -11,6 +11,8 @@
 namespace holdfast::agent {
 
 // `channel` makes in-process calls to the listener's own services. `agent` must outlive the result.
+// Unless `listener` checks the tokens of readers, a get may skip the channel and read the agent's
+// local replica directly.
 workers_kv::Backend WorkersKvBackend(const AgentContext& agent, const ListenerConfig& listener,
                                      std::shared_ptr<server::LocalChannel> channel);
 

@@ -1,6 +1,6 @@
 // The agent's handlers for Put, DeleteRange and Txn. A write is forwarded to a member. The response
-// then waits briefly until the affected local mirrors include the write, so that a caller reads its
-// own writes (Agent R4). These functions are thread-safe.
+// then waits briefly until the affected mirrors (local replicas of key prefixes) include the write,
+// so that a caller reads its own writes (Agent R4). These functions are thread-safe.
 #pragma once
 
 #include <memory>
@@ -10,6 +10,8 @@
 
 namespace holdfast::agent {
 
+// These handlers take the serialized request in `bytes`, and finish `call`, possibly after they
+// have returned.
 void ServePut(const AgentContext& agent, const std::shared_ptr<Call>& call,
               const grpc::ByteBuffer& bytes);
 void ServeDeleteRange(const AgentContext& agent, const std::shared_ptr<Call>& call,

@@ -1,6 +1,6 @@
-// Manages two files in the agent's disk cache directory: a lock that reserves the directory for one
-// agent, and the event buffers (recent watch events) that a clean shutdown saves for the next start
-// (Agent H3). If the disk fails, the agent loses only these and keeps running.
+// Manages two files in the directory in which the agent caches its data: a lock that reserves the
+// directory for one agent, and the event buffers (recent watch events) that a clean shutdown saves
+// for the next start (Agent H3). If the disk fails, the agent loses only these and keeps running.
 //
 // This class is not thread-safe.
 #pragma once
@@ -17,7 +17,8 @@ class Directory {
  public:
   // Locks the directory at `path`. An empty `path` means that the agent has no directory.
   // `inherited` is the lock of the previous agent process, which is reused unless it belongs to
-  // another directory. Returns FailedPrecondition if another agent holds the lock.
+  // another directory. Returns FailedPrecondition if another agent holds the lock. Any other
+  // failure is only logged, and leaves lock() invalid.
   static absl::StatusOr<Directory> Acquire(const std::string& path, base::OwnedFd inherited);
 
   // The descriptor is invalid if the directory cannot be written.
@@ -29,6 +30,7 @@ class Directory {
   // holds it.
   void CloseLock() { lock_ = base::OwnedFd(); }
 
+  // Saves the event buffers in `state`. It does nothing without the lock, and only logs a failure.
   void SaveEventBuffers(const v1::AgentEstate& state) const;
   // Reads the saved event buffers and deletes their file. Returns an empty state if there are none
   // that can be read.

@@ -22,8 +22,10 @@ inline constexpr char kFirstProcessVariable[] = "HOLDFAST_AGENT_FIRST_PID";
 // process calls it before it starts a successor. Returns the entry for the successor's environment.
 std::string BecomeFirstProcess();
 
-// Runs `stop` while it forwards signals to `successor`. Then it re-executes this binary to free the
-// process's memory, and waits for the last successor to exit. Returns that successor's exit code.
+// The first process calls this after a graceful reload. It runs `stop`, which shuts down its own
+// agent, on another thread while it forwards signals to `successor`. Then it re-executes this
+// binary, with `command` as its argv, to free the process's memory, and waits for the last
+// successor to exit. Returns that successor's exit code.
 // REQUIRES: the agent's signals, and SIGRTMIN for NotifyFirstProcess, are blocked in all threads.
 int SuperviseSuccessors(base::Runtime* runtime, pid_t successor,
                         const std::vector<std::string>& command, const std::function<void()>& stop);

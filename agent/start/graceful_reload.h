@@ -10,7 +10,8 @@
 // At any point, the new process may instead send 'F' (failed) and a reason, and exit. The two
 // processes may be of different releases, so these letters must not change.
 //
-// All functions block, and are for use by one thread.
+// A mirror is the agent's local replica of a key prefix, which it loads from disk. All functions
+// block, and are for use by one thread.
 #pragma once
 
 #include <sys/types.h>
@@ -28,9 +29,11 @@
 
 namespace holdfast::agent {
 
+// The time limit for the whole exchange. After it, the new process is killed.
 inline constexpr absl::Duration kSuccessorTimeMax = absl::Seconds(30);
 
 struct SuccessorOptions {
+  // The new agent's program and arguments, and its whole environment as NAME=value strings.
   std::vector<std::string> command;
   std::vector<std::string> environment;
   std::vector<int> descriptors;  // The listening sockets and the directory lock.
@@ -51,7 +54,11 @@ class Predecessor {
   // Requests the handoff state. Call this after loading the mirrors, so that the old process's
   // state reaches at least as far as they do.
   absl::StatusOr<v1::AgentEstate> RequestHandoffState() const;
+  // Tells the old process that this one accepts connections, and closes the channel. This and
+  // ReportFailure do nothing if there is no old process, and ignore errors.
   void ReportReady();
+  // Tells the old process why this one cannot start. The old process then kills it, so flush the
+  // log first.
   void ReportFailure(std::string_view why);
 
  private:

@@ -16,6 +16,7 @@ inline constexpr char kInheritsVariable[] = "HOLDFAST_AGENT_INHERITS";
 inline constexpr char kManagedVariable[] = "HOLDFAST_AGENT_MANAGED";
 
 struct InheritedDescriptors {
+  // The listening sockets. Empty if none were inherited.
   std::vector<base::OwnedFd> sockets;
   bool managed = false;       // A service manager may have created the sockets.
   base::OwnedFd predecessor;  // The channel to the previous agent, if valid.

@@ -12,9 +12,9 @@
 
 namespace holdfast::agent {
 
-// Returns the sockets of each listener. `given` are the inherited sockets, which come from the
-// previous agent process if `by_predecessor` is true, and otherwise from a service manager.
-// `managed` is true if a service manager may have created them originally.
+// Returns the sockets of each listener, in the order of `listeners`. `given` are the inherited
+// sockets, which come from the previous agent process if `by_predecessor` is true, and otherwise
+// from a service manager. `managed` is true if a service manager may have created them originally.
 //
 // A socket of the previous agent that is no longer configured is closed. Such a socket from a
 // service manager is an error, because its callers would wait forever.
@@ -23,7 +23,8 @@ absl::StatusOr<std::vector<server::ListenSockets>> OpenSockets(
     bool by_predecessor, bool managed);
 
 // Sends an HTTP GET for `path` to whichever process listens on the listener's address, and returns
-// the body of the response.
+// the body of the response. It blocks, and does not use TLS. Returns Unavailable if it cannot
+// connect, if there is no response within 5 s, or if the status is not 200.
 absl::StatusOr<std::string> FetchPage(const ListenerConfig& listener, const std::string& path);
 
 }  // namespace holdfast::agent

@@ -23,6 +23,7 @@ using Metadata = std::vector<std::pair<std::string, std::string>>;
 
 struct Envelope {
   std::string path;  // In the form /package.Service/Method.
+  // Whose credentials the call presents: the caller's `token`, or the agent's own.
   Identity identity = Identity::kCaller;
   std::string token = {};                              // The caller's auth token, or empty.
   Metadata metadata = {};                              // Excludes the token.
@@ -31,6 +32,8 @@ struct Envelope {
   // forwarded calls, so that callers who exhaust them cannot delay the revocation of a permission.
   bool from_agent = false;
 
+  // Builds the envelope for forwarding the incoming call of `context`, with its token, its deadline
+  // and the metadata that MayForward allows.
   static Envelope Of(std::string path, Identity identity, const server::CallContext& context,
                      const base::Runtime& runtime);
 };
@@ -42,6 +45,7 @@ struct Reply {
   Metadata trailers = {};
 };
 
+// Returns the first value of `key`, which points into `metadata`, or nullopt if there is none.
 std::optional<std::string_view> Find(const Metadata& metadata, std::string_view key);
 // Parses the trailers that report how stale a member's response can be.
 internal::AgeReport AgeFromTrailers(const Metadata& trailers);

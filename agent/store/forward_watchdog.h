@@ -1,7 +1,8 @@
 // Monitors the calls and streams that the agent has forwarded to members. If a member leaves a call
 // without a response, the watchdog has it probed. If the member turns out to be unreachable, the
-// watchdog abandons everything that waits for it (Agent R5). When the agent sees a newer store, as
-// after a restore, the watchdog also abandons the streams and waits that began before.
+// watchdog abandons everything that waits for it (Agent R5). When the agent learns that the cluster
+// has started a new history, as after a restore, the watchdog also abandons the calls of
+// Kind::kWait that began before.
 //
 // Memory use is bounded, because each entry is a forwarded call and MemberClient limits those.
 //
@@ -35,13 +36,16 @@ class ForwardWatchdog {
     kWait,     // A stream, a lock or an election, which may be idle for a long time.
   };
 
-  // `dispatcher` must outlive this object, and its event loop must be stopped before this object is
+  // `dispatcher` is the part of the client library that sends calls and tracks the health of the
+  // members. It must outlive this object, and its event loop must be stopped before this object is
   // destroyed.
   ForwardWatchdog(base::Runtime* runtime, internal::Dispatcher* dispatcher)
       : runtime_(runtime), dispatcher_(*dispatcher), members_(dispatcher->endpoints().size()) {}
 
-  // Add monitors a call for as long as the returned Entry lives. `abandon` runs at most once,
-  // possibly just after the Entry is destroyed.
+  // Add monitors a call for as long as the returned Entry lives. `endpoint` is the member's index
+  // in the dispatcher's endpoints. `abandon` has to cancel the call. It runs at most once, possibly
+  // just after the Entry is destroyed. With only one endpoint there is no other member to try, so
+  // Add monitors nothing and returns null.
   using Entry = std::shared_ptr<const void>;
   Entry Add(size_t endpoint, Kind kind, std::function<void()> abandon);
 

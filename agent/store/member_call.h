@@ -1,7 +1,8 @@
 // gRPC calls from the agent to a member, with raw bytes as messages. A call is sent once, on an
-// established connection (Agent R5). There are two exceptions: a read is sent again if its member
-// turns out to be unreachable, and any call is sent again if it was rejected by a store that a
-// restore or a forced recovery has replaced.
+// established connection (Agent R5). There are exceptions: a read is sent again if its member turns
+// out to be unreachable, and any unary call is sent again if its member rejected it because a
+// restore or a forced recovery has replaced that member's data. A unary call with the agent's own
+// credentials is also repeated once if it was rejected for a missing login.
 //
 // These classes are thread-safe. Callbacks run inside Start or on the client library's thread, and
 // must not block.
@@ -28,9 +29,13 @@ grpc::Status RetryAfterLoginStatus();
 // A unary call.
 class MemberCall : public std::enable_shared_from_this<MemberCall> {
  public:
-  // Starts the call. `done` runs exactly once, even if the returned pointer is dropped.
+  // Starts the call. `members` chooses the member, and must outlive the call. `envelope` has the
+  // method, credentials, metadata and deadline. `done` runs exactly once, even if the returned
+  // pointer is dropped.
   static std::shared_ptr<MemberCall> Start(MemberClient* members, Envelope envelope,
                                            const grpc::ByteBuffer& request, OnReply done);
+  // Cancels the call without waiting. `done` still runs, and the member may have executed the
+  // request.
   void Cancel();
 
  private:
@@ -61,14 +66,17 @@ class MemberCall : public std::enable_shared_from_this<MemberCall> {
 // has run.
 class MemberStream : public std::enable_shared_from_this<MemberStream> {
  public:
-  // Starts the stream. `ended` runs exactly once. If nothing was sent, it runs without `opened`.
-  // Otherwise it runs after a read has reached the end of the stream, or after Cancel.
+  // Starts the stream. `opened` runs once it is open at a member. `ended` runs exactly once. If
+  // nothing was sent, it runs without `opened`. Otherwise it runs after a read has reached the end
+  // of the stream, or after Cancel.
   static std::shared_ptr<MemberStream> Start(MemberClient* members, Envelope envelope,
                                              absl::AnyInvocable<void() &&> opened, OnReply ended);
 
-  // The callbacks of Read and Write are dropped once the stream has ended.
+  // The callbacks of Read and Write are dropped once the stream has ended. A failed write drops its
+  // callback too, and the next read then ends the stream.
   void Read(absl::AnyInvocable<void(grpc::ByteBuffer) &&> then);
   void Write(const grpc::ByteBuffer& message, absl::AnyInvocable<void() &&> then);
+  // Half-closes the stream. Responses can still be read.
   void EndWriting();
   void Cancel();
   // Call this if a message in the stream says that the member does not accept the agent's token.

@@ -36,8 +36,9 @@ Reply NotSent(absl::StatusCode code, std::string_view why);
 
 class MemberClient {
  public:
-  // `dispatcher` must outlive this object. `has_certificate` is true if the agent's connections
-  // present a client certificate, which could identify a user.
+  // `dispatcher` is the part of the client library that owns those connections, and must outlive
+  // this object. `has_certificate` is true if the agent's connections present a client certificate,
+  // which could identify a user.
   MemberClient(base::Runtime* runtime, internal::Dispatcher* dispatcher, bool has_certificate)
       : runtime_(runtime),
         dispatcher_(*dispatcher),
@@ -52,13 +53,15 @@ class MemberClient {
 
   // An established connection to a member.
   struct Connection {
+    // The member's index in the configured endpoints.
     size_t endpoint = 0;
     std::shared_ptr<grpc::Channel> channel;
     internal::Logins::IssuedToken agent_token;  // Set only with Identity::kAgent.
   };
   // Receives a connection, or the reason why there is none. In that case nothing has been sent.
   using OnConnection = absl::AnyInvocable<void(absl::StatusOr<Connection>) &&>;
-  // Chooses a member and connects to it. The endpoints in `excluded` are not tried.
+  // Chooses a member and connects to it. With Identity::kAgent, it first logs in if the agent has
+  // credentials but no token yet. The endpoints in `excluded` are not tried.
   void FindConnection(Identity identity, OnConnection done, internal::EndpointFlags excluded = {});
 
   // Sets the deadline, the metadata and the auth token of a call.
@@ -72,9 +75,14 @@ class MemberClient {
   // new token.
   void LogInAgain(const Connection& connection, absl::AnyInvocable<void(bool) &&> done);
 
+  // The completion queue for forwarded calls. Make their tags with CompletionTag.
   grpc::CompletionQueue* queue() { return dispatcher_.loop().queue(); }
+  // The histories of the cluster that the agent has seen. A restore or a forced recovery starts a
+  // new one, after which responses from the replaced one are rejected.
   const internal::SeenStores& stores() const { return dispatcher_.stores(); }
+  // Abandons the calls whose member has become unreachable.
   ForwardWatchdog& watchdog() { return watchdog_; }
+  // The total number of calls that Admit has accepted.
   uint64_t forwarded_calls() const { return forwarded_calls_; }
 
  private:

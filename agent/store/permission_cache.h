@@ -1,10 +1,11 @@
 // The agent's cache of what each auth token may read, as reported by the cluster (Agent A2). It
 // also decides which of several results for a token applies.
 //
-// Results are kept separately for each era (see AuthEra), because the permissions of one store say
-// nothing about the data of another. The store's auth version, a counter of changes to users and
-// roles, shows whether a result is still current. While that version stays the same, a single poll
-// by the agent renews all results.
+// A store is one history of the cluster's data, and its incarnation is the id of that history. A
+// restore or a forced recovery starts a new one. Results are kept separately for each era (see
+// AuthEra), because the permissions of one store say nothing about the data of another. The store's
+// auth version, a counter of changes to users and roles, shows whether a result is still current.
+// While that version stays the same, a single poll by the agent renews all results.
 //
 // This code does no I/O and is not thread-safe.
 #pragma once
@@ -33,7 +34,8 @@ inline constexpr size_t kCachedTokensMax = 10'000;
 inline constexpr size_t kErasPerTokenMax = 4;
 
 // Returns OK if `permissions` allow reading `keys`. Otherwise returns the error that a member would
-// return if its copy of them were `age` old (Auth P1, O2, O3).
+// return if its copy of them were `age` old. The age matters because a user or a role can limit how
+// stale its permissions may be (Auth P1, O2, O3).
 // REQUIRES: the intervals in `permissions` are sorted by their first key.
 absl::Status MayRead(const v1::WhoAmIResponse& permissions, absl::Duration age,
                      const KeySpan& keys);
@@ -47,12 +49,13 @@ struct AuthEra {
   auto operator<=>(const AuthEra&) const = default;  // NOLINT(modernize-use-nullptr): no pointer
 };
 
-// The result of one WhoAmI query to the cluster.
+// The result of one WhoAmI query, which asks the cluster what a token may read.
 struct AuthResult {
   v1::WhoAmIResponse permissions = {};
   // If not OK, the token is no longer valid and `permissions` is empty.
   absl::Status rejection = {};
   internal::Claim freshness = {};  // Bounds how stale the result is (Freshness 5).
+  // When the result reached this process.
   base::ClockSample arrival = {};
   bool expires = false;  // The token can expire while the auth version stays the same.
 
@@ -63,7 +66,9 @@ struct TokenEntry {
   std::string digest = {};                // The SHA-256 of the token.
   std::optional<std::string> token = {};  // Unset after a restart, until it is used again.
   std::map<AuthEra, AuthResult> results = {};
-  absl::Duration used_at = {};  // This and `asked_at` are on the clock of Runtime::Now().
+  // When a caller last used the token, and when the last query about it ended. Both are on the
+  // clock of Runtime::Now().
+  absl::Duration used_at = {};
   absl::Duration asked_at = -absl::InfiniteDuration();
 };
 
@@ -77,26 +82,33 @@ class PermissionCache {
 
   // Records the auth version from any result of this store. Returns the result's era.
   AuthEra RecordStore(uint64_t incarnation, const AuthResult& result);
-  // Records a result for a token, unless a newer one is known.
+  // Records a result for the token with the SHA-256 `digest`, unless a newer one is known. `era`
+  // comes from RecordStore. A rejection of an unknown token is not cached. A new token evicts the
+  // least recently used one if the cache is full.
   void RecordToken(const std::string& digest, const AuthEra& era, AuthResult result);
   // These two insert what an earlier agent process knew, without comparing it with existing
   // results.
   void RestoreStore(const AuthEra& era, AuthResult result);
   TokenEntry& RestoreToken(const std::string& digest, const AuthEra& era, AuthResult result);
+  // Removes the token's result for `era`, if there is one. Removing its last result destroys its
+  // TokenEntry.
   void Forget(const std::string& digest, const AuthEra& era);
 
   // Returns the newest era of this store.
   AuthEra EraOf(uint64_t incarnation) const;
-  // Returns the era's newest auth version, with its best freshness proof. Returns null if the store
-  // has never reported one.
+  // Returns the era's newest auth version, with the tightest known bound on its staleness. Returns
+  // null if the store has never reported one.
   const AuthResult* StateOf(const AuthEra& era) const;
   // Both return null for an unknown token. Use also marks the entry as the most recently used.
   TokenEntry* Find(const std::string& digest);
   TokenEntry* Use(const std::string& digest);
+  // All tokens, with the most recently used first. Do not insert or erase entries through it.
   std::list<TokenEntry>& entries() { return entries_; }
+  // The result of StateOf for each era.
   const std::map<AuthEra, AuthResult>& stores() const { return stores_; }
 
-  // Returns OK if `result` allows reading `keys` at the time `now`.
+  // Returns OK if `result` allows reading `keys` at the time `now`. Otherwise returns the token's
+  // rejection, or the error of MayRead.
   absl::Status Authorize(const AuthEra& era, const AuthResult& result, const KeySpan& keys,
                          const base::ClockSample& now) const;
 

@@ -21,28 +21,35 @@ namespace holdfast::agent {
 
 class PermissionFile {
  public:
-  // If `dir` is empty, nothing is persisted.
+  // The file is in `dir`. If `dir` is empty, nothing is persisted.
   PermissionFile(base::Runtime* runtime, const std::string& dir);
 
+  // Adds the file's records to `cache`. A file that is unreadable or corrupt is ignored as a whole,
+  // because the lost part may hold a revocation.
   void Load(PermissionCache* cache);
-  // Replaces the file with the content of `cache`. Nothing is written before the first Rewrite, or
-  // after Close.
+  // Replaces the file with the content of `cache`. Append writes nothing before the first Rewrite,
+  // or after Close.
   void Rewrite(PermissionCache& cache);
   void Close() { open_ = false; }
+  // Deletes the file, and ignores errors.
   void Remove();
-  // Appends one change, with the arguments of PermissionCache::Listener. If the write fails, the
+  // Appends one change, as the cache reports it to its listener: `entry` is the token, or null for
+  // a change of the cluster's auth version, and `result` is null for a removal. `era` identifies
+  // the history of users and roles that it belongs to. It does not sync. If the write fails, the
   // outdated file is removed.
   void Append(const TokenEntry* entry, const AuthEra& era, const AuthResult* result);
   // Returns true if the file has grown to several times the size of the cache, or could not be
   // written.
   bool wants_rewrite() const;
-  // Any thread may call these two.
+  // Any thread may call these two. SyncIfChanged syncs the file if it was written since the last
+  // call. failing() is true from a failed write or sync until the next successful Rewrite.
   void SyncIfChanged();
   bool failing() const { return failing_; }
 
-  // Adds `cache` to the handoff state of a graceful reload. Unlike the file, that state includes
-  // the tokens.
+  // Adds `cache` to the handoff state, which a graceful reload passes to the next agent process.
+  // Unlike the file, that state includes the tokens.
   void SaveForReload(PermissionCache& cache, v1::AgentEstate* out) const;
+  // Applies one record of the file or of the handoff state to `cache`.
   void ApplyRecord(const v1::AgentEstate::Rights& record, PermissionCache* cache) const;
 
  private:

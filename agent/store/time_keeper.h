@@ -15,16 +15,19 @@ namespace holdfast::agent {
 
 class TimeKeeper {
  public:
+  // How often the time is saved, and polled if Start has enabled that.
   static constexpr absl::Duration kInterval = absl::Seconds(30);
 
-  // If `dir` is empty, nothing is saved. This object must outlive its calls to the members.
+  // The time is saved in the file `agent.time` in `dir`. If `dir` is empty, nothing is saved. This
+  // object must outlive its calls to the members.
   TimeKeeper(base::Runtime* runtime, MemberClient* members, const std::string& dir);
 
-  // Loads the saved time. If `polls` is true, it asks the cluster for the time even while there are
-  // no reads.
+  // Loads the saved time, and ignores a missing or corrupt file. Call it once. If `polls` is true,
+  // it asks the cluster for the time even while there are no reads.
   void Start(bool polls);
   void Stop() { timer_.Stop(); }
 
+  // The clock that the Workers KV handlers share. It is never null.
   const std::shared_ptr<workers_kv::ExpiryClock>& clock() const { return clock_; }
 
  private:

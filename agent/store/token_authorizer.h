@@ -1,8 +1,8 @@
-// TokenAuthorizer decides whether a caller's auth token may read keys from the agent's local
-// mirrors (Agent A2). It asks the cluster what each token may read, and caches the result, so that
-// known callers can still read during an outage. To keep the cache current, it polls the cluster's
-// auth version (a counter of changes to users and roles) every second, and rechecks every token
-// when that version changes.
+// TokenAuthorizer decides whether a caller's auth token may read keys from the agent's mirrors,
+// which are local replicas of key prefixes (Agent A2). It asks the cluster what each token may
+// read, and caches the result, so that known callers can still read during an outage. To keep the
+// cache current, it polls the cluster's auth version (a counter of changes to users and roles)
+// every second, and rechecks every token when that version changes.
 //
 // This class is thread-safe. Callbacks run inside the call or on the client library's thread.
 #pragma once
@@ -39,7 +39,9 @@ inline constexpr absl::Duration kTokenIdleMax = absl::Hours(24);
 // The keys of one mirror that a caller wants to read.
 struct KeyAccess {
   KeySpan keys;
-  uint64_t incarnation = 0;  // Of the mirror's data, or 0 if it has none from any store.
+  // The id of the history that the mirror's data belongs to (see ObservedStore), or 0 if the mirror
+  // has no data from the cluster.
+  uint64_t incarnation = 0;
   // The store was rolled back, and the mirror's data is from before that.
   bool lost_history = false;
 };
@@ -56,22 +58,26 @@ struct ObservedStore {
 class TokenAuthorizer {
  public:
   // `members` must outlive this object. `dir` is the agent's disk cache directory, or empty if it
-  // has none.
+  // has none. `observed_store` returns the current state of the mirrors, and is called on several
+  // threads.
   TokenAuthorizer(base::Runtime* runtime, MemberClient* members, const std::string& dir,
                   std::function<ObservedStore()> observed_store);
 
-  // Fills the cache from the file of an earlier run. Call either this or Restore first.
+  // Fills the cache from the file of an earlier run. Call either this or Restore first, and then
+  // Start or Disable, all before other threads use this object.
   void LoadFromDisk();
-  // Fills the cache from the handoff state of a graceful reload. `asked` is a clock reading from
-  // before that state was requested.
+  // Fills the cache from the handoff state, which the previous agent process sends in a graceful
+  // reload. `asked` is a clock reading from before that state was requested.
   void Restore(const v1::AgentEstate& handoff, const base::ClockSample& asked);
   // Call this instead of Start if no listener checks tokens. It removes the cache's file, which
   // nothing would keep current.
   void Disable() { file_.Remove(); }
+  // Rewrites the cache's file, and starts to poll the cluster.
   void Start();
 
   // Authorize calls `done` with OK if `token` may read all of `access`. The status is Unavailable
-  // if that cannot be determined at the moment.
+  // if that cannot be determined at the moment. `token` is empty for a caller without one. An
+  // unknown token has to wait for a query to the cluster.
   using Done = absl::AnyInvocable<void(absl::Status) &&>;
   void Authorize(std::string_view token, std::vector<KeyAccess> access, Done done);
 
@@ -80,6 +86,7 @@ class TokenAuthorizer {
   // Stops writing the file. If `for_successor` is true, the file already belongs to the new agent
   // process, so there is no final write.
   void Close(bool for_successor);
+  // Returns true while the cache's file cannot be written.
   bool disk_failing() const { return file_.failing(); }
 
  private:
