@@ -19,8 +19,8 @@ inline constexpr int64_t kTtlSecondsMax = int64_t{100} * 365 * 24 * 3600;
 // support attributes rejects that combination, instead of storing a key that never expires.
 inline constexpr int64_t kAttributesRequiredLease = -1;
 
-// Checks the attributes against the limits. Zero means no TTL or no expiry. Returns InvalidArgument
-// with a message that names the limit.
+// Checks the attributes against the limits. `expires` is in Unix seconds. Zero means no TTL or no
+// expiry. Returns InvalidArgument with a message that names the limit.
 absl::Status CheckKeyAttributes(int64_t ttl_seconds, int64_t expires, size_t metadata_bytes);
 
 // In these templates, `Put` is etcdserverpb::PutRequest.
@@ -35,6 +35,7 @@ void RequireAttributes(Put* put) {
   put->set_lease(kAttributesRequiredLease);
   put->set_ignore_lease(true);
 }
+// Returns true if the put has attributes and was marked by RequireAttributes.
 template <class Put>
 bool RequiresAttributes(const Put& put) {
   return put.ignore_lease() && put.lease() == kAttributesRequiredLease && HasAttributes(put);

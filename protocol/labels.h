@@ -1,5 +1,6 @@
-// Labels are name-value pairs that a client attaches to its mirrors. The steps of a staged rollout
-// use them to select the mirrors that try a change (docs/run/rollouts.md).
+// Labels are name-value pairs that a client attaches to its mirrors, its local copies of key
+// prefixes. A staged rollout tries a change on a growing number of mirrors before it commits it,
+// and its steps use labels to select those mirrors (docs/run/rollouts.md).
 #pragma once
 
 #include <cstddef>
@@ -12,10 +13,11 @@ namespace holdfast::protocol {
 inline constexpr size_t kLabelsMax = 32;       // For one client.
 inline constexpr size_t kLabelBytesMax = 128;  // For a name, and for a value.
 
-// A mirror with this label tries every change first.
+// A mirror with this label and value is a canary: it tries every change first.
 inline constexpr std::string_view kCanaryLabel = "canary";
 inline constexpr std::string_view kCanaryValue = "yes";
-// A canary with this label runs its check in the step that names the label, instead of first.
+// A canary with this label runs its check of a change in the step that names the label, such as
+// "check=metrics:1", instead of first.
 inline constexpr std::string_view kCheckLabel = "check";
 // Mirrors with the same value of this label count as one kind of reader, and each kind must try a
 // change. Without the label, the client's name is used.
@@ -23,7 +25,8 @@ inline constexpr std::string_view kKindLabel = "kind";
 // A mirror without this label gets the site of the member that it uses.
 inline constexpr std::string_view kSiteLabel = "site";
 
-// Checks the length and the characters of a label. Returns InvalidArgument with the reason.
+// Checks that the name and the value each have 1 to kLabelBytesMax ASCII letters, digits or
+// characters of "-_./". Returns InvalidArgument with the reason.
 absl::Status CheckLabel(std::string_view name, std::string_view value);
 
 }  // namespace holdfast::protocol

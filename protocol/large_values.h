@@ -1,6 +1,7 @@
-// The format in which Workers KV stores a large value: the value is split into parts under separate
-// keys, and its own key holds a manifest (docs/internals/workers-kv.md#large-values). All keys here
-// are full keys of the store, including the prefix of their namespace. The functions are pure.
+// The format in which Workers KV (Holdfast's implementation of Cloudflare's key-value API) stores a
+// large value: the value is split into parts under separate keys, and its own key holds a manifest
+// (docs/internals/workers-kv.md#large-values). All keys here are full keys of the store, including
+// the prefix of their namespace. The functions are pure.
 #pragma once
 
 #include <cstddef>
@@ -23,13 +24,14 @@ inline constexpr size_t kPartBytes = size_t{1} << 20;
 // hexadecimal digits.
 bool IsId(std::string_view text);
 // Returns the prefix of the key's namespace, or an empty string if the key belongs to no namespace
-// that has the default prefix.
+// under kWorkersKvDataPrefix. The result points into `key`.
 std::string_view NamespacePrefixOf(std::string_view key);
 // Returns the common prefix of the parts of all uploads of a key. It sorts after all keys of the
 // namespace, because UTF-8 never contains the byte 0xFF.
 std::string PartsPrefixOf(std::string_view key);
 
-// One attempt to store a large value.
+// One attempt to store a large value under `key`. `id` distinguishes it from other attempts, and
+// satisfies IsId.
 struct Upload {
   std::string key;
   std::string id;
@@ -40,11 +42,13 @@ struct Upload {
   static std::optional<Upload> NamedBy(std::string_view key, std::string_view value);
 
   std::string PartsPrefix() const { return PartsPrefixOf(key) + id; }
+  // Returns the key of the part with this index: PartsPrefix(), a slash and two decimal digits.
   std::string PartKey(size_t part) const;
   friend auto operator<=>(const Upload&, const Upload&) = default;  // NOLINT(*-use-nullptr)
 };
 
-// What a key holds in place of a value that is stored in parts.
+// What a key holds in place of a value that is stored in parts. `upload` is the Upload::id of the
+// parts. `bytes` and `crc32c` describe the whole value.
 struct Manifest {
   std::string upload;
   size_t bytes = 0;
@@ -56,6 +60,7 @@ struct Manifest {
   // short it is.
   static bool LooksLikeOne(std::string_view value);
   std::string Encode() const;
+  // Returns nullopt if `value` is not a valid manifest, or names a size above kLargeValueBytesMax.
   static std::optional<Manifest> Decode(std::string_view value);
 };
 

@@ -1,5 +1,8 @@
 // The reserved key prefixes under which members store the rules, the state and the proposed changes
-// of staged rollouts (server/apply/staging_keys.h).
+// of staged rollouts (server/apply/staging_keys.h). A rule makes a prefix staged, and a rollout
+// then tries each change to it on some clients before it commits the change. In order, the prefixes
+// hold the rules, each prefix's current or last rollout, the rollout that comes next, and the
+// rollouts' changes.
 #pragma once
 
 #include <algorithm>

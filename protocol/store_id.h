@@ -1,9 +1,9 @@
 // The identity of a store, and the comparison by which members and clients decide which of two
 // stores is newer (docs/internals/decisions/029-order-of-stores.md). A store is one incarnation of
-// a cluster. A restore from a backup or a forced recovery creates a new store, which can replace
-// the old one.
+// a cluster: one line of revisions, in which a revision number always means the same data. A
+// restore from a backup or a forced recovery creates a new store, which can replace the old one.
 //
-// An incarnation has three parts, which earlier releases read in the same way:
+// The 64-bit id of an incarnation has three parts, which earlier releases read in the same way:
 //
 //   bits 63 to 36   the family, which a store inherits from the one that it replaces
 //   bits 35 to 28   the generation: one more than the predecessor's, modulo 256
@@ -39,16 +39,20 @@ struct StoreId {
 
   // Returns "CLUSTER.INCARNATION.TIME", all three in hexadecimal.
   std::string ToText() const;
+  // The inverse of ToText. Returns nullopt if `text` is malformed.
   static std::optional<StoreId> Parse(std::string_view text);
 };
 
 enum class Lineage : uint8_t { kSame, kNewer, kOlder, kUnrelated };
 
-// Returns how `store` relates to `other`: kNewer means that `store` is the newer one.
+// Returns how `store` relates to `other`: kNewer means that `store` is the newer one. kUnrelated
+// means that the two cannot be ordered, for example because their families differ or only one is
+// known.
 Lineage Compare(const StoreId& store, const StoreId& other);
 
 // Returns the id of a store that replaces `predecessor`. It compares as newer even if `now_ms` is
-// wrong. If the predecessor is not known, the result begins a new family.
+// wrong. If the predecessor is not known, the result begins a new family. `cluster_id` is that of
+// the new store, `now_ms` is in Unix milliseconds, and `random` is any random number.
 StoreId SuccessorOf(const StoreId& predecessor, uint64_t cluster_id, uint64_t now_ms,
                     uint64_t random);
 

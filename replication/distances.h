@@ -37,6 +37,8 @@ class Distances {
 
   // Fills in the number and the echo of a report that is about to be sent to `to`.
   void SetNumberAndEcho(NodeId to, absl::Duration now, Report* report);
+  // Records a report that arrived at `now`. If it echoes a report of this member, it yields a
+  // round-trip sample.
   void OnReport(NodeId from, const Report& report, absl::Duration now);
   // Records the duration of a log flush. Call it at most once in each interval.
   void AddFlush(absl::Duration time);

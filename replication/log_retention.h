@@ -28,7 +28,8 @@ class LogRetention {
       : slack_bytes_(slack_bytes), unreachable_ticks_(unreachable_ticks) {}
 
   // Returns the index up to which the log may be truncated, which is at most `wanted`. The log
-  // begins after `truncated_index`, and its size is `log_bytes`.
+  // begins after `truncated_index`, and its size is `log_bytes`. `members` is the leader's
+  // replication progress for the other members. Each call also updates the per-member limits.
   Index TruncationLimit(Index wanted, Index truncated_index, uint64_t log_bytes,
                         const std::map<NodeId, Progress>& members);
 

@@ -18,18 +18,21 @@ namespace holdfast::raft {
 
 struct PlacementOptions {
   uint64_t priority = 0;  // This member's leader priority. The highest is preferred.
+  // The interval at which members send each other their costs and priorities.
   absl::Duration report_every = absl::Milliseconds(500);
   // A smaller difference in cost does not cause a move.
   absl::Duration margin = absl::Milliseconds(20);
-  // How long a voter must qualify without interruption before a move. It is twice as long as a slow
-  // sample is remembered.
+  // How long a voter must qualify without interruption before a move. It qualifies while its cost
+  // is close to the lowest, and the leader is either clearly slower or has a lower priority. This
+  // time is twice as long as a slow sample is remembered.
   absl::Duration qualify_time = absl::Seconds(10);
   // The pause after a move, in which no other move happens. It doubles with each repeated move, up
   // to `longest_pause`.
   absl::Duration first_pause = absl::Minutes(1);
   absl::Duration longest_pause = absl::Hours(1);
   // A peer is distant if its round trip is at least `distant_from`, and at least `distant_flushes`
-  // times the leader's flush time.
+  // times the leader's flush time. The Raft core lets such a peer commit and read after one round
+  // trip where that is safe.
   absl::Duration distant_from = absl::Milliseconds(5);
   int distant_flushes = 2;
 };
@@ -74,6 +77,8 @@ class Placement {
 
   // Members report the last move to each other, so that a new leader observes the pause too.
   const Move& last_move() const { return last_move_; }
+  // Adopts a move that another member has reported, if its number is higher than that of
+  // last_move().
   void OnReportedMove(const Move& move);
 
  private:

@@ -1,11 +1,12 @@
-// Drives automatic leader placement for one Raft node. It exchanges reports with the other members
-// and times the log's flushes, feeds these measurements to Distances, tells the Raft core which
-// peers are distant, and starts a leadership transfer when Placement asks for one. A distant peer
-// has a long round trip, so the core lets it commit and read after one round trip where that is
-// safe.
+// Drives automatic leader placement for one Raft node, which moves leadership to a voter that would
+// commit writes faster or has a higher priority. It exchanges reports (periodic status messages)
+// with the other members and times the log's flushes, feeds these measurements to Distances, tells
+// the Raft core which peers are distant, and starts a leadership transfer when Placement asks for
+// one. A distant peer has a long round trip, so the core lets it commit and read after one round
+// trip where that is safe.
 //
 // Only the thread that is running the node's Raft loop may call it. All times come from the node's
-// boot clock.
+// CLOCK_BOOTTIME.
 #pragma once
 
 #include <cstdint>
@@ -25,7 +26,9 @@ class PlacementDriver {
   // `core` must outlive the driver. `boot` must be random for each start of the process.
   PlacementDriver(const PlacementOptions& options, uint64_t boot, RaftCore* core);
 
-  // These three return the reports that the caller must send.
+  // These three return the reports that the caller must send. Call OnTick on every Raft tick,
+  // OnPeerConnected when a connection to a peer has opened, and OnReport for each message of type
+  // kReport. OnReport ignores a malformed report, and one from a non-member.
   std::vector<Message> OnTick(int64_t now_ns);
   std::vector<Message> OnPeerConnected(NodeId peer, int64_t now_ns);
   // `arrived_ns` is when the message arrived. It excludes the wait for the Raft loop, which says

@@ -18,11 +18,15 @@ struct KnownAddress {
   friend bool operator==(const KnownAddress&, const KnownAddress&) = default;
 };
 
+// Returns true if `target` is "ipv4:" or "ipv6:" followed only by characters that can appear in a
+// numeric address and port. It does not parse the address.
 bool IsIpTarget(const std::string& target);
 
-// `name` is the endpoint's "host:port". Returns nullopt if the file is missing or corrupt.
+// Reads the endpoint's file in the directory `dir`. `name` is the endpoint's "host:port". Returns
+// nullopt if the file is missing, unreadable, oversized or corrupt.
 std::optional<KnownAddress> ReadAddressFile(const std::string& dir, const std::string& name);
-// Replaces the file atomically. The errors are those of client/disk/disk_file.h.
+// Creates `dir` if needed, and replaces the file atomically. The errors are those of
+// client/disk/disk_file.h.
 absl::Status WriteAddressFile(const std::string& dir, const std::string& name,
                               const KnownAddress& address);
 

@@ -1,5 +1,6 @@
-// The interface of a client's EndpointMonitor, which probes the endpoints. Calls, mirrors and the
-// agent report through it how an endpoint responds, and ask which endpoint to use.
+// The interface of a client's EndpointMonitor, which probes the endpoints. Calls, mirrors (local
+// copies of key prefixes) and the agent (a local etcd proxy) report through it how an endpoint
+// responds, and ask which endpoint to use.
 //
 // An endpoint is identified by its index in the client's shuffled list. It is silent if a probe is
 // overdue or has timed out, as opposed to being refused. All methods are thread-safe.
@@ -36,8 +37,8 @@ class EndpointAdvice {
   // Returns the nearest other endpoint that is not silent, or `endpoint` itself if there is none.
   virtual size_t AlternativeTo(size_t endpoint) const = 0;
   // Returns an endpoint that is so much nearer that it is worth leaving a working connection to
-  // `current`. The monitor first checks that the endpoint has a leader, so the caller gets it only
-  // by asking again within a few seconds.
+  // `current`. Returns nullopt if there is none. The monitor first checks that the endpoint has a
+  // leader, so the caller gets it only by asking again within a few seconds.
   virtual std::optional<size_t> FindNearer(size_t current) = 0;
   // Returns a number that changes whenever new connections to the endpoint go to a different
   // address.

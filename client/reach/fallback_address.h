@@ -21,7 +21,8 @@ class FallbackAddress {
     const std::lock_guard lock(mutex_);
     return version_;
   }
-  // Returns true if the target has changed, which also increases version().
+  // Sets the target. An empty one makes connections use the name again. Returns true if the target
+  // has changed, which also increases version().
   bool Set(const std::string& target) {
     const std::lock_guard lock(mutex_);
     if (target == target_) return false;

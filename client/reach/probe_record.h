@@ -2,7 +2,10 @@
 // probe is due (docs/internals/client.md, "Probes"). An endpoint responds, refuses connections, or
 // is silent, which means that its probe is overdue or has timed out.
 //
-// The class does no I/O, and the caller supplies time and randomness. It is not thread-safe.
+// Endpoints are identified by their index in the client's list. The caller calls Advance by the
+// time NextDue(), starts the probes that it returns, and reports each result to OnProbeEnd. The
+// class does no I/O, and the caller supplies randomness and times, which count from any fixed
+// instant. It is not thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -24,6 +27,8 @@ class ProbeRecord {
   static constexpr absl::Duration kOverdueMin = absl::Milliseconds(250);
   // Used until the round trip has been measured.
   static constexpr absl::Duration kRoundTripAssumed = absl::Milliseconds(200);
+  // A silent endpoint is probed at intervals of a tenth of the time that it has been silent, within
+  // these bounds.
   static constexpr absl::Duration kProbeIntervalMin = absl::Milliseconds(250);
   static constexpr absl::Duration kSilentIntervalMax = absl::Seconds(10);
   // The interval between measurements of the round trip. Each uses the quickest of a few probes in
@@ -36,7 +41,8 @@ class ProbeRecord {
 
   enum class State { kUnknown, kResponds, kRefuses, kSilent };
 
-  // The first probe of every endpoint is due at `now`. `rng` must outlive this object.
+  // `endpoints` is the number of endpoints. The first probe of every endpoint is due at `now`.
+  // `rng` must outlive this object.
   ProbeRecord(size_t endpoints, absl::Duration now, base::Rng* rng);
 
   // Reports that a request has been waiting for the endpoint since `since`.
@@ -57,6 +63,7 @@ class ProbeRecord {
 
   State state(size_t endpoint) const { return entries_[endpoint].state; }
   absl::Duration state_since(size_t endpoint) const { return entries_[endpoint].since; }
+  // Returns nullopt until the first measurement is complete.
   std::optional<absl::Duration> round_trip(size_t endpoint) const {
     return entries_[endpoint].round_trip;
   }

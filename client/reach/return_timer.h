@@ -1,6 +1,6 @@
-// Decides when a client's calls or mirrors may move to a nearer endpoint again, after they had to
-// leave one. A member that is partitioned from its leader still responds to probes, so the wait
-// doubles while such moves keep failing.
+// Decides when a client's calls or mirrors (local copies of key prefixes) may move to a nearer
+// endpoint again, after they had to leave one. A member that is partitioned from its leader still
+// responds to probes, so the wait doubles while such moves keep failing.
 //
 // The caller supplies time and randomness. The class is not thread-safe.
 #pragma once
@@ -19,14 +19,17 @@ class ReturnTimer {
   // A move that has lasted this long counts as a success, which resets the wait.
   static constexpr absl::Duration kSettledAfter = absl::Minutes(10);
 
+  // Returns true if a move is allowed. That is always so before the first OnLeft.
   bool Due(absl::Duration now) const { return now >= not_before_; }
 
+  // Call this when the client had to leave its endpoint. It starts the wait.
   void OnLeft(absl::Duration now, base::Rng& rng) {
     if (now - moved_at_ >= kSettledAfter) moves_ = 0;
     const absl::Duration wait = kWaitMin * (1 << std::clamp(moves_ - 1, 0, kDoublingsMax));
     not_before_ = now + wait * (1 + static_cast<double>(rng.Below(500)) / 1000);
   }
 
+  // Call this when the client moves to a nearer endpoint by choice.
   void OnMoved(absl::Duration now) {
     moves_ = std::min(moves_ + 1, kDoublingsMax + 1);
     moved_at_ = now;

@@ -1,12 +1,13 @@
 // Remembers the stores that a client has seen, and decides whether it may use a store. A store is
-// one incarnation of a cluster. A restore or a forced recovery replaces it with a new one, and a
-// client that has seen the new store must not use the old one again (docs/internals/recovery.md,
-// "Replaced stores").
+// one incarnation of a cluster: one line of revisions, with its own id. A restore or a forced
+// recovery replaces it with a new one, and a client that has seen the new store must not use the
+// old one again (docs/internals/recovery.md, "Replaced stores").
 //
-// Calls, mirrors, the agent and holdfastctl all check here before they use a response. They also
-// send Header() with each request, so that a member of a replaced store rejects it.
+// Calls, mirrors (local copies of key prefixes), the agent (a local etcd proxy) and holdfastctl all
+// check here before they use a response. They also send Header() with each request, so that a
+// member of a replaced store rejects it.
 //
-// Once one store has replaced another, the list is also kept in the file DIR/stores. That is the
+// Once one store has replaced another, the list is also kept in the file `dir`/stores. That is the
 // only time at which a call writes to the disk. If the write fails, the list is kept only in
 // memory.
 //
@@ -31,7 +32,9 @@ class SeenStores {
   // Beyond this many, replaced stores are forgotten first, and then the one seen longest ago.
   static constexpr size_t kStoresMax = 16;
 
-  // `dir` may be shared with other clients. If it is empty, nothing is stored on disk.
+  // `dir` may be shared with other clients. If it is empty, nothing is stored on disk. Otherwise
+  // the constructor loads the list, and ignores a missing or unreadable file and lines that it
+  // cannot parse.
   explicit SeenStores(std::string dir = "");
 
   // Returns FailedPrecondition, with the reason, if a store that was seen has replaced this one.

@@ -1,7 +1,8 @@
 // Authorizes commands as they are applied, against the permissions at their position in the Raft
 // log (Auth P3), and applies the commands that change users and roles. A command's "signer" is the
-// caller that is recorded in it. These functions are part of ApplyCommand and report errors as it
-// does.
+// caller that is recorded in it. These functions run on the apply thread as part of ApplyCommand.
+// As there, a failed StatusOr (a disk error or an unknown command) stops the node, and an error for
+// the client is returned in ApplyResult::status.
 #pragma once
 
 #include <cstdint>
@@ -30,18 +31,19 @@ absl::Status CheckSignerPermissions(const command::v1::Command& command,
                                     const storage::MvccStore::Writer& writer);
 
 // Returns whether the signer of a retried write may still see `response`, which the write session
-// stored for the command's request id (Auth P7).
+// (the state that deduplicates a client's retries) stored for the command's request id (Auth P7).
 bool MayReplayResponse(const command::v1::Command& command,
                        const google::protobuf::Message& response,
                        const CallerPermissions& permissions);
 
-// Applies an encoded change to users or roles. The response is a ResponseHeader.
+// Applies a change to users or roles, which `encoded` holds as a serialized auth::v1::Change. The
+// response is a ResponseHeader.
 absl::StatusOr<ApplyResult> ApplyAuthChange(const std::string& encoded, const ApplyContext& context,
                                             storage::MvccStore::Writer& writer);
 
-// Invalidates all tokens when a new incarnation of the cluster begins (Auth T1). The new
-// incarnation may have lost the end of the log, and would then give the user ids from those entries
-// to other users.
+// Invalidates all tokens when a new incarnation of the cluster begins, after a restore or a forced
+// recovery (Auth T1). `incarnation` is its id. The new incarnation may have lost the end of the
+// log, and would then give the user ids from those entries to other users.
 void InvalidateTokens(uint64_t incarnation, const ApplyContext& context,
                       storage::MvccStore::Writer& writer);
 

@@ -1,6 +1,8 @@
-// Stores a write to a staged prefix as that prefix's waiting proposal, instead of executing it. A
-// staged rollout later tries the proposal on some mirrors (clients' local copies of the prefix) and
-// commits it (Rollout S3). This is part of ApplyCommand and reports errors as it does.
+// Stores a write to a staged prefix (one that has a rollout rule) as that prefix's waiting
+// proposal, instead of executing it. This is not a Raft proposal. A staged rollout later tries the
+// proposal on some mirrors (clients' local copies of the prefix) and commits it (Rollout S3). This
+// runs on the apply thread as part of ApplyCommand. As there, a failed StatusOr stops the node, and
+// an error for the client is returned in ApplyResult::status.
 #pragma once
 
 #include "absl/status/statusor.h"

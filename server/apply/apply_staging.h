@@ -1,8 +1,8 @@
 // Enforces the rules of staged prefixes on writes. Changes to a staged prefix are tried on some
 // clients before they are committed. A write to such a prefix is rejected, is stored as a proposal
 // for a staged rollout, or is a push: an emergency write that takes effect at once (Rollout S1, S2
-// and S11). This is part of ApplyCommand, and applies only from the cluster version of
-// kStagedRollouts on.
+// and S11). This is part of ApplyCommand, and applies only once the members have enabled the
+// feature kStagedRollouts (feature_table.h).
 #pragma once
 
 #include <string>
@@ -15,8 +15,10 @@
 namespace holdfast::server {
 
 struct StagingDecision {
-  // If not null, the write is stored as a proposal under this rule instead of being executed.
+  // If not null, the write is stored as a proposal under this rule instead of being executed. It
+  // points into the RuleTable that CheckStaging was given.
   const v1::Rule* proposal_under = nullptr;
+  // Whether the write changes a rule, so that the RuleTable must be read again afterwards.
   bool changes_rules = false;
   bool changes_records = false;  // Whether it changes a rule or a rollout.
   std::string metadata = {};     // Encoded revision metadata (a Note) to add to the command's own.

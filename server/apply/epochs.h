@@ -1,5 +1,5 @@
-// Epochs distinguish two histories that use the same revision numbers, which happens after a
-// cluster's disks are restored to an earlier state (docs/internals/recovery.md).
+// Epochs distinguish two histories (sequences of writes) that use the same revision numbers, which
+// happens after a cluster's disks are restored to an earlier state (docs/internals/recovery.md).
 //
 // An epoch is the run of revisions that were written in one Raft term. Its id is a hash of the
 // command that wrote the first of them, and that command contains a random number that each process
@@ -27,14 +27,16 @@ absl::StatusOr<uint64_t> EpochAt(const storage::MvccStore::View& view, int64_t r
 // Tracks the epoch of the newest revision. Only the apply thread may use it.
 class NewestEpoch {
  public:
+  // Reads the epoch of the view's newest revision. Errors come from the store.
   static absl::StatusOr<NewestEpoch> Of(const storage::MvccStore::View& view);
 
   // Call this when the log entry at (`index`, `term`) has written the revisions from
   // `first_revision` on. Returns the encoded fields of the revision metadata (a Note) that name
-  // their epoch. The result is valid until the next call.
+  // their epoch. The result is empty while the epoch is unknown, and is valid until the next call.
   std::string_view Extend(const command::v1::Command& command, Index index, Term term,
                           int64_t first_revision);
 
+  // Returns 0 if the epoch is unknown. It then stays unknown until a later term writes a revision.
   uint64_t id() const { return id_; }
   // The revisions from this one on are known to belong to the epoch.
   int64_t since() const { return since_; }

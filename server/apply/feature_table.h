@@ -23,6 +23,7 @@ struct Feature {
     kNowhere,      // The feature leaves nothing in the store, so the members are asked at each use.
   };
 
+  // The lowest cluster version at which the feature may be used.
   uint32_t cluster_version = 0;
   // The cluster version that the feature's first use sets. It may enable later features too.
   uint32_t raises_to = cluster_version;
@@ -35,6 +36,7 @@ struct Feature {
   std::string_view message = {};
 };
 
+// Users and roles.
 inline constexpr Feature kUsers = {
     .cluster_version = 1,
     .raises_to = 3,
@@ -57,8 +59,8 @@ inline constexpr Feature kRootRecovery = {.cluster_version = 2,
                                           .consent = Consent::kMajority,
                                           .release = "0.9.0",
                                           .message = kTokenMaintenance.message};
-// Marker keys, which record rollbacks and acceptances, in the transactions of any user (Changes
-// M2).
+// Marker keys, which record rollbacks and acceptances (operators' approvals of changes), in the
+// transactions of any user (Changes M2).
 inline constexpr Feature kUserMarkerKeys = {
     .cluster_version = 3,
     .release = "0.11.0",
@@ -73,13 +75,14 @@ inline constexpr Feature kAuthBootstrapWithoutKeys = {.cluster_version = 3,
                                                       .consent = Consent::kMajority,
                                                       .release = "0.11.0",
                                                       .message = kUsers.message};
-// Store format 3, which keeps the history in segment files.
+// Store format 3, which keeps the history of revisions in segment files.
 inline constexpr Feature kSegments = {
     .cluster_version = 4,
     .record = Feature::Record::kStoreFormat,
     .store_format = 3,
     .release = "0.12.0",
     .message = "the store keeps format 2 until every member agrees to format 3"};
+// The command that raises the store's revision number.
 inline constexpr Feature kRevisionRaise = {
     .cluster_version = 5,
     .record = Feature::Record::kNowhere,
@@ -95,6 +98,7 @@ inline constexpr Feature kKeyAttributes = {
     .message =
         "holdfast: before the first key with an expiry or metadata, every member must confirm that "
         "its holdfastd supports them; nothing was changed"};
+// Trying a change on some clients before it is committed.
 inline constexpr Feature kStagedRollouts = {
     .cluster_version = 7,
     .release = "0.13.0",
@@ -118,7 +122,8 @@ constexpr uint32_t AllowedClusterVersion(bool use_segments) {
   return use_segments ? kMaxClusterVersion : kSegments.cluster_version - 1;
 }
 
-// Returns whether this binary knows a cluster version that is recorded with the users and roles.
+// Returns whether this binary knows `level`, a cluster version that is recorded with the users and
+// roles.
 constexpr bool IsKnownStoredVersion(uint32_t level) {
   return level == 0 || std::ranges::any_of(kFeatures, [level](const Feature* feature) {
            return feature->record == Feature::Record::kWithUsers &&

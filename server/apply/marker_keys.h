@@ -1,7 +1,8 @@
 // Marker keys record acceptances and unfinished rollbacks (Changes M1). An acceptance is an
 // approval that lets changes pass the guards of mirrors: the checks against mass deletions and
-// sudden growth that protect a client's local copy of a prefix. Markers are ordinary keys with JSON
-// values, so they are replicated, backed up, and readable by any client and without a quorum.
+// sudden growth that protect a client's local copy of a prefix. A rollback restores a prefix to an
+// earlier revision, and an undo reverts one revision. Markers are ordinary keys with JSON values,
+// so they are replicated, backed up, and readable by any client and without a quorum.
 //
 //   holdfast/accepted/PREFIX    an Acceptance of all changes so far under PREFIX
 //   holdfast/accepted-only/N    an Acceptance of one revision of a rollback or an undo
@@ -31,6 +32,8 @@ inline constexpr size_t kAcceptancesMax = 256;
 inline constexpr size_t kUnfinishedRollbacksMax = 64;
 
 bool IsMarkerKey(std::string_view key);
+// These three return the keys listed above. N is `planned_at_revision`, the newest revision of the
+// store when the write was planned.
 std::string AcceptedKey(std::string_view prefix);
 std::string AcceptedOnlyKey(int64_t planned_at_revision);
 std::string RollbackMarkerKey(std::string_view prefix);
@@ -43,12 +46,15 @@ struct AcceptanceMarker {
   std::string key;
   v1::Acceptance acceptance;  // Its last revision is the key's mod_revision.
 };
-// Returns the acceptances of every incarnation of the cluster, newest first, or a disk error.
+// Returns the acceptances of every incarnation of the cluster, newest first, or a disk error. A
+// restore or a forced recovery begins a new incarnation.
 absl::StatusOr<std::vector<AcceptanceMarker>> ReadAcceptances(const storage::MvccStore::View& view);
 
 struct RollbackMarker {
   int64_t mod_revision = 0;
-  v1::Repair rollback;  // `lost` and `first_revision` are filled in.
+  // `lost` and `first_revision` are filled in. `lost` means that the rollback cannot be resumed,
+  // for example because its target revision is compacted or it began in another incarnation.
+  v1::Repair rollback;
 };
 // Returns the unfinished rollbacks, sorted by prefix. `incarnation` is the cluster's current one.
 absl::StatusOr<std::vector<RollbackMarker>> ReadRollbackMarkers(

@@ -17,6 +17,7 @@
 
 namespace holdfast::server {
 
+// These two append an operation to the transaction's success branch.
 void AddPut(std::string_view key, std::string_view value, etcdserverpb::TxnRequest* txn);
 void AddDelete(std::string_view key, etcdserverpb::TxnRequest* txn);
 // Adds a compare that holds while `key` has `mod_revision`. With 0, the key must be absent.

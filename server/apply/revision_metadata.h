@@ -12,20 +12,22 @@
 
 namespace holdfast::server {
 
-// Returns nullopt if the revision has no metadata, or a disk error.
+// Returns the revision's metadata, nullopt if it has none or it cannot be parsed, or a disk error.
 absl::StatusOr<std::optional<command::v1::Note>> RevisionMetadataAt(
     const storage::MvccStore::View& view, int64_t revision);
 
 // Returns whether the revision is a "decision": a deliberate correction by a push (an emergency
-// write), a revert, a rollback or an undo. A mirror never falls back to data from before a
-// decision.
+// write), a revert, a rollback or an undo. A mirror (a client's local copy of a prefix) never falls
+// back to data from before a decision.
 bool IsDecision(const command::v1::Note& note);
 
-// Finds out which revisions of a history are decisions, with one lookup for each revision.
+// Finds out which revisions are decisions during a scan of events. It caches the last result, so
+// consecutive events of one revision need one lookup. The view must outlive it. Not thread-safe.
 class DecisionReader {
  public:
   explicit DecisionReader(const storage::MvccStore::View* view) : view_(view) {}
 
+  // Returns false after a failed read, so check status() when the scan ends.
   bool IsDecisionAt(int64_t revision);
   // Returns the first disk error, or OK.
   const absl::Status& status() const { return status_; }

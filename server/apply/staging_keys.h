@@ -1,7 +1,7 @@
 // The keys in which members store the state of staged rollouts (Rollout R1). A rule makes a prefix
 // staged, so that changes to it are tried on some mirrors (clients' local copies of the prefix)
-// before they are committed. From cluster version 7 on, clients can read these keys but not write
-// them.
+// before they are committed. Once the members have enabled the feature (cluster version 7), clients
+// can read these keys but not write them.
 //
 //   holdfast/rules/PREFIX       a Rule, as JSON
 //   holdfast/rollouts/PREFIX    the Rollout in progress, or the last one
@@ -38,6 +38,7 @@ inline std::string RolloutKey(std::string_view prefix) {
 inline std::string WaitingKey(std::string_view prefix) {
   return std::string(kWaitingKeys).append(prefix);
 }
+// Returns the common prefix of the changes of the rollout with the id `rollout`.
 inline std::string ChangeSetPrefix(int64_t rollout) {
   return std::string(kSetKeys) + std::to_string(rollout) + "/";
 }

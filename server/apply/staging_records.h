@@ -20,18 +20,21 @@
 namespace holdfast::server {
 
 inline constexpr size_t kRulesMax = 256;
-// The limits of one proposal. They are not configurable, because they are part of the state machine
-// and must be the same on all members.
+// The limits of one proposal, which is a write that is stored for a rollout instead of executed.
+// They are not configurable, because they are part of the state machine and must be the same on all
+// members.
 inline constexpr int64_t kProposalKeysMax = 10'000;
 inline constexpr int64_t kProposalBytesMax = int64_t{4} << 20;
 inline constexpr int kProposalRangesMax = 128;
 
 // Returns nullopt unless the value is a valid rule that a member would have written under this key.
 std::optional<v1::Rule> DecodeRule(std::string_view key, std::string_view value);
-// A record cannot contain the revision that writes it, so the revision of a commit or a revert is
-// filled in from `mod_revision`. Returns nullopt if the value is not a valid record.
+// Decodes the value of a rollout's key, whose mod_revision is `mod_revision`. A record cannot
+// contain the revision that writes it, so the revision of a commit or a revert is filled in from
+// `mod_revision`. Returns nullopt if the value is not a valid record.
 std::optional<v1::Rollout> DecodeRollout(std::string_view value, int64_t mod_revision);
 
+// Returns true while clients try the change, or while it is committed but may still be reverted.
 inline bool IsInProgress(const v1::Rollout& rollout) {
   return rollout.state() == v1::Rollout::TRYING || rollout.state() == v1::Rollout::WATCHING;
 }
@@ -40,6 +43,7 @@ std::string NameOfRollout(const v1::Rollout& rollout);
 
 // Maps each changed key to its new value, or to nullopt if the key is deleted.
 using ChangeSet = std::map<std::string, std::optional<std::string>, std::less<>>;
+// Returns the stored form of one change: "+" and the new value, or "-" for a deletion.
 std::string EncodeChangeSetEntry(const std::optional<std::string>& value);
 
 // Calls the Range method of a store's view or writer. RangesOf creates one.

@@ -15,6 +15,7 @@ namespace holdfast::server {
 
 class AuditFile {
  public:
+  // With this path, lines go to standard error instead of a file.
   static constexpr std::string_view kStandardError = "stderr";
 
   explicit AuditFile(std::string path) : path_(std::move(path)) {}
@@ -24,7 +25,8 @@ class AuditFile {
 
   // Opens the path, unless it still refers to the file that is already open.
   absl::Status EnsureOpen();
-  // Writes one line. After an error, the caller may retry with the same line.
+  // Writes one line, which must include its newline. After an error, the caller may retry with the
+  // same line.
   // REQUIRES: EnsureOpen has succeeded.
   absl::Status Append(std::string_view line);
   absl::Status Sync();

@@ -32,6 +32,7 @@ using AuditFields = std::vector<std::pair<std::string_view, std::string>>;
 class AuditLog {
  public:
   static constexpr size_t kQueueBytesMax = size_t{16} << 20;
+  // Longer values of fields are truncated.
   static constexpr size_t kValueBytesMax = 128;
   // The limit per period of base::LogLimit. It applies to each of the two denial priorities.
   static constexpr int kDenialsPerPeriod = 1000;

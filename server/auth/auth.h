@@ -28,9 +28,11 @@ class Auth : public Component {
     std::string data_dir;
     Identities::Options identities = {};
     int bcrypt_cost = base::kBcryptCostDefault;
+    // For new passwords, in characters.
     size_t password_min_length = 0;
     // The hash of the password in --root-password-file, or the error from reading that file. It is
-    // used only if the member bootstraps auth.
+    // used only if the member bootstraps auth, that is, enables it in a new cluster with this
+    // password for root.
     absl::StatusOr<std::string> root_hash = std::string();
   };
   Auth(AuthHost host, const Options& options);
@@ -40,8 +42,9 @@ class Auth : public Component {
   // Returns an error while the member may not serve clients, because auth has yet to be
   // bootstrapped or the token signing key is missing (Auth F1, T1).
   absl::Status CheckSetUp() const { return host_.CheckSetUp(*host_.machine->auth()); }
-  // Runs auth bootstrap, key rotation and root recovery if they are due. After OnServing, a timer
-  // calls this every kPollInterval.
+  // Runs auth bootstrap, rotation of the token signing key and root recovery (an operator's reset
+  // of root's password) if they are due. It may block while it waits for a leader. After OnServing,
+  // a timer calls this every kPollInterval.
   void RunBackgroundTasks();
 
   std::vector<RpcService*> client_services() override {

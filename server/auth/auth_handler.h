@@ -1,7 +1,9 @@
 // Executes the calls that manage users and roles, for etcd's Auth service and Holdfast's Access
 // service. A change is proposed to the Raft log, and a query reads the auth tables in memory.
 //
-// Thread-safe. No call blocks.
+// Thread-safe. No call blocks. Change, ChangeWithPassword and Query return the reactor for the RPC
+// method to return. `header` is the header of the call's response, and must stay valid until the
+// call finishes.
 #pragma once
 
 #include <functional>
@@ -24,6 +26,7 @@ class AuthHandler {
  public:
   using Reactor = UnaryReactor;
   using Header = etcdserverpb::ResponseHeader;
+  // Beyond this many waiting queries of kind kListing, another fails with ErrTooManyRequests.
   static constexpr size_t kListingsWaitingMax = 1024;
 
   // `host` and `pool` must outlive this object. `password_min_length` is in characters.
@@ -34,19 +37,21 @@ class AuthHandler {
   // call.
   Reactor* Change(CallContext* context, auth::v1::Change change, Header* header);
   // Like Change, but first sets the change's password hash. It hashes `password` if there is one,
-  // and otherwise uses `hash`. If both are empty, the change has no hash.
+  // and otherwise uses `hash`. If both are empty, the change has no hash. That fails with
+  // InvalidArgument if there is a minimum password length, unless the change has `no_password`.
   Reactor* ChangeWithPassword(CallContext* context, auth::v1::Change change, base::Secret password,
                               const std::string& hash, Header* header);
 
   // Serves a query: calls `fill` to build the response, and finishes the call with its status. The
   // query is linearizable, unless its kind is kLocal or the call has the holdfast-max-age-ms
-  // metadata. In those cases it reads this member's local data. `fill` must authorize the caller
-  // again, against the same tables that it reads (Auth P4).
+  // metadata, which limits how stale the data may be. In those cases it reads this member's local
+  // data. `fill` must authorize the caller again, against the same tables that it reads (Auth P4).
   using Fill = std::function<absl::Status(const CallerPermissions&)>;
   // A listing can be large, so it runs on a worker thread.
   enum class QueryKind { kShort, kListing, kLocal };
   Reactor* Query(CallContext* context, QueryKind query_kind, Header* header, Fill fill);
 
+  // Stops the worker thread. Later listings fail with ErrStopped.
   void Stop() { listings_.Stop(); }
 
  private:

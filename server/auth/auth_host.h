@@ -29,12 +29,14 @@ struct AuthHost : MemberContext {
   // True with --auth-open-member-list, which lets clients list members without a login (Auth P9).
   bool opens_member_list = false;
   // Returns the id of the store that this member belongs to, which is one incarnation of a cluster.
+  // A restore or a forced recovery begins a new one.
   std::function<protocol::StoreId()> store = [] { return protocol::StoreId(); };
 
   // Returns an error if auth has yet to be bootstrapped, or has no token signing key. The member
   // serves no clients until this returns OK.
   absl::Status CheckSetUp(const AuthTables& tables) const;
-  // Proposes `change` in the member's own name rather than in a user's.
+  // Proposes `change` in the member's own name rather than in a user's. Calls `done` with the
+  // result.
   void ProposeAsMember(const auth::v1::Change& change, Done done) const;
   // Records an event that the member itself caused or observed in the audit log, if there is one.
   void Audit(std::string_view event, const AuditFields& fields) const;
@@ -44,6 +46,8 @@ struct AuthHost : MemberContext {
     header->set_revision(revision);
   }
   // Adds the age of this member's data and the id of its store to the call's trailing metadata.
+  // `age` is an upper bound on how stale the data is, or nullopt if unknown. Call it before the
+  // call finishes.
   void AddAgeTrailers(CallContext* context, std::optional<absl::Duration> age) const {
     AddFreshness(context, age, node->status().role == raft::Role::kLeader);
     // An unknown incarnation is sent as 0, so that an agent can distinguish a member without data

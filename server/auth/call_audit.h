@@ -11,14 +11,17 @@
 
 namespace holdfast::server {
 
-// Returns the audit hook for a call that the auth interceptor has admitted or denied. `request` is
-// null for a stream. REQUIRES: host.audit is not null.
+// Returns the audit hook for a call that the auth interceptor has admitted or denied. The hook
+// writes the line, if there is one, when the call ends or when a request on its stream is denied.
+// `request` is null for a stream.
+// REQUIRES: host.audit is not null.
 std::shared_ptr<AuditHook> AuditCall(const AuthHost& host, const RpcPermission& method,
                                      const CallContext& context, const Caller& caller,
                                      const google::protobuf::Message* request, bool admitted);
 
 // Logs every certificate that `tls` rejects. Does nothing if `tls` is null. `port` names the port
-// in the log, and must be a string literal.
+// in the log, and must be a string literal. `audit` must not be null, and must stay valid while
+// `tls` performs handshakes.
 void AuditHandshakes(const char* port, TlsContext* tls, AuditLog* audit);
 
 }  // namespace holdfast::server

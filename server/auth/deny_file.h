@@ -22,8 +22,9 @@ class DenyFile {
   explicit DenyFile(const std::string& data_dir) : path_(data_dir + "/deny-users") {}
 
   // Returns the denied names if the file has changed since the last call, and nullopt otherwise. A
-  // missing file is an empty list. If the file cannot be read, it returns nullopt, so the previous
-  // list stays in effect. It logs changes, read errors, and lines that match no user in `tables`.
+  // missing file is an empty list. If the file cannot be read or exceeds kBytesMax, it returns
+  // nullopt, so the previous list stays in effect. It logs changes, read errors, and lines that
+  // match no user in `tables`.
   std::optional<std::set<std::string>> ReadIfChanged(const AuthTables& tables);
   // Returns true if the last attempt to read the file failed.
   bool failing() const { return !text_.ok(); }

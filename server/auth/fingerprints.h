@@ -18,8 +18,11 @@ using Fingerprint = std::array<uint8_t, 32>;
 template <class Value>
 class FingerprintCache {
  public:
+  // REQUIRES: max > 0.
   explicit FingerprintCache(size_t max) : max_(max) {}
 
+  // Returns null if `key` is absent, and otherwise marks it as recently used. The results of Find
+  // and FindOrAdd stay valid until their entry is evicted.
   Value* Find(const Fingerprint& key) {
     const auto it = index_.find(key);
     if (it == index_.end()) return nullptr;

@@ -30,13 +30,18 @@ class Identities {
   static constexpr absl::Duration kKeyRetryInterval = absl::Minutes(1);
 
   struct Options {
-    std::string auth_token = {};  // The value of --auth-token.
+    // The value of --auth-token: "simple" or empty for Holdfast tokens, or "jwt," followed by
+    // options.
+    std::string auth_token = {};
+    // A Holdfast token expires once it has gone unused for this long.
     absl::Duration token_ttl = absl::Hours(24);
     bool by_certificate = false;  // The value of --client-cert-auth.
   };
   Identities(const MemberContext& member, Options options);
 
-  // Returns the caller of the RPC according to `tables`. It does not check any permissions.
+  // Returns the caller of the RPC according to `tables`. It does not check any permissions. A token
+  // takes precedence over a certificate, and a call with neither is anonymous. An invalid token
+  // yields a caller of kind kBadToken while auth is enabled.
   TokenCheckResult Identify(const CallContext& context, const AuthTables& tables);
   // Returns a JWT if this member has a key to sign one, and a Holdfast token otherwise.
   // REQUIRES: auth is enabled, and `password` is the user's password.
@@ -46,6 +51,8 @@ class Identities {
   bool IssuesSlowly();
   // Reloads the JWT keys if their files have changed and are usable (Auth T6).
   void ReloadJwtKeys();
+  // Returns true if the last attempt to load the JWT keys failed. Keys that were loaded earlier
+  // stay in use.
   bool jwt_keys_failing() const { return jwt_keys_failing_; }
 
  private:

@@ -22,10 +22,12 @@ class JwtTokens {
   static constexpr int64_t kTtlDefaultSeconds = 300;  // The same as in etcd.
   static constexpr size_t kKeyFileBytesMax = 64 << 10;
   static constexpr size_t kUsernameBytesMax = 1024;  // No user has a longer name.
+  // The size of the cache of verified tokens.
   static constexpr size_t kCachedMax = 100'000;
 
   struct Claims {
     std::string username;
+    // An auth revision, as in etcd. The token is rejected if the user's password has changed since.
     uint64_t revision = 0;
     int64_t expires_unix_s = 0;
   };

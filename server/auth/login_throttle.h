@@ -6,7 +6,10 @@
 // counts distinct passwords as they arrive: a misconfigured client repeats one password, whereas an
 // attacker tries many.
 //
-// Not thread-safe. `now` may come from any monotonic clock.
+// When an attempt arrives, call IsGuessing. Then call TryStartHash if it returned true, and
+// RecordAttempt otherwise. Call RecordResult after the password check, or only RecordSuccess if the
+// password is already known to be correct. Not thread-safe. `now` may come from any monotonic
+// clock.
 #pragma once
 
 #include <algorithm>
@@ -23,10 +26,11 @@ class LoginThrottle {
   static constexpr int kFailuresBeforeDelay = 5;
   static constexpr absl::Duration kDelayMin = absl::Seconds(1);
   static constexpr absl::Duration kDelayMax = absl::Seconds(30);
-  // Counted from the last attempt.
+  // Failures are forgotten this long after the last attempt.
   static constexpr absl::Duration kFailuresKeptFor = absl::Hours(1);
   // A client counts as guessing once it has tried this many distinct passwords without success.
   static constexpr size_t kGuessesMax = 16;
+  // The oldest of those passwords is forgotten in each such interval.
   static constexpr absl::Duration kForgetGuessInterval = absl::Minutes(1);
 
   // Returns true if the client has tried too many distinct passwords. A correct password must then

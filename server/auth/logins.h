@@ -20,6 +20,8 @@ namespace holdfast::server {
 
 class Logins {
  public:
+  // Beyond this many logins that wait for a JWT to be signed, another fails with
+  // ErrTooManyRequests.
   static constexpr size_t kSignaturesWaitingMax = 100'000;
 
   struct Counts {
@@ -34,10 +36,11 @@ class Logins {
       : host_(*host), identities_(identities), pool_(pool) {}
 
   // Starts a login. The returned reactor finishes once `response` has a token or the login has
-  // failed.
+  // failed. `name` and `response` must stay valid until then.
   UnaryReactor* Start(CallContext* context, const std::string& name, base::Secret password,
                       etcdserverpb::AuthenticateResponse* response);
   const Counts& counts() const { return counts_; }
+  // Stops the thread that signs JWTs. Later logins that need it fail with ErrStopped.
   void Stop() { signer_.Stop(); }
 
  private:

@@ -1,9 +1,10 @@
 // Checks and hashes passwords with bcrypt on low-priority threads, so that logins do not slow down
 // other requests (Auth L4). It merges identical checks, caches correct passwords and serves client
-// addresses round-robin (L5). It also delays its responses to clients that guess passwords (L6).
+// addresses round-robin (Auth L5). It also delays its responses to clients that guess passwords
+// (Auth L6). A job is one bcrypt computation, for which several callers may wait.
 //
-// Thread-safe. Only Stop() blocks. Each `done` callback runs exactly once with no lock held, either
-// immediately or on a thread of the pool. It may get ErrTooManyRequests or ErrStopped.
+// Thread-safe. Only Stop() and Step() block. Each `done` callback runs exactly once with no lock
+// held, either immediately or on a thread of the pool. It may get ErrTooManyRequests or ErrStopped.
 //
 // Memory use is bounded. The constants below limit the jobs, their callers, the delayed responses
 // and both caches, and no entry has a size that a caller can choose.
@@ -34,8 +35,8 @@ class PasswordPool {
   // The size of the cache of correct passwords, and the lifetime of its entries.
   static constexpr size_t kCachedMax = 100'000;
   static constexpr absl::Duration kCacheTtl = absl::Minutes(10);
-  // The limit on tracked pairs of address and user. login_throttle.h defines the state and the
-  // delays for each pair.
+  // The limit on tracked pairs of address and user. Each pair has a LoginThrottle, which counts its
+  // failures and delays its responses after repeated ones.
   static constexpr size_t kThrottlesMax = 100'000;
   // The limit on delayed responses. Beyond it, a response that would be delayed is replaced by an
   // error, which reveals nothing about the password.
@@ -50,6 +51,9 @@ class PasswordPool {
   struct Attempt {
     std::string address = {};  // The client's host, without a port.
     std::string user = {};
+    // UserRecord::password_id(): the auth revision at which the user's password was last set or its
+    // tokens were revoked, or 0 if there is no such user. It is only part of the key by which
+    // checks are cached and merged, so no value can make a wrong password match.
     uint64_t password_id = 0;
     // The stored hash, or empty if the user does not exist or has no password. The check then
     // always returns false, with the same cost and delays as for a wrong password.
@@ -58,27 +62,32 @@ class PasswordPool {
     // Optional. Returns true if the caller has gone away, so that the pool may skip the hash and
     // fail with ErrTooManyRequests. It is called with no lock held, and never after `done`.
     std::function<bool()> abandoned = {};
-    // True if an earlier token proves this password (Auth L3). It is then treated like a cached
-    // correct password.
+    // True if the client also sent a token that was issued for this same password, as
+    // Tokens::ProvesPassword verifies (Auth L3). The password is then treated like a cached correct
+    // password.
     bool proven_by_token = false;
   };
 
   using CheckCallback = absl::AnyInvocable<void(absl::StatusOr<bool>) &&>;
   using HashCallback = absl::AnyInvocable<void(absl::StatusOr<std::string>) &&>;
 
+  // `runtime` supplies the clock and the threads, and must outlive the pool. The threads start with
+  // the first job.
   PasswordPool(base::Runtime* runtime, Options options);
   ~PasswordPool();  // Calls Stop().
 
   // Calls `done` with true if the attempt's password matches its hash.
   void Check(Attempt attempt, CheckCallback done);
-  // Hashes a new password. `done` may also get the errors of base::HashPassword.
+  // Calls `done` with the bcrypt hash of a new password. `done` may also get the errors of
+  // base::HashPassword, such as InvalidArgument if bcrypt would ignore part of the password.
   void Hash(base::Secret password, HashCallback done);
   // Fails all queued jobs and waits for the hashes in progress. Every `done` has run when it
   // returns. Only the owner may call it, any number of times, but not from a `done` callback.
   void Stop();
 
   // Delivers one delayed response that is due, or else runs one job. Returns false if there was
-  // nothing to do.
+  // nothing to do. The pool's threads call it, so the owner needs to only if Options::threads is
+  // false. It computes the hash and runs `done` on the calling thread.
   bool Step();
 
   uint64_t hashes() const;  // The number of hashes computed so far.

@@ -20,14 +20,15 @@ struct RpcPermission {
     // The call is not authorized again when it is applied. Even allowing it therefore needs the
     // newest permissions, which a ReadIndex provides.
     kAfterReadIndex,
-    // A write with a write session's request id may be a retry that has already taken effect, so
-    // only the state machine can deny it (Auth P7).
+    // A write with a request id, by which a write session deduplicates retries, may be a retry that
+    // has already taken effect, so only the state machine can deny it (Auth P7).
     kSessionWrite,
     // Any client may open the stream, and the service denies individual requests (Auth P6).
     kDeniedPerRequest,
     // With --auth-open-member-list, callers need not be logged in (Auth P9).
     kMemberList,
   };
+  // The gRPC method, such as "/etcdserverpb.KV/Put".
   std::string_view path;
   // Returns OK if the caller may make the call. `request` has the method's request type, and is
   // null for a stream. If `check` itself is null, the method is open to all and tokens are ignored.

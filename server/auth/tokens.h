@@ -11,7 +11,9 @@
 //   keyed hash of the password        8 bytes
 //   HMAC-SHA256 of the fields above  16 bytes
 //
-// Times are logged time: the clock that the leader advances through the Raft log. Thread-safe.
+// The password id is the auth revision at which the user's password was last set or its tokens were
+// revoked. Times, including every `now_ms`, are logged time: the clock that the leader advances
+// through the Raft log. Thread-safe.
 #pragma once
 
 #include <array>
@@ -29,10 +31,11 @@
 
 namespace holdfast::server {
 
+// The caller that a token identifies. Its kind is kBadToken if the token is invalid or has expired.
 struct TokenCheckResult {
   Caller caller = {.kind = Caller::Kind::kBadToken};
-  // True if the token refers to a key or password that the tables do not contain yet. `caller` is
-  // then correct only if the tables are up to date (Auth T4).
+  // True if the token refers to a key or password that the auth tables do not contain yet. `caller`
+  // is then correct only if the tables are up to date (Auth T4).
   bool newer_than_tables = false;
 };
 
@@ -42,6 +45,7 @@ class Tokens {
   // many.
   static constexpr size_t kCacheSize = 100'000;
 
+  // A token expires `ttl` after it was issued or last used on this member.
   explicit Tokens(absl::Duration ttl) : ttl_ms_(absl::ToInt64Milliseconds(ttl)) {}
 
   // Returns a new random signing key.

@@ -6,8 +6,9 @@
 // local copies). An abandon discards an unfinished rollback. Approvals and unfinished rollbacks are
 // stored in marker keys.
 //
-// An error is either one for the caller of the RPC (api/holdfast/changes.proto) or a disk error.
-// Only one thread at a time may use a HistorySearch.
+// An error is either one for the caller of the RPC (api/holdfast/changes.proto) or a disk error. A
+// HistorySearch holds the view and the limits of the work, and only one thread at a time may use
+// it.
 #pragma once
 
 #include <cstddef>
@@ -30,7 +31,10 @@ inline constexpr int kConflictsShownMax = 10;
 // The inputs of a plan other than the data. The permissions are those at the view's position in the
 // Raft log.
 struct PlanContext {
+  // The caller's permissions. Must not be null.
   const CallerPermissions* permissions = nullptr;
+  // The id of the cluster's current incarnation, which a restore from a backup or a forced recovery
+  // changes. Marker keys record it.
   uint64_t incarnation = 0;
   absl::Time now = {};           // This member's wall clock.
   absl::Time cluster_time = {};  // The time by which keys expire.

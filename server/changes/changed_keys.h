@@ -1,7 +1,8 @@
 // Finds the keys that differ between two revisions, with their contents at both. Diff, rollback and
 // undo are built on this (Changes H3).
 //
-// Only one thread at a time may use a HistorySearch.
+// A HistorySearch holds a view of the store and the limits of the work, and only one thread at a
+// time may use it.
 #pragma once
 
 #include <cstdint>
@@ -31,10 +32,11 @@ struct ChangedKey {
   int64_t last_revision = 0;  // The revision of the key's newest event, which may be a delete.
 };
 
-// Visits the keys that differ between the revisions `older` and `newer`, in key order from
-// `start_key` on, until `visit` returns false. It keeps one key's values in memory at a time, and
-// up to SearchLimits::kept_bytes of keys. Set `only_a_few` if `visit` wants only the next few keys,
-// so that scanning the history since `older` would not pay off.
+// Visits the keys in `scope` that differ between the revisions `older` and `newer`, in key order
+// from `start_key` on, until `visit` returns false. It keeps one key's values in memory at a time,
+// and up to SearchLimits::kept_bytes of keys. Set `only_a_few` if `visit` wants only the next few
+// keys, so that scanning the history since `older` would not pay off. Returns a disk error, or
+// Cancelled if the search was cancelled.
 // REQUIRES: both revisions are readable, and older <= newer.
 absl::Status ForEachChangedKey(HistorySearch* search, const KeyScope& scope, int64_t older,
                                int64_t newer, std::string_view start_key,

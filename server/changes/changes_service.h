@@ -1,5 +1,6 @@
-// Implements holdfast.v1.Changes (api/holdfast/changes.proto, docs/internals/changes.md): history,
-// diff, rollback, undo and accept.
+// Implements holdfast.v1.Changes (api/holdfast/changes.proto, docs/internals/changes.md): listing
+// past revisions, diff, rollback (restoring a prefix to an earlier revision), undo (reverting one
+// revision) and accept (approving changes that clients' sanity checks would reject).
 //
 // A write is a transaction that this member makes on behalf of the caller. The member waits until
 // it is up to date, plans the transaction on one view of the store (change_plan.h), and proposes it

@@ -22,13 +22,16 @@ class DifferencePage {
   static constexpr int64_t kLimitMax = 10'000;
   static constexpr size_t kBytesMax = size_t{8} << 20;  // One difference may exceed it.
 
-  // Returns InvalidArgument if a request's numbers are out of range.
+  // Returns InvalidArgument if a request's numbers are out of range. `limit` is the most
+  // differences in a page, and 0 means kDefaultLimit. Values are truncated to `max_value_bytes`,
+  // unless that is 0.
   static absl::Status Check(int64_t limit, int64_t max_value_bytes);
   // `out` must outlive this object. REQUIRES: Check returns OK for these numbers.
   DifferencePage(int64_t limit, int64_t max_value_bytes,
                  google::protobuf::RepeatedPtrField<v1::Difference>* out);
 
-  // Returns false, and adds nothing, if the page is full.
+  // Appends a difference to `out`. `before` or `after` is nullopt if the key does not exist at that
+  // revision. Returns false, and adds nothing, if the page is full.
   bool Add(std::string_view key, const KeyState& before, const KeyState& after);
 
  private:
@@ -43,7 +46,9 @@ class DifferencePage {
 // Counts one key in `tally` as added, removed or changed.
 void CountDifference(const KeyState& before, const KeyState& after, v1::Tally* tally);
 
-// Fills in all of `response` except its header. `now` is the wall clock time.
+// Fills in all of `response` except its header. `now` is the wall clock time. Only the first page
+// has the count. Returns InvalidArgument as Check does, OutOfRange if a revision or time is not
+// available, or the error of the search.
 absl::Status ListDifferences(HistorySearch* search, const v1::DiffRequest& request, absl::Time now,
                              v1::DiffResponse* response);
 

@@ -1,10 +1,12 @@
 // Lists the newest revisions that changed or deleted keys under a prefix (Changes H2).
 //
 // There is no index for this. If most writes go to the prefix, those revisions are found at the end
-// of the store's history. Otherwise the search goes through the prefix's keys, each of which links
-// to its newest event, and each event to the one before.
+// of the store's history, its list of all events in revision order. Otherwise the search goes
+// through the prefix's keys, each of which links to its newest event, and each event to the one
+// before.
 //
-// Only one thread at a time may use a HistorySearch.
+// A HistorySearch holds a view of the store and the limits of the work, and only one thread at a
+// time may use it.
 #pragma once
 
 #include <cstddef>
@@ -16,8 +18,10 @@
 
 namespace holdfast::server {
 
+// The default and the maximum number of revisions in one response.
 inline constexpr int64_t kHistoryDefaultLimit = 50;
 inline constexpr int64_t kHistoryLimitMax = 1000;
+// The default and the maximum number of keys that are listed for each revision.
 inline constexpr int64_t kHistoryDefaultKeys = 10;
 inline constexpr int64_t kHistoryKeysMax = 100;
 // The total size of the keys that one response lists. Further keys are only counted.

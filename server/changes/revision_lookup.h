@@ -1,4 +1,4 @@
-// Resolves a revision or a time in a request (a Moment) to a revision that is still in the history.
+// Resolves a revision or a time in a request (a Moment) to a revision that has not been compacted.
 // Times are looked up in the revision metadata.
 //
 // All functions are thread-safe.
@@ -20,9 +20,9 @@ namespace holdfast::server {
 // revisions are available.
 absl::Status CheckReadable(const storage::AppliedState& state, int64_t revision);
 
-// Returns the readable revision that `moment` stands for. `now` is this member's wall clock time.
-// Returns OutOfRange if there is none, or if the revision metadata lacks the timestamps to resolve
-// a time.
+// Returns the readable revision that `moment` stands for. An empty `moment` stands for the newest
+// one. `now` is this member's wall clock time. Returns OutOfRange if there is none, or if the
+// revision metadata lacks the timestamps to resolve a time.
 absl::StatusOr<int64_t> RevisionOf(const storage::MvccStore::View& view, const v1::Moment& moment,
                                    absl::Time now);
 

@@ -1,5 +1,6 @@
-// The shared state of a search through the store's history: a view of the store, the keys to
-// search, the limits, and a way to cancel the search when its caller stops waiting.
+// The shared state of a search through the store's history (its events in revision order): a view
+// of the store, the keys to search, the limits, and a way to cancel the search when its caller
+// stops waiting.
 //
 // Not thread-safe.
 #pragma once
@@ -20,9 +21,11 @@
 namespace holdfast::server {
 
 // The keys under a prefix, or a single key. It never contains the keys that members write for
-// themselves: marker keys and the records of staged rollouts (Changes M1).
+// themselves: marker keys, which record approvals and unfinished rollbacks, and the records of
+// staged rollouts (Changes M1).
 class KeyScope {
  public:
+  // With `one_key`, `prefix` is the single key.
   KeyScope(std::string_view prefix, bool one_key)
       : prefix_(prefix), end_(one_key ? "" : base::PrefixEnd(prefix)) {}
 
@@ -98,6 +101,7 @@ class HistorySearch {
 // Counts the events of unrelated keys that a scan of the history has read.
 class WastedReads {
  public:
+  // `limits` must outlive this object.
   explicit WastedReads(const SearchLimits& limits) : limits_(limits) {}
 
   // Returns true, and resets the counts, if this event exceeds SearchLimits::events or

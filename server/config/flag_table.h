@@ -15,6 +15,7 @@
 namespace holdfast::server {
 
 inline constexpr std::string_view kConfigFileFlag = "config-file";
+// The prefix of the flags' environment variables.
 inline constexpr std::string_view kVariablePrefix = "HOLDFAST_";
 
 // Selects the https:// URLs for clients, those for peers, or both.
@@ -42,9 +43,10 @@ struct Flag {
 
   // A boolean flag may be given without a value.
   bool IsBoolean() const;
+  // Returns true if the placeholder in `value` is URLS or LIST.
   bool IsList() const;
-  // The value of a text flag is used as it is. Other values are stripped of surrounding whitespace
-  // and quotes.
+  // The value of a text flag (NAME, DIR or TEXT) is used as it is. Other values are stripped of
+  // surrounding whitespace and quotes.
   bool IsText() const;
 };
 

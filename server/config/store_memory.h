@@ -13,16 +13,18 @@ namespace holdfast::server {
 
 struct StoreMemory {
   uint64_t budget = 0;
+  // The store's own cache of keys' records, and RocksDB's block cache.
   uint64_t record_cache = 0;
   uint64_t block_cache = 0;
-  // The size of each of up to three write buffers. Flushing one into RocksDB needs as much again.
+  // The size of each of up to three write buffers, in which the store collects writes before
+  // RocksDB gets them. Flushing one into RocksDB needs as much again.
   uint64_t write_buffer = 0;
   // The size of RocksDB's memtables. They use twice as much during a flush.
   uint64_t memtables = 0;
 };
 
-// Returns the budget to use without --store-memory-bytes. `limit` is the memory limit of the
-// process's cgroup.
+// Returns the budget to use without --store-memory-bytes. `machine_bytes` is the physical memory.
+// `limit` is the memory limit of the process's cgroup, or nullopt if it has none.
 uint64_t DefaultStoreMemory(uint64_t machine_bytes, std::optional<uint64_t> limit);
 
 // Divides the budget in `config`, or `default_budget` if `config` has none.

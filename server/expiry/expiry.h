@@ -1,6 +1,7 @@
 // The component of a member that makes keys expire (docs/internals/expiry.md). It raises the
-// cluster version when a put first uses attributes (an expiry or metadata), and converts TTLs to
-// absolute times. On the leader, it proposes the deletion of expired keys.
+// cluster version, which determines the features that members may use, when a put first uses
+// attributes (an expiry or metadata), and converts TTLs to absolute times. On the leader, it
+// proposes the deletion of expired keys.
 //
 // Thread-safe.
 #pragma once
@@ -26,8 +27,9 @@ namespace holdfast::server {
 // Replaces each TTL in `command` with an absolute expiry time. It also removes
 // protocol::kAttributesRequiredLease, the invalid lease that makes older servers reject such a put.
 //
-// It can fail only if there is a TTL: with ErrNoLeader if `now` is nullopt, and with
-// FailedPrecondition if the members' clocks differ by more than kClockDisagreementMax.
+// `now` is the cluster's time, computed from the members' wall clocks. The function can fail only
+// if there is a TTL: with ErrNoLeader if `now` is nullopt, and with FailedPrecondition if the
+// members' clocks differ by more than kClockDisagreementMax.
 absl::Status ResolveAttributes(const std::optional<ClusterTime>& now,
                                command::v1::Command* command);
 
@@ -41,12 +43,17 @@ class Expiry : public Component, public AttributeGate {
   void RegisterMetrics(MetricsRegistry* registry) override;
   void Stop() override;
 
+  // A write with attributes must pass this gate before it is proposed. If IsOpen() is false, call
+  // Open, which enables the feature and waits for the members' clocks. Then call Resolve on the
+  // command. Open needs exactly one of `put` and `txn`, never blocks, and calls `done` once. After
+  // an error, the write must not be proposed.
   bool IsOpen() const override { return member_.machine->has_attributes() && clock_.IsSettled(); }
   void Open(const Caller& caller, const etcdserverpb::PutRequest* put,
             const etcdserverpb::TxnRequest* txn, Done done) override;
   absl::Status Resolve(command::v1::Command* command) const override {
     return ResolveAttributes(clock_.Now(), command);
   }
+  // Returns the cluster's time, or nullopt if the clocks of a majority are not known.
   std::optional<ClusterTime> Now() const override { return clock_.Now(); }
 
  private:

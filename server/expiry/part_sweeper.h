@@ -1,7 +1,8 @@
-// Garbage collection for large Workers KV values. An upload stores such a value in parts under
-// separate keys, and this class deletes the parts that no key refers to (Workers KV C8). A key can
-// lose its value in many ways: through an expiry, a lease, a rollback, or a write by any etcd
-// client. The leader therefore follows all events, and scans all parts when its term begins.
+// Garbage collection for large values of Workers KV, Holdfast's implementation of Cloudflare's
+// key-value API. An upload stores such a value in parts under separate keys, and this class deletes
+// the parts that no key refers to (Workers KV C8). A key can lose its value in many ways: through
+// an expiry, a lease, a rollback, or a write by any etcd client. The leader therefore follows all
+// events, and scans all parts when its term begins.
 //
 // The apply thread delivers the events, and a timer does all other work.
 #pragma once

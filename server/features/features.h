@@ -1,6 +1,7 @@
 // Checks that the cluster can use a feature that older releases lack
 // (server/apply/feature_table.h), and raises the cluster version for it if the members agree (Auth
-// G1). This also enforces --store-format=2 (Store V2).
+// G1). The cluster version is a number that determines which commands the Raft log may contain.
+// This class also enforces --store-format=2, which keeps a downgrade possible (Store V2).
 //
 // Agreement is never cached, because a member that agreed earlier may have been downgraded since.
 // The check only keeps the cluster from locking out members that it needs. An old binary that
@@ -37,8 +38,9 @@ class Features : public Component {
   // etcdctl waits.
   static constexpr absl::Duration kAskTimeout = absl::Seconds(3);
 
-  // `allowed_version` is the highest cluster version that this member agrees to: see
-  // AllowedClusterVersion.
+  // `allowed_version` is the highest cluster version that this member agrees to:
+  // kMaxClusterVersion, or a lower one with --store-format=2 (AllowedClusterVersion). `ask_timeout`
+  // is how long a round waits for the other members.
   Features(const MemberContext& member, uint32_t allowed_version,
            absl::Duration ask_timeout = kAskTimeout)
       : member_(member), allowed_version_(allowed_version), ask_timeout_(ask_timeout) {}

@@ -1,5 +1,6 @@
-// Upgrades the stores of all members to format 3 once every member agrees (Store V1). It runs on a
-// timer and retries until that succeeds. Only the leader asks the other members.
+// Upgrades the stores of all members to on-disk format 3, which keeps past revisions in segment
+// files, once every member agrees (Store V1). It runs on a timer, which the constructor starts, and
+// retries until that succeeds. Only the leader asks the other members.
 #pragma once
 
 #include "absl/status/status.h"

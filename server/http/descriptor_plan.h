@@ -28,6 +28,7 @@ struct DescriptorPlan {
   // With fewer descriptors a member still starts, but reports that it has too few.
   static constexpr int kEnough = 1024;
 
+  // The process's descriptor limit, and the shares of RocksDB and of the peer port.
   int limit = 0;
   int store_files = 0;
   int peer_connections = 0;

@@ -32,7 +32,9 @@ inline auto AgeFromProof(const raft::RaftNode& node, base::Clock* clock) {
 
 // Runs `read` if the data is within the caller's age limit. `read` evaluates the request, and sets
 // its bool argument if the response is for a past revision. Sets `*age` to the age of the response.
-// Returns nullopt if the data is too old for the caller.
+// Returns nullopt if the data is too old for the caller. Otherwise returns the status of `read`, or
+// an error if a past revision was read with an age limit. `age_of` is a result of AgeFromProof.
+// `*age` is nullopt if the age is unknown or the revision is a past one.
 template <class AgeOf, class Read>
 std::optional<absl::Status> ReadWithinMaxAge(const ReadTerms& options, const AgeOf& age_of,
                                              Read read, std::optional<absl::Duration>* age) {

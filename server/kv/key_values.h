@@ -1,5 +1,6 @@
-// The server component for reading and writing keys: etcd's KV service, the batch stream, and the
-// write sessions that make a retried write take effect once.
+// The server component for reading and writing keys: etcd's KV service, the batch stream (which
+// carries many requests in one message), and the write sessions that make a retried write take
+// effect once.
 #pragma once
 
 #include <memory>
@@ -23,7 +24,10 @@ class KeyValues : public Component {
   struct Options {
     size_t max_txn_ops = 128;
     size_t max_request_bytes = size_t{1536} * 1024;
+    // A write session expires once it has gone unused for this long.
     absl::Duration session_ttl = absl::Hours(1);
+    // Raft's election timeout. The clock by which sessions expire advances only while a quorum has
+    // confirmed the leader within this time.
     absl::Duration election_timeout = absl::Seconds(1);
   };
   KeyValues(const MemberContext& member, const Options& options);

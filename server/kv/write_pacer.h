@@ -35,7 +35,8 @@ class WritePacer {
     const etcdserverpb::TxnRequest* txn = nullptr;
     const etcdserverpb::DeleteRangeRequest* deletion = nullptr;
   };
-  // The caller must hold the permit until the write has its result.
+  // The caller must hold the permit until the write has its result. It is an opaque handle that
+  // compares equal to null, and only its destruction matters.
   using Permit = std::shared_ptr<const void>;
   using StartWrite = absl::AnyInvocable<void(Permit) &&>;
 
@@ -46,9 +47,12 @@ class WritePacer {
 
   // A quick test that does not read the store. It returns false for nearly all writes.
   static bool MayBeCostly(Write write);
+  // Reads the store on the calling thread, up to about kCostlyWork. Only a costly write needs Pace.
   bool IsCostly(Write write) const { return MayBeCostly(write) && Exceeds(write, kCostlyWork); }
   // Calls `start` on another thread when the write may proceed. `write` must stay valid until then.
-  // Errors are those of ScanPool::Post, and `start` is then not called.
+  // `caller` is any string that identifies the client, such as its address. Returns
+  // ErrTooManyRequests if too many writes are waiting, or ErrStopped after Stop, and `start` is
+  // then not called.
   absl::Status Pace(Write write, std::string_view caller, StartWrite start);
   // Lets all waiting writes proceed at once. Idempotent.
   void Stop();

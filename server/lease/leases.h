@@ -20,6 +20,7 @@ namespace holdfast::server {
 
 class Leases : public Component {
  public:
+  // Raft's timing, from which the minimum TTL and the timeouts of lease requests are derived.
   struct Options {
     absl::Duration heartbeat_interval = absl::Milliseconds(100);
     absl::Duration election_timeout = absl::Seconds(1);

@@ -1,5 +1,6 @@
-// Computes how much history automatic compaction keeps beyond its schedule (Changes H10). It keeps
-// more while there is free space for it, and while an unfinished rollback still needs it.
+// Computes how much history (past revisions) automatic compaction keeps beyond its schedule
+// (Changes H10). It keeps more while there is free space for it, and while an unfinished rollback
+// still needs it.
 //
 // All functions are pure and thread-safe.
 #pragma once
@@ -24,7 +25,9 @@ inline constexpr uint64_t kHistoryFreeSpaceDivisor = 4;
 inline constexpr absl::Duration kRollbackHoldMax = absl::Hours(24);
 
 // Returns the most bytes that the history may use on this member, regardless of the configured
-// size. `store_bytes` is the size of the store, as for RoomLeft, and includes `history_bytes`.
+// size. `store_bytes` is the size of the store that counts against the quota, and includes
+// `history_bytes`, the history's current size. `disk` is nullopt if the disk's space is unknown,
+// and then only the quota applies. Returns UINT64_MAX if nothing limits the history.
 uint64_t SpaceForHistory(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,
                          uint64_t store_bytes, uint64_t history_bytes);
 
@@ -41,13 +44,15 @@ uint64_t HistoryCeiling(const SpaceLimits& limits, const std::optional<DiskSpace
                         uint64_t store_bytes, uint64_t history_bytes);
 
 // Returns the lowest revision in [`compacted`, `furthest`] at which a compaction leaves at most
-// `bytes_max` of history, or `furthest` if there is none. `bytes_from` estimates the size of the
-// history from a revision on, as MvccStore::history_bytes does.
+// `bytes_max` of history, or `furthest` if there is none. `compacted` is the revision of the last
+// compaction, and `furthest` the highest one that may be compacted. `bytes_from` estimates the size
+// of the history from a revision on, as MvccStore::history_bytes does.
 int64_t SmallestCompaction(int64_t compacted, int64_t furthest, uint64_t bytes_max,
                            const std::function<uint64_t(int64_t)>& bytes_from);
 
 // Returns `furthest`, or the oldest earlier revision that one of the unfinished rollbacks still has
-// to read.
+// to read. Rollbacks that cannot be resumed, or that have been idle for more than kRollbackHoldMax
+// at the wall-clock time `now`, are ignored.
 int64_t LimitCompactionForRollbacks(int64_t furthest, const std::vector<RollbackMarker>& rollbacks,
                                     absl::Time now);
 

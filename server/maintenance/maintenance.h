@@ -26,8 +26,11 @@ class Maintenance : public Component {
     std::string data_dir;
     SpaceLimits space;
     CompactionPolicy compaction;
+    // The value of --history-bytes: the size to which the default compaction policy reduces the
+    // history (past revisions).
     uint64_t history_bytes = 0;
-    // Returns the oldest revision that a staged rollout may still need. It must not block.
+    // Returns the oldest revision that a staged rollout (a change that is tried on some clients
+    // first) may still need, or INT64_MAX if there is none. It must not block.
     std::function<int64_t()> needed_from = [] { return INT64_MAX; };
   };
   Maintenance(const MemberContext& member, const Options& options);
@@ -45,7 +48,7 @@ class Maintenance : public Component {
   bool space_alarm_is_due() const { return space_guard_.alarm_is_due(); }
 
   // History before the returned revision is kept only so that operators can roll back to it.
-  // Mirrors do not resume from it (Changes H10). Thread-safe.
+  // Mirrors (clients' local copies of a prefix) do not resume from it (Changes H10). Thread-safe.
   int64_t history_horizon() const { return history_.horizon; }
 
  private:
