@@ -35,20 +35,24 @@ class Http2Server {
     std::vector<RpcService*> services;
     // Handles calls to methods that no service has. If it is null, they fail with UNIMPLEMENTED.
     const RpcMethod* other_methods = nullptr;
+    // Supplies the metrics of each gRPC method. If it is null, the calls are not counted.
     CallRoutes::CountsOf counts_of;
     // The HTTP handlers, and the size limits of a body and of a stream's buffer.
     HttpServer::Options http;
     Http2Limits limits;
-    Refusals* refusals = nullptr;  // Must not be null.
-    size_t loops = 1;
+    Refusals* refusals = nullptr;  // Counts and logs rejected clients. Must not be null.
+    size_t loops = 1;              // The number of event loops for connections. At least 1.
     EventLoop::Factory start_loop = EventLoop::Start;
   };
+  // Starts the event loops. The server does not listen: it gets its connections from AddConnection.
+  // Returns ResourceExhausted if no file descriptors are left.
   static absl::StatusOr<std::unique_ptr<Http2Server>> Start(const Options& options);
   ~Http2Server();
 
   // Starts serving a connection from which nothing has been read yet.
   // REQUIRES: neither Drain nor CloseAll has been called.
   void AddConnection(Socket socket);
+  // Returns the tracker of all connections, which reports their memory and can evict an idle one.
   ConnectionTracker& tracker() { return tracker_; }
 
   // Tells every client to start no more calls. Each connection closes after its last call.

@@ -23,7 +23,9 @@ inline constexpr std::string_view kResponseDropped =
 class HttpResponder {
  public:
   virtual ~HttpResponder() = default;
-  // Send and Begin have no effect after Begin. Write and End have no effect before it.
+  // Send sends a whole response. Begin sends the status and headers of a streamed one, Write adds a
+  // chunk, and End completes it. Send and Begin have no effect after Begin. Write and End have no
+  // effect before it.
   virtual void Send(const HttpResponse& response) = 0;
   virtual void Begin(const HttpResponse& head) = 0;
   virtual void Write(std::string_view chunk) = 0;
@@ -37,7 +39,8 @@ class HttpExchange {
  public:
   using Step = absl::AnyInvocable<void(HttpResponder&) &&>;
   // `dispatch` must run a step on the connection's responder, unless the response is complete or
-  // the client has disconnected.
+  // the client has disconnected. Write returns false while more than `stream_buffer_bytes` are
+  // buffered.
   HttpExchange(std::function<void(Step)> dispatch, size_t stream_buffer_bytes)
       : dispatch_(std::move(dispatch)), stream_buffer_bytes_(stream_buffer_bytes) {}
   ~HttpExchange();
@@ -45,7 +48,7 @@ class HttpExchange {
   void Send(HttpResponse response);
 
   // These stream a response in chunks. Write returns false if so much is buffered for the client
-  // that the caller should pause until on_drained is called.
+  // that the caller should pause until on_drained is called. The chunk is queued even then.
   void Begin(HttpResponse head);
   bool Write(std::string chunk);
   void End();

@@ -38,7 +38,9 @@ class HttpRequestParser {
   ~HttpRequestParser();
 
   void Add(std::string_view bytes);
+  // Returns whether some added bytes have not been parsed yet.
   bool HasInput() const { return !unread().empty(); }
+  // Parses the added bytes up to the next event. kNeedMore means that it needs another Add.
   Event Next();
 
   // Returns the head. Call it after kHead.

@@ -15,10 +15,15 @@ namespace holdfast::server {
 
 class Refusals {
  public:
+  // kHandshake is a failed handshake, kProtocol a violation of HTTP/2, kPings too frequent pings,
+  // and kResets too many reset streams. kBytes is a memory limit, kTime a timeout, and kRevoked a
+  // revoked client certificate.
   enum Reason { kHandshake, kProtocol, kPings, kResets, kBytes, kTime, kRevoked, kReasonCount };
+  // The name of each reason in the log and in the metrics.
   static constexpr std::array<std::string_view, kReasonCount> kNames = {
       "handshake", "protocol", "pings", "resets", "bytes", "time", "revoked"};
 
+  // Counts one refusal, and logs `why` if the rate limit allows. It does not close anything.
   void Record(Reason reason, const RemoteAddress& client, std::string_view why) {
     counts_[reason].Add();
     if (const auto suppressed = lines_[reason].limit.Allow()) {

@@ -20,7 +20,9 @@ namespace holdfast::server {
 
 class TlsContext;
 
-// Which requests the port that accepted a connection serves.
+// Which requests the port that accepted a connection serves. A client port is kAll, unless
+// --listen-client-http-urls splits the ports into kGrpc and kHttp. kMetrics is a separate port for
+// metrics.
 enum class PortKind { kAll, kGrpc, kHttp, kMetrics };
 
 // The address of the other end of a connection.
@@ -29,6 +31,7 @@ struct RemoteAddress {
   std::string host;
   uint16_t port = 0;
 
+  // Returns the address that the socket `fd` is connected to, or an empty one on any error.
   static RemoteAddress Of(int fd);
   std::string ToString() const;
 };
@@ -69,7 +72,8 @@ class Socket {
   // Returns whether the other end's kernel has acknowledged everything that was written.
   bool AllAcknowledged() const;
 
-  // Starts TLS as the server. Returns false if memory runs out.
+  // Starts TLS as the server. With `offers_http2`, ALPN may select h2 as well as http/1.1. After
+  // this or BeginTlsTo, call Handshake until it returns true. Returns false if memory runs out.
   bool BeginTls(std::shared_ptr<const TlsContext> context, bool offers_http2);
   // Starts TLS as the client. `host` is the host of the URL that was connected to. Returns false if
   // memory runs out or `host` is invalid.

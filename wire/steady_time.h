@@ -12,6 +12,7 @@ namespace holdfast::server {
 using SteadyTime = std::chrono::steady_clock::time_point;
 inline SteadyTime SteadyNow() { return std::chrono::steady_clock::now(); }
 inline SteadyTime::duration ToSteady(absl::Duration d) { return absl::ToChronoNanoseconds(d); }
+// Reads the monotonic clock of `runtime` instead, which a test can replace.
 inline SteadyTime SteadyNow(const base::Runtime* runtime) {
   return SteadyTime(ToSteady(runtime->Now()));
 }

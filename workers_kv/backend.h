@@ -22,6 +22,8 @@ inline constexpr std::string_view kRangeMethod = "/etcdserverpb.KV/Range";
 // response reaches a client.
 inline constexpr std::string_view kTimeMethod = "/etcdserverpb.Maintenance/Status";
 
+// One unary gRPC call. `method` is its path, such as kRangeMethod, and `request` is serialized.
+// `options` has the credentials and the timeout.
 struct BackendCall {
   std::string_view method;  // Must refer to a constant.
   grpc::ByteBuffer request;

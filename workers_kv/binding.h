@@ -9,7 +9,8 @@
 
 namespace holdfast::workers_kv {
 
-// Handles one request. It may move the body out of `request`.
+// Handles one request. It may move the body out of `request`. `store` makes the etcd calls for this
+// request, and Store::Init must have succeeded. Errors are returned as responses.
 Task<server::HttpResponse> ServeBinding(Store& store, server::HttpRequest& request);
 
 // Converts an error of errors.h into a response of this protocol.

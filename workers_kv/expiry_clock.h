@@ -2,7 +2,8 @@
 // It takes the cluster's time as last reported by a member, and advances it with this machine's
 // uptime.
 //
-// This class reads no clock: callers pass in all times. Thread-safe.
+// This class reads no clock: callers pass in all times. `uptime` is always the time since this
+// machine booted. Thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -20,8 +21,9 @@ class ExpiryClock {
   static constexpr absl::Duration kPollInterval = absl::Seconds(10);
   static constexpr absl::Duration kRetryInterval = absl::Seconds(1);
 
-  // Records that the cluster's time has jumped back from `reached`. Keys up to `revision` that were
-  // hidden by then stay hidden. Later keys may have got their expiry from the new time.
+  // Records that the cluster's time has jumped back from `reached`, in Unix seconds. Keys up to
+  // `revision` that were hidden by then stay hidden. Later keys may have got their expiry from the
+  // new time.
   struct StepBack {
     int64_t reached = 0;
     int64_t revision = 0;
@@ -35,7 +37,8 @@ class ExpiryClock {
     bool has_cluster_time = true;  // If false, the time comes from this machine's own clock.
     std::vector<StepBack> steps_back = {};
 
-    // Returns kInDoubt if the key expires between `earliest` and `latest`.
+    // `expires` is the key's expiry in Unix seconds, or 0 if it never expires. Returns kInDoubt if
+    // the key expires between `earliest` and `latest`.
     KeyState StateOf(int64_t expires, int64_t mod_revision) const;
   };
 
@@ -47,9 +50,12 @@ class ExpiryClock {
   // Returns true once a query of the time has completed, even with an error.
   bool was_polled() const;
 
-  // Returns true if the caller should query the cluster's time, which happens once per interval.
+  // Returns true if the caller should query the cluster's time, which happens once per
+  // kPollInterval, or once per kRetryInterval while there is no agreed time. The caller then passes
+  // the reply to Record.
   bool TryStartPoll(absl::Duration uptime);
-  // Records the reply to a call of kTimeMethod, which may be an error.
+  // Records the reply to a call of kTimeMethod (etcd's Status call, whose trailers carry the time),
+  // which may be an error.
   void Record(const BackendReply& reply, absl::Duration uptime);
   // Restores the cluster's time at this machine's boot, as saved by an earlier process. If the
   // machine has rebooted since then, the value is only a lower bound and `is_exact` must be false.

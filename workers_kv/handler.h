@@ -22,8 +22,10 @@ class Handler {
  public:
   struct Options {
     base::Runtime* runtime = nullptr;  // Must outlive the backend's last call.
+    // Sends the etcd calls through which the handler reads and writes keys.
     Backend backend;
-    // All handlers of one process share the memory budget and the clock.
+    // All handlers of one process share the memory budget and the clock, by which expired keys are
+    // hidden. Neither may be null.
     std::shared_ptr<MemoryBudget> memory;
     std::shared_ptr<ExpiryClock> clock = std::make_shared<ExpiryClock>();
   };

@@ -22,6 +22,8 @@ inline constexpr size_t kJsonMembersMax = 256;
 // The size limit for any body except that of a bulk write or delete.
 inline constexpr size_t kSmallJsonBytesMax = size_t{512} << 10;
 
+// Returns a 413 (errors.h) if `text` has more than `bytes_max` bytes, and a 400 if it is malformed
+// or exceeds the limits on values, depth or the members of one object.
 absl::StatusOr<Json> ParseJson(std::string_view text, size_t bytes_max);
 // Returns true if `text` is valid JSON, of any size and depth.
 bool IsJson(std::string_view text);
@@ -34,7 +36,7 @@ std::string WellFormed(std::string text);
 // Returns the object's member `name`, or nullptr if it is missing or null.
 Json* MemberOf(Json& object, const char* name);
 // Returns a key's metadata as JSON without white space. Other clients of the store can write any
-// bytes, so metadata that is not JSON becomes a JSON string.
+// bytes, so metadata that is not JSON becomes a JSON string. Empty metadata becomes null.
 std::string MetadataAsJson(std::string_view metadata);
 // Returns the same JSON value in printable ASCII, for an HTTP header. REQUIRES: IsJson(json).
 std::string AsAscii(std::string_view json);

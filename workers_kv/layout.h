@@ -16,6 +16,9 @@ using protocol::IsId;
 using protocol::Manifest;
 using protocol::Upload;
 
+// Under kRootPrefix, kNamespacesPrefix + ID holds a namespace's record, and kTitlesPrefix + TITLE
+// holds its id. By default, its keys are under kDataPrefix + ID + "/". A large value is stored in
+// parts, each under a key of its own. An upload is one write of such a value.
 inline constexpr std::string_view kRootPrefix = "/kv/";
 inline constexpr std::string_view kNamespacesPrefix = "/kv/ns/";
 inline constexpr std::string_view kTitlesPrefix = "/kv/title/";
@@ -24,11 +27,12 @@ inline constexpr std::string_view kDataPrefix = protocol::kWorkersKvDataPrefix;
 // Returns 32 random lowercase hexadecimal digits, as the id of a namespace or an upload.
 std::string RandomId();
 
+// A Workers KV namespace: a named set of keys, which are stored under one etcd prefix.
 struct Namespace {
   std::string id;
   std::string title;
-  std::string prefix;  // The prefix of the namespace's keys in the store.
-  int64_t created = 0;
+  std::string prefix;           // The prefix of the namespace's keys in the store.
+  int64_t created = 0;          // In Unix seconds.
   bool named_by_title = false;  // The request used the title rather than the id. Not stored.
 
   static std::string DefaultPrefix(std::string_view id);
@@ -43,7 +47,10 @@ struct Namespace {
   // UTF-8 has no byte 0xFF.
   std::string KeysEnd() const { return prefix + '\xff'; }
 
+  // Returns the JSON record that is stored at RecordKey.
   std::string Encode() const;
+  // Parses such a record. Returns nullopt if `id` is invalid, or the record is malformed or too
+  // large.
   static std::optional<Namespace> Decode(std::string_view id, std::string_view record);
 };
 

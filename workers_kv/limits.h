@@ -13,6 +13,7 @@ inline constexpr size_t kKeyBytesMax = 512;
 inline constexpr size_t kTitleBytesMax = 512;
 inline constexpr size_t kValueBytesMax = protocol::kLargeValueBytesMax;
 inline constexpr int64_t kTtlSecondsMin = 60;
+// A read's cacheTtl is how stale its result may be.
 inline constexpr int64_t kCacheTtlSecondsMin = 30;
 inline constexpr int64_t kCacheTtlSecondsDefault = 60;
 inline constexpr int64_t kListKeysMax = 1000;
@@ -21,6 +22,7 @@ inline constexpr size_t kBulkKeysMax = 10'000;
 inline constexpr size_t kBulkBytesMax = size_t{100} << 20;
 
 inline constexpr int64_t kNamespacesMax = 10'000;
+// A larger value is stored in parts of this size.
 using protocol::kPartBytes;
 // A bulk write may import an older export, so it accepts keys that expired up to this long ago. An
 // earlier time is a mistake, such as a TTL in the wrong field.

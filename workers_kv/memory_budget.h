@@ -19,7 +19,9 @@ namespace holdfast::workers_kv {
 
 class MemoryBudget {
  public:
-  // `process_bytes` is the memory limit of the whole process, if it has one.
+  // `process_bytes` is the memory limit of the whole process, if it has one. The budget, bytes_max,
+  // is half of that, but at most kInFlightBytesMax. Reads wait if they would raise the total above
+  // half of the budget.
   MemoryBudget(base::Runtime* runtime, std::optional<size_t> process_bytes);
 
   size_t bytes_max() const { return bytes_max_; }
@@ -42,6 +44,7 @@ class MemoryBudget {
     // reserved, or with false after kMemoryWaitMax. REQUIRES: this reservation is empty, because
     // requests could otherwise deadlock.
     void Await(size_t bytes, std::function<void(bool)> done);
+    // Returns `bytes` to the budget. REQUIRES: `bytes` is at most bytes().
     void Release(size_t bytes);
 
    private:

@@ -1,5 +1,7 @@
 // Reads the keys of a Workers KV namespace. A key is hidden from the second in which it expires,
-// even if the store has not deleted it yet (Expiry E4).
+// even if the store has not deleted it yet (Expiry E4). In every function, `store` makes the etcd
+// calls for the current request, `consistency` says how stale the data may be, and errors are the
+// HTTP errors of errors.h.
 #pragma once
 
 #include <cstdint>
@@ -15,6 +17,8 @@
 
 namespace holdfast::workers_kv {
 
+// In all results, `cache_status` says where the data came from and whether it may be outdated. It
+// is sent as the CF-Cache-Status header.
 struct GetResult {
   std::optional<Pair> pair;
   CacheStatus cache_status = CacheStatus::kMiss;
@@ -24,18 +28,23 @@ struct GetResult {
 Task<absl::StatusOr<GetResult>> Get(Store& store, const Namespace& space, const std::string& key,
                                     ReadConsistency consistency, bool with_value);
 
+// A request for several keys.
 struct BulkGet {
   std::vector<std::string> keys;
-  bool as_json = false;
+  bool as_json = false;  // Whether values are returned as JSON instead of as strings.
   bool with_metadata = false;
-  std::optional<int64_t> cache_ttl;
+  std::optional<int64_t> cache_ttl;  // How stale the values may be, in seconds.
 
+  // Parses a JSON object with "keys", and optionally "type", "withMetadata" and "cacheTtl".
   static absl::StatusOr<BulkGet> Parse(std::string_view body);
 };
 struct BulkValues {
   std::string json;  // A JSON object with a member for each key.
   CacheStatus cache_status = CacheStatus::kHit;
 };
+// Reads the keys in batches, so not necessarily at one revision. A missing or expired key has the
+// value null. Returns a 413 if the values exceed kValueBytesMax together, and a 400 if `as_json` is
+// set and one is not JSON. The caller must derive `consistency` from `cache_ttl`.
 Task<absl::StatusOr<BulkValues>> GetMany(Store& store, const Namespace& space,
                                          const BulkGet& request, ReadConsistency consistency);
 

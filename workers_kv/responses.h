@@ -1,4 +1,5 @@
-// Helpers for the HTTP responses of both Workers KV protocols: the binding and the REST API.
+// Helpers for the HTTP responses of both Workers KV protocols: that of the KV binding, which
+// Workers use, and Cloudflare's REST API.
 #pragma once
 
 #include <string>
@@ -26,6 +27,7 @@ inline void AddCacheStatus(CacheStatus status, server::HttpResponse* response) {
   response->headers.emplace_back("CF-Cache-Status", ToString(status));
 }
 
+// Returns a 405. `allowed` lists the valid methods for its message.
 inline absl::Status WrongMethod(const server::HttpRequest& request, std::string_view allowed) {
   return HttpError(405, request.method + " is not allowed here: use " + std::string(allowed));
 }

@@ -1,5 +1,5 @@
-// The state that all requests of one Workers KV handler share: the backend, the caches and a worker
-// thread. Thread-safe.
+// The state that all requests of one Workers KV handler share: the backend that sends their etcd
+// calls, the caches and a worker thread. Thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -34,7 +34,8 @@ class ResponseCache {
     bool refresh;  // If true, the caller should query the store again, and then call Put or Erase.
   };
   // Returns the cached value. Once it is `refresh_after` old, the hit asks the caller to refresh
-  // it. In all methods, `now` is a time since boot.
+  // it. Returns nullopt if there is no entry. In all methods, `now` is the time since this machine
+  // booted, as UptimeOf returns it.
   std::optional<Hit> Find(const std::string& key, absl::Duration now,
                           absl::Duration refresh_after = absl::InfiniteDuration()) {
     const std::lock_guard lock(mutex_);
@@ -96,15 +97,16 @@ struct SharedState {
 
   base::Runtime* const runtime;
   const Backend backend;
-  // These are shared pointers because a query of the time may outlast the handler, and so may a
-  // response's memory reservation.
+  // These are shared pointers because a query of the cluster's time, by which `clock` hides expired
+  // keys, may outlast the handler, and so may a response's memory reservation.
   const std::shared_ptr<ExpiryClock> clock;
   const std::shared_ptr<MemoryBudget> memory;
   // Login tokens, by the digest of a user's name and password.
   ResponseCache<std::string> tokens = {};
   // Namespaces, by the caller's identity and the name that it used.
   ResponseCache<Namespace> namespaces = {};
-  // The revision of the last write to each namespace, by the namespace's id.
+  // The revision of the last write to each namespace, by the namespace's id. Reads use it to detect
+  // data that lacks a write which this handler has acknowledged.
   ResponseCache<int64_t> write_revisions = {};
   // Parses and assembles large bodies, which would delay the other users of a network thread.
   base::Pool worker{runtime, "hf-workers-kv", /*threads=*/1, kWaitingJobsMax};

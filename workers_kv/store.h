@@ -1,4 +1,4 @@
-// Store gives one Workers KV request access to the key-value store. It calls the etcd API with that
+// Store gives one Workers KV request access to the cluster's keys. It calls the etcd API with that
 // request's credentials, accounts for its memory, and returns the HTTP errors of errors.h. Not
 // thread-safe.
 #pragma once
@@ -18,8 +18,9 @@
 
 namespace holdfast::workers_kv {
 
-// The value of the CF-Cache-Status header. kHit is recent data from an agent's mirror, kMiss is
-// recent data from a member, and kStale is data that may be outdated.
+// The value of the CF-Cache-Status header. kHit is recent data from a mirror (the local copy of a
+// prefix in holdfast-agent, the caching proxy), kMiss is recent data from a member, and kStale is
+// data that may be outdated.
 enum class CacheStatus { kHit, kMiss, kStale };
 std::string_view ToString(CacheStatus status);
 
@@ -29,29 +30,35 @@ struct ReadConsistency {
   std::optional<absl::Duration> max_age;  // If unset, the read is linearizable.
 
   static ReadConsistency Linearizable() { return {}; }
-  // Accepts data of any age, for records that never change. The caller's Holdfast-Max-Age-Ms does
-  // not apply.
+  // Accepts data of any age, for records that never change. The request's Holdfast-Max-Age-Ms
+  // header, which otherwise fails a read of older data, does not apply.
   static ReadConsistency AnyAge() { return {absl::InfiniteDuration()}; }
   bool any_age() const { return max_age == absl::InfiniteDuration(); }
 };
 
+// The result of Store::Read, with one response for each range, in the same order.
 struct Records {
   std::vector<etcdserverpb::RangeResponse> ranges;
   CacheStatus cache_status = CacheStatus::kMiss;
 };
 
 etcdserverpb::RangeRequest RangeOf(std::string key, std::string range_end = "");
+// Adds a compare that holds if the key exists or, if `exists` is false, if it does not.
 void RequireExists(std::string key, bool exists, etcdserverpb::TxnRequest* txn);
+// These add an operation to the transaction's success branch. With an empty `range_end`, only `key`
+// is deleted.
 etcdserverpb::PutRequest* AddPut(std::string key, std::string value, etcdserverpb::TxnRequest* txn);
 void AddDelete(std::string key, std::string range_end, etcdserverpb::TxnRequest* txn);
 
 class Store {
  public:
+  // `shared` is the state of the handler that serves the request, and must outlive this object.
   explicit Store(SharedState* shared) : shared_(shared) {}
   Store(const Store&) = delete;
   Store& operator=(const Store&) = delete;
 
-  // Reads the credentials and the options from the request's headers. Call it first.
+  // Reads the credentials and the options from the request's headers. Call it first. Returns a 400
+  // or 401 if a header is malformed. It does not verify the credentials.
   absl::Status Init(const server::HttpRequest& request);
   // Returns a digest of the request's credentials.
   const std::string& identity() const { return identity_; }
@@ -65,20 +72,25 @@ class Store {
                                      ReadConsistency consistency, absl::Duration timeout);
   Task<absl::StatusOr<Records>> Read(const etcdserverpb::RangeRequest& range,
                                      ReadConsistency consistency);
+  // Runs the transaction. A failed compare is not an error, so check succeeded(). After a 504, the
+  // write may or may not have taken effect.
   Task<absl::StatusOr<etcdserverpb::TxnResponse>> Write(const etcdserverpb::TxnRequest& txn);
 
   // Returns the time by which expired keys are hidden. If the cluster's time is not known yet, it
   // waits for a response only if `may_wait` is set.
   Task<ExpiryClock::Reading> Now(bool may_wait);
 
-  // Charges `bytes` that are already in use to the memory budget, until the request ends.
+  // Charges `bytes` that are already in use to the memory budget, until the request ends. Returns a
+  // 429 if they do not fit. Small amounts are not charged.
   absl::Status Reserve(size_t bytes);
   // Like Reserve, for bytes that have yet to be read. It waits for the memory only if the request
   // holds none.
   Task<absl::Status> AwaitMemory(size_t bytes);
-  // Ends the request, and returns a handle that keeps up to `bytes` of its memory reserved.
+  // Ends the request, and returns a handle that keeps up to `bytes` of its memory reserved. The
+  // handle is null if the request has never needed a reservation.
   std::shared_ptr<void> TakeReservation(size_t bytes);
   // Moves the coroutine to the worker thread if processing `bytes` would delay a network thread.
+  // Returns a 429 if the worker's queue is full.
   Task<absl::Status> LeaveNetworkThreadFor(size_t bytes);
 
  private:

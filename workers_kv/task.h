@@ -65,7 +65,8 @@ struct DetachedTask {
 };
 
 // Turns a callback into something to await. The callback must be called exactly once, on any
-// thread, before or after the coroutine begins to wait.
+// thread, before or after the coroutine begins to wait. Pass Callback() to the operation, and then
+// co_await this object, which yields the callback's argument.
 template <class T>
 class Completion {
  public:
@@ -89,7 +90,8 @@ class Completion {
   std::atomic<bool> other_has_arrived_ = false;
 };
 
-// Moves the coroutine to a thread pool. The result is false if the pool's queue is full.
+// Moves the coroutine to a thread pool. The result is false if the pool's queue is full. The
+// coroutine then continues on its current thread.
 class ContinueOn {
  public:
   explicit ContinueOn(base::Pool* pool) : pool_(pool) {}

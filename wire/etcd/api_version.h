@@ -1,4 +1,4 @@
-// The etcd version that members and agents report to clients.
+// The etcd version that members and agents (holdfast-agent, the caching proxy) report to clients.
 #pragma once
 
 #include <string>

@@ -12,7 +12,8 @@
 namespace holdfast::server {
 
 // Formats `error` as Go prints a gRPC error. etcd's clients compare the whole string to decide that
-// they must log in again.
+// they must log in again. The status keeps its code. In the message, any code other than
+// PermissionDenied and Unauthenticated appears as InvalidArgument.
 inline absl::Status AsCancelReason(const absl::Status& error) {
   std::string_view code = "InvalidArgument";
   if (absl::IsPermissionDenied(error)) code = "PermissionDenied";

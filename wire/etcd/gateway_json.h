@@ -16,7 +16,9 @@ namespace holdfast::server {
 inline constexpr int kJsonDepthMax = 100;
 
 // Validates `json` as a message of `type`, and returns it in an unambiguous form. Returns
-// InvalidArgument if it is not JSON, or if a field has an invalid value. Unknown fields are kept.
+// InvalidArgument if it is not a JSON object, if a field has an invalid value, if it nests deeper
+// than kJsonDepthMax, or if it has more than about `max_fields` object members and array elements
+// in total. A transaction may have more, in proportion to its size. Unknown fields are kept.
 absl::StatusOr<std::string> StrictJson(const google::protobuf::Descriptor* type,
                                        std::string_view json,
                                        size_t max_fields = kRequestFieldsMax);

@@ -26,24 +26,31 @@ class BoundCall : public CallContext {
  public:
   // Sends the response headers, which gRPC calls initial metadata.
   virtual void SendHead() = 0;
+  // Asks for the next request of a stream. The transport passes it to Binding::Parse, and then
+  // calls Binding::OnRead.
   virtual void Read() = 0;
   // Sets the message that the next Write or Finish sends. `message` is not accessed after Stage
   // returns.
   virtual void Stage(const google::protobuf::MessageLite& message) = 0;
   virtual void Stage(const grpc::ByteBuffer& message) = 0;
+  // Sends the staged message. The transport calls Binding::OnWritten when the next may be staged.
   virtual void Write() = 0;
+  // Ends the call with `status`. If `with_message` is set, the staged message is sent first.
   virtual void Finish(grpc::Status status, bool with_message) = 0;
 
  protected:
   ~BoundCall() = default;
 };
 
+// The service's side of a call, as the transport uses it. RpcMethod::bind creates one for each
+// call. The transport parses a single request before Start, and the requests of a stream after it.
 class Binding {
  public:
   virtual ~Binding() = default;
   // Parses the call's single request, or the message that a read waits for. Returns the memory that
   // the parsed message takes, which can be thirty times its encoded size, or the error for the
-  // client.
+  // client. A message with more than `max_fields` fields, as CountRequestFields counts them, is
+  // rejected before it is parsed.
   virtual absl::StatusOr<size_t> Parse(std::string_view message, size_t max_fields) = 0;
   // Returns the call's single request, or null if the method takes a stream of requests.
   virtual const google::protobuf::Message* request() const { return nullptr; }
@@ -77,11 +84,13 @@ class Binding {
   ServerReactor* reactor_ = nullptr;
 };
 
-// `Arguments` are the parameters of the service's method after its context.
+// The common base of the bindings below, which serve unary, server-streaming and bidirectional
+// methods. `Arguments` are the parameters of the service's method after its context.
 template <class Request, class Response, class Reactor, class... Arguments>
 class BindingOf : public Binding, private ServerReactor::Operations {
  public:
   using Handler = std::function<Reactor*(CallContext*, Arguments...)>;
+  // `handler` is the service's method. Both pointers must outlive the binding.
   BindingOf(const Handler* handler, BoundCall* call) : call_(call), handler_(handler) {}
 
   absl::StatusOr<size_t> Parse(std::string_view message, size_t max_fields) final {

@@ -18,6 +18,10 @@ namespace holdfast::server {
 
 class Http2Connection;
 
+// Creates the call for stream `id` of `connection`, whose request headers are `head`. `route` is
+// what CallRoutes::Find returns for the request's path. If it has no method, the call fails with
+// UNIMPLEMENTED. Call it on the connection's event loop. The call starts when the connection calls
+// its OnHead.
 std::shared_ptr<Http2Stream> NewGrpcCall(const CallRoute& route, Http2Connection* connection,
                                          int32_t id, Http2Head head);
 

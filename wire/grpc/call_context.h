@@ -1,9 +1,9 @@
 // Gives a service everything about a call other than its messages, such as metadata, deadline and
 // caller. It is the same for calls from the network and from inside the process (Wire W1).
 //
-// It lives until the OnDone of the call's reactor has returned or, with DefaultReactor, until
-// Finish. All methods are thread-safe, except that only one thread at a time may call
-// AddTrailingMetadata.
+// It lives until the OnDone of the call's reactor (the service's object that handles the call) has
+// returned or, with DefaultReactor, until Finish. All methods are thread-safe, except that only one
+// thread at a time may call AddTrailingMetadata.
 #pragma once
 
 #include <memory>
@@ -24,7 +24,7 @@ namespace holdfast::server {
 class CallContext {
  public:
   // Returns the value at `index`, counted from 0, among those that were sent for `key`. Values of
-  // keys that end in -bin are decoded.
+  // keys that end in -bin are decoded. Returns nullopt if there is no such value.
   virtual std::optional<std::string_view> MetadataAt(std::string_view key, size_t index) const = 0;
   std::optional<std::string_view> Metadata(std::string_view key) const {
     return MetadataAt(key, 0);
@@ -42,7 +42,8 @@ class CallContext {
   // Returns the name in the verified client certificate of the caller's connection, or an empty
   // string.
   virtual std::string_view certificate_name() const = 0;
-  // The auth interceptor sets the caller before the service gets the call.
+  // The caller is the identity that the call acts for, such as a logged-in user. The auth
+  // interceptor sets it before the service gets the call.
   const Caller& caller() const { return caller_; }
   void set_caller(const Caller& caller) { caller_ = caller; }
   // The auth interceptor also sets the audit hook. It is null if the call is not audited.
@@ -62,12 +63,14 @@ class CallContext {
   virtual void AddTrailingMetadata(std::string_view key, std::string_view value) = 0;
   // Cancels the call. Its reactor must still call Finish.
   virtual void TryCancel() = 0;
-  // Returns a reactor for a unary call that needs no callbacks.
+  // Returns a reactor for a unary call that needs no callbacks. The service calls its Finish, and
+  // does not delete it.
   UnaryReactor* DefaultReactor() { return &plain_reactor_; }
 
  protected:
   ~CallContext() = default;
 
+  // The transport calls this when the service finishes the call.
   void NotifyAuditHookOfEnd(const grpc::Status& status) const {
     if (audit_hook_ == nullptr) return;
     audit_hook_->OnEnd(

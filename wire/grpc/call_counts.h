@@ -23,6 +23,7 @@ struct CallCounts {
     sent.Add();
     sent_bytes.Add(bytes);
   }
+  // Counts a call that ended with the gRPC status `code`. An invalid code counts as UNKNOWN.
   void CountEnd(int code, absl::Duration took) {
     handled[code >= 0 && code < kCodes ? code : kUnknownCode].Add();
     durations.Observe(took);
@@ -33,7 +34,7 @@ struct CallCounts {
   base::Counter sent;
   base::Counter received_bytes;
   base::Counter sent_bytes;
-  std::array<base::Counter, kCodes> handled;
+  std::array<base::Counter, kCodes> handled;  // The calls that have ended, by status code.
   base::DurationHistogram durations;
 };
 

@@ -18,7 +18,7 @@ struct RpcMethod;
 // Both pointers outlive the call.
 struct CallRoute {
   const RpcMethod* method = nullptr;  // Null if there is no such method.
-  CallCounts* counts = nullptr;
+  CallCounts* counts = nullptr;       // Never null in a route from CallRoutes::Find.
 };
 
 class CallRoutes {
@@ -27,10 +27,13 @@ class CallRoutes {
   // are not counted.
   using CountsOf = std::function<CallCounts*(std::string_view path)>;
 
-  // `other_methods` handles calls to methods that no service has. It may be null.
+  // `other_methods` handles calls to methods that no service has. It may be null. It and the
+  // services must outlive this object. `counts_of` is called only here, once for each method.
   CallRoutes(const std::vector<RpcService*>& services, const CountsOf& counts_of,
              const RpcMethod* other_methods = nullptr);
 
+  // `path` is /package.Service/Method. For an unknown path, the method of the route is
+  // `other_methods`, and its calls are not counted.
   const CallRoute& Find(std::string_view path) const;
 
  private:

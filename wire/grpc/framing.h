@@ -18,15 +18,16 @@ inline constexpr size_t kMessagePrefixBytes = 5;
 // The limit for `grpc-message`, because clients reject trailers of more than 8 KiB.
 inline constexpr size_t kStatusTextBytesMax = 4096;
 
+// Returns the prefix for an uncompressed message of `length` bytes.
 std::string MessagePrefix(size_t length);
 bool IsGrpcContentType(std::string_view type);
 // Parses `grpc-timeout`: up to eight digits and one of the units H, M, S, m, u and n. The result is
-// capped at a hundred years.
+// capped at a hundred years. Returns nullopt if `text` is malformed.
 std::optional<std::chrono::nanoseconds> ParseGrpcTimeout(std::string_view text);
 // Percent-encodes `text` for `grpc-message`, and truncates it to kStatusTextBytesMax.
 std::string EscapeStatusText(std::string_view text);
 // These convert the values of metadata whose key ends in -bin, which are base64 with or without
-// padding.
+// padding. Decoding returns nullopt for invalid base64, and encoding omits the padding.
 std::optional<std::string> DecodeBinaryValue(std::string_view text);
 std::string EncodeBinaryValue(std::string_view bytes);
 
@@ -39,9 +40,11 @@ class MessageReader {
   MessageReader(size_t max_bytes, bool may_be_compressed)
       : max_bytes_(max_bytes), may_be_compressed_(may_be_compressed) {}
 
+  // Appends the next bytes of the body, which may begin and end anywhere in a message.
   void Add(std::string_view bytes);
   // Returns the number of bytes that were added and not yet taken.
   size_t pending_bytes() const { return buffer_.size() - taken_; }
+  // Like pending_bytes, but includes the taken messages that Shrink has not freed yet.
   size_t held_bytes() const { return buffer_.size(); }
 
   // Returns the size of the next message with its prefix, or 0 if it is not complete yet. Returns

@@ -1,6 +1,6 @@
 // Makes gRPC calls from this process to its own services, without a network (Wire W1). The JSON
-// gateway, Workers KV, Election and Lock use it. A local call passes its method's interceptor, and
-// is counted in the metrics like any other.
+// gateway, Workers KV, Election and Lock use it. A local call passes its method's interceptor (the
+// permission check), and is counted in the metrics like any other.
 //
 // All methods are thread-safe, and only Stop blocks. The service and the caller's callbacks run on
 // a thread pool, one step of a call at a time, and must not block. They never run inside a method
@@ -37,10 +37,10 @@ using CallMetadata = std::vector<std::pair<std::string, std::string>>;
 
 struct LocalCallOptions {
   // The client that the call is made for (Auth I3). If `caller` is anonymous, the auth interceptor
-  // identifies it.
+  // identifies it from `metadata` and `certificate_name`, as it would on the network.
   Caller caller = {};
-  std::string peer = {};
-  std::string certificate_name = {};
+  std::string peer = {};              // The client's address, as HOST:PORT.
+  std::string certificate_name = {};  // The name in the client's verified certificate, if any.
 
   CallMetadata metadata = {};
   absl::Duration timeout = absl::InfiniteDuration();
@@ -59,12 +59,15 @@ struct LocalReply {
 // ended, the methods have no effect.
 class LocalCall {
  public:
+  // Queues one serialized request. The queue has no limit, so the caller must watch unread_bytes.
   virtual void Send(grpc::ByteBuffer request) = 0;
   // Returns the memory of the requests that the service has not read yet.
   virtual size_t unread_bytes() const = 0;
+  // Tells the service that no more requests follow.
   virtual void CloseRequests() = 0;
   // Asks for the next response or the status. Until then, the service's write waits (Wire W5).
   virtual void Next() = 0;
+  // Cancels the call. Unless it ends first, its OnEnd callback gets `why` as the status.
   virtual void Cancel(grpc::Status why) = 0;
   void Cancel() { Cancel({grpc::StatusCode::CANCELLED, "CANCELLED"}); }
 
@@ -76,12 +79,15 @@ class LocalCall {
 // channel or destroys the services.
 class LocalChannel : public std::enable_shared_from_this<LocalChannel> {
  public:
+  // Receives one serialized response of a streaming call. No other follows until `call.Next()` is
+  // called.
   using OnResponse = std::function<void(LocalCall& call, const grpc::ByteBuffer& response)>;
   // Called exactly once, after all other callbacks. A status from the service waits until the
   // caller has called Next. Any other status is delivered without waiting.
   using OnEnd = std::function<void(LocalReply)>;
 
-  // A request above `max_request_bytes` ends its call with RESOURCE_EXHAUSTED.
+  // A request above `max_request_bytes` ends its call with RESOURCE_EXHAUSTED. `counts_of` supplies
+  // each method's metrics. If it is null, the calls are not counted.
   LocalChannel(base::Runtime* runtime, const std::vector<RpcService*>& services,
                size_t max_request_bytes, const CallRoutes::CountsOf& counts_of = nullptr);
 

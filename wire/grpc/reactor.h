@@ -39,12 +39,20 @@ class ServerReactor {
   void StartSendInitialMetadata();
   void Finish(grpc::Status status) { FinishWith(nullptr, std::move(status)); }
 
+  // `ok` is false if no request was read, because the client has sent its last one or the call has
+  // ended.
   virtual void OnReadDone(bool /*ok*/) {}
+  // `ok` is false if the call has ended, so that nothing more can be written.
   virtual void OnWriteDone(bool /*ok*/) {}
+  // Called if the call is aborted, for example by the client or its deadline. The reactor must
+  // still call Finish.
   virtual void OnCancel() {}
+  // The call does not use the reactor afterwards, so a reactor may delete itself here.
   virtual void OnDone() = 0;
 
-  // Attaches the reactor to its call, and passes on what it has started so far.
+  // Attaches the reactor to its call, and passes on what it has started so far. The call's Binding
+  // (binding.h) does this when the service's method has returned the reactor. Services do not call
+  // it.
   void Bind(Operations* operations);
 
  protected:

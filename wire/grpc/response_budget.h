@@ -17,6 +17,7 @@ class ResponseBudget {
  public:
   using Waiter = std::list<EventLoop::Task>::iterator;
 
+  // HasCapacity returns false while at least `bytes` are counted as unsent.
   explicit ResponseBudget(size_t bytes) : limit_(bytes) {}
 
   // HasCapacity, Acquire and Release are thread-safe.

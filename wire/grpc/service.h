@@ -37,9 +37,11 @@ class CallInterceptor {
                           DoneCallback done) const = 0;
 };
 
+// One method of a service, as RpcService::Serve registers it.
 struct RpcMethod {
   std::string path;  // /package.Service/Method
   bool streams_requests = false;
+  // Creates the object that parses the requests of one call and passes them to the service.
   std::function<std::unique_ptr<Binding>(BoundCall*)> bind;
   const CallInterceptor* interceptor = nullptr;  // If null, every call is allowed.
 };
@@ -50,7 +52,7 @@ class RpcService {
 
   const std::deque<RpcMethod>& methods() const { return methods_; }
   // Sets the interceptor of the method at this index in methods(). Call it before the first call
-  // arrives.
+  // arrives. The interceptor is not owned, and must outlive the calls.
   void SetInterceptor(size_t method, const CallInterceptor* interceptor) {
     methods_[method].interceptor = interceptor;
   }
@@ -59,6 +61,9 @@ class RpcService {
   // `name` is the service's name with its package, as in the .proto file.
   explicit RpcService(std::string_view name) : name_(name) {}
 
+  // Registers `method` under `name`, its name in the .proto file. Call it in the constructor. The
+  // three overloads are for unary, server-streaming and bidirectional methods. For each call,
+  // `method` returns the reactor (reactor.h) through which the service finishes that call.
   template <class Self, class Request, class Response>
   void Serve(std::string_view name,
              UnaryReactor* (Self::*method)(CallContext*, const Request*, Response*)) {

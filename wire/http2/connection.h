@@ -39,14 +39,17 @@ class Http2Connection;
 
 // The state that the connections of one event loop share. It outlives them and their streams.
 struct Http2Worker {
-  // Checks the deadlines of every connection whose scheduled check is due.
+  // Checks the deadlines of every connection whose scheduled check is due, and closes connections
+  // if the port is over its memory limit. The loop calls it periodically.
   void Sweep();
   // Checks a few of those connections, and leaves the rest to a low-priority task of the loop.
   void ContinueSweep();
 
   Http2Limits limits;
+  // Tracks the memory and idle time of the port's connections.
   ConnectionTracker* tracker = nullptr;
-  Refusals* refusals = nullptr;
+  Refusals* refusals = nullptr;  // Counts and logs the clients that are rejected.
+  // Creates the stream for a request, from its stream id and its headers.
   std::function<std::shared_ptr<Http2Stream>(Http2Connection*, int32_t id, Http2Head)> new_stream;
   std::shared_ptr<EventLoop> loop;
   std::optional<FairScheduler> scheduler;  // Shares the time of `loop` between the connections.
@@ -54,8 +57,9 @@ struct Http2Worker {
   std::set<std::pair<Http2Stream::Time, Http2Connection*>> deadline_checks;
   // Set while a sweep is in progress, which covers the checks up to this time.
   std::optional<Http2Stream::Time> sweeping_until = std::nullopt;
-  // For each shared message, the number of calls that wait to send it. Each is charged its share of
-  // the memory.
+  // For each shared message, which is a large response that several calls send from one buffer, the
+  // number of calls that wait to send it. Each is charged its share of the memory. The key is
+  // OutgoingMessages::shared_key.
   absl::flat_hash_map<const void*, size_t> sharers;
   std::string frames;  // A scratch buffer for the connection that is writing.
 };
@@ -63,7 +67,7 @@ struct Http2Worker {
 // The state that the calls of one connection share. The calls may outlive the connection.
 struct SharedCallState {
   explicit SharedCallState(const Http2Limits& limits) : response_budget(limits.max_unsent_bytes) {}
-  FairScheduler::Caller work;
+  FairScheduler::Caller work;  // The connection's queue in the worker's scheduler.
   ResponseBudget response_budget;
 };
 
@@ -77,6 +81,7 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
 
   // The remaining public methods are for the connection's streams. `id` is the stream id.
   Http2Worker* worker() const { return worker_; }
+  // Returns the account to which the streams charge their memory.
   const std::shared_ptr<ConnectionTracker::Account>& account() const { return account_; }
   const std::shared_ptr<SharedCallState>& shared_state() const { return shared_state_; }
   const Socket& socket() const { return socket_; }
@@ -84,6 +89,8 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   std::weak_ptr<const void>& http_request_refs() { return http_request_refs_; }
   // Sends "100 Continue" to a client that waits for it before it sends its body.
   void SendContinue(int32_t id);
+  // Sends the response headers. With `has_body`, the connection then gets the body from the
+  // stream's Produce. Otherwise the headers end the response.
   void SendHead(int32_t id, const Http2Fields& fields, bool has_body);
   // Must be called from inside Http2Stream::Produce.
   void SendTrailers(int32_t id, const Http2Fields& fields);

@@ -38,7 +38,9 @@ class ConnectionTracker final : public IdleConnections {
 
   class Account {
    public:
-    // `on_action` is called under the tracker's lock, so it must only post a task.
+    // Registers a connection until the account is destroyed. `certificate_name` is the name in its
+    // verified client certificate, or empty. `on_action` is called under the tracker's lock, so it
+    // must only post a task.
     Account(ConnectionTracker* tracker, RemoteAddress remote, std::string certificate_name,
             std::function<void(Action)> on_action);
     ~Account();
@@ -47,8 +49,12 @@ class ConnectionTracker final : public IdleConnections {
 
     const RemoteAddress& remote() const { return remote_; }
     const std::string& certificate_name() const { return certificate_name_; }
-    // Returns whether the connection may take no more memory.
+    // Returns whether the connection may take no more memory: it is over its own limit, or it holds
+    // more than a little while the port is over the total limit.
     bool Full() const;
+    // The connection calls SetIdle when it has no open stream, which lets CloseIdlest choose it,
+    // and SetBusy when a stream opens. After SetClosed, neither CloseIdlest nor ShedIfOver chooses
+    // it.
     void SetIdle(Clock::time_point since) { idle_since_.store(since, std::memory_order_relaxed); }
     void SetBusy() { SetIdle(Clock::time_point::max()); }
     void SetClosed() { closed_ = true; }
@@ -75,6 +81,7 @@ class ConnectionTracker final : public IdleConnections {
     ~Charge() { Set(0); }
     Charge(const Charge&) = delete;
     Charge& operator=(const Charge&) = delete;
+    // Replaces the amount of this charge. It never fails, so check Account::Full before allocating.
     void Set(size_t bytes);
 
    private:
@@ -82,9 +89,13 @@ class ConnectionTracker final : public IdleConnections {
     size_t bytes_ = 0;
   };
 
+  // The memory limits for one connection, and for all of them together.
   ConnectionTracker(size_t max_connection_bytes, size_t max_bytes)
       : max_connection_bytes_(max_connection_bytes), max_bytes_(max_bytes) {}
 
+  // CloseIdlest sends kEvictIdle to the connection that has been idle longest, and idle_since
+  // returns since when it has been. They return false and nullopt if none is idle. Count returns
+  // the number of accounts.
   std::optional<Clock::time_point> idle_since() override;
   bool CloseIdlest() override;
   size_t Count() override;

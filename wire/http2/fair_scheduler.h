@@ -43,7 +43,8 @@ class FairScheduler {
     bool queued_ = false;
   };
 
-  // The loop must not run after this object is destroyed.
+  // `clock` returns the current time, and is used to measure the tasks. The loop must not run after
+  // this object is destroyed.
   FairScheduler(EventLoop* loop, std::function<Time()> clock)
       : loop_(loop), clock_(std::move(clock)) {}
 

@@ -13,7 +13,9 @@
 
 namespace holdfast::server {
 
-// Also sets `content_length` if the request has that header.
+// Checks the request headers. It also sets `*content_length`, which must be nullopt on entry, if
+// the request has that header. If `head.too_large` is set, missing pseudo-headers are tolerated,
+// and the caller must reject the request for its size.
 bool IsWellFormedHead(const Http2Head& head, std::optional<uint64_t>* content_length);
 bool AreWellFormedTrailers(const Http2Head& trailers);
 

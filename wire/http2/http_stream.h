@@ -26,6 +26,8 @@ struct HttpHandling {
   std::shared_ptr<const void> request_refs = std::make_shared<char>();
 };
 
+// Creates the stream `id` of `connection`, for a request whose headers are `head`. Call it on the
+// connection's event loop. The request starts when the connection calls its OnHead.
 std::shared_ptr<Http2Stream> NewHttpStream(const HttpHandling* handling,
                                            Http2Connection* connection, int32_t id, Http2Head head);
 

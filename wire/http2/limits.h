@@ -11,15 +11,18 @@
 namespace holdfast::server {
 
 struct Http2Limits {
-  // For each connection. A client with more calls queues them on its own side.
+  // The concurrent streams of one connection. A client with more calls queues them on its own side.
   uint32_t max_streams = 10'000;
   // The size and the number of a request's headers.
   size_t max_head_bytes = size_t{64} << 10;
   size_t max_headers = 128;
   // The size of a gRPC request, both compressed and decompressed.
   size_t max_message_bytes = size_t{2} << 20;
+  // The Protobuf fields of a gRPC request, nested ones included. This bounds the cost of parsing.
+  // The compares and operations of a transaction do not count.
   size_t max_request_fields = kRequestFieldsMax;
-  // Reads wait while their connection has this many bytes of unsent responses (Wire W10).
+  // Range requests and read-only transactions wait while their connection has this many bytes of
+  // unsent responses (Wire W10).
   size_t max_unsent_bytes = size_t{16} << 20;
   // How much a client may send on a stream beyond what the service has read.
   uint32_t stream_window_bytes = uint32_t{1} << 20;

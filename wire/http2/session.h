@@ -22,6 +22,7 @@ namespace holdfast::server {
 
 class Http2Session {
  public:
+  // Creates a server session. nghttp2 passes `user` to the callbacks as their user data.
   Http2Session(const nghttp2_session_callbacks* callbacks, const nghttp2_option* option,
                void* user);
   ~Http2Session();

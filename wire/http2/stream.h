@@ -73,7 +73,8 @@ class Http2Stream {
 
   virtual ~Http2Stream() = default;
 
-  // These deliver the request. The client may send more data once the stream has called
+  // These deliver the request, in this order. OnHead starts the stream, which got its headers when
+  // it was created. The client may send more data once the stream has called
   // Http2Connection::Consume.
   virtual void OnHead() = 0;
   virtual void OnData(std::string_view bytes) = 0;

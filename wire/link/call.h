@@ -1,5 +1,6 @@
 // The implementation of PeerCall: the state of one call on a connection between two members. The
-// connection's mutex guards all of it.
+// connection's mutex protects all of it. The overrides, which peer_call.h documents, take that
+// mutex themselves where they need it.
 #pragma once
 
 #include <deque>
@@ -49,17 +50,25 @@ class PeerConnection::Call final : public PeerCall, public std::enable_shared_fr
   //
   // Begin starts an outgoing call, once the connection is established.
   void Begin();
-  // Starts an incoming call, which the other end has opened.
+  // Starts an incoming call, which the other end has opened. `number` identifies the call on its
+  // connection. The next Deliver passes the call to `handler`, unless it has ended.
   void Accept(uint32_t number, std::function<void(const PeerCallRef&)> handler);
+  // Receives the next bytes of the other end's length-prefixed messages. An oversized or malformed
+  // message ends the call.
   void OnData(std::string_view bytes);
+  // Records that the other end sends no more messages.
   void OnWritesDone();
   // Ends the call. Messages that have already arrived can still be read.
   void End(const absl::Status& status);
+  // Ends an outgoing call that has exceeded its timeout, or an incoming one whose first message is
+  // overdue. The connection calls it periodically, and the time counts from the first check.
   void CheckDeadline(SteadyTime now);
   // Passes pending events to the call's handler and listener. Releases the lock while they run.
   void Deliver(Lock& lock);
   bool HasNumber(uint32_t number) const { return begun_ && number_ == number; }
+  // Returns the member that IdentifyMember has declared on this call, or 0.
   NodeId member() const { return member_; }
+  // Returns the memory of the received messages that have not been read, complete or not.
   size_t held_bytes() const {
     return in_.held_bytes() + unread_bytes_ + unread_.size() * sizeof(std::string);
   }
@@ -90,7 +99,7 @@ class PeerConnection::Call final : public PeerCall, public std::enable_shared_fr
   MessageReader in_;  // Holds the message that is not complete yet.
   std::deque<std::string> unread_;
   size_t unread_bytes_ = 0;  // Includes the length prefixes.
-  size_t uncredited_ = 0;
+  size_t uncredited_ = 0;    // Received bytes for which the window was not reopened yet.
   bool had_message_ = false;
   bool reads_done_ = false;
   bool ended_ = false;

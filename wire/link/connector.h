@@ -31,8 +31,8 @@ bool IsTlsMismatch(const absl::Status& status);
 
 class Connector {
  public:
-  // `tls` is used for https:// URLs, and may be null. The loop must be stopped before the Connector
-  // is destroyed.
+  // `tls` is used for https:// URLs, and may be null. Connecting to such a URL then fails with a
+  // TlsMismatchError. The loop must be stopped before the Connector is destroyed.
   Connector(std::shared_ptr<EventLoop> loop, std::shared_ptr<const TlsContext> tls)
       : loop_(std::move(loop)), tls_(std::move(tls)) {}
 
@@ -40,7 +40,8 @@ class Connector {
   // are Unavailable, with the cause in the message.
   using Done = std::function<void(absl::StatusOr<Socket>)>;
   void Connect(const Url& url, Done done);
-  // Times out the attempts that have exceeded their limit (wire/link/limits.h).
+  // Times out the attempts that have exceeded their limit (wire/link/limits.h). The owner must call
+  // it periodically.
   void Sweep();
 
  private:

@@ -25,8 +25,8 @@ struct PeerLimits {
   // does not read.
   static constexpr size_t kControlBytes = size_t{256} << 10;
   // The limit for unread and unsent messages on all unidentified connections together, which are
-  // those that carry no member's Raft stream. A connection that holds at most kSmallBytes is not
-  // closed for exceeding it.
+  // the accepted ones that carry no member's Raft stream. A connection that holds at most
+  // kSmallBytes is not closed for exceeding it.
   static constexpr size_t kUnidentifiedBytes = size_t{64} << 20;
   static constexpr size_t kSmallBytes = size_t{64} << 10;
   // The threads for calls whose response waits for a disk or for the log.

@@ -1,5 +1,6 @@
 // One call between two members. It carries messages in both directions, in order and at most once,
-// and ends with a status.
+// and ends with a status. The caller gets it from Messenger::Call, and the callee in the handler
+// that it has passed to Messenger::Serve.
 //
 // Each end reads in one of two ways. It can register a listener, which is called on the Messenger's
 // event loop, or it can block in Read on its own thread.
@@ -30,7 +31,7 @@ class PeerCall {
   virtual ~PeerCall() = default;
 
   // Queues a message. It never blocks, so the writer must watch unsent() to bound the queue.
-  // Returns false if the call has ended.
+  // Returns false if the call has ended. A message that follows Finish or WriteLast is dropped.
   virtual bool Write(std::string message) = 0;
   // Like Write, but blocks until the message has left the call's queue.
   virtual bool WriteAndWait(std::string message) = 0;
@@ -69,7 +70,7 @@ class PeerCall {
   virtual void IdentifyMember(NodeId member) = 0;
 
   // Opens another call on the same connection, without a deadline.
-  // REQUIRES: the protocol is not "grpc".
+  // REQUIRES: protocol() is not "grpc".
   virtual std::shared_ptr<PeerCall> OpenOnSameConnection(const PeerMethod& method) = 0;
   // Returns the member that a call on this connection has declared with IdentifyMember, or 0.
   virtual NodeId identified_member() const = 0;
@@ -81,11 +82,13 @@ class PeerCall {
   virtual absl::Duration timeout() const = 0;
   // Returns the URL that was connected to, or the address that an accepted connection came from.
   virtual const std::string& remote() const = 0;
-  // Returns "frames", "tls" or "grpc", or an empty string until the connection is established.
+  // Returns "frames" for Holdfast's own protocol, "tls" for the same over TLS, and "grpc" for a
+  // member of an older release. Returns an empty string until the connection is established.
   virtual std::string_view protocol() const = 0;
 };
 using PeerCallRef = std::shared_ptr<PeerCall>;
 
+// Describes one kind of call that members make to each other.
 struct PeerMethod {
   std::string_view path;     // The method's gRPC path. It must point to a string constant.
   size_t message_bytes_max;  // The largest message that this end accepts.

@@ -32,6 +32,7 @@
 
 namespace holdfast::server {
 
+// A method that the other end may call. Its handler runs on the event loop, once for each call.
 struct ServedMethod {
   PeerMethod method;
   std::function<void(const PeerCallRef&)> handler;
@@ -43,13 +44,16 @@ class PeerConnection final : public std::enable_shared_from_this<PeerConnection>
   // The state that the connections of one event loop share. It is used only on that loop, and lives
   // as long as the loop runs.
   struct Common {
-    SteadyTime::duration keepalive;
+    SteadyTime::duration keepalive;  // The interval between pings, and the timeout for a reply.
     std::vector<ServedMethod> methods = {};
-    // The unread and unsent bytes of all connections that no call has identified as a member's.
+    // The unread and unsent bytes of all accepted connections on which no call has named the member
+    // at the other end (PeerCall::IdentifyMember).
     size_t unidentified_bytes = 0;
   };
 
-  // `authority` is the HOST:PORT that is being connected to, or empty for an accepted connection.
+  // `remote` is the URL that is being connected to, or the address that an accepted connection came
+  // from. `authority` is the HOST:PORT that is being connected to, or empty for an accepted
+  // connection.
   PeerConnection(std::shared_ptr<EventLoop> loop, Common* common, std::string remote,
                  std::string authority);
 
@@ -62,7 +66,7 @@ class PeerConnection final : public std::enable_shared_from_this<PeerConnection>
 
   // Attaches the connected socket. Call it once, on the loop.
   void Begin(Socket socket);
-  // Checks all deadlines. Call it on the loop.
+  // Checks all deadlines, and sends a ping if one is due. Call it periodically on the loop.
   void Sweep();
   // Does the pending work: notifies listeners, sends, and closes the socket of a failed connection.
   // Call it on the loop.
@@ -73,10 +77,10 @@ class PeerConnection final : public std::enable_shared_from_this<PeerConnection>
   bool outgoing() const { return !authority_.empty(); }
   struct Info {
     bool closed;
-    bool can_call;  // Whether this end can open calls.
-    bool idle;      // It has no call, and has had enough time to open its first.
-    NodeId member;  // The member at the other end, or 0 if no call has identified it.
-    std::string_view protocol;
+    bool can_call;              // Whether this end can open calls.
+    bool idle;                  // It has no call, and has had enough time to open its first.
+    NodeId member;              // The member at the other end, or 0 if no call has identified it.
+    std::string_view protocol;  // "frames", "tls" or "grpc". Empty until it is established.
   };
   Info info() const;
 

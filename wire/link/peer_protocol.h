@@ -23,10 +23,12 @@ class PeerProtocol {
   // Receives the events that the other end causes.
   class Sink {
    public:
+    // The other end has opened a call of the method `path`, with this timeout.
     virtual void OnOpen(uint32_t call, std::string_view path, absl::Duration timeout) = 0;
     // Delivers the next bytes of the call's messages. Each message has gRPC's length prefix
     // (wire/grpc/framing.h).
     virtual void OnData(uint32_t call, std::string_view bytes) = 0;
+    // The caller at the other end sends no more messages.
     virtual void OnWritesDone(uint32_t call) = 0;
     virtual void OnEnd(uint32_t call, const absl::Status& status) = 0;
     // Called once for each Ping, in order. Only the frame protocol reports it.
@@ -43,16 +45,23 @@ class PeerProtocol {
   // Appends the bytes that may be sent now, until `out` has about `bytes`.
   virtual absl::Status Produce(std::string* out, size_t bytes) = 0;
 
-  // Open starts a call and returns its number. The next four behave like the methods of PeerCall.
+  // Starts a call of the method `path`, and returns its number. Like the methods below, it only
+  // queues bytes for Produce.
   virtual absl::StatusOr<uint32_t> Open(std::string_view path, absl::Duration timeout) = 0;
+  // Queues one message, and adds its length prefix.
   virtual void Write(uint32_t call, std::string message) = 0;
+  // Takes effect after the queued messages. On the callee, it ends the call with `status`. On the
+  // caller, it only signals that no more messages follow.
   virtual void Finish(uint32_t call, const absl::Status& status) = 0;
+  // Ends the call at once, and drops its queued messages. The other end sees Cancelled.
   virtual void Cancel(uint32_t call, std::string_view why) = 0;
+  // Returns the bytes in the call's send queue, or 0 if there is no such call.
   virtual size_t unsent(uint32_t call) const = 0;
   // Returns the unsent bytes of all calls, including finished calls whose status waits behind their
   // messages.
   virtual size_t unsent() const = 0;
-  // Opens the call's flow-control window by `bytes`.
+  // Opens the call's flow-control window by `bytes`. Call it when the reader is done with bytes
+  // from Sink::OnData.
   virtual void Consume(uint32_t call, size_t bytes) = 0;
   // Sends a ping, which the other end must respond to.
   virtual void Ping() = 0;

@@ -8,6 +8,7 @@
 
 namespace holdfast::server {
 
+// The side of a connection that presents the certificate.
 enum class TlsRole { kServer, kClient };
 
 // Returns which usage a certificate lacks for `role`, as in "it needs the usage clientAuth".

@@ -5,9 +5,9 @@
 // Sessions are never resumed or renegotiated, so each connection is verified once, in full (TLS
 // T3).
 //
-// The context is thread-safe. Only one thread at a time may use a session, and the context must
-// outlive the session's handshake. Errors are InvalidArgument, and name the flag, the file and what
-// to do.
+// The context is thread-safe. Only one thread at a time may use a session, which is OpenSSL's SSL
+// object for one connection, and the context must outlive the session's handshake. Errors are
+// InvalidArgument, and name the flag, the file and what to do.
 #pragma once
 
 #include <atomic>
@@ -39,6 +39,8 @@ class TlsContext {
   // choose its certificate.
   static constexpr size_t kNamedAuthoritiesMax = 32;
 
+  // Validates the options, and reads the files that they name. It fails if a file is missing or
+  // bad.
   static absl::StatusOr<std::shared_ptr<TlsContext>> Open(const TlsOptions& options);
 
   // Returns a server session in accept state and without a BIO, or nullptr if memory runs out. The
@@ -65,7 +67,7 @@ class TlsContext {
 
   // Reads the files again. The certificate with its key, the CAs and the revocation lists are
   // updated independently. If one of them is bad, its last good version stays in use, and the error
-  // says so (TLS T5).
+  // says so (TLS T5). `now` is the time at which the certificates are checked.
   absl::Status Reload(absl::Time now = absl::Now());
 
   // Returns a number that changes when the revocation lists do. It costs one atomic load.
@@ -80,6 +82,7 @@ class TlsContext {
     absl::Time begin = absl::InfinitePast();
     absl::Time end = absl::InfiniteFuture();
   };
+  // Returns an entry for each file of this side's own certificates, and one for the trusted CAs.
   std::vector<Validity> validities() const;
   // Returns warnings about the parts of the current configuration that look like mistakes.
   std::vector<std::string> Warnings() const;

@@ -16,7 +16,9 @@ namespace holdfast::server {
 
 class TlsFile {
  public:
-  // Reads the file. If that fails, Certificates, RevocationLists and Key return the error.
+  // Reads the file. `flag` is the command-line flag that named it, without dashes in front, and is
+  // used only in messages. If the file is missing, unreadable, not a regular file or larger than
+  // base::kPemFileBytesMax, Certificates, RevocationLists and Key return the error.
   TlsFile(std::string_view flag, const std::string& path);
   ~TlsFile();  // Wipes the content that was read.
   TlsFile(const TlsFile&) = delete;
@@ -27,9 +29,11 @@ class TlsFile {
   absl::StatusOr<std::vector<openssl::Owned<X509_CRL>>> RevocationLists() const;
   absl::StatusOr<openssl::Owned<EVP_PKEY>> Key() const;
 
-  // Returns a digest that is equal for equal content. It is never empty.
+  // Returns a digest that is equal for equal content. It is never empty. For a file that could not
+  // be read, it is the text of the error.
   std::string Digest() const;
   const std::string& name() const { return name_; }  // --FLAG=PATH
+  // Returns whether the file's mode lets every user read it.
   bool others_may_read() const { return others_may_read_; }
 
  private:

@@ -15,7 +15,7 @@ struct TlsOptions {
   std::string trusted_ca_file;
   // These three require trusted_ca_file. `client_cert_auth` only asserts that it is set.
   bool client_cert_auth = false;
-  std::string crl_file;
+  std::string crl_file;  // Certificate revocation lists.
   // If it is not empty, a client's certificate must match one of these.
   std::vector<std::string> allowed_hostnames;
 
@@ -31,6 +31,7 @@ struct TlsOptions {
   // The certificate and key for outgoing connections. If both are empty, the port's pair is used.
   std::string client_cert_file;
   std::string client_key_file;
+  // If it is not empty, the common name in another member's certificate must be one of these.
   std::vector<std::string> allowed_common_names;
   // The hosts that other members use to reach this one. They are used only for warnings.
   std::vector<std::string> own_hosts;
