@@ -34,17 +34,20 @@ struct CommandLine {
   std::string timeout = "5s";
   std::string consistency = "linearizable";
   GetArgs get;
+  // These four are the arguments of put and del. `prefix` is del's --prefix.
   std::string key;
   std::optional<std::string> value;
   KeyAttributes attributes;
   bool prefix = false;
+  // These four are for the commands that manage members.
   std::string member_id;
   std::string member_name;
   std::vector<std::string> peer_urls;
   bool learner = false;
-  std::string path;
+  std::string path;  // The file of `snapshot save` and `snapshot status`.
   RestoreArgs restore;
   BackupArgs backup;
+  // The text of `backup --every`, which FinishCommandLine parses into `backup`.
   std::string every;
   MaintenanceArgs maintenance;
   MigrateArgs migrate;
@@ -52,7 +55,7 @@ struct CommandLine {
   CacheArgs cache;
   CertsArgs certs;
   LoginArgs login;
-  LoginArgs from_login;
+  LoginArgs from_login;  // The login at the source cluster of `migrate`.
   AccountsArgs accounts;
   AuthArgs auth;
   RecoverArgs recover;

@@ -26,6 +26,7 @@ void EncodeEntry(const AnyEntry& entry, bool attributes, ByteEncoder& out) {
   out.Text(entry.metadata);
 }
 
+// The result points into the bytes of `in`. It is valid only if in.ok() is true afterwards.
 inline EntryView DecodeEntry(ByteDecoder& in, bool attributes) {
   EntryView entry;
   entry.key = in.Text();

@@ -1,6 +1,7 @@
-// The journal of a disk cache holds the changes that a mirror has served but that are not in a
-// cache file yet (docs/internals/disk-cache.md, "The journal"). Each change is appended before it
-// is served, so that a crash cannot undo a revocation.
+// The journal of a disk cache holds the changes that a mirror (a client's in-memory copy of a
+// prefix) has served but that are not in a cache file, which is a full snapshot, yet
+// (docs/internals/disk-cache.md, "The journal"). Each change is appended before it is served, so
+// that a crash cannot undo a revocation.
 //
 // A change includes the digest of the snapshot that it applies to. Processes that share the
 // directory can therefore append to one file, and a change is never applied to the wrong cache
@@ -27,14 +28,19 @@ namespace holdfast::internal {
 // Identifies a snapshot of the store's records.
 struct JournalPosition {
   protocol::RecordDigest digest = {};
-  protocol::StoreId store = {};  // The journal does not store its `since_ms`.
+  // The cluster and its incarnation, an id that changes with a restore or a forced recovery. The
+  // journal does not store its `since_ms`.
+  protocol::StoreId store = {};
   uint64_t revision = 0;
 };
 
+// One step from the snapshot with the digest `before` to the snapshot `after`.
 struct JournalChange {
   protocol::RecordDigest before = {};
   JournalPosition after = {};
-  bool other_history = false;  // If true, the revisions before and after cannot be compared.
+  // True if the store was replaced or rolled back, so that the revisions before and after cannot be
+  // compared.
+  bool other_history = false;
   std::vector<Entry> put = {};
   std::vector<std::string> deleted = {};
   // If this is not 0, the mirror rejected this revision. The records stay unchanged, and
@@ -45,13 +51,20 @@ struct JournalChange {
 
 class Journal {
  public:
+  // Uses the file `<dir>/<stem>.journal`, but does not open it yet. `stem` is the common beginning
+  // of the names of one prefix's files, as CacheStem (cache_directory.h) returns it.
   Journal(const std::string& dir, std::string_view stem);
 
+  // Creates the file if necessary, and does not sync it. Returns ResourceExhausted if the disk is
+  // full or the file would exceed 64 MiB.
   absl::Status Append(const JournalChange& change);
-  // Returns the changes that lead from `cache_file` to the newest snapshot, in order.
+  // Returns the changes that lead from `cache_file` to the newest snapshot, in order. A missing
+  // file counts as empty, and a truncated last change is ignored. Returns DataLoss if the file is
+  // corrupt before its end.
   absl::StatusOr<std::vector<JournalChange>> ChangesAfter(const JournalPosition& cache_file);
   // Keeps only the changes that ChangesAfter returns, and drops a damaged tail.
   absl::Status Trim(const JournalPosition& cache_file);
+  // Removes the file. A missing file is not an error.
   absl::Status Remove();
 
  private:

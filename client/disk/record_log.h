@@ -4,8 +4,9 @@
 // crash immediately, and a power failure after Sync. Each record is `u32 length, u32 CRC32C,
 // bytes`.
 //
-// The caller must not run Append, Replace and Remove concurrently. The error codes are those of
-// disk_file.h.
+// The caller must not run Append, Replace and Remove concurrently. A full disk is
+// ResourceExhausted, a directory that may not be written is PermissionDenied, and disk_file.h lists
+// the other errors.
 #pragma once
 
 #include <cstddef>
@@ -33,10 +34,12 @@ class RecordLog {
   };
   // Reads all records. A missing file counts as empty.
   absl::StatusOr<Content> Read() const;
-  // Also returns ResourceExhausted if the file would exceed kRecordLogBytesMax.
+  // Creates the file if necessary. `record` must not be empty, because Read stops at an empty one.
+  // Returns ResourceExhausted if the file would exceed kRecordLogBytesMax.
   absl::Status Append(std::string_view record) const;
-  // Replaces the contents atomically. Without records, it removes the file.
+  // Replaces the contents atomically. Without records, it removes the file. It does not sync.
   absl::Status Replace(const std::vector<std::string>& records) const;
+  // Both succeed if the file is missing. Sync syncs the file and its directory.
   absl::Status Remove() const;
   absl::Status Sync() const;
 

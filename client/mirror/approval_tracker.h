@@ -13,6 +13,10 @@
 // would also approve all changes that followed it.
 //
 // Only one thread at a time may use a tracker.
+//
+// A mirror is a client's in-memory copy of a prefix, and its guards reject mass deletions and
+// sudden growth. A history is one sequence of revisions, and a restore or a forced recovery starts
+// a new one with a new id, the incarnation. A tracker covers one history.
 #pragma once
 
 #include <compare>
@@ -53,8 +57,8 @@ class ApprovalTracker {
 
   // Reports that the head has reached `revision` through a full sync, without events.
   void OnLoaded(uint64_t revision);
-  // Logs an event that follows `head`, the version that was built last. `bytes` is as in
-  // ApprovedChange.
+  // Logs an event that follows `head`, the version that was built last. `bytes` is the size of the
+  // key, value and metadata after the event, or nullopt for a deletion.
   void OnEvent(const Version& head, uint64_t revision, std::string_view key,
                std::optional<size_t> bytes);
   // Reports that the served data includes everything up to `revision` of the head's history.
@@ -63,11 +67,12 @@ class ApprovalTracker {
   // Returns false if the approval is already known or obsolete.
   // REQUIRES: it belongs to the head's incarnation.
   bool Add(const Approval& approval);
-  // Updates approved(), and trims the log to its limit.
-  // REQUIRES: `head` includes every event, and is in the same version chain as `served`.
+  // Updates approved(), and trims the log to its limit. REQUIRES: `head` includes every event, and
+  // was built by the same VersionStore as `served`.
   void Resolve(const MirrorSnapshot& served, const Version& head);
 
-  // Holds at most the served keys and the keys that existed at the time of an approval.
+  // Returns the newest approved change of each key, as of the last Resolve. It holds at most the
+  // served keys and the keys that existed at the time of an approval.
   const ApprovedChanges& approved() const { return approved_; }
   size_t log_bytes() const { return log_bytes_; }
 

@@ -1,6 +1,7 @@
 // The changes that an operator has approved, for example with `holdfastctl accept`, and that a
-// mirror does not serve yet (Changes K1). The mirror's guards, which reject mass deletions and
-// sudden growth, compare the newest data with the served data plus these changes.
+// mirror (a client's in-memory copy of a prefix) does not serve yet (Changes K1). The mirror's
+// guards, which reject mass deletions and sudden growth, compare the newest data with the served
+// data plus these changes.
 #pragma once
 
 #include <cstddef>
@@ -23,7 +24,8 @@ struct ApprovedChange {
 };
 using ApprovedChanges = std::map<std::string, ApprovedChange, std::less<>>;
 
-// Checks an update like a Validator, but treats `before` as if `approved` were applied to it.
+// Returns OK if the update from the served records `before` to the newest records `after` may be
+// served, and otherwise the reason. It treats `before` as if `approved` were applied to it.
 using Guard = std::function<absl::Status(const MirrorSnapshot& before, const MirrorSnapshot& after,
                                          const ApprovedChanges& approved)>;
 

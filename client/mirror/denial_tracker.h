@@ -1,6 +1,7 @@
-// Decides when a mirror should believe that its access to a prefix was really revoked, so that it
-// deletes its data (Policy::ForgetWhenDenied). That is the case once every reachable member has
-// denied every request, based on fresh permission data, for the whole duration `after`.
+// Decides when a mirror (a client's in-memory copy of a prefix) should believe that its access to a
+// prefix was really revoked, so that it deletes its data (Policy::ForgetWhenDenied). That is the
+// case once every reachable member has denied every request, based on fresh permission data, for
+// the whole duration `after`.
 //
 // Only received responses count. If a member was unreachable or could not prove that its permission
 // data was fresh, its duration starts again.
@@ -26,6 +27,8 @@ class DenialTracker {
 
   DenialTracker(size_t members, absl::Duration after) : after_(after), members_(members) {}
 
+  // Records the outcome of one request. `member` is an index below `members`, and `now` is the time
+  // on a monotonic clock.
   void Record(size_t member, Response response, absl::Duration now);
   // Forgets all responses. Call it when any member grants access.
   void Clear();

@@ -1,5 +1,6 @@
-// The live values of one mirror. A live value is a key that the mirror keeps parsed with a parser
-// from the service, so that readers get the parsed object.
+// The live values of one mirror, which is a client's in-memory copy of a prefix. A live value is a
+// key that the mirror keeps parsed with a parser from the service, so that readers get the parsed
+// object.
 //
 // A parsed value is published together with the records that it came from, so the value and its age
 // always match, however fast either changes. Published and LiveValues are thread-safe. Everything
@@ -25,6 +26,8 @@ namespace holdfast::internal {
 
 // The state of one live value.
 struct LiveSlot {
+  // `k` is the key and `p` its parser. `first` is the initial value, and `c` is the digest of the
+  // record that it was parsed from.
   LiveSlot(std::string_view k, ParseAny p, AnyValue first, protocol::RecordDigest c)
       : key(k), parse(std::move(p)), content(c), latest(first), value(std::move(first)) {}
   const std::string key;
@@ -37,8 +40,9 @@ struct LiveSlot {
   AnyValue before_trial;  // Null if there was no such trial.
   // False while a default stands in for the store's value, which is not parsed yet.
   bool is_from_store = true;
-  Published value;
-  AnyValue default_value;  // The default of FailOpenAfter. May be null.
+  Published value;  // The same value as `latest`, for readers on any thread.
+  // The value that a Policy::FailOpenAfter serves once the data is too old. May be null.
+  AnyValue default_value;
   // Change callbacks. Scheduler thread only.
   std::vector<absl::AnyInvocable<void(AnyValue)>> changed;
 };
@@ -81,6 +85,8 @@ class LiveKeys {
   // Switches the slots that have a default to it, because `served` no longer has the store's
   // values. Returns the slots whose callbacks must be called.
   std::vector<std::shared_ptr<LiveSlot>> UseDefaults(const MirrorSnapshot& served);
+  // Call this when a trial begins. It saves the values of the keys that the trial changes, for
+  // which `is_named` returns true.
   void RememberBeforeTrial(absl::FunctionRef<bool(std::string_view key)> is_named);
   // Returns the values from before the trial that match `served` again, including those of keys
   // that `served` does not have.

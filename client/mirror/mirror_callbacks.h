@@ -1,6 +1,9 @@
 // Calls the service's code for one mirror: its validators, the parsers of its live values (keys
 // that are kept parsed), and its change callbacks. All methods must be called on the scheduler's
 // thread.
+//
+// A mirror is a client's in-memory copy of a prefix. In a trial, it serves the uncommitted change
+// of a staged rollout.
 #pragma once
 
 #include <memory>
@@ -28,18 +31,23 @@ class MirrorCallbacks {
   // Starts the validators and parsers. `done` runs on the scheduler's thread, and must call
   // FinishValidation.
   void StartValidation(const effect::Validate& request, Judge::Done done);
-  // Returns false if a live value was registered meanwhile, so that the verdict is incomplete.
+  // Keeps the verdict's `parsed` values for UpdateLiveValues. Returns false if a live value was
+  // registered meanwhile, so that the verdict is incomplete.
   bool FinishValidation(std::vector<Verdict::Parsed> parsed);
 
   // Updates the live values from `records`, which are about to be published.
   void UpdateLiveValues(effect::LiveSource source, const MirrorSnapshot& records);
+  // Returns the parsed values to publish with the records, or null if there are none.
   const std::shared_ptr<const LiveValues>& live_values() const { return live_keys_.values(); }
   // Returns true if some live values could not be parsed from the published `records` earlier, and
   // now can.
   bool CanCatchUp(const MirrorSnapshot& records);
+  // Saves the live values that `change` replaces, so that they return without parsing if the trial
+  // is withdrawn.
   void RememberBeforeTrial(const ProposedChange& change);
-  // Adds a live value. Returns false if it was parsed from records that are no longer `published`.
-  // `from_callback` says that the mirror may be about to publish other records.
+  // Adds a live value. Returns false if it was parsed from records that are no longer `published`,
+  // and has no default value to use instead. `from_callback` says that the mirror may be about to
+  // publish other records.
   bool Register(const std::shared_ptr<LiveSlot>& live, const MirrorSnapshot& published,
                 bool from_callback);
 
@@ -48,7 +56,10 @@ class MirrorCallbacks {
   // Marks the keys that the validators, parsers and callbacks receive as used.
   void RecordUsedKeys(TrialUse* use) const;
 
+  // Adds a callback that Notify calls for each change of the content.
   void Add(Mirror::Changed changed) { changed_.push_back(std::move(changed)); }
+  // Calls the callbacks of the live values that the last UpdateLiveValues has changed. If the
+  // content has changed, it then calls those from Add.
   void Notify(const effect::Notify& change);
 
  private:

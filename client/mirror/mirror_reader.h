@@ -5,7 +5,9 @@
 // uncommitted change of a staged rollout. A key is withdrawn if reads of it fail because its newest
 // change waits behind a rejected update.
 //
-// The public methods are thread-safe, and reads never block.
+// The policy decides what reads return once the data is too old: the data, an error, or the
+// defaults, which are fallback values from the service. The store is the cluster. The public
+// methods are thread-safe, and reads never block.
 #pragma once
 
 #include <atomic>
@@ -38,16 +40,26 @@ class MirrorReader {
     std::string prefix;
     Policy policy = Policy::FailStatic();
     std::shared_ptr<const base::Clock> clock;  // Measures ages.
+    // The fraction by which `clock` may run slow.
     double max_clock_slow = base::kDefaultMaxClockSlow;
     std::shared_ptr<Observer> observer;  // May be null.
+    // Runs the thread that updates the mirror. It must not be null, and neither must `clock`.
     std::shared_ptr<Scheduler> scheduler;
-    MirrorTap* tap = nullptr;  // May be null.
+    // Hooks for a program that serves this mirror to other programs. May be null.
+    MirrorTap* tap = nullptr;
   };
 
   const std::string& prefix() const { return options_.prefix; }
   const Policy& policy() const { return options_.policy; }
   const std::shared_ptr<const base::Clock>& clock() const { return options_.clock; }
 
+  // These read the published records, and return their freshness too. Visit calls `visit` with the
+  // record, or with null if there is none. The record is valid only during that call, which must
+  // not block or call this library. Get returns a copy, and Scan copies all records under `prefix`.
+  //
+  // The errors are InvalidArgument outside the mirror's prefix, DataLoss if there are neither
+  // records nor defaults, and FailedPrecondition if the data is too old for the policy or a key is
+  // withdrawn. Except in a snapshot, a key with a lease also fails unless the data is proven fresh.
   absl::StatusOr<Freshness> Visit(std::string_view key,
                                   absl::FunctionRef<void(const EntryView*)> visit) const;
   Result<std::optional<Entry>> Get(std::string_view key) const;
@@ -67,7 +79,12 @@ class MirrorReader {
   };
   absl::StatusOr<Export> ExportRecords() const;
 
+  // Waits until the data is proven to be at most `max_age` old. Returns DeadlineExceeded after
+  // `timeout`. A positive timeout on the scheduler's thread returns FailedPrecondition.
   absl::Status WaitFresh(absl::Duration max_age, absl::Duration timeout) const;
+  // Waits until the data includes the write whose revision `token` names. It fails as WaitFresh
+  // does, and with FailedPrecondition if the token is from another cluster or incarnation (an id
+  // that changes with a restore or a forced recovery).
   absl::Status WaitFor(const Token& token, absl::Duration timeout) const;
   // Waits until the policy allows the data to be served. Returns false after `timeout`.
   bool WaitServing(absl::Duration timeout) const;
@@ -78,27 +95,40 @@ class MirrorReader {
   // bookmark.
   void RequestBookmarks(uint64_t revision) const;
 
-  // Implements Mirror::Heartbeat.
+  // Records that the service is making progress, and will call this again within `next_within`. If
+  // it does not, it counts as hanging, and the time no longer counts as evidence that the data is
+  // good. An infinite duration ends the heartbeats.
   void Heartbeat(absl::Duration next_within);
+  // Returns true if the next heartbeat is overdue. It is false if the service sends none.
   bool MissesHeartbeat() const;
 
   MirrorStatus status() const;
+  // Returns the status as several lines of text for an operator.
   std::string Dump() const;
+  // Returns the freshness of the served data. The defaults have no age.
   Freshness fresh() const;
   // Returns the age of the store's records, even while the defaults are served.
   Freshness RecordsFreshness() const { return FreshnessOf(Info()); }
-  bool has_data() const;                        // True with data of any age, or with defaults.
-  std::optional<absl::Status> expired() const;  // Why reads currently fail, if they do.
+  // Returns true with data of any age, with an override, or with defaults.
+  bool has_data() const;
+  // Returns why the store's records are not served, which means that reads fail or return the
+  // defaults. Returns nullopt if they are served.
+  std::optional<absl::Status> expired() const;
+  // Returns the state of the mirror's connection and data, such as kConnecting, kLive or kStale.
   Link link() const { return link_.load(std::memory_order_relaxed); }
+  // Returns true if the mirror has deleted its data because the store denied access for too long
+  // (Policy::ForgetWhenDenied), until it serves the store's records again.
   bool forgotten() const { return forgotten_; }
   // Returns true if the last attempt to write the disk cache has failed.
   bool disk_failing() const { return disk_failing_; }
-  uint64_t trial_id() const { return gauges_.trial; }  // As MirrorStatus::trial.
+  // Returns the id of the rollout whose change the mirror is validating or serving, or 0.
+  uint64_t trial_id() const { return gauges_.trial; }
   // Returns why the mirror rejects an update, if it does. `until` is the remaining time.
   std::optional<RejectionCause> rejection_cause() const;
   // Returns the newest records that the mirror has received, for at least as long as it serves
   // older ones. They are available only if the mirror has a MirrorTap or is adopted, which means
-  // that a reader such as Accounts has replaced its guards.
+  // that a reader such as Accounts has replaced its guards, the checks against mass deletions and
+  // sudden growth.
   std::optional<RejectedRecords> GetRejectedRecords() const;
   // Returns the keys that must not be served because a rejected update has changed them, or null.
   // Reads of an adopted mirror do not fail for these keys, so its reader must check them itself.
@@ -168,8 +198,8 @@ class MirrorReader {
   bool IsInForkedChild() const { return process_ != ProcessGeneration(); }
 
   const Options options_;
-  std::function<void(uint64_t revision)>
-      request_bookmarks_;  // Constant after the start. May be null.
+  // Constant after the start. May be null.
+  std::function<void(uint64_t revision)> request_bookmarks_;
   VersionStore store_;
   const MirrorSnapshot defaults_;
   const uint64_t process_ = ProcessGeneration();

@@ -1,5 +1,5 @@
-// Hooks and options for a program that serves a mirror to other programs, as the agent does. An
-// ordinary service needs none of them.
+// Hooks and options for a program that serves a mirror (an in-memory copy of a prefix) to other
+// programs, as the agent does. An ordinary service needs none of them.
 #pragma once
 
 #include <cstdint>
@@ -30,7 +30,7 @@ class MirrorTap {
   virtual void OnInitialEvents(uint64_t /*revision*/,
                                const etcdserverpb::WatchResponse& /*events*/) {}
   // Returns true if a deletion must stay in effect even in an outage after a crash or a rejection,
-  // as it does under a fail-closed policy. It is called once.
+  // as it does under a fail-closed policy, which prefers errors to stale data. It is called once.
   virtual bool KeepsDeletions() const { return false; }
   // Returns true if a validator may give a different result later. A rejected update is then
   // validated again after a growing pause. It is called once.
@@ -38,13 +38,15 @@ class MirrorTap {
   // Returns why the served records are not in use, for `holdfastctl clients`. Returns an empty
   // string if they are in use.
   virtual std::string Problem() const { return ""; }
-  // Called when WatchBookmark.rollouts has changed.
+  // Called when a staged rollout of the mirrored keys begins, advances or ends. The argument, from
+  // WatchBookmark.rollouts, differs after each step, and is 0 if no rollout is in progress.
   virtual void OnRollouts(int64_t /*announced*/) {}
   // Called with the records that readers get from now on. They include every event up to
   // `info.revision`, and no later one.
   virtual void OnPublished(const MirrorSnapshot& records, const VersionInfo& info) = 0;
 };
 
+// The options with which such a program opens its mirrors.
 struct MirrorHosting {
   // If true, opening does not wait for the store, and succeeds even without data to serve.
   bool start_empty = false;

@@ -1,9 +1,11 @@
-// Applies an override to one mirror. An override is an operator's file that replaces some values on
-// this machine (docs/run/override.md).
+// Applies an override to one mirror, which is a client's in-memory copy of a prefix. An override is
+// an operator's file that replaces some values on this machine (docs/run/override.md).
 //
 // The mirror's newest version, the head, always holds the override's values instead of the store's.
-// The Overlay keeps the store's values, and restores them when the file is removed. Its threading
-// rules are those of the VersionStore that it writes to.
+// The Overlay keeps the store's values, and restores them when the file is removed. It writes to a
+// VersionStore, the in-memory container of the mirror's versions, and is not thread-safe.
+// Elsewhere, "the store" means the cluster. The policy's defaults are the values that the mirror
+// serves when it has no usable data.
 #pragma once
 
 #include <functional>
@@ -38,10 +40,12 @@ class Overlay {
   // These apply changes from the store. A change of an overridden key stays hidden.
   void Put(const EntryView& entry);
   void Delete(std::string_view key);
+  // Removes all of the store's records, and keeps the override's values.
   void Clear();
 
-  // Replaces the previous override with `file`, or removes it if `file.present` is false.
-  // REQUIRES: `head` is the version that was built last, and nothing has changed since.
+  // Replaces the previous override with `file`, or removes it if `file.present` is false. Returns
+  // the new layer, or null after a removal. REQUIRES: `head` is the version that was built last,
+  // and nothing has changed since.
   std::shared_ptr<const OverrideLayer> SetOverride(const Override& file,
                                                    const MirrorSnapshot& head);
   // The same for the proposed change of a rollout. Its keys are not listed in keys().

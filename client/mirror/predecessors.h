@@ -1,7 +1,7 @@
-// Passes mirrors from a retired client to the client that replaces it, for example around a fork.
-// The new mirrors start from the data that the old ones served, because the disk cache may be older
-// or missing, and the guards against mass deletions and sudden growth need earlier data to compare
-// an update with.
+// Passes mirrors (in-memory copies of prefixes) from a retired client to the client that replaces
+// it, for example around a fork. The new mirrors start from the data that the old ones served,
+// because the disk cache may be older or missing, and the guards against mass deletions and sudden
+// growth need earlier data to compare an update with.
 #pragma once
 
 #include <functional>
@@ -19,6 +19,7 @@ class Predecessors {
  public:
   using ByPrefix = std::map<std::string, std::shared_ptr<MirrorImpl>, std::less<>>;
 
+  // `mirrors` must outlive this object. A thread may have only one Predecessors at a time.
   explicit Predecessors(const ByPrefix* mirrors) { current_ = mirrors; }
   ~Predecessors() { current_ = nullptr; }
   Predecessors(const Predecessors&) = delete;

@@ -1,12 +1,14 @@
-// Tracks the probation of a mirror's data. New data is in probation until the process has served it
-// for Policy::Probation. If the process dies before that, its successor knows which changes may
-// have caused the crash, and quarantines them.
+// Tracks the probation of the data in a mirror, which is a client's in-memory copy of a prefix. New
+// data is in probation until the process has served it for Policy::Probation. If the process dies
+// before that, its successor knows which changes may have caused the crash, and quarantines them,
+// which means that it rejects them for a while.
 //
 //   served --> in probation --Policy::Probation--> good: the baseline for the next changes
 //                   `-- the process dies --> its successors quarantine it (quarantine.h)
 //
-// A service can also call MarkBad to return to the last good data. A decision (a push, a revert, a
-// rollback or an undo) is in probation too, but MarkBad does not go back past it.
+// A service can also call MarkBad to return to the last good data. A decision (a write that
+// deliberately corrects the data: an emergency push, a revert, a rollback or an undo) is in
+// probation too, but MarkBad does not go back past it.
 //
 // The caller writes the returned probation records, whose type is Trial, to disk
 // (client/disk/last_good.h). Only one thread at a time may use this class.
@@ -28,6 +30,7 @@ inline constexpr size_t kBlamedKeysMax = 64;
 
 class Probation {
  public:
+  // `length` is the duration of a probation. All times in this class are from one monotonic clock.
   explicit Probation(absl::Duration length) : length_(length) {}
 
   // Starts from the cache file `copy`, whose data is `version`.
@@ -37,14 +40,16 @@ class Probation {
   // decision if it is newer. `blame` receives the changes since that snapshot. Returns nullopt if
   // there is nothing better than `served`.
   std::optional<MirrorSnapshot> GoBack(const Version& served, absl::Duration now, Blame* blame);
-  // Records that the mirror has gone back to older data, or has withdrawn a proposed change.
+  // Records that the mirror has gone back to older data, or has stopped serving the proposed change
+  // of a staged rollout. Both are called a withdrawal.
   void NoteWithdrawal(absl::Duration now);
   // Returns true shortly after a withdrawal. A MarkBad is then assumed to be about the withdrawn
   // data, because requests that used it are still failing.
   bool IsJustAfterWithdrawal(absl::Duration now) const { return now < withdrawal_window_end_; }
   void EndWithdrawalWindow() { withdrawal_window_end_ = -absl::InfiniteDuration(); }
-  // Records that the service has marked the best snapshot as bad, so that GoBack does not return to
-  // it. Returns false if the mark is assumed to be about data that has just been withdrawn.
+  // Records that the service has marked the best snapshot (see IsBest) as bad, so that GoBack does
+  // not return to it. Returns false if the mark is assumed to be about data that has just been
+  // withdrawn.
   bool DistrustBest(absl::Duration now);
 
   // Records that the served keys or values have changed.
@@ -72,6 +77,7 @@ class Probation {
   // Releases every snapshot, including the good one.
   void Clear();
 
+  // Returns true if `set` has the content of the newest snapshot that has passed its probation.
   bool IsGood(const MirrorSnapshot& set) const { return IsBest(set) && !good_is_unproven_; }
   // Returns true if there is nothing better than `set` to go back to: it is good, or it is a cache
   // file in probation with nothing before it.

@@ -1,14 +1,15 @@
-// Tracks the changes that a mirror rejects for a while, because they may have crashed an earlier
-// process or because the service has called MarkBad on them. Each such incident blames all changes
-// that were in probation, which means that they had been served only briefly. Most of them may be
-// harmless, so a wrong guess has to be cheap:
+// Tracks the changes that a mirror (a client's in-memory copy of a prefix) rejects for a while,
+// because they may have crashed an earlier process or because the service has called MarkBad on
+// them. Each such incident blames all changes that were in probation, which means that they had
+// been served only briefly. Most of them may be harmless, so a wrong guess has to be cheap:
 //
 // - For a minute after an incident, each of its changes is rejected.
 // - For an hour after MarkBad, data that has all of its changes is rejected.
 // - For an hour after a repeat, data that has all changes common to both incidents is rejected.
 // - A later decision (a push, a revert, a rollback or an undo) about one of its keys ends all this.
 //
-// The class has no clock, thread or file.
+// A decision is a write that deliberately corrects the data, and a push is an emergency write that
+// bypasses a staged rollout. The class has no clock, thread or file, and is not thread-safe.
 #pragma once
 
 #include <algorithm>
@@ -39,8 +40,8 @@ class Quarantine {
   // from the good data.
   void AddMark(const Blame& blame, const MirrorSnapshot& served, std::string_view why,
                absl::Duration now);
-  // Call this when going back has not helped. From then on, each MarkBad rejects only the exact
-  // snapshot that was marked. Returns false if that changes nothing.
+  // Call this when going back to the last good data has not helped. From then on, each MarkBad
+  // rejects only the exact snapshot that was marked. Returns false if that changes nothing.
   bool NarrowMarks();
   // Records that the mirror has received every change that was made before this time.
   void NoteCaughtUpTo(absl::Duration time) { caught_up_to_ = std::max(caught_up_to_, time); }

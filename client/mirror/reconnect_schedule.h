@@ -1,5 +1,5 @@
-// Decides which endpoint a client's mirrors try next when they have no connection, and when. It
-// reads no clock.
+// Decides which endpoint a client's mirrors (its in-memory copies of prefixes) try next when they
+// have no connection, and when. It reads no clock.
 //
 // A refused connection costs only one packet and its refusal, which is less than the freshness
 // probes of a healthy mirror (Freshness W1). Such an attempt is therefore repeated within
@@ -37,6 +37,7 @@ class ReconnectSchedule {
     kWasHealthy,  // The connection was healthy before it ended.
   };
   struct Attempt {
+    // An index into the client's endpoints, and how long to wait before connecting to it.
     size_t endpoint = 0;
     absl::Duration wait;
   };

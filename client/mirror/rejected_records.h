@@ -1,6 +1,7 @@
-// The records that a mirror has received but rejected. They are passed to readers that must not
-// miss a revocation, which are Accounts and the agent. The guard that is mentioned below is the
-// mirror's check against mass deletions.
+// The records that a mirror (a client's in-memory copy of a prefix) has received but rejected. They
+// are passed to readers that must not miss a revocation, which are Accounts, the library's checker
+// of passwords and API keys, and the agent, which serves its mirrors to other programs. The guard
+// that is mentioned below is the mirror's check against mass deletions.
 #pragma once
 
 #include <cstddef>
@@ -13,8 +14,8 @@
 namespace holdfast::internal {
 
 struct RejectedRecords {
-  static constexpr size_t kIntendedKeysMax =
-      4096;  // Limits `intended`, which is copied at each change.
+  // Limits `intended`, which is copied at each change.
+  static constexpr size_t kIntendedKeysMax = 4096;
 
   MirrorSnapshot records = {};  // The newest snapshot.
   // The keys that were changed or removed after the rejection, in steps that would have passed the

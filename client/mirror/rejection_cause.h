@@ -1,7 +1,7 @@
-// Describes why a mirror rejects an update and keeps serving its previous data, and until when. A
-// guard is a built-in check against mass deletions and sudden growth, and a validator is a check
-// from the service. A quarantine rejects changes that may have crashed an earlier process or that
-// the service has marked as bad.
+// Describes why a mirror (a client's in-memory copy of a prefix) rejects an update and keeps
+// serving its previous data, and until when. A guard is a built-in check against mass deletions and
+// sudden growth, and a validator is a check from the service. A quarantine rejects changes that may
+// have crashed an earlier process or that the service has marked as bad.
 #pragma once
 
 #include <algorithm>
@@ -18,6 +18,9 @@
 namespace holdfast::internal {
 
 struct RejectionCause {
+  // kSize means that the data exceeds the policy's max_bytes. kReplacedStore means that a guard
+  // rejects the data of a store that was replaced or rolled back. kSlowValidator means that a
+  // validator has timed out.
   enum class Reason { kSize, kQuarantine, kGuard, kReplacedStore, kValidator, kSlowValidator };
   // The values of the metric's label `reason`.
   static constexpr std::array<std::string_view, 6> kReasonNames = {
@@ -33,6 +36,7 @@ struct RejectionCause {
   uint64_t crash = 0;
 
   std::string_view ReasonName() const { return kReasonNames.at(static_cast<size_t>(reason)); }
+  // Returns true if an operator's approval, such as `holdfastctl accept`, can end the rejection.
   bool EndsByApproval() const {
     return reason == Reason::kGuard || reason == Reason::kReplacedStore;
   }

@@ -2,6 +2,10 @@
 // to validate and serve a proposed change before it is committed, which is called a trial.
 // RolloutParticipant holds the current trial, and the failures that the mirror must keep reporting
 // to the cluster. It has no clock and does no I/O. Only one thread at a time may use it.
+//
+// A mirror is a client's in-memory copy of a prefix. It reports to a member in a check-in, whose
+// response may offer it a trial. A history is one sequence of revisions, which ends when the store
+// is replaced or rolled back.
 #pragma once
 
 #include <cstddef>
@@ -25,8 +29,9 @@ namespace holdfast::internal {
 // it.
 struct ProposedChange {
   int64_t rollout = 0;
-  bool accept = false;  // The guards do not apply.
-  Override keys;
+  // If true, the guards against mass deletions and sudden growth do not apply.
+  bool accept = false;
+  Override keys;  // The keys that the change writes and deletes.
 };
 
 struct CurrentTrial {
@@ -45,9 +50,12 @@ struct CurrentTrial {
   bool tests_fix = false;
   // If this is finite, the service was failing before the trial, and must recover by this time.
   absl::Duration recover_by = absl::InfiniteDuration();
+  // How many of the change's keys the service has not used yet, and since when it has used them
+  // all.
   size_t unused_keys = 0;
   std::optional<absl::Duration> used_since = std::nullopt;
 
+  // Returns true if the mirror or its service was already failing when the trial began.
   bool WasBroken() const { return tests_fix || recover_by != absl::InfiniteDuration(); }
 
   enum class Outcome { kOpen, kCommitted, kSuperseded };
@@ -64,9 +72,11 @@ std::shared_ptr<const ProposedChange> ChangeOf(const v1::CheckInResponse::Offer&
 class RolloutParticipant {
  public:
   using Report = v1::MirrorCheckIn::Trial;
+  // Older failures are dropped, and longer reasons are truncated.
   static constexpr size_t kFailuresMax = 16;
   static constexpr size_t kReasonBytesMax = 1024;
 
+  // `id` identifies this mirror to the cluster.
   explicit RolloutParticipant(uint64_t id) : id_(id) {}
   uint64_t id() const { return id_; }
 
@@ -74,6 +84,7 @@ class RolloutParticipant {
   CurrentTrial* trial() { return trial_.has_value() ? &*trial_ : nullptr; }
   const CurrentTrial* trial() const { return trial_.has_value() ? &*trial_ : nullptr; }
   void Begin(CurrentTrial trial);
+  // Records that the change has passed its validation, and counts as served from `now`.
   void NoteServing(absl::Duration now);
   void End();
   // After a commit, the change may be served as a trial for a moment longer.
@@ -83,8 +94,10 @@ class RolloutParticipant {
   void Leave() { has_left_ = true; }
   bool has_left() const { return has_left_; }
 
-  // REQUIRES: there is a trial.
+  // Records that the current trial has failed, with a `state` such as REJECTED or BAD. It does not
+  // end the trial. REQUIRES: there is a trial.
   void NoteFailure(Report::State state, std::string_view why);
+  // Records that an earlier process crashed during the trial that `mark` names.
   void NoteCrash(const RolloutMark& mark);
   // Call this when the mirror accepts the store's data again. It may then retry the changes that it
   // rejected together with that data.
@@ -98,6 +111,7 @@ class RolloutParticipant {
   // Records the revision of a check-in response. Returns false if another member has already
   // reported a later revision of this history.
   bool AdvanceRevision(int64_t revision);
+  // Call this when the history changes. It forgets the revisions of NoteBad and AdvanceRevision.
   void ForgetRevisions();
 
   // Returns a counter that changes whenever there is something new to report in a check-in.

@@ -1,5 +1,6 @@
-// Remembers the size and the keys of the snapshots that a mirror served recently, so that its
-// guards can recognize a revert (docs/internals/mirror.md, "Reverts").
+// Remembers the size and the keys of the snapshots that a mirror (a client's in-memory copy of a
+// prefix) served recently, so that its guards can recognize a revert (docs/internals/mirror.md,
+// "Reverts").
 //
 // The guards reject mass deletions and sudden growth. A revert is a bad change in the opposite
 // direction, so it could trip a guard. Growth is therefore measured against the largest recent
@@ -37,8 +38,9 @@ class SnapshotHistory {
  public:
   using Keys = std::set<std::string, std::less<>>;
 
-  // The arguments are the limits of Policy::HoldIfGrows and HoldIfDeletes. Snapshots that are
-  // within these limits of each other share one summary.
+  // The arguments are the limits of Policy::HoldIfGrows and HoldIfDeletes: the factor by which the
+  // size may grow, and the share of the keys that may be deleted. Snapshots that are within these
+  // limits of each other share one summary.
   SnapshotHistory(double growth, double deletions) : growth_(growth), deletions_(deletions) {}
 
   // Records a snapshot that is no longer served. `trusted` is true if it passed its probation or

@@ -1,6 +1,7 @@
-// Tracks which keys of a proposed change the service has used while its mirror tries that change
-// for a staged rollout. The trial counts only once all of them have been used (Rollout G8). The
-// class is thread-safe and lock-free.
+// Tracks which keys of a proposed change the service has used while its mirror (its in-memory copy
+// of a prefix) serves that change, before a staged rollout commits it. That time is called a trial.
+// The trial counts only once all of them have been used (Rollout G8). The class is thread-safe and
+// lock-free.
 #pragma once
 
 #include <algorithm>
@@ -16,6 +17,7 @@ namespace holdfast::internal {
 
 class TrialUse {
  public:
+  // `change` has the keys that the proposal writes and deletes. They are copied.
   explicit TrialUse(const Override& change)
       : keys_(change.deleted),
         is_used_(change.put.size() + change.deleted.size()),
@@ -26,6 +28,7 @@ class TrialUse {
 
   size_t unused() const { return unused_.load(std::memory_order_relaxed); }
 
+  // Ignores a key that is not part of the change.
   void MarkKeyUsed(std::string_view key) {
     const auto found = std::lower_bound(keys_.begin(), keys_.end(), key);
     if (found != keys_.end() && *found == key) MarkUsed(found);

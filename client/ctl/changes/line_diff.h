@@ -1,5 +1,5 @@
-// Compares two texts line by line, and formats the result as a unified diff (Changes H3). Does no
-// I/O.
+// Compares two texts line by line, and formats the result as a unified diff, for the commands that
+// show how a value has changed (Changes H3). Does no I/O.
 //
 // The algorithm is from Myers, "An O(ND) Difference Algorithm and Its Variations", with a fixed
 // limit on its cost. Beyond that limit, everything between the common beginning and the common end

@@ -22,9 +22,10 @@ inline constexpr int kAppliedKeysMax = 15'000;
 inline constexpr int kApplyBatchKeysMax = 10'000;
 inline constexpr size_t kApplyBatchBytesMax = size_t{1} << 20;
 
+// The changes that make the stored keys match the source.
 struct ApplyPlan {
   google::protobuf::RepeatedPtrField<v1::Difference> differences;  // In key order.
-  v1::Tally tally;
+  v1::Tally tally;  // The numbers of added, changed and removed keys.
   int64_t unchanged = 0;
   int64_t not_in_source = 0;  // Keys that are not in the source, and are not removed.
   // The total size of the keys and values under the prefix, before and after the change.
@@ -37,9 +38,9 @@ struct ApplyPlan {
 ApplyPlan PlanApply(const std::string& prefix, const std::vector<Entry>& stored,
                     const FileValues& source, bool prune);
 
-// Describes what clients that mirror the prefix would reject with their default guards (the checks
-// for mass deletion and growth), such as "the removal of so many keys". Returns "" if they would
-// accept the plan.
+// Describes what clients that mirror the prefix (keep a copy of it in memory) would reject with
+// their default guards (the checks for mass deletion and growth), such as "the removal of so many
+// keys". Returns "" if they would accept the plan.
 std::string DescribeGuardViolation(const ApplyPlan& plan);
 // Returns whether the plan deletes more keys than the default guard allows.
 bool IsMassDeletion(const ApplyPlan& plan);

@@ -12,24 +12,30 @@ namespace holdfast::ctl {
 
 // The options of both commands. Each command uses only some of the fields.
 struct FilesArgs {
-  std::string prefix;  // Ends with a slash.
-  std::string path;    // "-" means standard input or output.
-  std::optional<FileFormat> format;
+  std::string prefix;                // Ends with a slash.
+  std::string path;                  // "-" means standard input or output.
+  std::optional<FileFormat> format;  // If this is unset, `path` determines the format.
+  // With apply, removes the keys that the source lacks. With export, removes the other files.
   bool prune = false;
 
-  bool yes = false;
+  bool yes = false;  // Do not ask for confirmation.
   bool dry_run = false;
   bool exit_code = false;  // A dry run that fails if there are differences.
-  int document = 0;        // Which document of the file to read, as for DecodeFile.
-  bool allow_empty = false;
+  // Which document of a YAML or .properties file to read, counting from 1. If it is 0, the file
+  // must have only one.
+  int document = 0;
+  bool allow_empty = false;  // Accept a source that has no keys.
+  // Commit in several revisions, so that readers may see the change partly done.
   bool in_batches = false;
-  bool keys_only = false;
-  bool show_secrets = false;
+  bool keys_only = false;     // Show which keys differ, but no values.
+  bool show_secrets = false;  // Do not hide password hashes and private keys.
 
-  bool overwrite = false;
-  ReadOptions consistency;
+  bool overwrite = false;   // Let export replace existing files.
+  ReadOptions consistency;  // How stale the data that export reads may be.
 };
 
+// These run the commands. `common` has the options that all commands share. Results go to io.out,
+// and everything else to io.err.
 ExitCode ApplyFiles(const Common& common, const FilesArgs& args, Io io);
 ExitCode ExportFiles(const Common& common, const FilesArgs& args, Io io);
 

@@ -22,6 +22,7 @@ inline constexpr size_t kSourceDepthMax = 64;
 // Maps each key, without its prefix, to its value.
 using FileValues = std::map<std::string, std::string>;
 
+// kDirectory has one file for each key, and kConsul is the output of `consul kv export`.
 enum class FileFormat { kDirectory, kJson, kYaml, kToml, kEnv, kConsul, kProperties };
 
 // Returns the format that the file's name implies, or nullopt if it implies none.

@@ -31,22 +31,28 @@ struct SourceNode {
 
   Kind kind = Kind::kString;
   size_t line = 0;
-  std::string text = {};
+  std::string text = {};  // The value of a string or a literal.
   std::string json = {};  // A literal's JSON spelling, which overrides `text` in a list.
   std::vector<Member> members = {};
+  // The levels of maps and lists in this node, including itself. It is 0 for a scalar.
   size_t depth = 0;
 };
 
-// Builds a tree from a parser's events, and rejects the document as soon as it exceeds a limit.
+// Builds a tree from a parser's events, and rejects the document as soon as it exceeds
+// kSourceDepthMax or kSourceValuesMax (formats.h). Errors are those of ErrorAtLine.
 class SourceTreeBuilder {
  public:
-  // Open starts a map or a list, and Close completes the innermost one.
+  // Open starts a map or a list, and Close completes the innermost one. Close must match an earlier
+  // Open, and fails if a map has the same name twice.
   absl::Status Open(SourceNode::Kind kind, size_t line);
   absl::Status Close();
   // Returns whether a map is open and the next event must be a name.
   bool expects_name() const;
-  // Starts a member of the open map. The next node that is added becomes its value.
+  // Starts a member of the open map. The next node that is added becomes its value. REQUIRES: a map
+  // is open.
   void AddName(std::string name, size_t line, bool merges = false);
+  // These add a value to the open map or list, and fail if a name is expected. Add takes a finished
+  // node, such as the target of a YAML alias, which must not be null.
   absl::Status AddScalar(SourceNode::Kind kind, std::string text, size_t line);
   absl::Status Add(SourceNode::Ref node);
 
@@ -69,6 +75,7 @@ class DocumentChoice {
  public:
   explicit DocumentChoice(int wanted) : wanted_(wanted) {}
 
+  // Call this at the start of each document. IsWanted then refers to that document.
   void Begin() { ++count_; }
   bool IsWanted() const { return wanted_ == 0 || wanted_ == count_; }
   // Call this for each setting that is read. It fails after the first document if the user has not
@@ -82,13 +89,15 @@ class DocumentChoice {
   int count_ = 0;
 };
 
-// These return the root node, or null if the text has no document.
+// These return the root node, or null if the text has no document. `document` is the `wanted` of
+// DocumentChoice.
 absl::StatusOr<SourceNode::Ref> ParseJsonTree(std::string_view text);
 absl::StatusOr<SourceNode::Ref> ParseYamlTree(std::string_view text, int document);
 absl::StatusOr<SourceNode::Ref> ParseTomlTree(std::string_view text);
 
 // Converts a tree into keys by joining the names of nested maps with "/". A list becomes one value,
-// in JSON.
+// in JSON. Returns InvalidArgument if `root` is not a map, if two values get the same key, or if
+// the result exceeds a limit of formats.h.
 absl::StatusOr<FileValues> FlattenTree(const SourceNode& root);
 
 // Returns `text` in double quotes, escaped so that JSON, YAML and TOML all read it correctly.

@@ -26,6 +26,7 @@ namespace holdfast::ctl {
 
 class BoltFile {
  public:
+  // An error from this function ends ForEach, which returns it.
   using Visit = std::function<absl::Status(const std::string& key, const std::string& value)>;
 
   // Verifies the SHA-256, if the file has one. The caller still owns `fd`, and must keep it open.

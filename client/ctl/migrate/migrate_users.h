@@ -20,12 +20,16 @@
 
 namespace holdfast::ctl {
 
+// Returns the prefix of the marker keys, which ends with a slash.
 std::string UserMarkerPrefix();
-// Returns whether the target has a marker key that this login may read.
+// Returns whether the target has a marker key that this login may read. Returns false if the read
+// fails.
 bool HasMigratedUsers(Remote& target);
 
 class UserMigration {
  public:
+  // `common` has the endpoints and the login of the target. `args`, `source` and the streams of
+  // `io` must outlive this object.
   UserMigration(Common common, const MigrateArgs& args, Remote* source, Io io);
 
   // Reads both sides, and reports what cannot be migrated. Writes nothing.

@@ -31,12 +31,14 @@ bool IsAccessDenied(const absl::Status& status);
 
 class Login {
  public:
+  // Sends one request with the given token, which is null if there is none to send.
   using Attempt = std::function<absl::Status(const internal::AuthToken&)>;
 
   explicit Login(Credentials credentials) : credentials_(std::move(credentials)) {}
 
   // Runs `attempt` with the current token. If the server requires a new login, logs in and runs it
-  // once more. A login is sent to `route`, with the given `timeout`.
+  // once more. A login is sent to `route`, which is an endpoint and its channel, with the given
+  // `timeout`.
   absl::Status RunWithToken(const Route& route, absl::Duration timeout, const Attempt& attempt);
   // Like RunWithToken, for a single gRPC call. The context that `call` gets has the token and a
   // deadline.

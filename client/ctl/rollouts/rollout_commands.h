@@ -22,13 +22,17 @@ struct RolloutArgs {
   std::string prefix;
   v1::Rule rule;  // The rule's own prefix is not set.
   v1::SteerRequest::Action action = v1::SteerRequest::NO_ACTION;
+  // If this is not 0, the command applies only to the rollout with this id.
   int64_t id = 0;
   int32_t past = 0;  // How many earlier rollouts to list.
   int32_t step = 0;  // If not 0, act only if the rollout is at this step.
+  // Show the progress of the newest rollout until it is committed or has failed.
   bool wait = false;
   // Like `wait`, but also waits for the time after the commit in which it may be reverted.
   bool waits_for_watch = false;
 
+  // The options of `canary`: a shell command that exits with 0 if a change is good, its time limit,
+  // and labels by which the steps of a rule can select this canary.
   std::string check;
   absl::Duration check_time = absl::Seconds(30);
   std::map<std::string, std::string> labels;
@@ -37,6 +41,8 @@ struct RolloutArgs {
 // Added to --timeout, because a member may query the others, or write twice, before it responds.
 inline constexpr absl::Duration kRolloutCallSlack = absl::Seconds(10);
 
+// These run `rule set`, `rule remove` and `rule list`. Removing a rule drops the changes that it
+// has not committed.
 ExitCode SetRule(const Common& common, const RolloutArgs& args, Io io);
 ExitCode RemoveRule(const Common& common, const RolloutArgs& args, Io io);
 ExitCode ListRules(const Common& common, const RolloutArgs& args, Io io);
@@ -44,6 +50,7 @@ ExitCode ListRules(const Common& common, const RolloutArgs& args, Io io);
 // Proposes `changes` as a rollout. Unless --no-wait was given, shows the progress until the change
 // is committed or fails.
 ExitCode ProposeChanges(const Common& common, const std::vector<Op>& changes, Io io);
+// Runs `rollout status`, for all staged prefixes if args.prefix is empty.
 ExitCode ShowRollouts(const Common& common, const RolloutArgs& args, Io io);
 // Runs `rollout halt`, `next`, `confirm` or `push`, according to args.action.
 ExitCode SteerRollout(const Common& common, const RolloutArgs& args, Io io);
@@ -52,7 +59,8 @@ ExitCode SteerRollout(const Common& common, const RolloutArgs& args, Io io);
 ExitCode OverruleRollouts(const Common& common, const std::vector<Op>& writes, uint64_t revision,
                           Io io);
 
-// Tries each proposed change with the shell command args.check. Runs until SIGINT or SIGTERM.
+// Acts as a canary, a mirror that tries every proposed change first, and checks each change with
+// the shell command args.check. Runs until SIGINT or SIGTERM.
 ExitCode RunCanary(const Common& common, const RolloutArgs& args, Io io);
 
 // Prints an error that ChangesRemote returned, and returns the exit code for it.

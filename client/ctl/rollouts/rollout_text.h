@@ -1,5 +1,7 @@
-// Formats staged rollouts and their rules as text, and as JSON for `-w json`. Names and reasons are
-// untrusted, so terminal control sequences in them are escaped.
+// Formats staged rollouts and their rules as text, and as JSON for `-w json`. A rollout serves a
+// proposed change to a growing number of mirrors (the copies of a prefix in clients) before it
+// commits the change. The rule of the prefix defines the steps. Names and reasons are untrusted, so
+// terminal control sequences in them are escaped.
 #pragma once
 
 #include <string>

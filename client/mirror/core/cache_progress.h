@@ -1,5 +1,6 @@
 // Tracks which version of a mirror's data its disk cache holds, and whether a new cache file should
-// be written. A version is identified by its build number.
+// be written. A version is identified by its build number, which grows with each version that the
+// mirror builds in memory. The class does no I/O, and is not thread-safe.
 #pragma once
 
 #include <algorithm>
@@ -17,6 +18,7 @@ class CacheProgress {
   // A write that has failed, or that was left to another process, is retried this often.
   static constexpr absl::Duration kRetryEvery = absl::Seconds(30);
 
+  // Returns true if the newest cache file has the store's records of this version.
   bool Holds(const Version& version) const { return build_ == version.build; }
   // Returns the revision of the newest cache file.
   uint64_t revision() const { return revision_; }
@@ -26,12 +28,16 @@ class CacheProgress {
     return version.from_disk && version.revision == loaded_revision_;
   }
 
+  // Records that the mirror has started from the cache. `served` was built from `copy`. Holds is
+  // true for it only if no journal was applied and no newer file was skipped.
   void NoteLoaded(const Loaded& copy, const Version& served) {
-    // A skipped file must not stay the newest, because its quarantine will be forgotten.
+    // A skipped file must not stay the newest, because the crash that excludes it will be
+    // forgotten.
     if (!copy.has_journal && copy.passed_over.empty()) build_ = served.build;
     loaded_revision_ = served.revision;
     revision_ = copy.info.revision;
   }
+  // Records that the cache file for this version has been written.
   void NoteWritten(uint64_t build, uint64_t revision) {
     build_ = std::max(build_, build);
     revision_ = revision;
@@ -40,13 +46,17 @@ class CacheProgress {
   void Renumber(uint64_t old_build, uint64_t new_build) {
     if (build_ == old_build) build_ = new_build;
   }
+  // Makes Holds false, so that the served version is written again.
   void NoteOutdated() { build_ = 0; }
 
+  // TakeWriteRequest returns true once after any number of requests.
   void RequestWrite() { write_requested_ = true; }
   bool TakeWriteRequest() { return std::exchange(write_requested_, false); }
+  // Records that a write begins. MayRetry is then false for kRetryEvery.
   void NoteAttempt(absl::Duration now) { retry_at_ = now + kRetryEvery; }
   bool MayRetry(absl::Duration now) const { return now >= retry_at_; }
 
+  // Records that the cache files could not be deleted. TakeFailedRemoval then returns true once.
   void NoteFailedRemoval() { removal_failed_ = true; }
   bool TakeFailedRemoval() { return std::exchange(removal_failed_, false); }
 

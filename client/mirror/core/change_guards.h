@@ -2,6 +2,10 @@
 // They compare the head, which is the newest data received, with the served version. A large change
 // still passes if it reverts to earlier data, if an operator has approved it, for example with
 // `holdfastctl accept` (Changes K1), or if the service has called MarkAccepted.
+//
+// A mirror is a client's in-memory copy of a prefix. A history is one sequence of revisions, and a
+// restore or a forced recovery starts a new one with a new id, the incarnation. The class is not
+// thread-safe.
 #pragma once
 
 #include <algorithm>
@@ -46,12 +50,18 @@ class ChangeGuards {
   bool AddApprovals(const v1::ReportResponse& response);
   // Matches the approvals with the changes in the head. REQUIRES: the head is built.
   void ResolveApprovals() { approvals_.Resolve(versions_->served().records, versions_->head()); }
+  // Logs a watch event that was applied to the head, so that an approval can cover it. `entry` is
+  // the new record, or nullopt for a deletion.
   void OnEvent(const mvccpb::Event& event, const std::optional<EntryView>& entry);
+  // Call this when a full sync replaces the head with the records at `revision`.
   void OnLoaded(uint64_t revision) { approvals_.OnLoaded(revision); }
+  // Call this when the served version has changed. It drops the approvals that are no longer
+  // needed.
   void OnServed();
   void ForgetApprovals() { approvals_ = ApprovalTracker(); }
 
-  // Lets all changes up to `revision` pass, for MarkAccepted.
+  // Lets all changes up to `revision` pass, for MarkAccepted. Check ignores this, so the caller
+  // must test IsWaived first.
   void WaiveUpTo(uint64_t revision) { waived_to_ = std::max(waived_to_, revision); }
   bool IsWaived(uint64_t revision) const { return revision != 0 && revision <= waived_to_; }
   // Forgets all approvals, because the head has moved to this revision of another history.

@@ -1,7 +1,7 @@
-// The effects that MirrorCore returns. The core makes all decisions about a mirror's data but does
-// no I/O, so it asks its shell, MirrorImpl, to run validators, publish records and write files. The
-// shell must carry out the effects in order, because the guarantees depend on that
-// (docs/internals/mirror.md, "Invariants").
+// The effects that MirrorCore returns. The core makes all decisions about the data of a mirror (a
+// client's in-memory copy of a prefix) but does no I/O, so it asks its shell, MirrorImpl, to run
+// validators, publish records and write files. The shell must carry out the effects in order,
+// because the guarantees depend on that (docs/internals/mirror.md, "Invariants").
 //
 // A trial is the time in which a mirror serves the uncommitted change of a staged rollout. A live
 // value is a key that the mirror keeps parsed. New data is in probation until the process has
@@ -28,10 +28,11 @@ namespace effect {
 
 // Run the service's validators and parsers, and pass the result to MirrorCore::OnVerdict.
 struct Validate {
+  // The served records, which are empty if there are none, and the records that would replace them.
   MirrorSnapshot before;
   MirrorSnapshot records;
-  // The records as readers would see them. Without data from the store, these are the defaults with
-  // the override applied.
+  // The records as readers would see them. Without data from the store, these are the policy's
+  // default values with the override, an operator's file of values, applied.
   MirrorSnapshot shown;
   // If false, the content has already passed them, and only parsers run.
   bool runs_validators = false;
@@ -39,7 +40,8 @@ struct Validate {
   std::optional<MirrorSnapshot> without_trial = std::nullopt;
 };
 
-// Where the live values of a Publish come from.
+// Where the live values of a Publish come from: they stay as they are, come from the last
+// validation, are parsed from the published records, or return to their default values.
 enum class LiveSource { kUnchanged, kVerdict, kParseAgain, kDefaults };
 
 // Serve these records to readers from now on.
@@ -56,14 +58,19 @@ struct Notify {
   MirrorSnapshot after = {};
 };
 
+// Show in the mirror's status that this revision is rejected, and notify the service's Observer if
+// that is new.
 struct ReportRejection {
   uint64_t revision = 0;  // Zero ends the rejection.
   RejectionCause cause = {};
   bool is_new = false;  // True if the observer has not been notified of this revision.
 };
+// Make the rejected records available to readers that must not miss a revocation. An empty `set`
+// clears them.
 struct ReportRejectedRecords {
   RejectedRecords set;
 };
+// Show that the mirror has deleted its data, because the cluster has denied it access for too long.
 struct ReportForgotten {};
 
 // Record the rollout on disk, and remember the live values that the change would replace.
@@ -81,13 +88,16 @@ struct EndTrial {
   absl::Status why = {};
 };
 
-// Request watch bookmarks from the member until the mirror has reached this revision.
+// Request watch bookmarks (progress notifications) from the member until the mirror has reached
+// this revision.
 struct RequestBookmarks {
   uint64_t revision = 0;
 };
 
 // These three effects must be written to disk before the next effect begins.
 struct RecordProbation {
+  // The changes that are in probation, and are blamed if the process crashes. Despite its name,
+  // this type is the probation record. An empty one clears the record.
   Trial trial = {};
 };
 struct RecordDecision {
@@ -99,12 +109,15 @@ struct AppendToJournal {
 
 // The remaining effects run asynchronously on the disk thread.
 struct RecordFreshnessProof {
-  GenerationInfo info;
+  GenerationInfo info;  // A newer bound on the age of the newest cache file's data.
 };
+// Record that the cache files up to this revision have passed their probation.
 struct MarkCacheGood {
   uint64_t revision = 0;
 };
+// Remove the records of earlier crashes, so that their changes are no longer blamed.
 struct ForgetCrashes {};
+// Delete the cache files of the prefix.
 struct RemoveCache {};
 
 }  // namespace effect

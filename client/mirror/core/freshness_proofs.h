@@ -4,6 +4,11 @@
 //
 // There is one proof each for the head (the newest data received), the candidate (the version that
 // is being validated), the served version, and the last good version.
+//
+// A mirror is a client's in-memory copy of a prefix. A history is one sequence of revisions, which
+// ends when the store is replaced or rolled back. A version is good once it has been served for a
+// while without a crash, and its build number grows with each version that the mirror builds. The
+// class is not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -17,7 +22,8 @@
 
 namespace holdfast::internal {
 
-// Returns true if the policy serves data with this proof and this age.
+// Returns true if the policy serves data with this proof and this age. `proof` says how reliable
+// the age is: proven, estimated or unknown.
 inline bool IsYoungEnough(const Policy& policy, Proof proof, absl::Duration age) {
   const bool has_limit =
       policy.rule() == Policy::Rule::kFailClosed || policy.rule() == Policy::Rule::kFailOpen;
@@ -26,14 +32,17 @@ inline bool IsYoungEnough(const Policy& policy, Proof proof, absl::Duration age)
 
 class FreshnessProofs {
  public:
+  // `max_clock_slow` is the fraction by which this machine's clock may run slow, such as 0.002.
   explicit FreshnessProofs(double max_clock_slow) : max_clock_slow_(max_clock_slow) {}
 
   const Claim& served() const { return served_; }
+  // Returns an upper bound on the age at `now`, which is infinite if the claim has none.
   absl::Duration AgeOf(const Claim& claim, const base::ClockSample& now) const {
     if (claim.extra == absl::InfiniteDuration()) return claim.extra;
     return claim.extra + base::Elapsed(claim.at, now, max_clock_slow_);
   }
 
+  // Stores a proof that has arrived for the head with this build number.
   void SetForHead(const Claim& claim, uint64_t head_build) {
     head_ = claim;
     head_build_ = head_build;
@@ -45,6 +54,7 @@ class FreshnessProofs {
   const std::optional<Claim>& OfCandidate(uint64_t build) const {
     return head_.has_value() && head_build_ <= build ? head_ : candidate_;
   }
+  // Call this when the head was built again with the same records.
   void RenumberHead(uint64_t old_build, uint64_t new_build) {
     if (head_build_ == old_build) head_build_ = new_build;
   }
@@ -66,6 +76,7 @@ class FreshnessProofs {
     served_ = Claim();
     is_from_disk_ = false;
   }
+  // Replaces the served version's proof with one from the disk cache.
   void SetFromDisk(const Claim& claim) {
     served_ = claim;
     is_from_disk_ = true;
@@ -74,13 +85,17 @@ class FreshnessProofs {
   // the wall clock may be synchronized only after the process has started.
   bool AwaitsEstimate() const { return is_from_disk_ && served_.proof == Proof::kUnknown; }
 
-  // These manage the proof of the last good version. MarkBad can return to that version only if
-  // there is a proof from the current history.
+  // These manage the proof of the last good version. When the service reports bad data, MarkBad can
+  // return to that version only if there is a proof from the current history.
   bool CanGoBack() const { return good_.has_value(); }
+  // Call this before a good served version is replaced.
   void KeepForGood() { good_ = served_; }
+  // Call this when a version of the head's history has become good. Its age counts as unknown until
+  // KeepForGood.
   void NoteGoodVersion() {
     if (!good_.has_value()) good_ = Claim();
   }
+  // Call this when the good version is served again.
   void GoBack() {
     served_ = good_.value_or(Claim());
     is_from_disk_ = false;

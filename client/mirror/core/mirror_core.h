@@ -18,7 +18,12 @@
 // The core has no thread, clock or file, and calls no code of the service. An event is a method
 // call, and its results are effects (effects.h), which MirrorImpl, the shell, carries out. Each
 // part of the state has its own class, and only this class connects them. docs/internals/mirror.md
-// lists the invariants.
+// lists the invariants. The class is not thread-safe.
+//
+// The store is the cluster that the data comes from. A history is one sequence of its revisions,
+// which ends when it is replaced or rolled back. A load is the response with which a member begins
+// to feed the mirror, and a check-in is the mirror's report to the cluster about rollouts. The
+// agent is a local proxy that serves its own mirrors to other programs.
 #pragma once
 
 #include <algorithm>
@@ -60,34 +65,41 @@ inline constexpr absl::Duration kTrialLeaseMax = absl::Seconds(60);
 class MirrorCore {
  public:
   struct Options {
-    std::string_view prefix;  // The prefix, the policy and the store must outlive the core.
+    std::string_view prefix;  // The prefix, the policy and `store` must outlive the core.
     const Policy* policy = nullptr;
+    // The in-memory container in which the core builds its versions.
     VersionStore* store = nullptr;
     uint64_t id = 0;  // Identifies this mirror in rollouts.
+    // The fraction by which this machine's clock may run slow.
     double max_clock_slow = base::kDefaultMaxClockSlow;
     bool serves_other_programs = false;  // True for an agent's mirror.
-    bool keeps_deletions = false;        // As MirrorTap::KeepsDeletions.
-    bool repeats_validation = false;     // As MirrorTap::RepeatsValidation.
+    // True if a deletion must stay in effect even after a crash or a rejection.
+    bool keeps_deletions = false;
+    // True if an update that a validator has rejected is validated again after a growing pause.
+    bool repeats_validation = false;
   };
 
   // The clocks and other inputs from outside the core. The shell sets them before each event.
   struct Environment {
     absl::Duration now = {};       // Measures waits.
     base::ClockSample clock = {};  // Measures ages.
+    // True while a validator is running, even after its timeout. No other validation begins then.
     bool validator_is_busy = false;
     // The time of the service's last heartbeat, if it sends any. The time after it does not count
     // as evidence that the data is good.
     absl::Duration heartbeat = absl::InfiniteDuration();
-    bool misses_heartbeat = false;
+    bool misses_heartbeat = false;  // True if the service's next heartbeat is overdue.
   };
 
   struct Counts {
-    uint64_t updates = 0;
-    uint64_t rejections = 0;
-    uint64_t loads = 0;
-    uint64_t resumes = 0;
+    uint64_t updates = 0;     // Changes of the served content.
+    uint64_t rejections = 0;  // Rejected revisions.
+    uint64_t loads = 0;       // Loads that sent all records.
+    uint64_t resumes = 0;     // Loads that did not have to send them.
   };
 
+  // The content of a file for the disk cache. Pass `build`, the number of its version, to
+  // OnWritten.
   struct CacheFile {
     uint64_t build = 0;
     StoreRecords records;
@@ -110,28 +122,39 @@ class MirrorCore {
 
   // These methods start the mirror from its disk cache. The shell validates each cache file itself.
 
+  // Call UseCache first, with the overrides that are stored in the cache directory.
   void UseCache(Override own_file, const v1::LoadHead::Override& of_agent);
+  // Records that an earlier process crashed during this trial, for the next check-in.
   void NoteCrashedRollout(const RolloutMark& mark) { rollouts_.NoteCrash(mark); }
   // Makes the cache file's data the head and the served version, but does not publish it.
   void TryCacheFile(const Loaded& copy);
   // Applies the override to the head. Returns false if there is none.
   bool TryOverride();
+  // Makes the head the served version, without checking or publishing it.
   void ServeHead();
   // Starts serving the cache file. `bare` is its data without the override.
   void StartWithCacheFile(const Loaded& copy, const Version& bare);
+  // Starts without a cache file, with only the override and the policy's default values.
   void StartWithOverride() { Publish(); }
 
   // Events from the connection to the cluster.
 
+  // Call Begin before the others. If the data is from the disk cache, it starts a grace period in
+  // which updates wait, so that the service can register its parsers.
   void Begin();
+  // Call this when Client::Open returns. The grace period then ends within a second.
   void NoteOpened() { validation_.NoteOpened(env_.now); }
   void EndGracePeriod();
   // Receives the override of the agent that feeds this mirror. It precedes the records of a load,
   // and takes effect with them.
   void OnAgentOverride(const v1::LoadHead::Override& received);
+  // Replaces the head with all records of a load, and reviews it.
   void OnSnapshot(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts);
+  // Handles a load that found the head's records still current at the revision of `load`.
   void OnUnchanged(const v1::LoadHead& load);
+  // Rejects a load that exceeded the policy's max_bytes after `bytes` were received.
   void OnTooLarge(const v1::LoadHead& load, size_t bytes);
+  // Handles a load after which watch events continue from the head's revision.
   void NoteResumed(const v1::LoadHead& load);
   // Applies the watch events of whole revisions. They produce no effects before the next Review.
   void Apply(const etcdserverpb::WatchResponse& response);
@@ -140,37 +163,57 @@ class MirrorCore {
   // Accepts, rejects or begins to validate the head, unless it was examined already or must wait.
   void Review();
   // Reports that everything up to `revision` has been applied. `claim` bounds the age of that
-  // revision, and `epoch` is its epoch (Freshness W2).
+  // revision, and `epoch` identifies the Raft term in which it was written (Freshness W2).
   void OnFreshnessProof(uint64_t revision, uint64_t epoch, Claim claim);
+  // Receives the changes that an operator has approved, which the guards then let pass.
   void OnApprovals(const v1::ReportResponse& response);
+  // Begins, renews or ends a trial. `sent_at` is when the check-in was sent, by Environment::now.
   void OnCheckInResponse(const v1::CheckInResponse& response, absl::Duration sent_at);
   // Deletes the data, for Policy::ForgetWhenDenied. Call it again at each further denial, because
   // it does nothing during a validation, and removing the files may fail.
   void Forget();
+  // Call this periodically. It ends probations and trials, and retries rejected updates and writes.
   void Tick();
 
   // Events from the service.
 
+  // Call OnVerdict exactly once for each effect::Validate, with OK if the records have passed.
   void OnVerdict(const absl::Status& status);
-  // Reports that a live value was registered whose parser has not seen the head.
+  // Reports that a live value (a key that is kept parsed) was registered whose parser has not seen
+  // the head.
   void OnNewParser();
+  // Ends the probation of the served version, if it has reached `revision`.
   void MarkGood(uint64_t revision);
+  // Lets changes up to `revision` pass the guards, and any rejection that is due to a crash or
+  // MarkBad. Validators still apply.
   void MarkAccepted(uint64_t revision);
+  // Reports that the served data harms the service. It fails a trial that is being served.
+  // Otherwise the mirror goes back to the last good version, if it may, and rejects the change for
+  // a while.
   void MarkBad(std::string_view why);
+  // Reports whether the service works. A failure fails a trial, but never goes back to the last
+  // good version.
   void ReportHealth(const absl::Status& health);
+  // Reports how many keys of the trial's change the service has not used yet.
   void NoteTrialUse(size_t unused_keys);
   // Lets a reader such as Accounts replace the guards with `rule`. This ends probation permanently,
   // because that reader survives any data, and going back could restore revoked permissions.
   void Adopt(Guard rule);
+  // Ends the current trial, and declines all further ones.
   void EndTrialsPermanently();
 
   // Events from the disk.
 
+  // OnOwnOverride receives the changed override file of the cache directory.
   void OnOwnOverride(Override file);
+  // Receives an age for the cache file's data. It has no effect unless AwaitsEstimatedAge().
   void OnEstimatedAge(const Claim& claim);
   void RequestCacheFile() { cache_.RequestWrite(); }
+  // These report the outcome of writing a CacheFile. OnWriteFailed also covers a failed removal.
   void OnWritten(uint64_t build, uint64_t revision);
   void OnWriteFailed();
+  // Reports that the keys that may no longer be served could not be recorded on disk. No cache file
+  // is written while that lasts.
   void OnWithdrawalUnrecorded() { withdrawal_.NoteUnrecorded(); }
 
   // Queries.
@@ -181,10 +224,13 @@ class MirrorCore {
   bool is_validating() const { return !validation_.is_idle(); }
   const Rejection& rejection() const { return rejection_; }
   const Counts& counts() const { return counts_; }
+  // Returns the id of the last override from the agent, or 0 if there is none.
   uint64_t override_of_agent() const { return overrides_.id_of_agent(); }
+  // Returns a counter that changes whenever there is something new to report in a check-in.
   uint64_t rollout_change_count() const {
     return rollouts_.change_count() + rejection_.change_count();
   }
+  // Returns true if the data is from the disk cache and its age is still unknown.
   bool AwaitsEstimatedAge() const { return proofs_.AwaitsEstimate(); }
   // Returns true if a guard rejects the head, and an approval would let it pass (Changes K1).
   bool AwaitsApproval() const {

@@ -1,6 +1,9 @@
 // Combines the two sources of a mirror's override, which replaces some values on an operator's
 // request: the file in the mirror's own cache directory, and the agent that feeds the mirror. The
 // agent also passes on the keys that it has withdrawn, which means that it no longer serves them.
+//
+// A mirror is an in-memory copy of a prefix, and the agent is a local proxy that can feed it in
+// place of the cluster. The class is not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -19,8 +22,10 @@ class Overrides {
  public:
   // Returns both overrides merged. Where both have a key, the mirror's own file wins.
   Override Combined() const { return Combine(from_agent_, own_); }
+  // Returns the id of the last override from the agent, or 0 if there is none.
   uint64_t id_of_agent() const { return id_of_agent_; }
-  // Returns null if there are none.
+  // Returns the keys that the agent has withdrawn, or null if there are none. The empty key stands
+  // for all keys.
   const std::shared_ptr<const WithdrawnKeys>& withdrawn_by_agent() const { return withdrawn_; }
 
   void SetOwn(Override file) { own_ = std::move(file); }

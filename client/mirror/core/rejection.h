@@ -1,5 +1,6 @@
-// Tracks whether a mirror is rejecting an update and serving older data instead. A rejection lasts
-// until the mirror accepts an update, and may cover several revisions in a row.
+// Tracks whether a mirror (a client's in-memory copy of a prefix) is rejecting an update and
+// serving older data instead. A rejection lasts until the mirror accepts an update, and may cover
+// several revisions in a row.
 #pragma once
 
 #include <cstdint>
@@ -38,6 +39,8 @@ class Rejection {
     ++change_count_;
     return true;
   }
+  // Call this when the store was replaced or rolled back. IsOverAt then ignores earlier rejections,
+  // whose revisions cannot be compared with the new ones.
   void ForgetHistory() { newest_ever_ = 0; }
 
  private:

@@ -1,6 +1,9 @@
 // Tracks what a service has reported about its own health, through Mirror::MarkBad and
 // ReportHealth. A failure counts against a change in a staged rollout only if the service was
 // healthy before that change (Rollout S9).
+//
+// MarkBad says that the data of a mirror, the service's in-memory copy of a prefix, harms the
+// service. ReportHealth says whether the service works. The class is not thread-safe.
 #pragma once
 
 #include <optional>
@@ -17,6 +20,7 @@ class ServiceHealth {
   // For this long after a call of MarkBad, further calls count as the same failure.
   static constexpr absl::Duration kSameFailureWithin = absl::Seconds(10);
 
+  // Returns true if the last health report was a failure, or if MarkBad was called recently.
   bool IsBroken(absl::Duration now) const {
     return report_ == Report::kFails || now < marked_at_ + kSameFailureWithin;
   }
@@ -35,6 +39,7 @@ class ServiceHealth {
     return is_new;
   }
 
+  // Returns true if the last health report was a failure. It ignores MarkBad.
   bool IsFailing() const { return report_ == Report::kFails; }
   // These keep the reason for a new failure until the mirror reports it to the cluster.
   void SetPendingFailure(std::string_view why) { pending_failure_ = why; }

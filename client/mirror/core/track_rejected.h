@@ -1,7 +1,9 @@
-// Computes the RejectedRecords of a mirror: the data that it has received but does not serve. Two
-// readers need them so that they do not miss a revocation: Accounts, which adopts its mirror with a
-// guard of its own, and the agent. Each function takes its previous result as `last`, and the
-// newest data received as `head`.
+// Computes the RejectedRecords of a mirror, a client's in-memory copy of a prefix: the data that it
+// has received but does not serve. Two readers need them so that they do not miss a revocation:
+// Accounts, which adopts its mirror (replaces the checks against mass changes with its own `rule`),
+// and the agent, which serves its mirrors to other programs. Each function takes its previous
+// result as `last`, and the newest data received as `head`. At the start of a rejection, `last` is
+// empty.
 #pragma once
 
 #include "client/mirror/approved_changes.h"

@@ -3,6 +3,9 @@
 //
 //   idle --Begin--> running --Finish--> idle
 //                      `--Discard--> discarded --Finish--> idle, and the head is examined again
+//
+// A mirror is a client's in-memory copy of a prefix. The class reads no clock, and is not
+// thread-safe.
 #pragma once
 
 #include <algorithm>
@@ -30,6 +33,7 @@ class Validation {
   // Returns the version that is being validated, or null if there is none or it was discarded.
   const Version* candidate() const { return state_ == State::kRunning ? &candidate_ : nullptr; }
 
+  // A head counts as examined as soon as its checks begin, so that it is checked only once.
   bool HasExamined(const Version& head) const { return examined_build_ == head.build; }
   void NoteExamined(const Version& head) { examined_build_ = head.build; }
   // Call this when the reason for rejecting the head may be gone. It does nothing during a
@@ -38,15 +42,18 @@ class Validation {
     if (is_idle()) examined_build_ = 0;
   }
 
+  // Makes `head` the candidate. REQUIRES: is_idle() and HasExamined(head).
   void Begin(const Version& head) {
     CHECK(is_idle() && HasExamined(head));
     state_ = State::kRunning;
     candidate_ = head;
   }
+  // Makes the verdict of the running validation irrelevant. Finish must still be called.
   void Discard() {
     if (!is_idle()) state_ = State::kDiscarded;
   }
-  // Returns the version that the verdict is about, unless it was discarded.
+  // Returns the version that the verdict is about, unless it was discarded. Call it when the
+  // verdict arrives. REQUIRES: !is_idle().
   std::optional<Version> Finish() {
     CHECK(!is_idle());
     Version candidate = std::exchange(candidate_, {});
@@ -55,6 +62,7 @@ class Validation {
     return std::nullopt;
   }
 
+  // Returns the pause before the next retry, and doubles the one after it.
   absl::Duration NextRetryPause() {
     return std::exchange(retry_pause_, std::min(2 * retry_pause_, kRetryPauseMax));
   }

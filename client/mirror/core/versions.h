@@ -1,9 +1,16 @@
-// Builds the two versions of a mirror's records: the head, which has everything that the store has
-// sent, and the served version, which readers see. MirrorCore decides whether the head may be
+// Builds the two versions of a mirror's records: the head, which has everything that the cluster
+// has sent, and the served version, which readers see. MirrorCore decides whether the head may be
 // served.
 //
 // The head may include an override, which is an operator's file, or a trial, which is the
 // uncommitted change of a staged rollout.
+//
+// A mirror is a client's in-memory copy of a prefix. A history is one sequence of the cluster's
+// revisions, which ends when the cluster is replaced or rolled back. An epoch identifies the
+// revisions that were written in one Raft term, and is 0 if unknown. A v1::LoadHead, which is
+// unrelated to the head, begins a member's response to a sync, and names its revision and history.
+//
+// The class does no I/O, and is not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -25,8 +32,9 @@ namespace holdfast::internal {
 
 class Versions {
  public:
-  // Both arguments must outlive this object. It builds versions in `store`, but never publishes
-  // one.
+  // Both arguments must outlive this object. It builds versions in `store`, an in-memory container,
+  // but never publishes one to readers. `defaults` are the values that the policy serves when it
+  // has no usable data.
   Versions(VersionStore* store, const std::vector<Entry>* defaults);
 
   const Version& head() const { return head_; }
@@ -34,13 +42,16 @@ class Versions {
   bool ServesHead() const { return served_.build == head_.build; }
   // Returns the keys of the override that is in the head, and of the previous override.
   const std::set<std::string, std::less<>>& overridden_keys() const { return overlay_.keys(); }
+  // Returns the memory that all versions use, including old ones that are not freed yet.
   VersionStore::Memory memory() const { return store_->memory(); }
 
   // The following methods change the head. Its records include the changes after the next Build.
 
   // Replaces the head with the data of a cache file, without an override. An empty `copy` clears
-  // it.
+  // it. Unlike the others, it builds the head at once.
   void BeginWith(const Loaded& copy);
+  // Replaces all records with those of a full sync, which are in `parts`. An override or a trial
+  // stays applied. Call UpdatePosition with the same `load` before the next Build.
   void ReplaceRecords(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts);
   // Moves the head to the revision and the history of `load`. Returns true if that is another
   // history than before.
@@ -50,10 +61,12 @@ class Versions {
   std::optional<EntryView> Apply(const mvccpb::Event& event);
   // Records that nothing else has changed up to this revision.
   void Advance(uint64_t revision, uint64_t epoch);
+  // Sets the epoch of the head's current revision.
   void SetEpoch(uint64_t epoch) { head_.epoch = epoch; }
   // Records that a member has confirmed the head, so it no longer counts as data from disk.
   void Confirm() { head_.from_disk = false; }
-  // These replace the override or the trial. REQUIRES: the head is built.
+  // These replace the override or the trial. A `file` that is not `present`, or a null `change`,
+  // removes it. REQUIRES: the head is built, and does not have the other of the two.
   void ApplyOverride(const Override& file);
   void ApplyTrial(std::shared_ptr<const ProposedChange> change);
   // Builds the head. Returns false if nothing has changed since the last call.
@@ -64,13 +77,14 @@ class Versions {
 
   // The following methods change the served version.
 
+  // Serve takes the head, or an earlier head that has passed its validation.
   void Serve(const Version& version) {
     if (!version.SameHistory(served_)) history_served_from_ = version.revision;
     served_ = version;
   }
   // Records that the served records are still current at this later revision.
   void ExtendServed(uint64_t revision);
-  // Serves the store's records without the trial. REQUIRES: the head is built.
+  // Serves the cluster's records without the trial. REQUIRES: the head is built.
   void WithdrawTrial() { ServeInstead(served_.store_records()); }
   // Serves an older version of the same history. REQUIRES: the head is built.
   void GoBackTo(const MirrorSnapshot& older);
@@ -86,7 +100,8 @@ class Versions {
   Version served_;
   bool has_unbuilt_changes_ = false;
   uint64_t history_served_from_ = 0;  // The first revision that was served of this history.
-  uint64_t forks_ = 0;                // As in Version, but BeginWith does not reset it.
+  // How often the cluster was found rolled back. BeginWith resets the head's count, but not this.
+  uint64_t forks_ = 0;
 };
 
 }  // namespace holdfast::internal

@@ -4,7 +4,10 @@
 // (docs/internals/mirror.md, "Invariants").
 //
 // A method that withdraws keys returns an entry that must be written to the disk cache's journal
-// first.
+// first, or nullopt if it has withdrawn no further key.
+//
+// A mirror is a client's in-memory copy of a prefix. A history is one sequence of revisions, which
+// ends when the store is replaced or rolled back. The class is not thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -22,22 +25,24 @@
 namespace holdfast::internal {
 
 // Returns the journal entry that leads from `served` to `next`, or nullopt if the store's records
-// are equal.
+// and the history are equal.
 std::optional<JournalChange> JournalChangeBetween(const Version& served, const Version& next);
 
 class Withdrawal {
  public:
-  // Withdraws the keys that differ. If `is_the_cause` is true, `rejected` is the bad change itself,
-  // and its keys keep their old values until they change again.
+  // Withdraws the keys that differ between `served` and `rejected`. If `is_the_cause` is true,
+  // `rejected` is the bad change itself, and its keys keep their old values until they change
+  // again.
   std::optional<JournalChange> WithdrawChanges(const Version& served, const Version& rejected,
                                                bool is_the_cause);
   // Withdraws all keys, after a full sync that was too large to be examined.
   std::optional<JournalChange> WithdrawAll(const Version& served, uint64_t revision);
+  // Withdraws the keys that the disk cache lists as withdrawn, when the mirror starts from it.
   void Restore(const Loaded& copy);
   // Call this when `next` is about to replace `served`. It ends the withdrawal if `next` includes
   // the waiting changes or belongs to another history.
   void EndAt(const Version& served, const Version& next);
-  // Returns false if no key was withdrawn.
+  // Ends the withdrawal of all keys. Returns false if no key was withdrawn.
   bool Clear();
 
   // Records that the journal could not be written. No new cache file may be written then, because
@@ -45,9 +50,10 @@ class Withdrawal {
   void NoteUnrecorded() { is_unrecorded_ = keys_ != nullptr; }
   bool ForbidsCacheFile() const { return is_unrecorded_; }
 
-  // Returns the withdrawn keys, or null if there are none.
+  // Returns the withdrawn keys, or null if there are none. The empty key stands for all keys.
   const std::shared_ptr<const WithdrawnKeys>& keys() const { return keys_; }
-  // The same, together with `others`, which an agent has withdrawn.
+  // The same, together with `others`, which may be null. The agent, a local proxy that feeds this
+  // mirror, has withdrawn those.
   std::shared_ptr<const WithdrawnKeys> KeysWith(
       const std::shared_ptr<const WithdrawnKeys>& others) const;
 
