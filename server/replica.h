@@ -39,8 +39,13 @@ class Replica {
     Messenger* messenger = nullptr;
     int store_files_max = 0;             // The most files that RocksDB keeps open.
     std::optional<RestorePlan> restore;  // The backup to import into the data directory, if any.
+    // Called once when another member reports that this one was removed from the cluster. It runs
+    // on the messenger's event loop, and must not block.
     std::function<void()> on_removed;
+    // Called instead, possibly more than once, if a restore or a forced recovery has replaced this
+    // member's cluster. `newer` is unknown if an earlier release reported that.
     std::function<void(const protocol::StoreId& newer)> on_replaced;
+    // Must stop the process. It is called if the disk fails or the data is found to be damaged.
     std::function<void(const absl::Status&)> on_fatal;
   };
   // Determines this member's identity and opens its data. Nothing runs until Run(), so listeners of
@@ -51,20 +56,23 @@ class Replica {
   static absl::StatusOr<std::unique_ptr<Replica>> Open(Options options);
   ~Replica() { Stop(); }
 
+  // Starts the Raft node and its transport, and returns.
   void Run();
   // Blocks until the log is replayed up to the last commit index that this member knew, so that its
   // first responses after a restart are not older than its last ones before it. The wait has a time
   // limit, because stale responses, which report their age, are better than none.
   void WaitForReplay() const;
-  // Returns true while the store may still be in a state from before auth was enabled, and so must
-  // not be served to clients. That is the case if the cluster version was above 0 when this member
-  // started, and the member has not yet applied what was committed when it joined, or what it knew
-  // to be committed before it restarted. Once the result is false, it stays false. Cheap and
-  // thread-safe.
+  // Returns true while the key-value data may still be in a state from before auth was enabled, and
+  // so must not be served to clients. That is the case if the cluster version (the feature level,
+  // which using auth raises) was above 0 when this member started, and the member has not yet
+  // applied what was committed when it joined, or what it knew to be committed before it restarted.
+  // Once the result is false, it stays false. Cheap and thread-safe.
   bool awaits_permissions() const;
 
   MemberIds ids() const { return {.cluster_id = identity_.cluster_id, .self = identity_.self}; }
-  // Returns the id of the store (one incarnation of the cluster) that this member belongs to.
+  // Returns the id of the store that this member belongs to, which may not be known yet. Here a
+  // store is one incarnation of the cluster, which lasts until a restore or a forced recovery
+  // replaces it.
   protocol::StoreId store() const;
   // Applies to a member restored from a backup that is only presumed to replace the backup's source
   // cluster, because the operator has not said so. Returns true from startup until
@@ -72,6 +80,7 @@ class Replica {
   // member of the source cluster to stop.
   bool waits_for_source() const { return waits_for_source_; }
   void EndWaitForSource() { waits_for_source_ = false; }
+  // Returns the store that this cluster replaces, if it was restored from a backup.
   const Predecessor& predecessor() const { return identity_.predecessor; }
   const SpaceLimits& space_limits() const { return space_limits_; }
   const DataDir& data_dir() const { return *data_dir_; }
@@ -86,8 +95,10 @@ class Replica {
   // planned stop does not cause an election. Clients are still served in that time: their requests
   // wait for the new leader and are forwarded to it.
   void TransferLeadership(absl::Duration timeout);
+  // Returns the sites (data centers) of the members, and the round trips and relays to them.
   Topology topology() const { return transport_->topology(); }
   const PeerTraffic& peer_traffic() const { return *peer_traffic_; }
+  // Returns the member that relays messages to `to`, or `to` itself if no relay is needed.
   NodeId NextHop(NodeId to) const { return transport_->NextHop(to); }
   // Closes the Raft streams to the other members. Call it before the messenger stops.
   void DisconnectPeers() { transport_->Stop(); }

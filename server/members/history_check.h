@@ -1,5 +1,6 @@
-// Lets two members of one cluster find out, when they connect, whether they have the same history
-// (docs/internals/recovery.md, "A member from a lost history").
+// Lets two members of one cluster find out, when they connect, whether they have the same history,
+// that is, the same sequence of Raft entries and revisions (docs/internals/recovery.md, "A member
+// from a lost history").
 //
 // Raft assumes that an index and a term identify an entry. That no longer holds once a majority's
 // disks have been restored to an earlier state, because those members use the same terms again. So
@@ -24,11 +25,11 @@ class HistoryCheck {
   // opened.
   HistoryCheck(const storage::LogStore* log, const KvStateMachine* machine);
 
-  // Returns the points of this member's history for its handshake. `last` is the last index of its
-  // log.
+  // Returns the points of this member's history for its handshake: digests of up to three log
+  // entries, and its current revision. `last` is the last index of its log.
   raft::v1::History Describe(Index last) const;
-  // Returns true only if the histories provably differ. Entries that are compacted here or cannot
-  // be read prove nothing.
+  // Returns true only if the histories provably differ. `theirs` is what Describe returned on the
+  // other member. Entries that are compacted here or cannot be read prove nothing.
   bool Contradicts(const raft::v1::History& theirs) const;
 
  private:

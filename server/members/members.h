@@ -1,5 +1,6 @@
 // The server component for cluster membership: the services that list and change the members, and
-// the publication of this member's attributes.
+// the publication of this member's attributes (its name, client URLs and disk id) through the Raft
+// log.
 #pragma once
 
 #include <memory>
@@ -26,16 +27,21 @@ namespace holdfast::server {
 class Members : public Component {
  public:
   struct Options {
+    // The time limits of a membership change are derived from this.
     absl::Duration election_timeout = absl::Seconds(1);
+    // If it is not null, it must outlive the component.
     const DataDir* data_dir = nullptr;
     // The attributes that this member publishes to the cluster once clients can connect.
     std::string name;
-    uint64_t disk_id = 0;
+    uint64_t disk_id = 0;  // DataDir::disk_id(), which changes if the member loses its data.
     std::vector<Url> listen_client_urls;  // As configured, so port 0 lets the system choose.
     std::vector<Url> advertise_client_urls;
-    bool peer_tls = false;     // Whether this member can connect to https:// peer URLs.
-    bool use_segments = true;  // If false, the cluster keeps store format 2 (Store V2).
-    // Returns the id of the store (one incarnation of the cluster) that this member belongs to.
+    bool peer_tls = false;  // Whether this member can connect to https:// peer URLs.
+    // If false, the cluster keeps store format 2, with past revisions in RocksDB and not in segment
+    // files. This member then agrees to no cluster version above 3 (Store V2).
+    bool use_segments = true;
+    // Returns the id of the store that this member belongs to. Here a store is one incarnation of
+    // the cluster, which lasts until a restore or a forced recovery replaces it.
     std::function<protocol::StoreId()> store;
     // The store that this cluster replaces, if it was restored from a backup.
     Predecessor predecessor;

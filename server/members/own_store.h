@@ -25,14 +25,16 @@ namespace holdfast::server {
 // known. Thread-safe.
 class OwnStore {
  public:
-  // `bootstrap` and `joined` are the values recorded in the data directory. Nothing may have been
-  // appended to `log` since it was opened, and `machine` must outlive the result.
+  // Determines the store at startup. `bootstrap` (the membership that this member started with) and
+  // `joined` (the store that it joined, unknown for a founding member) are the values recorded in
+  // the data directory. Returns an error if the log cannot be read. Nothing may have been appended
+  // to `log` since it was opened, and `machine` must outlive the result.
   static absl::StatusOr<OwnStore> Find(NodeId self, const raft::Membership& bootstrap,
                                        const protocol::StoreId& joined,
                                        const storage::LogStore& log, const KvStateMachine* machine);
 
-  // The id is unknown in the first moments of a cluster, and while a member that joined through an
-  // earlier release catches up.
+  // The id is unknown (StoreId::known() is false) in the first moments of a cluster, and while a
+  // member that joined through an earlier release catches up.
   protocol::StoreId Get() const;
 
  private:
@@ -46,7 +48,8 @@ class OwnStore {
   bool log_reaches_join_ = false;
 };
 
-// The store that `machine` will have once it has applied `log` up to `limit`.
+// The store that `machine` will have once it has applied `log` up to `limit`. Returns an error if
+// the log cannot be read.
 absl::StatusOr<protocol::StoreId> StoreAt(Index limit, const storage::LogStore& log,
                                           const KvStateMachine& machine);
 
@@ -55,13 +58,15 @@ absl::StatusOr<protocol::StoreId> StoreAt(Index limit, const storage::LogStore& 
 protocol::StoreId NewStoreId(base::Runtime* runtime, const protocol::StoreId& predecessor,
                              uint64_t cluster_id);
 
-// Returns the commands, in order, that replace the incarnation `current` with `store`.
-// `abandoned_urls` has the peer URLs at which members of the replaced stores may come back.
+// Returns the commands, in order, that replace the current store with `store`. `current` is the
+// current store's StoreId::incarnation, or 0 if it has no id yet. `abandoned_urls` has the peer
+// URLs at which members of the replaced stores may come back.
 std::vector<command::v1::Command> NewStoreCommands(const protocol::StoreId& store, uint64_t current,
                                                    const std::vector<std::string>& abandoned_urls);
 
 // Returns those abandoned peer URLs for the current store of `machine`. Returns none after 30 days,
-// because the addresses have probably been reassigned by then.
+// because the addresses have probably been reassigned by then. It also returns the URLs that
+// releases up to 0.13.0 keep in a file in `data_dir`.
 std::vector<std::string> AbandonedPeerUrls(const KvStateMachine& machine,
                                            const std::string& data_dir, absl::Time now);
 

@@ -1,5 +1,6 @@
 // Implements holdfast.v1.Revisions on the client port, which raises the cluster's revision to a
-// given number. It belongs to the membership component because every member has to agree first.
+// given number. It belongs to the membership component because every member has to confirm first
+// that its release supports this.
 //
 // Calls arrive on the client port's threads. They finish on a responder thread of the request
 // pipeline, or on the thread that has asked the members.
@@ -24,6 +25,8 @@ class RevisionService final : public RpcService {
 
   explicit RevisionService(const MemberContext& member);
 
+  // Handles the RPC, which only an administrator may call. It fails with InvalidArgument unless the
+  // revision is from 1 to kRaisedRevisionMax.
   UnaryReactor* Raise(CallContext* context, const holdfast::v1::RaiseRevisionRequest* request,
                       holdfast::v1::RaiseRevisionResponse* response);
 

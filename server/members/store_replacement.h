@@ -2,10 +2,11 @@
 // other. A store is one incarnation of a cluster, and a restore or a forced recovery replaces it
 // with a new one (docs/internals/recovery.md, "Replaced stores").
 //
-// Every member of the newer store looks for old members at the abandoned peer URLs, and notifies
-// them. An old member can also find out in a handshake (server/peers/peer_stream.h). It then
-// rejects clients, writes the marker file DIR/replaced, notifies its own peers, and stops. The
-// marker file names the newer store, and prevents the member from starting again.
+// Every member of the newer store looks for old members at the abandoned peer URLs (those of the
+// members that the replacement left behind), and notifies them. An old member can also find out in
+// a handshake (server/peers/peer_stream.h). It then rejects clients, writes the marker file
+// DIR/replaced, notifies its own peers, and stops. The marker file names the newer store, and
+// prevents the member from starting again.
 //
 // Thread-safe. The component has a thread of its own only while there may be a member to notify.
 #pragma once
@@ -29,8 +30,9 @@
 namespace holdfast::server {
 
 // Returns the store that the marker file names, or nullopt if there is no such file. The returned
-// id is unknown if an earlier release wrote the file.
+// id is unknown if an earlier release or RecordSourceIsRunning wrote the file.
 std::optional<protocol::StoreId> ReadReplacedMarker(const std::string& data_dir);
+// Removes the marker file durably, for --force-new-cluster. A missing file is not an error.
 absl::Status RemoveReplacedMarker(const std::string& data_dir);
 // Writes the marker file for a member that was restored from a backup, and has then been contacted
 // by the backup's source cluster. Returns the error that CheckNotReplaced returns from then on.
@@ -49,6 +51,7 @@ class StoreReplacement : public Component {
   struct Options {
     std::string data_dir;
     std::function<protocol::StoreId()> store;  // Returns this member's store.
+    // Makes the member reject client requests. ShutDownAsReplaced calls it with a lock held.
     std::function<void()> reject_clients;
     std::function<void()> stop;  // Stops the member. It must not block.
   };

@@ -28,8 +28,9 @@ class Acceptances {
 
   explicit Acceptances(const MemberContext& member) : member_(member) {}
 
-  // Adds the acceptances that apply to the rejecting mirrors in `report`, for the prefixes that the
-  // caller may read. Returns an error if the disk read fails.
+  // Adds to `response` the acceptances that apply to the rejecting mirrors in `report`, for the
+  // prefixes that `caller` may read. Adds none if this member's data may be corrupt. It may block
+  // on the disk. Returns an error if the disk read fails.
   absl::Status Fill(const Caller& caller, const v1::ReportRequest& report,
                     v1::ReportResponse* response);
 

@@ -14,14 +14,15 @@ namespace holdfast::server {
 
 class AddressFile {
  public:
-  // Loads the saved addresses. Call it before the first lookup. A missing or damaged file only
-  // means that no address is remembered.
+  // Loads the saved addresses into KnownHosts(), the table that the whole process shares. Call it
+  // before the first lookup. A missing or damaged file only means that no address is remembered.
   static void Load(const std::string& data_dir);
 
   explicit AddressFile(std::string data_dir) : data_dir_(std::move(data_dir)) {}
 
   // Looks up the hosts of `peer_urls` from time to time, because a member that only accepts
   // connections would never learn their addresses. Then writes the file if anything has changed.
+  // Call it periodically. A failed write is logged, and retried after a minute.
   void Update(const std::set<std::string>& peer_urls, SteadyTime now);
 
  private:

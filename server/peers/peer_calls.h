@@ -19,19 +19,24 @@ namespace holdfast::server {
 // The protocol version in the handshake (Hello). Members with different versions reject each other.
 // Version 1 was that of release 0.1, which had no membership changes.
 inline constexpr uint32_t kPeerProtocol = 2;
-// How far a message may exceed max_frame_bytes, to allow for a Hello or a snapshot chunk's header.
+// How far a message may exceed the transport's max_frame_bytes option, to allow for a Hello or a
+// snapshot chunk's header.
 inline constexpr size_t kFrameSlackBytes = size_t{64} << 10;
 // The limit for a unary request or its reply. The largest one, with about 10,000 leases, needs a
 // fifth of it.
 inline constexpr size_t kPeerRpcBytesMax = size_t{1} << 20;
 
+// The paths of the streaming calls: for Raft messages, for log entries (so that other messages can
+// overtake them), and for snapshots.
 inline constexpr std::string_view kStreamPath = "/holdfast.raft.v1.Peer/Stream";
 inline constexpr std::string_view kEntriesPath = "/holdfast.raft.v1.Peer/Entries";
 inline constexpr std::string_view kSnapshotPath = "/holdfast.raft.v1.Peer/InstallSnapshot";
+// The unary call that asks a member what its clients have reported about a staged rollout.
 inline constexpr std::string_view kCensusPath = "/holdfast.raft.v1.PeerRollouts/Census";
 
 // Returns FailedPrecondition if the binary of `member` is too old for the cluster version of the
-// data (Auth G2). The message suits the logs of both ends. `member` is 0 if the peer has not
+// data (Auth G2), that is, if `supported_version`, the highest that the binary supports, is below
+// `data_version`. The message suits the logs of both ends. `member` is 0 if the peer has not
 // identified itself.
 absl::Status CheckSupportsClusterVersion(NodeId member, uint32_t supported_version,
                                          uint32_t data_version);
@@ -45,6 +50,7 @@ template <class Request, class Reply>
 struct PeerRpc {
   std::string_view path;
 
+  // Sends `request` without blocking. Pass the result to Await.
   PeerCallRef Ask(Messenger* messenger, const Messenger::Destination& to, const Request& request,
                   absl::Duration timeout) const {
     PeerCallRef call = messenger->Call(to, {path, kPeerRpcBytesMax}, timeout);
@@ -71,6 +77,7 @@ struct PeerRpc {
       }});
     });
   }
+  // Ends a served call with the reply or with its error.
   static void Respond(const PeerCallRef& call, const absl::StatusOr<Reply>& reply) {
     reply.ok() ? call->WriteLast(reply->SerializeAsString()) : call->Finish(reply.status());
   }
@@ -84,22 +91,31 @@ struct PeerRpc {
   }
 };
 
+// Asks any member for the membership.
 inline constexpr PeerRpc<raft::v1::MembersRequest, raft::v1::MembersReply> kAskMembers = {
     "/holdfast.raft.v1.PeerMembers/Members"};
+// Forwards a membership change to the leader.
 inline constexpr PeerRpc<raft::v1::ChangeMembersRequest, raft::v1::ChangeMembersReply> kAskChange =
     {"/holdfast.raft.v1.PeerMembers/ChangeMembers"};
+// Tells a member that a restore or a forced recovery has replaced its cluster, so that it stops.
 inline constexpr PeerRpc<raft::v1::ReplacedRequest, raft::v1::ReplacedReply> kNotifyReplaced = {
     "/holdfast.raft.v1.PeerMembers/Replaced"};
+// These two ask the leader to renew leases, and for the time that leases have left.
 inline constexpr PeerRpc<raft::v1::RenewLeasesRequest, raft::v1::RenewLeasesReply> kAskRenew = {
     "/holdfast.raft.v1.PeerLeases/Renew"};
 inline constexpr PeerRpc<raft::v1::LeaseTimesRequest, raft::v1::LeaseTimesReply> kAskTimes = {
     "/holdfast.raft.v1.PeerLeases/Times"};
+// Asks for the digests of a member's data, which the leader compares in a consistency check.
 inline constexpr PeerRpc<raft::v1::DigestsRequest, raft::v1::DigestsReply> kAskDigests = {
     "/holdfast.raft.v1.PeerChecks/Digests"};
+// Tells a member that its data differs from the majority's, so that it stops serving and is
+// rebuilt.
 inline constexpr PeerRpc<raft::v1::FenceRequest, raft::v1::FenceReply> kAskFence = {
     "/holdfast.raft.v1.PeerChecks/Fence"};
+// Asks for a member's wall clock.
 inline constexpr PeerRpc<raft::v1::TimeRequest, raft::v1::TimeReply> kAskTime = {
     "/holdfast.raft.v1.PeerClock/Time"};
+// Asks for a member's status, for the web UI.
 inline constexpr PeerRpc<raft::v1::GlanceRequest, raft::v1::GlanceReply> kAskOverview = {
     "/holdfast.raft.v1.PeerOverview/Glance"};
 

@@ -27,6 +27,7 @@ class PeerTraffic {
     base::DurationHistogram::Values round_trips;
   };
 
+  // Sets the members to count for. Those that were already known keep their counts.
   void SetPeers(const std::set<NodeId>& ids) {
     const std::lock_guard lock(mutex_);
     std::erase_if(peers_, [&ids](const auto& peer) { return !ids.contains(peer.first); });

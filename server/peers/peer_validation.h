@@ -1,6 +1,9 @@
 // Decides in a peer handshake whether two members may exchange Raft messages, and what this member
-// learns about itself. The decision depends only on their stores (incarnations of a cluster) and
-// their histories (docs/internals/recovery.md, "Replaced stores"). These are pure functions.
+// learns about itself. The decision depends only on their stores and their histories
+// (docs/internals/recovery.md, "Replaced stores"). A store is one incarnation of a cluster, which
+// lasts until a restore or a forced recovery replaces it. A history is the sequence of Raft entries
+// that a member has. Histories can diverge after disks are restored to an earlier state. These are
+// pure functions.
 #pragma once
 
 #include <cstdint>
@@ -21,6 +24,7 @@ inline constexpr std::string_view kRemovedText = "this member was removed from t
 // Releases up to 0.13.0 depend on these exact texts.
 inline constexpr std::string_view kReplacedText = " by --force-new-cluster";
 
+// The result of ValidatePeer.
 struct PeerValidation {
   // What this member has to conclude about itself.
   enum class Consequence : uint8_t {

@@ -34,7 +34,9 @@ class Peers {
   // needed (PeerTransport::NextHop).
   using NextHop = std::function<NodeId(NodeId)>;
 
-  // The object also relays the requests of other members, until the messenger is stopped.
+  // The object also relays the requests of other members, until the messenger is stopped. `node`
+  // supplies the membership. It and `messenger` must outlive this object. The default `next_hop`
+  // uses no relay.
   Peers(const MemberIds& ids, const raft::RaftNode* node, Messenger* messenger,
         NextHop next_hop = std::identity());
 
@@ -89,7 +91,7 @@ class Peers {
   }
 
   // Forwards `request` to a member that this one is connected to, and ends `call` with its reply.
-  // `path` must refer to a constant.
+  // `request` is the serialized message, and `path` names its RPC and must refer to a constant.
   void Forward(const PeerCallRef& call, std::string_view path, NodeId to,
                std::string request) const;
 

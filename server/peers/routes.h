@@ -25,20 +25,22 @@ class Routes {
 
   explicit Routes(NodeId self) : self_(self) {}
 
-  // Both methods tell the peers which members they can now reach through this one.
+  // Call these when a stream (the Raft connection to one other member) opens or closes. Both
+  // methods tell the peers which members they can now reach through this one.
   void OnOpened(const std::shared_ptr<PeerStream>& stream);
   void OnClosed(const PeerStream& stream);
   // Records the members that the stream's peer is connected to. They take effect at the next call
   // of FilterReachable.
   void SetAdvertised(const PeerStream& stream, std::vector<Member> members);
-  // Recomputes which of the advertised members this member exchanges messages with. `admit` is
-  // called with the lock held.
+  // Recomputes which of the advertised members this member exchanges messages with. `admit` returns
+  // true for such a member, and is called with the lock held.
   void FilterReachable(absl::FunctionRef<bool(const Member&)> admit);
 
   // Returns the stream to a member that is connected to `to`, or null if there is none.
   std::shared_ptr<PeerStream> RelayFor(NodeId to) const;
-  // Forwards the messages that are addressed to other members, and leaves in `messages` only those
-  // that this member may process.
+  // Handles messages that have arrived on `from`. Forwards those that are addressed to other
+  // members, and leaves in `messages` only those that this member may process: the ones for it from
+  // that peer, or from an admitted member that the peer has advertised.
   void Relay(const PeerStream& from, std::vector<raft::Message>* messages) const;
 
  private:

@@ -18,6 +18,7 @@ struct Topology {
   std::map<NodeId, absl::Duration> round_trips;  // Only for connected members.
   // The relay for each member that is reachable only through another one.
   std::map<NodeId, NodeId> relays;
+  // A site whose loss would leave no quorum, if there is one.
   std::optional<std::string> critical_site;
 };
 

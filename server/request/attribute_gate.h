@@ -1,6 +1,7 @@
 // The checks that a put with attributes (an expiry or metadata) must pass before it is proposed.
-// The store must have format 4, in which case the gate is "open", and a TTL must be converted to an
-// absolute time. server/expiry/ implements this interface.
+// The store must have format 4, the on-disk format that can hold attributes, and a TTL must be
+// converted to an absolute time. The gate is "open" once the store has that format and this member
+// is ready to estimate the cluster's time. server/expiry/ implements this interface.
 //
 // Thread-safe.
 #pragma once
@@ -27,15 +28,17 @@ class AttributeGate {
   AttributeGate(const AttributeGate&) = delete;
   AttributeGate& operator=(const AttributeGate&) = delete;
 
+  // If this returns true, a write can skip Open and go straight to Resolve.
   virtual bool IsOpen() const = 0;
-  // Opens the gate for a write. Exactly one of `put` and `txn` is set. Never blocks, and calls
-  // `done` once. After an error the write is not proposed, and the error never suggests that it
-  // might have taken effect.
+  // Opens the gate for a write, which raises the store's format irreversibly if necessary. Exactly
+  // one of `put` and `txn` is set. Never blocks, and calls `done` once. After an error the write is
+  // not proposed, and the error never suggests that it might have taken effect.
   using Done = absl::AnyInvocable<void(absl::Status) &&>;
   virtual void Open(const Caller& caller, const etcdserverpb::PutRequest* put,
                     const etcdserverpb::TxnRequest* txn, Done done) = 0;
-  // Converts the command's puts to the form that is stored in the Raft log. REQUIRES: the gate has
-  // been opened.
+  // Converts the command's puts to the form that is stored in the Raft log, with an expiry time in
+  // place of each TTL. It fails only if there is a TTL and the members' clocks are unknown or
+  // disagree. REQUIRES: the gate has been opened.
   virtual absl::Status Resolve(command::v1::Command* command) const = 0;
   // Returns the cluster's time, or nullopt if the clocks of a majority are not known.
   virtual std::optional<ClusterTime> Now() const = 0;

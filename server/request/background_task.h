@@ -27,6 +27,8 @@ class BackgroundTask {
   BackgroundTask(const BackgroundTask&) = delete;
   BackgroundTask& operator=(const BackgroundTask&) = delete;
 
+  // Runs `run` on a new thread. It should return once Pause returns false or a wait returns
+  // ErrStopped.
   void Start(base::Runtime* runtime, std::function<void()> run) {
     thread_.Start(runtime, "hf-errand", std::move(run));
   }

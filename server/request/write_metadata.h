@@ -1,5 +1,6 @@
-// Builds the revision metadata (a Note) that an RPC handler attaches to a write for the history:
-// when it arrived, from where and why (Changes H1). The user is added when the command is applied.
+// Builds the revision metadata (a Note) that an RPC handler attaches to a write, and that the store
+// keeps with the write's revision: when it arrived, from where and why (Changes H1). The user is
+// added when the command is applied.
 //
 // All functions are thread-safe.
 #pragma once
@@ -26,7 +27,9 @@ absl::Status CheckWhy(std::string_view why);
 // followed by two hex digits is kept as it is. Errors are those of CheckWhy.
 absl::StatusOr<std::string> WhyOf(const CallContext& context);
 
-// Returns the revision metadata for a call, without a time. REQUIRES: CheckWhy(why).ok().
+// Returns the revision metadata for a call, without a time: the client's address, the reason `why`,
+// and the name in the client's certificate if the caller is not a user. REQUIRES:
+// CheckWhy(why).ok().
 command::v1::Note RevisionMetadataOf(const CallContext& context, std::string_view why = {});
 
 // Encodes `note` for Command.note, with the time `now` from this member's wall clock.

@@ -22,6 +22,8 @@ struct KeyAccess {
 // A visitor returns false to stop the traversal, which then returns false too.
 using AccessVisitor = absl::FunctionRef<bool(const KeyAccess&)>;
 
+// Each overload calls `visit` for every access of the request. A compare counts as a read, and a
+// write with `prev_kv` as both a write and a read.
 bool VisitAccesses(const etcdserverpb::RangeRequest& request, AccessVisitor visit);
 bool VisitAccesses(const etcdserverpb::PutRequest& request, AccessVisitor visit);
 bool VisitAccesses(const etcdserverpb::DeleteRangeRequest& request, AccessVisitor visit);

@@ -1,6 +1,6 @@
 // Converts users and roles to and from the items of a backup (api/holdfast/backup.proto). Those
-// messages have no field for the token signing key, recovery votes or ids, so a backup never
-// contains them (Auth T1).
+// messages have no field for the token signing key, votes to reset root's password, or the ids of
+// users and roles, so a backup never contains them (Auth T1).
 #pragma once
 
 #include <cstddef>
@@ -16,6 +16,8 @@
 
 namespace holdfast::server {
 
+// Lists the items for a backup: the auth state, each role followed by its permissions, and then the
+// users. Not thread-safe.
 class AuthExport {
  public:
   explicit AuthExport(std::shared_ptr<const AuthTables> tables);
@@ -47,7 +49,8 @@ class AuthImport {
   // Discards all users and roles, as if there had never been any.
   void DropUsers();
   // Returns the tables, which have no token signing key and no cluster version. If `root_hash` is
-  // not empty, it becomes root's password hash and auth is enabled.
+  // not empty, it becomes root's password hash and auth is enabled. Returns DataLoss if auth is
+  // enabled but there is no user root with the root role.
   absl::StatusOr<AuthTables> Finish(const std::string& root_hash) &&;
 
  private:

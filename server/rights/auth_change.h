@@ -28,6 +28,7 @@ inline constexpr size_t kPermissionKeyBytesMax = 4096;
 // heartbeats old.
 inline constexpr uint64_t kAgeLimitMsMin = 1000;
 
+// A write to one of the store's metadata records, which hold the users and roles (auth_records.h).
 struct MetaWrite {
   std::string key;
   std::optional<std::string> value;  // nullopt deletes the key.
@@ -43,7 +44,8 @@ absl::StatusOr<std::vector<MetaWrite>> ChangeAuth(const auth::v1::Change& change
 absl::Status CheckPermission(const auth::v1::Permission& given);
 
 // Enables auth, and ensures that the user root exists with this password and the root role,
-// whatever the tables contained before.
+// whatever the tables contained before. It raises the auth revision and invalidates root's tokens.
+// It changes only `tables`, so the caller must store the result.
 void InstallRoot(const std::string& password_hash, AuthTables* tables);
 
 // Installs a new token signing key, under which no earlier token is valid (Auth T1).

@@ -25,6 +25,7 @@ namespace holdfast::server {
 inline constexpr char kMetaAuthState[] = "auth/state";
 inline constexpr char kMetaUserPrefix[] = "auth/user/";
 inline constexpr char kMetaRolePrefix[] = "auth/role/";
+// Returns the key of a permission's record, as in the table above.
 std::string PermissionMetaKey(uint64_t role_id, const auth::v1::Permission& permission);
 
 // Loads all users and roles. Returns the store's error, or a corruption error if a record cannot be

@@ -24,6 +24,7 @@ inline constexpr std::string_view kRoot = "root";
 
 using UserRecord = auth::v1::User;
 
+// One permission of a role: read or write access, or both, to a key range.
 struct KeyPermission {
   explicit KeyPermission(auth::v1::Permission given);
   auto range() const { return std::tie(record.key(), record.range_end()); }
@@ -32,9 +33,11 @@ struct KeyPermission {
   const std::string end;  // The exclusive end of the range, in the form that KeyIntervals expects.
 };
 
+// A role with its permissions. `readable` and `writable` are the unions of their key ranges.
 struct AuthRole {
   using Permissions = std::vector<std::shared_ptr<const KeyPermission>>;
-  // REQUIRES: `sorted` is sorted by range.
+  // `head` is the role's own record, which has no permissions. REQUIRES: `sorted` is sorted by
+  // range.
   AuthRole(auth::v1::Role head, Permissions sorted);
 
   const auth::v1::Role record;
@@ -52,11 +55,14 @@ class AuthTables {
   bool never_modified() const { return state.revision() == 1; }
   // Returns true after a restore, until a member has proposed a new token signing key.
   bool lacks_token_key() const { return enabled() && state.token_key().empty(); }
-  // Returns the password id that the user's tokens must carry. Taking the maximum lets `auth
+  // Returns the password id that the user's tokens must carry. It is the auth revision at which the
+  // password was last set or the tokens were last invalidated. Taking the maximum lets `auth
   // end-tokens --all` invalidate all tokens without rewriting every user (Auth T8).
   uint64_t PasswordId(const UserRecord& user) const {
     return std::max(user.password_id(), state.tokens_ended_at());
   }
+  // These return null if there is no such user or role. A result is valid until this object is
+  // changed or destroyed.
   const UserRecord* FindUser(uint64_t id) const { return users_by_id_.Find(id); }
   const UserRecord* FindUser(std::string_view name) const { return users_.Find(name); }
   const AuthRole* FindRole(std::string_view name) const { return roles_.Find(name); }
@@ -73,12 +79,15 @@ class AuthTables {
   std::vector<std::string> RolesOf(const UserRecord& user) const;
   bool HasRole(const UserRecord& user, std::string_view role) const;
 
+  // Each Put adds a user or role, or replaces the one with the same name. A replaced user must keep
+  // its id. Neither Put nor Erase changes `state`.
   void Put(UserRecord user);
   void Put(auth::v1::Role head, AuthRole::Permissions sorted);
   // REQUIRES: the user exists.
   void EraseUser(std::string_view name);
   void EraseRole(std::string_view name) { roles_.Erase(name); }
 
+  // Everything besides users and roles, such as the auth revision and the token signing key.
   auth::v1::State state;
   Index valid_from;  // In a published copy, the first log index whose data these tables apply to.
 

@@ -1,6 +1,7 @@
 // The permissions of one caller, according to one version of the auth tables. Every authorization
 // decision is made here, both when a call arrives and when a write is applied. While auth is
-// disabled, everything is permitted.
+// disabled, everything is permitted. The same holds for a request that a member makes on its own
+// behalf.
 //
 // Each Check method returns OK, or the error to send to the caller. Construction is cheap: one
 // lookup for the user, and one for each of its roles. Not thread-safe.
@@ -35,13 +36,15 @@ class CallerPermissions {
   // Sets an upper bound on how stale the tables are, or nullopt if that is unknown. Checks that
   // depend on a user or role whose age limit is exceeded then fail with UNAVAILABLE.
   void SetAge(std::optional<absl::Duration> age);
-  // Denies everything, for a user on this member's deny list (Auth O5).
+  // Denies everything, for a user on this member's deny list, a local file of users to lock out
+  // (Auth O5).
   void DenyAll();
 
   const AuthTables& tables() const { return *tables_; }
   // Returns null if auth is disabled or the caller is not a user.
   const UserRecord* user() const { return user_; }
-  // Returns true only if both objects give the same result for every check.
+  // Returns true only if both objects give the same result for every check. It does not compare the
+  // users, so use it only for two objects of the same caller.
   bool SameAs(const CallerPermissions& other) const;
 
   // Requires a valid user that is neither on the deny list nor beyond its age limit.
@@ -60,7 +63,8 @@ class CallerPermissions {
   absl::Status CheckKeys(AccessMode mode, storage::KeySpan keys) const;
   absl::Status CheckReadPrefix(std::string_view prefix) const;
   // ForEachReadable visits each interval that one of the user's roles may read, with that role's
-  // age limit, or 0 if it has none.
+  // age limit, or 0 if it has none. An empty `end` means no upper bound. It visits nothing if
+  // user() is null, even if everything is permitted, and it does not apply CheckUser.
   using ReadableVisitor =
       absl::FunctionRef<void(std::string_view begin, std::string_view end, uint64_t max_age_ms)>;
   void ForEachReadable(ReadableVisitor visit) const;

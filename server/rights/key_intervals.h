@@ -14,6 +14,7 @@ class KeyIntervals {
   // As the end of an interval, this means that there is no upper bound.
   static constexpr std::string_view kUnbounded{};
 
+  // Returns the later of two interval ends, where kUnbounded is the latest.
   static std::string_view MaxEnd(std::string_view a, std::string_view b) {
     return a == kUnbounded || b == kUnbounded ? kUnbounded : std::max(a, b);
   }
@@ -44,6 +45,7 @@ class KeyIntervals {
     return next == intervals_.end() ? kUnbounded : next->begin;
   }
 
+  // Calls `visit(begin, end)` for each interval, in ascending order.
   template <class Visit>
   void ForEach(Visit visit) const {
     for (const Interval& interval : intervals_) visit(interval.begin, interval.end);

@@ -10,11 +10,13 @@
 
 namespace holdfast::server {
 
-// Measured by the time in the Raft log.
+// How long a vote lasts. It is measured, like `now_ms` below, by the time in the Raft log, a clock
+// that the leader advances.
 inline constexpr uint64_t kVoteLifetimeMs = uint64_t{3600} * 1000;
 
 // Records the vote in place of that member's earlier one, and drops expired votes. Returns
-// FailedPrecondition and changes nothing if the vote is not valid.
+// FailedPrecondition and changes nothing if the vote is not valid: auth is disabled, the request is
+// out of date (as after a change of root's password), or the member is not a voter.
 absl::Status RecordVote(const auth::v1::Change& vote, uint64_t now_ms, AuthTables* tables);
 
 // The number of current voters that have voted for one request, and the number that is a majority.
@@ -22,6 +24,8 @@ struct RecoveryTally {
   int votes = 0;
   int needed = 0;
 };
+// Counts the votes in `state` that have the same password hash as `vote`, among the voters that
+// `vote` lists. It does not check for expiry, so call RecordVote first.
 RecoveryTally CountVotes(const auth::v1::Change& vote, const auth::v1::State& state);
 
 }  // namespace holdfast::server

@@ -20,6 +20,7 @@ class SharedMap {
  public:
   size_t size() const { return size_; }
 
+  // Returns null if the key is absent. The value lives as long as any copy of the map holds it.
   const Value* Find(Key key) const {
     const auto [upper, lower] = SlotOf(key);
     const Leaf* const leaf = root_[upper] == nullptr ? nullptr : (*root_[upper])[lower].get();

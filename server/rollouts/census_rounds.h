@@ -1,7 +1,8 @@
 // Collects a census from every member, and serves this member's census to the others. A member's
 // census summarizes what mirrors have reported to it about a staged rollout, or which prefixes its
 // clients mirror as credentials. A staged rollout tries a change on some mirrors (clients' local
-// copies of a prefix) before it commits it.
+// copies of a prefix) before it commits it. A client mirrors a prefix as credentials if it does so
+// with a fail-closed policy or as user accounts. A rollout must not revert such keys.
 //
 // Thread-safe. The requests of other members are served on a thread pool.
 #pragma once
@@ -28,8 +29,9 @@ namespace holdfast::server {
 
 class CensusRounds {
  public:
-  // The timeout is long because a large census takes several round trips.
+  // The timeout of Poll's requests. It is long because a large census takes several round trips.
   static constexpr absl::Duration kAskTimeout = absl::Seconds(5);
+  // The most requests of other members that may wait for the pool. Further ones fail.
   static constexpr size_t kWaitingRequestsMax = 4 * kRulesMax;
 
   // Returns the prefixes that this member's clients mirror as credentials.
@@ -37,6 +39,7 @@ class CensusRounds {
   // The census of each member that has responded, by member id.
   using Censuses = std::map<uint64_t, v1::Census>;
 
+  // Starts to serve the other members. `cache` and `check_ins` must outlive this object.
   CensusRounds(const MemberContext& member, const RolloutCache* cache, const CheckIns* check_ins,
                FindCredentialPrefixes find_credentials);
 
@@ -49,9 +52,10 @@ class CensusRounds {
   };
   // Returns this member's census and the responses that have arrived since the last call. Sends a
   // new request to every member that has none in flight. Never blocks, so an unreachable member
-  // causes no delay.
+  // causes no delay. Pass the same `poll` to each call of a series, from one thread at a time.
   Censuses Poll(const v1::CensusRequest& request, const std::shared_ptr<PollState>& poll);
-  // Asks every member once, and waits up to `timeout` for the responses.
+  // Asks every member once, and waits up to `timeout` for the responses. The result includes this
+  // member's census, and omits the members that have not responded.
   Censuses Ask(const v1::CensusRequest& request, absl::Duration timeout);
   void Stop() { pool_.Stop(); }
 
@@ -71,8 +75,8 @@ class CensusRounds {
 // Returns all credential prefixes that the censuses report.
 CredentialPrefixes CredentialPrefixesIn(const CensusRounds::Censuses& censuses);
 
-// Holds the staged prefixes that the clients of any member mirror as credentials. The rollout
-// driver refreshes it every second. Thread-safe.
+// Holds the staged prefixes (those whose changes go through rollouts) that the clients of any
+// member mirror as credentials. The rollout driver refreshes it every second. Thread-safe.
 class KnownCredentialPrefixes {
  public:
   CredentialPrefixes Get() const {

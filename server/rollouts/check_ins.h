@@ -33,6 +33,7 @@ class CheckIns {
   // The limit on stored reports for all rollouts together.
   static constexpr size_t kEntriesMax = 300'000;
   static constexpr int kMirrorsPerRequestMax = 1000;
+  // The limit on the text in which a mirror explains why it failed or cannot try the change.
   static constexpr size_t kReasonBytesMax = 400;
   // A census includes a name and a reason for at most this many mirrors.
   static constexpr size_t kNamedMax = 60;
@@ -42,24 +43,27 @@ class CheckIns {
 
   // The circumstances of one check-in call.
   struct CallInfo {
-    absl::Duration now;
-    std::string peer = {};
-    std::string site = {};  // This member's site.
-    // The age of this member's data, or nullopt if it is unknown or the data may be corrupt.
+    absl::Duration now;     // Runtime::Now(), like every `now` in this class.
+    std::string peer = {};  // The client's address, with its port.
+    std::string site = {};  // This member's site (data center), from --site.
+    // How stale this member's data may be, or nullopt if it is unknown or the data may be corrupt.
     std::optional<absl::Duration> age = absl::ZeroDuration();
+    // The cluster's current incarnation, an id that a restore or a forced recovery changes.
+    // Rollouts of another incarnation are ignored.
     uint64_t incarnation = 0;
-    // Returns OK if the caller may read the prefix.
+    // Returns OK if the caller may read the prefix. It must be set.
     std::function<absl::Status(std::string_view prefix)> may_read = nullptr;
   };
-  // Records a check-in, and fills in all of the response except `revision`. Returns InvalidArgument
-  // if the request exceeds a limit.
+  // Records a check-in, and fills in all of the response except `revision`. `state` has this
+  // member's current rules and rollouts. Returns InvalidArgument if the request exceeds a limit.
   absl::Status HandleCheckIn(const StagingState& state, const v1::CheckInRequest& request,
                              const CallInfo& call, v1::CheckInResponse* response);
 
-  // Returns the latest report of each mirror for the rollout with the id `rollout`.
+  // Returns the latest report of each mirror for the rollout with the id `rollout`. The census is
+  // empty if that rollout is unknown here.
   v1::Census TakeCensus(int64_t rollout, absl::Duration now) const;
   // Records when a rollout is first seen as committed, and drops the reports of rollouts that are
-  // no longer in progress.
+  // no longer in progress. Call it periodically on every member.
   void SyncWithState(const StagingState& state, absl::Duration now);
 
  private:

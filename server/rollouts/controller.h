@@ -4,7 +4,9 @@
 // G1 to G8).
 //
 // Decide is a pure function: it uses no clock, thread, randomness or I/O. Everything that it knows
-// from earlier rounds is in the ControllerMemory that it is given.
+// from earlier rounds is in the ControllerMemory that it is given. In a round, the leader collects
+// a census (the latest reports of its mirrors) from each member and calls Decide. All times here
+// are on the clock of ControllerRound::now.
 #pragma once
 
 #include <cstdint>
@@ -30,8 +32,10 @@ struct ControllerMemory {
     absl::Duration since = absl::ZeroDuration();
     absl::Duration last_seen_at = -absl::InfiniteDuration();
   };
-  std::map<uint64_t, Mirror> mirrors = {};
-  std::map<uint64_t, Member> members = {};
+  std::map<uint64_t, Mirror> mirrors = {};  // By mirror id.
+  std::map<uint64_t, Member> members = {};  // By member id.
+  // The prefixes that clients mirror with a fail-closed policy or as user accounts. A revert leaves
+  // their keys alone.
   CredentialPrefixes credential_prefixes = {};
   // The time of the first round, or of the first round after this member was paused.
   absl::Duration since = absl::ZeroDuration();
@@ -47,7 +51,8 @@ struct ControllerRound {
   absl::Duration now;  // A monotonic time with any origin.
   // What mirrors have reported to each member that has responded, by member id.
   std::map<uint64_t, v1::Census> censuses = {};
-  // Whether the next proposal for the prefix is waiting.
+  // Whether the next proposed change for the prefix is waiting, which shortens the watch after the
+  // commit.
   bool proposal_waits = false;
 };
 
@@ -56,8 +61,8 @@ struct RolloutDecision {
     kWait,
     kUpdate,  // Store `next`, which has another step, more mirrors or more credential prefixes.
     kCommit,
-    kHalt,
-    kRevert,
+    kHalt,    // End the trial without committing the change.
+    kRevert,  // Undo the committed change.
     kFinish,  // The watch time after the commit is over.
   };
   Action action = Action::kWait;
@@ -67,7 +72,8 @@ struct RolloutDecision {
   v1::RolloutProgress progress = {};
 };
 
-// REQUIRES: IsInProgress(rollout).
+// Adds `round` to `memory`, and returns the next action, which the caller carries out. Use one
+// `memory` for all rounds of a rollout. REQUIRES: IsInProgress(rollout).
 RolloutDecision Decide(const v1::Rollout& rollout, const ControllerRound& round,
                        ControllerMemory* memory);
 

@@ -40,10 +40,13 @@ class RolloutDriver {
   // The interval between checks of a change's keys, of which there may be thousands.
   static constexpr absl::Duration kCheckKeysEvery = absl::Seconds(1);
 
+  // The interval at which the members are asked which prefixes their clients mirror as credentials,
+  // that is, with a fail-closed policy or as user accounts.
   static constexpr absl::Duration kPollCredentialsEvery = absl::Seconds(1);
 
+  // Starts the rounds. They run on every member, but only the leader advances rollouts.
   explicit RolloutDriver(const RolloutParts& parts) : parts_(parts) { timer_.Wake(); }
-  // REQUIRES: the RolloutWriter has been stopped.
+  // Stops the rounds. REQUIRES: the RolloutWriter has been stopped.
   void Stop() { timer_.Stop(); }
 
  private:

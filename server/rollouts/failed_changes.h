@@ -1,7 +1,7 @@
 // Remembers the changes that have failed under a staged prefix, so that they are not tried again
 // (Rollout S13). Changes to a staged prefix are tried on some clients before they are committed.
-// Their digests are kept in the prefix's rollout record, and carried over from one rollout to the
-// next. These are pure functions.
+// That trial, with its commit, is called a rollout. Their digests are kept in the prefix's rollout
+// record, and carried over from one rollout to the next. These are pure functions.
 #pragma once
 
 #include <cstddef>
@@ -12,6 +12,7 @@
 
 namespace holdfast::server {
 
+// The most failures that one rollout record keeps.
 inline constexpr int kFailedChangesMax = 16;
 // A change with more keys is remembered only as a whole.
 inline constexpr size_t kFailedKeysMax = 64;
@@ -26,13 +27,13 @@ enum class ChangeFault {
 
 // Records `changes`, the change of `record` itself, as failed, and drops the oldest entry if there
 // are too many. If the change overlaps an earlier failure, the overlap alone counts as failed from
-// then on.
+// then on. Does nothing if `changes` is empty or `fault` is kNone.
 void RememberFailure(const ChangeSet& changes, v1::Rollout* record,
                      ChangeFault fault = ChangeFault::kFailed);
 
 // Returns the id of an earlier rollout whose change was recorded with `fault` and is contained in
-// `changes`, or 0 if there is none. Always returns 0 if `record` has `accept` set, because such a
-// change is always tried.
+// `changes`, or 0 if there is none. Always returns 0 if `record` has `accept` set (its proposer has
+// waived the clients' safety checks), because such a change is always tried.
 int64_t FindFailure(const ChangeSet& changes, const v1::Rollout& record,
                     ChangeFault fault = ChangeFault::kFailed);
 

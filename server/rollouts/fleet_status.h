@@ -1,7 +1,9 @@
 // The state of all mirrors of one staged rollout, as the leader sees it in one round: which are
 // alive, overdue or lost, and which have objected to the change. The controller (controller.h)
 // bases its decisions on this, both before and after the commit. A mirror is a client's local copy
-// of the keys under a prefix. This code is pure.
+// of the keys under a prefix. A staged rollout tries a change on some mirrors before it commits it.
+// Mirrors check in (report their state) with a member, and each member's census lists those
+// reports. This code is pure.
 #pragma once
 
 #include <cstdint>
@@ -19,6 +21,8 @@ namespace holdfast::server {
 // Adds the mirrors' reports from the censuses of one round to `memory`.
 void MergeCensuses(const ControllerRound& round, ControllerMemory* memory);
 
+// Returns a phrase for an operator about what went wrong with the mirror, such as "NAME rejected
+// it: REASON". A mirror that has reported no problem is described as having gone silent.
 std::string DescribeMirror(const v1::Census::Mirror& report);
 // Returns a text such as "1 mirror" or "3 mirrors".
 std::string MirrorsText(int64_t count);
@@ -29,14 +33,15 @@ class FleetStatus {
   using Mirror = ControllerMemory::Mirror;
   using Group = std::vector<const Mirror*>;
 
-  // The arguments must outlive this object.
+  // The arguments must outlive this object. `now` is on the clock of ControllerRound::now.
   FleetStatus(const v1::Rollout& rollout, const ControllerMemory& memory, absl::Duration now);
 
+  // Returns null if no mirror with this id has reported.
   const Mirror* Find(uint64_t id) const;
   absl::Duration TimeSinceReport(const Mirror& mirror) const { return now_ - mirror.last_seen_at; }
   // Returns whether the mirror has neither exited nor failed.
   static bool IsRunning(const Mirror& mirror) { return mirror.report.state() < CensusReport::LEFT; }
-  // Returns whether the mirror is running and has checked in recently.
+  // Returns whether the mirror is running and has checked in within kAliveWithin.
   bool IsAlive(const Mirror& mirror) const;
   // Returns whether the mirror is alive and able to try the change.
   bool CanTry(const Mirror& mirror) const {
@@ -54,8 +59,9 @@ class FleetStatus {
   // Returns all mirrors, grouped by kind, except the canaries, which only run a check on the
   // change. Mirrors of one kind belong to the same program and have the same prefix.
   const std::map<uint32_t, Group>& kinds() const { return kinds_; }
-  // Returns the mirrors that have rejected the change, or have marked it bad.
+  // Returns the mirrors that have rejected the change, or whose application has marked it bad.
   const Group& objectors() const { return objectors_; }
+  // Returns the reason for stopping a rollout because of the objectors. REQUIRES: there is one.
   std::string ObjectionText() const;
 
   // Counts the live mirrors in `progress`, and adds descriptions of those in `groups` and of those
@@ -74,9 +80,11 @@ class FleetStatus {
 inline uint64_t ClientOf(const v1::Census::Mirror& report) {
   return report.client() != 0 ? report.client() : report.id();
 }
+// Returns the number of distinct clients that these mirrors belong to.
 int64_t CountClients(const FleetStatus::Group& mirrors);
 
 // Returns the reason for stopping a rollout because these mirrors have crashed or are lost.
+// REQUIRES: `mirrors` is not empty.
 std::string LossText(const FleetStatus::Group& mirrors);
 
 }  // namespace holdfast::server

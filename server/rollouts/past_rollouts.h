@@ -1,5 +1,6 @@
 // Finds the earlier rollouts of a staged prefix in the store's history of its rollout records. A
-// rollout tries a change on some clients before it commits it. Thread-safe.
+// rollout tries a change on some clients before it commits it. A prefix is staged if its changes go
+// through rollouts. The history is the past revisions that are not yet compacted. Thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -12,8 +13,8 @@
 
 namespace holdfast::server {
 
-// Returns the waiting rollout, the current one and up to `past` earlier ones, newest first. Returns
-// an error if the disk read fails.
+// Returns the waiting rollout (proposed but not started), the current one and up to `past` earlier
+// ones, newest first. Returns an error if the disk read fails.
 absl::StatusOr<std::vector<v1::Rollout>> ListRollouts(const storage::MvccStore::View& view,
                                                       const StagedPrefix& staged, size_t past);
 

@@ -1,7 +1,9 @@
 // Builds the transactions that set the rules of staged prefixes and advance their rollouts (Rollout
 // S3, S8). A staged rollout tries a change on some mirrors (clients' local copies of a prefix)
-// before it commits it. This code writes nothing and reads no clock. Each transaction compares the
-// records that it was planned from, so if two members plan the same step, only one succeeds.
+// before it commits it. A rule makes a prefix staged and sets the steps of that trial. A proposal
+// is a change that waits for its rollout. After the commit, a rollout is watched for a while, and
+// reverted if mirrors fail. This code writes nothing and reads no clock. Each transaction compares
+// the records that it was planned from, so if two members plan the same step, only one succeeds.
 //
 // An error is either one for the caller of the RPC or a disk error. Thread-safe.
 #pragma once
@@ -30,6 +32,7 @@ inline constexpr size_t kRevertBytesMax = size_t{8} << 20;
 struct RolloutPlan {
   etcdserverpb::TxnRequest txn;
   command::v1::Note note;
+  // ROLLOUT_END lets the transaction pass the NOSPACE alarm.
   command::v1::Staging staging = command::v1::ROLLOUT_STEP;
   v1::Rollout record;  // The rollout record that the transaction stores, if any.
 };
@@ -38,7 +41,8 @@ struct RolloutPlan {
 class RolloutPlanner {
  public:
   // `view` must not be older than `staged`, and both must outlive this object. `now_ms` is used
-  // only for timestamps that people read.
+  // only for timestamps that people read. `incarnation` is the cluster's current one, an id that a
+  // restore or a forced recovery changes. A proposal from another incarnation is halted.
   RolloutPlanner(const storage::MvccStore::View& view, const StagedPrefix& staged,
                  uint64_t incarnation, int64_t now_ms)
       : view_(view), staged_(staged), incarnation_(incarnation), now_ms_(now_ms) {}
@@ -59,19 +63,24 @@ class RolloutPlanner {
   // Stores `next` as the rollout's record.
   RolloutPlan Update(const v1::Rollout& next) const;
   // Ends the rollout. `state` is HALTED, or COMMITTED for a rollout that was being watched after
-  // its commit.
+  // its commit. `outcome` is the reason for the operator. Unless `fault` is kNone, the change is
+  // remembered as failed or suspected.
   RolloutPlan End(v1::Rollout::State state, std::string_view outcome,
                   ChangeFault fault = ChangeFault::kNone) const;
   // Writes the change for all readers. A non-empty `push_reason` makes this a push, an emergency
-  // commit that is not watched afterwards. Returns Aborted if CheckKeys fails.
+  // commit that is not watched afterwards. `caveat` records what the trial has not verified.
+  // Returns Aborted if CheckKeys fails.
   absl::StatusOr<RolloutPlan> Commit(std::string_view push_reason = {},
                                      std::string_view caveat = {}) const;
   // Restores the values from before the commit. It skips keys that are under `credential_prefixes`,
   // that the record lists as credentials, or that were changed after the commit. If the revert is
-  // impossible, the rollout ends as COMMITTED.
+  // impossible, the rollout ends as COMMITTED. Credentials are keys that a client mirrors with a
+  // fail-closed policy or as user accounts. `why` and `fault` are as `outcome` and `fault` in End.
   absl::StatusOr<RolloutPlan> Revert(std::string_view why, ChangeFault fault,
                                      CredentialPrefixes credential_prefixes) const;
-  // Removes keys from a committed change, so that a revert leaves them alone.
+  // Removes keys from a committed change, so that a revert leaves them alone. `keys` must be
+  // distinct keys of the change. If they are all of them, the rollout ends as COMMITTED with the
+  // reason `why`.
   RolloutPlan ExcludeKeys(const std::vector<std::string>& keys, std::string_view why) const;
   // Returns Aborted if a key of the change was written after the rollout started, or if the waiting
   // proposal would restore one. The message names the key and its author.
@@ -94,8 +103,11 @@ class RolloutPlanner {
 };
 
 // Plans the creation or replacement of a rule. The transaction fails if any rule is newer than
-// `state`. REQUIRES: `rule` is complete (see CompleteRule).
+// `state`. Returns FailedPrecondition if the prefix overlaps that of another rule, and
+// ResourceExhausted if there would be more than kRulesMax rules. REQUIRES: `rule` is complete (see
+// CompleteRule).
 absl::StatusOr<RolloutPlan> PlanSetRule(const StagingState& state, const v1::Rule& rule);
+// Plans the removal of a rule, together with its rollout record and any waiting proposal.
 RolloutPlan PlanRemoveRule(const StagedPrefix& staged);
 // Returns FailedPrecondition if a client has stored a key where rules and rollouts are kept. Call
 // it before raising the cluster version for staged rollouts.

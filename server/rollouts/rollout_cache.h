@@ -32,7 +32,7 @@ struct StagedPrefix {
   int64_t rule_revision = 0;
   std::optional<v1::Rollout> current;  // The rollout in progress, or the last one.
   int64_t current_revision = 0;
-  std::optional<v1::Rollout> waiting;
+  std::optional<v1::Rollout> waiting;  // The proposed change whose rollout has not started yet.
   int64_t waiting_revision = 0;
 
   // The next three fields are set only while `current` is in progress. `chosen` has the ids of the
@@ -47,17 +47,21 @@ struct StagedPrefix {
   }
 };
 
+// All staged prefixes as of one revision.
 struct StagingState {
-  uint64_t version = UINT64_MAX;  // The KvStateMachine::staging_version that it was read at.
-  int64_t revision = 0;           // The revision that it was read at.
+  // The KvStateMachine::staging_version that it was read at, which changes with every write to a
+  // rule or a rollout. It is UINT64_MAX until RolloutCache sets it.
+  uint64_t version = UINT64_MAX;
+  int64_t revision = 0;  // The revision that it was read at.
   std::map<std::string, StagedPrefix, std::less<>> prefixes;
 
   // Returns the staged prefix that contains `key`, or null if there is none.
   const StagedPrefix* Find(std::string_view key) const;
 };
 
-// Reads all rules and rollouts from `view`. Change sets that `before` already has are reused and
-// not read again. Returns an error if the disk read fails.
+// Reads all rules and rollouts from `view`. Change sets (the keys and new values of a rollout) that
+// `before`, an earlier result or an empty state, already has are reused and not read again. Returns
+// an error if the disk read fails.
 absl::StatusOr<StagingState> ReadStagingState(const storage::MvccStore::View& view,
                                               const StagingState& before);
 
@@ -78,8 +82,9 @@ class RolloutCache : public Component {
   // if the disk read fails.
   absl::StatusOr<State> Current();
 
-  // Returns the value of WatchBookmark.rollouts for a watch on `keys`. It is 0 unless a rollout in
-  // progress touches the keys, and it changes with that rollout's record.
+  // Returns the value of WatchBookmark.rollouts for a watch on `keys`. A bookmark is a progress
+  // message on a watch, and this value tells a mirror to report to a member. It is 0 unless a
+  // rollout in progress touches the keys, and it changes with that rollout's record.
   int64_t BookmarkValue(const storage::KeySpan& keys) const;
   // Returns the oldest revision that reverting a rollout may need, or INT64_MAX if none is needed.
   int64_t OldestNeededRevision() const;

@@ -27,6 +27,7 @@ inline bool IsPlanConflict(const absl::Status& status) { return status == ErrPla
 
 class RolloutWriter {
  public:
+  // The caller for writes that a member makes on its own behalf. It passes all permission checks.
   static constexpr Caller kMember = {.kind = Caller::Kind::kMember};
 
   explicit RolloutWriter(const MemberContext& member) : member_(member) {}
@@ -34,11 +35,14 @@ class RolloutWriter {
   // Makes all current and future waits return ErrStopped.
   void Stop() { waits_.Stop(); }
   // A blocking version of Features::Require, which raises the cluster version for a feature.
+  // Returns FailedPrecondition if a member does not support the feature or does not confirm that it
+  // does.
   absl::Status Require(const Feature& feature);
 
   // Waits until this member has applied every write that was acknowledged before the call.
   absl::Status CatchUp();
-  // Proposes `command` on behalf of `caller`, and returns the header of the response.
+  // Proposes `command` on behalf of `caller`, and returns the header of the response. The header is
+  // empty unless the command is a transaction. Returns ErrPlanConflict if its compares fail.
   absl::StatusOr<etcdserverpb::ResponseHeader> Propose(command::v1::Command command,
                                                        const Caller& caller);
   // Proposes the plan's transaction, and returns the revision that it wrote. Returns
@@ -46,9 +50,11 @@ class RolloutWriter {
   absl::StatusOr<int64_t> Write(RolloutPlan plan, const Caller& caller);
   // MakePlan calls such a function with a planner for the newest data.
   using Plan = absl::FunctionRef<absl::StatusOr<RolloutPlan>(const RolloutPlanner&)>;
+  // Returns the result of `plan` for the prefix `staged`. It writes nothing: pass the result to
+  // Write.
   absl::StatusOr<RolloutPlan> MakePlan(const StagedPrefix& staged, Plan plan) const;
-  // Starts the rollout of the waiting proposal. REQUIRES: a proposal is waiting, and no rollout is
-  // in progress.
+  // Starts the rollout of the waiting proposal, the prefix's next change. REQUIRES: a proposal is
+  // waiting, and no rollout is in progress.
   absl::Status StartWaiting(const StagedPrefix& staged);
 
  private:

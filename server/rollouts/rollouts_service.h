@@ -24,10 +24,12 @@ namespace holdfast::server {
 
 class RolloutsService : public RpcService {
  public:
-  // The most plans that one call tries to write.
+  // The most plans (transactions) that one call tries to write, if they conflict with other writes.
   static constexpr int kAttemptsMax = 5;
   // The most calls of one caller that may wait for one thread.
   static constexpr size_t kWaitingMax = 64;
+  // The limits of a Status call: how many earlier rollouts and how many changed keys it may ask
+  // for, and how much of each value it gets.
   static constexpr int kPastMax = 100;
   static constexpr int kDifferencesMax = 100;
   static constexpr size_t kValueBytesShown = size_t{16} << 10;
@@ -35,6 +37,8 @@ class RolloutsService : public RpcService {
   // reported to them.
   static constexpr absl::Duration kCensusTimeout = absl::Milliseconds(900);
 
+  // `site` is this member's site (data center), from --site. It is the site label of mirrors that
+  // report none.
   RolloutsService(const RolloutParts& parts, std::string site);
   // REQUIRES: the RolloutWriter has been stopped.
   void Stop();

@@ -1,6 +1,7 @@
 // Parses and validates the rule of a staged prefix: the prefix, the steps in which a change reaches
 // more and more mirrors (clients' local copies of the prefix), and the times (Rollout S1, S4, S12).
-// These are pure functions.
+// A change to a staged prefix is tried in those steps before it is committed. These are pure
+// functions.
 #pragma once
 
 #include <cstddef>
@@ -17,11 +18,15 @@ namespace holdfast::server {
 
 inline constexpr size_t kRolloutStepsMax = 16;
 inline constexpr size_t kRulePrefixBytesMax = 1024;
+// The upper limit for each of a rule's three times.
 inline constexpr absl::Duration kRuleTimeMax = absl::Hours(24);
 
 inline constexpr std::string_view kDefaultSteps = "1, 1%, 10%";
+// How long the mirrors of a step must serve the change.
 inline constexpr absl::Duration kDefaultStepTime = absl::Seconds(60);
+// How long after the commit a failure still reverts the change.
 inline constexpr absl::Duration kDefaultWatchTime = absl::Minutes(5);
+// How long a step waits for mirrors.
 inline constexpr absl::Duration kDefaultGiveUpTime = absl::Minutes(10);
 
 struct RolloutStep {
@@ -34,6 +39,7 @@ struct RolloutStep {
 
   // Returns how many of the `mirrors` with the label must serve the change by the end of this step.
   int64_t Target(int64_t mirrors) const;
+  // Returns the canonical spelling, which ParseSteps accepts.
   std::string ToString() const;
 };
 

@@ -7,7 +7,7 @@
 
 namespace holdfast::server {
 
-// Mirrors check in with a member at least this often during a rollout.
+// Mirrors check in (report their state) with a member at least this often during a rollout.
 inline constexpr absl::Duration kCheckInEvery = absl::Seconds(5);
 // A mirror that has checked in within this time counts as alive.
 inline constexpr absl::Duration kAliveWithin = absl::Seconds(7);
@@ -17,13 +17,14 @@ inline constexpr absl::Duration kMirrorLostAfter = absl::Seconds(15);
 // If no other mirror of the same program is left, the rollout waits this long for a process to
 // restart.
 inline constexpr absl::Duration kRestartWithin = absl::Seconds(60);
-// A process that has run for this long, and for the rule's step time, is assumed not to be a short
-// job.
+// A process that has run for this long, and for the rollout's step time (how long each step tries
+// the change), is assumed not to be a short job.
 inline constexpr absl::Duration kLongRunningMin = absl::Seconds(10);
-// Within this time, every mirror has learned of a rollout from a watch bookmark and has checked in.
+// Within this time, every mirror has learned of a rollout from a bookmark (a progress message on
+// its watch) and has checked in.
 inline constexpr absl::Duration kFirstCheckInsWithin = absl::Milliseconds(1500);
-// If the next proposal is waiting, a committed change is watched for failures for at most this
-// long.
+// If the next proposed change is waiting, a committed change is watched for failures for at most
+// this long.
 inline constexpr absl::Duration kWatchTimeIfProposalWaits = absl::Seconds(30);
 
 // A member offers a change to mirrors only while its own data is at most this old. An offer is

@@ -7,7 +7,8 @@
 
 namespace holdfast::server {
 
-// REQUIRES: the censuses of `round` have been merged into `memory`.
+// Decide (controller.h) calls this in each round of the trial. REQUIRES: the censuses of `round`
+// (the mirrors' reports to each member) have been merged into `memory` with MergeCensuses.
 RolloutDecision DecideTrial(const v1::Rollout& rollout, const ControllerRound& round,
                             const ControllerMemory& memory);
 

@@ -32,11 +32,11 @@ struct MemberContext {
   base::Runtime* runtime = nullptr;  // The only source of time, randomness and threads.
   MemberIds ids = {};
   raft::RaftNode* node = nullptr;
-  KvStateMachine* machine = nullptr;
-  RequestPipeline* pipeline = nullptr;
-  Admission* admission = nullptr;
-  Peers* peers = nullptr;
-  Features* features = nullptr;
+  KvStateMachine* machine = nullptr;    // Applies the Raft log, and owns the MVCC store.
+  RequestPipeline* pipeline = nullptr;  // Runs proposals and linearizable reads through Raft.
+  Admission* admission = nullptr;       // Checks the member's state and the caller's permissions.
+  Peers* peers = nullptr;               // Sends requests to the other members.
+  Features* features = nullptr;         // Enables a feature once all members support it.
   // Stops the process, because the store cannot be read or written. It returns only in tests.
   std::function<void(const absl::Status&)> on_fatal = [](const absl::Status&) {};
 

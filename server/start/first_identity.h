@@ -19,8 +19,9 @@ namespace holdfast::server {
 
 class Messenger;
 
-// Returns this member's identity. `restore` is the backup to import into the data directory, if
-// any. An error has a message for the operator.
+// Returns this member's identity: its id, its cluster's id and its initial membership. Without
+// data, it may block while it asks other members through `messenger`. `restore` is the backup to
+// import into the data directory, if any. An error has a message for the operator.
 absl::StatusOr<Identity> FindIdentity(Messenger* messenger, const Config& config,
                                       const std::optional<RestorePlan>& restore);
 
@@ -31,7 +32,9 @@ absl::Status SecondStoreError(const std::string& data_dir, NodeId connecting_mem
 // Returns a storage::DamageError if damage was detected earlier and the member has not been rebuilt
 // yet.
 absl::Status CheckForDamage(const std::string& data_dir);
-// Rebuilds this member under a new id. On success, the data directory belongs to that new member.
+// Rebuilds this member under a new id, with the help of the other members. `flags` is the member's
+// configuration, and `damage` is what was found to be wrong with its data. On success, the data
+// directory belongs to that new member.
 // REQUIRES: nothing in the directory is open.
 absl::Status RebuildSelf(Messenger* messenger, const Config& flags, const storage::Damage& damage);
 

@@ -17,6 +17,8 @@ class AutoTls {
  public:
   static constexpr absl::Duration kRenewBefore = absl::Hours(24 * 30);
 
+  // `between_members` selects the peer certificate instead of the one for clients. No file is
+  // written until Renew.
   AutoTls(const Config& config, bool between_members);
 
   // Generates a new certificate and key, unless the existing pair covers the member's URLs and

@@ -47,15 +47,17 @@ class MemberTls {
   // Config::HasPeerTls(). One context serves both directions.
   std::shared_ptr<TlsContext> peer_accepting() const { return peers_.context; }
   std::shared_ptr<TlsContext> peer_connecting() const { return peers_.context; }
-  // This object must outlive the registry's last scrape.
+  // This object must outlive the registry's last scrape. `auth_enabled` returns whether auth is
+  // currently enabled, for the metric of unprotected ports.
   void RegisterMetrics(MetricsRegistry* registry, std::function<bool()> auth_enabled);
   // Logs a warning for each unprotected port (TLS T9). Call it once the store shows whether auth is
   // enabled.
   void WarnOfExposures(bool auth_enabled) const;
 
-  // Applies BrowserRules. Call it for every HTTP request, including OPTIONS, with HTTP/2's
-  // :authority as the Host. If it returns a response, send that instead of handling the request.
-  // Headers appended to `response_headers` belong on the response in either case.
+  // Rejects cross-site and DNS rebinding requests, and implements CORS (BrowserRules). Call it for
+  // every HTTP request, including OPTIONS, with HTTP/2's :authority as the Host. If it returns a
+  // response, send that instead of handling the request. Headers appended to `response_headers`
+  // belong on the response in either case.
   std::optional<HttpResponse> CheckBrowserRequest(
       const HttpRequest& request,
       std::vector<std::pair<std::string, std::string>>* response_headers) const;

@@ -22,20 +22,22 @@ namespace holdfast::server {
 // The limit on an encoded census. A client takes about 25 bytes, plus 5 for each further mirror,
 // plus any state that no earlier client has reported.
 inline constexpr size_t kCensusBytesMax = size_t{1000} << 10;
+// The most groups in an overview, and the most client addresses that one group lists.
 inline constexpr int kClientGroupsMax = 500;
 inline constexpr int kGroupPeersMax = 5;
 
+// Receives a client's latest report, its network address (`peer`), and the time since that report.
 using ClientVisitor = std::function<void(const v1::ReportRequest& report, std::string_view peer,
                                          absl::Duration report_age)>;
 // Calls the visitor for each client of this member, starting with the most recent report.
 using ClientSource = std::function<void(const ClientVisitor&)>;
 
 // Encodes the clients of `source`, and omits those that do not fit. Clients that have rejected an
-// update are the last to be omitted.
+// update are the last to be omitted. It calls `source` twice.
 raft::v1::ClientCensus TakeCensus(const ClientSource& source, size_t bytes_max = kCensusBytesMax);
 
 // Fills `clients` and `clients_cut` in `overview`. If a client has reported to several members,
-// only its newest report is used.
+// only its newest report is used. `clients_cut` is set if any client or group was omitted.
 void GroupClients(absl::Span<const raft::v1::ClientCensus> censuses,
                   v1::OverviewResponse* overview);
 

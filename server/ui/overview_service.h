@@ -31,19 +31,24 @@
 
 namespace holdfast::server {
 
-// Returns the text for MemberOverview.silent_why, given the error of the query to that member.
+// Returns the text for MemberOverview.silent_why, which says why a member is unreachable, given the
+// error of the query to that member.
 std::string UnreachableReason(const absl::Status& status);
 
 class OverviewService : public Component, public RpcService {
  public:
   static constexpr absl::Duration kQueryTimeout = absl::Seconds(1);
+  // The minimum time between the starts of two rounds of queries. Concurrent calls share a round.
   static constexpr absl::Duration kRoundSpacing = absl::Milliseconds(100);
   // Each other member has at most two queries in flight, plus those that it has abandoned.
   static constexpr size_t kWaitingQueriesMax = 256;
 
   struct Options {
     std::string data_dir;
+    // Lists the status reports that clients have sent to this member about their mirrors (local
+    // copies of a prefix).
     ClientSource clients;
+    // Returns the sites (data centers) of the members, and the round trips and relays to them.
     std::function<Topology()> topology = [] { return Topology(); };
   };
   OverviewService(const MemberContext& member, Options options);

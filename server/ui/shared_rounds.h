@@ -25,7 +25,8 @@ class SharedRounds {
   using Result = absl::StatusOr<v1::OverviewResponse>;
   using Done = std::function<void(const Result&)>;
 
-  // `spacing` is the minimum time from the start of one round to the start of the next.
+  // `spacing` is the minimum time from the start of one round to the start of the next. `round`
+  // computes the result. It runs on the timer, and may block.
   SharedRounds(base::Runtime* runtime, absl::Duration spacing, std::function<Result()> round)
       : runtime_(runtime), spacing_(spacing), round_(std::move(round)) {}
   ~SharedRounds() { Stop(); }

@@ -1,7 +1,8 @@
 // Appends events (puts and deletes) to the store's history, which is a sequence of segment files.
 // It assigns each event its position, a byte offset in the whole history. It decides where segments
 // end, and where blocks end, which are the runs of entries that RocksDB indexes with one key each.
-// Everything is buffered until the commit calls Write() (Store S2, S3).
+// Everything is buffered until the commit calls Write() (Store S2, S3). A record is the encoded
+// state of a key after an event.
 //
 // Not thread-safe.
 #pragma once
@@ -35,14 +36,14 @@ class HistoryAppender {
   HistoryAppender(HistoryFiles* files, const MvccStore::SegmentOptions& options,
                   const HistoryEnd& end);
 
-  // Returns the position of the next event, and starts a new block or segment if one is due. Call
-  // it before each Append().
+  // Returns the position of the next event, and starts a new block or segment if one is due. `mod`
+  // is the event's revision and its place within that revision. Call it before each Append().
   uint64_t AssignPosition(ModRevision mod);
   // Returns whether the event that was last given a position can point to the record at
   // `previous_position`, which must be in the same segment. Otherwise Append() copies that record.
   bool CanPointTo(uint64_t previous_position) const { return previous_position > end_.last.begin; }
-  // Buffers an event. `previous` is the key's previous record, or empty. `previous_position` is the
-  // position of that record, or 0.
+  // Buffers an event. `record` is the key's new record. `previous` is the key's previous record, or
+  // empty. `previous_position` is the position of that record, or 0.
   void Append(std::string_view key, std::string_view record, std::string_view previous,
               uint64_t previous_position);
 
@@ -70,8 +71,8 @@ class HistoryAppender {
   // The bytes that compression saved in the last block. They count toward the block's size, because
   // a reader holds the entries uncompressed.
   uint64_t saved_bytes_ = 0;
-  uint64_t uncompressed_streak_ =
-      0;                 // Consecutive entries that were long enough but not compressed.
+  // Consecutive entries that were long enough but not compressed.
+  uint64_t uncompressed_streak_ = 0;
   std::string pending_;  // Encoded entries that are not written yet.
   std::vector<NewSegment> new_segments_;
   std::vector<std::pair<ModRevision, HistoryBlock>> blocks_;

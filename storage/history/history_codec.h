@@ -14,7 +14,8 @@
 // so no entry is at position 0. An entry's CRC is seeded with its segment's id and its position, so
 // bytes that were written for another location fail the check.
 //
-// All functions are pure. Decoders never read beyond their input.
+// All functions are pure. Decoders never read beyond their input, and return nullopt if it is
+// malformed or has the wrong size. A record is the encoded state of a key, and is opaque here.
 #pragma once
 
 #include <cstddef>
@@ -29,11 +30,12 @@ namespace holdfast::storage::mvcc {
 // Identifies a segment. The starting position is not enough, because a crash or a copy may leave a
 // different file with the same name.
 struct SegmentName {
-  uint64_t begin = 0;
-  uint64_t id = 0;  // Random. 0 means that there is no such segment.
+  uint64_t begin = 0;  // The starting position, which is that of the header.
+  uint64_t id = 0;     // Random. 0 means that there is no such segment.
   bool operator==(const SegmentName&) const = default;
 };
 
+// Returns the name for a starting position, such as "0000000000001000.history".
 std::string SegmentFileName(uint64_t begin);
 // Returns the starting position, or nullopt if `name` is not that of a segment file.
 std::optional<uint64_t> ParseSegmentFileName(std::string_view name);
@@ -65,6 +67,7 @@ struct HistoryEnd {
 std::string EncodeHistoryEnd(const HistoryEnd& end);
 std::optional<HistoryEnd> DecodeHistoryEnd(std::string_view bytes);
 
+// One event. It does not own the bytes that it points to.
 struct SegmentEntry {
   std::string_view key;
   std::string_view record;
@@ -74,9 +77,11 @@ struct SegmentEntry {
 };
 // Shorter bodies are not compressed, because LZ4 saves too little on them.
 inline constexpr size_t kCompressedBodyBytesMin = 512;
+// Returns the size of the entry's body before compression.
 size_t SegmentBodyBytes(const SegmentEntry& entry);
-// Appends the encoded entry to `out`. If `compress` is set, it compresses the body, provided that
-// this saves an eighth. Returns whether the body was compressed.
+// Appends the encoded entry to `out`. `segment_id` and `position` say where it will be stored. If
+// `compress` is set, it compresses the body, provided that this saves an eighth. Returns whether
+// the body was compressed.
 bool AppendSegmentEntry(uint64_t segment_id, uint64_t position, const SegmentEntry& entry,
                         bool compress, std::string* out);
 // Returns the total size that the entry at the start of `bytes` declares, without verifying it.

@@ -32,7 +32,8 @@ class HistoryFiles {
   static constexpr size_t kOpenMax = 16;
   // Written files stay open until they are synced. Beyond this many, the writer syncs them itself.
   static constexpr size_t kUnsyncedMax = 32;
-  // Allows for the files of a sync in progress, and as many again that wait for the next one.
+  // The file descriptors to reserve for this object. It allows for the files of a sync in progress,
+  // and as many again that wait for the next one.
   static constexpr int kDescriptorsMax = kOpenMax + 2 * (kUnsyncedMax + 1);
   // Write-back starts in chunks of this size as a file grows. Writing everything at a flush would
   // delay the syncs of the Raft log.
@@ -42,8 +43,9 @@ class HistoryFiles {
   HistoryFiles(FileSystem* fs, std::string dir) : fs_(fs), dir_(std::move(dir)) {}
 
   // Checks and adopts the segments from `end` back to the one with the compact revision, and
-  // removes all others. Replaying the Raft log rewrites whatever came after `end`. Removes nothing
-  // if a segment is damaged.
+  // removes all others. `end` is where the history ended at the store's last durable commit.
+  // Replaying the Raft log rewrites whatever came after `end`. Removes nothing if a segment is
+  // damaged.
   absl::Status Recover(const HistoryEnd& end, int64_t compact_revision);
 
   // Begin() starts a new segment, and Append() writes to the one that was last started. Append()
@@ -56,18 +58,19 @@ class HistoryFiles {
 
   struct ReadResult {
     SegmentName segment;
-    uint64_t segment_end = 0;
+    uint64_t segment_end = 0;  // The position at which the segment's valid data ends.
     std::string bytes;
   };
-  // Reads `bytes` bytes at `position`, or fewer if their segment ends earlier.
+  // Reads `bytes` bytes at `position`, or fewer if their segment ends earlier. Returns DataLoss if
+  // no segment holds the position.
   absl::StatusOr<ReadResult> Read(uint64_t position, size_t bytes) const;
   // Returns a DataLoss error that names the file and the byte range of the positions [begin, end).
   absl::Status DamagedRange(SegmentName segment, uint64_t begin, uint64_t end,
                             std::string what) const;
 
   // Removes the oldest segment if it has no events at or after `revision`, and returns whether that
-  // was the case. `gently` frees the file in steps, so that it does not delay syncs. A failed
-  // removal only wastes disk space.
+  // was the case. The last segment is never removed. `gently` frees the file in steps, so that it
+  // does not delay syncs. A failed removal only wastes disk space.
   bool DropOldest(int64_t revision, bool gently);
 
   // Returns the range of entries in each segment that a store with this end and compact revision

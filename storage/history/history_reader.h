@@ -1,5 +1,8 @@
 // Reads events (puts and deletes) from the segment files of the store's history, either one by its
-// position or a whole block of consecutive entries. Each entry's CRC is checked on every read.
+// position or a whole block of consecutive entries. Each entry's CRC is checked on every read. A
+// position is a byte offset into all segments that the store has ever had. An entry holds one
+// event: its key, the key's record (its encoded state after the event), and the previous record or
+// a pointer to it.
 //
 // Only one thread at a time may use an object. Errors are those of HistoryFiles: DataLoss for
 // damaged files, and otherwise the file system's error.
@@ -48,12 +51,14 @@ class BlockReader {
   // `files` must outlive this object.
   explicit BlockReader(const HistoryFiles* files) : files_(files) {}
 
+  // Reads and checks the entries of `block`, in place of those loaded before. Call it first.
   absl::Status Load(const HistoryBlock& block);
   size_t size() const { return entries_.size(); }
   // Returns an entry, which is valid until the next Load(). Its `previous` is set only if the entry
   // itself contains that record.
   HistoryEntry at(size_t index) const;
-  // Fills in `previous` of an entry that at() returned. It is valid until the next call.
+  // Fills in `previous` of the entry that at(index) returned, which may take a disk read. It is
+  // valid until the next call.
   absl::Status FindPrevious(size_t index, HistoryEntry* entry);
 
  private:

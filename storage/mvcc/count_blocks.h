@@ -24,10 +24,10 @@
 namespace holdfast::storage::mvcc {
 
 struct CountBlock {
-  // A block that exceeds this size is split into blocks of half this size.
+  // A block whose `entries` exceeds this size is split into blocks of half this size.
   static constexpr uint64_t kEntriesMax = 512;
 
-  uint64_t live = 0;
+  uint64_t live = 0;       // The keys that exist.
   uint64_t entries = 0;    // Index entries, including deleted keys. May be too high.
   int64_t changed_at = 0;  // `live` is correct from this revision on.
 
@@ -39,7 +39,7 @@ struct CountBlock {
 // passed and returned without that byte.
 class PrefixCursor {
  public:
-  // `snapshot` may be null.
+  // `snapshot` may be null, to read the latest state. Seek before reading.
   PrefixCursor(const Database& database, const rocksdb::Snapshot* snapshot, char prefix);
   PrefixCursor(const PrefixCursor&) = delete;
   PrefixCursor& operator=(const PrefixCursor&) = delete;
@@ -65,6 +65,7 @@ class PrefixCursor {
 // Walks the blocks in key order.
 class BlockCursor {
  public:
+  // `snapshot` may be null, to read the latest state. Call Seek first.
   BlockCursor(const Database& database, const rocksdb::Snapshot* snapshot);
 
   // Moves to the block that contains `key`.
@@ -75,6 +76,7 @@ class BlockCursor {
   const std::string& begin() const { return begin_; }
   // Returns the start of the next block, or nullopt for the last block.
   std::optional<std::string_view> end() const;
+  // Returns a copy of the current block that the cursor holds. Changing it writes nothing.
   CountBlock& block() { return block_; }
 
  private:
@@ -83,8 +85,8 @@ class BlockCursor {
   CountBlock block_;
 };
 
-// Updates the blocks during one fold, which writes a write buffer into RocksDB as one batch. Only
-// the folding thread may use it.
+// Updates the blocks during one fold, which writes a write buffer (recent commits that the store
+// holds in memory) into RocksDB as one batch. Only the folding thread may use it.
 class BlockUpdate {
  public:
   // Both arguments must outlive this object.
@@ -92,7 +94,8 @@ class BlockUpdate {
       : database_(database), batch_(batch) {}
 
   // Call this for each key that was created or deleted, in key order. `revision` is that of the
-  // key's last creation or deletion.
+  // key's last creation or deletion. `existed` and `exists` say whether the key is live before and
+  // after the fold.
   absl::Status Add(std::string_view key, bool existed, bool exists, int64_t revision);
   // Adds the last changed block to the batch. Call it before the batch is written.
   absl::Status Finish();

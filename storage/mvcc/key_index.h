@@ -3,9 +3,9 @@
 //
 //   kKeyIndexPrefix + key -> KeyIndexEntry, as one varint
 //
-// The index is updated only by a fold, which writes a write buffer into RocksDB. A release without
-// the index ignores it and lets it go out of date, so each fold also stores the revision that the
-// index has reached.
+// The index is updated only by a fold, which writes a write buffer (recent commits that the store
+// holds in memory) into RocksDB. A release without the index ignores it and lets it go out of date,
+// so each fold also stores the revision that the index has reached.
 #pragma once
 
 #include <cstdint>
@@ -29,15 +29,18 @@ struct KeyIndexEntry {
     return {record.live, record.live ? record.create_revision : record.mod.main};
   }
   std::string Encode() const;
+  // Returns a corruption error if `bytes` does not start with a varint.
   static absl::StatusOr<KeyIndexEntry> Decode(std::string_view bytes);
 };
 
+// Adds the entry for `key` to `batch`. The caller updates the counts (count_blocks.h).
 rocksdb::Status PutKeyIndexEntry(const Database& database, std::string_view key,
                                  const KeyIndexEntry& entry, rocksdb::WriteBatch* batch);
 // Records that the index is complete up to `revision`.
 rocksdb::Status PutKeyIndexRevision(const Database& database, int64_t revision,
                                     rocksdb::WriteBatch* batch);
-// Returns the revision that the index has reached in `snapshot`, which may be null.
+// Returns the revision that the index has reached in `snapshot`, or in the latest state if that is
+// null. If none is stored, it returns the revision of an empty store.
 absl::StatusOr<int64_t> KeyIndexRevision(const Database& database,
                                          const rocksdb::Snapshot* snapshot);
 

@@ -21,13 +21,15 @@ class EventScan {
  public:
   using View = MvccStore::View;
 
-  // Prepares a scan that calls `visit` for the events with a revision in [first, last].
-  // `with_previous` selects the keys whose events need the previous value. All arguments must
-  // outlive this object.
+  // Prepares a scan that calls `visit` for the events with a revision in [first, last]. `state` is
+  // the commit of the store to read, and `visit` returns false to stop. `with_previous` selects the
+  // keys whose events need the previous value. All arguments must outlive this object.
   EventScan(const PinnedState& state, int64_t first, int64_t last, View::KeyFilter with_previous,
             View::EventVisitor visit);
 
-  // Call only one of these two, and only once.
+  // Call only one of these two, and only once. They return OK if `visit` has stopped the scan,
+  // DataLoss for damaged data, and the compacted error if a requested previous value of a deleted
+  // key was not kept.
   absl::Status Forward();
   absl::Status Backward();
 
@@ -55,7 +57,8 @@ class EventScan {
 // block. It ignores errors, which the reads that need the affected data will report.
 uint64_t SegmentBytes(const PinnedState& state, int64_t from_revision);
 
-// Returns false if the entry is malformed.
+// Decodes a stored entry into `event`, which points into the entry's bytes. Returns false if the
+// entry is malformed.
 bool DecodeEvent(const HistoryEntry& entry, EventView* event);
 
 }  // namespace holdfast::storage::mvcc
