@@ -1,6 +1,6 @@
-// Returns the absolute path of a file in the source tree, for tests that read such files. The
-// function has its own source file, so that only that file must be recompiled in a clone at another
-// path.
+// Returns the absolute path of a file in the source tree, for tests that read such files. `path` is
+// relative to the root of the tree. The function has its own source file, so that only that file
+// must be recompiled in a clone at another path.
 #pragma once
 
 #include <string>

@@ -1,6 +1,6 @@
-// The identity of a call's sender, as the auth interceptor has determined it (Auth I1, I2). It
-// holds ids instead of a name, because a user that was deleted and created again is a different
-// user.
+// The identity of a call's sender, as the auth interceptor has determined it from the token or,
+// without one, from the client certificate (Auth I1, I2 in docs/internals/auth.md). It holds ids
+// instead of a name, because a user that was deleted and created again is a different user.
 #pragma once
 
 #include <compare>
@@ -10,17 +10,24 @@ namespace holdfast::server {
 
 struct Caller {
   enum class Kind : uint64_t {
-    kAnonymous,
-    kUser,
+    kAnonymous,           // No user is identified, which is enough while auth is disabled.
+    kUser,                // The user `user_id`.
     kUnknownCertificate,  // The certificate is verified, but no user has its name.
-    kBadToken,
-    kDeniedUser,      // Admitted only to learn the outcome of an earlier request id (Auth P7).
-    kMember,          // This process itself, acting for no user.
-    kMemberListOnly,  // Not logged in, and admitted only to read the open member list (Auth P9).
+    kBadToken,            // The call has a token that is not valid.
+    // A user who lacks the permission for a write. The call is admitted only so that a retry can
+    // learn the outcome of an earlier request with the same id (Auth P7).
+    kDeniedUser,
+    kMember,  // This process itself, acting for no user.
+    // Not logged in, and admitted only to call MemberList, which --auth-open-member-list allows
+    // (Auth P9).
+    kMemberListOnly,
   };
   Kind kind = Kind::kAnonymous;
-  uint64_t user_id = 0;
-  uint64_t password_id = 0;  // The password that it logged in with, or 0 for a certificate.
+  uint64_t user_id = 0;  // The id in the user's record, or 0 if there is no user.
+  // The password that it logged in with, or 0 for a certificate. The id is the auth revision at
+  // which the password was last set or the user's tokens were last ended, as of the login. Once the
+  // user has a newer one, this caller is rejected.
+  uint64_t password_id = 0;
 
   auto operator<=>(const Caller&) const = default;  // NOLINT(modernize-use-nullptr): no pointer
 };

@@ -19,7 +19,8 @@
 namespace holdfast::server {
 
 enum class Protocol { kUndecided, kHttp1, kHttp2 };
-// Detects the protocol from the first bytes of a connection.
+// Detects the protocol from the first bytes of a connection. Returns kUndecided if more bytes are
+// needed.
 Protocol ProtocolOf(std::string_view first_bytes);
 
 // Encodes an HTTP/2 GOAWAY frame (RFC 9113, 6.8), for cases in which no nghttp2 session can send
@@ -28,7 +29,8 @@ std::string GoAwayFrame(int32_t last_stream, uint32_t error, std::string_view wh
 
 class ConnectionHandshake {
  public:
-  // `tls` is null on a plaintext port. `refusals` must outlive this object.
+  // `tls` is null on a plaintext port. With `offers_http2`, ALPN may select h2. `refusals` counts
+  // the handshakes that fail, and must outlive this object.
   ConnectionHandshake(Socket socket, std::shared_ptr<const TlsContext> tls, bool offers_http2,
                       Refusals* refusals);
 
@@ -41,11 +43,14 @@ class ConnectionHandshake {
     kHttp2,
     kClosed
   };
-  // Advances as far as the received bytes allow, and returns the new state.
+  // Advances as far as the received bytes allow, and returns the new state. Call it whenever the
+  // socket is ready. After kHttp1 or kHttp2, call TakeSocket(). After kClosed, destroy this object.
+  // It has no timeout, so the caller must drop a connection that stalls.
   State Step();
   // Returns whether it holds a TLS session, which takes about 50 KiB.
   bool in_handshake() const { return socket_.tls(); }
   const RemoteAddress& remote() const { return remote_; }
+  // Gives up the socket with its TLS session, if any. Step() must not be called afterwards.
   Socket TakeSocket() { return std::move(socket_); }
 
  private:

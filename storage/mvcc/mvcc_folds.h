@@ -1,4 +1,5 @@
-// Publishes the store's commits to readers and moves them into RocksDB (Store F1 to F5).
+// Publishes the store's commits to readers and moves them into RocksDB (Store F1 to F5 in
+// docs/internals/store.md).
 //
 // The store's single writer commits to an in-memory write buffer. A full buffer is sealed, and a
 // background thread then "folds" it: it writes the last version of each key to RocksDB in one
@@ -26,12 +27,13 @@
 
 namespace holdfast::storage::mvcc {
 
-// The state of the store after a commit, apart from the keys and values that it wrote.
+// The state of the store after a commit, apart from the keys and values that it wrote. A commit is
+// one batch of applied Raft entries.
 struct CommitState {
   CommitNumber number = 0;
-  AppliedState applied;
-  HistoryEnd history_end;
-  ExpiryState expiry = {};
+  AppliedState applied;     // The last applied Raft entry, the revision and the compact revision.
+  HistoryEnd history_end;   // Where the valid events end in the segment files outside RocksDB.
+  ExpiryState expiry = {};  // How many keys have an expiry, and a lower bound on the earliest.
   // The bytes added to write buffers since the store was opened: in total, and for the column
   // family `history`.
   uint64_t bytes = 0;
@@ -40,7 +42,7 @@ struct CommitState {
 
 // The state of one commit, shared by all read views of that commit. It keeps the commit's write
 // buffers and RocksDB snapshot alive, and keeps compacted data that the views can still read from
-// being reclaimed.
+// being reclaimed. FoldPipeline::Pin() creates it.
 class PinnedState {
  public:
   // `database` must outlive this object.
@@ -51,6 +53,7 @@ class PinnedState {
   PinnedState(const PinnedState&) = delete;
   PinnedState& operator=(const PinnedState&) = delete;
 
+  // Returns a reader of this commit's keys, which must not outlive this object.
   MergedView merged_view() const {
     return {&database_, snapshot_.get(), buffers_.get(), committed_.number};
   }
@@ -73,7 +76,9 @@ class FoldPipeline {
   // `applied` is the state that `database` holds. `database` must outlive this object and have no
   // other writer. A buffer is sealed when it reaches `buffer_bytes`.
   FoldPipeline(Database& database, const AppliedState& applied, size_t buffer_bytes);
-  // Folds all remaining commits.
+  // Folds all remaining commits. A failure is only logged, because the next start replays the Raft
+  // log.
+  // REQUIRES: no result of Pin() is still held.
   ~FoldPipeline();
   FoldPipeline(const FoldPipeline&) = delete;
   FoldPipeline& operator=(const FoldPipeline&) = delete;
@@ -85,12 +90,17 @@ class FoldPipeline {
   Progress progress() const;
   // Returns the state of the newest commit, which stays readable while the pointer is held.
   std::shared_ptr<const PinnedState> Pin() const;
+  // Returns the current write buffers, newest first. The writer writes to the first one.
   std::shared_ptr<const WriteBuffers> buffers() const;
 
-  // Makes this commit visible to views that are created from now on. Sets `buffers` to the list
-  // that the writer must use next. Fails only if the database has already failed.
+  // Makes this commit visible to views that are created from now on. `buffers` must hold the list
+  // that the commit was written to, and is set to the list that the writer must use next. Fails
+  // only if the database has already failed.
+  // REQUIRES: `commit.number` is one more than the newest commit's.
   absl::Status Commit(const CommitState& commit, std::shared_ptr<const WriteBuffers>* buffers);
-  // Folds all commits up to `number` on the caller's thread. New commits can continue meanwhile.
+  // Folds all commits up to `number` on the caller's thread. New commits can continue meanwhile. A
+  // failure is permanent: all later commits and folds fail too.
+  // REQUIRES: `number` is not after the newest commit.
   absl::Status FoldUpTo(CommitNumber number);
 
  private:

@@ -21,17 +21,21 @@
 
 namespace holdfast::storage::mvcc {
 
-// Everything that it points to must outlive it.
+// The data of one commit: a RocksDB snapshot and the write buffers on top of it. Everything that it
+// points to must outlive it.
 struct MergedView {
   const Database* database = nullptr;
   // A snapshot of a commit after which `buffers` has every write. It is null for the writer, whose
   // buffers cover whatever a fold may add to RocksDB.
   const rocksdb::Snapshot* snapshot = nullptr;
   const WriteBuffers* buffers = nullptr;
+  // Versions of later commits are invisible. The default also shows uncommitted versions.
   CommitNumber commit = kEveryCommit;
 
+  // Returns the options for reading RocksDB at `snapshot`.
   rocksdb::ReadOptions options() const;
-  // Returns the key's newest visible version in the buffers, or null if RocksDB must be asked.
+  // Returns the key's newest visible version in the buffers, or null if RocksDB must be asked. The
+  // version may be a deletion.
   const Version* FindInBuffers(ColumnFamily family, const HashedKey& key) const;
   // Returns the key's value, or nullopt if it has none. The bytes are in a write buffer or in
   // `pin`.
@@ -40,7 +44,8 @@ struct MergedView {
 };
 
 // Iterates over the keys of one column family in [begin, end), forward or backward. Between two
-// steps, the writer may add versions to keys that the cursor has already reached.
+// steps, the writer may add versions to keys that the cursor has already reached. A new cursor is
+// not valid until Seek() or SeekBack().
 class ColumnFamilyCursor {
  public:
   // kBulk reads table files in large chunks, and leaves the block cache to other readers.
@@ -68,6 +73,7 @@ class ColumnFamilyCursor {
   std::string_view value() const {
     return in_buffer() ? version_->bytes() : base_->value().ToStringView();
   }
+  // Returns whether the current value comes from a write buffer instead of RocksDB.
   bool in_buffer() const { return version_ != nullptr; }
 
  private:

@@ -23,12 +23,13 @@
 
 namespace holdfast::storage::mvcc {
 
+// Returns the key of the record whose last note is on `last_revision`.
 std::string EncodeNotesKey(int64_t last_revision);
 // Returns the last revision, or nullopt if `key` is not the key of a notes record.
 std::optional<int64_t> DecodeNotesKey(std::string_view key);
 
-// Returns the first note at or after `revision` in a record's value. Returns nullopt if there is
-// none or the value is malformed.
+// Returns the first note at or after `revision` in `runs`, a record's value. Returns nullopt if
+// there is none or the value is malformed.
 std::optional<RevisionNote> DecodeNote(std::string_view runs, int64_t revision);
 
 // Builds the record value for one commit.
@@ -37,6 +38,7 @@ class NoteRuns {
   // Gives the revisions [first, last] this note. REQUIRES: last() < first <= last.
   void Add(int64_t first, int64_t last, std::string_view note);
   bool empty() const { return last_ == 0; }
+  // Returns the last revision that has a note, or 0 if there is none.
   int64_t last() const { return last_; }
   // Returns the encoded value. It is valid until Clear(), which must be the next call.
   // REQUIRES: !empty().

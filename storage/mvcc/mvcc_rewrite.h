@@ -21,12 +21,14 @@ namespace holdfast::storage::mvcc {
 // for it, because the caller of a defragmentation inspects the files afterwards.
 class FileRewriter {
  public:
-  // Setting `stop` ends the rewrite after the current file.
+  // Setting `stop`, from any thread, ends the rewrite after the current file, and Run() then
+  // returns OK. No argument may be null, and all must outlive this object.
   FileRewriter(rocksdb::DB* db, rocksdb::ColumnFamilyHandle* family, const std::atomic<bool>* stop);
 
   // Rewrites the files that begin at or before `last_key`, or all files if it is null. It moves
   // their data to the last level, where RocksDB drops deleted records. With `last_level_too`, it
-  // then also rewrites the files on that level that it did not write itself.
+  // then also rewrites the files on that level that it did not write itself. Level 0 is always
+  // rewritten whole, because its files overlap.
   rocksdb::Status Run(const rocksdb::Slice* last_key, bool last_level_too);
 
  private:

@@ -20,7 +20,7 @@ namespace holdfast::storage::mvcc {
 // Set ReadOptions::io_timeout to this for such a non-blocking read.
 inline constexpr std::chrono::microseconds kWithoutWaiting{1};
 
-// Returns null if the file cannot be opened.
+// Opens the table file at `path` with this reader. Returns null if the file cannot be opened.
 std::unique_ptr<rocksdb::FSRandomAccessFile> OpenTableFile(const std::string& path);
 
 }  // namespace holdfast::storage::mvcc

@@ -79,6 +79,7 @@ struct Version {
 // The keys and versions of one column family in a write buffer.
 class WriteBufferTable {
  public:
+  // One key with its versions.
   class Node {
    public:
     std::string_view key() const { return key_; }
@@ -90,6 +91,7 @@ class WriteBufferTable {
     }
     // Prefetches the start of the newest version into the CPU cache.
     void Prefetch() const;
+    // Returns the next node in key order, or null after the last one.
     const Node* Next() const { return next_[0].load(std::memory_order_acquire); }
 
    private:
@@ -160,6 +162,7 @@ class WriteBufferTable {
   std::atomic<Slots*> slots_ = nullptr;
 };
 
+// One write buffer, with a table for each column family.
 class WriteBuffer {
  public:
   WriteBufferTable& operator[](ColumnFamily family) { return tables_[static_cast<size_t>(family)]; }
@@ -169,6 +172,7 @@ class WriteBuffer {
 
   // Discards everything that was written for `commit`. Only the writer may call it.
   void Abandon(CommitNumber commit);
+  // Returns the memory of its keys and versions. Only the writer may call it.
   size_t bytes() const;
 
  private:

@@ -17,11 +17,12 @@ namespace holdfast::storage::mvcc {
 
 class PageCounts {
  public:
+  // The capacity in entries. Each list in progress needs one.
   static constexpr size_t kListsMax = 256;
   static constexpr size_t kEntryBytesMax = 4096;
 
-  // At `revision`, there is no key between `last_key` and `next_key`, and there are `count` keys
-  // from `next_key` to `range_end`.
+  // What follows a page that ended with `last_key`. At `revision`, there is no key between
+  // `last_key` and `next_key`, and there are `count` keys from `next_key` to `range_end`.
   struct Remainder {
     int64_t revision = 0;
     std::string last_key;
@@ -33,8 +34,8 @@ class PageCounts {
   // Evicts the oldest entry if the cache is full. Ignores an entry whose keys exceed
   // kEntryBytesMax.
   void Add(Remainder remainder);
-  // If the range is the remainder of a cached page, returns its number of keys and removes the
-  // entry.
+  // If [`key`, `range_end`) at `revision` is the remainder of a cached page, returns its number of
+  // keys and removes the entry. `key` must be after `last_key`, and not after `next_key`, to match.
   std::optional<int64_t> Take(int64_t revision, std::string_view key, std::string_view range_end);
 
  private:

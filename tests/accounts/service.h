@@ -1,6 +1,8 @@
-// The fixture of the accounts tests. It plays a service that uses Accounts on a fake store, with a
-// clock that the test controls. The store starts with the user "ann", one API key of hers and one
-// signer of login sessions.
+// The fixture of the accounts tests. It plays a service that uses Accounts, the library that checks
+// its customers' passwords and API keys, on a fake store, with a clock that the test controls. The
+// store starts with the user "ann", one API key of hers and one signer (a key pair that signs the
+// tokens of login sessions). The service reads them from a mirror, the client's local copy of a
+// prefix.
 #pragma once
 
 #include <gmock/gmock.h>
@@ -34,6 +36,7 @@ inline ::testing::AssertionResult IsAccountsError(const absl::Status& status, ab
   return ::testing::AssertionFailure() << status << "; expected: " << substring;
 }
 
+// Applies IsAccountsError to the status of `result`.
 template <class T>
 ::testing::AssertionResult FailsWith(const absl::StatusOr<T>& result, std::string_view substring,
                                      absl::StatusCode code = absl::StatusCode::kUnauthenticated) {
@@ -67,7 +70,8 @@ struct AccountsServiceTest : ::testing::Test {
                   .clock = clock.clock()})
                  .value();
   }
-  // Starts or restarts the service, and waits until its mirror is fresh.
+  // Starts or restarts the service, and waits until its mirror is fresh. `policy` decides what the
+  // mirror of "/a/" does when its data is old.
   void Start(const Policy& policy =
                  Policy::FailClosedAfter(absl::Hours(24)).ReducedAfter(absl::Minutes(1))) {
     Connect(policy);
@@ -80,10 +84,12 @@ struct AccountsServiceTest : ::testing::Test {
     if (client == nullptr) return;
     ASSERT_EQ(client->mirror(prefix)->WaitFor({revision}, kAccountsWaitMax), absl::OkStatus());
   }
+  // Writes `record` as JSON to "/a/" + `path`, and waits until the mirror serves it.
   template <class Record>
   void Put(const std::string& path, const Record& record) {
     AwaitRevision(store.Put("/a/" + path, ToJson(record)));
   }
+  // Writes the signer's public record and its private key, and waits until both are served.
   void PutSigner(const MadeSigner& made) {
     Put("signers/" + made.id, made.record);
     AwaitRevision(store.Put("/a-signing/" + made.id, ToJson(made.key)), "/a-signing/");

@@ -21,17 +21,21 @@ namespace holdfast::agent {
 class FakePrefix {
  public:
   // Starts with an empty prefix, loaded at revision 10. `checked` says whether the prefix's updates
-  // are validated.
+  // are validated. `buffer_bytes` limits the events that the hub keeps for it.
   explicit FakePrefix(WatchHub* hub, bool checked = false, size_t buffer_bytes = kEventBufferBytes)
       : hub_(*hub), topic_(hub->AddTopic(checked, buffer_bytes)) {
     Load(10);
     Accept();
   }
 
+  // Returns the hub's state for this prefix.
   WatchHub::Topic* topic() const { return topic_; }
+  // Returns the store's newest revision, which the mirror may not have accepted yet.
   int64_t head() const { return head_; }
 
-  // Reports a full sync at `revision` to the hub.
+  // Reports to the hub a full sync at `revision`, in which the mirror loads the whole prefix.
+  // `incarnation` identifies the cluster's history, and changes with a restore or a forced
+  // recovery.
   void Load(int64_t revision, uint64_t incarnation = 1) {
     head_ = revision;
     info_.store.incarnation = incarnation;
@@ -64,6 +68,7 @@ class FakePrefix {
   };
   // Returns the newest data, which the test may pass to Accept later.
   Update Candidate() { return {store_.Build(head_), head_}; }
+  // Makes the mirror serve `update`, or by default the newest data, and notifies the hub.
   void Accept(const Update& update, Freshness fresh = {}) {
     served_ = update.records;
     info_.revision = update.revision;
@@ -77,7 +82,8 @@ class FakePrefix {
     info_.superseded = true;
     hub_.OnPublished(topic_, served_, info_, {});
   }
-  // Applies an override that deletes `key`, and accepts the newest data.
+  // Applies an override (an operator's local replacement of values) that deletes `key`, and accepts
+  // the newest data.
   void Override(const std::string& key) {
     auto layer = std::make_shared<internal::OverrideLayer>();
     layer->file.deleted = {key};

@@ -76,7 +76,7 @@ class AuthMember : public ::testing::Test {
   // r, which may read and write the keys in [a, c).
   void EnableAuthWithUsers();
   // Logs in, and returns the token as call metadata. If the login fails, the result has the error
-  // under the key "refused" instead.
+  // under the key "refused" instead. `with` is the metadata of the login call itself.
   Metadata Login(const std::string& user, const std::string& password, const Metadata& with = {});
   // Starts a call with `who` as its metadata, and sends `request`.
   std::unique_ptr<TextCall> Open(const Metadata& who, const std::string& method,
@@ -86,11 +86,12 @@ class AuthMember : public ::testing::Test {
   // Calls a method of the Auth service as root, and expects it to succeed.
   void CallAsRoot(const std::string& method, const std::string& request = "");
   // Applies commands as root in one batch, to `to` or else to this member. A command that begins
-  // with "kind:" is an auth.v1.Change.
+  // with "kind:" is an auth.v1.Change. Any other is a command::v1::Command.
   void Apply(const std::vector<std::string>& commands, KvStateMachine* to = nullptr);
   // Applies the commands when the member next requests a read index or makes a proposal.
   void ApplyOnCatchUp(const std::vector<std::string>& commands);
-  // Sets whether this member allows the cluster version to be raised.
+  // Sets whether this member allows the cluster version to be raised. That version decides which
+  // features the members may use.
   void AllowVersionRaise(bool allowed) {
     features_.emplace(member_, allowed ? kMaxClusterVersion : 0);
   }

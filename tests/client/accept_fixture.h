@@ -48,6 +48,7 @@ class AcceptTest : public GuardedTest {
     Commit(changes, absl::ZeroDuration());
     AddApproval("/a/", revision_, revision_);
   }
+  // Approves the changes under `prefix` from revision `first` to `last`, inclusive.
   void AddApproval(const std::string& prefix, uint64_t first, uint64_t last) {
     v1::Acceptance& approval = approvals_.emplace_back();
     approval.set_prefix(prefix);
@@ -56,13 +57,16 @@ class AcceptTest : public GuardedTest {
     approval.set_incarnation(incarnation_);
   }
 
+  // Adds keys to the fake store without a revision or an event. Existing keys keep their values.
   void Add(const Records& records) { store_.insert(records.begin(), records.end()); }
-  // Breaks the connection and advances the revision, so that the mirror needs a full sync.
+  // Breaks the connection and advances the revision, so that the mirror needs a full sync, in which
+  // it loads the whole prefix again. Then lets 3 s pass.
   void Reload() {
     ++revision_;
     FailWatch(line(), absl::UnavailableError("gone"));
     scheduler_->Advance(absl::Seconds(3));
   }
+  // Lets kApprovalPollTime pass, and returns whether the mirror serves the store's newest data.
   bool ServesNewestAfterPoll() {
     scheduler_->Advance(kApprovalPollTime);
     return ServesNewest();

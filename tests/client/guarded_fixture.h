@@ -4,7 +4,8 @@
 //
 // A mirror is a client's local copy of a prefix. Its guards reject an update that deletes too many
 // keys or grows the prefix too much. New data is in probation until the process has served it for a
-// while. A crash during that time quarantines the change.
+// while. A crash during that time quarantines the change: the next process serves the previous data
+// instead.
 #pragma once
 
 #include <map>
@@ -34,12 +35,13 @@ class GuardedTest : public MirrorSetTest {
   }
   using Records = std::vector<std::pair<std::string, std::string>>;
 
-  // Opens the mirror and lets it run for 12 s.
+  // Opens the mirror and lets it run for 12 s. The default policy serves data of any age.
   void Begin(Policy policy = Policy::FailStatic()) {
     Open({{"/a/", std::move(policy)}});
     ASSERT_TRUE(opened_.ok()) << opened_;
     scheduler_->Advance(absl::Seconds(12));
   }
+  // Closes the mirror, and opens it again with the default policy.
   void Restart() {
     Close();
     Begin();
@@ -66,7 +68,8 @@ class GuardedTest : public MirrorSetTest {
     line().sink.lock()->OnWatch(line().number, response);
     scheduler_->Advance(then);
   }
-  // Commits `changes` as a decision, which means a push, a revert, a rollback or an undo.
+  // Commits `changes` as a decision, which means a push (an operator's emergency write), a revert,
+  // a rollback or an undo.
   void CommitDecision(const Records& changes) {
     is_decision_ = true;
     Commit(changes);
@@ -89,7 +92,7 @@ class GuardedTest : public MirrorSetTest {
     return records == store_;
   }
 
-  std::map<std::string, std::string> store_;
+  std::map<std::string, std::string> store_;  // The keys and values of the fake store.
   bool is_decision_ = false;
 };
 

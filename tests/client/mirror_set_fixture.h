@@ -28,6 +28,7 @@ namespace holdfast::test {
 using etcdserverpb::WatchRequest;
 using etcdserverpb::WatchResponse;
 
+// The member's initial incarnation, which is the id of one history of the cluster's data.
 inline constexpr uint64_t kIncarnation = 77;
 
 class MirrorSetTest : public testing::Test {
@@ -47,7 +48,8 @@ class MirrorSetTest : public testing::Test {
     ASSERT_NE(mkdtemp(dir_.data()), nullptr);
   }
 
-  // Creates and opens the mirrors. The result is stored in `opened_`.
+  // Creates and opens the mirrors. The result is stored in `opened_`. `endpoints` is the number of
+  // members that the client knows.
   void Open(std::vector<PrefixOptions> prefixes, int endpoints = 3) {
     CreateMirrorSet(std::move(prefixes), endpoints);
     // MirrorSet::Open waits for the tasks that it posts, and only this thread runs the scheduler.
@@ -61,6 +63,7 @@ class MirrorSetTest : public testing::Test {
     opener.join();
     scheduler_->Drain();
   }
+  // Creates `set_` without opening it.
   void CreateMirrorSet(std::vector<PrefixOptions> prefixes, int endpoints = 3) {
     for (PrefixOptions& one : prefixes) {
       if (dir_.empty()) one.policy.MemoryOnly();
@@ -100,7 +103,9 @@ class MirrorSetTest : public testing::Test {
   }
 
   // Returns the client's most recent connection.
+  // REQUIRES: it has made one.
   Line& line() { return *uplinks_->lines.back(); }
+  // Returns how many connections the client has made.
   size_t connects() const { return uplinks_->lines.size(); }
   internal::MirrorImpl& mirror(std::string_view prefix = "/a/") { return *set_->Find(prefix); }
 
@@ -118,6 +123,8 @@ class MirrorSetTest : public testing::Test {
       if (request.has_holdfast_mark()) RespondToProbe(to, request);
     };
   }
+  // Completes `load` on the connection `to`, at `revision_`. `kind` is SNAPSHOT to send `records`
+  // as the whole prefix, or RESUME to let the mirror keep its data.
   void RespondToLoad(Line& to, const Line::Load& load, v1::LoadHead::Kind kind,
                      const std::vector<std::pair<std::string, std::string>>& records) {
     to.answered = true;
@@ -143,6 +150,7 @@ class MirrorSetTest : public testing::Test {
     }
     sink->OnLoadEnd(to.number, load.feed, {absl::OkStatus(), std::nullopt, load_age_});
   }
+  // Sends a bookmark with `revision_` and `age_`.
   void RespondToProbe(Line& to, const WatchRequest& request) {
     WatchResponse response;
     response.set_watch_id(request.holdfast_mark().watch_id());
@@ -156,6 +164,7 @@ class MirrorSetTest : public testing::Test {
     }
     to.sink.lock()->OnWatch(to.number, response);
   }
+  // Sends a put on the watch with the id `watch`, and raises `revision_` to `revision`.
   void SendEvent(Line& to, int64_t watch, const std::string& key, const std::string& value,
                  uint64_t revision) {
     WatchResponse response;
@@ -192,12 +201,16 @@ class MirrorSetTest : public testing::Test {
   // The mod revision of the keys in a snapshot. The default is revision_.
   std::optional<uint64_t> written_at_;
   uint64_t incarnation_ = kIncarnation;
-  int64_t rollouts_ = 0;  // Sent as WatchBookmark.rollouts.
+  // Sent as WatchBookmark.rollouts, which is not 0 while a staged rollout is in progress.
+  int64_t rollouts_ = 0;
+  // The ages that bookmarks and completed loads report. With nullopt, they report none.
   std::optional<absl::Duration> age_ = absl::Milliseconds(100);
   std::optional<absl::Duration> load_age_;
   internal::MirrorTiming timing_;
   std::shared_ptr<Observer> observer_;
+  // Whether each policy gets a fallback value, which is "1" for the key PREFIX + "default".
   bool with_defaults_ = true;
+  // The directory of the disk cache. If it is empty, the mirrors are memory-only.
   std::string dir_;
 };
 

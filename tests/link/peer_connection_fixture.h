@@ -97,8 +97,9 @@ class PeerConnectionFixture : public TlsFixture {
     return TlsContext::Open(options).value();
   }
 
-  // Starts both ends with `protocol`, which is "frames", "tls" or "grpc". The protocol handshake is
-  // still in flight when this returns.
+  // Starts both ends with `protocol`, which is "frames" (the members' own protocol in plaintext),
+  // "tls" (the same over TLS) or "grpc" (the fallback for an older release). The protocol handshake
+  // is still in flight when this returns.
   void Connect(PeerConnectionPair& pair, std::string_view protocol) const {
     if (protocol == "tls") pair.HandshakeTls(initiator_tls_, acceptor_tls_);
     pair.initiator.Begin();

@@ -35,7 +35,8 @@ class SteppedPeerConnection {
   // Returns the bytes that the connection has sent since the last call.
   std::string TakeSent();
   // Forwards up to `bytes` of the connection's output to `other`, optionally with one bit flipped.
-  // Returns false if nothing was forwarded.
+  // `flipped_bit` is its position in the forwarded bytes, modulo their length. Returns false if
+  // nothing was forwarded.
   bool ForwardTo(SteppedPeerConnection& other, size_t bytes,
                  std::optional<size_t> flipped_bit = {});
   bool closed() const { return connection->info().closed; }
@@ -49,8 +50,9 @@ class SteppedPeerConnection {
   std::vector<PeerCallRef> incoming_calls;  // The calls that have arrived, of both methods.
 };
 
-// Encodes one frame of the peer protocol. It follows docs/internals/peers.md, and is independent of
-// the encoder under test.
+// Encodes one frame of the peer protocol for the call with the number `call`. Type 2 carries data,
+// for example, and type 4 ends the call. The function follows docs/internals/peers.md, and is
+// independent of the encoder under test.
 std::string EncodePeerFrame(uint8_t type, uint32_t call, std::string_view body);
 
 }  // namespace holdfast::server

@@ -1,5 +1,6 @@
-// The clients with which the simulation calls a member or an agent, apart from the client library:
-// a plain etcd client, an HTTP client, and holdfastctl. All calls block the simulated thread.
+// The clients with which the simulation calls a member or an agent (the local proxy that serves the
+// etcd API from its copies of prefixes), apart from the client library: a plain etcd client, an
+// HTTP client, and holdfastctl. All calls block the simulated thread.
 #pragma once
 
 #include <map>
@@ -17,6 +18,7 @@ namespace holdfast::simulation {
 inline constexpr int kClientPort = 2379;
 inline constexpr int kPeerPort = 2380;
 inline constexpr int kAgentPort = 2479;
+// The agent's port for readers that identify themselves with their own auth token.
 inline constexpr int kAgentTokenPort = 2480;
 // The password of every user.
 inline constexpr char kPassword[] = "open-sesame";
@@ -44,14 +46,16 @@ class WatchStream {
   virtual absl::Status Finish() = 0;
 };
 
-// A plain etcd client for one endpoint. It logs in as `user`, unless that is empty.
+// A plain etcd client for one endpoint. It logs in as `user`, unless that is empty. It does so with
+// kPassword, before any call for which it has no token. Each call but Watch times out after 5 s.
 class EtcdClient {
  public:
   EtcdClient(const std::string& address, std::string user);
   ~EtcdClient();
 
   RpcResult<etcdserverpb::RangeResponse> Range(const etcdserverpb::RangeRequest& request);
-  // If `request_id` is not empty, it identifies the write within a write session.
+  // If `request_id` is not empty, it identifies the write within a write session, in which the
+  // cluster applies a repeated request only once. It is sent as the metadata `holdfast-session`.
   RpcResult<etcdserverpb::PutResponse> Put(const etcdserverpb::PutRequest& request,
                                            const std::string& request_id = "");
   RpcResult<etcdserverpb::TxnResponse> Txn(const etcdserverpb::TxnRequest& request);
@@ -59,11 +63,14 @@ class EtcdClient {
   RpcResult<etcdserverpb::LeaseKeepAliveResponse> KeepAlive(int64_t lease);
   RpcResult<etcdserverpb::LeaseRevokeResponse> RevokeLease(int64_t lease);
   RpcResult<etcdserverpb::HashKVResponse> Hash(int64_t revision);
+  // Opens a stream and sends `request`. `lifetime` is the timeout of the stream, and may be
+  // infinite.
   std::unique_ptr<WatchStream> Watch(const etcdserverpb::WatchCreateRequest& request,
                                      absl::Duration lifetime);
   // Opens a write session and returns its id, or 0 if the call fails.
   uint64_t OpenSession();
   void CloseSession(uint64_t session);
+  // Logs in now, and keeps the token for later calls. Returns false if the login fails.
   bool LogIn(const std::string& password);
   // Drops the auth token, so that the next call logs in again.
   void ForgetToken();
@@ -104,7 +111,7 @@ struct CommandResult {
   bool ok() const { return exit_code == 0; }
 };
 
-// Runs holdfastctl's own code on the calling thread.
+// Runs holdfastctl's own code on the calling thread. `arguments` excludes the program's name.
 CommandResult RunHoldfastctl(std::vector<std::string> arguments);
 
 }  // namespace holdfast::simulation

@@ -12,16 +12,17 @@
 
 namespace holdfast::simulation {
 
+// The members' --quota-backend-bytes with Settings::small_quota, and their --history-bytes.
 inline constexpr uint64_t kSmallQuotaBytes = uint64_t{10} << 20;
 inline constexpr uint64_t kHistoryLimitBytes = uint64_t{1} << 20;
 
 // One history of the cluster's data. A forced recovery, a restore and a revert of all disks each
 // begin a new store.
 struct Store {
-  int number = 0;
+  int number = 0;  // Its index in Cluster::stores().
   // A store with a higher rank has replaced this one. A revert of the disks keeps the rank.
   int rank = 0;
-  Timeline timeline;
+  Timeline timeline;  // Every version of every key, as watches have delivered them.
   // The time since which none of its members has been running, because the operator has abandoned
   // it.
   Moment abandoned_at = kNever;
@@ -43,6 +44,8 @@ struct Member {
   bool enabled = false;
   // Whether a fault or the operator has given it a reason to exit with an error.
   bool may_fail = false;
+  // These set --initial-cluster, --initial-cluster-state=existing and --force-new-cluster at its
+  // next start.
   std::string initial_cluster;
   bool joins = false;
   bool forces_new_cluster = false;
@@ -50,8 +53,8 @@ struct Member {
   // history than that of its store.
   bool is_recorded = true;
 
-  Process* process = nullptr;
-  bool asked_to_stop = false;
+  Process* process = nullptr;  // Its latest process, which may have exited. May be null.
+  bool asked_to_stop = false;  // Setting it has the effect of SIGTERM.
   Moment stopping_since = kNever;
   // The time since which it has been unable to reach any other member.
   Moment isolated_at = kNever;
@@ -72,13 +75,16 @@ class Cluster {
 
   // Returns all machines, including those that are not members at present.
   std::deque<Member>& machines() { return machines_; }
+  // Returns the machines that are `in_cluster`.
   std::vector<Member*> Members();
+  // Returns a machine that is not `in_cluster`, or null if there is none.
   Member* FindSpare();
   // Returns the client addresses of all machines, for use by the calling process.
   std::vector<std::string> Endpoints() const;
   // Returns the value of --initial-cluster that lists the present members.
   std::string MemberList();
 
+  // The stores are listed oldest first, and store() is the newest.
   const std::deque<Store>& stores() const { return stores_; }
   Store& store() { return stores_.back(); }
   // Kills all members, and returns a new store that follows the current one. With `replaces`, the

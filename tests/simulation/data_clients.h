@@ -1,4 +1,6 @@
-// Helpers for steps that use plain etcd clients. They record each call for the checkers.
+// Helpers for the simulation's steps that use plain etcd clients. They record each call in
+// World::seen, which the checkers read at the end of the run. A `range` is a prefix if it is empty
+// or ends with a slash, and otherwise a single key.
 #pragma once
 
 #include <functional>
@@ -10,7 +12,8 @@
 
 namespace holdfast::simulation {
 
-// A member or the agent, with a client that is connected to it.
+// A member or the agent (the local proxy that serves the etcd API), with a client that is connected
+// to it.
 struct Endpoint {
   std::string name;
   std::shared_ptr<EtcdClient> client;
@@ -21,21 +24,25 @@ struct Endpoint {
 };
 
 // Returns one endpoint for each member's machine. If the caller runs on the agent's machine, the
-// same number of endpoints leads to the agent.
+// same number of endpoints leads to the agent, at `agent_port`. The clients log in as `user`,
+// unless that is empty.
 std::vector<Endpoint> OpenEndpoints(World& world, const std::string& user,
                                     int agent_port = kAgentPort);
 // Returns the endpoint of a random current member.
 const Endpoint& PickMember(World& world, const std::vector<Endpoint>& endpoints, Dice& dice);
-// Starts a client process like World::StartClient, but on the agent's machine if there is one.
+// Waits 3 s for the agent to start, and then runs `body` in a new process on the agent's machine,
+// or on a new machine if the run has no agent. The process's name is `stem` plus a number.
 void StartOnAgentHost(World& world, std::string_view stem, Dice dice,
                       const std::function<void(Dice)>& body);
 
+// Sends the put, and returns its record with the outcome. The record lasts as long as `world`.
 const ObservedWrite& PutAndRecord(World& world, const Endpoint& endpoint,
                                   const etcdserverpb::PutRequest& request);
 // Watches `range` for some seconds, from the revision after `after`, or from now if that is 0.
 // Returns the revision up to which it has all events, or 0 if the watch was cancelled.
 int64_t WatchOnce(World& world, const Endpoint& endpoint, const std::string& range, int64_t after,
                   Dice& dice);
+// Sends `request`, which must ask for `range`. Only a successful read is recorded.
 absl::Status ReadAndRecord(World& world, const Endpoint& endpoint, const std::string& range,
                            const etcdserverpb::RangeRequest& request);
 

@@ -42,6 +42,7 @@ struct GuardVerdict {
   bool must_pass = false;
 };
 
+// What the guards of one mirror of `prefix` can know.
 struct GuardModel {
   std::string prefix;
   // The full size in bytes of each value that was written, keyed by the abbreviated value.
@@ -49,9 +50,11 @@ struct GuardModel {
   std::vector<ServedSnapshot> served = {};  // The newest is last.
   std::vector<Approval> approvals = {};
 
+  // Returns the full size of the keys and values. REQUIRES: `sizes` has each value.
   size_t BytesOf(const Values& values) const;
   // Evaluates the update from the newest served snapshot to `revision`. The mirror has had no full
-  // sync after revision `loaded`.
+  // sync after revision `loaded`. `timeline` is the recorded history of the cluster's keys.
+  // REQUIRES: `served` is not empty.
   GuardVerdict Evaluate(const Timeline& timeline, int64_t revision, int64_t loaded) const;
 };
 

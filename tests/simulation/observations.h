@@ -4,7 +4,9 @@
 //
 // A mirror is a client's local copy of a prefix. In a rollout, some mirrors serve a proposed change
 // as a trial before it is committed, whereas a push takes effect at once. An override is an
-// operator's file that replaces values in one mirror.
+// operator's file that replaces values in one mirror. A store is one history of the cluster's data,
+// which a restore or a recovery ends, and its timeline lists every version of its keys. A `range`
+// is a prefix if it is empty or ends with a slash, and otherwise a single key.
 #pragma once
 
 #include <cstdint>
@@ -35,7 +37,8 @@ struct ObservedRead {
   std::set<std::string> marked = {};
   bool from_mirror = false;
   bool linearizable = false;
-  // The proven age that the response reports, as of `ended`. Infinite if there is none.
+  // The proven age that the response reports, as of `ended`: the read includes every write that was
+  // acknowledged longer ago. Infinite if there is none.
   absl::Duration age = absl::InfiniteDuration();
 
   // An additional requirement: the read must show every change that was seen by `time`, or whose
@@ -44,7 +47,8 @@ struct ObservedRead {
     std::string_view violation;
     Moment time = -absl::InfiniteDuration();
     int64_t revision = 0;
-    // Requires only deletions, because a guard may reject the other changes.
+    // Requires only deletions, because a guard (a mirror's check of an update) may reject the other
+    // changes.
     bool only_deletions = false;
   };
   std::vector<Requirement> requirements = {};
@@ -54,11 +58,12 @@ struct ObservedRead {
 struct ObservedWrite {
   enum class Outcome { kDone, kRejected, kUnknown };
 
-  std::string user;
+  std::string user;  // The client that must not return to an older store (G8), or empty.
   std::string key;
   std::optional<std::string> value;  // Absent for a deletion.
+  // For a compare-and-swap, the mod revision that the key must have.
   std::optional<int64_t> if_modified_at = {};
-  absl::Duration ttl = absl::ZeroDuration();
+  absl::Duration ttl = absl::ZeroDuration();  // Zero if the key does not expire.
   Moment began;
   Moment ended = kNever;
   Outcome outcome = Outcome::kUnknown;
@@ -77,9 +82,11 @@ struct ObservedWatch {
 
   std::string path;
   std::string range;
+  // Whether it watches the agent, a local proxy, instead of a member.
   bool is_of_agent = false;
   Moment began;
   Moment ended = kNever;
+  // The watch starts after this revision. For a watch from now, it is 0 until the watch is created.
   int64_t after_revision = 0;
   int64_t through_revision = 0;  // The revision of its last event or progress notification.
   std::vector<Event> events = {};
@@ -104,6 +111,7 @@ using DesiredValues = std::map<std::string, std::optional<std::string>>;
 
 // A holdfastctl command of the operator that concerns /config/.
 struct Command {
+  // kProposal starts a rollout, kHalt stops one, and kHurry is `rollout next` or `rollout push`.
   enum class Kind { kWrite, kProposal, kHalt, kHurry, kRollback };
 
   Kind kind = Kind::kWrite;
@@ -130,6 +138,8 @@ struct Harm {
 
 // Records that a service's process has ended or paused for a reason other than a harmful value.
 struct Incident {
+  // kRestart is an orderly exit, and kAccident a kill or a power cut. kExitWithoutClose is exit(0)
+  // with an open client, and kFailedJob is a short job's exit(1).
   enum class Kind { kRestart, kAccident, kExitWithoutClose, kFailedJob };
 
   Kind kind = Kind::kAccident;

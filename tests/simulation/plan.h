@@ -31,29 +31,33 @@ enum class Theme {
 inline constexpr std::array kThemeNames = {"data",   "recovery", "mirrors", "rollouts", "lifetimes",
                                            "access", "space",    "guards",  "benchmark"};
 
-// How a bad configuration value harms the applications. Each run uses only one kind.
+// How a bad configuration value harms the applications. With kErrors they keep running and report
+// the data as bad, and with kInvalid their validator rejects it. Each run uses only one kind.
 enum class HarmKind { kCrash, kHang, kErrors, kInvalid };
 
 struct Settings {
   Theme theme = Theme::kData;
   absl::Duration length;  // The period in which steps begin.
   int members = 3;
-  bool has_spare_host = false;
+  bool has_spare_host = false;  // Whether there is one more machine, for a new member.
   // Whether hosts have network latencies of milliseconds instead of microseconds.
   bool distant = false;
-  bool delays_threads = false;
-  bool cuts_power = false;
+  bool delays_threads = false;  // Whether threads are sometimes scheduled late.
+  bool cuts_power = false;      // Whether the members' machines may lose unsynced writes.
   bool auth = false;
-  // Whether the permissions of the user `guest` have an age limit.
+  // Whether the permissions of the user `guest` have an age limit, so that a member with older data
+  // rejects the user.
   bool limits_guest = false;
   // Whether the first member has --store-format=2.
   bool keeps_format = false;
-  bool small_log = false;
-  bool small_quota = false;
-  bool compacts_by_time = false;
-  // Whether the operator makes /config/app/ a staged prefix, whose changes need a rollout.
+  bool small_log = false;         // Sets --snapshot-count=100 and --log-bytes=1M.
+  bool small_quota = false;       // Sets a quota of 10 MiB.
+  bool compacts_by_time = false;  // Sets --auto-compaction-retention=20s.
+  // Whether the operator makes /config/app/ a staged prefix, whose changes need a rollout, in which
+  // they reach a few clients first.
   bool staged = false;
   HarmKind harm_kind = HarmKind::kCrash;
+  // How long a service must serve new data before a crash is no longer blamed on that data.
   absl::Duration probation;
 
   std::string ToString() const;
@@ -64,10 +68,10 @@ struct Settings {
 using Action = void (*)(World&, Dice);
 
 struct Step {
-  Moment at;
+  Moment at;  // Counted from the end of the setup.
   std::string_view name;
   Action action = nullptr;
-  uint64_t seed = 0;
+  uint64_t seed = 0;  // Seeds the Dice that `action` receives.
 };
 
 struct Plan {
@@ -75,8 +79,8 @@ struct Plan {
   std::vector<Step> steps;  // Sorted by time.
 };
 
-// Returns the plan for a seed. With `benchmark`, the plan has three members, five mirrors, one
-// writer and no faults.
+// Returns the plan for a seed. With `benchmark`, the plan has three members, five mirrors (clients'
+// local copies of a prefix), one writer and no faults.
 Plan DrawPlan(uint64_t seed, bool benchmark);
 
 }  // namespace holdfast::simulation

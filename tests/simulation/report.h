@@ -29,6 +29,7 @@ class State {
  public:
   explicit State(std::string_view name) : name_(name) { Names().push_back(name); }
   void Reach() const;
+  // Returns the names of all states, whether or not they were reached.
   static std::vector<std::string_view>& Names();
 
  private:
@@ -36,10 +37,13 @@ class State {
   mutable bool reached_ = false;
 };
 
+// Formats a duration or a time, as in "12.345 s".
 std::string SecondsText(absl::Duration duration);
+// `kind` is one of the constants above. Newlines in `text` become spaces.
 void WriteLine(std::string_view kind, std::string_view text);
 // Writes a line like WriteLine, with the time and the name of the calling process before `text`.
 void WriteEvent(std::string_view kind, std::string_view text);
+// Does the work of ReportViolation, for a text that is already formatted.
 void WriteViolation(std::string_view name, std::string_view text);
 
 // Adds one to the counter with this name. A batch of runs prints the totals at its end.

@@ -1,6 +1,6 @@
-// Reconstructs the staged rollouts of a store for the checkers, from the reserved keys that any
-// client can read (Rollout R1). A rollout gives a proposed change to a growing number of clients
-// before it commits the change for all.
+// Reconstructs the staged rollouts in a recorded history of the cluster's keys, for the
+// simulation's checkers, from the reserved keys that any client can read (Rollout R1). A rollout
+// gives a proposed change to a growing number of clients before it commits the change for all.
 #pragma once
 
 #include <cstdint>
@@ -14,6 +14,8 @@ namespace holdfast::simulation {
 // One proposed change and the outcome of its rollout. A revision is 0 if the change was not
 // committed or not reverted.
 struct RolloutRecord {
+  // kNone means that it has not ended. kDropped means that it changed nothing, or that it was
+  // replaced or deleted before a commit.
   enum class End { kNone, kCommitted, kHalted, kReverted, kDropped };
 
   int64_t id = 0;
@@ -21,7 +23,7 @@ struct RolloutRecord {
   Moment proposed_at;
   Moment ended_at = kNever;
   End end = End::kNone;
-  std::string outcome;
+  std::string outcome;  // The cluster's own description of the outcome.
   int64_t committed_revision = 0;
   int64_t reverted_revision = 0;
 };

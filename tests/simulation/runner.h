@@ -19,8 +19,10 @@ struct RunRequest {
   uint64_t seed = 0;
   // The numbers of the plan's steps to run. If it is absent, all steps run.
   std::optional<std::vector<size_t>> steps;
+  // Whether to run the fixed benchmark plan, which has no faults.
   bool benchmark = false;
 
+  // Returns the command-line flags that select this run.
   std::vector<std::string> Arguments() const;
 };
 
@@ -28,11 +30,11 @@ struct RunResult {
   RunRequest request;
   // Maps each violation's name to its description. A crash of the process is the violation "crash".
   std::map<std::string, std::string> violations;
-  std::vector<std::string> states;
-  std::vector<std::string> counts;
-  std::vector<std::string> story;
-  std::vector<std::string> trace;  // The story, and the logs of all programs.
-  uint64_t digest = 0;
+  std::vector<std::string> states;  // The situations that the run has covered.
+  std::vector<std::string> counts;  // A counter's name for each time that it was incremented.
+  std::vector<std::string> story;   // A readable log of what happened.
+  std::vector<std::string> trace;   // The story, and the logs of all programs.
+  uint64_t digest = 0;              // Two runs with the same digest behaved identically.
   double virtual_seconds = 0;
   double cpu_seconds = 0;
 
@@ -42,8 +44,11 @@ struct RunResult {
   }
 };
 
+// Runs any number of seeds in parallel. Only one thread may use it, and the program must have no
+// other child processes.
 class Runner {
  public:
+  // Installs handlers for SIGINT, SIGTERM, SIGHUP, SIGQUIT and SIGPIPE, which stay installed.
   Runner();
   ~Runner() { KillAll(); }
   Runner(const Runner&) = delete;
@@ -66,9 +71,13 @@ class Runner {
   std::map<pid_t, Running> running_;
 };
 
+// If a Runner has caught a signal, ends this program with that signal. Call it after the runs have
+// been killed.
 void ExitIfInterrupted();
+// Runs one request, and waits for its result.
 RunResult RunOnce(const RunRequest& request);
-// Removes steps from a failed run for as long as it still ends in `violation`.
+// Removes steps from a failed run for as long as it still ends in `violation`. Returns the smallest
+// such run that it finds in about 90 s of CPU time.
 RunResult Shrink(RunResult failed, const std::string& violation);
 // The main function of a run's process. It works in the current directory.
 [[noreturn]] void RunInThisProcess(const RunRequest& request);

@@ -2,6 +2,10 @@
 // end and check a run. Each step runs on its own simulated thread, and takes all random choices
 // from `dice`. The names of the steps appear in the output of a run. Ids such as G13 refer to
 // docs/reference/guarantees.md.
+//
+// A mirror is a client's local copy of a prefix, and its guards reject an update that deletes or
+// adds too much. The agent is a local proxy that serves its mirrors through the etcd API. A rollout
+// gives a change of a staged prefix to a few mirrors before it is committed.
 #pragma once
 
 #include "tests/simulation/dice.h"
@@ -41,7 +45,8 @@ void StartLibraryClient(World& world, Dice dice);
 void StartEtcdClient(World& world, Dice dice);
 void WriteBurst(World& world, Dice dice);
 
-// write_sessions.cc: a client that repeats and clones the requests of a write session.
+// write_sessions.cc: a client that repeats and clones the requests of a write session, in which the
+// cluster must apply each request only once.
 void StartSessionClient(World& world, Dice dice);
 
 // busy_mirror.cc: a mirror of constantly changing keys, with a slow validator.
@@ -75,31 +80,36 @@ void StartGuestMirror(World& world, Dice dice);
 // root_recovery.cc: votes to reset root's password.
 void RecoverRootPassword(World& world, Dice dice);
 
-// access.cc: the operator revokes permissions, tokens and credentials.
+// access.cc: the operator revokes permissions, tokens and credentials. ChangeAccessBehindMember
+// revokes and grants the guest's role, and each time writes through a member that lags behind.
 void ChangeAccessBehindMember(World& world, Dice dice);
 void RevokeGuestInOutage(World& world, Dice dice);
+// Invalidates the auth tokens of the guest, or of all users.
 void EndTokens(World& world, Dice dice);
 void RevokeGuest(World& world, Dice dice);
+// Writes or deletes one of the credentials that gateways mirror.
 void ChangeCredential(World& world, Dice dice);
 
 // agents.cc: the agent and its service manager.
 void StartAgent(World& world, Dice dice);
 void RestartAgent(World& world, Dice dice);
 
-// worker.cc: a client that keeps login sessions in Workers KV.
+// worker.cc: a client that keeps login sessions in the agent's Workers KV API.
 void StartWorker(World& world, Dice dice);
 
 // services.cc: services with a mirror, and what happens to them.
 void StartApplication(World& world, Dice dice);
 void StartIdleService(World& world, Dice dice);
 void StartFailingJob(World& world, Dice dice);
-// Starts a service that mirrors credentials with a fail-closed policy.
+// Starts a service that mirrors credentials with a fail-closed policy, under which reads fail once
+// the data is too old.
 void StartGateway(World& world, Dice dice);
 void RestartService(World& world, Dice dice);
 void KillService(World& world, Dice dice);
 void RebootService(World& world, Dice dice);
 void ExitWithoutClose(World& world, Dice dice);
 void ResetServiceConnections(World& world, Dice dice);
+// Replaces one value on a service's machine for a while, with `holdfastctl cache override`.
 void OverrideValue(World& world, Dice dice);
 
 // changes.cc: the operator changes the configuration. ChangeWell writes a harmless value, and
@@ -107,8 +117,11 @@ void OverrideValue(World& world, Dice dice);
 void ChangeWell(World& world, Dice dice);
 void ChangeBadly(World& world, Dice dice);
 void DeleteEverything(World& world, Dice dice);
+// Writes a value that the growth guard rejects, and later approves it.
 void GrowAndApprove(World& world, Dice dice);
+// Proposes such a value in a rollout.
 void ProposeGrowth(World& world, Dice dice);
+// Makes a harmless change, and then takes the quorum away for a long time.
 void ChangeBeforeOutage(World& world, Dice dice);
 void ChangeUnstagedKey(World& world, Dice dice);
 // Makes a harmless change, and reverts it soon afterwards.

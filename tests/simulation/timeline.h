@@ -1,5 +1,6 @@
 // The checkers' model of one history of the store: every version of every key, as watches have
-// delivered them.
+// delivered them. A restore or a recovery begins another history. All times are the simulation's
+// virtual time.
 #pragma once
 
 #include <cstdint>
@@ -13,6 +14,7 @@
 
 namespace holdfast::simulation {
 
+// Maps keys to their abbreviated values.
 using Values = std::map<std::string, std::string>;
 
 // Shortens a large value to its beginning, its size and a hash. Returns a small value unchanged.
@@ -23,9 +25,9 @@ std::string AbbreviateValue(std::string_view value);
 struct Version {
   int64_t revision = 0;
   std::optional<std::string> value;  // Absent if the key was deleted.
-  int64_t created = 0;
-  int64_t count = 0;  // etcd's `version`.
-  int64_t expires = 0;
+  int64_t created = 0;               // etcd's `create_revision`.
+  int64_t count = 0;                 // etcd's `version`.
+  int64_t expires = 0;               // In Unix seconds, or 0 if the key does not expire.
   // When a client first saw the version. It was committed no later than that.
   absl::Duration seen_at;
   // Whether the version comes from a read of all keys, and was not seen as an event.
@@ -51,7 +53,9 @@ class Timeline {
   // unknown.
   void Load(int64_t revision, const Versions& all, absl::Duration now);
 
+  // Returns the newest recorded revision, which is 1 for an empty timeline.
   int64_t last() const { return last_; }
+  // Returns whether the keys at this revision are known, from events or from Load.
   bool Knows(int64_t revision) const { return revision == 1 || revisions_.contains(revision); }
   // Returns whether the store may have had this revision although Load has skipped it.
   bool InGap(int64_t revision) const;
@@ -64,6 +68,7 @@ class Timeline {
   int64_t RevisionAt(absl::Duration time) const;
 
   const std::map<std::string, std::vector<Version>>& keys() const { return keys_; }
+  // Returns the key's versions, oldest first. The list is empty for an unknown key.
   const std::vector<Version>& VersionsOf(const std::string& key) const;
   // Returns the key's version at that revision, which may be a deletion. Returns null if the key
   // had never existed by then.
@@ -89,6 +94,7 @@ class Timeline {
   int64_t last_ = 1;
 };
 
+// `range` is a prefix if it is empty or ends with a slash, and otherwise a single key.
 bool InRange(std::string_view key, std::string_view range);
 
 }  // namespace holdfast::simulation

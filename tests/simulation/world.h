@@ -4,8 +4,11 @@
 //
 // A mirror is a client's local copy of a prefix. Its guards reject an update that deletes or adds
 // too much. New data is in probation until the process has served it for a while. A crash during
-// that time quarantines the change. A rollout lets some mirrors serve a change as a trial before it
-// is committed. A gateway is a service that mirrors credentials. Ids such as G6 refer to
+// that time quarantines the change, so that the next process serves the previous data. A rollout
+// lets some mirrors serve a change as a trial before it is committed. A gateway is a service that
+// mirrors credentials. The agent is a local proxy that serves its mirrors through the etcd API. An
+// override is an operator's local replacement of a mirror's values. A store is one history of the
+// cluster's data, and its timeline records that history. Ids such as G6 refer to
 // docs/reference/guarantees.md.
 #pragma once
 
@@ -34,6 +37,7 @@ inline constexpr char kAppConfig[] = "/config/app/";
 inline constexpr char kFreeConfig[] = "/config/free/";
 inline constexpr char kCredentials[] = "/auth/";
 inline constexpr char kSessions[] = "/sessions/";
+// The number of credentials under kCredentials, which are named k0, k1 and so on.
 inline constexpr uint64_t kCredentialKeys = 3;
 // The one key that the guest may write, but not read.
 inline constexpr char kDropBox[] = "/drop-box";
@@ -84,7 +88,10 @@ class OperatorLock {
 
 // A simulated program that has a mirror, together with the service manager that restarts it.
 struct Service {
+  // An application uses /config/app/, and bad values harm it. An idle service and a short job
+  // mirror that prefix without using it.
   enum class Kind { kApplication, kIdle, kJob, kGateway };
+  // What a step asks the process to do: to close its client and exit, or to exit without closing.
   enum class Order { kNone, kStop, kExitWithoutClose };
 
   Kind kind = Kind::kApplication;
@@ -93,13 +100,14 @@ struct Service {
   Process* process = nullptr;
   Order order = Order::kNone;
   bool takes_trials = true;
-  // The operator has deployed a version that no value harms, and that calls MarkAccepted.
+  // The operator has deployed a version that no value harms, and that calls Mirror::MarkAccepted to
+  // end a quarantine.
   bool lifts_quarantine = false;
   Moment overridden_since = kNever;
   Moment override_cleared_at = -kNever;
-  std::set<std::string> harmed_by;
-  bool has_data = false;       // Whether its disk cache has data without a harmful value.
-  bool has_good_data = false;  // Whether that data has also passed its probation.
+  std::set<std::string> harmed_by;  // The harmful values that it has used.
+  bool has_data = false;            // Whether its disk cache has data without a harmful value.
+  bool has_good_data = false;       // Whether that data has also passed its probation.
   // The times of its crashes, by the revision of the value that caused them.
   std::map<int64_t, std::vector<Moment>> crashes;
   // The data that its mirror served last, in this process or an earlier one.
@@ -108,6 +116,7 @@ struct Service {
   int64_t revision_served = 0;
 };
 
+// The agent's machine and process. `host` is null until a step starts the agent.
 struct AgentMachine {
   Host* host = nullptr;
   Process* process = nullptr;
@@ -124,11 +133,13 @@ struct Guest {
   Moment allowed_since = kNever;
   Moment revoked_since = kNever;
   bool may_not_write = false;  // Whether the revocation includes writing.
+  // Until this time, an access command that timed out may still take effect.
   Moment uncertain_until;
   Moment first_revoked_at = kNever;  // When the first attempt to revoke began.
   // When the newest successful `auth end-tokens` began and ended.
   Moment tokens_ending_at = -kNever;
   Moment tokens_ended_at = kNever;
+  // A member whose data is older than this rejects the user.
   absl::Duration age_limit = kNever;
   // The id of a lease that belongs to root and has a key, or 0.
   int64_t foreign_lease = 0;
@@ -141,7 +152,7 @@ struct World {
 
   const Settings settings;
   Cluster cluster;
-  Observations seen;
+  Observations seen;  // What the clients and the operator have done and seen, for the checkers.
 
   Periods faults;
   Periods recoveries;
@@ -151,6 +162,7 @@ struct World {
   Periods guarded;
   // When the operator began to approve the value that trips the growth guard.
   Moment growth_approved_at = kNever;
+  // These record what has happened so far in the run, so that the checkers can allow for it.
   bool has_wrong_clock = false;
   bool may_lack_space = false;
   bool has_approved = false;
@@ -173,6 +185,7 @@ struct World {
   std::vector<Host*> client_hosts;
   // The commits of the operator's repository for kAppConfig.
   std::vector<Values> repository;
+  // Whether the rule that requires rollouts for kAppConfig has been set.
   bool is_staged = false;
   Guest guest;
   // The operator has begun a command that makes root's tokens invalid.
@@ -186,17 +199,20 @@ struct World {
   // Returns a value that no other write has, such as "good-17".
   std::string NewValue(std::string_view label);
   std::string RootUser() const { return settings.auth ? "root" : ""; }
+  // Adds a machine with random latencies. Its name is `stem` plus a number, such as "app2".
   Host* AddClientHost(std::string_view stem, Dice& dice);
-  // Starts a process on a new machine, and calls `body` in it.
+  // Starts a process on a new machine, and calls `body` in it. Both are named `stem` plus a number.
+  // Returns at once.
   void StartClient(std::string_view stem, Dice dice, const std::function<void(Dice)>& body);
   // Returns the client library's options for the calling process.
   ClientOptions LibraryOptions() const;
 
-  // Both run holdfastctl against the present members. Run also adds the command to the run's story.
+  // Both run holdfastctl against the present members. Run also adds the command to the run's story
+  // (its readable log).
   CommandResult RunQuietly(std::vector<std::string> arguments);
   CommandResult Run(const std::vector<std::string>& arguments);
   // Polls until `holds` returns true. If that takes kRecoveryTime without a fault, it reports
-  // `violation` and returns false.
+  // `violation` and returns false. `what` names the condition in that report.
   bool Await(std::string_view violation, const std::string& what,
              const std::function<bool()>& holds);
   // Like Await, but for a condition without which the run cannot continue. If it fails, the

@@ -15,6 +15,8 @@ namespace holdfast::server::frames {
 
 class Client : public ReceivedFrames {
  public:
+  // Connects, and sends `preface`. `port_kind` limits which requests the server accepts on the
+  // connection. `port` must outlive the client.
   explicit Client(SteppedPort* port, const std::string& preface = ClientPreface(),
                   PortKind port_kind = PortKind::kAll)
       : port_(port), socket_(port->Connect(Protocol::kHttp2, port_kind)) {

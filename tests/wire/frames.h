@@ -128,6 +128,7 @@ class ReceivedFrames {
   ReceivedFrames(const ReceivedFrames&) = delete;
   ReceivedFrames& operator=(const ReceivedFrames&) = delete;
 
+  // Decodes the next bytes from the server. An incomplete frame is kept for the next call.
   void Add(std::string_view bytes) {
     rest_ += bytes;
     while (rest_.size() >= 9) {

@@ -50,9 +50,10 @@ class SteppedPort {
   ~SteppedPort();
 
   // Adds a connection that skips the acceptor's protocol detection. Returns the file descriptor of
-  // the client's end.
+  // the client's end. `port_kind` limits which requests the connection may make.
   int Connect(Protocol protocol, PortKind port_kind = PortKind::kAll);
-  // Starts an acceptor on 127.0.0.1 in front of the servers. Returns its port number.
+  // Starts an acceptor on 127.0.0.1 in front of the servers. Returns its port number. A null `tls`
+  // means plaintext.
   uint16_t Listen(ClientAcceptor::Options options, std::shared_ptr<const TlsContext> tls);
   // Advances time by `passed`, and runs the event loops until they are idle.
   void Run(std::chrono::milliseconds passed = {});
@@ -63,10 +64,11 @@ class SteppedPort {
   // Returns the number of accepted connections whose protocol is not known yet. REQUIRES: Listen
   // was called.
   size_t undecided() const { return acceptor_->undecided(); }
+  // Returns how many refusals the port has recorded for this reason.
   uint64_t refused(Refusals::Reason reason) const { return counts_.refusals.count(reason); }
 
   Seen seen;
-  CallCounts calls;
+  CallCounts calls;  // The metrics of all gRPC methods together.
 
  private:
   EventLoop::Factory LoopFactory();

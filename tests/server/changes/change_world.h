@@ -1,7 +1,7 @@
 // A test harness for the holdfastctl operations history, diff, rollback and accept. An acceptance
-// lets an intended change pass the clients' guards against mass deletion and growth. The harness
-// has a real store, the real code that applies commands, and the real code that plans rollbacks,
-// but neither Raft nor gRPC.
+// lets an intended change pass the clients' guards, which are checks against mass deletion and
+// growth. The harness has a real store, the real code that applies commands, and the real code that
+// plans rollbacks, but neither Raft nor gRPC.
 #pragma once
 
 #include <cstdint>
@@ -24,6 +24,7 @@ using Contents = std::map<std::string, std::pair<std::string, int64_t>>;
 
 class ChangeWorld {
  public:
+  // The id of the cluster's history, which a restore from a backup would change.
   static constexpr uint64_t kIncarnation = 77;
   static constexpr int64_t kBeginMs = 1'000'000'000'000;
   // Each command advances the clock (`now_ms`) by one second.
@@ -31,12 +32,13 @@ class ChangeWorld {
 
   ChangeWorld();
 
-  // Applies a command as `user`. It gets `metadata` and the time as its revision metadata, unless
-  // `old_release` is set.
+  // Applies a command as `user`. It gets `metadata` and the time as its revision metadata (the
+  // record of who made a change, when and why), unless `old_release` is set.
   ApplyResult Apply(command::v1::Command command, command::v1::Note metadata = {});
   // Applies a Command given in protobuf text format, and returns the store's revision. REQUIRES:
   // the command succeeds.
   int64_t Run(const std::string& text);
+  // Like Run, these return the store's revision and require success.
   int64_t Put(const std::string& key, const std::string& value, int64_t lease = 0);
   int64_t Delete(const std::string& key);
   // Raises the cluster version, creates the users root, `a` and `b`, and enables auth. `a` may read
@@ -45,12 +47,14 @@ class ChangeWorld {
   // Applies an auth.v1.Change, given in protobuf text format, as root.
   void RunAuth(const std::string& change);
 
-  // Plans a rollback or an undo without applying it.
+  // Plans a rollback (of a prefix to an earlier revision) or an undo (of one revision) without
+  // applying it.
   absl::StatusOr<ChangePlan> Plan(const v1::RestoreRequest& request, v1::RestoreResponse* response);
   // Applies the plan's transaction. Returns false if its compares failed.
   absl::StatusOr<bool> Write(const ChangePlan& plan);
-  // These do the work of the RPCs with the same names. Restore also takes its request in text
-  // format.
+  // These do the work of the RPCs with the same names. Restore plans and writes a rollback or an
+  // undo, and also takes its request in text format. Abandon discards an unfinished batched
+  // rollback.
   absl::StatusOr<v1::RestoreResponse> Restore(const v1::RestoreRequest& request);
   absl::StatusOr<v1::RestoreResponse> Restore(const std::string& request);
   absl::Status Accept(const std::string& prefix);
@@ -63,8 +67,8 @@ class ChangeWorld {
   storage::MvccStore& store() const { return *store_; }
   std::unique_ptr<storage::MvccStore::View> view() const { return store_->NewView(); }
 
-  SearchLimits limits;
-  std::string user;  // The user that commands run as. Empty for an anonymous caller.
+  SearchLimits limits;  // For the searches of the history in Plan, History and Diff.
+  std::string user;     // The user that commands run as. Empty for an anonymous caller.
   // If set, commands carry no revision metadata, like those of an older release.
   bool old_release = false;
   int64_t now_ms = kBeginMs;

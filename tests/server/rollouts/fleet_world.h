@@ -21,18 +21,19 @@
 
 namespace holdfast::server::testing {
 
+// One simulated process with its mirror.
 struct FleetProcess {
   // How the process reacts when it gets the change.
   enum class Reaction { kServes, kRejects, kDies, kDiesAndRestarts };
 
   uint64_t id = 0;
-  size_t member = 0;
+  size_t member = 0;  // The index of the member that it checks in with.
   std::map<std::string, std::string> labels = {};
   Reaction reaction = Reaction::kServes;
   std::string name = "service";
   // Unset for an older library, which does not report its uptime.
   std::optional<absl::Duration> started_at = std::nullopt;
-  uint64_t agent = 0;  // If not 0, the process shares this agent's connection.
+  uint64_t agent = 0;  // If not 0, it shares the connection of this agent (a local proxy).
   // How long the process serves the change before it dies, if that is its reaction.
   absl::Duration dies_after = absl::ZeroDuration();
   bool alive = true;
@@ -45,12 +46,14 @@ struct FleetProcess {
 
 class FleetWorld {
  public:
+  // The rollout's id, the revision at which it commits, and the id of the cluster's history.
   static constexpr int64_t kRollout = 50;
   static constexpr int64_t kCommittedAt = 60;
   static constexpr uint64_t kIncarnation = 7;
   static constexpr absl::Duration kTick = absl::Milliseconds(200);
 
-  // `rule` is a v1::Rule in protobuf text format, without its prefix.
+  // `rule` is a v1::Rule in protobuf text format, without its prefix. It configures the rollout,
+  // which starts at once on "/a/".
   FleetWorld(uint64_t seed, const std::string& rule);
 
   // Adds `count` copies of `like`, each with a random id and member.
@@ -58,7 +61,8 @@ class FleetWorld {
   // Advances time by kTick, and runs every live process and then the controller.
   void Tick();
   void AdvanceTime(absl::Duration time);
-  // Ticks until the rollout leaves `state`, and returns the time that this took.
+  // Ticks until the rollout leaves `state`, and returns the time that this took. CHECK-fails after
+  // two hours.
   absl::Duration RunWhile(v1::Rollout::State state);
   // Discards the controller's in-memory state, as a leader change does.
   void ChangeLeader() { memory_ = {}; }

@@ -16,6 +16,7 @@ namespace holdfast::simulation::kernel {
 // The descriptors of real files are below this number.
 inline constexpr int kFirstSimulatedFd = 8192;
 
+// The registration of one descriptor in one epoll instance.
 struct EpollInterest;
 
 // The object behind a simulated file descriptor. On failure, its methods return -1 and set errno,
@@ -28,6 +29,7 @@ class Descriptor {
   virtual uint32_t Ready() const { return 0; }
   virtual long Read(std::span<char> /*into*/, bool /*peek*/) { return Fail(EINVAL); }
   virtual long Write(std::span<const iovec> /*pieces*/) { return Fail(EINVAL); }
+  // Handles an ioctl().
   virtual long Control(unsigned long /*request*/, int* /*value*/) { return Fail(EINVAL); }
   virtual void Close() {}
 

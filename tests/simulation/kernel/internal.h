@@ -43,6 +43,7 @@ inline long RealCall(long number, long a = 0, long b = 0, long c = 0, long d = 0
   return result < 0 && result > -4096 ? Fail(static_cast<int>(-result)) : result;
 }
 
+// Like RealCall, but casts each argument to long.
 template <class... Arguments>
 long Real(long number, Arguments... arguments) {
   return RealCall(number, (long)arguments...);
@@ -77,6 +78,7 @@ int Wake(const void* key, int threads = std::numeric_limits<int>::max());
 // Runs `event` at that time, during a switch between threads. The event must not wait.
 void ScheduleEvent(Nanos time, std::function<void()> event);
 
+// Creates a simulated thread of `process`, which runs `body(argument)` when it is scheduled.
 pthread_t StartThread(Process* process, void* (*body)(void*), void* argument);
 void* JoinThread(pthread_t thread);
 void DetachThread(pthread_t thread);
@@ -87,13 +89,17 @@ int ThreadNumber();
 void SetServesOthers(bool serves);
 // Switches away from the calling thread forever, because its process has ended.
 [[noreturn]] void AbandonThread();
+// Sets up the scheduler with `seed`, calls `start` to create the first thread, and then runs the
+// simulated threads.
 [[noreturn]] void RunThreads(uint64_t seed, const std::function<void()>& start);
 
 // --- processes.cc ---
 
 // Returns the process that owns gRPC's threads, which serve all processes. It is never killed.
 Process* SharedProcess();
+// REQUIRES: a process with this id has been started.
 Process* FindProcess(int id);
+// Returns null if no host has this number.
 Host* FindHost(int number);
 
 // --- time_calls.cc ---
@@ -101,6 +107,7 @@ Host* FindHost(int number);
 Nanos ToNanos(const timespec& time);
 // Returns the virtual time at which the calling process's `clock` will show `time`.
 Nanos DeadlineAt(clockid_t clock, const timespec& time);
+// Returns what the calling process's `clock` shows now.
 Nanos ClockValue(clockid_t clock);
 
 // --- network.cc ---
@@ -114,6 +121,8 @@ void CloseSocketsOf(const Process* process, bool silently);
 long WriteToFile(int fd, const void* bytes, size_t size, off_t offset);
 long CloseFile(int fd);
 void CloseFilesOf(const Process* process);
+// For each file of the host, undoes the unsynced writes from a random one on. The first of them may
+// be torn at a sector boundary.
 void LoseUnsyncedWrites(const Host* host);
 
 }  // namespace holdfast::simulation::kernel

@@ -29,13 +29,14 @@ struct Host {
   // count from the boot, because the callbacks of all clients share gRPC's threads.
   bool runs_member = false;
   Moment booted_at;
-  absl::Duration clock_error;
+  absl::Duration clock_error;  // How far its wall clock is ahead of TrueTime.
   // A thread that becomes ready is occasionally delayed by up to this time.
   absl::Duration thread_delay;
   // The one-way latency between this machine and the center of the network.
   absl::Duration distance;
-  absl::Duration sync_time;
-  Moment disk_stalled_until;
+  absl::Duration sync_time;   // The average duration of a file sync.
+  Moment disk_stalled_until;  // No sync completes before this time.
+  // The free space that its disk reports. Writes do not reduce it, and only 0 causes ENOSPC.
   uint64_t free_bytes = uint64_t{50} << 30;
   // Whether unsynced writes are recorded, so that a power cut can lose them.
   bool may_lose_power = false;
@@ -59,9 +60,11 @@ inline constexpr int kKilled = 137;
 [[noreturn]] void RunSimulation(uint64_t seed, const std::function<void()>& main);
 [[noreturn]] void ExitSimulation(int code);
 
+// Creates a machine with its directory, and boots it.
 Host* AddHost(const std::string& name);
 // Kills the host's processes without notifying their network peers, and loses some unsynced writes.
 void CutPower(Host* host);
+// Marks the host as up, with a new boot id, for example after CutPower. It starts no process.
 void Boot(Host* host);
 
 // Starts a process that runs `main`. When `main` returns, the process ends with all its threads.
@@ -71,6 +74,7 @@ Process* ThisProcess();
 // Stops the process's threads forever where they wait, and closes its files and sockets. If the
 // caller is a thread of that process, the call does not return.
 void Kill(Process* process, int exit_code = kKilled);
+// These stop and continue the process's threads, like SIGSTOP and SIGCONT.
 void Pause(Process* process);
 void Resume(Process* process);
 // `observe` is called at each switch of threads, with the process that runs next. It must not wait.
@@ -86,6 +90,7 @@ void Sleep(absl::Duration duration);
 // Cuts or restores the network in one direction. While it is cut, TCP keeps its packets and
 // retransmits them.
 void SetLinkCut(const Host* from, const Host* to, bool cut);
+// Restores every link that is cut.
 void HealLinks();
 // Resets the established connections of the host, as a firewall that loses its state does.
 void ResetConnections(const Host* host);
