@@ -11,7 +11,7 @@
 
 namespace holdfast::base {
 
-// Half of the 8 KiB of metadata that gRPC accepts.
+// The maximum length of a password or token. It is half of the 8 KiB of metadata that gRPC accepts.
 inline constexpr size_t kSecretBytesMax = 4096;
 inline constexpr size_t kSecretFileBytesMax = size_t{1} << 20;
 
@@ -19,7 +19,8 @@ inline constexpr size_t kSecretFileBytesMax = size_t{1} << 20;
 Secret TakeSecret(std::string* text);
 
 // Returns what is wrong with a password or token, as a phrase that follows "it", such as "is
-// empty". Returns an empty string if it is valid.
+// empty". Returns an empty string if it is valid. A password must be UTF-8 without a zero byte. A
+// token (`is_token`) must be printable ASCII without spaces.
 std::string DescribeSecretProblem(std::string_view secret, bool is_token);
 
 // Returns the secret in `bytes`, the content of a file, without surrounding whitespace. Fails

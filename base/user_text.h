@@ -40,7 +40,7 @@ absl::StatusOr<Number> ParseSize(std::string_view text,
                                  Number max = std::numeric_limits<Number>::max());
 
 // Like absl::ParseDuration ("250ms", "1h30m", "inf"), but also accepts leading weeks and days, as
-// in "30d" or "1w2d12h". A day has 24 hours.
+// in "30d" or "1w2d12h". A day has 24 hours. Returns false if `text` is not a duration.
 bool ParseDuration(std::string_view text, absl::Duration* duration);
 
 bool IsUtf8(std::string_view text);

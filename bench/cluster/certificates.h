@@ -21,6 +21,7 @@ struct Credentials {
   std::string key_file;   // DIR/NAME.key, with mode 0600.
 };
 
+// What Authority::Issue() puts into a certificate. The defaults give a valid one for this machine.
 struct CertificateSpec {
   std::vector<std::string> hosts = {"localhost", "127.0.0.1", "::1"};
   std::string usage = "serverAuth,clientAuth";   // Empty for a CA certificate.
@@ -52,6 +53,7 @@ class Authority {
   Credentials Expired(const std::string& name = "ended") const;
 
   // Writes the revocation list DIR/NAME.crl with exactly these certificates, and returns its path.
+  // `next_update` is the list's nextUpdate time, relative to now.
   std::string Revoke(const std::vector<Credentials>& revoked, const std::string& name = "revoked",
                      absl::Duration next_update = absl::Hours(24 * 365)) const;
 

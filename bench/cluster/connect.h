@@ -37,6 +37,8 @@ struct EndpointLogin {
   Credentials credentials = {};  // For the client library, which logs in by itself.
   std::string token = {};        // For all other calls. Empty if there is no token.
 };
+// These register and look up the login of endpoints. They do not contact a server. An endpoint
+// without a registered login has an empty one.
 void SetLoginOf(const std::vector<std::string>& endpoints, const EndpointLogin& login);
 EndpointLogin LoginOf(const std::string& endpoint);
 

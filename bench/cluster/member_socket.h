@@ -19,12 +19,14 @@ class MemberSocket {
   // retried.
   enum class Received { kBytes, kEnd, kFailure };
 
-  // Starts to connect without waiting. If nothing listens on the port, Send() fails.
+  // Starts to connect without waiting. Only the scheme and the port of `endpoint` are used: the
+  // host is always 127.0.0.1. If nothing listens on the port, Send() fails.
   explicit MemberSocket(const std::string& endpoint);
   ~MemberSocket();
   MemberSocket(const MemberSocket&) = delete;
   MemberSocket& operator=(const MemberSocket&) = delete;
 
+  // Sends all of `bytes`. Returns false on an error or a timeout, possibly after sending a part.
   bool Send(std::string_view bytes, absl::Duration timeout);
   // Waits for the next bytes and appends them to `bytes`.
   Received Receive(std::string* bytes, absl::Duration timeout);

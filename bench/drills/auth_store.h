@@ -22,27 +22,28 @@ namespace holdfast::bench {
 // The timeout for steps that must happen but have no speed goal.
 inline constexpr absl::Duration kAuthDrillTimeout = absl::Seconds(30);
 
-// Starts a cluster that holds kConfigKey and has auth enabled. `users` may read and write
-// kConfigPrefix. See SetUpAuth().
+// Starts a cluster that holds kConfigKey, the key that the drills read, and has auth enabled.
+// `terms` selects Holdfast or etcd, the number of members and their flags. `users` are created with
+// kBenchPassword, and may read and write kConfigPrefix, which contains that key. See SetUpAuth().
 absl::StatusOr<std::unique_ptr<DrillStore>> StartAuthStore(const DrillRun& run,
                                                            const DrillStore::Terms& terms,
                                                            const std::vector<std::string>& users);
 // Returns a client of `endpoint` with root's token, which StartAuthStore() has registered.
 UserCalls RootCallsAt(const std::string& endpoint);
 
-// Opens a new library client without a token or a mirror, which logs in as `user` and reads
-// kConfigKey, however stale it is.
+// Opens a new library client without a token or a mirror (a local copy of the keys), which logs in
+// as `user` and reads kConfigKey, however stale it is.
 absl::Status ReadWithNewClient(const std::vector<std::string>& endpoints, const std::string& user,
                                absl::Duration deadline);
 
 // Returns --duration if it was given, and otherwise `default_length`.
 absl::Duration DrillLengthOr(const DrillRun& run, absl::Duration default_length);
-// Adds a goal that shows `actual`. It is met if that status has `code` and its message contains
-// `expected_text`.
+// Adds a goal named `what` that shows `actual`. It is met if that status has `code` and its message
+// contains `expected_text`.
 void ExpectStatusGoal(DrillRun& run, const std::string& what, const absl::Status& actual,
                       absl::StatusCode code, const std::string& expected_text = "");
 // Sets the drill's plot to the percentage of served calls over time, with one line for each track
-// (a series of calls). REQUIRES: at most four tracks.
+// (a series of calls). It also ends the drill's timeline. REQUIRES: at most four tracks.
 void PlotServed(DrillRun& run, const std::string& title, const std::vector<const Track*>& tracks);
 
 // Counts calls and how many of them succeeded.
@@ -51,7 +52,7 @@ struct CallTally {
   uint64_t served = 0;
   absl::Status first_error = {};
 
-  // Counts the calls of `caller` that began and ended in [from_ns, to_ns).
+  // Counts the calls of `caller` that began and ended in [from_ns, to_ns), by Timeline::Now().
   static CallTally Of(const Caller& caller, int64_t from_ns = 0, int64_t to_ns = INT64_MAX);
   void Count(const absl::Status& status);
   std::string Text() const;  // For example "100 % of 52".
@@ -62,6 +63,7 @@ struct CallTally {
 // A watch of kConfigKey that is not resumed if its stream ends. Thread-safe.
 class ConfigKeyWatch {
  public:
+  // Starts the watch on its own thread, with the connection and the current token of `calls`.
   explicit ConfigKeyWatch(const UserCalls& calls);
   ~ConfigKeyWatch();
 

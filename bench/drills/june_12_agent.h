@@ -1,15 +1,17 @@
-// Part of the drill june-12, which replays a long outage of the cluster. Services in Node, Go and
-// Python read kConfigKey through one holdfast-agent, with unmodified etcd clients and their default
-// linearizable reads. Each service is a row in the drill's report.
+// Part of the drill (fault-injection scenario) june-12, which replays a long outage of the cluster.
+// Services in Node, Go and Python read kConfigKey through one holdfast-agent, the local proxy that
+// keeps a copy of the keys, with unmodified etcd clients and their default linearizable reads. Each
+// service is a row in the drill's report.
 //
 // The Node and Python services are the programs in services/. For each input line with a key, they
 // print "ok MOD_REVISION AGE_MS PROOF CONSISTENCY". The last three fields come from the response's
-// trailers (Agent R2), or are "-". Any other line is an error. The Go service is etcdctl, which
-// does not show trailers.
+// trailers (Agent R2), or are "-". PROOF is "proven" if the age is a guaranteed bound, and
+// CONSISTENCY is "linearizable" if the read was. Any other line is an error. The Go service is
+// etcdctl, which does not show trailers.
 //
 // The client library also reads through the same agent, with each of its kinds of read. The drill's
-// oracle compares every reported age (the upper bound on a read's staleness) with the times at
-// which writes were acknowledged.
+// checker, DrillOracle, compares every reported age (the upper bound on a read's staleness) with
+// the times at which writes were acknowledged.
 #pragma once
 
 #include <cstdint>
@@ -41,16 +43,19 @@ absl::StatusOr<AgentReadResult> ParseAgentReadResult(const std::string& line);
 // Runs the agent and the services that read through it. Not thread-safe.
 class AgentReaders {
  public:
-  // `history` records the writes to kConfigKey. All arguments must outlive the result. A client
-  // that is not installed is skipped, with a note in the report.
+  // Starts the agent, connected to the cluster `store`, and the services, which read on their own
+  // threads until Stop(). `history` records the writes to kConfigKey. All arguments must outlive
+  // the result. A client that is not installed is skipped, with a note in the report.
   static absl::StatusOr<std::unique_ptr<AgentReaders>> Start(DrillRun& run, DrillStore& store,
                                                              const DrillOracle::History* history);
   void Stop();
-  // Report() adds the goals for the outage from `fault_ns` to `back_ns`, and AddTable() adds the
-  // served reads by phase. REQUIRES for both: Stop() was called, and the timeline has ended.
+  // Report() adds the goals (pass or fail checks) for the outage from `fault_ns` to `back_ns`, by
+  // Timeline::Now(), and AddTable() adds the served reads by phase. REQUIRES for both: Stop() was
+  // called, and the timeline has ended.
   void Report(int64_t fault_ns, int64_t back_ns) const;
   void AddTable() const;
 
+  // Returns the results over time of each service that was started, without those of the library.
   std::vector<const Track*> tracks() const;
 
  private:
@@ -65,8 +70,8 @@ class AgentReaders {
     bool reports_age = false;
     bool is_library = false;  // If set, it has goals but no row in the table or the plot.
     Track* track = nullptr;
-    std::vector<ReportedAge>
-        reported_ages;               // One for each successful read that the caller records.
+    // One for each successful read that the caller records.
+    std::vector<ReportedAge> reported_ages;
     DrillOracle oracle;              // Each client has its own, to get a separate verdict.
     std::unique_ptr<Caller> caller;  // Declared last, because its thread uses the fields above.
   };

@@ -1,5 +1,6 @@
-// Part of the drill june-12, which replays a long outage of the cluster: the users of a service log
-// in to it with their passwords. They are the row "people log in" in the drill's report.
+// Part of the drill (fault-injection scenario) june-12, which replays a long outage of the cluster:
+// the users of a service log in to it with their passwords. They are the row "people log in" in the
+// drill's report.
 #pragma once
 
 #include <array>
@@ -16,7 +17,9 @@ namespace holdfast::bench {
 // a login session. Not thread-safe.
 class PeopleLogins {
  public:
-  // `etcd` may be null. `outage` is the length of the outage in the drill, after any speed-up.
+  // Creates the accounts in the Holdfast cluster `store`, starts the login service, and logs a few
+  // people in repeatedly until Stop(). `etcd` is the cluster for the comparison, or null for none.
+  // `outage` is the length of the outage in the drill, after any speed-up.
   static absl::StatusOr<std::unique_ptr<PeopleLogins>> Start(DrillRun& run, DrillStore& store,
                                                              DrillStore* etcd,
                                                              absl::Duration outage);
@@ -25,11 +28,15 @@ class PeopleLogins {
   // Kills and restarts the login service, and records the result of the first login after that.
   void Crash() { after_crash_ = service_->Crash(); }
   void Stop();
-  // Adds the goals for the outage from `fault_ns` to `back_ns` to the drill's report.
+  // Adds the goals (pass or fail checks) for the outage from `fault_ns` to `back_ns`, by
+  // Timeline::Now(), to the drill's report. Call it after Stop(). One goal fails unless Crash() was
+  // called.
   void Report(int64_t fault_ns, int64_t back_ns);
 
+  // Returns the results over time of the logins at the service on Holdfast.
   const Track& track() const { return *track_; }
-  // Returns the results of the service on etcd. REQUIRES: `etcd` was not null.
+  // Returns the results of the service on etcd, which reads serializably or linearizably. REQUIRES:
+  // `etcd` was not null.
   const Track& on_etcd(bool serializable) const { return *etcd_tracks_[serializable ? 1 : 0]; }
 
  private:

@@ -1,6 +1,7 @@
-// Part of the drill june-12, which replays a long outage of the cluster. An unmodified Cloudflare
-// Worker in workerd reads kConfigKey through its KV binding, which points to a dedicated agent.
-// That agent is killed and restarted while all members are down.
+// Part of the drill (fault-injection scenario) june-12, which replays a long outage of the cluster.
+// An unmodified Cloudflare Worker in workerd reads kConfigKey through its KV binding, which points
+// to a dedicated agent (holdfast-agent, the local proxy that keeps a copy of the keys). That agent
+// is killed and restarted while all members are down.
 #pragma once
 
 #include <sys/types.h>
@@ -21,15 +22,18 @@ namespace holdfast::bench {
 // Runs workerd, its agent and the requests to the Worker. Not thread-safe.
 class WorkerService {
  public:
-  // Returns NotFound if workerd is not installed. `run` and `store` must outlive the result.
+  // Starts the agent and workerd, and sends requests in the background until Stop(). Returns
+  // NotFound if workerd is not installed. `run` and `store` must outlive the result.
   static absl::StatusOr<std::unique_ptr<WorkerService>> Start(DrillRun& run, DrillStore& store);
   ~WorkerService();
 
   // Kills and restarts the agent. The Worker gets no requests until the agent is ready again.
   absl::Status RestartAgent();
   void Stop() { caller_->Stop(); }
-  // Adds the goals for the outage from `fault_ns` to `back_ns`. REQUIRES: Stop() was called.
+  // Adds the goals (pass or fail checks) for the outage from `fault_ns` to `back_ns`, by
+  // Timeline::Now(), to the drill's report. REQUIRES: Stop() was called.
   void Report(int64_t fault_ns, int64_t back_ns) const;
+  // Returns the results of the requests over time.
   const Track& track() const { return *track_; }
 
  private:

@@ -19,20 +19,25 @@ absl::StatusOr<std::string> FindLoginService();
 struct LoginGrant {
   std::string name = {};
   bool admin = false;  // Whether the scope kFreshScope, which needs fresh data, was granted.
+  // The token of the login session, which a "session" request can present.
   std::string session = {};
 };
 
 // Only one thread at a time may use it.
 class LoginProcess {
  public:
+  // `args` are the service's arguments: "URL[,...] CACHE_DIR [MAX_AGE FRESH_AGE]". Its standard
+  // error is appended to `log_file`.
   LoginProcess(std::vector<std::string> args, std::string log_file)
       : args_(std::move(args)), process_("the login service", std::move(log_file)) {}
 
   // Send() may be called immediately afterwards. REQUIRES: the process is not running.
   absl::Status Start();
   void Kill() { process_.Kill(); }
-  // Sends one request. Returns Unauthenticated if the service responds "no", FailedPrecondition if
-  // it responds "later", and Internal for any other failure or no response.
+  // Sends one request, without a newline: "password NAME PASSWORD", "key API_KEY" or "session
+  // TOKEN". Returns Unauthenticated if the service responds "no", FailedPrecondition if it responds
+  // "later" (its copy of the accounts is too old), and Internal for any other failure or no
+  // response.
   absl::StatusOr<LoginGrant> Send(const std::string& request);
 
  private:

@@ -29,6 +29,7 @@ class LoginServicePair {
   static constexpr size_t kProcessCount = 2;
 
   struct Config {
+    // The number of accounts that can log in.
     size_t people = 1;
     int cost = accounts::kCostDefault;  // The bcrypt cost.
     // Logins fail once the mirror is staler than this (FailClosedAfter).
@@ -37,17 +38,18 @@ class LoginServicePair {
     absl::Duration fresh_age = {};
     double bad_logins_per_second = 10;  // Sent in the background.
   };
-  // Creates the accounts in `store` and starts the processes. One extra person logs in and is then
-  // disabled. Returns when both processes have that change in their disk caches.
+  // Creates the accounts in `store` and starts the processes. The service's users are called
+  // people. One extra person logs in and is then disabled. Returns when both processes have that
+  // change in their disk caches, the saved copies of their mirrors. `run` must outlive the result.
   static absl::StatusOr<std::unique_ptr<LoginServicePair>> Start(DrillRun& run, DrillStore& store,
                                                                  const Config& config);
 
   const std::vector<Person>& people() const { return people_; }
-  // Logs in at the two processes in round-robin order. Succeeds only if the other process accepts
-  // the resulting login session as this person's. The result has `admin` set if either process
-  // grants it.
+  // Sends `request`, a login of `person`, to the two processes in round-robin order. Succeeds only
+  // if the other process accepts the resulting login session as this person's. The result has
+  // `admin` set if either process grants it.
   absl::StatusOr<LoginGrant> LogIn(const Person& person, const std::string& request);
-  // Sends a request to one process only.
+  // Sends a request to one process only. REQUIRES: process < kProcessCount.
   absl::StatusOr<LoginGrant> Send(size_t process, const std::string& request);
   // Kills both processes with SIGKILL between two requests and restarts them, while other requests
   // wait. Returns the result of the first person's password login after that.
@@ -57,7 +59,8 @@ class LoginServicePair {
 
   // Sends every kind of bad login to both processes. Returns OK if all fail with `expected_code`.
   absl::Status TryAllBadLogins(absl::StatusCode expected_code);
-  // Stops the background bad logins, and adds the goal that none of them succeeded.
+  // Stops the background bad logins, and adds to the drill's report the check that none of them
+  // succeeded.
   void ExpectNoBadLoginAccepted();
 
  private:
@@ -73,8 +76,8 @@ class LoginServicePair {
   std::mutex mutex_;
   std::array<std::unique_ptr<LoginProcess>, kProcessCount> processes_;  // Guarded by mutex_.
   size_t logins_ = 0;                                                   // Guarded by mutex_.
-  std::unique_ptr<Caller>
-      bad_login_caller_;  // Declared last, because its thread uses the fields above.
+  // Declared last, because its thread uses the fields above.
+  std::unique_ptr<Caller> bad_login_caller_;
 };
 
 }  // namespace holdfast::bench

@@ -4,8 +4,10 @@
 
 namespace holdfast::bench {
 
+// Two unmodified etcd clients, in Node and in Python. Each reads the key on each input line.
 extern const char kNodeConfigReader[];
 extern const char kPythonConfigReader[];
+// A Cloudflare Worker, in JavaScript, that reads a key through its KV binding.
 extern const char kConfigWorker[];
 
 }  // namespace holdfast::bench

@@ -13,9 +13,11 @@
 namespace holdfast::bench {
 
 inline constexpr char kAccountsPrefix[] = "/accounts/";
-// A scope that is granted only while the service's copy of the accounts is fresh.
+// A scope (a named permission) that is granted only while the service's copy of the accounts is
+// fresh.
 inline constexpr char kFreshScope[] = "admin";
 
+// One generated user: the stored record, and the secrets with which the user logs in.
 struct Person {
   std::string name = {};
   std::string password = {};  // Empty if no password matches the record's hash.
@@ -30,7 +32,8 @@ struct Person {
 // different one. The other records have the same size.
 absl::StatusOr<std::vector<Person>> MakePeople(size_t count, size_t with_password, int cost);
 
-// Stores a new signer of login sessions, and the first `count` people with their API keys.
+// Writes to the cluster a new signer (a key pair that signs login sessions), and the first `count`
+// people with their API keys. REQUIRES: 1 <= count <= people.size().
 absl::Status StorePeople(Client& client, const std::vector<Person>& people, size_t count);
 // Disables or enables the person's account, and returns the revision of that change.
 absl::StatusOr<uint64_t> SetDisabled(Client& client, const Person& person, bool disabled);

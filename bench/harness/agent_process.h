@@ -1,5 +1,5 @@
-// Runs holdfast-agent, the local proxy that serves reads from in-memory mirrors, as a child
-// process, with one or two mirrored prefixes and otherwise default settings.
+// Runs holdfast-agent, the local proxy that serves reads from mirrors (in-memory copies of key
+// prefixes), as a child process, with one or two mirrored prefixes and otherwise default settings.
 #pragma once
 
 #include <sys/types.h>
@@ -21,15 +21,19 @@ absl::Status HasAgent(const std::string& program);
 class AgentProcess {
  public:
   struct Config {
+    // The path of holdfast-agent.
     std::string program;
     std::vector<std::string> endpoints;  // The agent connects to no other member.
+    // The prefixes to mirror. The second is omitted if it is empty.
     std::string prefix;
     std::string second_prefix = {};
-    std::string files = {};  // The "files" field of the first prefix, as JSON.
+    // The "files" field of the first prefix in the agent's configuration, as JSON. It makes the
+    // agent write the keys to files. If it is empty, the field is omitted.
+    std::string files = {};
   };
   // Starts the agent and waits until it has loaded its mirror. It uses a port and the directory of
   // `cluster`, which must outlive it. Returns Unavailable with the last line of its log if it exits
-  // or is not ready within a minute.
+  // or is not ready within a minute. Returns Cancelled if `cancelled` is set while it waits.
   static absl::StatusOr<std::unique_ptr<AgentProcess>> Start(const Config& settings,
                                                              LocalCluster& cluster,
                                                              const std::atomic<bool>& cancelled);
@@ -37,7 +41,8 @@ class AgentProcess {
   AgentProcess(const AgentProcess&) = delete;
   AgentProcess& operator=(const AgentProcess&) = delete;
 
-  // Kills the agent with SIGKILL and restarts it with the same port and files. Fails like Start().
+  // Kills the agent with SIGKILL and restarts it with the same port, configuration and disk cache.
+  // Fails like Start().
   absl::Status Restart(const std::atomic<bool>& cancelled);
 
   pid_t pid() const { return pid_; }

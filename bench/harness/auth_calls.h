@@ -32,6 +32,7 @@ inline constexpr char kCheapHashesFlag[] = "--bcrypt-cost=4";
 // thread-safe.
 class UserCalls {
  public:
+  // `token` is an auth token from an earlier login, or empty for none. `timeout` limits each call.
   explicit UserCalls(const std::string& endpoint, std::string token = "",
                      absl::Duration timeout = absl::Seconds(20));
 
@@ -41,6 +42,7 @@ class UserCalls {
   // Returns NotFound if the key does not exist.
   absl::Status Get(const std::string& key, bool serializable = true) const;
   absl::Status Put(const std::string& key, const std::string& value) const;
+  // Calls AuthEnable or AuthDisable.
   absl::Status SwitchAuth(bool on) const;
   // Makes a unary call to the full gRPC `method` name. `response` may be null.
   absl::Status Call(const char* method, const google::protobuf::MessageLite& request,
@@ -55,7 +57,8 @@ class UserCalls {
   absl::Duration timeout_;
 };
 
-// Logs in and registers the result as the login of these endpoints (bench/cluster/connect.h).
+// Logs in at the first endpoint, unless `credentials` are a token already. Registers the result as
+// the login of all these endpoints, which LoginOf() in bench/cluster/connect.h then returns.
 // Servers without auth are used without a token.
 absl::Status LogInTo(const std::vector<std::string>& endpoints, const Credentials& credentials);
 

@@ -17,12 +17,14 @@ namespace holdfast::bench {
 inline constexpr size_t kTreeFileBytes = 100;
 
 // Returns a path for `name` in the local cluster's directory, which is removed with the cluster.
+// REQUIRES: the benchmark has started `servers` itself.
 std::string PathInClusterDir(const Servers& servers, const std::string& name);
 
-// Writes every `step`th file of a tree of `files` files, filled with `letter`. The tree has a
-// hundred files in each subdirectory.
+// Writes, under `directory`, every `step`th file of a tree of `files` files, each with
+// kTreeFileBytes copies of `letter`. The tree has a hundred files in each subdirectory.
 absl::Status WriteFileTree(const std::string& directory, uint32_t files, uint32_t step,
                            char letter);
+// Creates or overwrites the file, and creates its parent directories.
 absl::Status WriteWholeFile(const std::string& path, const std::string& text);
 
 // Runs a command with RunProgram() and returns how many milliseconds it took. Returns Internal if
@@ -30,8 +32,9 @@ absl::Status WriteWholeFile(const std::string& path, const std::string& text);
 absl::StatusOr<double> TimeProgram(const Servers& servers, std::vector<std::string> command,
                                    const std::string& expected = "");
 
-// Returns the command line of `holdfastctl apply`. It uses batches if one revision cannot hold that
-// many files.
+// Returns the command line of `holdfastctl apply`, which makes the keys under `prefix` match the
+// tree in `directory`. `files` is the size of the tree. The command uses batches if one revision
+// cannot hold that many files.
 std::vector<std::string> ApplyCommand(const Options& options, const Servers& servers,
                                       const std::string& prefix, const std::string& directory,
                                       uint32_t files);

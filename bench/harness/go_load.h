@@ -35,8 +35,9 @@ class GoLoad {
   GoLoad(const GoLoad&) = delete;
   GoLoad& operator=(const GoLoad&) = delete;
 
-  // Waits for the end of the measured time and returns the metrics, throughput first. Call it right
-  // after Start() in the mode "put" or "get".
+  // Waits for the end of the measured time and returns the metrics, throughput first. `servers` are
+  // the processes whose CPU time is reported, and may be empty. Call it right after Start() in the
+  // mode "put" or "get".
   absl::StatusOr<std::vector<Metric>> Measure(const std::vector<pid_t>& servers);
   // In the mode "idle", returns OK if no connection was lost.
   absl::Status CheckStillConnected();

@@ -12,6 +12,7 @@ namespace holdfast::bench {
 // Only one thread at a time may use it.
 class HttpClient {
  public:
+  // `endpoint` is "host:port" or "https://host:port". A failure to connect shows in Request().
   explicit HttpClient(const std::string& endpoint) : socket_(endpoint) {}
 
   // Returns the body of a response with status 200. The response must have a Content-Length. Any
@@ -23,8 +24,8 @@ class HttpClient {
   MemberSocket socket_;
 };
 
-// Creates a Workers KV namespace whose keys are stored under `prefix`. If that is empty, the
-// namespace gets a prefix of its own.
+// Creates a namespace named `title` through the Cloudflare Workers KV API that `endpoint` serves.
+// Its keys are stored under `prefix`. If that is empty, the namespace gets a prefix of its own.
 absl::Status CreateKvNamespace(const std::string& endpoint, const std::string& title,
                                const std::string& prefix = "");
 

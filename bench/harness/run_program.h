@@ -14,9 +14,11 @@ namespace holdfast::bench {
 // NotFound if the program is not installed, and Unknown if it fails. Thread-safe if each thread
 // uses its own file.
 absl::StatusOr<std::string> RunProgram(std::vector<std::string> command, const std::string& output);
+// Runs the etcdctl in PATH with `args` and the v3 API, in the same way.
 absl::StatusOr<std::string> RunEtcdctl(std::vector<std::string> args, const std::string& output);
 
-// Looks for a file in the directories of a variable such as PATH.
+// Looks for the file `name` in the directories of an environment variable such as PATH. Returns the
+// absolute path of the first match, or nullopt.
 std::optional<std::string> FindInSearchPath(const char* variable, const std::string& name);
 
 }  // namespace holdfast::bench

@@ -1,6 +1,7 @@
-// Times the credential checks of holdfast::Accounts for one benchmark run. Short intervals (slices)
-// of checks alternate with slices of a baseline that calls only libcrypt or OpenSSL. The functions
-// return Internal if a check fails, because its time would be meaningless.
+// Times the credential checks of holdfast::Accounts, with which a service authenticates its own
+// users, for one benchmark run. Short intervals (slices) of checks alternate with slices of a
+// baseline that calls only libcrypt or OpenSSL. The functions return Internal if a check fails,
+// because its time would be meaningless.
 #pragma once
 
 #include <cstddef>
@@ -14,6 +15,7 @@
 
 namespace holdfast::bench {
 
+// The number of slices into which each measurement is divided.
 inline constexpr size_t kCheckSlices = 4;
 // Each thread computes one hash per slice, first with one thread and then with two.
 inline constexpr size_t kPasswordsPerRun = kCheckSlices * (1 + 2);

@@ -23,14 +23,17 @@ namespace holdfast::bench {
 absl::StatusOr<BenchReport> AgentBench(const Options& options, const std::atomic<bool>& cancelled);
 
 // The rest of this file is shared by the benchmark's parts (--parts). Each part adds its tables to
-// a Turn, which holds the results of one run.
+// a Turn, which holds the results of one run. Its Add...Goals function appends the performance
+// goals, which are limits on the metrics in those tables.
 
 // The cluster and the options of one run. Not thread-safe.
 struct AgentBenchEnv {
   const Options& options;
   const std::atomic<bool>& cancelled;
   const Servers& servers;
+  // The leader's index in the cluster at the start of the run. member() is its endpoint.
   int leader = 0;
+  // The number of this run among the repetitions.
   uint32_t run = 0;
 
   const std::string& member() const { return servers.cluster->endpoint(leader); }

@@ -23,14 +23,15 @@ struct AuthRun {
   const std::atomic<bool>& cancelled;
   std::vector<std::string> loads = {};  // A description of each part's load.
   std::vector<Turn> turns = {Turn()};
+  // The performance goals, which are limits on the metrics in the tables.
   std::vector<SuiteGoal> goals = {};
 
   // Starts a new cluster with auth disabled.
   absl::StatusOr<Servers> Start();
   // Adds a table to the results of repetition number `turn`.
   void Add(size_t turn, Table table);
-  // Adds a note to the report if processes other than `pids` and this one have used too much CPU
-  // since `begin`.
+  // Adds a note about the measurement `what` to the report if processes other than `pids` and this
+  // one have used too much CPU since `begin`.
   void NoteDisturbance(const std::string& what, const CpuSample& begin,
                        const std::vector<pid_t>& pids);
   // Makes the calls of `plan` with the endpoints' registered login, --clients at a time.
@@ -43,6 +44,7 @@ absl::Status MeasureAuthCost(AuthRun& run);
 absl::Status MeasureLoginStorms(AuthRun& run);
 absl::Status MeasureManyUsers(AuthRun& run);
 
+// Returns a user name such as "user-000042".
 std::string NumberedUser(uint64_t number);
 // Returns the calls that add the users numbered [first, first + count). All share one hash of
 // kBenchPassword with the bcrypt `cost`.

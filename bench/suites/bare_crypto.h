@@ -12,7 +12,7 @@
 
 namespace holdfast::bench {
 
-// Thread-safe.
+// Checks `password` against a bcrypt `hash`. Thread-safe.
 bool BarePasswordCheck(const std::string& password, const std::string& hash);
 
 // Only one thread at a time may use it.

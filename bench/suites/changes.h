@@ -1,6 +1,7 @@
 // `holdfast-bench changes` measures how long a history query and a rollback take in a large store,
-// and the latency of other puts meanwhile. It also measures `holdfastctl apply`, and what revision
-// metadata (who made a change, when and why) adds to the cost of a put.
+// and the latency of other puts meanwhile. It also measures `holdfastctl apply`, which writes a
+// directory of files to keys, and what revision metadata (who made a change, when and why) adds to
+// the cost of a put.
 #pragma once
 
 #include <atomic>
@@ -18,7 +19,8 @@ absl::StatusOr<BenchReport> ChangesBench(const Options& options,
                                          const std::atomic<bool>& cancelled);
 
 // The part "apply". For each number of files, it adds a table to each of the first options.runs
-// elements of `turns`, which hold the results of one run each, and adds its goals.
+// elements of `turns`, which hold the results of one run each. It appends its performance goals to
+// `goals`.
 absl::Status MeasureApply(const Options& options, const std::atomic<bool>& cancelled,
                           std::vector<Turn>& turns, std::vector<SuiteGoal>& goals);
 

@@ -14,7 +14,7 @@
 namespace holdfast::bench {
 
 // Reports latency and throughput for each workload at each site. The only error is Cancelled.
-// REQUIRES: options.compare.round_trips_ms has three values.
+// REQUIRES: options.compare.round_trips_ms has three values: the round trips A-B, A-C and B-C.
 absl::StatusOr<BenchReport> CompareAcrossSites(const Options& options,
                                                const std::atomic<bool>& cancelled);
 

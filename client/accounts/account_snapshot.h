@@ -1,9 +1,11 @@
 // AccountSnapshot gives one login check a view of the account records (users, API keys and session
-// signers) at one revision. It looks up records, and decides what a caller with a verified secret
-// is allowed.
+// signers) at one revision. The records come from a mirror, the client's local copy of a key
+// prefix. A signer is a key pair that signs login sessions. The snapshot looks up records, and
+// decides what a caller with a verified secret is allowed.
 //
 // Every record is parsed and validated where it is used, because data from the disk cache, an
-// operator's override file or the defaults passes through no other validation.
+// operator's override file or the defaults (fallback values that the application supplies) passes
+// through no other validation.
 #pragma once
 
 #include <cstdint>
@@ -29,34 +31,42 @@ namespace holdfast::internal {
 struct CredentialRecords {
   std::string name;
   accounts::User user;
+  // Set only if the credential is an API key, or derives from one.
   std::optional<accounts::ApiKey> key;
   std::string stamp;
 };
 
+// Caches of parsed records, which the login checks share.
 using RecordMemos =
     std::tuple<ParseMemo<accounts::User>, ParseMemo<accounts::ApiKey>, ParseMemo<accounts::Signer>>;
 
-// The methods return the errors that holdfast/accounts.h documents.
+// The methods return the errors that holdfast/accounts.h documents. A lookup returns
+// UNAUTHENTICATED if the record is missing from recent data, UNAVAILABLE if it is missing from
+// stale data or is in `withdrawn`, and DATA_LOSS if it is invalid.
 struct AccountSnapshot {
-  std::string_view prefix;
+  std::string_view prefix;  // The key prefix of the records, such as "/accounts/".
   MirrorSnapshot records;
-  Freshness fresh;
-  absl::Time now;
-  RecordMemos* memos;
+  Freshness fresh;     // How stale `records` may be.
+  absl::Time now;      // The wall-clock time with which expiry times are compared.
+  RecordMemos* memos;  // Must not be null.
   // An update that the mirror has rejected, if any. Its valid records and its intentional changes
   // take precedence over `records`.
   RejectedRecords newer = {};
-  // Keys with a change that an agent has not accepted, which cannot be used. May be null.
+  // Keys with a change that an agent (the local proxy that feeds the mirror) has not accepted,
+  // which cannot be used. May be null.
   std::shared_ptr<const WithdrawnKeys> withdrawn = nullptr;
 
   absl::StatusOr<CredentialRecords> FindUser(std::string_view name) const;
   absl::StatusOr<CredentialRecords> FindApiKey(std::string_view id) const;
+  // Looks up the API key that `grant` derives from, or its user if there is no key. A grant is what
+  // a verified password, API key or login session has established.
   absl::StatusOr<CredentialRecords> FindForGrant(const AccountGrant& grant) const;
   // Returns the signer with this id, unless it is retired.
   absl::StatusOr<accounts::Signer> FindSigner(std::string_view id) const;
 
-  // Checks that `grant` is still valid, and returns an Identity with its name, scopes and expiry.
-  // The user's fresh scopes, which require recent data, are granted only if `is_fresh` is true.
+  // Checks that `grant` is still valid against `credential`, the result of FindForGrant, and
+  // returns an Identity with its name, scopes and expiry. The user's fresh scopes, which require
+  // recent data, are granted only if `is_fresh` is true.
   absl::StatusOr<Identity> Admit(const AccountGrant& grant, const CredentialRecords& credential,
                                  bool is_fresh) const;
 
@@ -67,7 +77,8 @@ struct AccountSnapshot {
 };
 
 // Returns true if the API key was created for this user, and not for an earlier user with the same
-// name. Hand-written records may have no ids, and then their create revisions decide.
+// name. Hand-written records may have no ids, and then their create revisions decide. Those are
+// `key_created` and `user_created`.
 inline bool KeyBelongsToUser(const accounts::ApiKey& key, uint64_t key_created,
                              const accounts::User& user, uint64_t user_created) {
   return key.user_id.empty() ? key_created >= user_created : key.user_id == user.id;

@@ -16,10 +16,14 @@ namespace holdfast::internal {
 // Remembers the first error. If error() is not empty, the values that were read must not be used.
 class Fields {
  public:
+  // Parses `bytes`. Records an error if they are not one JSON object, repeat a field, or exceed
+  // accounts::kRecordBytesMax.
   explicit Fields(std::string_view bytes);
 
+  // Records an error if the field is missing. Neither this nor Has() counts as reading the field.
   void Require(const char* name);
-  // These return an empty value, or false, if the field is missing.
+  // These return an empty value, or false, if the field is missing. A field of the wrong type also
+  // records an error.
   std::string Text(const char* name);
   std::vector<std::string> Texts(const char* name);
   bool Flag(const char* name);
@@ -28,8 +32,11 @@ class Fields {
   std::string Base64Url(const char* name, size_t bytes);
 
   bool Has(const char* name) const { return object_.contains(name); }
+  // Records an error for the field, unless there is an earlier one. `what` is a phrase that follows
+  // the name, such as "is missing".
   void Fail(const char* name, std::string_view what);
-  // Records an error if the object has a field that was not read. Call it last.
+  // Records an error if the object has a field that was not read. It replaces an earlier error,
+  // because a misspelled name may have caused that one. Call it last.
   void RejectUnknownFields();
   const std::string& error() const { return error_; }
 

@@ -1,6 +1,7 @@
 // AccountGrant describes what a verified password, API key or login session has established. This
 // file also converts it to and from the JWT claims of a login session (docs/internals/accounts.md,
-// Login sessions).
+// Login sessions). A login session is a token that a service issues to one of its users. A signer
+// is the key pair that signs it, and a scope is a named permission.
 #pragma once
 
 #include <cstdint>
@@ -15,19 +16,25 @@
 namespace holdfast::internal {
 
 struct AccountGrant {
+  // The user's name.
   std::string name = {};
-  std::string stamp = {};   // A digest of the records that it was verified against (Accounts U5).
+  // A digest of the records that it was verified against. The grant is revoked once their digest
+  // differs, as after a password change (Accounts U5).
+  std::string stamp = {};
   std::string key = {};     // The id of the API key that it derives from, if any.
   std::string signer = {};  // The id of the signer, for a login session.
   std::optional<std::vector<std::string>> scopes = {};  // If set, only these may be granted.
   absl::Time begins = absl::InfinitePast();
   absl::Time expires = absl::InfiniteFuture();
 
-  // The id of the Accounts object that verified it, and the time of that on the boot clock.
+  // The id of the Accounts object that verified it, and the time of that on the boot clock
+  // (CLOCK_BOOTTIME).
   uint64_t checker = 0;
   int64_t checked_ns = 0;
 };
 
+// Returns the JSON claims of a login session for `grant` that is issued at `now`. `prefix`, the key
+// prefix of the account records, becomes the audience.
 std::string SessionClaims(const AccountGrant& grant, std::string_view prefix, absl::Time now);
 // Parses the claims of a token whose signature has been verified. Returns UNAUTHENTICATED if they
 // are not a login session for this prefix.

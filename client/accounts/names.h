@@ -9,9 +9,12 @@
 namespace holdfast::internal {
 
 std::string UserNameError(std::string_view name);
+// Checks the id of an API key, or of a key that signs login sessions.
 std::string RecordIdError(std::string_view id);
+// Checks a scope, which is the name of a permission.
 std::string ScopeError(std::string_view scope);
-// Checks the pair of prefixes. Unlike the others, it returns a complete sentence.
+// Checks the key prefixes of the account records and of the private signing keys. Each must end
+// with '/', and they must not overlap. Unlike the others, it returns a complete sentence.
 std::string AccountPrefixesError(std::string_view prefix, std::string_view signing_prefix);
 
 }  // namespace holdfast::internal

@@ -26,7 +26,8 @@ class ParseMemo {
   static constexpr size_t kEntriesMax = 8192;
   static constexpr size_t kTextBytesMax = 512;
 
-  // Returns the cached result for `text`, or calls `parse`. Errors are not cached.
+  // Returns the cached result for `text`, or calls `parse`. Errors are not cached, nor are texts
+  // longer than kTextBytesMax.
   // REQUIRES: the result of `parse` depends only on `text`.
   absl::StatusOr<Parsed> Get(std::string_view text,
                              absl::FunctionRef<absl::StatusOr<Parsed>()> parse) {

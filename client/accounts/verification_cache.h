@@ -27,7 +27,9 @@ class VerificationCache {
   VerificationCache();
 
   // Returns true if `secret` has recently been verified for `against`, which is a hash or a public
-  // key. Otherwise returns the result of `check`, and caches it if it is true.
+  // key. Otherwise returns the result of `check`, and caches it if it is true. An entry lasts for
+  // at most kKeptFor. `now_ns` is the current time on a monotonic clock, which must be the same in
+  // all calls.
   // REQUIRES: `against` has the same length in all calls.
   bool Verify(std::string_view against, std::string_view secret, int64_t now_ns,
               absl::FunctionRef<bool()> check);

@@ -20,6 +20,7 @@ struct hf_error {
   std::string text;
 };
 
+// The result of a read: its entries, and how stale they may be.
 struct hf_read {
   std::vector<holdfast::Entry> entries;
   holdfast::Freshness fresh;
@@ -33,12 +34,15 @@ class MirrorImpl;
 }
 
 struct hf_client {
-  // The mirrors by prefix. They are declared first, because they outlive a retired client.
+  // The mirrors (local copies of key prefixes) by prefix. They are declared first, because they
+  // outlive a retired client: hf_retire closes `client`, but leaves them readable.
   std::map<std::string, std::shared_ptr<holdfast::internal::MirrorImpl>, std::less<>> mirrors;
-  uint64_t process = 0;                      // The ProcessGeneration that opened the client.
+  // The ProcessGeneration that opened the client. A forked child has a different one.
+  uint64_t process = 0;
   std::unique_ptr<holdfast::Client> client;  // Null after hf_retire.
   std::mutex feeds_mutex = {};
-  // One feed for each mirror that has been watched.
+  // One feed, the source of a watch's updates, for each mirror that has been watched. Guarded by
+  // feeds_mutex.
   std::map<holdfast::Mirror*, std::shared_ptr<holdfast::c_bridge::MirrorFeed>> feeds = {};
 };
 
@@ -49,10 +53,13 @@ std::string_view View(hf_bytes bytes);
 hf_code Fail(absl::Status status, hf_error** error);
 // Returns a null-terminated copy, allocated with malloc.
 char* Copy(std::string_view text);
+// Rounds up to nanoseconds. An infinite age becomes HF_UNKNOWN_AGE.
 uint64_t ToNs(absl::Duration age);
+// A value above 2^53 becomes an infinite duration.
 absl::Duration FromMs(uint64_t ms);
 hf_freshness ToC(const Freshness& fresh);
 
+// A `deadline_ms` of 0 selects the default deadline.
 inline WriteOptions WriteOptionsOf(uint64_t deadline_ms) {
   WriteOptions options;
   if (deadline_ms != 0) options.deadline = FromMs(deadline_ms);

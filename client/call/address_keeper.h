@@ -42,12 +42,14 @@ class AddressKeeper {
   // The interval between checks while no address is known.
   static constexpr absl::Duration kLearnEvery = absl::Minutes(1);
 
-  // Returns true if the endpoint's host is a DNS name. Such an endpoint needs a FallbackAddress.
+  // Returns true if the endpoint's host is a DNS name. Such an endpoint needs a FallbackAddress
+  // (Endpoint::detour), the shared object through which this class redirects its new connections.
   static bool NeedsDns(const Endpoint& endpoint);
 
   // Manages the endpoints that have a FallbackAddress, and calls `on_change` on the loop's thread
-  // after it changes one. If `dir` is empty, nothing is stored on disk. `loop` must outlive this
-  // object.
+  // after it changes one. An endpoint is identified by its index in `endpoints`. The addresses are
+  // saved in the directory `dir`. If that is empty, nothing is stored on disk. `loop` must outlive
+  // this object.
   AddressKeeper(const std::vector<Endpoint>& endpoints, EventLoop* loop, std::string dir,
                 std::function<void(size_t endpoint)> on_change);
 

@@ -1,5 +1,6 @@
 // Builds the errors that the client's calls return. Each message names the call, lists what each
-// endpoint returned, and says what the user can do.
+// endpoint returned, and says what the user can do. An `endpoint` parameter is an index into the
+// endpoints of the Dispatcher, which runs the client's calls.
 #pragma once
 
 #include <cstddef>
@@ -35,17 +36,17 @@ struct CallName {
 
 // Why a call makes no more attempts for one step (a Rung) of its fallback chain. A fallback chain
 // lists the consistency levels that a read accepts, in order. The budget is the client's retry
-// budget.
+// budget, which limits the retries of all its calls together.
 enum class GiveUpReason {
   kNoTime,
   kNoAttemptsLeft,  // The attempts are used up, or another round would get the same responses.
   kNoBudget,        // No budget for a later round, or for a failing endpoint.
   kNoBudgetEarly,   // No budget, although a healthy endpoint has not been tried yet.
-  kNoQuorum,
-  kPushedBack,
+  kNoQuorum,        // The step needs a quorum, and the client has stopped waiting for one.
+  kPushedBack,      // Overloaded servers asked for a delay that exceeds the remaining time.
 };
 
-// Returns a readable description of why an attempt failed.
+// Returns a readable description of why an attempt failed. `timeout` is the attempt's time limit.
 std::string DescribeFailedAttempt(const RpcReply& reply, absl::Duration timeout);
 // The message of an attempt that was not made because the next reconnect is not due yet.
 inline constexpr char kReconnectNotDue[] =
@@ -67,26 +68,36 @@ class CallErrors {
   // Records an attempt that has failed. Others may follow. `sent` is true if this attempt or an
   // earlier one may have left the process.
   void OnAttemptFailed(size_t endpoint, Outcome outcome, bool sent, const std::string& message);
+  // Records a response that was staler than the read allows. The error carries the freshest one.
   void OnTooOld(const Freshness& fresh);
+  // These record that the retry budget has denied an attempt, or that an overloaded server has
+  // asked for a delay. A RESOURCE_EXHAUSTED error passes `retry_after` on to the user.
   void OnNoBudget(absl::Duration retry_after) { retry_after_ = retry_after; }
   void OnPushBack(absl::Duration retry_after);
 
   // Returns the error for a call whose last fallback step has ended. `skipped` is true if the call
   // skipped the linearizable step before it.
   absl::Status GaveUp(GiveUpReason why, int attempts, bool skipped) const;
+  // Returns the error for a call that ends because the client is being closed.
   absl::Status Cancelled() const;
+  // Returns UNKNOWN for a write that was sent and may have taken effect. `message` describes how
+  // the attempt ended.
   absl::Status OutcomeUnknown(size_t endpoint, std::string_view message) const;
+  // Returns a server's rejection with the code of `status`, the text `message`, and advice.
   absl::Status Rejected(size_t endpoint, const grpc::Status& status,
                         std::string_view message) const;
-  // Returns the error for a write that its write session has rejected. The reason is in
-  // `spec->fate`.
+  // Returns the error for a write that its write session, in which the cluster deduplicates
+  // retries, has rejected. The reason is in the `fate` field of the CallSpec.
   absl::Status RejectedBySession(size_t endpoint, const grpc::Status& status) const;
   // These three return the errors for a call that could not log in. If an earlier attempt left the
   // outcome of a write unknown, the error still reports it as unknown.
   absl::Status LoginFailed(const absl::Status& why) const;
   absl::Status LoginTooLate() const;
   absl::Status NoCredentials() const;
-  // These return the errors for responses that cannot be used.
+  // These return the errors for responses that cannot be used. In order: it cannot be parsed; it is
+  // from another cluster than the call expects; it is from another incarnation, which is the
+  // history that a restore or a forced recovery starts; or it is linearizable, but its `revision`
+  // is below the `min_revision` that the read requires.
   absl::Status Unreadable(size_t endpoint) const;
   absl::Status OtherCluster(size_t endpoint, uint64_t cluster_id) const;
   absl::Status OtherIncarnation(size_t endpoint, uint64_t incarnation) const;

@@ -1,6 +1,7 @@
 // Sends health probes to a client's endpoints, and steers its calls away from silent endpoints and
 // towards near ones (docs/internals/client.md, "Probes"). An endpoint is silent if a probe is
-// overdue or has timed out, as opposed to being refused.
+// overdue or has timed out, as opposed to being refused. Endpoints are identified by their index in
+// Options::endpoints.
 //
 // Probes use their own connections. On the connection of the calls they would queue behind a large
 // request or response, and a member on a slow network would seem silent. A client with a single
@@ -44,38 +45,55 @@ class EndpointMonitor final : public EndpointAdvice {
   struct Options {
     std::vector<Endpoint> endpoints;
     EventLoop* loop = nullptr;
+    // Chooses the endpoint of each call. The monitor passes it the results of the probes.
     Router* router = nullptr;
+    // The connections that the calls use.
     Connections* connections = nullptr;
     std::shared_ptr<const base::Clock> clock;  // Measures round trips.
+    // Seeds the random jitter of the timers.
     uint64_t seed = 0;
+    // If false, round trips are ignored, and only silent endpoints are avoided.
     bool prefer_nearest = true;
-    std::string address_dir;  // If empty, addresses are remembered only in memory.
+    // Where the endpoints' IP addresses are saved, for use while DNS is down. If empty, addresses
+    // are remembered only in memory.
+    std::string address_dir;
   };
   explicit EndpointMonitor(Options options);
 
   // Waits for the probes to end. Call it once before the loop stops, and not on the loop's thread.
   void Close();
 
-  // Returns true until the initial endpoint has been chosen (ProbeRecord::FirstChoice).
+  // Returns true until the initial endpoint has been chosen (ProbeRecord::FirstChoice). That is the
+  // first in the list, unless another one responds much sooner.
   bool choosing() const { return choosing_; }
   // Runs `then` once the initial endpoint has been chosen, either inside this call or later. The
-  // monitor holds no lock while it runs.
+  // monitor holds no lock while it runs. Close() drops a callback that is still waiting.
   void AfterFirstChoice(absl::AnyInvocable<void() &&> then);
 
+  // Reports that the endpoint has responded to a call. It is cheap enough for every response.
   void OnResponse(size_t endpoint) override { OnResponseAt(endpoint, std::nullopt); }
   // Like OnResponse. `time` is a recent value of base::SteadyNow(), or nullopt for the current
   // time.
   void OnResponseAt(size_t endpoint, std::optional<absl::Duration> time);
+  // Reports that a request is still waiting. The endpoint is probed if it has sent nothing
+  // recently.
   void OnWaiting(size_t endpoint, absl::Duration waited) override;
+  // Reports a failed or slow connection, so that the endpoint's name and address are checked.
   void OnNotConnected(size_t endpoint) override { addresses_.Check(endpoint); }
+  // Returns true if the endpoint is silent and some other endpoint is not.
   bool ShouldAvoid(size_t endpoint) const override;
+  // Returns the nearest other endpoint that is not silent, or `endpoint` if there is none.
   size_t AlternativeTo(size_t endpoint) const override;
+  // Returns a much nearer endpoint, once it is known to have a leader. The first call only starts
+  // that check, so the caller must ask again within a few seconds.
   std::optional<size_t> FindNearer(size_t current) override;
+  // Returns a number that changes whenever new connections to the endpoint go to another address.
   uint64_t AddressVersion(size_t endpoint) const override;
 
   bool IsSilent(size_t endpoint) const { return EndpointFlags(silent_.load())[endpoint]; }
   // Returns how long the endpoint has been silent, or zero if it is not.
   absl::Duration SilentFor(size_t endpoint) const;
+  // Returns the round trip that the probes have measured, or nullopt if there is no measurement.
   std::optional<absl::Duration> RoundTrip(size_t endpoint) const;
 
  private:

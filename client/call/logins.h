@@ -1,5 +1,5 @@
-// Logs a client in, and holds the auth token that all its calls, streams and mirrors share (Auth C1
-// to C3).
+// Logs a client in, and holds the auth token that all its calls, streams and mirrors (local copies
+// of key prefixes) share (Auth C1 to C3).
 //
 // There is no background renewal. A caller whose token is rejected asks for a new login, and all
 // callers that ask in the meantime share that login. A rejected token stays in use until there is a
@@ -49,21 +49,24 @@ class Logins {
   // these credentials cannot get one. Any other code leaves that question open.
   using Done = absl::AnyInvocable<void(const absl::Status&) &&>;
 
-  // `dispatcher` owns this object. REQUIRES: credentials.given().
+  // `dispatcher`, which runs the client's calls, owns this object. `seed` seeds the jitter. There
+  // is no login until the first Renew. REQUIRES: credentials.given().
   Logins(Dispatcher* dispatcher, Credentials credentials, uint64_t seed);
 
   IssuedToken current_token() const;
-  // Gets a token to replace the one whose number is `rejected`, and tries the endpoint `first`
-  // before the others. `done` runs once, either inside this call or on the event loop's thread.
+  // Gets a token to replace the one whose number is `rejected`, and tries the endpoint with the
+  // index `first`, if given, before the others. `done` runs once, either inside this call or on the
+  // event loop's thread.
   void Renew(uint64_t rejected, std::optional<size_t> first, Done done);
   // Reports that the store has also rejected a token that was just obtained, which counts as a
-  // failed login. Returns the error for the caller.
+  // failed login. `message` is the server's reason. Returns the error for the caller.
   absl::Status OnNewTokenRejected(const std::string& message);
   absl::Status failure() const;  // The error of the last login, or OK.
   // Returns false if the secret's file has never been readable, so that no store has seen these
   // credentials.
   bool has_secret() const;
 
+  // These append the login counts to `out`: as text with the last error, or as Prometheus metrics.
   void DumpTo(std::string* out) const;
   void MetricsTo(std::string* out) const;
 

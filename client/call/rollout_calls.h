@@ -1,6 +1,6 @@
-// The library's calls to the Rollouts service, which tries a change on a few mirrors before it
-// commits it (docs/internals/rollouts.md). They need no write session, because they are safe to
-// repeat.
+// The library's calls to the Rollouts service, which tries a change on a few mirrors (clients'
+// local copies of a key prefix) before it commits it (docs/internals/rollouts.md). They need no
+// write session, in which the cluster would deduplicate retries, because they are safe to repeat.
 #pragma once
 
 #include <cstdint>
@@ -11,14 +11,17 @@
 
 namespace holdfast::internal {
 
-// Proposes a change, and passes the id of its rollout to `done`.
+// Proposes a change, and passes the id of its rollout to `done`. `done` gets UNIMPLEMENTED if the
+// server has no staged rollouts.
 void Propose(Dispatcher& dispatcher, const std::vector<Op>& changes, const ProposeOptions& options,
              Done<uint64_t> done);
 
-// These wrap the callback of a push, which is an emergency write that bypasses staging. Pushing the
-// deletion of a key that does not exist writes nothing, so it would not stop a rollout that adds
-// the key, or a revert that restores it. The returned callback stops such rollouts before it calls
-// `done` (Rollout S14).
+// These wrap the callback of a push, which is an emergency write that takes effect at once, without
+// a rollout. Pushing the deletion of a key that does not exist writes nothing, so it would not stop
+// a rollout that adds the key, or a revert that restores it. The returned callback stops such
+// rollouts before it calls `done` (Rollout S14). `deleted` or `txn` is what the push writes. If the
+// push succeeded but the rollouts could not be stopped, `done` gets UNKNOWN. `dispatcher` must
+// outlive the callback.
 Done<WriteResult> ThenOverruleRollouts(Dispatcher& dispatcher, const RangeQuery& deleted,
                                        const WriteOptions& options, Done<WriteResult> done);
 Done<TxnResult> ThenOverruleRollouts(Dispatcher& dispatcher, const Txn& txn,

@@ -12,8 +12,8 @@
 
 namespace holdfast::internal {
 
-// Returns true in those two cases: two trusted CAs have the same name, or a wildcard such as
-// `*.etcd` could cover `host`.
+// Returns true in those two cases: two trusted CAs in `material` have the same name, or a wildcard
+// such as `*.etcd` could cover `host`.
 bool NeedsOwnServerCheck(const TlsMaterial& material, std::string_view host);
 
 // Checks that `chain` leads to one of `roots` and is valid for `host`. Both are PEM, with the

@@ -1,14 +1,15 @@
 // Indicates that a client is being closed because its program has failed. Such a client does not
-// report an orderly exit to the cluster, so a staged rollout counts its mirrors as unreachable, as
-// it does after a crash (Rollout G3).
+// report an orderly exit to the cluster, so a staged rollout, which tries a change on a few clients
+// first, counts its mirrors (its local copies of key prefixes) as unreachable, as it does after a
+// crash (Rollout G3).
 #pragma once
 
 #include <exception>
 
 namespace holdfast::internal {
 
-// OnThisThread() returns true while an instance exists on the calling thread, and while an
-// exception unwinds that thread's stack.
+// Create an instance on the stack before closing the client. OnThisThread() returns true while an
+// instance exists on the calling thread, and while an exception unwinds that thread's stack.
 class ClosingAfterError {
  public:
   ClosingAfterError() { ++Count(); }

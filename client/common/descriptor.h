@@ -19,6 +19,7 @@ namespace holdfast::internal {
 // thread at a time may use an Fd, but other threads may fork at any time.
 class Fd {
  public:
+  // Takes ownership of `fd`. A negative value gives an invalid Fd.
   explicit Fd(int fd = -1);
   // Opens the file with O_CLOEXEC. If the result is invalid, errno has the reason. No child shares
   // a lock that is taken through the descriptor, even if it is forked during this call.
@@ -26,9 +27,11 @@ class Fd {
   ~Fd();
   Fd(Fd&& other) noexcept;
   Fd& operator=(Fd&& other) noexcept;
+  // Returns the descriptor, or -1 if this Fd is invalid.
   int get() const;
   bool valid() const { return get() >= 0; }
 
+  // Internal. It is public only so that the fork handler can use it.
   struct Slot;
 
  private:

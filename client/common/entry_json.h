@@ -1,5 +1,5 @@
-// The JSON form of a key-value record, which holdfastctl prints and the agent passes to a check
-// program.
+// The JSON form of a key-value record, which holdfastctl prints and holdfast-agent passes to a
+// check program, the operator's own validator of new data.
 #pragma once
 
 #include <fmt/format.h>
@@ -10,7 +10,8 @@
 
 namespace holdfast::internal {
 
-// `Record` is Entry or EntryView.
+// `Record` is Entry or EntryView. The key, the value and the metadata are in base64. `keys_only`
+// omits the value.
 template <class Record>
 nlohmann::json RecordJson(const Record& record, bool keys_only = false) {
   nlohmann::json out = {{"key", absl::Base64Escape({record.key.data(), record.key.size()})},

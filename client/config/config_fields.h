@@ -27,7 +27,8 @@ namespace holdfast::internal {
 inline constexpr char kConfigPathUrl[] = "holdfast/config-path";
 
 // Read each field once, and then call Status, which reports the first error. `path` is the path of
-// the object, with a trailing dot.
+// the object, with a trailing dot. It is empty for the top-level object. `object` must outlive the
+// reader.
 class ConfigFields {
  public:
   using json = nlohmann::json;
@@ -87,6 +88,7 @@ class ConfigFields {
     *out = parsed;
     return true;
   }
+  // Appends the strings of a list to `*out`.
   bool Texts(const char* name, std::vector<std::string>* out) {
     const json* const value = Find(name);
     if (value == nullptr) return false;
@@ -97,6 +99,7 @@ class ConfigFields {
     }
     return true;
   }
+  // Appends an Entry to `*out` for each field of an object whose values are strings.
   bool Entries(const char* name, std::vector<Entry>* out) {
     const json* const value = Find(name);
     if (value == nullptr) return false;
@@ -107,6 +110,8 @@ class ConfigFields {
     }
     return true;
   }
+  // Returns the raw value, or null if the field is missing. Like the getters, and unlike Has, it
+  // makes `name` a known field. The reader keeps `name`, so pass a string literal.
   const json* Find(const char* name) {
     known_.push_back(name);
     if (!object_.is_object()) return nullptr;

@@ -38,9 +38,12 @@ struct TlsIdentity {
   bool operator==(const TlsIdentity&) const = default;
 };
 
+// The parsed content of the files.
 struct TlsMaterial {
   std::string roots;  // The CA certificates in PEM. If empty, the system's are used.
+  // True if two of the CAs have the same subject name, which gRPC cannot handle.
   bool roots_share_a_name = false;
+  // The client's own certificate, if it has one.
   std::optional<TlsIdentity> identity;
 
   bool operator==(const TlsMaterial&) const = default;

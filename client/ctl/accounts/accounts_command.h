@@ -19,21 +19,31 @@ namespace holdfast::ctl {
 
 // The options of all `accounts` subcommands. Each subcommand uses only some of the fields.
 struct AccountsArgs {
+  // The key prefix of the account records.
   std::string prefix = "/accounts/";
+  // The key prefix of the private signing keys. If it is empty, it is derived from `prefix`, as in
+  // "/accounts-signing/".
   std::string signing_prefix;
   std::string subject;  // A user name, an id or a file, depending on the subcommand.
 
+  // The new password comes from this file or from the bcrypt hash `hash`. If both are empty and
+  // `no_password` is not set, it is prompted for.
   std::string password_file;
   std::string hash;
   bool no_password = false;
+  // The bcrypt cost with which a new password is hashed.
   int cost = accounts::kCostDefault;
 
+  // Scopes are named permissions. Fresh scopes are granted only while a service's copy of the
+  // records is recent. nullopt means that the option was not given.
   std::optional<std::vector<std::string>> scopes;
   std::optional<std::vector<std::string>> fresh_scopes;
+  // A free-form comment that is stored with the record.
   std::string note;
   // --lost: remove the record even if the store has lost it, because services may still serve it.
   bool lost = false;
 
+  // The lifetime of a new API key.
   absl::Duration expires_in = absl::InfiniteDuration();
   // For `signer`: the delay before the new key starts signing, and how long the login sessions of
   // the previous keys stay valid after that.

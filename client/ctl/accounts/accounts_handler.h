@@ -28,6 +28,7 @@ struct AccountsHandler {
   Client& client;
   const AccountsArgs& args;
   Io io;
+  // The consistency of every read, and the deadline of every read and write.
   ReadOptions read;
   int64_t now = 0;  // In Unix seconds.
   // Set if another client wrote between a read and the write that depended on it. The subcommand is
@@ -49,13 +50,18 @@ struct AccountsHandler {
   absl::Status Commit(const Txn& txn);
 };
 
+// Returns a time such as "2025-11-18T11:20:00Z".
 std::string UtcText(int64_t unix_seconds);
+// The result points into `entry`.
 EntryView ViewOfEntry(const Entry& entry);
 // Returns a compare that holds while `entry` is unchanged. If only its key is set, the compare
 // requires the key to be absent.
 Compare CompareUnchanged(const EntryView& entry);
 
-// Users and API keys, defined in accounts_users.cc.
+// Users and API keys, defined in accounts_users.cc. Each function below that takes a handler runs
+// one subcommand. Its user, id or file, if it has one, is in handler.args.subject.
+//
+// Returns a new user record with the password hash `hash`, and the scopes and note of `args`.
 accounts::User UserOfArgs(const AccountsArgs& args, std::string_view hash);
 AccountsResult AddUser(AccountsHandler& handler);
 AccountsResult SetPassword(AccountsHandler& handler);
@@ -71,11 +77,15 @@ AccountsResult ImportUsers(AccountsHandler& handler);
 // The keys that sign login sessions, defined in accounts_signers.cc.
 AccountsResult AddSigner(AccountsHandler& handler);
 AccountsResult RemoveSigner(AccountsHandler& handler);
+// Outputs the public keys of the signers that are not retired, as a JSON Web Key Set.
 AccountsResult PrintJwks(AccountsHandler& handler);
 // The subcommands that scan many records, defined in accounts_scan.cc.
 AccountsResult ListAccounts(AccountsHandler& handler);
 AccountsResult ShowUser(AccountsHandler& handler);
+// Lists the records that are invalid or unusable.
 AccountsResult CheckAccounts(AccountsHandler& handler);
+// Approves the current numbers of users and API keys, so that services which have rejected a mass
+// deletion accept it. It also deletes the tombstone keys.
 AccountsResult ApproveRemovals(AccountsHandler& handler);
 
 }  // namespace holdfast::ctl::accounts_handler

@@ -18,20 +18,26 @@ struct AuthArgs {
 
   std::string password;
   std::string password_file;
+  // A bcrypt hash that is sent instead of a password.
   std::string password_hash;
   bool no_password = false;
   bool interactive = true;  // Whether a password from the terminal must be typed twice.
 
   std::string permission;  // "read", "write" or "readwrite".
+  // The keys of a permission: `key` alone, [key, range_end), all keys that begin with `key`
+  // (`prefix`), or all keys from `key` on (`from_key`).
   std::string key;
   std::string range_end;
   bool prefix = false;
   bool from_key = false;
 
+  // For `auth limit`: how stale a member's data may be for it to honour the permissions of the user
+  // or role. Zero removes the limit.
   absl::Duration max_age;
 
-  bool detail = false;
-  bool freshness = false;
+  bool detail = false;     // For `user get`: also print the permissions of each role.
+  bool freshness = false;  // Print how stale the result may be, on standard error.
+  // For commands that read. By default, they accept stale data if there is no quorum.
   ReadOptions consistency = ReadOptions::Linearizable().OrStale(absl::InfiniteDuration());
 };
 

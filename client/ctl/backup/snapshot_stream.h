@@ -21,6 +21,8 @@ enum class SnapshotContent { kEverything, kUsers };
 
 class SnapshotStream {
  public:
+  // Starts the call at the endpoint of `route`. `token` is the auth token, or null for none. The
+  // stream has no deadline, but is cancelled after one to two minutes without a message.
   SnapshotStream(const Route& route, const internal::AuthToken& token,
                  SnapshotContent what = SnapshotContent::kEverything);
   ~SnapshotStream();
@@ -30,7 +32,8 @@ class SnapshotStream {
   // Returns the next chunk, which is valid until the next call. It is empty at the end of the
   // stream.
   absl::StatusOr<std::string_view> Next();
-  // Reads up to `n` bytes, as a base::FrameReader::Source does. Use either Read or Next.
+  // Reads up to `n` bytes and returns their number, which is 0 at the end of the stream, as a
+  // base::FrameReader::Source does. Use either Read or Next.
   absl::StatusOr<size_t> Read(char* out, size_t n);
 
  private:
@@ -52,6 +55,7 @@ class SnapshotStream {
 
 // Calls `consume` with a snapshot that includes every write that was acknowledged before this call.
 // Tries one endpoint after another until `consume` succeeds or the caller is denied access.
+// `consume` may therefore run several times, each time with a new stream from the start.
 absl::Status TakeCurrentSnapshot(const Remote& remote, SnapshotContent what,
                                  const std::function<absl::Status(SnapshotStream&)>& consume);
 

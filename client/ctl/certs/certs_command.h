@@ -15,9 +15,9 @@ class App;
 namespace holdfast::ctl {
 
 struct CertsArgs {
-  std::string dir = {};
+  std::string dir = {};                 // The directory that holds the cluster's CAs.
   std::vector<std::string> items = {};  // Members, clients or files, depending on the command.
-  int days = 730;
+  int days = 730;                       // How long new certificates are valid.
 };
 
 // Adds the subcommands and their options to `group`.

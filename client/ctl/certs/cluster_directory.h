@@ -32,15 +32,18 @@ class ClusterDirectory {
   static constexpr int kCaDays = 3650;
 
   // Creates the CAs in `path`, which must be empty or absent, and issues certificates for `members`
-  // and for the user root. Certificates are valid for `days`.
+  // and for the user root. Certificates are valid for `days`, counted from `now`.
   static absl::StatusOr<ClusterDirectory> Create(const std::string& path,
                                                  const std::vector<PlannedMember>& members,
                                                  absl::Time now, int days);
+  // Opens a directory that Create has completed. `now` and `days` apply to the certificates that
+  // this object issues.
   static absl::StatusOr<ClusterDirectory> Open(const std::string& path, absl::Time now, int days);
 
   // Renews a member's certificates and keeps its settings, or adds a member that will join.
   // `member.hosts` may be empty for a renewal. Returns whether the member is new.
   absl::StatusOr<bool> IssueMember(PlannedMember member);
+  // Issues or renews the certificate in clients/NAME/, which logs in as the user `name`.
   absl::Status IssueClient(const std::string& name);
   // Adds certificates to the revocation lists. Revokes nothing unless every file holds a
   // certificate from one of the two CAs.
@@ -58,6 +61,7 @@ class ClusterDirectory {
   absl::Status Lock();
   absl::Status CreateCa(Ca& ca);
   absl::Status LoadCa(Ca& ca);
+  // `stem` is the path of the new files within the directory, without their extension.
   absl::Status Issue(const Ca& ca, base::CertificateRequest request, const std::string& stem);
   absl::Status IssueMemberCertificates(const PlannedMember& member);
   absl::Status WriteSettings(const PlannedMember& member, const std::vector<PlannedMember>& all,

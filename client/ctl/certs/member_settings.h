@@ -12,7 +12,7 @@
 namespace holdfast::ctl {
 
 inline constexpr size_t kCertifiedNameBytesMax = 64;  // X.509's limit for a common name.
-inline constexpr size_t kCertifiedHostsMax = 100;
+inline constexpr size_t kCertifiedHostsMax = 100;     // For one member.
 
 struct PlannedMember {
   std::string name;
@@ -29,10 +29,11 @@ absl::StatusOr<PlannedMember> ParsePlannedMember(std::string_view text);
 // Checks that every member has a host, and that no two share a name or their first host.
 absl::Status CheckPlannedMembers(const std::vector<PlannedMember>& members);
 
+// Returns "https://HOST:2379" for the first host. REQUIRES: the member has a host.
 std::string ClientUrlOf(const PlannedMember& member);
 
-// Returns the text of the member's holdfastd.toml. `token` is the initial cluster token. `joins`
-// means that the member joins a running cluster.
+// Returns the text of the member's holdfastd.toml. `all` lists every member, including this one.
+// `token` is the initial cluster token. `joins` means that the member joins a running cluster.
 std::string MemberSettings(const PlannedMember& member, const std::vector<PlannedMember>& all,
                            std::string_view token, bool joins);
 

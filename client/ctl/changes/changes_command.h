@@ -1,5 +1,6 @@
 // Implements the holdfastctl commands that show and revert changes to keys: history, diff,
-// rollback, undo and accept (docs/run/rollback.md).
+// rollback, undo and accept (docs/run/rollback.md). A rollback restores keys to their state at an
+// earlier revision. An undo reverts the changes of one revision.
 #pragma once
 
 #include <cstdint>
@@ -14,7 +15,7 @@ namespace holdfast::ctl {
 
 // The options of these commands. Each command uses only some of the fields.
 struct ChangesArgs {
-  std::string prefix;
+  std::string prefix;    // Empty for all keys.
   bool one_key = false;  // Treat `prefix` as one exact key.
   // The timeout of one call, which may have to scan millions of keys.
   absl::Duration call_timeout = absl::Minutes(1);
@@ -24,17 +25,20 @@ struct ChangesArgs {
   int64_t keys = 10;   // How many keys it lists for each revision.
   v1::Moment since;    // If no field is set, there is no lower bound.
 
+  // `diff` compares these two states, and `rollback` restores `to`. A Moment is a revision or a
+  // time, and selects the newest state if no field is set.
   v1::Moment from;
   v1::Moment to;
 
   int64_t undo = 0;  // The revision to undo, or 0 for a rollback.
+  // Whether a revert writes each key in its own revision, or uses as few revisions as possible.
   v1::Grouping grouping = v1::GROUPING_DEFAULT;
-  bool resume = false;
-  bool abandon = false;
-  bool force = false;
+  bool resume = false;   // Finish an interrupted rollback or undo that runs in batches.
+  bool abandon = false;  // Abandon such a rollback or undo instead.
+  bool force = false;    // For `undo`: also revert keys that were changed again later.
   bool dry_run = false;
-  bool yes = false;
-  bool show_secrets = false;
+  bool yes = false;           // Do not ask for confirmation.
+  bool show_secrets = false;  // Do not mask password hashes and private keys in text output.
 };
 
 ExitCode ShowHistory(const Common& common, const ChangesArgs& args, Io io);

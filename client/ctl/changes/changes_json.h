@@ -16,7 +16,8 @@ nlohmann::json HeaderJson(const etcdserverpb::ResponseHeader& header);
 nlohmann::json TallyJson(const v1::Tally& tally);
 nlohmann::json HistoryJson(const v1::HistoryResponse& page);
 nlohmann::json DifferenceJson(const v1::Difference& difference);
-// Formats the preview of a revert. `undone` is the revision to undo, or 0 for a rollback.
+// Formats the preview of a revert, from the server's response to a dry run. `undone` is the
+// revision to undo, or 0 for a rollback.
 nlohmann::json PlanJson(const v1::RestoreResponse& dry_run, int64_t undone);
 // Formats the progress of an unfinished rollback or undo.
 nlohmann::json UnfinishedRollbackJson(const v1::Repair& rollback);

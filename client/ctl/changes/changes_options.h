@@ -5,11 +5,13 @@
 
 namespace holdfast::ctl {
 
-// Adds these commands to `app`, and adds --why to every command that writes. REQUIRES: put, del and
-// txn are already declared.
+// Adds these commands to `app`, and adds --why to every command that writes. Parsing stores the
+// values in `line`, which must stay valid until then. REQUIRES: put, del and txn are already
+// declared.
 void DeclareChanges(CLI::App& app, CommandLine& line);
 
-// Adds the option --why, which gives the reason that the history records for a write.
+// Adds the option --why, which gives the reason that the cluster's change history records for a
+// write. Its value is stored in `common.why`.
 CLI::Option* AddWhy(CLI::App& command, Common& common);
 // Returns why `text` is not a valid reason for the history, or "" if it is valid.
 std::string CheckReasonOption(const std::string& text);

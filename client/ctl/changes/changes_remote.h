@@ -31,6 +31,7 @@ namespace holdfast::ctl {
 class ChangesRemote {
  public:
   using Stub = v1::Changes::Stub;
+  // A unary method of either service's stub, such as &ChangesRemote::Stub::History.
   template <class Service, class Request, class Response>
   using Method = grpc::Status (Service::*)(grpc::ClientContext*, const Request&, Response*);
 
@@ -44,7 +45,8 @@ class ChangesRemote {
   }
 
   // Makes a linearizable read if there is a quorum. Otherwise, this read and all later calls of
-  // ReadOrStale use one member's local data, and the age of that data is printed to `err`.
+  // ReadOrStale use one member's local data, and the age of that data (a bound on its staleness) is
+  // printed to `err`.
   template <class Service, class Request, class Response>
   absl::StatusOr<Response> ReadOrStale(Method<Service, Request, Response> method, Request request,
                                        std::ostream& err) {
