@@ -21,6 +21,13 @@ uint64_t SumOf(const std::set<uint64_t>& digests) {
   return std::accumulate(digests.begin(), digests.end(), uint64_t{0});
 }
 
+// Returns the digests under which a failure of `changes` may have been recorded.
+std::set<uint64_t> DigestsWithSumOf(const ChangeSet& changes) {
+  std::set<uint64_t> digests = DigestsOf(changes);
+  digests.insert(SumOf(digests));
+  return digests;
+}
+
 std::vector<uint64_t> CommonTo(const v1::Rollout::Failure& failure,
                                const std::set<uint64_t>& digests) {
   std::vector<uint64_t> common(failure.digests().begin(), failure.digests().end());
@@ -53,8 +60,7 @@ void RememberFailure(const ChangeSet& changes, v1::Rollout* record, ChangeFault 
 
 int64_t FindFailure(const ChangeSet& changes, const v1::Rollout& record, ChangeFault fault) {
   if (record.failures().empty() || record.accept()) return 0;
-  std::set<uint64_t> digests = DigestsOf(changes);
-  digests.insert(SumOf(digests));
+  const std::set<uint64_t> digests = DigestsWithSumOf(changes);
   for (const v1::Rollout::Failure& failure : record.failures()) {
     if (failure.is_suspicion() != (fault == ChangeFault::kSuspected)) continue;
     if (std::ranges::all_of(failure.digests(), [&](uint64_t one) { return digests.contains(one); }))
@@ -64,7 +70,7 @@ int64_t FindFailure(const ChangeSet& changes, const v1::Rollout& record, ChangeF
 }
 
 void ForgetFailuresOf(const ChangeSet& changes, v1::Rollout* record) {
-  const std::set<uint64_t> digests = DigestsOf(changes);
+  const std::set<uint64_t> digests = DigestsWithSumOf(changes);
   auto& failures = *record->mutable_failures();
   const auto end = std::remove_if(failures.begin(), failures.end(), [&](const auto& failure) {
     return !CommonTo(failure, digests).empty();

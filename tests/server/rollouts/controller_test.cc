@@ -453,6 +453,19 @@ TEST(FailedChanges, AGeneratorThatAlsoWritesATimestampGetsTwoTries) {
   EXPECT_EQ(FindFailure({{"b", "bad"}}, record), 5);
 }
 
+TEST(FailedChanges, RetryingALargeChangeKeepsTheOtherFailures) {
+  Rollout record;
+  record.set_id(5);
+  ChangeSet large;
+  for (size_t i = 0; i <= kFailedKeysMax; ++i) large[std::to_string(i)] = "bad";
+  RememberFailure({{"b", "bad"}}, &record);
+  RememberFailure(large, &record);
+  ASSERT_EQ(FindFailure(large, record), 5);
+  ForgetFailuresOf(large, &record);
+  EXPECT_EQ(FindFailure(large, record), 0);
+  EXPECT_EQ(FindFailure({{"b", "bad"}}, record), 5);
+}
+
 TEST(FailedChanges, ASuspicionDoesNotForbidAnotherTrial) {
   Rollout record;
   record.set_id(5);
