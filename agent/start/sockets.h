@@ -14,7 +14,11 @@ namespace holdfast::agent {
 
 // Returns the sockets of each listener, in the order of `listeners`. `given` are the inherited
 // sockets, which come from the previous agent process if `by_predecessor` is true, and otherwise
-// from a service manager. `managed` is true if a service manager may have created them originally.
+// from a service manager.
+//
+// A unix socket from the previous agent gets the configured mode and group. Where none is
+// configured, it gets the default, unless `managed` says that a service manager may have created
+// the socket and chosen them.
 //
 // A socket of the previous agent that is no longer configured is closed. Such a socket from a
 // service manager is an error, because its callers would wait forever.

@@ -29,13 +29,14 @@
 
 namespace holdfast::server {
 
-// Returns the store that the marker file names, or nullopt if there is no such file. The returned
-// id is unknown if an earlier release or RecordSourceIsRunning wrote the file.
+// Returns the store that the marker file names, or nullopt if there is no such file. The id's
+// known() is false if an earlier release or RecordSourceIsRunning wrote the file.
 std::optional<protocol::StoreId> ReadReplacedMarker(const std::string& data_dir);
 // Removes the marker file durably, for --force-new-cluster. A missing file is not an error.
 absl::Status RemoveReplacedMarker(const std::string& data_dir);
 // Writes the marker file for a member that was restored from a backup, and has then been contacted
-// by the backup's source cluster. Returns the error that CheckNotReplaced returns from then on.
+// by the backup's source cluster. It always returns an error for the operator, the same that
+// CheckNotReplaced returns from then on. A failure to write the file is only logged.
 absl::Status RecordSourceIsRunning(const std::string& data_dir);
 // Returns FailedPrecondition, with instructions for the operator, if the marker file exists.
 absl::Status CheckNotReplaced(const std::string& data_dir);
@@ -55,12 +56,13 @@ class StoreReplacement : public Component {
     std::function<void()> reject_clients;
     std::function<void()> stop;  // Stops the member. It must not block.
   };
-  // This object must not be destroyed before the messenger is stopped.
+  // Registers a handler for calls from peers, so this object must not be destroyed before the
+  // member's peer connections (`member.peers->messenger()`) are stopped.
   StoreReplacement(const MemberContext& member, Options options);
   ~StoreReplacement() override { StoreReplacement::Stop(); }
 
-  // Shuts this member down because `newer` has replaced its store. `newer` is unknown if the notice
-  // came from an earlier release. Does not block, and only the first call has an effect.
+  // Shuts this member down because `newer` has replaced its store. `newer.known()` is false if the
+  // notice came from an earlier release. Does not block, and only the first call has an effect.
   void ShutDownAsReplaced(const protocol::StoreId& newer);
   void Stop() override;
 

@@ -3,7 +3,8 @@
 //
 // It lives until the OnDone of the call's reactor (the service's object that handles the call) has
 // returned or, with DefaultReactor, until Finish. All methods are thread-safe, except that only one
-// thread at a time may call AddTrailingMetadata.
+// thread at a time may call AddTrailingMetadata, and that the setters must be called before the
+// service gets the call.
 #pragma once
 
 #include <memory>

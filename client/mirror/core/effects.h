@@ -31,10 +31,10 @@ struct Validate {
   // The served records, which are empty if there are none, and the records that would replace them.
   MirrorSnapshot before;
   MirrorSnapshot records;
-  // The records as readers would see them. Without data from the store, these are the policy's
-  // default values with the override, an operator's file of values, applied.
+  // The records as readers would see them. Without data from the store, these are the default
+  // values that the service has configured, with an operator's file of overrides applied.
   MirrorSnapshot shown;
-  // If false, the content has already passed them, and only parsers run.
+  // If false, the content has already passed the validators, and only parsers run.
   bool runs_validators = false;
   // The store's records without the proposed change of a trial. They have to pass as well.
   std::optional<MirrorSnapshot> without_trial = std::nullopt;
@@ -65,8 +65,8 @@ struct ReportRejection {
   RejectionCause cause = {};
   bool is_new = false;  // True if the observer has not been notified of this revision.
 };
-// Make the rejected records available to readers that must not miss a revocation. An empty `set`
-// clears them.
+// Make the rejected records available to readers that must see deletions, such as a logout, even
+// while the update is rejected. An empty `set` clears them.
 struct ReportRejectedRecords {
   RejectedRecords set;
 };
@@ -76,7 +76,7 @@ struct ReportForgotten {};
 // Record the rollout on disk, and remember the live values that the change would replace.
 struct BeginTrial {
   std::shared_ptr<const ProposedChange> change;
-  uint64_t mirror_id = 0;
+  uint64_t mirror_id = 0;  // The id under which this mirror takes part in rollouts.
 };
 // Notify the observer that the proposed change is being served.
 struct ReportTrial {
@@ -85,7 +85,7 @@ struct ReportTrial {
 // Notify the observer that the trial has ended, and remove the rollout's record from disk.
 struct EndTrial {
   uint64_t rollout = 0;
-  absl::Status why = {};
+  absl::Status why = {};  // OK, unless the mirror itself has found fault with the change.
 };
 
 // Request watch bookmarks (progress notifications) from the member until the mirror has reached
@@ -100,9 +100,11 @@ struct RecordProbation {
   // this type is the probation record. An empty one clears the record.
   Trial trial = {};
 };
+// Record the newest decision, so that the next process does not blame it for a single crash.
 struct RecordDecision {
   Decision decision;
 };
+// Append to the journal, which keeps the changes since the last cache file across a crash.
 struct AppendToJournal {
   JournalChange change;
 };
