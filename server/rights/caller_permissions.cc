@@ -150,11 +150,11 @@ void CallerPermissions::ForEachReadable(ReadableVisitor visit) const {
     const uint64_t max_age_ms = granted.role != nullptr ? granted.role->record.max_age_ms() : 0;
     if (granted.is_root) {
       visit(storage::KeySpan::kZero, KeyIntervals::kUnbounded, max_age_ms);
-      continue;
+    } else if (granted.role != nullptr) {
+      granted.keys(AccessMode::kRead).ForEach([&](std::string_view begin, std::string_view end) {
+        visit(begin, end, max_age_ms);
+      });
     }
-    granted.keys(AccessMode::kRead).ForEach([&](std::string_view begin, std::string_view end) {
-      visit(begin, end, max_age_ms);
-    });
   }
 }
 

@@ -82,7 +82,7 @@ TEST(ReconnectScheduleTest, AFailingClusterGetsNoMoreAttemptsThanOneMemberWould)
       now += attempt.wait;
       endpoint = attempt.endpoint;
     }
-    EXPECT_NEAR(asked, 3600 / 15, 40) << members;
+    EXPECT_NEAR(asked, 3600.0 / 15, 40) << members;
     EXPECT_LE(asked_in_20_to_40_s, 3) << members;
   }
 }
