@@ -26,7 +26,7 @@ class ForwardingTest : public testing::Test {
     const MemberClient::Connection connection = {
         .endpoint = 0,
         .channel = nullptr,
-        .pass = {std::make_shared<const base::Secret>("agent's"), 1}};
+        .agent_token = {std::make_shared<const base::Secret>("agent's"), 1}};
     grpc::ClientContext context;
     MemberClient(base::Runtime::System(), &engine_.dispatcher(), has_certificate)
         .PrepareContext({.path = "/etcdserverpb.KV/Put", .identity = identity, .token = token},
