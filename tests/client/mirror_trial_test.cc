@@ -103,7 +103,7 @@ class MirrorTrial : public GuardedTest {
   template <class Call>
   auto OnAnotherThread(Call call) -> decltype(call()) {
     auto result = std::async(std::launch::async, call);
-    // This is not a deadline. It only polls whether the call has ended.
+    // No deadline: this only polls whether the call has ended.
     while (result.wait_for(std::chrono::seconds(0)) != std::future_status::ready)
       scheduler_->Drain();
     return result.get();

@@ -6,8 +6,8 @@ import unittest
 from pathlib import Path
 
 MIRROR = Path(__file__).resolve().parents[2] / "client/mirror"
-PARTS = ["excuses", "guards", "held_before", "operators_layer", "probation", "quarantine",
-         "rollout_part"]
+PARTS = ["approval_tracker", "guards", "override_layer", "probation", "quarantine",
+         "rollout_participant", "snapshot_history"]
 IMPURE = re.compile(r"\b(thread|mutex|Mutex|atomic|[Nn]ow\(|Sample\(|Random\w*|Scheduler|LastGood|"
                     r"DiskKeeper|Judge|Observer|MirrorImpl|AnyInvocable|fstream|LOG_\w+)(?!\w)")
 
