@@ -191,18 +191,15 @@ absl::StatusOr<Identity> IdentityIn(const ClusterView& view, const Config& confi
                     view.cluster_id, fmt::join(ours, ","), view.teller.value, config.name,
                     fmt::join(ours, ",")));
   }
-  const bool voter = membership.IsVoter(*self);
-  if (view.published.contains(*self)) {
-    return DataGone(config, Refuse("the member {:x} at {} has started before, but {} is empty: its "
-                                   "state is lost, and it must not rejoin under its old ID",
-                                   self->value, fmt::join(ours, ","), config.data_dir));
-  }
-  if (voter) {
-    return Refuse(
-        "the member {:x} at {} is already a voter, so it must have started before, but {} is "
-        "empty: run `holdfastctl member replace {:x}` against the cluster, then start this member "
-        "again (a cluster that has never run starts with --initial-cluster-state=new)",
-        self->value, fmt::join(ours, ","), config.data_dir, self->value);
+  if (view.MayHaveStarted(*self)) {
+    const bool is_certain = view.published.contains(*self);
+    return DataGone(
+        config,
+        Refuse("the member {:x} at {} {}, but {} is empty: its state is lost, and it must not "
+               "rejoin under its old ID{}",
+               self->value, fmt::join(ours, ","),
+               is_certain ? "has started before" : "is already a voter", config.data_dir,
+               is_certain ? "" : " (a new cluster starts with --initial-cluster-state=new)"));
   }
   if (absl::Status status = CheckNamesAll(membership, config); !status.ok()) return status;
   Identity identity;
@@ -238,7 +235,7 @@ absl::Status CheckNeverStartedIn(const ClusterView& view, const Config& config,
   }
   const std::optional<NodeId> present =
       Ourselves(view.membership, Sorted(config.initial_advertise_peer_urls));
-  if (present && *present != identity.self && view.published.contains(*present)) {
+  if (present && *present != identity.self && view.MayHaveStarted(*present)) {
     return DataGone(
         config, Refuse("the member {:x}, which replaced {:x} in cluster {:x}, has already been "
                        "bootstrapped, but {} is empty: its state is lost",

@@ -42,6 +42,10 @@ struct ClusterView {
   uint32_t level = 0;
   Index joined_at = {};
   protocol::StoreId joined = {};
+
+  // Returns whether the member may have stored votes or entries under this id. A new member can be
+  // promoted, and then vote, before it has published its name.
+  bool MayHaveStarted(NodeId id) const { return published.contains(id) || membership.IsVoter(id); }
 };
 
 struct JoinTimes {

@@ -419,7 +419,7 @@ absl::StatusOr<Identity> AskFormerIdentity(Messenger* messenger,
     if (!answer.view.ok() || !answer.view->linearizable) continue;
     for (const auto& [id, urls] : answer.view->membership.peer_urls) {
       const bool at_ours = std::set<std::string>(urls.begin(), urls.end()) == ours;
-      if (!at_ours || !answer.view->published.contains(id)) continue;
+      if (!at_ours || !answer.view->MayHaveStarted(id)) continue;
       return Identity{
           .cluster_id = answer.view->cluster_id, .self = id, .bootstrap = answer.view->membership};
     }

@@ -275,6 +275,22 @@ class Restored(OperatorTest):
 
 
 class Joiner(OperatorTest):
+    def test_a_voter_that_never_published_its_name_is_rebuilt(self):
+        self.members = [self.new_member(name) for name in "abc"]
+        *running, late = self.members
+        for member in self.members:
+            member.flags.append(self.initial_cluster_flag())
+        for member in running:
+            member.start()
+        for member in running:
+            member.await_ready()
+        self.store = self.client(running[0].client)
+        self.store.put("/config/a", "1")
+        late.start(NEW, JOIN)
+        self.await_voters(3)
+        self.assertEqual(self.contents(late), {"/config/a": "1"})
+        self.assertIn("replaced under a new ID", late.log)
+
     def test_it_raises_no_alarm_for_data_that_was_deleted_before_it_joined(self):
         self.start_store(1, "--snapshot-count=100000")
         for i in range(60):

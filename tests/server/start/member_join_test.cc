@@ -10,6 +10,7 @@
 #include "holdfast/raft.grpc.pb.h"
 #include "server/config/flags.h"
 #include "server/start/join.h"
+#include "storage/damage.h"
 #include "tests/server/peers/test_port.h"
 
 namespace holdfast::server {
@@ -82,8 +83,9 @@ TEST(Join, AMemberThatHasRunMustNotComeBackWithoutItsData) {
   // It got its vote, and lost its disk, before it had said anything.
   view = View();
   view.published.erase(kC);
-  EXPECT_THAT(TextOf(IdentityIn(view, ConfigOf("c", kFour)).status()),
-              AllOf(HasSubstr("is already a voter"), HasSubstr("`holdfastctl member replace c`")));
+  const absl::Status unpublished = IdentityIn(view, ConfigOf("c", kFour)).status();
+  EXPECT_THAT(TextOf(unpublished), HasSubstr("is already a voter"));
+  EXPECT_TRUE(storage::DamageOf(unpublished).has_value());
 }
 
 TEST(Join, AReplacementAtTheSameUrlIsPreferredToWhomItReplaces) {
@@ -123,6 +125,9 @@ TEST(Founding, AMemberThatHasRunIsRefused) {
   EXPECT_THAT(TextOf(CheckNeverStartedIn(view, config, identity)),
               HasSubstr("the member c, which replaced"));
   view.published.clear();
+  EXPECT_TRUE(storage::DamageOf(CheckNeverStartedIn(view, config, identity)).has_value());
+  view.membership.voters = {kA, kB};
+  view.membership.learners = {kC, kNew};
   EXPECT_TRUE(CheckNeverStartedIn(view, config, identity).ok());
   view.published[identity.self] = {.name = "c", .client_urls = {}};
   EXPECT_THAT(
