@@ -45,7 +45,7 @@ add_library(holdfast_bench_lib STATIC
   harness/session.cc harness/side_by_side.cc harness/watch_message.cc harness/watchers.cc
   suites/accounts.cc suites/accounts_checks.cc suites/agent.cc suites/agent_calls.cc suites/auth.cc
   suites/auth_cost.cc suites/auth_storm.cc suites/auth_users.cc suites/bare_crypto.cc
-  suites/catchup.cc suites/changes.cc suites/changes_notes.cc suites/client_port.cc
+  suites/catchup.cc suites/changes.cc suites/changes_metadata.cc suites/client_port.cc
   suites/compaction.cc suites/compare.cc suites/compare_report.cc suites/failover.cc suites/lease.cc
   suites/members.cc suites/mirror.cc suites/scale.cc suites/sites.cc suites/watch.cc
   suites/agent_http.cc suites/expiring_keys.cc suites/write_path.cc

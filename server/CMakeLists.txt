@@ -51,7 +51,7 @@ add_library(holdfast_server STATIC
   lease/lease_clock.cc lease/lease_router.cc lease/lease_service.cc lease/lease_stream.cc
   lease/lease_table.cc lease/leases.cc lease/lessor.cc lease/lessor_core.cc
   lease/peer_lease_service.cc
-  mirror/acceptances.cc mirror/client_table.cc mirror/load_stream.cc mirror/mirror_service.cc
+  mirror/approvals.cc mirror/client_table.cc mirror/load_stream.cc mirror/mirror_service.cc
   mirror/prefix_summaries.cc
   members/cluster_service.cc
   members/member_answer.cc members/member_changer.cc members/member_rules.cc

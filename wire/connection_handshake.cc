@@ -55,7 +55,7 @@ ConnectionHandshake::State ConnectionHandshake::Step() {
   if (state_ == State::kAwaitingFirstBytes) state_ = PeekFirstBytes();
   if (state_ == State::kTlsHandshake) state_ = ContinueTlsHandshake();
   if (state_ == State::kTlsEstablished) state_ = PeekFirstBytes();
-  if (state_ == State::kRefused && !socket_.DiscardInput()) state_ = State::kClosed;
+  if (state_ == State::kRejected && !socket_.DiscardInput()) state_ = State::kClosed;
   return state_;
 }
 
@@ -68,13 +68,13 @@ ConnectionHandshake::State ConnectionHandshake::PeekFirstBytes() {
   const State decided = protocol == Protocol::kHttp2 ? State::kHttp2 : State::kHttp1;
   if (state_ == State::kTlsEstablished) return decided;
   if (first[0] == kTlsBegin) {
-    if (tls_ == nullptr) return Refuse(BadRequest(kTlsOnPlain), kTlsOnPlain);
+    if (tls_ == nullptr) return Reject(BadRequest(kTlsOnPlain), kTlsOnPlain);
     return socket_.BeginTls(tls_, offers_http2_) ? State::kTlsHandshake : State::kClosed;
   }
   if (tls_ == nullptr) return decided;
   // Send no SETTINGS before the GOAWAY. gRPC clients would count the connection as successful, and
   // reconnect without a backoff.
-  return Refuse(protocol == Protocol::kHttp2
+  return Reject(protocol == Protocol::kHttp2
                     ? GoAwayFrame(0, NGHTTP2_INADEQUATE_SECURITY, kPlainOnTls)
                     : BadRequest(kPlainOnTls),
                 kPlainOnTls);
@@ -84,18 +84,18 @@ ConnectionHandshake::State ConnectionHandshake::ContinueTlsHandshake() {
   const absl::StatusOr<bool> done = socket_.Handshake();
   if (absl::IsCancelled(done.status())) return State::kClosed;
   // OpenSSL has already sent the alert.
-  if (!done.ok()) return Refuse("", base::Message(done.status()));
+  if (!done.ok()) return Reject("", base::Message(done.status()));
   if (!*done) return State::kTlsHandshake;
   if (socket_.protocol().empty()) return State::kTlsEstablished;
   return socket_.protocol() == "h2" ? State::kHttp2 : State::kHttp1;
 }
 
-ConnectionHandshake::State ConnectionHandshake::Refuse(std::string_view response,
+ConnectionHandshake::State ConnectionHandshake::Reject(std::string_view response,
                                                        std::string_view why) {
   refusals_->Record(Refusals::kHandshake, remote_, why);
   socket_.Write(response);
   socket_.EndWriting();
-  return State::kRefused;
+  return State::kRejected;
 }
 
 }  // namespace holdfast::server

@@ -38,7 +38,7 @@ class ConnectionHandshake {
     kAwaitingFirstBytes,
     kTlsHandshake,
     kTlsEstablished,  // The TLS handshake is done, but the protocol is not known yet.
-    kRefused,         // The client was sent the reason, and has not disconnected yet.
+    kRejected,        // The client was sent the reason, and has not disconnected yet.
     kHttp1,
     kHttp2,
     kClosed
@@ -56,7 +56,7 @@ class ConnectionHandshake {
  private:
   State PeekFirstBytes();
   State ContinueTlsHandshake();
-  State Refuse(std::string_view response, std::string_view why);
+  State Reject(std::string_view response, std::string_view why);
 
   Socket socket_;
   std::shared_ptr<const TlsContext> tls_;

@@ -46,7 +46,7 @@ void ForwardWatchdog::CheckMember(size_t endpoint, std::vector<std::function<voi
     if (call.abandon != nullptr) abandoned->push_back(std::exchange(call.abandon, nullptr));
   }
   if (!monitor.ShouldAvoid(endpoint)) return;
-  const bool grace_is_over = monitor.SilentFor(endpoint) >= kGrace;
+  const bool grace_is_over = monitor.UnresponsiveFor(endpoint) >= kGrace;
   for (Calls* const calls : {&member.prompt, &member.waits}) {
     for (auto& [id, call] : *calls) {
       if (call.abandon == nullptr || (call.kind != Kind::kRead && !grace_is_over)) continue;

@@ -130,7 +130,8 @@ std::string CallErrors::DescribeAttempts() const {
   std::string skipped;
   for (size_t i = 0; i < dispatcher_.endpoints().size(); ++i) {
     if (i >= log_.size() || log_[i].times == 0) {
-      if (dispatcher_.monitor().IsSilent(i)) skipped += (skipped.empty() ? "" : ", ") + NameOf(i);
+      if (dispatcher_.monitor().IsUnresponsive(i))
+        skipped += (skipped.empty() ? "" : ", ") + NameOf(i);
       continue;
     }
     out += fmt::format("{}{}{}: {}", out.empty() ? "Tried: " : "; ", NameOf(i),

@@ -78,7 +78,7 @@ std::string AddressDirOf(const ClientOptions& options) {
 
 std::string ProbeDump(const EndpointMonitor& monitor, const Endpoint& endpoint, size_t index) {
   std::string out;
-  if (monitor.IsSilent(index)) out += ", no response to probes";
+  if (monitor.IsUnresponsive(index)) out += ", no response to probes";
   if (const auto round_trip = monitor.RoundTrip(index)) {
     out += fmt::format(", round trip {:.1f} ms", absl::ToDoubleMilliseconds(*round_trip));
   }

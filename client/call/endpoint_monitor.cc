@@ -70,13 +70,13 @@ void EndpointMonitor::OnResponseAt(size_t endpoint, std::optional<absl::Duration
   const absl::Duration responded_at = time.has_value() ? *time : base::SteadyNow();
   last_response_ns_[endpoint].store(absl::ToInt64Nanoseconds(responded_at),
                                     std::memory_order_relaxed);
-  if (!IsSilent(endpoint)) return;
+  if (!IsUnresponsive(endpoint)) return;
   const absl::MutexLock lock(&mutex_);
   Update();
 }
 
 void EndpointMonitor::OnWaiting(size_t endpoint, absl::Duration waited) {
-  if (!sends_probes() || waited < ProbeRecord::kQuietMin || IsSilent(endpoint)) return;
+  if (!sends_probes() || waited < ProbeRecord::kQuietMin || IsUnresponsive(endpoint)) return;
   const absl::Duration now = base::SteadyNow();
   // Under overload every call waits, so this check avoids taking the lock for each of them.
   if (now - absl::Nanoseconds(last_response_ns_[endpoint].load()) < ProbeRecord::kQuietMin) return;
@@ -87,8 +87,8 @@ void EndpointMonitor::OnWaiting(size_t endpoint, absl::Duration waited) {
 }
 
 bool EndpointMonitor::ShouldAvoid(size_t endpoint) const {
-  const EndpointFlags silent(silent_.load());
-  return silent[endpoint] && silent.count() < options_.endpoints.size();
+  const EndpointFlags unresponsive(unresponsive_.load());
+  return unresponsive[endpoint] && unresponsive.count() < options_.endpoints.size();
 }
 
 size_t EndpointMonitor::Distance(size_t endpoint) const {
@@ -100,7 +100,8 @@ size_t EndpointMonitor::AlternativeTo(size_t endpoint) const {
   size_t best = endpoint;
   for (size_t step = 1; step < probe_channels_.size(); ++step) {
     const size_t other = (endpoint + step) % probe_channels_.size();
-    if (!IsSilent(other) && (best == endpoint || Distance(other) < Distance(best))) best = other;
+    if (!IsUnresponsive(other) && (best == endpoint || Distance(other) < Distance(best)))
+      best = other;
   }
   return best;
 }
@@ -148,9 +149,9 @@ uint64_t EndpointMonitor::AddressVersion(size_t endpoint) const {
   return detour != nullptr ? detour->version() : 0;
 }
 
-absl::Duration EndpointMonitor::SilentFor(size_t endpoint) const {
+absl::Duration EndpointMonitor::UnresponsiveFor(size_t endpoint) const {
   const absl::MutexLock lock(&mutex_);
-  if (!IsSilent(endpoint)) return absl::ZeroDuration();
+  if (!IsUnresponsive(endpoint)) return absl::ZeroDuration();
   return base::SteadyNow() - record_.state_since(endpoint);
 }
 
@@ -198,8 +199,8 @@ void EndpointMonitor::SteerCalls(absl::Duration now) {
   Router& router = *options_.router;
   std::vector<size_t> distances(probe_channels_.size());
   for (size_t i = 0; i < probe_channels_.size(); ++i) distances[i] = Distance(i);
-  router.SetProbed(record_.silent(), distances);
-  silent_ = record_.silent().to_ullong();
+  router.SetProbed(record_.unresponsive(), distances);
+  unresponsive_ = record_.unresponsive().to_ullong();
   if (!options_.prefer_nearest) return;
   std::optional<size_t> move;
   if (choosing_) {

@@ -1,11 +1,11 @@
-// Sends health probes to a client's endpoints, and steers its calls away from silent endpoints and
-// towards near ones (docs/internals/client.md, "Probes"). An endpoint is silent if a probe is
-// overdue or has timed out, as opposed to being refused. Endpoints are identified by their index in
-// Options::endpoints.
+// Sends health probes to a client's endpoints, and steers its calls away from unresponsive
+// endpoints and towards near ones (docs/internals/client.md, "Probes"). An endpoint is unresponsive
+// if a probe is overdue or has timed out, as opposed to being refused. Endpoints are identified by
+// their index in Options::endpoints.
 //
 // Probes use their own connections. On the connection of the calls they would queue behind a large
-// request or response, and a member on a slow network would seem silent. A client with a single
-// endpoint has no choice to make, and sends no probes.
+// request or response, and a member on a slow network would seem unresponsive. A client with a
+// single endpoint has no choice to make, and sends no probes.
 //
 // All methods are thread-safe. The lock order is: a call's lock, the monitor's, the router's.
 #pragma once
@@ -52,7 +52,7 @@ class EndpointMonitor final : public EndpointAdvice {
     std::shared_ptr<const base::Clock> clock;  // Measures round trips.
     // Seeds the random jitter of the timers.
     uint64_t seed = 0;
-    // If false, round trips are ignored, and only silent endpoints are avoided.
+    // If false, round trips are ignored, and only unresponsive endpoints are avoided.
     bool prefer_nearest = true;
     // Where the endpoints' IP addresses are saved, for use while DNS is down. If empty, addresses
     // are remembered only in memory.
@@ -80,9 +80,9 @@ class EndpointMonitor final : public EndpointAdvice {
   void OnWaiting(size_t endpoint, absl::Duration waited) override;
   // Reports a failed or slow connection, so that the endpoint's name and address are checked.
   void OnNotConnected(size_t endpoint) override { addresses_.Check(endpoint); }
-  // Returns true if the endpoint is silent and some other endpoint is not.
+  // Returns true if the endpoint is unresponsive and some other endpoint is not.
   bool ShouldAvoid(size_t endpoint) const override;
-  // Returns the nearest other endpoint that is not silent, or `endpoint` if there is none.
+  // Returns the nearest other endpoint that is not unresponsive, or `endpoint` if there is none.
   size_t AlternativeTo(size_t endpoint) const override;
   // Returns a much nearer endpoint, once it is known to have a leader. The first call only starts
   // that check, so the caller must ask again within a few seconds.
@@ -90,9 +90,11 @@ class EndpointMonitor final : public EndpointAdvice {
   // Returns a number that changes whenever new connections to the endpoint go to another address.
   uint64_t AddressVersion(size_t endpoint) const override;
 
-  bool IsSilent(size_t endpoint) const { return EndpointFlags(silent_.load())[endpoint]; }
-  // Returns how long the endpoint has been silent, or zero if it is not.
-  absl::Duration SilentFor(size_t endpoint) const;
+  bool IsUnresponsive(size_t endpoint) const {
+    return EndpointFlags(unresponsive_.load())[endpoint];
+  }
+  // Returns how long the endpoint has been unresponsive, or zero if it is not.
+  absl::Duration UnresponsiveFor(size_t endpoint) const;
   // Returns the round trip that the probes have measured, or nullopt if there is no measurement.
   std::optional<absl::Duration> RoundTrip(size_t endpoint) const;
 
@@ -122,7 +124,7 @@ class EndpointMonitor final : public EndpointAdvice {
 
   const Options options_;
   std::vector<std::atomic<int64_t>> last_response_ns_;  // For each endpoint, by the steady clock.
-  std::atomic<uint64_t> silent_ = 0;                    // The bits of an EndpointFlags.
+  std::atomic<uint64_t> unresponsive_ = 0;              // The bits of an EndpointFlags.
   std::atomic<bool> choosing_;
 
   mutable absl::Mutex mutex_;

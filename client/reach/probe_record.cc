@@ -29,13 +29,13 @@ ProbeRecord::ProbeRecord(size_t endpoints, absl::Duration now, base::Rng* rng)
 }
 
 // The last sample counts too, so that an endpoint whose network has become slow is not marked as
-// silent repeatedly.
+// unresponsive repeatedly.
 absl::Duration ProbeRecord::ExpectedRoundTrip(const Entry& entry) {
   return std::max(entry.round_trip.value_or(kRoundTripAssumed), entry.last_sample);
 }
 
 absl::Duration ProbeRecord::OverdueAt(const Entry& entry) {
-  if (!entry.probe_began.has_value() || entry.state == State::kSilent) {
+  if (!entry.probe_began.has_value() || entry.state == State::kUnresponsive) {
     return absl::InfiniteDuration();
   }
   // TCP, TLS and HTTP/2 each need a round trip first.
@@ -53,7 +53,7 @@ void ProbeRecord::SetState(Entry& entry, State state, absl::Duration now) {
 
 void ProbeRecord::OnRequestWaiting(size_t endpoint, absl::Duration since, absl::Duration now) {
   Entry& entry = entries_[endpoint];
-  if (entry.probe_began.has_value() || entry.state == State::kSilent) return;
+  if (entry.probe_began.has_value() || entry.state == State::kUnresponsive) return;
   if (now - std::max(since, entry.last_response) < kQuietMin + ExpectedRoundTrip(entry)) return;
   entry.due = std::min(entry.due, std::max(now, entry.probe_ended + kProbeIntervalMin));
 }
@@ -81,9 +81,9 @@ void ProbeRecord::OnNoLeader(size_t endpoint, absl::Duration now) {
 
 // The other endpoints are probed too, because they may also be down and callers are about to use
 // them.
-void ProbeRecord::OnSilence(Entry& entry, absl::Duration now) {
-  if (entry.state == State::kSilent) return;
-  SetState(entry, State::kSilent, now);
+void ProbeRecord::OnUnresponsive(Entry& entry, absl::Duration now) {
+  if (entry.state == State::kUnresponsive) return;
+  SetState(entry, State::kUnresponsive, now);
   for (Entry& other : entries_) {
     if (other.state == State::kResponds) other.due = std::min(other.due, now);
   }
@@ -91,7 +91,7 @@ void ProbeRecord::OnSilence(Entry& entry, absl::Duration now) {
 
 EndpointFlags ProbeRecord::Advance(absl::Duration now) {
   for (Entry& entry : entries_) {
-    if (now >= OverdueAt(entry)) OnSilence(entry, now);
+    if (now >= OverdueAt(entry)) OnUnresponsive(entry, now);
   }
   EndpointFlags begin;
   for (size_t i = 0; i < entries_.size(); ++i) {
@@ -119,8 +119,8 @@ void ProbeRecord::OnProbeEnd(size_t endpoint, std::optional<absl::Duration> roun
   if (entry.last_response > began) {  // Only the connection of the probes is broken.
     entry.due = now + kRefusedIntervalMin;
   } else if (now - began >= kRefusalTimeMax) {
-    OnSilence(entry, now);
-    entry.due = now + std::clamp((now - entry.since) / 10, kProbeIntervalMin, kSilentIntervalMax);
+    OnUnresponsive(entry, now);
+    entry.due = now + std::clamp((now - entry.since) / 10, kProbeIntervalMin, kProbeIntervalMax);
   } else {
     // A refused connection costs a caller no time, so these probes only detect when the client can
     // move back.
@@ -160,9 +160,9 @@ absl::Duration ProbeRecord::NextDue() const {
   return next;
 }
 
-EndpointFlags ProbeRecord::silent() const {
+EndpointFlags ProbeRecord::unresponsive() const {
   EndpointFlags flags;
-  for (size_t i = 0; i < entries_.size(); ++i) flags[i] = entries_[i].state == State::kSilent;
+  for (size_t i = 0; i < entries_.size(); ++i) flags[i] = entries_[i].state == State::kUnresponsive;
   return flags;
 }
 

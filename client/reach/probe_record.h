@@ -1,6 +1,6 @@
 // Records what a client's health probes have shown about each endpoint, and decides when the next
 // probe is due (docs/internals/client.md, "Probes"). An endpoint responds, refuses connections, or
-// is silent, which means that its probe is overdue or has timed out.
+// is unresponsive, which means that its probe is overdue or has timed out.
 //
 // Endpoints are identified by their index in the client's list. The caller calls Advance by the
 // time NextDue(), starts the probes that it returns, and reports each result to OnProbeEnd. The
@@ -27,10 +27,10 @@ class ProbeRecord {
   static constexpr absl::Duration kOverdueMin = absl::Milliseconds(250);
   // Used until the round trip has been measured.
   static constexpr absl::Duration kRoundTripAssumed = absl::Milliseconds(200);
-  // A silent endpoint is probed at intervals of a tenth of the time that it has been silent, within
-  // these bounds.
+  // An unresponsive endpoint is probed at intervals of a tenth of the time that it has been
+  // unresponsive, within these bounds.
   static constexpr absl::Duration kProbeIntervalMin = absl::Milliseconds(250);
-  static constexpr absl::Duration kSilentIntervalMax = absl::Seconds(10);
+  static constexpr absl::Duration kProbeIntervalMax = absl::Seconds(10);
   // The interval between measurements of the round trip. Each uses the quickest of a few probes in
   // a row.
   static constexpr absl::Duration kMeasureEvery = absl::Seconds(60);
@@ -39,7 +39,7 @@ class ProbeRecord {
   static constexpr absl::Duration kHealthyFor = absl::Seconds(30);
   static constexpr absl::Duration kFirstChoiceMax = absl::Milliseconds(250);
 
-  enum class State { kUnknown, kResponds, kRefuses, kSilent };
+  enum class State { kUnknown, kResponds, kRefuses, kUnresponsive };
 
   // `endpoints` is the number of endpoints. The first probe of every endpoint is due at `now`.
   // `rng` must outlive this object.
@@ -54,7 +54,8 @@ class ProbeRecord {
   void OnAddressChanged(size_t endpoint, absl::Duration now);
   // Reports that the endpoint responds but has no leader. FindNearer skips it for kHealthyFor.
   void OnNoLeader(size_t endpoint, absl::Duration now);
-  // Marks endpoints with an overdue probe as silent. Returns those whose probe must start now.
+  // Marks endpoints with an overdue probe as unresponsive. Returns those whose probe must start
+  // now.
   EndpointFlags Advance(absl::Duration now);
   // `round_trip` is nullopt if the probe failed. The next probe then needs a new connection.
   void OnProbeEnd(size_t endpoint, std::optional<absl::Duration> round_trip, absl::Duration now);
@@ -67,7 +68,7 @@ class ProbeRecord {
   std::optional<absl::Duration> round_trip(size_t endpoint) const {
     return entries_[endpoint].round_trip;
   }
-  EndpointFlags silent() const;
+  EndpointFlags unresponsive() const;
   // Returns how many endpoints are clearly nearer than this one. An endpoint that does not respond
   // ranks after all that do.
   size_t Distance(size_t endpoint) const;
@@ -105,7 +106,7 @@ class ProbeRecord {
   static absl::Duration OverdueAt(const Entry& entry);
   static void SetState(Entry& entry, State state, absl::Duration now);
   void OnResponse(Entry& entry, absl::Duration round_trip, absl::Duration now);
-  void OnSilence(Entry& entry, absl::Duration now);
+  void OnUnresponsive(Entry& entry, absl::Duration now);
 
   base::Rng& rng_;
   const absl::Duration opened_;

@@ -18,7 +18,7 @@ constexpr std::string_view kRollbackMarkerPrefix = "holdfast/repair/";
 
 // The limit for one kind of marker. It is twice what members write, in case clients have put keys
 // there.
-constexpr int64_t kReadKeysMax = 2 * kAcceptancesMax;
+constexpr int64_t kReadKeysMax = 2 * kApprovalMarkersMax;
 constexpr size_t kReadBytesMax = size_t{16} << 20;
 
 // Calls `visit(record, marker)` for each value that a member wrote. Such values name their
@@ -66,28 +66,26 @@ std::string EncodeMarker(const google::protobuf::Message& marker) {
   return json;
 }
 
-absl::StatusOr<std::vector<AcceptanceMarker>> ReadAcceptances(
-    const storage::MvccStore::View& view) {
-  std::vector<AcceptanceMarker> markers;
+absl::StatusOr<std::vector<ApprovalMarker>> ReadApprovals(const storage::MvccStore::View& view) {
+  std::vector<ApprovalMarker> markers;
   for (const std::string_view kind : {kAccepted, kAcceptedOnly}) {
-    const auto visit = [&](const storage::KeyValue& record, v1::Acceptance& acceptance) {
-      acceptance.set_last_revision(record.mod_revision);
+    const auto visit = [&](const storage::KeyValue& record, v1::Acceptance& approval) {
+      approval.set_last_revision(record.mod_revision);
       if (kind == kAccepted) {
         // A user who may write this key must not be able to approve changes to another prefix.
-        if (record.key != AcceptedKey(acceptance.prefix())) return;
+        if (record.key != AcceptedKey(approval.prefix())) return;
       } else {
-        acceptance.set_first_revision(record.mod_revision);
+        approval.set_first_revision(record.mod_revision);
       }
-      markers.push_back({record.key, std::move(acceptance)});
+      markers.push_back({record.key, std::move(approval)});
     };
     if (absl::Status status = ReadMarkers<v1::Acceptance>(view, kind, visit); !status.ok()) {
       return status;
     }
   }
-  std::sort(markers.begin(), markers.end(),
-            [](const AcceptanceMarker& a, const AcceptanceMarker& b) {
-              return a.acceptance.last_revision() > b.acceptance.last_revision();
-            });
+  std::sort(markers.begin(), markers.end(), [](const ApprovalMarker& a, const ApprovalMarker& b) {
+    return a.approval.last_revision() > b.approval.last_revision();
+  });
   return markers;
 }
 

@@ -27,7 +27,7 @@
 namespace holdfast::server {
 
 // At this limit, a new acceptance deletes the oldest one.
-inline constexpr size_t kAcceptancesMax = 256;
+inline constexpr size_t kApprovalMarkersMax = 256;
 // At this limit, another rollback in batches is rejected.
 inline constexpr size_t kUnfinishedRollbacksMax = 64;
 
@@ -42,13 +42,13 @@ std::string RollbackMarkerKey(std::string_view prefix);
 // known yet, so readers take that from the key's mod_revision.
 std::string EncodeMarker(const google::protobuf::Message& marker);
 
-struct AcceptanceMarker {
+struct ApprovalMarker {
   std::string key;
-  v1::Acceptance acceptance;  // Its last revision is the key's mod_revision.
+  v1::Acceptance approval;  // Its last revision is the key's mod_revision.
 };
 // Returns the acceptances of every incarnation of the cluster, newest first, or a disk error. A
 // restore or a forced recovery begins a new incarnation.
-absl::StatusOr<std::vector<AcceptanceMarker>> ReadAcceptances(const storage::MvccStore::View& view);
+absl::StatusOr<std::vector<ApprovalMarker>> ReadApprovals(const storage::MvccStore::View& view);
 
 struct RollbackMarker {
   int64_t mod_revision = 0;

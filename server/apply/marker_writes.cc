@@ -28,14 +28,14 @@ absl::Status RequireAsInView(const storage::MvccStore::View& view, std::string_v
   return found.status();
 }
 
-absl::Status AddAcceptance(const storage::MvccStore::View& view, const std::string& key,
-                           const v1::Acceptance& acceptance, etcdserverpb::TxnRequest* txn) {
-  const auto markers = ReadAcceptances(view);
+absl::Status AddApproval(const storage::MvccStore::View& view, const std::string& key,
+                         const v1::Acceptance& approval, etcdserverpb::TxnRequest* txn) {
+  const auto markers = ReadApprovals(view);
   if (!markers.ok()) return markers.status();
-  AddPut(key, EncodeMarker(acceptance), txn);
+  AddPut(key, EncodeMarker(approval), txn);
   size_t kept = 1;
-  for (const AcceptanceMarker& marker : *markers) {
-    if (marker.key != key && ++kept > kAcceptancesMax) AddDelete(marker.key, txn);
+  for (const ApprovalMarker& marker : *markers) {
+    if (marker.key != key && ++kept > kApprovalMarkersMax) AddDelete(marker.key, txn);
   }
   return absl::OkStatus();
 }

@@ -27,9 +27,9 @@ void RequireUnchanged(std::string_view key, int64_t mod_revision, etcdserverpb::
 absl::Status RequireAsInView(const storage::MvccStore::View& view, std::string_view key,
                              etcdserverpb::TxnRequest* txn);
 
-// Adds a put of `acceptance` under `key`, and deletes the oldest acceptances if there would be more
-// than kAcceptancesMax. Returns an error if the disk read fails.
-absl::Status AddAcceptance(const storage::MvccStore::View& view, const std::string& key,
-                           const v1::Acceptance& acceptance, etcdserverpb::TxnRequest* txn);
+// Adds a put of `approval` under `key`, and deletes the oldest acceptances if there would be more
+// than kApprovalMarkersMax. Returns an error if the disk read fails.
+absl::Status AddApproval(const storage::MvccStore::View& view, const std::string& key,
+                         const v1::Acceptance& approval, etcdserverpb::TxnRequest* txn);
 
 }  // namespace holdfast::server

@@ -125,7 +125,7 @@ class CallAudit final : public AuditHook {
   void AddField(std::string_view field, std::string_view value) override {
     fields_.emplace_back(field, value);
   }
-  void OnRefused(const Message& request, const absl::Status& why) override {
+  void OnRejected(const Message& request, const absl::Status& why) override {
     if (IsDenial(why)) Write(&request, why);
   }
   void OnEnd(const absl::Status& status) override {
@@ -207,14 +207,14 @@ std::shared_ptr<AuditHook> AuditCall(const AuthHost& host, const RpcPermission& 
 
 void AuditHandshakes(const char* port, TlsContext* tls, AuditLog* audit) {
   if (tls == nullptr) return;
-  tls->OnRefused([port, audit](const TlsContext::Refused& refused) {
+  tls->OnRejected([port, audit](const TlsContext::Rejected& rejected) {
     audit->Add(AuditLog::Priority::kUnauthenticatedDenial, "handshake",
                {{"port", port},
                 {"outcome", "denied"},
-                {"address", RemoteAddress::Of(refused.fd).ToString()},
-                {"certificate", refused.subject},
-                {"issuer", refused.issuer},
-                {"error", refused.why}});
+                {"address", RemoteAddress::Of(rejected.fd).ToString()},
+                {"certificate", rejected.subject},
+                {"issuer", rejected.issuer},
+                {"error", rejected.why}});
   });
 }
 

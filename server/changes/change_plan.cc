@@ -102,7 +102,7 @@ class RestorePlanner {
   void RequireParts(const Upload& upload, size_t parts);
   absl::Status DescribeTarget();
   absl::Status AddRollbackMarker();
-  absl::Status AddOwnAcceptance();
+  absl::Status AddOwnApproval();
   // Returns the marker of the unfinished rollback that this one resumes or replaces, or null.
   const RollbackMarker* OwnMarker() const;
 
@@ -157,12 +157,12 @@ absl::StatusOr<ChangePlan> RestorePlanner::Run() {
     response_->set_parts(std::max<int64_t>(batches_, marker != nullptr ? 1 : 0));
     return ChangePlan();
   }
-  status = AddOwnAcceptance();
+  status = AddOwnApproval();
   if (status.ok() && !next_key_.empty()) status = AddRollbackMarker();
   if (status.ok() && !missing_parts_.success().empty()) {
     plan_.txn = std::move(missing_parts_);
     plan_.is_preparation = true;
-    status = AddOwnAcceptance();
+    status = AddOwnApproval();
   }
   if (!status.ok()) return status;
   if (next_key_.empty() && marker != nullptr && !plan_.is_preparation) {
@@ -447,17 +447,17 @@ const RollbackMarker* RestorePlanner::OwnMarker() const {
 
 // Adds an acceptance of this revision only (Changes K1). Earlier changes are the ones being
 // reverted, and nobody has reviewed what other clients write in the meantime.
-absl::Status RestorePlanner::AddOwnAcceptance() {
+absl::Status RestorePlanner::AddOwnApproval() {
   // One acceptance for each key would push out all others.
   const bool one_of_many = first_had_own_revision_ && !next_key_.empty();
   if (plan_.txn.success().empty() || one_of_many) return absl::OkStatus();
-  v1::Acceptance acceptance;
-  acceptance.set_incarnation(context_.incarnation);
-  acceptance.set_prefix(*common_prefix_);
+  v1::Acceptance approval;
+  approval.set_incarnation(context_.incarnation);
+  approval.set_prefix(*common_prefix_);
   const std::string key = AcceptedOnlyKey(search_->state().revision);
   // If two rollbacks are planned at the same revision, this compare makes one of them plan again.
   const absl::Status status = RequireAsInView(search_->view(), key, &plan_.txn);
-  return status.ok() ? AddAcceptance(search_->view(), key, acceptance, &plan_.txn) : status;
+  return status.ok() ? AddApproval(search_->view(), key, approval, &plan_.txn) : status;
 }
 
 }  // namespace
@@ -499,10 +499,10 @@ absl::StatusOr<ChangePlan> PlanAccept(const HistorySearch& search, const PlanCon
   ChangePlan plan;
   plan.note.set_kind(Note::ACCEPT);
   plan.note.set_why(request.why());
-  v1::Acceptance acceptance;
-  acceptance.set_prefix(request.prefix());
-  acceptance.set_incarnation(context.incarnation);
-  status = AddAcceptance(search.view(), AcceptedKey(request.prefix()), acceptance, &plan.txn);
+  v1::Acceptance approval;
+  approval.set_prefix(request.prefix());
+  approval.set_incarnation(context.incarnation);
+  status = AddApproval(search.view(), AcceptedKey(request.prefix()), approval, &plan.txn);
   if (!status.ok()) return status;
   return plan;
 }

@@ -47,7 +47,7 @@ void ExchangeStream::Judge(const BatchPtr& batch, const Slots& slots,
     }
     if (caught_up.has_value()) verdict = Admission::Settled(std::move(verdict), *caught_up);
     if (!verdict.ok() && audit_hook_ != nullptr)
-      audit_hook_->OnRefused(RequestIn(request), verdict);
+      audit_hook_->OnRejected(RequestIn(request), verdict);
     // A denied write in a write session is still proposed, because an earlier attempt may have
     // taken effect and only the state machine knows that (Auth P7).
     const bool lookup_only = write && request.has_session() && absl::IsPermissionDenied(verdict);

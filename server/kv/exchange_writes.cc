@@ -153,7 +153,7 @@ void ExchangeStream::ProposeNow(const BatchPtr& batch, const Slots& asked, const
         turn.reset();
         for (const RequestPipeline::SlotResult& one : results) {
           if (audit_hook == nullptr || one.result.status.ok()) continue;
-          audit_hook->OnRefused(RequestIn(batch->request(slots[one.slot])), one.result.status);
+          audit_hook->OnRejected(RequestIn(batch->request(slots[one.slot])), one.result.status);
         }
         self->OnResults(batch, slots, results);
       });

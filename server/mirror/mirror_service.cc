@@ -7,7 +7,7 @@
 #include "base/strings.h"
 #include "base/timer.h"
 #include "holdfast/client.pb.h"
-#include "server/mirror/acceptances.h"
+#include "server/mirror/approvals.h"
 #include "server/mirror/load_stream.h"
 #include "wire/etcd/etcd_errors.h"
 #include "wire/grpc/service.h"
@@ -24,7 +24,7 @@ class MirrorServiceImpl : public MirrorService, public RpcService {
       : RpcService("holdfast.v1.Mirror"),
         host_(member, options),
         clients_(member.runtime, options.clients),
-        acceptances_(member),
+        approvals_(member),
         ticker_(member.runtime, kStallCheck, [this] { host_.CutStalled(host_.runtime->Now()); }) {
     Serve("Load", &MirrorServiceImpl::Load);
     Serve("Report", &MirrorServiceImpl::Report);
@@ -58,7 +58,7 @@ class MirrorServiceImpl : public MirrorService, public RpcService {
                        v1::ReportResponse* response) {
     absl::Status status = host_.admission->Admit(*context, Admission::Call::kLocal);
     if (status.ok()) status = clients_.Take(*request, context->peer());
-    if (status.ok()) status = acceptances_.Fill(context->caller(), *request, response);
+    if (status.ok()) status = approvals_.Fill(context->caller(), *request, response);
     return FinishWith(context, ToGrpc(status));
   }
 
@@ -84,7 +84,7 @@ class MirrorServiceImpl : public MirrorService, public RpcService {
  private:
   mutable LoadHost host_;  // its lock is in it
   ClientTable clients_;
-  Acceptances acceptances_;
+  Approvals approvals_;
   ScanPool listings_{host_.runtime, 1, kWaitingListingsMax};
   base::Ticker ticker_;
 };

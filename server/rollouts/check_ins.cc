@@ -300,9 +300,10 @@ v1::Census CheckIns::TakeCensus(int64_t rollout, absl::Duration now) const {
   std::array<size_t, 4> named = {};
   for (const auto& [id, entry] : found->second.entries) {
     const CensusReport::State state = entry.report.state();
-    const bool is_silent = now - entry.reported_at > kAliveWithin && state != CensusReport::LEFT;
+    const bool is_unresponsive =
+        now - entry.reported_at > kAliveWithin && state != CensusReport::LEFT;
     const size_t group = state >= CensusReport::REJECTED ? 0
-                         : is_silent                     ? 1
+                         : is_unresponsive               ? 1
                          : state == CensusReport::UNABLE ? 2
                                                          : 3;
     CensusReport* const report = census.add_mirrors();

@@ -277,13 +277,13 @@ absl::StatusOr<std::string> RolloutPlanner::DescribeChangeSince(const ChangeSet&
 }
 
 // Lets this revision pass the guards of mirrors (Changes K1).
-absl::Status RolloutPlanner::AddOwnAcceptance(RolloutPlan* plan) const {
-  v1::Acceptance acceptance;
-  acceptance.set_incarnation(incarnation_);
-  acceptance.set_prefix(plan->record.scope().substr(0, kRulePrefixBytesMax));
+absl::Status RolloutPlanner::AddOwnApproval(RolloutPlan* plan) const {
+  v1::Acceptance approval;
+  approval.set_incarnation(incarnation_);
+  approval.set_prefix(plan->record.scope().substr(0, kRulePrefixBytesMax));
   const std::string key = AcceptedOnlyKey(view_.applied().revision);
   const absl::Status status = RequireAsInView(view_, key, &plan->txn);
-  return status.ok() ? AddAcceptance(view_, key, acceptance, &plan->txn) : status;
+  return status.ok() ? AddApproval(view_, key, approval, &plan->txn) : status;
 }
 
 absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(std::string_view push_reason,
@@ -312,7 +312,7 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Commit(std::string_view push_reason,
     value.has_value() ? AddPut(key, *value, &plan.txn) : AddDelete(key, &plan.txn);
   };
   absl::Status status = ForEachRecord(view_, *staged_.changes, write);
-  if (status.ok() && record.accept()) status = AddOwnAcceptance(&plan);
+  if (status.ok() && record.accept()) status = AddOwnApproval(&plan);
   if (!status.ok()) return status;
   return plan;
 }
@@ -372,7 +372,7 @@ absl::StatusOr<RolloutPlan> RolloutPlanner::Revert(std::string_view why, ChangeF
   RolloutPlan plan = Conclude(record, v1::Rollout::REVERTED, outcome);
   plan.note.set_kind(Note::ROLLOUT_REVERT);
   plan.txn.MergeFrom(writes);
-  if (status = AddOwnAcceptance(&plan); !status.ok()) return status;
+  if (status = AddOwnApproval(&plan); !status.ok()) return status;
   return plan;
 }
 

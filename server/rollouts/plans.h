@@ -91,7 +91,7 @@ class RolloutPlanner {
   RolloutPlan Conclude(v1::Rollout record, v1::Rollout::State state,
                        std::string_view outcome) const;
   absl::Status CheckNotRestored() const;
-  absl::Status AddOwnAcceptance(RolloutPlan* plan) const;
+  absl::Status AddOwnApproval(RolloutPlan* plan) const;
   // Describes a write to one of the keys after the revision `since`, other than by a rollout.
   // Returns an empty string if the history has none.
   absl::StatusOr<std::string> DescribeChangeSince(const ChangeSet& changes, int64_t since) const;

@@ -178,7 +178,7 @@ void Reactor::OnReadDone(bool ok) {
     const absl::Status verdict =
         Admission::Settled(stream_->MayWatch(request.create_request()), caught_up);
     if (!verdict.ok() && audit_hook_ != nullptr)
-      audit_hook_->OnRefused(request.create_request(), verdict);
+      audit_hook_->OnRejected(request.create_request(), verdict);
     absl::IsUnavailable(verdict) ? End(verdict) : TakeAndReadOn(request);
   });
 }

@@ -68,7 +68,7 @@ TEST_F(PermissionCacheTest, AStaleMemberDoesNotRestoreARevokedPermission) {
   EXPECT_EQ(AuthorizeAt(40), kOk);
 }
 
-TEST_F(PermissionCacheTest, AnotherStoreNeitherGrantsNorRefusesForThisOne) {
+TEST_F(PermissionCacheTest, AnotherStoreNeitherGrantsNorRejectsForThisOne) {
   Receive(ResultWithPermissions(10, 0, 5, true));
   Receive(RejectedResult(11), /*incarnation=*/2);
   EXPECT_EQ(AuthorizeAt(12), kOk);

@@ -168,7 +168,7 @@ TEST_F(EtcdAuth, EveryKeyOfARequestIsChecked) {
   EXPECT_EQ(Call(ann_, "KV.Put", "key: 'b' lease: 1"), "OK");
 }
 
-TEST_F(EtcdAuth, ARefusedWatchLeavesTheOthersAlone) {
+TEST_F(EtcdAuth, ARejectedWatchLeavesTheOthersAlone) {
   EnableAuthWithUsers();
   const auto refused = [](const char* code, std::string_view status) {
     return fmt::format(

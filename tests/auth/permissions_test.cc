@@ -262,7 +262,7 @@ TEST(AuthTables, StoredRecordsMatchMemoryAndCopiesDoNotChange) {
   EXPECT_EQ(directory.records.size(), live) << "nothing is left of what was deleted";
 }
 
-TEST(AuthTables, EachLimitIsReachedAndRefusesTheNext) {
+TEST(AuthTables, EachLimitIsReachedAndRejectsTheNext) {
   UserDirectory directory;
   const auto fill = [&](const char* text, auto vary) {
     auto change = Parse<Change>(text);

@@ -33,7 +33,7 @@ Options OptionsOf(const std::string& line) {
   return parsed.options;
 }
 
-TEST(BenchTlsTest, FlagsThatWouldHaveNoEffectAreRefused) {
+TEST(BenchTlsTest, FlagsThatWouldHaveNoEffectAreRejected) {
   EXPECT_THAT(Parse("put --endpoints a:1 --cert c").text, HasSubstr("given together"));
   EXPECT_THAT(Parse("put --endpoints a:1 --tls").text, HasSubstr("for local servers"));
   EXPECT_THAT(Parse("put --local 1 --cacert c").text, HasSubstr("need --endpoints"));

@@ -168,7 +168,7 @@ TEST_F(LoginTest, AWriteKeepsItsRequestIdAcrossALogin) {
   EXPECT_EQ(store_.Scan("/w/").at(0).version, 1u);
 }
 
-TEST_F(LoginTest, ALaterRefusalLeavesAnUnknownOutcomeUnknown) {
+TEST_F(LoginTest, ALaterRejectionLeavesAnUnknownOutcomeUnknown) {
   for (const absl::Status& refusal :
        {BadToken(), absl::PermissionDeniedError("etcdserver: permission denied"),
         absl::UnavailableError("holdfast: RIGHTS_TOO_OLD")}) {
@@ -222,7 +222,7 @@ TEST_F(LoginTest, AWrongPasswordIsTriedOnEveryMemberWithBackoff) {
   EXPECT_EQ(Get(), absl::OkStatus());
 }
 
-TEST_F(LoginTest, AStoreThatRefusesItsOwnTokensGetsNoLoginForEachCall) {
+TEST_F(LoginTest, AStoreThatRejectsItsOwnTokensGetsNoLoginForEachCall) {
   Open();
   store_.faults().Fail({.method = "Range"}, BadToken(), kForever);
   for (int i = 0; i < 20; ++i)
@@ -232,7 +232,7 @@ TEST_F(LoginTest, AStoreThatRefusesItsOwnTokensGetsNoLoginForEachCall) {
   EXPECT_EQ(store_.calls("Range"), 23);
 }
 
-TEST_F(LoginTest, OneMemberThatRefusesEverybodyIsLeft) {
+TEST_F(LoginTest, OneMemberThatRejectsEverybodyIsLeft) {
   Open();
   ASSERT_EQ(Get(), absl::OkStatus());
   store_.RefuseEverybody(MemberInUse());
@@ -450,7 +450,7 @@ TEST_F(LoginTest, DrillA8MirrorsServeOnThroughA401StormFromAllMembers) {
   EXPECT_EQ(mirror.status().denied, absl::OkStatus());
 }
 
-TEST_F(LoginTest, AMirrorWhoseNewTokenIsRefusedDoesNotSpin) {
+TEST_F(LoginTest, AMirrorWhoseNewTokenIsRejectedDoesNotSpin) {
   OpenMirror();
   store_.faults().Fail({.method = "Load"}, BadToken(), kForever);
   ASSERT_TRUE(store_.WaitForWatches(1));

@@ -407,7 +407,7 @@ TEST_F(MirrorTrial, MarkBadDropsTheTrial) {
   EXPECT_THAT(seen_, ElementsAre("old", "new", "old"));
 }
 
-TEST_F(MirrorTrial, MarkBadOfCommittedDataGoesBackToTheLastGoodDataWithItsAge) {
+TEST_F(MirrorTrial, MarkBadOfCommittedDataGoesBackToTheGoodVersionWithItsAge) {
   Begin();
   rollouts_ = 1;
   Commit({{"/a/k", "harmful"}}, absl::Seconds(20));

@@ -42,7 +42,7 @@ class ProbedNetwork {
   // it.
   absl::Duration TimeUntilUnreachable(size_t endpoint) {
     const absl::Duration since = now;
-    while (!record.silent()[endpoint] && now - since < Seconds(20)) {
+    while (!record.unresponsive()[endpoint] && now - since < Seconds(20)) {
       record.OnRequestWaiting(endpoint, since, now);
       Step();
     }
@@ -108,7 +108,7 @@ TEST(ProbeRecord, FindsAnUnreachableEndpointWithinASecondAndProbesTheOthers) {
     net.endpoints[0].drops_packets = net.endpoints[1].drops_packets = true;
     EXPECT_LT(net.TimeUntilUnreachable(0), Seconds(1)) << ms;
     net.Run(Seconds(1));
-    EXPECT_EQ(net.record.silent(), EndpointFlags(0b011)) << ms;
+    EXPECT_EQ(net.record.unresponsive(), EndpointFlags(0b011)) << ms;
   }
 }
 
@@ -128,11 +128,11 @@ TEST(ProbeRecord, OtherResponsesCountAsMuchAsThoseToProbes) {
   net.endpoints[0].drops_packets = true;
   net.TimeUntilUnreachable(0);
   net.record.OnTraffic(0, net.now - Milliseconds(1));
-  EXPECT_TRUE(net.record.silent()[0]) << "that response came before the silence";
+  EXPECT_TRUE(net.record.unresponsive()[0]) << "that response came before the silence";
   for (int i = 0; i < 100; ++i) {
     net.record.OnTraffic(0, net.now);
     net.Run(Milliseconds(100));
-    ASSERT_FALSE(net.record.silent()[0]);
+    ASSERT_FALSE(net.record.unresponsive()[0]);
   }
 }
 
@@ -145,10 +145,10 @@ TEST(ProbeRecord, ProbesRarelyInALongOutageAndNoticesItsEnd) {
   net.Run(Seconds(120));
   EXPECT_LE(net.endpoints[0].probes - dark, 12);
   EXPECT_LE(net.endpoints[1].probes - refusing, 2);
-  EXPECT_EQ(net.record.silent(), EndpointFlags(0b01));
+  EXPECT_EQ(net.record.unresponsive(), EndpointFlags(0b01));
   net.endpoints[0].drops_packets = false;
-  net.Run(ProbeRecord::kSilentIntervalMax + Seconds(1));
-  EXPECT_TRUE(net.record.silent().none());
+  net.Run(ProbeRecord::kProbeIntervalMax + Seconds(1));
+  EXPECT_TRUE(net.record.unresponsive().none());
 }
 
 TEST(ProbeRecord, ReturnsToANearEndpointOnlyOnceItHasStayedHealthy) {

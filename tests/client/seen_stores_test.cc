@@ -26,7 +26,7 @@ class SeenStoresTest : public testing::Test {
   const protocol::StoreId unrelated_ = {9, 0x9999'9999'9999'9999};
 };
 
-TEST_F(SeenStoresTest, RefusesAnOlderStoreAlsoAfterAnUnrelatedOneAndARestart) {
+TEST_F(SeenStoresTest, RejectsAnOlderStoreAlsoAfterAnUnrelatedOneAndARestart) {
   SeenStores seen(dir_);
   for (const protocol::StoreId& store : {first_, forced_, restored_, unrelated_}) {
     ASSERT_TRUE(seen.Admit(store).ok());

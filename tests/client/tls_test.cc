@@ -43,7 +43,7 @@ TEST_F(TlsFilesTest, TheSchemeOrElseTheFilesDecideOnTls) {
   EXPECT_NE(internal::ParseEndpoint(" HTTPS://a:1/")->tls, nullptr);
 }
 
-TEST_F(TlsFilesTest, OptionsThatMakeNoSenseAreRefused) {
+TEST_F(TlsFilesTest, OptionsThatMakeNoSenseAreRejected) {
   const auto open_error = [](const char* endpoint, const TlsOptions& tls) {
     return Client::Open({.endpoints = {endpoint}, .tls = tls}).status().ToString();
   };
@@ -79,7 +79,7 @@ TEST_F(TlsFilesTest, CommonVariantsOfAFileAreReadAlike) {
   EXPECT_EQ(ERR_peek_error(), 0U);
 }
 
-TEST_F(TlsFilesTest, ABadFileNamesItsCauseAndLeavesTheLastGoodOnes) {
+TEST_F(TlsFilesTest, ABadFileNamesItsCauseAndLeavesTheLastValidOnes) {
   TlsFiles files(tls_);
   const auto good = files.Read().material;
   const std::string cert = ContentOf(own_.cert_file);
@@ -216,7 +216,7 @@ TEST_P(TlsCallTest, TwoCasOfOneNameAreBothTrustedAndAThirdIsNot) {
   EXPECT_EQ(Write(*Open()), absl::OkStatus());
 }
 
-TEST_P(TlsCallTest, ARefusedCertificateIsNamed) {
+TEST_P(TlsCallTest, ARejectedCertificateIsNamed) {
   Serve(ca_.Server());
   Authority(dir_, "other").Client("client");
   EXPECT_THAT(WriteError(*Open()), HasSubstr("another CA"));

@@ -214,7 +214,7 @@ TEST(FileFormats, AMistakeIsNamedWithItsLine) {
   }
 }
 
-TEST(FileFormats, DeepOrExplodingInputIsRefused) {
+TEST(FileFormats, DeepOrExplodingInputIsRejected) {
   for (const FileFormat format : {kJson, kYaml}) {
     EXPECT_THAT(DecodeErrorOf(format, Repeated("[", 1'000'000)), HasSubstr("levels deep"));
   }

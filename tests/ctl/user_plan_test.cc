@@ -76,7 +76,7 @@ TEST(UserPlan, RevocationsComeBeforeGrants) {
                           Key(UserStep::kGrantRole)));
 }
 
-TEST(UserPlan, WhatHoldfastRefusesIsFoundBeforehand) {
+TEST(UserPlan, WhatHoldfastRejectsIsFoundBeforehand) {
   UserSet set = SomeUsers();
   const std::string good = base::HashPassword(base::Secret("x"), 4).value();
   set.users = {{"cert", {good, {}, true}},

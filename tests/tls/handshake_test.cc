@@ -179,7 +179,7 @@ TEST_P(ClientCertificates, AnOversizedChainIsRejected) {
   EXPECT_EQ(SSL_is_init_finished(handshake.server.get()), 0);
 }
 
-TEST_F(Handshakes, RenegotiationIsRefused) {
+TEST_F(Handshakes, RenegotiationIsRejected) {
   Open();
   const Handshake handshake = RunHandshake(*context_, {.version = TLS1_2_VERSION});
   ASSERT_EQ(SSL_renegotiate(handshake.client.get()), 1);

@@ -274,7 +274,7 @@ TEST_F(TlsOfMember, APeerPortThatWouldCheckLessThanItSeemsToDoesNotOpen) {
   }
 }
 
-TEST_F(TlsOfMember, APeerCertificateThatTheOthersWillRefuseIsWarnedOf) {
+TEST_F(TlsOfMember, APeerCertificateThatTheOthersWillRejectIsWarnedOf) {
   EXPECT_EQ(StartAsPeer(test::Authority(ca_, "below").Server("peer")), "");
   EXPECT_THAT(StartAsPeer(ca_.Client("localhost")), HasSubstr("needs the usage serverAuth"));
   EXPECT_THAT(StartAsPeer(server_, {"--listen-peer-urls=https://h:2"}),

@@ -55,8 +55,8 @@ class PeerTlsSockets : public TlsFixture, public testing::WithParamInterface<Tls
     return through ? "in" : "mute";
   }
 
-  void ExpectRefusedBothWays(const TlsOptions& strict, const test::Credentials& presented,
-                             const std::string& why) {
+  void ExpectRejectedBothWays(const TlsOptions& strict, const test::Credentials& presented,
+                              const std::string& why) {
     EXPECT_EQ(Connect(strict, Presenting(presented)), "dialer: " + why);
     EXPECT_EQ(Connect(Presenting(presented), strict), "port: " + why);
   }
@@ -99,16 +99,16 @@ TEST_P(PeerTlsSockets, AWildcardCoversOneLabelAsInGo) {
 }
 
 TEST_P(PeerTlsSockets, BothEndsMakeTheSameChecks) {
-  ExpectRefusedBothWays(good_, foreign_, "unable to get local issuer certificate");
-  ExpectRefusedBothWays(good_, ca_.Expired(), "certificate has expired");
+  ExpectRejectedBothWays(good_, foreign_, "unable to get local issuer certificate");
+  ExpectRejectedBothWays(good_, ca_.Expired(), "certificate has expired");
   TlsOptions strict = good_;
   strict.allowed_common_names = {"other", "server"};
   strict.allowed_hostnames = {"::1"};
   const test::Credentials revoked = ca_.Server("revoked");
   strict.crl_file = ca_.Revoke({revoked});
-  ExpectRefusedBothWays(strict, revoked, "certificate revoked");
-  ExpectRefusedBothWays(strict, ca_.Server("server2"), "certificate rejected");
-  ExpectRefusedBothWays(strict, ca_.Issue("other", {.hosts = {"localhost"}}), "hostname mismatch");
+  ExpectRejectedBothWays(strict, revoked, "certificate revoked");
+  ExpectRejectedBothWays(strict, ca_.Server("server2"), "certificate rejected");
+  ExpectRejectedBothWays(strict, ca_.Issue("other", {.hosts = {"localhost"}}), "hostname mismatch");
   EXPECT_EQ(Connect(strict, strict), "in");
   EXPECT_NE(RunHandshake(*to_, {.version = TLS1_2_VERSION}).outcome, "in") << "it shows none";
 }

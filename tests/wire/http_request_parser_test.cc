@@ -80,7 +80,7 @@ TEST(HttpRequestParser, JoinsChunksAndDropsTrailers) {
       head + "[hi0123456789]GET / []");
 }
 
-TEST(HttpRequestParser, RefusesABodyWhoseEndIsAmbiguous) {
+TEST(HttpRequestParser, RejectsABodyWhoseEndIsAmbiguous) {
   for (const std::string_view headers :
        {"Content-Length: 1\r\nContent-Length: 2", "Content-Length: -1", "Content-Length: 0x1",
         "Content-Length: 99999999999999999999", "Content-Length : 1", "Transfer-Encoding: gzip",
@@ -95,7 +95,7 @@ TEST(HttpRequestParser, RefusesABodyWhoseEndIsAmbiguous) {
   }
 }
 
-TEST(HttpRequestParser, RefusesAnotherProtocolAtItsFirstByte) { ExpectParsedAs("\x16", "400"); }
+TEST(HttpRequestParser, RejectsAnotherProtocolAtItsFirstByte) { ExpectParsedAs("\x16", "400"); }
 
 TEST(HttpRequestParser, LimitsEverythingThatItBuffers) {
   const std::string endless(2 * kParserLimits.max_head_bytes, 'a');

@@ -308,7 +308,7 @@ TEST_F(LocalCallTest, ACancellationFailsTheWriteThatWaits) {
   ExpectEvents({"cancel", "end 1", "not written", "done"});
 }
 
-TEST_F(LocalCallTest, StopWaitsForTheServicesAndRefusesLaterCalls) {
+TEST_F(LocalCallTest, StopWaitsForTheServicesAndRejectsLaterCalls) {
   const auto call = Call("/t/Echo", "wait");
   waiting_.Take();
   channel_->Stop();

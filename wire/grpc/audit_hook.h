@@ -21,7 +21,7 @@ class AuditHook {
   virtual void AddField(std::string_view field, std::string_view value) = 0;
   // Reports that one request was rejected on a stream that stays open. It may be called after the
   // call has been destroyed.
-  virtual void OnRefused(const google::protobuf::Message& request, const absl::Status& why) = 0;
+  virtual void OnRejected(const google::protobuf::Message& request, const absl::Status& why) = 0;
   // Reports the status that the service finished with, even if the client has disconnected. The
   // request is still alive during this call.
   virtual void OnEnd(const absl::Status& status) = 0;

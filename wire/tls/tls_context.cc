@@ -153,23 +153,23 @@ std::string RejectionReason(X509_STORE_CTX* verification, const TlsOptions& opti
     X509_STORE_CTX_set_error(verification, X509_V_ERR_HOSTNAME_MISMATCH);
     return DescribeVerifyFailure(verification, role);
   }
-  const auto refuse = [verification](int error, std::string_view flag) {
+  const auto reject = [verification](int error, std::string_view flag) {
     X509_STORE_CTX_set_error(verification, error);
     return fmt::format("{} (--{})", X509_verify_cert_error_string(error), flag);
   };
   if (AnyRevoked(X509_STORE_CTX_get0_chain(verification), revocations)) {
-    return refuse(X509_V_ERR_CERT_REVOKED, TlsFlagNamesOf(options).crl);
+    return reject(X509_V_ERR_CERT_REVOKED, TlsFlagNamesOf(options).crl);
   }
   const std::vector<std::string>& hosts = options.allowed_hostnames;
   const auto is_for = [presented](const std::string& host) {
     return base::CertificateIsFor(presented, host);
   };
   if (!hosts.empty() && std::ranges::none_of(hosts, is_for)) {
-    return refuse(X509_V_ERR_HOSTNAME_MISMATCH, TlsFlagNamesOf(options).hostnames);
+    return reject(X509_V_ERR_HOSTNAME_MISMATCH, TlsFlagNamesOf(options).hostnames);
   }
   const std::vector<std::string>& names = options.allowed_common_names;
   if (!names.empty() && std::ranges::count(names, openssl::CommonNameOf(presented)) == 0) {
-    return refuse(X509_V_ERR_CERT_REJECTED, "peer-cert-allowed-cn");
+    return reject(X509_V_ERR_CERT_REJECTED, "peer-cert-allowed-cn");
   }
   return "";
 }
@@ -499,14 +499,14 @@ int TlsContext::VerifyOtherEnd(x509_store_ctx_st* verification, void* context) {
   const X509* presented = X509_STORE_CTX_get0_cert(verification);
   int fd = -1;
   BIO_get_fd(SSL_get_rbio(session), &fd);
-  const Refused refused = {fd, PrintableX509Name(X509_get_subject_name(presented)),
-                           PrintableX509Name(X509_get_issuer_name(presented)), rejection};
-  if (const auto suppressed = self->refusal_log_limit_.Allow()) {
+  const Rejected rejected = {fd, PrintableX509Name(X509_get_subject_name(presented)),
+                             PrintableX509Name(X509_get_issuer_name(presented)), rejection};
+  if (const auto suppressed = self->rejection_log_limit_.Allow()) {
     LOG_WARN("TLS: refused the {} certificate {}, issued by {}: {}{}",
-             TlsFlagNamesOf(self->options_).other_end, refused.subject, refused.issuer, rejection,
+             TlsFlagNamesOf(self->options_).other_end, rejected.subject, rejected.issuer, rejection,
              base::SuppressedSuffix(*suppressed));
   }
-  if (self->on_refused_) self->on_refused_(refused);
+  if (self->on_rejected_) self->on_rejected_(rejected);
   return 0;
 }
 

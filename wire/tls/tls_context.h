@@ -52,17 +52,17 @@ class TlsContext {
   // if `host` is invalid.
   ssl_st* NewSessionTo(const std::string& host) const;
 
-  // OnRefused sets a callback for each certificate that a handshake rejects. The callback runs on
+  // OnRejected sets a callback for each certificate that a handshake rejects. The callback runs on
   // the handshake's thread, and must be set before the first session. `fd` is the connection's
   // descriptor, or -1.
-  struct Refused {
+  struct Rejected {
     int fd;
     std::string subject;
     std::string issuer;
     std::string why;
   };
-  void OnRefused(std::function<void(const Refused&)> callback) {
-    on_refused_ = std::move(callback);
+  void OnRejected(std::function<void(const Rejected&)> callback) {
+    on_rejected_ = std::move(callback);
   }
 
   // Reads the files again. The certificate with its key, the CAs and the revocation lists are
@@ -108,8 +108,8 @@ class TlsContext {
   mutable std::mutex mutex_;
   std::shared_ptr<const State> state_;  // Guarded by mutex_.
   std::atomic<uint64_t> revocations_version_ = 0;
-  base::LogLimit refusal_log_limit_;
-  std::function<void(const Refused&)> on_refused_;
+  base::LogLimit rejection_log_limit_;
+  std::function<void(const Rejected&)> on_rejected_;
 };
 
 }  // namespace holdfast::server

@@ -41,9 +41,9 @@ class ChangePlans : public ::testing::Test, protected testing::ChangeWorld {
   // Returns each acceptance as "prefix first..last", newest first.
   std::vector<std::string> Accepted() const {
     std::vector<std::string> all;
-    const auto markers = ReadAcceptances(*view());
-    for (const AcceptanceMarker& marker : markers.value()) {
-      const v1::Acceptance& one = marker.acceptance;
+    const auto markers = ReadApprovals(*view());
+    for (const ApprovalMarker& marker : markers.value()) {
+      const v1::Acceptance& one = marker.approval;
       all.push_back(
           fmt::format("{} {}..{}", one.prefix(), one.first_revision(), one.last_revision()));
     }
@@ -74,7 +74,7 @@ TEST_F(ChangePlans, UnreadableRevisionsAreRejectedWithAnExplanation) {
   EXPECT_EQ(contents().at("a/k").first, "2");
 }
 
-TEST_F(ChangePlans, RequestsThatMakeNoSenseAreRefused) {
+TEST_F(ChangePlans, RequestsThatMakeNoSenseAreRejected) {
   for (const std::string& request : std::vector<std::string>{
            "", "to {}", "resume: false", "undo: 1 one_key: true", "undo: 1 limit: 10001",
            "undo: 1 why: '" + std::string(257, 'x') + "'",
@@ -166,12 +166,12 @@ TEST_F(ChangePlans, AcceptsAndAbandonsAppearInTheHistoryOfTheirPrefix) {
   EXPECT_EQ(listed("prefix: 'a/' before: 6 limit: 2"), "5 1 a/1; 3 1 holdfast/accepted/a/; more");
 }
 
-TEST_F(ChangePlans, TheOldestAcceptancesAreDroppedAndInvalidOnesIgnored) {
+TEST_F(ChangePlans, TheOldestApprovalsAreDroppedAndInvalidOnesIgnored) {
   Put(AcceptedKey("junk"), "not json");
   Put(AcceptedKey("mine/"), R"({"prefix": "", "incarnation": "77"})");
-  for (size_t i = 0; i < kAcceptancesMax + 3; ++i) ASSERT_TRUE(Accept(std::to_string(i)).ok());
+  for (size_t i = 0; i < kApprovalMarkersMax + 3; ++i) ASSERT_TRUE(Accept(std::to_string(i)).ok());
   const std::vector<std::string> all = Accepted();
-  ASSERT_EQ(all.size(), kAcceptancesMax);
+  ASSERT_EQ(all.size(), kApprovalMarkersMax);
   EXPECT_EQ(all.back(), "3 0..7");
 }
 

@@ -65,7 +65,7 @@ class StoppedChannelTest : public testing::Test {
       base::Runtime::System(), std::vector<RpcService*>{&kv_}, SIZE_MAX);
 };
 
-TEST_F(StoppedChannelTest, RequestsThatComeAfterTheServerHasStoppedAreRefused) {
+TEST_F(StoppedChannelTest, RequestsThatComeAfterTheServerHasStoppedAreRejected) {
   Gateway gateway({}, GatewayRoutes(), channel_);
   EXPECT_THAT(Post(&gateway, "/v3/kv/range", kRange), HasSubstr(R"("key":"Zm9v")"));
   channel_->Stop();

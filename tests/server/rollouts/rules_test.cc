@@ -66,7 +66,7 @@ TEST(StagingRule, AShareIsRoundedUp) {
   EXPECT_EQ((RolloutStep{.label = "", .value = "", .count = 5}).Target(3), 3);
 }
 
-TEST(StagingRule, RefusesPrefixesAndTimesThatCannotWork) {
+TEST(StagingRule, RejectsPrefixesAndTimesThatCannotWork) {
   for (const auto& [rule, message] :
        {std::pair("prefix: '' staged: true", "needs a prefix"),
         std::pair("prefix: '/a/'", "no effect"),

@@ -22,11 +22,11 @@
 
 namespace holdfast::server {
 
-class Acceptances {
+class Approvals {
  public:
   static constexpr absl::Duration kReadEvery = absl::Milliseconds(200);
 
-  explicit Acceptances(const MemberContext& member) : member_(member) {}
+  explicit Approvals(const MemberContext& member) : member_(member) {}
 
   // Adds to `response` the acceptances that apply to the rejecting mirrors in `report`, for the
   // prefixes that `caller` may read. Adds none if this member's data may be corrupt. It may block
@@ -35,7 +35,7 @@ class Acceptances {
                     v1::ReportResponse* response);
 
  private:
-  using Markers = std::shared_ptr<const std::vector<AcceptanceMarker>>;
+  using Markers = std::shared_ptr<const std::vector<ApprovalMarker>>;
   absl::StatusOr<Markers> Recent();
 
   const MemberContext member_;
