@@ -124,7 +124,7 @@ void ClientAcceptor::Greet(Socket socket, const Port& port, bool has_room) {
   const int fd = socket.fd();
   // Without room, a probe that speaks both protocols gets its brief answer in HTTP/1.1.
   ConnectionHandshake greeting(std::move(socket), port.tls, has_room && !metrics,
-                               &counts_.refusals);
+                               &counts_.rejections);
   size_t& of_its_host = ++by_host_[greeting.remote().host];
   const auto one = undecided_.insert(
       undecided_.end(), {fd, std::move(greeting), loop_->now(), has_room, &of_its_host});
@@ -240,8 +240,8 @@ void ClientAcceptor::DropOfBusiestHost(bool in_handshake) {
       *chosen->of_its_host <= options_.max_handshakes / 4) {
     return Pause();
   }
-  counts_.refusals.Record(Refusals::kHandshake, chosen->greeting.remote(),
-                          "too many connections have not completed their handshake");
+  counts_.rejections.Record(Rejections::kHandshake, chosen->greeting.remote(),
+                            "too many connections have not completed their handshake");
   Remove(chosen);
 }
 
@@ -264,7 +264,7 @@ void ClientAcceptor::Sweep() {
   const Time oldest_allowed = loop_->now() - options_.undecided_max;
   while (!undecided_.empty() && undecided_.front().since <= oldest_allowed) {
     if (const ConnectionHandshake& late = undecided_.front().greeting; late.in_handshake()) {
-      counts_.refusals.Record(Refusals::kTime, late.remote(), "the handshake timed out");
+      counts_.rejections.Record(Rejections::kTime, late.remote(), "the handshake timed out");
     }
     Remove(undecided_.begin());
   }

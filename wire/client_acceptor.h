@@ -33,7 +33,7 @@ namespace holdfast::server {
 struct ConnectionCounts {
   base::Counter made_room;    // idle, and closed for a new one
   base::Counter turned_away;  // new, and nobody could go for it
-  Refusals refusals;
+  Rejections rejections;
 };
 
 class ClientAcceptor {

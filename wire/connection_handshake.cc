@@ -44,11 +44,11 @@ std::string GoAwayFrame(int32_t last_stream, uint32_t error, std::string_view wh
 }
 
 ConnectionHandshake::ConnectionHandshake(Socket socket, std::shared_ptr<const TlsContext> tls,
-                                         bool offers_http2, Refusals* refusals)
+                                         bool offers_http2, Rejections* rejections)
     : socket_(std::move(socket)),
       tls_(std::move(tls)),
       offers_http2_(offers_http2),
-      refusals_(refusals),
+      rejections_(rejections),
       remote_(RemoteAddress::Of(socket_.fd())) {}
 
 ConnectionHandshake::State ConnectionHandshake::Step() {
@@ -92,7 +92,7 @@ ConnectionHandshake::State ConnectionHandshake::ContinueTlsHandshake() {
 
 ConnectionHandshake::State ConnectionHandshake::Reject(std::string_view response,
                                                        std::string_view why) {
-  refusals_->Record(Refusals::kHandshake, remote_, why);
+  rejections_->Record(Rejections::kHandshake, remote_, why);
   socket_.Write(response);
   socket_.EndWriting();
   return State::kRejected;

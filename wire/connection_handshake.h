@@ -13,7 +13,7 @@
 #include <string>
 #include <string_view>
 
-#include "wire/refusals.h"
+#include "wire/rejections.h"
 #include "wire/socket.h"
 
 namespace holdfast::server {
@@ -29,10 +29,10 @@ std::string GoAwayFrame(int32_t last_stream, uint32_t error, std::string_view wh
 
 class ConnectionHandshake {
  public:
-  // `tls` is null on a plaintext port. With `offers_http2`, ALPN may select h2. `refusals` counts
+  // `tls` is null on a plaintext port. With `offers_http2`, ALPN may select h2. `rejections` counts
   // the handshakes that fail, and must outlive this object.
   ConnectionHandshake(Socket socket, std::shared_ptr<const TlsContext> tls, bool offers_http2,
-                      Refusals* refusals);
+                      Rejections* rejections);
 
   enum class State {
     kAwaitingFirstBytes,
@@ -61,7 +61,7 @@ class ConnectionHandshake {
   Socket socket_;
   std::shared_ptr<const TlsContext> tls_;
   bool offers_http2_;
-  Refusals* refusals_;
+  Rejections* rejections_;
   RemoteAddress remote_;
   State state_ = State::kAwaitingFirstBytes;
 };

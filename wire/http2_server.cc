@@ -13,7 +13,7 @@ namespace holdfast::server {
 Http2Server::Http2Server(const Options& options)
     : routes_(options.services, options.counts_of, options.other_methods),
       tracker_(options.limits.max_connection_bytes, options.limits.max_bytes) {
-  CHECK(options.refusals != nullptr && options.loops > 0);
+  CHECK(options.rejections != nullptr && options.loops > 0);
   http_.options = options.http;
 }
 
@@ -26,7 +26,7 @@ absl::StatusOr<std::unique_ptr<Http2Server>> Http2Server::Start(const Options& o
     auto worker = std::make_unique<Http2Worker>();
     worker->limits = options.limits;
     worker->tracker = &server->tracker_;
-    worker->refusals = options.refusals;
+    worker->rejections = options.rejections;
     worker->new_stream = std::bind_front(&Http2Server::NewStream, server.get());
     worker->loop = options.start_loop("hf-wire", [raw = worker.get()] { raw->Sweep(); });
     if (worker->loop == nullptr) return no_loop;

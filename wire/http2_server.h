@@ -20,7 +20,7 @@
 #include "wire/http2/http_stream.h"
 #include "wire/http2/limits.h"
 #include "wire/http_server.h"
-#include "wire/refusals.h"
+#include "wire/rejections.h"
 #include "wire/socket.h"
 
 namespace holdfast::server {
@@ -40,8 +40,8 @@ class Http2Server {
     // The HTTP handlers, and the size limits of a body and of a stream's buffer.
     HttpServer::Options http;
     Http2Limits limits;
-    Refusals* refusals = nullptr;  // Counts and logs rejected clients. Must not be null.
-    size_t loops = 1;              // The number of event loops for connections. At least 1.
+    Rejections* rejections = nullptr;  // Counts and logs rejected clients. Must not be null.
+    size_t loops = 1;                  // The number of event loops for connections. At least 1.
     EventLoop::Factory start_loop = EventLoop::Start;
   };
   // Starts the event loops. The server does not listen: it gets its connections from AddConnection.

@@ -98,7 +98,7 @@ class Listener::Servers {
     if (local_ != nullptr) local_->Stop();
   }
 
-  absl::Status Start(server::Refusals* refusals) {
+  absl::Status Start(server::Rejections* rejections) {
     if (serves_store()) StartGateway();
     server::HttpServer::Options http;
     http.handler = std::bind_front(&Servers::Handle, this);
@@ -122,7 +122,7 @@ class Listener::Servers {
     http2.other_methods = &any_method_.methods().front();
     http2.http = http;
     http2.limits.max_message_bytes = http.max_body_bytes;
-    http2.refusals = refusals;
+    http2.rejections = rejections;
     auto started = server::Http2Server::Start(http2);
     if (!started.ok()) return started.status();
     http2_ = *std::move(started);
@@ -213,10 +213,10 @@ absl::StatusOr<std::unique_ptr<Listener>> Listener::Make(const Options& options)
   if (!tls.ok()) return tls.status();
   listener->tls_ = *std::move(tls);
   listener->servers_ = std::make_unique<Servers>(listener->options_, /*allowed=*/true);
-  absl::Status status = listener->servers_->Start(&listener->counts_.refusals);
+  absl::Status status = listener->servers_->Start(&listener->counts_.rejections);
   if (status.ok() && options.config.allow_users.has_value()) {
     listener->rejecting_servers_ = std::make_unique<Servers>(listener->options_, /*allowed=*/false);
-    status = listener->rejecting_servers_->Start(&listener->counts_.refusals);
+    status = listener->rejecting_servers_->Start(&listener->counts_.rejections);
   }
   if (!status.ok()) return status;
   return listener;

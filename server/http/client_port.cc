@@ -147,7 +147,7 @@ absl::Status ClientPort::StartHttp2(const Options& options, const HttpServer::Op
   http2.http = http;
   http2.limits.max_message_bytes = http.max_body_bytes;
   http2.limits.max_request_fields = options.max_request_fields;
-  http2.refusals = &counts_->refusals;
+  http2.rejections = &counts_->rejections;
   http2.loops = LoopsForThisMachine();
   absl::StatusOr<std::unique_ptr<Http2Server>> started = Http2Server::Start(http2);
   if (!started.ok()) return started.status();
@@ -166,10 +166,10 @@ void ClientPort::RegisterMetrics() {
       "holdfast_wire_refusals_total", "Connections and requests that the client port has rejected.",
       MetricKind::kCounter, [this] {
         std::vector<MetricSample> samples;
-        for (int reason = 0; reason < Refusals::kReasonCount; ++reason) {
-          const uint64_t count = counts_->refusals.count(static_cast<Refusals::Reason>(reason));
+        for (int reason = 0; reason < Rejections::kReasonCount; ++reason) {
+          const uint64_t count = counts_->rejections.count(static_cast<Rejections::Reason>(reason));
           samples.push_back(
-              {{{"reason", std::string(Refusals::kNames[reason])}}, static_cast<double>(count)});
+              {{{"reason", std::string(Rejections::kNames[reason])}}, static_cast<double>(count)});
         }
         return samples;
       });

@@ -46,7 +46,7 @@ TEST(Bounds, AProtocolErrorClosesOnlyItsConnection) {
     EXPECT_THAT(client.goaway, HasSubstr(expected));
     EXPECT_TRUE(client.closed) << expected;
   }
-  EXPECT_EQ(port.refused(Refusals::kProtocol), cases.size());
+  EXPECT_EQ(port.refused(Rejections::kProtocol), cases.size());
   EXPECT_THAT(Client(&port, "PRI * HTTP/2 and so on and on").goaway, HasSubstr("PROTOCOL_ERROR"));
   EXPECT_TRUE(other.IsServed(1));
 }
@@ -58,7 +58,7 @@ TEST(Bounds, TheGoAwayOfAGoClientIsNoProtocolError) {
   client.Send(Frame(NGHTTP2_GOAWAY, 0, 0, Number(1) + Number(NGHTTP2_NO_ERROR) + "shutdown"));
   EXPECT_THAT(client.goaway, HasSubstr("NO_ERROR"));
   EXPECT_TRUE(client.closed);
-  EXPECT_EQ(port.refused(Refusals::kProtocol), 0);
+  EXPECT_EQ(port.refused(Rejections::kProtocol), 0);
 }
 
 TEST(Bounds, AnIgnoredWindowIsAFlowControlError) {
@@ -130,7 +130,7 @@ TEST(Bounds, AClientThatDoesNotReadIsPausedAndThenDisconnected) {
   EXPECT_LT(port.http2().tracker().bytes(), size_t{1} << 20);
   EXPECT_TRUE(Client(&port).IsServed(1));
   deaf.Wait(60s);
-  EXPECT_EQ(port.refused(Refusals::kTime), 1u);
+  EXPECT_EQ(port.refused(Rejections::kTime), 1u);
   EXPECT_EQ(port.http2().tracker().bytes(), 0u);
 }
 

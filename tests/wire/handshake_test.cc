@@ -136,7 +136,7 @@ TEST_F(Handshakes, TheWrongProtocolGetsAnExplanation) {
   ReceivedFrames received;
   received.Add(http2.ReadUntil());
   EXPECT_THAT(received.goaway, HasSubstr("0 INADEQUATE_SECURITY Client sent"));
-  EXPECT_EQ(port_.refused(Refusals::kHandshake), 2u);
+  EXPECT_EQ(port_.refused(Rejections::kHandshake), 2u);
 
   SteppedPort plain;
   LoopbackClient tls(&plain, plain.Listen({}, nullptr));
@@ -169,7 +169,7 @@ TEST_F(Handshakes, AFloodOfIncompleteHandshakesEvictsOnlyItself) {
   EXPECT_THAT(honest.ReadUntil("]"), HasSubstr("200 OK"));
   port_.Run(10s);
   EXPECT_EQ(port_.undecided(), 0u);
-  EXPECT_EQ(port_.refused(Refusals::kTime), 3u);
+  EXPECT_EQ(port_.refused(Rejections::kTime), 3u);
 }
 
 TEST_F(Handshakes, ABurstOfClientsLosesNoHandshake) {
@@ -182,7 +182,7 @@ TEST_F(Handshakes, ABurstOfClientsLosesNoHandshake) {
     EXPECT_THAT(herd[i - 4].ReadUntil("]"), HasSubstr("200 OK"));
     port_.Run(100ms);
   }
-  EXPECT_EQ(port_.refused(Refusals::kHandshake), 0u);
+  EXPECT_EQ(port_.refused(Rejections::kHandshake), 0u);
 }
 
 TEST_F(Handshakes, ARevocationEndsConnectionsThatAreOpen) {

@@ -128,7 +128,7 @@ SteppedPort::SteppedPort(const Http2Limits& limits)
   options.http.streams_body = [](const HttpRequest& request) { return request.path == "/chat"; };
   options.http.max_body_bytes = limits.max_message_bytes;
   options.limits = limits;
-  options.refusals = &counts_.refusals;
+  options.rejections = &counts_.rejections;
   options.start_loop = options.http.start_loop = LoopFactory();
   http1_ = HttpServer::Start(options.http).value();
   http2_ = Http2Server::Start(options).value();

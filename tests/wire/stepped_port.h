@@ -64,8 +64,8 @@ class SteppedPort {
   // Returns the number of accepted connections whose protocol is not known yet. REQUIRES: Listen
   // was called.
   size_t undecided() const { return acceptor_->undecided(); }
-  // Returns how many refusals the port has recorded for this reason.
-  uint64_t refused(Refusals::Reason reason) const { return counts_.refusals.count(reason); }
+  // Returns how many rejections the port has recorded for this reason.
+  uint64_t refused(Rejections::Reason reason) const { return counts_.rejections.count(reason); }
 
   Seen seen;
   CallCounts calls;  // The metrics of all gRPC methods together.

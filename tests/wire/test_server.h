@@ -17,7 +17,7 @@
 #include "wire/grpc/service.h"
 #include "wire/http2_server.h"
 #include "wire/listen_socket.h"
-#include "wire/refusals.h"
+#include "wire/rejections.h"
 #include "wire/url.h"
 
 namespace holdfast::server {
@@ -29,7 +29,7 @@ class TestServer {
     Http2Server::Options options;
     options.services = services;
     options.limits.max_message_bytes = 64 << 20;
-    options.refusals = &refusals_;
+    options.rejections = &rejections_;
     http2_ = Http2Server::Start(options).value();
 
     std::vector<ClientAcceptor::Port> ports;
@@ -56,7 +56,7 @@ class TestServer {
 
  private:
   Url url_ = {.host = "127.0.0.1", .port = 0};
-  Refusals refusals_;
+  Rejections rejections_;
   std::unique_ptr<Http2Server> http2_;
   std::unique_ptr<ClientAcceptor> acceptor_;
 };

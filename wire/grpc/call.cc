@@ -476,8 +476,8 @@ void GrpcCall::Abort(const absl::Status& why) {
 }
 
 void GrpcCall::RejectForMemory() {
-  worker_->refusals->Record(Refusals::kBytes, account_->remote(),
-                            "a call, because its connection has too many bytes in flight");
+  worker_->rejections->Record(Rejections::kBytes, account_->remote(),
+                              "a call, because its connection has too many bytes in flight");
   Abort(reactor_ == nullptr ? NoMemoryForCall() : NoMemoryToContinue());
 }
 

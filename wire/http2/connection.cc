@@ -244,7 +244,7 @@ void Http2Connection::Read() {
   const ssize_t result =
       nghttp2_session_mem_recv(session_->get(), Bytes({bytes.data(), *count}), *count);
   if (result >= 0) return FlushSoon();
-  Fail(error_.value_or(ConnectionError{Refusals::kProtocol, NGHTTP2_PROTOCOL_ERROR,
+  Fail(error_.value_or(ConnectionError{Rejections::kProtocol, NGHTTP2_PROTOCOL_ERROR,
                                        nghttp2_strerror(static_cast<int>(result))}));
 }
 
@@ -313,11 +313,11 @@ void Http2Connection::CheckDeadlines() {
     return now() >= state_deadline_ || socket_.AllAcknowledged() ? Close() : ScheduleCheck(now());
   }
   if (socket_.CertificateRevoked()) {
-    return Fail({Refusals::kRevoked, NGHTTP2_INADEQUATE_SECURITY, "certificate_revoked"});
+    return Fail({Rejections::kRevoked, NGHTTP2_INADEQUATE_SECURITY, "certificate_revoked"});
   }
   // While reading is paused, the rest of the headers may be waiting in the socket.
   const Time until = unsent_.empty() ? head_deadline_ : last_activity_ + worker_->limits.stall_max;
-  if (now() >= until) return Fail({Refusals::kTime, NGHTTP2_ENHANCE_YOUR_CALM, "too_slow"});
+  if (now() >= until) return Fail({Rejections::kTime, NGHTTP2_ENHANCE_YOUR_CALM, "too_slow"});
   if (now() >= state_deadline_) GoAway(NGHTTP2_NO_ERROR, "server_stops");
   Time next = std::min(until, state_deadline_);
   for (const auto& stream : Streams()) next = std::min(next, stream->CheckDeadlines(now()));
@@ -343,7 +343,7 @@ void Http2Connection::HandleAction(ConnectionTracker::Action action) {
       WriteFinalGoAway(NGHTTP2_NO_ERROR, "too_many_connections");
       return Close();
     case ConnectionTracker::Action::kShed:
-      return Fail({Refusals::kBytes, NGHTTP2_ENHANCE_YOUR_CALM, "too_many_bytes"});
+      return Fail({Rejections::kBytes, NGHTTP2_ENHANCE_YOUR_CALM, "too_many_bytes"});
     case ConnectionTracker::Action::kDrain:
       for (const auto& stream : Streams()) stream->OnDrain();
       if (state_ != State::kOpen) return;
@@ -367,7 +367,7 @@ void Http2Connection::OnField(std::string_view name, std::string_view value) {
   }
   head_.too_large = true;
   if (head_bytes_ > kHeadExcessMax * limits.max_head_bytes) {
-    error_ = {Refusals::kProtocol, NGHTTP2_ENHANCE_YOUR_CALM, "too_many_headers"};
+    error_ = {Rejections::kProtocol, NGHTTP2_ENHANCE_YOUR_CALM, "too_many_headers"};
   }
 }
 
@@ -393,7 +393,7 @@ void Http2Connection::OnData(int32_t id, std::string_view bytes) {
 }
 
 void Http2Connection::RejectMalformed(int32_t id) {
-  worker_->refusals->Record(Refusals::kProtocol, account_->remote(), "a malformed request");
+  worker_->rejections->Record(Rejections::kProtocol, account_->remote(), "a malformed request");
   Reset(id, NGHTTP2_PROTOCOL_ERROR);
   CountWaste(1);
 }
@@ -431,7 +431,7 @@ void Http2Connection::OnPing(bool is_ack) {
   if (!before.has_value() || now() - *before >= worker_->limits.ping_pause_min) {
     early_pings_ = 0;
   } else if (++early_pings_ > kEarlyPingsMax) {
-    error_ = {Refusals::kPings, NGHTTP2_ENHANCE_YOUR_CALM, "too_many_pings"};
+    error_ = {Rejections::kPings, NGHTTP2_ENHANCE_YOUR_CALM, "too_many_pings"};
   }
 }
 
@@ -448,8 +448,8 @@ void Http2Connection::OnFrameSent(const nghttp2_frame& frame) {
     const uint32_t error = frame.goaway.error_code;
     // nghttp2 has sent this GOAWAY by itself.
     if (error != NGHTTP2_NO_ERROR && state_ != State::kDraining) {
-      worker_->refusals->Record(Refusals::kProtocol, account_->remote(),
-                                nghttp2_http2_strerror(error));
+      worker_->rejections->Record(Rejections::kProtocol, account_->remote(),
+                                  nghttp2_http2_strerror(error));
     } else if (state_ == State::kShutdownNotified) {
       // The ping cannot be submitted earlier, because it would overtake the queued GOAWAY.
       nghttp2_submit_ping(session_->get(), NGHTTP2_FLAG_NONE, nullptr);
@@ -469,7 +469,7 @@ void Http2Connection::CountWaste(uint32_t resets) {
   resets_paid_off_at_ = std::max(resets_paid_off_at_, now()) + resets * each;
   if (resets_paid_off_at_ - now() <= limits.resets_at_once * each || state_ == State::kDraining)
     return;
-  worker_->refusals->Record(Refusals::kResets, account_->remote(), "too_many_resets");
+  worker_->rejections->Record(Rejections::kResets, account_->remote(), "too_many_resets");
   GoAway(NGHTTP2_ENHANCE_YOUR_CALM, "too_many_resets");
 }
 
@@ -540,7 +540,7 @@ void Http2Connection::GoAway(uint32_t error, std::string_view why) {
 }
 
 void Http2Connection::Fail(const ConnectionError& failure) {
-  worker_->refusals->Record(failure.reason, account_->remote(), failure.why);
+  worker_->rejections->Record(failure.reason, account_->remote(), failure.why);
   WriteFinalGoAway(failure.error, failure.why);
   Linger(kFinalGoAwayLinger);
 }

@@ -30,7 +30,7 @@
 #include "wire/http2/limits.h"
 #include "wire/http2/session.h"
 #include "wire/http2/stream.h"
-#include "wire/refusals.h"
+#include "wire/rejections.h"
 #include "wire/socket.h"
 
 namespace holdfast::server {
@@ -48,7 +48,7 @@ struct Http2Worker {
   Http2Limits limits;
   // Tracks the memory and idle time of the port's connections.
   ConnectionTracker* tracker = nullptr;
-  Refusals* refusals = nullptr;  // Counts and logs the clients that are rejected.
+  Rejections* rejections = nullptr;  // Counts and logs the clients that are rejected.
   // Creates the stream for a request, from its stream id and its headers.
   std::function<std::shared_ptr<Http2Stream>(Http2Connection*, int32_t id, Http2Head)> new_stream;
   std::shared_ptr<EventLoop> loop;
@@ -112,7 +112,7 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   struct Callbacks;
   enum class State { kOpen, kShutdownNotified, kDraining, kLingering, kClosed };
   struct ConnectionError {
-    Refusals::Reason reason;
+    Rejections::Reason reason;
     uint32_t error;
     std::string_view why;  // Must point to a string constant.
   };

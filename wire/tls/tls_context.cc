@@ -10,7 +10,7 @@
 #include "base/certificate_checks.h"
 #include "base/log.h"
 #include "wire/tls/cipher_suites.h"
-#include "wire/tls/refusal_reasons.h"
+#include "wire/tls/rejection_reasons.h"
 #include "wire/tls/tls_file.h"
 
 namespace holdfast::server {

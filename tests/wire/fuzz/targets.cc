@@ -121,9 +121,9 @@ void FuzzHandshake(std::string_view input) {
   for (const bool secured : {false, true}) {
     std::array<int, 2> ends{};
     CHECK(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, ends.data()) == 0);
-    Refusals refusals;
+    Rejections rejections;
     Socket client(ends[0]);
-    ConnectionHandshake handshake(Socket{ends[1]}, secured ? kTls : nullptr, true, &refusals);
+    ConnectionHandshake handshake(Socket{ends[1]}, secured ? kTls : nullptr, true, &rejections);
     for (const auto half : {input.substr(0, input.size() / 2), input.substr(input.size() / 2)}) {
       client.Write(half);
       const ConnectionHandshake::State state = handshake.Step();

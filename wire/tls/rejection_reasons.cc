@@ -1,4 +1,4 @@
-#include "wire/tls/refusal_reasons.h"
+#include "wire/tls/rejection_reasons.h"
 
 #include <fmt/format.h>
 

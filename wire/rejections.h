@@ -13,7 +13,7 @@
 
 namespace holdfast::server {
 
-class Refusals {
+class Rejections {
  public:
   // kHandshake is a failed handshake, kProtocol a violation of HTTP/2, kPings too frequent pings,
   // and kResets too many reset streams. kBytes is a memory limit, kTime a timeout, and kRevoked a
@@ -23,7 +23,7 @@ class Refusals {
   static constexpr std::array<std::string_view, kReasonCount> kNames = {
       "handshake", "protocol", "pings", "resets", "bytes", "time", "revoked"};
 
-  // Counts one refusal, and logs `why` if the rate limit allows. It does not close anything.
+  // Counts one rejection, and logs `why` if the rate limit allows. It does not close anything.
   void Record(Reason reason, const RemoteAddress& client, std::string_view why) {
     counts_[reason].Add();
     if (const auto suppressed = lines_[reason].limit.Allow()) {
