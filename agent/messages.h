@@ -18,8 +18,9 @@ inline bool Decode(const grpc::ByteBuffer& bytes, google::protobuf::MessageLite*
   return base::ParseFromBuffer(bytes, message);
 }
 
-// The maximum number of fields in a request. The agent does not know the members' --max-txn-ops, so
-// it allows more than their default.
+// The maximum number of fields in a request, not counting the well-formed compares and operations
+// of a transaction. The agent does not know the members' --max-txn-ops, so it allows more than
+// their default.
 inline constexpr size_t kAgentRequestFieldsMax = 2 * server::kRequestFieldsMax;
 // The same limit, but including the operations of a transaction. No request within a member's
 // default size limit has more fields.

@@ -10,14 +10,18 @@
 namespace holdfast::workers_kv {
 
 inline constexpr size_t kKeyBytesMax = 512;
+// The limit on a namespace's title.
 inline constexpr size_t kTitleBytesMax = 512;
 inline constexpr size_t kValueBytesMax = protocol::kLargeValueBytesMax;
 inline constexpr int64_t kTtlSecondsMin = 60;
 // A read's cacheTtl is how stale its result may be.
 inline constexpr int64_t kCacheTtlSecondsMin = 30;
 inline constexpr int64_t kCacheTtlSecondsDefault = 60;
+// The maximum and default number of keys in one page of a list.
 inline constexpr int64_t kListKeysMax = 1000;
+// The limit on the keys of one bulk read.
 inline constexpr size_t kBulkGetKeysMax = 100;
+// These two limit the keys and the request body of one bulk write or bulk delete.
 inline constexpr size_t kBulkKeysMax = 10'000;
 inline constexpr size_t kBulkBytesMax = size_t{100} << 20;
 

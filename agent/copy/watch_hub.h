@@ -32,6 +32,8 @@
 
 namespace holdfast::agent {
 
+// Stream::Create returns ResourceExhausted for a watch that would exceed one of these three limits.
+// kWatchesMax covers all streams of the hub.
 inline constexpr size_t kWatchesPerStream = 100'000;
 inline constexpr size_t kWatchesMax = 1'000'000;
 inline constexpr size_t kWatchKeyBytesPerStream = size_t{16} << 20;
@@ -63,14 +65,17 @@ class WatchHub {
   // to accept its updates. `buffer_bytes` limits the size of its recent events.
   Topic* AddTopic(bool checked, size_t buffer_bytes = kEventBufferBytes);
 
-  // These pass the mirror's updates to the topic's EventBuffer. OnLoaded reports that the mirror
-  // jumped to `head` without events, and OnBaseEvents supplies the events of that revision.
-  // OnEvents adds later events, which watches get only after OnPublished has reported that the
-  // mirror serves them. `fresh` bounds how stale the cluster's records are, ignoring any override
-  // (an operator's file that replaces values on this machine).
+  // Reports that the mirror jumped to `head` without events.
   void OnLoaded(Topic* topic, const Position& head);
+  // Adds the events of whole revisions. Watches get them only after OnPublished.
   void OnEvents(Topic* topic, const etcdserverpb::WatchResponse& response);
+  // Supplies the events of the base revision, at which the mirror was loaded, for clients that
+  // resume their watches at that revision.
   void OnBaseEvents(Topic* topic, int64_t revision, const etcdserverpb::WatchResponse& events);
+  // Reports that the mirror now serves `records`, and wakes the streams whose watches are affected.
+  // `info` has the revision of the records, and any uncommitted change or override (an operator's
+  // file that replaces values on this machine). `fresh` bounds how stale the cluster's records are,
+  // ignoring any override.
   void OnPublished(Topic* topic, const MirrorSnapshot& records, const internal::VersionInfo& info,
                    Freshness fresh);
   // Sets the number that the topic's bookmarks (see RequestBookmark) pass on to client libraries.
@@ -78,7 +83,8 @@ class WatchHub {
   // committed.
   void OnRollouts(Topic* topic, int64_t announced);
   // Makes the next two published revisions cancel all watches of the topic, so that their clients
-  // read again. Call it if they may hold uncommitted values from an earlier agent process.
+  // read again. It takes two, because the first may be the very revision at which a client has
+  // read. Call it if clients may hold uncommitted values from an earlier agent process.
   void InvalidateEarlierReads(Topic* topic);
   // SaveForReload exports the topic's events for the next agent process. There, Restore prepends
   // them if they connect to the topic's own events without a gap.
@@ -120,8 +126,8 @@ class WatchHub {
     void RequestBookmark(const etcdserverpb::WatchMark& probe);
     // Handles etcd's progress request. Next returns the notification after all pending events.
     void RequestProgress();
-    // Queues a progress notification for each watch that requested them and has had no event since
-    // the previous call.
+    // Queues a progress notification for each watch that requested them, is up to date, and has had
+    // no event since the previous call. It does nothing while responses are queued.
     void NotifyProgress();
     // Set this while the same RPC also has watches that a member serves. Progress is then reported
     // for each watch, and never for the whole stream.

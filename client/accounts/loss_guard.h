@@ -21,8 +21,8 @@ absl::Status CheckAccountLosses(std::string_view prefix, double share, const Mir
                                 const MirrorSnapshot& after,
                                 const ApprovedChanges& approved_changes);
 
-// The guard of the prefix with the private signing keys. It rejects only an update that empties the
-// prefix. A private key without its signer record cannot sign anything.
+// The guard of the prefix with the private signing keys. It returns FAILED_PRECONDITION only for an
+// update that empties the prefix. A private key without its signer record cannot sign anything.
 absl::Status CheckSigningLosses(const MirrorSnapshot& before, const MirrorSnapshot& after,
                                 const ApprovedChanges& approved_changes);
 

@@ -49,7 +49,8 @@ struct hf_client {
 namespace holdfast::c_bridge {
 
 std::string_view View(hf_bytes bytes);
-// Returns the code of `status`. If `error` is not null, it receives a new hf_error.
+// Returns the code of `status`. If `error` is not null, it receives a new hf_error, even for an OK
+// status. The application frees it with hf_error_free.
 hf_code Fail(absl::Status status, hf_error** error);
 // Returns a null-terminated copy, allocated with malloc.
 char* Copy(std::string_view text);
@@ -66,7 +67,9 @@ inline WriteOptions WriteOptionsOf(uint64_t deadline_ms) {
   return options;
 }
 
-// Copies a WriteResult or a TxnResult to `out`, which may be null.
+// Copies a WriteResult or a TxnResult to `out`, which may be null. `deleted` is the number of keys
+// that the write deleted. `applied` is false if the condition of a conditional write or of a
+// transaction did not hold.
 template <class Written>
 void FillWriteResult(const Written& written, int64_t deleted, bool applied, hf_write_result* out) {
   if (out == nullptr) return;

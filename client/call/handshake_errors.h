@@ -5,7 +5,7 @@
 // message and from the client's own certificate files. The result never decides whether a request
 // was sent (see RpcReply::sent).
 //
-// The functions are thread-safe, and read no file.
+// The functions are thread-safe. They read no file, but use what the endpoint's TlsFiles last read.
 #pragma once
 
 #include <optional>
@@ -20,7 +20,7 @@ namespace holdfast::internal {
 std::optional<std::string> ExplainHandshake(const Endpoint& endpoint, std::string_view message);
 
 // Returns true if `explained`, a result of ExplainHandshake, describes a TLS handshake on which a
-// server has spent work.
+// server has spent work. Mirrors use this to back off before they reconnect.
 bool IsFailedHandshake(std::string_view explained);
 
 }  // namespace holdfast::internal

@@ -34,6 +34,7 @@ class PartSweeper : public Component, public ApplyListener {
   // scan finds them.
   static constexpr size_t kCandidatesMax = 100'000;
 
+  // Starts the timer, and registers this object as a listener of the member's state machine.
   explicit PartSweeper(const MemberContext& member);
   ~PartSweeper() override { PartSweeper::Stop(); }
 

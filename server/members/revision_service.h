@@ -25,8 +25,9 @@ class RevisionService final : public RpcService {
 
   explicit RevisionService(const MemberContext& member);
 
-  // Handles the RPC, which only an administrator may call. It fails with InvalidArgument unless the
-  // revision is from 1 to kRaisedRevisionMax.
+  // Moves the store to the requested revision and compacts the history before it. A store that has
+  // already reached that revision is left unchanged, and the call succeeds. Only an administrator
+  // may call it. It fails with InvalidArgument unless the revision is from 1 to kRaisedRevisionMax.
   UnaryReactor* Raise(CallContext* context, const holdfast::v1::RaiseRevisionRequest* request,
                       holdfast::v1::RaiseRevisionResponse* response);
 
