@@ -21,8 +21,8 @@ namespace holdfast::server {
 class BrowserRules {
  public:
   // Takes the allowed foreign origins from --cors. The allowed hosts are localhost, IP addresses,
-  // those in --host-whitelist, and those in the member's client URLs and the initial cluster's peer
-  // URLs.
+  // those in --host-whitelist, and those in the member's client and metrics URLs and the initial
+  // cluster's peer URLs.
   explicit BrowserRules(const Config& config);
 
   // Returns the response to send if the request is rejected or is a CORS preflight, and nullopt if
