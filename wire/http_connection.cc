@@ -296,14 +296,14 @@ std::optional<HttpResponse> HttpConnection::OnHead(HttpRequestParser::Head head)
   // Nobody here changes the protocol: an offer to is passed over, as the standard allows.
   request_.headers = std::move(head.headers);
   if (const std::string_view fault = HeadFault(request_, is_http11_); !fault.empty()) {
-    return Refusal(400, fault);
+    return RejectionResponse(400, fault);
   }
   const bool asks_options = request_.method == "OPTIONS";
   if (!ParseTarget(target_, &request_) && !(asks_options && target_ == "*")) {
-    return Refusal(400, "not a path");
+    return RejectionResponse(400, "not a path");
   }
   if (brief_ && request_.method != "GET" && request_.method != "HEAD" && !asks_options) {
-    return Refusal(503, "all connections are in use: only GET requests are served");
+    return RejectionResponse(503, "all connections are in use: only GET requests are served");
   }
   streams_body_ = shared_->options.streams_body && shared_->options.streams_body(request_);
   data_body_bytes_ = shared_->options.DataBodyBytesOf(request_);
@@ -318,7 +318,7 @@ std::optional<HttpResponse> HttpConnection::OnHead(HttpRequestParser::Head head)
   if (const std::string_view expected = request_.Header("Expect");
       is_http11_ && !expected.empty()) {
     if (!EqualsIgnoringCase(expected, "100-continue")) {
-      return Refusal(417, "only 100-continue can be expected");
+      return RejectionResponse(417, "only 100-continue can be expected");
     }
     if (head.body_bytes != 0) Append(kContinue);
   }
@@ -339,7 +339,7 @@ std::optional<HttpResponse> HttpConnection::OnBody(std::string_view piece) {
     if (auto refusal = shared_->options.RefuseBody(size, data_body_bytes_))
       return Postpone(*std::move(refusal));
     if (shared_->arriving_bytes + piece.size() > shared_->options.max_arriving_bytes)
-      return Postpone(Refusal(503));
+      return Postpone(RejectionResponse(503));
     shared_->arriving_bytes += piece.size();
     arriving_bytes_ += piece.size();
     request_.body += piece;

@@ -84,7 +84,7 @@ HttpResponse PlainError(int status, std::string_view text) {
   return {.status = status, .body = fmt::format("{}\n", text)};
 }
 
-HttpResponse Refusal(int status, std::string_view why) {
+HttpResponse RejectionResponse(int status, std::string_view why) {
   return PlainError(
       status, fmt::format("{} {}{}{}", status, ReasonPhrase(status), why.empty() ? "" : ": ", why));
 }

@@ -42,8 +42,9 @@ struct HttpResponse {
 // As Go's http.Error writes it, for etcd's clients match such texts.
 HttpResponse PlainError(int status, std::string_view text);
 
-// Of a request that no handler sees: the status in words, and `why` if there is more to say.
-HttpResponse Refusal(int status, std::string_view why = "");
+// Returns the response to a request that no handler sees. Its body is the status in words, followed
+// by `why` if that is not empty.
+HttpResponse RejectionResponse(int status, std::string_view why = "");
 
 // A '%' that no two hex digits follow stands for itself.
 std::string PercentDecoded(std::string_view text, bool plus_is_space = false);

@@ -160,7 +160,7 @@ HttpRequestParser::Event HttpRequestParser::NextBodyEvent() {
 }
 
 HttpRequestParser::Event HttpRequestParser::Fail(int status, std::string_view why) {
-  error_response_ = Refusal(status, why);
+  error_response_ = RejectionResponse(status, why);
   return Event::kError;
 }
 

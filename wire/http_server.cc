@@ -13,11 +13,11 @@ namespace holdfast::server {
 std::optional<HttpResponse> HttpServer::Options::RefuseBody(uint64_t bytes,
                                                             size_t data_limit) const {
   if (bytes <= (data_limit != 0 ? data_limit : max_body_bytes)) return std::nullopt;
-  if (data_limit == 0) return Refusal(413);
+  if (data_limit == 0) return RejectionResponse(413);
   // Programs look for these words of Workers KV.
   const std::string why = "Value length of " + std::to_string(bytes) + " exceeds limit of " +
                           std::to_string(data_limit);
-  HttpResponse response = Refusal(413, why);
+  HttpResponse response = RejectionResponse(413, why);
   response.reason = std::string(ReasonPhrase(413)) + ": " + why;
   return response;
 }
@@ -25,8 +25,8 @@ std::optional<HttpResponse> HttpServer::Options::RefuseBody(uint64_t bytes,
 void RouteRequest(const HttpServer::Options& options, PortKind serves, std::string_view target,
                   HttpRequest request, std::shared_ptr<HttpExchange> exchange) {
   if (serves == PortKind::kGrpc) {
-    return exchange->Send(
-        Refusal(404, "this port serves only gRPC: use the HTTP port (--listen-client-http-urls)"));
+    return exchange->Send(RejectionResponse(
+        404, "this port serves only gRPC: use the HTTP port (--listen-client-http-urls)"));
   }
   if (options.screen) {
     std::optional<HttpResponse> answer = options.screen(request, &exchange->response_headers);

@@ -81,8 +81,9 @@ class HttpStream final : public Http2Stream,
 };
 
 std::optional<HttpResponse> HttpStream::ReadHead() {
-  if (head_.too_large) return Refusal(431);
-  if (account_->Full()) return Refusal(503, "too many bytes are in flight on this connection");
+  if (head_.too_large) return RejectionResponse(431);
+  if (account_->Full())
+    return RejectionResponse(503, "too many bytes are in flight on this connection");
   request_.method = head_.Find(":method").value_or("");
   request_.tls = connection_->socket().tls();
   request_.peer = connection_->account()->remote().ToString();
@@ -95,15 +96,15 @@ std::optional<HttpResponse> HttpStream::ReadHead() {
     request_.headers.emplace_back(name, base::Trim(value));
   }
   if (const std::string_view fault = HeadFault(request_, true); !fault.empty()) {
-    return Refusal(400, fault);
+    return RejectionResponse(400, fault);
   }
   const std::string_view target = head_.Find(":path").value_or("");
   if (!ParseTarget(target, &request_) && !(request_.method == "OPTIONS" && target == "*")) {
-    return Refusal(400, "not a path");
+    return RejectionResponse(400, "not a path");
   }
   if (const std::string_view expected = request_.Header("Expect"); !expected.empty()) {
     if (!EqualsIgnoringCase(expected, "100-continue")) {
-      return Refusal(417, "only 100-continue can be expected");
+      return RejectionResponse(417, "only 100-continue can be expected");
     }
     connection_->SendContinue(id_);
   }
@@ -127,7 +128,7 @@ void HttpStream::OnData(std::string_view bytes) {
       since_ = std::min<Time>(since_ + UploadTimeOf(bytes.size()), worker_->loop->now());
     }
     if (account_->Full())
-      return Send(Refusal(503, "too many bytes are in flight on this connection"));
+      return Send(RejectionResponse(503, "too many bytes are in flight on this connection"));
     connection_->Consume(id_, bytes.size());
   }
   body_ += bytes;
@@ -171,7 +172,7 @@ void HttpStream::Handle() {
   if (!is_probe &&
       (std::cmp_greater(ticket.use_count(), limits.max_connection_http_requests) ||
        std::cmp_greater(handling_->request_refs.use_count(), limits.max_http_requests))) {
-    return Send(Refusal(503, "too many requests at once"));
+    return Send(RejectionResponse(503, "too many requests at once"));
   }
   state_ = State::kHandled;
   auto dispatch =
@@ -257,7 +258,7 @@ Http2Stream::Time HttpStream::CheckDeadlines(Time now) {
   if (!reading && state_ != State::kComplete && out_.empty()) return Time::max();
   const Time until = since_ + (reading ? worker_->limits.request_max : worker_->limits.stall_max);
   if (now < until) return until;
-  reading ? Send(Refusal(408)) : connection_->Reset(id_);
+  reading ? Send(RejectionResponse(408)) : connection_->Reset(id_);
   return Time::max();
 }
 
