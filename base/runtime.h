@@ -1,5 +1,6 @@
-// The interface to everything that a member or an agent needs from the operating system in order to
-// run: clocks, randomness, threads and waits (docs/internals/decisions/031-one-runtime.md).
+// The interface to everything that a member or an agent (the local proxy) needs from the operating
+// system in order to run: clocks, randomness, threads and waits
+// (docs/internals/decisions/031-one-runtime.md).
 //
 // An implementation supplies only the virtual functions. This class builds worker threads and
 // alarms (tasks that run after a delay) on them. Thread, Timer, Pool and SteadyCondVar are built on
@@ -149,7 +150,8 @@ class Thread {
   Thread(const Thread&) = delete;
   Thread& operator=(const Thread&) = delete;
 
-  // Runs `body` on a new thread, or takes over a worker if no thread can be created.
+  // Runs `body` on a new thread, or takes over a worker if no thread can be created. `name` is the
+  // thread's name, as for Runtime::Run.
   // REQUIRES: this Thread is not running.
   void Start(Runtime* runtime, const char* name, Runtime::Task body);
   // Returns once the body has returned and been destroyed. It is idempotent. The body must not call

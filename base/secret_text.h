@@ -1,4 +1,4 @@
-// Validates passwords and tokens, and reads them from files, with the same rules for clients and
+// Validates passwords and tokens, and parses their files, with the same rules for clients and
 // members. Error messages never contain any part of the secret.
 #pragma once
 
@@ -12,7 +12,9 @@
 namespace holdfast::base {
 
 // The maximum length of a password or token. It is half of the 8 KiB of metadata that gRPC accepts.
+// The functions below reject a longer one.
 inline constexpr size_t kSecretBytesMax = 4096;
+// The size limit that callers apply when they read a file for ParseSecretFile.
 inline constexpr size_t kSecretFileBytesMax = size_t{1} << 20;
 
 // Copies `text` into a Secret, and wipes `text`.

@@ -47,7 +47,7 @@ bool IsUtf8(std::string_view text);
 
 // Prepares `text` for use in a message. Visible characters of every script stay as they are, and
 // invisible characters and invalid UTF-8 become \xNN. So a string that is returned unchanged is
-// valid UTF-8 without hidden characters. Input beyond `max` bytes is truncated.
+// valid UTF-8 without hidden characters. Input beyond `max` bytes is replaced with "...".
 std::string EscapeForMessage(std::string_view text, size_t max = 200);
 
 // Detects characters that a path or token probably contains by accident: surrounding whitespace or
@@ -56,7 +56,7 @@ std::string EscapeForMessage(std::string_view text, size_t max = 200);
 std::string DescribeStrayCharacters(std::string_view text);
 
 // Returns the element of `known` that the misspelled `word` most likely means, or an empty string
-// if none is close.
+// if none is close. The result points into `known`.
 std::string_view ClosestMatch(std::string_view word, const std::vector<std::string>& known);
 
 }  // namespace holdfast::base

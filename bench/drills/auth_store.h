@@ -32,7 +32,7 @@ absl::StatusOr<std::unique_ptr<DrillStore>> StartAuthStore(const DrillRun& run,
 UserCalls RootCallsAt(const std::string& endpoint);
 
 // Opens a new library client without a token or a mirror (a local copy of the keys), which logs in
-// as `user` and reads kConfigKey, however stale it is.
+// as `user` and reads kConfigKey, however stale it is. `deadline` is the read's timeout.
 absl::Status ReadWithNewClient(const std::vector<std::string>& endpoints, const std::string& user,
                                absl::Duration deadline);
 
@@ -50,6 +50,7 @@ void PlotServed(DrillRun& run, const std::string& title, const std::vector<const
 struct CallTally {
   uint64_t calls = 0;
   uint64_t served = 0;
+  // OK if no call failed. From Of(), it has the message of the caller's last error.
   absl::Status first_error = {};
 
   // Counts the calls of `caller` that began and ended in [from_ns, to_ns), by Timeline::Now().
@@ -69,7 +70,7 @@ class ConfigKeyWatch {
 
   // Waits for the watch to be created. Returns OK, or the reason why it was rejected.
   absl::Status AwaitCreated(const DrillRun& run) const;
-  uint64_t events() const { return events_; }
+  uint64_t events() const { return events_; }  // The number of events received so far.
   // When the watch ended, by Timeline::Now(). 0 while it is open.
   int64_t ended_ns() const { return ended_ns_; }
   // Returns OK while the watch is open. Afterwards returns the status of its stream, or CANCELLED

@@ -5,9 +5,9 @@
 //
 // The Node and Python services are the programs in services/. For each input line with a key, they
 // print "ok MOD_REVISION AGE_MS PROOF CONSISTENCY". The last three fields come from the response's
-// trailers (Agent R2), or are "-". PROOF is "proven" if the age is a guaranteed bound, and
-// CONSISTENCY is "linearizable" if the read was. Any other line is an error. The Go service is
-// etcdctl, which does not show trailers.
+// trailers, which the agent adds (Agent R2), or are "-". PROOF is "proven" if the age is a
+// guaranteed bound, and CONSISTENCY is "linearizable" if the read was. Any other line is an error.
+// The Go service is etcdctl, which does not show trailers.
 //
 // The client library also reads through the same agent, with each of its kinds of read. The drill's
 // checker, DrillOracle, compares every reported age (the upper bound on a read's staleness) with

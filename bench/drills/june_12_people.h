@@ -19,7 +19,8 @@ class PeopleLogins {
  public:
   // Creates the accounts in the Holdfast cluster `store`, starts the login service, and logs a few
   // people in repeatedly until Stop(). `etcd` is the cluster for the comparison, or null for none.
-  // `outage` is the length of the outage in the drill, after any speed-up.
+  // `outage` is the length of the outage in the drill, after any speed-up. It decides how many
+  // accounts are created for StartNewcomers().
   static absl::StatusOr<std::unique_ptr<PeopleLogins>> Start(DrillRun& run, DrillStore& store,
                                                              DrillStore* etcd,
                                                              absl::Duration outage);

@@ -17,8 +17,8 @@ absl::StatusOr<std::string> FindLoginService();
 
 // The service's response to a successful login.
 struct LoginGrant {
-  std::string name = {};
-  bool admin = false;  // Whether the scope kFreshScope, which needs fresh data, was granted.
+  std::string name = {};  // The user who was logged in.
+  bool admin = false;     // Whether the scope kFreshScope, which needs fresh data, was granted.
   // The token of the login session, which a "session" request can present.
   std::string session = {};
 };
@@ -26,8 +26,9 @@ struct LoginGrant {
 // Only one thread at a time may use it.
 class LoginProcess {
  public:
-  // `args` are the service's arguments: "URL[,...] CACHE_DIR [MAX_AGE FRESH_AGE]". Its standard
-  // error is appended to `log_file`.
+  // `args` are the service's arguments: "URL[,...] CACHE_DIR [MAX_AGE FRESH_AGE]". Once its copy
+  // of the accounts is older than MAX_AGE (default 24h), it allows no logins. Beyond FRESH_AGE
+  // (default 5m), it withholds the admin scope. Its standard error is appended to `log_file`.
   LoginProcess(std::vector<std::string> args, std::string log_file)
       : args_(std::move(args)), process_("the login service", std::move(log_file)) {}
 

@@ -49,7 +49,8 @@ class LoginServicePair {
   // if the other process accepts the resulting login session as this person's. The result has
   // `admin` set if either process grants it.
   absl::StatusOr<LoginGrant> LogIn(const Person& person, const std::string& request);
-  // Sends a request to one process only. REQUIRES: process < kProcessCount.
+  // Sends a request to one process only, and fails like LoginProcess::Send().
+  // REQUIRES: process < kProcessCount.
   absl::StatusOr<LoginGrant> Send(size_t process, const std::string& request);
   // Kills both processes with SIGKILL between two requests and restarts them, while other requests
   // wait. Returns the result of the first person's password login after that.
@@ -57,7 +58,8 @@ class LoginServicePair {
   // The seconds from the restart in the last Crash() to the result of its login.
   double first_response_s() const { return first_response_s_; }
 
-  // Sends every kind of bad login to both processes. Returns OK if all fail with `expected_code`.
+  // Sends every kind of bad login (a disabled user, an unknown user, a wrong password) to both
+  // processes. Returns OK if all fail with `expected_code`.
   absl::Status TryAllBadLogins(absl::StatusCode expected_code);
   // Stops the background bad logins, and adds to the drill's report the check that none of them
   // succeeded.

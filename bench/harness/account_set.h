@@ -22,8 +22,9 @@ struct Person {
   std::string name = {};
   std::string password = {};  // Empty if no password matches the record's hash.
   accounts::User record = {};
-  accounts::MadeApiKey key = {};
+  accounts::MadeApiKey key = {};  // The user's API key.
 
+  // Returns the key under which `record` is stored in the cluster.
   std::string path() const { return accounts::UserPath(kAccountsPrefix, name); }
 };
 

@@ -30,7 +30,7 @@ struct StormPlan {
 // Runs the storm, and returns each client's time from its scheduled arrival to the response to its
 // read. Sets `all_served` before it closes the connections. Fails as soon as one call fails, or
 // after a minute without a response. Returns FailedPrecondition if this process may not open enough
-// file descriptors.
+// file descriptors, and Cancelled once `cancelled` is set.
 absl::StatusOr<LatencyHistogram> RunClientStorm(const StormPlan& plan,
                                                 std::atomic<bool>& all_served,
                                                 const std::atomic<bool>& cancelled);

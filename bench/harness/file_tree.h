@@ -28,13 +28,14 @@ absl::Status WriteFileTree(const std::string& directory, uint32_t files, uint32_
 absl::Status WriteWholeFile(const std::string& path, const std::string& text);
 
 // Runs a command with RunProgram() and returns how many milliseconds it took. Returns Internal if
-// it fails or does not print `expected`.
+// it fails or does not print `expected`. Its output goes to a file in the directory of `servers`,
+// as with PathInClusterDir().
 absl::StatusOr<double> TimeProgram(const Servers& servers, std::vector<std::string> command,
                                    const std::string& expected = "");
 
 // Returns the command line of `holdfastctl apply`, which makes the keys under `prefix` match the
 // tree in `directory`. `files` is the size of the tree. The command uses batches if one revision
-// cannot hold that many files.
+// cannot hold that many files (more than 10,000).
 std::vector<std::string> ApplyCommand(const Options& options, const Servers& servers,
                                       const std::string& prefix, const std::string& directory,
                                       uint32_t files);

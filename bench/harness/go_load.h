@@ -25,7 +25,9 @@ class GoLoad {
  public:
   // Starts the load. `mode` is "put", "get" or "idle". Returns when the warm-up is over or all idle
   // connections are open. `cancelled` must outlive the result. This and the methods below return
-  // Unavailable, with the last line of output, if the process has exited.
+  // Unavailable, with the last line of output, if the process has exited. They return Cancelled
+  // once `cancelled` is set. `connections` is the number of connections to open. `options` gives
+  // the number of clients, the warm-up and measured times, and the keys and values.
   static absl::StatusOr<std::unique_ptr<GoLoad>> Start(const Options& options,
                                                        const std::string& mode,
                                                        const std::vector<std::string>& endpoints,
