@@ -55,7 +55,8 @@ inline bool CertificateIsFor(X509* certificate, const std::string& host) {
 // A callback for X509_STORE_set_get_issuer. If a certificate has no authority key id, OpenSSL tries
 // only the first trusted CA with the right name. This function finds the CA whose key signed the
 // certificate, and prefers one that is currently valid. It verifies only with trusted keys, so an
-// unauthenticated client cannot choose a key that is expensive to verify with.
+// unauthenticated client cannot choose a key that is expensive to verify with. Returns 1 and sets
+// `*issuer`, which the caller frees with X509_free, or returns 0 if there is no such CA.
 inline int FindTrustedIssuer(X509** issuer, X509_STORE_CTX* verification, X509* certificate) {
   STACK_OF(X509)* const named =
       X509_STORE_CTX_get1_certs(verification, X509_get_issuer_name(certificate));

@@ -21,8 +21,9 @@ absl::Status WriteAll(int fd, std::string_view bytes);
 std::vector<std::string> Environment();
 
 struct ChildOptions {
-  std::vector<std::string> command;  // The program, which is searched in PATH, and its arguments.
-  std::vector<std::string> environment;
+  // The program, which is searched in PATH, and its arguments.
+  std::vector<std::string> command;
+  std::vector<std::string> environment;  // The child's whole environment, as NAME=value strings.
   // These become the child's descriptors 0, 1, 2 and so on. It inherits no others.
   std::vector<int> descriptors;
   // Puts the child in a new process group, so that it can be killed together with its descendants.
@@ -30,6 +31,7 @@ struct ChildOptions {
 };
 // Starts a child and returns its pid. Uses posix_spawn, because gRPC does not survive a fork. No
 // signal is blocked or ignored in the child. On failure, returns Internal with the text of errno.
+// The caller must reap the child with waitpid.
 absl::StatusOr<pid_t> StartChild(const ChildOptions& options);
 
 // Describes a status from waitpid, such as "exited with code 3" or "was killed by signal 9".

@@ -26,7 +26,8 @@ inline const CLI::Option* OptionNamedBy(const CLI::App& command, const std::stri
   return nullptr;
 }
 
-// Rewrites `args` into a form that CLI11 cannot misread. Throws CLI::ValidationError.
+// Rewrites `args` into a form that CLI11 cannot misread. Throws CLI::ValidationError if an option
+// would take another option as its value, or if a flag is given an empty value (`--flag=`).
 inline std::vector<std::string> SeparateValues(const CLI::App& app,
                                                const std::vector<std::string>& args) {
   std::vector<std::string> safe;

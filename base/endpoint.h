@@ -13,7 +13,7 @@ namespace holdfast::base {
 struct EndpointParts {
   std::optional<bool> tls;   // Whether the scheme is https. nullopt if there is no scheme.
   std::string_view address;  // "host:port"
-  std::string_view host;
+  std::string_view host;     // An IPv6 address keeps its brackets.
   std::string_view port;
 };
 

@@ -22,6 +22,7 @@ struct JwtMethod;
 
 class JwtKey {
  public:
+  // The maximum size of an encoded token. Sign and Verify reject larger ones.
   static constexpr size_t kTokenBytesMax = 16 << 10;
 
   // Creates a key. `method` is HS, RS, PS or ES followed by 256, 384 or 512, or it is EdDSA. For

@@ -41,9 +41,11 @@ int WriteStandardError(std::string_view text);
 // A full queue drops its oldest lines, so it always holds the last lines before an exit.
 class LogQueue {
  public:
+  // The queue is full at this many lines, or this many bytes of text in total.
   static constexpr size_t kLinesMax = 10000;
   static constexpr size_t kBytesMax = size_t{4} << 20;  // The newest line may exceed it.
   static constexpr size_t kLastLines = 20;              // Flush() always keeps this many lines.
+  // The default for `max_wait`, which limits each wait in AddAndWait() and the flushes.
   static constexpr std::chrono::milliseconds kMaxWait{1000};
 
   // Both run on the queue's thread. Write may block, and returns 0 or an errno value. Notice
@@ -55,7 +57,7 @@ class LogQueue {
   // Waits without a time limit for the reader of the log, so programs never destroy their queue.
   ~LogQueue();
 
-  // Queues a line. Never waits for the reader of the log.
+  // Queues a line, which must include its newline. Never waits for the reader of the log.
   void Add(std::string text);
 
   // Queues a line that is never dropped, and waits up to `max_wait` for it to be written. Returns
@@ -72,6 +74,7 @@ class LogQueue {
   // Waits up to `max_wait` for the lines added so far. It is safe in a signal handler.
   void FlushWithoutLocks() const;
 
+  // The number of lines that were dropped or whose write failed.
   uint64_t dropped() const { return dropped_; }
 
  private:

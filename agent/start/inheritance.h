@@ -20,7 +20,7 @@ struct InheritedDescriptors {
   std::vector<base::OwnedFd> sockets;
   bool managed = false;       // A service manager may have created the sockets.
   base::OwnedFd predecessor;  // The channel to the previous agent, if valid.
-  base::OwnedFd lock;         // The lock on the previous agent's directory.
+  base::OwnedFd lock;         // The previous agent's lock on its directory, if valid.
 
   // Takes ownership of the descriptors, and removes their variables from the environment.
   // REQUIRES: no other thread has been started.

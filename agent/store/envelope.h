@@ -47,7 +47,8 @@ struct Reply {
 
 // Returns the first value of `key`, which points into `metadata`, or nullopt if there is none.
 std::optional<std::string_view> Find(const Metadata& metadata, std::string_view key);
-// Parses the trailers that report how stale a member's response can be.
+// Parses the trailers that report how stale a member's response can be. The result's `age` is unset
+// unless the member has proven that bound.
 internal::AgeReport AgeFromTrailers(const Metadata& trailers);
 
 // Returns the caller's auth token from the `token` or `authorization` metadata, or an empty string

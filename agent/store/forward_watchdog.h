@@ -26,8 +26,8 @@ namespace holdfast::agent {
 
 class ForwardWatchdog {
  public:
-  // Abandoning anything but a read has a cost for its caller, so the member gets this much extra
-  // time.
+  // Abandoning anything but a read has a cost for its caller, so that happens only once the
+  // member has been unresponsive for this long.
   static constexpr absl::Duration kGrace = absl::Milliseconds(300);
 
   enum class Kind {

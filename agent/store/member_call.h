@@ -72,8 +72,8 @@ class MemberStream : public std::enable_shared_from_this<MemberStream> {
   static std::shared_ptr<MemberStream> Start(MemberClient* members, Envelope envelope,
                                              absl::AnyInvocable<void() &&> opened, OnReply ended);
 
-  // The callbacks of Read and Write are dropped once the stream has ended. A failed write drops its
-  // callback too, and the next read then ends the stream.
+  // `then` runs when a message has been read or written. It is dropped once the stream has ended. A
+  // failed write drops it too, and the next read then ends the stream.
   void Read(absl::AnyInvocable<void(grpc::ByteBuffer) &&> then);
   void Write(const grpc::ByteBuffer& message, absl::AnyInvocable<void() &&> then);
   // Half-closes the stream. Responses can still be read.

@@ -25,6 +25,8 @@
 
 namespace holdfast::agent {
 
+// The limits on the calls and streams in flight, and on the total size of the unary requests among
+// them. A call beyond either limit fails with ResourceExhausted.
 inline constexpr size_t kForwardedCallsMax = 10'000;
 inline constexpr size_t kForwardedBytesMax = size_t{64} << 20;
 
@@ -61,18 +63,20 @@ class MemberClient {
   // Receives a connection, or the reason why there is none. In that case nothing has been sent.
   using OnConnection = absl::AnyInvocable<void(absl::StatusOr<Connection>) &&>;
   // Chooses a member and connects to it. With Identity::kAgent, it first logs in if the agent has
-  // credentials but no token yet. The endpoints in `excluded` are not tried.
+  // credentials but no token yet. The endpoints whose bits are set in `excluded` are not tried.
+  // `done` receives Unavailable if no other member can be reached.
   void FindConnection(Identity identity, OnConnection done, internal::EndpointFlags excluded = {});
 
-  // Sets the deadline, the metadata and the auth token of a call.
+  // Sets the deadline, the metadata and the auth token in `context`, for the call that `envelope`
+  // describes.
   void PrepareContext(const Envelope& envelope, const Connection& connection,
                       grpc::ClientContext* context) const;
   // Builds the reply for a call that has ended, and reports the outcome so that it affects the
   // routing of later calls.
   Reply ProcessResult(const Envelope& envelope, const Connection& connection,
                       const grpc::ClientContext& context, const grpc::Status& status);
-  // Logs in again after a member has rejected the agent's token. `done` receives whether there is a
-  // new token.
+  // Logs in again after a member has rejected the agent's token in `connection`. `done` receives
+  // whether there is a new token.
   void LogInAgain(const Connection& connection, absl::AnyInvocable<void(bool) &&> done);
 
   // The completion queue for forwarded calls. Make their tags with CompletionTag.

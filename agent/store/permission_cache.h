@@ -30,6 +30,7 @@
 
 namespace holdfast::agent {
 
+// Beyond these limits, the least recently used token, or the token's oldest result, is evicted.
 inline constexpr size_t kCachedTokensMax = 10'000;
 inline constexpr size_t kErasPerTokenMax = 4;
 
@@ -87,7 +88,7 @@ class PermissionCache {
   // least recently used one if the cache is full.
   void RecordToken(const std::string& digest, const AuthEra& era, AuthResult result);
   // These two insert what an earlier agent process knew, without comparing it with existing
-  // results.
+  // results. RestoreStore sets what StateOf returns, and RestoreToken returns the token's entry.
   void RestoreStore(const AuthEra& era, AuthResult result);
   TokenEntry& RestoreToken(const std::string& digest, const AuthEra& era, AuthResult result);
   // Removes the token's result for `era`, if there is one. Removing its last result destroys its
@@ -108,7 +109,7 @@ class PermissionCache {
   const std::map<AuthEra, AuthResult>& stores() const { return stores_; }
 
   // Returns OK if `result` allows reading `keys` at the time `now`. Otherwise returns the token's
-  // rejection, or the error of MayRead.
+  // rejection, or the error of MayRead. `result` is the token's result for `era`.
   absl::Status Authorize(const AuthEra& era, const AuthResult& result, const KeySpan& keys,
                          const base::ClockSample& now) const;
 

@@ -46,8 +46,8 @@ class PermissionFile {
   void SyncIfChanged();
   bool failing() const { return failing_; }
 
-  // Adds `cache` to the handoff state, which a graceful reload passes to the next agent process.
-  // Unlike the file, that state includes the tokens.
+  // Adds `cache` to `out`, the handoff state that a graceful reload passes to the next agent
+  // process. Unlike the file, that state includes the tokens.
   void SaveForReload(PermissionCache& cache, v1::AgentEstate* out) const;
   // Applies one record of the file or of the handoff state to `cache`.
   void ApplyRecord(const v1::AgentEstate::Rights& record, PermissionCache* cache) const;

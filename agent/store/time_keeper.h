@@ -19,7 +19,7 @@ class TimeKeeper {
   static constexpr absl::Duration kInterval = absl::Seconds(30);
 
   // The time is saved in the file `agent.time` in `dir`. If `dir` is empty, nothing is saved. This
-  // object must outlive its calls to the members.
+  // object polls the time through `members`, and must outlive those calls.
   TimeKeeper(base::Runtime* runtime, MemberClient* members, const std::string& dir);
 
   // Loads the saved time, and ignores a missing or corrupt file. Call it once. If `polls` is true,

@@ -76,8 +76,9 @@ class TokenAuthorizer {
   void Start();
 
   // Authorize calls `done` with OK if `token` may read all of `access`. The status is Unavailable
-  // if that cannot be determined at the moment. `token` is empty for a caller without one. An
-  // unknown token has to wait for a query to the cluster.
+  // if that cannot be determined at the moment. An invalid token or a denied read gets the error
+  // that a member would return. `token` is empty for a caller without one. An unknown token has to
+  // wait for a query to the cluster.
   using Done = absl::AnyInvocable<void(absl::Status) &&>;
   void Authorize(std::string_view token, std::vector<KeyAccess> access, Done done);
 
