@@ -11,7 +11,7 @@ namespace holdfast::ctl {
 
 // Copies the owner, group and mode of the file `replaced` in `directory` to the new file `fd`. Does
 // nothing unless `replaced` is a regular file. Returns false if any of them could not be preserved:
-// only root can give a file to another user.
+// only root can give a file to another user. `directory` is an open file descriptor.
 inline bool KeepOwnerAndMode(int fd, int directory, const std::string& replaced) {
   struct stat old = {};
   if (fstatat(directory, replaced.c_str(), &old, 0) != 0 || !S_ISREG(old.st_mode)) return true;

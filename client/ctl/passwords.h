@@ -23,7 +23,8 @@ LoginArgs WithEnvironmentDefaults(LoginArgs options);
 
 // Returns the credentials that `args` describe, and prompts for the password if a user has none.
 // `option_prefix` is "--" or "--from-", for error messages. `input_is_data` means that the command
-// reads its data from io.in, so the password can only be read from the terminal.
+// reads its data from io.in, so the password can only be read from the terminal. Without a user or
+// a token file, the credentials are empty.
 absl::StatusOr<Credentials> CredentialsOf(LoginArgs args, const std::string& option_prefix,
                                           bool input_is_data, Io io);
 
@@ -34,14 +35,15 @@ absl::StatusOr<base::Secret> AskPassword(const std::string& prompt, Io io);
 // Where a new password comes from. If both `file` and `text` are empty, the user is prompted.
 struct PasswordSource {
   std::string file = {};
-  std::string text = {};
-  bool confirm = true;  // Whether a password from the terminal must be typed twice.
+  std::string text = {};  // The password itself. Ignored if `file` is set.
+  bool confirm = true;    // Whether a password from the terminal must be typed twice.
 };
 // Returns a new password for `user`, which is never empty. Reads a file in the same way as a login
 // does, so that the same file works for both.
 absl::StatusOr<base::Secret> ReadNewPassword(const std::string& user, PasswordSource from, Io io);
 
-// Splits "NAME:PASSWORD" in `*name` into its two parts. Returns false if there is no colon.
+// Splits "NAME:PASSWORD" in `*name` at the first colon, and leaves only NAME in `*name`. Returns
+// false, and changes nothing, if there is no colon.
 bool SplitPassword(std::string* name, std::string* password);
 
 }  // namespace holdfast::ctl

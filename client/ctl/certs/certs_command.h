@@ -15,9 +15,12 @@ class App;
 namespace holdfast::ctl {
 
 struct CertsArgs {
-  std::string dir = {};                 // The directory that holds the cluster's CAs.
-  std::vector<std::string> items = {};  // Members, clients or files, depending on the command.
-  int days = 730;                       // How long new certificates are valid.
+  std::string dir = {};  // The directory that holds the cluster's CAs.
+  // For init, NAME=HOST[,HOST...] for each member. For member, exactly one of those, or only NAME
+  // for a renewal. For client, exactly one user name. For revoke, certificate files or directories
+  // of them.
+  std::vector<std::string> items = {};
+  int days = 730;  // How long new certificates are valid.
 };
 
 // Adds the subcommands and their options to `group`.

@@ -29,7 +29,7 @@ namespace holdfast::ctl {
 
 class ClusterDirectory {
  public:
-  static constexpr int kCaDays = 3650;
+  static constexpr int kCaDays = 3650;  // How long the two CAs are valid.
 
   // Creates the CAs in `path`, which must be empty or absent, and issues certificates for `members`
   // and for the user root. Certificates are valid for `days`, counted from `now`.

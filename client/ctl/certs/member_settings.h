@@ -11,8 +11,11 @@
 
 namespace holdfast::ctl {
 
-inline constexpr size_t kCertifiedNameBytesMax = 64;  // X.509's limit for a common name.
-inline constexpr size_t kCertifiedHostsMax = 100;     // For one member.
+// The longest name of a member or a client, which is X.509's limit for a common name, and the most
+// hosts of one member. Beyond these, CheckCertifiedName and ParsePlannedMember return
+// InvalidArgument.
+inline constexpr size_t kCertifiedNameBytesMax = 64;
+inline constexpr size_t kCertifiedHostsMax = 100;
 
 struct PlannedMember {
   std::string name;

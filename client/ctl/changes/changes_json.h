@@ -1,5 +1,6 @@
 // Formats the results of history, diff, rollback and undo for `-w json`, with the conventions of
-// json_fields.h. Keys and values are in base64.
+// json_fields.h. Keys and values are in base64. A revert is either a rollback, which restores keys
+// to an earlier revision, or an undo, which reverses the changes of one revision.
 #pragma once
 
 #include <cstdint>

@@ -13,7 +13,7 @@
 
 namespace holdfast::ctl {
 
-// The maximum number of keys that a warning lists.
+// The maximum number of keys that a warning lists. It only counts the rest.
 inline constexpr size_t kRestoredAccessListedMax = 20;
 
 // Returns whether this is the account record of a user, an API key or a session signing key.
@@ -28,8 +28,8 @@ struct RestoredAccess {
   };
   std::vector<Finding> listed = {};
   int64_t count = 0;
-  int64_t workers_kv_count = 0;
-  bool complete = true;  // False if some keys could not be checked.
+  int64_t workers_kv_count = 0;  // How many of `count` are keys of Workers KV.
+  bool complete = true;          // The caller clears this if some keys could not be checked.
 
   // Records the key if its change restores access. `difference` leads from the current value to the
   // value that would be restored.

@@ -11,12 +11,14 @@ namespace holdfast::ctl {
 
 // Returns `value` with its secrets replaced: bcrypt hashes, private keys in PEM, the JSON field
 // "private_key", and the digest in the record of an API key. Each placeholder includes a short
-// fingerprint, so that a change is still visible.
+// fingerprint, so that a change is still visible. `key` is the key that holds `value`, and serves
+// only to recognize the record of an API key.
 std::string MaskSecrets(std::string_view key, std::string_view value);
 
 // Masks the values of each difference. Returns whether there was anything to mask.
 bool MaskSecrets(google::protobuf::RepeatedPtrField<v1::Difference>* differences);
 
+// The notice to print if anything was masked.
 inline constexpr char kSecretsAreMasked[] =
     "Password hashes and private keys are hidden; --show-secrets prints them.\n";
 

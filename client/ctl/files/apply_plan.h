@@ -15,7 +15,8 @@
 namespace holdfast::ctl {
 
 // The maximum number of keys that one transaction changes. Each key takes four protobuf fields, and
-// some older members allow only 65,536 fields in a transaction.
+// some older members allow only 65,536 fields in a transaction. `apply` rejects a larger plan
+// unless it runs in batches.
 inline constexpr int kAppliedKeysMax = 15'000;
 // The limits of one batch with --in-batches. An undo can revert that many keys in one revision, and
 // that many bytes fit into etcd's default request size.
@@ -42,12 +43,13 @@ ApplyPlan PlanApply(const std::string& prefix, const std::vector<Entry>& stored,
 // their default guards (the checks for mass deletion and growth), such as "the removal of so many
 // keys". Returns "" if they would accept the plan.
 std::string DescribeGuardViolation(const ApplyPlan& plan);
-// Returns whether the plan deletes more keys than the default guard allows.
+// Returns whether the plan deletes a larger share of the stored keys than the default guard allows.
 bool IsMassDeletion(const ApplyPlan& plan);
 
 // Returns one transaction, or with `in_batches` one for each range of keys. Each fails its compare
-// if a key in its part of the prefix was written after `revision`. The largest comes first, so that
-// nothing is changed if the members reject one as too large.
+// if a key in its part of the prefix was written after `revision`, at which the stored keys were
+// read. The largest comes first, so that nothing is changed if the members reject one as too large.
+// A plan without differences has no transaction.
 // REQUIRES: without `in_batches`, the plan has at most kAppliedKeysMax differences.
 std::vector<etcdserverpb::TxnRequest> TxnsOfPlan(const std::string& prefix, const ApplyPlan& plan,
                                                  int64_t revision, bool in_batches);

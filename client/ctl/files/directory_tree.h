@@ -18,9 +18,9 @@ absl::StatusOr<FileValues> ReadDirectoryTree(const std::string& directory);
 
 // What a write has changed on disk.
 struct TreeChanges {
-  size_t written = 0;
-  std::vector<std::string> removed = {};
-  size_t extra_files = 0;  // Files that match no key, and were kept.
+  size_t written = 0;                     // The number of files that were created or replaced.
+  std::vector<std::string> removed = {};  // The keys whose files were removed.
+  size_t extra_files = 0;                 // Files that match no key, and were kept.
   // Files whose owner or group could not be preserved.
   std::vector<std::string> owner_changed = {};
 };

@@ -13,8 +13,8 @@ namespace holdfast::ctl {
 // Returns the variables and their values. REQUIRES: lines end with LF, not CR LF.
 absl::StatusOr<FileValues> ParseEnvFile(std::string_view text);
 
-// Returns a NAME=VALUE line. A shell reads the same value from it, unless the value has a carriage
-// return.
+// Returns a NAME=VALUE line with its newline. A shell reads the same value from it, unless the
+// value has a carriage return. `name` is neither checked nor quoted.
 std::string EnvLine(std::string_view name, std::string_view value);
 
 }  // namespace holdfast::ctl

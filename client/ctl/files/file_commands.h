@@ -20,7 +20,7 @@ struct FilesArgs {
 
   bool yes = false;  // Do not ask for confirmation.
   bool dry_run = false;
-  bool exit_code = false;  // A dry run that fails if there are differences.
+  bool exit_code = false;  // Makes a dry run that exits with 1 if there are differences.
   // Which document of a YAML or .properties file to read, counting from 1. If it is 0, the file
   // must have only one.
   int document = 0;

@@ -5,6 +5,8 @@
 
 namespace holdfast::ctl {
 
+// Adds both commands to `app`. Parsing stores the values in `line`, which must stay valid until
+// then.
 void DeclareFiles(CLI::App& app, CommandLine& line);
 
 }  // namespace holdfast::ctl

@@ -13,11 +13,12 @@
 namespace holdfast::ctl {
 
 // The limits of one source, which is a file or a directory. The byte limit applies both to the
-// stored file and to its content after YAML aliases are expanded.
+// stored file and to its content after YAML aliases are expanded. Reading a source that exceeds a
+// limit fails.
 inline constexpr size_t kSourceBytesMax = size_t{64} << 20;
 inline constexpr size_t kSourceKeysMax = 200'000;
 inline constexpr size_t kSourceValuesMax = 1'000'000;  // The items of lists count too.
-inline constexpr size_t kSourceDepthMax = 64;
+inline constexpr size_t kSourceDepthMax = 64;          // Levels of nested maps and lists.
 
 // Maps each key, without its prefix, to its value.
 using FileValues = std::map<std::string, std::string>;

@@ -18,7 +18,8 @@ std::string WithoutLookalikes(std::string_view text);
 std::string_view NameOfLookalike(std::string_view text);
 
 // Checks an unquoted name or value. Returns InvalidArgument if it has a lookalike in a position
-// where that was probably meant as syntax.
+// where that was probably meant as syntax. `is_yaml` means that the text is from a YAML file, whose
+// syntax differs.
 absl::Status CheckUnquotedText(std::string_view text, bool is_yaml);
 
 }  // namespace holdfast::ctl

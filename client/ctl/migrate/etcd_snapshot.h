@@ -14,7 +14,7 @@ namespace holdfast::ctl {
 
 struct EtcdSnapshot {
   UserSet set;
-  uint64_t auth_revision = 0;
+  uint64_t auth_revision = 0;     // etcd's counter of changes to users and roles.
   std::set<std::string> members;  // The member ids, in hexadecimal.
 };
 

@@ -18,8 +18,9 @@ absl::StatusOr<bool> RequiresLogin(Remote& remote);
 
 class EtcdUsers {
  public:
-  // `file` is a snapshot of that etcd. If it is empty, a snapshot is downloaded into an unnamed
-  // temporary file. Warnings go to `err`.
+  // `file` is the path of a snapshot of `etcd`. If it is empty, a snapshot is downloaded into an
+  // unnamed temporary file. Warnings go to `err`. `etcd` and `err` must not be null, and must
+  // outlive this object.
   EtcdUsers(Remote* etcd, std::string file, std::ostream* err)
       : etcd_(*etcd), file_(std::move(file)), err_(*err) {}
 

@@ -47,10 +47,10 @@ enum class UserStep {
   kRevokePermission,
   kSetPassword,
   kAddRole,
-  kLimitRole,
+  kLimitRole,  // Sets the role's `max_age_ms` (user_set.h).
   kGrantPermission,
   kAddUser,
-  kLimitUser,
+  kLimitUser,  // Sets the user's `max_age_ms`.
   kGrantRole,
 };
 // The user, role and key range that a change applies to. Passwords, permissions and limits come
@@ -58,7 +58,7 @@ enum class UserStep {
 struct UserChange {
   std::string user = {};
   std::string role = {};
-  std::pair<std::string, std::string> range = {};
+  std::pair<std::string, std::string> range = {};  // The key and the range end.
 };
 // The changes of one step do not depend on each other.
 using UserChanges = std::map<UserStep, std::vector<UserChange>>;

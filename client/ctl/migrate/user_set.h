@@ -21,14 +21,14 @@ struct UserSet {
   struct Role {
     // Indexed by key and range end. Empty for the role root, which may do everything.
     std::map<std::pair<std::string, std::string>, Access> permissions = {};
-    uint64_t max_age_ms = 0;
+    uint64_t max_age_ms = 0;  // See `has_limits`. 0 means no limit.
     friend bool operator==(const Role&, const Role&) = default;
   };
   struct User {
     std::string hash = {};  // The password hash. If empty, no password works.
     std::set<std::string> roles = {};
     bool no_password = false;  // The user has no password, and none can be set.
-    uint64_t max_age_ms = 0;
+    uint64_t max_age_ms = 0;   // See `has_limits`. 0 means no limit.
     friend bool operator==(const User&, const User&) = default;
   };
 

@@ -38,7 +38,8 @@ struct RolloutArgs {
   std::map<std::string, std::string> labels;
 };
 
-// Added to --timeout, because a member may query the others, or write twice, before it responds.
+// Added to --timeout for each call of these commands, because a member may query the others, or
+// write twice, before it responds.
 inline constexpr absl::Duration kRolloutCallSlack = absl::Seconds(10);
 
 // These run `rule set`, `rule remove` and `rule list`. Removing a rule drops the changes that it
@@ -56,6 +57,8 @@ ExitCode ShowRollouts(const Common& common, const RolloutArgs& args, Io io);
 ExitCode SteerRollout(const Common& common, const RolloutArgs& args, Io io);
 // Stops the earlier rollouts that would change the keys of `writes` again. Call it after a push (an
 // emergency write) or a rollback, with a `revision` at which those keys had the intended values.
+// Gets in `writes` are ignored. Returns kMaybeCommitted if an earlier rollout may still change the
+// keys.
 ExitCode OverruleRollouts(const Common& common, const std::vector<Op>& writes, uint64_t revision,
                           Io io);
 

@@ -14,8 +14,8 @@ namespace holdfast::ctl {
 
 // RuleText, StateText and TimeLeftText each return a single line, without a newline.
 std::string RuleText(const v1::Rule& rule);
-// Returns text such as "trying, step 1 of 3 (1): served by 1 of 200 mirrors". `progress` may be
-// null.
+// Returns text such as "trying, step 1 of 3 (1): served by 1 of 200 mirrors". `progress` supplies
+// the details of the current step. If it is null, only the step's number is given.
 std::string StateText(const v1::Rollout& rollout, const v1::RolloutProgress* progress);
 // Returns text such as ", 41s left", or "" if the remaining time is not known.
 std::string TimeLeftText(const v1::RolloutProgress& progress);
