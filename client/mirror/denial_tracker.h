@@ -22,9 +22,10 @@ class DenialTracker {
   enum class Response {
     kUnreachable,    // The member cannot be reached.
     kPossiblyStale,  // It rejected the request, but its permission data may be stale.
-    kDenied,
+    kDenied,         // It rejected the request, based on fresh permission data.
   };
 
+  // `members` is the number of cluster members that the mirror can ask.
   DenialTracker(size_t members, absl::Duration after) : after_(after), members_(members) {}
 
   // Records the outcome of one request. `member` is an index below `members`, and `now` is the time

@@ -1,6 +1,6 @@
 // The live values of one mirror, which is a client's in-memory copy of a prefix. A live value is a
 // key that the mirror keeps parsed with a parser from the service, so that readers get the parsed
-// object.
+// object. AnyValue is a shared pointer to such an object, of any type.
 //
 // A parsed value is published together with the records that it came from, so the value and its age
 // always match, however fast either changes. Published and LiveValues are thread-safe. Everything
@@ -51,7 +51,8 @@ struct LiveSlot {
 struct LiveValues {
   std::vector<std::pair<const void*, AnyValue>> values;  // Sorted by the address of the slot.
 
-  // Returns the value of a slot, or null if its record is not parsed yet.
+  // Returns the value of a slot, or null if its record is not parsed yet. `slot` is the address of
+  // a LiveSlot.
   AnyValue Of(const void* slot) const {
     const auto at = std::lower_bound(
         values.begin(), values.end(), slot,
@@ -63,7 +64,8 @@ struct LiveValues {
 // Holds all slots of a mirror, and keeps them in step with the served records.
 class LiveKeys {
  public:
-  // Returns true if `records` has content for a live key that differs from the parsed content.
+  // Returns true if `records` has content for a live key that differs from the parsed content. A
+  // key that `records` does not have counts as unchanged.
   bool ChangedIn(const MirrorSnapshot& records) const;
   bool empty() const { return slots_.empty(); }
   void ForEachKey(absl::FunctionRef<void(std::string_view key)> visit) const {
@@ -76,7 +78,8 @@ class LiveKeys {
   bool AddedSinceToParse() const { return slots_.size() != slots_to_parse_; }
 
   // Adds a slot. Returns false if its value was parsed from data that is no longer served, and it
-  // has no default to use instead. `validating` says that a validation is running.
+  // has no default to use instead. `validating` says that a validation is running. Unless it is
+  // true, the slots that nobody else holds are removed.
   bool Add(const std::shared_ptr<LiveSlot>& live, const MirrorSnapshot& served, bool validating);
   // Stores the values that a validation has parsed from `served`. Returns the slots whose callbacks
   // must be called.
@@ -89,7 +92,7 @@ class LiveKeys {
   // which `is_named` returns true.
   void RememberBeforeTrial(absl::FunctionRef<bool(std::string_view key)> is_named);
   // Returns the values from before the trial that match `served` again, including those of keys
-  // that `served` does not have.
+  // that `served` does not have. Pass them to StoreParsed. All saved values are forgotten.
   std::vector<Verdict::Parsed> TakeValuesBeforeTrial(const MirrorSnapshot& served);
   // Returns the values as of the last Add or StoreParsed, or null if there are none.
   const std::shared_ptr<const LiveValues>& values() const { return values_; }

@@ -35,12 +35,14 @@ class MirrorCallbacks {
   // registered meanwhile, so that the verdict is incomplete.
   bool FinishValidation(std::vector<Verdict::Parsed> parsed);
 
-  // Updates the live values from `records`, which are about to be published.
+  // Updates the live values from `records`, which are about to be published. `source` says whether
+  // they stay unchanged, come from the last validation, are parsed again, or return to their
+  // defaults.
   void UpdateLiveValues(effect::LiveSource source, const MirrorSnapshot& records);
   // Returns the parsed values to publish with the records, or null if there are none.
   const std::shared_ptr<const LiveValues>& live_values() const { return live_keys_.values(); }
   // Returns true if some live values could not be parsed from the published `records` earlier, and
-  // now can.
+  // now can. The caller should then update them with LiveSource::kParseAgain.
   bool CanCatchUp(const MirrorSnapshot& records);
   // Saves the live values that `change` replaces, so that they return without parsing if the trial
   // is withdrawn.
@@ -53,7 +55,8 @@ class MirrorCallbacks {
 
   // Returns true if the service receives changes without reading the mirror.
   bool IsListening() const { return SeesAllKeys() || !live_keys_.empty(); }
-  // Marks the keys that the validators, parsers and callbacks receive as used.
+  // Marks in `use` the keys of a trial that the service's code receives: all of them if there is a
+  // validator or a callback from Add, and otherwise those of the live values.
   void RecordUsedKeys(TrialUse* use) const;
 
   // Adds a callback that Notify calls for each change of the content.

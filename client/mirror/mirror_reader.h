@@ -7,7 +7,8 @@
 //
 // The policy decides what reads return once the data is too old: the data, an error, or the
 // defaults, which are fallback values from the service. The store is the cluster. The public
-// methods are thread-safe, and reads never block.
+// methods are thread-safe, and reads never block. The scheduler's thread is the one that updates
+// the mirror.
 #pragma once
 
 #include <atomic>
@@ -88,7 +89,8 @@ class MirrorReader {
   absl::Status WaitFor(const Token& token, absl::Duration timeout) const;
   // Waits until the policy allows the data to be served. Returns false after `timeout`.
   bool WaitServing(absl::Duration timeout) const;
-  // If data has come from the store in this process, waits until it has an age.
+  // If data has come from the store in this process, waits until its freshness has been proven
+  // once, which gives it an age. It returns after `timeout` without an error.
   void WaitProven(absl::Duration timeout) const;
   // Requests bookmarks (watch progress notifications) immediately, until the mirror has reached
   // `revision`. This is needed because a write to other keys causes no event. Zero requests one

@@ -21,7 +21,7 @@ class MirrorTap {
  public:
   virtual ~MirrorTap() = default;
   // Called when the mirror has loaded the store's state at `head.revision`, without the events that
-  // led to it.
+  // led to it. `head` is the first part of the member's response to that load.
   virtual void OnLoaded(const v1::LoadHead& head) = 0;
   // Called with the events of the next whole revisions, before they are validated.
   virtual void OnEvents(const etcdserverpb::WatchResponse& response) = 0;
@@ -42,7 +42,8 @@ class MirrorTap {
   // WatchBookmark.rollouts, differs after each step, and is 0 if no rollout is in progress.
   virtual void OnRollouts(int64_t /*announced*/) {}
   // Called with the records that readers get from now on. They include every event up to
-  // `info.revision`, and no later one.
+  // `info.revision`, and no later one. `info` also has their store, their proof of freshness, and
+  // the keys that must not be served. Copy either argument to keep it after the call.
   virtual void OnPublished(const MirrorSnapshot& records, const VersionInfo& info) = 0;
 };
 

@@ -48,7 +48,8 @@ class Overlay {
   // and nothing has changed since.
   std::shared_ptr<const OverrideLayer> SetOverride(const Override& file,
                                                    const MirrorSnapshot& head);
-  // The same for the proposed change of a rollout. Its keys are not listed in keys().
+  // Like SetOverride, for the uncommitted change of a staged rollout. It replaces any override, and
+  // an empty `change` removes it. keys() is empty afterwards.
   void SetProposedChange(const Override& change, const MirrorSnapshot& head);
   // Returns the keys of the current and the previous override. Changes of these keys come from the
   // operator.

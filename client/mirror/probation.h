@@ -25,7 +25,8 @@
 
 namespace holdfast::internal {
 
-// If more keys than this have changed, the record holds a digest of the whole snapshot instead.
+// The maximum number of changed keys that a probation record lists. If more have changed, the
+// record holds a digest of the whole snapshot instead.
 inline constexpr size_t kBlamedKeysMax = 64;
 
 class Probation {
@@ -33,7 +34,8 @@ class Probation {
   // `length` is the duration of a probation. All times in this class are from one monotonic clock.
   explicit Probation(absl::Duration length) : length_(length) {}
 
-  // Starts from the cache file `copy`, whose data is `version`.
+  // Starts from the cache file `copy`, whose data is `version`. Unless `copy.good` is set, that
+  // data is in probation from `now`.
   void Begin(const Loaded& copy, const Version& version, absl::Duration now);
 
   // Handles MarkBad: gives up `served`, and returns the last good snapshot, or that of the last
@@ -43,13 +45,14 @@ class Probation {
   // Records that the mirror has gone back to older data, or has stopped serving the proposed change
   // of a staged rollout. Both are called a withdrawal.
   void NoteWithdrawal(absl::Duration now);
-  // Returns true shortly after a withdrawal. A MarkBad is then assumed to be about the withdrawn
-  // data, because requests that used it are still failing.
+  // Returns true for 10 seconds after a withdrawal. A MarkBad is then assumed to be about the
+  // withdrawn data, because requests that used it are still failing.
   bool IsJustAfterWithdrawal(absl::Duration now) const { return now < withdrawal_window_end_; }
+  // Makes IsJustAfterWithdrawal false. Call it when the mirror begins to serve a proposed change.
   void EndWithdrawalWindow() { withdrawal_window_end_ = -absl::InfiniteDuration(); }
   // Records that the service has marked the best snapshot (see IsBest) as bad, so that GoBack does
   // not return to it. Returns false if the mark is assumed to be about data that has just been
-  // withdrawn.
+  // withdrawn. The distrust lasts for up to an hour.
   bool DistrustBest(absl::Duration now);
 
   // Records that the served keys or values have changed.
@@ -61,10 +64,12 @@ class Probation {
   void NoteServed(const Version& served);
   // Returns the probation record that must be on disk before `served` is served, so that the next
   // process knows which changes preceded a crash. Returns nullopt if the record on disk can stay.
+  // An empty record means that no change is to blame any more.
   std::optional<Trial> NextRecord(const Version& served);
   // Records whether the service has missed its heartbeat, which will get it killed. The mirror
   // keeps updating in the meantime, so the blamed changes are fixed at this point: later data
-  // cannot be the cause, and may be the fix. Returns true if the hang has begun or ended.
+  // cannot be the cause, and may be the fix. Returns true if the hang has begun or ended. `hangs`
+  // is true while the heartbeat is overdue, and `last_heartbeat` is the time of the last one.
   bool NoteHang(const Version& served, bool hangs, absl::Duration last_heartbeat);
   // Ends the probations that are over. Returns the revision up to which the data is good, or
   // nullopt if no probation has ended.

@@ -26,8 +26,11 @@
 
 namespace holdfast::internal {
 
+// How long changes are rejected after MarkBad or a repeat. A repeat is an incident that blames some
+// of the same changes as one that was recorded at least kRepeatAfter (55 seconds) earlier.
 inline constexpr absl::Duration kLongQuarantine = absl::Hours(1);
 
+// All times are from one monotonic clock. Only the newest 32 incidents are kept.
 class Quarantine {
  public:
   // With `at_once`, each change of an incident is rejected for an hour from when it is added.
@@ -37,20 +40,24 @@ class Quarantine {
   // recorded its changes.
   void AddCrash(const Crash& crash, absl::Duration probation, absl::Duration now);
   // Adds a MarkBad. `served` is the data that the service has marked, and `blame` is how it differs
-  // from the good data.
+  // from the good data. `why` is the service's reason, which the rejection quotes.
   void AddMark(const Blame& blame, const MirrorSnapshot& served, std::string_view why,
                absl::Duration now);
   // Call this when going back to the last good data has not helped. From then on, each MarkBad
   // rejects only the exact snapshot that was marked. Returns false if that changes nothing.
   bool NarrowMarks();
-  // Records that the mirror has received every change that was made before this time.
+  // Records that the mirror has received every change that was made before this time. A decision
+  // ends the incident of a crash only once this time has reached the `now` of its AddCrash, because
+  // an earlier decision may have caused the crash.
   void NoteCaughtUpTo(absl::Duration time) { caught_up_to_ = std::max(caught_up_to_, time); }
-  // Ends the incidents that blame this key, because a decision has changed it.
+  // Ends the incidents that blame this key, because a decision has changed it. An incident that
+  // blames a whole snapshot counts as blaming every key.
   void OnDecision(std::string_view key);
   // Ends all incidents. Returns false if there has been none since the last call.
   bool Clear();
 
   // Returns why `head`, the newest data received, must be rejected, or nullopt if it may pass.
+  // `served` is the data that readers get now. A blamed deletion counts only while it has the key.
   std::optional<RejectionCause> Check(const Version& head, const Version& served,
                                       absl::Duration now) const;
 

@@ -25,14 +25,15 @@ namespace holdfast::internal {
 class ReconnectSchedule {
  public:
   struct Timing {
-    // The pause before the second attempt. It then doubles.
+    // The longest pause before each of the first attempts, which count as immediate. Later pauses
+    // double up to `interval`. All pauses are randomized.
     absl::Duration first = absl::Milliseconds(50);
     absl::Duration interval = absl::Milliseconds(1850);
     absl::Duration backoff_max = absl::Seconds(30);
   };
   enum class EndReason {
     kRefused,     // The connection was refused immediately.
-    kBehind,      // The member is behind another one, so the next is tried immediately.
+    kBehind,      // The member's data lags behind another's, so the next is tried immediately.
     kFailed,      // Any other failure, or a connection that broke soon.
     kWasHealthy,  // The connection was healthy before it ended.
   };
@@ -42,7 +43,8 @@ class ReconnectSchedule {
     absl::Duration wait;
   };
 
-  // `rng` must outlive this object. REQUIRES: endpoints > 0.
+  // `endpoints` is the number of endpoints. `rng` must outlive this object. REQUIRES: endpoints >
+  // 0.
   ReconnectSchedule(size_t endpoints, const Timing& timing, base::Rng* rng)
       : timing_(timing), rng_(*rng), backoffs_(endpoints), immediate_attempts_(endpoints) {}
 

@@ -14,7 +14,8 @@
 namespace holdfast::internal {
 
 struct RejectedRecords {
-  // Limits `intended`, which is copied at each change.
+  // The maximum number of keys in `intended`, which is copied at each change. Further keys are left
+  // out, so they count as part of the bad change.
   static constexpr size_t kIntendedKeysMax = 4096;
 
   MirrorSnapshot records = {};  // The newest snapshot.

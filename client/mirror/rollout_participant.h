@@ -28,7 +28,7 @@ namespace holdfast::internal {
 // The change that a trial applies. It is immutable, and is published with the records that include
 // it.
 struct ProposedChange {
-  int64_t rollout = 0;
+  int64_t rollout = 0;  // The id of the rollout.
   // If true, the guards against mass deletions and sudden growth do not apply.
   bool accept = false;
   Override keys;  // The keys that the change writes and deletes.
@@ -40,6 +40,7 @@ struct CurrentTrial {
   // time.
   Version origin;
   absl::Duration until;  // The trial ends at this time unless a member renews it (Rollout S7).
+  // Absent while the change is being validated. All times are from one monotonic clock.
   std::optional<absl::Duration> serving_since = std::nullopt;
   // If this is not 0, the rollout is over. The trial ends once the mirror has reached this
   // revision, because the commit may still be in flight.
@@ -65,15 +66,17 @@ struct CurrentTrial {
 };
 
 // Converts a member's offer to a change. Returns null if the offer has no changes, or if the
-// mirror's `head` is not the data that they were made for.
+// mirror's `head` is not the data that they were made for. It also returns null if the keys are not
+// strictly ascending, or not all under the mirror's `prefix`.
 std::shared_ptr<const ProposedChange> ChangeOf(const v1::CheckInResponse::Offer& offer,
                                                std::string_view prefix, const Version& head);
 
 class RolloutParticipant {
  public:
   using Report = v1::MirrorCheckIn::Trial;
-  // Older failures are dropped, and longer reasons are truncated.
+  // The number of failed trials that are kept for check-ins. Older failures are dropped.
   static constexpr size_t kFailuresMax = 16;
+  // The `why` of NoteFailure and NoteBad is truncated beyond this length.
   static constexpr size_t kReasonBytesMax = 1024;
 
   // `id` identifies this mirror to the cluster.
@@ -86,6 +89,7 @@ class RolloutParticipant {
   void Begin(CurrentTrial trial);
   // Records that the change has passed its validation, and counts as served from `now`.
   void NoteServing(absl::Duration now);
+  // Forgets the current trial. Its recorded failures are still reported.
   void End();
   // After a commit, the change may be served as a trial for a moment longer.
   void LingerUntil(absl::Duration until) { linger_until_ = until; }
@@ -100,7 +104,8 @@ class RolloutParticipant {
   // Records that an earlier process crashed during the trial that `mark` names.
   void NoteCrash(const RolloutMark& mark);
   // Call this when the mirror accepts the store's data again. It may then retry the changes that it
-  // rejected together with that data.
+  // rejected together with that data. This forgets the failures of the trials for which WasBroken
+  // was true.
   void ForgetFailuresWhileBroken();
   // Returns true if the mirror has failed on this rollout. A single crash does not count, because
   // it may have been unrelated.
@@ -116,7 +121,8 @@ class RolloutParticipant {
 
   // Returns a counter that changes whenever there is something new to report in a check-in.
   uint64_t change_count() const { return change_count_; }
-  // Fills in a check-in. The service is known to have been alive until `alive_at`.
+  // Fills in a check-in. The service is known to have been alive until `alive_at`. The reported
+  // durations of the trial end at that time.
   void FillCheckIn(absl::Duration alive_at, v1::MirrorCheckIn* out) const;
 
  private:

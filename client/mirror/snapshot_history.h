@@ -28,12 +28,15 @@
 
 namespace holdfast::internal {
 
-// A snapshot with more than kKeySampleMax keys is scanned at most this often while its size stays
-// about the same.
+// A snapshot with more than kKeySampleMax (512) keys is scanned at most this often while its size
+// stays about the same.
 inline constexpr absl::Duration kSummarizeEvery = absl::Minutes(10);
-// The factor by which a revert may exceed a snapshot that did not pass its probation.
+// The factor by which a revert's size in bytes may exceed that of a snapshot that did not pass its
+// probation. Beyond it, that snapshot does not help the revert to pass the growth guard.
 inline constexpr double kRevertGrowth = 1.25;
 
+// A snapshot is recent for kSummaryRetention (72 hours) after it was last served. Beyond
+// kSummariesMax (8) summaries, the oldest is dropped. Each `now` is from one monotonic clock.
 class SnapshotHistory {
  public:
   using Keys = std::set<std::string, std::less<>>;

@@ -26,6 +26,7 @@ class TrialUse {
     std::ranges::sort(keys_);
   }
 
+  // Returns how many of the change's keys have not been marked as used.
   size_t unused() const { return unused_.load(std::memory_order_relaxed); }
 
   // Ignores a key that is not part of the change.

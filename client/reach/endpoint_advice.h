@@ -3,7 +3,8 @@
 // responds, and ask which endpoint to use.
 //
 // An endpoint is identified by its index in the client's shuffled list. It is silent if a probe is
-// overdue or has timed out, as opposed to being refused. All methods are thread-safe.
+// overdue or has timed out, as opposed to being refused. It is nearer than another if its round
+// trip is shorter. All methods are thread-safe.
 #pragma once
 
 #include <cstddef>

@@ -37,6 +37,8 @@ class ProbeRecord {
   static constexpr int kProbesPerMeasurement = 3;
   // After a failure, an endpoint must respond for this long before a client returns to it.
   static constexpr absl::Duration kHealthyFor = absl::Seconds(30);
+  // How long after construction FirstChoice may stay undecided. It then returns the endpoint that
+  // responded first, or endpoint 0 if that one responds or none has.
   static constexpr absl::Duration kFirstChoiceMax = absl::Milliseconds(250);
 
   enum class State { kUnknown, kResponds, kRefuses, kUnresponsive };
@@ -63,20 +65,22 @@ class ProbeRecord {
   absl::Duration NextDue() const;
 
   State state(size_t endpoint) const { return entries_[endpoint].state; }
+  // Returns the time at which the endpoint entered its state.
   absl::Duration state_since(size_t endpoint) const { return entries_[endpoint].since; }
   // Returns nullopt until the first measurement is complete.
   std::optional<absl::Duration> round_trip(size_t endpoint) const {
     return entries_[endpoint].round_trip;
   }
   EndpointFlags unresponsive() const;
-  // Returns how many endpoints are clearly nearer than this one. An endpoint that does not respond
-  // ranks after all that do.
+  // Returns how many endpoints are clearly nearer than this one, which means that their round trip
+  // is shorter. An endpoint that does not respond ranks after all that do.
   size_t Distance(size_t endpoint) const;
 
   // Returns the endpoint to begin with: the first in the client's order, unless another one
   // responds much sooner. Returns nullopt while that is undecided, for at most kFirstChoiceMax.
   std::optional<size_t> FirstChoice(absl::Duration now) const;
   // Returns a healthy endpoint that is so much nearer than `current` that a move is worth it.
+  // Returns nullopt if there is none, or if the round trip of `current` has not been measured.
   std::optional<size_t> FindNearer(size_t current, absl::Duration now) const;
 
  private:

@@ -35,7 +35,8 @@ class Withdrawal {
   // again.
   std::optional<JournalChange> WithdrawChanges(const Version& served, const Version& rejected,
                                                bool is_the_cause);
-  // Withdraws all keys, after a full sync that was too large to be examined.
+  // Withdraws all keys, after a full sync that was too large to be examined. `revision` is the
+  // revision of that sync, which the mirror must reach to end the withdrawal.
   std::optional<JournalChange> WithdrawAll(const Version& served, uint64_t revision);
   // Withdraws the keys that the disk cache lists as withdrawn, when the mirror starts from it.
   void Restore(const Loaded& copy);
@@ -48,6 +49,7 @@ class Withdrawal {
   // Records that the journal could not be written. No new cache file may be written then, because
   // it would serve the keys again after a restart.
   void NoteUnrecorded() { is_unrecorded_ = keys_ != nullptr; }
+  // Returns true from NoteUnrecorded until the withdrawal ends.
   bool ForbidsCacheFile() const { return is_unrecorded_; }
 
   // Returns the withdrawn keys, or null if there are none. The empty key stands for all keys.
