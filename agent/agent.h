@@ -35,15 +35,16 @@ class Agent {
   ~Agent() = delete;
 
   // Restores the state of the previous agent process (its recent watch events and cached token
-  // permissions), and then starts to accept connections. The state comes from `predecessor` during
-  // a graceful reload, and otherwise from the files that the last shutdown left. Call it once,
-  // before the other methods. It returns without waiting for a shutdown. After an error, the
-  // process has to exit.
+  // permissions), and then starts to accept connections. The state comes from `predecessor` (the
+  // connection to that process) during a graceful reload, and otherwise from the files that the
+  // last shutdown left. Call it once, before the other methods. It returns without waiting for a
+  // shutdown. After an error, the process has to exit.
   absl::Status Serve(const Predecessor& predecessor);
 
   // Performs a graceful reload: starts a new agent process, passes it the sockets and this agent's
-  // state, and returns its pid (Agent H1). After success, the caller only has to call Stop. After
-  // an error, this agent keeps serving. It fills in `options.descriptors` itself.
+  // state, and returns its pid (rule H1 in docs/internals/agent.md). `options` has the command and
+  // environment of the new process. After success, the caller only has to call Stop. After an
+  // error, this agent keeps serving. It fills in `options.descriptors` itself.
   absl::StatusOr<pid_t> GracefulReload(SuccessorOptions options);
   // Stops accepting connections, ends the watches, waits for the calls in flight, and saves the
   // mirrors and their recent watch events (Agent H3). After a graceful reload, the events are not

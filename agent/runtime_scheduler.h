@@ -22,6 +22,7 @@ class RuntimeScheduler final : public internal::Scheduler {
       : runtime_(runtime), pool_(runtime, name, /*threads=*/1, SIZE_MAX) {}
 
   absl::Duration Now() const override { return runtime_->Now(); }
+  // Returns false, and drops the task, if the scheduler has stopped.
   bool Post(internal::Task task) override {
     return pool_.TryPost([this, task = std::move(task)]() mutable {
       running_ = this;

@@ -13,6 +13,7 @@
 
 namespace holdfast::agent {
 
+// The default time limit of one run of a check program.
 inline constexpr absl::Duration kCheckTimeMax = absl::Seconds(5);
 
 // Runs `command`, a program and its arguments, and blocks until it has exited or is killed after

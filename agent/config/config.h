@@ -21,6 +21,7 @@
 
 namespace holdfast::agent {
 
+// A configuration file that is larger, or has more entries in "listen", is rejected.
 inline constexpr size_t kConfigBytesMax = size_t{4} << 20;
 inline constexpr size_t kListenersMax = 8;
 
@@ -73,8 +74,8 @@ struct PrefixConfig {
 };
 
 struct Config {
-  // The options of the agent's own client of the cluster. They have a disk_dir if one can be found,
-  // and exclude the check programs.
+  // The options of the agent's own client of the cluster. They have a disk_dir (the directory of
+  // the disk cache) if one can be found, and exclude the check programs.
   ClientOptions client;
   std::vector<PrefixConfig> prefix_configs;  // One for each of client.prefixes.
   std::vector<ListenerConfig> listeners;     // Never empty.

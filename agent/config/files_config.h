@@ -19,11 +19,14 @@ namespace holdfast::agent {
 struct FilesConfig {
   std::string directory;  // An absolute path without a trailing slash.
   // Each command is a program and its arguments, or empty. `check` validates new files before they
-  // are used, and `reload` runs after the files have changed.
+  // are used, and `reload` runs after the files have changed. "{}" in a command is replaced by the
+  // directory of those files, which is a temporary copy for `check`.
   std::vector<std::string> check = {};
   std::vector<std::string> reload = {};
   // The mode, owner and group of the files.
   key_files::FileAccess access = {};
+  // The time limits of one run of each command. A check that takes longer gives no verdict, and a
+  // reload that takes longer has failed.
   absl::Duration check_timeout = absl::Seconds(5);
   absl::Duration reload_timeout = absl::Seconds(10);
   // The reload command waits until there has been no change for this long.

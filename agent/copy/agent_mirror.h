@@ -30,14 +30,17 @@
 
 namespace holdfast::agent {
 
-// How many versions RetainVersion keeps, and for how long.
+// How many versions RetainVersion keeps, and for how long. Beyond that number, it drops the one
+// that was retained earliest.
 inline constexpr size_t kKeptVersions = 64;
 inline constexpr absl::Duration kKeptFor = absl::Seconds(30);
 
 class AgentMirror final : public internal::MirrorTap {
  public:
-  // `engine` is the client library's core, which runs the mirror. `scheduler` runs this object's
-  // timers, and `hub` serves its watches. All arguments must outlive this object.
+  // `options` has the prefix and the client library's policy for it, and `settings` has the agent's
+  // own settings for it. `engine` is the client library's core, which runs the mirror. `scheduler`
+  // runs this object's timers, and `hub` serves its watches. All arguments must outlive this
+  // object.
   AgentMirror(base::Runtime* runtime, const PrefixOptions& options, const PrefixConfig& settings,
               internal::Engine* engine, internal::Scheduler* scheduler, WatchHub* hub);
   // Connects this object to the library's mirror. Call it after the engine has opened its mirrors,
@@ -48,9 +51,10 @@ class AgentMirror final : public internal::MirrorTap {
   const KeySpan& span() const { return span_; }
   const PrefixConfig& settings() const { return settings_; }
   const internal::MirrorImpl& impl() const { return *impl_; }
-  // Reports that the served data harms a program. If the mirror is trying an uncommitted change of
-  // a staged rollout, it drops the change and the rollout halts. A change that a rollout has just
-  // committed is reverted.
+  // Reports that the served data harms a program, for the reason `why`. If the mirror is trying an
+  // uncommitted change of a staged rollout (a change that some mirrors try before all readers get
+  // it), it drops the change and the rollout halts. A change that a rollout has just committed is
+  // reverted.
   void MarkBad(std::string_view why) { impl_->MarkBad(why); }
   FileKeeper* files() const { return files_.get(); }  // Null if the prefix is not kept as files.
   // Lets a request wait until this mirror has caught up with the cluster.
@@ -74,7 +78,8 @@ class AgentMirror final : public internal::MirrorTap {
   // update was rejected for any reason but its size (Agent R6).
   bool ForbidsForwarding() const;
   // Returns true if the mirror still serves one of `keys` although a rejected update has deleted
-  // it, or if a full sync (a load of the whole prefix) was too large to tell (Agent R10).
+  // it, or if a full sync (a load of the whole prefix) was too large to tell and ForbidsForwarding
+  // is true (Agent R10). The keys of a rejected mass deletion do not count.
   bool ServesDeletedKeyIn(const KeySpan& keys) const;
 
   // Keeps `version`, a snapshot of the mirror, available to FindVersion, for a client that reads in
@@ -96,13 +101,14 @@ class AgentMirror final : public internal::MirrorTap {
   std::string Problem() const override { return files_ != nullptr ? files_->problem() : ""; }
   // These pass the mirror's input to the watches: a load at a new revision, the events after it,
   // the events of the loaded revision itself, and a number that changes with each step of a staged
-  // rollout.
+  // rollout (`announced`, which is 0 if none is in progress).
   void OnLoaded(const v1::LoadHead& head) override;
   void OnEvents(const etcdserverpb::WatchResponse& response) override;
   void OnInitialEvents(uint64_t revision, const etcdserverpb::WatchResponse& events) override;
   void OnRollouts(int64_t announced) override { hub_.OnRollouts(topic_, announced); }
-  // Receives the records that readers get from now on. It updates the watches and the files, and
-  // releases the requests that have waited for them.
+  // Receives `records`, the whole prefix as readers get it from now on. `info` has its revision and
+  // freshness, and any override or uncommitted change that it includes. This updates the watches
+  // and the files, and releases the requests that have waited for them.
   void OnPublished(const MirrorSnapshot& records, const internal::VersionInfo& info) override;
 
  private:
@@ -144,8 +150,8 @@ class AgentMirrors {
 
   // Returns the mirror that contains all of `keys`, or null if there is none.
   AgentMirror* Containing(const KeySpan& keys) const;
-  // Returns true if `keys` overlaps a prefix with the never-stale policy. Such a prefix has no
-  // mirror, so its reads go to the cluster.
+  // Returns true if `keys` overlaps a prefix with the never-stale policy, which forbids serving old
+  // data. Such a prefix has no mirror, so its reads go to the cluster.
   bool OverlapsNeverStale(const KeySpan& keys) const;
   const std::vector<std::unique_ptr<AgentMirror>>& all() const { return mirrors_; }
   // Combines the observed_store() of all mirrors. It reports the incarnation of a mirror that is

@@ -27,7 +27,9 @@ class CatchUp {
  public:
   // The time limit of a revision query.
   static constexpr absl::Duration kQueryTimeMax = absl::Seconds(2);
+  // The default of Dependencies::follow_time_max.
   static constexpr absl::Duration kFollowTimeMax = absl::Seconds(1);
+  // The time limit of AwaitWrite.
   static constexpr absl::Duration kWriteWaitMax = absl::Milliseconds(100);
   // The minimum interval between queries that only test whether there is a quorum.
   static constexpr absl::Duration kQueryAgainAfter = absl::Seconds(1);
@@ -49,17 +51,19 @@ class CatchUp {
     // requests a single bookmark. A bookmark is a watch response that says up to which revision the
     // watch has had all events.
     std::function<void(int64_t revision)> request_bookmarks;
-    // How long the mirror may take to reach the revision that a query has returned.
+    // How long the mirror may take to reach the revision that a query has returned. After that, its
+    // waiters get kBehind, and no request waits until the mirror has reached that revision.
     absl::Duration follow_time_max = kFollowTimeMax;
   };
   explicit CatchUp(Dependencies deps) : deps_(std::move(deps)) {}
 
   // Calls `done` when the mirror is current, or when that cannot be confirmed. `timeout` covers
-  // both the query and the catching up. If it is infinite, the call waits for a query even while
-  // the quorum is known to be missing.
+  // both the query and the catching up. While the quorum is known to be missing, the verdict is
+  // kNoQuorum at once, unless `timeout` is infinite, in which case the call waits for a query.
   void AwaitCurrent(absl::Duration timeout, Done done);
   // Calls `done` when the mirror includes the write that the cluster has acknowledged at
-  // `revision`. It waits for at most kWriteWaitMax.
+  // `revision`. It waits for at most kWriteWaitMax. The verdict is kCurrent if the mirror includes
+  // the write, and otherwise kBehind.
   void AwaitWrite(int64_t revision, Done done);
   // Returns true if a query has failed and there has been no evidence of a quorum for
   // kNoLeaderAfter (Agent W6). Sends a query if there is no recent evidence.

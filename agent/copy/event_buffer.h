@@ -31,6 +31,7 @@
 
 namespace holdfast::agent {
 
+// The default memory limit for the buffered events of one mirror.
 inline constexpr size_t kEventBufferBytes = size_t{16} << 20;
 
 inline int64_t RevisionOf(const mvccpb::Event& event) { return event.kv().mod_revision(); }
@@ -54,15 +55,18 @@ class EventBuffer {
 
   // `checked` is true if the prefix has a validator: a check program, or the check that its keys
   // can be kept as files. `bytes_max` limits the buffer and the pending events, each separately.
+  // Beyond it, Trim drops old revisions from the buffer, and pending events are all discarded,
+  // which causes a gap. A single revision may exceed the limit.
   explicit EventBuffer(bool checked, size_t bytes_max = kEventBufferBytes)
       : checked_(checked), bytes_max_(bytes_max) {}
 
   // These receive the mirror's input. OnLoaded reports that the mirror jumped to `head` without
   // events. OnEvents adds whole revisions that are not validated yet. OnBaseEvents supplies the
-  // events of the revision at which the mirror was loaded.
+  // base events, which are those of the `revision` at which the mirror was loaded.
   void OnLoaded(const Position& head);
   void OnEvents(const etcdserverpb::WatchResponse& response);
   void OnBaseEvents(int64_t revision, const etcdserverpb::WatchResponse& response);
+  // How a newly served version of the data affects the watches.
   struct Change {
     enum Kind {
       kEvents,  // `added` events were appended.
@@ -85,7 +89,8 @@ class EventBuffer {
   // Returns all events of the revision before first(), without prev_kv, for clients that resume at
   // that revision (Agent W2). Returns null if they are unknown or must be withheld.
   const Events* base_events() const;
-  // The id of the active override, as DescribeOverride reports it, or 0 if there is none.
+  // The id of the active override and the withdrawn keys, as DescribeOverride reports it, or 0 if
+  // there are none.
   uint64_t override_id() const { return override_id_; }
 
   // Returns false if the prefix has no data from the cluster. Then last() is 0.
@@ -113,7 +118,8 @@ class EventBuffer {
   // the very revision at which a client has read.
   void InvalidateEarlierReads() { revisions_to_invalidate_ = 2; }
 
-  // Copies the buffer into `out`, from which the next agent process restores it.
+  // Copies the buffer into `out`, from which the next agent process restores it. Events up to the
+  // last trial are omitted.
   void SaveForReload(v1::AgentEstate::Ring* out) const;
   // Prepends the events that the previous agent process saved, if they connect to this buffer's
   // events without a gap. It does nothing until OnPublished has reported data from the same

@@ -16,6 +16,7 @@
 
 namespace holdfast::agent {
 
+// The default size limit of one response. LocalRead::Evaluate fails beyond it.
 inline constexpr size_t kLocalResponseBytesMax = size_t{512} << 20;
 
 // Describes what a request reads, if a mirror is able to serve it.

@@ -33,9 +33,9 @@ class FileDirectory {
   bool Matches(const Files& files) const;
   // Returns true if there is a current version, and it is not empty.
   bool HasFiles() const;
-  // `access` may have changed since an earlier run wrote the files. This lets their new owner or
-  // group into the directory, and returns false if the files have a group that they should not
-  // have.
+  // The constructor's `access` may have changed since an earlier run wrote the files. This lets
+  // their new owner or group into the directory, and returns false if the files have a group that
+  // they should not have.
   bool AdoptSettings() const;
 
   // Writes the files to a temporary directory for a check command, and returns its path. The caller
@@ -45,8 +45,8 @@ class FileDirectory {
   static void Remove(const std::string& directory);
   // Replaces the current files with `files`. After an error or a crash, either the old or the new
   // files are in place, and IsReloadDue is true if it is the new ones. Set `reuse_files` if the
-  // current files are known to be synced. Unchanged files then become hard links to them. Returns
-  // FailedPrecondition if something that is not the agent's has one of the top-level names.
+  // current files are known to be synced to disk. Unchanged files then become hard links to them.
+  // Returns FailedPrecondition if something that is not the agent's has one of the top-level names.
   absl::Status Replace(const Files& files, bool reuse_files) const;
   // Removes all versions but the current one, and the temporary directories that dead processes
   // have left.

@@ -31,18 +31,18 @@ class FileKeeper {
   static constexpr absl::Duration kOldVersionKeptFor = absl::Seconds(1);
   // The files are compared with the mirror this often, unless that takes over 1 % of the time.
   static constexpr absl::Duration kInspectEvery = absl::Seconds(2);
-  // Each restoration reloads the program. If something keeps changing the files, the pause between
-  // two restorations doubles up to this.
+  // Each restoration of modified files runs the reload command. If something keeps changing the
+  // files, the pause between two restorations doubles up to this.
   static constexpr absl::Duration kRestorePauseMax = absl::Hours(1);
   // A reload command that has run for longer than this is reported as a problem.
   static constexpr absl::Duration kSlowReload = absl::Seconds(10);
   // A steady stream of changes postpones the reload by at most this many times the reload delay.
   static constexpr int kReloadDelaysMax = 25;
 
-  // `config` must outlive this object. `report` runs on the keeper's thread, and receives the
-  // result of each update: OK, or the error of the reload command. A failure to write is reported
-  // only for trial data (see SetData), so that a full disk does not revert a committed change.
-  // Nothing is written until Resume is called.
+  // A file's path is its key without `prefix`. `config` must outlive this object. `report` runs on
+  // the keeper's thread, and receives the result of each update: OK, or the error of the reload
+  // command. A failure to write is reported only for trial data (see SetData), so that a full disk
+  // does not revert a committed change. Nothing is written until Resume is called.
   FileKeeper(base::Runtime* runtime, const std::string& prefix, const FilesConfig& config,
              std::function<void(const absl::Status&)> report);
   ~FileKeeper();
@@ -50,8 +50,10 @@ class FileKeeper {
   FileKeeper& operator=(const FileKeeper&) = delete;
 
   // Validates an update before the mirror accepts it: the keys must be valid paths, and the check
-  // command must pass. It blocks while that command runs. Returns DeadlineExceeded if there is no
-  // verdict for now.
+  // command must pass. It blocks while that command runs. `records` is the whole prefix after the
+  // update. Returns InvalidArgument for a bad key, FailedPrecondition if the command fails, and
+  // DeadlineExceeded if there is no verdict for now, because the command could not be run or took
+  // too long.
   absl::Status Check(const MirrorSnapshot& records);
   // Sets the data that the files should have. `trial` is true if it includes an uncommitted change
   // of a staged rollout, which some mirrors try before all readers get it. This never blocks. If it

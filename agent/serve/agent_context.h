@@ -19,7 +19,8 @@ namespace holdfast::agent {
 
 // Counts the reads that were served from a mirror (a local replica of a key prefix), by consistency
 // (Agent R2). `held` counts those that got the previous data because the mirror has rejected an
-// update.
+// update. `stale` counts all others that the cluster did not confirm as current, including
+// serializable reads.
 struct ReadCounts {
   std::atomic<uint64_t> linearizable = 0;
   std::atomic<uint64_t> stale = 0;

@@ -20,12 +20,14 @@
 
 namespace holdfast::agent {
 
+// The size limit of one incoming gRPC message or JSON gateway request. A larger one is rejected.
 inline constexpr size_t kRequestBytesMax = size_t{16} << 20;
 
 class Listener {
  public:
   // The referenced objects must outlive the listener. `all_callers` returns the number of
-  // connections of all listeners. File descriptors from `fds_end` upwards are not used for callers.
+  // connections of all listeners. File descriptors from `fds_end` upwards are not used for callers,
+  // which are the connections of clients.
   struct Options {
     const AgentContext& agent;
     const ListenerConfig& config;

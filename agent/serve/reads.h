@@ -12,8 +12,8 @@
 
 namespace holdfast::agent {
 
-// The request metadata that marks a read through the agent's Cloudflare Workers KV API. A deletion
-// there can be a revocation, so such a read avoids keys that the cluster has deleted.
+// The key of the request metadata that marks a read through the agent's Cloudflare Workers KV API.
+// A deletion there can be a revocation, so such a read avoids keys that the cluster has deleted.
 inline constexpr char kWorkersKvKey[] = "holdfast-workers-kv";
 
 // These handlers take the serialized request in `bytes`, and finish `call`, possibly after they
@@ -26,8 +26,9 @@ void ServeRangeStream(const AgentContext& agent, const std::shared_ptr<Call>& ca
 void ServeReadOnlyTxn(const AgentContext& agent, const std::shared_ptr<Call>& call,
                       const grpc::ByteBuffer& bytes, etcdserverpb::TxnRequest request);
 
-// Serves a serializable Range of one key, if a mirror can do so without waiting for anything. It
-// checks no permissions. Returns nullopt if the request has to go through ServeRange.
+// Serves a serializable Range of one key, if a mirror can do so without waiting for anything.
+// `bytes` is the serialized RangeRequest. It checks no permissions. Returns nullopt if the request
+// has to go through ServeRange.
 std::optional<Reply> TryGetFromMirror(const AgentContext& agent, const grpc::ByteBuffer& bytes);
 
 }  // namespace holdfast::agent

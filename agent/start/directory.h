@@ -16,12 +16,13 @@ namespace holdfast::agent {
 class Directory {
  public:
   // Locks the directory at `path`. An empty `path` means that the agent has no directory.
-  // `inherited` is the lock of the previous agent process, which is reused unless it belongs to
-  // another directory. Returns FailedPrecondition if another agent holds the lock. Any other
-  // failure is only logged, and leaves lock() invalid.
+  // `inherited` is the lock of the previous agent process, or invalid if there is none. It is
+  // reused unless it belongs to another directory. Returns FailedPrecondition if another agent
+  // holds the lock. Any other failure is only logged, and leaves lock() invalid.
   static absl::StatusOr<Directory> Acquire(const std::string& path, base::OwnedFd inherited);
 
-  // The descriptor is invalid if the directory cannot be written.
+  // The descriptor of the lock file. It is invalid if there is no directory, if the directory
+  // cannot be written, and after CloseLock.
   const base::OwnedFd& lock() const { return lock_; }
   // Writes this process's pid into the lock file, for the error message of another agent that finds
   // it locked.

@@ -1,7 +1,8 @@
 // Keeps the agent's original pid alive across graceful reloads, each of which starts a new process.
 // An init system, a wrapper script or a supervisor would take the exit of the original process for
 // the exit of the agent. That "first process" therefore stays, forwards signals to the newest agent
-// process, and exits with its exit code (Agent H5).
+// process, and exits with its exit code (Agent H5). A successor is an agent process that a reload
+// has started.
 #pragma once
 
 #include <sys/types.h>
@@ -19,13 +20,16 @@ namespace holdfast::agent {
 inline constexpr char kFirstProcessVariable[] = "HOLDFAST_AGENT_FIRST_PID";
 
 // Makes this process a subreaper, so that orphaned successors become its children. The first
-// process calls it before it starts a successor. Returns the entry for the successor's environment.
+// process calls it before it starts a successor. Returns the NAME=value entry of
+// kFirstProcessVariable for the successor's environment.
 std::string BecomeFirstProcess();
 
 // The first process calls this after a graceful reload. It runs `stop`, which shuts down its own
 // agent, on another thread while it forwards signals to `successor`. Then it re-executes this
 // binary, with `command` as its argv, to free the process's memory, and waits for the last
-// successor to exit. Returns that successor's exit code.
+// successor to exit. The re-executed process gets that successor's exit code from
+// ResumeSupervising. This function returns it only if re-executing fails. The code is 128 plus the
+// signal number if the successor was killed.
 // REQUIRES: the agent's signals, and SIGRTMIN for NotifyFirstProcess, are blocked in all threads.
 int SuperviseSuccessors(base::Runtime* runtime, pid_t successor,
                         const std::vector<std::string>& command, const std::function<void()>& stop);
