@@ -10,6 +10,8 @@
 
 namespace holdfast::bench {
 
+// Runs the benchmark for each number of accounts in options.accounts.sizes. The report does not
+// pass if a measurement failed. Returns Cancelled if `cancelled` is set during the run.
 absl::StatusOr<BenchReport> AccountsBench(const Options& options,
                                           const std::atomic<bool>& cancelled);
 

@@ -17,7 +17,8 @@ namespace holdfast::bench {
 
 // The number of slices into which each measurement is divided.
 inline constexpr size_t kCheckSlices = 4;
-// Each thread computes one hash per slice, first with one thread and then with two.
+// The number of passwords that TimePasswords uses. Each thread computes one hash per slice, first
+// with one thread and then with two. A Person is a generated user with its password and API key.
 inline constexpr size_t kPasswordsPerRun = kCheckSlices * (1 + 2);
 
 // Times first and repeated password checks. REQUIRES: kPasswordsPerRun people whose passwords

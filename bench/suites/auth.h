@@ -14,6 +14,8 @@
 
 namespace holdfast::bench {
 
+// Runs the parts that options.auth.parts selects. The report does not pass if a part failed. The
+// only error is Cancelled, if `cancelled` is set during the run.
 absl::StatusOr<BenchReport> AuthBench(const Options& options, const std::atomic<bool>& cancelled);
 
 // The inputs and the collected results that the benchmark's parts share. A Turn holds the results
@@ -34,7 +36,8 @@ struct AuthRun {
   // one have used too much CPU since `begin`.
   void NoteDisturbance(const std::string& what, const CpuSample& begin,
                        const std::vector<pid_t>& pids);
-  // Makes the calls of `plan` with the endpoints' registered login, --clients at a time.
+  // Makes the calls of `plan`, --clients at a time. They use the endpoints' registered login, which
+  // is the user that the harness has recorded for them, such as root after it has enabled auth.
   absl::StatusOr<CallsResult> Call(const std::vector<std::string>& endpoints, CallPlan plan) const;
 };
 

@@ -29,7 +29,7 @@ namespace holdfast::internal {
 // The records that one credential depends on. `stamp` is a digest of them, which changes whenever
 // the user's login sessions must end.
 struct CredentialRecords {
-  std::string name;
+  std::string name;  // The user's name.
   accounts::User user;
   // Set only if the credential is an API key, or derives from one.
   std::optional<accounts::ApiKey> key;
@@ -42,15 +42,16 @@ using RecordMemos =
 
 // The methods return the errors that holdfast/accounts.h documents. A lookup returns
 // UNAUTHENTICATED if the record is missing from recent data, UNAVAILABLE if it is missing from
-// stale data or is in `withdrawn`, and DATA_LOSS if it is invalid.
+// stale data or is in `withdrawn`, and DATA_LOSS if it is invalid. Data is recent if it is at most
+// kFreshWithin old and is not known to be superseded.
 struct AccountSnapshot {
   std::string_view prefix;  // The key prefix of the records, such as "/accounts/".
   MirrorSnapshot records;
   Freshness fresh;     // How stale `records` may be.
   absl::Time now;      // The wall-clock time with which expiry times are compared.
   RecordMemos* memos;  // Must not be null.
-  // An update that the mirror has rejected, if any. Its valid records and its intentional changes
-  // take precedence over `records`.
+  // An update that the mirror has rejected, if any. Its valid records take precedence over
+  // `records`. So do its deletions and invalid records if they are marked as intentional.
   RejectedRecords newer = {};
   // Keys with a change that an agent (the local proxy that feeds the mirror) has not accepted,
   // which cannot be used. May be null.
@@ -61,16 +62,18 @@ struct AccountSnapshot {
   // Looks up the API key that `grant` derives from, or its user if there is no key. A grant is what
   // a verified password, API key or login session has established.
   absl::StatusOr<CredentialRecords> FindForGrant(const AccountGrant& grant) const;
-  // Returns the signer with this id, unless it is retired.
+  // Returns the signer with this id, or UNAUTHENTICATED if it is retired (its `until` has passed).
   absl::StatusOr<accounts::Signer> FindSigner(std::string_view id) const;
 
   // Checks that `grant` is still valid against `credential`, the result of FindForGrant, and
-  // returns an Identity with its name, scopes and expiry. The user's fresh scopes, which require
-  // recent data, are granted only if `is_fresh` is true.
+  // returns an Identity with its name, scopes (named permissions) and expiry. The user's fresh
+  // scopes, which require recent data, are granted only if `is_fresh` is true. Returns
+  // UNAUTHENTICATED if the user is disabled, or the grant is revoked, expired or not valid yet.
   absl::StatusOr<Identity> Admit(const AccountGrant& grant, const CredentialRecords& credential,
                                  bool is_fresh) const;
 
-  // Returns the most common bcrypt cost in a sample of the users.
+  // Returns the most common bcrypt cost in a sample of the users, or accounts::kCostDefault if none
+  // of them has a password.
   int UsualCost() const;
   // Returns an UNAUTHENTICATED error, whose message includes the age of the data.
   absl::Status Deny(std::string_view why) const;

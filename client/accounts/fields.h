@@ -27,8 +27,10 @@ class Fields {
   std::string Text(const char* name);
   std::vector<std::string> Texts(const char* name);
   bool Flag(const char* name);
-  std::optional<int64_t> Number(const char* name);  // A count, or Unix seconds.
-  // Decodes a required field, which must hold exactly `bytes` bytes.
+  // Reads a count, or Unix seconds. A negative number is an error, and so is one that is too large
+  // for a time in seconds.
+  std::optional<int64_t> Number(const char* name);
+  // Decodes a required field in unpadded base64url, which must decode to exactly `bytes` bytes.
   std::string Base64Url(const char* name, size_t bytes);
 
   bool Has(const char* name) const { return object_.contains(name); }

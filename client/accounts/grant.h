@@ -24,6 +24,7 @@ struct AccountGrant {
   std::string key = {};     // The id of the API key that it derives from, if any.
   std::string signer = {};  // The id of the signer, for a login session.
   std::optional<std::vector<std::string>> scopes = {};  // If set, only these may be granted.
+  // The period in which the grant is valid, by the wall clock.
   absl::Time begins = absl::InfinitePast();
   absl::Time expires = absl::InfiniteFuture();
 
@@ -37,10 +38,11 @@ struct AccountGrant {
 // prefix of the account records, becomes the audience.
 std::string SessionClaims(const AccountGrant& grant, std::string_view prefix, absl::Time now);
 // Parses the claims of a token whose signature has been verified. Returns UNAUTHENTICATED if they
-// are not a login session for this prefix.
+// are not a login session for this prefix, or its lifetime exceeds Accounts::kSessionLifeMax. It
+// does not check whether the session has expired, and leaves `signer` empty.
 absl::StatusOr<AccountGrant> GrantOfClaims(std::string_view claims, std::string_view prefix);
 // Returns the signer id in a token's header, without verifying anything. Returns an empty string if
-// the token is not a login session.
+// the header is malformed or names no valid id.
 std::string SignerNamedBy(std::string_view token);
 
 }  // namespace holdfast::internal

@@ -23,6 +23,7 @@ namespace holdfast::internal {
 template <class Parsed>
 class ParseMemo {
  public:
+  // The number of slots. A new result replaces the one in the slot that its text hashes to.
   static constexpr size_t kEntriesMax = 8192;
   static constexpr size_t kTextBytesMax = 512;
 

@@ -33,6 +33,7 @@ class AddressKeeper {
  public:
   // The remembered address is tried once the name has taken this long.
   static constexpr absl::Duration kFallbackDelay = absl::Milliseconds(500);
+  // The time limit of each RPC of a check.
   static constexpr absl::Duration kRpcDeadline = absl::Seconds(3);
   // The interval between two checks of an endpoint doubles while its name does not work.
   static constexpr absl::Duration kCheckIntervalMin = absl::Seconds(1);

@@ -61,7 +61,7 @@ std::string DescribeConnectFailure(Dispatcher& dispatcher, size_t endpoint, cons
 // a time.
 class CallErrors {
  public:
-  // Both arguments must outlive this object.
+  // `spec` describes the call. Both arguments must outlive this object.
   CallErrors(const CallSpec* spec, const Dispatcher* dispatcher)
       : spec_(*spec), dispatcher_(*dispatcher) {}
 
@@ -76,7 +76,9 @@ class CallErrors {
   void OnPushBack(absl::Duration retry_after);
 
   // Returns the error for a call whose last fallback step has ended. `skipped` is true if the call
-  // skipped the linearizable step before it.
+  // skipped the linearizable step before it. `attempts`, the number of attempts made, scales the
+  // retry delay that a RESOURCE_EXHAUSTED error suggests if none was recorded. The code is UNKNOWN
+  // if a write may have taken effect.
   absl::Status GaveUp(GiveUpReason why, int attempts, bool skipped) const;
   // Returns the error for a call that ends because the client is being closed.
   absl::Status Cancelled() const;
@@ -90,14 +92,17 @@ class CallErrors {
   // retries, has rejected. The reason is in the `fate` field of the CallSpec.
   absl::Status RejectedBySession(size_t endpoint, const grpc::Status& status) const;
   // These three return the errors for a call that could not log in. If an earlier attempt left the
-  // outcome of a write unknown, the error still reports it as unknown.
+  // outcome of a write unknown, the error still reports it as unknown. In order: the login failed
+  // with `why`; it did not finish by the call's deadline; or the cluster requires a login and the
+  // client has no credentials.
   absl::Status LoginFailed(const absl::Status& why) const;
   absl::Status LoginTooLate() const;
   absl::Status NoCredentials() const;
   // These return the errors for responses that cannot be used. In order: it cannot be parsed; it is
   // from another cluster than the call expects; it is from another incarnation, which is the
   // history that a restore or a forced recovery starts; or it is linearizable, but its `revision`
-  // is below the `min_revision` that the read requires.
+  // is below the `min_revision` that the read requires. `cluster_id` and `incarnation` are those of
+  // the response. The first error is INTERNAL, and the others are FAILED_PRECONDITION.
   absl::Status Unreadable(size_t endpoint) const;
   absl::Status OtherCluster(size_t endpoint, uint64_t cluster_id) const;
   absl::Status OtherIncarnation(size_t endpoint, uint64_t incarnation) const;

@@ -39,6 +39,7 @@ namespace holdfast::internal {
 
 class EndpointMonitor final : public EndpointAdvice {
  public:
+  // A probe that gets no response within this time has timed out.
   static constexpr absl::Duration kProbeDeadline = absl::Seconds(3);
 
   // The objects that these fields point to must outlive the monitor.
@@ -75,8 +76,8 @@ class EndpointMonitor final : public EndpointAdvice {
   // Like OnResponse. `time` is a recent value of base::SteadyNow(), or nullopt for the current
   // time.
   void OnResponseAt(size_t endpoint, std::optional<absl::Duration> time);
-  // Reports that a request is still waiting. The endpoint is probed if it has sent nothing
-  // recently.
+  // Reports that a request has had no response for the time `waited`. The endpoint is probed if it
+  // has sent nothing recently.
   void OnWaiting(size_t endpoint, absl::Duration waited) override;
   // Reports a failed or slow connection, so that the endpoint's name and address are checked.
   void OnNotConnected(size_t endpoint) override { addresses_.Check(endpoint); }
@@ -84,8 +85,9 @@ class EndpointMonitor final : public EndpointAdvice {
   bool ShouldAvoid(size_t endpoint) const override;
   // Returns the nearest other endpoint that is not unresponsive, or `endpoint` if there is none.
   size_t AlternativeTo(size_t endpoint) const override;
-  // Returns a much nearer endpoint, once it is known to have a leader. The first call only starts
-  // that check, so the caller must ask again within a few seconds.
+  // Returns an endpoint that is much nearer than `current`, once it is known to have a leader, and
+  // otherwise nullopt. The first call only starts that check, so the caller must ask again within a
+  // few seconds.
   std::optional<size_t> FindNearer(size_t current) override;
   // Returns a number that changes whenever new connections to the endpoint go to another address.
   uint64_t AddressVersion(size_t endpoint) const override;

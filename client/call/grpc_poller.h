@@ -12,7 +12,7 @@ void RememberGrpcPoller();
 
 // Replaces the descriptors with new ones under the same numbers, if this process has inherited
 // them. Returns false if the process has closed them, as a daemon does, and has reused one of their
-// numbers.
+// numbers, or if a system call fails. gRPC must not be started then.
 // REQUIRES: gRPC is not running, and has not run in this process since the fork.
 bool ReplaceInheritedGrpcPoller();
 

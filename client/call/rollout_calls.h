@@ -12,7 +12,7 @@
 namespace holdfast::internal {
 
 // Proposes a change, and passes the id of its rollout to `done`. `done` gets UNIMPLEMENTED if the
-// server has no staged rollouts.
+// server has no staged rollouts. `dispatcher` runs the client's calls.
 void Propose(Dispatcher& dispatcher, const std::vector<Op>& changes, const ProposeOptions& options,
              Done<uint64_t> done);
 
@@ -21,7 +21,8 @@ void Propose(Dispatcher& dispatcher, const std::vector<Op>& changes, const Propo
 // a rollout that adds the key, or a revert that restores it. The returned callback stops such
 // rollouts before it calls `done` (Rollout S14). `deleted` or `txn` is what the push writes. If the
 // push succeeded but the rollouts could not be stopped, `done` gets UNKNOWN. `dispatcher` must
-// outlive the callback.
+// outlive the callback. `options` are those of the push, and supply the deadline and the recorded
+// reason for stopping the rollouts.
 Done<WriteResult> ThenOverruleRollouts(Dispatcher& dispatcher, const RangeQuery& deleted,
                                        const WriteOptions& options, Done<WriteResult> done);
 Done<TxnResult> ThenOverruleRollouts(Dispatcher& dispatcher, const Txn& txn,

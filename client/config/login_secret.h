@@ -11,6 +11,7 @@
 
 namespace holdfast::internal {
 
+// The maximum length of a password or token. ReadLoginSecret rejects a longer one.
 using base::kSecretBytesMax;
 
 // The token that identifies the sender of a request, or null if there is none. Each login creates a

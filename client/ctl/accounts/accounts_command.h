@@ -51,9 +51,12 @@ struct AccountsArgs {
   absl::Duration keep = Accounts::kSessionLifeMax;
 };
 
-// Adds the subcommands and their options to `group`.
+// Adds the subcommands and their options to `group`. Parsing stores the options in `args`, which
+// must stay alive until then.
 void DeclareAccounts(CLI::App& group, AccountsArgs& args);
-// Runs a subcommand. REQUIRES: `command` is one that DeclareAccounts has added.
+// Runs a subcommand, and prints its result or error to `io`. `common` holds holdfastctl's global
+// options, such as the endpoints.
+// REQUIRES: `command` is one that DeclareAccounts has added.
 ExitCode RunAccounts(const std::string& command, const Common& common, AccountsArgs args, Io io);
 
 }  // namespace holdfast::ctl

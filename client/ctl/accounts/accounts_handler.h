@@ -13,9 +13,11 @@
 
 namespace holdfast::ctl::accounts_handler {
 
-inline constexpr size_t kWritesPerTxn = 100;  // A server allows 128 operations.
+// A subcommand that writes many records splits them into transactions of about this many
+// operations. A server allows 128 operations.
+inline constexpr size_t kWritesPerTxn = 100;
 
-// The output of a subcommand in both formats, and its exit code.
+// The output of a subcommand as text and as JSON, and its exit code.
 struct AccountsOutput {
   std::string text = {};
   nlohmann::json json = nlohmann::json::object();

@@ -41,7 +41,9 @@ struct AuthArgs {
   ReadOptions consistency = ReadOptions::Linearizable().OrStale(absl::InfiniteDuration());
 };
 
-// Runs a command. REQUIRES: `command` is one that the command line declares, such as "user add".
+// Runs a command, and prints its result or error to `io`. `common` holds holdfastctl's global
+// options, such as the endpoints.
+// REQUIRES: `command` is one that the command line declares, such as "user add".
 ExitCode RunAuthCommand(const std::string& command, const Common& common, const AuthArgs& args,
                         Io io);
 
