@@ -24,6 +24,8 @@ class Engine {
       : dispatcher_(options), sessions_(&dispatcher_, options.exactly_once) {}
 
   // Loads and starts the mirrors of `options.prefixes`. Waits and fails as Client::Open does.
+  // `hosting` is for a program that serves its mirrors to other programs, such as the agent (the
+  // local proxy).
   absl::Status OpenMirrors(const ClientOptions& options, MirrorHosting hosting = {});
   // Stops everything. It must be called before the destructor.
   void Close();

@@ -7,7 +7,8 @@
 
 namespace holdfast::internal {
 
-// In these two templates, `AnyEntry` is Entry or EntryView.
+// Returns true if encoding the entry without `attributes` would lose data. In these two templates,
+// `AnyEntry` is Entry or EntryView.
 template <class AnyEntry>
 bool HasAttributes(const AnyEntry& entry) {
   return entry.expires != 0 || !entry.metadata.empty();

@@ -42,7 +42,7 @@ struct JournalChange {
   // compared.
   bool other_history = false;
   std::vector<Entry> put = {};
-  std::vector<std::string> deleted = {};
+  std::vector<std::string> deleted = {};  // Keys.
   // If this is not 0, the mirror rejected this revision. The records stay unchanged, and
   // `withdrawn` lists further keys that the mirror no longer serves.
   uint64_t rejected_revision = 0;

@@ -15,7 +15,8 @@
 
 namespace holdfast::key_files {
 
-// The maximum length of one path component, and of a whole path relative to the directory.
+// The maximum length of one path component, and of a whole path relative to the directory. A key
+// that exceeds either has no valid path.
 inline constexpr size_t kFileNameBytesMax = 255;
 inline constexpr size_t kFilePathBytesMax = 2048;
 
@@ -27,7 +28,8 @@ struct KeyFile {
 
 // Returns the relative path for a key, which is the part after the prefix's last slash. For
 // example, the key "/a/b/c" has the path "b/c" under the prefix "/a/" or "/a/b". Returns
-// InvalidArgument, naming the key, if that is not a plain relative path.
+// InvalidArgument, naming the key, if that is not a plain relative path. The result points into
+// `key`.
 absl::StatusOr<std::string_view> PathOfKey(std::string_view prefix, std::string_view key);
 
 // Returns InvalidArgument, naming the key, if a key has no valid path or would be both a file and a
@@ -55,8 +57,10 @@ class KeyFileReader {
  public:
   KeyFileReader(const std::string& directory, const FileAccess& access);
   // Returns true if `path` is a regular file with exactly this content, and the expected mode and
-  // ownership.
+  // ownership. `path` is relative to the directory.
   bool Has(const std::string& path, std::string_view value) const;
+  // Returns the directory's descriptor, which this object owns. It is negative if the directory
+  // could not be opened.
   int fd() const { return directory_.get(); }
 
  private:
@@ -69,7 +73,7 @@ class KeyFileReader {
 //
 // `earlier` may name a directory from a previous call. A file that it has with the same value and
 // access becomes a hard link, which is several times faster. `created` receives the paths of the
-// other files and of the directories.
+// other files and of the directories, each beginning with `directory`.
 absl::Status WriteKeyFiles(const std::string& directory, std::string_view prefix,
                            const std::vector<KeyFile>& files, const FileAccess& access,
                            const std::string& earlier = "",

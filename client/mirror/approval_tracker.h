@@ -74,6 +74,7 @@ class ApprovalTracker {
   // Returns the newest approved change of each key, as of the last Resolve. It holds at most the
   // served keys and the keys that existed at the time of an approval.
   const ApprovedChanges& approved() const { return approved_; }
+  // Returns the size of the log, which may exceed `log_bytes_max` until the next Resolve.
   size_t log_bytes() const { return log_bytes_; }
 
  private:

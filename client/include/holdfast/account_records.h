@@ -6,6 +6,9 @@
 //   ann.scopes = {"read"};
 //   client->Put(accounts::UserPath("/accounts/", "ann"), accounts::ToJson(ann));
 //
+// A scope is the name of a permission, which the service defines. `prefix` is the accounts' prefix,
+// including its final slash.
+//
 // All functions are thread-safe. Times are Unix seconds. Errors are INVALID_ARGUMENT, and their
 // messages contain no secret.
 #pragma once
@@ -22,9 +25,10 @@
 
 namespace holdfast::accounts {
 
-inline constexpr size_t kRecordBytesMax = 16 << 10;
-inline constexpr size_t kNameBytesMax = 256;
-inline constexpr size_t kScopesMax = 64;     // The limit for one list.
+// A record that exceeds one of these four limits is invalid.
+inline constexpr size_t kRecordBytesMax = 16 << 10;  // For a record's JSON.
+inline constexpr size_t kNameBytesMax = 256;         // For a user's name.
+inline constexpr size_t kScopesMax = 64;             // For one list of scopes.
 inline constexpr size_t kWordBytesMax = 64;  // For a scope, or the id of an API key or a signer.
 inline constexpr int kCostDefault = 10;      // The bcrypt cost, which can be 4 to 16.
 
@@ -32,6 +36,8 @@ struct User {
   std::string id = {};    // Distinguishes this user from an earlier one with the same name.
   std::string hash = {};  // The password hash. If empty, no password is accepted.
   std::vector<std::string> scopes = {};
+  // Scopes that are granted only while the service's copy of the accounts is fresh: within its
+  // policy's ReducedAfter, or 5 minutes without one.
   std::vector<std::string> fresh_scopes = {};
   bool disabled = false;
   std::optional<int64_t> sessions_after = {};  // Changing it ends all of the user's login sessions.
@@ -39,9 +45,9 @@ struct User {
 };
 
 struct ApiKey {
-  std::string sha256 = {};  // The hash of the API key's text after the dot, in hex.
-  std::string user = {};
-  std::string user_id = {};
+  std::string sha256 = {};               // The hash of the API key's text after the dot, in hex.
+  std::string user = {};                 // The name of the user that it authenticates.
+  std::string user_id = {};              // That user's User::id.
   std::vector<std::string> scopes = {};  // Only those that the user also has apply.
   std::optional<int64_t> expires = {};
   std::string note = {};
@@ -54,6 +60,8 @@ struct Signer {
   std::optional<int64_t> until = {};  // Its login sessions end at this time.
 };
 
+// The private half of a Signer. It is stored under a separate prefix, the signing prefix, which
+// only services that issue login sessions need to read.
 struct SigningKey {
   std::string private_key = {};  // Ed25519, 32 bytes.
 };
@@ -62,7 +70,7 @@ struct SigningKey {
 // reject an update that deletes many users or API keys at once (Accounts U4).
 struct Approval {
   int64_t users = 0;
-  int64_t keys = 0;
+  int64_t keys = 0;  // API keys.
   // When it was given. An earlier approval, such as one restored from a backup, does not apply.
   std::optional<int64_t> at = {};
 };
@@ -76,11 +84,13 @@ std::string ApprovalPath(std::string_view prefix);
 // Returns a marker key. Write it, with any value, together with the deletion of the record at
 // `path`, to confirm that the deletion is intended (Accounts U4).
 std::string RemovalPath(std::string_view prefix, std::string_view path);
-// Returns "/accounts-signing/" for "/accounts/".
+// Returns the default signing prefix, such as "/accounts-signing/" for "/accounts/".
 std::string SigningPrefixOf(std::string_view prefix);
 
+// Returns a bcrypt hash for User::hash. Fails if the password is empty or `cost` is out of range.
 absl::StatusOr<std::string> HashPassword(std::string_view password, int cost = kCostDefault);
 User NewUser();  // Returns a user with a new id and no password.
+// Also sets the password, and fails as HashPassword does.
 absl::StatusOr<User> NewUser(std::string_view password, int cost = kCostDefault);
 
 struct MadeApiKey {
@@ -88,6 +98,7 @@ struct MadeApiKey {
   std::string text;  // "ID.SECRET", as CheckApiKey expects it. No record stores it.
   ApiKey record;     // Has the user's `scopes`, but not the `fresh_scopes`.
 };
+// Generates an API key for `user`, whose name is `name`. Store its `record` at ApiKeyPath.
 MadeApiKey NewApiKey(std::string_view name, const User& user);
 
 struct MadeSigner {
@@ -95,6 +106,7 @@ struct MadeSigner {
   Signer record;
   SigningKey key;
 };
+// Generates a key pair with a new id. The caller stores both halves.
 MadeSigner NewSigner();
 
 // These encode a record without validating it. Use CheckRecord for that.

@@ -39,7 +39,8 @@ namespace internal {
 struct AccountGrant;
 }  // namespace internal
 
-// A user who has passed a check, with the scopes as of that check. Keep it for only one request.
+// A user who has passed a check, with the scopes as of that check. Keep it for only one request. A
+// scope is the name of a permission, which the service defines.
 struct Identity {
   std::string name = {};
   std::vector<std::string> scopes = {};  // Sorted.
@@ -54,12 +55,13 @@ struct Identity {
   // What the check has verified, for IssueSession. Only a check creates it.
   std::shared_ptr<const internal::AccountGrant> grant = nullptr;
 
+  // Returns true if `scope` is in `scopes`. A withheld scope does not count.
   bool Has(std::string_view scope) const;
 };
 
 struct AccountsOptions {
-  // The prefix of the private keys, which must be mirrored. If it is empty, "/accounts/" uses
-  // "/accounts-signing/", provided that the client mirrors that.
+  // The prefix of the private keys that sign login sessions. It must be mirrored. If it is empty,
+  // "/accounts/" uses "/accounts-signing/", provided that the client mirrors that.
   std::string signing_prefix = {};
 };
 
@@ -67,15 +69,19 @@ struct AccountsOptions {
 class Accounts {
  public:
   static constexpr absl::Duration kSessionLifeMax = absl::Hours(30 * 24);
+  // A login session is accepted this long before it begins and after it expires, because clocks
+  // differ.
   static constexpr absl::Duration kClockGrace = absl::Seconds(60);
   // The maximum time from a check to the IssueSession that is based on it. It leaves time for a
-  // second factor.
+  // second factor. After that, IssueSession returns UNAUTHENTICATED.
   static constexpr absl::Duration kIssueWithin = absl::Minutes(10);
-  // The age limit for fresh scopes if the policy has no ReducedAfter.
+  // If the mirror is older than this, a user's `fresh_scopes` go to Identity::withheld_scopes. The
+  // policy's ReducedAfter, if set, replaces this limit.
   static constexpr absl::Duration kFreshScopesWithin = absl::Minutes(5);
 
   // Call this right after Client::Open. From then on, the mirror rejects mass deletions of accounts
-  // (Accounts U4), and new data has no probation (Accounts U8). `client` must outlive every call.
+  // (Accounts U4), and new data has no probation, the period in which a crash is blamed on it
+  // (Accounts U8). `client` must outlive every call.
   //
   // Returns INVALID_ARGUMENT if a prefix does not end with '/'. Returns FAILED_PRECONDITION if the
   // client does not mirror exactly this prefix, or mirrors it with FailOpenAfter.
@@ -88,7 +94,9 @@ class Accounts {
   // Takes about 50 ms on the calling thread, whether or not the name exists. The result for a
   // correct password is cached.
   absl::StatusOr<Identity> CheckPassword(std::string_view name, std::string_view password) const;
+  // `key` is the API key's whole text, "ID.SECRET".
   absl::StatusOr<Identity> CheckApiKey(std::string_view key) const;
+  // `token` is a result of IssueSession.
   absl::StatusOr<Identity> CheckSession(std::string_view token) const;
 
   // Returns a login session token, which CheckSession accepts in any process that mirrors the

@@ -36,10 +36,12 @@ class Credentials {
   static Credentials Token(std::string token);
   static Credentials TokenFile(std::string path);
 
+  // Returns false for the default value, which does not log in.
   bool given() const { return kind_ != Kind::kNone; }
   // Returns the user's name, which is empty for a token.
   const std::string& user() const { return user_; }
-  // Checks the arguments, without opening the file.
+  // Checks the arguments, without opening the file. Returns INVALID_ARGUMENT if the user's name,
+  // the secret or the path is empty or malformed.
   absl::Status Validate() const;
 
  private:

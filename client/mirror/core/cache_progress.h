@@ -28,8 +28,9 @@ class CacheProgress {
     return version.from_disk && version.revision == loaded_revision_;
   }
 
-  // Records that the mirror has started from the cache. `served` was built from `copy`. Holds is
-  // true for it only if no journal was applied and no newer file was skipped.
+  // Records that the mirror has started from the cache. `served` was built from `copy`, the data
+  // that was read. Holds is true for it only if no journal (the log of changes after a cache file)
+  // was applied and no newer file was skipped.
   void NoteLoaded(const Loaded& copy, const Version& served) {
     // A skipped file must not stay the newest, because the crash that excludes it will be
     // forgotten.
@@ -52,7 +53,8 @@ class CacheProgress {
   // TakeWriteRequest returns true once after any number of requests.
   void RequestWrite() { write_requested_ = true; }
   bool TakeWriteRequest() { return std::exchange(write_requested_, false); }
-  // Records that a write begins. MayRetry is then false for kRetryEvery.
+  // Records that a write begins. MayRetry is then false for kRetryEvery. `now` is
+  // MirrorCore::Environment::now, the clock that measures waits.
   void NoteAttempt(absl::Duration now) { retry_at_ = now + kRetryEvery; }
   bool MayRetry(absl::Duration now) const { return now >= retry_at_; }
 

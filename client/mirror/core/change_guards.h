@@ -31,7 +31,8 @@ class ChangeGuards {
   ChangeGuards(std::string_view prefix, const Policy* policy, const Versions* versions);
 
   // Checks whether the head may replace the served version. The error tells the operator what to
-  // do.
+  // do. `now` is MirrorCore::Environment::now, and determines which earlier data is recent enough
+  // for a revert.
   absl::Status Check(absl::Duration now) const;
 
   // Replaces the policy's guards with `rule`, a pure function. A reader in this library, such as
@@ -64,7 +65,8 @@ class ChangeGuards {
   // must test IsWaived first.
   void WaiveUpTo(uint64_t revision) { waived_to_ = std::max(waived_to_, revision); }
   bool IsWaived(uint64_t revision) const { return revision != 0 && revision <= waived_to_; }
-  // Forgets all approvals, because the head has moved to this revision of another history.
+  // Forgets all approvals and WaiveUpTo, because the head has moved to this revision of another
+  // history.
   void ForgetHistory(uint64_t revision);
 
   // Returns the summaries of recently served snapshots, by which the guards recognize a revert.

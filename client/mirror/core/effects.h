@@ -3,10 +3,10 @@
 // validators, publish records and write files. The shell must carry out the effects in order,
 // because the guarantees depend on that (docs/internals/mirror.md, "Invariants").
 //
-// A trial is the time in which a mirror serves the uncommitted change of a staged rollout. A live
-// value is a key that the mirror keeps parsed. New data is in probation until the process has
-// survived serving it for a while. A decision is a write that deliberately corrects the data, such
-// as a rollback.
+// A validator is the service's own check of an update. A trial is the time in which a mirror serves
+// the uncommitted change of a staged rollout. A live value is a key that the mirror keeps parsed.
+// New data is in probation until the process has survived serving it for a while. A decision is a
+// write that deliberately corrects the data, such as a rollback.
 #pragma once
 
 #include <cstdint>

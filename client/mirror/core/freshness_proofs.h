@@ -50,7 +50,8 @@ class FreshnessProofs {
   // Saves the head's proof when its validation begins, because newer heads may arrive with their
   // own proofs before the verdict.
   void KeepForCandidate() { candidate_ = head_; }
-  // Returns the newest proof that is true of the candidate with this build number.
+  // Returns the newest proof that is true of the candidate with this build number, or nullopt if
+  // there is none.
   const std::optional<Claim>& OfCandidate(uint64_t build) const {
     return head_.has_value() && head_build_ <= build ? head_ : candidate_;
   }

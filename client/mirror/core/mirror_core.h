@@ -112,7 +112,8 @@ class MirrorCore {
   MirrorCore& operator=(const MirrorCore&) = delete;
 
   void SetEnvironment(const Environment& environment) { env_ = environment; }
-  // Removes and returns the oldest effect. Further events may occur between two calls.
+  // Removes and returns the oldest effect, or nullopt if there is none. Further events may occur
+  // between two calls.
   std::optional<Effect> TakeEffect();
   bool has_effects() const { return !effects_.empty(); }
   // Returns the cache file to write, if any. REQUIRES: all effects were carried out.
@@ -122,17 +123,20 @@ class MirrorCore {
 
   // These methods start the mirror from its disk cache. The shell validates each cache file itself.
 
-  // Call UseCache first, with the overrides that are stored in the cache directory.
+  // Call UseCache first, with the overrides that are stored in the cache directory: the operator's
+  // file, and the last override that the agent has sent.
   void UseCache(Override own_file, const v1::LoadHead::Override& of_agent);
   // Records that an earlier process crashed during this trial, for the next check-in.
   void NoteCrashedRollout(const RolloutMark& mark) { rollouts_.NoteCrash(mark); }
-  // Makes the cache file's data the head and the served version, but does not publish it.
+  // Makes the cache file's data the head and the served version, but does not publish it. An empty
+  // `copy` clears both.
   void TryCacheFile(const Loaded& copy);
   // Applies the override to the head. Returns false if there is none.
   bool TryOverride();
   // Makes the head the served version, without checking or publishing it.
   void ServeHead();
-  // Starts serving the cache file. `bare` is its data without the override.
+  // Starts serving `copy`, the cache file last passed to TryCacheFile. `bare` is its data without
+  // the override, which is head() before TryOverride.
   void StartWithCacheFile(const Loaded& copy, const Version& bare);
   // Starts without a cache file, with only the override and the policy's default values.
   void StartWithOverride() { Publish(); }
@@ -148,7 +152,8 @@ class MirrorCore {
   // Receives the override of the agent that feeds this mirror. It precedes the records of a load,
   // and takes effect with them.
   void OnAgentOverride(const v1::LoadHead::Override& received);
-  // Replaces the head with all records of a load, and reviews it.
+  // Replaces the head with all records of a load, and calls Review. `load` is the load's header,
+  // with its revision and history, and `parts` hold the records.
   void OnSnapshot(const v1::LoadHead& load, std::vector<v1::LoadResponse> parts);
   // Handles a load that found the head's records still current at the revision of `load`.
   void OnUnchanged(const v1::LoadHead& load);
@@ -208,6 +213,7 @@ class MirrorCore {
   void OnOwnOverride(Override file);
   // Receives an age for the cache file's data. It has no effect unless AwaitsEstimatedAge().
   void OnEstimatedAge(const Claim& claim);
+  // Makes the next TakeCacheFile return the served version, if it may be cached and is not yet.
   void RequestCacheFile() { cache_.RequestWrite(); }
   // These report the outcome of writing a CacheFile. OnWriteFailed also covers a failed removal.
   void OnWritten(uint64_t build, uint64_t revision);
@@ -220,6 +226,7 @@ class MirrorCore {
 
   const Version& head() const { return versions_.head(); }
   const Version& served() const { return versions_.served(); }
+  // Returns true if the mirror serves data from the store or the disk cache.
   bool has_records() const { return state_ == State::kServing; }
   bool is_validating() const { return !validation_.is_idle(); }
   const Rejection& rejection() const { return rejection_; }
@@ -239,6 +246,7 @@ class MirrorCore {
   // Returns true if the mirror must never go back, because older records could restore a revoked
   // permission.
   bool KeepsRevocations() const { return FailsClosed() || guards_.is_adopted(); }
+  // Fills in this mirror's part of a check-in: its revision, its trial and any rejection.
   void FillCheckIn(v1::MirrorCheckIn* out) const;
 
  private:

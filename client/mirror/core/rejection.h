@@ -12,7 +12,8 @@ namespace holdfast::internal {
 class Rejection {
  public:
   bool is_active() const { return revision_ != 0; }
-  // These return the newest and the first rejected revision, and the cause for the newest.
+  // These return the newest and the first rejected revision, and the cause for the newest. The
+  // revisions are meaningful only while is_active().
   uint64_t revision() const { return revision_; }
   uint64_t first_revision() const { return first_revision_; }
   const RejectionCause& cause() const { return cause_; }
@@ -23,6 +24,7 @@ class Rejection {
   bool IsOverAt(uint64_t revision) const { return !is_active() && revision >= newest_ever_; }
 
   // Starts or extends the rejection. Returns false if this revision was already the rejected one.
+  // `revision` must not be 0.
   bool Reject(uint64_t revision, const RejectionCause& cause) {
     const bool is_new = revision_ != revision;
     if (!is_active()) first_revision_ = revision;

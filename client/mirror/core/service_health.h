@@ -20,12 +20,15 @@ class ServiceHealth {
   // For this long after a call of MarkBad, further calls count as the same failure.
   static constexpr absl::Duration kSameFailureWithin = absl::Seconds(10);
 
-  // Returns true if the last health report was a failure, or if MarkBad was called recently.
+  // Returns true if the last health report was a failure, or if MarkBad was called recently. `now`
+  // is MirrorCore::Environment::now, here and below.
   bool IsBroken(absl::Duration now) const {
     return report_ == Report::kFails || now < marked_at_ + kSameFailureWithin;
   }
 
-  // These record a MarkBad and a ReportHealth. They return true if the failure is new.
+  // These record a MarkBad and a ReportHealth. They return true if the failure is new: for MarkBad,
+  // if IsBroken was false, and for a report, if the previous one said that the service works. A
+  // first report is therefore never a new failure.
   bool OnMarkBad(absl::Duration now) {
     const bool is_new = !IsBroken(now);
     marked_at_ = now;

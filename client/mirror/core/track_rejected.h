@@ -12,10 +12,12 @@
 
 namespace holdfast::internal {
 
-// Records the keys that have changed in a step that would have passed `rule` by itself.
+// Returns the head's records. If the step from `last` to `head` would have passed `rule` by itself,
+// the keys that it has changed or deleted are added to `intended`, up to kIntendedKeysMax.
 RejectedRecords RejectedRecordsForAdopter(const RejectedRecords& last, const Version& head,
                                           const Guard& rule);
-// Records the keys that the first rejected revision has deleted, until they are written again.
+// Returns the head's records. If the first rejected revision has deleted several keys of `served`,
+// the version that readers see, `mass_deletion` lists them until they are written again.
 RejectedRecords RejectedRecordsForAgent(const RejectedRecords& last, const Version& head,
                                         const Version& served);
 

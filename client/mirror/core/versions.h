@@ -59,7 +59,8 @@ class Versions {
   // Applies a watch event. Returns the new record, which is valid for as long as `event`, or
   // nullopt for a deletion.
   std::optional<EntryView> Apply(const mvccpb::Event& event);
-  // Records that nothing else has changed up to this revision.
+  // Records that nothing else has changed up to this revision, whose epoch is `epoch`. It never
+  // lowers the head's revision.
   void Advance(uint64_t revision, uint64_t epoch);
   // Sets the epoch of the head's current revision.
   void SetEpoch(uint64_t epoch) { head_.epoch = epoch; }
