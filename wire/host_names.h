@@ -1,5 +1,4 @@
-// Returns the process-wide cache of DNS results, which is used both for listening and for
-// connecting.
+// Resolves host names through one cache of DNS results, both for listening and for connecting.
 //
 // The functions in this file are thread-safe.
 #pragma once
@@ -14,6 +13,7 @@
 
 namespace holdfast::server {
 
+// Returns that cache, which the whole process shares and which is never destroyed.
 base::AddressBook& KnownHosts();
 
 // Resolves the URL's host, and returns its addresses with the URL's port. If addresses are cached,

@@ -33,10 +33,11 @@ class HttpResponder {
 };
 
 // A handler responds either with Send, or with Begin, any number of Writes, and End. If the
-// exchange is destroyed without a response, it sends status 500. Calls have no effect after the
-// client has disconnected. It is thread-safe.
+// exchange is destroyed without a response, it sends status 500, and after Begin it ends the
+// response. Calls have no effect after the client has disconnected. It is thread-safe.
 class HttpExchange {
  public:
+  // One action on the response, such as writing a chunk. The exchange passes it to `dispatch`.
   using Step = absl::AnyInvocable<void(HttpResponder&) &&>;
   // `dispatch` must run a step on the connection's responder, unless the response is complete or
   // the client has disconnected. Write returns false while more than `stream_buffer_bytes` are
@@ -56,6 +57,7 @@ class HttpExchange {
   // The handler must set these before it returns. They are called on the handler's thread, and
   // never after `on_closed` was called.
   struct Callbacks {
+    // Called when buffered chunks have been sent after Write returned false.
     std::function<void()> on_drained;
     // Called when the client disconnects or the server stops. It is called at most once, and only
     // before the response is complete.

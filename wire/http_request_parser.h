@@ -19,16 +19,18 @@ namespace holdfast::server {
 
 class HttpRequestParser {
  public:
+  // Beyond a limit, Next returns kError with status 431. Set both, because 0 does not mean
+  // unlimited.
   struct Limits {
     size_t max_head_bytes = 0;  // Also limits the trailers, and the size line of a chunk.
     size_t max_headers = 0;
   };
   struct Head {
     std::string method;
-    std::string target;
+    std::string target;  // As in the request line, with the query and not decoded.
     HttpHeaders headers;
     bool is_http11 = false;
-    bool keep_alive = false;
+    bool keep_alive = false;  // Whether the client allows another request on this connection.
     std::optional<uint64_t> body_bytes;  // nullopt if the body is chunked.
   };
   // A request consists of one kHead, any number of kBody, and one kEnd. Nothing follows kError.
@@ -43,7 +45,7 @@ class HttpRequestParser {
   // Parses the added bytes up to the next event. kNeedMore means that it needs another Add.
   Event Next();
 
-  // Returns the head. Call it after kHead.
+  // Moves the head out. Call it once after kHead, before the next call of Next.
   Head TakeHead();
   // After kBody, returns the piece of the body. It is valid until the next call of Add or Next.
   std::string_view body() const { return body_; }

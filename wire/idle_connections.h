@@ -20,7 +20,8 @@ class IdleConnections {
   // there is none. That connection may have closed already.
   virtual std::optional<Clock::time_point> idle_since() = 0;
   // Closes the connection that has been idle longest. Its descriptor is free soon afterwards.
-  // Returns false if every connection has a call.
+  // Returns false if none can be evicted. An implementation may also evict some connections that
+  // have a call, as Messenger does.
   virtual bool CloseIdlest() = 0;
   // Returns the number of open connections, idle or not.
   virtual size_t Count() = 0;

@@ -19,11 +19,14 @@ class OutgoingMessages {
   static constexpr size_t kGatherBytes = size_t{16} << 10;
 
   OutgoingMessages() = default;
+  // Creates a buffer that holds the serialized `message`.
   // REQUIRES: `length` is what ByteSizeLong has just returned.
   OutgoingMessages(const google::protobuf::MessageLite& message, size_t length);
-  // A large message is not copied, so an event exists only once, however many watchers wait for it.
+  // A message of at least kGatherBytes is not copied, so an event exists only once, however many
+  // watchers wait for it.
   explicit OutgoingMessages(const grpc::ByteBuffer& message);
 
+  // Returns the bytes that have not been taken yet, length prefixes included.
   size_t size() const { return own_.size() - own_taken_ + shared_bytes_ - shared_taken_; }
   // These return the copied and the shared memory, which is held until the last byte is taken.
   size_t own_bytes() const { return own_.size(); }
@@ -33,7 +36,8 @@ class OutgoingMessages {
   const void* shared_key() const { return shared_.empty() ? nullptr : shared_.front().begin(); }
   bool CanAppend() const { return own_.size() < kGatherBytes && shared_bytes_ == 0; }
 
-  // REQUIRES: CanAppend().
+  // Adds the messages of `next` at the end.
+  // REQUIRES: CanAppend(), and nothing has been taken from `next`.
   void Append(OutgoingMessages next);
   // Moves as many bytes as fit to `into`, and returns their number.
   size_t Take(std::span<char> into);

@@ -24,6 +24,7 @@ class ServerReactor {
   // Carries out what a reactor starts. The pointers have the message types of the call's method.
   class Operations {
    public:
+    // Sends the response headers (gRPC's initial metadata).
     virtual void SendHead() = 0;
     virtual void Read(void* request) = 0;
     virtual void Write(const void* response) = 0;
@@ -36,6 +37,7 @@ class ServerReactor {
 
   virtual ~ServerReactor() = default;
 
+  // Sends the response headers without waiting for the first response. It has no callback.
   void StartSendInitialMetadata();
   void Finish(grpc::Status status) { FinishWith(nullptr, std::move(status)); }
 
@@ -95,6 +97,7 @@ class WriteReactor : public ServerReactor {
 template <class Request, class Response>
 class BidiReactor : public WriteReactor<Response> {
  public:
+  // Reads the next request into `*request`, which must stay valid until OnReadDone.
   void StartRead(Request* request) { this->ReadInto(request); }
 };
 

@@ -6,7 +6,8 @@
 
 namespace holdfast::server {
 
-// `Reactor` is the type that the method returns, such as BidiReactor<Request, Response>.
+// `Reactor` is the type that the method returns, such as BidiReactor<Request, Response>. A method
+// uses it as `return new RefusedStream<Reactor>(status);`.
 template <class Reactor>
 class RefusedStream final : public Reactor {
  public:

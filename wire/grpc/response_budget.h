@@ -32,7 +32,8 @@ class ResponseBudget {
   void Release(size_t weight) { unsent_ -= weight; }
 
   // Only the connection's event loop may call the remaining methods. Wait queues `resume`, and
-  // Remove takes it out of the queue again.
+  // Remove takes it out of the queue again and returns it without running it. A Waiter is invalid
+  // once it has been removed or resumed.
   Waiter Wait(EventLoop::Task resume) { return waiting_.insert(waiting_.end(), std::move(resume)); }
   EventLoop::Task Remove(Waiter waiter) {
     EventLoop::Task resume = std::move(*waiter);

@@ -92,19 +92,20 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   // Sends the response headers. With `has_body`, the connection then gets the body from the
   // stream's Produce. Otherwise the headers end the response.
   void SendHead(int32_t id, const Http2Fields& fields, bool has_body);
-  // Must be called from inside Http2Stream::Produce.
+  // Ends the response with the trailers `fields`. It must be called from inside
+  // Http2Stream::Produce, which must then return kTrailers.
   void SendTrailers(int32_t id, const Http2Fields& fields);
   // Makes the connection call the stream's Produce again, because it has more to send.
   void Resume(int32_t id);
   // Opens the stream's flow-control window by `bytes`.
   void Consume(int32_t id, size_t bytes);
-  // Aborts the stream with RST_STREAM, and calls its OnClosed.
+  // Aborts the stream with RST_STREAM, and calls its OnClosed. `error` is an HTTP/2 error code.
   void Reset(int32_t id, uint32_t error = NGHTTP2_CANCEL);
   // Schedules a check of the connection's and its streams' deadlines for `time`, unless an earlier
   // one is scheduled.
   void ScheduleCheck(Time time);
   // Counts useless work that the client has caused, in units of reset streams. A client that
-  // exceeds the rate limit gets a GOAWAY.
+  // exceeds the rate limit (Http2Limits::resets_at_once and resets_per_second) gets a GOAWAY.
   void CountWaste(uint32_t resets);
 
  private:

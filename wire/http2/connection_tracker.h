@@ -99,11 +99,13 @@ class ConnectionTracker final : public IdleConnections {
   std::optional<Clock::time_point> idle_since() override;
   bool CloseIdlest() override;
   size_t Count() override;
+  // Returns the sum of the charges on all accounts.
   size_t bytes() const { return bytes_.load(std::memory_order_relaxed); }
 
   // If the total exceeds `max_bytes`, closes connections until a quarter of that limit is free. It
   // always picks the largest connection of the client address that holds the most. Below the limit,
-  // the call costs almost nothing.
+  // the call costs almost nothing. After closing connections, it does nothing for a short pause,
+  // which is measured with `now`.
   void ShedIfOver(Clock::time_point now);
   // Sends `action` to every connection.
   void Broadcast(Action action);

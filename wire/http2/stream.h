@@ -35,6 +35,7 @@ class Http2Head {
                       static_cast<uint32_t>(value.size())});
     text_.append(name).append(value);
   }
+  // size returns the number of fields, and bytes the total length of their names and values.
   size_t size() const { return spans_.size(); }
   size_t bytes() const { return text_.size(); }
   Http2Field operator[](size_t index) const {
@@ -83,8 +84,11 @@ class Http2Stream {
   // Produce writes the next part of the response body to `into`. The connection calls it as the
   // client's flow-control window allows.
   struct Produced {
-    enum Then { kMore, kEnd, kTrailers };  // kTrailers means that SendTrailers was called.
-    // After 0 bytes with kMore, Produce is not called again until Http2Connection::Resume.
+    // What follows these bytes: more of the body, the end of the response, or the trailers that
+    // Produce has passed to Http2Connection::SendTrailers.
+    enum Then { kMore, kEnd, kTrailers };
+    // The number of bytes written. After 0 bytes with kMore, Produce is not called again until
+    // Http2Connection::Resume.
     size_t bytes = 0;
     Then then = kMore;
   };
@@ -93,7 +97,7 @@ class Http2Stream {
   // Acts on expired deadlines, and returns the next deadline, or Time::max() if there is none. It
   // is also called once a second while the connection is busy.
   virtual Time CheckDeadlines(Time now) = 0;
-  // Called when the port begins to stop.
+  // Called when the server begins a graceful shutdown. The stream may continue.
   virtual void OnDrain() {}
   // The last call, after which the stream must not use the connection. `response_sent` is true if
   // the whole response was sent.

@@ -7,7 +7,8 @@
 namespace holdfast::server {
 
 struct PeerLimits {
-  // The open calls on one connection, from both ends together. A member needs about twenty.
+  // The open calls on one connection, from both ends together. A member needs about twenty. Further
+  // calls fail with Unavailable.
   static constexpr size_t kMaxCalls = 128;
   // The flow-control window: how much one end of a call may send ahead of its reader. Both ends
   // must use the same value.
@@ -22,19 +23,21 @@ struct PeerLimits {
   static constexpr size_t kUnsentBytesMin = size_t{4} << 10;
   static constexpr size_t kUnsentBytesMax = size_t{128} << 10;
   // The limit for queued ping replies, flow-control credits and rejections, in case the other end
-  // does not read.
+  // does not read. Beyond it, the connection is closed.
   static constexpr size_t kControlBytes = size_t{256} << 10;
   // The limit for unread and unsent messages on all unidentified connections together, which are
-  // the accepted ones that carry no member's Raft stream. A connection that holds at most
-  // kSmallBytes is not closed for exceeding it.
+  // the accepted ones that carry no member's Raft stream. A connection that would exceed it is
+  // closed, unless it holds at most kSmallBytes.
   static constexpr size_t kUnidentifiedBytes = size_t{64} << 20;
   static constexpr size_t kSmallBytes = size_t{64} << 10;
-  // The threads for calls whose response waits for a disk or for the log.
+  // The threads for calls whose response waits for a disk or for the Raft log. While all are busy,
+  // further such calls fail with ResourceExhausted.
   static constexpr size_t kThreads = 64;
 
   static constexpr std::chrono::seconds kDnsTimeout{3};
   static constexpr std::chrono::seconds kConnectTimeout{1};  // For each address of a host.
   static constexpr std::chrono::seconds kTlsHandshakeTimeout{2};
+  // How long a connected socket may take to agree on Holdfast's own protocol or gRPC.
   static constexpr std::chrono::seconds kProtocolHandshakeTimeout{2};
   // The timeout for the first message of a call that the other end opens.
   static constexpr std::chrono::seconds kFirstMessageTimeout{30};

@@ -58,7 +58,8 @@ class Messenger final : public IdleConnections {
   };
   // Opens a call on the connection that is identified as that of `to.member`. Without one, it uses
   // the connection to `to.url`, and opens one if there is none. It never blocks, and reports any
-  // failure as the status of the call. The result is never null.
+  // failure as the status of the call. The result is never null. The call ends with
+  // DeadlineExceeded after `timeout`, which may be absl::InfiniteDuration().
   PeerCallRef Call(const Destination& to, const PeerMethod& method, absl::Duration timeout);
   // Opens a call without a deadline, on a new connection.
   PeerCallRef CallOnNewConnection(std::string_view url, const PeerMethod& method);

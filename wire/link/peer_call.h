@@ -35,7 +35,7 @@ class PeerCall {
   virtual bool Write(std::string message) = 0;
   // Like Write, but blocks until the message has left the call's queue.
   virtual bool WriteAndWait(std::string message) = 0;
-  // Combines Write and Finish in one packet.
+  // Combines Write and Finish(OK) in one packet.
   virtual void WriteLast(std::string message) = 0;
   // Returns the number of bytes in the call's send queue.
   virtual size_t unsent() const = 0;
@@ -47,7 +47,8 @@ class PeerCall {
   virtual void Cancel(const absl::Status& why) = 0;
 
   struct Listener {
-    // If it is null, the messages are left for Read.
+    // Gets the messages that have arrived since its last call, at least one and in order. If it is
+    // null, the messages are left for Read.
     absl::AnyInvocable<void(std::vector<std::string>)> on_messages = nullptr;
     absl::AnyInvocable<void(const absl::Status&)> on_end = nullptr;  // Called once, and last.
   };
@@ -78,7 +79,7 @@ class PeerCall {
   // first reply to a ping, and always for "grpc".
   virtual std::optional<absl::Duration> round_trip() const = 0;
 
-  // Returns the caller's timeout.
+  // Returns the caller's timeout, which only the caller's end enforces.
   virtual absl::Duration timeout() const = 0;
   // Returns the URL that was connected to, or the address that an accepted connection came from.
   virtual const std::string& remote() const = 0;
@@ -90,8 +91,9 @@ using PeerCallRef = std::shared_ptr<PeerCall>;
 
 // Describes one kind of call that members make to each other.
 struct PeerMethod {
-  std::string_view path;     // The method's gRPC path. It must point to a string constant.
-  size_t message_bytes_max;  // The largest message that this end accepts.
+  std::string_view path;  // The method's gRPC path. It must point to a string constant.
+  // The largest message that this end accepts. A larger one ends the call.
+  size_t message_bytes_max;
 };
 
 }  // namespace holdfast::server

@@ -58,7 +58,8 @@ class PeerConnection final : public std::enable_shared_from_this<PeerConnection>
                  std::string authority);
 
   // Opens a call. The call waits until the connection is established, and is sent with its first
-  // message. It is thread-safe.
+  // message. It ends with DeadlineExceeded after `timeout`. The result is never null: on a closed
+  // connection, it is a call that has already ended. It is thread-safe.
   PeerCallRef Open(const PeerMethod& method, absl::Duration timeout);
   // Closes the connection, and ends every call with Unavailable. If `tls_mismatch` is set, the
   // status is a TlsMismatchError (wire/link/connector.h). It is thread-safe.
@@ -77,10 +78,12 @@ class PeerConnection final : public std::enable_shared_from_this<PeerConnection>
   bool outgoing() const { return !authority_.empty(); }
   struct Info {
     bool closed;
-    bool can_call;              // Whether this end can open calls.
-    bool idle;                  // It has no call, and has had enough time to open its first.
-    NodeId member;              // The member at the other end, or 0 if no call has identified it.
-    std::string_view protocol;  // "frames", "tls" or "grpc". Empty until it is established.
+    bool can_call;  // Whether this end can open calls.
+    bool idle;      // It has no call, and has had enough time to open its first.
+    NodeId member;  // The member at the other end, or 0 if no call has identified it.
+    // "frames" for Holdfast's own protocol, "tls" for the same over TLS, or "grpc" for a member of
+    // an older release. It is empty until the connection is established.
+    std::string_view protocol;
   };
   Info info() const;
 
