@@ -29,6 +29,7 @@ class SharedMap {
     return it == leaf->end() ? nullptr : it->second.get();
   }
 
+  // Inserts or replaces the entry. `value` must not be null.
   void Put(Key key, std::shared_ptr<const Value> value) {
     Erase(key);
     MutableLeaf(key).emplace(key, std::move(value));
@@ -36,7 +37,7 @@ class SharedMap {
   }
   void Erase(Key key) { size_ -= MutableLeaf(key).erase(key); }
 
-  // Visits all values, in an order that differs between processes.
+  // Calls `visit(const Value&)` for all values, in an order that differs between processes.
   template <class Visit>
   void ForEach(Visit visit) const {
     for (const auto& branch : root_) {

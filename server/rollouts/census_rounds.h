@@ -50,9 +50,10 @@ class CensusRounds {
     std::mutex mutex;
     Peers::Replies<v1::Census> arrived;
   };
-  // Returns this member's census and the responses that have arrived since the last call. Sends a
-  // new request to every member that has none in flight. Never blocks, so an unreachable member
-  // causes no delay. Pass the same `poll` to each call of a series, from one thread at a time.
+  // Returns this member's census and the responses that have arrived since the last call. Sends
+  // `request`, which selects the census, to every member that has none in flight. Never blocks, so
+  // an unreachable member causes no delay. Pass the same `poll` to each call of a series, from one
+  // thread at a time.
   Censuses Poll(const v1::CensusRequest& request, const std::shared_ptr<PollState>& poll);
   // Asks every member once, and waits up to `timeout` for the responses. The result includes this
   // member's census, and omits the members that have not responded.

@@ -27,13 +27,14 @@ namespace holdfast::server {
 
 class CheckIns {
  public:
-  // The limit for one rollout at one member, so that a census fits into one message. Further
-  // mirrors do not take part.
+  // The most mirrors of one rollout whose reports one member stores, so that a census fits into one
+  // message. Further mirrors do not take part, unless they are already chosen.
   static constexpr size_t kMirrorsMax = 30'000;
-  // The limit on stored reports for all rollouts together.
+  // The limit on stored reports for all rollouts together, with the same effect.
   static constexpr size_t kEntriesMax = 300'000;
   static constexpr int kMirrorsPerRequestMax = 1000;
   // The limit on the text in which a mirror explains why it failed or cannot try the change.
+  // A longer text is truncated.
   static constexpr size_t kReasonBytesMax = 400;
   // A census includes a name and a reason for at most this many mirrors.
   static constexpr size_t kNamedMax = 60;
@@ -47,15 +48,18 @@ class CheckIns {
     std::string peer = {};  // The client's address, with its port.
     std::string site = {};  // This member's site (data center), from --site.
     // How stale this member's data may be, or nullopt if it is unknown or the data may be corrupt.
+    // No change is offered if it is nullopt or above kOfferDataAgeMax (timing.h).
     std::optional<absl::Duration> age = absl::ZeroDuration();
     // The cluster's current incarnation, an id that a restore or a forced recovery changes.
     // Rollouts of another incarnation are ignored.
     uint64_t incarnation = 0;
-    // Returns OK if the caller may read the prefix. It must be set.
+    // Returns OK if the caller may read the prefix. Otherwise the mirror of that prefix is listed
+    // as ignored in the response. It must be set.
     std::function<absl::Status(std::string_view prefix)> may_read = nullptr;
   };
   // Records a check-in, and fills in all of the response except `revision`. `state` has this
-  // member's current rules and rollouts. Returns InvalidArgument if the request exceeds a limit.
+  // member's current rules and rollouts. Returns InvalidArgument if the request has more than
+  // kMirrorsPerRequestMax mirrors, or a mirror reports too many trials.
   absl::Status HandleCheckIn(const StagingState& state, const v1::CheckInRequest& request,
                              const CallInfo& call, v1::CheckInResponse* response);
 

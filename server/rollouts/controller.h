@@ -40,7 +40,8 @@ struct ControllerMemory {
   // The time of the first round, or of the first round after this member was paused.
   absl::Duration since = absl::ZeroDuration();
   absl::Duration last_round = -absl::InfiniteDuration();
-  // The rollout's state and step in the last round, and the time at which they last changed.
+  // The rollout's state and step (a stage of the trial, counted from 0) in the last round, and the
+  // time at which they last changed.
   v1::Rollout::State state = v1::Rollout::WAITING;
   int32_t step = 0;
   absl::Duration phase_since = absl::ZeroDuration();
@@ -69,7 +70,7 @@ struct RolloutDecision {
   v1::Rollout next = {};
   std::string why = {};  // The reason for kHalt or kRevert, or a caveat for kCommit.
   ChangeFault fault = ChangeFault::kNone;  // For kHalt: whether the change itself is at fault.
-  v1::RolloutProgress progress = {};
+  v1::RolloutProgress progress = {};  // The counts of mirrors and the time left, for operators.
 };
 
 // Adds `round` to `memory`, and returns the next action, which the caller carries out. Use one

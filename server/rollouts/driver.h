@@ -37,7 +37,8 @@ class RolloutDriver {
   // longer to collect.
   static constexpr absl::Duration kRoundPause = absl::Milliseconds(200);
   static constexpr absl::Duration kRoundPausePerMirror = absl::Microseconds(50);
-  // The interval between checks of a change's keys, of which there may be thousands.
+  // The interval between checks that a change's keys have not been written since its trial began,
+  // and that its proposer may still write them. There may be thousands of keys.
   static constexpr absl::Duration kCheckKeysEvery = absl::Seconds(1);
 
   // The interval at which the members are asked which prefixes their clients mirror as credentials,

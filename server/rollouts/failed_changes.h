@@ -1,7 +1,8 @@
 // Remembers the changes that have failed under a staged prefix, so that they are not tried again
 // (Rollout S13). Changes to a staged prefix are tried on some clients before they are committed.
-// That trial, with its commit, is called a rollout. Their digests are kept in the prefix's rollout
-// record, and carried over from one rollout to the next. These are pure functions.
+// That trial, with its commit, is called a rollout. The digests of failed changes are kept in the
+// prefix's rollout record (`record` below), and carried over from one rollout to the next. Two
+// changes overlap if both give a key the same value or both delete it. These are pure functions.
 #pragma once
 
 #include <cstddef>
@@ -14,7 +15,7 @@ namespace holdfast::server {
 
 // The most failures that one rollout record keeps.
 inline constexpr int kFailedChangesMax = 16;
-// A change with more keys is remembered only as a whole.
+// A change with more keys is remembered only as a whole, so only an identical change matches it.
 inline constexpr size_t kFailedKeysMax = 64;
 
 // Whether a rollout's change is at fault for the way the rollout ended.

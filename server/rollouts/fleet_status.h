@@ -41,7 +41,7 @@ class FleetStatus {
   absl::Duration TimeSinceReport(const Mirror& mirror) const { return now_ - mirror.last_seen_at; }
   // Returns whether the mirror has neither exited nor failed.
   static bool IsRunning(const Mirror& mirror) { return mirror.report.state() < CensusReport::LEFT; }
-  // Returns whether the mirror is running and has checked in within kAliveWithin.
+  // Returns whether the mirror is running and has checked in within kAliveWithin (timing.h).
   bool IsAlive(const Mirror& mirror) const;
   // Returns whether the mirror is alive and able to try the change.
   bool CanTry(const Mirror& mirror) const {
@@ -64,8 +64,9 @@ class FleetStatus {
   // Returns the reason for stopping a rollout because of the objectors. REQUIRES: there is one.
   std::string ObjectionText() const;
 
-  // Counts the live mirrors in `progress`, and adds descriptions of those in `groups` and of those
-  // that cannot try the change.
+  // Counts the live mirrors in `progress`. Adds a note (see DescribeMirror) for each mirror in
+  // `groups`, which are those that the caller found to have a problem, and then for those that
+  // cannot try the change, up to ten notes in all.
   void FillProgress(const std::vector<Group>& groups, v1::RolloutProgress* progress) const;
 
  private:

@@ -18,8 +18,8 @@ namespace holdfast::server {
 absl::StatusOr<std::vector<v1::Rollout>> ListRollouts(const storage::MvccStore::View& view,
                                                       const StagedPrefix& staged, size_t past);
 
-// Returns the rollout with this id. The result is empty if the prefix has had no such rollout, or
-// if its history is compacted. Returns an error if the disk read fails.
+// Returns the rollout with this id as the only element. The result is empty if the prefix has had
+// no such rollout, or if its history is compacted. Returns an error if the disk read fails.
 absl::StatusOr<std::vector<v1::Rollout>> FindRollout(const storage::MvccStore::View& view,
                                                      const StagedPrefix& staged, int64_t id);
 

@@ -24,8 +24,8 @@
 
 namespace holdfast::server {
 
-// The limit on the values that a change replaces, because a revert has to write them all in one
-// revision.
+// The limit on the total size of what a change replaces or deletes, because a revert has to write
+// it all in one revision. RolloutPlanner::Start halts a proposal that exceeds it.
 inline constexpr size_t kRevertBytesMax = size_t{8} << 20;
 
 // A transaction to propose, with its revision metadata (`note`).
@@ -51,11 +51,12 @@ class RolloutPlanner {
   // be tried. With `even_if_failed`, it also starts a change that has failed before.
   // REQUIRES: a proposal is waiting, and no rollout is in progress.
   absl::StatusOr<RolloutPlan> Start(bool even_if_failed = false) const;
-  // Discards the waiting proposal. REQUIRES: a proposal is waiting.
+  // Discards the waiting proposal, and records `why` as the reason for the operator.
+  // REQUIRES: a proposal is waiting.
   RolloutPlan DropWaiting(std::string_view why) const;
 
-  // Forgets the earlier failures that overlap `retried`, or all if none does, so that it can be
-  // tried again. REQUIRES: the prefix has a rollout record.
+  // Forgets the earlier failures that overlap the change `retried`, or all if none does, so that it
+  // can be tried again. REQUIRES: the prefix has a rollout record.
   RolloutPlan ForgetFailures(const ChangeSet& retried) const;
 
   // This and all following methods require that a rollout is in progress.

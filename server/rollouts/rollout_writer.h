@@ -53,7 +53,8 @@ class RolloutWriter {
   // Returns the result of `plan` for the prefix `staged`. It writes nothing: pass the result to
   // Write.
   absl::StatusOr<RolloutPlan> MakePlan(const StagedPrefix& staged, Plan plan) const;
-  // Starts the rollout of the waiting proposal, the prefix's next change. REQUIRES: a proposal is
+  // Starts the rollout of the waiting proposal, the prefix's next change. It also returns OK if
+  // it ends the proposal at once instead (see RolloutPlanner::Start). REQUIRES: a proposal is
   // waiting, and no rollout is in progress.
   absl::Status StartWaiting(const StagedPrefix& staged);
 

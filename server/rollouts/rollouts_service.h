@@ -25,11 +25,13 @@ namespace holdfast::server {
 class RolloutsService : public RpcService {
  public:
   // The most plans (transactions) that one call tries to write, if they conflict with other writes.
+  // After that, the call fails with Aborted.
   static constexpr int kAttemptsMax = 5;
-  // The most calls of one caller that may wait for one thread.
+  // The most calls of one caller that may wait in one pool. Further ones get ErrTooManyRequests.
   static constexpr size_t kWaitingMax = 64;
   // The limits of a Status call: how many earlier rollouts and how many changed keys it may ask
-  // for, and how much of each value it gets.
+  // for, and how much of each value it gets. Asking for more gives InvalidArgument, and a longer
+  // value is truncated.
   static constexpr int kPastMax = 100;
   static constexpr int kDifferencesMax = 100;
   static constexpr size_t kValueBytesShown = size_t{16} << 10;
@@ -40,7 +42,7 @@ class RolloutsService : public RpcService {
   // `site` is this member's site (data center), from --site. It is the site label of mirrors that
   // report none.
   RolloutsService(const RolloutParts& parts, std::string site);
-  // REQUIRES: the RolloutWriter has been stopped.
+  // Stops the pools. REQUIRES: the RolloutWriter has been stopped.
   void Stop();
 
  private:

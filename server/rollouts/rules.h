@@ -16,11 +16,13 @@
 
 namespace holdfast::server {
 
+// A rule that exceeds one of these three limits is invalid.
 inline constexpr size_t kRolloutStepsMax = 16;
 inline constexpr size_t kRulePrefixBytesMax = 1024;
-// The upper limit for each of a rule's three times.
+// The upper limit for each of a rule's step time, watch time and give-up time.
 inline constexpr absl::Duration kRuleTimeMax = absl::Hours(24);
 
+// One mirror, then 1% of the mirrors, then 10%.
 inline constexpr std::string_view kDefaultSteps = "1, 1%, 10%";
 // How long the mirrors of a step must serve the change.
 inline constexpr absl::Duration kDefaultStepTime = absl::Seconds(60);
@@ -33,7 +35,8 @@ struct RolloutStep {
   std::string label;  // Only mirrors with this label and value count. If it is empty, all do.
   std::string value;
   bool is_approval = false;  // The rollout waits for a person, and adds no mirror.
-  // Unless the step is an approval, exactly one of these two is above 0.
+  // Unless the step is an approval, exactly one of these two is above 0. They give the step's
+  // target as a number of mirrors, or as a share of them from 0 to 100.
   int64_t count = 0;
   double percent = 0;
 

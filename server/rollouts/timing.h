@@ -32,8 +32,8 @@ inline constexpr absl::Duration kWatchTimeIfProposalWaits = absl::Seconds(30);
 inline constexpr absl::Duration kOfferDataAgeMax = absl::Seconds(10);
 inline constexpr absl::Duration kOfferValidFor = absl::Seconds(60);
 
-// A proposal that is collected from ordinary writes starts once no write has arrived for
-// kPlainWritesPause, or after kPlainWritesWaitMax at the latest.
+// Ordinary writes to a staged prefix are collected into a proposed change. Its rollout starts once
+// no write has arrived for kPlainWritesPause, or after kPlainWritesWaitMax at the latest.
 inline constexpr absl::Duration kPlainWritesPause = absl::Seconds(2);
 inline constexpr absl::Duration kPlainWritesWaitMax = absl::Seconds(30);
 

@@ -25,6 +25,7 @@ class AutoTls {
   // stays valid for kRenewBefore. REQUIRES: this process holds the lock on the data directory.
   absl::Status Renew(absl::Time now) const;
 
+  // Return the paths of the files, which may not exist before Renew.
   std::string cert_file() const;
   std::string key_file() const;
 

@@ -8,7 +8,8 @@
 
 namespace holdfast::server {
 
-// Returns nullopt if the request's path does not belong to the web UI.
+// Returns the file under /ui/ that the request names, a redirect for /ui, or a 405 response unless
+// the method is GET or HEAD. Returns nullopt for any other path.
 std::optional<HttpResponse> ServeWebUiFile(const HttpRequest& request);
 
 }  // namespace holdfast::server

@@ -43,7 +43,7 @@ class HistoryAppender {
   // `previous_position`, which must be in the same segment. Otherwise Append() copies that record.
   bool CanPointTo(uint64_t previous_position) const { return previous_position > end_.last.begin; }
   // Buffers an event. `record` is the key's new record. `previous` is the key's previous record, or
-  // empty. `previous_position` is the position of that record, or 0.
+  // empty. `previous_position` is the position of that record, or 0 if there is none to point to.
   void Append(std::string_view key, std::string_view record, std::string_view previous,
               uint64_t previous_position);
 

@@ -88,7 +88,8 @@ bool AppendSegmentEntry(uint64_t segment_id, uint64_t position, const SegmentEnt
 // Returns nullopt if no size can be read.
 std::optional<uint64_t> SegmentEntryBytes(std::string_view bytes);
 // Decodes `bytes`, which must be exactly one entry. Returns nullopt if they are corrupt or were
-// written for another location. The result points into `bytes` or into `decompressed`.
+// written for another location. The result points into `bytes` or into `decompressed`, a buffer
+// that receives the body if it was compressed.
 std::optional<SegmentEntry> DecodeSegmentEntry(uint64_t segment_id, uint64_t position,
                                                std::string_view bytes,
                                                std::vector<char>* decompressed);
