@@ -93,7 +93,7 @@ class GuardedTest : public MirrorSetTest {
   }
 
   std::map<std::string, std::string> store_;  // The keys and values of the fake store.
-  bool is_decision_ = false;
+  bool is_decision_ = false;                  // Whether Commit marks its events as a decision.
 };
 
 }  // namespace holdfast::test

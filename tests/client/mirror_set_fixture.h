@@ -107,6 +107,7 @@ class MirrorSetTest : public testing::Test {
   Line& line() { return *uplinks_->lines.back(); }
   // Returns how many connections the client has made.
   size_t connects() const { return uplinks_->lines.size(); }
+  // REQUIRES: `set_` has a mirror for `prefix`.
   internal::MirrorImpl& mirror(std::string_view prefix = "/a/") { return *set_->Find(prefix); }
 
   // Makes the member behave like a healthy one at `revision`. Each prefix holds one key, PREFIX +
@@ -176,6 +177,7 @@ class MirrorSetTest : public testing::Test {
     revision_ = std::max(revision_, revision);
     to.sink.lock()->OnWatch(to.number, response);
   }
+  // Ends the watch stream of the connection `to` with the status `why`.
   void FailWatch(Line& to, const absl::Status& why) { to.sink.lock()->OnWatchEnd(to.number, why); }
   // Makes every load fail with UNAVAILABLE, and stops responding to freshness probes.
   void RefuseAll() {
@@ -197,7 +199,7 @@ class MirrorSetTest : public testing::Test {
   std::shared_ptr<internal::MirrorSet> set_;
   absl::Status opened_;
   std::atomic<bool> done_ = false;
-  uint64_t revision_ = 10;
+  uint64_t revision_ = 10;  // The member's current revision.
   // The mod revision of the keys in a snapshot. The default is revision_.
   std::optional<uint64_t> written_at_;
   uint64_t incarnation_ = kIncarnation;

@@ -85,7 +85,8 @@ struct PeerConnectionPair {
 // Provides a TLS context for each end of a peer connection.
 class PeerConnectionFixture : public TlsFixture {
  protected:
-  // Returns a member's TLS context. It has its own empty revocation list, which is called `name`.
+  // Returns the TLS context of a member with the certificate and key `own`. It has its own empty
+  // revocation list, which is called `name`.
   std::shared_ptr<TlsContext> MemberContext(const test::Credentials& own,
                                             const std::string& name) const {
     TlsOptions options;

@@ -59,7 +59,9 @@ class EtcdClient {
   RpcResult<etcdserverpb::PutResponse> Put(const etcdserverpb::PutRequest& request,
                                            const std::string& request_id = "");
   RpcResult<etcdserverpb::TxnResponse> Txn(const etcdserverpb::TxnRequest& request);
+  // `seconds` is the TTL. With an `id` of 0, the server chooses the id.
   RpcResult<etcdserverpb::LeaseGrantResponse> GrantLease(int64_t seconds, int64_t id = 0);
+  // Renews the lease once.
   RpcResult<etcdserverpb::LeaseKeepAliveResponse> KeepAlive(int64_t lease);
   RpcResult<etcdserverpb::LeaseRevokeResponse> RevokeLease(int64_t lease);
   RpcResult<etcdserverpb::HashKVResponse> Hash(int64_t revision);
@@ -98,7 +100,8 @@ struct HttpResult {
 };
 
 // Sends one HTTP/1.1 request. `request` is the method and the path, such as "GET /readyz".
-// `headers` consists of complete lines, each with its line ending.
+// `headers` consists of complete lines, each with its line ending. A response whose body does not
+// match its Content-Length counts as no response.
 HttpResult CallHttp(const std::string& address, const std::string& request,
                     const std::string& headers = "", const std::string& body = "");
 

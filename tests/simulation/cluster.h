@@ -12,8 +12,9 @@
 
 namespace holdfast::simulation {
 
-// The members' --quota-backend-bytes with Settings::small_quota, and their --history-bytes.
+// The members' --quota-backend-bytes with Settings::small_quota.
 inline constexpr uint64_t kSmallQuotaBytes = uint64_t{10} << 20;
+// The members' --history-bytes.
 inline constexpr uint64_t kHistoryLimitBytes = uint64_t{1} << 20;
 
 // One history of the cluster's data. A forced recovery, a restore and a revert of all disks each
@@ -53,9 +54,9 @@ struct Member {
   // history than that of its store.
   bool is_recorded = true;
 
-  Process* process = nullptr;  // Its latest process, which may have exited. May be null.
-  bool asked_to_stop = false;  // Setting it has the effect of SIGTERM.
-  Moment stopping_since = kNever;
+  Process* process = nullptr;      // Its latest process, which may have exited. May be null.
+  bool asked_to_stop = false;      // Setting it has the effect of SIGTERM.
+  Moment stopping_since = kNever;  // When its latest process began an orderly stop.
   // The time since which it has been unable to reach any other member.
   Moment isolated_at = kNever;
 

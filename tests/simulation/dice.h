@@ -24,6 +24,7 @@ class Dice : public base::Rng {
     return absl::Seconds(from + (to - from) * static_cast<double>(Below(kPoints)) / kPoints);
   }
 
+  // These return a uniformly random element. REQUIRES: `choices` is not empty.
   template <class T>
   T Pick(std::initializer_list<T> choices) {
     return choices.begin()[Below(choices.size())];

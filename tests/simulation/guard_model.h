@@ -45,7 +45,8 @@ struct GuardVerdict {
 // What the guards of one mirror of `prefix` can know.
 struct GuardModel {
   std::string prefix;
-  // The full size in bytes of each value that was written, keyed by the abbreviated value.
+  // The full size in bytes of each value that was written, keyed by the abbreviated value (the
+  // short form from AbbreviateValue, which `Values` holds).
   std::map<std::string, size_t> sizes = {};
   std::vector<ServedSnapshot> served = {};  // The newest is last.
   std::vector<Approval> approvals = {};

@@ -16,7 +16,8 @@ namespace holdfast::simulation {
 // docs/reference/guarantees.md). It logs in as `user`, unless that is empty.
 void RecordHistory(const Process* member, const std::string& user, Timeline* timeline);
 
-// Returns the keys of `response` with their abbreviated values.
+// Returns the keys of `response` with their values, of which large ones are shortened by
+// AbbreviateValue.
 Values ValuesOf(const etcdserverpb::RangeResponse& response);
 
 }  // namespace holdfast::simulation

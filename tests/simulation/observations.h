@@ -75,12 +75,12 @@ struct ObservedWatch {
   struct Event {
     int64_t revision = 0;
     std::string key;
-    std::optional<std::string> value;
-    std::optional<std::string> previous;
+    std::optional<std::string> value;     // Absent for a deletion.
+    std::optional<std::string> previous;  // The value of the event's `prev_kv`, if it has one.
     bool operator==(const Event&) const = default;
   };
 
-  std::string path;
+  std::string path;  // Describes the watcher or endpoint in messages.
   std::string range;
   // Whether it watches the agent, a local proxy, instead of a member.
   bool is_of_agent = false;
@@ -115,7 +115,7 @@ struct Command {
   enum class Kind { kWrite, kProposal, kHalt, kHurry, kRollback };
 
   Kind kind = Kind::kWrite;
-  std::string text;
+  std::string text;  // Its arguments, joined by spaces.
   DesiredValues desired = {};
   bool waits = true;  // Whether it waits until the keys have the desired values.
   Moment began;
@@ -131,8 +131,8 @@ struct Command {
 // Records that a harmful value has reached a process that it harms.
 struct Harm {
   std::string value;
-  int process = 0;
-  bool on_trial = false;
+  int process = 0;        // Its Process::id.
+  bool on_trial = false;  // Whether the value came from a rollout's trial.
   Moment at;
 };
 
@@ -164,7 +164,8 @@ struct Observations {
   std::map<std::pair<std::string, std::string>, Moment> cached;
   // When a service first served the trial of each rollout.
   std::map<uint64_t, Moment> trials;
-  // The revisions of /config/app/ that a fail-closed mirror has served.
+  // The revisions of /config/app/ that a fail-closed mirror has served. Such a mirror fails reads
+  // rather than serve data that is too old.
   std::set<int64_t> served_fail_closed;
 };
 

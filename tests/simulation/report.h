@@ -15,11 +15,12 @@
 namespace holdfast::simulation {
 
 // The kinds of line. The kind is the first word of a line, and a tab follows it.
-inline constexpr std::string_view kStoryLine = "story";
-inline constexpr std::string_view kLogLine = "log";
-inline constexpr std::string_view kStateLine = "state";
-inline constexpr std::string_view kCountLine = "count";
+inline constexpr std::string_view kStoryLine = "story";  // From LogStory.
+inline constexpr std::string_view kLogLine = "log";      // Detail that is not part of the story.
+inline constexpr std::string_view kStateLine = "state";  // From State::Reach.
+inline constexpr std::string_view kCountLine = "count";  // From Count.
 inline constexpr std::string_view kViolationLine = "violation";
+// Ends a run, with its TraceDigest and its virtual length in seconds.
 inline constexpr std::string_view kEndLine = "end";
 
 // A situation that the simulation is meant to cover, such as "a lease expires". Define it as a
@@ -27,6 +28,7 @@ inline constexpr std::string_view kEndLine = "end";
 // reached it.
 class State {
  public:
+  // `name` is not copied, so pass a string literal.
   explicit State(std::string_view name) : name_(name) { Names().push_back(name); }
   void Reach() const;
   // Returns the names of all states, whether or not they were reached.

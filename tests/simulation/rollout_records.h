@@ -19,7 +19,8 @@ struct RolloutRecord {
   enum class End { kNone, kCommitted, kHalted, kReverted, kDropped };
 
   int64_t id = 0;
-  DesiredValues changes;
+  DesiredValues changes;  // The proposed values by key. An absent value is a deletion.
+  // These are the times at which a client first saw the proposal and its end.
   Moment proposed_at;
   Moment ended_at = kNever;
   End end = End::kNone;

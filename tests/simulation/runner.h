@@ -12,12 +12,12 @@
 
 namespace holdfast::simulation {
 
-// A run that has used this much CPU time is considered to hang.
+// A run that has used this much CPU time is considered to hang, and RLIMIT_CPU ends its process.
 inline constexpr int kRunCpuSecondsMax = 60;
 
 struct RunRequest {
   uint64_t seed = 0;
-  // The numbers of the plan's steps to run. If it is absent, all steps run.
+  // The indices in Plan::steps of the steps to run. If it is absent, all steps run.
   std::optional<std::vector<size_t>> steps;
   // Whether to run the fixed benchmark plan, which has no faults.
   bool benchmark = false;

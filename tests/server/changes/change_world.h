@@ -26,7 +26,7 @@ class ChangeWorld {
  public:
   // The id of the cluster's history, which a restore from a backup would change.
   static constexpr uint64_t kIncarnation = 77;
-  static constexpr int64_t kBeginMs = 1'000'000'000'000;
+  static constexpr int64_t kBeginMs = 1'000'000'000'000;  // The initial `now_ms`, in Unix time.
   // Each command advances the clock (`now_ms`) by one second.
   static constexpr int64_t kStepMs = 1000;
 
@@ -48,7 +48,8 @@ class ChangeWorld {
   void RunAuth(const std::string& change);
 
   // Plans a rollback (of a prefix to an earlier revision) or an undo (of one revision) without
-  // applying it.
+  // applying it. `response` receives the answer for the caller, as far as it is known before the
+  // write. The plan's transaction has no operations if there is nothing to write.
   absl::StatusOr<ChangePlan> Plan(const v1::RestoreRequest& request, v1::RestoreResponse* response);
   // Applies the plan's transaction. Returns false if its compares failed.
   absl::StatusOr<bool> Write(const ChangePlan& plan);
@@ -72,7 +73,7 @@ class ChangeWorld {
   // If set, commands carry no revision metadata, like those of an older release.
   bool old_release = false;
   int64_t now_ms = kBeginMs;
-  AlarmSet alarms;
+  AlarmSet alarms;  // The cluster's active alarms, which applied commands see.
 
  private:
   Caller caller() const;

@@ -30,7 +30,8 @@ struct FleetProcess {
   size_t member = 0;  // The index of the member that it checks in with.
   std::map<std::string, std::string> labels = {};
   Reaction reaction = Reaction::kServes;
-  std::string name = "service";
+  std::string name = "service";  // The name that it reports in its check-ins.
+  // When it started, on the clock of FleetWorld::now(), which begins at one hour.
   // Unset for an older library, which does not report its uptime.
   std::optional<absl::Duration> started_at = std::nullopt;
   uint64_t agent = 0;  // If not 0, it shares the connection of this agent (a local proxy).
@@ -38,7 +39,8 @@ struct FleetProcess {
   absl::Duration dies_after = absl::ZeroDuration();
   bool alive = true;
   bool got_change = false;
-  bool crashed = false;
+  bool crashed = false;  // Whether it died of the change.
+  // Unset while it does not serve the trial.
   std::optional<absl::Duration> serving_since = std::nullopt;
   absl::Duration next_check_in = absl::ZeroDuration();
   v1::MirrorCheckIn report = {};  // What it reports, besides its id and its current trial.
@@ -82,11 +84,13 @@ class FleetWorld {
   FleetProcess& FirstExposed();
   v1::Rollout::State state() const { return rollout_.state(); }
   const v1::Rollout& rollout() const { return rollout_; }
+  // Returns the progress that the controller computed in its last round.
   const v1::RolloutProgress& progress() const { return progress_; }
   absl::Duration now() const { return now_; }
   base::Rng& rng() { return rng_; }
 
   std::list<FleetProcess> processes;
+  // A member that is down takes no regular check-ins, and reports nothing to the controller.
   std::array<bool, 3> member_is_up = {true, true, true};
   // Whether another proposal is waiting for this rollout to end.
   bool proposal_waits = false;

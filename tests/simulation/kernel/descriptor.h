@@ -27,6 +27,7 @@ class Descriptor {
 
   // Returns the events that are ready, as a mask for poll() and epoll, which use the same bits.
   virtual uint32_t Ready() const { return 0; }
+  // Returns the number of bytes read. With `peek`, they stay available, as with MSG_PEEK.
   virtual long Read(std::span<char> /*into*/, bool /*peek*/) { return Fail(EINVAL); }
   virtual long Write(std::span<const iovec> /*pieces*/) { return Fail(EINVAL); }
   // Handles an ioctl().

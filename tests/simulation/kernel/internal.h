@@ -22,6 +22,7 @@ using Nanos = int64_t;  // Virtual nanoseconds since the start of the run.
 inline constexpr Nanos kForever = std::numeric_limits<Nanos>::max();
 inline constexpr Nanos kMillisecond = 1'000'000;
 inline constexpr Nanos kSecond = 1'000'000'000;
+// Host numbers start at 1 and are below this. AddHost CHECK-fails beyond that.
 inline constexpr int kHostsMax = 64;
 
 // --- Access to the real operating system ---
@@ -67,6 +68,7 @@ bool Simulating();
 Nanos Clock();
 // Like Clock, but advances the time a little, so that a loop that polls the clock ends.
 Nanos ReadClock();
+// Returns the next number from the scheduler's seeded generator.
 uint64_t Random();
 // Adds a value to the hash that TraceDigest returns.
 void MixIntoDigest(uint64_t value);
@@ -117,7 +119,7 @@ void CloseSocketsOf(const Process* process, bool silently);
 
 // --- disks.cc ---
 
-// An offset of -1 writes at the file's current position.
+// Like pwrite(), but an offset of -1 writes at the file's current position.
 long WriteToFile(int fd, const void* bytes, size_t size, off_t offset);
 long CloseFile(int fd);
 void CloseFilesOf(const Process* process);

@@ -58,17 +58,21 @@ inline constexpr int kKilled = 137;
 // Turns this real process into the simulation, and runs `main` as its first program. The current
 // directory holds the files of all hosts. `main` has to end the run with ExitSimulation.
 [[noreturn]] void RunSimulation(uint64_t seed, const std::function<void()>& main);
+// Ends the real process at once with the exit code `code`.
 [[noreturn]] void ExitSimulation(int code);
 
-// Creates a machine with its directory, and boots it.
+// Creates a machine with its directory, and boots it. The simulation owns the result. CHECK-fails
+// beyond 63 machines.
 Host* AddHost(const std::string& name);
 // Kills the host's processes without notifying their network peers, and loses some unsynced writes.
+// REQUIRES: the host has `may_lose_power` set, and the caller runs on another one.
 void CutPower(Host* host);
 // Marks the host as up, with a new boot id, for example after CutPower. It starts no process.
 void Boot(Host* host);
 
 // Starts a process that runs `main`. When `main` returns, the process ends with all its threads.
-// Process objects are never freed.
+// The return value of `main` is its exit code. Process objects are never freed.
+// REQUIRES: the host is up.
 Process* StartProcess(Host* host, const std::string& name, std::function<int()> main);
 Process* ThisProcess();
 // Stops the process's threads forever where they wait, and closes its files and sockets. If the
