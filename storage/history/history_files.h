@@ -39,7 +39,7 @@ class HistoryFiles {
   // delay the syncs of the Raft log.
   static constexpr uint64_t kWriteBackBytes = uint64_t{512} << 10;
 
-  // `fs` must outlive this object.
+  // `dir` is the directory of the segment files. `fs` must outlive this object.
   HistoryFiles(FileSystem* fs, std::string dir) : fs_(fs), dir_(std::move(dir)) {}
 
   // Checks and adopts the segments from `end` back to the one with the compact revision, and
@@ -57,7 +57,7 @@ class HistoryFiles {
   absl::Status Sync();
 
   struct ReadResult {
-    SegmentName segment;
+    SegmentName segment;       // The segment that holds the position.
     uint64_t segment_end = 0;  // The position at which the segment's valid data ends.
     std::string bytes;
   };
@@ -65,6 +65,7 @@ class HistoryFiles {
   // no segment holds the position.
   absl::StatusOr<ReadResult> Read(uint64_t position, size_t bytes) const;
   // Returns a DataLoss error that names the file and the byte range of the positions [begin, end).
+  // `what` describes the damage.
   absl::Status DamagedRange(SegmentName segment, uint64_t begin, uint64_t end,
                             std::string what) const;
 
@@ -73,11 +74,12 @@ class HistoryFiles {
   // does not delay syncs. A failed removal only wastes disk space.
   bool DropOldest(int64_t revision, bool gently);
 
-  // Returns the range of entries in each segment that a store with this end and compact revision
-  // needs. REQUIRES: none of those segments is dropped meanwhile. The same applies to CopyTo().
+  // Returns the positions of the entries (encoded events) in each segment that a store with this
+  // end and compact revision needs, oldest first.
+  // REQUIRES: none of those segments is dropped meanwhile. The same applies to CopyTo().
   std::vector<HistoryBlock> NeededRanges(const HistoryEnd& end, int64_t compact_revision) const;
   // Puts the needed segments into `dir` and syncs them. They are hard-linked, except that the last
-  // one is copied, because it may still grow.
+  // one is copied, because it may still grow. A segment that cannot be linked is copied too.
   absl::Status CopyTo(const std::string& dir, const HistoryEnd& end,
                       int64_t compact_revision) const;
 

@@ -2,7 +2,7 @@
 // position or a whole block of consecutive entries. Each entry's CRC is checked on every read. A
 // position is a byte offset into all segments that the store has ever had. An entry holds one
 // event: its key, the key's record (its encoded state after the event), and the previous record or
-// a pointer to it.
+// a pointer to it. The previous record is empty if the key did not exist before the event.
 //
 // Only one thread at a time may use an object. Errors are those of HistoryFiles: DataLoss for
 // damaged files, and otherwise the file system's error.

@@ -32,6 +32,7 @@ struct CountBlock {
   int64_t changed_at = 0;  // `live` is correct from this revision on.
 
   std::string Encode() const;
+  // Returns nullopt if `bytes` is malformed.
   static std::optional<CountBlock> Decode(std::string_view bytes);
 };
 
@@ -52,6 +53,7 @@ class PrefixCursor {
   absl::Status status() const { return ToStatus(it_->status(), "cannot read the index of keys"); }
   std::string_view key() const { return it_->key().ToStringView().substr(1); }
   std::string_view value() const { return it_->value().ToStringView(); }
+  // Returns `key` as RocksDB stores it, with the prefix byte.
   std::string Prefixed(std::string_view key) const { return std::string(1, prefix_).append(key); }
 
  private:
@@ -70,9 +72,10 @@ class BlockCursor {
 
   // Moves to the block that contains `key`.
   absl::Status Seek(std::string_view key);
-  // REQUIRES: end() has a value.
+  // Moves to the next block. REQUIRES: end() has a value.
   absl::Status Next();
 
+  // Returns the key at which the current block starts.
   const std::string& begin() const { return begin_; }
   // Returns the start of the next block, or nullopt for the last block.
   std::optional<std::string_view> end() const;
@@ -99,7 +102,8 @@ class BlockUpdate {
   absl::Status Add(std::string_view key, bool existed, bool exists, int64_t revision);
   // Adds the last changed block to the batch. Call it before the batch is written.
   absl::Status Finish();
-  // Call this after the batch is written. A block that a crash leaves too large is still correct.
+  // Splits the changed blocks that exceed kEntriesMax, in a write of its own. Call it after the
+  // batch is written. A block that a crash leaves too large is still correct.
   absl::Status SplitLargeBlocks();
 
  private:

@@ -11,7 +11,8 @@ namespace holdfast::storage::mvcc {
 
 // If the store has its index of keys (key_index.h), which lists the keys without their values, this
 // reads a value only for keys that were created or deleted after `revision`. Otherwise it reads
-// every record in the range.
+// every record in the range. Fails if a read fails, or if the reader's meter, which limits the work
+// of a read, stops it.
 // REQUIRES: `span` is not a single key, and `reader` can read that revision.
 absl::StatusOr<int64_t> CountKeys(const RecordReader& reader, const KeySpan& span,
                                   int64_t revision);

@@ -22,9 +22,10 @@
 namespace holdfast::storage::mvcc {
 
 struct KeyIndexEntry {
-  bool live = false;
+  bool live = false;  // Whether the key exists. A deleted key can still have an entry.
   int64_t since = 0;  // The revision that created the key, or that deleted it if it is not live.
 
+  // Returns the entry for a key whose newest stored state is `record`.
   static KeyIndexEntry Of(const Record& record) {
     return {record.live, record.live ? record.create_revision : record.mod.main};
   }

@@ -27,9 +27,11 @@ class EventScan {
   EventScan(const PinnedState& state, int64_t first, int64_t last, View::KeyFilter with_previous,
             View::EventVisitor visit);
 
-  // Call only one of these two, and only once. They return OK if `visit` has stopped the scan,
-  // DataLoss for damaged data, and the compacted error if a requested previous value of a deleted
-  // key was not kept.
+  // Call only one of these two, and only once. They return OK at the end of the range or if `visit`
+  // has stopped the scan, DataLoss for damaged data, and the compacted error if a requested
+  // previous value of a deleted key was not kept.
+  // Forward() does not apply `last` to events that are values in RocksDB, so it needs a `last` that
+  // is at least the revision of `state`.
   absl::Status Forward();
   absl::Status Backward();
 

@@ -45,6 +45,7 @@ struct CommitState {
 // being reclaimed. FoldPipeline::Pin() creates it.
 class PinnedState {
  public:
+  // `snapshot` and the `buffers` on top of it must together hold every write up to `committed`.
   // `database` must outlive this object.
   PinnedState(Database& database, const CommitState& committed,
               std::shared_ptr<const WriteBuffers> buffers,
@@ -84,7 +85,7 @@ class FoldPipeline {
   FoldPipeline& operator=(const FoldPipeline&) = delete;
 
   struct Progress {
-    CommitState newest;
+    CommitState newest;  // The newest commit that readers can see.
     CommitState folded;  // The newest commit that is in RocksDB.
   };
   Progress progress() const;

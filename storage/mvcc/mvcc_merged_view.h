@@ -48,7 +48,8 @@ struct MergedView {
 // not valid until Seek() or SeekBack().
 class ColumnFamilyCursor {
  public:
-  // kBulk reads table files in large chunks, and leaves the block cache to other readers.
+  // kCached reads through RocksDB's block cache. kBulk reads table files in large chunks, and
+  // leaves the block cache to other readers.
   enum class Access { kCached, kBulk };
 
   // An empty `end` means no upper bound. All arguments must outlive this object.

@@ -69,10 +69,11 @@ struct Version {
 
   Version* older = nullptr;
   CommitNumber commit = 0;
-  uint32_t size = 0;
+  uint32_t size = 0;  // The length of the value in bytes.
   Kind kind = Kind::kValue;
 
   std::string_view bytes() const { return {reinterpret_cast<const char*>(this + 1), size}; }
+  // Returns the value's bytes for writing.
   char* memory() { return reinterpret_cast<char*>(this + 1); }
 };
 
@@ -116,7 +117,7 @@ class WriteBufferTable {
 
   // Only the writer may call the methods from here on.
   //
-  // Adds a new newest version, whose value is the concatenation of `parts`.
+  // Adds a new newest version, whose value is a copy of the concatenated `parts`, and returns it.
   // REQUIRES: `commit` is the commit in progress.
   const Version* Push(const HashedKey& key, CommitNumber commit, Version::Kind kind,
                       std::initializer_list<std::string_view> parts);
@@ -126,6 +127,7 @@ class WriteBufferTable {
                      std::string_view bytes);
   // Discards everything that was written for `commit`.
   void Abandon(CommitNumber commit);
+  // Returns the memory of the keys and versions, without the hash tables.
   size_t bytes() const { return nodes_.bytes() + versions_.bytes(); }
 
  private:

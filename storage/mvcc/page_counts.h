@@ -19,6 +19,7 @@ class PageCounts {
  public:
   // The capacity in entries. Each list in progress needs one.
   static constexpr size_t kListsMax = 256;
+  // The limit on the combined size of an entry's `last_key`, `next_key` and `range_end`.
   static constexpr size_t kEntryBytesMax = 4096;
 
   // What follows a page that ended with `last_key`. At `revision`, there is no key between
@@ -36,6 +37,7 @@ class PageCounts {
   void Add(Remainder remainder);
   // If [`key`, `range_end`) at `revision` is the remainder of a cached page, returns its number of
   // keys and removes the entry. `key` must be after `last_key`, and not after `next_key`, to match.
+  // Returns nullopt if no entry matches.
   std::optional<int64_t> Take(int64_t revision, std::string_view key, std::string_view range_end);
 
  private:

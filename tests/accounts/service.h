@@ -22,8 +22,9 @@
 
 namespace holdfast::accounts {
 
+// How long the fixture waits for a mirror to load or catch up.
 inline constexpr absl::Duration kAccountsWaitMax = absl::Seconds(60);
-inline constexpr char kPassword[] = "sesame";
+inline constexpr char kPassword[] = "sesame";  // The password of "ann".
 
 // Succeeds if `status` has `code`, and its message contains `substring` but not the password.
 inline ::testing::AssertionResult IsAccountsError(const absl::Status& status, absl::StatusCode code,
@@ -47,6 +48,7 @@ struct AccountsServiceTest : ::testing::Test {
   using Code = absl::StatusCode;
   using Scopes = std::vector<std::string>;
 
+  // Scopes are named permissions. Fresh scopes are granted only while the mirror is recent.
   AccountsServiceTest() {
     ann.scopes = {"write", "read"};
     ann.fresh_scopes = {"admin"};
@@ -95,14 +97,16 @@ struct AccountsServiceTest : ::testing::Test {
     AwaitRevision(store.Put("/a-signing/" + made.id, ToJson(made.key)), "/a-signing/");
   }
 
+  // Logs in as `name` with kPassword.
   absl::StatusOr<Identity> Login(std::string_view name = "ann") const {
     return accounts->CheckPassword(name, kPassword);
   }
-  // Returns the token of a new login session.
+  // Returns the token of a new login session for `who`, which must be a successful login.
   std::string IssueToken(const absl::StatusOr<Identity>& who,
                          absl::Duration lifetime = absl::Hours(1)) const {
     return accounts->IssueSession(who.value(), lifetime).value();
   }
+  // Returns the Unix time that is `time` from now on the fake wall clock.
   int64_t UnixSecondsIn(absl::Duration time) const {
     return absl::ToUnixSeconds(clock.wall() + time);
   }

@@ -62,13 +62,15 @@ class FakePrefix {
   // other keys.
   void Skip(int64_t revisions) { head_ += revisions; }
 
+  // The whole content of the prefix at one revision.
   struct Update {
     MirrorSnapshot records;
     int64_t revision = 0;
   };
   // Returns the newest data, which the test may pass to Accept later.
   Update Candidate() { return {store_.Build(head_), head_}; }
-  // Makes the mirror serve `update`, or by default the newest data, and notifies the hub.
+  // Makes the mirror serve `update`, or by default the newest data, and notifies the hub. `fresh`
+  // bounds how stale that data is.
   void Accept(const Update& update, Freshness fresh = {}) {
     served_ = update.records;
     info_.revision = update.revision;
@@ -100,6 +102,7 @@ class FakePrefix {
   int64_t head_ = 0;
 };
 
+// Returns a request to watch `prefix` from the revision `start`, or from now on if that is 0.
 inline etcdserverpb::WatchCreateRequest PrefixWatchRequest(const std::string& prefix,
                                                            int64_t start = 0) {
   etcdserverpb::WatchCreateRequest request;

@@ -44,7 +44,7 @@ class TextCall {
 
   void Write(const std::string& request);
   // Returns "OK" followed by the next message, without its response header. When the call has
-  // ended, returns its status code and message.
+  // ended, returns its status code and message. Strings in a response are in single quotes.
   std::string Read();
 
  private:
@@ -73,7 +73,7 @@ class AuthMember : public ::testing::Test {
   ~AuthMember() override;
 
   // Creates the users root and ann, enables auth, and logs both in (root_, ann_). Ann has the role
-  // r, which may read and write the keys in [a, c).
+  // r, which may read and write the keys in [a, c). The passwords are "pw-root" and "pw-ann".
   void EnableAuthWithUsers();
   // Logs in, and returns the token as call metadata. If the login fails, the result has the error
   // under the key "refused" instead. `with` is the metadata of the login call itself.
@@ -83,7 +83,8 @@ class AuthMember : public ::testing::Test {
                                  const std::string& request);
   // Like Open, but returns the first result of TextCall::Read.
   std::string Call(const Metadata& who, const std::string& method, const std::string& request = "");
-  // Calls a method of the Auth service as root, and expects it to succeed.
+  // Calls a method of the Auth service as root, and expects it to succeed with an empty response.
+  // `method` has no service name, as in "UserAdd".
   void CallAsRoot(const std::string& method, const std::string& request = "");
   // Applies commands as root in one batch, to `to` or else to this member. A command that begins
   // with "kind:" is an auth.v1.Change. Any other is a command::v1::Command.
@@ -109,7 +110,7 @@ class AuthMember : public ::testing::Test {
   Peers peers_{{11, LaggingNode::kSelf}, &node_, messenger_.get()};
   std::optional<Features> features_;
   MemberContext member_;
-  bool is_replaying_log_ = false;
+  bool is_replaying_log_ = false;  // Tells auth_ that the member is replaying its Raft log.
   std::unique_ptr<Auth> auth_;
   std::unique_ptr<KvService> kv_;
   std::unique_ptr<ExchangeService> exchange_;

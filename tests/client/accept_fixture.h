@@ -36,9 +36,11 @@ class AcceptTest : public GuardedTest {
     };
   }
 
-  // Simulates `holdfastctl accept`, which uses up a revision. No time passes.
+  // Simulates `holdfastctl accept`, which uses up a revision and approves all changes under
+  // `prefix` so far. No time passes.
   void Accept(const std::string& prefix = "/a/") { AddApproval(prefix, 0, ++revision_); }
-  // Commits `changes`, and approves all revisions so far. No time passes.
+  // Commits `changes`, and approves all revisions so far. No time passes. `changes` are pairs of
+  // key and value, and an empty value deletes its key.
   void Rollback(const Records& changes) {
     Commit(changes, absl::ZeroDuration());
     AddApproval("/a/", 0, revision_);
@@ -71,6 +73,7 @@ class AcceptTest : public GuardedTest {
     scheduler_->Advance(kApprovalPollTime);
     return ServesNewest();
   }
+  // Returns the message with which the mirror explains its rejection of an update.
   std::string RejectionReason() { return std::string(mirror().status().refused_why.message()); }
   // Lets `time` pass, and returns how many reports the mirror sent meanwhile.
   size_t ReportsIn(absl::Duration time) {

@@ -21,6 +21,8 @@ namespace holdfast::test {
 
 class CtlShell {
  public:
+  // `endpoint` is the cluster's address, as in HOLDFAST_ENDPOINTS. Only one shell may exist at a
+  // time in a process, because all use the same directory.
   explicit CtlShell(std::string endpoint)
       : endpoint_(std::move(endpoint)),
         dir_(testing::TempDir() + fmt::format("holdfast-ctl-{}", getpid())) {
@@ -33,7 +35,7 @@ class CtlShell {
   CtlShell& operator=(const CtlShell&) = delete;
 
   struct Result {
-    int exit_code = -1;
+    int exit_code = -1;  // -1 if the shell did not exit normally.
     std::string out, err;
   };
   // Runs `line`, in which `ctl` stands for holdfastctl with this shell's endpoint. The directory
@@ -46,7 +48,7 @@ class CtlShell {
     const int status = std::system(command.c_str());
     return {WIFEXITED(status) ? WEXITSTATUS(status) : -1, Read(".out"), Read(".err")};
   }
-  // Read and Write access files in the shell's directory.
+  // Read and Write access files in the shell's directory. A missing file reads as empty.
   std::string Read(const std::string& name) const {
     std::ifstream in(dir_ / name, std::ios::binary);
     return {std::istreambuf_iterator<char>(in), {}};
