@@ -35,7 +35,8 @@ class Replica {
   struct Options {
     base::Runtime* runtime = nullptr;
     Config config;
-    // Once the replica has run, the messenger must be stopped before the replica is destroyed.
+    // Carries the calls between members. Once the replica has run, the messenger must be stopped
+    // before the replica is destroyed.
     Messenger* messenger = nullptr;
     int store_files_max = 0;             // The most files that RocksDB keeps open.
     std::optional<RestorePlan> restore;  // The backup to import into the data directory, if any.
@@ -82,6 +83,7 @@ class Replica {
   void EndWaitForSource() { waits_for_source_ = false; }
   // Returns the store that this cluster replaces, if it was restored from a backup.
   const Predecessor& predecessor() const { return identity_.predecessor; }
+  // The replica owns the objects that these return, and none of the pointers is null.
   const SpaceLimits& space_limits() const { return space_limits_; }
   const DataDir& data_dir() const { return *data_dir_; }
   const storage::LogStore* log() const { return log_.get(); }
@@ -102,7 +104,8 @@ class Replica {
   NodeId NextHop(NodeId to) const { return transport_->NextHop(to); }
   // Closes the Raft streams to the other members. Call it before the messenger stops.
   void DisconnectPeers() { transport_->Stop(); }
-  // Call this after the client port and the peer port are closed. Idempotent.
+  // Stops the request pipeline, the transport and the Raft node. Call this after the client port
+  // and the peer port are closed. Idempotent.
   void Stop();
 
  private:

@@ -38,8 +38,8 @@ class Maintenance : public Component {
 
   std::vector<RpcService*> client_services() override { return {&service_}; }
   void RegisterMetrics(MetricsRegistry* registry) override;
-  // Starts the compactor. This waits until the log is replayed, because the compactor's first
-  // sample would otherwise be of an old revision.
+  // Starts the compactor. That is done only after the log is replayed, because the compactor's
+  // first sample would otherwise be of an old revision. It ignores both arguments.
   void OnServing(const std::vector<Url>& bound, const std::shared_ptr<LocalChannel>& self) override;
   void Stop() override;
 

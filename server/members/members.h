@@ -29,7 +29,7 @@ class Members : public Component {
   struct Options {
     // The time limits of a membership change are derived from this.
     absl::Duration election_timeout = absl::Seconds(1);
-    // If it is not null, it must outlive the component.
+    // This member's data directory. If it is not null, it must outlive the component.
     const DataDir* data_dir = nullptr;
     // The attributes that this member publishes to the cluster once clients can connect.
     std::string name;
@@ -38,7 +38,7 @@ class Members : public Component {
     std::vector<Url> advertise_client_urls;
     bool peer_tls = false;  // Whether this member can connect to https:// peer URLs.
     // If false, the cluster keeps store format 2, with past revisions in RocksDB and not in segment
-    // files. This member then agrees to no cluster version above 3 (Store V2).
+    // files. This member then agrees to no cluster version (feature level) above 3 (Store V2).
     bool use_segments = true;
     // Returns the id of the store that this member belongs to. Here a store is one incarnation of
     // the cluster, which lasts until a restore or a forced recovery replaces it.
@@ -52,6 +52,8 @@ class Members : public Component {
   std::vector<RpcService*> client_services() override {
     return {&cluster_, &members_, &revisions_};
   }
+  // Starts to publish the attributes, and to upgrade the store format if necessary. `bound` is
+  // `listen_client_urls`, in the same order, with the actual ports. `self` is unused.
   void OnServing(const std::vector<Url>& bound, const std::shared_ptr<LocalChannel>& self) override;
   void Stop() override;
 

@@ -54,19 +54,21 @@ absl::StatusOr<protocol::StoreId> StoreAt(Index limit, const storage::LogStore& 
                                           const KvStateMachine& machine);
 
 // Returns the id for a new store that replaces `predecessor`, or for a first store if `predecessor`
-// is unknown.
+// is unknown. `runtime` supplies the time and a random number, and `cluster_id` is that of the new
+// store.
 protocol::StoreId NewStoreId(base::Runtime* runtime, const protocol::StoreId& predecessor,
                              uint64_t cluster_id);
 
 // Returns the commands, in order, that replace the current store with `store`. `current` is the
 // current store's StoreId::incarnation, or 0 if it has no id yet. `abandoned_urls` has the peer
-// URLs at which members of the replaced stores may come back.
+// URLs at which members of the replaced stores may come back. Only the first 64 distinct ones are
+// recorded.
 std::vector<command::v1::Command> NewStoreCommands(const protocol::StoreId& store, uint64_t current,
                                                    const std::vector<std::string>& abandoned_urls);
 
-// Returns those abandoned peer URLs for the current store of `machine`. Returns none after 30 days,
-// because the addresses have probably been reassigned by then. It also returns the URLs that
-// releases up to 0.13.0 keep in a file in `data_dir`.
+// Returns those abandoned peer URLs for the current store of `machine`. Returns none if `now` is 30
+// days or more after the store was created, because the addresses have probably been reassigned by
+// then. It also returns the URLs that releases up to 0.13.0 keep in a file in `data_dir`.
 std::vector<std::string> AbandonedPeerUrls(const KvStateMachine& machine,
                                            const std::string& data_dir, absl::Time now);
 

@@ -46,6 +46,7 @@ protocol::StoreId StoreIn(const raft::v1::MembersReply& reply);
 
 class StoreReplacement : public Component {
  public:
+  // The pause between two searches for old members, and the timeout of each call to one.
   static constexpr absl::Duration kNotifyEvery = absl::Seconds(1);
   static constexpr absl::Duration kNotifyTimeout = absl::Seconds(2);
 

@@ -22,8 +22,8 @@ inline constexpr uint32_t kPeerProtocol = 2;
 // How far a message may exceed the transport's max_frame_bytes option, to allow for a Hello or a
 // snapshot chunk's header.
 inline constexpr size_t kFrameSlackBytes = size_t{64} << 10;
-// The limit for a unary request or its reply. The largest one, with about 10,000 leases, needs a
-// fifth of it.
+// The size limit for a serialized unary request or its reply. The largest one, with about 10,000
+// leases, needs a fifth of it.
 inline constexpr size_t kPeerRpcBytesMax = size_t{1} << 20;
 
 // The paths of the streaming calls: for Raft messages, for log entries (so that other messages can
@@ -31,7 +31,8 @@ inline constexpr size_t kPeerRpcBytesMax = size_t{1} << 20;
 inline constexpr std::string_view kStreamPath = "/holdfast.raft.v1.Peer/Stream";
 inline constexpr std::string_view kEntriesPath = "/holdfast.raft.v1.Peer/Entries";
 inline constexpr std::string_view kSnapshotPath = "/holdfast.raft.v1.Peer/InstallSnapshot";
-// The unary call that asks a member what its clients have reported about a staged rollout.
+// The unary call that asks a member what its clients have reported about a staged rollout (a
+// change that is tried on some clients first).
 inline constexpr std::string_view kCensusPath = "/holdfast.raft.v1.PeerRollouts/Census";
 
 // Returns FailedPrecondition if the binary of `member` is too old for the cluster version of the
@@ -41,8 +42,8 @@ inline constexpr std::string_view kCensusPath = "/holdfast.raft.v1.PeerRollouts/
 absl::Status CheckSupportsClusterVersion(NodeId member, uint32_t supported_version,
                                          uint32_t data_version);
 
-// Blocks until the next message arrives. Returns false if there will be no more. A message that
-// cannot be parsed cancels the call.
+// Blocks until the next message of `call` arrives, and parses it into `message`. Returns false if
+// there will be no more. A message that cannot be parsed cancels the call.
 bool ReadMessage(PeerCall* call, google::protobuf::MessageLite* message);
 
 // A unary RPC between members, identified by its path.

@@ -1,5 +1,5 @@
 // The listening port for other members. It accepts connections, performs the TLS handshake if there
-// is one, and hands each connection to the messenger.
+// is one, and hands each connection to the messenger, which carries all calls between members.
 #pragma once
 
 #include <memory>
@@ -23,8 +23,8 @@ struct PeerPort {
                                        const std::shared_ptr<const TlsContext>& tls = nullptr,
                                        ClientAcceptor::Options accepting = {});
 
-  std::vector<Url> bound;  // The URLs, with the actual port in place of port 0.
-  std::unique_ptr<ClientAcceptor> acceptor;
+  std::vector<Url> bound;                    // The URLs, with the actual port in place of port 0.
+  std::unique_ptr<ClientAcceptor> acceptor;  // Owns the listening sockets. Open has started it.
 };
 
 }  // namespace holdfast::server

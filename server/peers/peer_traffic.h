@@ -17,6 +17,7 @@ namespace holdfast::server {
 
 class PeerTraffic {
  public:
+  // The bytes are those of Raft messages and snapshots.
   struct Totals {
     uint64_t sent_bytes = 0;
     uint64_t received_bytes = 0;
@@ -27,7 +28,8 @@ class PeerTraffic {
     base::DurationHistogram::Values round_trips;
   };
 
-  // Sets the members to count for. Those that were already known keep their counts.
+  // Sets the members to count for. Those that were already known keep their counts, and the
+  // counts of members that are not in `ids` are dropped.
   void SetPeers(const std::set<NodeId>& ids) {
     const std::lock_guard lock(mutex_);
     std::erase_if(peers_, [&ids](const auto& peer) { return !ids.contains(peer.first); });
@@ -49,6 +51,7 @@ class PeerTraffic {
     if (peer != peers_.end()) peer->second.round_trips.Observe(time);
   }
 
+  // Returns the figures for each member since SetPeers added it. It resets nothing.
   std::map<NodeId, PeerStats> Read() const {
     const std::lock_guard lock(mutex_);
     std::map<NodeId, PeerStats> all;

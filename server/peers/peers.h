@@ -2,7 +2,9 @@
 //
 // A request uses the peer connection to the member if there is one. Otherwise it goes to all of the
 // member's URLs and through a relay (a third member) at the same time, and the first reply is used.
-// A member may therefore receive a request twice, so requests must be safe to repeat.
+// A member may therefore receive a request twice, so requests must be safe to repeat. A relay
+// passes on only the RPCs in kRelayedPaths (peers.cc), which excludes leases and membership
+// changes.
 //
 // Thread-safe, and no method blocks. A callback is called exactly once, on any thread and possibly
 // before the method returns. It must not block, and may outlive the component that sent the
@@ -48,7 +50,8 @@ class Peers {
   // Sends `request` to one member, and calls `done` with an absl::StatusOr<Reply>, at the latest
   // after `timeout`. The member's address may have been reassigned. So this sets the request's
   // `cluster_id` and `to`, if it has those fields, and checks the reply's `cluster_id` and
-  // `member_id`.
+  // `member_id`. A reply from another member counts as FailedPrecondition, and a member with
+  // neither a peer URL nor a relay gives NotFound.
   template <class Request, class Reply, class Done>
   void Ask(const PeerRpc<Request, Reply>& rpc, NodeId to, Request request, absl::Duration timeout,
            Done done) const {
@@ -67,7 +70,8 @@ class Peers {
          });
   }
 
-  // Sends `request` to each of Others(), and calls `done` with their Replies.
+  // Sends `request` to each of Others(), and calls `done` with their Replies once each member has
+  // replied, failed or timed out.
   template <class Request, class Reply, class Done>
   void AskAll(const PeerRpc<Request, Reply>& rpc, const Request& request, absl::Duration timeout,
               Done done) const {

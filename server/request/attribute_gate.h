@@ -32,7 +32,9 @@ class AttributeGate {
   virtual bool IsOpen() const = 0;
   // Opens the gate for a write, which raises the store's format irreversibly if necessary. Exactly
   // one of `put` and `txn` is set. Never blocks, and calls `done` once. After an error the write is
-  // not proposed, and the error never suggests that it might have taken effect.
+  // not proposed, and the error never suggests that it might have taken effect. OK means that the
+  // write may go on to Resolve. The format is raised only if `caller` is permitted to make the
+  // write. `caller` is copied, but the request must stay valid until `done` is called.
   using Done = absl::AnyInvocable<void(absl::Status) &&>;
   virtual void Open(const Caller& caller, const etcdserverpb::PutRequest* put,
                     const etcdserverpb::TxnRequest* txn, Done done) = 0;
@@ -40,7 +42,8 @@ class AttributeGate {
   // place of each TTL. It fails only if there is a TTL and the members' clocks are unknown or
   // disagree. REQUIRES: the gate has been opened.
   virtual absl::Status Resolve(command::v1::Command* command) const = 0;
-  // Returns the cluster's time, or nullopt if the clocks of a majority are not known.
+  // Returns the cluster's time, as the voters' wall clocks give it, or nullopt if the clocks of a
+  // majority are not known.
   virtual std::optional<ClusterTime> Now() const = 0;
 };
 

@@ -36,7 +36,7 @@ class BackgroundTask {
   // returned. Idempotent.
   void Stop();
 
-  // Sleeps for `duration`. Returns false if the task has been stopped.
+  // Sleeps for `duration`. Returns false at once if the task is or has been stopped.
   bool Pause(absl::Duration duration);
   // Runs an asynchronous operation and waits for its Result. `start` receives a callback, which
   // must be called once with the Result. That may happen on any thread, and even after Stop.
@@ -54,9 +54,11 @@ class BackgroundTask {
     state_->changed.Wait(&lock, [&] { return state_->stopping || outcome->has_value(); });
     return std::move(*outcome).value_or(Result(ErrStopped()));
   }
-  // Waits until this member has applied every write that was acknowledged before the call.
+  // Waits until this member has applied every write that was acknowledged before the call. Returns
+  // the error of the linearizable read, or ErrStopped.
   absl::Status CatchUp(RequestPipeline& pipeline);
-  // Proposes `command` to Raft, and waits for the status of its result.
+  // Proposes `command` to Raft, and waits for the status of its result. After ErrStopped, the
+  // command may still be applied.
   absl::Status Propose(RequestPipeline& pipeline, command::v1::Command command);
 
  private:

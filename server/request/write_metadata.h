@@ -19,6 +19,7 @@ namespace holdfast::server {
 
 // The gRPC metadata key for the reason of a write. Its value is percent-encoded UTF-8.
 inline constexpr char kWhyKey[] = "holdfast-why";
+// The longest reason, after decoding. A longer one is rejected, not truncated.
 inline constexpr size_t kWhyBytesMax = 256;
 
 // Returns InvalidArgument if the reason is too long or is not UTF-8.
@@ -34,7 +35,7 @@ command::v1::Note RevisionMetadataOf(const CallContext& context, std::string_vie
 
 // Encodes `note` for Command.note, with the time `now` from this member's wall clock.
 std::string EncodeWithTime(const command::v1::Note& note, absl::Time now);
-// The same, for a command that revokes or expires a lease.
+// The same, for a command that revokes or expires a lease. It sets the note's kind to LEASE_END.
 std::string EncodeLeaseEndWithTime(command::v1::Note note, absl::Time now);
 
 }  // namespace holdfast::server

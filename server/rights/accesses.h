@@ -15,8 +15,8 @@ enum class AccessMode { kRead, kWrite };
 
 struct KeyAccess {
   AccessMode mode = AccessMode::kRead;
-  storage::KeySpan keys;
-  int64_t lease = 0;  // The lease that a put attaches its key to, or 0.
+  storage::KeySpan keys;  // Points into the message that is visited.
+  int64_t lease = 0;      // The lease that a put attaches its key to, or 0.
 };
 
 // A visitor returns false to stop the traversal, which then returns false too.

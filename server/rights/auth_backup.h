@@ -42,15 +42,16 @@ class AuthImport {
   // can have reached, so none of that cluster's JWTs is valid.
   static constexpr uint64_t kRevisionBump = 1'000'000'000;
 
-  // Adds one item. A state item discards all earlier items, so the last backup file wins. Returns
-  // DataLoss for an item that no cluster could have contained.
+  // Adds one item. A state item (whether auth is enabled, and its revision) discards all earlier
+  // items, so the last backup file wins. Returns DataLoss for an item that no cluster could have
+  // contained.
   // REQUIRES: items arrive in the order that protocol::BackupRules defines.
   absl::Status Add(const backup::v1::Auth::Item& item);
   // Discards all users and roles, as if there had never been any.
   void DropUsers();
-  // Returns the tables, which have no token signing key and no cluster version. If `root_hash` is
-  // not empty, it becomes root's password hash and auth is enabled. Returns DataLoss if auth is
-  // enabled but there is no user root with the root role.
+  // Returns the tables, which have no token signing key and no cluster version (feature level). If
+  // `root_hash` is not empty, it becomes root's password hash and auth is enabled. Returns DataLoss
+  // if auth is enabled but there is no user root with the root role.
   absl::StatusOr<AuthTables> Finish(const std::string& root_hash) &&;
 
  private:

@@ -30,7 +30,7 @@ struct KeyPermission {
   auto range() const { return std::tie(record.key(), record.range_end()); }
 
   const auth::v1::Permission record;
-  const std::string end;  // The exclusive end of the range, in the form that KeyIntervals expects.
+  const std::string end;  // The exclusive end of the range, or empty if it has no upper bound.
 };
 
 // A role with its permissions. `readable` and `writable` are the unions of their key ranges.
@@ -79,8 +79,9 @@ class AuthTables {
   std::vector<std::string> RolesOf(const UserRecord& user) const;
   bool HasRole(const UserRecord& user, std::string_view role) const;
 
-  // Each Put adds a user or role, or replaces the one with the same name. A replaced user must keep
-  // its id. Neither Put nor Erase changes `state`.
+  // Each Put adds a user or role, or replaces the one with the same name. `head` and `sorted` are
+  // as in AuthRole's constructor. A replaced user must keep its id. Neither Put nor Erase changes
+  // `state`.
   void Put(UserRecord user);
   void Put(auth::v1::Role head, AuthRole::Permissions sorted);
   // REQUIRES: the user exists.

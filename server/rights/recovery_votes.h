@@ -1,6 +1,7 @@
 // Records and counts the members' votes to reset a lost root password. The reset takes effect once
 // a majority of the voting members has voted for the same request (Auth R2, R3). In both functions,
-// `vote` is a change of kind RECOVER_ROOT.
+// `vote` is a change of kind RECOVER_ROOT. It holds the request (the new password's hash, and the
+// auth revision at which it was made), the member that votes, and the list of current voters.
 #pragma once
 
 #include <cstdint>
@@ -14,9 +15,9 @@ namespace holdfast::server {
 // that the leader advances.
 inline constexpr uint64_t kVoteLifetimeMs = uint64_t{3600} * 1000;
 
-// Records the vote in place of that member's earlier one, and drops expired votes. Returns
-// FailedPrecondition and changes nothing if the vote is not valid: auth is disabled, the request is
-// out of date (as after a change of root's password), or the member is not a voter.
+// Records the vote in `tables->state`, in place of that member's earlier one, and drops expired
+// votes. Returns FailedPrecondition and changes nothing if the vote is not valid: auth is disabled,
+// the request is out of date (as after a change of root's password), or the member is not a voter.
 absl::Status RecordVote(const auth::v1::Change& vote, uint64_t now_ms, AuthTables* tables);
 
 // The number of current voters that have voted for one request, and the number that is a majority.
