@@ -9,6 +9,7 @@
 
 namespace holdfast::protocol {
 
+// A key's metadata is a byte string that the writer stores beside the value.
 inline constexpr size_t kMetadataBytesMax = 1024;
 // The end of the year 9999, in Unix seconds. A time that was given in milliseconds by mistake
 // exceeds it.
@@ -20,7 +21,8 @@ inline constexpr int64_t kTtlSecondsMax = int64_t{100} * 365 * 24 * 3600;
 inline constexpr int64_t kAttributesRequiredLease = -1;
 
 // Checks the attributes against the limits. `expires` is in Unix seconds. Zero means no TTL or no
-// expiry. Returns InvalidArgument with a message that names the limit.
+// expiry, and at most one of the two may be set. Returns InvalidArgument with a message that names
+// the limit.
 absl::Status CheckKeyAttributes(int64_t ttl_seconds, int64_t expires, size_t metadata_bytes);
 
 // In these templates, `Put` is etcdserverpb::PutRequest.

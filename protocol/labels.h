@@ -10,7 +10,8 @@
 
 namespace holdfast::protocol {
 
-inline constexpr size_t kLabelsMax = 32;       // For one client.
+// A client's options are invalid if they have more labels than this.
+inline constexpr size_t kLabelsMax = 32;
 inline constexpr size_t kLabelBytesMax = 128;  // For a name, and for a value.
 
 // A mirror with this label and value is a canary: it tries every change first.

@@ -16,8 +16,10 @@ namespace holdfast::protocol {
 // have parts.
 inline constexpr std::string_view kWorkersKvDataPrefix = "/kv/data/";
 inline constexpr size_t kIdDigits = 32;
+// The size limit of a whole value, that is, of all its parts together.
 inline constexpr size_t kLargeValueBytesMax = size_t{25} << 20;
-// A larger value is stored in parts of this size, so that no log entry delays the heartbeats.
+// A value larger than this is stored in parts of this size, so that no log entry delays the
+// heartbeats.
 inline constexpr size_t kPartBytes = size_t{1} << 20;
 
 // Returns true if `text` has the form of a namespace id or an upload id: kIdDigits lowercase
@@ -38,7 +40,8 @@ struct Upload {
 
   // Returns the upload that a part belongs to, or nullopt if the key is not that of a part.
   static std::optional<Upload> OfPart(std::string_view part_key);
-  // Returns the upload that a record's manifest names, or nullopt if the record holds no manifest.
+  // Returns the upload that the manifest in `value` names. Returns nullopt if `value` is no
+  // manifest, or if `key`, under which it is stored, is a part's key or is in no namespace.
   static std::optional<Upload> NamedBy(std::string_view key, std::string_view value);
 
   std::string PartsPrefix() const { return PartsPrefixOf(key) + id; }

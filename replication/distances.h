@@ -45,7 +45,8 @@ class Distances {
   // Forgets the peers that are not in `members`.
   void KeepOnly(const Membership& members);
 
-  // Returns the latest report from `peer`, or null if the peer is unreachable.
+  // Returns the latest report from `peer`, or null if the peer is unreachable. The pointer is
+  // valid until the next OnReport or KeepOnly.
   const Report* ReportOf(NodeId peer, absl::Duration now) const;
   // ShortestRoundTrip returns the minimum of the recent round trips. RoundTrip returns their 90th
   // percentile, which reflects packet loss. Both are infinite if there are no recent samples.

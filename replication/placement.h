@@ -41,9 +41,9 @@ struct PlacementOptions {
 struct PlacementStatus {
   // How long a write would take if this member were the leader (Placement M3).
   absl::Duration cost = absl::InfiniteDuration();
-  uint64_t moves = 0;   // How often it has transferred leadership automatically.
-  bool pinned = false;  // Whether it is the leader because an operator chose it.
-  absl::Duration pause_left;
+  uint64_t moves = 0;         // How often it has transferred leadership automatically.
+  bool pinned = false;        // Whether it is the leader because an operator chose it.
+  absl::Duration pause_left;  // The time until the next move is allowed.
 };
 
 class Placement {
@@ -54,8 +54,8 @@ class Placement {
     uint64_t priority = 0;
   };
   struct Move {
-    uint64_t number = 0;  // 0 if there has been no move.
-    absl::Duration at;
+    uint64_t number = 0;   // Counts the moves in the cluster. It is 0 if there has been none.
+    absl::Duration at;     // When the move was decided, on the same clock as `now`.
     absl::Duration pause;  // No other move follows for this long.
   };
 
@@ -66,7 +66,8 @@ class Placement {
   // qualify again. A nonzero result is recorded as a move.
   NodeId Decide(const Voter& leader, std::span<const Voter> others, absl::Duration now);
   // Records that an operator has chosen this member, whose cost is `cost`, as the leader.
-  // Priorities are then ignored until Reset.
+  // Priorities are then ignored until Reset, and a move also requires that the leader has become
+  // clearly slower than its own lowest cost since this call.
   void Pin(absl::Duration cost);
   // Call this when this member's leadership has ended or begun.
   void Reset();

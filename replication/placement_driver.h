@@ -35,7 +35,8 @@ class PlacementDriver {
   // nothing about the network.
   std::vector<Message> OnReport(const Message& message, int64_t arrived_ns, int64_t now_ns);
 
-  // Call these when the core's batch `seq` is handed to the log, and when it is durable.
+  // Call these when the core's batch of log writes with the sequence number `seq` is handed to the
+  // log, and when it is durable.
   void OnWrite(uint64_t seq, int64_t now_ns);
   void OnDurable(uint64_t seq, int64_t now_ns);
 

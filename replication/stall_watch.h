@@ -19,18 +19,21 @@ class StallWatch {
  public:
   static constexpr absl::Duration kInterval = absl::Seconds(1);
 
-  // Call this every kInterval. Any change of `progress` shows that the thread is not stuck.
+  // Call this every kInterval. `has_work` is false while the watched thread is idle. `progress` is
+  // a counter of its work: any change shows that the thread is not stuck.
   void Check(bool has_work, uint64_t progress) {
     const bool moved = std::exchange(progress_, progress) != progress;
     stalled_checks_ = moved || !has_work || exempt_ ? 0 : stalled_checks_ + 1;
   }
 
   // Suspends stall detection until the result is destroyed, for work whose duration has no limit.
+  // Exemptions do not nest: the first one that ends resumes detection.
   [[nodiscard]] auto Exempt() {
     exempt_ = true;
     return absl::MakeCleanup([this] { exempt_ = false; });
   }
 
+  // Returns the length of the current stall, or zero if the last Check found none.
   absl::Duration stalled_for() const { return stalled_checks_.load() * kInterval; }
 
  private:

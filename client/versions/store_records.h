@@ -26,6 +26,7 @@ struct StoreRecords {
   MirrorSnapshot shown = {};
   std::shared_ptr<const HiddenRecords> hidden = nullptr;  // Null if there is no override.
 
+  // Returns nullopt if the store has no such key. The result points into `shown` or `hidden`.
   std::optional<EntryView> Find(std::string_view key) const;
   // Visits the records from the key `from` on, in key order, until `visit` returns false.
   void ScanFrom(std::string_view from, absl::FunctionRef<bool(const EntryView&)> visit) const;

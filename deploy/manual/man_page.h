@@ -18,6 +18,7 @@ struct ManPageInfo {
   std::vector<std::string> see_also;                       // For example "holdfastd(8)".
 };
 
+// Returns the page as roff source.
 std::string ManPage(const CLI::App& app, const ManPageInfo& info);
 
 }  // namespace holdfast::manual

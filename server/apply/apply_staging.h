@@ -25,7 +25,7 @@ struct StagingDecision {
 };
 
 // Decides how to handle a put, a delete or a transaction. An error means that the write is
-// rejected.
+// rejected. `permissions` are those of the writer, and are checked only for a push.
 absl::StatusOr<StagingDecision> CheckStaging(const command::v1::Command& command,
                                              const CallerPermissions& permissions,
                                              const RuleTable& rules);

@@ -15,7 +15,10 @@
 namespace holdfast::server {
 
 // Maps each prefix that is mirrored as credentials to the name of one client that mirrors it.
+// The name may be empty.
 using CredentialPrefixes = std::map<std::string, std::string>;
+// The most prefixes that are recorded for one rollout, or in one member's report on its mirrors.
+// Further prefixes are silently left out.
 inline constexpr size_t kCredentialPrefixesMax = 1024;
 
 bool IsCredentialKey(const CredentialPrefixes& credentials, std::string_view key);

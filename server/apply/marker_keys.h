@@ -26,9 +26,10 @@
 
 namespace holdfast::server {
 
-// At this limit, a new acceptance deletes the oldest one.
+// The most acceptances that are stored. At this limit, a new one deletes the oldest one.
 inline constexpr size_t kApprovalMarkersMax = 256;
-// At this limit, another rollback in batches is rejected.
+// A rollback in batches takes several transactions. While this many are unfinished, another one is
+// rejected.
 inline constexpr size_t kUnfinishedRollbacksMax = 64;
 
 bool IsMarkerKey(std::string_view key);
@@ -38,8 +39,9 @@ std::string AcceptedKey(std::string_view prefix);
 std::string AcceptedOnlyKey(int64_t planned_at_revision);
 std::string RollbackMarkerKey(std::string_view prefix);
 
-// Encodes a marker as JSON. The value cannot contain the revision that writes it, which is not
-// known yet, so readers take that from the key's mod_revision.
+// Encodes a marker (a v1::Acceptance or a v1::Repair) as JSON. The value cannot contain the
+// revision that writes it, which is not known yet, so readers take that from the key's
+// mod_revision.
 std::string EncodeMarker(const google::protobuf::Message& marker);
 
 struct ApprovalMarker {
@@ -51,7 +53,7 @@ struct ApprovalMarker {
 absl::StatusOr<std::vector<ApprovalMarker>> ReadApprovals(const storage::MvccStore::View& view);
 
 struct RollbackMarker {
-  int64_t mod_revision = 0;
+  int64_t mod_revision = 0;  // That of the marker's key.
   // `lost` and `first_revision` are filled in. `lost` means that the rollback cannot be resumed,
   // for example because its target revision is compacted or it began in another incarnation.
   v1::Repair rollback;

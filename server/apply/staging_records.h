@@ -19,10 +19,12 @@
 
 namespace holdfast::server {
 
+// The most rules in a cluster. Adding another one fails with ResourceExhausted.
 inline constexpr size_t kRulesMax = 256;
 // The limits of one proposal, which is a write that is stored for a rollout instead of executed.
 // They are not configurable, because they are part of the state machine and must be the same on all
-// members.
+// members. They limit the changed keys, the bytes of those keys and their new values, and the range
+// deletions. A proposal that exceeds one fails with ResourceExhausted.
 inline constexpr int64_t kProposalKeysMax = 10'000;
 inline constexpr int64_t kProposalBytesMax = int64_t{4} << 20;
 inline constexpr int kProposalRangesMax = 128;
@@ -46,7 +48,8 @@ using ChangeSet = std::map<std::string, std::optional<std::string>, std::less<>>
 // Returns the stored form of one change: "+" and the new value, or "-" for a deletion.
 std::string EncodeChangeSetEntry(const std::optional<std::string>& value);
 
-// Calls the Range method of a store's view or writer. RangesOf creates one.
+// Calls the Range method of a store's view or writer. RangesOf creates one, and `store` must
+// outlive it.
 using RangeReader =
     absl::FunctionRef<absl::Status(const storage::RangeOptions&, storage::RangeResult*)>;
 template <class Store>

@@ -34,13 +34,14 @@ class AuditLog {
   static constexpr size_t kQueueBytesMax = size_t{16} << 20;
   // Longer values of fields are truncated.
   static constexpr size_t kValueBytesMax = 128;
-  // The limit per period of base::LogLimit. It applies to each of the two denial priorities.
+  // The most lines about denied calls in 10 seconds (base::LogLimit::kPeriod). It applies to each
+  // of the two denial priorities. Further lines are dropped and counted.
   static constexpr int kDenialsPerPeriod = 1000;
   static constexpr absl::Duration kFlushInterval = absl::Milliseconds(100);
 
   // Decides which lines are dropped first. Half of the queue is reserved for administrative events
   // and denials are rate-limited, so a flood of calls cannot hide what an administrator did (Audit
-  // A4).
+  // A4). kUserDenial is for a denied call of a known user, unless the call is administrative.
   enum class Priority { kAdministration, kLogin, kUserDenial, kUnauthenticatedDenial };
 
   // Opens the log at `path`. `member` identifies this member in every line. Returns
@@ -49,11 +50,13 @@ class AuditLog {
   static absl::StatusOr<std::unique_ptr<AuditLog>> Open(base::Runtime* runtime,
                                                         const std::string& path,
                                                         std::string member);
+  // If Start was called, the destructor logs a `stop` event and flushes.
   ~AuditLog();  // NOLINT(bugprone-exception-escape): see its definition
 
   // Logs a `start` event, and starts a timer that calls Flush every kFlushInterval.
   void Start();
-  // Queues one line, or drops and counts it if a limit is reached.
+  // Queues one line, or drops and counts it if a limit is reached. `event` is the value of the
+  // line's "event" field, such as "start".
   void Add(Priority priority, std::string_view event, const AuditFields& fields);
   // Writes the queued lines and syncs the file.
   void Flush();

@@ -22,10 +22,14 @@ namespace holdfast::server {
 
 class Auth : public Component {
  public:
+  // How often the background tasks run, and the deny-users and JWT key files are checked.
   static constexpr absl::Duration kPollInterval = absl::Seconds(1);
 
   struct Options {
+    // The member's data directory. Operators put the deny-users file (a list of users that this
+    // member rejects) and requests for root recovery there.
     std::string data_dir;
+    // How callers are identified.
     Identities::Options identities = {};
     int bcrypt_cost = base::kBcryptCostDefault;
     // For new passwords, in characters.

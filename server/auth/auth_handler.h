@@ -37,8 +37,9 @@ class AuthHandler {
   // call.
   Reactor* Change(CallContext* context, auth::v1::Change change, Header* header);
   // Like Change, but first sets the change's password hash. It hashes `password` if there is one,
-  // and otherwise uses `hash`. If both are empty, the change has no hash. That fails with
-  // InvalidArgument if there is a minimum password length, unless the change has `no_password`.
+  // and otherwise uses `hash`, which the client has computed. If both are empty, the change has no
+  // hash. That fails with InvalidArgument if there is a minimum password length, unless the change
+  // has `no_password`.
   Reactor* ChangeWithPassword(CallContext* context, auth::v1::Change change, base::Secret password,
                               const std::string& hash, Header* header);
 
@@ -47,7 +48,7 @@ class AuthHandler {
   // metadata, which limits how stale the data may be. In those cases it reads this member's local
   // data. `fill` must authorize the caller again, against the same tables that it reads (Auth P4).
   using Fill = std::function<absl::Status(const CallerPermissions&)>;
-  // A listing can be large, so it runs on a worker thread.
+  // kShort and kLocal run `fill` directly. A listing can be large, so it runs on a worker thread.
   enum class QueryKind { kShort, kListing, kLocal };
   Reactor* Query(CallContext* context, QueryKind query_kind, Header* header, Fill fill);
 

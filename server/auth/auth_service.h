@@ -13,6 +13,8 @@ namespace holdfast::server {
 
 // The arguments of both functions must outlive the returned service.
 std::unique_ptr<RpcService> NewAuthService(AuthHandler* handler, Logins* logins);
+// The Access service tells callers who they are, limits how stale a member's copy of permissions
+// may be, revokes tokens, and rotates the token signing key.
 std::unique_ptr<RpcService> NewAccessService(AuthHandler* handler);
 
 }  // namespace holdfast::server
