@@ -41,9 +41,11 @@ class Identities {
 
   // Returns the caller of the RPC according to `tables`. It does not check any permissions. A token
   // takes precedence over a certificate, and a call with neither is anonymous. An invalid token
-  // yields a caller of kind kBadToken while auth is enabled.
+  // yields a caller of kind kBadToken while auth is enabled. Holdfast tokens are the signed tokens
+  // of tokens.h, which replace etcd's simple tokens.
   TokenCheckResult Identify(const CallContext& context, const AuthTables& tables);
-  // Returns a JWT if this member has a key to sign one, and a Holdfast token otherwise.
+  // Returns a JWT if this member has a key to sign one, and a Holdfast token otherwise. It fails
+  // only if the JWT cannot be signed.
   // REQUIRES: auth is enabled, and `password` is the user's password.
   absl::StatusOr<std::string> Issue(const AuthTables& tables, const UserRecord& user,
                                     const base::Secret& password);

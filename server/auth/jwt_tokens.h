@@ -19,10 +19,11 @@ namespace holdfast::server {
 
 class JwtTokens {
  public:
-  static constexpr int64_t kTtlDefaultSeconds = 300;  // The same as in etcd.
-  static constexpr size_t kKeyFileBytesMax = 64 << 10;
-  static constexpr size_t kUsernameBytesMax = 1024;  // No user has a longer name.
-  // The size of the cache of verified tokens.
+  static constexpr int64_t kTtlDefaultSeconds = 300;    // Applies without ttl=, as in etcd.
+  static constexpr size_t kKeyFileBytesMax = 64 << 10;  // Open rejects a larger file.
+  // No user has a longer name, so Verify rejects a token that has one.
+  static constexpr size_t kUsernameBytesMax = 1024;
+  // The most tokens in the cache of verified tokens.
   static constexpr size_t kCachedMax = 100'000;
 
   struct Claims {
@@ -39,11 +40,14 @@ class JwtTokens {
   // Returns a value that changes when the content of the flag's key files changes. It logs nothing.
   static Fingerprint FingerprintOfKeys(std::string_view auth_token_flag);
 
+  // Tokens that Sign returns expire after `ttl_s` seconds.
   JwtTokens(base::JwtKey key, int64_t ttl_s) : key_(std::move(key)), ttl_s_(ttl_s) {}
 
+  // Returns false if there is only a public key.
   bool can_sign() const { return key_.can_sign(); }
   // Returns a new token, which takes about a millisecond with RSA. Fails with FailedPrecondition
-  // unless can_sign(), and with InvalidArgument for a name that JSON cannot represent.
+  // unless can_sign(), and with InvalidArgument for a name that JSON cannot represent. `revision`
+  // becomes Claims::revision.
   absl::StatusOr<std::string> Sign(std::string_view username, uint64_t revision,
                                    int64_t now_unix_s) const;
   // Returns nullopt if the token is not signed by this key, lacks one of the three claims, or is

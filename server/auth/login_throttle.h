@@ -23,6 +23,8 @@ namespace holdfast::server {
 
 class LoginThrottle {
  public:
+  // From this many consecutive failures on, responses are delayed. The delay starts at kDelayMin
+  // and doubles with each result, up to kDelayMax.
   static constexpr int kFailuresBeforeDelay = 5;
   static constexpr absl::Duration kDelayMin = absl::Seconds(1);
   static constexpr absl::Duration kDelayMax = absl::Seconds(30);

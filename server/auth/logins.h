@@ -24,11 +24,12 @@ class Logins {
   // ErrTooManyRequests.
   static constexpr size_t kSignaturesWaitingMax = 100'000;
 
+  // The first two count successful logins.
   struct Counts {
     base::Counter hashed;  // The password was checked with bcrypt, or found in the cache.
     // An earlier token proved the password, so bcrypt was skipped.
     base::Counter reauthenticated;
-    base::Counter failed;
+    base::Counter failed;  // The login ended with ErrAuthFailed.
   };
 
   // `host`, `identities` and `pool` must outlive this object.

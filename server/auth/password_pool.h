@@ -32,7 +32,7 @@ class PasswordPool {
   // Once this many callers are waiting for jobs, no caller may join an identical check. A new job
   // still accepts its first caller.
   static constexpr size_t kCallersMax = 100'000;
-  // The size of the cache of correct passwords, and the lifetime of its entries.
+  // The most entries in the cache of correct passwords, and their lifetime.
   static constexpr size_t kCachedMax = 100'000;
   static constexpr absl::Duration kCacheTtl = absl::Minutes(10);
   // The limit on tracked pairs of address and user. Each pair has a LoginThrottle, which counts its

@@ -23,9 +23,10 @@
 
 namespace holdfast::server {
 
-// The prefix is limited because it is stored in marker keys.
+// The prefix is limited because it is stored in marker keys. A longer one gets InvalidArgument.
 inline constexpr size_t kChangePrefixBytesMax = size_t{8} << 10;
-// A dry run lists at most this many conflicts.
+// A dry run of an undo lists at most this many conflicts: keys that no longer hold what the undone
+// revision wrote. Further ones are only counted.
 inline constexpr int kConflictsShownMax = 10;
 
 // The inputs of a plan other than the data. The permissions are those at the view's position in the

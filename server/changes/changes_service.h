@@ -34,7 +34,7 @@ namespace holdfast::server {
 
 class ChangesService : public Component, public RpcService {
  public:
-  // The most plans that one call tries to write.
+  // The most plans that one call tries to write. After that, it fails with Aborted.
   static constexpr int kAttemptsMax = 5;
   // The most calls that may wait for a thread of one pool. Further calls are told to retry.
   static constexpr size_t kWaitingMax = 256;

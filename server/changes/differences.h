@@ -18,9 +18,12 @@ namespace holdfast::server {
 
 class DifferencePage {
  public:
+  // The default and the maximum number of differences in a page.
   static constexpr int64_t kDefaultLimit = 100;
   static constexpr int64_t kLimitMax = 10'000;
-  static constexpr size_t kBytesMax = size_t{8} << 20;  // One difference may exceed it.
+  // A page is also full once its keys, values and metadata reach this size. Its last difference may
+  // exceed it.
+  static constexpr size_t kBytesMax = size_t{8} << 20;
 
   // Returns InvalidArgument if a request's numbers are out of range. `limit` is the most
   // differences in a page, and 0 means kDefaultLimit. Values are truncated to `max_value_bytes`,
@@ -43,7 +46,8 @@ class DifferencePage {
   size_t bytes_ = 0;
 };
 
-// Counts one key in `tally` as added, removed or changed.
+// Counts one key in `tally` as added (`before` is nullopt), removed (`after` is nullopt) or
+// changed. REQUIRES: the two states differ.
 void CountDifference(const KeyState& before, const KeyState& after, v1::Tally* tally);
 
 // Fills in all of `response` except its header. `now` is the wall clock time. Only the first page

@@ -27,7 +27,9 @@ inline constexpr int64_t kHistoryKeysMax = 100;
 // The total size of the keys that one response lists. Further keys are only counted.
 inline constexpr size_t kHistoryKeyBytesMax = size_t{16} << 20;
 
-// Fills in all of `response` except its header.
+// Fills in all of `response` except its header. Returns InvalidArgument if the request's `limit` or
+// `keys` is above its maximum or a number is negative, Cancelled if the search was cancelled, or a
+// disk error.
 absl::Status ListHistory(HistorySearch* search, const v1::HistoryRequest& request,
                          v1::HistoryResponse* response);
 

@@ -1,5 +1,6 @@
 // Resolves a revision or a time in a request (a Moment) to a revision that has not been compacted.
-// Times are looked up in the revision metadata.
+// Times are looked up in the revision metadata, which the store keeps with a revision to record
+// when it was written. A time stands for the newest revision that was written at or before it.
 //
 // All functions are thread-safe.
 #pragma once
@@ -17,12 +18,13 @@
 namespace holdfast::server {
 
 // Returns OK if the store can be read at `revision`. Otherwise the OutOfRange error says which
-// revisions are available.
+// revisions are available. `state` is that of the view to read (View::applied).
 absl::Status CheckReadable(const storage::AppliedState& state, int64_t revision);
 
 // Returns the readable revision that `moment` stands for. An empty `moment` stands for the newest
-// one. `now` is this member's wall clock time. Returns OutOfRange if there is none, or if the
-// revision metadata lacks the timestamps to resolve a time.
+// one. `now` is this member's wall clock time, which serves to reject times in the future. Returns
+// OutOfRange if there is no such revision, or if the revision metadata lacks the timestamps to
+// resolve a time.
 absl::StatusOr<int64_t> RevisionOf(const storage::MvccStore::View& view, const v1::Moment& moment,
                                    absl::Time now);
 

@@ -43,9 +43,10 @@ class KeyScope {
   std::string end_;
 };
 
+// The bytes that each key counts against SearchLimits::kept_bytes in addition to its size.
 inline constexpr size_t kKeptKeyOverhead = 64;
 
-// Tests use smaller limits.
+// Bounds the memory and the work of a search. Tests use smaller limits.
 struct SearchLimits {
   // There are two ways to find changes. The history is in revision order, but holds the events of
   // all keys. A prefix's keys are stored together, but most of them have not changed. A scan of the
@@ -54,8 +55,10 @@ struct SearchLimits {
   size_t events = 10'000;
   size_t bytes = size_t{8} << 20;
   // The memory for the keys that a search keeps. Each counts as its size plus kKeptKeyOverhead.
+  // Reaching it changes how the search proceeds, and is not an error.
   size_t kept_bytes = size_t{16} << 20;
-  // The limits of one transaction of a rollback or an undo (Changes H6).
+  // The limits of one transaction of a rollback (restoring a prefix to an earlier revision) or an
+  // undo (reverting one revision). A larger one needs several transactions (Changes H6).
   int64_t batch_keys = 10'000;
   size_t batch_bytes = size_t{8} << 20;
 };

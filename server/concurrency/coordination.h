@@ -22,7 +22,7 @@ class Coordination : public Component {
   ~Coordination() override { Stop(); }
 
   std::vector<RpcService*> client_services() override { return {&election_, &lock_}; }
-  // Both services are implemented as clients of this member.
+  // Both services are implemented as clients of this member, which they call through `self`.
   void OnServing(const std::vector<Url>& /*bound*/,
                  const std::shared_ptr<LocalChannel>& self) override {
     calls_->client().SetChannel(self);

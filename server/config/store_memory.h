@@ -12,7 +12,7 @@
 namespace holdfast::server {
 
 struct StoreMemory {
-  uint64_t budget = 0;
+  uint64_t budget = 0;  // The total that is divided among the fields below.
   // The store's own cache of keys' records, and RocksDB's block cache.
   uint64_t record_cache = 0;
   uint64_t block_cache = 0;
@@ -27,7 +27,8 @@ struct StoreMemory {
 // `limit` is the memory limit of the process's cgroup, or nullopt if it has none.
 uint64_t DefaultStoreMemory(uint64_t machine_bytes, std::optional<uint64_t> limit);
 
-// Divides the budget in `config`, or `default_budget` if `config` has none.
+// Divides the budget in `config`, or `default_budget` if `config` has none. A nonzero
+// Config::cache_bytes replaces the block cache's share, so the sum may then exceed the budget.
 StoreMemory DivideStoreMemory(const Config& config, uint64_t default_budget);
 
 // The same, with the default budget for this machine.

@@ -24,7 +24,9 @@ class ClockVotes {
   // Records that the clock of `member` showed `wall`. `uptime` is this machine's CLOCK_BOOTTIME at
   // that moment, or just after it.
   void Record(NodeId member, absl::Time wall, absl::Duration uptime);
-  // Returns the cluster's time at `uptime`, or nullopt without recent readings from a majority.
+  // Returns the cluster's time at `uptime`, or nullopt without recent readings from a majority of
+  // the voters in `membership`. A joint configuration needs a majority of both sets. The result is
+  // a pair of bounds: a time that a majority's clocks have passed, and one that they have not.
   std::optional<ClusterTime> TimeAt(absl::Duration uptime,
                                     const raft::Membership& membership) const;
   // Returns the member's last reading extrapolated to `uptime`, or nullopt if there is no recent

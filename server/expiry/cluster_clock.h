@@ -21,9 +21,11 @@ namespace holdfast::server {
 
 class ClusterClock {
  public:
+  // The time between polls while the clocks agree and the membership is unchanged.
   static constexpr absl::Duration kPollInterval = absl::Seconds(10);
+  // How long a poll waits for a member's response.
   static constexpr absl::Duration kPollTimeout = absl::Seconds(3);
-  static constexpr size_t kWaitingMax = 10000;
+  static constexpr size_t kWaitingMax = 10000;  // The most pending calls of WhenSettled.
 
   explicit ClusterClock(const MemberContext& member);
   ~ClusterClock() { Stop(); }

@@ -35,6 +35,7 @@ absl::Status ResolveAttributes(const std::optional<ClusterTime>& now,
 
 class Expiry : public Component, public AttributeGate {
  public:
+  // The longest pause between two checks for expired keys.
   static constexpr absl::Duration kPollInterval = absl::Milliseconds(250);
 
   explicit Expiry(const MemberContext& member) : member_(member) { timer_.Wake(); }
@@ -46,7 +47,8 @@ class Expiry : public Component, public AttributeGate {
   // A write with attributes must pass this gate before it is proposed. If IsOpen() is false, call
   // Open, which enables the feature and waits for the members' clocks. Then call Resolve on the
   // command. Open needs exactly one of `put` and `txn`, never blocks, and calls `done` once. After
-  // an error, the write must not be proposed.
+  // an error, the write must not be proposed. Enabling the feature is irreversible, so Open first
+  // checks that `caller` is permitted to make the write.
   bool IsOpen() const override { return member_.machine->has_attributes() && clock_.IsSettled(); }
   void Open(const Caller& caller, const etcdserverpb::PutRequest* put,
             const etcdserverpb::TxnRequest* txn, Done done) override;

@@ -32,7 +32,8 @@ namespace holdfast::server {
 
 class Features : public Component {
  public:
-  // The most calls that may wait for the next round of one feature.
+  // The most calls that may wait for the next round of one feature. Further calls get
+  // ErrTooManyRequests.
   static constexpr size_t kWaitingMax = 10000;
   // Long enough to connect and for PeerMemberService::kReadWaitMax, and shorter than the 5 s that
   // etcdctl waits.

@@ -19,7 +19,7 @@ struct DescriptorPlan {
   static constexpr int kStoreFilesMax = 512;
   static constexpr int kStoreFilesMin = 32;
   // Reserved for the log's segments, locks, copies of the store in progress, event loops and the
-  // metrics ports.
+  // metrics ports. The reserve is at most a quarter of the descriptors.
   static constexpr int kOwnFiles = 128;
   // The bounds for the number of connections from other members. That number is also the most that
   // the peer port accepts in total.

@@ -34,7 +34,8 @@ inline auto AgeFromProof(const raft::RaftNode& node, base::Clock* clock) {
 // its bool argument if the response is for a past revision. Sets `*age` to the age of the response.
 // Returns nullopt if the data is too old for the caller. Otherwise returns the status of `read`, or
 // an error if a past revision was read with an age limit. `age_of` is a result of AgeFromProof.
-// `*age` is nullopt if the age is unknown or the revision is a past one.
+// `*age` is nullopt if the age is unknown or the revision is a past one. The age limit is
+// `options.max_age`, and an unknown age exceeds any limit. `read` is an absl::Status(bool*).
 template <class AgeOf, class Read>
 std::optional<absl::Status> ReadWithinMaxAge(const ReadTerms& options, const AgeOf& age_of,
                                              Read read, std::optional<absl::Duration>* age) {

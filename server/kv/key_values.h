@@ -22,6 +22,7 @@ namespace holdfast::server {
 class KeyValues : public Component {
  public:
   struct Options {
+    // etcd's --max-txn-ops and --max-request-bytes. A request beyond either is rejected.
     size_t max_txn_ops = 128;
     size_t max_request_bytes = size_t{1536} * 1024;
     // A write session expires once it has gone unused for this long.

@@ -23,7 +23,8 @@ namespace holdfast::server {
 
 class WritePacer {
  public:
-  // In the units of storage::WorkMeter: about a nanosecond, or one byte read.
+  // The work above which a write is costly or very costly, in the units of storage::WorkMeter:
+  // about a nanosecond, or one byte read.
   static constexpr size_t kCostlyWork = size_t{256} << 10;
   static constexpr size_t kVeryCostlyWork = size_t{16} << 20;
   // The pause is this many times as long as the write took, up to a limit.
