@@ -1,6 +1,6 @@
-// Handles a new connection from its first byte until its protocol is known (Wire W3). It performs
-// the TLS handshake if the port uses TLS, and then detects the protocol from ALPN or from the first
-// bytes.
+// Handles a new connection from its first byte until its protocol is known (W3 in
+// docs/internals/wire.md). It performs the TLS handshake if the port uses TLS, and then detects the
+// protocol from ALPN or from the first bytes.
 //
 // HTTP/2 begins with a fixed preface, "PRI * HTTP/2.0". Anything else is treated as HTTP/1.1. The
 // bytes are only peeked at, so the socket's next owner reads them itself.
@@ -24,7 +24,8 @@ enum class Protocol { kUndecided, kHttp1, kHttp2 };
 Protocol ProtocolOf(std::string_view first_bytes);
 
 // Encodes an HTTP/2 GOAWAY frame (RFC 9113, 6.8), for cases in which no nghttp2 session can send
-// it.
+// it. `last_stream` is the highest stream that may have been processed, `error` is an HTTP/2 error
+// code, and `why` becomes the debug data.
 std::string GoAwayFrame(int32_t last_stream, uint32_t error, std::string_view why);
 
 class ConnectionHandshake {

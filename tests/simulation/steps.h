@@ -5,7 +5,8 @@
 //
 // A mirror is a client's local copy of a prefix, and its guards reject an update that deletes or
 // adds too much. The agent is a local proxy that serves its mirrors through the etcd API. A rollout
-// gives a change of a staged prefix to a few mirrors before it is committed.
+// gives a change of a staged prefix to a few mirrors before it is committed. A staged prefix is
+// one that requires rollouts. A service is a simulated program that has a mirror.
 #pragma once
 
 #include "tests/simulation/dice.h"
@@ -99,7 +100,9 @@ void StartWorker(World& world, Dice dice);
 
 // services.cc: services with a mirror, and what happens to them.
 void StartApplication(World& world, Dice dice);
+// Starts a service that mirrors the configuration without using it.
 void StartIdleService(World& world, Dice dice);
+// Like StartIdleService, but each process lasts only a few seconds and is then restarted.
 void StartFailingJob(World& world, Dice dice);
 // Starts a service that mirrors credentials with a fail-closed policy, under which reads fail once
 // the data is too old.
@@ -142,9 +145,11 @@ void SettleServices(World& world);
 void SettleAgent(World& world);
 void SettleLifetimes(World& world);
 void SettleSpace(World& world);
+// Checks that all members have the same hash of their data (G2).
 void CompareMembers(World& world);
 
-// These run last, and check the records of the whole run.
+// These run last, and check the records of the whole run. They call ReportViolation for a
+// broken guarantee.
 void CheckReads(const World& world);
 void CheckWrites(const World& world);
 void CheckWatches(const World& world);

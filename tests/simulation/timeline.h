@@ -39,7 +39,7 @@ struct Version {
   }
 };
 
-// All changes of one revision, or the result of a read of all keys.
+// All changes of one revision, or the result of a read of all keys, by key.
 using Versions = std::map<std::string, Version>;
 
 // The recorded history of one store. It has gaps where a watch had to continue from a read of all
@@ -50,7 +50,7 @@ class Timeline {
   // recorded ones. Returns a description of any contradiction, or an empty string.
   std::string Add(int64_t revision, const Versions& events);
   // Continues the timeline from a read of all keys at `revision`. The skipped revisions stay
-  // unknown.
+  // unknown. `now` is the time at which the read was seen.
   void Load(int64_t revision, const Versions& all, absl::Duration now);
 
   // Returns the newest recorded revision, which is 1 for an empty timeline.
@@ -64,7 +64,7 @@ class Timeline {
   bool HasGaps() const { return static_cast<int64_t>(revisions_.size()) != last_ - 1; }
   // Returns whether the timeline has the events of all revisions after `from`, up to `to`.
   bool HasEvents(int64_t from, int64_t to) const;
-  // Returns the newest revision that was seen by that time.
+  // Returns the newest revision that was seen by that time, or 1 if there is none.
   int64_t RevisionAt(absl::Duration time) const;
 
   const std::map<std::string, std::vector<Version>>& keys() const { return keys_; }
@@ -73,6 +73,7 @@ class Timeline {
   // Returns the key's version at that revision, which may be a deletion. Returns null if the key
   // had never existed by then.
   const Version* Find(const std::string& key, int64_t revision) const;
+  // Returns nullopt if the key did not exist at that revision.
   std::optional<std::string> ValueAt(const std::string& key, int64_t revision) const;
   // Returns the keys and values of `range` at that revision. A range is a prefix if it ends with a
   // slash or is empty, and otherwise a single key.

@@ -31,12 +31,12 @@ namespace holdfast::simulation {
 // The key prefixes of the workload. Applications mirror kConfig. Within it, only kAppConfig may
 // have a rule that requires rollouts.
 inline constexpr char kData[] = "/data/";
-inline constexpr char kBulk[] = "/bulk/";
+inline constexpr char kBulk[] = "/bulk/";  // For more writes than its readers can receive.
 inline constexpr char kConfig[] = "/config/";
 inline constexpr char kAppConfig[] = "/config/app/";
 inline constexpr char kFreeConfig[] = "/config/free/";
 inline constexpr char kCredentials[] = "/auth/";
-inline constexpr char kSessions[] = "/sessions/";
+inline constexpr char kSessions[] = "/sessions/";  // For the agent's Workers KV API.
 // The number of credentials under kCredentials, which are named k0, k1 and so on.
 inline constexpr uint64_t kCredentialKeys = 3;
 // The one key that the guest may write, but not read.
@@ -66,6 +66,7 @@ class Periods {
     Moment* const end_;
   };
 
+  // Returns whether any period touches [from, to]. One that has not ended lasts forever.
   bool Overlap(Moment from, Moment to) const;
   size_t count() const { return all_.size(); }
 
@@ -99,7 +100,7 @@ struct Service {
   Moment started_at;
   Process* process = nullptr;
   Order order = Order::kNone;
-  bool takes_trials = true;
+  bool takes_trials = true;  // If false, its mirror's policy is NoTrials.
   // The operator has deployed a version that no value harms, and that calls Mirror::MarkAccepted to
   // end a quarantine.
   bool lifts_quarantine = false;
@@ -165,7 +166,7 @@ struct World {
   // These record what has happened so far in the run, so that the checkers can allow for it.
   bool has_wrong_clock = false;
   bool may_lack_space = false;
-  bool has_approved = false;
+  bool has_approved = false;  // The operator has run `holdfastctl accept`.
   bool has_restored_deleted_keys = false;
   bool rewrote_large_value = false;
   bool compacted_large_value = false;
@@ -192,7 +193,7 @@ struct World {
   bool ends_tokens = false;
   // The periods in which no client could have renewed a lease.
   std::vector<std::pair<Moment, Moment>> lease_outages;
-  int values_made = 0;
+  int values_made = 0;  // The number of calls of NewValue.
 
   // Returns true if no fault or recovery overlaps this period or the kHealingTime before it.
   bool IsHealthy(Moment from, Moment to) const;
@@ -212,7 +213,8 @@ struct World {
   CommandResult RunQuietly(std::vector<std::string> arguments);
   CommandResult Run(const std::vector<std::string>& arguments);
   // Polls until `holds` returns true. If that takes kRecoveryTime without a fault, it reports
-  // `violation` and returns false. `what` names the condition in that report.
+  // `violation`, a name such as "G13/key-never-expires", and returns false. `what` names the
+  // condition in that report.
   bool Await(std::string_view violation, const std::string& what,
              const std::function<bool()>& holds);
   // Like Await, but for a condition without which the run cannot continue. If it fails, the

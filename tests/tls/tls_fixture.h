@@ -20,19 +20,21 @@ namespace holdfast::server {
 struct TlsTestClient {
   // The certificate and key that the client presents. By default it presents none.
   test::Credentials credentials = {};
-  int version = TLS1_3_VERSION;
+  int version = TLS1_3_VERSION;  // The only version that the client offers.
+  // The protocols that it offers, each preceded by its length in one byte. If empty, no ALPN.
   std::string alpn = {};
   std::string suites = "ALL";  // The cipher suites for TLS 1.2.
   // The CA file that the client trusts. If empty, the fixture's CA.
   std::string trusted_ca_file = {};
-  std::string host = "localhost";
-  bool http2_offered = true;  // Whether the server offers HTTP/2.
+  std::string host = "localhost";  // The name that the server's certificate must have.
+  bool http2_offered = true;       // Whether the server offers HTTP/2.
 };
 
 struct Handshake {
   openssl::Owned<SSL> client;
   openssl::Owned<SSL> server;
-  std::string outcome;  // "in" if the client was admitted, or else the client's error.
+  // "in" if the client was admitted, or else the client's error. Empty if the handshake stalled.
+  std::string outcome;
 };
 
 class TlsFixture : public testing::Test {

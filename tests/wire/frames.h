@@ -20,6 +20,7 @@
 
 namespace holdfast::server::frames {
 
+// HTTP/2's default limit for the payload of a frame. Only Data splits a larger payload.
 inline constexpr size_t kFrameBytesMax = 16'384;
 
 // Encodes a 32-bit big-endian integer.
@@ -29,6 +30,7 @@ inline std::string Number(uint32_t value) {
   return bytes;
 }
 
+// Returns one frame, without validating it. `type` and `flags` are NGHTTP2_* constants.
 inline std::string Frame(int type, int flags, int stream, std::string_view payload = "") {
   return Number(payload.size() << 8 | type) + static_cast<char>(flags) + Number(stream) +
          std::string(payload);
@@ -117,11 +119,12 @@ class ReceivedFrames {
     bool ended = false;
     // The error code of its RST_STREAM frame, if there was one.
     std::optional<uint32_t> reset;
+    // Returns "CODE MESSAGE", which is "0 " for a call that succeeded.
     std::string status() { return fields["grpc-status"] + " " + fields["grpc-message"]; }
   };
-  std::map<int, Stream> streams;
-  std::string goaway;  // The last GOAWAY, as "LAST-STREAM ERROR TEXT".
-  int pings = 0;
+  std::map<int, Stream> streams;  // By stream id. Stream 0 is the connection itself.
+  std::string goaway;             // The last GOAWAY, as "LAST-STREAM ERROR TEXT".
+  int pings = 0;                  // The number of PING frames, acknowledgements included.
 
   ReceivedFrames() { CHECK(nghttp2_hd_inflate_new(&inflater_) == 0); }
   ~ReceivedFrames() { nghttp2_hd_inflate_del(inflater_); }

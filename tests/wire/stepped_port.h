@@ -4,7 +4,7 @@
 //
 // It serves these gRPC methods, whose messages are google.protobuf.BytesValue:
 //   /t/Say     Returns its request.
-//   /t/Flood   Streams its request back many times.
+//   /t/Flood   Streams its request back 1,000 times.
 //   /t/Chat    Echoes each message of a bidirectional stream.
 //
 // These keys in a call's metadata change the behavior:
@@ -35,11 +35,11 @@ class SteppedPort {
   static constexpr size_t kLargeBytes = 100'000;
   // What the services have observed: counts of calls and writes, and details of the latest call.
   struct Seen {
-    int begun = 0;
-    int cancelled = 0;
-    int done = 0;
-    int written = 0;
-    std::string certificate_name;
+    int begun = 0;      // gRPC calls that reached their method.
+    int cancelled = 0;  // Calls of a reactor's OnCancel or an HTTP exchange's on_closed.
+    int done = 0;       // Calls of a reactor's OnDone.
+    int written = 0;    // Successful writes of Flood, and calls of on_drained for HTTP /chat.
+    std::string certificate_name;  // The name in the client certificate of the latest gRPC call.
     // The work that waits for Release.
     std::vector<std::function<void()>> held;
     // Cancels the latest gRPC call from the server's side.
@@ -50,10 +50,11 @@ class SteppedPort {
   ~SteppedPort();
 
   // Adds a connection that skips the acceptor's protocol detection. Returns the file descriptor of
-  // the client's end. `port_kind` limits which requests the connection may make.
+  // the client's end, which is non-blocking and which the caller must close. `port_kind` limits
+  // which requests the connection may make.
   int Connect(Protocol protocol, PortKind port_kind = PortKind::kAll);
   // Starts an acceptor on 127.0.0.1 in front of the servers. Returns its port number. A null `tls`
-  // means plaintext.
+  // means plaintext. It overwrites on_http1, on_http2, counts and start_loop in `options`.
   uint16_t Listen(ClientAcceptor::Options options, std::shared_ptr<const TlsContext> tls);
   // Advances time by `passed`, and runs the event loops until they are idle.
   void Run(std::chrono::milliseconds passed = {});

@@ -1,5 +1,5 @@
 // Connects a service's reactor, the object that handles one gRPC call, to the transport of that
-// call (Wire W1).
+// call (W1 in docs/internals/wire.md).
 //
 // A binding knows the message types of one method and owns the messages, so that the transport
 // handles only bytes. It has no call state and no lock.
@@ -47,16 +47,17 @@ class BoundCall : public CallContext {
 class Binding {
  public:
   virtual ~Binding() = default;
-  // Parses the call's single request, or the message that a read waits for. Returns the memory that
-  // the parsed message takes, which can be thirty times its encoded size, or the error for the
-  // client. A message with more than `max_fields` fields, as CountRequestFields counts them, is
-  // rejected before it is parsed.
+  // Parses the call's single request, or the message that a read waits for. Returns an estimate of
+  // the bytes of memory that the parsed message takes, which can be thirty times its encoded size,
+  // or the error for the client. A message with more than `max_fields` fields, as
+  // CountRequestFields counts them, is rejected before it is parsed.
   virtual absl::StatusOr<size_t> Parse(std::string_view message, size_t max_fields) = 0;
   // Returns the call's single request, or null if the method takes a stream of requests.
   virtual const google::protobuf::Message* request() const { return nullptr; }
   // Calls the service, and returns its reactor.
   virtual ServerReactor* Start() = 0;
   // The transport calls these when a read or write completes, possibly before Start has returned.
+  // `ok` is false if the call has ended or, for a read, if the client has sent its last request.
   void OnRead(bool ok) { reactor_->OnReadDone(ok); }
   void OnWritten(bool ok) { reactor_->OnWriteDone(ok); }
 
@@ -98,6 +99,7 @@ class BindingOf : public Binding, private ServerReactor::Operations {
   }
 
  protected:
+  // Calls the service's method, and connects the reactor that it returns to this binding.
   Reactor* Bind(Arguments... arguments) {
     Reactor* const reactor = (*handler_)(call_, arguments...);
     reactor_ = reactor;

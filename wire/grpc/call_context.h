@@ -1,5 +1,6 @@
 // Gives a service everything about a call other than its messages, such as metadata, deadline and
-// caller. It is the same for calls from the network and from inside the process (Wire W1).
+// caller. It is the same for calls from the network and from inside the process (W1 in
+// docs/internals/wire.md).
 //
 // It lives until the OnDone of the call's reactor (the service's object that handles the call) has
 // returned or, with DefaultReactor, until Finish. All methods are thread-safe, except that only one

@@ -1,5 +1,5 @@
 // Maps the path of a gRPC call to its method and its metrics, for calls from the network and from
-// inside the process (Wire W1). It is thread-safe.
+// inside the process (W1 in docs/internals/wire.md). It is thread-safe.
 #pragma once
 
 #include <functional>
@@ -29,6 +29,7 @@ class CallRoutes {
 
   // `other_methods` handles calls to methods that no service has. It may be null. It and the
   // services must outlive this object. `counts_of` is called only here, once for each method.
+  // The counters that it returns must outlive this object too.
   CallRoutes(const std::vector<RpcService*>& services, const CountsOf& counts_of,
              const RpcMethod* other_methods = nullptr);
 

@@ -13,8 +13,8 @@
 
 namespace holdfast::server {
 
-// The default limit. It excludes the compares and operations of a transaction: see
-// CountRequestFields.
+// The default limit for the number of fields in one request. It excludes the compares and
+// operations of a transaction: see CountRequestFields.
 inline constexpr size_t kRequestFieldsMax = 65'536;
 
 // Returns the number of fields in an encoded message, nested and unknown ones included, or
@@ -25,13 +25,14 @@ absl::StatusOr<size_t> CountFields(const google::protobuf::Descriptor& type, std
 // Like CountFields, but a compare or operation of a transaction does not count toward `limit`
 // unless it is empty or has more fields than a valid one. Nesting lets a transaction within
 // --max-txn-ops fill a whole request with operations, so only the request's size can bound those.
+// The returned count includes them, so it may exceed `limit`.
 absl::StatusOr<size_t> CountRequestFields(const google::protobuf::Descriptor& type,
                                           std::string_view bytes, size_t limit);
 
 bool IsTxnRequest(const google::protobuf::Descriptor& type);
 
-// Returns the error for a request that exceeds `limit`. For a transaction, it is etcd's error for
-// too many operations.
+// Returns the InvalidArgument error for a request that exceeds `limit`. For a transaction, it is
+// etcd's error for too many operations.
 absl::Status TooManyFields(const google::protobuf::Descriptor& type, size_t limit);
 
 }  // namespace holdfast::server

@@ -15,11 +15,13 @@ namespace holdfast::server {
 
 // Each message is preceded by a compression flag and its length.
 inline constexpr size_t kMessagePrefixBytes = 5;
-// The limit for `grpc-message`, because clients reject trailers of more than 8 KiB.
+// The limit for the `grpc-message` trailer, because clients reject trailers of more than 8 KiB.
+// EscapeStatusText truncates a longer text.
 inline constexpr size_t kStatusTextBytesMax = 4096;
 
 // Returns the prefix for an uncompressed message of `length` bytes.
 std::string MessagePrefix(size_t length);
+// Accepts application/grpc, alone or followed by "+" or ";" and any text.
 bool IsGrpcContentType(std::string_view type);
 // Parses `grpc-timeout`: up to eight digits and one of the units H, M, S, m, u and n. The result is
 // capped at a hundred years. Returns nullopt if `text` is malformed.

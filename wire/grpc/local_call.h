@@ -1,6 +1,7 @@
-// Makes gRPC calls from this process to its own services, without a network (Wire W1). The JSON
-// gateway, Workers KV, Election and Lock use it. A local call passes its method's interceptor (the
-// permission check), and is counted in the metrics like any other.
+// Makes gRPC calls from this process to its own services, without a network (W1 in
+// docs/internals/wire.md). The JSON gateway, Workers KV, Election and Lock use it. A local call
+// passes its method's interceptor (the permission check), and is counted in the metrics like any
+// other.
 //
 // All methods are thread-safe, and only Stop blocks. The service and the caller's callbacks run on
 // a thread pool, one step of a call at a time, and must not block. They never run inside a method
@@ -43,7 +44,7 @@ struct LocalCallOptions {
   std::string certificate_name = {};  // The name in the client's verified certificate, if any.
 
   CallMetadata metadata = {};
-  absl::Duration timeout = absl::InfiniteDuration();
+  absl::Duration timeout = absl::InfiniteDuration();  // Ends the call with DEADLINE_EXCEEDED.
   size_t max_response_bytes = SIZE_MAX;  // A larger message ends the call with RESOURCE_EXHAUSTED.
 };
 
@@ -87,7 +88,8 @@ class LocalChannel : public std::enable_shared_from_this<LocalChannel> {
   using OnEnd = std::function<void(LocalReply)>;
 
   // A request above `max_request_bytes` ends its call with RESOURCE_EXHAUSTED. `counts_of` supplies
-  // each method's metrics. If it is null, the calls are not counted.
+  // each method's metrics. If it is null, the calls are not counted. `runtime` supplies the clock,
+  // timers and threads, and must outlive the channel.
   LocalChannel(base::Runtime* runtime, const std::vector<RpcService*>& services,
                size_t max_request_bytes, const CallRoutes::CountsOf& counts_of = nullptr);
 
@@ -95,7 +97,7 @@ class LocalChannel : public std::enable_shared_from_this<LocalChannel> {
   // and invoke no callback.
   std::shared_ptr<LocalCall> Call(std::string_view path, LocalCallOptions options,
                                   grpc::ByteBuffer request, OnEnd on_end);
-  // Starts a streaming call, and asks for the first response.
+  // Starts a streaming call, and asks for the first response. Send its requests through the handle.
   std::shared_ptr<LocalCall> Open(std::string_view path, LocalCallOptions options,
                                   OnResponse on_response, OnEnd on_end);
 

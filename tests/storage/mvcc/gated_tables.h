@@ -26,6 +26,7 @@ namespace holdfast::storage {
 // the gate, AwaitWrite waits until a write has paused, and Open lets it continue.
 class Gate {
  public:
+  // A write pauses only once this many different memtables have been reached since arming.
   static constexpr size_t kColumnFamilies = 3;
 
   void StopTheNextWrite() {
@@ -92,7 +93,7 @@ class GatedTable : public rocksdb::MemTableRep {
   Gate* const gate_;
 };
 
-// A factory of gated memtables, for MvccStore::Options::memtables.
+// A factory of gated memtables, for MvccStore::Options::memtables. `gate` must outlive the store.
 class GatedTables : public rocksdb::MemTableRepFactory {
  public:
   explicit GatedTables(Gate* gate) : gate_(gate) {}
@@ -123,7 +124,8 @@ inline std::string StateOf(pid_t thread) {
   return state;
 }
 
-// Runs `act` on a new thread, and returns that thread once it has finished or is blocked.
+// Runs `act` on a new thread, and returns that thread once it has finished or is blocked. The
+// caller must join it.
 inline std::thread StartUntilItWaits(const std::function<void()>& act) {
   // The thread counts as blocked once this many polls in a row find it in the same sleep.
   constexpr int kPolls = 20;
