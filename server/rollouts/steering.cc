@@ -132,15 +132,19 @@ std::optional<v1::Rollout> DroppedSince(const storage::MvccStore::View& view,
 
 absl::Status RolloutsService::Steer(CallContext& context, const Steering& request,
                                     v1::SteerResponse* response) {
-  if (request.action() < Steering::HALT || request.action() > Steering::OVERRULE) {
+  if (request.action() < Steering::HALT || request.action() > Steering::NEXT_AT_STEP) {
     return absl::InvalidArgumentError(
-        "holdfast: the action must be HALT, NEXT, PUSH, CONFIRM or OVERRULE");
+        "holdfast: the action must be HALT, NEXT, PUSH, CONFIRM, OVERRULE or NEXT_AT_STEP");
+  }
+  if (request.action() == Steering::NEXT_AT_STEP && request.step() <= 0) {
+    return absl::InvalidArgumentError("holdfast: NEXT_AT_STEP needs a step, counted from 1");
   }
   if (request.action() == Steering::PUSH && base::Trim(request.why()).empty()) {
     return absl::InvalidArgumentError("holdfast: a push needs a reason");
   }
   if (request.action() == Steering::OVERRULE) return Overrule(context, request, response);
   Steering order = request;
+  if (order.action() == Steering::NEXT_AT_STEP) order.set_action(Steering::NEXT);
   std::vector<v1::Rollout> halted;
   absl::Status status;
   if (order.action() == Steering::HALT && order.id() == 0)

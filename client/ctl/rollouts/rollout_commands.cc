@@ -284,11 +284,16 @@ ExitCode SteerRollout(const Common& common, const RolloutArgs& args, Io io) {
   if (!remote.ok()) return Complain(remote.status(), io.err);
   v1::SteerRequest request;
   request.set_prefix(args.prefix);
-  request.set_action(args.action);
+  request.set_action(args.step != 0 ? v1::SteerRequest::NEXT_AT_STEP : args.action);
   request.set_id(args.id);
   request.set_step(args.step);
   request.set_why(common.why);
   const auto response = remote->Write(&RolloutsStub::Steer, request);
+  if (base::Message(response.status()).ends_with("the action must be HALT, NEXT or PUSH")) {
+    io.err << "holdfastctl: this member is of release 0.13.0, which has neither `rollout confirm` "
+              "nor --step, and nothing was changed: use an upgraded member as the endpoint\n";
+    return kRefused;
+  }
   if (!response.ok()) return ReportRolloutError(response.status(), io);
   PrintOtherRollouts(*response, io);
   io.out << (common.json ? SafeJson({{"header", HeaderJson(response->header())},

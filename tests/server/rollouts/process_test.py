@@ -11,8 +11,8 @@ from staged import Staged, holdfast  # This import comes first, because it sets 
 
 from agents import main, await_result, prefix
 from calls import Refusal, base64_of, fetch
-from members import (ENTRIES_KEPT, NEW, PATIENCE, RELEASE_0_12, eventually, needs_old_releases,
-                     old_program)
+from members import (BEFORE_0_13, ENTRIES_KEPT, NEW, PATIENCE, RELEASE_0_12, eventually,
+                     needs_old_releases, old_program)
 
 REFUSED, NOT_FOUND, USAGE = 5, 1, 2
 
@@ -496,6 +496,18 @@ class Failures(Staged):
         self.endpoints = self.member.client
         self.assertIn("upgrade", self.ctl("rule", "set", "/config/", "--staged", code=REFUSED))
         self.ctl("put", "/config/a", "1")
+
+    @needs_old_releases
+    def test_a_member_that_cannot_check_the_step_ends_no_step(self):
+        self.member, *_ = self.found(old_program(BEFORE_0_13), NEW, NEW)
+        self.endpoints = self.member.client
+        self.ctl("rule", "set", "/config/", "--staged", "--steps=1", "--step-time=1h")
+        self.propose("new")
+        self.await_state("trying")
+        for words in ("next", "--step=2"), ("confirm",):
+            output = self.ctl("rollout", *words, "/config/", code=REFUSED)
+            self.assertIn("use an upgraded member", output)
+        self.assertEqual(self.rollout()["state"], "trying")
 
 
 class WithAuth(Staged):
