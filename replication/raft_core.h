@@ -1,7 +1,7 @@
 // Raft as a function: same state + same input = same output. No I/O, thread, clock, global or
 // hidden randomness; a seeded Rng is injected. (Raft paper; thesis 3, 4, 6.4, 9.6, 10.2.1.)
 //
-// How it is driven (raft_node.cc, with threads; stepped_node.cc, without):
+// How it is driven (raft_node.cc, with threads; stepped_node.h, without):
 //
 //   while (true) {
 //     for (Message& message : network.Received()) core.Step(std::move(message));
