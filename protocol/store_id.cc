@@ -87,11 +87,11 @@ std::optional<StoreId> FindNewer(std::string_view list, const StoreId& store) {
 }
 
 std::string ReplacedBy(const StoreId& older, const StoreId& newer) {
-  const bool restored =
-      newer.known() && older.cluster_id != 0 && older.cluster_id != newer.cluster_id;
-  return fmt::format("was replaced by {}{}",
+  if (!newer.known()) return "was replaced by --force-new-cluster or a restore";
+  const bool restored = older.cluster_id != 0 && older.cluster_id != newer.cluster_id;
+  return fmt::format("was replaced by {} (the newer store is {})",
                      restored ? "a restore or a later recovery" : "--force-new-cluster",
-                     newer.known() ? fmt::format(" (the newer store is {})", newer.ToText()) : "");
+                     newer.ToText());
 }
 
 }  // namespace holdfast::protocol
