@@ -22,6 +22,7 @@ enum class ApiCode {
 // The absl code of the result is always Unknown, so examine it with HttpStatusOf or HasCode.
 absl::Status HttpError(int http_status, std::string_view message, ApiCode code = ApiCode::kNone);
 inline absl::Status BadRequest(std::string_view message) { return HttpError(400, message); }
+// Both of these are a 404. `name` is the id or title that was looked up.
 absl::Status NoSuchKey();
 absl::Status NoSuchNamespace(std::string_view name);
 // Returns the 429 for a request that finds no memory, or no space in the queue for large bodies.

@@ -38,7 +38,8 @@ class ExpiryClock {
     std::vector<StepBack> steps_back = {};
 
     // `expires` is the key's expiry in Unix seconds, or 0 if it never expires. Returns kInDoubt if
-    // the key expires between `earliest` and `latest`.
+    // the key expires between `earliest` and `latest`. `mod_revision` is the key's, and is compared
+    // with the revisions in `steps_back`.
     KeyState StateOf(int64_t expires, int64_t mod_revision) const;
   };
 
@@ -46,6 +47,7 @@ class ExpiryClock {
   Reading Read(absl::Duration uptime, absl::Time wall) const;
   // Returns the cluster's time, or nullopt unless the members have agreed on it.
   std::optional<absl::Time> AgreedTime(absl::Duration uptime) const;
+  // Returns whether a time, agreed or not, was reported by a member or restored exactly.
   bool has_cluster_time() const;
   // Returns true once a query of the time has completed, even with an error.
   bool was_polled() const;

@@ -15,9 +15,11 @@
 
 namespace holdfast::workers_kv {
 
-// A key must be UTF-8 of 1 to kKeyBytesMax bytes, and neither "." nor "..".
+// A key must be UTF-8 of 1 to kKeyBytesMax bytes, and neither "." nor "..". Returns a 414 if it
+// is too long, and a 400 if it breaks another rule.
 absl::Status CheckKey(std::string_view key);
-// Parses a JSON array of at most `count_max` keys, and removes duplicates.
+// Parses a JSON array of at most `count_max` keys, and removes duplicates. More keys are a 400,
+// and each must pass CheckKey. It may modify the strings in `array`.
 absl::StatusOr<std::vector<std::string>> ParseKeys(Json& array, size_t count_max);
 
 // An integer parameter, or nullopt if it is absent. In JSON, it may be a number or a string. The
@@ -39,12 +41,14 @@ struct Pair {
   // Fails if the text is not JSON or exceeds 1 KiB. The JSON value null clears the metadata.
   absl::Status SetMetadata(std::string_view json_text);
   // Reads `expiration_ttl` and `expiration`. If both are given, the TTL wins, as in Workers KV.
+  // They come from the request's query, or from the members of `object`. Returns a 400 for a value
+  // out of range, such as a TTL below kTtlSecondsMin, or for a mistaken name such as `ttl`.
   absl::Status SetExpiry(const server::HttpRequest& request);
   absl::Status SetExpiry(Json& object);
 };
 
 // Parses the body of a bulk write. If a key occurs more than once, its last pair wins. It moves the
-// strings out of `array`.
+// strings out of `array`. More than kBulkKeysMax pairs are a 400, and one invalid pair fails all.
 absl::StatusOr<std::vector<Pair>> ParsePairs(Json& array);
 
 // A list cursor holds the namespace's id and the last key that a page has examined (Workers KV C4).

@@ -15,7 +15,8 @@ namespace holdfast::workers_kv {
 using Json = nlohmann::ordered_json;
 
 // These limits bound the memory and the time that a body can cost. Metadata of 1 KiB always stays
-// within them.
+// within them. They apply to the values in the whole text, the nesting of arrays and objects, and
+// the members of one object.
 inline constexpr size_t kJsonValuesMax = 2'000'000;
 inline constexpr size_t kJsonDepthMax = 520;
 inline constexpr size_t kJsonMembersMax = 256;

@@ -12,6 +12,8 @@
 
 namespace holdfast::workers_kv {
 
+// IsId checks the form of an id (see RandomId). A Manifest is stored at the key of a large value,
+// and describes its parts. An Upload names the keys of those parts.
 using protocol::IsId;
 using protocol::Manifest;
 using protocol::Upload;

@@ -21,7 +21,7 @@ class MemoryBudget {
  public:
   // `process_bytes` is the memory limit of the whole process, if it has one. The budget, bytes_max,
   // is half of that, but at most kInFlightBytesMax. Reads wait if they would raise the total above
-  // half of the budget.
+  // half of the budget. `runtime` times those waits, and must outlive this object.
   MemoryBudget(base::Runtime* runtime, std::optional<size_t> process_bytes);
 
   size_t bytes_max() const { return bytes_max_; }

@@ -18,8 +18,8 @@ namespace holdfast::workers_kv {
 // older if the cluster does not respond. That is safe, because every write uses TransactionIn.
 // Returns NoSuchNamespace, a 404, if there is none.
 Task<absl::StatusOr<Namespace>> FindNamespace(Store& store, const std::string& name);
-// Like FindNamespace, but bypasses the cache. `timeout` applies to each etcd call. A malformed
-// record is a 500.
+// Like FindNamespace, but bypasses the cache. `consistency` says how stale the record may be, and
+// `timeout` applies to each etcd call. A malformed record is a 500.
 Task<absl::StatusOr<Namespace>> ReadNamespace(Store& store, const std::string& name,
                                               ReadConsistency consistency, absl::Duration timeout);
 // Returns a transaction, without operations yet, that fails unless the id or title by which `space`
@@ -36,8 +36,9 @@ Task<absl::StatusOr<std::vector<Namespace>>> ListNamespaces(Store& store);
 // taken, if the prefix is too long or overlaps kRootPrefix, or if there are kNamespacesMax already.
 Task<absl::StatusOr<Namespace>> CreateNamespace(Store& store, const std::string& title,
                                                 const std::string& prefix);
-// Returns the namespace with its new title. Returns a 400 if the title is invalid or taken, and a
-// 409 if the namespace was renamed or deleted meanwhile.
+// Returns the namespace with its new title. A valid title has 1 to kTitleBytesMax bytes. Returns a
+// 400 if the title is invalid or taken, and a 409 if the namespace was renamed or deleted
+// meanwhile.
 Task<absl::StatusOr<Namespace>> RenameNamespace(Store& store, const Namespace& space,
                                                 const std::string& title);
 // Deletes the keys in batches and the namespace last, so an interrupted call can be repeated. If

@@ -50,7 +50,7 @@ Task<absl::StatusOr<BulkValues>> GetMany(Store& store, const Namespace& space,
 
 struct ListPage {
   std::vector<Pair> keys;  // Without values.
-  std::string cursor;      // Empty on the last page.
+  std::string cursor;      // Requests the next page. Empty on the last page.
   CacheStatus cache_status = CacheStatus::kHit;
 
   // Returns a JSON array with each key's name, and its expiration and metadata if it has them. With
@@ -58,7 +58,8 @@ struct ListPage {
   std::string KeysAsJson(bool quotes_metadata) const;
 };
 // Returns one page of keys. It reads `prefix`, `cursor` and the page size from the request's query,
-// where the page size is called `limit_name`.
+// where the page size is called `limit_name`. Its default is kListKeysMax, and a larger one is a
+// 400. A page before the last may be short or empty if many keys have expired.
 Task<absl::StatusOr<ListPage>> List(Store& store, const Namespace& space,
                                     const server::HttpRequest& request, const char* limit_name,
                                     ReadConsistency consistency);

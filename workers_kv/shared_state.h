@@ -93,6 +93,7 @@ inline absl::Duration UptimeOf(const base::Clock& clock) {
 }
 
 struct SharedState {
+  // The length of the queue of `worker`. A request that finds it full gets a 429.
   static constexpr size_t kWaitingJobsMax = 4096;
 
   base::Runtime* const runtime;

@@ -65,11 +65,13 @@ class Store {
   SharedState& shared() const { return *shared_; }
 
   // Makes later reads include the writes to this namespace that this handler has acknowledged.
+  // It also makes Write record its revision for that purpose, so call it before writing too.
   void UseNamespace(const Namespace& space) { namespace_id_ = space.id; }
 
   // Reads all ranges at one revision. `timeout` applies to each backend call that this makes.
   Task<absl::StatusOr<Records>> Read(const std::vector<etcdserverpb::RangeRequest>& ranges,
                                      ReadConsistency consistency, absl::Duration timeout);
+  // Reads one range, with the timeout kCallTimeout (limits.h).
   Task<absl::StatusOr<Records>> Read(const etcdserverpb::RangeRequest& range,
                                      ReadConsistency consistency);
   // Runs the transaction. A failed compare is not an error, so check succeeded(). After a 504, the
@@ -81,13 +83,14 @@ class Store {
   Task<ExpiryClock::Reading> Now(bool may_wait);
 
   // Charges `bytes` that are already in use to the memory budget, until the request ends. Returns a
-  // 429 if they do not fit. Small amounts are not charged.
+  // 429 if they do not fit. Amounts up to 64 KiB are not charged.
   absl::Status Reserve(size_t bytes);
   // Like Reserve, for bytes that have yet to be read. It waits for the memory only if the request
-  // holds none.
+  // holds none, and returns a 429 if the wait exceeds kMemoryWaitMax.
   Task<absl::Status> AwaitMemory(size_t bytes);
   // Ends the request, and returns a handle that keeps up to `bytes` of its memory reserved. The
-  // handle is null if the request has never needed a reservation.
+  // handle is null if the request has never needed a reservation. Destroying it returns the memory
+  // to the budget.
   std::shared_ptr<void> TakeReservation(size_t bytes);
   // Moves the coroutine to the worker thread if processing `bytes` would delay a network thread.
   // Returns a 429 if the worker's queue is full.

@@ -26,7 +26,8 @@ struct WriteResult {
 // Validates the value size and the expiry of all pairs before it writes any. An absolute expiry
 // must be at least kTtlSecondsMin ahead, less a little slack. With `is_bulk`, which is for the REST
 // API's bulk write, it may be up to kImportDelaySecondsMax in the past. It may move the values out
-// of `pairs`.
+// of `pairs`. A bad expiry is a 400. A value above kValueBytesMax is a 413, and so is one above
+// kPartBytes unless space.owns_prefix(). The limits are in limits.h.
 // REQUIRES: the keys are distinct.
 Task<WriteResult> Put(Store& store, const Namespace& space, std::vector<Pair>& pairs,
                       bool is_bulk = false);

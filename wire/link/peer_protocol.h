@@ -23,13 +23,15 @@ class PeerProtocol {
   // Receives the events that the other end causes.
   class Sink {
    public:
-    // The other end has opened a call of the method `path`, with this timeout.
+    // The other end has opened a call of the method `path`, with this timeout, which is
+    // infinite if the call has none.
     virtual void OnOpen(uint32_t call, std::string_view path, absl::Duration timeout) = 0;
     // Delivers the next bytes of the call's messages. Each message has gRPC's length prefix
     // (wire/grpc/framing.h).
     virtual void OnData(uint32_t call, std::string_view bytes) = 0;
     // The caller at the other end sends no more messages.
     virtual void OnWritesDone(uint32_t call) = 0;
+    // The call has ended: the callee has finished it with `status`, or it was aborted.
     virtual void OnEnd(uint32_t call, const absl::Status& status) = 0;
     // Called once for each Ping, in order. Only the frame protocol reports it.
     virtual void OnPong() = 0;
@@ -46,7 +48,8 @@ class PeerProtocol {
   virtual absl::Status Produce(std::string* out, size_t bytes) = 0;
 
   // Starts a call of the method `path`, and returns its number. Like the methods below, it only
-  // queues bytes for Produce.
+  // queues bytes for Produce. `timeout` is only passed on to the other end, and may be infinite.
+  // Returns TooManyCalls() if the connection is full.
   virtual absl::StatusOr<uint32_t> Open(std::string_view path, absl::Duration timeout) = 0;
   // Queues one message, and adds its length prefix.
   virtual void Write(uint32_t call, std::string message) = 0;
@@ -80,7 +83,7 @@ inline constexpr std::string_view kHandshakeOffer{
 inline constexpr std::string_view kHandshakeAccept = "holdfast links 1\n";
 
 // Creates the frame protocol. Feed it the bytes that follow the handshake. `outgoing` is true on
-// the side that opened the connection.
+// the side that opened the connection. Here and below, `sink` must outlive the result.
 std::unique_ptr<PeerProtocol> NewFrameProtocol(bool outgoing, PeerProtocol::Sink* sink);
 // Creates the gRPC protocol. Feed it everything from the first byte. The connecting side must
 // already have sent kHandshakeOffer, and only that side can open calls. `authority` is the
@@ -101,9 +104,11 @@ class MessageQueue {
   size_t bytes_ = 0;
 };
 
-// Returns the error for a call that exceeds PeerLimits::kMaxCalls.
+// Returns the Unavailable error for a call beyond the PeerLimits::kMaxCalls that one connection may
+// have open.
 absl::Status TooManyCalls();
-// Builds the status that the other end has sent, with a message that is safe to log.
+// Builds the status that the other end has sent, with a message that is safe to log. `code` is a
+// gRPC status code. An invalid one becomes Unknown.
 absl::Status StatusFromWire(uint32_t code, std::string_view text);
 
 }  // namespace holdfast::server

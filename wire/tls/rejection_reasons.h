@@ -16,6 +16,7 @@ enum class TlsRole { kServer, kClient };
 std::string MissingUsage(X509* certificate, TlsRole role);
 
 // Returns OpenSSL's message for a failed verification, followed by the cause if more is known.
+// `role` is the side whose certificate was verified.
 std::string DescribeVerifyFailure(X509_STORE_CTX* verification, TlsRole role);
 
 }  // namespace holdfast::server

@@ -32,7 +32,9 @@ namespace holdfast::server {
 
 class TlsContext {
  public:
-  // These limit how much an unauthenticated client can make a handshake store and verify.
+  // These limit how much an unauthenticated client can make a handshake store and verify: the
+  // size of its certificate chain, and the intermediate CAs in it. Beyond them, the handshake
+  // fails.
   static constexpr int kClientChainBytesMax = 32 << 10;
   static constexpr int kIntermediatesMax = 8;
   // If there are at most this many trusted CAs, their names are sent to the client, so that it can
