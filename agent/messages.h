@@ -14,6 +14,7 @@
 
 namespace holdfast::agent {
 
+// Returns false if `bytes` cannot be parsed. For a caller's request, use DecodeRequest.
 inline bool Decode(const grpc::ByteBuffer& bytes, google::protobuf::MessageLite* message) {
   return base::ParseFromBuffer(bytes, message);
 }
@@ -22,8 +23,8 @@ inline bool Decode(const grpc::ByteBuffer& bytes, google::protobuf::MessageLite*
 // of a transaction. The agent does not know the members' --max-txn-ops, so it allows more than
 // their default.
 inline constexpr size_t kAgentRequestFieldsMax = 2 * server::kRequestFieldsMax;
-// The same limit, but including the operations of a transaction. No request within a member's
-// default size limit has more fields.
+// The maximum number of fields in a request, including the operations of a transaction. No request
+// within a member's default size limit has more fields.
 inline constexpr size_t kAgentTxnFieldsMax = size_t{1} << 20;
 
 inline grpc::ByteBuffer Encode(const google::protobuf::MessageLite& message) {

@@ -1,6 +1,7 @@
 // The agent's handlers for Put, DeleteRange and Txn. A write is forwarded to a member. The response
-// then waits briefly until the affected mirrors (local replicas of key prefixes) include the write,
-// so that a caller reads its own writes (Agent R4). These functions are thread-safe.
+// then waits until the affected mirrors (local replicas of key prefixes) include the write, so that
+// a caller reads its own writes (Agent R4). After CatchUp::kWriteWaitMax (100 ms), it is sent even
+// if a mirror is still behind. These functions are thread-safe.
 #pragma once
 
 #include <memory>

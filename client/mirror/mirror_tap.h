@@ -29,14 +29,16 @@ class MirrorTap {
   // prev_kv. The records already include them.
   virtual void OnInitialEvents(uint64_t /*revision*/,
                                const etcdserverpb::WatchResponse& /*events*/) {}
-  // Returns true if a deletion must stay in effect even in an outage after a crash or a rejection,
-  // as it does under a fail-closed policy, which prefers errors to stale data. It is called once.
+  // Returns true if the mirror must not serve a deleted key again, even during an outage. The
+  // mirror then journals changes in its disk cache, so that a crash does not undo them. While it
+  // rejects an update, it also stops serving the keys that the update has changed. A mirror with a
+  // fail-closed policy, which prefers errors to stale data, does both anyway. It is called once.
   virtual bool KeepsDeletions() const { return false; }
   // Returns true if a validator may give a different result later. A rejected update is then
   // validated again after a growing pause. It is called once.
   virtual bool RepeatsValidation() const { return false; }
-  // Returns why the served records are not in use, for `holdfastctl clients`. Returns an empty
-  // string if they are in use.
+  // Returns why the program cannot put the published records to use, such as why the agent's files
+  // for the prefix are out of date, or an empty string. `holdfastctl clients` shows it.
   virtual std::string Problem() const { return ""; }
   // Called when a staged rollout of the mirrored keys begins, advances or ends. The argument, from
   // WatchBookmark.rollouts, differs after each step, and is 0 if no rollout is in progress.

@@ -36,15 +36,17 @@ class Quarantine {
   // With `at_once`, each change of an incident is rejected for an hour from when it is added.
   explicit Quarantine(bool at_once) : at_once_(at_once) {}
 
-  // Adds the crash of an earlier process, which happened within `probation` after that process
-  // recorded its changes.
+  // Adds the crash of an earlier process, which left a record of its changes in probation
+  // `crash.age` ago. `probation` is how long a change stays in probation. Unless `at_once` is set,
+  // the quarantine counts from `probation` after that record, or from `now` if that is earlier.
   void AddCrash(const Crash& crash, absl::Duration probation, absl::Duration now);
   // Adds a MarkBad. `served` is the data that the service has marked, and `blame` is how it differs
   // from the good data. `why` is the service's reason, which the rejection quotes.
   void AddMark(const Blame& blame, const MirrorSnapshot& served, std::string_view why,
                absl::Duration now);
-  // Call this when going back to the last good data has not helped. From then on, each MarkBad
-  // rejects only the exact snapshot that was marked. Returns false if that changes nothing.
+  // Call this when going back to the last good data has not helped. Each MarkBad added so far then
+  // rejects only the exact snapshot that was marked. Later ones are not affected. Returns false if
+  // that changes nothing.
   bool NarrowMarks();
   // Records that the mirror has received every change that was made before this time. A decision
   // ends the incident of a crash only once this time has reached the `now` of its AddCrash, because

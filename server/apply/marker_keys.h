@@ -8,8 +8,9 @@
 //   holdfast/accepted-only/N    an Acceptance of one revision of a rollback or an undo
 //   holdfast/repair/PREFIX      a Repair: the progress of an unfinished rollback in batches
 //
-// These keys are not reserved, so a value that a member did not write is ignored. All functions are
-// thread-safe.
+// These keys are not reserved, so clients can write them too. Readers ignore a value that is not a
+// marker's JSON, has no incarnation, or names a different prefix than the PREFIX in its key. All
+// functions are thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -32,6 +33,7 @@ inline constexpr size_t kApprovalMarkersMax = 256;
 // rejected.
 inline constexpr size_t kUnfinishedRollbacksMax = 64;
 
+// Returns true if `key` is under one of the three marker prefixes, whatever its value.
 bool IsMarkerKey(std::string_view key);
 // These three return the keys listed above. N is `planned_at_revision`, the newest revision of the
 // store when the write was planned.

@@ -36,8 +36,8 @@ class WritePacer {
     const etcdserverpb::TxnRequest* txn = nullptr;
     const etcdserverpb::DeleteRangeRequest* deletion = nullptr;
   };
-  // The caller must hold the permit until the write has its result. It is an opaque handle that
-  // compares equal to null, and only its destruction matters.
+  // The caller must hold the permit until the write has its result. Destroying its last copy tells
+  // the pacer that the write has ended. Do not test it: even a valid permit compares equal to null.
   using Permit = std::shared_ptr<const void>;
   using StartWrite = absl::AnyInvocable<void(Permit) &&>;
 

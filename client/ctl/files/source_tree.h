@@ -48,8 +48,9 @@ class SourceTreeBuilder {
   absl::Status Close();
   // Returns whether a map is open and the next event must be a name.
   bool expects_name() const;
-  // Starts a member of the open map. The next node that is added becomes its value. REQUIRES: a map
-  // is open.
+  // Starts a member of the open map. The next node that is added becomes its value. With `merges`,
+  // that value must be a map or a list of maps, and Close replaces the member with those of their
+  // members whose names the open map lacks. REQUIRES: a map is open.
   void AddName(std::string name, size_t line, bool merges = false);
   // These add a value to the open map or list, and fail if a name is expected. Add takes a finished
   // node, such as the target of a YAML alias, which must not be null.

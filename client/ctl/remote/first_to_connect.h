@@ -10,9 +10,9 @@
 
 namespace holdfast::ctl {
 
-// Connects all channels, and blocks for at most a quarter of a second. Returns the index of the
-// first one in the given order, unless another connects much sooner. Returns 0 if none connects in
-// time.
+// Connects the channels, blocks for at most a quarter of a second, and returns the index of the one
+// to use. Earlier channels are preferred: one wins if it connects within twice the time of the
+// quickest, plus 25 ms. Returns 0 if none connects in time, or at once if there are fewer than two.
 size_t FirstToConnect(const std::vector<std::shared_ptr<grpc::Channel>>& channels);
 
 }  // namespace holdfast::ctl

@@ -62,6 +62,7 @@ class FleetWorld {
   void Add(int count, const FleetProcess& like = {});
   // Advances time by kTick, and runs every live process and then the controller.
   void Tick();
+  // Ticks until at least `time` has passed.
   void AdvanceTime(absl::Duration time);
   // Ticks until the rollout leaves `state`, and returns the time that this took. CHECK-fails after
   // two hours.
