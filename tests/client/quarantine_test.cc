@@ -208,6 +208,24 @@ TEST_F(QuarantineTest, MarkBadOfNewerDataAppliesInTheMinuteAfterGoingBack) {
   EXPECT_TRUE(ServesNewest());
 }
 
+TEST_F(QuarantineTest, MarkBadDoesNotGoBackToDataThatOnlyAReplacedStoreHad) {
+  Start();
+  Commit({{"/a/k", "earlier"}}, absl::Seconds(40));
+  Commit({{"/a/k", "restored"}});
+  ++incarnation_;
+  uplinks_->on_load = [this](Line& to, const Line::Load& load) {
+    RespondToLoad(to, load, v1::LoadHead::UNCHANGED, Records());
+  };
+  FailWatch(line(), absl::UnavailableError("restored"));
+  scheduler_->Advance(absl::Seconds(30));  // The probation of the earlier value would be over now.
+  MarkBadFor(absl::Seconds(1));
+  EXPECT_EQ(Value("/a/k"), "restored");
+  scheduler_->Advance(kPastProbation);
+  Commit({{"/a/k", "bad"}});
+  MarkBadFor(absl::Seconds(1));
+  EXPECT_EQ(Value("/a/k"), "restored") << "data that is good in the new store is a fallback again";
+}
+
 TEST_F(QuarantineTest, MarkBadGoesBackToADecisionAndNoFurther) {
   Start();
   CommitDecision({{"/a/k", "pushed"}});

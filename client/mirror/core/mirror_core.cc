@@ -89,11 +89,18 @@ void MirrorCore::OnUnchanged(const v1::LoadHead& load) {
   ++counts_.resumes;
   if (!versions_.ServesHead() || !has_records()) return;
   if (is_another_history) {
-    proofs_.ForgetServed();
+    LeaveServedHistory();
     cache_.NoteOutdated();
   }
   JournalChangeTo(head());
   ConfirmServed();
+}
+
+// The new history may never have had the snapshots that are still in probation, so none of them may
+// become the one that MarkBad returns to.
+void MirrorCore::LeaveServedHistory() {
+  proofs_.ForgetServed();
+  probation_.DropCheckpoints();
 }
 
 // The served records equal the head's, so they take over its revision and history.
@@ -267,10 +274,7 @@ void MirrorCore::Accept(const Version& version) {
   }
   withdrawal_.EndAt(served(), version);
   versions_.Serve(version);
-  if (is_another_history) {
-    proofs_.ForgetServed();
-    probation_.DropCheckpoints();
-  }
+  if (is_another_history) LeaveServedHistory();
   if (const std::optional<Claim>& claim = proofs_.OfCandidate(version.build)) {
     proofs_.ImproveServed(*claim, env_.clock);
     versions_.ExtendServed(claim->revision);

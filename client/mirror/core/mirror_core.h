@@ -271,6 +271,7 @@ class MirrorCore {
 
   // Updates, in mirror_core.cc.
   bool UpdatePosition(const v1::LoadHead& load);
+  void LeaveServedHistory();
   void ConfirmServed();
   bool MustWait() const;
   std::optional<RejectionCause> CheckHead(bool is_approved) const;
