@@ -100,6 +100,18 @@ class RolloutChecker {
     });
   }
 
+  // After a crash, a mirror also quarantines the harmless changes that were in probation, until a
+  // minute after their probation. The simulated rule waits for a shorter time than that.
+  bool GivesUpDuringQuarantine(const RolloutRecord& rollout) const {
+    if (!rollout.outcome.starts_with("it waited") ||
+        rollout.outcome.find("a process crashed while") == std::string::npos)
+      return false;
+    return std::ranges::any_of(world_.seen.harms, [&](const Harm& harm) {
+      return harm.at <= rollout.ended_at &&
+             rollout.ended_at < harm.at + world_.settings.probation + kEarlierEventWindow;
+    });
+  }
+
   Moment SteadyReadAfter(Moment time) const {
     const auto read = world_.seen.steady_reads.lower_bound(time);
     return read != world_.seen.steady_reads.end() ? *read : kNever;
@@ -241,6 +253,7 @@ class RolloutChecker {
     if (world_.settings.harm_kind == HarmKind::kHang && FollowsHarm(rollout, "") &&
         SteadyReadAfter(rollout.proposed_at) > rollout.ended_at)
       return;
+    if (GivesUpDuringQuarantine(rollout)) return;
     // The proposal may repeat a bad value that the key had at that time, and that has been reverted
     // since.
     const bool repeats_harm = std::ranges::any_of(
