@@ -21,7 +21,7 @@ constexpr std::string_view kRollbackMarkerPrefix = "holdfast/repair/";
 constexpr int64_t kReadKeysMax = 2 * kApprovalMarkersMax;
 constexpr size_t kReadBytesMax = size_t{16} << 20;
 
-// Calls `visit(record, marker)` for each value that a member wrote. Such values name their
+// Calls `visit(record, marker)` for each value that is a well-formed marker and names an
 // incarnation.
 template <class Marker, class Visit>
 absl::Status ReadMarkers(const storage::MvccStore::View& view, std::string_view kind, Visit visit) {
