@@ -1,6 +1,7 @@
 #include "tests/simulation/guard_model.h"
 
 #include <algorithm>
+#include <span>
 
 namespace holdfast::simulation {
 namespace {
@@ -61,13 +62,13 @@ void AddApproved(const Timeline& timeline, const std::string& prefix, const Appr
   }
 }
 
-// Evaluates an update with the approvals after revision `since`. An approval that arrives after a
-// full sync covers everything that the sync has delivered, up to revision `synced`.
+// Evaluates an update with those of the first `count` approvals that follow revision `since`. An
+// approval that arrives after a full sync covers all that the sync has delivered, up to `synced`.
 GuardVerdict EvaluateWithApprovals(const GuardModel& model, const Timeline& timeline, int64_t since,
-                                   int64_t synced, int64_t revision) {
+                                   int64_t synced, int64_t revision, size_t count) {
   Values base = model.served.back().values;
   std::map<std::string, Version> approved;
-  for (Approval approval : model.approvals) {
+  for (Approval approval : std::span(model.approvals).first(count)) {
     if (approval.first > since && approval.first <= synced) return kUndecidedVerdict;
     if (!approval.is_received && approval.last >= since)
       approval.last = std::max(approval.last, synced);
@@ -120,8 +121,16 @@ GuardVerdict GuardModel::Evaluate(const Timeline& timeline, int64_t revision,
     if (since != first && !shows_served(since)) continue;
     for (const int64_t synced :
          RevisionsFrom(timeline, prefix, since, std::min(loaded, revision))) {
-      const GuardVerdict one = EvaluateWithApprovals(*this, timeline, since, synced, revision);
+      size_t count = approvals.size();
+      const GuardVerdict one =
+          EvaluateWithApprovals(*this, timeline, since, synced, revision, count);
       verdict = {verdict.may_pass || one.may_pass, verdict.must_pass && one.must_pass};
+      // The mirror polls for approvals, so it may lack the newest ones. That can let an update
+      // pass, if they approve the removal of what an earlier one has let it add.
+      while (!verdict.may_pass && count > 0 && !approvals[--count].is_received) {
+        verdict.may_pass =
+            EvaluateWithApprovals(*this, timeline, since, synced, revision, count).may_pass;
+      }
     }
   }
   return verdict;

@@ -120,9 +120,13 @@ class RolloutChecker {
   void CheckRecord(const RolloutRecord& rollout) const {
     if (rollout.committed_revision == 0) return;
     for (const auto& [key, value] : rollout.changes) {
+      // A key that already has its value when the rollout starts leaves the change at that time.
+      const Version* const entry = timeline_.Find(
+          fmt::format("holdfast/sets/{}/{}", rollout.id, key), rollout.committed_revision - 1);
+      const bool has_left = entry != nullptr && !entry->value.has_value();
+      const int64_t revision = has_left ? entry->revision : rollout.committed_revision;
       // A large value is abbreviated differently when it is part of a proposal.
-      if (timeline_.ValueAt(key, rollout.committed_revision) == value || key.ends_with("large"))
-        continue;
+      if (timeline_.ValueAt(key, revision) == value || key.ends_with("large")) continue;
       ReportViolation("G15/committed-change-is-missing",
                       "rollout {} is committed, but {} is not as proposed", rollout.id, key);
     }
