@@ -8,7 +8,7 @@ import os
 import shutil
 import signal
 
-from operators import (NEW, NO_GUARDS, REFUSED, OperatorTest, eventually, health, holdfastctl,
+from operators import (JOIN, NEW, NO_GUARDS, REFUSED, OperatorTest, eventually, health, holdfastctl,
                        main, await_result, prefix, refusal_of, run)
 
 REPLACED = "was replaced by --force-new-cluster"
