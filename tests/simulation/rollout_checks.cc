@@ -207,6 +207,10 @@ class RolloutChecker {
           !world_.IsHealthy(rollout.proposed_at, rollout.ended_at))
         continue;
       std::set<int> harmed = HarmedBy(value, true, rollout.proposed_at, rollout.ended_at);
+      // If the rule gives up before the second loss shows, the change is only suspected, so the
+      // next rollout tries it on one more process.
+      if (harmed.size() == kHarmedOnTrialMax && rollout.outcome.starts_with("it waited"))
+        harmed.erase(*harmed.rbegin());
       if (harmed.empty()) continue;
       const auto [entry, is_first] = harmed_by_change.try_emplace(rollout.changes);
       entry->second.merge(harmed);
