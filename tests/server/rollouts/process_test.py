@@ -312,6 +312,9 @@ class Overruling(Staged):
         self.assertRegex(self.ctl("rollout", "status"),
                          r"(?s)waiting for an approval: .* --step 2.*on trial: edge .*- ?old.*\+ ?new")
         self.ctl("rollout", "next", "/config/", "--step=1", code=REFUSED)
+        with self.assertRaisesRegex(Exception, "NEXT_AT_STEP needs a step"):
+            self.member.call("holdfast/rollout/steer", prefix=base64_of("/config/"),
+                             action="NEXT_AT_STEP")
         waiting = self.spawn("rollout", "status", "--wait-for-watch")
         self.ctl("rollout", "next", "/config/", "--step=2")
         self.await_state("watching")
