@@ -38,7 +38,7 @@ spec:
       terminationGracePeriodSeconds: 45
       initContainers:
         - name: holdfast-agent
-          image: REGISTRY/holdfast:0.13.0
+          image: REGISTRY/holdfast:0.14.0
           # Makes this a sidecar: it starts before the service and stops after it.
           restartPolicy: Always
           command: [holdfast-agent]

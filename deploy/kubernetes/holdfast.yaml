@@ -76,7 +76,7 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
       containers:
         - name: holdfastd
-          image: REGISTRY/holdfast:0.13.0
+          image: REGISTRY/holdfast:0.14.0
           command: [holdfastd]
           args:
             - --name=$(POD_NAME)
