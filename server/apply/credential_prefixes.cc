@@ -9,6 +9,12 @@
 
 namespace holdfast::server {
 
+void AddCredentialPrefix(const std::string& prefix, const std::string& who,
+                         const std::string& staged, CredentialPrefixes* credentials) {
+  const bool fits = credentials->size() < kCredentialPrefixesMax || credentials->contains(prefix);
+  credentials->try_emplace(fits ? prefix : staged, who);
+}
+
 bool IsCredentialKey(const CredentialPrefixes& credentials, std::string_view key) {
   return std::ranges::any_of(credentials,
                              [key](const auto& one) { return key.starts_with(one.first); });

@@ -17,10 +17,14 @@ namespace holdfast::server {
 // Maps each prefix that is mirrored as credentials to the name of one client that mirrors it.
 // The name may be empty.
 using CredentialPrefixes = std::map<std::string, std::string>;
-// The most prefixes that are recorded for one rollout, or in one member's report on its mirrors.
-// Further prefixes are silently left out.
+// The most prefixes that are listed one by one for a rollout, or in one member's report on its
+// mirrors.
 inline constexpr size_t kCredentialPrefixesMax = 1024;
 
+// Adds `prefix`, which `who` mirrors and which overlaps the staged prefix `staged`. If the list is
+// full, it adds `staged` instead, so that no key loses its protection.
+void AddCredentialPrefix(const std::string& prefix, const std::string& who,
+                         const std::string& staged, CredentialPrefixes* credentials);
 bool IsCredentialKey(const CredentialPrefixes& credentials, std::string_view key);
 // Returns the part of an error message that names the client and the prefix, and says what to do.
 std::string CredentialPrefixMessage(const CredentialPrefixes::value_type& credentials);

@@ -36,20 +36,21 @@ v1::Census CensusRounds::LocalCensus(const v1::CensusRequest& request) const {
   }
   v1::Census census;
   const RolloutCache::State state = cache_->Recent();
+  CredentialPrefixes in_staged;
   for (const auto& [prefix, who] : find_credentials_()) {
     if (!request.all_revocations()) {
       if (PrefixesOverlap(prefix, request.revocations_in())) census.set_holds_revocations(who);
       continue;
     }
     for (const auto& [staged, records] : state->prefixes) {
-      if (!PrefixesOverlap(prefix, staged) ||
-          std::cmp_greater_equal(census.revocations_size(), kCredentialPrefixesMax)) {
-        continue;
-      }
-      v1::Census::Revocations* const credentials = census.add_revocations();
-      credentials->set_prefix(prefix.size() > staged.size() ? prefix : staged);
-      credentials->set_who(who);
+      if (!PrefixesOverlap(prefix, staged)) continue;
+      AddCredentialPrefix(prefix.size() > staged.size() ? prefix : staged, who, staged, &in_staged);
     }
+  }
+  for (const auto& [prefix, who] : in_staged) {
+    v1::Census::Revocations* const credentials = census.add_revocations();
+    credentials->set_prefix(prefix);
+    credentials->set_who(who);
   }
   return census;
 }

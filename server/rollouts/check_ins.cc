@@ -207,7 +207,7 @@ absl::Status CheckIns::HandleCheckIn(const StagingState& state, const v1::CheckI
       const absl::Duration step_time = absl::Milliseconds(rollout->rule().step_ms());
       if (chosen) every = std::clamp(step_time / 4, kCheckInEveryMin, every);
       CensusReport report = DescribeCheckIn(staged, *rollout, request, mirror, call);
-      if (MirrorsCredentials(mirror)) AddCredentialPrefix(*rollout, mirror.prefix(), report.who());
+      if (MirrorsCredentials(mirror)) RecordCredentials(*rollout, mirror.prefix(), report.who());
       for (const Trial& trial : mirror.trials()) {
         if (rollout->state() != v1::Rollout::TRYING || trial.rollout() != rollout->id() ||
             trial.state() != Trial::CRASHED || !staged.chosen.contains(trial.predecessor())) {
@@ -250,11 +250,10 @@ void CheckIns::Record(const StagedPrefix& staged, CensusReport report, absl::Dur
   entry->second = {std::move(report), now, chosen};
 }
 
-void CheckIns::AddCredentialPrefix(const v1::Rollout& rollout, const std::string& prefix,
-                                   const std::string& who) {
+void CheckIns::RecordCredentials(const v1::Rollout& rollout, const std::string& prefix,
+                                 const std::string& who) {
   const std::lock_guard lock(mutex_);
-  CredentialPrefixes& credentials = rollouts_[rollout.id()].credential_prefixes;
-  if (credentials.size() < kCredentialPrefixesMax) credentials.try_emplace(prefix, who);
+  AddCredentialPrefix(prefix, who, rollout.prefix(), &rollouts_[rollout.id()].credential_prefixes);
 }
 
 void CheckIns::Offer(const StagedPrefix& staged, const v1::MirrorCheckIn& mirror,

@@ -83,8 +83,8 @@ class CheckIns {
     absl::Duration committed_at = absl::InfiniteDuration();
   };
 
-  void AddCredentialPrefix(const v1::Rollout& rollout, const std::string& prefix,
-                           const std::string& who);
+  void RecordCredentials(const v1::Rollout& rollout, const std::string& prefix,
+                         const std::string& who);
   void Record(const StagedPrefix& staged, v1::Census::Mirror report, absl::Duration now);
   void Offer(const StagedPrefix& staged, const v1::MirrorCheckIn& mirror, absl::Duration now,
              v1::CheckInResponse* response);

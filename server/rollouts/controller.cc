@@ -88,15 +88,15 @@ PostCommitLosses CountPostCommitLosses(const v1::Rollout& rollout, const FleetSt
 // Copies the credential prefixes into the record, because members forget check-ins when they
 // restart (Rollout S12). Returns whether it has added any.
 bool AddCredentialPrefixes(const CredentialPrefixes& credentials, v1::Rollout* record) {
-  const std::set<std::string> known(record->credential_prefixes().begin(),
-                                    record->credential_prefixes().end());
-  for (const auto& [prefix, who] : credentials) {
-    if (!known.contains(prefix) &&
-        std::cmp_less(record->credential_prefixes_size(), kCredentialPrefixesMax)) {
-      record->add_credential_prefixes(prefix);
-    }
-  }
-  return std::cmp_greater(record->credential_prefixes_size(), known.size());
+  CredentialPrefixes all;
+  for (const std::string& prefix : record->credential_prefixes()) all.try_emplace(prefix);
+  const size_t known = all.size();
+  for (const auto& [prefix, who] : credentials)
+    AddCredentialPrefix(prefix, who, record->prefix(), &all);
+  if (all.size() == known) return false;
+  record->clear_credential_prefixes();
+  for (const auto& [prefix, who] : all) record->add_credential_prefixes(prefix);
+  return true;
 }
 
 RolloutDecision DecideWatch(const v1::Rollout& rollout, const ControllerRound& round,

@@ -11,6 +11,7 @@
 
 #include <fmt/format.h>
 
+#include "server/rollouts/census_rounds.h"
 #include "tests/server/kv/kv_test_util.h"
 
 namespace holdfast::server::testing {
@@ -91,6 +92,18 @@ TEST_F(RolloutCheckIns, AFailureOutlastsACheckInThatWasDelayed) {
   CheckIn("id: 1 prefix: '/a/' trials { rollout: 5 state: SERVING }");
   EXPECT_EQ(Census().mirrors(0).state(), v1::Census::Mirror::BAD);
   EXPECT_EQ(Census().mirrors(0).why().find('\033'), std::string::npos);
+}
+
+TEST_F(RolloutCheckIns, TooManyCredentialPrefixesProtectTheWholeStagedPrefix) {
+  staged_.current->set_prefix("/a/");
+  ChangeSet changes;
+  for (size_t i = 0; i < 2 * kCredentialPrefixesMax; ++i) changes[fmt::format("/a/{}/k", i)] = "v";
+  staged_.changes = std::make_shared<ChangeSet>(changes);
+  for (size_t i = 0; i < changes.size(); ++i)
+    CheckIn(fmt::format("id: {0} prefix: '/a/{0}/' holds_revocations: true", i));
+  const CredentialPrefixes credentials = CredentialPrefixesIn({{1, Census()}});
+  EXPECT_EQ(credentials.size(), kCredentialPrefixesMax + 1);
+  for (const auto& [key, value] : changes) ASSERT_TRUE(IsCredentialKey(credentials, key)) << key;
 }
 
 TEST_F(RolloutCheckIns, AFullTableFitsOneMessageAndStillAdmitsChosenMirrors) {
