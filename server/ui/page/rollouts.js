@@ -198,10 +198,12 @@ function steer({label, action, effect}, rollout) {
       return null;
     }
     const step = stateOf(rollout) === 'TRYING' ? (rollout.step ?? 0) + 1 : 0;
+    // A load balancer may send the call to a member of 0.13.0, which ignores the step of NEXT.
+    const sent = action === 'NEXT' && step ? 'NEXT_AT_STEP' : action;
     /** @type {Steered} */
     let steered;
     try {
-      steered = await call('holdfast/rollout/steer', {prefix, id, action, why, step}, '');
+      steered = await call('holdfast/rollout/steer', {prefix, id, action: sent, why, step}, '');
     } catch (error) {
       if (!callError(error).unknown) throw error;
       // It is not offered again, because a waiting rollout may have started meanwhile.
