@@ -135,8 +135,12 @@ std::optional<RejectionCause> Quarantine::Check(const Version& head, const Versi
                   "quarantined: change it, or have the service mark the revision as accepted",
                   key.has_value() ? fmt::format("\"{}\": ", base::Printable(*key)) : "",
                   key.has_value() ? "value" : "data");
-    longest = {RejectionCause::Reason::kQuarantine, absl::FailedPreconditionError(why), until,
-               key.value_or(""), incident.crash};
+    longest = {.reason = RejectionCause::Reason::kQuarantine,
+               .why = absl::FailedPreconditionError(why),
+               .until = until,
+               .key = key.value_or(""),
+               .crash = incident.crash,
+               .is_short = until == incident.rejected_from + kFirstQuarantine};
   }
   return longest;
 }

@@ -34,6 +34,7 @@ struct RejectionCause {
   // For a quarantine: a quarantined key, if any, and the id of the crash that caused it, or 0.
   std::string key = {};
   uint64_t crash = 0;
+  bool is_short = false;  // For a quarantine: it lasts a minute, and not an hour.
 
   std::string_view ReasonName() const { return kReasonNames.at(static_cast<size_t>(reason)); }
   // Returns true if an operator's approval, such as `holdfastctl accept`, can end the rejection.

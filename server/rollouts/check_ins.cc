@@ -149,6 +149,7 @@ CensusReport DescribeCheckIn(const StagedPrefix& staged, const v1::Rollout& roll
   report.set_is_new(mirror.first_revision() >= rollout.id());
   report.set_is_idle(mirror.is_idle());
   report.set_is_broken(mirror.is_broken());
+  report.set_in_short_quarantine(mirror.rejection().is_short());
   report.set_was_broken(rollout.state() == v1::Rollout::TRYING &&
                         (mirror.is_broken() || mirror.has_rejection()));
   report.set_opts_out(mirror.opts_out() || mirror.unable().starts_with("its settings"));

@@ -68,6 +68,8 @@ class TrialEvaluator {
     Group lost;
     Group quit;  // Long-running mirrors that have exited in an orderly way during their step.
     int64_t vanished = 0;  // Mirrors that became unreachable together with their member.
+    // A chosen mirror that can try the change once its short quarantine has ended.
+    const Mirror* quarantined = nullptr;
     bool has_passed = false;
   };
 
@@ -100,6 +102,7 @@ class TrialEvaluator {
     Halt(LossText(lost), rollout_.plain() ? ChangeFault::kFailed : ChangeFault::kSuspected);
   }
   void Advance();
+  absl::Duration TimeToGiveUp() const;
   // Each of these returns whether its part of the step is done.
   bool RunStep();
   bool TryOnCanaries();
@@ -253,13 +256,25 @@ void TrialEvaluator::Advance() {
     return;
   }
   if (HasStep() && step().is_approval) return;
-  const bool has_begun = rollout_.has_step_first() || !HasStep();
-  const absl::Duration waited = now_ - std::max(memory_.phase_since, memory_.since);
-  if (waited <= give_up_after_ + (has_begun ? 2 * step_time_ : absl::ZeroDuration())) return;
+  if (now_ - std::max(memory_.phase_since, memory_.since) <= TimeToGiveUp()) return;
   Halt(fmt::format("it waited {} for {}", absl::FormatDuration(give_up_after_),
                    progress_.waiting_for().empty() ? "its mirrors to stay up for the step time"
                                                    : progress_.waiting_for()),
        ChangeFault::kNone);
+}
+
+// The rule limits how long a step waits for mirrors. The time in which they serve the change comes
+// on top, and so does the time to recover from an accident and to try the change again.
+absl::Duration TrialEvaluator::TimeToGiveUp() const {
+  if (!rollout_.has_step_first() && HasStep()) return give_up_after_;
+  const bool all_are_unable = std::ranges::all_of(chosen_, [this](uint64_t id) {
+    const Mirror* const mirror = fleet_.Find(id);
+    return mirror != nullptr && mirror->report.state() == CensusReport::UNABLE &&
+           !mirror->report.in_short_quarantine();
+  });
+  const absl::Duration one_trial = 2 * step_time_;
+  return give_up_after_ + one_trial +
+         (all_are_unable ? absl::ZeroDuration() : kAccidentDelayMax + one_trial);
 }
 
 bool TrialEvaluator::RunStep() {
@@ -351,6 +366,7 @@ TrialEvaluator::Kind TrialEvaluator::Assess(const Group& mirrors) const {
     }
     const bool is_on_trial = IsOnTrial(mirror->report.id());
     if (is_on_trial) kind.on_trial.push_back(mirror);
+    if (mirror->report.in_short_quarantine() && fleet_.IsAlive(*mirror)) kind.quarantined = mirror;
     if (IsLoss(*mirror)) {
       kind.lost.push_back(mirror);
     } else if (!is_on_trial && mirror->report.state() <= CensusReport::SERVING) {
@@ -374,6 +390,12 @@ TrialEvaluator::KindStatus TrialEvaluator::StatusOf(const Kind& kind) {
       progress_.set_left_ms(
           std::max(progress_.left_ms(), absl::ToInt64Milliseconds(TimeLeftOf(mirror.report))));
     }
+    return KindStatus::kWaiting;
+  }
+  // No other mirror is chosen meanwhile, because all of them could then get the change at once.
+  if (kind.quarantined != nullptr) {
+    progress_.set_waiting_for(
+        fmt::format("the end of a quarantine ({})", DescribeMirror(kind.quarantined->report)));
     return KindStatus::kWaiting;
   }
   // They may have crashed on the change too, so no further process is put at risk.

@@ -286,6 +286,18 @@ TEST_F(MirrorTrial, ASuccessorReportsACrashAndTriesTheChangeOnceMore) {
   EXPECT_TRUE(ServesNewest());
 }
 
+TEST_F(MirrorTrial, AMirrorReportsAShortQuarantineAndTriesTheChangeAfterwards) {
+  Begin();
+  Commit({{"/a/other", "in probation"}});
+  CrashAndRestart();
+  Offer({{"/a/k", "new"}});
+  EXPECT_EQ(Value("/a/k"), "old");
+  EXPECT_TRUE(ReportedTrial().was_broken());
+  EXPECT_TRUE(last_check_in_.mirrors(0).rejection().is_short());
+  scheduler_->Advance(absl::Minutes(1));
+  EXPECT_EQ(Value("/a/k"), "new");
+}
+
 TEST_F(MirrorTrial, ItReportsWhichKeysTheServiceHasNotUsed) {
   GuardedTest::Begin();
   Offer({{"/a/k", "new"}, {"/a/other", "new"}});

@@ -72,6 +72,7 @@ TEST_F(QuarantineTest, OneCrashQuarantinesAChangeForAMinute) {
   Crash(/*processes=*/3);
   EXPECT_EQ(Value("/a/k"), "good");
   EXPECT_EQ(mirror().rejection_cause()->DescribeEnd({}), "until it is tried again in 48s");
+  EXPECT_TRUE(mirror().rejection_cause()->is_short);
   EXPECT_THAT(set_->Metrics(), ::testing::HasSubstr(R"(held{prefix="/a/",reason="quarantine"} 1)"));
   AdvanceAndSave(absl::Seconds(47));
   EXPECT_EQ(Value("/a/k"), "good");
@@ -146,6 +147,7 @@ TEST_F(QuarantineTest, AnOptionMakesTheFirstQuarantineLastAnHour) {
   Crash();
   AdvanceAndSave(absl::Minutes(59));
   EXPECT_EQ(Value("/a/k"), "good");
+  EXPECT_FALSE(mirror().rejection_cause()->is_short);
   AdvanceAndSave(absl::Minutes(1));
   EXPECT_TRUE(ServesNewest());
 }

@@ -143,9 +143,9 @@ bool IsRolloutInProgress(World& world) {
 }
 
 void AwaitEndOfRollouts(World& world) {
-  // One rollout may be in progress while another waits, and each may take most of the time that
-  // Await allows.
-  for (const Moment until = Now() + kRecoveryTime; Now() < until && IsRolloutInProgress(world);)
+  // One rollout may be in progress while another waits, and after an accident each may take longer
+  // than Await allows.
+  for (const Moment until = Now() + 2 * kRecoveryTime; Now() < until && IsRolloutInProgress(world);)
     Sleep(absl::Seconds(1));
   world.Await("G13/rollout-never-ends", "the end of all rollouts",
               [&] { return !IsRolloutInProgress(world); });
@@ -208,6 +208,27 @@ void ChangeBadly(World& world, Dice dice) {
   for (int repeats = dice.OneIn(3) ? 3 : 0; repeats > 0; --repeats) {
     Sleep(dice.Seconds(5, 20));
     Write(world, {"put", key, value}, ChangeMode::kWait, {{key, value}});
+  }
+  world.repository.push_back(world.repository[world.repository.size() - 2]);
+}
+
+void ChangeAfterAccident(World& world, Dice dice) {
+  ChangeUnstagedKey(world, dice.Fork());
+  Sleep(dice.Seconds(1, 4));
+  KillService(world, dice.Fork());
+  Sleep(dice.Seconds(0, 10));
+  dice.OneIn(3) ? ChangeWell(world, dice.Fork()) : ChangeBadly(world, dice.Fork());
+}
+
+void HurryBadChange(World& world, Dice dice) {
+  const OperatorLock lock(world.configuring);
+  if (!world.is_staged) return;
+  const std::string value = world.NewValue(HarmfulLabel(world.settings.harm_kind));
+  const int64_t id =
+      ChangeKey(world, AppKey(dice.Below(kAppKeys)), value, ChangeMode::kNoWait, dice).rollout;
+  const std::vector<std::string> next = {"rollout", "next", kAppConfig, fmt::format("--id={}", id)};
+  // The command fails once the rollout has been committed or halted.
+  while (id != 0 && RunAndRecord(world, Command::Kind::kHurry, next).exit_code == 0) {
   }
   world.repository.push_back(world.repository[world.repository.size() - 2]);
 }

@@ -161,6 +161,8 @@ class Planner {
     if (dice_.OneIn(4))
       Add(settings_.staged && !dice_.OneIn(3) ? STEP(ProposeGrowth) : STEP(GrowAndApprove));
     if (dice_.OneIn(2)) AddIncidents();
+    if (settings_.staged && dice_.OneIn(5)) Add(STEP(ChangeAfterAccident));
+    if (settings_.staged && dice_.OneIn(5)) Add(STEP(HurryBadChange));
   }
 
   void AddIncidents() {

@@ -100,15 +100,17 @@ class RolloutChecker {
     });
   }
 
-  // After a crash, a mirror also quarantines the harmless changes that were in probation, until a
-  // minute after their probation. The simulated rule waits for a shorter time than that.
-  bool GivesUpDuringQuarantine(const RolloutRecord& rollout) const {
-    if (!rollout.outcome.starts_with("it waited") ||
-        rollout.outcome.find("a process crashed while") == std::string::npos)
-      return false;
-    return std::ranges::any_of(world_.seen.harms, [&](const Harm& harm) {
-      return harm.at <= rollout.ended_at &&
-             rollout.ended_at < harm.at + world_.settings.probation + kEarlierEventWindow;
+  // Returns whether an application rejected the stored value of a changed key during the trial. Its
+  // mirror then takes the change for a fix, and validates it without serving it.
+  bool IsTakenForFix(const RolloutRecord& rollout) const {
+    return std::ranges::any_of(world_.seen.reads, [&](const ObservedRead& read) {
+      if (!read.path.starts_with("app") || read.ended < rollout.proposed_at + kWatchLag ||
+          timeline_.RevisionAt(read.ended) >= rollout.committed_revision)
+        return false;
+      return std::ranges::any_of(rollout.changes, [&](const auto& change) {
+        const Version* const stored = timeline_.Find(change.first, rollout.id);
+        return stored != nullptr && stored->revision > read.revision;
+      });
     });
   }
 
@@ -154,8 +156,13 @@ class RolloutChecker {
   void CheckHarmful(const RolloutRecord& rollout, const std::string& value) const {
     if (rollout.end == End::kHalted) kHarmfulHalted.Reach();
     if (rollout.end == End::kReverted) kHarmfulReverted.Reach();
-    if (HasCommand(rollout, {Command::Kind::kHurry}) || FollowsHarm(rollout, value) ||
-        world_.guarded.Overlap(rollout.proposed_at, rollout.ended_at)) {
+    if (FollowsHarm(rollout, value) ||
+        world_.guarded.Overlap(rollout.proposed_at, rollout.ended_at))
+      return;
+    if (HasCommand(rollout, {Command::Kind::kHurry}) || IsTakenForFix(rollout)) {
+      // One crash or hang may be an accident, and the simulated watch time ends before a second.
+      const HarmKind harm = world_.settings.harm_kind;
+      if (harm == HarmKind::kErrors || harm == HarmKind::kInvalid) CheckReverted(rollout, value);
       return;
     }
     const size_t on_trial = HarmedBy(value, true, rollout.proposed_at, rollout.ended_at).size();
@@ -185,13 +192,20 @@ class RolloutChecker {
                           : "G9/harmful-change-is-committed",
                       "{}", what);
     }
+    CheckReverted(rollout, value);
+  }
+
+  // Checks that a committed value is reverted if it harms a process during the watch time.
+  void CheckReverted(const RolloutRecord& rollout, const std::string& value) const {
     const bool is_left_alone =
         !HasCommand(rollout, {Command::Kind::kWrite, Command::Kind::kRollback}) &&
         !world_.compactions.Overlap(rollout.proposed_at, rollout.ended_at) &&
-        !world_.settings.compacts_by_time;
-    if (rollout.end == End::kCommitted && afterwards > 0 && is_left_alone &&
-        !world_.overrides.Overlap(rollout.proposed_at, rollout.ended_at)) {
-      ReportViolation("G9/harmful-change-stays", "{}, and was not reverted", what);
+        !world_.settings.compacts_by_time &&
+        !world_.overrides.Overlap(rollout.proposed_at, rollout.ended_at);
+    if (rollout.end == End::kCommitted && is_left_alone &&
+        !HarmedBy(value, false, rollout.proposed_at, rollout.ended_at - kWatchLag).empty()) {
+      ReportViolation("G9/harmful-change-stays", "rollout {} committed {}, and was not reverted",
+                      rollout.id, value);
     }
   }
 
@@ -207,10 +221,6 @@ class RolloutChecker {
           !world_.IsHealthy(rollout.proposed_at, rollout.ended_at))
         continue;
       std::set<int> harmed = HarmedBy(value, true, rollout.proposed_at, rollout.ended_at);
-      // If the rule gives up before the second loss shows, the change is only suspected, so the
-      // next rollout tries it on one more process.
-      if (harmed.size() == kHarmedOnTrialMax && rollout.outcome.starts_with("it waited"))
-        harmed.erase(*harmed.rbegin());
       if (harmed.empty()) continue;
       const auto [entry, is_first] = harmed_by_change.try_emplace(rollout.changes);
       entry->second.merge(harmed);
@@ -261,7 +271,6 @@ class RolloutChecker {
     if (world_.settings.harm_kind == HarmKind::kHang && FollowsHarm(rollout, "") &&
         SteadyReadAfter(rollout.proposed_at) > rollout.ended_at)
       return;
-    if (GivesUpDuringQuarantine(rollout)) return;
     // The proposal may repeat a bad value that the key had at that time, and that has been reverted
     // since.
     const bool repeats_harm = std::ranges::any_of(

@@ -119,6 +119,10 @@ void OverrideValue(World& world, Dice dice);
 // ChangeBadly a harmful one.
 void ChangeWell(World& world, Dice dice);
 void ChangeBadly(World& world, Dice dice);
+// Kills a service while a change is in probation, and makes another change during its quarantine.
+void ChangeAfterAccident(World& world, Dice dice);
+// Proposes a harmful value and skips all steps, so that only the watch time protects the services.
+void HurryBadChange(World& world, Dice dice);
 void DeleteEverything(World& world, Dice dice);
 // Writes a value that the growth guard rejects, and later approves it.
 void GrowAndApprove(World& world, Dice dice);

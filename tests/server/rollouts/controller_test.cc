@@ -127,6 +127,54 @@ TEST(RolloutController, EachKindOfReaderTriesItInTheFirstStep) {
   }
 }
 
+// Returns a process whose mirror has quarantined the store's data. It rejects the change too,
+// because that does not replace the quarantined value.
+FleetProcess QuarantinedProxy(bool is_short) {
+  FleetProcess process = {.reaction = ProcessReaction::kRejects, .name = "proxy"};
+  process.report.set_is_broken(true);
+  process.report.mutable_rejection()->set_kind(v1::MirrorCheckIn::Rejection::QUARANTINE);
+  process.report.mutable_rejection()->set_is_short(is_short);
+  return process;
+}
+
+TEST(RolloutController, AKindInAShortQuarantineTriesItAfterwardsWhateverTheTimeToGiveUp) {
+  for (const ProcessReaction reaction : {ProcessReaction::kServes, ProcessReaction::kRejects}) {
+    FleetWorld world(1, "step_ms: 5000 give_up_ms: 10000");
+    world.Add(3, QuarantinedProxy(/*is_short=*/true));
+    world.Add(1, {.name = "agent"});
+    world.AdvanceTime(absl::Minutes(1));
+    ASSERT_EQ(world.state(), Rollout::TRYING) << world.rollout().outcome();
+    EXPECT_THAT(world.progress().waiting_for(), HasSubstr("the end of a quarantine (proxy at"));
+    EXPECT_EQ(world.rollout().chosen_size(), 2);
+
+    for (FleetProcess& process : world.processes) {
+      if (process.name != "proxy") continue;
+      process.reaction = reaction;
+      process.report.Clear();
+    }
+    world.RunWhile(Rollout::TRYING);
+    EXPECT_EQ(world.state(),
+              reaction == ProcessReaction::kServes ? Rollout::WATCHING : Rollout::HALTED);
+    EXPECT_EQ(world.Exposed(), 2);
+  }
+}
+
+TEST(RolloutController, AKindInALongQuarantineDoesNotBlockTheOthers) {
+  FleetWorld world(1, "step_ms: 5000");
+  world.Add(3, QuarantinedProxy(/*is_short=*/false));
+  world.Add(1, {.name = "agent"});
+  EXPECT_LT(world.RunWhile(Rollout::TRYING), absl::Seconds(15));
+  EXPECT_EQ(world.state(), Rollout::WATCHING);
+}
+
+TEST(RolloutController, AShortTimeToGiveUpDoesNotHideTheSecondLoss) {
+  FleetWorld world(1, "step_ms: 1000 give_up_ms: 5000");
+  world.Add(5, {.reaction = ProcessReaction::kDies});
+  world.RunWhile(Rollout::TRYING);
+  EXPECT_THAT(world.rollout().outcome(), HasSubstr("2 mirrors went silent"));
+  EXPECT_EQ(world.fault, ChangeFault::kFailed);
+}
+
 TEST(RolloutController, AKindThatNoStepSelectsTriesItBeforeTheCommit) {
   FleetWorld world(1, "steps: 'tier=test:1'");
   world.Add(5, {.labels = {{"tier", "test"}}});

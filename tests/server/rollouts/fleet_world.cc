@@ -113,6 +113,7 @@ void FleetWorld::Run(FleetProcess* process) {
   rejection->set_rollout(kRollout);
   rejection->set_state(TrialReport::REJECTED);
   rejection->set_why("too many features");
+  rejection->set_was_broken(process->report.is_broken());
 }
 
 void FleetWorld::RunController() {
