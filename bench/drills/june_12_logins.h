@@ -19,7 +19,7 @@ namespace holdfast::bench {
 class StartingServices {
  public:
   // Starts the cluster, which runs etcd if `etcd` is set, and makes calls in the background until
-  // Stop(). `run` must outlive the result.
+  // Stop(). `run` holds the drill's options, timeline and report, and must outlive the result.
   static absl::StatusOr<std::unique_ptr<StartingServices>> Start(DrillRun& run, bool etcd,
                                                                  double calls_per_second);
   void Stop();

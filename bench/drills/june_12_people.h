@@ -20,7 +20,8 @@ class PeopleLogins {
   // Creates the accounts in the Holdfast cluster `store`, starts the login service, and logs a few
   // people in repeatedly until Stop(). `etcd` is the cluster for the comparison, or null for none.
   // `outage` is the length of the outage in the drill, after any speed-up. It decides how many
-  // accounts are created for StartNewcomers().
+  // accounts are created for StartNewcomers(). `run` holds the drill's options, timeline and
+  // report, and must outlive the result.
   static absl::StatusOr<std::unique_ptr<PeopleLogins>> Start(DrillRun& run, DrillStore& store,
                                                              DrillStore* etcd,
                                                              absl::Duration outage);

@@ -1,7 +1,7 @@
 // Part of the drill (fault-injection scenario) june-12, which replays a long outage of the cluster.
-// An unmodified Cloudflare Worker in workerd reads kConfigKey through its KV binding, which points
-// to a dedicated agent (holdfast-agent, the local proxy that keeps a copy of the keys). That agent
-// is killed and restarted while all members are down.
+// An unmodified Cloudflare Worker in workerd reads the key /config/clock through its KV binding,
+// which points to a dedicated agent (holdfast-agent, the local proxy that keeps a copy of the
+// keys). That agent is killed and restarted while all members are down.
 #pragma once
 
 #include <sys/types.h>
@@ -23,7 +23,8 @@ namespace holdfast::bench {
 class WorkerService {
  public:
   // Starts the agent and workerd, and sends requests in the background until Stop(). Returns
-  // NotFound if workerd is not installed. `run` and `store` must outlive the result.
+  // NotFound if workerd is not installed. `run` holds the drill's options, timeline and report, and
+  // `store` is its cluster. Both must outlive the result.
   static absl::StatusOr<std::unique_ptr<WorkerService>> Start(DrillRun& run, DrillStore& store);
   ~WorkerService();
 

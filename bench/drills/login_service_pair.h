@@ -40,7 +40,8 @@ class LoginServicePair {
   };
   // Creates the accounts in `store` and starts the processes. The service's users are called
   // people. One extra person logs in and is then disabled. Returns when both processes have that
-  // change in their disk caches, the saved copies of their mirrors. `run` must outlive the result.
+  // change in their disk caches, the saved copies of their mirrors. `run` holds the drill's
+  // options, timeline and report, and must outlive the result.
   static absl::StatusOr<std::unique_ptr<LoginServicePair>> Start(DrillRun& run, DrillStore& store,
                                                                  const Config& config);
 

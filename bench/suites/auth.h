@@ -33,7 +33,7 @@ struct AuthRun {
   // Adds a table to the results of repetition number `turn`.
   void Add(size_t turn, Table table);
   // Adds a note about the measurement `what` to the report if processes other than `pids` and this
-  // one have used too much CPU since `begin`.
+  // one have used too much CPU since `begin`, a result of TakeCpuSample(pids) (side_by_side.h).
   void NoteDisturbance(const std::string& what, const CpuSample& begin,
                        const std::vector<pid_t>& pids);
   // Makes the calls of `plan`, --clients at a time. They use the endpoints' registered login, which

@@ -11,7 +11,7 @@
 
 namespace holdfast::bench {
 
-// Runs the command that `options` selects. REQUIRES: UsesGoLoad(options.command).
+// Runs the command that `options` selects. REQUIRES: it is one of those three.
 absl::StatusOr<BenchReport> ClientPortBench(const Options& options,
                                             const std::atomic<bool>& cancelled);
 

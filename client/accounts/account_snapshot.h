@@ -43,7 +43,7 @@ using RecordMemos =
 // The methods return the errors that holdfast/accounts.h documents. A lookup returns
 // UNAUTHENTICATED if the record is missing from recent data, UNAVAILABLE if it is missing from
 // stale data or is in `withdrawn`, and DATA_LOSS if it is invalid. Data is recent if it is at most
-// kFreshWithin old and is not known to be superseded.
+// kFreshWithin (3 s) old and is not known to be superseded.
 struct AccountSnapshot {
   std::string_view prefix;  // The key prefix of the records, such as "/accounts/".
   MirrorSnapshot records;
@@ -67,13 +67,15 @@ struct AccountSnapshot {
 
   // Checks that `grant` is still valid against `credential`, the result of FindForGrant, and
   // returns an Identity with its name, scopes (named permissions) and expiry. The user's fresh
-  // scopes, which require recent data, are granted only if `is_fresh` is true. Returns
-  // UNAUTHENTICATED if the user is disabled, or the grant is revoked, expired or not valid yet.
+  // scopes, which must not rest on old data, are granted only if `is_fresh` is true. The caller
+  // computes it as fresh.Within(limit), where the limit is the mirror's Policy::ReducedAfter, or 5
+  // minutes by default. Returns UNAUTHENTICATED if the user is disabled, or the grant is revoked,
+  // expired or not valid yet.
   absl::StatusOr<Identity> Admit(const AccountGrant& grant, const CredentialRecords& credential,
                                  bool is_fresh) const;
 
-  // Returns the most common bcrypt cost in a sample of the users, or accounts::kCostDefault if none
-  // of them has a password.
+  // Returns the most common bcrypt cost in a sample of the users, or accounts::kCostDefault (10) if
+  // none of them has a password.
   int UsualCost() const;
   // Returns an UNAUTHENTICATED error, whose message includes the age of the data.
   absl::Status Deny(std::string_view why) const;

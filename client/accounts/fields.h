@@ -17,7 +17,7 @@ namespace holdfast::internal {
 class Fields {
  public:
   // Parses `bytes`. Records an error if they are not one JSON object, repeat a field, or exceed
-  // accounts::kRecordBytesMax.
+  // accounts::kRecordBytesMax (16 KiB).
   explicit Fields(std::string_view bytes);
 
   // Records an error if the field is missing. Neither this nor Has() counts as reading the field.

@@ -38,8 +38,8 @@ struct AccountGrant {
 // prefix of the account records, becomes the audience.
 std::string SessionClaims(const AccountGrant& grant, std::string_view prefix, absl::Time now);
 // Parses the claims of a token whose signature has been verified. Returns UNAUTHENTICATED if they
-// are not a login session for this prefix, or its lifetime exceeds Accounts::kSessionLifeMax. It
-// does not check whether the session has expired, and leaves `signer` empty.
+// are not a login session for this prefix, or its lifetime exceeds Accounts::kSessionLifeMax (30
+// days). It does not check whether the session has expired, and leaves `signer` empty.
 absl::StatusOr<AccountGrant> GrantOfClaims(std::string_view claims, std::string_view prefix);
 // Returns the signer id in a token's header, without verifying anything. Returns an empty string if
 // the header is malformed or names no valid id.

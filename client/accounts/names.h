@@ -8,8 +8,8 @@
 
 namespace holdfast::internal {
 
-// A user name is 1 to accounts::kNameBytesMax bytes of UTF-8, without invisible characters and
-// without leading or trailing spaces.
+// A user name is 1 to accounts::kNameBytesMax (256) bytes of UTF-8, without invisible characters
+// and without leading or trailing spaces.
 std::string UserNameError(std::string_view name);
 // Checks the id of an API key, or of a key that signs login sessions.
 std::string RecordIdError(std::string_view id);

@@ -19,7 +19,8 @@ namespace holdfast::internal {
 absl::StatusOr<std::shared_ptr<grpc::ChannelCredentials>> CredentialsFor(const Endpoint& endpoint);
 
 // The same for a caller that keeps no Endpoint, and therefore has no earlier contents to fall back
-// on. `endpoint` has the format that ParseEndpoint accepts.
+// on. `endpoint` has a format that ParseEndpoint (config/endpoint.h) accepts, such as
+// "https://host:port".
 absl::StatusOr<std::shared_ptr<grpc::ChannelCredentials>> CredentialsFor(std::string_view endpoint,
                                                                          const TlsOptions& tls);
 

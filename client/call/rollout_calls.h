@@ -18,11 +18,11 @@ void Propose(Dispatcher& dispatcher, const std::vector<Op>& changes, const Propo
 
 // These wrap the callback of a push, which is an emergency write that takes effect at once, without
 // a rollout. Pushing the deletion of a key that does not exist writes nothing, so it would not stop
-// a rollout that adds the key, or a revert that restores it. The returned callback stops such
-// rollouts before it calls `done` (Rollout S14). `deleted` or `txn` is what the push writes. If the
-// push succeeded but the rollouts could not be stopped, `done` gets UNKNOWN. `dispatcher` must
-// outlive the callback. `options` are those of the push, and supply the deadline and the recorded
-// reason for stopping the rollouts.
+// a rollout that adds the key, or a revert that restores it. Give the write the returned callback
+// in place of `done`. It stops such rollouts and then calls `done` (Rollout S14). `deleted` or
+// `txn` is what the push writes. If the push succeeded but the rollouts could not be stopped,
+// `done` gets UNKNOWN. `dispatcher` must outlive the callback. `options` are those of the push, and
+// supply the deadline and the recorded reason for stopping the rollouts.
 Done<WriteResult> ThenOverruleRollouts(Dispatcher& dispatcher, const RangeQuery& deleted,
                                        const WriteOptions& options, Done<WriteResult> done);
 Done<TxnResult> ThenOverruleRollouts(Dispatcher& dispatcher, const Txn& txn,

@@ -19,8 +19,10 @@ struct RecoverArgs {
   std::string data_dir;       // Submit the request to the member that runs there.
 };
 
-// Creates or submits the request, and never logs in. If `data_dir` is set, it opens no connection,
-// and the process must have no other thread, because the function waits for signals.
+// Creates or submits the request, and prints the result or error to `io`. `common` holds
+// holdfastctl's global options, such as the endpoints. The function never logs in. If `data_dir` is
+// set, it opens no connection, and the process must have no other thread, because the function
+// waits for signals.
 ExitCode RecoverRoot(const Common& common, const RecoverArgs& args, Io io);
 
 }  // namespace holdfast::ctl

@@ -20,8 +20,9 @@ struct AuthPart {
   std::vector<backup::v1::Frame> frames;
 };
 
-// Fetches the current users and roles of the Holdfast cluster that reported the state `expected`,
-// and holds them all in memory. Requires the role root.
+// Fetches the current users and roles of the Holdfast cluster that `remote` connects to, and holds
+// them all in memory. `expected` is the state that the cluster reported earlier, as in
+// remote.State(). Requires the role root.
 //
 // Returns Unimplemented if there are users or roles, but no endpoint's release can send them.
 // Returns FailedPrecondition if the response is from another incarnation, which means that the

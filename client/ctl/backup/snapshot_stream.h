@@ -21,8 +21,9 @@ enum class SnapshotContent { kEverything, kUsers };
 
 class SnapshotStream {
  public:
-  // Starts the call at the endpoint of `route`. `token` is the auth token, or null for none. The
-  // stream has no deadline, but is cancelled after one to two minutes without a message.
+  // Starts the call on `route`, an endpoint and its channel from Remote::routes(). `token` is the
+  // auth token, or null for none. The stream has no deadline, but is cancelled after one to two
+  // minutes without a message.
   SnapshotStream(const Route& route, const internal::AuthToken& token,
                  SnapshotContent what = SnapshotContent::kEverything);
   ~SnapshotStream();
@@ -54,8 +55,8 @@ class SnapshotStream {
 };
 
 // Calls `consume` with a snapshot that includes every write that was acknowledged before this call.
-// Tries one endpoint after another until `consume` succeeds or the caller is denied access.
-// `consume` may therefore run several times, each time with a new stream from the start.
+// Tries one endpoint of `remote` after another until `consume` succeeds or the caller is denied
+// access. `consume` may therefore run several times, each time with a new stream from the start.
 absl::Status TakeCurrentSnapshot(const Remote& remote, SnapshotContent what,
                                  const std::function<absl::Status(SnapshotStream&)>& consume);
 

@@ -23,10 +23,12 @@ struct CertsArgs {
   int days = 730;  // How long new certificates are valid.
 };
 
-// Adds the subcommands and their options to `group`.
+// Adds the subcommands and their options to `group`. Parsing stores the options in `args`, which
+// must stay alive until then.
 void DeclareCerts(CLI::App& group, CertsArgs& args);
 
-// Runs a subcommand. `command` is "init", "member", "client" or "revoke".
+// Runs a subcommand, and prints its result or error to `io`. `command` is "init", "member",
+// "client" or "revoke". Of holdfastctl's global options in `common`, it uses only `json`.
 ExitCode RunCerts(std::string_view command, const Common& common, const CertsArgs& args, Io io);
 
 }  // namespace holdfast::ctl

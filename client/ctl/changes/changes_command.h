@@ -41,6 +41,8 @@ struct ChangesArgs {
   bool show_secrets = false;  // Do not mask password hashes and private keys in text output.
 };
 
+// Each of the five functions below runs one command, and prints its result or error to `io`.
+// `common` holds holdfastctl's global options, such as the endpoints.
 ExitCode ShowHistory(const Common& common, const ChangesArgs& args, Io io);
 ExitCode ShowDiff(const Common& common, const ChangesArgs& args, Io io);
 // Approves the current content of a prefix, so that clients which have rejected it as a mass
@@ -52,7 +54,7 @@ ExitCode AbandonRollback(const Common& common, const ChangesArgs& args, Io io);
 // revert_command.cc.
 ExitCode RunRevert(const Common& common, const ChangesArgs& args, Io io);
 
-// Prints an error that ChangesRemote returned, and returns the exit code for it.
+// Prints an error from a call to the cluster (changes_remote.h), and returns the exit code for it.
 ExitCode ReportChangeError(const absl::Status& status, const ChangesArgs& args, Io io);
 
 }  // namespace holdfast::ctl
