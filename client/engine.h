@@ -25,14 +25,16 @@ class Engine {
 
   // Loads and starts the mirrors of `options.prefixes`. Waits and fails as Client::Open does.
   // `hosting` is for a program that serves its mirrors to other programs, such as the agent (the
-  // local proxy).
+  // local proxy). It lets that program hook into the mirrors, and start without data
+  // (client/mirror/mirror_tap.h).
   absl::Status OpenMirrors(const ClientOptions& options, MirrorHosting hosting = {});
   // Stops everything. It must be called before the destructor.
   void Close();
 
   Dispatcher& dispatcher() { return dispatcher_; }
   WriteSessions& sessions() { return sessions_; }
-  // Returns null if the client mirrors no prefix.
+  // Returns null before OpenMirrors, or if the client mirrors no prefix. The engine owns the
+  // result.
   MirrorSet* mirrors() const { return mirrors_.get(); }
 
  private:

@@ -29,7 +29,7 @@ namespace holdfast::internal {
 struct JournalPosition {
   protocol::RecordDigest digest = {};
   // The cluster and its incarnation, an id that changes with a restore or a forced recovery. The
-  // journal does not store its `since_ms`.
+  // journal does not store `store.since_ms`, the time at which this store replaced another.
   protocol::StoreId store = {};
   uint64_t revision = 0;
 };

@@ -16,7 +16,8 @@
 //
 // A mirror is a client's in-memory copy of a prefix, and its guards reject mass deletions and
 // sudden growth. A history is one sequence of revisions, and a restore or a forced recovery starts
-// a new one with a new id, the incarnation. A tracker covers one history.
+// a new one with a new id, the incarnation. A tracker covers one history. A Version (version.h) is
+// an immutable snapshot of the records, which the mirror builds in its in-memory VersionStore.
 #pragma once
 
 #include <compare>

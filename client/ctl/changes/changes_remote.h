@@ -35,7 +35,9 @@ class ChangesRemote {
   template <class Service, class Request, class Response>
   using Method = grpc::Status (Service::*)(grpc::ClientContext*, const Request&, Response*);
 
-  // `call_timeout` limits each call. The client waits up to `common.timeout` for a leader election.
+  // `common` has holdfastctl's global options, which supply the endpoints, the TLS settings and the
+  // login. `call_timeout` limits each call. The client waits up to `common.timeout` for a leader
+  // election.
   static absl::StatusOr<ChangesRemote> Open(const Common& common, absl::Duration call_timeout);
 
   // Makes a linearizable read.

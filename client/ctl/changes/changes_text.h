@@ -36,15 +36,17 @@ std::string TallyText(const v1::Tally& tally);
 std::string RevisionMetadataText(int64_t revision, const command::v1::Note* revision_info);
 // Returns the lines of RevisionMetadataText, followed by a line for each changed key.
 std::string RevisionText(const v1::Revision& revision);
-// Returns a unified diff of one key's value, with at most `lines_max` lines as in UnifiedDiff.
-// Binary values are shown only by their size and SHA-256.
+// Returns a unified diff of one key's value, whose hunks are cut after `lines_max` lines. One more
+// line then says how many were omitted. Binary values are shown only by their size and SHA-256.
 std::string DifferenceText(const v1::Difference& difference,
                            size_t lines_max = std::numeric_limits<size_t>::max());
-// Describes an unfinished rollback or undo, with the commands that resume or abandon it.
+// Describes an unfinished rollback or undo, with the commands that resume or abandon it. It uses
+// `common` as SuggestedCommand does.
 std::string UnfinishedRollbackText(const Common& common, const v1::Repair& rollback);
 
-// These return a holdfastctl command for the user to copy and run, without a newline. `command` is
-// a subcommand such as "history", and `options` is appended without quoting.
+// These return a holdfastctl command for the user to copy and run, without a newline. It begins
+// with `common.program`, the program's name with the options that reach the same cluster. `command`
+// is a subcommand such as "history", and `options` is appended without quoting.
 std::string SuggestedCommand(const Common& common, std::string_view command, const Scope& scope,
                              std::string_view options = "");
 std::string SuggestedRollback(const Common& common, const Scope& scope, int64_t to_revision);

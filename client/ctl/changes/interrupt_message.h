@@ -8,7 +8,7 @@
 namespace holdfast::ctl {
 
 // While an object exists, SIGINT, SIGTERM and SIGHUP write `text` to standard error and exit with
-// kMaybeCommitted, the code for an unknown outcome. A signal that is ignored stays ignored.
+// kMaybeCommitted (4), the code for an unknown outcome. A signal that is ignored stays ignored.
 // REQUIRES: only one object exists at a time.
 class InterruptMessage {
  public:

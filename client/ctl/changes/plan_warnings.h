@@ -2,7 +2,9 @@
 // returns a prefix to an earlier revision, and an undo reverts the changes of one revision.
 //
 // Both functions may block while they read the cluster's log of changes through `remote`, which
-// must not be null. If that read fails, they omit the warning that depends on it.
+// must not be null. If that read fails, they omit the warning that depends on it. From `args`, the
+// command's options, they use `prefix`, `one_key` (the prefix is one exact key) and `undo` (the
+// revision to undo, or 0 for a rollback).
 #pragma once
 
 #include <string>

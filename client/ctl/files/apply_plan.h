@@ -43,7 +43,8 @@ ApplyPlan PlanApply(const std::string& prefix, const std::vector<Entry>& stored,
 // their default guards (the checks for mass deletion and growth), such as "the removal of so many
 // keys". Returns "" if they would accept the plan.
 std::string DescribeGuardViolation(const ApplyPlan& plan);
-// Returns whether the plan deletes a larger share of the stored keys than the default guard allows.
+// Returns whether the plan deletes more than the 30 % of the stored keys that the default guard
+// allows. With fewer than 10 stored keys, that counts only if no key remains.
 bool IsMassDeletion(const ApplyPlan& plan);
 
 // Returns one transaction, or with `in_batches` one for each range of keys. Each fails its compare

@@ -1,5 +1,7 @@
 // Implements holdfastctl alarm, compact and defrag, the commands that recover a cluster from a
-// NOSPACE alarm (docs/run/maintain.md).
+// NOSPACE alarm (docs/run/maintain.md). In each function, `common` has holdfastctl's global
+// options, such as the endpoints, the login and the output format. Results go to io.out, and errors
+// to io.err.
 #pragma once
 
 #include <cstdint>

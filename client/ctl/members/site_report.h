@@ -13,7 +13,8 @@
 namespace holdfast::ctl {
 
 // Asks all endpoints concurrently for their overview of the cluster, and returns the first one in
-// the order of the endpoints. The result is empty if no endpoint has one, as with etcd.
+// the order of the endpoints. The result is empty if no endpoint has one, as with etcd. `common`
+// has holdfastctl's global options, such as the endpoints and the login.
 v1::OverviewResponse FetchOverview(const Common& common);
 
 // Returns the table that follows the status. It is empty unless a member has a site, because

@@ -17,7 +17,8 @@ absl::StatusOr<UserSet> ReadHoldfastUsers(Remote& remote);
 
 // Returns the endpoints that respond, after checking that they can be sent password hashes. Returns
 // FailedPrecondition if one is etcd, which would ignore a hash and let the user log in with the
-// empty password, or if one runs a release whose users cannot be read.
+// empty password, or if one runs a release whose users cannot be read. `common` has the endpoints
+// to check, and the login.
 absl::StatusOr<std::vector<std::string>> EndpointsForHashes(const Common& common);
 
 // Applies `changes`, with the values in `wanted`. After an error, some of them may have been

@@ -28,17 +28,18 @@ bool HasMigratedUsers(Remote& target);
 
 class UserMigration {
  public:
-  // `common` has the endpoints and the login of the target. `args`, `source` and the streams of
-  // `io` must outlive this object.
+  // `common` has the endpoints and the login of the target, and `source` is the connection to the
+  // source cluster. `args` has the options of `migrate`, such as the etcd snapshot to read the
+  // users from. `args`, `source` and the streams of `io` must outlive this object.
   UserMigration(Common common, const MigrateArgs& args, Remote* source, Io io);
 
   // Reads both sides, and reports what cannot be migrated. Writes nothing.
   absl::Status Plan();
   // Applies the plan, and reads the target again to verify it. Call Plan before each Write.
   absl::Status Write();
-  // Sets root's password and turns auth on, if the plan calls for that. Call it after Write, as the
-  // very last step, because it may invalidate the migration's own login. Aborted means that the
-  // outcome is unknown.
+  // Sets root's password and turns auth on, if the plan calls for that. Call it only for --finish,
+  // after Write and as the very last step, because it may invalidate the migration's own login.
+  // Aborted means that the outcome is unknown.
   absl::Status CutOver();
   // Prints to standard error what the target contains after Write.
   void Report();

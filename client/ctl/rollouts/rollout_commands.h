@@ -3,7 +3,8 @@
 //
 // A rule makes a prefix staged. A change to such a prefix is stored as a proposal. Its rollout
 // serves it to a growing number of mirrors (the copies of the prefix in clients), and then commits
-// it for all readers.
+// it for all readers. In each function, `common` has holdfastctl's global options, such as the
+// endpoints, the login and the output format. Results go to io.out, and errors to io.err.
 #pragma once
 
 #include <cstdint>
@@ -48,8 +49,8 @@ ExitCode SetRule(const Common& common, const RolloutArgs& args, Io io);
 ExitCode RemoveRule(const Common& common, const RolloutArgs& args, Io io);
 ExitCode ListRules(const Common& common, const RolloutArgs& args, Io io);
 
-// Proposes `changes` as a rollout. Unless --no-wait was given, shows the progress until the change
-// is committed or fails.
+// Proposes `changes` as a rollout. Unless `common.staging.no_wait` is set, shows the progress until
+// the change is committed or fails.
 ExitCode ProposeChanges(const Common& common, const std::vector<Op>& changes, Io io);
 // Runs `rollout status`, for all staged prefixes if args.prefix is empty.
 ExitCode ShowRollouts(const Common& common, const RolloutArgs& args, Io io);
@@ -57,8 +58,8 @@ ExitCode ShowRollouts(const Common& common, const RolloutArgs& args, Io io);
 ExitCode SteerRollout(const Common& common, const RolloutArgs& args, Io io);
 // Stops the earlier rollouts that would change the keys of `writes` again. Call it after a push (an
 // emergency write) or a rollback, with a `revision` at which those keys had the intended values.
-// Gets in `writes` are ignored. Returns kMaybeCommitted if an earlier rollout may still change the
-// keys.
+// Gets in `writes` are ignored. Returns kMaybeCommitted (exit code 4) if an earlier rollout may
+// still change the keys.
 ExitCode OverruleRollouts(const Common& common, const std::vector<Op>& writes, uint64_t revision,
                           Io io);
 

@@ -27,7 +27,8 @@ namespace holdfast::internal {
 
 class ChangeGuards {
  public:
-  // All arguments must outlive this object.
+  // `policy` has the guards' limits, and `versions` holds the mirror's head and served version. All
+  // arguments must outlive this object.
   ChangeGuards(std::string_view prefix, const Policy* policy, const Versions* versions);
 
   // Checks whether the head may replace the served version. The error tells the operator what to
@@ -49,7 +50,8 @@ class ChangeGuards {
   // Adds the approvals of a response. Returns false if none is new. Call ResolveApprovals
   // afterwards.
   bool AddApprovals(const v1::ReportResponse& response);
-  // Matches the approvals with the changes in the head. REQUIRES: the head is built.
+  // Matches the approvals with the changes in the head. REQUIRES: Versions::Build has run since the
+  // head last changed.
   void ResolveApprovals() { approvals_.Resolve(versions_->served().records, versions_->head()); }
   // Logs a watch event that was applied to the head, so that an approval can cover it. `entry` is
   // the new record, or nullopt for a deletion.

@@ -1,6 +1,7 @@
 // Tracks the freshness proofs of a mirror's versions (Freshness 1 and W4). A freshness proof, of
-// type Claim, bounds the age of the data. It stays true while the data moves forward in its
-// history, but says nothing about older data or another history.
+// type Claim, bounds the age of the data: it was at most `extra` old at the local clock reading
+// `at`. A proof stays true while the data moves forward in its history, but says nothing about
+// older data or another history.
 //
 // There is one proof each for the head (the newest data received), the candidate (the version that
 // is being validated), the served version, and the last good version.
