@@ -50,8 +50,8 @@ class RolloutWriter {
   absl::StatusOr<int64_t> Write(RolloutPlan plan, const Caller& caller);
   // MakePlan calls such a function with a planner for the newest data.
   using Plan = absl::FunctionRef<absl::StatusOr<RolloutPlan>(const RolloutPlanner&)>;
-  // Returns the result of `plan` for the prefix `staged`. It writes nothing: pass the result to
-  // Write.
+  // Returns the result of `plan` for `staged`, a prefix's rule and rollouts as read from
+  // RolloutCache (rollout_cache.h). It writes nothing: pass the result to Write.
   absl::StatusOr<RolloutPlan> MakePlan(const StagedPrefix& staged, Plan plan) const;
   // Starts the rollout of the waiting proposal, the prefix's next change. It also returns OK if
   // it ends the proposal at once instead (see RolloutPlanner::Start). REQUIRES: a proposal is

@@ -16,7 +16,8 @@ class Rollouts : public Component {
  public:
   // `site` is this member's site (data center), from --site. `find_credentials` returns the
   // prefixes that this member's clients mirror with a fail-closed policy or as user accounts, which
-  // a rollout must not revert. `cache` must outlive this object.
+  // a rollout must not revert. `cache` holds the stored rules and rollouts, and must outlive this
+  // object.
   Rollouts(const MemberContext& member, std::string site,
            CensusRounds::FindCredentialPrefixes find_credentials, RolloutCache* cache)
       : censuses_(member, cache, &check_ins_, std::move(find_credentials)),

@@ -39,10 +39,11 @@ class RolloutsService : public RpcService {
   // reported to them.
   static constexpr absl::Duration kCensusTimeout = absl::Milliseconds(900);
 
-  // `site` is this member's site (data center), from --site. It is the site label of mirrors that
-  // report none.
+  // `parts` (driver.h) has the member's context and the shared rollout objects, such as the cache
+  // and the writer, which must outlive this service. `site` is this member's site (data center),
+  // from --site. It is the site label of mirrors that report none.
   RolloutsService(const RolloutParts& parts, std::string site);
-  // Stops the pools. REQUIRES: the RolloutWriter has been stopped.
+  // Stops the pools. REQUIRES: `parts.writer` has been stopped.
   void Stop();
 
  private:

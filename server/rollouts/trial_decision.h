@@ -7,8 +7,10 @@
 
 namespace holdfast::server {
 
-// Decide (controller.h) calls this in each round of the trial. REQUIRES: the censuses of `round`
-// (the mirrors' reports to each member) have been merged into `memory` with MergeCensuses.
+// Decide (controller.h) calls this in each round of the trial, and its caller carries out the
+// result. `round` has the time and this round's reports, and `memory` has what the leader has
+// learned about the rollout so far. REQUIRES: the censuses of `round` (the mirrors' reports to each
+// member) have been merged into `memory` with MergeCensuses (fleet_status.h).
 RolloutDecision DecideTrial(const v1::Rollout& rollout, const ControllerRound& round,
                             const ControllerMemory& memory);
 

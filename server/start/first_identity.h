@@ -3,7 +3,9 @@
 //
 // A member that has data takes its identity from that data. A member without data is restored from
 // a backup, joins a cluster, or bootstraps a new one. A member whose data is damaged is rebuilt
-// under a new id (repair.h). Only one thread calls these functions, at startup.
+// under a new id (repair.h). At startup, one thread calls CheckForDamage, and then FindIdentity
+// before it opens the data. If any of these steps reports damage (storage::DamageOf), it calls
+// RebuildSelf, and continues with FindIdentity.
 #pragma once
 
 #include <optional>

@@ -44,7 +44,7 @@ class OverviewService : public Component, public RpcService {
   static constexpr size_t kWaitingQueriesMax = 256;
 
   struct Options {
-    std::string data_dir;
+    std::string data_dir;  // The overview reports the size and free space of its file system.
     // Lists the status reports that clients have sent to this member about their mirrors (local
     // copies of a prefix).
     ClientSource clients;

@@ -17,6 +17,9 @@ namespace holdfast::server {
 
 class Watching : public Component {
  public:
+  // Registers the hub with the member's state machine, and starts the hub's threads. `options`
+  // (watch_hub.h) has the limits on watches, the interval of progress notifications, and optional
+  // hooks.
   Watching(const MemberContext& member, const WatchHub::Options& options);
   ~Watching() override { Stop(); }
 

@@ -32,7 +32,8 @@ class HistoryAppender {
   // After this many consecutive entries that LZ4 could not shrink, only one in this many is tried.
   static constexpr uint64_t kCompressionTries = 8;
 
-  // `end` is the end of the history as of the last commit. `files` must outlive this object.
+  // `options` has the size of a block and the bounds on that of a segment. `end` is the end of the
+  // history as of the last commit. `files` must outlive this object.
   HistoryAppender(HistoryFiles* files, const MvccStore::SegmentOptions& options,
                   const HistoryEnd& end);
 

@@ -33,14 +33,14 @@ class SegmentScan {
   SegmentScan(const File* file, const SegmentSalt& salt, Bounds bounds,
               uint64_t block_bytes = kBlockBytes);
 
-  // Parses the bytes at `offset` with ParseFrame(). A missing or torn frame is not an error:
-  // Frame::state reports it. The frame's body is valid until the next call.
+  // Parses the bytes at `offset` with ParseFrame() (log_record.h). A missing or torn frame is not
+  // an error: Frame::state reports it. The frame's body is valid until the next call.
   absl::StatusOr<Frame> FrameAt(uint64_t offset);
 
   // Returns the offset of the first intact frame at or after `offset` whose write number is above
   // `write_number`, or nullopt. Write numbers count the frames in the order in which they were
   // written. It searches everything that was ever written to the file.
-  // REQUIRES: `offset` is aligned for a frame, or is at or after the end.
+  // REQUIRES: `offset` is a multiple of kFrameAlignment (8), or is at or after the end.
   absl::StatusOr<std::optional<uint64_t>> FindLaterFrame(uint64_t offset, uint64_t write_number);
 
   const SegmentSalt& salt() const { return salt_; }

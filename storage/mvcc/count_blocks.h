@@ -2,7 +2,7 @@
 // Counting a range adds up its blocks, and reads the index of keys (key_index.h) only at the two
 // ends. The blocks are in the column family `meta`:
 //
-//   kCountBlockPrefix + the block's first key -> live keys, entries, changed_at (varints)
+//   kCountBlockPrefix ('\5') + the block's first key -> live keys, entries, changed_at (varints)
 //
 // A block extends to the start of the next one. Keys before the first block belong to a block that
 // starts at the empty key.

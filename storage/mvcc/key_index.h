@@ -1,7 +1,7 @@
 // The index of keys records which keys exist, without their values, so that counting is cheap
 // (Store K1 to K3). It is in the column family `meta`:
 //
-//   kKeyIndexPrefix + key -> KeyIndexEntry, as one varint
+//   kKeyIndexPrefix ('\4') + key -> KeyIndexEntry, as one varint
 //
 // The index is updated only by a fold, which writes a write buffer (recent commits that the store
 // holds in memory) into RocksDB. A release without the index ignores it and lets it go out of date,

@@ -24,12 +24,13 @@ class EventScan {
   // Prepares a scan that calls `visit` for the events with a revision in [first, last]. `state` is
   // the commit of the store to read, and `visit` returns false to stop. `with_previous` selects the
   // keys whose events need the previous value. All arguments must outlive this object.
+  // REQUIRES: `first` is not below the compact revision of `state`. The scan does not check this.
   EventScan(const PinnedState& state, int64_t first, int64_t last, View::KeyFilter with_previous,
             View::EventVisitor visit);
 
   // Call only one of these two, and only once. They return OK at the end of the range or if `visit`
-  // has stopped the scan, DataLoss for damaged data, and the compacted error if a requested
-  // previous value of a deleted key was not kept.
+  // has stopped the scan, DataLoss for damaged data, and CompactedError() (mvcc_range.h) if a
+  // requested previous value of a deleted key was not kept.
   // Forward() does not apply `last` to events that are values in RocksDB, so it needs a `last` that
   // is at least the revision of `state`.
   absl::Status Forward();

@@ -2,8 +2,8 @@
 // as an opaque "note" on a revision (Changes H1). Each commit writes its notes as one record in the
 // column family `meta`:
 //
-//   key:    kNotesPrefix, then the commit's last revision with a note, inverted (8 bytes, big
-//           endian)
+//   key:    kNotesPrefix ('\3'), then the commit's last revision with a note, inverted (8 bytes,
+//           big endian)
 //   value:  runs of consecutive revisions with the same note, in ascending order. Each run has its
 //           first revision, the number of revisions, the note's length and the note.
 //

@@ -21,7 +21,8 @@ inline constexpr std::chrono::seconds kTestKeepalive{2};
 
 class SteppedPeerConnection {
  public:
-  // `outgoing` is true for the end that connects, and false for the end that accepts.
+  // `outgoing` is true for the end that connects, and false for the end that accepts. The
+  // connection has no socket until Begin.
   explicit SteppedPeerConnection(bool outgoing);
   ~SteppedPeerConnection();
 
@@ -41,6 +42,7 @@ class SteppedPeerConnection {
                  std::optional<size_t> flipped_bit = {});
   bool closed() const { return connection->info().closed; }
 
+  // What the connections of `loop` share, such as the ping interval and the served methods.
   PeerConnection::Common common{kTestKeepalive};
   std::shared_ptr<EventLoop> loop;
   std::shared_ptr<PeerConnection> connection;

@@ -1,6 +1,7 @@
 // Helpers for the simulation's steps that use plain etcd clients. They record each call in
-// World::seen, which the checkers read at the end of the run. A `range` is a prefix if it is empty
-// or ends with a slash, and otherwise a single key.
+// World::seen, which the checkers read at the end of the run. `world` (world.h) is the state that
+// all steps of a run share, including the cluster. A `range` is a prefix if it is empty or ends
+// with a slash, and otherwise a single key.
 #pragma once
 
 #include <functional>
