@@ -68,7 +68,8 @@ class HttpExchange {
     std::function<bool(std::string_view piece, bool last)> on_body;
   };
   Callbacks callbacks;
-  // Headers that are added to any response. They must be set before the handler runs.
+  // Headers that the exchange adds to any response. HttpServer::Options::screen sets them before
+  // the handler runs.
   HttpHeaders response_headers;
 
   // The connection calls these on the handler's thread, to invoke the callbacks. `bytes` is the

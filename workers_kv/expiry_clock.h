@@ -59,8 +59,10 @@ class ExpiryClock {
   // Records the reply to a call of kTimeMethod (etcd's Status call, whose trailers carry the time),
   // which may be an error.
   void Record(const BackendReply& reply, absl::Duration uptime);
-  // Restores the cluster's time at this machine's boot, as saved by an earlier process. If the
-  // machine has rebooted since then, the value is only a lower bound and `is_exact` must be false.
+  // Restores the cluster's time at this machine's boot, from an AgreedTime that an earlier process
+  // saved. `boot_time` is that time minus the uptime at which it was saved. If the machine has
+  // rebooted since then, subtract the current uptime instead. That gives only a lower bound, so
+  // `is_exact` must be false.
   void RestoreBootTime(absl::Time boot_time, bool is_exact);
 
  private:

@@ -1,6 +1,6 @@
 // Parses and validates the input of Workers KV requests. workerd, Cloudflare's Workers runtime,
 // forwards almost anything, so every rule is enforced here (Workers KV C5). All errors are the HTTP
-// errors of errors.h, with a message for the client.
+// errors of errors.h, with a message for the client. The limits named below are in limits.h.
 #pragma once
 
 #include <cstdint>

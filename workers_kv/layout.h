@@ -13,14 +13,15 @@
 namespace holdfast::workers_kv {
 
 // IsId checks the form of an id (see RandomId). A Manifest is stored at the key of a large value,
-// and describes its parts. An Upload names the keys of those parts.
+// and describes its parts. An Upload names the keys of those parts. All three are from
+// protocol/large_values.h.
 using protocol::IsId;
 using protocol::Manifest;
 using protocol::Upload;
 
 // Under kRootPrefix, kNamespacesPrefix + ID holds a namespace's record, and kTitlesPrefix + TITLE
-// holds its id. By default, its keys are under kDataPrefix + ID + "/". A large value is stored in
-// parts, each under a key of its own. An upload is one write of such a value.
+// holds its id. By default, its keys are under kDataPrefix ("/kv/data/") + ID + "/". A value above
+// 1 MiB is stored in parts, each under a key of its own. An upload is one write of such a value.
 inline constexpr std::string_view kRootPrefix = "/kv/";
 inline constexpr std::string_view kNamespacesPrefix = "/kv/ns/";
 inline constexpr std::string_view kTitlesPrefix = "/kv/title/";

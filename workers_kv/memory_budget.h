@@ -20,8 +20,9 @@ namespace holdfast::workers_kv {
 class MemoryBudget {
  public:
   // `process_bytes` is the memory limit of the whole process, if it has one. The budget, bytes_max,
-  // is half of that, but at most kInFlightBytesMax. Reads wait if they would raise the total above
-  // half of the budget. `runtime` times those waits, and must outlive this object.
+  // is half of that, but at most 256 MiB (kInFlightBytesMax in limits.h). Reads wait if they would
+  // raise the total above half of the budget. `runtime` times those waits, and must outlive this
+  // object.
   MemoryBudget(base::Runtime* runtime, std::optional<size_t> process_bytes);
 
   size_t bytes_max() const { return bytes_max_; }
@@ -38,11 +39,12 @@ class MemoryBudget {
     size_t bytes() const { return bytes_; }
     // Reserves memory that is already in use. Returns false if that exceeds the budget.
     bool Reserve(size_t bytes);
-    // Reserves memory for a read. Returns false if a read of this size has to wait.
+    // Reserves memory for a read. Returns false, and reserves nothing, if a read of this size has
+    // to wait with Await.
     bool ReserveIfFree(size_t bytes);
     // Waits in the queue for `bytes`. Calls `done` once and asynchronously: with true when they are
-    // reserved, or with false after kMemoryWaitMax. REQUIRES: this reservation is empty, because
-    // requests could otherwise deadlock.
+    // reserved, or with false after 30 s (kMemoryWaitMax). The reservation must live until then.
+    // REQUIRES: this reservation is empty, because requests could otherwise deadlock.
     void Await(size_t bytes, std::function<void(bool)> done);
     // Returns `bytes` to the budget. REQUIRES: `bytes` is at most bytes().
     void Release(size_t bytes);

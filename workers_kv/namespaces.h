@@ -1,7 +1,7 @@
 // Finds, creates, renames and deletes Workers KV namespaces. They are stored as ordinary keys
 // (layout.h), so backups, permissions and mirrors (local copies of a prefix) cover them. In every
 // function, `store` makes the etcd calls for the current request, and errors are the HTTP errors of
-// errors.h.
+// errors.h. The limits named below are in limits.h.
 #pragma once
 
 #include <string>
@@ -33,7 +33,8 @@ absl::Status ForgetNamespace(Store& store, const Namespace& space);
 Task<absl::StatusOr<std::vector<Namespace>>> ListNamespaces(Store& store);
 // Creates a namespace with a random id, whose keys are those under the etcd prefix `prefix`. With
 // an empty `prefix`, the namespace gets one of its own. Returns a 400 if the title is invalid or
-// taken, if the prefix is too long or overlaps kRootPrefix, or if there are kNamespacesMax already.
+// taken, if the prefix is too long or overlaps "/kv/" (kRootPrefix), or if there are kNamespacesMax
+// already.
 Task<absl::StatusOr<Namespace>> CreateNamespace(Store& store, const std::string& title,
                                                 const std::string& prefix);
 // Returns the namespace with its new title. A valid title has 1 to kTitleBytesMax bytes. Returns a

@@ -1,7 +1,7 @@
 // Reads the keys of a Workers KV namespace. A key is hidden from the second in which it expires,
 // even if the store has not deleted it yet (Expiry E4). In every function, `store` makes the etcd
 // calls for the current request, `consistency` says how stale the data may be, and errors are the
-// HTTP errors of errors.h.
+// HTTP errors of errors.h. The limits named below are in limits.h.
 #pragma once
 
 #include <cstdint>
@@ -44,7 +44,8 @@ struct BulkValues {
 };
 // Reads the keys in batches, so not necessarily at one revision. A missing or expired key has the
 // value null. Returns a 413 if the values exceed kValueBytesMax together, and a 400 if `as_json` is
-// set and one is not JSON. The caller must derive `consistency` from `cache_ttl`.
+// set and one is not JSON. It ignores `cache_ttl`: the caller must pass that, or else
+// kCacheTtlSecondsDefault, as `consistency.max_age`.
 Task<absl::StatusOr<BulkValues>> GetMany(Store& store, const Namespace& space,
                                          const BulkGet& request, ReadConsistency consistency);
 

@@ -86,14 +86,14 @@ class Store {
   // 429 if they do not fit. Amounts up to 64 KiB are not charged.
   absl::Status Reserve(size_t bytes);
   // Like Reserve, for bytes that have yet to be read. It waits for the memory only if the request
-  // holds none, and returns a 429 if the wait exceeds kMemoryWaitMax.
+  // holds none, and returns a 429 if the wait exceeds kMemoryWaitMax (30 s).
   Task<absl::Status> AwaitMemory(size_t bytes);
   // Ends the request, and returns a handle that keeps up to `bytes` of its memory reserved. The
   // handle is null if the request has never needed a reservation. Destroying it returns the memory
-  // to the budget.
+  // to the budget, so store it in HttpResponse::held_until_sent.
   std::shared_ptr<void> TakeReservation(size_t bytes);
-  // Moves the coroutine to the worker thread if processing `bytes` would delay a network thread.
-  // Returns a 429 if the worker's queue is full.
+  // Moves the coroutine to the worker thread if `bytes` exceeds 64 KiB, because processing that
+  // much would delay a network thread. Returns a 429 if the worker's queue is full.
   Task<absl::Status> LeaveNetworkThreadFor(size_t bytes);
 
  private:

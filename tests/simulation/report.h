@@ -20,7 +20,8 @@ inline constexpr std::string_view kLogLine = "log";      // Detail that is not p
 inline constexpr std::string_view kStateLine = "state";  // From State::Reach.
 inline constexpr std::string_view kCountLine = "count";  // From Count.
 inline constexpr std::string_view kViolationLine = "violation";
-// Ends a run, with its TraceDigest and its virtual length in seconds.
+// Ends a run, with its TraceDigest (a hash of its behavior, from kernel/kernel.h) and its virtual
+// length in seconds.
 inline constexpr std::string_view kEndLine = "end";
 
 // A situation that the simulation is meant to cover, such as "a lease expires". Define it as a

@@ -1,4 +1,5 @@
-// Runs seeds of the simulation, each in a real process of its own, and reads their reports.
+// Runs seeds of the simulation, each in a real process of its own, and reads their reports. A seed
+// determines a run's plan (plan.h): its settings and its timed steps, such as faults.
 #pragma once
 
 #include <sys/types.h>

@@ -1,6 +1,8 @@
 // The state that the steps of one simulated run share: the cluster, the clients, and what the
 // checkers need to know about past faults and commands. Only one simulated thread runs at a time,
-// so none of it needs a lock.
+// so none of it needs a lock. A step is a timed action of the run's plan, such as a fault, and
+// Settings configures the run's cluster (both in plan.h). A Moment is the virtual time since the
+// start of the run, and kNever is infinite. Dice is a seeded random generator.
 //
 // A mirror is a client's local copy of a prefix. Its guards reject an update that deletes or adds
 // too much. New data is in probation until the process has served it for a while. A crash during

@@ -22,7 +22,7 @@ inline constexpr int kJsonDepthMax = 100;
 // Returns InvalidArgument if it is not a JSON object, if a field has an invalid value, if it nests
 // deeper than kJsonDepthMax, or if it has more than about `max_fields` object members and array
 // elements in total. A transaction may have more, in proportion to its size. Unknown fields are
-// kept.
+// kept. kRequestFieldsMax (wire/grpc/field_count.h) is 65,536.
 absl::StatusOr<std::string> StrictJson(const google::protobuf::Descriptor* type,
                                        std::string_view json,
                                        size_t max_fields = kRequestFieldsMax);

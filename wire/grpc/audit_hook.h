@@ -19,11 +19,12 @@ class AuditHook {
   // Records a detail that only the service knows. The service calls it before it finishes the call.
   // `field` must be a string literal.
   virtual void AddField(std::string_view field, std::string_view value) = 0;
-  // Reports that one request was rejected on a stream that stays open. It may be called after the
-  // call has been destroyed.
+  // The service calls this when it rejects one request on a stream that stays open. It may do so
+  // after the call has been destroyed.
   virtual void OnRejected(const google::protobuf::Message& request, const absl::Status& why) = 0;
-  // Reports the status that the service finished with, even if the client has disconnected. The
-  // request is still alive during this call.
+  // The transport calls this with the status that the service finished with, even if the client has
+  // disconnected. The interceptor calls it instead if it rejects the call. The request is still
+  // alive during this call.
   virtual void OnEnd(const absl::Status& status) = 0;
 };
 

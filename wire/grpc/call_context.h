@@ -57,7 +57,8 @@ class CallContext {
   // Returns false while the connection has so much to send that the service should not yet create a
   // response that may be large (Wire W10).
   virtual bool HasSendCapacity() const { return true; }
-  // Calls `then` once, when there may be capacity again or the call is cancelled.
+  // Calls `then` once, on the event loop of the connection, when there may be capacity again or the
+  // call is cancelled.
   // REQUIRES: HasSendCapacity has returned false.
   virtual void WaitForSendCapacity(absl::AnyInvocable<void() &&> then) { std::move(then)(); }
 

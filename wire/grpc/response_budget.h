@@ -40,10 +40,10 @@ class ResponseBudget {
     waiting_.erase(waiter);
     return resume;
   }
-  // Resumes the calls that have waited longest, if there is capacity. It is called whenever a call
-  // ends or begins to wait. A resumed call eventually does one of those too, so no waiter is
-  // forgotten. Resuming two at a time lets the number of running calls grow until the budget is
-  // used up.
+  // Resumes the calls that have waited longest, if there is capacity. A call must invoke it after
+  // Wait, and after Release when it ends. A resumed call eventually waits or ends too, so no
+  // waiter is forgotten. Resuming two at a time lets the number of running calls grow until the
+  // budget is used up.
   void ResumeSome() {
     for (int i = 0; i < 2 && !waiting_.empty() && HasCapacity(); ++i) Remove(waiting_.begin())();
   }

@@ -85,7 +85,8 @@ class Http2Connection : public std::enable_shared_from_this<Http2Connection> {
   const std::shared_ptr<ConnectionTracker::Account>& account() const { return account_; }
   const std::shared_ptr<SharedCallState>& shared_state() const { return shared_state_; }
   const Socket& socket() const { return socket_; }
-  // A reference count of the connection's non-gRPC requests in flight: each holds one copy.
+  // A reference count of the connection's non-gRPC requests in flight: each holds a shared_ptr from
+  // lock(). If that is null, the request creates one and assigns it here.
   std::weak_ptr<const void>& http_request_refs() { return http_request_refs_; }
   // Sends "100 Continue" to a client that waits for it before it sends its body.
   void SendContinue(int32_t id);

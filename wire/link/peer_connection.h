@@ -70,7 +70,7 @@ class PeerConnection final : public std::enable_shared_from_this<PeerConnection>
   // Checks all deadlines, and sends a ping if one is due. Call it periodically on the loop.
   void Sweep();
   // Does the pending work: notifies listeners, sends, and closes the socket of a failed connection.
-  // Call it on the loop.
+  // The connection schedules it on the loop itself, so its owner need not call it.
   void Process();
 
   // The remaining public methods are thread-safe.

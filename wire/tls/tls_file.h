@@ -18,7 +18,7 @@ class TlsFile {
  public:
   // Reads the file. `flag` is the command-line flag that named it, without dashes in front, and is
   // used only in messages. If the file is missing, unreadable, not a regular file or larger than
-  // base::kPemFileBytesMax, Certificates, RevocationLists and Key return the error.
+  // 16 MiB (base::kPemFileBytesMax), Certificates, RevocationLists and Key return the error.
   TlsFile(std::string_view flag, const std::string& path);
   ~TlsFile();  // Wipes the content that was read.
   TlsFile(const TlsFile&) = delete;
