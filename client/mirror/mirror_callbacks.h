@@ -3,7 +3,9 @@
 // thread.
 //
 // A mirror is a client's in-memory copy of a prefix. In a trial, it serves the uncommitted change
-// of a staged rollout.
+// of a staged rollout. For each update, call StartValidation if IsNeededFor says so, and
+// FinishValidation in either case. To publish records, call UpdateLiveValues, publish them together
+// with live_values(), and then call Notify.
 #pragma once
 
 #include <memory>
@@ -48,8 +50,8 @@ class MirrorCallbacks {
   // is withdrawn.
   void RememberBeforeTrial(const ProposedChange& change);
   // Adds a live value. Returns false if it was parsed from records that are no longer `published`,
-  // and has no default value to use instead. `from_callback` says that the mirror may be about to
-  // publish other records.
+  // and has no default value to use instead. Set `from_callback` if the call comes from code that
+  // the mirror is running, because it may then be about to publish other records.
   bool Register(const std::shared_ptr<LiveSlot>& live, const MirrorSnapshot& published,
                 bool from_callback);
 

@@ -1,5 +1,6 @@
 // The read path of a mirror, which is an in-memory copy of one prefix. It applies the prefix's
-// policy to the published records, and computes their age. MirrorImpl publishes the records.
+// policy to the published records, and computes their age. Every instance is a MirrorImpl, the
+// subclass that publishes the records.
 //
 // An override is an operator's file that replaces some values. In a trial, the mirror serves the
 // uncommitted change of a staged rollout. A key is withdrawn if reads of it fail because its newest
@@ -54,7 +55,8 @@ class MirrorReader {
   const Policy& policy() const { return options_.policy; }
   const std::shared_ptr<const base::Clock>& clock() const { return options_.clock; }
 
-  // These read the published records, and return their freshness too. Visit calls `visit` with the
+  // These read the published records, and return their freshness (how old they may be) too. A
+  // Result<T> is a StatusOr of a struct with `value` and `fresh`. Visit calls `visit` with the
   // record, or with null if there is none. The record is valid only during that call, which must
   // not block or call this library. Get returns a copy, and Scan copies all records under `prefix`.
   //

@@ -48,8 +48,9 @@ class ReconnectSchedule {
   ReconnectSchedule(size_t endpoints, const Timing& timing, base::Rng* rng)
       : timing_(timing), rng_(*rng), backoffs_(endpoints), immediate_attempts_(endpoints) {}
 
-  // Returns the next attempt, after an attempt or a connection to `endpoint` has ended at `now`. It
-  // skips the endpoints in `avoided`. REQUIRES: not all endpoints are avoided.
+  // Returns the next attempt, after an attempt or a connection to `endpoint` has ended at `now`.
+  // `now` is from a monotonic clock. It skips the endpoints in `avoided`, a bitset by endpoint
+  // index. REQUIRES: not all endpoints are avoided.
   Attempt NextAttempt(size_t endpoint, EndReason end, absl::Duration now,
                       const EndpointFlags& avoided = {});
   // Makes the next attempt immediate, for when nothing has failed but another endpoint may be

@@ -56,8 +56,8 @@ class ProbeRecord {
   void OnAddressChanged(size_t endpoint, absl::Duration now);
   // Reports that the endpoint responds but has no leader. FindNearer skips it for kHealthyFor.
   void OnNoLeader(size_t endpoint, absl::Duration now);
-  // Marks endpoints with an overdue probe as unresponsive. Returns those whose probe must start
-  // now.
+  // Marks endpoints with an overdue probe as unresponsive. Returns the endpoints whose probe must
+  // start now, as a bitset by index.
   EndpointFlags Advance(absl::Duration now);
   // `round_trip` is nullopt if the probe failed. The next probe then needs a new connection.
   void OnProbeEnd(size_t endpoint, std::optional<absl::Duration> round_trip, absl::Duration now);

@@ -41,7 +41,8 @@ class SeenStores {
   absl::Status Check(const protocol::StoreId& store) const;
   // Like Check, but also records the store as seen, unless its cluster id is missing.
   absl::Status Admit(const protocol::StoreId& store);
-  // Records a store that is named in a file of an earlier run, possibly without its `since_ms`.
+  // Records a store that is named in a file of an earlier run, possibly without its `since_ms`, the
+  // Unix time in milliseconds at which it replaced another store.
   void AddFromFile(const protocol::StoreId& store);
   // Returns the id with its cluster id and `since_ms` filled in, if they are known. Caches and
   // earlier releases omit them.

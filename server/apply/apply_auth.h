@@ -2,7 +2,9 @@
 // log (Auth P3), and applies the commands that change users and roles. A command's "signer" is the
 // caller that is recorded in it. These functions run on the apply thread as part of ApplyCommand.
 // As there, a failed StatusOr (a disk error or an unknown command) stops the node, and an error for
-// the client is returned in ApplyResult::status.
+// the client is returned in ApplyResult::status. An ApplyContext (apply_command.h) points to the
+// in-memory auth tables, which these functions update, and to the effects in which they record that
+// change.
 #pragma once
 
 #include <cstdint>

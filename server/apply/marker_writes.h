@@ -28,7 +28,7 @@ absl::Status RequireAsInView(const storage::MvccStore::View& view, std::string_v
                              etcdserverpb::TxnRequest* txn);
 
 // Adds a put of `approval` under `key`, and deletes the oldest acceptances if there would be more
-// than kApprovalMarkersMax. Returns an error if the disk read fails.
+// than kApprovalMarkersMax (256). Returns an error if the disk read fails.
 absl::Status AddApproval(const storage::MvccStore::View& view, const std::string& key,
                          const v1::Acceptance& approval, etcdserverpb::TxnRequest* txn);
 

@@ -48,8 +48,9 @@ using ChangeSet = std::map<std::string, std::optional<std::string>, std::less<>>
 // Returns the stored form of one change: "+" and the new value, or "-" for a deletion.
 std::string EncodeChangeSetEntry(const std::optional<std::string>& value);
 
-// Calls the Range method of a store's view or writer. RangesOf creates one, and `store` must
-// outlive it.
+// Calls the Range method of a store's view or writer. It does not own its callable, so pass
+// RangesOf(store) directly as an argument instead of keeping a RangeReader variable. `store` must
+// outlive the result of RangesOf.
 using RangeReader =
     absl::FunctionRef<absl::Status(const storage::RangeOptions&, storage::RangeResult*)>;
 template <class Store>

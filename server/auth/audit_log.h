@@ -44,9 +44,10 @@ class AuditLog {
   // A4). kUserDenial is for a denied call of a known user, unless the call is administrative.
   enum class Priority { kAdministration, kLogin, kUserDenial, kUnauthenticatedDenial };
 
-  // Opens the log at `path`. `member` identifies this member in every line. Returns
-  // FailedPrecondition if the file cannot be opened. A full disk is not an error, so that it cannot
-  // prevent a member from starting.
+  // Opens the log at `path`. Call Start next, or lines stay queued until you call Flush. `runtime`
+  // provides the clock and the timer, and must outlive the log. `member` identifies this member in
+  // every line. Returns FailedPrecondition if the file cannot be opened. A full disk is not an
+  // error, so that it cannot prevent a member from starting.
   static absl::StatusOr<std::unique_ptr<AuditLog>> Open(base::Runtime* runtime,
                                                         const std::string& path,
                                                         std::string member);

@@ -42,6 +42,8 @@ class Auth : public Component {
   Auth(AuthHost host, const Options& options);
   ~Auth() override { Auth::Stop(); }
 
+  // Never null. Call its Install on each service of the client port before that service gets a
+  // call. Otherwise the service's calls go unchecked.
   AuthInterceptor* interceptor() { return &interceptor_; }
   // Returns an error while the member may not serve clients, because auth has yet to be
   // bootstrapped or the token signing key is missing (Auth F1, T1).

@@ -1,5 +1,7 @@
-// The parts of the member that the classes in server/auth/ use, with a few helpers. Everything that
-// it refers to outlives those classes.
+// The parts of the member that the classes in server/auth/ use, with a few helpers. The base,
+// MemberContext, has the member's ids and points to its runtime (time, randomness and threads),
+// Raft node, state machine and request pipeline, among others. Everything that it refers to
+// outlives those classes.
 #pragma once
 
 #include <functional>

@@ -11,11 +11,12 @@
 
 namespace holdfast::server {
 
-// Returns the audit hook for a call that the auth interceptor has admitted or denied. The hook
-// writes the line, if there is one, when the call ends or when a request on its stream is denied.
-// Logins, calls that only root may make, and denials get a line. `method` is the RPC's entry in the
-// permission table, and `admitted` is false if the interceptor denied the call. `request` is null
-// for a stream. It and `host` must stay valid until the call has ended.
+// Returns the audit hook, never null, for a call that the auth interceptor has admitted or denied.
+// If `admitted` is true, pass the hook to CallContext::set_audit_hook, and the call reports its end
+// to it. Otherwise call the hook's OnEnd yourself, with the denial. The hook writes the line, if
+// there is one, when the call ends or when a request on its stream is denied. Logins, calls that
+// only root may make, and denials get a line. `method` is the RPC's entry in the permission table.
+// `request` is null for a stream. It and `host` must stay valid until the call has ended.
 // REQUIRES: host.audit is not null.
 std::shared_ptr<AuditHook> AuditCall(const AuthHost& host, const RpcPermission& method,
                                      const CallContext& context, const Caller& caller,

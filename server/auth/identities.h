@@ -39,10 +39,11 @@ class Identities {
   };
   Identities(const MemberContext& member, Options options);
 
-  // Returns the caller of the RPC according to `tables`. It does not check any permissions. A token
-  // takes precedence over a certificate, and a call with neither is anonymous. An invalid token
-  // yields a caller of kind kBadToken while auth is enabled. Holdfast tokens are the signed tokens
-  // of tokens.h, which replace etcd's simple tokens.
+  // Returns the caller of the RPC according to `tables`. If the result has `newer_than_tables`, the
+  // token may be too new for `tables`: catch up with the leader and call this again. It does not
+  // check any permissions. A token takes precedence over a certificate, and a call with neither is
+  // anonymous. An invalid token yields a caller of kind kBadToken while auth is enabled. Holdfast
+  // tokens are the signed tokens of tokens.h, which replace etcd's simple tokens.
   TokenCheckResult Identify(const CallContext& context, const AuthTables& tables);
   // Returns a JWT if this member has a key to sign one, and a Holdfast token otherwise. It fails
   // only if the JWT cannot be signed.
@@ -51,7 +52,8 @@ class Identities {
                                     const base::Secret& password);
   // Returns true if Issue signs with a private key, which is too slow to run on an event loop.
   bool IssuesSlowly();
-  // Reloads the JWT keys if their files have changed and are usable (Auth T6).
+  // Reloads the JWT keys if their files have changed and are usable (Auth T6). The owner must call
+  // this periodically.
   void ReloadJwtKeys();
   // Returns true if the last attempt to load the JWT keys failed. Keys that were loaded earlier
   // stay in use.

@@ -20,8 +20,8 @@ class ServiceHealth {
   // For this long after a call of MarkBad, further calls count as the same failure.
   static constexpr absl::Duration kSameFailureWithin = absl::Seconds(10);
 
-  // Returns true if the last health report was a failure, or if MarkBad was called recently. `now`
-  // is MirrorCore::Environment::now, here and below.
+  // Returns true if the last health report was a failure, or if MarkBad was called recently. Each
+  // `now` is from one monotonic clock.
   bool IsBroken(absl::Duration now) const {
     return report_ == Report::kFails || now < marked_at_ + kSameFailureWithin;
   }

@@ -13,7 +13,9 @@
 namespace holdfast::internal {
 
 // Returns the head's records. If the step from `last` to `head` would have passed `rule` by itself,
-// the keys that it has changed or deleted are added to `intended`, up to kIntendedKeysMax.
+// the keys that it has changed or deleted are added to `intended`, up to
+// RejectedRecords::kIntendedKeysMax (4096). Those changes are assumed not to be part of the bad
+// one.
 RejectedRecords RejectedRecordsForAdopter(const RejectedRecords& last, const Version& head,
                                           const Guard& rule);
 // Returns the head's records. If the first rejected revision has deleted several keys of `served`,

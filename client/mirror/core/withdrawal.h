@@ -30,9 +30,9 @@ std::optional<JournalChange> JournalChangeBetween(const Version& served, const V
 
 class Withdrawal {
  public:
-  // Withdraws the keys that differ between `served` and `rejected`. If `is_the_cause` is true,
-  // `rejected` is the bad change itself, and its keys keep their old values until they change
-  // again.
+  // Withdraws the keys that differ between `served` and `rejected`. Set `is_the_cause` only if
+  // `rejected` is the bad change itself: it begins the rejection, and is at most one change ahead
+  // of `served`. Its keys then keep their old values until they change again.
   std::optional<JournalChange> WithdrawChanges(const Version& served, const Version& rejected,
                                                bool is_the_cause);
   // Withdraws all keys, after a full sync that was too large to be examined. `revision` is the
