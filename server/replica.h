@@ -1,6 +1,10 @@
 // A member's copy of the replicated state, with everything that keeps it in sync with the other
 // members: the data directory, the Raft log, the state machine, the Raft node and its transport. It
 // also owns admission control and the request pipeline, through which requests reach the Raft node.
+//
+// To start, call Open and Run, open the peer port, and call WaitForReplay before serving clients.
+// To stop, call TransferLeadership, close the client port and the peer port, call DisconnectPeers,
+// stop the messenger, and call Stop.
 #pragma once
 
 #include <atomic>

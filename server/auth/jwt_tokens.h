@@ -47,7 +47,8 @@ class JwtTokens {
   bool can_sign() const { return key_.can_sign(); }
   // Returns a new token, which takes about a millisecond with RSA. Fails with FailedPrecondition
   // unless can_sign(), and with InvalidArgument for a name that JSON cannot represent. `revision`
-  // becomes Claims::revision.
+  // becomes Claims::revision. Pass the lowest one that is valid, AuthTables::PasswordId of the
+  // user, so that a member that has missed changes to other users accepts the token too.
   absl::StatusOr<std::string> Sign(std::string_view username, uint64_t revision,
                                    int64_t now_unix_s) const;
   // Returns nullopt if the token is not signed by this key, lacks one of the three claims, or is

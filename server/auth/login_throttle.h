@@ -9,7 +9,8 @@
 // When an attempt arrives, call IsGuessing. Then call TryStartHash if it returned true, and
 // RecordAttempt otherwise. Call RecordResult after the password check, or only RecordSuccess if the
 // password is already known to be correct. Not thread-safe. `now` may come from any monotonic
-// clock.
+// clock. `password` is a keyed hash of the attempted password. Equal passwords must have equal
+// hashes.
 #pragma once
 
 #include <algorithm>

@@ -2,7 +2,8 @@
 // members (Auth R1 to R3). It reads an operator's request from the data directory, votes for it
 // through the Raft log, and writes the result to the same directory (protocol/recovery_request.h).
 //
-// Not thread-safe.
+// It has no timer: the owner calls ProcessRequest and then LogCompletedRecovery periodically. Not
+// thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -15,7 +16,8 @@ namespace holdfast::server {
 
 class RootRecovery {
  public:
-  // `host` and `blocking_calls` must outlive this object.
+  // `host` supplies the member's Raft node, state machine and audit log. ProcessRequest waits
+  // through `blocking_calls`, so stopping that interrupts it. Both must outlive this object.
   RootRecovery(const AuthHost* host, BlockingCalls* blocking_calls, std::string data_dir);
 
   // If there is a request file, removes it, votes and writes the result. Blocks until the vote has

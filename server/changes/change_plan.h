@@ -52,11 +52,14 @@ struct ChangePlan {
 };
 
 // Plans a rollback or an undo. Fills `response` as it will be once the transaction has succeeded,
-// except for the fields that FinishRestore adds.
+// except for the fields that FinishRestore adds. With the request's `in_parts`, a change that is
+// too large for one transaction is planned one batch at a time. While `response` has `unfinished`,
+// the client asks for the next batch with `resume`.
 absl::StatusOr<ChangePlan> PlanRestore(HistorySearch* search, const PlanContext& context,
                                        const v1::RestoreRequest& request,
                                        v1::RestoreResponse* response);
-// Completes `response` with the revision that the transaction has written.
+// Completes `response` with the revision that the transaction has written. Call it once the
+// transaction has succeeded, unless the plan was a preparation.
 void FinishRestore(int64_t written_revision, v1::RestoreResponse* response);
 
 // Plans the marker key that lets all changes so far under a prefix pass the guards of mirrors.

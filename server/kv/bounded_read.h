@@ -54,8 +54,9 @@ std::optional<absl::Status> ReadWithinMaxAge(const ReadTerms& options, const Age
 }
 
 // Calls `then` once the freshness proof is at most `max_age` old, or when such a proof cannot be
-// obtained in time. `time_left` is how much longer the caller will wait. If no time is left,
-// returns false and does not call `then`.
+// obtained in time. `time_left` is how much longer the caller will wait, and the wait is also
+// limited to KvService::kFreshClaimWait (500 ms). If no time is left, returns false and does not
+// call `then`.
 inline bool RefreshProof(RequestPipeline* pipeline, absl::Duration max_age,
                          absl::Duration time_left, absl::AnyInvocable<void() &&> then) {
   const absl::Duration wait = std::min(time_left, KvService::kFreshClaimWait);

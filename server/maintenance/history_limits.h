@@ -25,7 +25,8 @@ inline constexpr uint64_t kHistoryFreeSpaceDivisor = 4;
 inline constexpr absl::Duration kRollbackHoldMax = absl::Hours(24);
 
 // Returns the most bytes that the history may use on this member, regardless of the configured
-// size. `store_bytes` is the size of the store that counts against the quota, and includes
+// size. `limits` holds the store's quota and the disk space that writes must leave free.
+// `store_bytes` is the size of the store that counts against the quota, and includes
 // `history_bytes`, the history's current size. `disk` is nullopt if the disk's space is unknown,
 // and then only the quota applies. Returns UINT64_MAX if nothing limits the history.
 uint64_t SpaceForHistory(const SpaceLimits& limits, const std::optional<DiskSpace>& disk,

@@ -29,7 +29,9 @@ class Members : public Component {
   struct Options {
     // The time limits of a membership change are derived from this.
     absl::Duration election_timeout = absl::Seconds(1);
-    // This member's data directory. If it is not null, it must outlive the component.
+    // This member's data directory, which must outlive the component. It supplies the cluster
+    // version of the data and the log index at which this member joined, for replies to other
+    // members. If it is null, both count as 0.
     const DataDir* data_dir = nullptr;
     // The attributes that this member publishes to the cluster once clients can connect.
     std::string name;

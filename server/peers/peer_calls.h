@@ -1,5 +1,5 @@
 // Defines the RPCs between members (holdfast/raft.proto) as calls on a Messenger, with helpers to
-// send and serve the unary ones. Thread-safe.
+// send and serve the unary ones. A Messenger carries all calls between members. Thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -66,8 +66,8 @@ struct PeerRpc {
     return reply;
   }
 
-  // Registers `handler` for this RPC. It runs on the messenger's event loop, and must end the call,
-  // either at once or later.
+  // Registers `handler` for this RPC. It runs on the messenger's event loop, and must end the call
+  // with Respond, either at once or later.
   void Serve(Messenger* messenger,
              const std::function<void(const PeerCallRef&, const Request&)>& handler) const {
     messenger->Serve({path, kPeerRpcBytesMax}, [handler](const PeerCallRef& call) {

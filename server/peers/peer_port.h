@@ -17,8 +17,9 @@ struct PeerPort {
   static constexpr std::string_view kFlag = "listen-peer-urls";  // For error messages.
 
   // Listens on `urls` and starts to accept connections. `tls` is used for the https:// URLs, and
-  // may be null only if there are none. Open fills in the connection handlers of `accepting`. The
-  // messenger must outlive the port. Errors are those of ListenSockets::Open.
+  // may be null only if there are none. `accepting` sets the limits on connections and the
+  // timeouts, and Open fills in its connection handlers. The messenger must outlive the port.
+  // Errors are those of ListenSockets::Open.
   static absl::StatusOr<PeerPort> Open(std::vector<Url> urls, Messenger* messenger,
                                        const std::shared_ptr<const TlsContext>& tls = nullptr,
                                        ClientAcceptor::Options accepting = {});

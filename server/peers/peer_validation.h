@@ -57,7 +57,8 @@ protocol::StoreId StoreIn(const raft::v1::Hello& hello);
 
 // Validates the peer that sent `hello`. `outgoing` is true if this member opened the connection, to
 // one of its peer URLs. `contradicts` is true if one of the two has proof that their histories
-// differ.
+// differ: the peer says so in `hello`, or HistoryCheck::Contradicts
+// (server/members/history_check.h) finds it here.
 PeerValidation ValidatePeer(const PeerValidation::Self& self, const raft::v1::Hello& hello,
                             bool outgoing, bool contradicts);
 

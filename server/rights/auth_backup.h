@@ -45,7 +45,8 @@ class AuthImport {
   // Adds one item. A state item (whether auth is enabled, and its revision) discards all earlier
   // items, so the last backup file wins. Returns DataLoss for an item that no cluster could have
   // contained.
-  // REQUIRES: items arrive in the order that protocol::BackupRules defines.
+  // REQUIRES: items arrive in the order in which AuthExport lists them, which
+  // protocol::BackupRules (protocol/backup_rules.h) checks.
   absl::Status Add(const backup::v1::Auth::Item& item);
   // Discards all users and roles, as if there had never been any.
   void DropUsers();

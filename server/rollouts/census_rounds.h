@@ -39,7 +39,8 @@ class CensusRounds {
   // The census of each member that has responded, by member id.
   using Censuses = std::map<uint64_t, v1::Census>;
 
-  // Starts to serve the other members. `cache` and `check_ins` must outlive this object.
+  // Starts to serve the other members. `cache` holds the staged prefixes, and `check_ins` the
+  // mirrors' reports to this member. Both must outlive this object.
   CensusRounds(const MemberContext& member, const RolloutCache* cache, const CheckIns* check_ins,
                FindCredentialPrefixes find_credentials);
 

@@ -1,8 +1,9 @@
 // Remembers the changes that have failed under a staged prefix, so that they are not tried again
 // (Rollout S13). Changes to a staged prefix are tried on some clients before they are committed.
 // That trial, with its commit, is called a rollout. The digests of failed changes are kept in the
-// prefix's rollout record (`record` below), and carried over from one rollout to the next. Two
-// changes overlap if both give a key the same value or both delete it. These are pure functions.
+// prefix's rollout record (`record` below), and carried over from one rollout to the next. A
+// ChangeSet maps each key of a change to its new value, or to nullopt for a deletion. Two changes
+// overlap if both give a key the same value or both delete it. These are pure functions.
 #pragma once
 
 #include <cstddef>

@@ -18,7 +18,8 @@
 
 namespace holdfast::server {
 
-// Adds the mirrors' reports from the censuses of one round to `memory`.
+// Adds the mirrors' reports from the censuses of one round to `memory`, which holds what this
+// leader has learned about the rollout in all rounds so far.
 void MergeCensuses(const ControllerRound& round, ControllerMemory* memory);
 
 // Returns a phrase for an operator about what went wrong with the mirror, such as "NAME rejected
@@ -33,7 +34,8 @@ class FleetStatus {
   using Mirror = ControllerMemory::Mirror;
   using Group = std::vector<const Mirror*>;
 
-  // The arguments must outlive this object. `now` is on the clock of ControllerRound::now.
+  // Call MergeCensuses on `memory` first. The arguments must outlive this object. `now` is on the
+  // monotonic clock of ControllerRound::now.
   FleetStatus(const v1::Rollout& rollout, const ControllerMemory& memory, absl::Duration now);
 
   // Returns null if no mirror with this id has reported.
@@ -41,19 +43,21 @@ class FleetStatus {
   absl::Duration TimeSinceReport(const Mirror& mirror) const { return now_ - mirror.last_seen_at; }
   // Returns whether the mirror has neither exited nor failed.
   static bool IsRunning(const Mirror& mirror) { return mirror.report.state() < CensusReport::LEFT; }
-  // Returns whether the mirror is running and has checked in within kAliveWithin (timing.h).
+  // Returns whether the mirror is running and has checked in within kAliveWithin (7 s, timing.h).
   bool IsAlive(const Mirror& mirror) const;
   // Returns whether the mirror is alive and able to try the change.
   bool CanTry(const Mirror& mirror) const {
     return IsAlive(mirror) && mirror.report.state() != CensusReport::UNABLE;
   }
-  // Returns whether the mirror's process has run for so long that it is unlikely to be a short job.
+  // Returns whether the mirror's process has run for so long that it is unlikely to be a short job:
+  // for kLongRunningMin (10 s), and for one step of the rollout. An unknown uptime counts as long.
   bool IsLongRunning(const Mirror& mirror) const;
-  // Returns whether the mirror has not checked in recently, although its member is responding.
+  // Returns whether the mirror is running but has not checked in within kAliveWithin, although its
+  // member is responding.
   bool IsOverdue(const Mirror& mirror) const;
-  // Returns whether the mirror has been overdue for so long that it is assumed to have crashed or
-  // hung. Only the time in which both this leader and the mirror's member were responding is
-  // counted.
+  // Returns whether the mirror is overdue and has been silent for more than kMirrorLostAfter
+  // (15 s), so that it is assumed to have crashed or hung. Only the time in which both this leader
+  // and the mirror's member were responding is counted.
   bool IsLost(const Mirror& mirror) const;
 
   // Returns all mirrors, grouped by kind, except the canaries, which only run a check on the

@@ -40,9 +40,10 @@ struct RolloutPlan {
 // Plans the next transaction for one staged prefix.
 class RolloutPlanner {
  public:
-  // `view` must not be older than `staged`, and both must outlive this object. `now_ms` is used
-  // only for timestamps that people read. `incarnation` is the cluster's current one, an id that a
-  // restore or a forced recovery changes. A proposal from another incarnation is halted.
+  // `staged` holds the prefix's rule, its current rollout and its waiting proposal. `view` must not
+  // be older than `staged`, and both must outlive this object. `now_ms` is used only for timestamps
+  // that people read. `incarnation` is the cluster's current one, an id that a restore or a forced
+  // recovery changes. A proposal from another incarnation is halted.
   RolloutPlanner(const storage::MvccStore::View& view, const StagedPrefix& staged,
                  uint64_t incarnation, int64_t now_ms)
       : view_(view), staged_(staged), incarnation_(incarnation), now_ms_(now_ms) {}
@@ -105,8 +106,8 @@ class RolloutPlanner {
 
 // Plans the creation or replacement of a rule. The transaction fails if any rule is newer than
 // `state`. Returns FailedPrecondition if the prefix overlaps that of another rule, and
-// ResourceExhausted if there would be more than kRulesMax rules. REQUIRES: `rule` is complete (see
-// CompleteRule).
+// ResourceExhausted if there would be more than kRulesMax (256) rules. REQUIRES: CompleteRule
+// (rules.h) has validated `rule` and filled in its defaults.
 absl::StatusOr<RolloutPlan> PlanSetRule(const StagingState& state, const v1::Rule& rule);
 // Plans the removal of a rule, together with its rollout record and any waiting proposal.
 RolloutPlan PlanRemoveRule(const StagedPrefix& staged);

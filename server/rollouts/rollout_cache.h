@@ -76,7 +76,8 @@ class RolloutCache : public Component {
   void RegisterMetrics(MetricsRegistry* registry) override;
   void Stop() override { ticker_.Stop(); }
 
-  // Returns the cached state, which is at most kRefreshEvery behind the store. Never blocks.
+  // Returns the cached state, which is at most kRefreshEvery behind the store. It is never null,
+  // but it is empty until the first read of the store. Never blocks.
   State Recent() const;
   // Returns the state as of this call, and reads it from the store if necessary. Returns an error
   // if the disk read fails.
