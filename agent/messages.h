@@ -20,8 +20,8 @@ inline bool Decode(const grpc::ByteBuffer& bytes, google::protobuf::MessageLite*
 }
 
 // The maximum number of fields in a request, not counting the well-formed compares and operations
-// of a transaction. The agent does not know the members' --max-txn-ops, so it allows more than
-// their default.
+// of a transaction. The agent does not know the members' --max-txn-ops, so it allows twice their
+// default limit of 65,536 fields (wire/grpc/field_count.h).
 inline constexpr size_t kAgentRequestFieldsMax = 2 * server::kRequestFieldsMax;
 // The maximum number of fields in a request, including the operations of a transaction. No request
 // within a member's default size limit has more fields.

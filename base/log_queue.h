@@ -20,8 +20,8 @@
 namespace holdfast::base {
 
 // Sends this process's log through a LogQueue until the process ends. From here on, FlushLog() is
-// LogQueue::Flush(), and must precede every exit. Call it once, after SetUpLog() and after blocking
-// the signals that the program waits for, while no other thread logs.
+// LogQueue::Flush(), and must precede every exit. Call it once, after SetUpLog() (base/log.h) and
+// after blocking the signals that the program waits for, while no other thread logs.
 void StartLogQueue();
 
 // Returns the number of lines that this process has dropped or failed to write.

@@ -25,7 +25,8 @@
 
 namespace holdfast::base {
 
-// A Runtime is also the Clock whose samples measure the age of data.
+// A Runtime is also the Clock (base/clock.h) that measures the age of data. Its Sample() reads the
+// boot, monotonic and raw monotonic clocks together.
 class Runtime : public Clock {
  public:
   using Task = absl::AnyInvocable<void() &&>;

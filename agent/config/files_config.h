@@ -33,9 +33,10 @@ struct FilesConfig {
   absl::Duration reload_delay = absl::Milliseconds(200);
 };
 
-// `fields` is the JSON object that configures `prefix`. Returns nullopt if the field is absent.
-// Errors are recorded in `fields`. `taken` lists the directories of earlier prefixes, which this
-// one must not overlap.
+// `fields` reads the JSON object that configures `prefix` (client/config/config_fields.h). Returns
+// nullopt if the field is absent. It records errors in `fields`, so check `fields.Status()` before
+// using the result. `taken` lists the directories of earlier prefixes, which this one must not
+// overlap.
 std::optional<FilesConfig> ParseFilesConfig(internal::ConfigFields& fields,
                                             const PrefixOptions& prefix,
                                             const std::vector<std::string>& taken);

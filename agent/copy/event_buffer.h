@@ -13,7 +13,9 @@
 // a staged rollout (a change that some mirrors try before all readers get it). Both invalidate what
 // clients have read.
 //
-// This class does no I/O and is not thread-safe.
+// The owner passes in the mirror's input with OnLoaded and OnEvents. For each version that the
+// mirror then serves, it calls OnPublished, updates the watches, and calls Trim. This class does no
+// I/O and is not thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -36,8 +38,9 @@ inline constexpr size_t kEventBufferBytes = size_t{16} << 20;
 
 inline int64_t RevisionOf(const mvccpb::Event& event) { return event.kv().mod_revision(); }
 
-// Returns the position of the data that `info` describes. The revision is 0 if the mirror has no
-// data from the cluster.
+// Returns the position of the data that `info` describes: its revision, and the history of the
+// cluster that it belongs to (agent/copy/position.h). The revision is 0 if the mirror has no data
+// from the cluster.
 inline Position PositionOf(const internal::VersionInfo& info) {
   return {
       {info.store, info.forks}, info.usable ? static_cast<int64_t>(info.revision) : 0, info.epoch};
@@ -66,7 +69,8 @@ class EventBuffer {
   void OnLoaded(const Position& head);
   void OnEvents(const etcdserverpb::WatchResponse& response);
   void OnBaseEvents(int64_t revision, const etcdserverpb::WatchResponse& response);
-  // How a newly served version of the data affects the watches.
+  // How a newly served version of the data affects the watches. The owner has to cancel, as
+  // compacted, each watch that needs unknown events or whose client's reads are invalid.
   struct Change {
     enum Kind {
       kEvents,  // `added` events were appended.
@@ -87,7 +91,8 @@ class EventBuffer {
   void Trim();
 
   // Returns all events of the revision before first(), without prev_kv, for clients that resume at
-  // that revision (Agent W2). Returns null if they are unknown or must be withheld.
+  // that revision (Agent W2). Returns null if they are unknown or must be withheld. Use the result
+  // before the buffer next changes.
   const Events* base_events() const;
   // The id of the active override and the withdrawn keys, as DescribeOverride reports it, or 0 if
   // there are none.

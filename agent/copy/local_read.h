@@ -36,8 +36,9 @@ void FillKeyValue(const EntryView& record, mvccpb::KeyValue* out, bool keys_only
 
 class LocalRead {
  public:
-  // `records` must outlive this object. `revision` goes into the response headers inside a
-  // transaction. `bytes_max` limits the size of the response.
+  // `records` must outlive this object. `revision` goes into the header of each Range response,
+  // also inside a transaction. The caller fills in the rest of the outermost header. `bytes_max`
+  // limits the size of the response.
   LocalRead(const MirrorSnapshot& records, int64_t revision,
             size_t bytes_max = kLocalResponseBytesMax)
       : records_(records), revision_(revision), bytes_max_(bytes_max) {}

@@ -61,8 +61,9 @@ class WatchHub {
     std::unordered_map<std::string, std::set<Watch*>> by_key_;
     std::map<KeySpan, std::set<Watch*>> by_span_;
   };
-  // Adds the topic for one mirror. `checked` is true if a validator, such as a check program, has
-  // to accept its updates. `buffer_bytes` limits the size of its recent events.
+  // Adds the topic for one mirror, and returns it for use in the other methods. The hub owns it.
+  // `checked` is true if a validator, such as a check program, has to accept its updates.
+  // `buffer_bytes` limits the size of its recent events.
   Topic* AddTopic(bool checked, size_t buffer_bytes = kEventBufferBytes);
 
   // Reports that the mirror jumped to `head` without events.
@@ -114,7 +115,9 @@ class WatchHub {
                               const etcdserverpb::WatchCreateRequest& request) const;
     // Adds a watch and queues its `created` response. If `moved` is true, the watch is moving here
     // from a member, which has already sent that response. An error is the reason for rejecting the
-    // watch, which the caller has to send to the client.
+    // watch, which the caller has to send to the client. A watch that needs events from before the
+    // buffer is created and then cancelled as compacted, so check NeedsMember and
+    // StartsAtBaseRevision first.
     // REQUIRES: the keys are within the topic's prefix, and `id` is unused.
     absl::Status Create(Topic* topic, int64_t id, const etcdserverpb::WatchCreateRequest& request,
                         bool moved = false);

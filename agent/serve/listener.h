@@ -26,8 +26,8 @@ inline constexpr size_t kRequestBytesMax = size_t{16} << 20;
 class Listener {
  public:
   // The referenced objects must outlive the listener. `all_callers` returns the number of
-  // connections of all listeners. File descriptors from `fds_end` upwards are not used for callers,
-  // which are the connections of clients.
+  // connections of all listeners. Client connections (callers) should use only file descriptors
+  // below `fds_end`. Pass the process's descriptor limit, less a reserve for the rest of the agent.
   struct Options {
     const AgentContext& agent;
     const ListenerConfig& config;
@@ -49,7 +49,8 @@ class Listener {
   // has succeeded (Agent H3). After StopAccepting, accepted connections are still served. New ones
   // wait in the sockets' backlog for any other process that has the sockets.
   void StopAccepting();
-  // Returns true if an accepted connection has not yet revealed which protocol it speaks.
+  // Returns true if an accepted connection has not yet revealed which protocol it speaks. Poll it,
+  // with a time limit, until it is false.
   bool HasPendingHandshakes() const { return acceptor_ != nullptr && acceptor_->undecided() > 0; }
   // Tells HTTP/2 clients to start no more calls.
   void Drain();

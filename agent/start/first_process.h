@@ -30,7 +30,8 @@ std::string BecomeFirstProcess();
 // successor to exit. The re-executed process gets that successor's exit code from
 // ResumeSupervising. This function returns it only if re-executing fails. The code is 128 plus the
 // signal number if the successor was killed.
-// REQUIRES: the agent's signals, and SIGRTMIN for NotifyFirstProcess, are blocked in all threads.
+// REQUIRES: all threads block SIGTERM, SIGINT and SIGHUP, which it forwards, and SIGRTMIN, which
+// NotifyFirstProcess sends.
 int SuperviseSuccessors(base::Runtime* runtime, pid_t successor,
                         const std::vector<std::string>& command, const std::function<void()>& stop);
 // Call this at the start of main. If SuperviseSuccessors has re-executed this process, it continues
@@ -39,7 +40,8 @@ std::optional<int> ResumeSupervising();
 
 // In a successor, returns the pid of the first process, or 0 if none supervises this process.
 pid_t FirstProcess();
-// Arranges for this process to be killed when the first process is.
+// Makes this process kill itself when the first process ends. A successor calls this and
+// NotifyFirstProcess only if FirstProcess() is not 0.
 void ExitWithFirstProcess(base::Runtime* runtime);
 // Tells the first process that `successor` has replaced this process in a graceful reload.
 void NotifyFirstProcess(pid_t successor);

@@ -11,8 +11,8 @@ namespace holdfast::agent {
 
 // Passes the encoded `state` to `sink` in pieces, and returns the first error of `sink`.
 absl::Status WriteHandoffState(const v1::AgentEstate& state, const base::FrameWriter::Sink& sink);
-// Reads one handoff state, and nothing after its end. Returns DataLoss if it is truncated, corrupt,
-// or in another format.
+// Reads one handoff state from `frames`, which wraps the socket or file (base/frames.h), and reads
+// nothing after its end. Returns DataLoss if it is truncated, corrupt, or in another format.
 absl::StatusOr<v1::AgentEstate> ReadHandoffState(base::FrameReader* frames);
 
 }  // namespace holdfast::agent

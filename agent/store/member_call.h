@@ -68,7 +68,8 @@ class MemberStream : public std::enable_shared_from_this<MemberStream> {
  public:
   // Starts the stream. `opened` runs once it is open at a member. `ended` runs exactly once. If
   // nothing was sent, it runs without `opened`. Otherwise it runs after a read has reached the end
-  // of the stream, or after Cancel.
+  // of the stream, or after Cancel. Keep the returned pointer, which is never null, and read to the
+  // end or cancel. `members` and `envelope` are as for MemberCall::Start.
   static std::shared_ptr<MemberStream> Start(MemberClient* members, Envelope envelope,
                                              absl::AnyInvocable<void() &&> opened, OnReply ended);
 

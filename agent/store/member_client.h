@@ -3,6 +3,10 @@
 // flight. It shares its connections, and its knowledge of each member's health, with the client
 // library's own calls.
 //
+// To forward a call, use Admit, FindConnection and PrepareContext in that order, run the call on
+// queue(), and pass its outcome to ProcessResult. MemberCall and MemberStream (member_call.h) do
+// all of this.
+//
 // This class is thread-safe. Callbacks run inside the call or on the client library's thread, and
 // must not block.
 #pragma once
@@ -30,7 +34,9 @@ namespace holdfast::agent {
 inline constexpr size_t kForwardedCallsMax = 10'000;
 inline constexpr size_t kForwardedBytesMax = size_t{64} << 20;
 
-// Returns a tag for gRPC's completion queue. It runs `then` once, on the client library's thread.
+// Returns a tag for gRPC's completion queue. Pass it to exactly one operation on
+// MemberClient::queue(). When that completes, the tag runs `then` on the client library's thread
+// and frees itself.
 void* CompletionTag(absl::AnyInvocable<void(bool ok) &&> then);
 
 // Returns the reply for a call that reached no member. Its message is "holdfast: not sent: WHY".
@@ -48,6 +54,7 @@ class MemberClient {
         watchdog_(runtime, dispatcher) {}
 
   // A Ticket counts one call and its bytes against the limits, until its last copy is destroyed.
+  // Keep it until the call has ended. `bytes` is the size of a unary request, or 0 for a stream.
   // Admit returns null if a limit is reached, and OverloadedReply is the reply for that case.
   using Ticket = std::shared_ptr<const void>;
   Ticket Admit(size_t bytes);

@@ -55,7 +55,9 @@ struct AuthResult {
   v1::WhoAmIResponse permissions = {};
   // If not OK, the token is no longer valid and `permissions` is empty.
   absl::Status rejection = {};
-  internal::Claim freshness = {};  // Bounds how stale the result is (Freshness 5).
+  // Bounds how stale the result is, by a clock reading from before the query and the age that the
+  // member reported (client/common/claim.h, Freshness 5).
+  internal::Claim freshness = {};
   // When the result reached this process.
   base::ClockSample arrival = {};
   bool expires = false;  // The token can expire while the auth version stays the same.
@@ -108,8 +110,9 @@ class PermissionCache {
   // The result of StateOf for each era.
   const std::map<AuthEra, AuthResult>& stores() const { return stores_; }
 
-  // Returns OK if `result` allows reading `keys` at the time `now`. Otherwise returns the token's
-  // rejection, or the error of MayRead. `result` is the token's result for `era`.
+  // Returns OK if `result` allows reading `keys` at the time `now`, which comes from
+  // Runtime::Sample(). Otherwise returns the token's rejection, or the error of MayRead. `result`
+  // is the token's result for `era`.
   absl::Status Authorize(const AuthEra& era, const AuthResult& result, const KeySpan& keys,
                          const base::ClockSample& now) const;
 

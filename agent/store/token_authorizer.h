@@ -67,7 +67,7 @@ class TokenAuthorizer {
   // Start or Disable, all before other threads use this object.
   void LoadFromDisk();
   // Fills the cache from the handoff state, which the previous agent process sends in a graceful
-  // reload. `asked` is a clock reading from before that state was requested.
+  // reload. `asked` is a Runtime::Sample() that the caller took before it requested that state.
   void Restore(const v1::AgentEstate& handoff, const base::ClockSample& asked);
   // Call this instead of Start if no listener checks tokens. It removes the cache's file, which
   // nothing would keep current.

@@ -1,6 +1,7 @@
 // Helpers for the outage drills that run with auth enabled: they start the cluster, act as its
 // clients, and count served calls. A drill injects a fault into a local cluster and checks what
-// clients see. Each check is a "goal" in its report.
+// clients see. Each check is a "goal" in its report. `run` is the current drill, with its options,
+// timeline and report (drill_run.h).
 #pragma once
 
 #include <grpcpp/client_context.h>
@@ -22,9 +23,10 @@ namespace holdfast::bench {
 // The timeout for steps that must happen but have no speed goal.
 inline constexpr absl::Duration kAuthDrillTimeout = absl::Seconds(30);
 
-// Starts a cluster that holds kConfigKey, the key that the drills read, and has auth enabled.
-// `terms` selects Holdfast or etcd, the number of members and their flags. `users` are created with
-// kBenchPassword, and may read and write kConfigPrefix, which contains that key. See SetUpAuth().
+// Starts a cluster that holds kConfigKey ("/config/clock"), the key that the drills read, and has
+// auth enabled. `terms` selects Holdfast or etcd, the number of members and their flags. It creates
+// `users` with the password kBenchPassword (bench/harness/auth_calls.h), and lets them read and
+// write "/config/".
 absl::StatusOr<std::unique_ptr<DrillStore>> StartAuthStore(const DrillRun& run,
                                                            const DrillStore::Terms& terms,
                                                            const std::vector<std::string>& users);
@@ -53,7 +55,8 @@ struct CallTally {
   // OK if no call failed. From Of(), it has the message of the caller's last error.
   absl::Status first_error = {};
 
-  // Counts the calls of `caller` that began and ended in [from_ns, to_ns), by Timeline::Now().
+  // Counts the calls of `caller`, a load generator (load.h), that began and ended in [from_ns,
+  // to_ns). Both times are from Timeline::Now(), which reads CLOCK_BOOTTIME.
   static CallTally Of(const Caller& caller, int64_t from_ns = 0, int64_t to_ns = INT64_MAX);
   void Count(const absl::Status& status);
   std::string Text() const;  // For example "100 % of 52".

@@ -1,7 +1,7 @@
 // Part of the drill (fault-injection scenario) june-12, which replays a long outage of the cluster.
-// Services in Node, Go and Python read kConfigKey through one holdfast-agent, the local proxy that
-// keeps a copy of the keys, with unmodified etcd clients and their default linearizable reads. Each
-// service is a row in the drill's report.
+// Services in Node, Go and Python read kConfigKey ("/config/clock") through one holdfast-agent, the
+// local proxy that keeps a copy of the keys, with unmodified etcd clients and their default
+// linearizable reads. Each service is a row in the drill's report.
 //
 // The Node and Python services are the programs in services/. For each input line with a key, they
 // print "ok MOD_REVISION AGE_MS PROOF CONSISTENCY". The last three fields come from the response's
@@ -44,14 +44,15 @@ absl::StatusOr<AgentReadResult> ParseAgentReadResult(const std::string& line);
 class AgentReaders {
  public:
   // Starts the agent, connected to the cluster `store`, and the services, which read on their own
-  // threads until Stop(). `history` records the writes to kConfigKey. All arguments must outlive
-  // the result. A client that is not installed is skipped, with a note in the report.
+  // threads until Stop(). `run` is the current drill, with its options, timeline and report
+  // (drill_run.h). `history` records the writes to kConfigKey. All arguments must outlive the
+  // result. A client that is not installed is skipped, with a note in the report.
   static absl::StatusOr<std::unique_ptr<AgentReaders>> Start(DrillRun& run, DrillStore& store,
                                                              const DrillOracle::History* history);
   void Stop();
   // Report() adds the goals (pass or fail checks) for the outage from `fault_ns` to `back_ns`, by
-  // Timeline::Now(), and AddTable() adds the served reads by phase. REQUIRES for both: Stop() was
-  // called, and the timeline has ended.
+  // Timeline::Now() (CLOCK_BOOTTIME), and AddTable() adds the served reads in each phase of the
+  // timeline. Call Stop() and run.timeline().End() before either.
   void Report(int64_t fault_ns, int64_t back_ns) const;
   void AddTable() const;
 
