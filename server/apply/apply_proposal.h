@@ -16,12 +16,14 @@ namespace holdfast::server {
 
 // Returns the response that the write would have had, with the rollout's id in its header. A write
 // that names no key to change, such as a deletion of an empty range, stores nothing and gets no id.
-// If a proposal is already waiting, ordinary writes by one user are merged into it, provided that
+// A write is either an explicit proposal, or an ordinary write that the rule turns into one. If a
+// proposal is already waiting, ordinary writes by one user are merged into it, provided that
 // it too was made by that user's ordinary writes. Otherwise the new proposal replaces it if it
 // covers all of its keys, and fails with FailedPrecondition if not. A proposal from before a
 // restore or a forced recovery is always replaced. One that is too large fails with
 // ResourceExhausted.
-// REQUIRES: CheckStaging has decided that the command is a proposal under `rule`.
+// REQUIRES: the caller has checked the user's permissions; `permissions` only supplies the name.
+// CheckStaging (apply_staging.h) has decided that the command is a proposal under `rule`.
 absl::StatusOr<ApplyResult> ApplyProposal(const command::v1::Command& command,
                                           const CallerPermissions& permissions,
                                           const v1::Rule& rule, storage::MvccStore::Writer& writer);

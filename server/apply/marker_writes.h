@@ -1,6 +1,7 @@
 // Helpers with which a member builds its own transactions, such as those that write the marker keys
 // in which it records unfinished rollbacks and operators' approvals of changes, called acceptances
-// (marker_keys.h, Changes M1).
+// (marker_keys.h, Changes M1). An approval lets a change pass clients' checks against mass
+// deletions and sudden growth.
 //
 // All functions are thread-safe.
 #pragma once
@@ -28,7 +29,8 @@ absl::Status RequireAsInView(const storage::MvccStore::View& view, std::string_v
                              etcdserverpb::TxnRequest* txn);
 
 // Adds a put of `approval` under `key`, and deletes the oldest acceptances if there would be more
-// than kApprovalMarkersMax (256). Returns an error if the disk read fails.
+// than kApprovalMarkersMax (256). Build `key` with AcceptedKey or AcceptedOnlyKey (marker_keys.h).
+// It adds no compare. Returns an error if the disk read fails.
 absl::Status AddApproval(const storage::MvccStore::View& view, const std::string& key,
                          const v1::Acceptance& approval, etcdserverpb::TxnRequest* txn);
 

@@ -19,7 +19,7 @@ inline constexpr absl::Duration kMirrorLostAfter = absl::Seconds(15);
 inline constexpr absl::Duration kRestartWithin = absl::Seconds(60);
 // The longest delay that one accident causes: the loss has to show, and the next process may then
 // reject the newest data for a minute, which is called a short quarantine.
-inline constexpr absl::Duration kAccidentDelayMax = kMirrorLostAfter + absl::Seconds(60);
+inline constexpr absl::Duration kAccidentDelayMax = absl::Seconds(75);
 // A process that has run for this long, and for the rollout's step time (how long each step tries
 // the change), is assumed not to be a short job.
 inline constexpr absl::Duration kLongRunningMin = absl::Seconds(10);

@@ -78,7 +78,7 @@ void InspectCaches(World& world, Dice dice);
 void StartGuest(World& world, Dice dice);
 void StartGuestMirror(World& world, Dice dice);
 
-// root_recovery.cc: votes to reset root's password.
+// root_recovery.cc: operators vote on the members' machines to reset root's password.
 void RecoverRootPassword(World& world, Dice dice);
 
 // access.cc: the operator revokes permissions, tokens and credentials. ChangeAccessBehindMember
@@ -99,6 +99,7 @@ void RestartAgent(World& world, Dice dice);
 void StartWorker(World& world, Dice dice);
 
 // services.cc: services with a mirror, and what happens to them.
+// An application is a service that uses the configuration, so that a bad value harms it.
 void StartApplication(World& world, Dice dice);
 // Starts a service that mirrors the configuration without using it.
 void StartIdleService(World& world, Dice dice);
@@ -109,6 +110,7 @@ void StartFailingJob(World& world, Dice dice);
 void StartGateway(World& world, Dice dice);
 void RestartService(World& world, Dice dice);
 void KillService(World& world, Dice dice);
+// Cuts the power of the service's machine, which loses its unsynced writes.
 void RebootService(World& world, Dice dice);
 void ExitWithoutClose(World& world, Dice dice);
 void ResetServiceConnections(World& world, Dice dice);
@@ -119,9 +121,11 @@ void OverrideValue(World& world, Dice dice);
 // ChangeBadly a harmful one.
 void ChangeWell(World& world, Dice dice);
 void ChangeBadly(World& world, Dice dice);
-// Kills a service while a change is in probation, and makes another change during its quarantine.
+// Kills a service just after a change, and makes another change during the minute in which the
+// restarted mirror rejects the first one.
 void ChangeAfterAccident(World& world, Dice dice);
-// Proposes a harmful value and skips all steps, so that only the watch time protects the services.
+// Proposes a harmful value and commits it at once with `rollout next`, so that only the automatic
+// revert protects the services.
 void HurryBadChange(World& world, Dice dice);
 void DeleteEverything(World& world, Dice dice);
 // Writes a value that the growth guard rejects, and later approves it.
