@@ -56,7 +56,8 @@ RolloutPlan PlanNext(const RolloutPlanner& planner, const StagedPrefix& staged,
   v1::Rollout next = *staged.in_progress();
   const auto step = static_cast<size_t>(next.step());
   if (step >= staged.steps.size() || !staged.steps[step].is_approval) next.set_hurried(true);
-  next.set_step(next.step() + 1);
+  // After the last step, the rollout may still be waiting for canaries or other kinds of reader.
+  if (step < staged.steps.size()) next.set_step(next.step() + 1);
   next.clear_step_first();
   RolloutPlan plan = planner.Update(next);
   plan.note.set_why(why);
