@@ -187,11 +187,12 @@ bool IsPastAccident(const std::vector<DeadTrial>& dead, const GenerationContent&
   absl::Time last = absl::InfinitePast();
   for (const DeadTrial& one : dead) {
     if (!Blames(one, content, good)) continue;
-    if (!one.noted_at.has_value()) return false;
+    if (!one.noted_at.has_value() || *one.noted_at >= time) return false;
+    if (one.trial.rollout.rollout != 0) continue;  // See Crash::had_proposal.
     first = std::min(first, *one.noted_at);
     last = std::max(last, *one.noted_at);
   }
-  return last < time && last - first < kRepeatAfter;
+  return last - first < kRepeatAfter;
 }
 
 // All that dead processes had on trial, without what is in `content`: that is served after all.
@@ -204,7 +205,8 @@ std::vector<Crash> CrashesOf(const std::vector<DeadTrial>& dead, const Generatio
     if (blame.set == content.content) blame.set.reset();
     if (blame.changes.empty() && !blame.set.has_value()) continue;
     crashes.push_back({std::move(blame), now - one.noted_at.value_or(now),
-                       protocol::DigestOfContent(one.path, "").low | 1});
+                       protocol::DigestOfContent(one.path, "").low | 1,
+                       one.trial.rollout.rollout != 0});
   }
   return crashes;
 }

@@ -93,6 +93,8 @@ struct Crash {
   // Of the process's record, by the wall clock. Zero if an older library wrote it.
   absl::Duration age = {};
   uint64_t id = 0;  // The same in all processes that find the record.
+  // The process also had a proposed change, which is the more likely cause. So this is no repeat.
+  bool had_proposal = false;
 };
 
 // A proposed change that a mirror had when its process ended (Rollout G2).

@@ -65,7 +65,8 @@ void Quarantine::AddCrash(const Crash& crash, absl::Duration probation, absl::Du
        .recorded_at = recorded_at,
        .rejected_from = at_once_ ? now : std::min(recorded_at + probation, now),
        .before = now,
-       .crash = crash.id});
+       .crash = crash.id,
+       .had_proposal = crash.had_proposal});
 }
 
 void Quarantine::AddMark(const Blame& blame, const MirrorSnapshot& served, std::string_view why,
@@ -110,7 +111,10 @@ absl::Duration Quarantine::RejectedUntil(const Incident& incident, const Version
   if (at_once_ || (match.all && incident.marked_why.has_value()))
     return incident.rejected_from + kLongQuarantine;
   for (const Incident& earlier : incidents_) {
-    if (earlier.recorded_at > incident.recorded_at - kRepeatAfter) continue;
+    if (earlier.recorded_at > incident.recorded_at - kRepeatAfter || earlier.had_proposal ||
+        incident.had_proposal) {
+      continue;
+    }
     const Match repeat = MatchOf(CommonTo(earlier.blame, incident.blame), head, served);
     if (!repeat.all) continue;
     *key = repeat.key;

@@ -287,6 +287,7 @@ TEST_F(MirrorTrial, ASuccessorReportsACrashAndTriesTheChangeOnceMore) {
 }
 
 TEST_F(MirrorTrial, AMirrorReportsAShortQuarantineAndTriesTheChangeAfterwards) {
+  EnableDiskCache();
   Begin();
   Commit({{"/a/other", "in probation"}});
   CrashAndRestart();
@@ -296,6 +297,21 @@ TEST_F(MirrorTrial, AMirrorReportsAShortQuarantineAndTriesTheChangeAfterwards) {
   EXPECT_TRUE(last_check_in_.mirrors(0).rejection().is_short());
   scheduler_->Advance(absl::Minutes(1));
   EXPECT_EQ(Value("/a/k"), "new");
+}
+
+TEST_F(MirrorTrial, ACrashOnTrialDoesNotRepeatAnAccidentWithTheDataInProbation) {
+  EnableDiskCache();
+  Begin();
+  Commit({{"/a/other", "harmless"}});
+  CrashAndRestart();
+  scheduler_->Advance(absl::Minutes(1));
+  Offer({{"/a/k", "deadly"}});
+  ASSERT_EQ(Value("/a/k"), "deadly");
+  CrashAndRestart();
+  EndRollout();
+  EXPECT_EQ(Value("/a/other"), "old");
+  scheduler_->Advance(absl::Minutes(1));
+  EXPECT_EQ(Value("/a/other"), "harmless");
 }
 
 TEST_F(MirrorTrial, ItReportsWhichKeysTheServiceHasNotUsed) {

@@ -228,8 +228,8 @@ void HurryBadChange(World& world, Dice dice) {
       ChangeKey(world, AppKey(dice.Below(kAppKeys)), value, ChangeMode::kNoWait, dice).rollout;
   const std::vector<std::string> next = {"rollout", "next", kAppConfig, fmt::format("--id={}", id)};
   // The command fails once the rollout has been committed or halted.
-  while (id != 0 && RunAndRecord(world, Command::Kind::kHurry, next).exit_code == 0) {
-  }
+  while (id != 0 && RunAndRecord(world, Command::Kind::kHurry, next).exit_code == 0)
+    Sleep(dice.Seconds(0, 0.5));
   world.repository.push_back(world.repository[world.repository.size() - 2]);
 }
 

@@ -278,11 +278,14 @@ class RolloutChecker {
     if (repeats_harm && rollout.outcome.starts_with("the same change has failed")) return;
     // The store may hold a bad value that this change does not repair.
     const Values values = timeline_.ValuesAt(kAppConfig, timeline_.RevisionAt(rollout.ended_at));
-    if (std::ranges::any_of(values, [](const auto& entry) { return IsHarmful(entry.second); }))
-      return CheckRollback(rollout, values);
+    const bool has_one_accident_at_most = CountIncidents(rollout, Incident::Kind::kAccident) <= 1;
+    if (std::ranges::any_of(values, [](const auto& entry) { return IsHarmful(entry.second); })) {
+      if (has_one_accident_at_most) CheckRollback(rollout, values);
+      return;
+    }
     if (MeetsIncident(rollout))
       Count("harmless rollouts that met a restart or an accident, and were stopped");
-    if (CountIncidents(rollout, Incident::Kind::kAccident) > 1) return;
+    if (!has_one_accident_at_most) return;
     const std::string_view violation = ViolationIfStopped(rollout);
     ReportViolation(violation, "rollout {} was {}: {}", rollout.id,
                     rollout.end == End::kHalted ? "halted" : "reverted", rollout.outcome);

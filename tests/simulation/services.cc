@@ -146,7 +146,10 @@ class ServiceProcess {
     for (const Entry& entry : read->value.Entries())
       reading.values[entry.key] = AbbreviateValue(entry.value);
     trial_since_ = read->fresh.trial() ? std::min(trial_since_, Now()) : kNever;
-    if (read->fresh.trial()) MarkTrial(mirror, reading);
+    if (read->fresh.trial()) {
+      last_trial_at_ = Now();
+      MarkTrial(mirror, reading);
+    }
     const auto overridden = reading.values.find(kOverriddenKey);
     if (overridden != reading.values.end() && overridden->second.starts_with("override") &&
         mirror.status().overridden) {
@@ -288,8 +291,9 @@ class ServiceProcess {
     const absl::Duration served_well =
         harmed_by_.empty() ? Now() - began_ - kRecordInterval : absl::ZeroDuration();
     service_.has_data = service_.has_data || served_well > absl::ZeroDuration();
-    // No data passes its probation while an override is active.
-    const absl::Duration proven = std::min(served_well, Now() - service_.override_cleared_at);
+    // No data passes its probation while an override or a trial is active.
+    const absl::Duration proven = std::min({served_well, Now() - service_.override_cleared_at,
+                                            Now() - last_trial_at_ - kRecordInterval});
     service_.has_good_data = service_.has_good_data || (proven > world_.settings.probation &&
                                                         Now() < service_.overridden_since);
     if (Now() < errors_until_) client_->mirror(kConfig)->MarkBad("many requests fail");
@@ -362,6 +366,7 @@ class ServiceProcess {
   uint64_t loads_at_first_read_ = 0;
   Moment errors_until_;
   Moment trial_since_ = kNever;
+  Moment last_trial_at_ = -kNever;
   std::unique_ptr<Client> client_;
 };
 
