@@ -130,11 +130,13 @@ void ClusterClock::PollVoters() {
   }
   for (const NodeId id : member_.peers->Others()) {
     if (!membership->IsVoter(id)) continue;
-    const auto record = [state = state_, id](const absl::StatusOr<raft::v1::TimeReply>& reply) {
+    const auto record = [state = state_, id, asked_at = state_->UptimeNow()](
+                            const absl::StatusOr<raft::v1::TimeReply>& reply) {
       if (!reply.ok()) return;
       {
         const std::lock_guard lock(state->mutex);
-        state->votes.Record(id, absl::FromUnixMillis(reply->unix_ms()), state->UptimeNow());
+        const absl::Duration now = state->UptimeNow();
+        state->votes.Record(id, absl::FromUnixMillis(reply->unix_ms()), now, now - asked_at);
       }
       state->NotifyIfSettled();
     };

@@ -60,6 +60,27 @@ TEST(ClusterTimeTest, LearnersAndOldReadingsDoNotCount) {
   EXPECT_FALSE(TimeOfClocks({{1, 0}, {2, 0}}, VotersOf({1, 2, 3}), absl::Hours(2)).has_value());
 }
 
+TEST(ClusterTimeTest, RepliesThatWaitedDuringAPauseDoNotShortenATtl) {
+  const auto at = [](int seconds) { return absl::FromUnixSeconds(kTrueTime + seconds); };
+  for (const bool has_earlier_replies : {false, true}) {
+    ClockVotes votes;
+    for (const NodeId peer : {NodeId(2), NodeId(3)}) {
+      if (has_earlier_replies) votes.Record(peer, at(0), absl::ZeroDuration());
+      votes.Record(peer, at(10), absl::Seconds(13), /*round_trip=*/absl::Seconds(3));
+    }
+    votes.Record(NodeId(1), at(13), absl::Seconds(13));
+    EXPECT_EQ(ErrorsOf(votes.TimeAt(absl::Seconds(13), VotersOf({1, 2, 3}))),
+              ClockErrors(has_earlier_replies ? 13 : 10, 13));
+  }
+}
+
+TEST(ClusterTimeTest, OnASlowLinkAChangedClockIsStillNoticed) {
+  ClockVotes votes;
+  votes.Record(NodeId(2), absl::FromUnixSeconds(kTrueTime + kOneYear), absl::ZeroDuration());
+  votes.Record(NodeId(2), absl::FromUnixSeconds(kTrueTime), absl::Seconds(70), absl::Seconds(1));
+  EXPECT_EQ(ErrorsOf(votes.TimeAt(absl::Seconds(70), VotersOf({2}))), ClockErrors(0, 1));
+}
+
 TEST(ClusterTimeTest, AJointConfigurationNeedsBothMajorities) {
   raft::Membership joint = VotersOf({1, 2, 4});
   joint.voters_outgoing = VotersOf({1, 2, 3}).voters;
