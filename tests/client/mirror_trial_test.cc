@@ -314,6 +314,18 @@ TEST_F(MirrorTrial, ACrashOnTrialDoesNotRepeatAnAccidentWithTheDataInProbation) 
   EXPECT_EQ(Value("/a/other"), "harmless");
 }
 
+TEST_F(MirrorTrial, AFixIsTestedAgainOnceTheHarmlessChangesLeaveTheirQuarantine) {
+  Begin();
+  Commit({{"/a/k", "bad"}, {"/a/other", "harmless"}});
+  mirror().MarkBad("errors rose");
+  Offer({{"/a/k", "the fix"}});
+  ASSERT_EQ(ReportedTrial().state(), TrialState::REJECTED);
+  EXPECT_TRUE(last_check_in_.mirrors(0).rejection().is_short());
+  scheduler_->Advance(absl::Minutes(1) + absl::Seconds(10));
+  EXPECT_EQ(ReportedTrial().state(), TrialState::SERVING);
+  EXPECT_FALSE(last_check_in_.mirrors(0).rejection().is_short());
+}
+
 TEST_F(MirrorTrial, ItReportsWhichKeysTheServiceHasNotUsed) {
   GuardedTest::Begin();
   Offer({{"/a/k", "new"}, {"/a/other", "new"}});

@@ -54,7 +54,7 @@ void MirrorCore::FillCheckIn(v1::MirrorCheckIn* out) const {
       base::EscapeForMessage(base::Message(hold.why), RolloutParticipant::kReasonBytesMax));
   rejection->set_key(hold.key);
   rejection->set_crash(hold.crash);
-  rejection->set_is_short(hold.is_short);
+  rejection->set_is_short(hold.is_short || rollouts_.retry_fix_at() != absl::InfiniteDuration());
   if (AwaitsApproval()) rejection->set_kind(Kind::GUARD);
   if (hold.reason == RejectionCause::Reason::kQuarantine) rejection->set_kind(Kind::QUARANTINE);
 }

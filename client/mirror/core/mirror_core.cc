@@ -152,6 +152,9 @@ void MirrorCore::Review() {
   const std::optional<RejectionCause> cause =
       CheckHead(is_same || guards_.IsWaived(head().records.revision()));
   if (!cause.has_value()) return BeginValidation(is_same);
+  // The harmless changes that were quarantined with a bad one must not block its fix for the hour.
+  if (IsTestingFix() && cause->is_short && !rejection_.cause().is_short)
+    rollouts_.RetryFixAt(cause->until);
   if (BlameTrial(head(), cause->why)) return Review();
   Reject(head(), *cause);
 }
@@ -209,6 +212,8 @@ void MirrorCore::OnVerdict(const absl::Status& status) {
     rollouts_.NoteServing(env_.now);
   } else if (candidate.has_value() && status.ok()) {
     Accept(*candidate);
+    // There is nothing to fix any more, so the change is offered again and then served.
+    if (IsTestingFix()) EndTrial();
   } else if (candidate.has_value() && !BlameTrial(*candidate, status)) {
     RejectionCause cause = {RejectionCause::Reason::kValidator, status};
     if (absl::IsDeadlineExceeded(status)) cause.reason = RejectionCause::Reason::kSlowValidator;
@@ -430,6 +435,7 @@ void MirrorCore::Tick() {
   const RejectionCause& cause = rejection_.cause();
   const bool keeps_trial = cause.reason == RejectionCause::Reason::kValidator && IsTestingFix();
   if (env_.now >= cause.until && !env_.validator_is_busy && !keeps_trial) ExamineAgain();
+  if (env_.now >= rollouts_.retry_fix_at()) rollouts_.ForgetFailuresWhileBroken();
   Review();
   if (has_records()) {
     if (health_.IsFailing()) ReportFailure();
