@@ -5,6 +5,7 @@ process_test.py BUILD_DIR SOURCE_DIR [TEST...]
 (built: holdfastd, holdfastctl, holdfast-agent, holdfast_c)
 """
 
+import os
 import signal
 
 from staged import Staged, holdfast  # This import comes first, because it sets the path.
@@ -303,6 +304,17 @@ class Overruling(Staged):
         self.ctl("compact", str(self.rollout()["committed_revision"]))
         self.assertIn("stays committed", self.ctl("rollout", "halt", "/config/", code=REFUSED))
         self.ctl("rollout", "status", "--wait-for-watch", code=REFUSED)
+
+    def test_next_counts_no_step_beyond_the_last(self):
+        self.stage("--steps=1", "--step-time=1h")
+        verdict = self.folder / "verdict"
+        os.mkfifo(verdict)
+        self.canary(f"cat {verdict}")
+        self.propose("new")
+        with open(verdict, "w"):  # The check runs, and the commit waits, until this is closed.
+            for _ in range(3):
+                self.assertIn("step 1 was ended", self.ctl("rollout", "next", "/config/"))
+        self.await_state("watching")
 
     def test_an_approval_names_its_step_and_a_confirmation_ends_the_watch(self):
         self.stage("--steps=1, approval")
