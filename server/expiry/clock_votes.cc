@@ -21,6 +21,7 @@ std::optional<ClusterTime> ClockVotes::TimeAt(absl::Duration uptime,
                                               const raft::Membership& membership) const {
   if (membership.voters.empty()) return std::nullopt;
   ClusterTime time = {absl::InfiniteFuture(), absl::InfinitePast()};
+  absl::Time latest_at_most = absl::InfinitePast();
   for (const std::set<NodeId>* voters : {&membership.voters, &membership.voters_outgoing}) {
     if (voters->empty()) continue;
     std::vector<absl::Time> at_least;
@@ -37,8 +38,10 @@ std::optional<ClusterTime> ClockVotes::TimeAt(absl::Duration uptime,
     std::sort(at_least.begin(), at_least.end());
     std::sort(at_most.begin(), at_most.end());
     time.earliest = std::min(time.earliest, at_least[at_least.size() - majority]);
-    time.latest = std::max(time.latest, at_most[majority - 1]);
+    time.latest = std::max(time.latest, at_least[majority - 1]);
+    latest_at_most = std::max(latest_at_most, at_most[majority - 1]);
   }
+  time.may_lag_by = latest_at_most - time.latest;
   return time;
 }
 

@@ -54,7 +54,8 @@ absl::Status ResolveAttributes(const std::optional<ClusterTime>& now,
     status = CheckClusterTime(now);
     if (!status.ok()) return;
     // Rounded up, so that the key lives for at least its TTL.
-    put->set_holdfast_expires(absl::ToUnixSeconds(now->latest) + 1 + put->holdfast_ttl());
+    const int64_t start = absl::ToUnixSeconds(now->latest + now->may_lag_by) + 1;
+    put->set_holdfast_expires(start + put->holdfast_ttl());
     put->clear_holdfast_ttl();
   };
   if (command->has_put()) resolve(command->mutable_put());

@@ -15,6 +15,8 @@ struct ClusterTime {
   // A majority's clocks have passed this time, so it decides when expired keys are deleted.
   absl::Time earliest;
   absl::Time latest;  // A majority's clocks have not passed this time, so TTLs are counted from it.
+  // By how much `latest` may be too early because replies were slow. It is added to each TTL.
+  absl::Duration may_lag_by = absl::ZeroDuration();
 
   bool IsAgreed() const { return latest - earliest <= kClockDisagreementMax; }
 };

@@ -69,8 +69,13 @@ TEST(ClusterTimeTest, RepliesThatWaitedDuringAPauseDoNotShortenATtl) {
       votes.Record(peer, at(10), absl::Seconds(13), /*round_trip=*/absl::Seconds(3));
     }
     votes.Record(NodeId(1), at(13), absl::Seconds(13));
-    EXPECT_EQ(ErrorsOf(votes.TimeAt(absl::Seconds(13), VotersOf({1, 2, 3}))),
-              ClockErrors(has_earlier_replies ? 13 : 10, 13));
+    const std::optional<ClusterTime> now = votes.TimeAt(absl::Seconds(13), VotersOf({1, 2, 3}));
+    // The bounds must not be ahead, because they delete and hide keys.
+    EXPECT_EQ(ErrorsOf(now), has_earlier_replies ? ClockErrors(13, 13) : ClockErrors(10, 10));
+    command::v1::Command command;
+    command.mutable_put()->set_holdfast_ttl(5);
+    ASSERT_TRUE(ResolveAttributes(now, &command).ok());
+    EXPECT_EQ(command.put().holdfast_expires(), kTrueTime + 13 + 1 + 5);
   }
 }
 
@@ -78,7 +83,7 @@ TEST(ClusterTimeTest, OnASlowLinkAChangedClockIsStillNoticed) {
   ClockVotes votes;
   votes.Record(NodeId(2), absl::FromUnixSeconds(kTrueTime + kOneYear), absl::ZeroDuration());
   votes.Record(NodeId(2), absl::FromUnixSeconds(kTrueTime), absl::Seconds(70), absl::Seconds(1));
-  EXPECT_EQ(ErrorsOf(votes.TimeAt(absl::Seconds(70), VotersOf({2}))), ClockErrors(0, 1));
+  EXPECT_EQ(ErrorsOf(votes.TimeAt(absl::Seconds(70), VotersOf({2}))), ClockErrors(0, 0));
 }
 
 TEST(ClusterTimeTest, AJointConfigurationNeedsBothMajorities) {
