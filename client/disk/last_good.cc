@@ -185,14 +185,18 @@ bool IsPastAccident(const std::vector<DeadTrial>& dead, const GenerationContent&
                     absl::Time time) {
   absl::Time first = absl::InfiniteFuture();
   absl::Time last = absl::InfinitePast();
+  std::set<int64_t> rollouts;
   for (const DeadTrial& one : dead) {
     if (!Blames(one, content, good)) continue;
     if (!one.noted_at.has_value() || *one.noted_at >= time) return false;
-    if (one.trial.rollout.rollout != 0) continue;  // See Crash::had_proposal.
+    if (one.trial.rollout.rollout != 0) {
+      rollouts.insert(one.trial.rollout.rollout);
+      continue;
+    }
     first = std::min(first, *one.noted_at);
     last = std::max(last, *one.noted_at);
   }
-  return last - first < kRepeatAfter;
+  return last - first < kRepeatAfter && rollouts.size() < kRolloutsForRepeat;
 }
 
 // All that dead processes had on trial, without what is in `content`: that is served after all.
@@ -206,7 +210,7 @@ std::vector<Crash> CrashesOf(const std::vector<DeadTrial>& dead, const Generatio
     if (blame.changes.empty() && !blame.set.has_value()) continue;
     crashes.push_back({std::move(blame), now - one.noted_at.value_or(now),
                        protocol::DigestOfContent(one.path, "").low | 1,
-                       one.trial.rollout.rollout != 0});
+                       one.trial.rollout.rollout});
   }
   return crashes;
 }

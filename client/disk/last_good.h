@@ -87,14 +87,16 @@ struct Blame {
 inline constexpr absl::Duration kFirstQuarantine = absl::Minutes(1);
 // Processes that were killed together are one accident. A repeat follows a whole quarantine.
 inline constexpr absl::Duration kRepeatAfter = absl::Seconds(55);
+// A proposed change is the more likely cause of a crash than the stored data. So such crashes are a
+// repeat only once they have happened in this many rollouts.
+inline constexpr size_t kRolloutsForRepeat = 3;
 
 struct Crash {
   Blame blame;
   // Of the process's record, by the wall clock. Zero if an older library wrote it.
   absl::Duration age = {};
   uint64_t id = 0;  // The same in all processes that find the record.
-  // The process also had a proposed change, which is the more likely cause. So this is no repeat.
-  bool had_proposal = false;
+  int64_t rollout = 0;  // The rollout whose proposed change the process also had, or 0.
 };
 
 // A proposed change that a mirror had when its process ended (Rollout G2).

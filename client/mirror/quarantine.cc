@@ -1,6 +1,7 @@
 #include "client/mirror/quarantine.h"
 
 #include <algorithm>
+#include <set>
 #include <utility>
 
 #include <fmt/format.h>
@@ -66,7 +67,7 @@ void Quarantine::AddCrash(const Crash& crash, absl::Duration probation, absl::Du
        .rejected_from = at_once_ ? now : std::min(recorded_at + probation, now),
        .before = now,
        .crash = crash.id,
-       .had_proposal = crash.had_proposal});
+       .rollout = crash.rollout});
 }
 
 void Quarantine::AddMark(const Blame& blame, const MirrorSnapshot& served, std::string_view why,
@@ -110,13 +111,15 @@ absl::Duration Quarantine::RejectedUntil(const Incident& incident, const Version
   *key = match.key;
   if (at_once_ || (match.all && incident.marked_why.has_value()))
     return incident.rejected_from + kLongQuarantine;
+  std::set<int64_t> rollouts;
   for (const Incident& earlier : incidents_) {
-    if (earlier.recorded_at > incident.recorded_at - kRepeatAfter || earlier.had_proposal ||
-        incident.had_proposal) {
-      continue;
-    }
+    if (earlier.recorded_at > incident.recorded_at - kRepeatAfter) continue;
     const Match repeat = MatchOf(CommonTo(earlier.blame, incident.blame), head, served);
     if (!repeat.all) continue;
+    rollouts.insert({earlier.rollout, incident.rollout});
+    rollouts.erase(0);
+    const bool had_proposal = earlier.rollout != 0 || incident.rollout != 0;
+    if (had_proposal && rollouts.size() < kRolloutsForRepeat) continue;
     *key = repeat.key;
     return incident.rejected_from + kLongQuarantine;
   }

@@ -28,7 +28,7 @@ namespace holdfast::internal {
 
 // How long changes are rejected after MarkBad or a repeat. A repeat is an incident that blames some
 // of the same changes as one that was recorded at least kRepeatAfter (55 seconds) earlier.
-// A crash while the mirror was trying a proposed change is not counted as either of the two.
+// Crashes on proposed changes count only once they are from kRolloutsForRepeat (3) rollouts.
 inline constexpr absl::Duration kLongQuarantine = absl::Hours(1);
 
 // All times are from one monotonic clock. Only the newest 32 incidents are kept.
@@ -74,7 +74,7 @@ class Quarantine {
     // crash, so it does not end the incident.
     absl::Duration before = -absl::InfiniteDuration();
     uint64_t crash = 0;
-    bool had_proposal = false;
+    int64_t rollout = 0;
     std::optional<std::string> marked_why = {};  // Absent for a crash.
     protocol::RecordDigest marked_set = {};
   };

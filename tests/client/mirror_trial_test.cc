@@ -299,19 +299,22 @@ TEST_F(MirrorTrial, AMirrorReportsAShortQuarantineAndTriesTheChangeAfterwards) {
   EXPECT_EQ(Value("/a/k"), "new");
 }
 
-TEST_F(MirrorTrial, ACrashOnTrialDoesNotRepeatAnAccidentWithTheDataInProbation) {
+TEST_F(MirrorTrial, CrashesOnTrialRepeatAnAccidentOnlyInTheThirdRollout) {
   EnableDiskCache();
   Begin();
-  Commit({{"/a/other", "harmless"}});
+  Commit({{"/a/other", "in probation"}});
   CrashAndRestart();
-  scheduler_->Advance(absl::Minutes(1));
-  Offer({{"/a/k", "deadly"}});
-  ASSERT_EQ(Value("/a/k"), "deadly");
-  CrashAndRestart();
-  EndRollout();
+  for (int rollout = 1; rollout <= 3; ++rollout) {
+    scheduler_->Advance(absl::Minutes(1));
+    ASSERT_EQ(Value("/a/other"), "in probation") << rollout;
+    Offer({{"/a/k", "deadly"}});
+    ASSERT_EQ(Value("/a/k"), "deadly") << rollout;
+    CrashAndRestart();
+    EndRollout();
+    EXPECT_EQ(Value("/a/other"), "old") << rollout;
+  }
+  scheduler_->Advance(absl::Minutes(50));
   EXPECT_EQ(Value("/a/other"), "old");
-  scheduler_->Advance(absl::Minutes(1));
-  EXPECT_EQ(Value("/a/other"), "harmless");
 }
 
 TEST_F(MirrorTrial, AFixIsTestedAgainOnceTheHarmlessChangesLeaveTheirQuarantine) {

@@ -153,8 +153,7 @@ void MirrorCore::Review() {
       CheckHead(is_same || guards_.IsWaived(head().records.revision()));
   if (!cause.has_value()) return BeginValidation(is_same);
   // The harmless changes that were quarantined with a bad one must not block its fix for the hour.
-  if (IsTestingFix() && cause->is_short && !rejection_.cause().is_short)
-    rollouts_.RetryFixAt(cause->until);
+  if (IsTestingFix() && cause->is_short) rollouts_.RetryFixAt(cause->until);
   if (BlameTrial(head(), cause->why)) return Review();
   Reject(head(), *cause);
 }
