@@ -209,8 +209,7 @@ std::vector<Crash> CrashesOf(const std::vector<DeadTrial>& dead, const Generatio
     if (blame.set == content.content) blame.set.reset();
     if (blame.changes.empty() && !blame.set.has_value()) continue;
     crashes.push_back({std::move(blame), now - one.noted_at.value_or(now),
-                       protocol::DigestOfContent(one.path, "").low | 1,
-                       one.trial.rollout.rollout});
+                       protocol::DigestOfContent(one.path, "").low | 1, one.trial.rollout.rollout});
   }
   return crashes;
 }

@@ -95,7 +95,7 @@ struct Crash {
   Blame blame;
   // Of the process's record, by the wall clock. Zero if an older library wrote it.
   absl::Duration age = {};
-  uint64_t id = 0;  // The same in all processes that find the record.
+  uint64_t id = 0;      // The same in all processes that find the record.
   int64_t rollout = 0;  // The rollout whose proposed change the process also had, or 0.
 };
 
