@@ -32,10 +32,14 @@ class Tool(unittest.TestCase):
 
     def test_a_shrunk_run_is_shorter_and_its_command_replays_it(self):
         state = "a harmless rollout is committed"
-        batch = simulate("--theme", "rollouts", "--first", 1, "--count", 1).stdout
-        self.assertRegex(batch, rf"(?m)^ +1  {state}$")
+
+        def reaches_state(seed):
+            batch = simulate("--theme", "rollouts", "--first", seed, "--count", 1).stdout
+            return re.search(rf"(?m)^ +1  {state}$", batch)
+
         seed = next(seed for seed in range(1, 100)
-                    if "theme rollouts" in simulate("--seed", seed, "--steps", "none").stdout)
+                    if "theme rollouts" in simulate("--seed", seed, "--steps", "none").stdout
+                    and reaches_state(seed))
         whole = simulate("--seed", seed).stdout
         shrunk = simulate("--seed", seed, "--shrink", state).stdout
         self.assertLess(len(shrunk), len(whole))

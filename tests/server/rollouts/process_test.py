@@ -309,7 +309,7 @@ class Overruling(Staged):
         self.stage("--steps=1", "--step-time=1h")
         verdict = self.folder / "verdict"
         os.mkfifo(verdict)
-        self.canary(f"cat {verdict}")
+        self.canary(f"grep -q old {{}}/a || cat {verdict}")
         self.propose("new")
         with open(verdict, "w"):  # The check runs, and the commit waits, until this is closed.
             for _ in range(3):
@@ -359,12 +359,18 @@ class Evidence(Staged):
         self.assertIn("a change callback has raised ZeroDivisionError", output)
 
     def test_a_service_that_misses_its_heartbeat_does_not_pass(self):
-        self.stage("--give-up-after=5s")
+        self.stage("--step-time=100ms")
         mirror = self.mirror()
         mirror.heartbeat(3600)
-        self.assertIn("it waited 5s", self.ctl("put", "--staged", "/config/a", "new", code=REFUSED))
+        self.propose("new")
+        await_result(lambda: self.status()["progress"]["serving"] == 1)
+        # A whole rollout of another prefix takes longer than the step time of the first.
+        self.ctl("rule", "set", "/other/", "--staged", "--step-time=1s")
+        self.mirror(prefixes=[prefix("/other/", policy="fail-static")])
+        self.ctl("put", "--staged", "/other/a", "new")
+        self.assertEqual(self.rollout()["state"], "trying")
         mirror.heartbeat(None)
-        self.ctl("put", "--staged", "/config/a", "new")
+        self.await_state("watching")
 
     def test_mirrors_that_reject_the_stored_data_get_the_fix(self):
         self.stage()
