@@ -92,6 +92,17 @@ class RolloutChecker {
     return processes;
   }
 
+  // Returns the processes that `value` has harmed in the trial of this rollout. While the rollout
+  // was waiting, an earlier one may have tried the same value.
+  std::set<int> HarmedOnTrial(const RolloutRecord& rollout, const std::string& value) const {
+    Moment from = rollout.proposed_at;
+    for (const auto& [id, earlier] : rollouts_) {
+      if (id < rollout.id && earlier.ended_at <= rollout.ended_at)
+        from = std::max(from, earlier.ended_at);
+    }
+    return HarmedBy(value, true, from, rollout.ended_at);
+  }
+
   // Returns whether another bad value may have left the applications crashed, hanging or rejecting
   // updates.
   bool FollowsHarm(const RolloutRecord& rollout, const std::string& own) const {
@@ -165,7 +176,7 @@ class RolloutChecker {
       if (harm == HarmKind::kErrors || harm == HarmKind::kInvalid) CheckReverted(rollout, value);
       return;
     }
-    const size_t on_trial = HarmedBy(value, true, rollout.proposed_at, rollout.ended_at).size();
+    const size_t on_trial = HarmedOnTrial(rollout, value).size();
     const size_t afterwards = HarmedBy(value, false, rollout.proposed_at, rollout.ended_at).size();
     Count(fmt::format("harmful rollouts that harmed {} processes", on_trial + afterwards));
     if (on_trial > kHarmedOnTrialMax)
@@ -220,7 +231,7 @@ class RolloutChecker {
       if (value.empty() || HasCommand(rollout, {Command::Kind::kHalt}) ||
           !world_.IsHealthy(rollout.proposed_at, rollout.ended_at))
         continue;
-      std::set<int> harmed = HarmedBy(value, true, rollout.proposed_at, rollout.ended_at);
+      std::set<int> harmed = HarmedOnTrial(rollout, value);
       if (harmed.empty()) continue;
       const auto [entry, is_first] = harmed_by_change.try_emplace(rollout.changes);
       entry->second.merge(harmed);
