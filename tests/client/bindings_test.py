@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """The Python module and the examples in Python, C and C++, on a store of their own.
 
-bindings_test.py BUILD_DIR SOURCE_DIR     (built: holdfast_c, holdfast-fake-store, the examples)
+bindings_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfast_c, holdfast-fake-store, the examples)
 """
 
 import glob
@@ -259,4 +259,4 @@ class ExampleTest(Test):
 
 
 if __name__ == "__main__":
-    unittest.main(argv=sys.argv[:1], verbosity=2)
+    unittest.main(argv=[sys.argv[0], *sys.argv[3:]], verbosity=2)

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Checks the man pages against --help, and the completions in a real bash.
 
-manual_test.py BUILD_DIR     (built: holdfastd, holdfast-agent, holdfastctl, holdfast-bench, manual)
+manual_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfast-agent, holdfastctl, holdfast-bench, manual)
 """
 
 import os
@@ -193,4 +193,4 @@ class Completion(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    unittest.main(argv=sys.argv[:1])
+    unittest.main(argv=[sys.argv[0], *sys.argv[2:]])

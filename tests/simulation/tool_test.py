@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Tests the simulation tool: replays, shrinking, its arguments, and that none of it is shipped.
 
-tool_test.py BUILD_DIR
+tool_test.py BUILD_DIR [TEST...]
 """
 
 import re

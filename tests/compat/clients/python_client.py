@@ -23,6 +23,7 @@ with tempfile.TemporaryDirectory() as generated:
 parser = argparse.ArgumentParser(description=__doc__)
 for flag in ("--endpoint", "--cacert", "--cert", "--key"):
     parser.add_argument(flag)
+parser.add_argument("tests", nargs="*")
 FLAGS = parser.parse_args()
 Code = grpc.StatusCode
 
@@ -153,4 +154,4 @@ class GrpcioTest(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    unittest.main(argv=sys.argv[:1], verbosity=2)
+    unittest.main(argv=[sys.argv[0], *FLAGS.tests], verbosity=2)

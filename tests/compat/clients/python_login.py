@@ -15,8 +15,9 @@ parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("--endpoint", type=urlsplit)
 for flag, name in (("--cacert", "ca_cert"), ("--cert", "cert_cert"), ("--key", "cert_key")):
     parser.add_argument(flag, dest=name)
+parser.add_argument("tests", nargs="*")
 TLS = vars(parser.parse_args())
-URL = TLS.pop("endpoint")
+URL, TESTS = TLS.pop("endpoint"), TLS.pop("tests")
 
 
 class LoginTest(unittest.TestCase):
@@ -50,4 +51,4 @@ class LoginTest(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    unittest.main(argv=sys.argv[:1], verbosity=2)
+    unittest.main(argv=[sys.argv[0], *TESTS], verbosity=2)
