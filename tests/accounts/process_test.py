@@ -24,12 +24,13 @@ SOURCE = Path(__file__).resolve().parents[2]
 MODULE = {"HOLDFAST_LIBRARY": str(Path(sys.argv[1]).resolve() / "client/libholdfast.so"),
           "PYTHONPATH": str(SOURCE / "client/python")}
 os.environ.update(MODULE)
-sys.path[1:1] = [MODULE["PYTHONPATH"], str(SOURCE / "tests/ctl"), str(SOURCE / "tests/tls")]
+sys.path.insert(0, MODULE["PYTHONPATH"])
 
 import holdfast  # noqa: E402
-from shell import PATIENCE, REFUSED, UNAVAILABLE, USAGE, Base, eventually, main, read_until  # noqa: E402
-from ctl_auth_test import HASH  # noqa: E402
-from manual import blocks, commands  # noqa: E402
+from client.ctl_auth_test import HASH  # noqa: E402
+from ctl.shell import REFUSED, UNAVAILABLE, USAGE, Base, main, read_until  # noqa: E402
+from harness.waiting import PATIENCE, eventually  # noqa: E402
+from tls.manual import blocks, commands  # noqa: E402
 
 NOT_FOUND = 1
 PREFIXES = [{"prefix": prefix, "policy": "fail-static"} for prefix in ("/accounts/", "/accounts-signing/")]
@@ -149,7 +150,6 @@ class Commands(Store):
             self.assertIn(why, self.ctl("accounts import users", USAGE))
         self.assertEqual(self.ctl("get / --prefix"), before)
         self.members[0].kill()
-        self.members[0].wait()
         self.ctl("accounts disable ann --timeout 200ms", UNAVAILABLE)
 
     def test_concurrent_changes_are_not_lost(self) -> None:
@@ -216,9 +216,9 @@ class Services(Store):
         for key in (f"/accounts/signers/{signer}", f"/accounts-signing/{signer}"):
             eventually(lambda: any(key.encode() in self.bytes_of(file) for file in (self.folder / "cache").iterdir()
                                    if not file.suffix.startswith((".part", ".trial"))))
-        for process in (self.members[0], service):
-            process.kill()
-            process.wait()
+        self.members[0].kill()
+        service.kill()
+        service.wait()
         self.open()
         self.refused("disabled", self.login, "eve")
         self.assertEqual(jwt.get_unverified_header(self.session())["kid"], signer)

@@ -13,13 +13,13 @@ import sys
 import time
 import unittest
 
-from agents import (AGENT, BUILD, SOURCE, AgentTest, eventually, holdfastctl, main,
-                    await_result, output, prefix, refusal_of, run)
-
-from calls import fetch
-from manual import FUNCTIONS, SET_UP
-from rights_test import EDGE, KEY, SECRET, WithUsers
-from service import Service
+from agent.agents import (AGENT, BUILD, SOURCE, AgentTest, await_result, holdfastctl, main, output,
+                          prefix, refusal_of, run)
+from agent.calls import fetch
+from agent.rights_test import EDGE, KEY, SECRET, WithUsers
+from agent.service import Service
+from harness.waiting import eventually
+from tls.manual import FUNCTIONS, SET_UP
 
 CLOSED = {"policy": "fail-closed", "max_age": "4h"}
 

@@ -18,19 +18,18 @@ import unittest
 from pathlib import Path
 
 BUILD, SOURCE = (Path(argument).resolve() for argument in sys.argv[1:3])
-sys.path += [str(SOURCE / "tests" / folder) for folder in ("peers", "auth", "tls")]
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # Child processes only call exec.
 
-import members
-from calls import NOT_SENT, Client, Refusal, fetch, load_api
-from members import PATIENCE, eventually
-from stand_ins import CuttableProxy, Relay
+from agent.calls import NOT_SENT, Client, Refusal, fetch, load_api  # noqa: E402
+from agent.stand_ins import CuttableProxy, Relay  # noqa: E402
+from harness.members import Cluster  # noqa: E402
+from harness.seed import SEED  # noqa: E402
+from harness.waiting import PATIENCE, eventually  # noqa: E402
 
 AGENT = BUILD / "bin/holdfast-agent"
 ENVIRONMENT = {"PATH": f"{BUILD}/bin:{os.environ['PATH']}", "ETCDCTL_API": "3",
                "ETCDCTL_DIAL_TIMEOUT": f"{PATIENCE}s", "ETCDCTL_COMMAND_TIMEOUT": f"{PATIENCE}s",
                **{name: value for name, value in os.environ.items() if name.endswith("SAN_OPTIONS")}}
-SEED = os.environ.get("HOLDFAST_SEED") or str(random.randrange(1 << 32))
 PR_SET_CHILD_SUBREAPER = 36
 NO_GUARDS = {"hold_if_deletes": 1, "hold_if_grows": 1e9}
 
@@ -56,23 +55,7 @@ def holdfastctl(*words) -> str:
 
 def await_result(attempt):
     """Retries `attempt` until it returns a true value without a Refusal, and returns that value."""
-    last = None
-
-    def succeeds() -> bool:
-        nonlocal last
-        try:
-            last = attempt()
-        except Refusal as refusal:
-            last = refusal
-            return False
-        return bool(last)
-
-    try:
-        eventually(succeeds)
-    except AssertionError as error:
-        error.add_note(f"the last attempt: {last!r}")
-        raise
-    return last
+    return eventually(attempt, tolerate=Refusal)
 
 
 def refusal_of(attempt) -> Refusal | None:
@@ -272,7 +255,7 @@ class Agent:
         holdfastctl("cache", "override", self.disk, "--prefix", "/config/", *words)
 
 
-class AgentTest(members.Cluster):
+class AgentTest(Cluster):
     """A base class for tests that start a cluster and one or more agents."""
 
     def setUp(self) -> None:
@@ -293,12 +276,7 @@ class AgentTest(members.Cluster):
 
     def start_store(self, size: int = 1, *flags: str) -> None:
         """Starts a new cluster. Sets `member` to its first member, and `store` to a client of that."""
-        self.members = [self.new_member(name) for name in "abc"[:size]]
-        for member in self.members:
-            member.flags += [self.initial_cluster_flag(), *flags]
-            member.start()
-        self.settle()
-        self.member = self.members[0]
+        self.member = self.start_cluster("abc"[:size], *flags)[0]
         self.store = self.client(self.member.client)
 
     def kill_store(self) -> None:
@@ -306,9 +284,7 @@ class AgentTest(members.Cluster):
             member.kill()
 
     def restart_store(self) -> None:
-        for member in self.members:
-            member.start()
-        self.settle()
+        self.start_members()
         self.store = self.client(self.member.client, self.store.token)
 
     def await_no_member(self, client: Client) -> None:
@@ -359,7 +335,6 @@ class AgentTest(members.Cluster):
 
 
 def main() -> None:
-    print(f"HOLDFAST_SEED={SEED}", flush=True)
     # When the old process of a reload exits, the new one becomes our child and not that of init.
     assert ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) == 0
     load_api(SOURCE / "api")

@@ -10,8 +10,9 @@ import socket
 import threading
 
 import grpc
-import judge_doors
-from judge_doors import METHODS, PATIENCE, response_type, request_of
+from auth import judge_doors
+from auth.judge_doors import METHODS, request_of, response_type
+from harness.waiting import PATIENCE
 
 MIRROR_SOURCES = ("mirror", "disk", "default", "override")
 CHANNEL = [("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1),

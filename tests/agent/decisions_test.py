@@ -1,14 +1,15 @@
 #!/usr/bin/python3
 """Tests that a service's mirror learns of pushes and undos, from a member and through an agent.
 
-decisions_test.py BUILD_DIR SOURCE_DIR
+decisions_test.py BUILD_DIR SOURCE_DIR [TEST...]
 """
 
 import importlib.util
 import os
 import sys
 
-from agents import BUILD, SOURCE, AgentTest, eventually, holdfastctl, main, prefix
+from agent.agents import BUILD, SOURCE, AgentTest, holdfastctl, main, prefix
+from harness.waiting import eventually
 
 # The generated protobuf modules are in a package that is also called holdfast.
 os.environ["HOLDFAST_LIBRARY"] = str(BUILD / "client/libholdfast.so")

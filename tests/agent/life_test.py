@@ -17,11 +17,11 @@ import stat
 import threading
 from pathlib import Path
 
-from agents import (AGENT, NO_GUARDS, PATIENCE, SOURCE, AgentTest, Loops, eventually, holdfastctl, main, await_result, output,
-                    prefix, run)
-
-from calls import Client, Refusal, fetch, get_op, put_op, span
-from watch_model import History
+from agent.agents import (AGENT, NO_GUARDS, SOURCE, AgentTest, Loops, await_result, holdfastctl,
+                          main, output, prefix, run)
+from agent.calls import Client, Refusal, fetch, get_op, put_op, span
+from agent.watch_model import History
+from harness.waiting import PATIENCE, eventually
 
 KEY = "/config/k"
 COULD_NOT_START, BAD_CONFIG = 1, 2

@@ -10,10 +10,11 @@ import re
 import signal
 import subprocess
 
-from agents import AGENT, ENVIRONMENT, PATIENCE, AgentTest, eventually, main
-
-from calls import fetch
-from members import NEW, Member
+from agent.agents import AGENT, ENVIRONMENT, AgentTest, main
+from agent.calls import fetch
+from harness.members import Member
+from harness.programs import NEW
+from harness.waiting import PATIENCE, eventually
 
 DROPPED = "holdfast_log_lines_dropped_total"
 
@@ -51,15 +52,14 @@ class BlockedLog(AgentTest):
         return process
 
     def start_blocked(self, member: Member, *flags: str) -> subprocess.Popen:
-        commands = []
-        member.run = commands.append
-        member.launch(NEW, self.initial_cluster_flag(), *flags)
-        return self.spawn(commands[0])
+        member.env = ENVIRONMENT
+        member.launch(NEW, self.initial_cluster_flag(), *flags, stderr=self.writer)
+        return member.process
 
     def start_alone(self, *flags: str) -> tuple[Member, subprocess.Popen]:
         self.members = [member := self.new_member("a")]
         process = self.start_blocked(member, *flags)
-        eventually(lambda: page(member.client, "/readyz"))
+        member.await_status("/readyz")
         return member, process
 
     def assert_stops(self, process: subprocess.Popen) -> None:
@@ -70,7 +70,7 @@ class BlockedLog(AgentTest):
         a, b = self.members = [self.new_member(name) for name in "ab"]
         process = self.start_blocked(a)
         b.start(NEW, self.initial_cluster_flag())
-        eventually(lambda: page(a.client, "/readyz"))
+        a.await_status("/readyz")
         a.put("value")
         self.assertIn("[+]raft_thread ok\n[+]apply_thread ok\n", page(a.client, "/livez?verbose"))
         self.assertLessEqual(

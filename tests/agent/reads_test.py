@@ -13,13 +13,14 @@ import re
 import threading
 import time
 
-from agents import (BUILD, NO_GUARDS, PATIENCE, SOURCE, AgentTest, eventually, holdfastctl, main, await_result, output, prefix,
-                    refusal_of)
+from agent.agents import (BUILD, NO_GUARDS, SOURCE, AgentTest, await_result, holdfastctl, main,
+                          output, prefix, refusal_of)
+from agent.calls import (HAS_LEADER, NOT_SENT, NO_LEADER, Refusal, Stream, base64_of, connect,
+                         fetch, get_op, path_of, put_op, response_type, span, told)
+from harness.waiting import PATIENCE, eventually
+from tls.manual import blocks, commands
 
 import grpc
-from calls import (HAS_LEADER, NO_LEADER, NOT_SENT, Refusal, Stream, response_type, base64_of, connect, fetch, get_op,
-                   path_of, put_op, span, told)
-from manual import blocks, commands
 
 KEY = "/config/limits"
 LEASED_AGE_MS = 3000  # The maximum age at which a leased key is served (Agent R3).

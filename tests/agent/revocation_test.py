@@ -12,7 +12,7 @@ these properties:
 
 Each action runs once, in a random order. HOLDFAST_MINUTES repeats that for the given time.
 
-revocation_test.py BUILD_DIR SOURCE_DIR
+revocation_test.py BUILD_DIR SOURCE_DIR [TEST...]
 """
 
 import collections
@@ -24,11 +24,11 @@ import signal
 import time
 import uuid
 
-from agents import BUILD, SOURCE, eventually, holdfastctl, main, await_result, prefix
-
-from calls import Client, Refusal, fetch
-from rights_test import EDGE, WithUsers
-from service import Service
+from agent.agents import BUILD, SOURCE, await_result, holdfastctl, main, prefix
+from agent.calls import Client, Refusal, fetch
+from agent.rights_test import EDGE, WithUsers
+from agent.service import Service
+from harness.waiting import eventually
 
 # These are too few keys to trigger the default guard.
 KEYS = [f"/secrets/{number}" for number in range(6)]

@@ -8,11 +8,13 @@ import os
 import pwd
 import time
 
-from agents import AgentTest, Loops, eventually, main, await_result, output, prefix, refusal_of
+from agent.agents import AgentTest, Loops, await_result, main, output, prefix, refusal_of
+from agent.calls import (DENIED, HAS_LEADER, NO_LEADER, Refusal, Stream, base64_of, fetch, get_op,
+                         put_op, span)
+from harness.waiting import eventually
+from tls.manual import FUNCTIONS, SET_UP
 
 import grpc
-from calls import DENIED, HAS_LEADER, NO_LEADER, Refusal, Stream, base64_of, fetch, get_op, put_op, span
-from manual import FUNCTIONS, SET_UP
 
 KEY, SECRET = "/config/k", "/secrets/k"
 BOTH = (prefix(), prefix("/secrets/"))

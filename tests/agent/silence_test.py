@@ -1,14 +1,14 @@
 #!/usr/bin/python3
 """Tests an agent whose member stops responding, while the cluster keeps its leader and quorum.
 
-silence_test.py BUILD_DIR SOURCE_DIR
+silence_test.py BUILD_DIR SOURCE_DIR [TEST...]
 """
 
 import re
 import signal
 
-from agents import AgentTest, holdfastctl, main
-from calls import fetch
+from agent.agents import AgentTest, holdfastctl, main
+from agent.calls import fetch
 
 # This is less than the 10 s after which a mirror or gRPC's keepalive would notice the silence.
 SOONER_THAN_TIMEOUTS = 8

@@ -7,10 +7,10 @@ import socket
 import threading
 
 import grpc
-from calls import CHANNEL, path_of
-from judge_doors import response_type, request_of
-from members import eventually
-from network import Network, address_of
+from agent.calls import CHANNEL, path_of
+from auth.judge_doors import request_of, response_type
+from harness.waiting import eventually
+from peers.network import Network, address_of
 
 CALLS_AT_ONCE = 64
 BATCH_STREAM = "/holdfast.v1.Exchange/Stream"

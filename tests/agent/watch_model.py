@@ -1,6 +1,6 @@
 """Clients that list and watch as etcd's users do, and then verify everything that they received."""
 
-from calls import Client, Refusal, told
+from agent.calls import Client, Refusal, told
 
 
 class History:

@@ -16,10 +16,11 @@ import subprocess
 import sys
 import time
 
-from agents import ENVIRONMENT, NO_GUARDS, AgentTest, Loops, eventually, holdfastctl, main, await_result, prefix
-
-from calls import HAS_LEADER, NO_LEADER, fetch, put_op, span, told
-from watch_model import ListWatcher, History, BriefWatcher
+from agent.agents import (ENVIRONMENT, NO_GUARDS, AgentTest, Loops, await_result, holdfastctl, main,
+                          prefix)
+from agent.calls import HAS_LEADER, NO_LEADER, fetch, put_op, span, told
+from agent.watch_model import BriefWatcher, History, ListWatcher
+from harness.waiting import eventually
 
 KEY = "/config/k"
 WATCHERS = "etcd_debugging_mvcc_watcher_total"

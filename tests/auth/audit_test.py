@@ -10,8 +10,8 @@ import sys
 import unittest
 from pathlib import Path
 
-from judge_doors import load_api, request_of
-from process_test import BAD_TOKEN, DENIED, NO_NAME, SOURCE, OneMember, client_methods
+from auth.judge_doors import load_api, request_of
+from auth.process_test import BAD_TOKEN, DENIED, NO_NAME, SOURCE, OneMember, client_methods
 
 
 class Audit(OneMember):

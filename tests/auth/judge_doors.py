@@ -1,4 +1,4 @@
-"""Starts three real members, and calls them over every protocol. This module checks no results."""
+"""Calls real members over every protocol. This module checks no results."""
 
 import contextlib
 import http.client
@@ -9,14 +9,12 @@ import queue
 import subprocess
 import sys
 import tempfile
-from pathlib import Path
 
 import grpc
 from google.protobuf import json_format, symbol_database
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
-from members import PATIENCE, Server  # noqa: E402
-from ports import reserved_address  # noqa: E402
+from harness.members import FAST_HASHES, Cluster, Member
+from harness.waiting import PATIENCE
 
 # While calls fail at once, only gRPC's backup poller drives a reconnection. At its default of 5 s
 # per step, that takes 15 s of the 20 s after which gRPC gives up and starts again.
@@ -64,38 +62,25 @@ def refusals():
         raise Refusal(error.details()) from None
 
 
-class Member(Server):
-    def __init__(self, command):
-        super().__init__()
-        self.address = self.channel = None
+class GrpcMember(Member):
+    """A member with a gRPC channel, which connects on the first call."""
+
+    def __init__(self, test, name):
+        super().__init__(test, name)
+        self.channel = test.enterContext(grpc.insecure_channel(self.client, [("grpc.enable_http_proxy", 0)]))
         self.settled = 0  # The latest epoch that the member is known to have applied.
-        self.run(command)
+        test.addCleanup(self._report_crash)
 
-    def connect(self):
-        """Waits until the member serves, opens `channel` to it, and returns its URL."""
-        [url] = self.urls()
-        self.address = url.split("//")[1]
-        self.channel = grpc.insecure_channel(self.address, [("grpc.enable_http_proxy", 0)])
-        return url
-
-    def close(self):
-        if self.process.poll() not in (None, 0):
-            print(f"{self.address} has ended by itself:", *self.log.splitlines()[-30:], sep="\n")
-        self.kill()
+    def _report_crash(self):
+        if self.process and self.process.poll() not in (None, 0):
+            print(f"{self.client} has ended by itself:", *self.log.splitlines()[-30:], sep="\n")
 
 
-def start_members(program, folder, stack):
-    addresses = [stack.enter_context(reserved_address()) for _ in range(6)]
-    peers = {name: f"http://{addresses.pop()}" for name in "xyz"}
-    members = []
-    for name, address in zip(peers, addresses):
-        command = [program, f"--name={name}", f"--data-dir={folder}/{name}", f"--listen-peer-urls={peers[name]}",
-                   f"--listen-client-urls=http://{address}", "--bcrypt-cost=4", "--auto-compaction-retention=0",
-                   "--election-timeout=3000", "--initial-cluster=" + ",".join(map("=".join, peers.items()))]
-        members.append(stack.enter_context(contextlib.closing(Member(command))))
-    for member in members:
-        member.connect()
-    return members
+class GrpcCluster(Cluster):
+    base_flags = (FAST_HASHES,)
+
+    def new_member(self, name):
+        return GrpcMember(self, name)
 
 
 class ApiClient:
@@ -167,7 +152,7 @@ class ApiClient:
         return self._responses(method, requests)
 
     def json_lines(self, method, request):
-        with contextlib.closing(http.client.HTTPConnection(self.member.address, timeout=PATIENCE)) as connection:
+        with contextlib.closing(http.client.HTTPConnection(self.member.client, timeout=PATIENCE)) as connection:
             body = json_format.MessageToJson(request, preserving_proto_field_name=True)
             headers = {"Authorization": self.token} if self.token else {}
             connection.request("POST", f"/v3/{PATHS[method]}", body, headers)

@@ -12,19 +12,19 @@ import argparse
 import contextlib
 import copy
 import itertools
-import os
 import random
 import signal
 import sys
-import tempfile
 import threading
 from collections import Counter, defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
-from judge_doors import BATCH_FIELDS, PATIENCE, ApiClient, Refusal, load_api, request_of, start_members
-from judge_model import ATOMS, KEYS, OPEN, Call, Epoch, HistoryChecker, Login, Outcome
+from auth.judge_doors import BATCH_FIELDS, ApiClient, GrpcCluster, Refusal, load_api, request_of
+from auth.judge_model import ATOMS, KEYS, OPEN, Call, Epoch, HistoryChecker, Login, Outcome
+from harness.seed import SEED
+from harness.waiting import PATIENCE
 
 ROOT, NOBODY = Login("root", "password-of-root"), Login("", "")
 USERS, ROLES, LEASES = 3, ("r", "s", "t"), (1, 2, 3)
@@ -340,7 +340,11 @@ class Administrator(Actor):
 
 def run_workload(program, seed, changes):
     with ThreadPoolExecutor(CALLERS + WATCHERS) as threads, contextlib.ExitStack() as stack:
-        history = History(start_members(program, stack.enter_context(tempfile.TemporaryDirectory()), stack))
+        cluster = GrpcCluster()
+        stack.callback(cluster.doCleanups)
+        cluster.setUp()
+        cluster.new_cluster("xyz", "--auto-compaction-retention=0", "--election-timeout=3000")
+        history = History(cluster.start_members(program, program, program))
         stack.callback(setattr, history, "over", True)
         administrator = Administrator(history, seed)
         running = [threads.submit(kind(history, f"{seed} {number}").run)
@@ -428,10 +432,8 @@ def main():
     parser.add_argument("source_dir", type=Path)
     parser.add_argument("--changes", type=int, default=600, help="of rights: more make a longer run")
     flags = parser.parse_args()
-    seed = os.environ.get("HOLDFAST_SEED") or str(random.randrange(1 << 32))
-    print(f"HOLDFAST_SEED={seed}", flush=True)
     load_api(flags.source_dir.resolve() / "api")
-    history, checker = run_workload(flags.build_dir / "bin/holdfastd", seed, flags.changes)
+    history, checker = run_workload(flags.build_dir / "bin/holdfastd", SEED, flags.changes)
     found = [*violations(history, checker), *coverage_gaps(history, checker)] or list(undetected_faults(history, checker))
     print(*found[:10], f"{history.proposed} changes of rights, {len(found)} faults", sep="\n\n")
     return 1 if found else 0

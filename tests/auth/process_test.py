@@ -13,17 +13,13 @@ import os
 import re
 import subprocess
 import sys
-import tempfile
 import unittest
 from pathlib import Path
 
 import grpc
-from judge_doors import PATIENCE, ApiClient, Member, Refusal, load_api, request_of
-
-sys.path.append(str(Path(__file__).resolve().parents[1] / "tls"))
-sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
-from manual import FUNCTIONS, commands  # noqa: E402
-from members import eventually  # noqa: E402
+from auth.judge_doors import ApiClient, GrpcCluster, Refusal, load_api, request_of
+from harness.waiting import PATIENCE, eventually
+from tls.manual import FUNCTIONS, commands
 
 BUILD, SOURCE = Path(sys.argv[1]).resolve(), Path(sys.argv[2]).resolve()
 DENIED, NO_NAME, BAD_TOKEN = (f"etcdserver: {text}" for text in ("permission denied", "user name is empty", "invalid auth token"))
@@ -47,17 +43,16 @@ def b64(text):
     return base64.b64encode(text.encode()).decode()
 
 
-class OneMember(unittest.TestCase):
+class OneMember(GrpcCluster):
     def setUp(self):
-        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        super().setUp()
         self.enterContext(contextlib.chdir(self.folder))
 
-    def start(self, *flags, urls="http://127.0.0.1:0"):
-        command = [BUILD / "bin/holdfastd", "--data-dir=data", "--listen-peer-urls=http://127.0.0.1:0", "--bcrypt-cost=4",
-                   f"--listen-client-urls={urls}", "--log-level=debug", *flags]
-        self.member = self.enterContext(contextlib.closing(Member(command)))
-        self.url = self.member.connect()
-        self.enterContext(self.member.channel)
+    def start(self, *flags, scheme="http"):
+        [self.member] = self.new_cluster("a", "--log-level=debug", *flags)
+        self.member.scheme, self.member.certificate = scheme, ("a.crt", "a.key")
+        self.url = self.member.url
+        self.start_members()
 
     def api_client(self, token=""):
         return self.enterContext(contextlib.closing(ApiClient(self.member, token)))
@@ -102,7 +97,7 @@ class OneMember(unittest.TestCase):
     def start_with_tls(self, *flags):
         self.issuing = FUNCTIONS
         self.shell(self.issuing + "new ca; issue a -addext subjectAltName=IP:127.0.0.1")
-        self.start("--cert-file=a.crt", "--key-file=a.key", *flags, urls="https://127.0.0.1:0")
+        self.start("--cert-file=a.crt", "--key-file=a.key", *flags, scheme="https")
 
 
 class Auth(OneMember):

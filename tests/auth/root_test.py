@@ -8,11 +8,12 @@ import os
 import subprocess
 import sys
 import unittest
-from pathlib import Path
 
-sys.path += [str(Path(__file__).resolve().parents[1] / folder) for folder in ("peers", "tls")]
-from manual import commands  # noqa: E402
-from members import NEW, PATIENCE, ROOT, Cluster, Refusal, eventually  # noqa: E402
+from harness.members import ROOT, Cluster, Refusal
+from harness.programs import NEW
+from harness.server import await_all_ready
+from harness.waiting import PATIENCE, eventually
+from tls.manual import commands
 
 _, MAKE, VOTE, _ = commands("run/auth.md", "Recover the root password")
 NO_NAME, AUTH_PENDING = "user name is empty", "until the cluster has enabled auth"
@@ -31,16 +32,12 @@ class WithRootPassword(Cluster):
     def plan(self, names):
         self.password = self.folder / "root.password"
         self.password.write_bytes(b"\xef\xbb\xbf" + ROOT["password"].encode() + b" \r\n")
-        self.members = [self.new_member(name) for name in names]
-        for member in self.members:
-            member.flags += [self.initial_cluster_flag(), f"--root-password-file={self.password}", "--audit-log=stderr"]
-        return self.members[:]
+        return self.new_cluster(names, f"--root-password-file={self.password}", "--audit-log=stderr")
 
     def start(self, members):
         for member in members:
             member.start()
-        for member in members:
-            member.await_ready()
+        await_all_ready(members)
         return members
 
     def refused(self, words):
@@ -63,6 +60,7 @@ class Bootstrap(WithRootPassword):
         for member in (b, c):  # The first two members form a majority.
             member.start()
             eventually(lambda: auth_is_on(member))
+        self.settle()
         a.put("first", c.login())
         self.assertEqual(b.call("auth/user/list", a.login())["users"], ["root"])
 
@@ -97,7 +95,7 @@ class Bootstrap(WithRootPassword):
         a.start(NEW, f"--root-password-file={self.folder}/password")
         a.await_log("start or remove c")
         c.start()
-        a.await_ready()
+        self.settle()
         self.assertEqual(b.get(b.login()), "secret")
 
     def test_a_bad_file_keeps_it_from_starting(self):

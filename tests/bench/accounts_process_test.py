@@ -11,26 +11,26 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-SOURCES = Path(__file__).resolve().parents[2]
-sys.path.append(str(SOURCES / "tests/peers"))
-import members  # noqa: E402
-from auth_process_test import BIN, PASSWORD, PATIENCE, SEED, BenchTest, bench  # noqa: E402
+from bench.auth_process_test import BIN, PASSWORD, RUN_SECONDS_MAX, BenchTest, bench
+from harness.members import Cluster
+from harness.programs import NEW
 
+SOURCES = Path(__file__).resolve().parents[2]
 SERVICE = BIN / "holdfast_example_login_service"
 BAD_LOGINS_GOAL = "bad logins accepted (disabled, unknown, wrong password)"
 
 
-class Example(members.Cluster):
+class Example(Cluster):
     def run_program(self, *words, stdin_text=""):
         return subprocess.run(words, input=stdin_text, cwd=self.folder, capture_output=True,
                               text=True,
-                              timeout=PATIENCE, check=True)
+                              timeout=RUN_SECONDS_MAX, check=True)
 
     def test_the_example_has_at_most_sixty_lines(self):
         self.assertLessEqual((SOURCES / "client/examples/login_service.cc").read_text().count("\n"), 60)
 
     def test_logins_work_with_and_without_the_store(self):
-        member, = self.found(members.NEW)
+        member, = self.found(NEW)
         (self.folder / "password").write_text(PASSWORD)
         for command in ("signer", "add ann --new-user-password-file password --scopes read,write --cost 4",
                         "key ann --scopes read"):
@@ -116,5 +116,4 @@ class Measurements(BenchTest):
 
 
 if __name__ == "__main__":
-    print(f"HOLDFAST_SEED={SEED}", flush=True)
     unittest.main(argv=sys.argv[:1] + sys.argv[2:])

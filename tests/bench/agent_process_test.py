@@ -11,7 +11,7 @@ import sys
 import unittest
 from unittest import mock
 
-from auth_process_test import SEED, BenchTest, bench
+from bench.auth_process_test import BenchTest, bench
 
 BRIEFLY = "agent --slices 2 --slice 10ms --rate 100 --warmup 0s --duration 300ms --copy-bytes 280K"
 GETS = ["serializable get", "linearizable get", "linearizable, amid puts", "linearizable, behind a put"]
@@ -97,5 +97,4 @@ class June12(BenchTest):
 
 
 if __name__ == "__main__":
-    print(f"HOLDFAST_SEED={SEED}", file=sys.stderr)
     unittest.main(argv=[sys.argv[0], "-v", *sys.argv[2:]])

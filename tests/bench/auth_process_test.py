@@ -5,35 +5,29 @@ auth_process_test.py BUILD_DIR [TEST...]     (built: holdfast-bench, holdfastd, 
 """
 
 import json
-import os
-import random
 import shutil
 import subprocess
 import sys
-import tempfile
 import unittest
-import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
-from members import Server  # noqa: E402
+from harness.members import FAST_HASHES, Cluster
+from harness.seed import SEED
 
 BIN = Path(sys.argv[1]).resolve() / "bin"
-SEED = os.environ.get("HOLDFAST_SEED") or str(random.randrange(1, 10**9))
-PATIENCE = 200  # seconds
+RUN_SECONDS_MAX = 200
 PASSWORD = "correct horse"
 SHORT_RUN = "--warmup 0s --duration 200ms --clients 4"
 
 
 def bench(words, folder, programs=BIN):
-    return subprocess.run([programs / "holdfast-bench", *words.split(), "--seed", SEED, "-w", "json"],
-                          cwd=folder, capture_output=True, text=True, timeout=PATIENCE, check=False)
+    return subprocess.run([programs / "holdfast-bench", *words.split(), "--seed", str(SEED), "-w", "json"],
+                          cwd=folder, capture_output=True, text=True, timeout=RUN_SECONDS_MAX, check=False)
 
 
-class BenchTest(unittest.TestCase):
-    def setUp(self):
-        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+class BenchTest(Cluster):
+    base_flags = (FAST_HASHES,)
 
     def together(self, commands):
         """Runs the commands concurrently, because they mostly wait, and returns their results."""
@@ -48,21 +42,13 @@ class BenchTest(unittest.TestCase):
 class Credentials(BenchTest):
     def setUp(self):
         super().setUp()
-        member = Server()
-        self.addCleanup(member.kill)
-        member.run(
-            [BIN / "holdfastd", "--data-dir=data", "--bcrypt-cost=4",
-             "--listen-client-urls=http://127.0.0.1:0", "--listen-peer-urls=http://127.0.0.1:0"],
-            cwd=self.folder)
-        self.endpoint = member.urls()[0].removeprefix("http://")
+        [self.member] = self.start_cluster("a")
+        self.endpoint = self.member.client
         self.at = f"--endpoints {self.endpoint} {SHORT_RUN}"
         (self.folder / "password").write_bytes(f"\ufeff{PASSWORD}\r\n".encode())
 
     def auth(self, call, **request):
-        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        with direct.open(f"http://{self.endpoint}/v3/auth/{call}", json.dumps(request).encode(),
-                         PATIENCE) as response:
-            return json.load(response)
+        return self.member.call(f"auth/{call}", **request)
 
     def enable(self):
         self.auth("role/add", name="ann")
@@ -166,5 +152,4 @@ class Drills(BenchTest):
 
 
 if __name__ == "__main__":
-    print(f"HOLDFAST_SEED={SEED}", flush=True)
     unittest.main(argv=sys.argv[:1] + sys.argv[2:])

@@ -10,7 +10,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from auth_process_test import BIN, BenchTest, bench
+from bench.auth_process_test import BIN, BenchTest, bench
 
 
 class Changes(BenchTest):

@@ -7,7 +7,7 @@ sites_test.py BUILD_DIR [TEST...]     (built: holdfast-bench, holdfastd)
 import sys
 import unittest
 
-from auth_process_test import SEED, BenchTest, bench
+from bench.auth_process_test import BenchTest, bench
 
 SHORT_RUN = ("--runs 1 --warmup 0s --total 4 --clients 4 --native-callers 4 --load-keys 10 "
              "--holdfastd-arg=--election-timeout=3000 --etcd-arg=--election-timeout=3000")
@@ -53,5 +53,4 @@ class Sites(BenchTest):
 
 
 if __name__ == "__main__":
-    print(f"HOLDFAST_SEED={SEED}")
     unittest.main(argv=[sys.argv[0], *sys.argv[2:]])

@@ -7,7 +7,7 @@ staged_drills_test.py BUILD_DIR [TEST...]     (built: holdfast-bench, holdfastd)
 import sys
 import unittest
 
-from auth_process_test import SEED, BenchTest
+from bench.auth_process_test import BenchTest
 
 
 class StagedDrills(BenchTest):
@@ -17,7 +17,6 @@ class StagedDrills(BenchTest):
         return drill, {goal["what"]: goal["measured"] for goal in drill["goals"]}
 
     def test_bad_changes_stop_and_good_ones_arrive(self):
-        print("seed", SEED)
         rollout = "drill rollout --correctness-only --mirrors 4 --step-time 2s --parts"
         rejected, crashed, good, november = self.together(
             [f"{rollout} rejected", f"{rollout} crash-restart", f"{rollout} good",

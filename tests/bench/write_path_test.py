@@ -8,7 +8,7 @@ import re
 import sys
 import unittest
 
-from auth_process_test import BIN, SEED, BenchTest, bench
+from bench.auth_process_test import BIN, BenchTest, bench
 
 SHORT_RUN = "write-path --warmup 0s --duration 400ms"
 
@@ -68,5 +68,4 @@ class WritePath(BenchTest):
 
 
 if __name__ == "__main__":
-    print(f"HOLDFAST_SEED={SEED}", file=sys.stderr)
     unittest.main(argv=[sys.argv[0], "-v", *sys.argv[2:]])

@@ -12,16 +12,14 @@ import shlex
 import signal
 import subprocess
 import sys
-import tempfile
 import termios
 import unittest
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
-from ports import reserved_address  # noqa: E402
+from harness.members import FAST_HASHES, Cluster
+from harness.waiting import PATIENCE
 
 ENVIRONMENT = {"PATH": f"{Path(sys.argv[1]).resolve()}/bin:{os.environ['PATH']}", "ETCDCTL_API": "3"}
-PATIENCE = 60  # seconds
 USAGE, UNAVAILABLE, REFUSED = 2, 3, 5
 # Every password contains this word, and no output may contain it.
 SECRET = "sesame"
@@ -38,14 +36,12 @@ def read_until(fd: int, words: str) -> str:
     return seen.decode()
 
 
-class Base(unittest.TestCase):
-    def setUp(self) -> None:
-        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        self.members: list[subprocess.Popen] = []
-        self.endpoints = self.address()  # Nothing listens at this address.
+class Base(Cluster):
+    base_flags = (FAST_HASHES,)
 
-    def address(self) -> str:
-        return self.enterContext(reserved_address())
+    def setUp(self) -> None:
+        super().setUp()
+        self.endpoints = self.address()  # Nothing listens at this address.
 
     def spawn(self, line: str, variables: dict | None = None, **streams) -> subprocess.Popen:
         streams = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE) | streams
@@ -54,24 +50,23 @@ class Base(unittest.TestCase):
         self.addCleanup(process.kill)
         return process
 
-    def serve(self, size: int = 1, program: str = "holdfastd", scheme: str = "http", prepare=None) -> str:
-        """Starts a cluster and returns its endpoints.
+    def serve(self, size: int = 1, program: str = "holdfastd", scheme: str = "http", prepare=None,
+              certificate: tuple[Path, Path] | None = None) -> str:
+        """Starts another cluster, adds it to `members`, and returns its endpoints once all are healthy.
 
         Before each member starts, `prepare` is called with its flags for `snapshot restore`.
         """
-        places = {f"m{len(self.members) + i}": (f"{scheme}://{self.address()}", f"http://{self.address()}")
-                  for i in range(size)}
-        cluster = ",".join(f"{name}={peer}" for name, (_, peer) in places.items())
-        for name, (client, peer) in places.items():
-            who = f"--name {name} --data-dir {name} --initial-cluster {cluster} --initial-advertise-peer-urls {peer}"
+        earlier = self.members
+        for member in self.new_cluster(f"m{len(earlier) + i}" for i in range(size)):
+            member.scheme, member.certificate, member.ready_path = scheme, certificate, "/health"
+            member.env, member.cwd = ENVIRONMENT, self.folder
             if prepare:
-                prepare(who)
-            self.members.append(self.spawn(
-                f"{program} {who} --bcrypt-cost 4 --listen-peer-urls {peer} "
-                f"--listen-client-urls {client} --advertise-client-urls {client}", pipesize=1 << 20))
-        for member in self.members[-size:]:
-            read_until(member.stderr.fileno(), "published")
-        self.endpoints = ",".join(client for client, _ in places.values())
+                prepare(f"--name {member.name} --data-dir {member.name} {self.initial_cluster_flag()} "
+                        f"--initial-advertise-peer-urls {member.peer}")
+            member.launch(*program.split(), stdout=subprocess.DEVNULL)
+        self.settle()
+        self.endpoints = ",".join(member.url for member in self.members)
+        self.members = earlier + self.members
         return self.endpoints
 
     def start(self, words: str, variables: dict | None = None, lead: str = "setsid", **streams) -> subprocess.Popen:
@@ -202,7 +197,6 @@ class Commands(Base):
             "user list", "user get ann --detail", "role list", "role get app", "auth status", "auth limits")}
         for member in self.members[::2]:
             member.kill()
-            member.wait()
         self.endpoints = f"{first},{second}"
         for line, answer in before.items():
             self.assertEqual(self.ctl(f"{ROOT} {line}"), answer)
@@ -275,7 +269,7 @@ class Logins(Base):
         self.assertEqual(self.spawn("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=ann "
                                     "-addext subjectAltName=IP:127.0.0.1 -keyout key -out crt").wait(), 0)
         self.serve(program="holdfastd --cert-file crt --key-file key --trusted-ca-file crt --client-cert-auth",
-                   scheme="https")
+                   scheme="https", certificate=(self.folder / "crt", self.folder / "key"))
         tls = "--cacert crt --cert crt --key key"
         watch = self.start(f"{tls} {ROOT} watch k --rev 1")
         self.ctl(f"{tls} put k before")

@@ -10,7 +10,6 @@ import re
 import shutil
 import subprocess
 import sys
-import tempfile
 import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -19,18 +18,20 @@ from pathlib import Path
 BUILD = Path(sys.argv[1]).resolve()
 os.environ["HOLDFAST_LIBRARY"] = str(BUILD / "client/libholdfast.so")
 sys.path.insert(0, f"{sys.argv[2]}/client/python")
-sys.path.append(f"{sys.argv[2]}/tests/peers")
-
 import holdfast  # noqa: E402
-from members import PATIENCE, Server  # noqa: E402
-
-ANY_PORT = "http://127.0.0.1:0"
+from harness.members import FAST_HASHES, Cluster  # noqa: E402
+from harness.programs import NEW  # noqa: E402
+from harness.waiting import PATIENCE  # noqa: E402
 
 
 class OnAnyServer:
+    base_flags = (FAST_HASHES,)
+
     def setUp(self):
-        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        self.endpoint = self.serve()
+        super().setUp()
+        [member] = self.new_cluster("a", *self.flags)
+        member.ready_path, self.endpoint = "/health", member.client
+        self.start_members(self.program)
         self.root = []
         self.states = queue.Queue()
         self.password = self.folder / "password"
@@ -39,16 +40,6 @@ class OnAnyServer:
                  "role grant-permission edge --prefix read /c/",
                  "role grant-permission edge --prefix readwrite /w/",
                  "user add ann:first", "user grant-role ann edge")
-
-    def serve(self):
-        server = Server()
-        self.addCleanup(server.kill)
-        server.run(
-            [*self.command, f"--data-dir={self.folder}/data", "--bcrypt-cost=4",
-             f"--advertise-client-urls={ANY_PORT}",
-             f"--listen-client-urls={ANY_PORT}", f"--listen-peer-urls={ANY_PORT}"],
-            env={"PATH": os.environ["PATH"]})
-        return server.logs(r"serv.* client requests on \S*?(127[\d.:]+)")[1]
 
     def ctl(self, *lines, stdin_text=""):
         for line in lines:
@@ -100,13 +91,12 @@ class OnAnyServer:
 
 
 @unittest.skipUnless(shutil.which("etcd"), "etcd is not installed")
-class OnEtcd(OnAnyServer, unittest.TestCase):
-    command = ["etcd", "--enable-grpc-gateway=false",
-               f"--initial-advertise-peer-urls={ANY_PORT}", f"--initial-cluster=default={ANY_PORT}"]
+class OnEtcd(OnAnyServer, Cluster):
+    program, flags = shutil.which("etcd"), ["--enable-grpc-gateway=false"]
 
 
-class OnHoldfast(OnAnyServer, unittest.TestCase):
-    command = [BUILD / "bin/holdfastd"]
+class OnHoldfast(OnAnyServer, Cluster):
+    program, flags = NEW, []
 
     def test_no_batched_write_is_lost_or_doubled_by_new_logins(self):
         client = self.open()

@@ -22,11 +22,14 @@ from pathlib import Path
 BUILD, SOURCE = (Path(argument).resolve() for argument in sys.argv[1:3])
 os.environ.update(HOLDFAST_LIBRARY=str(BUILD / "client/libholdfast.so"),
                   PYTHONPATH=str(SOURCE / "client/python"))
-sys.path[:0] = [os.environ["PYTHONPATH"], str(SOURCE / "tests/peers")]
+sys.path.insert(0, os.environ["PYTHONPATH"])
 
 import holdfast  # noqa: E402
 from holdfast import Compare, Op, _records  # noqa: E402
-from members import NEW, PATIENCE, Cluster  # noqa: E402
+from harness.members import Cluster  # noqa: E402
+from harness.programs import NEW  # noqa: E402
+from harness.seed import SEED  # noqa: E402
+from harness.waiting import PATIENCE  # noqa: E402
 
 ORDINARY = (TypeError, ValueError, holdfast.Error)
 NO_GUARDS = {"hold_if_deletes": 1, "hold_if_grows": 1e9}
@@ -101,7 +104,7 @@ class WrongValues(Base):
         functions = list(self.functions()) + [
             kind for name in holdfast.__all__ if isinstance(kind := getattr(holdfast, name), type)
             and kind not in (holdfast.Error, holdfast.Client)]
-        rng = random.Random(int(os.environ.get("HOLDFAST_SEED", "1")))
+        rng = random.Random(SEED)
         for is_closed in (False, True):
             for _ in range(2500):
                 function = rng.choice(functions)

@@ -22,12 +22,14 @@ from pathlib import Path
 BUILD, SOURCE = (Path(argument).resolve() for argument in sys.argv[1:3])
 os.environ.update(HOLDFAST_LIBRARY=str(BUILD / "client/libholdfast.so"),
                   PYTHONPATH=str(SOURCE / "client/python"))
-sys.path[:0] = [os.environ["PYTHONPATH"], str(SOURCE / "tests/peers")]
+sys.path.insert(0, os.environ["PYTHONPATH"])
 
 import holdfast  # noqa: E402
 from holdfast import Compare, Op  # noqa: E402
 from holdfast.aio import AsyncClient  # noqa: E402
-from members import NEW, PATIENCE, Cluster, eventually  # noqa: E402
+from harness.members import Cluster  # noqa: E402
+from harness.programs import NEW  # noqa: E402
+from harness.waiting import PATIENCE, eventually  # noqa: E402
 
 
 def changes(update):

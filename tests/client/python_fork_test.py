@@ -17,10 +17,12 @@ from pathlib import Path
 BUILD, SOURCE = (Path(argument).resolve() for argument in sys.argv[1:3])
 os.environ.update(HOLDFAST_LIBRARY=str(BUILD / "client/libholdfast.so"),
                   PYTHONPATH=str(SOURCE / "client/python"), PYTHONDONTWRITEBYTECODE="1")
-sys.path[:0] = [os.environ["PYTHONPATH"], str(SOURCE / "tests/peers")]
+sys.path.insert(0, os.environ["PYTHONPATH"])
 
 import holdfast  # noqa: E402
-from members import NEW, PATIENCE, Cluster, eventually  # noqa: E402
+from harness.members import Cluster  # noqa: E402
+from harness.programs import NEW  # noqa: E402
+from harness.waiting import PATIENCE, eventually  # noqa: E402
 
 # These timeouts keep a child waiting for its client even on a busy machine.
 LONG_WAITS = f"""

@@ -3,7 +3,7 @@
 
 import json
 
-from shell import ANN, REFUSED, ROOT, USAGE, Base, await_health, main
+from ctl.shell import ANN, REFUSED, ROOT, USAGE, Base, main
 
 
 class Backups(Base):
@@ -13,7 +13,6 @@ class Backups(Base):
             member.kill()
         outputs = []
         self.serve(size, prepare=lambda flags: outputs.append(self.ctl(f"snapshot restore {words} {flags}")))
-        await_health(self.endpoints)
         return outputs[0]
 
     def summary(self, words: str) -> tuple:

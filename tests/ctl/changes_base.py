@@ -7,7 +7,8 @@ import pty
 import re
 import subprocess
 
-from shell import PATIENCE, Base, http, read_until
+from ctl.shell import Base, http, read_until
+from harness.waiting import PATIENCE
 
 MIB = 1 << 20
 

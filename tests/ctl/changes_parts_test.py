@@ -8,9 +8,10 @@ from contextlib import closing
 
 import grpc
 
-from changes_base import MIB, Changes, b64
-from shell import PATIENCE, UNKNOWN, main
-from stand_ins import Relay
+from agent.stand_ins import Relay
+from ctl.changes_base import MIB, Changes, b64
+from ctl.shell import UNKNOWN, main
+from harness.waiting import PATIENCE
 
 KEYS = 26  # Each has 1 MiB, so a rollback takes four batches.
 WHY = "cut short"

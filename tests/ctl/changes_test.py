@@ -9,8 +9,8 @@ import shlex
 import time
 import unicodedata
 
-from changes_base import MIB, Changes, b64
-from shell import REFUSED, ROOT, UNAVAILABLE, USAGE, main, read_until
+from ctl.changes_base import MIB, Changes, b64
+from ctl.shell import REFUSED, ROOT, UNAVAILABLE, USAGE, main, read_until
 
 DEPLOY = "--user deploy:sesame-d"
 
@@ -251,7 +251,6 @@ class OtherSetups(Changes):
         self.assertNotIn("quorum", self.said)
         for member in self.members[:2]:
             member.kill()
-            member.wait()
         for line, words in (("history", "(4 -> 3 bytes)"), (f"diff {then}", "+bad"),
                             (f"rollback /k --to {then} --dry-run", "+good")):
             self.assertIn(words, self.ctl(line))

@@ -3,8 +3,9 @@
 
 import subprocess
 
-from changes_base import Changes, b64
-from shell import PATIENCE, USAGE, main
+from ctl.changes_base import Changes, b64
+from ctl.shell import USAGE, main
+from harness.waiting import PATIENCE
 
 
 class EverydayUse(Changes):

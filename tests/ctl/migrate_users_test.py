@@ -5,8 +5,9 @@ import gzip
 import json
 from contextlib import closing
 
-from shell import ANN, PATIENCE, REFUSED, ROOT, Base, await_health, http, main, read_until
-from stand_ins import Relay, unimplemented
+from agent.stand_ins import Relay, unimplemented
+from ctl.shell import ANN, REFUSED, ROOT, Base, http, main, read_until
+from harness.waiting import PATIENCE
 
 FINISH = "--until-caught-up --verify --finish"
 
@@ -167,7 +168,6 @@ class UserMigration(Base):
     def test_from_holdfast_into_a_cluster_bootstrapped_with_auth_on(self) -> None:
         self.write("pw", b"sesame-t")
         self.start_both("holdfastd", "holdfastd --root-password-file pw")
-        await_health(self.endpoints)
         self.on_source("user add trial:sesame", "user grant-role trial root", "auth disable")
         self.refused("--user root:sesame-t", "'trial' would administer")
         self.on_source("user delete trial", "auth enable")

@@ -7,7 +7,8 @@ The tests in tests/auth cover the vote of real members.
 import fcntl
 import os
 
-from shell import PATIENCE, REFUSED, UNAVAILABLE, UNKNOWN, USAGE, Base, eventually, main
+from ctl.shell import REFUSED, UNAVAILABLE, UNKNOWN, USAGE, Base, main
+from harness.waiting import PATIENCE, eventually
 
 NEW = "auth recover --new --request request"
 SUBMIT = "auth recover --data-dir data --request request"

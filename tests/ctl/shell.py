@@ -4,14 +4,10 @@ import sys
 import unittest
 from contextlib import closing
 from http.client import HTTPConnection
-from pathlib import Path
 
-sys.path += [str(Path(__file__).resolve().parents[1] / folder)
-             for folder in ("client", "peers", "agent", "auth")]
-
-from ctl_auth_test import (ANN, PATIENCE, REFUSED, ROOT, UNAVAILABLE, USAGE,  # noqa: E402, F401
-                           Base, read_until)
-from members import eventually  # noqa: E402, F401
+from client.ctl_auth_test import (ANN, REFUSED, ROOT, UNAVAILABLE, USAGE, Base,  # noqa: F401
+                                  read_until)
+from harness.waiting import PATIENCE
 
 UNKNOWN = 4
 
@@ -21,14 +17,6 @@ def http(endpoint: str, *request) -> tuple[int, bytes]:
         connection.request(*request)
         response = connection.getresponse()
         return response.status, response.read()
-
-
-def await_health(endpoints: str) -> None:
-    """Waits until every member is healthy.
-
-    A cluster that starts with auth enabled accepts no login until it has a token key.
-    """
-    eventually(lambda: all(http(one, "GET", "/health")[0] == 200 for one in endpoints.split(",")))
 
 
 def main() -> None:

@@ -4,10 +4,9 @@ import base64
 import http.client
 import json
 import socket
-import time
 from typing import NamedTuple
 
-PATIENCE = 60  # Seconds that allow for an election and a start on a busy machine.
+from harness.waiting import PATIENCE, eventually
 
 
 class Response(NamedTuple):
@@ -50,8 +49,4 @@ def read(address: str, key: str) -> Response:
 
 def probe(address: str, path: str) -> None:
     """Polls `path` until it returns 200, as a Kubernetes probe does."""
-    end = time.monotonic() + PATIENCE
-    while (answer := Call(address, path).answer()).status != 200:
-        if time.monotonic() > end:
-            raise AssertionError(f"{path} is no 200: {answer}")
-        time.sleep(0.05)
+    eventually(lambda: Call(address, path).answer().status == 200, f"{path} to return 200")

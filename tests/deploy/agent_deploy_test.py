@@ -4,7 +4,7 @@
 The agent is started with the command line and the settings file of the unit or the manifest. Only
 the addresses and the directories are replaced.
 
-agent_deploy_test.py BUILD_DIR SOURCE_DIR     (built: holdfastd, holdfast-agent)
+agent_deploy_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfast-agent)
 """
 
 import json
@@ -20,14 +20,11 @@ import tempfile
 import unittest
 from typing import Any
 
-import deployed
-import service_manager
-from agent_calls import Call, probe, read
-from service_manager import Service
-
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "peers"))
-from network import address_of  # noqa: E402
-from ports import reserved_address  # noqa: E402
+from deploy import deployed, service_manager
+from deploy.agent_calls import Call, probe, read
+from deploy.service_manager import Service
+from harness.members import Cluster
+from peers.network import address_of
 
 BUILD, SOURCE = os.path.abspath(sys.argv[1]), sys.argv[2]
 AGENT = os.path.join(BUILD, "bin", "holdfast-agent")
@@ -47,31 +44,22 @@ def parsed(settings: str) -> dict[str, Any]:
     return json.loads(re.sub(r"^ *//.*", "", settings, flags=re.MULTILINE))
 
 
-class WithAMember(unittest.TestCase):
+class WithAMember(Cluster):
     def setUp(self) -> None:
+        super().setUp()
         # The path must be short, because a socket's path is limited to 107 bytes.
         folder = tempfile.TemporaryDirectory(dir="/tmp")
         self.addCleanup(folder.cleanup)
         self.root = folder.name
         for path in ("/etc/holdfast", "/run/holdfast-agent", "/var/lib/holdfast-agent"):
             os.makedirs(self.root + path)
-        self.endpoint, self.peer = self.new_address(), self.new_address()
-        self.member = self.service("member")
-        self.agent = self.service("agent")
-
-    def new_address(self) -> str:
-        return self.enterContext(reserved_address())
-
-    def service(self, name: str) -> Service:
-        service = Service(f"{self.root}/{name}.notify", f"{self.root}/{name}.log")
-        self.addCleanup(service.close)
-        return service
+        [self.member] = self.new_cluster("a")
+        self.endpoint = self.member.client
+        self.agent = Service(f"{self.root}/agent.notify", f"{self.root}/agent.log")
+        self.addCleanup(self.agent.close)
 
     def start_member(self) -> None:
-        self.member.start([os.path.join(BUILD, "bin", "holdfastd"), f"--data-dir={self.root}/member",
-                           f"--listen-client-urls=http://{self.endpoint}", f"--listen-peer-urls=http://{self.peer}"], {})
-        self.member.wait_for("READY")
-        probe(self.endpoint, "/readyz")
+        self.start_members()
         self.assertEqual(Call(self.endpoint, "/v3/kv/put", key=KEY, value="200").answer().status, 200)
 
     def localize(self, text: str) -> str:
@@ -101,7 +89,7 @@ class Systemd(WithAMember):
         self.settings = text_of("deploy/systemd/agent.json")
         self.write_settings(self.settings)
         [path] = SOCKET["ListenStream"]
-        self.address = f"unix:{self.root}{path}"
+        self.served = f"unix:{self.root}{path}"
         self.sockets = [self.enterContext(service_manager.listen_at(self.root + path))]
 
     def words(self, line: str) -> list[str]:
@@ -115,7 +103,7 @@ class Systemd(WithAMember):
     def start_with_a_mirror(self) -> None:
         self.start_member()
         self.start()
-        probe(self.address, "/readyz")
+        probe(self.served, "/readyz")
 
     def reload(self) -> bool:
         return all(subprocess.run(self.words(line), check=False, capture_output=True).returncode == 0
@@ -134,11 +122,11 @@ class Systemd(WithAMember):
 
     def test_the_next_agent_serves_a_call_made_while_none_runs(self) -> None:
         self.start_with_a_mirror()
-        self.assertEqual(self.member.stop(), 0)
+        self.member.stop()
         for by, code in ((signal.SIGTERM, 0), (signal.SIGKILL, -signal.SIGKILL)):
             with self.subTest(by.name):
                 self.assertEqual(self.agent.stop(by), code)
-                call = Call(self.address, "/v3/kv/range", key=KEY)
+                call = Call(self.served, "/v3/kv/range", key=KEY)
                 self.start()
                 answer = call.answer()
                 self.assertEqual((answer.value(), answer.source), ("200", "disk"))
@@ -146,28 +134,29 @@ class Systemd(WithAMember):
     @unittest.skipUnless(shutil.which("systemd-socket-activate"), "Debian's package systemd is missing")
     def test_systemds_own_activator_starts_it_for_the_first_caller(self) -> None:
         self.start_with_a_mirror()
-        self.assertEqual([self.member.stop(), self.agent.stop()], [0, 0])
+        self.member.stop()
+        self.assertEqual(self.agent.stop(), 0)
         self.sockets.pop().close()
-        words = ["systemd-socket-activate", "--listen", self.address.removeprefix("unix:"), *self.words(SERVICE["ExecStart"][0])]
+        words = ["systemd-socket-activate", "--listen", self.served.removeprefix("unix:"), *self.words(SERVICE["ExecStart"][0])]
         with subprocess.Popen(words, env={"PATH": os.environ["PATH"]}, stderr=subprocess.PIPE, text=True) as activator:
             try:
                 assert activator.stderr is not None
                 self.assertIn("Listening on", activator.stderr.readline())
-                self.assertEqual(read(self.address, KEY).value(), "200")
+                self.assertEqual(read(self.served, KEY).value(), "200")
             finally:
                 activator.terminate()
         self.assertEqual(activator.returncode, 0)
 
     def test_a_reload_replaces_the_process(self) -> None:
         """Reloads twice during an outage, with a loopback socket in addition to the Unix socket."""
-        tcp = self.new_address()
+        tcp = self.address()
         self.sockets.append(self.enterContext(socket.create_server(address_of(tcp))))
         self.write_settings(self.settings.replace('//{"address": "127.0.0.1:2479"}', f'{{"address": "{tcp}"}}'))
         self.start_with_a_mirror()
-        self.assertEqual(self.member.stop(), 0)
+        self.member.stop()
         for _ in range(2):
             self.reload_and_check()
-            self.assertEqual([read(address, KEY).value() for address in (self.address, tcp)], ["200", "200"])
+            self.assertEqual([read(address, KEY).value() for address in (self.served, tcp)], ["200", "200"])
         # If a process sent STOPPING after a reload had replaced it, systemd would stop the service.
         last = self.agent.main
         self.assertEqual(self.agent.stop(), 0)
@@ -176,7 +165,7 @@ class Systemd(WithAMember):
 
     def test_a_reload_opens_a_listener_that_has_no_socket_unit(self) -> None:
         self.start_with_a_mirror()
-        tcp = self.new_address()
+        tcp = self.address()
         self.write_settings(self.settings.replace('//{"address": "127.0.0.1:2479"}', f'{{"address": "{tcp}"}}'))
         self.reload_and_check()
         self.assertEqual(read(tcp, KEY).value(), "200")
@@ -194,7 +183,7 @@ class Systemd(WithAMember):
         self.assertEqual((ready.sender, self.agent.main), (first, first))
         self.assertIn("STATUS", ready.fields)
         self.assertEqual(sum("RELOADING" in notice.fields for notice in self.agent.notifications), 1)
-        self.assertEqual(read(self.address, KEY).value(), "200")
+        self.assertEqual(read(self.served, KEY).value(), "200")
 
     def test_a_check_inherits_neither_the_notify_socket_nor_the_listeners(self) -> None:
         """With NotifyAccess=all, systemd would attribute a check's sd_notify to the service."""
@@ -275,7 +264,7 @@ class Kubernetes(WithAMember):
             if address.startswith("unix:"):
                 self.addresses[address] = self.localize(address)
             else:
-                self.addresses[address] = self.new_address()
+                self.addresses[address] = self.address()
                 settings = settings.replace(f'"{address}"', f'"{self.addresses[address]}"')
         self.write_settings(settings)
         self.served = self.addresses[pod.listeners[0]["address"]]
@@ -300,13 +289,14 @@ class Kubernetes(WithAMember):
         """Checks that the agent outlives the store. `gate` is the probe that waits for data."""
         probes = [name for name in self.pod.agent if name.endswith("Probe")]
         self.start_member()  # This ensures that the agent's first snapshot has the key.
-        self.assertEqual(self.member.stop(), 0)
+        self.member.stop()
         self.start()
         self.assertEqual({name: self.status(name) for name in probes}, {name: 503 if name == gate else 200 for name in probes})
         self.start_member()
         probe(*self.target(gate))
         self.assertNotEqual(read(self.target(gate)[0], KEY).status, 200, "whoever reaches the pod reads its keys")
-        self.assertEqual([self.member.stop(), self.agent.stop()], [0, 0])
+        self.member.stop()
+        self.assertEqual(self.agent.stop(), 0)
         self.start()
         self.assertEqual({self.status(name) for name in probes}, {200})
         answer = read(self.served, KEY)

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Tests the alerts in deploy/: their rules, when they fire, and their runbooks in the manual.
 
-alerts_test.py BUILD_DIR SOURCE_DIR     (`./dev setup` puts promtool into BUILD_DIR/tools)
+alerts_test.py BUILD_DIR SOURCE_DIR [TEST...]     (`./dev setup` puts promtool into BUILD_DIR/tools)
 """
 
 import os
@@ -14,7 +14,7 @@ import unittest
 
 import yaml
 
-import deployed
+from deploy import deployed
 
 BUILD, SOURCE = sys.argv[1], sys.argv[2]
 SKIPPED = 77
@@ -98,7 +98,7 @@ class Alerts(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    passed = unittest.main(argv=sys.argv[:1], exit=False).result.wasSuccessful()
+    passed = unittest.main(argv=[sys.argv[0], *sys.argv[3:]], exit=False).result.wasSuccessful()
     if passed and PROMTOOL is None:
         print("skipped: promtool is missing; `./dev setup` gets it")
         sys.exit(SKIPPED)

@@ -4,29 +4,22 @@
 The members are started with the arguments of the StatefulSet. Only the hosts and the directories
 are replaced.
 
-deploy_test.py BUILD_DIR SOURCE_DIR     (built: holdfastd)
+deploy_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd)
 """
 
-import http.client
 import json
-import os
 import re
 import subprocess
 import sys
 import tempfile
-import time
 import unittest
-from typing import Any
 
-import deployed
+from deploy import deployed
+from harness.ports import own_host
+from harness.programs import NEW
+from harness.server import Server, await_all_ready
 
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "peers"))
-from members import Server  # noqa: E402
-from ports import own_host  # noqa: E402
-
-BUILD, SOURCE = sys.argv[1], sys.argv[2]
-PROGRAM = os.path.join(BUILD, "bin", "holdfastd")
-PATIENCE = 60  # Seconds that allow for an election and a start on a busy machine.
+SOURCE = sys.argv[2]
 GRACEFUL = 30  # In seconds. It equals TimeoutStopSec= in deploy/systemd.
 
 MANIFESTS = deployed.manifests(SOURCE)
@@ -38,17 +31,17 @@ PORTS: dict[str, int] = {port["name"]: port["containerPort"] for port in CONTAIN
 NAMES = [f"holdfast-{number}" for number in range(SET["replicas"])]
 
 
-class Member(Server):
+class Pod(Server):
     """A pod of the StatefulSet, run as a local process."""
 
     def __init__(self, number: int, folder: str, *more: str) -> None:
-        super().__init__()
-        self.address = own_host(number + 1)
+        address = own_host(number + 1)
+        super().__init__(f"{address}:{PORTS['client']}")
         hosts = {f"{name}.{SET['serviceName']}": own_host(other + 1) for other, name in enumerate(NAMES)}
         arguments = []
         for argument in CONTAINER["args"]:
             argument = argument.replace("$(POD_NAME)", NAMES[number]).replace(".$(POD_NAMESPACE).svc", "")
-            argument = argument.replace("0.0.0.0", self.address)
+            argument = argument.replace("0.0.0.0", address)
             argument = argument.replace("=/var/lib/holdfast/", f"={folder}/{NAMES[number]}-")
             for host, there in hosts.items():
                 argument = argument.replace(host, there)
@@ -57,40 +50,18 @@ class Member(Server):
         strays = [host for host in re.findall(r"http://([^:/,]+)", " ".join(arguments)) if not host.startswith("127.")]
         if strays:
             raise AssertionError(f"{strays[0]} is no pod of the StatefulSet")
-        self.run([PROGRAM, *arguments, *more])
-
-    def get(self, path: str, body: str | None = None) -> tuple[int, str]:
-        connection = http.client.HTTPConnection(self.address, PORTS["client"], timeout=PATIENCE)
-        try:
-            connection.request("GET" if body is None else "POST", path, body)
-            response = connection.getresponse()
-            return response.status, response.read().decode()
-        finally:
-            connection.close()
-
-    def wait_for(self, path: str, status: int = 200) -> None:
-        """Polls `path` until it returns `status`, as a Kubernetes probe does."""
-        end = time.monotonic() + PATIENCE
-        response: Any = None
-        while time.monotonic() < end and self.process.poll() is None:
-            try:
-                response = self.get(path)
-                if response[0] == status:
-                    return
-            except OSError as error:
-                response = error
-            time.sleep(0.05)
-        raise AssertionError(f"{path} is no {status}: {response}\n{self.log[-4000:]}")
+        self.run([NEW, *arguments, *more])
 
 
 class Deployed(unittest.TestCase):
-    def start(self, *more: str) -> list[Member]:
+    def start(self, *more: str) -> list[Pod]:
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         members = []
         for number in range(len(NAMES)):
-            members.append(Member(number, folder.name, *more))
+            members.append(Pod(number, folder.name, *more))
             self.addCleanup(members[-1].kill)
+        await_all_ready(members)
         return members
 
     def test_the_stateful_set_is_a_cluster(self) -> None:
@@ -99,30 +70,28 @@ class Deployed(unittest.TestCase):
         ready = CONTAINER["readinessProbe"]["httpGet"]["path"]
         members = self.start()
         for member in members:
-            member.wait_for(CONTAINER["startupProbe"]["httpGet"]["path"])
-            member.wait_for(ready)
+            member.await_status(CONTAINER["startupProbe"]["httpGet"]["path"])
+            member.await_status(ready)
         self.assertLessEqual(GRACEFUL, POD["terminationGracePeriodSeconds"])
         for member in members[1:]:
             member.stop(GRACEFUL)
-        members[0].wait_for(ready, status=503)
-        self.assertEqual(members[0].get(live)[0], 200)
+        members[0].await_status(ready, status=503)
+        self.assertEqual(members[0].request("GET", live)[0], 200)
 
     def test_each_metric_that_is_asked_for_exists(self) -> None:
         """Also checks the labels by which the queries select each metric."""
         members = self.start("--auto-tls", "--listen-metrics-urls=https://127.0.0.1:0")
-        for member in members:
-            member.wait_for("/readyz")
         # The metrics of rollouts have a series only for a staged prefix.
         rule = json.dumps({"rule": {"prefix": "L2Mv", "staged": True}})
-        self.assertEqual(members[0].get("/v3/holdfast/rollout/set-rule", rule)[0], 200)
+        self.assertEqual(members[0].request("POST", "/v3/holdfast/rollout/set-rule", rule)[0], 200)
         # A member updates them in the background, and before it reports the status.
-        self.assertEqual(members[0].get("/v3/holdfast/rollout/status", "{}")[0], 200)
+        self.assertEqual(members[0].request("POST", "/v3/holdfast/rollout/status", "{}")[0], 200)
         pages = ""
         for member in members:
             for alarm in ("NOSPACE", "CORRUPT"):  # An alarm has a series only while it is active.
                 request = json.dumps({"action": "ACTIVATE", "memberID": "1", "alarm": alarm})
-                self.assertEqual(member.get("/v3/maintenance/alarm", request)[0], 200)
-            pages += member.get("/metrics")[1]
+                self.assertEqual(member.request("POST", "/v3/maintenance/alarm", request)[0], 200)
+            pages += member.request("GET", "/metrics")[1].decode()
         series = re.findall(r"^(\w+)(?:\{(.*)\})? ", pages, flags=re.MULTILINE)
         queries = [(alert["alert"], alert["expr"]) for alert in deployed.alerts(SOURCE) if not deployed.is_about_agents(alert)]
         for where, query in [*queries, *deployed.dashboard_queries(SOURCE)]:
@@ -136,7 +105,7 @@ class Deployed(unittest.TestCase):
                                                 for name, labels in series), (metric, label, value))
 
     def test_each_flag_exists(self) -> None:
-        known = subprocess.run([PROGRAM, "--help"], text=True, check=True, stdout=subprocess.PIPE).stdout
+        known = subprocess.run([NEW, "--help"], text=True, check=True, stdout=subprocess.PIPE).stdout
         for flag in FLAGS:
             self.assertRegex(known, rf"\n  {flag} ")
 
@@ -185,4 +154,4 @@ class Deployed(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    unittest.main(argv=sys.argv[:1])
+    unittest.main(argv=[sys.argv[0], *sys.argv[3:]])

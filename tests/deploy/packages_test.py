@@ -7,7 +7,7 @@ machines. The second machine builds C++, C and Python programs against the packa
 set up by the steps of the Containerfile. The fourth has the agent, first alone and then with a
 member.
 
-packages_test.py PACKAGES_DIR SOURCE_DIR [OLD_HOLDFASTD]
+packages_test.py PACKAGES_DIR SOURCE_DIR [OLD_HOLDFASTD] [TEST...]
   It needs root and debootstrap. `./dev package --try` runs it.
   OLD_HOLDFASTD is the binary that the members run before the upgrade (default: the same binary).
 """
@@ -26,17 +26,15 @@ import tempfile
 import time
 import unittest
 
-import service_manager
-from agent_calls import probe, read
-
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "peers"))
-from members import Server, eventually  # noqa: E402
-from ports import own_host as address, reserved_address  # noqa: E402
+from deploy import service_manager
+from deploy.agent_calls import probe, read
+from harness.ports import own_host as address, reserved_address
+from harness.server import Server, await_all_ready
+from harness.waiting import PATIENCE
 
 PACKAGES, SOURCE = sys.argv[1], sys.argv[2]
-OLD_PROGRAM = sys.argv[3] if len(sys.argv) > 3 else None
+OLD_PROGRAM = sys.argv.pop(3) if sys.argv[3:] and os.path.isfile(sys.argv[3]) else None
 OLD_VERSION = "0.0.1"
-PATIENCE = 60  # Seconds that allow for a start and an election on a busy machine.
 FIRST_RESPONSE = 60  # Seconds from `apt install` to the first response, as the README promises.
 DATA = "/var/lib/holdfast"
 CACHES = "/var/lib/holdfast-agent"
@@ -46,11 +44,6 @@ TOOLS = ["cmake", "g++", "make", "pkg-config"]  # Users build their programs wit
 
 def say(text: str) -> None:
     print(f"packages_test: {text}", flush=True)
-
-
-def listens(host: str, port: int) -> bool:
-    with socket.socket() as probe_socket:
-        return probe_socket.connect_ex((host, port)) == 0
 
 
 def make_bare_debian(root: str) -> None:
@@ -231,8 +224,9 @@ class Packages(unittest.TestCase):
             with open(self.machine.path(f"/etc/holdfast/{name}.toml"), "w", encoding="utf-8") as file:
                 file.write(mine)
             members.append(self.start(name, f"/etc/holdfast/{name}.toml"))
-        eventually(lambda: all(listens(address(number), 2379) for number in (1, 2, 3)))
-        return members, ",".join(f"{address(number)}:2379" for number in (1, 2, 3))
+            members[-1].client = f"{address(number)}:2379"
+        await_all_ready(members)
+        return members, ",".join(member.client for member in members)
 
     def test_a_machine_from_install_to_purge(self) -> None:
         machine = self.machine
@@ -392,11 +386,10 @@ class Packages(unittest.TestCase):
         uid, gid = user.split(":")
         environment = {name: value.replace("0.0.0.0", address(0)) for name, value in environment.items()}
         environment["HOLDFAST_LISTEN_PEER_URLS"] = f"http://{address(0)}:2380"
-        member = service_manager.Service(machine.path("/run/member.notify"), machine.path("/root/member.log"))
-        self.addCleanup(member.close)
-        member.start(machine.command("setpriv", f"--reuid={uid}", f"--regid={gid}", "--clear-groups", *command),
-                     {**environment, "NOTIFY_SOCKET": "/run/member.notify"})
-        member.wait_for("READY")  # holdfastctl does not wait for a closed port to open.
+        member = Server(f"{address(0)}:2379")
+        self.addCleanup(member.kill)
+        member.run(machine.command("setpriv", f"--reuid={uid}", f"--regid={gid}", "--clear-groups", *command), environment)
+        member.await_ready()
         self.assertEqual(machine.run("holdfastctl", "--timeout", f"{PATIENCE}s", "--endpoints", f"{address(0)}:2379",
                                      "put", "greeting", "hello"), "OK\n")
         # The same image can run an agent, as the user that the top of the Containerfile names.
@@ -411,8 +404,8 @@ class Packages(unittest.TestCase):
         probe(there, "/readyz")
         self.assertEqual((read(there, "greeting").value(), agent.stop()), ("hello", 0))
         self.assertTrue(glob.glob(machine.path(f"{CACHES}/copies/*.good")))
-        self.assertEqual(member.stop(), 0)
+        member.stop()
 
 
 if __name__ == "__main__":
-    unittest.main(argv=sys.argv[:1], verbosity=2)
+    unittest.main(argv=[sys.argv[0], *sys.argv[3:]], verbosity=2)

@@ -20,9 +20,10 @@ from pathlib import Path
 
 import yaml
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
-from members import NEW, PATIENCE, Server, eventually  # noqa: E402
-from ports import reserved_address  # noqa: E402
+from harness.ports import reserved_address
+from harness.programs import NEW
+from harness.server import Server, await_all_ready
+from harness.waiting import PATIENCE, eventually
 
 KUBERNETES = Path(sys.argv[2]).resolve()
 PATCHES = Path(__file__).resolve().parents[2] / "deploy/kubernetes/kubeadm"
@@ -52,20 +53,21 @@ class Store:
 
     def __init__(self, test: unittest.TestCase, folder: Path, etcd: bool = False) -> None:
         self.folder, self.is_etcd = folder, etcd
-        self.members = [Server() for _ in range(3)]
+        self.members = [Server(test.enterContext(reserved_address())) for _ in range(3)]  # At their metrics ports.
 
         def urls(scheme: str) -> list[str]:
             return [f"{scheme}://{test.enterContext(reserved_address())}" for _ in self.members]
 
-        self.urls, peers, self.probes = urls("https"), urls("https"), urls("http")
+        self.urls, peers = urls("https"), urls("https")
         names = [f"{'etcd' if etcd else 'holdfast'}{number}" for number in range(3)]
         self.settings = [
             {"name": name, "data-dir": str(folder / name), "initial-advertise-peer-urls": peer,
              "initial-cluster": ",".join(map("=".join, zip(names, peers))), "listen-peer-urls": peer,
-             "listen-client-urls": url, "advertise-client-urls": url, "listen-metrics-urls": probe}
-            for name, url, peer, probe in zip(names, self.urls, peers, self.probes)]
+             "listen-client-urls": url, "advertise-client-urls": url, "listen-metrics-urls": member.url}
+            for name, url, peer, member in zip(names, self.urls, peers, self.members)]
         self.commands = [self._command(settings) for settings in self.settings]
         for member in self.members:
+            member.ready_path = "/health" if etcd else "/readyz"
             test.addCleanup(member.kill)
 
     def _command(self, settings: dict[str, str]) -> list[str]:
@@ -83,22 +85,10 @@ class Store:
     def start(self) -> None:
         for member, command in zip(self.members, self.commands):
             member.run(command)
-        for member in self.members:
-            member.await_log("published")
-        for probe in self.probes:
-            eventually(lambda: self._get(probe, "/health" if self.is_etcd else "/readyz")[0] == 200)
-
-    @staticmethod
-    def _get(url: str, path: str) -> tuple[int, str]:
-        with contextlib.closing(http.client.HTTPConnection(url.removeprefix("http://"), timeout=PATIENCE)) as probe:
-            probe.request("GET", path)
-            response = probe.getresponse()
-            return response.status, response.read().decode()
+        await_all_ready(self.members)
 
     def metrics(self) -> list[dict[str, float]]:
-        pages = (self._get(probe, "/metrics")[1].splitlines() for probe in self.probes)
-        return [{name: float(value) for name, value in (line.rsplit(" ", 1) for line in page if line[0] != "#")}
-                for page in pages]
+        return [member.metrics() for member in self.members]
 
     def cpu_seconds(self) -> float:
         return sum(metrics["process_cpu_seconds_total"] for metrics in self.metrics())

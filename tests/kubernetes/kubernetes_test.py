@@ -12,7 +12,8 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from control_plane import ETCD, ApiError, ApiServer, Store, eventually, kubeadm
+from harness.waiting import eventually
+from kubernetes.control_plane import ETCD, ApiError, ApiServer, Store, kubeadm
 
 MAPS = "/api/v1/namespaces/test/configmaps"
 PODS = "/api/v1/namespaces/test/pods"

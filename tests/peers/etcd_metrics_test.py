@@ -10,7 +10,9 @@ import json
 import sys
 import unittest
 
-from members import KEY, NEW, PATIENCE, Cluster, Refusal, eventually
+from harness.members import KEY, Cluster, Refusal
+from harness.programs import NEW
+from harness.waiting import PATIENCE, eventually
 
 # These are all the metrics that contrib/mixin of etcd 3.6 uses.
 QUERIED = """etcd_disk_backend_commit_duration_seconds_bucket etcd_disk_wal_fsync_duration_seconds_bucket

@@ -13,9 +13,11 @@ import signal
 import socket
 from operator import methodcaller
 
-from members import NEW, PATIENCE, Member, eventually
-from network import INITIATOR, ENDS, LISTENER, Connection, Network, address_of, at_once
-from under_load import LARGE, ClusterUnderLoad, main
+from harness.members import Member
+from harness.programs import NEW
+from harness.waiting import PATIENCE, eventually
+from peers.network import ENDS, INITIATOR, LISTENER, Connection, Network, address_of, at_once
+from peers.under_load import LARGE, ClusterUnderLoad, main
 
 MIB = 1 << 20
 SLOW_BANDWIDTH = MIB // 4  # In bytes per second.

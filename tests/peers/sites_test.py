@@ -6,19 +6,18 @@ import subprocess
 import sys
 import unittest
 
-from members import NEW, Cluster, eventually
+from harness.members import Cluster
+from harness.programs import NEW
+from harness.waiting import eventually
 
 WARNING = "would lose its quorum if site east failed"
 
 
 class SitesTest(Cluster):
     def start(self, *sites):
-        self.members = [self.new_member(name) for name in "abcde"[:len(sites)]]
-        for member, site in zip(self.members, sites):
-            member.flags = [self.initial_cluster_flag(), *([f"--site={site}"] if site else [])]
-            member.launch(NEW)
-        for member in self.members:
-            member.await_ready()
+        for member, site in zip(self.new_cluster("abcde"[:len(sites)]), sites):
+            member.flags += [f"--site={site}"] if site else []
+        for member in self.start_members():
             eventually(lambda: sum(name.startswith("holdfast_peer_round_trip_seconds{")
                                    for name in member.metrics()) == len(sites) - 1)
 

@@ -5,7 +5,6 @@ import contextlib
 import http.client
 import itertools
 import json
-import os
 import random
 import sys
 import threading
@@ -13,9 +12,11 @@ import unittest
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
-from members import ENTRIES_KEPT, NEW, PATIENCE, Cluster, Member, Refusal, eventually, version_of
+from harness.members import ENTRIES_KEPT, Cluster, Member, Refusal
+from harness.programs import NEW, version_of
+from harness.seed import SEED
+from harness.waiting import PATIENCE, eventually
 
-SEED = os.environ.get("HOLDFAST_SEED") or str(random.randrange(1, 10**9))
 PACE = 0.02  # A writer pauses this many seconds between puts, to leave CPU time for the members.
 LARGE = 1_400_000  # In bytes. This is close to the maximum size of a request.
 LEASE_TTL = "600"
@@ -177,8 +178,7 @@ class ClusterUnderLoad(Cluster):
 
     def assert_equal_hashes(self) -> None:
         revision = max(map(int, list(self.writers.acknowledged.values())))
-        for member in self.members:
-            eventually(lambda: int(member.status()["header"]["revision"]) >= revision)
+        self.await_applied(revision)
         hashes = {member.name: member.call("maintenance/hashkv", revision=revision)["hash"] for member in self.members}
         self.assertEqual(len(set(hashes.values())), 1, hashes)
 
@@ -208,5 +208,4 @@ class ClusterUnderLoad(Cluster):
 
 
 def main() -> None:
-    print(f"HOLDFAST_SEED={SEED}", file=sys.stderr)
     unittest.main(argv=[sys.argv[0], "-v", *sys.argv[2:]])

@@ -4,9 +4,10 @@ import sys
 import unittest
 from pathlib import Path
 
-import sandbox
-from cluster import Cluster, holdfastd
-from network import NEAR, SEED, Network
+from harness.members import Cluster
+from providers import sandbox
+from providers.cluster import holdfastd
+from providers.network import NEAR, Network
 
 # Tests that must have no election use this. A busy machine does not stall a member for this long.
 STEADY_ELECTION_TIMEOUT_MS = 3000
@@ -43,5 +44,4 @@ def main() -> None:
         sys.exit(f"usage: {sys.argv[0]} BUILD_DIR [TEST...]")
     sandbox.enter()
     ProvidersTest.build = Path(sys.argv[1]).resolve()
-    print(f"HOLDFAST_SEED={SEED}")
     unittest.main(argv=[sys.argv[0], *sys.argv[2:]], verbosity=2)

@@ -1,17 +1,19 @@
 """Scenarios for clients on bad networks. clients_test.py checks them, and table.py measures them.
 
 Each scenario takes a running cluster and its clients, and returns what it observed. A scenario that
-waits for a recovery raises TimeoutError if there is none.
+waits for a recovery raises WaitTimeout if there is none.
 """
 
 import random
 import time
 from collections.abc import Callable
 
-from clients import Agent, Library, Watch
-from cluster import Cluster
-from network import FAR, NEAR, SEED
-from waiting import PATIENCE, Call, timed, wait_for
+from harness.members import Cluster
+from harness.seed import SEED
+from harness.waiting import PATIENCE
+from providers.clients import Agent, Library, Watch
+from providers.network import FAR, NEAR
+from providers.waiting import Call, timed, wait_for
 
 # The members are at sites A, B and C. Sites D and E have only clients, so those clients survive the
 # failure of any member's site.

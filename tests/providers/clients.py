@@ -6,9 +6,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-from cluster import Cluster
-from gateway import Gateway
-from waiting import PATIENCE, CallFailed, wait_for
+from harness.members import Cluster
+from harness.waiting import PATIENCE
+from providers.gateway import Gateway
+from providers.waiting import CallFailed, wait_for
 
 PYTHON_PACKAGE = Path(__file__).resolve().parents[2] / "client/python"
 MIRRORED_PREFIX = "/config/"

@@ -6,13 +6,14 @@ clients_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast
 
 import statistics
 
-import client_scenarios as scenarios
-from case import STEADY_ELECTION_TIMEOUT_MS, ProvidersTest, main
-from client_scenarios import WITH_CLIENT_SITES
-from clients import MIRRORED_PREFIX, Agent, Library, Watch
-from network import FAR
-from resolver import Dns
-from waiting import PATIENCE, errors, wait_for
+from harness.waiting import PATIENCE
+from providers import client_scenarios as scenarios
+from providers.case import STEADY_ELECTION_TIMEOUT_MS, ProvidersTest, main
+from providers.client_scenarios import WITH_CLIENT_SITES
+from providers.clients import MIRRORED_PREFIX, Agent, Library, Watch
+from providers.network import FAR
+from providers.resolver import Dns
+from providers.waiting import errors, wait_for
 
 MIRRORED_KEY = MIRRORED_PREFIX + "key"
 # A client that does not probe a frozen member waits 10 s or more for it. A client that does needs

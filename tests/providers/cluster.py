@@ -1,12 +1,14 @@
 """A cluster of Holdfast or etcd with one member at each of some sites of a network."""
 
+import os
 import signal
 import subprocess
 from pathlib import Path
 
-from gateway import Gateway
-from network import Network, host_name
-from waiting import wait_for
+from harness.server import Server
+from providers.gateway import Gateway
+from providers.network import Network, host_name
+from providers.waiting import wait_for
 
 CLIENT_PORT, PEER_PORT = 2379, 2380  # Each site has its own ports, so these are always free.
 ETCD = ["etcd", "--pre-vote"]  # Pre-vote is the default from etcd 3.5 on.
@@ -36,7 +38,7 @@ class Cluster:
         self._peer_tls = peer_tls
         self._election_timeout_ms = election_timeout_ms
         self._priorities = priorities or {}
-        self._processes: dict[str, subprocess.Popen] = {}
+        self._servers: dict[str, Server] = {}
         self.site_of_id: dict[str, str] = {}
 
     def start(self) -> None:
@@ -51,28 +53,28 @@ class Cluster:
 
     def launch(self, site: str) -> None:
         """Starts one member, with its old data if it has any, and does not wait."""
-        with open(self.network.directory / f"member-{site}.log", "a") as log:
-            self._processes[site] = self.network.spawn(
-                site, [*self._program, *self._flags(site)], stdout=log, stderr=log)
+        server = self._servers[site] = Server()
+        self.network.callback(server.kill)
+        with open(self.network.directory / f"member-{site}.log", "a") as log, self.network.at(site):
+            server.run([*self._program, *self._flags(site)], os.environ, stdout=log, stderr=log)
 
     def kill(self, site: str) -> None:
-        self._processes[site].kill()
-        self._processes[site].wait()
+        self._servers[site].kill()
 
     def freeze(self, site: str) -> None:
         """Suspends the member. Its kernel still acknowledges data, so not even TCP times out."""
-        self._processes[site].send_signal(signal.SIGSTOP)
+        self._servers[site].signal(signal.SIGSTOP)
 
     def delay_flushes(self, site: str, milliseconds: int) -> None:
         """Makes each fsync and fdatasync of the member take that much longer."""
         self.network.spawn(
             site, ["strace", "-qq", "-f", "-o", "/dev/null", "-e", "trace=fsync,fdatasync",
                    "-e", f"inject=fsync,fdatasync:delay_enter={milliseconds * 1000}",
-                   "-p", str(self._processes[site].pid)])
+                   "-p", str(self._servers[site].process.pid)])
 
     def thaw(self) -> None:
-        for process in self._processes.values():
-            process.send_signal(signal.SIGCONT)
+        for server in self._servers.values():
+            server.signal(signal.SIGCONT)
 
     def member(self, site: str) -> Gateway:
         """Returns a client at the site, which calls the site's own member."""

@@ -5,8 +5,9 @@ import contextlib
 import http.client
 import json
 
-from network import Network
-from waiting import PATIENCE, CallFailed
+from harness.waiting import PATIENCE
+from providers.network import Network
+from providers.waiting import CallFailed
 
 
 def _encode(data: str | bytes) -> str:

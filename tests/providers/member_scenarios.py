@@ -1,7 +1,7 @@
 """Scenarios for members on bad networks. members_test.py checks them, and table.py measures them.
 
 Each scenario takes a running cluster and returns what it observed. A scenario that waits for a
-recovery raises TimeoutError if there is none.
+recovery raises WaitTimeout if there is none.
 """
 
 import random
@@ -9,10 +9,11 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from cluster import Cluster
-from network import SEED
-from resolver import Dns
-from waiting import PATIENCE, Call, timed, wait_for
+from harness.members import Cluster
+from harness.seed import SEED
+from harness.waiting import PATIENCE
+from providers.resolver import Dns
+from providers.waiting import Call, timed, wait_for
 
 # Members ping every 2 s, and have closed a silent connection after two pings.
 LINK_PAUSE = 6

@@ -7,11 +7,11 @@ members_test.py BUILD_DIR [TEST...]     (built: holdfastd)
 import itertools
 import subprocess
 
-import member_scenarios as scenarios
-from case import STEADY_ELECTION_TIMEOUT_MS, ProvidersTest, main
-from network import FAR
-from resolver import Dns
-from waiting import errors, wait_for
+from providers import member_scenarios as scenarios
+from providers.case import STEADY_ELECTION_TIMEOUT_MS, ProvidersTest, main
+from providers.network import FAR
+from providers.resolver import Dns
+from providers.waiting import errors, wait_for
 
 
 class SlowLinks(ProvidersTest):

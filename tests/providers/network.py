@@ -10,7 +10,6 @@ import fcntl
 import itertools
 import json
 import os
-import random
 import socket
 import struct
 import subprocess
@@ -19,14 +18,13 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-import sandbox
-from resolver import Resolver
+from harness.seed import SEED
+from providers import sandbox
+from providers.resolver import Resolver
 
 # Round trips in milliseconds.
 NEAR = {"AB": 10, "AC": 70, "BC": 80}
 FAR = {"AB": 150, "AC": 200, "BC": 250}
-
-SEED = int(os.environ.get("HOLDFAST_SEED") or random.randrange(1 << 32))
 
 _CLONE_NEWNET = 0x40000000
 _SIOCETHTOOL, _ETHTOOL_STXCSUM = 0x8946, 0x17

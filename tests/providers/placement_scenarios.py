@@ -8,8 +8,8 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from cluster import Cluster
-from waiting import Call, CallFailed, timed, wait_for
+from harness.members import Cluster
+from providers.waiting import Call, CallFailed, timed, wait_for
 
 
 def median_seconds(request: Callable[[], object], count: int = 20) -> float:

@@ -8,9 +8,10 @@ import shutil
 import subprocess
 import unittest
 
-import placement_scenarios as scenarios
-from case import STEADY_ELECTION_TIMEOUT_MS, ProvidersTest, main
-from waiting import PATIENCE, timed, wait_for
+from harness.waiting import PATIENCE
+from providers import placement_scenarios as scenarios
+from providers.case import STEADY_ELECTION_TIMEOUT_MS, ProvidersTest, main
+from providers.waiting import timed, wait_for
 
 
 class Placement(ProvidersTest):

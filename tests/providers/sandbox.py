@@ -37,7 +37,7 @@ def enter() -> None:
     # The sandbox must not inherit proxy settings or the variables that configure the programs.
     environment = {_INSIDE: "1", "PATH": os.environ["PATH"], "HOME": str(SCRATCH),
                    "LANG": "C.UTF-8"}
-    for name in ("HOLDFAST_SEED", "ASAN_OPTIONS", "TSAN_OPTIONS"):
+    for name in ("PYTHONPATH", "HOLDFAST_SEED", "ASAN_OPTIONS", "TSAN_OPTIONS"):
         if name in os.environ:
             environment[name] = os.environ[name]
     os.execvpe("unshare", [*_UNSHARE, sys.executable, "-B", "-u", *sys.argv], environment)

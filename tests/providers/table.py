@@ -15,16 +15,15 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-import client_scenarios
-import member_scenarios
-import placement_scenarios
-import sandbox
-from client_scenarios import WITH_CLIENT_SITES
-from clients import MIRRORED_PREFIX, Agent, Library, Watch
-from cluster import ETCD, Cluster, holdfastd
-from network import FAR, NEAR, SEED, Network
-from resolver import Dns
-from waiting import Call, CallFailed, errors, wait_for
+from harness.members import Cluster
+from harness.waiting import WaitTimeout
+from providers import client_scenarios, member_scenarios, placement_scenarios, sandbox
+from providers.client_scenarios import WITH_CLIENT_SITES
+from providers.clients import MIRRORED_PREFIX, Agent, Library, Watch
+from providers.cluster import ETCD, holdfastd
+from providers.network import FAR, NEAR, Network
+from providers.resolver import Dns
+from providers.waiting import Call, CallFailed, errors, wait_for
 
 NEVER_AFTER = 30  # Seconds after which a recovery counts as failed.
 ELECTIONS = 20
@@ -74,7 +73,7 @@ def duration(seconds: float) -> str:
 def recovery(scenario: Callable[..., float], *arguments) -> str:
     try:
         return duration(scenario(*arguments, patience=NEVER_AFTER))
-    except TimeoutError:
+    except WaitTimeout:
         return f"not in {NEVER_AFTER} s"
 
 
@@ -286,7 +285,7 @@ def cell(one: Row, system: System) -> str:
         return "-"
     try:
         return one.measure(system)
-    except (TimeoutError, CallFailed) as error:
+    except (WaitTimeout, CallFailed) as error:
         print(f"{one.name}: {error}", file=sys.stderr)
         return "not measured"
 
@@ -310,7 +309,6 @@ def main() -> int:
     systems = {"Holdfast": System(build, is_etcd=False)}
     if not arguments.without_etcd:
         systems["etcd"] = System(build, is_etcd=True)
-    print(f"HOLDFAST_SEED={SEED}\n")
     print("|", " | ".join(["Scenario", "Goal", *systems]), "|")
     print("|" + "---|" * (2 + len(systems)))
     complete = True

@@ -1,10 +1,10 @@
-"""Waits for states of other processes, and times requests."""
+"""Times requests and waits."""
 
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-PATIENCE = 60  # Seconds to wait, on a busy machine, for something that normally takes a few.
+from harness.waiting import PATIENCE, eventually
 
 
 class CallFailed(Exception):
@@ -31,16 +31,10 @@ def errors(calls: list[Call]) -> list[str]:
 
 
 def wait_for(what: str, condition: Callable[[], object], patience: float = PATIENCE) -> float:
-    """Returns the seconds until the condition was true, or raises TimeoutError.
+    """Returns the seconds until the condition was true, or raises WaitTimeout.
 
     A condition that raises CallFailed counts as false.
     """
-    start, last_error = time.monotonic(), ""
-    while time.monotonic() - start < patience:
-        try:
-            if condition():
-                return time.monotonic() - start
-        except CallFailed as error:
-            last_error = f"; the last error was: {error}"
-        time.sleep(0.05)
-    raise TimeoutError(f"waited {patience} s for {what}{last_error}")
+    start = time.monotonic()
+    eventually(condition, what, tolerate=CallFailed, patience=patience, interval=0.05)
+    return time.monotonic() - start

@@ -12,10 +12,10 @@ import sys
 import threading
 from pathlib import Path
 
-from operators import ENVIRONMENT, NO_GUARDS, PATIENCE, prefix
-from agents import BUILD, SOURCE
-from calls import Refusal
-from model import CONFIG, LEDGER, MARKER, Store, Violation, require, store_number
+from agent.agents import BUILD, ENVIRONMENT, NO_GUARDS, SOURCE, prefix
+from agent.calls import Refusal
+from harness.waiting import PATIENCE
+from recovery.model import CONFIG, LEDGER, MARKER, Store, Violation, require, store_number
 
 DEADLINE = 1.5  # seconds for each call
 PACE = 0.1  # seconds between two rounds of an application's background calls

@@ -7,13 +7,14 @@ import itertools
 import random
 import time
 
-from operators import ENVIRONMENT, PATIENCE, health, run
-from agents import Loops
-from applications import (PACE, AgentApplication, Downgraded, Failure, LibraryApplication,
-                          as_failure, use)
-from calls import Client
-from machines import Machine, Switch
-from model import CONFIG, MARKER, Data, Store, Violation, require, store_number
+from agent.agents import ENVIRONMENT, Loops, run
+from agent.calls import Client
+from harness.waiting import PATIENCE, WaitTimeout, eventually
+from recovery.applications import (PACE, AgentApplication, Downgraded, Failure, LibraryApplication,
+                                   as_failure, use)
+from recovery.machines import Machine, Switch
+from recovery.model import CONFIG, MARKER, Data, Store, Violation, require, store_number
+from recovery.operators import health
 
 MACHINES = "abcdefgh"
 KEYS = [f"{CONFIG}{number}" for number in range(12)]
@@ -105,17 +106,20 @@ class Deployment:
 
     def wait(self, what: str, attempt, guarantee: str = "G13", seconds: float = PATIENCE):
         """Repeats `attempt` until it returns something true, and supervises the store meanwhile."""
-        give_up, failure = time.monotonic() + seconds, ""
-        while True:
+        failure = ""
+
+        def supervised():
+            nonlocal failure
             self.supervise()
             try:
-                if result := attempt():
-                    return result
+                return attempt()
             except Failure as error:
                 failure = f"; the last error was: {error}"
-            require(time.monotonic() < give_up, guarantee,
-                    f"waited {seconds} s in vain until {what}{failure}")
-            time.sleep(0.03)
+
+        try:
+            return eventually(supervised, patience=seconds, interval=0.03)
+        except WaitTimeout as timeout:
+            raise Violation(guarantee, f"waited {seconds} s in vain until {what}{failure}") from timeout
 
     def observe(self, seconds: float) -> None:
         """Waits for `seconds`, to give a failure the time to appear."""

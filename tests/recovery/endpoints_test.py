@@ -6,7 +6,9 @@ import socket
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
-from operators import ENVIRONMENT, PATIENCE, UNAVAILABLE, OperatorTest, holdfastctl, main, run
+from agent.agents import ENVIRONMENT, holdfastctl, main, run
+from harness.waiting import PATIENCE
+from recovery.operators import UNAVAILABLE, OperatorTest
 
 # These commands need no server, except for `watch`, which is meant to wait for one.
 LEFT_OUT = ("cache", "certs", "snapshot status", "snapshot restore", "backup verify", "backup list",

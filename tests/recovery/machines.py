@@ -16,9 +16,10 @@ import tempfile
 import threading
 from pathlib import Path
 
-from operators import NEW, Member  # This import also adds the folder of `network` to the path.
-from model import Data
-from network import ENDS, EXIT_POLL_SECONDS, Connection, Network, address_of, at_once
+from harness.members import Member
+from harness.programs import NEW
+from peers.network import ENDS, EXIT_POLL_SECONDS, Connection, Network, address_of, at_once
+from recovery.model import Data
 
 MAIN_ZONE = 0
 FORCE = "--force-new-cluster"
@@ -47,6 +48,7 @@ class Machine(Member):
     def __init__(self, test, name: str, switch: "Switch", flags: list[str]) -> None:
         super().__init__(test, name)
         self.listen, self.front, self.flags = "http://" + test.address(), test.address(), flags
+        self.base_flags = ()
         self.settings: list[str] = []  # the lines of its configuration file that describe a cluster
         self.zone, self.serves_clients = MAIN_ZONE, True
         self.disk, self.earlier_logs = Disk(), ""
@@ -57,17 +59,12 @@ class Machine(Member):
     def __repr__(self) -> str:
         return self.name
 
-    def run(self, command: list, env=None, cwd=None) -> None:
-        self.earlier_logs += f"{self.log}$ {' '.join(map(str, command))}\n"
-        super().run(command, env, cwd, stdout=subprocess.DEVNULL)
-
     def boot(self, *flags: str) -> None:
         """Starts the server, and does not wait for it."""
         self.disk = dataclasses.replace(self.disk, forced=FORCE in flags)
-        self.run([NEW, "--name", self.name, "--data-dir", self.data,
-                  f"--listen-client-urls=http://{self.client}", "--listen-peer-urls", self.listen,
-                  f"--advertise-client-urls=http://{self.front}",
-                  "--initial-advertise-peer-urls", self.peer, *self.flags, *self.settings, *flags])
+        self.earlier_logs += self.log
+        self.launch(NEW, *self.settings, *flags, stdout=subprocess.DEVNULL)
+        self.earlier_logs += f"$ {' '.join(map(str, self.process.args))}\n"
         self.should_run = True
 
     def running(self) -> bool:

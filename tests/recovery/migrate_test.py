@@ -4,7 +4,9 @@
 The fixture's store is the source of each migration.
 """
 
-from operators import NEW, REFUSED, OperatorTest, holdfastctl, main, run
+from agent.agents import holdfastctl, main, run
+from harness.programs import NEW
+from recovery.operators import REFUSED, OperatorTest
 
 FINISH = ("--until-caught-up", "--verify", "--finish")
 REQUEST_BYTES_MAX = 1536 * 1024

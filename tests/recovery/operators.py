@@ -4,15 +4,13 @@ A test's arguments are the build directory and the source directory.
 """
 
 import shutil
-import sys
 import tempfile
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "agent"))
-
-from agents import (ENVIRONMENT, NO_GUARDS, AgentTest, eventually, holdfastctl,  # noqa: E402, F401
-                    main, await_result, prefix, refusal_of, run)
-from members import NEW, PATIENCE, Member  # noqa: E402, F401
+from agent.agents import AgentTest, await_result, holdfastctl
+from harness.members import Member
+from harness.programs import NEW
+from harness.waiting import eventually
 
 JOIN = "--initial-cluster-state=existing"
 UNAVAILABLE, REFUSED = 3, 5
@@ -21,7 +19,7 @@ UNAVAILABLE, REFUSED = 3, 5
 def health(member: Member, path: str = "/health") -> int:
     """Returns the HTTP status, or 0 if the member does not respond."""
     try:
-        return member._request("GET", path)[0]
+        return member.request("GET", path)[0]
     except OSError:
         return 0
 

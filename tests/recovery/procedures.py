@@ -3,10 +3,10 @@
 import itertools
 import signal
 
-from operators import JOIN
-from deployment import REPLACED, Deployment, cluster_flag, restore_has
-from machines import FORCE, MAIN_ZONE, Machine
-from model import Data, Store, require
+from recovery.deployment import REPLACED, Deployment, cluster_flag, restore_has
+from recovery.machines import FORCE, MAIN_ZONE, Machine
+from recovery.model import Data, Store, require
+from recovery.operators import JOIN
 
 BULK_PUTS, BULK_BYTES = 12, 250_000
 NOTICE_SECONDS = 20  # A member must stop within this time once it can learn that it has to.

@@ -6,7 +6,9 @@ Its agents and backups have seen writes that the images lack.
 
 import signal
 
-from operators import NO_GUARDS, OperatorTest, eventually, main, await_result, prefix, run
+from agent.agents import NO_GUARDS, await_result, main, prefix, run
+from harness.waiting import eventually
+from recovery.operators import OperatorTest
 
 LOST_WRITES = 4
 

@@ -8,8 +8,10 @@ import os
 import shutil
 import signal
 
-from operators import (JOIN, NEW, NO_GUARDS, REFUSED, OperatorTest, eventually, health, holdfastctl,
-                       main, await_result, prefix, refusal_of, run)
+from agent.agents import NO_GUARDS, await_result, holdfastctl, main, prefix, refusal_of, run
+from harness.programs import NEW
+from harness.waiting import eventually
+from recovery.operators import JOIN, REFUSED, OperatorTest, health
 
 REPLACED = "was replaced by --force-new-cluster"
 

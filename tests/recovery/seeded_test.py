@@ -10,7 +10,7 @@ but not the timing of the processes.
     HOLDFAST_STEPS=A,B,B  Takes only these steps, each as often as it is named.
 
 The arguments are the build directory and the source directory. Further arguments such as
-HOLDFAST_SEED=1 are defaults for these variables. Without a seed, the test picks one at random.
+HOLDFAST_SEED=1 are defaults for these variables. Without a seed, the test uses 1.
 """
 
 import itertools
@@ -20,12 +20,14 @@ import tempfile
 import time
 from pathlib import Path
 
-while sys.argv[-1].startswith("HOLDFAST_"):  # The fixtures read the seed when they are imported.
-    os.environ.setdefault(*sys.argv.pop().split("=", 1))
+# The harness reads the seed when it is imported.
+for setting in [argument for argument in sys.argv if argument.startswith("HOLDFAST_")]:
+    sys.argv.remove(setting)
+    os.environ.setdefault(*setting.split("=", 1))
 
-from operators import AgentTest, main  # noqa: E402
-from agents import SEED  # noqa: E402
-from steps import STEPS, Steps  # noqa: E402
+from agent.agents import AgentTest, main  # noqa: E402
+from harness.seed import SEED  # noqa: E402
+from recovery.steps import STEPS, Steps  # noqa: E402
 
 CHOSEN = os.environ.get("HOLDFAST_STEPS", "")
 
@@ -60,7 +62,7 @@ class Recovery(AgentTest):
         names = CHOSEN.split(",") if CHOSEN else list(STEPS)
         self.assertFalse(set(names) - set(STEPS), f"the steps are {', '.join(STEPS)}")
         end = time.monotonic() + 60 * float(os.environ.get("HOLDFAST_MINUTES", 0))
-        for seed in itertools.count(int(SEED)):
+        for seed in itertools.count(SEED):
             self.run_story(seed, names)
             if time.monotonic() >= end:
                 break

@@ -4,8 +4,10 @@
 import json
 import os
 
-from operators import (NEW, REFUSED, UNAVAILABLE, OperatorTest, eventually, health, main, refusal_of,
-                       run)
+from agent.agents import main, refusal_of, run
+from harness.programs import NEW
+from harness.waiting import eventually
+from recovery.operators import REFUSED, UNAVAILABLE, OperatorTest, health
 
 
 class Quota(OperatorTest):

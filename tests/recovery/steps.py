@@ -2,12 +2,12 @@
 
 import contextlib
 
-from operators import JOIN, health
-from applications import Failure
-from deployment import KEYS, ask, ctl, is_ready, read_all, restore_has
-from machines import FORCE, Machine
-from model import Store, require
-from procedures import NOTICE_SECONDS, Procedures
+from recovery.applications import Failure
+from recovery.deployment import KEYS, ask, ctl, is_ready, read_all, restore_has
+from recovery.machines import FORCE, Machine
+from recovery.model import Store, require
+from recovery.operators import JOIN, health
+from recovery.procedures import NOTICE_SECONDS, Procedures
 
 STEPS = {}
 REPAIR_RESTARTS = 2

@@ -7,10 +7,10 @@ own_ca_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
 import subprocess
 import sys
 import unittest
-from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
-from members import NEW, PATIENCE, Cluster, Server  # noqa: E402
+from harness.members import Cluster, Member
+from harness.programs import NEW
+from harness.waiting import PATIENCE
 
 KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc"
 
@@ -30,20 +30,13 @@ class OwnCa(Cluster):
         self.shell(f"openssl req {KEY} -subj /CN={subject or name} -keyout {name}.key | openssl x509 -req "
                    f"-CA {ca}.crt -CAkey {ca}.key -extfile extensions -out {name}.crt").check_returncode()
 
-    def serve(self, *names: str) -> list[tuple[Server, str]]:
-        peers = {name: "https://" + self.address() for name in names}
-        members = []
-        for name, peer in peers.items():
-            member, url = Server(), "https://" + self.address()
-            self.addCleanup(member.kill)
-            files = (f"cert-file={name}.crt", f"key-file={name}.key", "trusted-ca-file=trusted")
-            member.run([NEW, f"--name={name}", f"--listen-client-urls={url}", f"--listen-peer-urls={peer}",
-                        "--initial-cluster=" + ",".join(map("=".join, peers.items())),
-                        *(f"--{side}{file}" for side in ("", "peer-") for file in files)], cwd=self.folder)
-            members.append((member, url))
-        for member, _ in members:
-            member.urls()
-        return members
+    def new_member(self, name: str) -> Member:
+        member = super().new_member(name)
+        member.scheme, member.peer, member.cwd = "https", member.peer.replace("http", "https"), self.folder
+        member.certificate = self.folder / f"{name}.crt", self.folder / f"{name}.key"
+        files = (f"cert-file={name}.crt", f"key-file={name}.key", "trusted-ca-file=trusted")
+        member.flags += [f"--{side}{file}" for side in ("", "peer-") for file in files]
+        return member
 
     def put(self, url: str, name: str, timeout: float = PATIENCE) -> subprocess.CompletedProcess:
         return self.shell(f"{NEW.parent}/holdfastctl --endpoints {url} --cacert trusted --cert {name}.crt "
@@ -54,10 +47,10 @@ class OwnCa(Cluster):
             self.create_ca(ca)
             self.issue("of-" + ca, ca)
         self.shell("cat old.crt new.crt > trusted")
-        for member, url in self.serve("of-old", "of-new"):  # Neither has a majority alone.
+        for member in self.start_cluster(["of-old", "of-new"]):  # Neither has a majority alone.
             for client in ("of-old", "of-new"):
-                self.assertEqual(self.put(url, client).stdout, "OK\n", member.log)
-        self.assertNotEqual(self.put(url, "of-other", 1).returncode, 0)
+                self.assertEqual(self.put(member.url, client).stdout, "OK\n", member.log)
+        self.assertNotEqual(self.put(member.url, "of-other", 1).returncode, 0)
         member.await_log("refused the client certificate /CN=of-other")
 
     def test_a_refusal_names_what_the_certificate_lacks(self) -> None:
@@ -66,7 +59,7 @@ class OwnCa(Cluster):
         self.create_ca("narrow", "-addext extendedKeyUsage=serverAuth")
         self.shell("cat ca.crt mute.crt narrow.crt > trusted")
         self.issue("member", "ca")
-        (member, url), = self.serve("member")
+        [member] = self.start_cluster(["member"])
         for ca, extension, subject, words in (
                 ("ca", "extendedKeyUsage=serverAuth", "", "it needs the usage clientAuth"),
                 ("ca", "keyUsage=keyEncipherment", "", "its keyUsage needs digitalSignature"),
@@ -74,7 +67,7 @@ class OwnCa(Cluster):
                 ("mute", "", "", "the keyUsage of its CA needs keyCertSign"),
                 ("narrow", "", "", "the extendedKeyUsage of its CA needs clientAuth")):
             self.issue("client", ca, extension, subject)
-            self.shell(f"openssl s_client -quiet -connect {url.removeprefix('https://')} "
+            self.shell(f"openssl s_client -quiet -connect {member.client} "
                        "-cert client.crt -key client.key </dev/null")
             member.await_log(words)
 

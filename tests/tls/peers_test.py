@@ -11,16 +11,15 @@ import shutil
 import socket
 import ssl
 import subprocess
-import sys
 import time
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from manual import FUNCTIONS, ISSUE_PEER, NEW_MEMBER_CA, REVOKE
-
-sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
-from members import NEW, PATIENCE, Member, eventually  # noqa: E402
-from under_load import LARGE, ClusterUnderLoad, main  # noqa: E402
+from harness.members import Member
+from harness.programs import NEW
+from harness.waiting import PATIENCE, eventually
+from peers.under_load import LARGE, ClusterUnderLoad, main
+from tls.manual import FUNCTIONS, ISSUE_PEER, NEW_MEMBER_CA, REVOKE
 
 SHORT_LIFE = 4  # In seconds.
 
@@ -92,9 +91,9 @@ class Peers(ClusterUnderLoad):
     def assert_isolated(self, member: Member) -> None:
         """Checks that the member is running but receives none of the others' writes."""
         others = [other for other in self.members if other is not member]
-        newest = int(others[0].status()["header"]["revision"])
+        newest = others[0].revision()
         self.writers.await_progress(others, puts=10)
-        self.assertLessEqual(int(member.status()["header"]["revision"]), newest)
+        self.assertLessEqual(member.revision(), newest)
         self.assertEqual(member.links(), {})
         self.assertEqual([other.links() for other in others], [{"tls": 1}] * 2)
 

@@ -16,10 +16,9 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from manual import FUNCTIONS, REVOKE, SET_UP
-
-sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
-from members import PATIENCE, Server  # noqa: E402
+from harness.server import Server
+from harness.waiting import PATIENCE
+from tls.manual import FUNCTIONS, REVOKE, SET_UP
 
 BUILD = Path(sys.argv[1]).resolve()
 ENVIRONMENT = {"PATH": f"{BUILD}/bin:{os.environ['PATH']}", "ETCDCTL_API": "3"}

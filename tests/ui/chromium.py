@@ -9,10 +9,10 @@ import shutil
 import signal
 import subprocess
 import tempfile
-import time
+
+from harness.waiting import PATIENCE, WaitTimeout, eventually
 
 PROGRAM = shutil.which("chromium")
-PATIENCE = 60  # seconds
 KEY_CODES = {"Tab": 9, "Enter": 13, "Escape": 27}
 
 
@@ -103,11 +103,11 @@ class Tab:
         return response["result"].get("value")
 
     def until(self, condition, what: str):
-        give_up = time.monotonic() + PATIENCE
-        while not (result := condition()):
-            assert time.monotonic() < give_up, f"waited in vain for {what}; the page says:\n{self.text()[:4000]}"
-            time.sleep(0.02)
-        return result
+        try:
+            return eventually(condition, what, interval=0.02)
+        except WaitTimeout as timeout:
+            timeout.add_note(f"The page says:\n{self.text()[:4000]}")
+            raise
 
     def texts(self, selector: str) -> list[str]:
         return self.js(f"[...document.querySelectorAll({json.dumps(selector)})].map(node => node.textContent)")

@@ -7,15 +7,13 @@ import base64
 import json
 import os
 import subprocess
-import sys
 from contextlib import closing
-from pathlib import Path
 from urllib.parse import quote
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
-
-import members  # noqa: E402
-from chromium import PATIENCE, Chromium, Tab  # noqa: E402
+from harness.members import Cluster, Member
+from harness.programs import NEW
+from harness.waiting import PATIENCE
+from ui.chromium import Chromium, Tab
 
 Text = str | bytes
 
@@ -39,14 +37,14 @@ def message(*fields: Text | int) -> bytes:
                     for number, value in enumerate(fields, 1))
 
 
-class Member(members.Member):
+class UiMember(Member):
     def write(self, changes: dict[Text, Text | None], why: str = "", token: str = "", **more) -> int:
         """Writes the changes in one revision, and returns it. A value of None deletes the key."""
         steps = [{"request_delete_range": {"key": b64(key)}} if value is None else
                  {"request_put": {"key": b64(key), "value": b64(value), **more}} for key, value in changes.items()]
         headers = {"Authorization": token, "Grpc-Metadata-holdfast-why": quote(why)}
-        status, body = self._request("POST", "/v3/kv/txn", json.dumps({"success": steps}),
-                                     {name: value for name, value in headers.items() if value})
+        status, body = self.request("POST", "/v3/kv/txn", json.dumps({"success": steps}),
+                                    {name: value for name, value in headers.items() if value})
         assert status == 200, body
         return int(json.loads(body)["header"]["revision"])
 
@@ -67,7 +65,7 @@ class Member(members.Member):
         return self.call("holdfast/change/history", token, prefix=b64(prefix))["revisions"][0]["note"]
 
     def file(self, path: str) -> bytes:
-        status, body = self._request("GET", path)
+        status, body = self.request("GET", path)
         assert status == 200, body
         return body
 
@@ -120,7 +118,7 @@ class Member(members.Member):
         return self.call("auth/authenticate", name=name, password=name[::-1])["token"]
 
 
-class Pages(members.Cluster):
+class Pages(Cluster):
     @classmethod
     def setUpClass(cls) -> None:
         cls.browser = cls.enterClassContext(closing(Chromium()))
@@ -129,18 +127,17 @@ class Pages(members.Cluster):
         super().setUp()
         self.tab = self.enterContext(closing(Tab(self.browser)))
 
-    def start(self, *names: str) -> Member:
+    def new_member(self, name: str) -> UiMember:
+        return UiMember(self, name)
+
+    def start(self, *names: str) -> UiMember:
         """Starts a cluster of members with these names, and returns the first member."""
-        self.members = [Member(self, name) for name in names or ["a"]]
-        for member in self.members:
-            member.start(members.NEW, self.initial_cluster_flag(), "--max-txn-ops=5000")
-        self.settle()
-        return self.members[0]
+        return self.start_cluster(names or "a", "--max-txn-ops=5000")[0]
 
     def canary(self, prefix: str, check: str = "true", *flags: str) -> None:
         """Runs `holdfastctl canary`, which is a real mirror, until the test ends."""
         canary = self.enterContext(subprocess.Popen(
-            [members.NEW.with_name("holdfastctl"), "--endpoints", self.members[0].client, *flags, "canary", prefix, "--check", check],
+            [NEW.with_name("holdfastctl"), "--endpoints", self.members[0].client, *flags, "canary", prefix, "--check", check],
             env={"PATH": os.defpath, "TMPDIR": str(self.folder)}, stdout=subprocess.DEVNULL))
         self.addCleanup(canary.kill)
 

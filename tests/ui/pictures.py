@@ -9,8 +9,8 @@ import sys
 from contextlib import closing
 from pathlib import Path
 
-from chromium import Tab
-from pages import Pages, entry, rollout
+from ui.chromium import Tab
+from ui.pages import Pages, entry, rollout
 
 IMAGES = Path(sys.argv[3]) if sys.argv[3:] else Path(__file__).resolve().parents[2] / "docs/images"
 LOADS = 21

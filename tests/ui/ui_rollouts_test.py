@@ -8,9 +8,9 @@ import shlex
 import sys
 import unittest
 
-import chromium
-from pages import b64, entry, rollout
-from ui_test import HTML, CheckedPages
+from ui import chromium
+from ui.pages import b64, entry, rollout
+from ui.ui_test import HTML, CheckedPages
 
 
 class Staged(CheckedPages):

@@ -13,8 +13,8 @@ import threading
 import unittest
 from pathlib import Path
 
-import chromium
-from pages import Pages, b64, entry
+from ui import chromium
+from ui.pages import Pages, b64, entry
 
 HTML = '<img src=x onerror="window.hacked=1"><script>window.hacked=1</script>'
 FILES = {"": "index.html", "ui.css": "ui.css", "ui.js": "ui.js", "rollouts.js": "rollouts.js"}
@@ -677,5 +677,5 @@ if __name__ == "__main__":
         print("skipped: there is no chromium")
         sys.exit(77)
     if sys.argv[2:3] == ["--pictures"]:
-        unittest.main("pictures", argv=sys.argv[:1])
+        unittest.main("ui.pictures", argv=sys.argv[:1])
     unittest.main(argv=[sys.argv[0], *sys.argv[2:]])

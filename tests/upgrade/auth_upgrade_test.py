@@ -2,7 +2,7 @@
 """Tests real members before and after the first use of users and roles (Auth G1 to G3).
 
 auth_upgrade_test.py BUILD_DIR [TEST...]     (built: holdfastd)
-The cases with release 0.5.0 need HOLDFAST_OLD_RELEASES (see tests/peers/members.py).
+The cases with release 0.5.0 need HOLDFAST_OLD_RELEASES (see tests/harness/programs.py).
 """
 
 import shutil
@@ -11,10 +11,9 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
-from members import (ENTRIES_KEPT, FAILED_PRECONDITION, KEEP_FORMAT, NEW,  # noqa: E402
-                     RELEASE_0_5, ROOT, UNAVAILABLE, Cluster, Member, Refusal, needs_old_releases,
-                     old_program)
+from harness.members import (ENTRIES_KEPT, FAILED_PRECONDITION, ROOT, UNAVAILABLE, Cluster, Member,
+                             Refusal)
+from harness.programs import KEEP_FORMAT, NEW, RELEASE_0_5, needs_old_releases, old_program
 
 TOO_OLD = "is too old for this cluster"
 

@@ -4,18 +4,17 @@
 See docs/internals/store.md.
 
 format_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
-The cases with release 0.5.0 need HOLDFAST_OLD_RELEASES (see tests/peers/members.py).
+The cases with release 0.5.0 need HOLDFAST_OLD_RELEASES (see tests/harness/programs.py).
 """
 
 import shutil
 import subprocess
-import sys
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
-from members import (KEEP_FORMAT, KEY, NEW, PATIENCE, RELEASE_0_5, Member, Refusal, eventually,
-                     needs_old_releases, old_program)
-from under_load import STEADY, ClusterUnderLoad, encoded, main
+from harness.members import KEY, Member, Refusal
+from harness.programs import KEEP_FORMAT, NEW, RELEASE_0_5, needs_old_releases, old_program
+from harness.waiting import PATIENCE, eventually
+from peers.under_load import STEADY, ClusterUnderLoad, main
 
 RAISED = "the store has format 3 from now on"
 TOO_OLD = "is too old for this cluster"
@@ -51,7 +50,7 @@ class FormatCluster(ClusterUnderLoad):
         self.assertEqual({store_format(member) for member in self.members if member.program == NEW}, {2})
 
     def put(self, value):
-        return self.members[0].call("kv/put", key=KEY, value=encoded(value.encode()))["header"]["revision"]
+        return self.members[0].put(value)
 
 
 class ThisRelease(FormatCluster):
@@ -75,11 +74,12 @@ class ThisRelease(FormatCluster):
         revisions["after"] = self.put("after")
         b.kill()
         b.start(NEW, KEEP_FORMAT)
+        self.settle()
         for member in self.members:
             self.assertEqual({value: member.get(revision=revision) for value, revision in revisions.items()},
                              {"before": "before", "after": "after"})
             history = member.call("holdfast/change/history", prefix=KEY)["revisions"]
-            self.assertEqual([one["revision"] for one in history[:2]], [revisions["after"], revisions["before"]])
+            self.assertEqual([int(one["revision"]) for one in history[:2]], [revisions["after"], revisions["before"]])
             self.assertTrue(all(one["note"]["at_ms"] for one in history))
             self.assertTrue(segments(member))
             self.assertEqual(member.identity()["format"], 2, "it says nothing of users")
@@ -163,8 +163,7 @@ class ThisRelease(FormatCluster):
         self.force_log_truncation(a, away=late)
         late.start()
         late.await_log("receiving a snapshot")
-        last = self.put("last")
-        eventually(lambda: int(late.status()["header"]["revision"]) >= int(last))
+        self.await_applied(self.put("last"), late)
         self.assertEqual(late.get(revision=first, serializable=True), "first")
         self.assertEqual(store_format(late), 3)
         self._verified = True

@@ -7,14 +7,14 @@ HOLDFAST_OTHER_BUILD names the directory of the second build. Without it, all is
 
 import os
 import subprocess
-import sys
 import threading
 import unittest
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
-from members import KEEP_FORMAT, KEY, NEW, PATIENCE, Member, eventually  # noqa: E402
-from under_load import ClusterUnderLoad, encoded, main  # noqa: E402
+from harness.members import KEY, Member
+from harness.programs import KEEP_FORMAT, NEW
+from harness.waiting import PATIENCE, eventually
+from peers.under_load import ClusterUnderLoad, encoded, main
 
 OTHER_BUILD = os.environ.get("HOLDFAST_OTHER_BUILD")
 OTHER = Path(OTHER_BUILD or "").resolve() / "bin/holdfastd"

@@ -2,19 +2,17 @@
 """Tests members of this release together with older ones, under load (docs/run/upgrade.md).
 
 rolling_test.py BUILD_DIR [TEST...]     (built: holdfastd)
-HOLDFAST_OLD_RELEASES names the directory of the older servers (see tests/peers/members.py).
+HOLDFAST_OLD_RELEASES names the directory of the older servers (see tests/harness/programs.py).
 To rehearse an upgrade, HOLDFAST_OLD_SERVER names one holdfastd, which the class Rolling then uses.
 """
 
 import os
-import sys
 import unittest
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "peers"))
-from members import (BEFORE_0_13, KEEP_FORMAT, NEW, OLD_RELEASES, RELEASE_0_5,  # noqa: E402
-                     RELEASE_0_12, needs_old_releases, old_program, version_of)
-from under_load import LARGE, ClusterUnderLoad, main  # noqa: E402
+from harness.programs import (BEFORE_0_13, KEEP_FORMAT, NEW, OLD_RELEASES, RELEASE_0_12,
+                              RELEASE_0_5, needs_old_releases, old_program, version_of)
+from peers.under_load import LARGE, ClusterUnderLoad, main
 
 OLD_SERVER = os.environ.get("HOLDFAST_OLD_SERVER")
 

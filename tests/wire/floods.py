@@ -7,8 +7,8 @@ import threading
 import time
 from concurrent.futures import ProcessPoolExecutor
 
-from soak import (BAD, HEADERS, PUT, RANGE, RESET, SMALL, WINDOW, WellBehavedClient, connect_from, field, frame, client_preface,
-                  message, request)
+from wire.raw_client import (BAD, HEADERS, PUT, RANGE, RESET, SMALL, WINDOW, WellBehavedClient,
+                             client_preface, connect_from, field, frame, message, request)
 
 TXN, EXCHANGE = "/etcdserverpb.KV/Txn", "/holdfast.v1.Exchange/Stream"
 KEYS, VERSIONS = 100_000, 10_000

@@ -20,62 +20,28 @@ import random
 import re
 import resource
 import socket
-import ssl
 import struct
-import subprocess
 import sys
 import tempfile
 import time
 import urllib.request
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
+from urllib.parse import urlsplit
+
+from harness.server import Server
+from wire import floods
+from wire.raw_client import (BAD, HONEST, LARGE, PING, PUT, RANGE, RESET, SMALL, WATCH,
+                             WellBehavedClient, client_preface, connect_from, field, frame, message,
+                             request)
 
 PARTS = 5
 IDLE_SECONDS = 25  # In seconds. The allocator releases memory over ten seconds.
 GROWTH_MAX = 16  # In MiB, from the first idle measurement to the last.
 MEMORY_CAP = 3072  # In MiB, at any time.
-HONEST, BAD = "127.0.0.1", "127.0.0.2"
-DATA, HEADERS, RESET, SETTINGS, PING, GOAWAY, WINDOW = 0, 1, 3, 4, 6, 7, 8
-TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-# The member's certificate is self-signed.
-TLS.check_hostname, TLS.verify_mode = False, ssl.CERT_NONE
-TLS.set_alpn_protocols(["h2"])
-
-
-def frame(kind, flags, stream, payload=b""):
-    return struct.pack(">IBI", len(payload) << 8 | kind, flags, stream) + payload
-
-
-def client_preface(window=1 << 30):
-    return (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS, 0, 0, struct.pack(">HI", 4, window)) +
-            frame(SETTINGS, 1, 0) + frame(WINDOW, 0, 0, struct.pack(">I", 1 << 30)))
-
-
-def field(number, value):
-    """Encodes a length-delimited Protobuf field."""
-    length, rest = b"", len(value)
-    while rest > 127:
-        length, rest = length + bytes([rest & 127 | 128]), rest >> 7
-    return bytes([number << 3 | 2]) + length + bytes([rest]) + value
-
-
-def message(body, compressed=0, length=None):
-    return struct.pack(">BI", compressed, len(body) if length is None else length) + body
-
-
-def request(stream, path, body, ends=True, kind="application/grpc"):
-    fields = [(":method", "POST"), (":scheme", "http"), (":path", path), (":authority", HONEST), ("content-type", kind),
-              ("grpc-encoding", "gzip")]
-    block = b"".join(bytes([0, len(name)]) + name.encode() + bytes([len(value)]) + value.encode() for name, value in fields)
-    return frame(HEADERS, 4, stream, block) + b"".join(
-        frame(DATA, ends and at + 16384 >= len(body), stream, body[at:at + 16384]) for at in range(0, len(body), 16384))
 
 
 def many(count, *what, then=lambda stream: b"", **how):
     return b"".join(request(stream, *what, **how) + then(stream) for stream in range(1, 2 * count, 2))
-
-
-RANGE, PUT, WATCH = "/etcdserverpb.KV/Range", "/etcdserverpb.KV/Put", "/etcdserverpb.Watch/Watch"
-SMALL, LARGE = message(field(1, b"small")), message(field(1, b"large"))
 
 
 def misbehaviors():
@@ -102,12 +68,6 @@ def misbehaviors():
     }
 
 
-def connect_from(ports, scheme, source, handshake=True):
-    connection = socket.create_connection((HONEST, ports[scheme]), 20, (source, 0))
-    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    return TLS.wrap_socket(connection) if scheme == "https" and handshake else connection
-
-
 def misbehave(ports, all_misbehaviors, seed, until):
     rng, done = random.Random(seed), collections.Counter()
     while time.monotonic() < until:
@@ -126,25 +86,6 @@ def misbehave(ports, all_misbehaviors, seed, until):
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", rng.randrange(2), 0))
             connection.close()
     return done
-
-
-class WellBehavedClient:
-    def __init__(self, ports, scheme):
-        self.connection, self.stream = connect_from(ports, scheme, HONEST), -1
-        self.connection.sendall(client_preface())
-        self.reader = self.connection.makefile("rb")
-
-    def call(self, path, body):
-        self.stream, response = self.stream + 2, b""
-        self.connection.sendall(request(self.stream, path, body))
-        while True:
-            head, flags, _ = struct.unpack(">IBI", self.reader.read(9))
-            kind, payload = head & 255, self.reader.read(head >> 8)
-            assert kind not in (RESET, GOAWAY), payload
-            response += payload if kind == DATA else b""
-            if kind == HEADERS and flags & 1:
-                assert response, "an honest call was refused"
-                return response
 
 
 def behave(ports, until):
@@ -200,21 +141,20 @@ def soak(pid, ports, minutes):
 
 def with_member(check):
     """Calls check(pid, ports) with a new member."""
-    with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor(1) as log:
-        member = subprocess.Popen([sys.argv[1], f"--data-dir={folder}/data", "--auto-tls", f"--listen-peer-urls=http://{HONEST}:0",
-                                   f"--listen-client-urls=http://{HONEST}:0,https://{HONEST}:0"], stderr=subprocess.PIPE, text=True)
+    with tempfile.TemporaryDirectory() as folder:
+        member = Server()
+        member.run([sys.argv[1], f"--data-dir={folder}/data", "--auto-tls", f"--listen-peer-urls=http://{HONEST}:0",
+                    f"--listen-client-urls=http://{HONEST}:0,https://{HONEST}:0"],
+                   {name: value for name, value in os.environ.items() if name != "HOLDFAST_SEED"})
         try:
-            ready = next(line for line in member.stderr if "ready to serve" in line)
-            lines = log.submit(member.stderr.readlines)
-            check(member.pid, {scheme: int(port) for scheme, port in re.findall(r"(https?)://[\d.]+:(\d+)", ready)})
+            check(member.process.pid, {url.scheme: url.port for url in map(urlsplit, member.urls())})
+            member.stop(30)
         finally:
-            member.terminate()
-        assert member.wait(30) == 0, "".join(lines.result()[-50:])
-        print(f"the member wrote {len(lines.result())} lines of log, and stopped in good order")
+            member.kill()
+        print(f"the member wrote {len(member.log.splitlines())} lines of log, and stopped in good order")
 
 
 def main():
-    import floods  # Imported here because it imports this file.
     resource.setrlimit(resource.RLIMIT_NOFILE, resource.getrlimit(resource.RLIMIT_NOFILE)[1:] * 2)
     minutes = float(sys.argv[2]) if len(sys.argv) > 2 else 10
     with_member(lambda _, ports: floods.check(ports))

@@ -13,10 +13,10 @@ import shutil
 import subprocess
 import sys
 
-from kv import ALL_OF_KV, KvTest
-
-from agents import BUILD, ENVIRONMENT, SOURCE, holdfastctl, main
-from members import NEW, PATIENCE, Server
+from agent.agents import BUILD, ENVIRONMENT, SOURCE, holdfastctl, main
+from harness.members import Member
+from harness.waiting import PATIENCE
+from workers_kv.kv import ALL_OF_KV, KvTest
 
 CLIENTS = SOURCE / "tests/workers_kv/clients"
 MODULES = BUILD / "tools/workers/node_modules"
@@ -75,23 +75,20 @@ class Secured(Clients):
     def setUp(self) -> None:
         super().setUp()
         holdfastctl("certs", "init", self.folder / "certs", *(f"{name}={name}.test,127.0.0.1" for name in "abc"))
-        peers = {name: "https://" + self.address() for name in "abc"}
-        self.addresses, servers = [self.address() for _ in peers], [Server() for _ in peers]
-        for (name, peer), address, server in zip(peers.items(), self.addresses, servers):
-            self.addCleanup(server.kill)
-            server.run([NEW, f"--name={name}", f"--data-dir={self.folder}/{name}", "--bcrypt-cost=4",
-                        f"--listen-client-urls=https://{address}", f"--listen-peer-urls={peer}",
-                        "--initial-cluster=" + ",".join(map("=".join, peers.items())),
-                        "--cert-file=server.crt", "--key-file=server.key", "--root-password-file=root.password",
-                        "--peer-cert-file=peer.crt", "--peer-key-file=peer.key",
-                        "--peer-trusted-ca-file=member-ca.crt"], cwd=self.folder / "certs/members" / name)
-        for server in servers:
-            server.urls()
+        self.start_cluster("abc", "--cert-file=server.crt", "--key-file=server.key", "--root-password-file=root.password",
+                           "--peer-cert-file=peer.crt", "--peer-key-file=peer.key", "--peer-trusted-ca-file=member-ca.crt")
+        self.addresses = [member.client for member in self.members]
         self.ca = str(self.folder / "certs/client-ca/ca.crt")
         self.password = (self.folder / "certs/root.password").read_text().strip()
         self.token = json.loads(self.succeeds(
             "curl", "-sS", "--cacert", self.ca, f"https://{self.addresses[0]}/v3/auth/authenticate",
             "-d", json.dumps({"name": "root", "password": self.password})))["token"]
+
+    def new_member(self, name: str) -> Member:
+        member = Member(self, name)
+        member.scheme, member.peer = "https", member.peer.replace("http", "https")
+        member.cwd = self.folder / "certs/members" / name
+        return member
 
     def at(self, member: int, **credentials: str) -> dict:
         url = f"https://{self.addresses[member]}/client/v4"

@@ -11,11 +11,12 @@ import subprocess
 import sys
 import time
 
-from kv import MIB, KvTest
-
-import members
-from agents import BUILD, ENVIRONMENT, SOURCE, eventually, holdfastctl, main, run
-from calls import Refusal
+from agent.agents import BUILD, ENVIRONMENT, SOURCE, holdfastctl, main, run
+from agent.calls import Refusal
+from harness.members import ENTRIES_KEPT
+from harness.programs import NEW, RELEASE_0_12, needs_old_releases, old_program
+from harness.waiting import eventually
+from workers_kv.kv import MIB, KvTest
 
 YEAR = 365 * 24 * 3600
 
@@ -253,7 +254,7 @@ class Members(ExpiryTest):
     def test_a_member_that_joins_by_snapshot_can_expire_the_keys(self):
         self.start_store()
         self.store.put("/config/k", "v", holdfast_ttl=3600, holdfast_metadata=b"m")
-        for _ in range(members.ENTRIES_KEPT // 100 + 3):
+        for _ in range(ENTRIES_KEPT // 100 + 3):
             for response in [self.store.begin("Put", key=b"filler") for _ in range(100)]:
                 response()
         late = self.add(learner=True)
@@ -263,10 +264,10 @@ class Members(ExpiryTest):
         eventually(lambda: late.metrics()["holdfast_expiring_keys"] == 0)
         self.assertIsNone(self.client(late.client).local("/config/k").value)
 
-    @members.needs_old_releases
+    @needs_old_releases
     def test_nothing_is_written_until_every_member_is_upgraded(self):
-        without_expiry = members.old_program(members.RELEASE_0_12)
-        new, _, old = self.found(members.NEW, members.NEW, without_expiry)
+        without_expiry = old_program(RELEASE_0_12)
+        new, _, old = self.found(NEW, NEW, without_expiry)
         for member in new, old:
             done = run("holdfastctl", "--endpoints", member.client, "put", "/config/k", "v", "--ttl", "1h")
             self.assertRegex(done.stderr, "FAILED_PRECONDITION.*upgrade")

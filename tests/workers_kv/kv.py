@@ -8,14 +8,12 @@ import dataclasses
 import http.client
 import json
 import struct
-import sys
 from pathlib import Path
 from urllib.parse import quote
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "agent"))
-from agents import BUILD, AgentTest, prefix  # noqa: E402
-from calls import connect  # noqa: E402
-from members import Member  # noqa: E402
+from agent.agents import BUILD, AgentTest, prefix
+from agent.calls import connect
+from harness.members import Member
 
 REST = "/client/v4/accounts/any/storage/kv/namespaces"
 MIB = 1 << 20
@@ -104,9 +102,7 @@ class MemberWithClock(Member):
     def __init__(self, test, name: str) -> None:
         super().__init__(test, name)
         self.clock = WallClock(test.folder / f"{name}.clock")
-
-    def run(self, command, env=None, cwd=None) -> None:
-        super().run(command, self.clock.environment, cwd)
+        self.env = self.clock.environment
 
 
 class KvTest(AgentTest):

@@ -8,10 +8,10 @@ import signal
 
 import time
 
-from kv import ALL_OF_KV, MIB, KvTest, WallClock
-
-from agents import eventually, main, prefix
-from calls import fetch, span
+from agent.agents import main, prefix
+from agent.calls import fetch, span
+from harness.waiting import eventually
+from workers_kv.kv import ALL_OF_KV, MIB, KvTest, WallClock
 
 
 class Outages(KvTest):

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Tests that the example service, built in another project, reads through an outage and a restart.
 
-outage_test.py BUILD_DIR     (of the project in this folder)
+outage_test.py BUILD_DIR [TEST...]     (of the project in this folder)
 """
 
 import subprocess
@@ -11,8 +11,9 @@ import threading
 import unittest
 from pathlib import Path
 
+from harness.waiting import PATIENCE
+
 BUILD = Path(sys.argv[1]).resolve()
-PATIENCE = 120  # Seconds after which every program is killed.
 
 
 class Outage(unittest.TestCase):
@@ -20,7 +21,7 @@ class Outage(unittest.TestCase):
         process = self.enterContext(subprocess.Popen(
             [BUILD / program, *arguments], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
             bufsize=1))
-        timer = threading.Timer(PATIENCE, process.kill)
+        timer = threading.Timer(2 * PATIENCE, process.kill)
         timer.start()
         self.addCleanup(timer.cancel)
         self.addCleanup(process.kill)
@@ -56,4 +57,4 @@ class Outage(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    unittest.main(argv=sys.argv[:1], verbosity=2)
+    unittest.main(argv=[sys.argv[0], *sys.argv[2:]], verbosity=2)

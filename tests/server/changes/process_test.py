@@ -2,7 +2,7 @@
 """Tests revision metadata and the Changes service over HTTP, on real members and older releases.
 
 process_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
-The cases with older releases need HOLDFAST_OLD_RELEASES (see tests/peers/members.py).
+The cases with older releases need HOLDFAST_OLD_RELEASES (see tests/harness/programs.py).
 """
 
 import base64
@@ -11,11 +11,10 @@ import json
 import subprocess
 import sys
 import unittest
-from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[2] / "peers"))
-from members import (KEY, NEW, PATIENCE, RELEASE_0_5, RELEASE_0_12, ROOT, Cluster,  # noqa: E402
-                     Member, Refusal, eventually, needs_old_releases, old_program)
+from harness.members import KEY, ROOT, Cluster, Member, Refusal
+from harness.programs import NEW, RELEASE_0_12, RELEASE_0_5, needs_old_releases, old_program
+from harness.waiting import PATIENCE, eventually
 
 
 def b64(text):
@@ -46,7 +45,7 @@ class ChangeCluster(Cluster):
 
 class ThisRelease(ChangeCluster):
     def put_because(self, member: Member, why):
-        status, body = member._request("POST", "/v3/kv/put", json.dumps({"key": KEY}), {"Grpc-Metadata-holdfast-why": why})
+        status, body = member.request("POST", "/v3/kv/put", json.dumps({"key": KEY}), {"Grpc-Metadata-holdfast-why": why})
         return status, json.loads(body)
 
     def test_every_member_returns_the_same_revision_metadata(self):
@@ -56,6 +55,7 @@ class ThisRelease(ChangeCluster):
         self.assertEqual((note["why"], note["from"]), ("café at 100%, %zz and %4", "127.0.0.1"))
         c.kill()
         c.start()
+        self.settle()
         self.assertEqual([newest(member)["note"] for member in (b, c)], [note, note])
 
     def test_a_reason_that_cannot_be_kept_refuses_the_write(self):
@@ -67,14 +67,11 @@ class ThisRelease(ChangeCluster):
         self.assertEqual(a.get(), "secret")
 
     def test_revision_metadata_does_not_count_against_the_request_limit(self):
-        a = self.new_member("a")
-        self.members = [a]
-        a.start(NEW, self.initial_cluster_flag(), "--max-request-bytes=65536")
-        a.await_ready()
+        [a] = self.start_cluster("a", "--max-request-bytes=65536")
         # Besides the value, the command holds its origin and sequence number, the key, tags and
         # lengths.
         request = json.dumps({"key": KEY, "value": b64("v" * (65536 - 25))})
-        self.assertEqual(a._request("POST", "/v3/kv/put", request, {"Grpc-Metadata-holdfast-why": "x" * 256})[0], 200)
+        self.assertEqual(a.request("POST", "/v3/kv/put", request, {"Grpc-Metadata-holdfast-why": "x" * 256})[0], 200)
         # The limit does not apply to what the member itself writes either.
         a.call("kv/put", key=b64("k2"), value=b64("v" * 60000))
         deleted = a.call("kv/deleterange", key=KEY, range_end=b64("l"))["header"]["revision"]
@@ -84,7 +81,7 @@ class ThisRelease(ChangeCluster):
         [a] = self.found(NEW)
         for origin, status in (("http://elsewhere.example", 403), ("null", 403), (f"http://{a.client}", 200)):
             self.assertEqual(a.get(), "secret")
-            response = a._request("POST", "/v3/holdfast/change/restore", '{"undo": 2}', {"Origin": origin})
+            response = a.request("POST", "/v3/holdfast/change/restore", '{"undo": 2}', {"Origin": origin})
             self.assertEqual(response[0], status)
 
     def test_the_end_of_a_lease_is_recorded_as_such(self):

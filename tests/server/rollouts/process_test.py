@@ -8,12 +8,12 @@ process_test.py BUILD_DIR SOURCE_DIR [TEST...]
 import os
 import signal
 
-from staged import Staged, holdfast  # This import comes first, because it sets the path.
-
-from agents import main, await_result, prefix
-from calls import Refusal, base64_of, fetch
-from members import (BEFORE_0_13, ENTRIES_KEPT, NEW, PATIENCE, RELEASE_0_12, eventually,
-                     needs_old_releases, old_program)
+from agent.agents import await_result, main, prefix
+from agent.calls import Refusal, base64_of, fetch
+from harness.members import ENTRIES_KEPT
+from harness.programs import BEFORE_0_13, NEW, RELEASE_0_12, needs_old_releases, old_program
+from harness.waiting import PATIENCE, eventually
+from server.rollouts.staged import Staged, holdfast
 
 REFUSED, NOT_FOUND, USAGE = 5, 1, 2
 
@@ -30,8 +30,8 @@ class Commands(Staged):
         self.assertEqual(watch.events(revision),
                          [(revision, "/config/a", "new"), (revision, "/config/b", "new")])
         self.assertIn("ticket 7", self.ctl("history", "/config/"))
-        hashes = {one.call("maintenance/hashkv", revision=revision)["hash"]
-                  for one in self.members if await_result(lambda: self.has(one, revision))}
+        self.await_applied(revision)
+        hashes = {one.call("maintenance/hashkv", revision=revision)["hash"] for one in self.members}
         self.assertEqual(len(hashes), 1)
 
     def test_a_plain_write_is_refused_with_what_to_do(self):
@@ -433,6 +433,7 @@ class Failures(Staged):
     def test_the_survivor_shows_the_rollout_and_it_resumes_with_the_quorum(self):
         self.stage(size=3)
         self.propose("new")
+        self.settle()  # The proposal may have gone through another member.
         for member in self.members[1:]:
             member.kill()
         self.assertIn("trying", self.ctl("--timeout=1s", "rollout", "status"))
@@ -455,7 +456,7 @@ class Failures(Staged):
         with self.assertRaises(Refusal):
             self.store.put("/config/a", "1")
         revision = self.store.put("/filler", "last")
-        await_result(lambda: self.has(late, revision))
+        self.await_applied(revision, late)
         self.assertEqual(*(one.call("maintenance/hashkv", revision=revision)["hash"]
                            for one in self.members))
 

@@ -8,14 +8,13 @@ import subprocess
 import sys
 from pathlib import Path
 
-BUILD, SOURCE = (Path(argument).resolve() for argument in sys.argv[1:3])
+from agent import agents
+from agent.agents import BUILD, SOURCE
+from harness.waiting import PATIENCE
+
 PYTHON_CLIENT = {"HOLDFAST_LIBRARY": str(BUILD / "client/libholdfast.so"),
                  "PYTHONPATH": str(SOURCE / "client/python")}
 os.environ.update(PYTHON_CLIENT)
-sys.path.append(str(SOURCE / "tests/agent"))
-
-import agents  # noqa: E402
-from members import PATIENCE  # noqa: E402
 
 # The client is imported under another name, because the generated messages are also in a package
 # `holdfast`.
@@ -116,7 +115,3 @@ class Staged(agents.AgentTest):
 
     def leader(self):
         return next((one for one in self.members if one.status().get("leader") == one.id()), None)
-
-    @staticmethod
-    def has(member, revision):
-        return int(member.status()["header"]["revision"]) >= revision

@@ -18,13 +18,12 @@ from pathlib import Path
 
 import grpc
 
+from auth.judge_doors import load_api, request_of
+from harness.members import ROOT, Cluster, Member, Refusal
+from harness.programs import NEW, RELEASE_0_5, needs_old_releases, old_program
+from harness.waiting import PATIENCE, eventually
+
 SOURCE = Path(sys.argv[2]).resolve()
-sys.path += [str(SOURCE / "tests/auth"), str(SOURCE / "tests/peers")]
-
-from judge_doors import load_api, request_of
-from members import (NEW, PATIENCE, RELEASE_0_5, ROOT, Cluster, Member, Refusal, eventually,
-                     needs_old_releases, old_program)
-
 PAGE = SOURCE / "server/ui/page"
 FILES = {"/ui/": ("index.html", "text/html"), "/ui/ui.css": ("ui.css", "text/css"), "/ui/ui.js": ("ui.js", "text/javascript"),
          "/ui/rollouts.js": ("rollouts.js", "text/javascript")}
@@ -62,9 +61,7 @@ def turn_auth_on(member: Member) -> tuple[str, str]:
 
 class Files(Cluster):
     def alone(self, *flags: str) -> Member:
-        member = self.new_member("a")
-        member.start(NEW, *flags)
-        return member
+        return self.start_cluster("a", *flags)[0]
 
     def assert_page_at(self, address: str) -> None:
         for version in VERSIONS:
@@ -80,7 +77,6 @@ class Files(Cluster):
 
     def test_the_files_are_served_unchanged_without_a_login(self) -> None:
         member = self.alone()
-        member.await_ready()
         turn_auth_on(member)
         self.assert_page_at(member.client)
 
@@ -98,7 +94,6 @@ class Files(Cluster):
 
     def test_every_response_forbids_content_sniffing(self) -> None:
         member = self.alone()
-        member.await_ready()
         for version in VERSIONS:
             for request in (["/metrics"], ["/health"], ["/version"], ["/", "-X", "OPTIONS"], ["/v3/kv/range", "-d", "{"],
                             ["/v3/maintenance/status", "-d", "{}"], ["/v3/maintenance/snapshot", "-d", "{}"]):
@@ -106,7 +101,8 @@ class Files(Cluster):
 
     def test_the_ui_is_served_only_where_the_gateway_is(self) -> None:
         http, metrics = self.address(), self.address()
-        member = self.alone(f"--listen-client-http-urls=http://{http}", f"--listen-metrics-urls=http://{metrics}")
+        member = self.new_member("a")  # Its client port will serve no health check.
+        member.start(NEW, f"--listen-client-http-urls=http://{http}", f"--listen-metrics-urls=http://{metrics}")
         self.assert_page_at(http)
         for address in (member.client, metrics):
             self.assertEqual([curl(address, path).status for path in ("/ui", *FILES)], [404] * 5)
@@ -142,10 +138,7 @@ def report(member: Member, client_id: str, name: str, token: str = "", **mirror)
 
 class Overview(Cluster):
     def three(self, last: Path = NEW) -> list[Member]:
-        members = self.found(NEW, NEW, last)
-        for member in members:
-            member.get()  # After this read, it has everything that the others have published.
-        return members
+        return self.found(NEW, NEW, last)
 
     def test_each_member_reports_its_own_state(self) -> None:
         a, b, c = self.three()

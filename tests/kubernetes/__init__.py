@@ -1,0 +1,1 @@
+"""Without this file, an installed Kubernetes client would hide this directory from imports."""
