@@ -4,9 +4,8 @@ import sys
 import unittest
 from pathlib import Path
 
-from harness.members import Cluster
 from providers import sandbox
-from providers.cluster import holdfastd
+from providers.cluster import Cluster, holdfastd
 from providers.network import NEAR, Network
 
 # Tests that must have no election use this. A busy machine does not stall a member for this long.

@@ -8,10 +8,10 @@ import random
 import time
 from collections.abc import Callable
 
-from harness.members import Cluster
 from harness.seed import SEED
 from harness.waiting import PATIENCE
 from providers.clients import Agent, Library, Watch
+from providers.cluster import Cluster
 from providers.network import FAR, NEAR
 from providers.waiting import Call, timed, wait_for
 

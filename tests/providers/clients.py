@@ -6,8 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from harness.members import Cluster
 from harness.waiting import PATIENCE
+from providers.cluster import Cluster
 from providers.gateway import Gateway
 from providers.waiting import CallFailed, wait_for
 

@@ -9,9 +9,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from harness.members import Cluster
 from harness.seed import SEED
 from harness.waiting import PATIENCE
+from providers.cluster import Cluster
 from providers.resolver import Dns
 from providers.waiting import Call, timed, wait_for
 

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from harness.members import Cluster
+from providers.cluster import Cluster
 from providers.waiting import Call, CallFailed, timed, wait_for
 
 

@@ -15,12 +15,11 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness.members import Cluster
 from harness.waiting import WaitTimeout
 from providers import client_scenarios, member_scenarios, placement_scenarios, sandbox
 from providers.client_scenarios import WITH_CLIENT_SITES
 from providers.clients import MIRRORED_PREFIX, Agent, Library, Watch
-from providers.cluster import ETCD, holdfastd
+from providers.cluster import ETCD, Cluster, holdfastd
 from providers.network import FAR, NEAR, Network
 from providers.resolver import Dns
 from providers.waiting import Call, CallFailed, errors, wait_for
