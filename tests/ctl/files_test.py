@@ -47,15 +47,22 @@ class Files(Changes):
         self.paste(self.suggested("To revert", output))
         self.assertEqual(self.held("/c"), before)
 
-    def test_secrets_are_hidden_in_text_and_not_in_json(self):
+    def test_secrets_are_hidden_in_text_and_in_json_unless_asked_for(self):
         self.serve()
         pem = b"-----BEGIN PRIVATE KEY-----\nc2VjcmV0\n-----END PRIVATE KEY-----\n"
         self.tree("conf", {"key": pem})
         self.assertNotIn("c2VjcmV0", self.ctl("apply /c/ conf --dry-run"))
         self.assertIn("c2VjcmV0", self.ctl("apply /c/ conf --dry-run --show-secrets"))
         for options in ("--dry-run", "--dry-run --show-secrets", "--yes"):
-            [difference] = self.json(f"apply /c/ conf {options}")["differences"]
-            self.assertEqual(base64.b64decode(difference["after"]["value"]), pem)
+            result = self.json(f"apply /c/ conf {options}")
+            value = base64.b64decode(result["differences"][0]["after"]["value"])
+            if "--show-secrets" in options:
+                self.assertEqual(value, pem)
+                self.assertNotIn("masked", result)
+            else:
+                self.assertNotIn(b"c2VjcmV0", value)
+                self.assertTrue(result["masked"])
+        self.assertIn("c2VjcmV0", self.ctl("get /c/key"))
 
     def test_what_was_confirmed_is_not_applied_over_a_newer_write(self):
         self.serve()

@@ -1,5 +1,6 @@
 // Keeps password hashes and private keys out of the text that diff, rollback, undo and apply print.
-// JSON output is never masked, because a program would take the placeholder for the stored value.
+// The JSON of apply is masked too, because CI jobs log it. That of the other commands is not,
+// because programs read stored values from it.
 #pragma once
 
 #include <string>

@@ -130,6 +130,8 @@ class ApplyCommand {
   bool FitsOneProposal() const;
   // Returns the part of the plan that is shown, as text or as JSON.
   google::protobuf::RepeatedPtrField<v1::Difference> ShownDifferences() const;
+  // Returns true, and prints a notice, if it has hidden anything.
+  bool HideSecrets(google::protobuf::RepeatedPtrField<v1::Difference>* shown) const;
 
   const Common common_;
   const FilesArgs& args_;
@@ -265,9 +267,15 @@ google::protobuf::RepeatedPtrField<v1::Difference> ApplyCommand::ShownDifference
   return shown;
 }
 
+bool ApplyCommand::HideSecrets(google::protobuf::RepeatedPtrField<v1::Difference>* shown) const {
+  const bool masked = !args_.show_secrets && MaskSecrets(shown);
+  if (masked) io_.err << kSecretsAreMasked;
+  return masked;
+}
+
 void ApplyCommand::ShowPlan(std::ostream& to) const {
   auto shown = ShownDifferences();
-  if (!args_.show_secrets && MaskSecrets(&shown)) io_.err << kSecretsAreMasked;
+  HideSecrets(&shown);
   for (const v1::Difference& one : shown) {
     to << (args_.keys_only ? DifferenceLine(one)
                            : DifferenceText(one, args_.dry_run ? SIZE_MAX : kAppliedLinesShown));
@@ -299,16 +307,20 @@ void ApplyCommand::ShowPlan(std::ostream& to) const {
 }
 
 nlohmann::json ApplyCommand::Json() const {
+  auto shown = ShownDifferences();
+  const bool masked = HideSecrets(&shown);
   nlohmann::json differences = nlohmann::json::array();
-  for (const v1::Difference& one : ShownDifferences()) differences.push_back(DifferenceJson(one));
-  return {{"changed", !committed_.empty()},
-          {"revision", committed_.empty() ? read_at_ : committed_.back()},
-          {"batches", committed_},
-          {"partly_done", !committed_.empty() && committed_.size() < txns_.size()},
-          {"tally", TallyJson(plan_.tally)},
-          {"unchanged", plan_.unchanged},
-          {"not_in_source", plan_.not_in_source},
-          {"differences", differences}};
+  for (const v1::Difference& one : shown) differences.push_back(DifferenceJson(one));
+  nlohmann::json result = {{"changed", !committed_.empty()},
+                           {"revision", committed_.empty() ? read_at_ : committed_.back()},
+                           {"batches", committed_},
+                           {"partly_done", !committed_.empty() && committed_.size() < txns_.size()},
+                           {"tally", TallyJson(plan_.tally)},
+                           {"unchanged", plan_.unchanged},
+                           {"not_in_source", plan_.not_in_source},
+                           {"differences", differences}};
+  if (masked) result["masked"] = true;
+  return result;
 }
 
 ExitCode ApplyCommand::Finish(ExitCode code, std::string_view notice) const {

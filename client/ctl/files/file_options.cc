@@ -59,7 +59,7 @@ void AddApply(CLI::App& app, CommandLine& line) {
                  "change partly done");
   apply.add_flag("--keys-only", args.keys_only, "Show which keys differ, but no values");
   apply.add_flag("--show-secrets", args.show_secrets,
-                 "Do not hide password hashes and private keys in text output");
+                 "Do not hide password hashes and private keys");
   apply.add_flag("--accept", staging.accept,
                  "Let the change pass the guards against mass deletion and growth");
   apply.add_flag("--retry", staging.retry,
