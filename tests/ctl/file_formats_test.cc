@@ -40,10 +40,19 @@ TEST(FileFormats, ValuesInsideAYamlListHaveTheTypesOfTheCoreSchema) {
                                  "  0xFFFFFFFFFFFFFFFFFF, 1_000, .inf, 1e, !!str 1, !!int '2']\n"
                                  "alone: False\nnumber: 010");
   EXPECT_EQ(values.value_or(FileValues()),
-            (FileValues{{"list", R"([false,true,null,{"a":null},"no","1",10,1.0,-0.5e+3,15,)"
+            (FileValues{{"list", R"([false,true,null,{"a":null},"no","1","010",1.0,-0.5e+3,15,)"
                                  R"(4722366482869645213695,"1_000",".inf","1e","1",2])"},
                         {"alone", "False"},
                         {"number", "010"}}));
+}
+
+TEST(FileFormats, ANumberInAYamlListKeepsItsLeadingZerosUnlessItHasATag) {
+  const auto values = DecodeFile(kYaml,
+                                 "texts: [01067, {mode: 0644}, -007, +01, 00, 01.10]\n"
+                                 "numbers: [0, -0, 0.5, 0e1, 100, 0x010, 0o644, !!int 010]");
+  EXPECT_EQ(values.value_or(FileValues()),
+            (FileValues{{"texts", R"(["01067",{"mode":"0644"},"-007","+01","00","01.10"])"},
+                        {"numbers", "[0,-0,0.5,0e1,100,16,420,10]"}}));
 }
 
 TEST(FileFormats, PropertiesAreReadAsJavaReadsThem) {
@@ -134,7 +143,7 @@ TEST(FileFormats, AScalarIsTheTextThatWasWritten) {
                         {"d", ""},
                         {"e", "12:30"},
                         {"f", "\0\xFF"s},
-                        {"no", R"(["no",10,1.10,"1"])"}}));
+                        {"no", R"(["no","010",1.10,"1"])"}}));
   EXPECT_EQ(
       DecodeFile(kJson, R"({"a": 1.10, "b": 123456789012345678901234567890, "c": null})").value(),
       (FileValues{{"a", "1.10"}, {"b", "123456789012345678901234567890"}, {"c", "null"}}));

@@ -69,4 +69,9 @@ std::optional<std::string> JsonOfYamlScalar(std::string_view text) {
   return JsonOfDecimal(text);
 }
 
+bool HasLeadingZero(std::string_view text) {
+  ConsumeOneOf(&text, "+-");
+  return ConsumeOneOf(&text, "0") && !ConsumeDecimalDigits(&text).empty();
+}
+
 }  // namespace holdfast::ctl

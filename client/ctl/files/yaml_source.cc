@@ -118,8 +118,9 @@ class YamlTreeReader {
         !absl::Base64Unescape(absl::StrReplaceAll(text, {{"\n", ""}, {" ", ""}}), &text)) {
       return ErrorAtLine(line_, "the binary value is not base64");
     }
-    const bool has_type = plain || tag.ends_with(":int") || tag.ends_with(":float") ||
-                          tag.ends_with(":bool") || tag.ends_with(":null");
+    const bool has_type = (plain && !HasLeadingZero(text)) || tag.ends_with(":int") ||
+                          tag.ends_with(":float") || tag.ends_with(":bool") ||
+                          tag.ends_with(":null");
     std::string json = has_type ? JsonOfYamlScalar(text).value_or("") : "";
     const auto kind = json.empty() ? SourceNode::Kind::kString : SourceNode::Kind::kLiteral;
     const auto node = std::make_shared<SourceNode>(
