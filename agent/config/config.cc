@@ -189,6 +189,23 @@ absl::Status ParseListeners(const json* list, std::vector<ListenerConfig>* liste
   return absl::OkStatus();
 }
 
+// Returns true if the prefix is under /kv/ and can contain keys that Workers KV writes. Other
+// programs may use the rest of /kv/.
+bool IsWorkersKvPrefix(std::string_view prefix) {
+  if (prefix.starts_with(workers_kv::kDataPrefix)) {
+    // The prefix may end inside the id of a namespace.
+    std::string id(prefix.substr(workers_kv::kDataPrefix.size()));
+    id.resize(protocol::kIdDigits, '0');
+    return workers_kv::IsId(id);
+  }
+  const auto overlaps = [prefix](std::string_view own) {
+    return prefix.starts_with(own) || own.starts_with(prefix);
+  };
+  return prefix.starts_with(workers_kv::kRootPrefix) &&
+         (overlaps(workers_kv::kDataPrefix) || overlaps(workers_kv::kNamespacesPrefix) ||
+          overlaps(workers_kv::kTitlesPrefix));
+}
+
 PrefixConfig ParsePrefixConfig(ConfigFields& fields, const PrefixOptions& prefix,
                                const std::vector<PrefixConfig>& before) {
   PrefixConfig settings;
@@ -198,7 +215,7 @@ PrefixConfig ParsePrefixConfig(ConfigFields& fields, const PrefixOptions& prefix
   }
   settings.strict = ParseEitherOr(fields, "linearizable", "or-stale", "strict");
   settings.keep_leased = ParseEitherOr(fields, "leased", "fresh", "keep");
-  settings.workers_kv = prefix.prefix.starts_with(workers_kv::kRootPrefix);
+  settings.workers_kv = IsWorkersKvPrefix(prefix.prefix);
   fields.Bool("workers_kv", &settings.workers_kv);
   std::vector<std::string> directories;
   for (const PrefixConfig& other : before) {

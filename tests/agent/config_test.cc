@@ -33,6 +33,22 @@ TEST(AgentFile, HasNoProbationAndListensWhereEtcdsClientsLook) {
   EXPECT_EQ(config->listeners.at(0).identity, Identity::kCaller);
 }
 
+TEST(AgentFile, OnlyThePrefixesOfWorkersKvHaveNoGuardsByDefault) {
+  const auto guards_of = [](const std::string& prefix, const std::string& fields = "") {
+    const auto config = Parsed(R"("prefixes": [{"prefix": ")" + prefix + '"' + fields + "}]");
+    const Policy& policy = config.value().client.prefixes.at(0).policy;
+    return std::pair(policy.hold_if_deletes(), policy.hold_if_grows());
+  };
+  const auto none = guards_of("/kv/config/", R"(, "workers_kv": true)");
+  EXPECT_EQ(none.first, 1);
+  for (const char* prefix : {"/kv/", "/kv/ns/", "/kv/title/a", "/kv/data", "/kv/data/",
+                             "/kv/data/0a", "/kv/data/0123456789abcdef0123456789abcdef/user:"}) {
+    EXPECT_EQ(guards_of(prefix), none) << prefix;
+  }
+  for (const char* prefix : {"/", "/kv", "/kv/config/", "/kv/database/", "/kv/data/db/"})
+    EXPECT_EQ(guards_of(prefix), std::pair(0.3, 2.0)) << prefix;
+}
+
 TEST(AgentFile, AnErrorNamesItsLine) {
   for (const auto& [fields, error] : std::vector<std::pair<std::string, std::string>>{
            {"\n\"prefixs\": []", "f:4: prefixs is unknown"},
