@@ -10,6 +10,8 @@
 #include <string>
 #include <string_view>
 
+#include "protocol/key_attributes.h"
+
 namespace holdfast::protocol {
 
 // This prefix is followed by the id of a namespace and a slash. Only keys under such a prefix can
@@ -21,6 +23,9 @@ inline constexpr size_t kLargeValueBytesMax = size_t{25} << 20;
 // A value larger than this is stored in parts of this size, so that no log entry delays the
 // heartbeats.
 inline constexpr size_t kPartBytes = size_t{1} << 20;
+// The expiry of the parts of a value that expires. It is never reached, so a renewal of the value
+// need not rewrite them. It keeps the deletion guards of mirrors from counting their removal.
+inline constexpr int64_t kPartExpires = kExpiresMax;
 
 // Returns true if `text` has the form of a namespace id or an upload id: kIdDigits lowercase
 // hexadecimal digits.

@@ -103,7 +103,12 @@ Task<absl::Status> PutInParts(Store& store, const Namespace& space, const Pair& 
   int64_t first_revision = 0;
   for (size_t part = 0; part < manifest.parts(); ++part) {
     TxnRequest txn = TransactionIn(space);
-    AddPut(upload.PartKey(part), pair.value.substr(part * kPartBytes, kPartBytes), &txn);
+    PutRequest* const put =
+        AddPut(upload.PartKey(part), pair.value.substr(part * kPartBytes, kPartBytes), &txn);
+    if (pair.ttl != 0 || pair.expires != 0) {
+      put->set_holdfast_expires(protocol::kPartExpires);
+      protocol::RequireAttributes(put);
+    }
     const absl::StatusOr<TxnResponse> written = co_await store.Write(txn);
     if (!written.ok()) co_return written.status();
     if (!written->succeeded()) co_return ForgetNamespace(store, space);

@@ -99,7 +99,7 @@ class RestorePlanner {
   bool AssignToBatch(const ChangedKey& changed);
   void AddWrite(const ChangedKey& changed);
   bool IsNeededPart(const ChangedKey& part, const Upload& upload);
-  void RequireParts(const Upload& upload, size_t parts);
+  void RequireParts(const Upload& upload, size_t parts, bool expires);
   absl::Status DescribeTarget();
   absl::Status AddRollbackMarker();
   absl::Status AddOwnApproval();
@@ -343,11 +343,13 @@ void RestorePlanner::AddWrite(const ChangedKey& changed) {
     etcdserverpb::PutRequest& put = *plan_.txn.mutable_success()->rbegin()->mutable_request_put();
     put.set_holdfast_expires(changed.older->expires);
     put.set_holdfast_metadata(changed.older->metadata);
+    if (const std::optional<protocol::Manifest> manifest = ManifestOf(changed)) {
+      RequireParts({std::string(changed.key), manifest->upload}, manifest->parts(),
+                   changed.older->expires != 0);
+    }
   } else {
     AddDelete(changed.key, &plan_.txn);
   }
-  if (const std::optional<protocol::Manifest> manifest = ManifestOf(changed))
-    RequireParts({std::string(changed.key), manifest->upload}, manifest->parts());
   task_.set_keys_done(task_.keys_done() + 1);
 }
 
@@ -360,7 +362,7 @@ bool RestorePlanner::IsNeededPart(const ChangedKey& part, const Upload& upload) 
   return Upload::NamedBy(upload.key, owner->value_or(storage::KeyValue()).value) == upload;
 }
 
-void RestorePlanner::RequireParts(const Upload& upload, size_t parts) {
+void RestorePlanner::RequireParts(const Upload& upload, size_t parts, bool expires) {
   const auto read = [this](const std::string& key, int64_t revision) {
     storage::RangeResult found;
     search_->UpdateStatus(search_->view().Range(
@@ -373,6 +375,8 @@ void RestorePlanner::RequireParts(const Upload& upload, size_t parts) {
       RequireUnchanged(key, present.front().mod_revision, &plan_.txn);
     } else if (const auto former = read(key, task_.to_revision()); !former.empty()) {
       AddPut(key, former.front().value, &missing_parts_);
+      missing_parts_.mutable_success()->rbegin()->mutable_request_put()->set_holdfast_expires(
+          expires ? protocol::kPartExpires : 0);
       missing_bytes_ += former.front().value.size();
     }
   }

@@ -67,7 +67,8 @@ void RemoveParts(const Upload& upload, int64_t seen_revision, etcdserverpb::TxnR
   unchanged->set_mod_revision(seen_revision + 1);
 }
 
-// Release 0.13.0 gives parts the expiry of their key, and renewing the key does not extend it.
+// This is needed if the key no longer expires, or if it was renewed and release 0.13.0 has given
+// the parts its former expiry.
 void ClearExpiryOfParts(const Upload& upload, std::string_view manifest,
                         etcdserverpb::TxnRequest* txn) {
   const size_t parts = protocol::Manifest::Decode(manifest).value_or(protocol::Manifest()).parts();

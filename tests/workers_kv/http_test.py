@@ -238,6 +238,35 @@ class LargeValues(OneMember):
         self.member.clock.set_ahead(7300)
         eventually(lambda: not self.stored(self.kv.prefix))
 
+    def test_a_deletion_guard_does_not_count_the_parts_of_an_expired_value(self):
+        for number in range(8):
+            self.kv.put(f"session{number}", "valid")
+        self.kv.put("restored", bytes(9 * MIB), "expiration_ttl=7200")
+        self.kv.binding("DELETE", "restored")
+        self.ctl("undo", str(self.store.get("k").revision), "--yes")
+        self.kv.put("relative", bytes(9 * MIB), "expiration_ttl=7200")
+        self.kv.put("absolute", bytes(9 * MIB), f"expiration={int(time.time()) + 7200}")
+        guarded = self.agent({"prefix": "/kv/", "hold_if_deletes": 0.1}).client()
+        self.member.clock.set_ahead(7300)
+        eventually(lambda: len(guarded.local(self.kv.prefix, keys_only=True).body.kvs) == 8)
+
+    def test_parts_with_and_without_an_expiry_last_as_long_as_their_renewed_value(self):
+        value = self.random.randbytes(2 * MIB)
+        self.kv.put("with", value, "expiration_ttl=3600")
+        # Once this key has an expiry, it is stored as by release 0.14.0.
+        self.kv.put("without", value)
+        parts = self.stored(self.kv.prefix)[2:]
+        for name in "with", "without":
+            key = (self.kv.prefix + name).encode()
+            self.store.ask("Put", key=key, ignore_value=True, holdfast_ttl=86400)
+        self.kv.put("witness", value, "expiration_ttl=3600")
+        self.member.clock.set_ahead(7200)
+        eventually(lambda: len(self.stored(self.kv.prefix)) <= 6)
+        self.assertEqual(self.stored(self.kv.prefix)[2:], parts, "no part is written again")
+        self.assertTrue(self.kv.get("with").body == self.kv.get("without").body == value)
+        self.member.clock.set_ahead(90000)
+        eventually(lambda: not self.stored(self.kv.prefix))
+
     def test_a_value_that_looks_like_a_manifest_is_a_value(self):
         self.kv.put("large", bytes(2 * MIB))
         manifest = self.store.get(self.kv.prefix + "large").body.kvs[0].value
