@@ -107,6 +107,7 @@ std::optional<FilesConfig> ParseFilesConfig(internal::ConfigFields& fields,
   ParseFileTime(files, "check_timeout", absl::Milliseconds(1), &config.check_timeout);
   ParseFileTime(files, "reload_timeout", absl::Milliseconds(1), &config.reload_timeout);
   ParseFileTime(files, "reload_delay", absl::ZeroDuration(), &config.reload_delay);
+  ParseFileTime(files, "keep_previous", absl::Seconds(1), &config.keep_previous);
   fields.MergeStatus(files.Status());
   if (const std::string_view why = WhyFilesAreUnsupported(prefix); !why.empty())
     fields.Fail("files", why);

@@ -239,14 +239,55 @@ absl::Status FileDirectory::SetLink(const std::string& name, const std::string& 
   return done ? absl::OkStatus() : FilesError("create", PathOf(name), errno);
 }
 
-void FileDirectory::RemoveOldVersions() const {
+std::vector<std::string> FileDirectory::UnusedNames() const {
+  std::vector<std::string> names;
   const std::string current = Version();
   for (const std::string& name : NamesIn(path_)) {
     const bool unused = name.starts_with(kVersionStem)
                             ? name != current
                             : name.starts_with(kCheckStem) && !IsCheckOfLivingProcess(name);
-    if (unused) Remove(PathOf(name));
+    if (unused) names.push_back(name);
   }
+  return names;
+}
+
+void FileDirectory::RemoveOldVersions() const {
+  for (const std::string& name : UnusedNames()) Remove(PathOf(name));
+}
+
+void FileDirectory::RetireOldVersions() const {
+  for (const std::string& name : UnusedNames()) {
+    if (!name.starts_with(kVersionStem) || !Retire(name)) Remove(PathOf(name));
+  }
+}
+
+bool FileDirectory::Retire(const std::string& version) const {
+  struct stat current = {};
+  if (stat(PathOf(kCurrentLink).c_str(), &current) != 0) return false;
+  // No other user can enter this directory, so none can open a copy before it has its owner.
+  std::string scratch = PathOf(fmt::format("{}{}-XXXXXX", kCheckStem, getpid()));
+  if (mkdtemp(scratch.data()) == nullptr) return false;
+  const std::string copy = scratch + "/copy";
+  const auto retire = [&](const std::filesystem::path& path) {
+    struct stat info = {};
+    if (lstat(path.c_str(), &info) != 0) return false;
+    // A program that watches a directory needs an event even if a file was only added.
+    if (S_ISDIR(info.st_mode)) return utimensat(AT_FDCWD, path.c_str(), nullptr, 0) == 0;
+    if (info.st_mode != (S_IFREG | access_.mode) || info.st_gid != current.st_gid ||
+        info.st_uid != access_.owner.value_or(current.st_uid)) {
+      return false;
+    }
+    if (info.st_nlink > 1) return true;  // The current version has the same file.
+    std::error_code error;
+    const bool names_owners = access_.owner.has_value() || access_.group.has_value();
+    return std::filesystem::copy_file(path, copy, error) &&
+           (!names_owners || chown(copy.c_str(), info.st_uid, info.st_gid) == 0) &&
+           rename(copy.c_str(), path.c_str()) == 0;
+  };
+  const bool retired =
+      retire(PathOf(version)) && std::ranges::all_of(EntriesBelow(PathOf(version)), retire);
+  Remove(scratch);
+  return retired;
 }
 
 bool FileDirectory::IsReloadDue() const { return access(PathOf(kReloadMarker).c_str(), F_OK) == 0; }

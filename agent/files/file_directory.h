@@ -51,6 +51,10 @@ class FileDirectory {
   // Removes all versions but the current one, and the temporary directories that dead processes
   // have left.
   void RemoveOldVersions() const;
+  // Like RemoveOldVersions, but leaves an old version readable, and replaces its outdated files
+  // with copies. A program that watches such a file with inotify sees it deleted. The version is
+  // removed if that fails, or if its mode, owner or group is not the current one.
+  void RetireOldVersions() const;
 
   // Returns true if the files were replaced and MarkReloaded has not been called since. This
   // survives a crash. Call MarkReloaded once the program that reads the files has reloaded them.
@@ -63,6 +67,10 @@ class FileDirectory {
   bool IsOwnLink(const std::string& name) const;
   // Returns the name of the current version's directory, or an empty string if there is none.
   std::string Version() const;
+  // Returns the names of the directories that RemoveOldVersions removes.
+  std::vector<std::string> UnusedNames() const;
+  // Returns false if the version must be removed instead.
+  bool Retire(const std::string& version) const;
   absl::Status SetLink(const std::string& name, const std::string& target) const;
   // Writes the files to a new directory whose name begins with `stem`, and returns its path. For
   // `earlier` and `created`, see WriteKeyFiles.

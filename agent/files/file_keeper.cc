@@ -105,7 +105,7 @@ void FileKeeper::Pause() {
   changed_.Wait(&lock, [this] { return !working_; });
   lock.unlock();
   // The agent may be about to exit. Its successor, if there is one, has not written anything yet.
-  if (was_active) directory_.RemoveOldVersions();
+  if (was_active) directory_.RetireOldVersions();
 }
 
 std::string FileKeeper::problem() const {
@@ -124,7 +124,8 @@ void FileKeeper::Run() {
     if (paused_ || !desired_.has_value()) {
       changed_.Wait(&lock, has_work);
     } else {
-      changed_.WaitFor(&lock, std::min(inspect_at, cleanup_at_) - runtime_.Now(), has_work);
+      changed_.WaitFor(&lock, std::min({inspect_at, retire_at_, cleanup_at_}) - runtime_.Now(),
+                       has_work);
     }
     if (stopping_) return;
     if (paused_ || !desired_.has_value()) continue;
@@ -146,7 +147,10 @@ void FileKeeper::Run() {
     }
     if (runtime_.Now() >= cleanup_at_) {
       directory_.RemoveOldVersions();
-      cleanup_at_ = absl::InfiniteDuration();
+      retire_at_ = cleanup_at_ = absl::InfiniteDuration();
+    } else if (runtime_.Now() >= retire_at_) {
+      directory_.RetireOldVersions();
+      retire_at_ = absl::InfiniteDuration();
     }
     lock.lock();
     working_ = false;
@@ -235,7 +239,12 @@ absl::Status FileKeeper::WriteFiles(const DesiredFiles& desired) {
   if (replaces) directory_.RemoveOldVersions();
   absl::Status status =
       replaces ? directory_.Replace(files, /*reuse_files=*/!replace_failed_) : absl::OkStatus();
-  cleanup_at_ = runtime_.Now() + kOldVersionKeptFor;
+  // An earlier process may have left a version. A repeated reload must not postpone its removal.
+  if (replaces || cleanup_at_ == absl::InfiniteDuration()) {
+    const absl::Duration now = runtime_.Now();
+    retire_at_ = now + kRetireAfter;
+    cleanup_at_ = now + config_.keep_previous;
+  }
   if (!replaces) return status;
   replace_failed_ = !status.ok();
   has_current_settings_ |= status.ok();

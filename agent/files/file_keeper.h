@@ -27,8 +27,8 @@ class FileKeeper {
   // The pause between attempts after a failure, which doubles each time.
   static constexpr absl::Duration kRetryPauseMin = absl::Seconds(1);
   static constexpr absl::Duration kRetryPauseMax = absl::Seconds(30);
-  // A program that is reading the previous version of the files has this long to finish.
-  static constexpr absl::Duration kOldVersionKeptFor = absl::Seconds(1);
+  // The time from a change until FileDirectory::RetireOldVersions.
+  static constexpr absl::Duration kRetireAfter = absl::Seconds(1);
   // The files are compared with the mirror this often, unless that takes over 1 % of the time.
   static constexpr absl::Duration kInspectEvery = absl::Seconds(2);
   // Each restoration of modified files runs the reload command. If something keeps changing the
@@ -97,6 +97,7 @@ class FileKeeper {
   bool has_served_keys_ = false;
   bool replace_failed_ = false;
   bool has_current_settings_ = false;
+  absl::Duration retire_at_ = absl::InfiniteDuration();
   absl::Duration cleanup_at_ = absl::InfiniteDuration();
   absl::Duration inspect_every_ = kInspectEvery;
   absl::Duration restored_at_ = -absl::InfiniteDuration();

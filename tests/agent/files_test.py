@@ -45,7 +45,7 @@ class Files(AgentTest):
         return holdfastctl("--endpoints", self.member.client, *words)
 
     def test_each_change_is_swapped_in_and_reloaded_once(self):
-        self.files["mode"] = "0640"
+        self.files.update(mode="0640", keep_previous="2s")
         self.start_agent(**NO_GUARDS)
         (self.out / "mine").write_text("")
         self.assertEqual((self.out / "sub/b").stat().st_mode & 0o777, 0o640)
@@ -69,6 +69,37 @@ class Files(AgentTest):
         self.assertEqual(changed.read(), "1")
         # Unlinking the old file notifies programs that watch it.
         eventually(lambda: os.fstat(changed.fileno()).st_nlink == 0)
+
+    def test_the_previous_version_stays_readable_after_its_watchers_are_notified(self):
+        self.files.update(mode="0660", keep_previous="1h")
+        if os.geteuid() == 0:
+            self.files.update(owner=4711, group=4712)
+        agent = self.start_agent()
+        previous = (self.out / "..data").resolve()
+        watched = self.enterContext(open(self.out / "a"))
+        self.store.put("/config/a", "2")
+        eventually(lambda: os.fstat(watched.fileno()).st_nlink == 0)
+        agent.reload()
+        agent.await_predecessors()
+        self.assertEqual([(previous / name).read_text() for name in ("a", "sub/b")], ["1", "1"])
+        old, new = (previous / "a").stat(), (self.out / "a").stat()
+        self.assertEqual((old.st_mode, old.st_uid, old.st_gid),
+                         (new.st_mode, new.st_uid, new.st_gid))
+        self.store.put("/config/a", "3")
+        self.await_reloads("123")
+        self.assertFalse(previous.exists())
+
+    def test_a_previous_version_with_other_permissions_is_not_kept(self):
+        self.start_agent().stop()
+        changes = [{"mode": "0640"}]
+        if os.geteuid() == 0:
+            changes += [{"group": 4711}, {"owner": 4711}]
+        for change in changes:
+            previous = (self.out / "..data").resolve()
+            self.files.update(change, keep_previous="1h")
+            agent = self.agent(prefix(files=self.files))
+            eventually(lambda: not previous.exists())
+            agent.stop()
 
     def test_files_that_are_edited_or_deleted_are_restored(self):
         agent = self.start_agent()
