@@ -113,9 +113,11 @@ TEST_F(CtlTest, ExitCodesTellTheOutcome) {
   server_.Always(
       Answer::Error(grpc::StatusCode::PERMISSION_DENIED, "etcdserver: permission denied"));
   EXPECT_EQ(Delete(common_, "k", false, io()), kRefused);
-  common_.timeout = absl::Milliseconds(300);
+  // The put gives up by itself. A deadline could end it during a try, with an unknown outcome.
+  common_.timeout = absl::Minutes(1);
   server_.Always(Answer::NoLeader());
   EXPECT_EQ(Put(common_, "k", "v", io()), kUnavailable);
+  common_.timeout = absl::Milliseconds(300);
   GetArgs bounded{.key = "k", .consistency = *ParseConsistency("bounded=5s")};
   server_.Always(Answer::WithAge(6000));
   EXPECT_EQ(Get(common_, bounded, io()), kUnavailable);

@@ -43,7 +43,9 @@ class MirrorTrial : public GuardedTest {
 
   void Begin(Policy policy = Policy::FailStatic()) {
     GuardedTest::Begin(std::move(policy));
+    AwaitDisk();
     scheduler_->Advance(kPastProbation);
+    AwaitDisk();
     mirror().OnChange([this](const MirrorSnapshot&, const MirrorSnapshot& after) {
       const std::string value(after.Find("/a/k").value_or(EntryView()).value);
       if (seen_.empty() || seen_.back() != value) seen_.push_back(value);
@@ -86,9 +88,13 @@ class MirrorTrial : public GuardedTest {
     return response;
   }
   const TrialState& ReportedTrial() const { return last_check_in_.mirrors(0).trials(0); }
+  // A real thread writes the disk cache, and virtual time does not wait for it.
+  void AwaitDisk() {
+    if (!dir_.empty()) OnAnotherThread([this] { set_->WriteCopies(); });
+  }
   // Restarts with the disk as it is at this moment, as if the process had been killed.
   void CrashAndRestart() {
-    OnAnotherThread([this] { set_->WriteCopies(); });
+    AwaitDisk();
     const std::string copy = dir_ + ".crashed";
     std::filesystem::copy(dir_, copy, std::filesystem::copy_options::recursive);
     Close();
