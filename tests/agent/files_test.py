@@ -8,9 +8,9 @@ import os
 import shutil
 import unittest
 
-from agents import NO_GUARDS, AgentTest, Loops, holdfastctl, main, await_result, prefix, run
-from calls import fetch
-from members import eventually
+from agent.agents import NO_GUARDS, AgentTest, Loops, holdfastctl, main, await_result, prefix, run
+from agent.calls import fetch
+from harness.waiting import eventually
 
 
 class Files(AgentTest):

@@ -6,13 +6,12 @@ files_test.py BUILD_DIR [TEST...]     (built: holdfastd, holdfastctl)
 
 import base64
 import json
-import os
 import random
 
-from changes_base import Changes
-from shell import ANN, REFUSED, ROOT, UNAVAILABLE, USAGE, main
+from ctl.changes_base import Changes
+from ctl.shell import ANN, REFUSED, ROOT, UNAVAILABLE, USAGE, main
+from harness.seed import SEED
 
-SEED = int(os.environ.get("HOLDFAST_SEED") or random.randrange(1 << 32))
 NOT_FOUND, MAYBE_COMMITTED = 1, 4
 
 
@@ -100,7 +99,6 @@ class Files(Changes):
         self.assertIn("no keys", self.ctl("export /c/ out", NOT_FOUND))
 
     def test_export_and_apply_are_the_identity(self):
-        print(f"HOLDFAST_SEED={SEED}")
         rng = random.Random(SEED)
         self.serve()
         for number, destination in enumerate(("dir", "a.json", "a.yml", "a.toml", ".env", "consul")):
@@ -198,7 +196,6 @@ class Files(Changes):
         self.endpoints = self.endpoints.split(",")[-1]
         for member in self.members[:-1]:
             member.kill()
-            member.wait()
         self.assertEqual(self.ctl("export /c/ - --format env --consistency stale"), "a='1'\n")
         self.write("a.env", b"a=2")
         process = self.spawn(f"holdfastctl --endpoints {self.endpoints} --timeout 1s "

@@ -115,8 +115,6 @@ class Server:
             self._reader.join()
         return code
 
-    wait = exit_code  # The name that ctl/files_test.py uses.
-
     def stop(self, patience: float = PATIENCE) -> None:
         self.process.terminate()
         assert self.exit_code(patience) == 0, self.log

@@ -3,6 +3,7 @@
 import time
 
 PATIENCE = 60  # The timeout of every wait, in seconds. It allows for a busy machine.
+PAUSE_MAX = 0.2  # A long wait polls less often, because a poll may start a process.
 
 
 class WaitTimeout(AssertionError):
@@ -15,13 +16,14 @@ def eventually(condition, what: str = "a condition", *, tolerate=(), patience: f
 
     An exception of the types in `tolerate` counts as false. Any other ends the wait.
     """
-    deadline = time.monotonic() + patience
+    begin = time.monotonic()
     while True:
         try:
             if last := condition():
                 return last
         except tolerate as error:
             last = error
-        if time.monotonic() >= deadline:
+        waited = time.monotonic() - begin
+        if waited >= patience:
             raise WaitTimeout(f"waited {patience} s for {what}; the last result was {last!r}")
-        time.sleep(interval)
+        time.sleep(max(interval, min(waited / 10, PAUSE_MAX)))

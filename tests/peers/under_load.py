@@ -172,9 +172,11 @@ class ClusterUnderLoad(Cluster):
             list(pool.map(fill, [ENTRIES_KEPT // 20] * 20))
             if away:  # The leader keeps its log for a member that has responded recently.
                 eventually(lambda: not leader.metrics()[active])
-            # The truncation follows a flush, which takes a few syncs. These puts take 200
-            # consecutive syncs.
+            # A truncation follows each flush, and a flush starts only after the last has ended.
+            flushes = "holdfast_store_flushes_total"
+            wanted = leader.metrics()[flushes] + 2
             list(pool.map(fill, [200] * 4))
+            eventually(lambda: leader.metrics()[flushes] >= wanted or fill(50), "two flushes")
 
     def assert_equal_hashes(self) -> None:
         revision = max(map(int, list(self.writers.acknowledged.values())))

@@ -72,7 +72,10 @@ class Disk(OperatorTest):
     def test_the_end_of_a_lease_does_not_fill_it(self):
         self.start_on_small_disk(640, "--disk-reserve-bytes=200MiB")
         lease, value, count = self.store.lease(), os.urandom(1_000_000), 0
-        put = lambda: self.store.ask("Put", key=b"/big/%d" % count, value=value, lease=lease)
+
+        def put():
+            return self.store.ask("Put", key=b"/big/%d" % count, value=value, lease=lease)
+
         while not refusal_of(put):
             count += 1
         self.assertGreater(count, 50)

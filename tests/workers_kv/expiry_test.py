@@ -153,7 +153,7 @@ class Tools(ExpiryTest):
         self.ctl("put", "/config/k", "v")
         eventually(lambda: self.store_format() == "3")
         for bad in ["--ttl", "0"], ["--ttl", ""], ["--expires", "3600"], ["--expires", "2020-01-01T00:00:00Z"],\
-                 ["--metadata", "m" * 1025]:
+                ["--metadata", "m" * 1025]:
             self.assertNotEqual(run("holdfastctl", "--endpoints", self.member.client, "put", "k", "v", *bad).returncode, 0)
         self.assertEqual((self.store_format(), self.store.get("k").value), ("3", None))
         self.ctl("put", "/config/k", "v", "--ttl", "1h")

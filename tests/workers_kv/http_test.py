@@ -11,10 +11,10 @@ import socket
 import time
 from urllib.parse import quote
 
-from kv import MIB, REST, KvTest, Space, request
+from workers_kv.kv import MIB, REST, KvTest, Space, request
 
-from agents import Loops, eventually, holdfastctl, main, output, run
-from calls import span
+from agent.agents import Loops, eventually, holdfastctl, main, output, run
+from agent.calls import span
 
 ODD_KEYS = ["a/../b", "a%2F..%2Fb", "a//b", "/x", "a+b", "a b", "?#&=", "metrics", "health", "bulk/get",
             "v3/watch", "...", "ä🤓\0\n", "%", "k" * 512]
