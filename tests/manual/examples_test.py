@@ -36,6 +36,8 @@ def preparation(given: str) -> list[Step]:
         return [Step(0, CHECKOUT)]
     if given == "member":
         return [Step(0, "systemctl enable --now holdfastd"), Step(0, READY)]
+    if given == "library":
+        return [Step(0, "cp -r /run/lab/library/. /usr/local"), *preparation("member")]
     if given == "cluster":
         return [*(Step(0, MEMBER.format(name=name, address=f"10.0.0.{number}"), name)
                   for number, name in enumerate("abc", 1)),
@@ -51,6 +53,9 @@ def preparation(given: str) -> list[Step]:
 def run_scene(build: Path, page: Path, number: int, directory: Path) -> int:
     scene = scenes(page.read_text("utf-8"))[number]
     machines = lab.Lab(directory, build)
+    if scene.given == "library":
+        subprocess.run(["cmake", "--install", build, "--component", "holdfast_client", "--prefix",
+                        directory / "library"], stdout=subprocess.DEVNULL, check=True)
     try:
         for step in preparation(scene.given) + scene.steps:
             machines.run(step)
@@ -65,7 +70,13 @@ def main() -> int:
     build, page = Path(sys.argv[1]).resolve(), ROOT / sys.argv[2]
     if len(sys.argv) > 3:  # The loop below has started this process in its own namespaces.
         return run_scene(build, page, int(sys.argv[3]), Path(sys.argv[4]))
-    count = len(scenes(page.read_text("utf-8")))
+    states = [scene.given for scene in scenes(page.read_text("utf-8"))]
+    if not states:
+        print(f"FAIL: {page} has no example to run")
+        return 1
+    if "library" in states and (build / "environment.yml").exists():
+        print("skipped: the lab has the system's compiler and libraries, not conda's")
+        return SKIPPED
     if why := lab.why_impossible():
         print(f"skipped: {why}")
         return SKIPPED
@@ -76,7 +87,7 @@ def main() -> int:
     if "/usr/sbin/nginx" in page.read_text("utf-8") and not Path("/usr/sbin/nginx").exists():
         print("skipped: it needs nginx")
         return SKIPPED
-    for number in range(count):
+    for number in range(len(states)):
         with tempfile.TemporaryDirectory() as directory:
             if subprocess.call([*lab.NAMESPACES, sys.executable, "-B", __file__, build, page,
                                 str(number), directory]):

@@ -55,6 +55,11 @@ class RunningTest(unittest.TestCase):
                 self.assertEqual(result.returncode, 1)
                 self.assertIn("line 2, on a", result.stdout)
 
+    def test_a_page_that_runs_nothing_fails(self):
+        result = self.run_page("<!-- not run: a reason -->\n```sh\ntrue\n```\n")
+        self.assertEqual(result.returncode, 1)
+        self.assertIn("has no example to run", result.stdout)
+
     def test_machines_are_separate_and_the_host_is_read_only(self):
         result = self.run_page("```sh\ntouch /etc/only-a\nssh b test ! -e /etc/only-a\n"
                                "test ! -w /\ntest ! -w $SOURCE\n```\n")
