@@ -58,21 +58,16 @@ target_link_libraries(holdfast_bench_lib
 # It includes <linux/tcp.h>, which conflicts with <netinet/tcp.h>.
 set_source_files_properties(load/thread_usage.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
-# The Python program of `mirror` is built in, as a string.
-set(script ${CMAKE_CURRENT_SOURCE_DIR}/suites/mirror_python.py)
-file(READ ${script} mirror_python_py)
-set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${script})
-file(CONFIGURE OUTPUT mirror_python_py.inc CONTENT "R\"script(@mirror_python_py@)script\"" @ONLY)
+# The Python program of `mirror` and the drills' services in other languages are built in.
+set(scripts suites/mirror_python.py drills/services/config_reader.js
+  drills/services/config_reader.py drills/services/config_worker.js)
+add_custom_command(OUTPUT mirror_python_py.inc service_scripts.cc
+  COMMAND ${CMAKE_COMMAND} "-DSCRIPTS=${scripts}" -P ${CMAKE_CURRENT_SOURCE_DIR}/embed_scripts.cmake
+  DEPENDS ${scripts} embed_scripts.cmake drills/service_scripts.cc.in
+  VERBATIM)
+add_custom_target(holdfast_bench_scripts DEPENDS mirror_python_py.inc service_scripts.cc)
+add_dependencies(holdfast_bench_lib holdfast_bench_scripts)
 target_include_directories(holdfast_bench_lib PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
-
-# The services in other languages are built into the drills.
-foreach(name config_reader.js config_reader.py config_worker.js)
-  set(script ${CMAKE_CURRENT_SOURCE_DIR}/drills/services/${name})
-  string(REPLACE . _ variable ${name})
-  file(READ ${script} ${variable})
-  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${script})
-endforeach()
-configure_file(drills/service_scripts.cc.in service_scripts.cc @ONLY)
 
 # holdfast-bench drill: what services with the client library go through. The first library has
 # what all drills share, and june-12, which the demo plays.
@@ -83,6 +78,7 @@ add_library(holdfast_drills_core STATIC
   drills/june_12_worker.cc drills/line_process.cc drills/load.cc drills/login_process.cc
   drills/login_service_pair.cc drills/request_rate.cc drills/standard.cc drills/store.cc drills/timeline.cc
   ${CMAKE_CURRENT_BINARY_DIR}/service_scripts.cc)
+add_dependencies(holdfast_drills_core holdfast_bench_scripts)
 target_link_libraries(holdfast_drills_core PUBLIC holdfast_bench_core)
 add_library(holdfast_drills STATIC
   drills/all_gone.cc drills/bad_config.cc drills/clocks_apart.cc drills/cold_start.cc

@@ -1,4 +1,11 @@
-# Registers tests with ctest, and decides which of them `./dev test` runs (tests/README.md).
+# Labels the tests, and so decides which of them each command of ./dev runs (tests/README.md).
+
+include(${CMAKE_CURRENT_LIST_DIR}/test_schedule.cmake)
+set(CTEST_RESOURCE_SPEC_FILE ${holdfast_test_resources} PARENT_SCOPE)
+
+# `./dev check` runs these. They read the sources, and need none of the product to be built.
+set(holdfast_quick_checks labels_test last_release_differences_test manual_links_test
+  mirror_pure_core_test mutants_apply_test source_rules_test version_test)
 
 # `./dev test` runs the deterministic tests, except those of these programs. They need the bench or
 # the man pages, or are mostly real-time tests, and would take too long to compile.
@@ -6,24 +13,24 @@ set(holdfast_costly_programs bench_tests client_tests empty_values_test manual_t
   server_peer_test server_start_tests holdfast-store-sim store_simulation_tool_test)
 # Of the real-time tests, it runs only these.
 set(holdfast_main_real_time_tests
-  agent_reads_test auth_process_test ctl_files_test process_test tls_process_test)
+  agent_reads_test auth_process_test ctl_files_test kill_test process_test tls_process_test)
 # The target main_tests builds the tests that `./dev test` runs, and the programs that they start.
 add_custom_target(main_tests)
 add_dependencies(main_tests holdfastd holdfastctl holdfast-agent holdfast_c
   holdfast_example_edge_service)
 
-# Each real-time test holds one of these slots, however many tests ctest is told to run at a time.
-file(CONFIGURE OUTPUT ${CMAKE_BINARY_DIR}/test_resources.json CONTENT [[
-{"version": {"major": 1, "minor": 0},
- "local": [{"cores": [{"id": "all", "slots": @holdfast_cores@}]}]}
-]] @ONLY)
-set(CTEST_RESOURCE_SPEC_FILE ${CMAKE_BINARY_DIR}/test_resources.json PARENT_SCOPE)
-
 # `label` is unit, storage, raft, simulation, server, client, compat, deploy or process. `timing` is
 # DETERMINISTIC if the result cannot depend on the machine's speed, and otherwise REAL_TIME. The
 # rest is the command, whose exit code 77 means that the test was skipped.
 function(holdfast_add_test name label timing program)
-  add_test(NAME ${name} COMMAND ${program} ${ARGN})
+  set(path ${program})
+  if(TARGET ${program})
+    set(path $<TARGET_FILE:${program}>)
+  endif()
+  holdfast_schedule_test(${name} ${timing} ${PROJECT_SOURCE_DIR}/tests ${path} ${ARGN})
+  if(name IN_LIST holdfast_quick_checks)
+    list(APPEND label check)
+  endif()
   if(timing STREQUAL DETERMINISTIC)
     list(APPEND label deterministic)
     if(NOT program IN_LIST holdfast_costly_programs AND NOT name IN_LIST holdfast_costly_programs)
@@ -31,7 +38,6 @@ function(holdfast_add_test name label timing program)
     endif()
   elseif(timing STREQUAL REAL_TIME)
     list(APPEND label real-time)
-    set_tests_properties(${name} PROPERTIES RESOURCE_GROUPS cores:1)
     if(name IN_LIST holdfast_main_real_time_tests)
       list(APPEND label main)
     endif()
@@ -41,10 +47,5 @@ function(holdfast_add_test name label timing program)
   if(main IN_LIST label AND TARGET ${program})
     add_dependencies(main_tests ${program})
   endif()
-  # The timeout only stops a test that hangs. A test with a sanitizer runs many times slower.
-  set(seconds 900)
-  if(HOLDFAST_SANITIZE)
-    set(seconds 3600)
-  endif()
-  set_tests_properties(${name} PROPERTIES LABELS "${label}" TIMEOUT ${seconds} SKIP_RETURN_CODE 77)
+  set_tests_properties(${name} PROPERTIES LABELS "${label}")
 endfunction()

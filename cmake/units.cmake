@@ -2,7 +2,8 @@
 # compiler's time goes to the headers of gRPC, Protobuf and Abseil and to their templates, and a
 # unit does that work once for all its sources. Two sources that declare the same name never share a
 # unit, so several files can each have their own kPoll. Only declarations that start in the first
-# column are detected.
+# column are detected. An edit does not form the units again, unless it causes a clash
+# (check_units.cmake).
 #
 # CMake's UNITY_BUILD is not used, because it does not check for clashing names. It also includes
 # sources by their absolute paths, so a compiler cache would miss all of them in another clone.
@@ -43,17 +44,8 @@ function(holdfast_header_cost path result)
   set(${result} ${cost} PARENT_SCOPE)
 endfunction()
 
-function(holdfast_declared_names path result)
-  file(READ ${path} text)
-  string(REGEX MATCHALL "\n(class|struct|enum|enum class) [A-Za-z0-9_]+" types "${text}")
-  string(REGEX MATCHALL "\nusing [A-Za-z0-9_]+ =" aliases "${text}")
-  list(TRANSFORM aliases REPLACE " =" "")
-  string(REGEX MATCHALL "\n[A-Za-z][^][\n;=(){}]*[ *&]k[A-Z][A-Za-z0-9_]*" constants "${text}")
-  string(REGEX MATCHALL "\n[A-Za-z][^][\n;=(){}]*[ *&][A-Za-z0-9_]+\\(" functions "${text}")
-  set(names ${types} ${aliases} ${constants} ${functions})
-  list(TRANSFORM names REPLACE "^.*[ *&]|\\($" "")
-  set(${result} ${names} PARENT_SCOPE)
-endfunction()
+include(${CMAKE_CURRENT_LIST_DIR}/declared_names.cmake)
+file(WRITE ${PROJECT_BINARY_DIR}/units/list.txt "")
 
 # Replaces the sources of `target` with units. Generated sources, and those with the property
 # SKIP_UNITY_BUILD_INCLUSION, are compiled separately.
@@ -82,8 +74,6 @@ function(holdfast_unite target)
   set(units 0)  # The number of units. Unit N is described by includes_N, names_N and count_N.
   foreach(path IN LISTS united)
     holdfast_declared_names(${path} names)
-    # Reconfigures when the source changes, because a new name may require different units.
-    set_property(DIRECTORY ${PROJECT_SOURCE_DIR} APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${path})
     set(unit 0)
     set(full "")  # A unit that is full, but has none of these names.
     while(unit LESS units)
@@ -120,6 +110,7 @@ function(holdfast_unite target)
     else()
       set(file ${PROJECT_BINARY_DIR}/units/${target}_${unit}.cc)
       file(CONFIGURE OUTPUT ${file} CONTENT "${includes_${unit}}")
+      file(APPEND ${PROJECT_BINARY_DIR}/units/list.txt "${file}\n")
       list(APPEND kept ${file})
     endif()
     math(EXPR unit "${unit} + 1")

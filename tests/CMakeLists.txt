@@ -14,6 +14,27 @@ function(holdfast_as_test target)
   endif()
 endfunction()
 
+# Sources in which tests spend more time than it takes to optimize them.
+function(holdfast_optimized_sources name)
+  cmake_parse_arguments(T "" "" "SOURCES;LIBS" ${ARGN})
+  add_library(${name} OBJECT ${T_SOURCES})
+  target_link_libraries(${name} PRIVATE ${T_LIBS})
+  target_compile_options(${name} PRIVATE -O1)
+endfunction()
+
+# Links such sources before the program's own, because the linker keeps the first copy of an inline
+# function. The build without units links them as usual, which tests/mutants expects.
+function(holdfast_link_first program name)
+  if(HOLDFAST_UNITS)
+    target_link_options(${program} PRIVATE $<TARGET_OBJECTS:${name}>)
+    set_property(TARGET ${program} APPEND PROPERTY LINK_DEPENDS $<TARGET_OBJECTS:${name}>)
+  else()
+    target_sources(${program} PRIVATE $<TARGET_OBJECTS:${name}>)
+  endif()
+endfunction()
+
+holdfast_optimized_sources(holdfast_optimized_templates SOURCES optimized_templates.cc)
+
 # What several test programs share.
 function(holdfast_test_library name)
   cmake_parse_arguments(T "" "" "SOURCES;LIBS" ${ARGN})
@@ -44,6 +65,7 @@ function(holdfast_test name label)
   endif()
   if(NOT TARGET ${program})
     add_executable(${program})
+    holdfast_link_first(${program} holdfast_optimized_templates)
   endif()
   target_sources(${program} PRIVATE ${T_DETERMINISTIC} ${T_REAL_TIME})
   if(T_OWN_MAIN)
@@ -73,17 +95,12 @@ function(holdfast_python_test name label timing script)
     ${HOLDFAST_TEST_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/${script} ${ARGN})
 endfunction()
 
-# Tests that take a minute or more. They start first, so that none of them runs alone at the end.
-function(holdfast_long_tests)
-  set_tests_properties(${ARGN} PROPERTIES COST 100)
-endfunction()
-
 # Tests that compare with etcd are skipped without it. The system's is newer than conda-forge's.
 find_program(HOLDFAST_TEST_ETCD etcd PATHS /usr/bin NO_DEFAULT_PATH)
 find_program(HOLDFAST_TEST_ETCDCTL etcdctl PATHS /usr/bin NO_DEFAULT_PATH)
 find_program(HOLDFAST_TEST_ETCD etcd)
 find_program(HOLDFAST_TEST_ETCDCTL etcdctl)
-add_library(holdfast_source_path STATIC outside_programs.cc source_path.cc)
+add_library(holdfast_source_path STATIC outside_programs.cc seed.cc source_path.cc)
 target_include_directories(holdfast_source_path PUBLIC ${PROJECT_SOURCE_DIR})
 target_compile_definitions(holdfast_source_path PRIVATE
   HOLDFAST_SOURCE_DIR="${PROJECT_SOURCE_DIR}" HOLDFAST_TEST_PYTHON="${HOLDFAST_TEST_PYTHON}"
@@ -92,7 +109,7 @@ target_link_libraries(holdfast_test_main PUBLIC holdfast_source_path)
 
 foreach(folder wall_clock history mutants tls secrets base storage replication wire link server client bench process
         accounts auth ctl compat headers deploy upgrade peers agent recovery ui manual
-        providers workers_kv simulation sanitize budget)
+        providers workers_kv simulation sanitize budget ci last_release)
   # The folder and those below it inherit this label, by which `./dev test` selects.
   set_property(DIRECTORY PROPERTY LABELS tests/${folder})
   add_subdirectory(${folder})

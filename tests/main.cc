@@ -9,10 +9,12 @@
 #include <iostream>
 #include <string>
 #include <string_view>
+#include "tests/seed.h"
 
 namespace {
 
 constexpr std::string_view kSourcesOption = "--sources=";
+constexpr uint64_t kGoogleTestSeeds = 99'999;
 
 // Excludes the cases of all other files, by adding them to the negative part of the filter. Returns
 // false if `sources` define no case.
@@ -42,6 +44,9 @@ bool SelectSources(std::string_view sources) {
 
 int main(int argc, char** argv) {
   testing::InitGoogleMock(&argc, argv);
+  if (GTEST_FLAG_GET(random_seed) == 0) {  // GoogleTest would take it from the clock.
+    GTEST_FLAG_SET(random_seed, 1 + holdfast::SeedOfThisRun() % kGoogleTestSeeds);
+  }
   for (int i = 1; i < argc; ++i) {
     const std::string_view argument = argv[i];
     if (argument.starts_with(kSourcesOption) &&

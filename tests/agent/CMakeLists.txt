@@ -12,5 +12,3 @@ foreach(test access_test decisions_test files_test life_test log_test reads_test
   holdfast_python_test(agent_${test} process REAL_TIME ${test}.py ${CMAKE_BINARY_DIR}
     ${PROJECT_SOURCE_DIR})
 endforeach()
-
-holdfast_long_tests(agent_life_test agent_revocation_test)

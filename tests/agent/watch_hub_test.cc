@@ -9,6 +9,7 @@
 #include "base/rng.h"
 #include "client/common/claim.h"
 #include "tests/agent/watch_world.h"
+#include "tests/seed.h"
 
 namespace holdfast::agent {
 namespace {
@@ -272,8 +273,7 @@ TEST_F(Hub, TheHandoffStateHasTheLastChangeDespiteAnOverride) {
 // The model client trusts every response: it assumes that it has all events up to the revision in
 // the response's header.
 TEST(HubModel, EachEventArrivesOnceAndInOrderOrTheWatchIsCanceled) {
-  const char* const given = getenv("HOLDFAST_SEED");
-  const uint64_t first_seed = given != nullptr ? strtoull(given, nullptr, 10) : base::RandomSeed();
+  const uint64_t first_seed = TestSeed();
   size_t events_received = 0;
   size_t lists = 0;
   for (uint64_t seed = first_seed; seed != first_seed + 100; ++seed) {

@@ -9,6 +9,7 @@
 
 #include "server/rights/auth_change.h"
 #include "server/rights/auth_records.h"
+#include "tests/seed.h"
 #include "tests/server/kv/kv_test_util.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -56,12 +57,7 @@ struct UserDirectory {
   std::map<std::string, std::string> records;
 };
 
-base::Rng SeededRng() {
-  const char* const given = std::getenv("HOLDFAST_SEED");
-  const uint64_t seed = given != nullptr ? std::strtoull(given, nullptr, 10) : base::RandomSeed();
-  fmt::print("HOLDFAST_SEED={}\n", seed);
-  return base::Rng(seed);
-}
+base::Rng SeededRng() { return base::Rng(TestSeed()); }
 
 std::vector<std::string> KeysUpTo(size_t length) {
   std::vector<std::string> keys = {""};

@@ -97,5 +97,3 @@ add_dependencies(client_tests holdfastd holdfastctl holdfast_c)
 
 # Its testing:: is holdfast::testing, which for the sources beside it would hide gtest's.
 set_source_files_properties(login_test.cc mirror_client_test.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
-
-holdfast_long_tests(mirror_test)

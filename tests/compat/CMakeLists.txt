@@ -26,5 +26,3 @@ holdfast_test(compat_test compat PROGRAM compat_tests
 holdfast_test(outside_clients_test compat PROGRAM compat_tests
   REAL_TIME outside_clients_test.cc LIBS holdfast_compat holdfast_source_path)
 add_dependencies(compat_tests holdfastd)
-
-holdfast_long_tests(holdfast_compat holdfast_compat_tls)

@@ -14,6 +14,7 @@
 
 #include "base/rng.h"
 #include "client/ctl/backup/backup_file.h"
+#include "tests/seed.h"
 
 namespace holdfast::ctl {
 namespace {
@@ -141,10 +142,7 @@ TEST(BoltFile, PagesThatFormNoTreeAreReported) {
 }
 
 TEST(BoltFile, ChangedBytesFailTheHashAndDoNoHarmWithoutIt) {
-  const char* const given = std::getenv("HOLDFAST_SEED");
-  const uint64_t seed = given == nullptr ? base::RandomSeed() : std::stoull(given);
-  SCOPED_TRACE(::testing::Message() << "HOLDFAST_SEED=" << seed);
-  base::Rng rng(seed);
+  base::Rng rng(TestSeed());
   const std::string whole = Sample().WithHash();
   for (int round = 0; round < 10'000; ++round) {
     std::string bytes = whole;

@@ -11,6 +11,7 @@
 #include <map>
 
 #include "base/rng.h"
+#include "tests/seed.h"
 
 namespace holdfast::history {
 namespace {
@@ -207,18 +208,13 @@ std::string ToText(const std::vector<Op>& ops) {
   return text;
 }
 
-uint64_t Seed() {
-  const char* text = std::getenv("HOLDFAST_SEED");
-  return text != nullptr ? std::strtoull(text, nullptr, 10) : base::RandomSeed();
-}
-
 uint64_t Times(uint64_t otherwise) {
   const char* text = std::getenv("HOLDFAST_SEEDS");
   return text != nullptr ? std::strtoull(text, nullptr, 10) : otherwise;
 }
 
 TEST(History, AgreesWithTheSearchOverAllOrders) {
-  const uint64_t first_seed = Seed();
+  const uint64_t first_seed = TestSeed();
   const uint64_t count = Times(30'000);
   uint64_t legal = 0, illegal = 0, placed = 0;
   for (uint64_t n = 0; n < count; ++n) {
@@ -261,7 +257,7 @@ Shape Large() {
 
 TEST(History, AHundredThousandOperationsAreDecided) {
   for (const int unknown_percent : {0, 1}) {
-    const uint64_t seed = Seed();
+    const uint64_t seed = TestSeed();
     SCOPED_TRACE(fmt::format("seed {}", seed));
     Rng rng(seed);
     Shape shape = Large();
@@ -294,7 +290,7 @@ class BrokenHistory : public testing::Test {
     ADD_FAILURE() << "no such operation; seed " << seed_;
     return ops_[0];
   }
-  const uint64_t seed_ = Seed();
+  const uint64_t seed_ = TestSeed();
   Rng rng_{seed_};
   std::vector<Op> ops_;
 };

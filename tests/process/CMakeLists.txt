@@ -1,13 +1,15 @@
 # Real holdfastd processes on loopback, through bench/cluster/local_cluster.
 holdfast_test_library(holdfast_process_testing
   SOURCES member_calls.cc process_util.cc workload.cc
-  LIBS holdfast_local_cluster holdfast_history holdfast::holdfast holdfast_api)
+  LIBS holdfast_local_cluster holdfast_history holdfast::holdfast holdfast_api holdfast_source_path)
 add_dependencies(holdfast_process_testing holdfastd)
 
 holdfast_test(process_test process PROGRAM process_tests
-  REAL_TIME bad_start_test.cc disk_full_test.cc freshness_oracle_test.cc kill_test.cc
+  REAL_TIME bad_start_test.cc disk_full_test.cc freshness_oracle_test.cc
           linearizability_test.cc membership_test.cc quorum_loss_test.cc
   LIBS holdfast_process_testing)
+holdfast_test(kill_test process PROGRAM process_tests
+  REAL_TIME kill_test.cc LIBS holdfast_process_testing)
 holdfast_test(repair_test process PROGRAM process_tests
   REAL_TIME repair_test.cc LIBS holdfast_process_testing)
 add_dependencies(process_tests holdfastctl)
@@ -41,4 +43,4 @@ holdfast_test(maint_process_test process PROGRAM process_tests
   LIBS holdfast_process_testing holdfast_local_cluster holdfast_mvcc holdfast_api holdfast::holdfast)
 add_dependencies(process_tests holdfastd holdfastctl)
 
-holdfast_long_tests(process_test)
+holdfast_tests_on_disk(fsync_before_ack_test kill_test)

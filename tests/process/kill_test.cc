@@ -9,6 +9,7 @@
 #include "absl/synchronization/mutex.h"
 #include "base/rng.h"
 #include "tests/process/process_util.h"
+#include "tests/seed.h"
 
 namespace holdfast {
 namespace {
@@ -65,7 +66,7 @@ void CheckNothingMissing(const std::vector<Entry>& dump, const std::vector<Writt
 
 TEST(Kill, AnyMemberUnderLoadLosesNothing) {
   const int kills = FromEnvironment("HOLDFAST_KILLS", 15);
-  const uint64_t seed = base::RandomSeed();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("seed {}", seed));
   base::Rng rng(seed);
   // Flushes and log truncation come often, so that kills hit them.

@@ -13,8 +13,8 @@
 #include <utility>
 
 #include "absl/time/clock.h"
-#include "base/rng.h"
 #include "bench/cluster/monotonic.h"
+#include "tests/seed.h"
 
 namespace holdfast {
 namespace {
@@ -76,10 +76,7 @@ int FromEnvironment(const char* name, int otherwise) {
   return text == nullptr ? otherwise : std::atoi(text);
 }
 
-uint64_t SeedFromEnvironment() {
-  const char* text = std::getenv("HOLDFAST_SEED");
-  return text == nullptr ? base::RandomSeed() : std::strtoull(text, nullptr, 10);
-}
+uint64_t SeedFromEnvironment() { return TestSeed(); }
 
 SmallDisk::SmallDisk(std::string dir) : dir_(std::move(dir)) { mkdir(dir_.c_str(), 0700); }
 

@@ -30,7 +30,7 @@ std::vector<Entry> DumpAt(bench::LocalCluster& cluster, int member, uint64_t rev
 
 // An integer of the environment, for longer runs by hand.
 int FromEnvironment(const char* name, int otherwise);
-// HOLDFAST_SEED, or one from the operating system.
+// HOLDFAST_SEED, or 1 if that is not set.
 uint64_t SeedFromEnvironment();
 
 // A tmpfs of a given size on an existing or new directory; needs the right to mount.

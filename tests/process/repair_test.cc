@@ -14,6 +14,7 @@
 #include "base/rng.h"
 #include "bench/cluster/endpoint.h"
 #include "tests/process/process_util.h"
+#include "tests/seed.h"
 
 namespace holdfast {
 namespace {
@@ -283,7 +284,7 @@ TEST(Repair, RotAndWipedDisksAreRepairedWhileWritesGoOn) {
 
 // kill -9 at random moments of the repair: the next start goes on.
 TEST(Repair, AKilledRepairIsFinishedByTheNextStart) {
-  const uint64_t seed = base::RandomSeed();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("seed {}", seed));
   base::Rng rng(seed);
   auto cluster = StartCluster();

@@ -2,5 +2,4 @@
 foreach(subject members clients placement)
   holdfast_python_test(providers_${subject}_test process REAL_TIME ${subject}_test.py
     ${CMAKE_BINARY_DIR})
-  holdfast_long_tests(providers_${subject}_test)
 endforeach()

@@ -9,7 +9,6 @@ function(seeded_recovery_test name seed)
   string(JOIN "," steps ${ARGN})
   holdfast_python_test(${name} process REAL_TIME seeded_test.py ${CMAKE_BINARY_DIR}
     ${PROJECT_SOURCE_DIR} HOLDFAST_SEED=${seed} HOLDFAST_STEPS=${steps})
-  holdfast_long_tests(${name})
 endfunction()
 
 seeded_recovery_test(recovery_seeded_disks_test 1 lose_disk put_one_back replace_machine

@@ -37,6 +37,5 @@ holdfast_simulated_program(holdfast-instructions instructions.cc EXCLUDE_FROM_AL
 
 holdfast_add_test(store_simulation_test simulation DETERMINISTIC
   holdfast-store-sim --first 1 --count 70 --replay-every 10)
-holdfast_long_tests(store_simulation_test)
 holdfast_python_test(store_simulation_tool_test simulation DETERMINISTIC
   tool_test.py ${CMAKE_BINARY_DIR})

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Checks that the source tree has one version, and never that of a release from which it differs.
+"""Checks that the source tree has one version. With --digest, checks that it is that release.
 
-version_test.py [TEST... | --record]
+version_test.py [TEST... | --record | --digest]
 The section "Versions" of CONTRIBUTING.md has the rule and the procedure.
 """
 
@@ -129,10 +129,6 @@ class ThisTree(unittest.TestCase):
     def test_the_changelog_agrees_with_the_version_and_the_releases(self) -> None:
         check_changelog(SOURCE)
 
-    @unittest.skipUnless((SOURCE / ".git").exists() and shutil.which("git"), "no git repository")
-    def test_it_does_not_report_a_release_that_it_differs_from(self) -> None:
-        check_against_release(SOURCE)
-
 
 @unittest.skipUnless(shutil.which("git"), "git is not installed")
 class TheChecks(unittest.TestCase):
@@ -193,5 +189,7 @@ class TheChecks(unittest.TestCase):
 if __name__ == "__main__":
     if sys.argv[1:] == ["--record"]:
         record(SOURCE)
+    elif sys.argv[1:] == ["--digest"]:
+        check_against_release(SOURCE)
     else:
         unittest.main(verbosity=2)

@@ -7,5 +7,3 @@ foreach(test clients_test expiry_test http_test outage_test)
   holdfast_python_test(workers_kv_${test} process REAL_TIME ${test}.py ${CMAKE_BINARY_DIR}
     ${PROJECT_SOURCE_DIR})
 endforeach()
-
-holdfast_long_tests(workers_kv_clients_test)

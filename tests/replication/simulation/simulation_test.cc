@@ -1,5 +1,5 @@
-// The simulator in CI: a fixed set of seeds, and fresh ones, whose first is printed.
-// HOLDFAST_SIM_SEEDS: how many of each.
+// The simulator in CI: consecutive seeds from HOLDFAST_SEED on. `./dev sim raft` runs fresh ones.
+// HOLDFAST_SIM_SEEDS: how many.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
@@ -7,8 +7,8 @@
 #include <iostream>
 
 #include "base/log.h"
-#include "base/rng.h"
 #include "runner.h"
+#include "tests/seed.h"
 
 namespace holdfast::sim {
 namespace {
@@ -35,11 +35,7 @@ void ExpectNoViolation(uint64_t first_seed) {
   std::cout << result.figures.ToString(result.seconds, result.processor_seconds) << std::endl;
 }
 
-TEST(Simulation, KeepsEveryPromiseOnTheFixedSeeds) { ExpectNoViolation(1); }
-
-TEST(Simulation, KeepsEveryPromiseOnFreshSeeds) {
-  ExpectNoViolation(1'000'000 + base::RandomSeed() % 1'000'000'000);
-}
+TEST(Simulation, KeepsEveryPromiseOnTheFixedSeeds) { ExpectNoViolation(TestSeed()); }
 
 }  // namespace
 }  // namespace holdfast::sim

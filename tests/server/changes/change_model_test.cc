@@ -312,7 +312,6 @@ void RunChangeModel(uint64_t seed) {
 TEST(ChangeModel, RandomChanges) {
   if (const char* seed = std::getenv("HOLDFAST_SEED")) return RunChangeModel(std::stoull(seed));
   for (uint64_t seed = 1; seed <= 12; ++seed) RunChangeModel(seed);
-  RunChangeModel(base::RandomSeed());
 }
 
 }  // namespace

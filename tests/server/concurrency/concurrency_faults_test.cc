@@ -12,10 +12,10 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "base/rng.h"
 #include "bench/cluster/reserved_port.h"
 #include "bench/cluster/tcp_proxy.h"
 #include "concurrency_test_util.h"
+#include "tests/seed.h"
 
 namespace holdfast::server {
 namespace {
@@ -170,7 +170,7 @@ TEST_F(ConcurrencyFaults, LinkThatStaysCutEndsTheWait) {
 }
 
 TEST_F(ConcurrencyFaults, CallersGoAtAnyMoment) {
-  const uint64_t seed = base::RandomSeed();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("seed {}", seed));
   std::mt19937_64 random(seed);
   constexpr int kRounds = 8;

@@ -13,5 +13,3 @@ holdfast_test(server_door_test server PROGRAM server_kv_tests
   REAL_TIME door_cases.cc door_member.cc door_test.cc exchange_random_test.cc
           exchange_stream_test.cc
   LIBS holdfast_door_testing holdfast_server)
-
-holdfast_long_tests(server_kv_test)

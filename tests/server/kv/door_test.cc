@@ -18,6 +18,7 @@
 #include "kv_test_util.h"
 #include "server/apply/apply_command.h"
 #include "server/apply/session_table.h"
+#include "tests/seed.h"
 #include "wire/etcd/call_terms.h"
 #include "wire/etcd/etcd_errors.h"
 
@@ -132,7 +133,7 @@ TEST_P(DoorTest, AnswersReadsAndRefusalsAllAtOnce) {
   MakeState();
   std::vector<DoorCase> cases = testing::ReadCases();
   for (const DoorCase& one : testing::RefusalCases()) cases.push_back(one);
-  const uint64_t seed = base::RandomSeed();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("seed {}", seed));
   base::Rng rng(seed);
   std::vector<ExchangeRequest> requests;

@@ -17,6 +17,7 @@
 #include "exchange_caller.h"
 #include "kv_test_util.h"
 #include "server/kv/exchange_codec.h"
+#include "tests/seed.h"
 
 namespace holdfast::server {
 namespace {
@@ -31,11 +32,6 @@ using v1::ExchangeReplies;
 using v1::ExchangeReply;
 using v1::ExchangeRequest;
 using v1::ExchangeRequests;
-
-uint64_t Seed() {
-  const char* const text = std::getenv("HOLDFAST_SEED");
-  return text == nullptr ? base::RandomSeed() : std::strtoull(text, nullptr, 10);
-}
 
 std::string RandomKey(base::Rng& rng) {
   return rng.OneIn(20) ? "" : std::string(1, static_cast<char>('a' + rng.Below(6)));
@@ -167,7 +163,7 @@ class ExchangeRandomTest : public ::testing::Test, protected DoorMember {
 };
 
 TEST_F(ExchangeRandomTest, WhateverIsSentIsAnsweredOnceOrTheStreamEnds) {
-  const uint64_t seed = Seed();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("HOLDFAST_SEED={}", seed));
   base::Rng rng(seed);
   Apply("session_open { session: 1 ttl_ms: 60000 }");
@@ -176,7 +172,7 @@ TEST_F(ExchangeRandomTest, WhateverIsSentIsAnsweredOnceOrTheStreamEnds) {
 }
 
 TEST_F(ExchangeRandomTest, ManyAtOnce) {
-  const uint64_t seed = Seed();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("HOLDFAST_SEED={}", seed));
   base::Rng rng(seed);
   std::vector<std::thread> threads;
@@ -235,7 +231,7 @@ class RawStream {
 };
 
 TEST_F(ExchangeRandomTest, BytesThatAreNoMessageEndTheirStreamAlone) {
-  const uint64_t seed = Seed();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("HOLDFAST_SEED={}", seed));
   base::Rng rng(seed);
   const auto channel = Connect();
@@ -278,7 +274,7 @@ TEST_F(ExchangeRandomTest, BytesThatAreNoMessageEndTheirStreamAlone) {
 
 // What the codec writes without protobuf is, byte for byte, what protobuf would have written.
 TEST(ExchangeCodec, WritesWhatGeneratedCodeWrites) {
-  const uint64_t seed = Seed();
+  const uint64_t seed = TestSeed();
   SCOPED_TRACE(fmt::format("HOLDFAST_SEED={}", seed));
   base::Rng rng(seed);
   const auto number = [&rng]() -> uint64_t {

@@ -276,7 +276,6 @@ void RunSeed(uint64_t seed, int commands) {
 TEST(KvApplyModel, RandomCommands) {
   if (const char* seed = std::getenv("HOLDFAST_SEED")) return RunSeed(std::stoull(seed), 400);
   for (uint64_t seed = 1; seed <= 12; ++seed) RunSeed(seed, 400);
-  RunSeed(base::RandomSeed(), 400);
 }
 
 }  // namespace

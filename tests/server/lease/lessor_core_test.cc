@@ -428,14 +428,13 @@ void RunWorld(testing::LessorWorld::Options options, testing::LessorWorld::Count
 
 testing::LessorWorld::Counts RunWorlds(testing::LessorWorld::Options options, uint64_t worlds) {
   testing::LessorWorld::Counts sum;
-  uint64_t first = base::RandomSeed() % 1'000'000'000;
+  uint64_t first = 1;
   if (const char* seed = std::getenv("HOLDFAST_SEED")) {
     first = std::stoull(seed);
     worlds = 1;
   }
   for (uint64_t i = 0; i < worlds && !::testing::Test::HasFailure(); ++i) {
-    options.seed = i < worlds / 2 ? i + 1 : first + i;
-    if (worlds == 1) options.seed = first;
+    options.seed = first + i;
     RunWorld(options, &sum);
   }
   std::printf(

@@ -33,7 +33,7 @@ class CompactorTest : public ::testing::Test, protected testing::TestMember {
     command::v1::Command birth;
     birth.mutable_cluster_birth()->set_incarnation(kIncarnation);
     node_->ApplyForeign(birth.SerializeAsString());
-    base::Rng rng(storage::TestSeed());
+    base::Rng rng(TestSeed());
     std::string value(1000, '\0');
     while (machine_->applied_state().revision < kNewest) {
       for (char& c : value) c = static_cast<char>(rng.Next());

@@ -78,9 +78,12 @@ TEST(LimitCompactionForRollbacks, StopsAtTheOldestResumableRollback) {
 TEST(HistoryBytes, OfFilesIsCloseToWhatWasWritten) {
   constexpr int64_t kRevisions = 20'000;
   constexpr size_t kValueBytes = 500;
-  base::Rng rng(storage::TestSeed());
+  base::Rng rng(TestSeed());
   const storage::ScratchDir dir;
-  const std::unique_ptr<storage::MvccStore> store = storage::MustOpen(dir.store(), 64 * kMib);
+  storage::MvccStore::Options options = storage::StoreOptions(dir.store(), 64 * kMib);
+  // No fold runs before the flush. While one runs in the background, its bytes count twice.
+  options.layer_bytes = 128 * kMib;
+  const std::unique_ptr<storage::MvccStore> store = storage::MustOpen(options);
   const auto writer = store->NewWriter();
   std::string value(kValueBytes, '\0');
   for (int64_t i = 1; i <= kRevisions; ++i) {
@@ -93,9 +96,7 @@ TEST(HistoryBytes, OfFilesIsCloseToWhatWasWritten) {
     return static_cast<double>(store->history_bytes(from)) /
            static_cast<double>(2 * kValueBytes * (kRevisions - from));
   };
-  // While the data is in memory, its size is estimated from the levels of a skip list. The estimate
-  // never exceeds the actual size.
-  EXPECT_LT(share(0), 1.2);
+  EXPECT_NEAR(share(0), 1.0, 0.2);
   ASSERT_TRUE(store->Flush().ok());
   for (int64_t from = 0; from < kRevisions; from += kRevisions / 10) {
     EXPECT_NEAR(share(from), 1.0, 0.1) << from;

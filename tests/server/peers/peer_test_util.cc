@@ -14,14 +14,6 @@
 
 namespace holdfast::server::test {
 
-uint64_t TestSeed() {
-  const char* given = std::getenv("HOLDFAST_TEST_SEED");
-  const uint64_t seed =
-      given != nullptr ? std::strtoull(given, nullptr, 10) : base::RandomSeed() % 1'000'000'000;
-  fmt::print("HOLDFAST_TEST_SEED={}\n", seed);
-  return seed;
-}
-
 raft::Message Heartbeat(uint64_t from, uint64_t to, uint64_t round) {
   raft::Message message;
   message.type = raft::MessageType::kHeartbeat;

@@ -20,6 +20,7 @@
 #include "replication/raft_node.h"
 #include "server/peers/peer_transport.h"
 #include "tests/eventually.h"
+#include "tests/seed.h"
 #include "tests/server/peers/test_port.h"
 
 namespace holdfast::server::test {
@@ -27,9 +28,6 @@ namespace holdfast::server::test {
 // Long enough for a loaded machine; reached only when something is broken.
 inline constexpr absl::Duration kDeadline = absl::Seconds(30);
 inline constexpr uint64_t kCluster = 0xc1;
-
-// From HOLDFAST_TEST_SEED or the system; printed, so that a failure can be replayed.
-uint64_t TestSeed();
 
 raft::Message Heartbeat(uint64_t from, uint64_t to, uint64_t round);
 raft::Message Append(uint64_t from, uint64_t to, uint64_t prev_index, size_t payload_bytes);

@@ -5,4 +5,3 @@ holdfast_test(server_rollouts_test server
 
 holdfast_python_test(rollouts_process_test process REAL_TIME process_test.py ${CMAKE_BINARY_DIR}
   ${PROJECT_SOURCE_DIR})
-holdfast_long_tests(rollouts_process_test)

@@ -3,3 +3,4 @@ holdfast_test(disk_test storage
   DETERMINISTIC gentle_removal_test.cc info_log_test.cc table_reads_test.cc table_writes_test.cc
     ../mvcc/mvcc_test_util.cc
   LIBS holdfast_mvcc)
+holdfast_tests_on_disk(disk_test)

@@ -127,11 +127,4 @@ RangeResult MustRange(const MvccStore::Writer& writer, const RangeOptions& optio
   return result;
 }
 
-uint64_t TestSeed() {
-  const char* given = std::getenv("HOLDFAST_TEST_SEED");
-  const uint64_t seed = given == nullptr ? base::RandomSeed() : std::strtoull(given, nullptr, 10);
-  std::cout << "seed: HOLDFAST_TEST_SEED=" << seed << std::endl;
-  return seed;
-}
-
 }  // namespace holdfast::storage

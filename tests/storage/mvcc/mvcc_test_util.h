@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "storage/mvcc/mvcc_store.h"
+#include "tests/seed.h"
 
 namespace holdfast::storage {
 
@@ -64,8 +65,5 @@ std::vector<std::string> Brief(const RangeResult& result);
 // REQUIRES: the range can be read.
 RangeResult MustRange(const MvccStore::View& view, const RangeOptions& options);
 RangeResult MustRange(const MvccStore::Writer& writer, const RangeOptions& options);
-
-// HOLDFAST_TEST_SEED if set, else a fresh one; printed, so that a failure can be replayed.
-uint64_t TestSeed();
 
 }  // namespace holdfast::storage

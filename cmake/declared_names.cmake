@@ -1,0 +1,12 @@
+# Lists the names that a C++ source declares in its first column.
+function(holdfast_declared_names path result)
+  file(READ ${path} text)
+  string(REGEX MATCHALL "\n(class|struct|enum|enum class) [A-Za-z0-9_]+" types "${text}")
+  string(REGEX MATCHALL "\nusing [A-Za-z0-9_]+ =" aliases "${text}")
+  list(TRANSFORM aliases REPLACE " =" "")
+  string(REGEX MATCHALL "\n[A-Za-z][^][\n;=(){}]*[ *&]k[A-Z][A-Za-z0-9_]*" constants "${text}")
+  string(REGEX MATCHALL "\n[A-Za-z][^][\n;=(){}]*[ *&][A-Za-z0-9_]+\\(" functions "${text}")
+  set(names ${types} ${aliases} ${constants} ${functions})
+  list(TRANSFORM names REPLACE "^.*[ *&]|\\($" "")
+  set(${result} ${names} PARENT_SCOPE)
+endfunction()

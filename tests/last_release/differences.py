@@ -1,0 +1,41 @@
+"""Reads differences.toml, and applies its entries to the release's tests and pages."""
+
+import tomllib
+from collections.abc import Callable
+from pathlib import Path
+
+FILE = Path(__file__).with_name("differences.toml")
+FIELDS = ("file", "case", "reason", "why", "old", "new")
+REASONS = ("corrected wrong result", "text for people")
+
+Difference = dict[str, str]
+
+
+def parse(text: str) -> tuple[str, list[Difference]]:
+    """Returns the release's commit and the entries. Raises ValueError if one is not acceptable."""
+    content = tomllib.loads(text.removeprefix("\ufeff"))
+    release, entries = content.pop("release", None), content.pop("difference", [])
+    if content or not isinstance(release, str) or not isinstance(entries, list):
+        raise ValueError("it must have a `release`, and otherwise only [[difference]] entries")
+    for number, entry in enumerate(entries, 1):
+        texts = {name for name, value in entry.items() if isinstance(value, str) and value.strip()}
+        if not set(entry) == texts == set(FIELDS):
+            raise ValueError(f"entry {number} must have exactly these texts: {', '.join(FIELDS)}")
+        if entry["reason"] not in REASONS:
+            raise ValueError(f"the reason of entry {number} must be '{REASONS[0]}' or "
+                             f"'{REASONS[1]}'. Any other difference breaks users' programs")
+    return release, entries
+
+
+def edited_files(entries: list[Difference], read: Callable[[str], str]) -> dict[str, str]:
+    """Returns the new text of each file. `read` returns a file's text in the release."""
+    texts: dict[str, str] = {}
+    for entry in entries:
+        file, case = entry["file"], entry["case"]
+        text = texts.get(file) or read(file)
+        if case not in text:
+            raise ValueError(f"{file} has no case or heading '{case}'")
+        if (count := text.count(entry["old"])) != 1:
+            raise ValueError(f"the old text of '{case}' occurs {count} times in {file}, not once")
+        texts[file] = text.replace(entry["old"], entry["new"])
+    return texts
