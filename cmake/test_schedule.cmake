@@ -4,9 +4,10 @@
 cmake_path(GET CMAKE_CURRENT_LIST_DIR PARENT_PATH holdfast_root)
 
 # Real-time tests share the cores by weight, which is the percentage of one core that a test uses.
-# Even a test that mostly waits has bursts, such as the start of a cluster.
+# Even a test that mostly waits has bursts, such as the start of a cluster, so a tenth of each core
+# is left free.
 set(holdfast_weight_min 12)
-set(holdfast_weight_max 100)
+set(holdfast_weight_max 90)
 math(EXPR holdfast_weight_total "${holdfast_cores} * ${holdfast_weight_max}")
 # Deterministic tests run at the lowest priority, one for each core, in the time that is left over.
 set(holdfast_test_resources ${CMAKE_BINARY_DIR}/test_resources.json)

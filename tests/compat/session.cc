@@ -256,10 +256,11 @@ std::string Session::Expand(const std::string& text) {
 
 int Session::Who(const std::string& who) {
   if (who != "leader" && who != "follower") return atoi(who.c_str());
-  if (!cluster_.WaitForLeader(kUntilTimeout).ok()) return 0;
-  const auto leader = cluster_.Leader();
-  if (!leader.ok()) return 0;
-  return who == "leader" ? *leader : (*leader == 0 ? 1 : 0);
+  while (cluster_.WaitForLeader(kUntilTimeout).ok()) {
+    const auto leader = cluster_.Leader();  // This fails if a member is slow to respond.
+    if (leader.ok()) return who == "leader" ? *leader : (*leader == 0 ? 1 : 0);
+  }
+  return 0;
 }
 
 // --- gRPC ---

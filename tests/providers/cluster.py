@@ -98,6 +98,11 @@ class Cluster:
     def leader_seen_by(self, site: str) -> str | None:
         return self.site_of_id.get(self._status(site).get("leader"))
 
+    def transfers(self) -> int:
+        """Returns how often a leader has chosen to transfer leadership to a faster member."""
+        return sum(log.read_bytes().count(b"moving leadership to member")
+                   for log in self.network.directory.glob("member-*.log"))
+
     def move_leader(self, target: str) -> None:
         """Returns when the target leads, and every member has applied an entry of its term."""
         target_id = self._status(target)["header"]["member_id"]

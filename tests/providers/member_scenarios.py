@@ -40,9 +40,12 @@ def large_put(cluster: Cluster, mbit: float, loss: float = 0) -> LargePut:
     cluster.network.set_quality(mbit, loss)
     value = random.Random(SEED).randbytes(1 << 20)
     gets = []
+    transfers = cluster.transfers()
 
     def elections() -> int:
-        return max(cluster.term(site) for site in cluster.sites) - term
+        # A leader whose link stays slow for 10 seconds transfers leadership, which starts a term.
+        terms = max(cluster.term(site) for site in cluster.sites) - term
+        return max(0, terms - (cluster.transfers() - transfers))
 
     def replicated_or_deposed() -> bool:
         gets.append(timed(lambda: leader.get("key")))
