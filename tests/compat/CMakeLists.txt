@@ -10,6 +10,7 @@ holdfast_as_test(holdfast_compat
 
 add_executable(holdfast-compat main.cc)
 holdfast_as_test(holdfast-compat holdfast_compat holdfast_source_path CLI11::CLI11)
+holdfast_link_first(holdfast-compat holdfast_optimized_templates)
 add_dependencies(holdfast-compat holdfastd)
 holdfast_add_test(holdfast_compat compat REAL_TIME holdfast-compat)
 holdfast_add_test(holdfast_compat_tls compat REAL_TIME holdfast-compat --tls)
