@@ -271,8 +271,15 @@ bool FileDirectory::Retire(const std::string& version) const {
   const auto retire = [&](const std::filesystem::path& path) {
     struct stat info = {};
     if (lstat(path.c_str(), &info) != 0) return false;
-    // A program that watches a directory needs an event even if a file was only added.
-    if (S_ISDIR(info.st_mode)) return utimensat(AT_FDCWD, path.c_str(), nullptr, 0) == 0;
+    // A program that watches a directory needs to see a deletion even if a file was only added.
+    if (S_ISDIR(info.st_mode)) {
+      std::string marker = path / "..retired-XXXXXX";
+      const int fd = mkostemp(marker.data(), O_CLOEXEC);
+      if (fd < 0) return false;
+      const bool removed = unlink(marker.c_str()) == 0;
+      close(fd);
+      return removed;
+    }
     if (info.st_mode != (S_IFREG | access_.mode) || info.st_gid != current.st_gid ||
         info.st_uid != access_.owner.value_or(current.st_uid)) {
       return false;
@@ -280,7 +287,9 @@ bool FileDirectory::Retire(const std::string& version) const {
     if (info.st_nlink > 1) return true;  // The current version has the same file.
     std::error_code error;
     const bool names_owners = access_.owner.has_value() || access_.group.has_value();
+    const timespec times[] = {info.st_atim, info.st_mtim};
     return std::filesystem::copy_file(path, copy, error) &&
+           utimensat(AT_FDCWD, copy.c_str(), times, 0) == 0 &&
            (!names_owners || chown(copy.c_str(), info.st_uid, info.st_gid) == 0) &&
            rename(copy.c_str(), path.c_str()) == 0;
   };

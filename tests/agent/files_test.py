@@ -4,13 +4,17 @@
 files_test.py BUILD_DIR SOURCE_DIR [TEST...]     (built: holdfastd, holdfastctl, holdfast-agent)
 """
 
+import ctypes
 import os
+import select
 import shutil
 import unittest
 
 from agent.agents import NO_GUARDS, AgentTest, Loops, holdfastctl, main, await_result, prefix, run
 from agent.calls import fetch
-from harness.waiting import eventually
+from harness.waiting import PATIENCE, eventually
+
+IN_DELETE = 0x200
 
 
 class Files(AgentTest):
@@ -85,9 +89,20 @@ class Files(AgentTest):
         old, new = (previous / "a").stat(), (self.out / "a").stat()
         self.assertEqual((old.st_mode, old.st_uid, old.st_gid),
                          (new.st_mode, new.st_uid, new.st_gid))
+        self.assertEqual(old.st_mtime_ns, os.fstat(watched.fileno()).st_mtime_ns)
         self.store.put("/config/a", "3")
         self.await_reloads("123")
         self.assertFalse(previous.exists())
+
+    def test_a_watcher_of_a_subdirectory_is_notified_of_an_added_file(self):
+        self.files["keep_previous"] = "1h"
+        self.start_agent()
+        previous, libc = (self.out / "sub").resolve(), ctypes.CDLL(None)
+        events = self.enterContext(open(libc.inotify_init(), "rb"))
+        self.assertGreater(libc.inotify_add_watch(events.fileno(), bytes(previous), IN_DELETE), 0)
+        self.store.put("/config/sub/added", "1")
+        self.assertTrue(select.select([events], [], [], PATIENCE)[0])
+        self.assertEqual(os.listdir(previous), ["b"])
 
     def test_a_previous_version_with_other_permissions_is_not_kept(self):
         self.start_agent().stop()
